@@ -3,7 +3,7 @@
 
 import { type InjectedBug, injectBug } from '../../src/core/base/index.ts'
 
-type Simulation = 'raft' | 'group' | 'cluster' | 'backup'
+type Simulation = 'raft' | 'group' | 'cluster' | 'disaster' | 'backup'
 
 /** The simulation that must detect each bug. */
 const SIMULATION_BY_BUG = {
@@ -22,6 +22,9 @@ const SIMULATION_BY_BUG = {
   'older-position-while-pending': 'group',
   'trust-compaction-checkpoint': 'backup',
   'expire-restored-archive': 'backup',
+  'resume-below-archive': 'disaster',
+  'keep-lost-positions': 'disaster',
+  'reuse-lost-producer': 'disaster',
   'count-unsynced': 'cluster',
   'truncate-to-watermark': 'cluster',
   'skip-epoch-check': 'cluster',

@@ -35,6 +35,14 @@ export interface ArchivedLogContext {
    * The caller must call it when its load ends.
    */
   waitForReadSlot(): Promise<() => void>
+  /** Registers objects that the index has lost. Resolves to their number, or to null if the attempt failed. */
+  reindex(name: ArchivedPartitionId, leaderEpoch: number, index: ArchiveIndex): Promise<number | null>
+}
+
+/** The archived parts of one partition, and the offset below which its records are deleted. */
+export interface ArchiveIndex {
+  readonly startOffset: number
+  readonly parts: ArchivedObjectMetadata[]
 }
 
 const LOAD_RETRY_INTERVAL_MS = 500
@@ -278,19 +286,31 @@ export class ArchivedLog implements ArchiveTier {
   async #tryLoad(): Promise<boolean> {
     const done = await this.#context.waitForReadSlot()
     try {
-      const parts: ArchivedObjectMetadata[] = []
-      for (let from = 0; ; from = parts.at(-1)!.nextOffset) {
-        const reply = await this.#context.callCoordinator({ kind: 'read-archive', ...this.name, from })
-        if (reply.kind !== 'archive-read') return false
-        parts.push(...reply.parts)
-        if (reply.isMore) continue
-        this.#parts = parts
-        this.#startOffset = reply.startOffset
-        this.#isLoaded = true
-        return true
-      }
+      const index = await readArchiveIndex(this.#context, this.name)
+      if (index === null) return false
+      const { localStartOffset, leaderEpoch } = this.#local
+      const hasGap = Math.max(index.startOffset, index.parts.at(-1)?.nextOffset ?? 0) < localStartOffset
+      if (hasGap && (await this.#context.reindex(this.name, leaderEpoch, index)) !== 0) return false
+      this.#parts = index.parts
+      this.#startOffset = index.startOffset
+      this.#isLoaded = true
+      return true
     } finally {
       done()
     }
+  }
+}
+
+/** Reads the entire index of one partition. Returns null if the coordinator is unavailable. */
+export async function readArchiveIndex(
+  { callCoordinator }: Pick<ArchivedLogContext, 'callCoordinator'>,
+  name: ArchivedPartitionId,
+): Promise<ArchiveIndex | null> {
+  const parts: ArchivedObjectMetadata[] = []
+  for (let from = 0; ; from = parts.at(-1)!.nextOffset) {
+    const reply = await callCoordinator({ kind: 'read-archive', ...name, from })
+    if (reply.kind !== 'archive-read') return null
+    parts.push(...reply.parts)
+    if (!reply.isMore) return { startOffset: reply.startOffset, parts }
   }
 }

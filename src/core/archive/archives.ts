@@ -16,12 +16,16 @@ import {
   ARCHIVE_TOPIC,
   type ClusterImage,
   isArchived,
+  LossObserver,
   mayTopicBeArchived,
+  resolveTopicConfig,
   type TopicCommand,
+  type TopicConfigPatch,
+  type TopicImage,
   type TopicReply,
 } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { ArchiveStorage, Clock, Codec, EventLogger, Meter, Random } from '../ports/index.ts'
+import { ArchiveError, type ArchiveStorage, type Clock, type Codec, type EventLogger, type Meter, type Random } from '../ports/index.ts'
 import {
   type CoordinatorServiceLifecycle,
   CoordinatorRegistry,
@@ -33,7 +37,8 @@ import type { GroupService } from '../groups/index.ts'
 import { TopicRoutingTable } from '../replicas/index.ts'
 import { ArchiveCoordinator } from './archive-coordinator.ts'
 import { type ArchiveStorageFailure, ArchiveStore } from './archive-store.ts'
-import { ArchivedLog, type ArchivedLogContext } from './archived-log.ts'
+import { type ArchiveIndex, ArchivedLog, type ArchivedLogContext, archivedLogOf, readArchiveIndex } from './archived-log.ts'
+import { reindexArchivedObjects } from './reindex.ts'
 import { MetadataBackup } from './backup.ts'
 import { BlockCache } from './block-cache.ts'
 import { ArchiveOwnershipChecker } from './ownership.ts'
@@ -70,10 +75,17 @@ export interface ArchiveStatus {
   readonly pending: PendingUploads
 }
 
+/** The end of a partition's archive, and the leader epoch of the record before it. */
+interface ArchivedEnd {
+  readonly offset: number
+  readonly epoch: number
+}
+
 export interface ArchiveServiceOptions extends CoordinatorRegistryContext {
   /** Null if no archive storage is configured. */
   readonly storage: ArchiveStorageOptions | null
   readonly clusterId: string
+  readonly topicDefaults: TopicConfigPatch
   readonly clock: Clock
   readonly codec: Codec
   readonly random: Random
@@ -119,6 +131,7 @@ export class ArchiveService implements CoordinatorServiceLifecycle {
    * True if this broker has led a partition that may be archived. Once set, it stays true until the broker restarts.
    */
   #hasArchived = false
+  readonly #indexLosses = new LossObserver()
 
   constructor(options: ArchiveServiceOptions) {
     const { storage, clock, codec, timers, events, meter, random } = options
@@ -134,7 +147,7 @@ export class ArchiveService implements CoordinatorServiceLifecycle {
       this.#callCoordinator(command)
     const isStillOurs = (): Promise<boolean> => this.#ownership!.isStillOurs()
     const parts = cache && new ArchivedObjectReader(cache, codec, events, isStillOurs)
-    this.#logs = { timers, callCoordinator: request, parts, waitForReadSlot: () => this.#acquireLoadSlot() }
+    this.#logs = { timers, callCoordinator: request, parts, waitForReadSlot: () => this.#acquireLoadSlot(), reindex: (...of) => (this.#mayIndexLackObjects ? this.#reindex(...of) : Promise.resolve(0)) }
     const image = (): ClusterImage => options.routes.image
     const { store } = this
     const { clusterId, groups, isController } = options
@@ -252,6 +265,58 @@ export class ArchiveService implements CoordinatorServiceLifecycle {
     return isLacking
   }
 
+  /**
+   * Returns the offset after the partition's last archived record, even if that record has since been deleted. `epoch` is
+   * the record's leader epoch, or -1 if it is unknown. Returns null if the coordinator or the storage is unavailable.
+   */
+  async archivedEnd(topic: TopicImage, partition: number, leaderEpoch: number): Promise<ArchivedEnd | null> {
+    const { config } = resolveTopicConfig(topic.config, this.#options.topicDefaults)
+    if (!mayTopicBeArchived(topic.config, config)) return { offset: 0, epoch: -1 }
+    const name = { topicId: topic.id, partition }
+    const release = await this.#acquireLoadSlot()
+    try {
+      for (;;) {
+        const index = await readArchiveIndex(this.#logs, name)
+        const added = index === null ? null : await this.#reindex(name, leaderEpoch, index)
+        if (index === null || added === null) return null
+        if (added > 0) continue
+        const { nextOffset = 0, epoch = -1 } = index.parts.at(-1) ?? {}
+        return index.startOffset > nextOffset ? { offset: index.startOffset, epoch: -1 } : { offset: nextOffset, epoch }
+      }
+    } finally {
+      release()
+    }
+  }
+
+  /** See `reindexArchivedObjects`. Registers nothing if this broker has no storage or the cluster does not own it. */
+  async #reindex(name: ArchivedPartitionId, leaderEpoch: number, index: ArchiveIndex): Promise<number | null> {
+    const { store } = this
+    const { codec, events } = this.#options
+    try {
+      if (store === null || !(await this.#ownership!.isOurs())) return 0
+      const context = { store, codec, callCoordinator: this.#logs.callCoordinator }
+      const objects = await reindexArchivedObjects(context, name, leaderEpoch, index)
+      if (objects !== null && objects > 0) events.warn('archive-reindexed', { ...name, objects })
+      return objects
+    } catch (error) {
+      // The store has already logged the error.
+      if (error instanceof ArchiveError) return null
+      throw error
+    }
+  }
+
+  /** Makes the leaders on this broker check their index again whenever `__archive` has lost records. */
+  #reloadAfterLoss(): void {
+    if (!this.#indexLosses.hasNewLoss(this.#options.routes.image.topicNamed(ARCHIVE_TOPIC))) return
+    for (const { replica } of this.#archivedReplicas()) archivedLogOf(replica)?.reload()
+  }
+
+  /** Whether an operator has accepted data loss in `__archive`, so that the index may lack objects. */
+  get #mayIndexLackObjects(): boolean {
+    const partitions = this.#options.routes.image.topicNamed(ARCHIVE_TOPIC)?.partitions ?? []
+    return partitions.some(({ losses }) => losses !== undefined)
+  }
+
   /** Verifies one page of a partition's archived objects by reading them back. Rejects with `ArchiveError`. */
   async verify(name: ArchivedPartitionId, from: number): Promise<ArchiveVerifyResult | 'no-storage' | 'loading'> {
     const { clock, codec, timers } = this.#options
@@ -292,6 +357,7 @@ export class ArchiveService implements CoordinatorServiceLifecycle {
   /** Called when a topic is created or its settings or leaders change. */
   topicChanged(name: string): void {
     if (name === ARCHIVE_TOPIC) this.#coordinators.syncWithMetadata()
+    if (name === ARCHIVE_TOPIC) this.#reloadAfterLoss()
     if (isInternalName(name)) return
     const route = this.#options.routes.routeOf(name)
     if (!(route instanceof TopicRoutingTable) || !mayTopicBeArchived(route.topic.config, route.config)) return

@@ -2,7 +2,15 @@
 // have occurred in other systems. Each injection site is guarded by `NARU_INJECT_BUGS && isBugInjected(…)`, so the
 // build removes both the check and the bug from the executable.
 
-export type InjectedBug = RaftBug | GroupBug | BrokerBug
+export type InjectedBug = RaftBug | GroupBug | BrokerBug | RecoveryBug
+
+type RecoveryBug =
+  /** After an accepted data loss, a partition resumes at the end of its log although its archive is longer. */
+  | 'resume-below-archive'
+  /** After an accepted data loss, queues and groups keep positions at offsets that new records reuse. */
+  | 'keep-lost-positions'
+  /** A coordinator that has lost its newest state keeps using the producer ids in its remaining state. */
+  | 'reuse-lost-producer'
 
 type RaftBug =
   /** Commit entries of earlier terms by counting copies (Raft §5.4.2, figure 8). */

@@ -5,7 +5,7 @@
 // opens the replicas listed in the metadata. `Broker.start` is the only caller.
 
 import { limits } from '../base/index.ts'
-import { type InternalTopic, RECOVERY_FEATURE_LEVEL, type TopicDefaults } from '../cluster/index.ts'
+import { type ClusterImage, type InternalTopic, RECOVERY_FEATURE_LEVEL, type TopicDefaults } from '../cluster/index.ts'
 import {
   type BrokerClusterOptions,
   CleanShutdownMarker,
@@ -63,6 +63,7 @@ import { ScheduleService, SCHEDULE_PROTOCOL } from '../schedules/index.ts'
 import { ReplicationManager } from '../replication/index.ts'
 import { BrokerLifecycle } from './broker-lifecycle.ts'
 import { JumpResistantClock } from './jump-resistant-clock.ts'
+import { PartitionResumer } from './partition-resumer.ts'
 import { TopicCommandService } from './topic-commands.ts'
 import {
   TransactionMarkerWriter,
@@ -155,7 +156,7 @@ export interface BrokerComponents {
   readonly transactions: TransactionService
   readonly archives: ArchiveService
   readonly backups: BackupService
-  /** All services that keep their state in an internal topic. */
+  /** The services that follow topic changes. Most keep their state in an internal topic. */
   readonly services: readonly CoordinatorServiceLifecycle[]
   /** Records whether the broker shut down cleanly. Null on a standalone broker. */
   readonly cleanStop: CleanShutdownMarker | null
@@ -399,6 +400,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     storage: settings.archive ?? null,
     readerScheduler: new ReaderScheduler(clock, commits, ARCHIVE_READER_PACING),
     clusterId: identity.clusterId,
+    topicDefaults: topicDefaults.config,
     topics: createQueueTopicLookup(routes),
     groups,
     isController: () => member.controller === nodeId,
@@ -471,9 +473,21 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     hasLease: () => member.hasLease,
   })
 
+  const image = (): ClusterImage => metadata.image
+  const resumer = new PartitionResumer({ nodeId, timers, events, image, replicas, archives, forwarding, halt })
+  const markerRepair = new LostMarkerRepair({
+    clock,
+    codec,
+    timers,
+    events,
+    routes,
+    transactions,
+    localPartitions: () => replicas.localPartitions(),
+  })
+
   // The archive service comes first, so that a topic's archived records are readable before any other service reads the
   // topic.
-  const services: readonly CoordinatorServiceLifecycle[] = [archives, groups, queues, schedules, transactions]
+  const services: readonly CoordinatorServiceLifecycle[] = [archives, groups, queues, schedules, transactions, resumer, markerRepair]
 
   const retries = new GroupRetryService({
     groups,
@@ -527,19 +541,12 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
         })
   scrubber?.start()
   for (const service of services) service.start()
-  new LostMarkerRepair({
-    clock,
-    codec,
-    timers,
-    events,
-    routes,
-    transactions,
-    localPartitions: () => replicas.localPartitions(),
-  }).start()
   member.start()
+  // After a quorum recovery, every partition must resume before it serves requests.
+  if (resumer.isBusy) await resumer.waitUntilResumed()
   lifecycle.phase = 'ready'
-  const { leaderEpoch, image } = metadata
-  events.info('broker-ready', { leaderEpoch, topics: image.topicCount, partitions: replicas.count })
+  const { leaderEpoch } = metadata
+  events.info('broker-ready', { leaderEpoch, topics: image().topicCount, partitions: replicas.count })
   return {
     identity,
     lifecycle,

@@ -1,7 +1,7 @@
 // An immutable view of the cluster metadata at one offset of the metadata log. Images share unchanged topics, so
 // computing the delta between two images skips those topics.
 
-import { isInternalName, PersistentMap, type TopicId } from '../base/index.ts'
+import { isInternalName, NO_LOSSES, type PartitionLoss, PersistentMap, type TopicId } from '../base/index.ts'
 import { type AccessImage, OPEN_ACCESS_IMAGE } from './access/access-image.ts'
 import { prefixOfProducerId } from './producer-id-prefix.ts'
 import { INTERNAL_TOPICS } from './internal-names.ts'
@@ -45,6 +45,8 @@ export interface PartitionImage {
    * replicas have records that it lacks. Requires feature level 6.
    */
   readonly lossAcceptedEpoch?: number
+  /** The data losses that an operator has accepted, oldest first. Requires feature level 7. */
+  readonly losses?: readonly PartitionLoss[]
   readonly leaderEpoch: number
   /** Increases with every change to the partition's replicas, ISR or leader. */
   readonly partitionEpoch: number
@@ -100,6 +102,12 @@ export interface TopicImage {
   readonly restoreId?: string
   /** Fields written by a newer version, preserved unchanged. */
   readonly extra?: UnknownRecordFields
+}
+
+/** Returns the partition with this number. Removed partitions leave gaps, so the number may differ from the index. */
+export function findPartition(topic: TopicImage | null, partition: number): PartitionImage | undefined {
+  const likely = topic?.partitions[partition]
+  return likely?.partition === partition ? likely : topic?.partitions.find((one) => one.partition === partition)
 }
 
 /** A committed topic deletion. A broker that finds a folder with this topic id may remove it at any later time. */
@@ -227,6 +235,11 @@ export class ClusterImage {
    */
   deletedAt(name: string): number | null {
     return this.#parts.deletedAtByName.get(name) ?? null
+  }
+
+  /** Returns the data losses that an operator has accepted in a partition, oldest first. */
+  losses(topicId: TopicId, partition: number): readonly PartitionLoss[] {
+    return findPartition(this.topicById(topicId), partition)?.losses ?? NO_LOSSES
   }
 
   isDeleted(id: TopicId): boolean {

@@ -271,8 +271,8 @@ export class CommandForwarder implements PeerListener {
  */
 function validateSender(from: Peer, command: ControllerCommand): ControllerCommand {
   const { kind } = command
-  if (kind !== 'register-broker' && kind !== 'broker-heartbeat' && kind !== 'alter-partition' && kind !== 'leave-leads')
-    return command
+  const isOfLeader = kind === 'alter-partition' || kind === 'resume-partitions' || kind === 'leave-leads'
+  if (kind !== 'register-broker' && kind !== 'broker-heartbeat' && !isOfLeader) return command
   if (command.nodeId !== from.nodeId)
     throw new InvalidPeerMessageError(`broker ${from.nodeId} sent a command on behalf of another broker`)
   if (kind !== 'register-broker') return command

@@ -1,8 +1,8 @@
 // Resolves the start and end of a fetch request to offsets in each partition, or to an error. Remote partitions are
 // resolved by their leaders.
 
-import type { TopicId } from '../base/index.ts'
-import type { TopicImage } from '../cluster/index.ts'
+import { firstReusedOffset, type TopicId } from '../base/index.ts'
+import { findPartition, type TopicImage } from '../cluster/index.ts'
 import type { RemoteFetch, RemoteFetchManager } from '../remote/index.ts'
 import {
   type FetchRefusal,
@@ -362,19 +362,23 @@ function entryFor(topic: TopicImage, partition: number, entries: readonly Cursor
 
 /** Validates a start offset. `epoch` is the leader epoch of the record before `offset`, or null if it is unknown. */
 function validateStartOffset(
-  { name: topic }: TopicImage,
+  image: TopicImage,
   replica: ReadableReplica,
   offset: number,
   epoch: number | null,
 ): FetchRefusal | null {
   const { partition, startOffset: logStartOffset, highWatermark, endOffset } = replica
+  const { name: topic } = image
+  // The metadata records an accepted data loss, even if this replica's log begins after it.
+  const reused = epoch === null ? Infinity : firstReusedOffset(findPartition(image, partition)?.losses, epoch)
   // `epoch` is the leader epoch of the last record that the client read. If that epoch ends before the client's offset
   // in this log, the client has read records that were later truncated.
   const end = epoch === null ? null : replica.endOffsetOfEpoch(epoch)
   const knownEnd = replica.mayBeBehind ? Math.min(offset, highWatermark) : offset
   if (end !== null && end.endOffset < knownEnd) {
-    return { kind: 'diverged', topic, partition, offset, nearestOffset: end.endOffset }
+    return { kind: 'diverged', topic, partition, offset, nearestOffset: Math.min(end.endOffset, reused) }
   }
+  if (reused < offset) return { kind: 'diverged', topic, partition, offset, nearestOffset: reused }
   if (offset < logStartOffset) return { kind: 'below-start', topic, partition, offset, logStartOffset }
   // An offset above the high watermark is not an error if it may still be committed. The fetch waits for it.
   if (offset > endOffset && !replica.mayBeBehind) return { kind: 'beyond-end', topic, partition, offset, highWatermark }

@@ -5,6 +5,7 @@
 import { GROUPS_TOPIC, type TopicImage } from '../cluster/index.ts'
 import type { TimerListener, Timers } from '../timers/index.ts'
 import type { GroupCommand, GroupReply, Membership, PartitionWithPendingOffset } from './machine/commands.ts'
+import { firstUnreadOffset } from './machine/commands/rewinding.ts'
 import { GroupMachine } from './machine/group-machine.ts'
 import { type GroupRecord, groupRecordCodec } from './machine/state/records.ts'
 import type { GroupsView } from './machine/view.ts'
@@ -157,9 +158,10 @@ export class GroupCoordinator implements TimerListener {
       if (isReader) committedIn.set(group.name, new Set())
     }
     for (const { group, offsets } of this.committed()) {
-      for (const { topicId, partition, nextOffset } of offsets) {
+      for (const offset of offsets) {
+        const { topicId, partition } = offset
         if (topicId !== id) continue
-        lowest.add(partition, nextOffset)
+        lowest.add(partition, firstUnreadOffset(offset, this.#context.topics))
         const committed = committedIn.get(group)
         if (committed === undefined) committedIn.set(group, new Set([partition]))
         else committed.add(partition)

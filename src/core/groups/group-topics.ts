@@ -30,6 +30,7 @@ export function createGroupTopicLookup(routes: TopicRouter, nodeId: number): Gro
       const topic = routes.image.topicById(topicId)
       return topic !== null && topic.partitions.some((known) => known.partition === partition)
     },
+    losses: (topicId, partition) => routes.image.losses(topicId, partition),
     endOffset: (topicId, partition) => replicaWithKnownCommit(routes, topicId, partition)?.visibleEnd ?? null,
     highWatermark: (topicId, partition) => replicaWithKnownCommit(routes, topicId, partition)?.highWatermark ?? null,
     leaderEpochBefore(topicId, partition, nextOffset) {

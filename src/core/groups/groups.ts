@@ -5,7 +5,7 @@
 // edge is responsible for forwarding the request.
 
 import { isValidResourceName, limits, type TopicId } from '../base/index.ts'
-import { GROUP_START_TIME_FEATURE_LEVEL, GROUPS_TOPIC, TRANSACTIONS_FEATURE_LEVEL } from '../cluster/index.ts'
+import { GROUP_START_TIME_FEATURE_LEVEL, GROUPS_TOPIC, TRANSACTIONS_FEATURE_LEVEL , LossObserver } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Assignment, GroupView } from './machine/view.ts'
 import type {
@@ -56,6 +56,7 @@ import { GroupMetrics } from './group-metrics.ts'
 import { MemberPoll, type MemberPollDependencies, type PollWatcher } from './member-poll.ts'
 import { fetchOffsetBounds, fetchRemoteEndOffsets } from './end-offsets.ts'
 import { listGroupPositions, resolveResetOffsets, addRemoteEndOffsets, countLagRecords } from './group-positions.ts'
+import { PollLossCheck } from './poll-loss-check.ts'
 import { type AssignedFetchPositions, type GroupPollReply, openAssignedPositions } from './fetch-positions.ts'
 import { type TransactionResolver, PendingOffsetResolver } from './pending-offset-resolver.ts'
 import type { GroupCommandSender, GroupPeerCommand, GroupPeerReplies } from './peer-commands.ts'
@@ -91,8 +92,16 @@ type GroupPollRequest = GroupMemberRequest & Pick<PollCommand, 'commit' | 'owned
 /** The successful state machine reply of the given kind. */
 type ReplyOf<Kind extends GroupReply['kind']> = Extract<GroupReply, { kind: Kind }>
 
+interface OpenPollOptions {
+  readonly isUncommitted: boolean
+  readonly isParked: boolean
+  /** The metadata from before the poll's positions were decided. Defaults to the current metadata. */
+  readonly image?: TopicRouter['image']
+}
+
 export class GroupService implements CoordinatorServiceLifecycle {
   readonly #routes: TopicRouter
+  readonly #losses = new LossObserver()
   readonly #hasLease: () => boolean
   readonly #fetchPath: FetchSessionDependencies
   readonly #timers: Timers
@@ -169,6 +178,8 @@ export class GroupService implements CoordinatorServiceLifecycle {
   topicChanged(topic: string): void {
     if (topic === GROUPS_TOPIC) this.coordinators.syncWithMetadata()
     else for (const coordinator of this.coordinators.all()) coordinator.refreshSubscribers(topic)
+    // A group without members may also have offsets that a data loss has made invalid.
+    if (this.#losses.hasNewLoss(this.#routes.image.topicNamed(topic))) this.topicRemoved()
   }
 
   /**
@@ -274,12 +285,13 @@ export class GroupService implements CoordinatorServiceLifecycle {
    * whose fetch session starts at the committed offset of each assigned partition. The caller must end the poll.
    */
   async poll(request: GroupPollRequest, isUncommitted = false): Promise<MemberPoll | GroupServiceRefusal> {
+    const { image } = this.#routes
     const reply = await this.submitPoll(request)
     if (reply.kind !== 'polled') return reply
     const coordinator = this.coordinators.localCoordinator(request.group)
     if (coordinator === null) return this.coordinators.refusalOf(request.group)
     const watcher = coordinator.watch(reply, reply.undecided)
-    return this.openPoll(reply, watcher, this, { isUncommitted, isParked: request.waitMs > 0 })
+    return this.openPoll(reply, watcher, this, { isUncommitted, isParked: request.waitMs > 0, image })
   }
 
   /** Runs the coordinator's part of a poll. Resolves to the membership and the position in each assigned partition. */
@@ -303,15 +315,16 @@ export class GroupService implements CoordinatorServiceLifecycle {
     polled: GroupPollReply,
     watcher: PollWatcher,
     coordinator: MemberPollDependencies,
-    { isUncommitted, isParked }: { isUncommitted: boolean; isParked: boolean },
+    { isUncommitted, isParked, image = this.#routes.image }: OpenPollOptions,
   ): Promise<MemberPoll | GroupServiceRefusal> {
-    const assigned = await this.#openPositions(polled, coordinator, isUncommitted)
+    const losses = new PollLossCheck(image, this.#routes)
+    const assigned = await this.#openPositions(polled, coordinator, isUncommitted, losses)
     if (!('positions' in assigned)) {
       watcher.end()
       return assigned
     }
     const session = new FetchSession(this.#fetchPath, assigned.positions, [], false, watcher.waitList)
-    return new MemberPoll(coordinator, polled, watcher, session, isParked)
+    return new MemberPoll(coordinator, polled, watcher, session, isParked, losses)
   }
 
   /**
@@ -338,12 +351,14 @@ export class GroupService implements CoordinatorServiceLifecycle {
     polled: GroupPollReply,
     coordinator: MemberPollDependencies,
     isUncommitted: boolean,
+    losses: PollLossCheck,
   ): Promise<AssignedFetchPositions | GroupServiceRefusal> {
     const assigned = await openAssignedPositions(this.#fetchPath, polled, isUncommitted)
     if (!('positions' in assigned) || assigned.cut.length === 0) return assigned
     const { group, member } = polled
     const { member: name, generation } = member
-    const reply = await coordinator.commit({ group, member: name, generation, offsets: assigned.cut })
+    const offsets = assigned.cut.filter(({ topicId, partition }) => !losses.isUnsafe(topicId, partition))
+    const reply = await coordinator.commit({ group, member: name, generation, offsets })
     return reply.kind === 'committed' ? assigned : reply
   }
 

@@ -9,6 +9,7 @@ import type { FetchPosition } from '../contracts/index.ts'
 import type { FetchSession } from '../fetch/index.ts'
 import type { GroupServiceRefusal, MembershipResult, OffsetCommitRequest } from './requests.ts'
 import type { MembershipWatcher } from './group-coordinator.ts'
+import type { PollLossCheck } from './poll-loss-check.ts'
 import { leaderEpochBeforeOffset, type GroupPollReply } from './fetch-positions.ts'
 
 /** The group operations that a poll depends on. */
@@ -36,6 +37,7 @@ export class MemberPoll {
   readonly tags: ReadonlySet<string> | null
   readonly #host: MemberPollDependencies
   readonly #watcher: PollWatcher
+  readonly #losses: PollLossCheck
   /** Whether the request may wait for records. If so, the member's session timer restarts when the response is sent. */
   readonly #isParked: boolean
   /** The offset at which the fetch session started in each partition. */
@@ -47,7 +49,9 @@ export class MemberPoll {
     watcher: PollWatcher,
     session: FetchSession,
     isParked: boolean,
+    losses: PollLossCheck,
   ) {
+    this.#losses = losses
     this.#host = host
     this.membership = polled
     this.undecided = refusalOf(polled)
@@ -81,11 +85,12 @@ export class MemberPoll {
   }
 
   /**
-   * Whether the membership has changed since the poll started. If so, the response must contain no records, only the
-   * new membership that `end` returns.
+   * Whether the membership has changed since the poll started, or a partition has resumed after a data loss. If so, the
+   * response must contain no records, only the new membership that `end` returns.
    */
   get isChanged(): boolean {
-    return this.#watcher.isChanged
+    const hasResumed = ({ topic, reader }: FetchPosition): boolean => this.#losses.hasResumed(topic.id, reader.partition)
+    return this.#watcher.isChanged || this.session.positions.some(hasResumed)
   }
 
   /**
@@ -94,6 +99,12 @@ export class MemberPoll {
    * sent.
    */
   async prepareToSend(): Promise<MembershipResult> {
+    const isUnsafe = (one: FetchPosition, i: number): boolean =>
+      this.#hasMoved(one, i) && this.#losses.isUnsafe(one.topic.id, one.reader.partition)
+    if (this.session.positions.some(isUnsafe)) {
+      await this.end()
+      return { kind: 'unreadable', refusal: { kind: 'loading' } }
+    }
     const refusal = this.membership.settings.delivery === 'at-most-once' ? await this.#claimSent() : null
     return refusal ?? this.end()
   }

@@ -323,8 +323,8 @@ export const HEALTH_FINDING_CATALOGUE = {
     severity: 'warning',
     scope: 'queue',
     means:
-      'Within the last hour, retention or a trim deleted records from a topic before a queue had processed them. ' +
-      'The queue will never deliver these records.',
+      'Within the last hour, retention, a trim or an accepted data loss removed records from a topic before a queue ' +
+      'had processed them. The queue will never deliver these records.',
     doNext:
       'Run `naru queue describe TOPIC QUEUE` to see the backlog and whether the queue is paused or limited. Start ' +
       'more workers or increase the retention of the topic. Produce the lost records again if they are still needed.',

@@ -1,5 +1,6 @@
 // Cluster-wide health findings, which any broker can derive from its metadata image.
 
+import { isResuming } from '../base/index.ts'
 import { type ClusterImage, partitionHealth, type PartitionHealth, type PartitionImage } from '../cluster/index.ts'
 import type { Broker } from '../broker/index.ts'
 import type { HealthFindingCode } from './catalogue.ts'
@@ -16,6 +17,10 @@ const HEALTH_DESCRIPTIONS: Readonly<Record<Exclude<PartitionHealth, 'ok'>, strin
   'under-min-isr': 'too few in-sync replicas to accept writes with acks=all',
   'under-replicated': 'out-of-sync replicas',
 }
+
+const RESUMING_NOTE =
+  '. A leader was elected with data loss, but has not resumed yet. If the topic is archived, the leader needs the ' +
+  'archive storage and the topic __archive to find the end of the archive'
 
 /**
  * Reports a missing controller, fenced brokers and unhealthy partitions. `controller` is null if this broker knows of
@@ -62,7 +67,9 @@ async function partitionFindings(broker: Broker, image: ClusterImage): Promise<H
       const numbers = partitions.map(({ partition }) => partition)
       const waitingForBrokers = awaitedBrokers(partitions)
       const waiting = waitingForBrokers.length === 0 ? '' : ` (waiting for ${formatBrokers(waitingForBrokers)})`
-      const what = `Topic ${topic} has ${HEALTH_DESCRIPTIONS[health]} in ${formatPartitionList(numbers)}${waiting}`
+      const isRecovering = partitions.some(({ leader, losses }) => leader !== null && isResuming(losses))
+      const resuming = isRecovering ? RESUMING_NOTE : ''
+      const what = `Topic ${topic} has ${HEALTH_DESCRIPTIONS[health]} in ${formatPartitionList(numbers)}${waiting}${resuming}`
       const subject = { topic, partitions: numbers.slice(0, FINDING_PARTITIONS_MAX) }
       findings.push({ code, subject, what, waitingForBrokers })
     }

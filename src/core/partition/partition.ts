@@ -270,6 +270,21 @@ export class Partition extends ReadablePartition implements LogListener {
     if (start > this.#trimWaiters.value) this.#trimWaiters.advance(start)
   }
 
+  /** Discards the log and restarts it at `offset`. Only a leader that serves no requests may call this. */
+  restartAt(offset: number): Promise<void> {
+    const resetting = this.keeper.truncate(0, async () => {
+      await this.log.resetTo(offset)
+      this.#onLogReset()
+      this.#synced = new HighWatermark(offset)
+    })
+    return this.#truncations.run(() => resetting)
+  }
+
+  /** Resolves when all appended batches are synced to the local disk, regardless of the `flush` setting. */
+  syncAll(): Promise<void> {
+    return this.log.synced(this.log.endOffset)
+  }
+
   // --- follower role -------------------------------------------------------------------------------------------------
 
   /**

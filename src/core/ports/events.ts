@@ -409,6 +409,16 @@ export const LOG_EVENT_CATALOGUE = {
       'field gives the first offset that may be affected. Produce the lost records again.',
     'topic partition lostFrom',
   ),
+  'partition-resumed': info(
+    'A partition accepts requests again after an operator accepted data loss. New records begin at `offset`, and ' +
+      'queues and consumer groups continue there. Acknowledged records may be missing from `lostFrom` on.',
+    'topic partition offset lostFrom',
+  ),
+  'archive-reindexed': warn(
+    'After a recovery, the archive storage contained objects of a partition that the cluster no longer listed. Their ' +
+      'records are readable again.',
+    'topicId partition objects',
+  ),
   'partition-stale-epoch': error(
     'The log of a partition contains a higher leader epoch than the cluster metadata has for that partition, so ' +
       'this broker does not serve the partition. Either recent changes to the cluster metadata were lost, or the partition ' +

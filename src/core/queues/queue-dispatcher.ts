@@ -57,6 +57,8 @@ export class QueueDispatcher {
   #receivers: Receiver[] = []
   readonly #waitList = new FetchWaitList()
   #source: QueueRecordPrefetcher | null = null
+  /** The value of `queue.rewinds` at the start of the current round. */
+  #roundRewinds = 0
   #isRunning = false
 
   constructor(
@@ -138,8 +140,9 @@ export class QueueDispatcher {
       const known = await this.#coordinator.submit({ kind: 'describe', ...this.#name })
       return known.kind === 'described' ? null : (known as QueueServiceRefusal)
     }
-    // A recreated or reloaded queue may have different positions, so reopen the prefetcher.
-    if (this.#source?.queue !== queue) this.close()
+    // A recreated, reloaded or rewound queue may have different positions, so reopen the prefetcher.
+    if (this.#source?.queue !== queue || this.#source.rewinds !== queue.rewinds) this.close()
+    this.#roundRewinds = queue.rewinds
     const source = this.#source ?? (await QueueRecordPrefetcher.open(queue, this.#context, this.#waitList))
     if (!(source instanceof QueueRecordPrefetcher)) return { kind: 'unreadable', refusal: source }
     this.#source = source
@@ -173,6 +176,7 @@ export class QueueDispatcher {
     // Store the offset that follows the skipped records as the queue's position, so that those records count as
     // processed.
     await Promise.all(source.takeSkipped().map((skipped) => this.#propose(queue, skipped, settings.leaseMs, false)))
+    if (queue.rewinds !== this.#roundRewinds) return null
     return this.#source === source
       ? this.#park(source, resumed === 'failed')
       : this.#parkUntilAllowed(this.#context.timers.nowMs() + REOPEN_DELAY_MS)
@@ -255,6 +259,8 @@ export class QueueDispatcher {
     leaseMs: number,
     isDone: boolean,
   ): Promise<LeasedPartitionRecords | QueueServiceRefusal | null> {
+    // The records were read before a rewind, so other records may have their offsets now.
+    if (queue.rewinds !== this.#roundRewinds) return null
     const lease = buildLeaseId(queue, partition, generateLeaseId(this.#context.random))
     const leasedUntil = this.#context.clock.now() + leaseMs
     const taking = { partition, lease, leaseMs, isDone, recordsMax, redeliveries, gone, expired, next, logStartOffset }

@@ -62,6 +62,8 @@ export interface QueueRecordPrefetcherContext {
 export class QueueRecordPrefetcher {
   /** The queue's state. This prefetcher was opened at the positions in that state. */
   readonly queue: QueueState
+  /** The value of `queue.rewinds` when this prefetcher was opened. */
+  readonly rewinds: number
   /** Partitions that deliver no new records because they have reached the limit of unacknowledged records. */
   readonly full = new Set<number>()
   readonly #host: FetchSessionDependencies
@@ -86,7 +88,9 @@ export class QueueRecordPrefetcher {
     { fetchPath, readAhead }: QueueRecordPrefetcherContext,
     session: FetchSession,
     expectedOffsets: Map<number, number>,
+    rewinds: number,
   ) {
+    this.rewinds = rewinds
     this.queue = queue
     this.#readAhead = readAhead
     this.#host = fetchPath
@@ -103,6 +107,7 @@ export class QueueRecordPrefetcher {
     waitList: FetchWaitList,
   ): Promise<QueueRecordPrefetcher | FetchRefusal> {
     const { fetchPath: host } = context
+    const { rewinds } = queue
     const { topicId } = queue.name
     const route = host.route(topicId)
     if (route === null) return { kind: 'loading' }
@@ -120,7 +125,7 @@ export class QueueRecordPrefetcher {
     }
     const session = new FetchSession(host, positions, [route], true, waitList)
     session.includesExpired = true
-    return new QueueRecordPrefetcher(queue, context, session, expectedOffsets)
+    return new QueueRecordPrefetcher(queue, context, session, expectedOffsets, rewinds)
   }
 
   /**

@@ -7,6 +7,9 @@ import type { TopicRouter } from '../replicas/index.ts'
 export function createQueueTopicLookup(routes: TopicRouter): QueueTopicLookup {
   return {
     isDeleted: (topicId) => routes.image.isDeleted(topicId),
+    losses: (topicId, partition) => routes.image.losses(topicId, partition),
+    partitionsWithLosses: (topicId) =>
+      (routes.image.topicById(topicId)?.partitions ?? []).flatMap(({ partition, losses }) => (losses ? [partition] : [])),
     isRemoved(topicId, partition) {
       const topic = routes.image.topicById(topicId)
       return (

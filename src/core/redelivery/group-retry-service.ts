@@ -3,7 +3,7 @@
 // A record is copied exactly once, even if the request is repeated. A member therefore requests the copy first and then
 // commits past the record.
 
-import type { TopicId } from '../base/index.ts'
+import { lossEpochOf, type TopicId } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
 import { readRecordHeader, type RecordFieldSpans } from '../record/index.ts'
 import {
@@ -150,7 +150,10 @@ export class GroupRetryService {
       const delayMs = to.topic === retryTopicsOf(group).retry ? request.delayMs : 0
       return { topic: to.topic, headers: headersOf(request, location, record, to.attempts), delayMs }
     }
-    const key = `retry/${group}${begunAt === null ? '' : `@${begunAt}`}/${topicId}/${partition}/${offset}`
+    // After a data loss, another record can have the offset of one that was already retried.
+    const lossEpoch = lossEpochOf(this.#context.routes.image.losses(topicId, partition), offset)
+    const source = `${topicId}/${partition}/${offset}${lossEpoch === 0 ? '' : `@${lossEpoch}`}`
+    const key = `retry/${group}${begunAt === null ? '' : `@${begunAt}`}/${source}`
     const resultOf = (): string => JSON.stringify(to)
     const copy = { topicId, partition, offsets: [offset], key, isKept: false, copyOf, resultOf }
     for (;;) {

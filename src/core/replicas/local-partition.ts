@@ -2,7 +2,7 @@
 // the leader, the produce and fetch paths access the partition through a `Replica`. A new `Replica` is created each
 // time the broker becomes the leader.
 
-import type { TopicId } from '../base/index.ts'
+import { isResuming, lossEpochOf, type TopicId } from '../base/index.ts'
 import {
   isEligibleReplica,
   isLastEligibleReplica,
@@ -76,6 +76,8 @@ export class LocalPartition {
    * See `isComparingLogs`.
    */
   comparisonChecks = 0
+  /** The high watermark from before this replica began to lead after a data loss. Null unless it is resuming. */
+  committedBeforeLoss: number | null = null
   /** The maximum lag of an in-sync follower. */
   lagBounds: ReplicaLagLimits = { lagMsMax: Infinity, lagMessagesMax: -1 }
   readonly live: Partition
@@ -157,6 +159,11 @@ export class LocalPartition {
     return (this.#mayLackTail || this.isUnverified) && (this.live.inSync?.hasFollowers ?? false)
   }
 
+  /** Whether data loss was accepted and the leader serves no requests until it has reported where the log resumes. */
+  get isResuming(): boolean {
+    return isResuming(this.image?.losses)
+  }
+
   /**
    * Whether the end of the log may be missing because of a power loss or recovery. It becomes false once the replica is
    * in sync again.
@@ -220,8 +227,11 @@ export class LocalPartition {
     const isSame = this.image?.leader === image.leader && this.#role !== null && isSameRole(this.#role, as)
     this.image = image
     if (this.live.leaderEpoch !== image.leaderEpoch) this.comparisonChecks = 0
+    this.committedBeforeLoss = this.isResuming ? (this.committedBeforeLoss ?? this.live.highWatermark) : null
     if (isSame) return this.#updateFollowerReplica(topic)
     this.#role = null
+    // Readers and coordinators must not carry their state across a loss, even if this broker remains the leader.
+    if (this.isResuming || this.replica?.lossEpoch !== lossEpochOf(image.losses)) this.#stopLeading('lead-ended')
     if (as.kind === 'follower') {
       this.#stopLeading('lead-ended')
       if (this.live.becomeFollower(as.leaderEpoch, image.lossAcceptedEpoch) === 'follows') this.#role = as
@@ -329,6 +339,7 @@ export class LocalPartition {
   }
 
   #startLeading(): void {
+    if (this.isResuming) return
     this.replica ??= new Replica(this.topic, this.partition, this.live, this.#context)
     this.#updateReaderState()
   }

@@ -1,8 +1,8 @@
 // The leader replica of a partition, as used by the produce and fetch paths. Requests may keep a reference after
 // leadership has ended. They detect that through `removal` and through the result of each append.
 
-import { isInternalName, isBugInjected, type TopicId, type BorrowedBytesCallback } from '../base/index.ts'
-import type { TopicImage } from '../cluster/index.ts'
+import { isInternalName, isBugInjected, lossEpochOf, type TopicId, type BorrowedBytesCallback } from '../base/index.ts'
+import { findPartition, type TopicImage } from '../cluster/index.ts'
 import type {
   AppendSuccess,
   AppendRefusal,
@@ -61,11 +61,14 @@ export class Replica extends ReadableReplica implements PartitionWriter {
   /** The archived part of the partition. Null if nothing is archived and archiving is disabled. */
   archive: ArchiveTier | null = null
   readonly isInternal: boolean
+  /** The epoch of the partition's latest accepted data loss, or 0 if there has been none. */
+  readonly lossEpoch: number
   readonly #topicMetrics: TopicThroughputMetrics
 
   constructor(topic: TopicImage, partition: number, live: Partition, context: ReplicaContext) {
     super(topic, partition, live, context.nodeId)
     this.isInternal = isInternalName(topic.name)
+    this.lossEpoch = lossEpochOf(findPartition(topic, partition)?.losses)
     this.#context = context
     this.#topicMetrics = context.traffic.topic(topic.name)
     live.hasOlderArchived = () => this.archive?.mayAdjoin ?? false

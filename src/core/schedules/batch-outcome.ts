@@ -30,6 +30,8 @@ export function classifyAppendResult(offered: PartitionAppendResult, sequence: n
       const isBehind = (result.expectedSequence - sequence + SEQUENCE_MODULUS) % SEQUENCE_MODULUS < SEQUENCE_MODULUS / 2
       return isBehind ? { kind: 'kept', baseOffset: null } : { kind: 'forgotten' }
     }
+    // A partition knows a later producer epoch only if `__schedules` has lost records.
+    case 'producer-fenced':
     case 'producer-unknown':
       return { kind: 'forgotten' }
     case 'retiring':

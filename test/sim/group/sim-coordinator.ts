@@ -63,6 +63,10 @@ class SimTopics implements GroupTopicLookup {
     return this.endOffset(topicId, partition) !== null
   }
 
+  losses(): readonly never[] {
+    return []
+  }
+
   leaderEpochBefore(): null {
     return null
   }

@@ -108,9 +108,12 @@ export class ArchiveMachine implements StateMachine<ArchiveCommand, ArchiveRecor
     if (nextOffset !== baseOffset) return replyOnly({ kind: 'not-next', nextOffset })
     const upload = { baseOffset, attempt, startedAt: now }
     const startOffset = parts.length === 0 ? baseOffset : record!.startOffset
+    // An object that is registered again after a recovery may have been given up as an abandoned upload.
+    const object = formatArchivedObjectName(command, baseOffset, attempt)
     return {
       records: [
         { kind: 'log', topicId, partition, startOffset, leaderEpoch, upload },
+        ...(this.#dead.has(object) ? [{ kind: 'dead-removed', object } as const] : []),
         ...abandonedUploadRecords(command, record?.upload ?? null, now),
       ],
       reply: { kind: 'upload-begun' },

@@ -3,6 +3,7 @@
 
 import type { ClusterImage, PartitionImage } from '../image.ts'
 import { replicasChangedRecord } from '../placement/alter-partition.ts'
+import { withAcceptedLoss } from '../placement/data-loss.ts'
 import { isEligibleReplica } from '../placement/in-sync.ts'
 import type { ClusterRecord } from '../records.ts'
 
@@ -50,7 +51,8 @@ export function* singleBrokerRecoveryRecords(image: ClusterImage, survivor: numb
   yield { kind: 'epochs-drawn', nextEpoch: epoch + 1 }
   for (const topic of image.topics()) {
     for (const partition of topic.partitions) {
-      yield replicasChangedRecord(topic.id, {
+      // Even an in-sync replica lacks the records that the other brokers accepted after this broker stopped.
+      const alone = withAcceptedLoss(image, {
         ...partition,
         replicas: [survivor],
         adding: [],
@@ -62,6 +64,7 @@ export function* singleBrokerRecoveryRecords(image: ClusterImage, survivor: numb
         leaderEpoch: epoch,
         partitionEpoch: epoch,
       })
+      yield replicasChangedRecord(topic.id, alone)
     }
   }
   for (const { nodeId, drains } of image.brokers()) {

@@ -5,7 +5,7 @@
 // so they still have every committed record and may be elected if `isr` is empty. Only an operator can elect any other
 // replica (KIP-966). Every function here is pure and idempotent, as records are.
 
-import { isBugInjected } from '../../base/index.ts'
+import { isBugInjected, isResuming } from '../../base/index.ts'
 import type { PartitionImage, TopicImage } from '../image.ts'
 import { TOPIC_SETTINGS } from '../topic-config.ts'
 
@@ -49,7 +49,7 @@ export type PartitionHealth = 'ok' | 'under-replicated' | 'under-min-isr' | 'off
  */
 export function partitionHealth(topic: Pick<TopicImage, 'config'>, partition: PartitionImage): PartitionHealth {
   const { leader, isr, replicas, adding } = partition
-  if (leader === null) return 'offline'
+  if (leader === null || isResuming(partition.losses)) return 'offline'
   if (isr.length < minInSyncReplicas(topic, partition)) return 'under-min-isr'
   return replicas.some((nodeId) => !isr.includes(nodeId) && !adding.includes(nodeId)) ? 'under-replicated' : 'ok'
 }

@@ -28,6 +28,8 @@ export interface CommittedOffset {
   readonly partition: number
   readonly nextOffset: number
   readonly leaderEpoch: number | null
+  /** For an offset without a leader epoch, the epoch of the latest data loss before the commit. Absent if there is none. */
+  readonly lossEpoch?: number | undefined
   readonly metadata: string | null
   readonly committedAt: number
 }
@@ -49,6 +51,7 @@ export interface PendingOffset {
   readonly partition: number
   readonly nextOffset: number
   readonly leaderEpoch: number | null
+  readonly lossEpoch?: number | undefined
   readonly metadata: string | null
   readonly heldAt: number
   /**

@@ -225,7 +225,7 @@ function decideKnown(
     case 'commit':
       return decideCommit(group, command, now, context)
     case 'settle':
-      return decideResolvePendingOffsets(group, command, now)
+      return decideResolvePendingOffsets(group, command, now, context)
     case 'claim-offsets':
       return decideClaimOffsets(group, command, now, context)
     case 'put-plan':

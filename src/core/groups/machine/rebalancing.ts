@@ -11,6 +11,7 @@ import {
   groupRecordOf,
   rejectGroupCommand,
 } from './commands/decision.ts'
+import { rewindCommittedOffsets } from './commands/rewinding.ts'
 import { scheduleGroupRefresh, renewSessionTimers } from './state/timers.ts'
 import type { ConsumerGroupState } from './state/group.ts'
 import { groupLeaderOf } from './state/build-views.ts'
@@ -20,10 +21,11 @@ import { validateAssignmentPlan } from './assign/plan.ts'
 /** Reconciles the group with the topic metadata and applies any changes that an earlier decision deferred. */
 export function decideRefreshGroup(group: ConsumerGroupState, context: GroupDecisionContext): GroupDecision {
   const removed = tombstonesForDeletedTopics(group, context)
+  const records = removed.length > 0 ? removed : rewindCommittedOffsets(group, context.topics)
   const reply = { kind: 'refreshed' } as const
-  if (removed.length > 0) {
-    // The tombstones may fill an entire batch, so leave the rebalance to the next decision.
-    return { records: removed, reply, timers: [scheduleGroupRefresh(group.name)] }
+  if (records.length > 0) {
+    // These records may fill an entire batch, so leave the rebalance to the next decision.
+    return { records, reply, timers: [scheduleGroupRefresh(group.name)] }
   }
   const draft = createGroupChangeSet(group, context)
   const { epoch, plannedEpoch, isCut, settings } = groupRecordOf(group)

@@ -1,7 +1,7 @@
 // The state machine for all queues in one partition of `__queues`. Each record holds the full state of its key and
 // applies independently, so replaying a compacted log produces the same queues.
 
-import { type TopicId, unreachable } from '../../base/index.ts'
+import { lossEpochField, lossEpochOf, type PartitionLoss, type TopicId, unreachable } from '../../base/index.ts'
 import { type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
 import type { QueueCommand, QueueId, QueueReply, QueueView } from './commands.ts'
 import { type QueueDecision, rejectQueueCommand } from './decision.ts'
@@ -14,6 +14,7 @@ import {
 } from './lifecycle.ts'
 import { QueueState } from './queue.ts'
 import { queuePositionRecord, type QueueRecord } from './records.ts'
+import { needsRewind, rewindPartition } from './rewinding.ts'
 import { ZERO_QUEUE_TOTALS } from './totals.ts'
 import {
   decideDeadLetterCopied,
@@ -42,6 +43,9 @@ export interface QueueTopicLookup {
   isDeleted(topicId: TopicId): boolean
   /** Whether the partition existed and has been removed. */
   isRemoved(topicId: TopicId, partition: number): boolean
+  /** Returns the data losses that an operator has accepted in the partition. */
+  losses(topicId: TopicId, partition: number): readonly PartitionLoss[]
+  partitionsWithLosses(topicId: TopicId): readonly number[]
 }
 
 const NONE: readonly string[] = []
@@ -112,9 +116,35 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   }
 
   decide(command: QueueCommand, now: number): QueueDecision {
-    if (command.kind === 'refresh') return this.#decideRefresh()
+    if (command.kind === 'refresh') return this.#decideRefresh(now)
     if (command.kind === 'list') return { records: [], reply: { kind: 'listed', views: this.views(command.topicId) } }
     const queue = this.#queues.get(queueKey(command)) ?? new QueueState(command)
+    const readsTopic = queue.record !== null && (command.kind === 'take' || command.kind === 'resume-key')
+    const rewind = readsTopic ? this.#decideRewind(queue, command.partition, { kind: 'moved' }, now) : null
+    return rewind ?? this.#withLossEpochs(queue, this.#decideFor(queue, command, now))
+  }
+
+  /** Rewinds the queue in one partition. Returns null if the queue has accounted for every data loss there. */
+  #decideRewind(queue: QueueState, partition: number, reply: QueueReply, now: number): QueueDecision | null {
+    const losses = this.#options.topics.losses(queue.name.topicId, partition)
+    if (!needsRewind(queue, partition, losses)) return null
+    const { records, lostCount } = rewindPartition(queue, partition, losses)
+    return this.#withTotals(queue, { records, reply, counts: { lost: lostCount } }, now)
+  }
+
+  /** Adds `lossEpoch` to the positions that a decision stores. A first position refers to the partition's current log. */
+  #withLossEpochs(queue: QueueState, decision: QueueDecision): QueueDecision {
+    const stamp = (record: QueueRecord): QueueRecord => {
+      if (record.kind !== 'place') return record
+      const { topicId, partition } = record
+      const known = queue.partitions.get(partition)?.lossEpoch
+      const field = lossEpochField(known ?? lossEpochOf(this.#options.topics.losses(topicId, partition)))
+      return field === null ? record : { ...record, ...field }
+    }
+    return { ...decision, records: decision.records.map(stamp) }
+  }
+
+  #decideFor(queue: QueueState, command: Extract<QueueCommand, QueueId>, now: number): QueueDecision {
     const { queueCount, supportsControls } = this.#options
     if (command.kind === 'put-queue') return decidePutQueue(queue, command, now, queueCount, supportsControls())
     if (command.kind === 'delete-queue' && !queue.hasNoState) {
@@ -197,6 +227,10 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         const partition = queue.partition(record.partition)
         partition.nextOffset = record.nextOffset
         partition.deferred = record.deferred ?? []
+        if (partition.lossEpoch === (record.lossEpoch ?? 0)) return NO_TIMERS
+        partition.lossEpoch = record.lossEpoch ?? 0
+        queue.rewinds++
+        this.#woken.add(queueKey(record))
         return NO_TIMERS
       }
       case 'place-removed':
@@ -244,8 +278,9 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     for (const { name, record, totals, partitions } of this.#queues.values()) {
       if (record !== null) records.push(record)
       if (totals !== null) records.push({ kind: 'totals', ...name, totals })
-      for (const { partition, nextOffset, deferred, blocks } of partitions.values()) {
-        if (nextOffset !== null) records.push(queuePositionRecord(name, partition, nextOffset, deferred))
+      for (const { partition, nextOffset, deferred, lossEpoch, blocks } of partitions.values()) {
+        if (nextOffset !== null)
+          records.push({ ...queuePositionRecord(name, partition, nextOffset, deferred), ...lossEpochField(lossEpoch) })
         for (const { block, runs } of blocks.values()) records.push({ kind: 'block', ...name, partition, block, runs })
       }
     }
@@ -263,8 +298,9 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
 
   /**
    * Removes the queues of deleted topics, the state of removed partitions, and the remains of interrupted deletions.
+   * Then rewinds the queues whose topics have lost data.
    */
-  #decideRefresh(): QueueDecision {
+  #decideRefresh(now: number): QueueDecision {
     const { topics } = this.#options
     const records: QueueRecord[] = []
     for (const queue of this.#queues.values()) {
@@ -278,7 +314,21 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       )
       if (records.length > TOMBSTONES_PER_REFRESH_MAX) break
     }
-    return { records, reply: { kind: 'refreshed', isMore: records.length > TOMBSTONES_PER_REFRESH_MAX } }
+    const rewind = this.#decideNextRewind(now)
+    if (rewind !== null && records.length === 0) return rewind
+    const isMore = rewind !== null || records.length > TOMBSTONES_PER_REFRESH_MAX
+    return { records, reply: { kind: 'refreshed', isMore } }
+  }
+
+  #decideNextRewind(now: number): QueueDecision | null {
+    for (const queue of this.#queues.values()) {
+      if (queue.record === null) continue
+      for (const partition of this.#options.topics.partitionsWithLosses(queue.name.topicId)) {
+        const rewind = this.#decideRewind(queue, partition, { kind: 'refreshed', isMore: true }, now)
+        if (rewind !== null) return rewind
+      }
+    }
+    return null
   }
 }
 

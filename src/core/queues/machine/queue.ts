@@ -35,6 +35,8 @@ export class QueueState {
    * in those blocks.
    */
   readonly timers = new Map<string, Set<UnacknowledgedOffsetBlock>>()
+  /** Increases with each rewind after a data loss. Records that were read before a rewind must be discarded. */
+  rewinds = 0
 
   constructor({ topicId, queue }: QueueId) {
     this.name = { topicId, queue }
@@ -64,6 +66,7 @@ export class QueueState {
     const partition = this.partition(number)
     partition.nextOffset = null
     partition.deferred = []
+    partition.lossEpoch = 0
     if (partition.hasNoState) this.partitions.delete(number)
   }
 
@@ -246,6 +249,8 @@ export class QueuePartition {
    * state is stored for those records.
    */
   deferred: readonly DeferredKey[] = []
+  /** The epoch of the latest data loss for which the queue has been rewound, or 0 if there has been none. */
+  lossEpoch = 0
   readonly blocks = new Map<number, UnacknowledgedOffsetBlock>()
   readonly unacknowledgedCounts: Counts = { ready: 0, leased: 0, waiting: 0, dead: 0 }
 

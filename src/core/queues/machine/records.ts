@@ -94,7 +94,12 @@ const DEFERRED_KEY_SCHEMA = {
 /** A key with a long backlog. The queue skips its records for now and reads them again when they can be delivered. */
 export type DeferredKey = Infer<typeof DEFERRED_KEY_SCHEMA>
 
-const POSITION_SCHEMA = { nextOffset: isCount, deferred: optional(listOf(strictObject(DEFERRED_KEY_SCHEMA))) }
+const POSITION_SCHEMA = {
+  nextOffset: isCount,
+  deferred: optional(listOf(strictObject(DEFERRED_KEY_SCHEMA))),
+  /** The epoch of the latest data loss for which the queue has been rewound. Stored from feature level 7 on. */
+  lossEpoch: optional(isCount),
+}
 
 export interface QueuePositionRecord extends QueueId, Infer<typeof POSITION_SCHEMA> {
   readonly kind: 'place'
@@ -214,8 +219,10 @@ function valueOf(record: QueueRecord): Uint8Array | null {
       const { settings, createdAt, pushCredentials } = record
       return encoder.encode(JSON.stringify({ settings: storedQueueSettings(settings), createdAt, pushCredentials }))
     }
-    case 'place':
-      return encoder.encode(JSON.stringify({ nextOffset: record.nextOffset, deferred: record.deferred }))
+    case 'place': {
+      const { nextOffset, deferred, lossEpoch } = record
+      return encoder.encode(JSON.stringify({ nextOffset, deferred, lossEpoch }))
+    }
     case 'block':
       return encoder.encode(JSON.stringify({ runs: record.runs }))
   }

@@ -22,7 +22,7 @@ import { NO_DELAY, ScheduledRecordChunk } from './scheduled-record-buffer.ts'
 import { isScheduledRecordValue, decodeScheduledRecord, decodeScheduledRecordMetadata } from './scheduled-record.ts'
 import { decodeSnapshotRecord, encodeSnapshotRecord, type ScheduleSnapshotRecord } from './snapshot-records.ts'
 
-const { isBoolean, isCount, isString, isTopicIdField, listOf, nullable, oneOf, strictObject } = schema
+const { isBoolean, isCount, isString, isTopicIdField, listOf, nullable, oneOf, optional, strictObject } = schema
 
 /** Whether Base64 text from another broker is a scheduled record that this version can deliver. */
 export function isValidBase64ScheduledRecord(text: string): boolean {
@@ -78,6 +78,8 @@ const TARGET_SCHEMA = {
   sequence: isCount,
   /** Log positions of the records that are assigned to this partition but not yet confirmed as delivered. */
   places: listOf(isCount),
+  /** The epoch of the latest data loss in this log before the producer id was first used. Stored from feature level 7 on. */
+  lossEpoch: optional(isCount),
 }
 
 /**

@@ -8,7 +8,7 @@
 // Record data stays in the log. In memory, a record takes one bit and a few bytes in a timing wheel. Taking a record
 // from the wheel is not persisted, so after a load every pending record is on the wheel again.
 
-import { assert, isBugInjected, limits, type TopicId, unreachable } from '../../base/index.ts'
+import { assert, isBugInjected, limits, lossEpochField, type TopicId, unreachable } from '../../base/index.ts'
 import { type StateMachineDecision, type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
 import type {
   CancelScheduledRecordCommand,
@@ -45,6 +45,7 @@ const NAMES_PER_RECORD = 1_000
 
 export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRecord, ScheduleReply, null> {
   readonly #nowMs: number
+  readonly #lossEpoch: number
   readonly #topics = new Map<TopicId, TopicScheduledRecords>()
   readonly #waiting = new LogPositionBitset()
   /** Log positions of the records that are assigned to a target partition but not yet confirmed as delivered. */
@@ -56,8 +57,12 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   readonly crons = new CronScheduleState()
   #producerId: number | null = null
 
-  /** `nowMs` is the wall-clock time. It is used only to optimize the timing wheels. */
-  constructor(nowMs: number) {
+  /**
+   * `nowMs` is the wall-clock time. It is used only to optimize the timing wheels. `lossEpoch` is the epoch of the latest
+   * accepted data loss in this partition of `__schedules`.
+   */
+  constructor(nowMs: number, lossEpoch = 0) {
+    this.#lossEpoch = lossEpoch
     this.#nowMs = nowMs
   }
 
@@ -310,9 +315,10 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     if (before !== undefined && before.places.length > 0) return replyOnly({ kind: 'handing-over', target: before })
     const waiting = positions.filter((position) => this.isWaiting(position))
     if (waiting.length === 0) return replyOnly({ kind: 'nothing' })
-    const producerId = before?.producerId ?? this.#producerId ?? freshProducerId
+    const continued = before !== undefined && this.#isReusable(before) ? before : undefined
+    const producerId = continued?.producerId ?? this.#producerId ?? freshProducerId
     if (producerId === null) return replyOnly({ kind: 'needs-producer-id' })
-    const { producerEpoch, sequence } = before ?? INITIAL_PRODUCER_STATE
+    const { producerEpoch, sequence } = continued ?? INITIAL_PRODUCER_STATE
     const target: DeliveryPartitionRecord = {
       kind: 'target',
       topicId,
@@ -321,6 +327,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
       producerEpoch,
       sequence,
       places: waiting,
+      ...lossEpochField(this.#lossEpoch),
     }
     return { records: [target], reply: { kind: 'handing-over', target } }
   }
@@ -371,7 +378,15 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     this.#unbind(record)
     for (const position of record.places) this.#bound.add(position)
     topic.targets.set(record.partition, record)
-    this.#producerId = record.producerId
+    if (this.#isReusable(record)) this.#producerId = record.producerId
+  }
+
+  /**
+   * Whether a producer id may number more batches. If it predates a data loss, its next sequence numbers may already
+   * have been used, and the target partition would discard the new records as duplicates.
+   */
+  #isReusable({ lossEpoch = 0 }: DeliveryPartitionRecord): boolean {
+    return lossEpoch >= this.#lossEpoch || (NARU_INJECT_BUGS && isBugInjected('reuse-lost-producer'))
   }
 
   #unbind({ topicId, partition }: DeliveryPartitionId): void {

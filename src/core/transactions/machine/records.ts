@@ -69,6 +69,8 @@ const TRANSACTION_SCHEMA = {
   /** The first epoch of the current rate-limiting window, which began at `stretchAt`. See `EPOCHS_PER_STRETCH`. */
   stretchEpoch: isCount,
   stretchAt: isCount,
+  /** The epoch of the latest data loss in this log before the producer id was first used. Stored from feature level 7 on. */
+  lossEpoch: optional(isCount),
 }
 
 /** The stored state of a producer id's latest transaction. */

@@ -12,6 +12,7 @@
 import {
   isBugInjected,
   limits,
+  lossEpochField,
   PersistentMap,
   unreachable,
   type TransactionRefusal,
@@ -41,6 +42,8 @@ export interface TransactionMachineOptions {
   readonly tokenOf: (secret: string, producerId: number, producerEpoch: number) => string
   /** Whether all brokers can read run-length encoded outcomes. See `outcomes.ts`. */
   readonly countsRows: () => boolean
+  /** The epoch of the latest accepted data loss in this partition of `__transactions`, if there has been one. */
+  readonly lossEpoch?: number
 }
 
 /**
@@ -66,6 +69,7 @@ export class TransactionMachine implements StateMachine<
 > {
   readonly #tokenOf: TransactionMachineOptions['tokenOf']
   readonly #countsRows: TransactionMachineOptions['countsRows']
+  readonly #lossEpoch: number
   #transactions: TransactionsByProducerId = PersistentMap.empty()
   /** Producer ids by name and owner. See `nameKey`. */
   readonly #byName = new Map<string, number>()
@@ -80,7 +84,8 @@ export class TransactionMachine implements StateMachine<
   /** Number of transactions that are not complete. */
   #incompleteCount = 0
 
-  constructor({ tokenOf, countsRows }: TransactionMachineOptions) {
+  constructor({ tokenOf, countsRows, lossEpoch = 0 }: TransactionMachineOptions) {
+    this.#lossEpoch = lossEpoch
     this.#tokenOf = tokenOf
     this.#countsRows = countsRows
   }
@@ -142,6 +147,7 @@ export class TransactionMachine implements StateMachine<
         const { producerId, name, owner } = record
         this.#unindex(producerId)
         this.#transactions = this.#transactions.with(String(producerId), record)
+        if (isTransactionComplete(record) && !this.#isReusable(record)) return [timerChangeFor(record)]
         if (name !== null) this.#byName.set(nameKey(name, owner), producerId)
         else if (isTransactionComplete(record)) (isRateLimited(record) ? this.#resting : this.#ready).add(producerId)
         if (!isTransactionComplete(record)) this.#incompleteCount++
@@ -176,6 +182,14 @@ export class TransactionMachine implements StateMachine<
     return [...this.#transactions.values(), ...this.#requests.values()]
   }
 
+  /**
+   * Whether a producer id may begin another transaction. If it predates a data loss, its next epochs may already have
+   * been used, and partitions would confuse the new transaction with a lost one.
+   */
+  #isReusable({ lossEpoch = 0 }: TransactionStateRecord): boolean {
+    return lossEpoch >= this.#lossEpoch || (NARU_INJECT_BUGS && isBugInjected('reuse-lost-producer'))
+  }
+
   /** Removes a producer id from all indexes before its next record is applied. */
   #unindex(producerId: number): void {
     const before = this.#transactions.get(String(producerId))
@@ -205,7 +219,7 @@ export class TransactionMachine implements StateMachine<
       return replyOnly({ kind: 'too-many-transactions', transactionsMax: limits.TRANSACTION_IDS_PER_COORDINATOR_MAX })
     }
     const begun =
-      before === null ? firstTransaction(command, now) : nextTransaction(before, command, now, this.#countsRows())
+      before === null ? firstTransaction(command, now, this.#lossEpoch) : nextTransaction(before, command, now, this.#countsRows())
     if (begun === null) return replyOnly({ kind: 'needs-producer-id' })
     const transaction = addTransactionParticipants(begun, command.partitions, [])
     if ('max' in transaction) return replyOnly(transaction)
@@ -400,6 +414,7 @@ function ended(
 function firstTransaction(
   { name, owner, runner, timeoutMs, fresh, request }: BeginTransactionCommand,
   now: number,
+  lossEpoch: number,
 ): TransactionStateRecord | null {
   if (fresh === null) return null
   return {
@@ -419,6 +434,7 @@ function firstTransaction(
     past: '',
     stretchEpoch: 1,
     stretchAt: now,
+    ...lossEpochField(lossEpoch),
   }
 }
 

@@ -48,6 +48,10 @@ class FakeGroupTopics implements GroupTopicLookup {
     return this.endOffset(id, partition) !== null
   }
 
+  losses(): readonly never[] {
+    return []
+  }
+
   leaderEpochBefore(): null {
     return null
   }

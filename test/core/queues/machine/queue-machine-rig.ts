@@ -169,6 +169,8 @@ export class QueueMachineRig {
     const machine: QueueMachine = new QueueMachine({
       topics: {
         isDeleted: (topicId) => this.deleted.has(topicId),
+        losses: () => [],
+        partitionsWithLosses: () => [],
         isRemoved: (_, partition) => this.removed.has(partition),
       },
       queueCount: () => machine.count,

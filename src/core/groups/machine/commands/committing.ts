@@ -32,6 +32,7 @@ import {
   offsetsPendingRefusal,
   rejectIfTransactionEnded,
 } from './pending.ts'
+import { inCurrentLog } from './rewinding.ts'
 
 /** How long an empty group without offsets is retained, so that its generations are not reused immediately. */
 const UNUSED_GROUP_RETENTION_MS = 60 * 60_000
@@ -89,7 +90,7 @@ export function validateOffsetCommit(
       // Count the stored size, including JSON escapes.
       metadataBytes += encoder.encode(JSON.stringify(metadata)).length
     }
-    records.push({
+    const record: CommittedOffsetRecord = {
       kind: 'offset',
       group: group.name,
       topicId,
@@ -100,7 +101,8 @@ export function validateOffsetCommit(
       leaderEpoch: leaderEpoch ?? context.topics.leaderEpochBefore(topicId, partition, nextOffset),
       metadata,
       committedAt: now,
-    })
+    }
+    records.push(inCurrentLog(record, context.topics))
   }
   if (metadataBytes > limits.COMMIT_METADATA_BYTES_TOTAL_MAX) {
     return { kind: 'metadata-too-large', bytes: metadataBytes, bytesMax: limits.COMMIT_METADATA_BYTES_TOTAL_MAX }
@@ -254,7 +256,7 @@ export function pinEndOffsets(
           : { nextOffset, leaderEpoch: topics.leaderEpochBefore(topicId, partition, nextOffset) }
       if (end === undefined) return { kind: 'topic-opening', group: group.name, topic: name }
       const key = { topicId, partition, ...end, metadata: null, committedAt: now }
-      records.push({ kind: 'offset', group: group.name, ...key })
+      records.push(inCurrentLog({ kind: 'offset', group: group.name, ...key }, topics))
     }
   }
   return { records, isCut: false }

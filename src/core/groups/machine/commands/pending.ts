@@ -2,7 +2,7 @@
 // offset, so the order in which transactions settle does not matter. While an offset is pending, no consumer outside
 // the transaction receives a position for the partition.
 
-import { isBugInjected, limits } from '../../../base/index.ts'
+import { isBugInjected, limits, lossEpochField } from '../../../base/index.ts'
 import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
 import type { GroupRecord, CommittedOffsetRecord, PendingOffsetRecord } from '../state/records.ts'
 import type {
@@ -11,7 +11,8 @@ import type {
   ResolvePendingOffsetsCommand,
   PartitionWithPendingOffset,
 } from '../commands.ts'
-import type { GroupDecision } from './decision.ts'
+import type { GroupDecision, GroupDecisionContext } from './decision.ts'
+import { rewound } from './rewinding.ts'
 
 type TransactionName = Pick<GroupTransaction, 'producerId' | 'producerEpoch'>
 
@@ -95,6 +96,7 @@ export function decideResolvePendingOffsets(
   group: ConsumerGroupState,
   command: ResolvePendingOffsetsCommand,
   now: number,
+  { topics }: GroupDecisionContext,
 ): GroupDecision {
   const { producerId, producerEpoch } = command
   const isCommitted = command.isCommitted || (NARU_INJECT_BUGS && isBugInjected('offsets-applied-on-abort'))
@@ -107,10 +109,11 @@ export function decideResolvePendingOffsets(
       ]
   for (const pending of group.pending.all()) {
     if (!isPendingInTransaction(pending, command)) continue
-    const { topicId, partition, nextOffset, leaderEpoch, metadata } = pending
+    const { topicId, partition, nextOffset, leaderEpoch, lossEpoch = 0, metadata } = rewound(pending, topics)
     const key = { group: group.name, topicId, partition }
     records.push({ kind: 'pending-removed', ...key })
-    if (isCommitted) records.push({ kind: 'offset', ...key, nextOffset, leaderEpoch, metadata, committedAt: now })
+    const offset = { nextOffset, leaderEpoch, ...lossEpochField(lossEpoch), metadata }
+    if (isCommitted) records.push({ kind: 'offset', ...key, ...offset, committedAt: now })
   }
   return { records, reply: { kind: 'settled' } }
 }

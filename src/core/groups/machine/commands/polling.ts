@@ -19,6 +19,7 @@ import {
   rejectGroupCommand,
 } from './decision.ts'
 import { isPendingInTransaction, describePartitionWithPendingOffset } from './pending.ts'
+import { rewound } from './rewinding.ts'
 
 /**
  * Maximum number of offsets that a poll may commit if it also completes a revocation. With more offsets, the revocation
@@ -47,7 +48,7 @@ export function decidePoll(
   const commits = validateOffsetCommit(group, member, further, generation, now, context)
   if (!Array.isArray(commits)) return rejectGroupCommand(commits)
   const polled = (status: Membership): GroupReply => {
-    return { kind: 'polled', ...resolvePositions(group, member, status, commits, command), ...status }
+    return { kind: 'polled', ...resolvePositions(group, member, status, commits, command, context), ...status }
   }
   const timers = renewSessionTimers(member.record, waitMs, true)
   if (!hasReleasedRevokedPartitions(member, generation, owned) || commits.length > COMMITS_WITH_REVOCATION_MAX) {
@@ -67,6 +68,7 @@ function resolvePositions(
   membership: Membership,
   commits: readonly CommittedOffsetRecord[],
   { transaction }: PollCommand,
+  { topics }: GroupDecisionContext,
 ) {
   const fresh = new Map(commits.map((offset) => [`${offset.topicId}/${offset.partition}`, offset]))
   const committedIn = (topicId: TopicId, partition: number): CommittedOffsetRecord | null => {
@@ -83,8 +85,9 @@ function resolvePositions(
         undecided.push(describePartitionWithPendingOffset(pending, member))
         continue
       }
-      const at = isUndecided ? null : pending
-      const { nextOffset = null, leaderEpoch = null } = at ?? committedIn(topicId, partition) ?? {}
+      const at = (isUndecided ? null : pending) ?? committedIn(topicId, partition)
+      // A poll may arrive before the refresh that rewinds the stored offset.
+      const { nextOffset = null, leaderEpoch = null } = at === null ? {} : rewound(at, topics)
       positions.push({ topicId, partition, nextOffset, leaderEpoch })
     }
   }

@@ -97,6 +97,8 @@ export interface MemberStateRecord extends Infer<typeof MEMBER_SCHEMA> {
 const OFFSET_SCHEMA = {
   nextOffset: isCount,
   leaderEpoch: nullable(isCount),
+  /** Stored from feature level 7 on. */
+  lossEpoch: optional(isCount),
   metadata: nullable(isString),
   committedAt: isCount,
 }
@@ -110,6 +112,7 @@ export interface CommittedOffsetRecord extends CommittedOffset {
 const PENDING_SCHEMA = {
   nextOffset: isCount,
   leaderEpoch: nullable(isCount),
+  lossEpoch: optional(isCount),
   metadata: nullable(isString),
   heldAt: isCount,
   since: nullable(isCount),
@@ -172,8 +175,9 @@ export const groupRecordCodec = {
       const partition = Number(fourth)
       if (value === null) return { kind: 'offset-removed', group, topicId, partition }
       // Copy the fields explicitly for speed, because most records read at startup are offsets.
-      const { nextOffset, leaderEpoch, metadata, committedAt } = parseStoredJson(kind, value, OFFSET_SCHEMA)
-      return { kind, group, topicId, partition, nextOffset, leaderEpoch, metadata, committedAt }
+      const { nextOffset, leaderEpoch, lossEpoch, metadata, committedAt } = parseStoredJson(kind, value, OFFSET_SCHEMA)
+      const record = { kind, group, topicId, partition, nextOffset, leaderEpoch, metadata, committedAt } as const
+      return lossEpoch === undefined ? record : { ...record, lossEpoch }
     }
     if (kind === 'pending' && names.length === 4 && isTopicId(third) && /^\d{1,9}$/.test(fourth)) {
       const offsetKey = { group, topicId: third, partition: Number(fourth) }
@@ -222,12 +226,12 @@ function valueOf(record: GroupRecord): Uint8Array | null {
       return encoder.encode(JSON.stringify({ producerEpoch, settledAt }))
     }
     case 'pending': {
-      const { nextOffset, leaderEpoch, metadata, heldAt, since, transaction } = record
-      return encoder.encode(JSON.stringify({ nextOffset, leaderEpoch, metadata, heldAt, since, transaction }))
+      const { nextOffset, leaderEpoch, lossEpoch, metadata, heldAt, since, transaction } = record
+      return encoder.encode(JSON.stringify({ nextOffset, leaderEpoch, lossEpoch, metadata, heldAt, since, transaction }))
     }
     case 'offset': {
-      const { nextOffset, leaderEpoch, metadata, committedAt } = record
-      return encoder.encode(JSON.stringify({ nextOffset, leaderEpoch, metadata, committedAt }))
+      const { nextOffset, leaderEpoch, lossEpoch, metadata, committedAt } = record
+      return encoder.encode(JSON.stringify({ nextOffset, leaderEpoch, lossEpoch, metadata, committedAt }))
     }
     case 'member': {
       const { kind: _, group: _group, member: _member, ...value } = record

@@ -1,7 +1,7 @@
 // The topic information available to group state machines. It is read only while a command is decided and never while a
 // record is applied, so that replaying the log is deterministic.
 
-import type { TopicId } from '../../../base/index.ts'
+import type { PartitionLoss, TopicId } from '../../../base/index.ts'
 
 /** A topic that groups can consume. */
 export interface ConsumableTopic {
@@ -21,6 +21,8 @@ export interface GroupTopicLookup {
    */
   isDeleted(topicId: TopicId): boolean
   hasPartition(topicId: TopicId, partition: number): boolean
+  /** Returns the data losses that an operator has accepted in the partition. */
+  losses(topicId: TopicId, partition: number): readonly PartitionLoss[]
   /** Returns the offset after the last consumable record, or null if it is not known locally. */
   endOffset(topicId: TopicId, partition: number): number | null
   /**

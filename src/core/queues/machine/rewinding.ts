@@ -1,0 +1,52 @@
+// Rewinds a queue after an operator has accepted data loss in its topic. New records reuse the offsets of the lost
+// ones, so the queue must forget all that it knows about those offsets: its position, leases, retries, dead records
+// and deferred keys. A position stores the epoch of the latest loss for which this has been done.
+
+import { firstReusedOffset, lossEpochField, lossEpochOf, type PartitionLoss } from '../../base/index.ts'
+import type { QueueState } from './queue.ts'
+import { OFFSETS_PER_QUEUE_BLOCK, queuePositionRecord, type QueueRecord } from './records.ts'
+
+/** Maximum number of state blocks that one decision rewrites. */
+const BLOCKS_PER_REWIND_MAX = 2_000
+
+export interface QueueRewind {
+  readonly records: QueueRecord[]
+  /** Number of lost records that the queue had read but not finished. */
+  readonly lostCount: number
+}
+
+/** Whether the queue's state in the partition predates one of these losses. */
+export function needsRewind(queue: QueueState, partition: number, losses: readonly PartitionLoss[]): boolean {
+  return (queue.partitions.get(partition)?.lossEpoch ?? 0) < lossEpochOf(losses)
+}
+
+/** Whether the queue's position in the partition lies among offsets that have since been reused. */
+export function hasReadLostRecords(queue: QueueState, partition: number, losses: readonly PartitionLoss[]): boolean {
+  const { nextOffset = null, lossEpoch = 0 } = queue.partitions.get(partition) ?? {}
+  return nextOffset !== null && nextOffset > firstReusedOffset(losses, lossEpoch)
+}
+
+/** Returns the records that rewind one partition. If `needsRewind` is still true afterwards, it must be repeated. */
+export function rewindPartition(queue: QueueState, partition: number, losses: readonly PartitionLoss[]): QueueRewind {
+  const known = queue.partitions.get(partition)
+  const end = firstReusedOffset(losses, known?.lossEpoch ?? 0)
+  const records: QueueRecord[] = []
+  let lostCount = 0
+  for (const { block, runs: all } of known?.blocks.values() ?? []) {
+    if ((block + 1) * OFFSETS_PER_QUEUE_BLOCK <= end) continue
+    const lost = all.reduce((sum, { offset, count }) => sum + Math.max(0, Math.min(count, offset + count - end)), 0)
+    if (lost === 0) continue
+    if (records.length === BLOCKS_PER_REWIND_MAX) return { records, lostCount }
+    lostCount += lost
+    const runs = all
+      .filter(({ offset }) => offset < end)
+      .map((run) => ({ ...run, count: Math.min(run.count, end - run.offset) }))
+    const key = { ...queue.name, partition, block }
+    records.push(runs.length === 0 ? { kind: 'block-removed', ...key } : { kind: 'block', ...key, runs })
+  }
+  const deferred = (known?.deferred ?? []).filter(({ offset }) => offset < end)
+  for (const { offset, count } of known?.deferred ?? []) if (offset >= end) lostCount += count
+  const position = queuePositionRecord(queue.name, partition, Math.min(known?.nextOffset ?? 0, end), deferred)
+  records.push({ ...position, ...lossEpochField(lossEpochOf(losses)) })
+  return { records, lostCount }
+}
