@@ -1,6 +1,7 @@
 // Runs deterministic simulations. The same seed always produces the same history, byte for byte. `--world` selects the
 // system: `raft` (the default) for Raft alone, `quorum` for the brokers' metadata quorum, `cluster` for complete
-// brokers, `backup` for such clusters with backups and restores, or `group` for consumer groups.
+// brokers, `backup` for such clusters with backups and restores, `disaster` for clusters that lose data and are
+// recovered, or `group` for consumer groups.
 //
 //   scripts/sim --seed 17          prints the trace of one seed, then its result
 //   scripts/sim --seeds 1..2000    prints each failing seed, then totals, injected faults and events per second
@@ -20,6 +21,7 @@ import { parseArgs } from 'node:util'
 import { DiskError } from '../src/core/ports/index.ts'
 import { type BackupSimResult, runBackupSim } from '../test/sim/cluster/backup/run.ts'
 import * as cluster from '../test/sim/cluster/cluster.ts'
+import * as disaster from '../test/sim/cluster/disasters.ts'
 import * as group from '../test/sim/group/run.ts'
 import { type BugDetectedBy, bugsDetectedBy } from '../test/sim/injected-bugs.ts'
 import * as quorum from '../test/sim/quorum/quorum.ts'
@@ -96,6 +98,14 @@ const BACKUP: World<BackupSimResult, BugDetectedBy<'backup'>> = {
     return runBackupSim(seed, { ...options, transactions, schedules, queues, push, keys })
   },
   counts: (sum) => `backups ${sum((it) => it.backups)}  restores ${sum((it) => it.restores)}`,
+}
+
+const DISASTER: World<disaster.DisasterSimResult, BugDetectedBy<'disaster'>> = {
+  bugs: bugsDetectedBy('disaster'),
+  run: disaster.runDisasterSim,
+  counts: (sum) =>
+    `events ${sum((it) => it.events)}  records acknowledged ${sum((it) => it.acknowledged)}, ` +
+    `lost with consent ${sum((it) => it.lost)}`,
 }
 
 function exitWithUsageError(why: string): never {
@@ -215,7 +225,7 @@ function runFromArguments<Of extends SimulationOutcome>(world: World<Of>): Promi
   if (values.seed !== undefined && /^\d+$/.test(values.seed)) return runSingleSeed(world, Number(values.seed))
   if (range === null)
     exitWithUsageError(
-      'usage: scripts/sim [--world raft|quorum|cluster|backup|group] --seed N | --seeds A..B [--transactions] [--bug NAME | --search]',
+      'usage: scripts/sim [--world raft|quorum|cluster|backup|disaster|group] --seed N | --seeds A..B [--transactions] [--bug NAME | --search]',
     )
   const [from, to] = [Number(range[1]), Number(range[2])]
   return values.search ? searchForInjectedBugs(world, from, to) : runSeedRange(world, from, to)
@@ -224,7 +234,8 @@ function runFromArguments<Of extends SimulationOutcome>(world: World<Of>): Promi
 if (values.world === 'backup') await runFromArguments(BACKUP)
 if (values.transactions && values.world !== 'cluster') exitWithUsageError('--transactions requires --world cluster')
 if (values.world === 'cluster') await runFromArguments(CLUSTER)
+if (values.world === 'disaster') await runFromArguments(DISASTER)
 if (values.world === 'group') await runFromArguments(GROUP)
 if (values.world === 'quorum') await runFromArguments(QUORUM)
-if (values.world !== 'raft') exitWithUsageError('--world must be one of: raft quorum cluster backup group')
+if (values.world !== 'raft') exitWithUsageError('--world must be one of: raft quorum cluster backup disaster group')
 await runFromArguments(RAFT)

@@ -3,7 +3,7 @@
 // guarantee to clients must hold.
 
 import { drainMicrotasks } from 'bun:jsc'
-import type { InjectedBug } from '../../../src/core/base/index.ts'
+import { type InjectedBug, isClusterIdRecoveredFrom } from '../../../src/core/base/index.ts'
 import { type ClusterImage, NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
 import { BurstSender, createSimClients, type SimBrokerClient, type SimClientContext } from '../broker/clients.ts'
 import { withInjectedBug } from '../injected-bugs.ts'
@@ -153,7 +153,7 @@ export class ClusterSimulation {
       pushSender: this.#push === null ? undefined : (clock) => this.#push!.senderFor(clock),
       brokerOf: (other) => this.brokerOf(other),
       onIdentity: (_, clusterId) => {
-        this.#clusterId ??= clusterId
+        if (this.#clusterId === null || isClusterIdRecoveredFrom(clusterId, this.#clusterId)) this.#clusterId = clusterId
         if (clusterId !== this.#clusterId) this.fail(`broker ${nodeId} belongs to a second cluster, ${clusterId}`)
       },
       note: (_, event, fields) => this.#note(nodeId, event, fields),

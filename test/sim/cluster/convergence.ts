@@ -56,7 +56,7 @@ export class ConvergenceChecker {
   #isWell(topic: TopicImage, one: PartitionImage): boolean {
     const { replicas, isr, leader, removing } = one
     const isGiven = this.#cluster.hasSeen('reassign')
-    const wanted = isGiven ? 1 : Math.min(topic.replicationFactor, this.#cluster.brokers.length)
+    const wanted = isGiven ? 1 : Math.min(one.replicasWanted ?? topic.replicationFactor, this.#cluster.brokers.length)
     if (leader === null || isr.length !== replicas.length || removing.length > 0 || replicas.length < wanted)
       return false
     const lives = this.#livesOf(topic, one)

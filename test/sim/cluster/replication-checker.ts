@@ -62,6 +62,8 @@ export class ReplicationInvariantChecker {
   readonly #committed = new Map<string, number>()
   /** The synced end offsets by broker, keyed by partition. */
   readonly #synced = new Map<string, Map<number, number>>()
+  /** The epoch of the latest data loss that an operator has accepted in each partition. */
+  readonly #lossEpochs = new Map<string, number>()
   #seen = new WeakMap<LocalPartition, ObservedReplicaState>()
 
   constructor(cluster: ClusterSimulation) {
@@ -131,6 +133,12 @@ export class ReplicationInvariantChecker {
     this.#cluster.say(`${nodeId} knows ${name}/${formatPartitionImage(one)}`)
     if (isr.some((member) => !replicas.includes(member)) || (leader !== null && !isr.includes(leader)))
       this.#cluster.fail(`P10: ${place} ${formatPartitionImage(one)}`)
+    const lossEpoch = one.losses?.at(-1)?.epoch ?? 0
+    if (lossEpoch > (this.#lossEpochs.get(`${id}/${partition}`) ?? 0)) {
+      // The operator has given up the committed records. disasters.ts checks which of them may be missing.
+      this.#lossEpochs.set(`${id}/${partition}`, lossEpoch)
+      this.#committed.delete(`${id}/${partition}`)
+    }
     if (leader === null) return
     const term = `${id}/${partition}@${leaderEpoch}`
     const known = this.#leaders.get(term)
@@ -166,7 +174,8 @@ export class ReplicationInvariantChecker {
     seen.syncedEnd = live.syncedEnd
     seen.image = held.image
     if (seen.highWatermark === highWatermark && seen.leadsUnder === leadsUnder) return
-    const hasFallen = highWatermark < seen.highWatermark && !this.#beginsAnew(held)
+    const isDiscardingLost = this.#lossEpochs.has(place) && (!isLeading || held.isResuming)
+    const hasFallen = highWatermark < seen.highWatermark && !this.#beginsAnew(held) && !isDiscardingLost
     if (hasFallen || highWatermark > live.endOffset || live.startOffset > highWatermark)
       this.#cluster.fail(
         `P2: ${place} at ${nodeId}: start ${live.startOffset}, high watermark ${seen.highWatermark} → ${highWatermark}, end ${live.endOffset}`,

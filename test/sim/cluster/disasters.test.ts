@@ -1,0 +1,27 @@
+// Simulates clusters that lose data and are recovered. To run more seeds, use `scripts/sim --world disaster --seeds
+// 1..1000`.
+
+import { expect, test } from 'bun:test'
+import { runDisasterSim } from './disasters.ts'
+
+/** Number of seeds in which an injected bug must be detected. */
+const SEARCH_SEEDS = 30
+
+test.each([
+  ['replace', 1],
+  ['recover', 1],
+  ['recover-quorum', 1],
+] as const)('after %s with accepted data loss, all other records are readable and reach every consumer', (disaster, seed) => {
+  const { failure, acknowledged } = runDisasterSim(seed, { disasters: [disaster] })
+  expect(failure).toBeNull()
+  expect(acknowledged).toBeGreaterThan(100)
+})
+
+// Each search starts at a seed that is known to detect the bug.
+test.each([
+  ['resume-below-archive', 'D1', 9],
+  ['keep-lost-positions', 'D3', 1],
+] as const)('the disaster simulation detects the injected bug %s as a violation of invariant %s', (bug, invariant, first) => {
+  const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => first + i)
+  expect(seeds.some((seed) => runDisasterSim(seed, { bug, disasters: ['replace'] }).failure?.includes(invariant))).toBe(true)
+})

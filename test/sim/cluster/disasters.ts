@@ -1,0 +1,398 @@
+// Simulates one seed of a cluster that loses data, and of the operator who recovers it with `replace`, `recover` or
+// `recover-quorum`. Brokers also crash, stall and lose connections before and after each recovery. Failure messages use
+// these labels:
+//
+//   D1  An acknowledged record is readable at its offset and with its own value, unless a later loss covers it.
+//   D2  A loss is reported in the metadata, and only for a partition in which the operator accepted it.
+//   D3  Every acknowledged record that is readable reaches every queue and group.
+//   D4  The records of a transaction that was never committed are never visible.
+//   D5  Soon after a recovery, no transaction that its coordinator has forgotten blocks readers.
+
+import { isResuming } from '../../../src/core/base/index.ts'
+import type { Broker } from '../../../src/core/broker/index.ts'
+import { type ClusterImage, isLastEligibleReplica, type PartitionImage } from '../../../src/core/cluster/index.ts'
+import { INTERNAL_TOPICS } from '../../../src/core/cluster/internal-names.ts'
+import { recoverQuorum, replaceBroker } from '../../../src/core/control/index.ts'
+import { FetchSession } from '../../../src/core/fetch/index.ts'
+import { GroupCommit } from '../../../src/core/volume/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
+import { buildFetchRequest, drainFetchSession } from '../../support/broker-rig.ts'
+import { SimArchive } from '../archive.ts'
+import { withInjectedBug } from '../injected-bugs.ts'
+import { linksBetween } from '../nemesis.ts'
+import { SimRandom } from '../random.ts'
+import { type ClusterSimOptions, type ClusterSimResult, ClusterSimulation } from './cluster.ts'
+import { ConvergenceChecker } from './convergence.ts'
+import { type AcknowledgedRecord, DISASTER_TOPICS, DisasterClients } from './disaster-clients.ts'
+import { ClusterNemesis } from './nemesis.ts'
+import { ClusterInvariantError } from './replication-checker.ts'
+import type { SimBroker } from './sim-broker.ts'
+import { type ClusterFaultKind, generateClusterSwarmConfig } from './swarm.ts'
+
+const DISASTERS = ['replace', 'recover', 'recover-quorum'] as const
+export type Disaster = (typeof DISASTERS)[number]
+
+export interface DisasterSimOptions extends Pick<ClusterSimOptions, 'bug' | 'print'> {
+  /** The recoveries to run, in order. By default the seed selects one or two. */
+  readonly disasters?: readonly Disaster[]
+}
+
+export interface DisasterSimResult extends Omit<ClusterSimResult, 'faults'> {
+  readonly faults: ReadonlyMap<string, number>
+  /** Number of acknowledged records that were lost with the operator's consent. */
+  readonly lost: number
+}
+
+/** The faults that accompany a disaster. None of them destroys data. */
+const HARMLESS_FAULTS: readonly ClusterFaultKind[] = ['kill', 'stop', 'power-loss', 'stall', 'isolate', 'move-leader']
+const SMALL_SEGMENTS = { segmentBytes: 64 * 1024 }
+const WAIT_MS = 90_000
+/** Time after which every transaction of the workload has ended, including those that a coordinator has lost. */
+const UNBLOCKED_MS = 20_000
+const CATCH_UP_MS = 30_000
+const SILENT = { info: () => {}, warn: () => {}, error: () => {} }
+const NO_METER = { counter: () => ({ add: () => {} }), gauge: () => {}, histogram: () => ({ observe: () => {} }) }
+
+export function runDisasterSim(seed: number, options: DisasterSimOptions = {}): DisasterSimResult {
+  const run = new DisasterRun(seed, options)
+  try {
+    withInjectedBug(options.bug, () => run.run())
+  } catch (error) {
+    const { message, stack = '' } = error as Error
+    run.cluster.fail(error instanceof ClusterInvariantError ? message : `${message}\n${stack}`)
+  }
+  return run.outcome()
+}
+
+/** Whether the broker leads the partition of `__schedules` that the workload uses. */
+function coordinatesSchedules({ life }: SimBroker): boolean {
+  const all = [...life!.parts!.replicas.localPartitions()]
+  return all.some(({ topic, live }) => topic.name === '__schedules' && live.isLeading && live.endOffset > 0)
+}
+
+class DisasterRun {
+  readonly cluster: ClusterSimulation
+  readonly #random: SimRandom
+  readonly #clients: DisasterClients
+  readonly #disasters: readonly Disaster[]
+  readonly #faults = new Map<string, number>()
+  /** For each recovery, the first offset that each affected partition may have lost, keyed by `topic/partition`. */
+  readonly #losses: ReadonlyMap<string, number>[] = []
+  #lost = 0
+
+  constructor(seed: number, { disasters, print }: DisasterSimOptions) {
+    const random = (this.#random = new SimRandom(seed, 'disasters'))
+    const drawn = generateClusterSwarmConfig(seed)
+    const shape = { ...drawn.shape, isJournaled: false, isLazy: false, hasScrub: false, lagMsMax: 1_000 }
+    const faults = new Map(HARMLESS_FAULTS.filter(() => random.chance(0.3)).map((fault) => [fault, 1]))
+    const swarm = { ...drawn, brokers: random.pick([3, 3, 4]), racks: [], shape, faults, faultMsMean: 1_000, hasKeys: false }
+    const objects = new Map<string, Uint8Array>()
+    const archive: ClusterSimOptions['archive'] = (_, clock) => new SimArchive(() => clock, objects)
+    this.cluster = new ClusterSimulation(swarm, { archive, ...(print && { print }) })
+    this.#clients = new DisasterClients(this.cluster, new SimRandom(seed, 'disaster clients'))
+    this.#disasters = disasters ?? Array.from({ length: random.pick([1, 1, 2]) }, () => random.pick(DISASTERS))
+  }
+
+  outcome(): DisasterSimResult {
+    const { size } = this.#clients.acknowledged
+    return { ...this.cluster.outcome(), faults: this.#faults, records: size, acknowledged: size, lost: this.#lost }
+  }
+
+  run(): void {
+    const { cluster } = this
+    const clients = this.#clients
+    cluster.form()
+    for (const broker of cluster.brokers) broker.seeds = cluster.brokers.map(({ nodeId }) => nodeId)
+    this.#createTopics()
+    clients.start()
+    this.#troubleFor(3_000)
+    if (this.#random.chance(0.5)) {
+      const retire = { kind: 'retire-partition', name: 'jobs', partition: 1, afterMs: 3_600_000 } as const
+      this.#insist((broker) => broker.submit(retire), 'retiring')
+    }
+    for (const disaster of this.#disasters) this.#survive(disaster)
+    clients.isWriting = false
+    clients.isReading = true
+    this.#checkReaders()
+    const readable = this.#checkRecords()
+    cluster.until('every consumer has caught up', CATCH_UP_MS, this.#every(250, () => this.#undelivered(readable) === null), () => `(${this.#undelivered(readable)})`)
+    clients.stop()
+    const rest = new ConvergenceChecker(cluster)
+    cluster.until('the cluster converges', WAIT_MS, this.#every(100, () => rest.isReached), () => rest.why)
+    // Read again, because retention may have deleted local segments since.
+    this.#checkRecords()
+  }
+
+  #createTopics(): void {
+    const configs = {
+      jobs: {},
+      archived: { ...SMALL_SEGMENTS, archive: 'copy', retentionBytes: 0 },
+      compacted: { ...SMALL_SEGMENTS, cleanup: 'compact' },
+    }
+    const [first] = this.#disasters
+    for (const name of DISASTER_TOPICS) {
+      // `replace` loses data only with one replica, and `recover` needs a partition that can be offline on its own.
+      const replicationFactor = first === 'replace' ? 1 : first === 'recover' ? 2 : this.#random.int(1, 3)
+      const config = { ...configs[name], minInSyncReplicas: 1 }
+      const partitions = name === 'jobs' ? 2 : 1
+      this.#insist((broker) => broker.submit({ kind: 'create-topic', name, partitions, replicationFactor, config }), 'created', 'exists')
+    }
+  }
+
+  // --- disasters ---
+
+  #survive(disaster: Disaster): void {
+    const { cluster } = this
+    this.#awaitHealth()
+    const before = cluster.image!
+    const topic = before.topicNamed(this.#random.pick(DISASTER_TOPICS))!
+    const replicas = this.#random.shuffled([...topic.partitions[0].replicas]).map((nodeId) => cluster.brokerOf(nodeId)!)
+    cluster.say(`disaster ${disaster} at ${replicas[0].nodeId}`)
+    this.#count(disaster, 1)
+    const accepted =
+      disaster === 'recover-quorum'
+        ? this.#recoverQuorum(this.#random.pick(cluster.brokers))
+        : disaster === 'recover' && replicas.length > 1
+          ? this.#recover(replicas[0], replicas[1])
+          : this.#replace(replicas[0])
+    // Consumers that look late find a log that has grown past their old positions.
+    this.#clients.isReading = this.#random.chance(0.4)
+    this.#troubleFor(4_000)
+    this.#awaitHealth()
+    this.#losses.push(this.#reportedLosses(before, accepted))
+    cluster.pass(this.#random.pick([1_000, 6_000]))
+    this.#clients.isReading = true
+  }
+
+  /** Destroys a broker's disk and replaces the broker. Returns the partitions in which the operator accepted loss. */
+  #replace(victim: SimBroker): Set<string> {
+    const { cluster } = this
+    const { nodeId } = victim
+    if (this.#random.chance(0.5)) this.#moveOnlyTo(victim, this.#random.pick(INTERNAL_TOPICS))
+    victim.wipe()
+    this.#clients.era++
+    cluster.until('the broker is fenced', WAIT_MS, () => cluster.image!.broker(nodeId)!.isFenced)
+    const accepted = this.#partitionsWhere((one) => one.replicas.includes(nodeId) && isLastEligibleReplica(one, nodeId))
+    this.#insist((broker) => replaceBroker(broker.member, () => broker.image, nodeId, true), 'forgotten')
+    victim.start()
+    return accepted.union(this.#recoverOffline())
+  }
+
+  /** Makes the broker the only replica of an internal topic, so that the topic is lost while the data remains. */
+  #moveOnlyTo({ nodeId }: SimBroker, name: string): void {
+    const { cluster } = this
+    const partitions = (): readonly PartitionImage[] => cluster.image!.topicNamed(name)?.partitions ?? []
+    const moving = partitions().map(({ partition }) => {
+      const { member } = cluster.ready()[0].life!.broker!
+      return member.operate({ kind: 'reassign-partition', name, partition, replicas: [nodeId] })
+    })
+    cluster.finish(Promise.all(moving))
+    cluster.until('the moves end', WAIT_MS, this.#every(100, () => partitions().every(({ removing }) => removing.length === 0)))
+    cluster.pass(2_000)
+  }
+
+  /** Lets `stale` fall behind, stops `ahead`, and elects `stale`. The stopped broker then returns with its records. */
+  #recover(stale: SimBroker, ahead: SimBroker): Set<string> {
+    const { cluster } = this
+    stale.end(null)
+    cluster.pass(this.#random.pick([4_000, 8_000]))
+    ahead.end(null)
+    this.#clients.era++
+    stale.start()
+    cluster.until('the stale broker replaces the other', WAIT_MS, () => {
+      const { image } = cluster
+      return stale.isReady && image!.broker(ahead.nodeId)!.isFenced && !image!.broker(stale.nodeId)!.isFenced
+    })
+    const accepted = this.#recoverOffline()
+    ahead.start()
+    return accepted
+  }
+
+  /** Elects a live replica in every partition that has no leader and has such a replica. */
+  #recoverOffline(): Set<string> {
+    const accepted = new Set<string>()
+    const image = this.cluster.image!
+    for (const { name, partitions } of image.topics()) {
+      for (const { partition, leader, replicas } of partitions) {
+        const nodeId = replicas.find((id) => image.broker(id)?.isFenced === false)
+        if (leader !== null || nodeId === undefined) continue
+        const command = { kind: 'recover-partition', name, partition, nodeId, acceptDataLoss: true } as const
+        this.#insist((broker) => broker.member.operate(command), 'partition-set', 'operation-refused')
+        accepted.add(`${name}/${partition}`)
+      }
+    }
+    return accepted
+  }
+
+  /** Lets the survivor fall behind, destroys the other brokers, and rebuilds the cluster from the survivor. */
+  #recoverQuorum(survivor: SimBroker): Set<string> {
+    const { cluster } = this
+    const others = cluster.brokers.filter((broker) => broker !== survivor)
+    // A survivor that is cut off from one broker falls behind only in the partitions which that broker leads.
+    const cutOff = this.#random.chance(0.6) ? (others.find(coordinatesSchedules) ?? this.#random.pick(others)) : null
+    const links = cutOff === null ? [] : linksBetween([survivor.nodeId], [cutOff.nodeId])
+    for (const [from, to] of links) cluster.links.cut(from, to)
+    if (cutOff === null) survivor.end(null)
+    cluster.pass(this.#random.pick([0, 3_000, 8_000]))
+    if (cutOff !== null) survivor.end(null)
+    for (const broker of others) broker.wipe()
+    for (const [from, to] of links) cluster.links.heal(from, to)
+    this.#clients.era++
+    const { disk } = survivor
+    const { clock } = disk
+    const commits = new GroupCommit(disk, clock, NO_METER, (why) => cluster.fail(why))
+    const context = { disk, codec: bunCodec, clock, events: SILENT, commits }
+    const report = cluster.finish(recoverQuorum({ context, random: this.#random, isDryRun: false, peerFiles: [] }))
+    survivor.end(null)
+    survivor.start()
+    cluster.until('the survivor is ready', WAIT_MS, () => survivor.isReady)
+    for (const broker of others) broker.start()
+    return new Set(
+      report.topics.flatMap(({ topic, inSync, outOfSync, lost }) =>
+        [...inSync, ...outOfSync, ...lost].map((partition) => `${topic}/${partition}`),
+      ),
+    )
+  }
+
+  #troubleFor(ms: number): void {
+    const nemesis = new ClusterNemesis(this.cluster)
+    this.cluster.pass(ms)
+    nemesis.heal()
+    for (const [fault, count] of nemesis.counts) this.#count(fault, count)
+  }
+
+  #count(fault: string, count: number): void {
+    this.#faults.set(fault, (this.#faults.get(fault) ?? 0) + count)
+  }
+
+  /** Waits until all brokers run, three of them vote, and every partition serves requests with all replicas in sync. */
+  #awaitHealth(): void {
+    const { cluster } = this
+    const unwell = (): Set<string> =>
+      this.#partitionsWhere(({ isr, replicas, losses }) => isr.length < replicas.length || isResuming(losses))
+    const isUp = ({ life }: SimBroker): boolean =>
+      life?.broker?.member.hasLease === true && !life.isClosing && life.broker.member.voters.length === 3
+    // A voter change must also have been committed and applied, so the state has to last for a while.
+    let streak = 0
+    const isHealthy = (): boolean => (streak = cluster.brokers.every(isUp) && unwell().size === 0 ? streak + 1 : 0) > 4
+    cluster.until('the cluster is healthy', WAIT_MS, this.#every(100, isHealthy), () => [...unwell()].join(' '))
+  }
+
+  // --- invariants ---
+
+  /** Checks D2, and returns the offsets from which partitions may have lost records since the image `before`. */
+  #reportedLosses(before: ClusterImage, accepted: ReadonlySet<string>): Map<string, number> {
+    const reported = new Map<string, number>()
+    for (const { name, partitions } of this.cluster.image!.topics()) {
+      for (const { partition, losses } of partitions) {
+        const loss = losses?.find(({ epoch }) => epoch >= before.nextEpoch)
+        if (loss === undefined) continue
+        const place = `${name}/${partition}`
+        if (!accepted.has(place)) throw new ClusterInvariantError(`D2: ${place} lost records without consent`)
+        reported.set(place, loss.lostFrom!)
+      }
+    }
+    this.cluster.say(`reported losses ${JSON.stringify([...reported])}`)
+    return reported
+  }
+
+  /** Whether a recovery after `era` reported a loss in any partition of one of these topics. */
+  #hasLostIn(era: number, ...topics: string[]): boolean {
+    return this.#losses.slice(era).some((one) => one.keys().some((place) => topics.includes(place.split('/')[0])))
+  }
+
+  #mayBeLost({ topic, via, partition, offset, era }: AcknowledgedRecord): boolean {
+    if (via === 'schedule') return this.#hasLostIn(era, topic, '__schedules')
+    if (via === 'transaction' && this.#hasLostIn(era, '__transactions')) return true
+    return this.#losses.slice(era).some((one) => offset! >= (one.get(`${topic}/${partition}`) ?? Infinity))
+  }
+
+  /** Checks D5, and lets the last delayed records become due. */
+  #checkReaders(): void {
+    const { cluster } = this
+    const blocked = (): string[] =>
+      cluster.brokers.flatMap(({ life }) =>
+        [...(life?.parts?.replicas.localPartitions() ?? [])]
+          .filter(({ live }) => live.isLeading && live.lastStableOffset < live.highWatermark)
+          .map(({ topic, partition }) => `${topic.name}/${partition}`),
+      )
+    cluster.pass(3_000)
+    cluster.until('no transaction blocks readers (D5)', UNBLOCKED_MS, this.#every(100, () => blocked().length === 0), () => blocked().join(' '))
+  }
+
+  /** Checks D1 and D4, and returns the names of the acknowledged records that are readable. */
+  #checkRecords(): string[] {
+    const { acknowledged, abandoned } = this.#clients
+    const places = new Map<string, string>()
+    for (const topic of DISASTER_TOPICS) {
+      for (const [partition, records] of this.#read(topic)) {
+        for (const { offset, value } of records) places.set(value.trimEnd(), `${partition}@${offset}`)
+      }
+    }
+    for (const name of abandoned) if (places.has(name)) throw new ClusterInvariantError(`D4: ${name} is visible`)
+    for (const [name, record] of acknowledged) {
+      const { via, partition, offset } = record
+      const found = places.get(name)
+      if (found === undefined ? this.#mayBeLost(record) : via === 'schedule' || found === `${partition}@${offset}`) continue
+      throw new ClusterInvariantError(`D1: ${name} ${JSON.stringify(record)} is ${found === undefined ? 'missing' : `at ${found}`}`)
+    }
+    const readable = [...acknowledged.keys()].filter((name) => places.has(name))
+    this.#lost = acknowledged.size - readable.length
+    return readable
+  }
+
+  #read(topic: string): Awaited<ReturnType<typeof drainFetchSession>> {
+    return this.#insist(async (broker) => {
+      const session = await broker.openFetch(buildFetchRequest(topic))
+      if (!(session instanceof FetchSession)) return { kind: session.kind, records: new Map() }
+      const records = await drainFetchSession(session).catch((error: unknown) => String(error))
+      session.close()
+      return typeof records === 'string' ? { kind: records, records: new Map() } : { kind: 'read', records }
+    }, 'read').records
+  }
+
+  /** Describes a violation of D3, or returns null if there is none. */
+  #undelivered(readable: readonly string[]): string | null {
+    const { received, retried, acknowledged } = this.#clients
+    const isRetryLost = (name: string): boolean =>
+      retried.has(name) && this.#hasLostIn(retried.get(name)!, 'offsets.retry', '__transactions')
+    for (const [consumer, names] of Object.entries(received)) {
+      const missing = readable.filter((name) => !names.has(name) && !(consumer === 'offsets' && isRetryLost(name)))
+      if (missing.length === 0) continue
+      const first = `${missing[0]} ${JSON.stringify(acknowledged.get(missing[0]))}`
+      return `D3: ${missing.length} records never reached the consumer "${consumer}", such as ${first}`
+    }
+    return null
+  }
+
+  // --- helpers ---
+
+  #partitionsWhere(matches: (one: PartitionImage) => boolean): Set<string> {
+    const topics = [...(this.cluster.image?.topics() ?? [])]
+    return new Set(topics.flatMap(({ name, partitions }) => partitions.filter(matches).map((one) => `${name}/${one.partition}`)))
+  }
+
+  /** Wraps an expensive condition, so that it is evaluated at most once in `ms` instead of after every event. */
+  #every(ms: number, condition: () => boolean): () => boolean {
+    let nextMs = 0
+    return () => {
+      const { now } = this.cluster.world
+      if (now < nextMs) return false
+      nextMs = now + ms
+      return condition()
+    }
+  }
+
+  /** Repeats a request on random brokers until its reply has one of the wanted kinds. */
+  #insist<Reply extends { kind: string }>(run: (broker: Broker) => Promise<Reply>, ...wanted: string[]): Reply {
+    const { cluster } = this
+    for (const untilMs = cluster.world.now + WAIT_MS; ; cluster.pass(500)) {
+      cluster.until('a broker is ready', WAIT_MS, () => cluster.ready().length > 0)
+      const life = this.#random.pick(cluster.ready()).life!
+      const ended = new Promise<null>((resolve) => void life.onEnd(() => resolve(null)))
+      const reply = cluster.finish(Promise.race([ended, run(life.broker!)]))
+      if (reply !== null && wanted.includes(reply.kind)) return reply
+      if (cluster.world.now > untilMs) throw new ClusterInvariantError(`expected ${wanted[0]}, got ${JSON.stringify(reply)}`)
+    }
+  }
+}
