@@ -24,7 +24,6 @@ const SIMULATION_BY_BUG = {
   'expire-restored-archive': 'backup',
   'resume-below-archive': 'disaster',
   'keep-lost-positions': 'disaster',
-  'reuse-lost-producer': 'disaster',
   'count-unsynced': 'cluster',
   'truncate-to-watermark': 'cluster',
   'skip-epoch-check': 'cluster',

@@ -9,8 +9,6 @@ type RecoveryBug =
   | 'resume-below-archive'
   /** After an accepted data loss, queues and groups keep positions at offsets that new records reuse. */
   | 'keep-lost-positions'
-  /** A coordinator that has lost its newest state keeps using the producer ids in its remaining state. */
-  | 'reuse-lost-producer'
 
 type RaftBug =
   /** Commit entries of earlier terms by counting copies (Raft §5.4.2, figure 8). */

@@ -386,7 +386,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
    * have been used, and the target partition would discard the new records as duplicates.
    */
   #isReusable({ lossEpoch = 0 }: DeliveryPartitionRecord): boolean {
-    return lossEpoch >= this.#lossEpoch || (NARU_INJECT_BUGS && isBugInjected('reuse-lost-producer'))
+    return lossEpoch >= this.#lossEpoch
   }
 
   #unbind({ topicId, partition }: DeliveryPartitionId): void {

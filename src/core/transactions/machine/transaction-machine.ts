@@ -187,7 +187,7 @@ export class TransactionMachine implements StateMachine<
    * been used, and partitions would confuse the new transaction with a lost one.
    */
   #isReusable({ lossEpoch = 0 }: TransactionStateRecord): boolean {
-    return lossEpoch >= this.#lossEpoch || (NARU_INJECT_BUGS && isBugInjected('reuse-lost-producer'))
+    return lossEpoch >= this.#lossEpoch
   }
 
   /** Removes a producer id from all indexes before its next record is applied. */

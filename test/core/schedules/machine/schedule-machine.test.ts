@@ -62,9 +62,9 @@ class ScheduleMachineRig {
   /**
    * Builds a state machine from the compacted log, which has only the latest record of each key at its original offset.
    */
-  reload(): ScheduleMachine {
+  reload(lossEpoch = 0): ScheduleMachine {
     const latest = new Map(this.log.map(({ key }, offset) => [String(key), offset]))
-    const machine = new ScheduleMachine(this.nowMs)
+    const machine = new ScheduleMachine(this.nowMs, lossEpoch)
     for (const [offset, stored] of this.log.entries()) {
       if (latest.get(String(stored.key)) === offset) machine.apply(scheduleRecordCodec.decode(stored), offset)
     }
@@ -240,4 +240,17 @@ test('under random commands, each scheduled record is in at most one delivery ba
       }
     }),
   )
+})
+
+test('after a data loss, resends the bound batch unchanged and numbers later batches with a new producer id', () => {
+  const rig = new ScheduleMachineRig()
+  rig.schedule([null, null])
+  rig.handOver([0])
+  rig.machine = rig.reload(40)
+  const partition = { topicId: TOPIC, partition: 0 }
+  const handOver = (freshProducerId: number | null) => rig.ask({ kind: 'hand-over', ...partition, places: [1], freshProducerId })
+  expect(handOver(8)).toMatchObject({ target: { producerId: 7, sequence: 0, places: [0] } })
+  rig.ask({ kind: 'handed-over', ...partition, producerEpoch: 1, sequence: 0, ids: [null], offsets: [0] })
+  expect(handOver(null)).toEqual({ kind: 'needs-producer-id' })
+  expect(handOver(8)).toMatchObject({ target: { producerId: 8, sequence: 0, places: [1] } })
 })

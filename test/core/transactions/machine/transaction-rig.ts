@@ -81,8 +81,8 @@ export class TransactionMachineRig {
     this.now = untilMs
   }
 
-  reload(isReversed = false): void {
-    this.#machine = newMachine()
+  reload(isReversed = false, lossEpoch = 0): void {
+    this.#machine = newMachine(lossEpoch)
     this.#timers.clear()
     const records = [...this.log.values()]
     for (const record of isReversed ? records.reverse() : records) this.#change(this.#machine.apply(record))
@@ -96,6 +96,6 @@ export class TransactionMachineRig {
   }
 }
 
-function newMachine(): TransactionMachine {
-  return new TransactionMachine({ tokenOf: (secret, id, epoch) => `${secret}.${id}.${epoch}`, countsRows: () => true })
+function newMachine(lossEpoch = 0): TransactionMachine {
+  return new TransactionMachine({ tokenOf: (secret, id, epoch) => `${secret}.${id}.${epoch}`, countsRows: () => true, lossEpoch })
 }
