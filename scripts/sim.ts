@@ -225,7 +225,8 @@ function runFromArguments<Of extends SimulationOutcome>(world: World<Of>): Promi
   if (values.seed !== undefined && /^\d+$/.test(values.seed)) return runSingleSeed(world, Number(values.seed))
   if (range === null)
     exitWithUsageError(
-      'usage: scripts/sim [--world raft|quorum|cluster|backup|disaster|group] --seed N | --seeds A..B [--transactions] [--bug NAME | --search]',
+      'usage: scripts/sim [--world raft|quorum|cluster|backup|disaster|group] --seed N | --seeds A..B ' +
+        '[--transactions] [--bug NAME | --search]',
     )
   const [from, to] = [Number(range[1]), Number(range[2])]
   return values.search ? searchForInjectedBugs(world, from, to) : runSeedRange(world, from, to)

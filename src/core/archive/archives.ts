@@ -25,7 +25,15 @@ import {
   type TopicReply,
 } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
-import { ArchiveError, type ArchiveStorage, type Clock, type Codec, type EventLogger, type Meter, type Random } from '../ports/index.ts'
+import {
+  ArchiveError,
+  type ArchiveStorage,
+  type Clock,
+  type Codec,
+  type EventLogger,
+  type Meter,
+  type Random,
+} from '../ports/index.ts'
 import {
   type CoordinatorServiceLifecycle,
   CoordinatorRegistry,
@@ -37,7 +45,13 @@ import type { GroupService } from '../groups/index.ts'
 import { TopicRoutingTable } from '../replicas/index.ts'
 import { ArchiveCoordinator } from './archive-coordinator.ts'
 import { type ArchiveStorageFailure, ArchiveStore } from './archive-store.ts'
-import { type ArchiveIndex, ArchivedLog, type ArchivedLogContext, archivedLogOf, readArchiveIndex } from './archived-log.ts'
+import {
+  type ArchiveIndex,
+  ArchivedLog,
+  type ArchivedLogContext,
+  archivedLogOf,
+  readArchiveIndex,
+} from './archived-log.ts'
 import { reindexArchivedObjects } from './reindex.ts'
 import { MetadataBackup } from './backup.ts'
 import { BlockCache } from './block-cache.ts'
@@ -147,7 +161,13 @@ export class ArchiveService implements CoordinatorServiceLifecycle {
       this.#callCoordinator(command)
     const isStillOurs = (): Promise<boolean> => this.#ownership!.isStillOurs()
     const parts = cache && new ArchivedObjectReader(cache, codec, events, isStillOurs)
-    this.#logs = { timers, callCoordinator: request, parts, waitForReadSlot: () => this.#acquireLoadSlot(), reindex: (...of) => (this.#mayIndexLackObjects ? this.#reindex(...of) : Promise.resolve(0)) }
+    this.#logs = {
+      timers,
+      callCoordinator: request,
+      parts,
+      waitForReadSlot: () => this.#acquireLoadSlot(),
+      reindex: (...of) => (this.#mayIndexLackObjects ? this.#reindex(...of) : Promise.resolve(0)),
+    }
     const image = (): ClusterImage => options.routes.image
     const { store } = this
     const { clusterId, groups, isController } = options
@@ -266,8 +286,8 @@ export class ArchiveService implements CoordinatorServiceLifecycle {
   }
 
   /**
-   * Returns the offset after the partition's last archived record, even if that record has since been deleted. `epoch` is
-   * the record's leader epoch, or -1 if it is unknown. Returns null if the coordinator or the storage is unavailable.
+   * Returns the offset after the partition's last archived record, even if that record was deleted. `epoch` is the
+   * record's leader epoch, or -1 if it is unknown. Returns null if the coordinator or the storage is unavailable.
    */
   async archivedEnd(topic: TopicImage, partition: number, leaderEpoch: number): Promise<ArchivedEnd | null> {
     const { config } = resolveTopicConfig(topic.config, this.#options.topicDefaults)

@@ -7,7 +7,13 @@ import type { ArchiveStore } from './archive-store.ts'
 import type { ArchivedLogContext, ArchiveIndex } from './archived-log.ts'
 import { findContiguousArchivedObjects, type ListedArchiveObject } from './found-parts.ts'
 import { ARCHIVED_OBJECT_FOOTER_BYTES, parseArchivedObjectFooter } from './machine/archived-object.ts'
-import { type ArchivedPartitionId, archivedPartitionKey, formatArchivedObjectName, parseArchivedObjectName, RECORD_OBJECT_PREFIX } from './machine/names.ts'
+import {
+  type ArchivedPartitionId,
+  archivedPartitionKey,
+  formatArchivedObjectName,
+  parseArchivedObjectName,
+  RECORD_OBJECT_PREFIX,
+} from './machine/names.ts'
 
 export interface ReindexContext {
   readonly store: ArchiveStore
@@ -39,7 +45,8 @@ export async function reindexArchivedObjects(
   if (endOffset !== null && parts[0].baseOffset > endOffset && !(await raiseStart(parts[0].baseOffset))) return null
   for (const part of parts) {
     const { baseOffset, attempt } = part
-    if ((await callCoordinator({ kind: 'begin-upload', ...leader, baseOffset, attempt })).kind !== 'upload-begun') return null
+    if ((await callCoordinator({ kind: 'begin-upload', ...leader, baseOffset, attempt })).kind !== 'upload-begun')
+      return null
     if (baseOffset < startOffset && !(await raiseStart(startOffset))) return null
     if ((await callCoordinator({ kind: 'add-part', ...leader, part })).kind !== 'part-added') return null
   }
@@ -55,7 +62,11 @@ async function listObjectsFrom(
   const found: ListedArchiveObject[] = []
   // Object names sort by base offset.
   const after = formatArchivedObjectName(of, from, '')
-  for (let page = await store.list(prefix, after); page.length > 0; page = await store.list(prefix, page.at(-1)!.name)) {
+  for (
+    let page = await store.list(prefix, after);
+    page.length > 0;
+    page = await store.list(prefix, page.at(-1)!.name)
+  ) {
     for (const { name: object, bytes } of page) {
       const parsed = parseArchivedObjectName(object)
       if (parsed === null) continue

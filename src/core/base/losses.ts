@@ -23,7 +23,7 @@ export function isResuming(losses: readonly PartitionLoss[] = NO_LOSSES): boolea
   return losses.at(-1)?.offset === null
 }
 
-/** Returns the epoch of the latest loss after which the partition resumed at or below `offset`, or 0 if there is none. */
+/** Returns the epoch of the latest loss that resumed at or below `offset`, or 0 if there is none. */
 export function lossEpochOf(losses: readonly PartitionLoss[] = NO_LOSSES, offset = Infinity): number {
   return losses.findLast((loss) => loss.offset !== null && loss.offset <= offset)?.epoch ?? 0
 }

@@ -1,4 +1,4 @@
-// Resumes the partitions that this broker leads after an operator has accepted data loss in them. A partition resumes at
+// Resumes the partitions that this broker leads after an accepted data loss. A partition resumes at
 // the end of its log, or at the end of its archive if the archive has records that the log lacks. It serves requests
 // once the controller has committed that offset (see cluster/placement/data-loss.ts).
 
@@ -117,9 +117,14 @@ export class PartitionResumer implements CoordinatorServiceLifecycle {
 
   #logResumed(topic: string, reported: readonly ResumeOffset[]): void {
     const { image, events } = this.#context
-    const known = new Map(image().topicNamed(topic)?.partitions.map(({ partition, losses }) => [partition, losses]))
+    const known = new Map(
+      image()
+        .topicNamed(topic)
+        ?.partitions.map(({ partition, losses }) => [partition, losses]),
+    )
     for (const { partition, offset, lostFrom } of reported) {
-      if (known.get(partition)?.at(-1)?.offset === offset) events.info('partition-resumed', { topic, partition, offset, lostFrom })
+      if (known.get(partition)?.at(-1)?.offset === offset)
+        events.info('partition-resumed', { topic, partition, offset, lostFrom })
     }
   }
 }

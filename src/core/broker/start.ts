@@ -487,7 +487,15 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
 
   // The archive service comes first, so that a topic's archived records are readable before any other service reads the
   // topic.
-  const services: readonly CoordinatorServiceLifecycle[] = [archives, groups, queues, schedules, transactions, resumer, markerRepair]
+  const services: readonly CoordinatorServiceLifecycle[] = [
+    archives,
+    groups,
+    queues,
+    schedules,
+    transactions,
+    resumer,
+    markerRepair,
+  ]
 
   const retries = new GroupRetryService({
     groups,

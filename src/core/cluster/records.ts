@@ -223,7 +223,9 @@ const RECORD_SCHEMAS = {
      */
     lossAcceptedEpoch: optional(isPositiveInteger),
     /** The accepted data losses. If absent, the partition keeps its previous history. Requires feature level 7. */
-    losses: optional(listOf(objectWith({ epoch: isPositiveInteger, offset: nullable(isCount), lostFrom: optional(isCount) }))),
+    losses: optional(
+      listOf(objectWith({ epoch: isPositiveInteger, offset: nullable(isCount), lostFrom: optional(isCount) })),
+    ),
     leaderEpoch: isCount,
     partitionEpoch: isCount,
   },

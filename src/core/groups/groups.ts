@@ -5,7 +5,12 @@
 // edge is responsible for forwarding the request.
 
 import { isValidResourceName, limits, type TopicId } from '../base/index.ts'
-import { GROUP_START_TIME_FEATURE_LEVEL, GROUPS_TOPIC, TRANSACTIONS_FEATURE_LEVEL , LossObserver } from '../cluster/index.ts'
+import {
+  GROUP_START_TIME_FEATURE_LEVEL,
+  GROUPS_TOPIC,
+  TRANSACTIONS_FEATURE_LEVEL,
+  LossObserver,
+} from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Assignment, GroupView } from './machine/view.ts'
 import type {

@@ -89,7 +89,8 @@ export class MemberPoll {
    * response must contain no records, only the new membership that `end` returns.
    */
   get isChanged(): boolean {
-    const hasResumed = ({ topic, reader }: FetchPosition): boolean => this.#losses.hasResumed(topic.id, reader.partition)
+    const hasResumed = ({ topic, reader }: FetchPosition): boolean =>
+      this.#losses.hasResumed(topic.id, reader.partition)
     return this.#watcher.isChanged || this.session.positions.some(hasResumed)
   }
 

@@ -69,9 +69,9 @@ async function partitionFindings(broker: Broker, image: ClusterImage): Promise<H
       const waiting = waitingForBrokers.length === 0 ? '' : ` (waiting for ${formatBrokers(waitingForBrokers)})`
       const isRecovering = partitions.some(({ leader, losses }) => leader !== null && isResuming(losses))
       const resuming = isRecovering ? RESUMING_NOTE : ''
-      const what = `Topic ${topic} has ${HEALTH_DESCRIPTIONS[health]} in ${formatPartitionList(numbers)}${waiting}${resuming}`
+      const what = `Topic ${topic} has ${HEALTH_DESCRIPTIONS[health]} in ${formatPartitionList(numbers)}${waiting}`
       const subject = { topic, partitions: numbers.slice(0, FINDING_PARTITIONS_MAX) }
-      findings.push({ code, subject, what, waitingForBrokers })
+      findings.push({ code, subject, what: what + resuming, waitingForBrokers })
     }
     const rest = [...topics].slice(FINDINGS_PER_CODE_MAX)
     if (rest.length === 0) continue

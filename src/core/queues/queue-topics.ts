@@ -9,7 +9,9 @@ export function createQueueTopicLookup(routes: TopicRouter): QueueTopicLookup {
     isDeleted: (topicId) => routes.image.isDeleted(topicId),
     losses: (topicId, partition) => routes.image.losses(topicId, partition),
     partitionsWithLosses: (topicId) =>
-      (routes.image.topicById(topicId)?.partitions ?? []).flatMap(({ partition, losses }) => (losses ? [partition] : [])),
+      (routes.image.topicById(topicId)?.partitions ?? []).flatMap(({ partition, losses }) =>
+        losses ? [partition] : [],
+      ),
     isRemoved(topicId, partition) {
       const topic = routes.image.topicById(topicId)
       return (

@@ -110,7 +110,11 @@ export class TransactionCoordinator {
       batchEncoder: pen,
       hasLease,
       create: () =>
-        new TransactionMachine({ tokenOf: (...of) => this.#tokenOf(...of), countsRows: context.countsRows, lossEpoch: replica.lossEpoch }),
+        new TransactionMachine({
+          tokenOf: (...of) => this.#tokenOf(...of),
+          countsRows: context.countsRows,
+          lossEpoch: replica.lossEpoch,
+        }),
       records: transactionRecordCodec,
       onView: (view) => this.#onCommitted(view),
       onLoaded: () => {},

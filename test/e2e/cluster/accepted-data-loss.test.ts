@@ -17,7 +17,9 @@ test('after the only replica is replaced, an archived topic resumes at its archi
     const receive = async (count: number): Promise<{ value: { n: number }; receipt: string }[]> => {
       const received: { value: { n: number }; receipt: string }[] = []
       await pollUntilTrue(Date.now() + 40_000, async () => {
-        const response = await fetch(`${broker.url}/v1/topics/t/queues/q/receive?limit=1000&wait=1s`, { method: 'POST' })
+        const response = await fetch(`${broker.url}/v1/topics/t/queues/q/receive?limit=1000&wait=1s`, {
+          method: 'POST',
+        })
         if (response.ok) received.push(...((await response.json()) as { records: typeof received }).records)
         return received.length >= count
       })
@@ -42,7 +44,9 @@ test('after the only replica is replaced, an archived topic resumes at its archi
     const fresh = Array.from({ length: 500 }, (_, i) => 1_000 + i)
     expect((await receive(500)).map(({ value }) => value.n)).toEqual(fresh)
 
-    const resumed = /partition-resumed\b.*?offset\W+(\d+)/.exec(cluster.up.map((id) => cluster.broker(id).output).join('\n'))
+    const resumed = /partition-resumed\b.*?offset\W+(\d+)/.exec(
+      cluster.up.map((id) => cluster.broker(id).output).join('\n'),
+    )
     const end = Number(resumed![1])
     await waitUntilArchived(broker, 't', end + 250)
     expect(await readRecordNumbers(broker, 't')).toEqual([...Array.from({ length: end }, (_, i) => i), ...fresh])
@@ -51,19 +55,25 @@ test('after the only replica is replaced, an archived topic resumes at its archi
   await ClusterProcesses.run(3, use, ['--archive', `file://${archive.folder}`]).finally(archive.remove)
 })
 
-test.skipIf(process.geteuid?.() !== 0)('recover-quorum and rejoin keep the owner of the data directory if root runs them', async () => {
-  const { folder, remove } = createScratchFolder('folder-owner')
-  try {
-    const data = join(folder, 'data')
-    mkdirSync(data)
-    await (await BrokerProcess.start({ data })).stop()
-    const paths = (): string[] => [data, ...readdirSync(data, { recursive: true }).map((name) => join(data, String(name)))]
-    for (const path of paths()) chownSync(path, NOBODY, NOBODY)
-    for (const command of ['cluster recover-quorum --accept-data-loss', 'rejoin --as-new']) {
-      expect((await runCliCombined(...command.split(' '), '--data', data)).code).toBe(0)
-      expect(paths().filter((path) => lstatSync(path).uid !== NOBODY || lstatSync(path).gid !== NOBODY)).toEqual([])
+test.skipIf(process.geteuid?.() !== 0)(
+  'recover-quorum and rejoin keep the owner of the data directory if root runs them',
+  async () => {
+    const { folder, remove } = createScratchFolder('folder-owner')
+    try {
+      const data = join(folder, 'data')
+      mkdirSync(data)
+      await (await BrokerProcess.start({ data })).stop()
+      const paths = (): string[] => [
+        data,
+        ...readdirSync(data, { recursive: true }).map((name) => join(data, String(name))),
+      ]
+      for (const path of paths()) chownSync(path, NOBODY, NOBODY)
+      for (const command of ['cluster recover-quorum --accept-data-loss', 'rejoin --as-new']) {
+        expect((await runCliCombined(...command.split(' '), '--data', data)).code).toBe(0)
+        expect(paths().filter((path) => lstatSync(path).uid !== NOBODY || lstatSync(path).gid !== NOBODY)).toEqual([])
+      }
+    } finally {
+      remove()
     }
-  } finally {
-    remove()
-  }
-})
+  },
+)

@@ -153,7 +153,8 @@ export class ClusterSimulation {
       pushSender: this.#push === null ? undefined : (clock) => this.#push!.senderFor(clock),
       brokerOf: (other) => this.brokerOf(other),
       onIdentity: (_, clusterId) => {
-        if (this.#clusterId === null || isClusterIdRecoveredFrom(clusterId, this.#clusterId)) this.#clusterId = clusterId
+        if (this.#clusterId === null || isClusterIdRecoveredFrom(clusterId, this.#clusterId))
+          this.#clusterId = clusterId
         if (clusterId !== this.#clusterId) this.fail(`broker ${nodeId} belongs to a second cluster, ${clusterId}`)
       },
       note: (_, event, fields) => this.#note(nodeId, event, fields),

@@ -1,6 +1,6 @@
 // The workload of the disaster simulation. Plain, transactional and delayed writes go to topics that are replicated,
-// archived, compacted or retiring. Every topic is read by a queue, by a group that commits leader epochs, and by a group
-// that commits bare offsets and retries some records. The clients only record what they were told; see disasters.ts.
+// archived, compacted or retiring. Every topic is read by a queue, by a group that commits leader epochs, and by a
+// group that commits bare offsets and retries some records. The clients only record what they were told.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
 import type { TransactionHandle } from '../../../src/core/contracts/index.ts'
@@ -72,11 +72,21 @@ export class DisasterClients {
     for (const step of writes) void this.#repeat(() => this.isWriting, 150, step)
     for (const topic of DISASTER_TOPICS) {
       const coordinates = ({ queues }: Broker): boolean => queues.remoteCoordinator({ topic, queue: QUEUE }) === null
-      void this.#repeat(() => this.isReading, 200, (broker, isDead) => this.#work(broker, isDead, topic), coordinates)
+      void this.#repeat(
+        () => this.isReading,
+        200,
+        (broker, isDead) => this.#work(broker, isDead, topic),
+        coordinates,
+      )
     }
     for (const group of ['cursors', 'offsets'] as const) {
       const coordinates = ({ groups }: Broker): boolean => groups.remoteCoordinator(group) === null
-      void this.#repeat(() => this.isReading, 200, (broker, isDead) => this.#poll(broker, isDead, group), coordinates)
+      void this.#repeat(
+        () => this.isReading,
+        200,
+        (broker, isDead) => this.#poll(broker, isDead, group),
+        coordinates,
+      )
     }
   }
 
@@ -84,7 +94,12 @@ export class DisasterClients {
     this.#isStopped = true
   }
 
-  async #repeat(isOn: () => boolean, meanMs: number, step: Step, suits = (_: Broker) => true): Promise<void> {
+  async #repeat(
+    isOn: () => boolean,
+    meanMs: number,
+    step: Step,
+    suits: (broker: Broker) => boolean = () => true,
+  ): Promise<void> {
     const cluster = this.#cluster
     while (!this.#isStopped) {
       await cluster.sleep(this.#random.exponential(meanMs))
@@ -145,7 +160,13 @@ export class DisasterClients {
     const written = parts.flat()
     if (isCommitted) for (const [one] of written) this.abandoned.delete(one)
     const { coordinator, ...id } = begun.handle
-    const ended = await broker.transactions.end(coordinator, { id, by: 'holder', isCommitted, result: null, waitMs: 500 })
+    const ended = await broker.transactions.end(coordinator, {
+      id,
+      by: 'holder',
+      isCommitted,
+      result: null,
+      waitMs: 500,
+    })
     if (isDead() || !isCommitted || ended.kind !== 'ended') return
     for (const [one, record] of written) this.acknowledged.set(one, { ...record, era })
   }
@@ -168,10 +189,21 @@ export class DisasterClients {
   async #work(broker: Broker, isDead: () => boolean, topic: DisasterTopic): Promise<void> {
     const { queues } = broker
     const address = { topic, queue: QUEUE }
-    const ask = { recordsMax: 100, bytesMax: 1 << 20, isDone: false, deadlineMs: broker.monotonicMs() + 100, onPark: () => {} }
+    const ask = {
+      recordsMax: 100,
+      bytesMax: 1 << 20,
+      isDone: false,
+      deadlineMs: broker.monotonicMs() + 100,
+      onPark: () => {},
+    }
     const delivery = await queues.receive(address, ask)
     if (delivery.kind === 'unknown-queue') {
-      const settings = { leaseMs: 1_000, backoffMs: [500], attemptsMax: 100, order: topic === 'jobs' ? this.#order : 'none' } as const
+      const settings = {
+        leaseMs: 1_000,
+        backoffMs: [500],
+        attemptsMax: 100,
+        order: topic === 'jobs' ? this.#order : 'none',
+      } as const
       await queues.put({ ...address, settings, deadLetterIfNew: null, from: { kind: 'earliest' } })
     }
     if (delivery.kind !== 'delivery' || isDead()) return
@@ -203,7 +235,7 @@ export class DisasterClients {
     const offsets = new Map<unknown, OffsetCommit>()
     const read: string[] = []
     const failed: { name: string; topic: string; partition: number; offset: number }[] = []
-    for (const untilMs = broker.monotonicMs() + 200; broker.monotonicMs() < untilMs; ) {
+    for (const untilMs = broker.monotonicMs() + 200; broker.monotonicMs() < untilMs;) {
       const slice = await session.next(1 << 20)
       if (slice === null && session.isPending && (await session.wait(untilMs)) === 'advanced') continue
       if (slice === null || isDead()) break
@@ -217,12 +249,23 @@ export class DisasterClients {
       }
       position.offset = slice.nextOffset
       const leaderEpoch = group === 'cursors' ? lastReadEpoch(position) : null
-      offsets.set(position, { topicId: topic.id, partition: reader.partition, nextOffset: position.offset, leaderEpoch })
+      offsets.set(position, {
+        topicId: topic.id,
+        partition: reader.partition,
+        nextOffset: position.offset,
+        leaderEpoch,
+      })
     }
     if (!('settings' in (await poll.prepareToSend())) || isDead()) return
     for (const name of read) this.received[group].add(name)
     if (failed.length > 0) {
-      const retried = await broker.retries.retry({ ...member, records: failed, attemptsMax: 0, delayMs: 0, reason: null })
+      const retried = await broker.retries.retry({
+        ...member,
+        records: failed,
+        attemptsMax: 0,
+        delayMs: 0,
+        reason: null,
+      })
       this.#cluster.say(`retry of ${failed.map(({ name }) => name).join(' ')}: ${retried.kind}`)
       if (retried.kind !== 'retried' || isDead()) return
       for (const { name } of failed) this.retried.set(name, era)

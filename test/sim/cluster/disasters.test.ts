@@ -11,17 +11,25 @@ test.each([
   ['replace', 1],
   ['recover', 1],
   ['recover-quorum', 1],
-] as const)('after %s with accepted data loss, all other records are readable and reach every consumer', (disaster, seed) => {
-  const { failure, acknowledged } = runDisasterSim(seed, { disasters: [disaster] })
-  expect(failure).toBeNull()
-  expect(acknowledged).toBeGreaterThan(100)
-})
+] as const)(
+  'after %s with accepted data loss, all other records are readable and reach every consumer',
+  (disaster, seed) => {
+    const { failure, acknowledged } = runDisasterSim(seed, { disasters: [disaster] })
+    expect(failure).toBeNull()
+    expect(acknowledged).toBeGreaterThan(100)
+  },
+)
 
 // Each search starts at a seed that is known to detect the bug.
 test.each([
   ['resume-below-archive', 'D1', 9],
   ['keep-lost-positions', 'D3', 1],
-] as const)('the disaster simulation detects the injected bug %s as a violation of invariant %s', (bug, invariant, first) => {
-  const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => first + i)
-  expect(seeds.some((seed) => runDisasterSim(seed, { bug, disasters: ['replace'] }).failure?.includes(invariant))).toBe(true)
-})
+] as const)(
+  'the disaster simulation detects the injected bug %s as a violation of invariant %s',
+  (bug, invariant, first) => {
+    const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => first + i)
+    expect(
+      seeds.some((seed) => runDisasterSim(seed, { bug, disasters: ['replace'] }).failure?.includes(invariant)),
+    ).toBe(true)
+  },
+)

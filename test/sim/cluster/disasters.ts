@@ -85,7 +85,15 @@ class DisasterRun {
     const drawn = generateClusterSwarmConfig(seed)
     const shape = { ...drawn.shape, isJournaled: false, isLazy: false, hasScrub: false, lagMsMax: 1_000 }
     const faults = new Map(HARMLESS_FAULTS.filter(() => random.chance(0.3)).map((fault) => [fault, 1]))
-    const swarm = { ...drawn, brokers: random.pick([3, 3, 4]), racks: [], shape, faults, faultMsMean: 1_000, hasKeys: false }
+    const swarm = {
+      ...drawn,
+      brokers: random.pick([3, 3, 4]),
+      racks: [],
+      shape,
+      faults,
+      faultMsMean: 1_000,
+      hasKeys: false,
+    }
     const objects = new Map<string, Uint8Array>()
     const archive: ClusterSimOptions['archive'] = (_, clock) => new SimArchive(() => clock, objects)
     this.cluster = new ClusterSimulation(swarm, { archive, ...(print && { print }) })
@@ -115,10 +123,20 @@ class DisasterRun {
     clients.isReading = true
     this.#checkReaders()
     const readable = this.#checkRecords()
-    cluster.until('every consumer has caught up', CATCH_UP_MS, this.#every(250, () => this.#undelivered(readable) === null), () => `(${this.#undelivered(readable)})`)
+    cluster.until(
+      'every consumer has caught up',
+      CATCH_UP_MS,
+      this.#every(250, () => this.#undelivered(readable) === null),
+      () => `(${this.#undelivered(readable)})`,
+    )
     clients.stop()
     const rest = new ConvergenceChecker(cluster)
-    cluster.until('the cluster converges', WAIT_MS, this.#every(100, () => rest.isReached), () => rest.why)
+    cluster.until(
+      'the cluster converges',
+      WAIT_MS,
+      this.#every(100, () => rest.isReached),
+      () => rest.why,
+    )
     // Read again, because retention may have deleted local segments since.
     this.#checkRecords()
   }
@@ -135,7 +153,11 @@ class DisasterRun {
       const replicationFactor = first === 'replace' ? 1 : first === 'recover' ? 2 : this.#random.int(1, 3)
       const config = { ...configs[name], minInSyncReplicas: 1 }
       const partitions = name === 'jobs' ? 2 : 1
-      this.#insist((broker) => broker.submit({ kind: 'create-topic', name, partitions, replicationFactor, config }), 'created', 'exists')
+      this.#insist(
+        (broker) => broker.submit({ kind: 'create-topic', name, partitions, replicationFactor, config }),
+        'created',
+        'exists',
+      )
     }
   }
 
@@ -187,7 +209,11 @@ class DisasterRun {
       return member.operate({ kind: 'reassign-partition', name, partition, replicas: [nodeId] })
     })
     cluster.finish(Promise.all(moving))
-    cluster.until('the moves end', WAIT_MS, this.#every(100, () => partitions().every(({ removing }) => removing.length === 0)))
+    cluster.until(
+      'the moves end',
+      WAIT_MS,
+      this.#every(100, () => partitions().every(({ removing }) => removing.length === 0)),
+    )
     cluster.pass(2_000)
   }
 
@@ -317,7 +343,12 @@ class DisasterRun {
           .map(({ topic, partition }) => `${topic.name}/${partition}`),
       )
     cluster.pass(3_000)
-    cluster.until('no transaction blocks readers (D5)', UNBLOCKED_MS, this.#every(100, () => blocked().length === 0), () => blocked().join(' '))
+    cluster.until(
+      'no transaction blocks readers (D5)',
+      UNBLOCKED_MS,
+      this.#every(100, () => blocked().length === 0),
+      () => blocked().join(' '),
+    )
   }
 
   /** Checks D1 and D4, and returns the names of the acknowledged records that are readable. */
@@ -333,8 +364,11 @@ class DisasterRun {
     for (const [name, record] of acknowledged) {
       const { via, partition, offset } = record
       const found = places.get(name)
-      if (found === undefined ? this.#mayBeLost(record) : via === 'schedule' || found === `${partition}@${offset}`) continue
-      throw new ClusterInvariantError(`D1: ${name} ${JSON.stringify(record)} is ${found === undefined ? 'missing' : `at ${found}`}`)
+      if (found === undefined ? this.#mayBeLost(record) : via === 'schedule' || found === `${partition}@${offset}`)
+        continue
+      throw new ClusterInvariantError(
+        `D1: ${name} ${JSON.stringify(record)} is ${found === undefined ? 'missing' : `at ${found}`}`,
+      )
     }
     const readable = [...acknowledged.keys()].filter((name) => places.has(name))
     this.#lost = acknowledged.size - readable.length
@@ -369,7 +403,9 @@ class DisasterRun {
 
   #partitionsWhere(matches: (one: PartitionImage) => boolean): Set<string> {
     const topics = [...(this.cluster.image?.topics() ?? [])]
-    return new Set(topics.flatMap(({ name, partitions }) => partitions.filter(matches).map((one) => `${name}/${one.partition}`)))
+    return new Set(
+      topics.flatMap(({ name, partitions }) => partitions.filter(matches).map((one) => `${name}/${one.partition}`)),
+    )
   }
 
   /** Wraps an expensive condition, so that it is evaluated at most once in `ms` instead of after every event. */
@@ -392,7 +428,8 @@ class DisasterRun {
       const ended = new Promise<null>((resolve) => void life.onEnd(() => resolve(null)))
       const reply = cluster.finish(Promise.race([ended, run(life.broker!)]))
       if (reply !== null && wanted.includes(reply.kind)) return reply
-      if (cluster.world.now > untilMs) throw new ClusterInvariantError(`expected ${wanted[0]}, got ${JSON.stringify(reply)}`)
+      if (cluster.world.now > untilMs)
+        throw new ClusterInvariantError(`expected ${wanted[0]}, got ${JSON.stringify(reply)}`)
     }
   }
 }

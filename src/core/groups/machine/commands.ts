@@ -28,7 +28,7 @@ export interface CommittedOffset {
   readonly partition: number
   readonly nextOffset: number
   readonly leaderEpoch: number | null
-  /** For an offset without a leader epoch, the epoch of the latest data loss before the commit. Absent if there is none. */
+  /** For an offset without a leader epoch, the epoch of the latest data loss before the commit, if any. */
   readonly lossEpoch?: number | undefined
   readonly metadata: string | null
   readonly committedAt: number

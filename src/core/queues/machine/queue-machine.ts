@@ -132,7 +132,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     return this.#withTotals(queue, { records, reply, counts: { lost: lostCount } }, now)
   }
 
-  /** Adds `lossEpoch` to the positions that a decision stores. A first position refers to the partition's current log. */
+  /** Adds `lossEpoch` to the positions that a decision stores. A first position refers to the current log. */
   #withLossEpochs(queue: QueueState, decision: QueueDecision): QueueDecision {
     const stamp = (record: QueueRecord): QueueRecord => {
       if (record.kind !== 'place') return record

@@ -78,7 +78,7 @@ const TARGET_SCHEMA = {
   sequence: isCount,
   /** Log positions of the records that are assigned to this partition but not yet confirmed as delivered. */
   places: listOf(isCount),
-  /** The epoch of the latest data loss in this log before the producer id was first used. Stored from feature level 7 on. */
+  /** The epoch of the latest data loss in this log before the producer id was first used (feature level 7). */
   lossEpoch: optional(isCount),
 }
 

@@ -58,8 +58,8 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   #producerId: number | null = null
 
   /**
-   * `nowMs` is the wall-clock time. It is used only to optimize the timing wheels. `lossEpoch` is the epoch of the latest
-   * accepted data loss in this partition of `__schedules`.
+   * `nowMs` is the wall-clock time. It is used only to optimize the timing wheels. `lossEpoch` is the epoch of the
+   * latest accepted data loss in this partition of `__schedules`.
    */
   constructor(nowMs: number, lossEpoch = 0) {
     this.#lossEpoch = lossEpoch

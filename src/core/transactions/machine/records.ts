@@ -69,7 +69,7 @@ const TRANSACTION_SCHEMA = {
   /** The first epoch of the current rate-limiting window, which began at `stretchAt`. See `EPOCHS_PER_STRETCH`. */
   stretchEpoch: isCount,
   stretchAt: isCount,
-  /** The epoch of the latest data loss in this log before the producer id was first used. Stored from feature level 7 on. */
+  /** The epoch of the latest data loss in this log before the producer id was first used (feature level 7). */
   lossEpoch: optional(isCount),
 }
 

@@ -219,7 +219,9 @@ export class TransactionMachine implements StateMachine<
       return replyOnly({ kind: 'too-many-transactions', transactionsMax: limits.TRANSACTION_IDS_PER_COORDINATOR_MAX })
     }
     const begun =
-      before === null ? firstTransaction(command, now, this.#lossEpoch) : nextTransaction(before, command, now, this.#countsRows())
+      before === null
+        ? firstTransaction(command, now, this.#lossEpoch)
+        : nextTransaction(before, command, now, this.#countsRows())
     if (begun === null) return replyOnly({ kind: 'needs-producer-id' })
     const transaction = addTransactionParticipants(begun, command.partitions, [])
     if ('max' in transaction) return replyOnly(transaction)

@@ -17,7 +17,11 @@ test('drops the records and deferred keys from the first offset that was reused 
   queue.putBlock({ partition: 0, block: 0, runs: [{ ...DEAD, offset: 28, count: 5 }] })
   queue.putBlock({ partition: 0, block: 1, runs: [{ ...DEAD, offset: 70, count: 1 }] })
   const kept = { keyHash: 1, offset: 20, count: 2 }
-  Object.assign(queue.partition(0), { nextOffset: 80, lossEpoch: 5, deferred: [kept, { keyHash: 2, offset: 40, count: 7 }] })
+  Object.assign(queue.partition(0), {
+    nextOffset: 80,
+    lossEpoch: 5,
+    deferred: [kept, { keyHash: 2, offset: 40, count: 7 }],
+  })
   expect(needsRewind(queue, 0, LOSSES)).toBe(true)
   expect(rewindPartition(queue, 0, LOSSES)).toMatchObject({
     lostCount: 3 + 1 + 7,

@@ -248,7 +248,8 @@ test('after a data loss, resends the bound batch unchanged and numbers later bat
   rig.handOver([0])
   rig.machine = rig.reload(40)
   const partition = { topicId: TOPIC, partition: 0 }
-  const handOver = (freshProducerId: number | null) => rig.ask({ kind: 'hand-over', ...partition, places: [1], freshProducerId })
+  const handOver = (freshProducerId: number | null) =>
+    rig.ask({ kind: 'hand-over', ...partition, places: [1], freshProducerId })
   expect(handOver(8)).toMatchObject({ target: { producerId: 7, sequence: 0, places: [0] } })
   rig.ask({ kind: 'handed-over', ...partition, producerEpoch: 1, sequence: 0, ids: [null], offsets: [0] })
   expect(handOver(null)).toEqual({ kind: 'needs-producer-id' })

@@ -286,15 +286,18 @@ describe('transaction record format', () => {
   })
 })
 
-test.each([null, 'worker'])('after a data loss, a transaction with the name %p gets a producer id that is new', (name) => {
-  const rig = new TransactionMachineRig()
-  const before = rig.begun({ name })
-  rig.end(before, true)
-  rig.reload(false, 40)
-  const after = rig.begun({ name })
-  expect(after.producerId).not.toBe(before.producerId)
-  rig.end(after, true)
-  rig.reload(true, 40)
-  expect(rig.begun({ name })).toMatchObject({ producerId: after.producerId, producerEpoch: 2 })
-  expect(rig.ask({ kind: 'describe', id: before })).toMatchObject({ transaction: { state: 'committed' } })
-})
+test.each([null, 'worker'])(
+  'after a data loss, a transaction with the name %p gets a producer id that is new',
+  (name) => {
+    const rig = new TransactionMachineRig()
+    const before = rig.begun({ name })
+    rig.end(before, true)
+    rig.reload(false, 40)
+    const after = rig.begun({ name })
+    expect(after.producerId).not.toBe(before.producerId)
+    rig.end(after, true)
+    rig.reload(true, 40)
+    expect(rig.begun({ name })).toMatchObject({ producerId: after.producerId, producerEpoch: 2 })
+    expect(rig.ask({ kind: 'describe', id: before })).toMatchObject({ transaction: { state: 'committed' } })
+  },
+)

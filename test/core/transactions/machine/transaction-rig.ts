@@ -97,5 +97,9 @@ export class TransactionMachineRig {
 }
 
 function newMachine(lossEpoch = 0): TransactionMachine {
-  return new TransactionMachine({ tokenOf: (secret, id, epoch) => `${secret}.${id}.${epoch}`, countsRows: () => true, lossEpoch })
+  return new TransactionMachine({
+    tokenOf: (secret, id, epoch) => `${secret}.${id}.${epoch}`,
+    countsRows: () => true,
+    lossEpoch,
+  })
 }

@@ -227,7 +227,9 @@ function valueOf(record: GroupRecord): Uint8Array | null {
     }
     case 'pending': {
       const { nextOffset, leaderEpoch, lossEpoch, metadata, heldAt, since, transaction } = record
-      return encoder.encode(JSON.stringify({ nextOffset, leaderEpoch, lossEpoch, metadata, heldAt, since, transaction }))
+      return encoder.encode(
+        JSON.stringify({ nextOffset, leaderEpoch, lossEpoch, metadata, heldAt, since, transaction }),
+      )
     }
     case 'offset': {
       const { nextOffset, leaderEpoch, lossEpoch, metadata, committedAt } = record
