@@ -154,3 +154,13 @@ test('rejects granting the access permission to anonymous clients', () => {
     why: 'bad-grants',
   })
 })
+
+test('from feature level 7, a second rotate-key keeps the overlap of the first', () => {
+  const bench = createBenchAtLevel3()
+  bench.put({ kind: 'feature-level-raised', level: 7, raisedAt: 0 })
+  bench.submit(createKeyCommand('a', READER_GRANTS, ANONYMOUS_PRINCIPAL))
+  for (const letter of 'bc')
+    bench.submit({ kind: 'rotate-key', id: id('a'), by: ANONYMOUS_PRINCIPAL, hash: hash(letter), overlapMs: 5_000 })
+  const { secrets } = bench.replayed(bench.machine.snapshot()).view().access.keys.get(id('a'))!
+  expect(secrets.map((secret) => secret.hash[0])).toEqual(['c', 'b', 'a'])
+})

@@ -55,3 +55,27 @@ test('the metadata that is copied to the archive contains no webhook', () => {
   expect(archived).toContain('topic-created')
   expect(archived).not.toMatch(/webhook|signing-secret/)
 })
+
+test.each([
+  [6, 2, [2, 3]],
+  [7, 2, [1, 2, 3]],
+  [7, 17, [1, ...Array.from({ length: 16 }, (_, i) => i + 3)]],
+])('at feature level %d, %d rotations with an overlap leave these URLs valid: %j', (level, count, valid) => {
+  const rig = createRig(level)
+  rig.submit(put(1))
+  const rotate = (n: number, overlapMs: number): unknown =>
+    rig.submit({ kind: 'rotate-webhook', topic: 't', name: 'w1', hash: hash(n), overlapMs })
+  for (let n = 2; n <= count + 1; n++) rotate(n, 60_000)
+  const validUrls = (): number[] => {
+    const { webhooks } = rig.replayed(rig.machine.snapshot()).view()
+    return [...Array(30).keys()].filter((n) => webhooks.findByUrlHash(hash(n), rig.nowMs) !== null)
+  }
+  expect(validUrls()).toEqual(valid)
+  rotate(29, 0)
+  expect(validUrls()).toEqual([29])
+})
+
+test('rejects a webhook rate limit below feature level 7', () => {
+  const limited = { ...put(1), settings: { ratePerS: 5 } }
+  expect([6, 7].map((level) => createRig(level).submit(limited).kind)).toEqual(['webhook-refused', 'webhook'])
+})

@@ -22,6 +22,10 @@ export class WebhookImage {
     return this.#byTopic.get(topicId) ?? []
   }
 
+  *all(): Iterable<Webhook> {
+    for (const webhooks of this.#byTopic.values()) yield* webhooks
+  }
+
   named(topicId: TopicId, name: string): Webhook | null {
     return this.ofTopic(topicId).find((webhook) => webhook.name === name) ?? null
   }
@@ -48,9 +52,7 @@ export class WebhookImage {
 
   /** Yields the records that rebuild this image when applied to an empty one. */
   *snapshotRecords(): Iterable<WebhookRecord> {
-    for (const webhooks of this.#byTopic.values()) {
-      for (const webhook of webhooks) yield { kind: 'webhook-put', ...webhook }
-    }
+    for (const webhook of this.all()) yield { kind: 'webhook-put', ...webhook }
   }
 
   #withWebhooks(topicId: TopicId, webhooks: readonly Webhook[]): WebhookImage {

@@ -2,9 +2,9 @@
 // they must never be written to the archive, a log or a response.
 
 import { type Infer, type InferByKind, limits, schema } from '../../base/index.ts'
-import { isKeyHash, isPrincipal } from '../access/access-records.ts'
+import { isKeyHash, isPrincipal, SECRETS_MAX } from '../access/access-records.ts'
 
-const { isCount, isResourceName, isTopicIdField, listOf, nonEmptyListOf, nullable, objectWith, oneOf, stringUpTo } =
+const { isCount, isResourceName, isTopicIdField, listOf, nonEmptyListOf, nullable, objectWith, oneOf, optional, stringUpTo } =
   schema
 
 /** The feature level that enables inbound webhooks. */
@@ -26,6 +26,8 @@ export const WEBHOOK_SETTINGS_SCHEMA = {
   tagHeader: nullable(isText),
   idHeader: nullable(isText),
   keepHeaders: listOf(isText, limits.WEBHOOK_KEPT_HEADERS_MAX),
+  /** The maximum number of deliveries per second on each broker. Requires feature level 7. */
+  ratePerS: optional(nullable(isCount)),
 }
 
 export const WEBHOOK_SCHEMA = {
@@ -35,10 +37,12 @@ export const WEBHOOK_SCHEMA = {
    * The SHA-256 hashes of the secrets in the webhook's URLs, with the current one first. For a rotated URL, `until` is
    * its expiry time. For the current URL, `until` is null.
    */
-  urls: nonEmptyListOf(objectWith({ hash: isKeyHash, until: nullable(isCount) }), 2),
+  urls: nonEmptyListOf(objectWith({ hash: isKeyHash, until: nullable(isCount) }), SECRETS_MAX),
   settings: objectWith(WEBHOOK_SETTINGS_SCHEMA),
   createdAt: isCount,
   createdBy: isPrincipal,
+  /** The principal that received the current URL, if the URL has been rotated. Stored from feature level 7. */
+  rotatedBy: optional(isPrincipal),
 }
 
 export const WEBHOOK_RECORD_SCHEMAS = {
