@@ -1517,9 +1517,21 @@ export type QueuePush = {
      */
     format: 'value' | 'record' | 'cloudevents';
     /**
+     * If true, a response with status 410 (Gone) pauses the queue and does not count as a failed attempt.
+     */
+    pauseOnGone: boolean;
+    /**
      * Names of the additional request headers, in lower case.
      */
     headerNames: Array<string>;
+    /**
+     * Principal that set the URL. Omitted if the caller lacks the `push` permission, or if the URL was set below feature level 7.
+     */
+    setBy?: string;
+    /**
+     * Why the broker has paused the queue. Present until it is resumed.
+     */
+    pauseReason?: string;
     /**
      * Secret that the endpoint uses to verify request signatures. It is returned only once, when push is enabled.
      */
@@ -1529,7 +1541,7 @@ export type QueuePush = {
      */
     status: {
         /**
-         * Health of the endpoint. It is `down` after several records in a row could not be delivered. The broker then sends one request at a time until one succeeds.
+         * Health of the endpoint. It is `down` after several records in a row could not be delivered. The broker then tests the endpoint at growing intervals until a request succeeds.
          */
         state: 'up' | 'down';
         /**
@@ -1556,6 +1568,10 @@ export type QueuePush = {
          * Earliest time at which the broker sends the next request, in RFC 3339 format. Null if there is none.
          */
         nextProbeAt: string | null;
+        /**
+         * Time until which the endpoint has stopped the queue with `Retry-After`, in RFC 3339 format. Resuming the queue ends the wait. Present only during such a wait.
+         */
+        retryAfterUntil?: string;
     };
 };
 
@@ -1643,6 +1659,10 @@ export type QueuePut = {
          */
         format?: 'value' | 'record' | 'cloudevents';
         /**
+         * If true, a response with status 410 (Gone) pauses the queue and does not count as a failed attempt. Defaults to false.
+         */
+        pauseOnGone?: boolean;
+        /**
          * Additional request headers, such as `Authorization`. Their values are never returned. If this field is omitted, the stored headers are kept, unless the scheme, host or port of the URL changes.
          */
         headers?: {
@@ -1664,7 +1684,7 @@ export type PushSecret = {
 
 export type PushSecretRotation = {
     /**
-     * Time in milliseconds for which requests also carry a signature made with the old secret. Defaults to 86400000 (24 hours).
+     * Time in milliseconds for which requests also carry a signature made with the old secret. Defaults to 86400000 (24 hours). 0 also retires the secrets of earlier rotations.
      */
     graceMs?: number;
 };

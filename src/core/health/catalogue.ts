@@ -299,12 +299,14 @@ export const HEALTH_FINDING_CATALOGUE = {
     severity: 'warning',
     scope: 'queue',
     means:
-      'A queue could not deliver several records in a row to its HTTP endpoint. The broker now sends one request at ' +
-      'a time, at intervals of up to a minute, until one succeeds. The other records wait in the topic without using ' +
+      'A queue could not deliver several records in a row to its HTTP endpoint. The broker now tests the endpoint ' +
+      'at intervals of up to a minute, until a request succeeds. The endpoint can also have stopped the queue with a ' +
+      'long Retry-After or with status 410. The records wait in the topic without using ' +
       'up delivery attempts, but topic retention can still delete them.',
     doNext:
       'Run `naru queue describe TOPIC QUEUE` to see the URL and the last failure. Repair the endpoint or correct ' +
-      'the URL. If the address is denied, add it to --push-allow on every broker. Delivery resumes automatically.',
+      'the URL. If the address is denied, add it to --push-allow on every broker. Delivery resumes automatically. ' +
+      'To end a Retry-After, or a pause after status 410, run `naru queue resume TOPIC QUEUE`.',
     prevent: 'Run several instances of the endpoint, and set the topic retention high enough to outlast an outage.',
   },
   'webhook-rejecting': {

@@ -108,10 +108,15 @@ async function queueFindings(broker: Broker): Promise<HealthFinding[]> {
 
 function pushFindings({ queues }: Broker): HealthFinding[] {
   const findings: HealthFinding[] = []
-  for (const { topic, queue, origin, downSince, lastFailure } of queues.push.localStatuses()) {
-    if (downSince === null) continue
-    const what = `Queue ${queue} of topic ${topic} cannot push to ${origin}: ${lastFailure}`
-    findings.push({ code: 'push-endpoint-down', subject: { topic, queue }, what, sinceMs: downSince })
+  for (const { topic, queue, origin, downSince, obstacle } of queues.push.localStatuses()) {
+    if (obstacle === null) continue
+    const what = `Queue ${queue} of topic ${topic} cannot push to ${origin}: ${obstacle}`
+    findings.push({
+      code: 'push-endpoint-down',
+      subject: { topic, queue },
+      what,
+      ...(downSince !== null && { sinceMs: downSince }),
+    })
     if (findings.length === FINDINGS_PER_CODE_MAX) break
   }
   return findings

@@ -159,7 +159,8 @@ export class QueueDispatcher {
     const receivers = this.#receivers.splice(0, RECEIVERS_PER_ROUND)
     let recordsMax = 0
     for (const { ask } of receivers) recordsMax += ask.recordsMax
-    source.syncWithQueue(queue, settings, Math.min(recordsMax, allowance))
+    const skipping = receivers.find(({ ask }) => ask.skipped !== undefined)?.ask.skipped
+    source.syncWithQueue(queue, settings, Math.min(recordsMax, allowance), skipping)
     const leasing: Promise<QueueServiceRefusal | null>[] = []
     for (const [i, receiver] of receivers.entries()) {
       const found = await this.#findFor(receiver, queue, source, allowance)
@@ -177,6 +178,7 @@ export class QueueDispatcher {
     // processed.
     await Promise.all(source.takeSkipped().map((skipped) => this.#propose(queue, skipped, settings.leaseMs, false)))
     if (queue.rewinds !== this.#roundRewinds) return null
+    skipping?.onNoOthers()
     return this.#source === source
       ? this.#park(source, resumed === 'failed')
       : this.#parkUntilAllowed(this.#context.timers.nowMs() + REOPEN_DELAY_MS)

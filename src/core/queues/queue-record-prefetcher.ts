@@ -9,6 +9,7 @@ import type { NextDeliverableRecords } from './machine/commands.ts'
 import { needsIsolation } from './machine/failure-reasons.ts'
 import type { QueueState } from './machine/queue.ts'
 import type { QueueSettings } from './machine/settings.ts'
+import type { SkippedRecords } from './requests.ts'
 import type { FetchPosition, FetchWaitList, FetchRefusal } from '../contracts/index.ts'
 import { type FetchSessionDependencies, FetchSession } from '../fetch/index.ts'
 import {
@@ -132,14 +133,19 @@ export class QueueRecordPrefetcher {
    * Updates this prefetcher from the queue's current state and settings. Call it only after the state machine has
    * processed all earlier lease proposals.
    */
-  syncWithQueue(queue: QueueState, { tags, order, deadLetterExpired }: QueueSettings, recordsMax: number): void {
+  syncWithQueue(
+    queue: QueueState,
+    { tags, order, deadLetterExpired }: QueueSettings,
+    recordsMax: number,
+    skipped?: SkippedRecords,
+  ): void {
     this.#isOrdered = order === 'key'
     this.#takesExpired = deadLetterExpired
     this.#tags = tags.length === 0 ? null : new Set(tags)
     this.#ready.clear()
     for (const { partition, unacknowledgedCounts } of queue.partitions.values()) {
       if (unacknowledgedCounts.ready > 0)
-        this.#ready.set(partition, queue.readyIn(queue.partition(partition), recordsMax))
+        this.#ready.set(partition, queue.readyIn(queue.partition(partition), recordsMax, skipped?.has))
     }
     this.full.clear()
     for (const position of this.#session.positions) {

@@ -17,7 +17,7 @@ import {
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec, EventLogger, Random } from '../ports/index.ts'
 import type { QueueCommand, QueueId, QueueReply, QueueView, SettleDeadRecordsCommand } from './machine/commands.ts'
-import { PUSH_SETTINGS } from './machine/push-settings.ts'
+import { PUSH_SETTINGS, pushOrigin } from './machine/push-settings.ts'
 import { queueKey } from './machine/queue-machine.ts'
 import { requiredFeatureLevel } from './machine/setting-table.ts'
 import { QUEUE_SETTINGS } from './machine/settings.ts'
@@ -216,18 +216,21 @@ export class QueueService implements CoordinatorServiceLifecycle {
     if ('kind' in starts) return starts
     const creationError = await this.ensureTopic()
     if (creationError !== null) return creationError
-    const { settings, push, deadLetterIfNew } = request
-    const put = { kind: 'put-queue', ...name, settings, push, deadLetterIfNew, starts } as const
+    const { settings, mayChangePushQueue, deadLetterIfNew } = request
+    // Older brokers cannot read who set the URL.
+    const push =
+      request.push && featureLevel < V0_3_FEATURE_LEVEL ? { ...request.push, setBy: undefined } : request.push
+    const put = { kind: 'put-queue', ...name, settings, push, mayChangePushQueue, deadLetterIfNew, starts } as const
     for (;;) {
       const reply = await this.#submit(name, put)
       if (reply.kind === 'put') {
-        const { isNew, isPushNew, view } = reply
+        const { isNew, isPushNew, isPushChanged, view } = reply
         const { deleteDone } = view.settings
         const isChecked = this.#routes.image.featureLevel >= ORDERED_QUEUES_FEATURE_LEVEL
         const isOther = isChecked && (isNew || (previousDeleteDone !== null && previousDeleteDone !== deleteDone))
         const differing = isOther ? await this.#trimmer.checkDeleteDoneConflict(name, deleteDone) : null
         if (differing?.kind !== 'queue-differs')
-          return { isNew, isPushNew, queue: await this.#describer.describe(view) }
+          return { isNew, isPushNew, isPushChanged, queue: await this.#describer.describe(view) }
         // Another coordinator concurrently gave a queue of this topic a different `deleteDone` setting. Each
         // coordinator checks again after its own write, so at least one of them sees the conflict and undoes its
         // change.
@@ -259,7 +262,8 @@ export class QueueService implements CoordinatorServiceLifecycle {
     secret: string,
     graceMs: number,
   ): Promise<ReplyOf<'push-secret-rotated'> | QueueServiceRefusal> {
-    const rotation = { kind: 'rotate-push-secret', secret, graceMs } as const
+    const keepsEarlier = this.#routes.image.featureLevel >= V0_3_FEATURE_LEVEL
+    const rotation = { kind: 'rotate-push-secret', secret, graceMs, keepsEarlier } as const
     return this.#request(address, (name) => ({ ...rotation, ...name }), 'push-secret-rotated')
   }
 
@@ -269,6 +273,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
     if (paused && featureLevel < QUEUE_CONTROLS_FEATURE_LEVEL)
       return queueUpgradeRefusal(featureLevel, QUEUE_CONTROLS_FEATURE_LEVEL)
     const reply = await this.#request(address, (name) => ({ kind: 'set-paused', ...name, paused }), 'described')
+    if (reply.kind === 'described' && !paused) this.push.resume(reply.view)
     return reply.kind === 'described' ? this.#describer.describe(reply.view) : reply
   }
 
@@ -304,6 +309,18 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const page = wanted.sort((a, b) => (a.key < b.key ? -1 : 1)).slice(0, limit)
     const described = await this.#describer.describeAll(page.map(({ view }) => view))
     return described.map((queue, i) => ({ ...queue, topic: page[i].topic }))
+  }
+
+  /** Lists the queues that this broker coordinates and whose push URL was set by `principal`. */
+  async listPushQueuesSetBy(
+    principal: string,
+  ): Promise<readonly (QualifiedQueueName & { readonly origin: string })[] | QueueServiceRefusal> {
+    const views = await this.#committedViews(null)
+    if ('kind' in views) return views
+    return views.flatMap(({ topicId, queue, settings: { push } }) => {
+      const topic = this.#routes.image.topicById(topicId)?.name
+      return topic !== undefined && push?.setBy === principal ? [{ topic, queue, origin: pushOrigin(push.url) }] : []
+    })
   }
 
   async #committedViews(topicId: QueueId['topicId'] | null): Promise<QueueView[] | QueueServiceRefusal> {

@@ -57,6 +57,7 @@ export interface PutQueueRequest extends QualifiedQueueName {
   readonly settings: PutQueueCommand['settings']
   /** Changes the push settings. Null stops pushing. */
   readonly push?: PutQueueCommand['push']
+  readonly mayChangePushQueue?: PutQueueCommand['mayChangePushQueue']
   /** The dead-letter topic to use if the queue is new and the settings do not specify one. */
   readonly deadLetterIfNew: string | null
   /** The start position to use if the queue is new. */
@@ -67,6 +68,8 @@ export interface PutQueueResult {
   readonly isNew: boolean
   /** Whether this request enabled push. If so, the request's `secretIfNew` is now the signing secret. */
   readonly isPushNew: boolean
+  /** Whether this request changed a setting of a queue that was already pushing. */
+  readonly isPushChanged: boolean
   readonly queue: DescribedQueue
 }
 
@@ -84,6 +87,14 @@ export interface QueueReceiveRequest {
    * records that were already leased for that client are then released.
    */
   readonly onPark: (cancel: () => void) => void
+  /** Ready records that the queue passes over while this request waits. */
+  readonly skipped?: SkippedRecords
+}
+
+export interface SkippedRecords {
+  readonly has: (partition: number, offset: number) => boolean
+  /** Called whenever the queue could deliver a record, but has found none that is not skipped. */
+  readonly onNoOthers: () => void
 }
 
 /** Records of one partition that are delivered under one lease. */

@@ -268,7 +268,11 @@ export const METRIC_CATALOGUE = {
   ),
   naru_queue_push_seconds: histogram('Duration of push requests in seconds.', REQUEST_BUCKETS_SECONDS),
   naru_queue_push_in_flight: gauge('Push requests in flight.'),
-  naru_queue_push_down: gauge('1 if the push endpoint of a queue is down, and otherwise 0.', 'topic', 'queue'),
+  naru_queue_push_down: gauge(
+    '1 if the push endpoint of a queue is down or has stopped the queue, and otherwise 0.',
+    'topic',
+    'queue',
+  ),
   naru_queue_paused: gauge('1 if the queue is paused, otherwise 0.', 'topic', 'queue'),
   naru_queue_completed_total: counter('Records of each queue that were acknowledged.', 'topic', 'queue'),
   naru_queue_failed_total: counter('Failed delivery attempts (nack or expired lease), by queue.', 'topic', 'queue'),

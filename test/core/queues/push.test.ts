@@ -1,82 +1,11 @@
 // Tests the pusher of a queue on virtual time, with a scripted sender in place of the network.
 
 import { describe, expect, test } from 'bun:test'
-import type { PushRequest, PushResult } from '../../../src/core/ports/index.ts'
-import type { PushUpdate, QueueSettings } from '../../../src/core/queues/index.ts'
-import { decodeBatchRecords } from '../../support/broker-rig.ts'
-import { JOBS_QUEUE, QueueRig } from './queue-rig.ts'
+import type { PushRequest } from '../../../src/core/ports/index.ts'
+import { PushRig, response, UNREACHABLE, URL } from './push-rig.ts'
+import { JOBS_QUEUE } from './queue-rig.ts'
 
 const HOUR_MS = 3_600_000
-const URL = 'https://endpoint.example/hook'
-const UNREACHABLE = { kind: 'unreachable', reason: 'the connection failed' } as const
-
-interface SentRequest extends PushRequest {
-  readonly value: string
-  readonly atMs: number
-}
-
-/** A broker with the topic `jobs`, whose push requests are answered by `respond` after `delayMs`. */
-class PushRig {
-  readonly sent: SentRequest[] = []
-  respond: (request: SentRequest) => PushResult = () => response(200)
-  delayMs = 5
-  inFlight = 0
-  inFlightPeak = 0
-  readonly rig: QueueRig = new QueueRig({
-    pushSender: { check: () => Promise.resolve(null), send: (request) => this.#send(request) },
-  })
-
-  constructor() {
-    this.rig.start().create('jobs')
-  }
-
-  #send(request: PushRequest): Promise<PushResult> {
-    const { clock } = this.rig
-    const { value } = decodeBatchRecords(request.batch).find(({ offset }) => offset === request.offset)!
-    const sent = { ...request, value, atMs: clock.monotonic() }
-    this.sent.push(sent)
-    this.inFlightPeak = Math.max(this.inFlightPeak, ++this.inFlight)
-    return new Promise((resolve) => {
-      clock.after(this.delayMs, () => {
-        this.inFlight--
-        resolve(this.respond(sent))
-      })
-    })
-  }
-
-  put(
-    push: Partial<PushUpdate> | null = {},
-    settings: Partial<QueueSettings> = {},
-  ): { isPushNew: boolean } & QueueSettings {
-    const update = push && { url: URL, secretIfNew: 'whsec_first', ...push }
-    const request = { ...JOBS_QUEUE, settings, push: update, deadLetterIfNew: 'jobs.q.dead' }
-    const put = this.rig.run(this.rig.broker.queues.put({ ...request, from: { kind: 'earliest' } }))
-    if ('kind' in put) throw new Error(put.kind)
-    return { isPushNew: put.isPushNew, ...put.queue.settings }
-  }
-
-  /** Produces `count` records and lets `ms` pass. */
-  produce(count: number, ms: number): void {
-    this.rig.produce(
-      'jobs',
-      Array.from({ length: count }, (_, i) => `v${i}`),
-    )
-    this.rig.pass(ms)
-  }
-
-  get isDown(): boolean {
-    return [...this.rig.broker.queues.push.localStatuses()][0].downSince !== null
-  }
-
-  /** The intervals between consecutive requests, starting at request `from`. */
-  gapsMs(from = 0): number[] {
-    return this.sent.slice(from + 1).map(({ atMs }, i) => atMs - this.sent[from + i].atMs)
-  }
-}
-
-function response(status: number, retryAfterMs: number | null = null): PushResult {
-  return { kind: 'response', status, retryAfterMs }
-}
 
 const finalState = (next: number, dead = 0): string[] => [
   `next ${next} backlog 0 ready 0 leased 0 waiting 0 dead ${dead}`,
@@ -149,6 +78,77 @@ describe('Retry-After', () => {
     push.produce(3, 30_000)
     expect(push.gapsMs().map((gapMs) => Math.round(gapMs / 1_000))).toEqual([20, 0, 0])
     expect(push.rig.states()).toEqual(finalState(3))
+  })
+})
+
+test('a resume ends a long Retry-After for the queue and for the record that received it', () => {
+  const push = new PushRig()
+  push.respond = () => (push.sent.length === 1 ? response(429, 24 * HOUR_MS) : response(200))
+  push.put({ concurrency: 1 })
+  push.produce(3, 120_000)
+  const { rig } = push
+  expect([push.sent.length, push.status.obstacle]).toEqual([1, expect.stringContaining('Retry-After')])
+  rig.run(rig.broker.queues.setPaused(JOBS_QUEUE, false))
+  rig.pass(1_000)
+  expect([rig.states(), push.status.obstacle, push.status.retryAfterUntil]).toEqual([finalState(3), null, null])
+})
+
+test('with pauseOnGone, status 410 pauses the queue with a reason that survives a restart, and costs no attempt', () => {
+  const push = new PushRig()
+  push.respond = () => response(410)
+  push.put({ concurrency: 2, pauseOnGone: true }, { attemptsMax: 1 })
+  push.produce(50, 60_000)
+  const { rig } = push
+  rig.restart().pass(60_000)
+  expect(push.sent.length).toBeLessThanOrEqual(4)
+  expect(push.put()).toMatchObject({ paused: true, push: { pauseReason: expect.stringContaining('410') } })
+  expect(push.status.obstacle).toContain('410')
+  push.respond = () => response(200)
+  rig.run(rig.broker.queues.setPaused(JOBS_QUEUE, false))
+  rig.pass(1_000)
+  expect([rig.states(), push.status.obstacle]).toEqual([finalState(50), null])
+})
+
+describe('records that always fail', () => {
+  test.each([
+    [20, 500, 1_000],
+    [1_000, 500, 3_000],
+    [1_000, 502, 3_000],
+    [1_000, 503, 30_000],
+  ])('behind %d records with status %d, other records are pushed within %d ms', (count, status, withinMs) => {
+    const push = new PushRig()
+    push.respond = ({ offset }) => response(offset < count ? status : 204)
+    push.put()
+    push.produce(count + 20, withinMs)
+    expect(push.sent.filter(({ offset }) => offset >= count)).toHaveLength(20)
+  })
+
+  test('slow retries without a delay or a limit do not starve the other records', () => {
+    const push = new PushRig()
+    push.delayMs = ({ offset }) => (offset < 2 ? 15_000 : 5)
+    push.respond = ({ offset }) => response(offset < 2 ? 500 : 204)
+    push.put({ concurrency: 1 }, { attemptsMax: 0, backoffMs: [0] })
+    push.produce(4, 31_000)
+    expect(push.sent.slice(0, 4).map(({ offset }) => offset)).toEqual([0, 1, 2, 3])
+  })
+
+  test('they become dead even if no other record shows that the endpoint is up', () => {
+    const push = new PushRig()
+    push.respond = () => response(500)
+    push.put({}, { attemptsMax: 2, backoffMs: [100] })
+    push.produce(10, 20 * 60_000)
+    expect(push.rig.states()).toEqual(finalState(10, 10))
+  })
+
+  test('an endpoint that fails every record receives each once, and then at most 256 per minute', () => {
+    const push = new PushRig()
+    push.respond = () => response(500)
+    push.put()
+    push.produce(600, 130_000)
+    const sentCount = push.sent.length
+    push.rig.pass(120_000)
+    expect(new Set(push.sent.map(({ offset }) => offset)).size).toBe(600)
+    expect(push.sent.length - sentCount).toBeWithin(1, 2 * 256 + 1)
   })
 })
 
@@ -304,6 +304,23 @@ describe('push credentials', () => {
     expect(rig.run(rig.broker.queues.rotatePushSecret(JOBS_QUEUE, 'whsec_x', 0)).kind).toBe('not-pushing')
     expect(push.put({ secretIfNew: 'whsec_second' }).isPushNew).toBe(true)
     expect(sendOne(push)).toEqual({ secrets: ['whsec_second'], headers: [] })
+  })
+
+  test('a second rotation keeps the grace period of the first, and a rotation without one retires every old secret', () => {
+    const push = new PushRig()
+    push.put()
+    const { rig } = push
+    const rotate = (secret: string, graceMs: number): unknown =>
+      rig.run(rig.broker.queues.rotatePushSecret(JOBS_QUEUE, secret, graceMs))
+    rotate('whsec_second', 60_000)
+    rotate('whsec_third', 10_000)
+    push.put({ concurrency: 2 })
+    rig.restart()
+    expect(sendOne(push).secrets).toEqual(['whsec_third', 'whsec_second', 'whsec_first'])
+    rig.pass(10_000)
+    expect(sendOne(push).secrets).toEqual(['whsec_third', 'whsec_first'])
+    rotate('whsec_fourth', 0)
+    expect(sendOne(push).secrets).toEqual(['whsec_fourth'])
   })
 
   test('after a secret rotation, pushes are also signed with the previous secret until the grace period ends', () => {

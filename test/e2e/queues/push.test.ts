@@ -77,6 +77,41 @@ test('a push in the value format sends the exact value of each record with a val
   expect(endpoint.requests[4].headers['naru-tombstone']).toBe('true')
 })
 
+test('a string value is pushed without quotes if its content type is not JSON', async () => {
+  using endpoint = new PushEndpoint()
+  const secret = await createQueue('strings', { url: endpoint.url, concurrency: 1 })
+  const types = ['application/xml', 'application/ld+json; charset=utf-8']
+  await broker.produce('strings', [
+    ...types.map((type) => ({ value: '<a b="ä"/>', headers: { 'Content-Type': type } })),
+    { value: { n: 1 }, headers: { 'content-type': 'text/plain' } },
+    { value: 'text' },
+  ])
+  await waitUntil(() => endpoint.requests.length === 4)
+  const bodies = endpoint.requests.map(({ body }) => body.toString())
+  expect(bodies).toEqual(['<a b="ä"/>', JSON.stringify('<a b="ä"/>'), '{"n":1}', '"text"'])
+  expect(endpoint.requests.filter((request) => !hasValidSignature(request, secret))).toEqual([])
+})
+
+test.each([
+  [429, 'stopped by Retry-After'],
+  [410, 'paused because the endpoint responded with HTTP 410'],
+])(
+  'the CLI and the health report show that status %d has stopped a queue, until it is resumed',
+  async (status, text) => {
+    using endpoint = new PushEndpoint()
+    const topic = `stopped-${status}`
+    endpoint.respond = () => new Response(null, { status, headers: { 'retry-after': '86400' } })
+    await createQueue(topic, { url: endpoint.url, pauseOnGone: true }, { backoffMs: [0] })
+    await broker.produce(topic, numbered(1))
+    await waitUntil(async () => JSON.stringify(await broker.call('GET', '/v1/health')).includes(`${topic} cannot push`))
+    expect(await runShell(`naru queue describe ${topic} q`)).toContain(text)
+    endpoint.respond = () => new Response(null, { status: 204 })
+    await runShell(`naru queue resume ${topic} q`)
+    await waitUntil(async () => (await getQueue(topic)).completed === 1)
+    expect(await runShell(`naru queue describe ${topic} q`)).toContain('endpoint up')
+  },
+)
+
 const EVENT = { specversion: '1.0', id: 'e1', source: '/shop', type: 'order.placed' }
 const EVENT_HEADERS = Object.fromEntries(Object.entries(EVENT).map(([name, text]) => [`ce_${name}`, text]))
 test.each([
@@ -202,7 +237,7 @@ test('the broker reports an outage of a push endpoint, and no secret appears in 
   await broker.call('DELETE', queuePath('outage'))
 })
 
-test('setting or removing push and enabling deleteDone write audit lines, but declaring a queue does not', async () => {
+test('changing a push queue and enabling deleteDone write audit lines, but declaring a queue does not', async () => {
   using endpoint = new PushEndpoint()
   await createQueue('audited', { url: `${endpoint.url}/path-token` })
   for (const body of [{}, { leaseMs: 5_000 }, { push: null }, { deleteDone: true }]) {
@@ -216,11 +251,13 @@ test('setting or removing push and enabling deleteDone write audit lines, but de
   const lines = Bun.JSONL.parse(readFileSync(AUDIT_FILE, 'utf8')) as { action: string; resource: { topic?: string } }[]
   const audited = lines.filter(({ action, resource }) => action === 'putQueue' && resource.topic === 'audited')
   expect(audited.map(({ resource }) => resource)).toEqual(
-    [{ push: endpoint.url }, { push: 'off' }, { deleteDone: 'true' }].map((setting) => ({
-      topic: 'audited',
-      queue: 'q',
-      ...setting,
-    })),
+    [{ push: endpoint.url }, { push: endpoint.url, changed: 'leaseMs' }, { push: 'off' }, { deleteDone: 'true' }].map(
+      (setting) => ({
+        topic: 'audited',
+        queue: 'q',
+        ...setting,
+      }),
+    ),
   )
 })
 

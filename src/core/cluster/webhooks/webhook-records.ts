@@ -4,8 +4,18 @@
 import { type Infer, type InferByKind, limits, schema } from '../../base/index.ts'
 import { isKeyHash, isPrincipal, SECRETS_MAX } from '../access/access-records.ts'
 
-const { isCount, isResourceName, isTopicIdField, listOf, nonEmptyListOf, nullable, objectWith, oneOf, optional, stringUpTo } =
-  schema
+const {
+  isCount,
+  isResourceName,
+  isTopicIdField,
+  listOf,
+  nonEmptyListOf,
+  nullable,
+  objectWith,
+  oneOf,
+  optional,
+  stringUpTo,
+} = schema
 
 /** The feature level that enables inbound webhooks. */
 export const WEBHOOKS_FEATURE_LEVEL = 6

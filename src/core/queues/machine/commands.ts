@@ -23,6 +23,8 @@ export interface PutQueueCommand extends QueueId {
   readonly settings: Partial<Omit<QueueSettings, 'push'>>
   /** Changes the push settings. Null stops pushing and deletes the credentials. */
   readonly push?: PushUpdate | null | undefined
+  /** If false, the command is rejected if it would change any setting of a queue that pushes. */
+  readonly mayChangePushQueue?: boolean | undefined
   /** The dead-letter topic to use if the queue is new and the settings do not specify one. */
   readonly deadLetterIfNew: string | null
   /** Start offsets of a new queue. Unlisted partitions start at their first record. Ignored if the queue exists. */
@@ -33,6 +35,8 @@ export interface PutQueueCommand extends QueueId {
 export interface SetPausedCommand extends QueueId {
   readonly kind: 'set-paused'
   readonly paused: boolean
+  /** Why the broker itself pauses a push queue. */
+  readonly reason?: string
 }
 
 /**
@@ -43,6 +47,8 @@ export interface RotatePushSecretCommand extends QueueId {
   readonly kind: 'rotate-push-secret'
   readonly secret: string
   readonly graceMs: number
+  /** Whether the cluster's feature level allows storing the unexpired secrets of earlier rotations. */
+  readonly keepsEarlier: boolean
 }
 
 /** Leases records of one partition to a receiver under a single lease. */
@@ -218,6 +224,8 @@ export type QueueRefusal =
   | { readonly kind: 'queue-differs'; readonly queue: string; readonly setting: 'order' | 'deleteDone' }
   /** The operation requires a queue that pushes to a URL. */
   | { readonly kind: 'not-pushing'; readonly queue: string }
+  /** The caller is not allowed to change a queue that pushes. */
+  | { readonly kind: 'push-queue-protected' }
   | { readonly kind: 'too-many-queues'; readonly queuesMax: number }
   /**
    * Some dead records were skipped because they are not yet copied to the dead-letter topic. `uncopied` is the number
@@ -229,9 +237,15 @@ export type QueueReply =
   | QueueRefusal
   /**
    * `isPushNew` is true if the command enabled push delivery. The command's `secretIfNew` is then the queue's signing
-   * secret.
+   * secret. `isPushChanged` is true if the command changed a queue that was already pushing.
    */
-  | { readonly kind: 'put'; readonly isNew: boolean; readonly isPushNew: boolean; readonly view: QueueView }
+  | {
+      readonly kind: 'put'
+      readonly isNew: boolean
+      readonly isPushNew: boolean
+      readonly isPushChanged: boolean
+      readonly view: QueueView
+    }
   /** `previousExpiresAt` is the time until which the old secret signs requests, or null if it no longer does. */
   | { readonly kind: 'push-secret-rotated'; readonly previousExpiresAt: number | null }
   /**

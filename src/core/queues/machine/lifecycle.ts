@@ -1,9 +1,9 @@
 // Decides the creation, update and deletion of a queue.
 
-import { isValidResourceName, limits } from '../../base/index.ts'
-import type { PutQueueCommand, QueueView, RotatePushSecretCommand } from './commands.ts'
+import { isValidResourceName, limits, retainRotatedSecrets } from '../../base/index.ts'
+import type { PutQueueCommand, QueueView, RotatePushSecretCommand, SetPausedCommand } from './commands.ts'
 import { type QueueDecision, rejectQueueCommand } from './decision.ts'
-import { DEFAULT_PUSH_RETRIES, mergePushUpdate } from './push-settings.ts'
+import { DEFAULT_PUSH_RETRIES, mergePushUpdate, rotatedSecrets } from './push-settings.ts'
 import type { QueueState } from './queue.ts'
 import { type QueueSettingsRecord, type QueueRecord } from './records.ts'
 import { ZERO_QUEUE_TOTALS } from './totals.ts'
@@ -30,9 +30,18 @@ export function decidePutQueue(
       return rejectQueueCommand({ kind: 'queue-differs', queue: name, setting: 'order' })
     const changed = applyPut(record, put)
     const isSame = serializeConfiguration(changed) === serializeConfiguration(record)
+    // Every setting affects which records are pushed, or when.
+    const isPushChanged = !isSame && record.settings.push !== null
+    if (isPushChanged && put.mayChangePushQueue === false) return rejectQueueCommand({ kind: 'push-queue-protected' })
     return {
       records: isSame ? [] : [changed],
-      reply: { kind: 'put', isNew: false, isPushNew, view: { ...queue.view, settings: changed.settings } },
+      reply: {
+        kind: 'put',
+        isNew: false,
+        isPushNew,
+        isPushChanged,
+        view: { ...queue.view, settings: changed.settings },
+      },
     }
   }
   if (!isValidResourceName(name)) return rejectQueueCommand({ kind: 'invalid-name', field: 'queue', name })
@@ -62,12 +71,17 @@ export function decidePutQueue(
   }
   const records: QueueRecord[] = [created, ...positions]
   if (totals !== null) records.push({ kind: 'totals', ...queue.name, totals })
-  return { records, reply: { kind: 'put', isNew: true, isPushNew, view } }
+  return { records, reply: { kind: 'put', isNew: true, isPushNew, isPushChanged: false, view } }
 }
 
-export function decideSetPaused(queue: QueueState, paused: boolean): QueueDecision {
+export function decideSetPaused(queue: QueueState, { paused, reason }: SetPausedCommand): QueueDecision {
   const record = queue.record!
-  const settings = { ...record.settings, paused }
+  let { push } = record.settings
+  if (push !== null && paused !== record.settings.paused) {
+    const { pauseReason: _, ...rest } = push
+    push = reason === undefined ? rest : { ...rest, pauseReason: reason }
+  }
+  const settings = { ...record.settings, paused, push }
   return {
     records: paused === record.settings.paused ? [] : [{ ...record, settings }],
     reply: { kind: 'described', view: { ...queue.view, settings } },
@@ -97,14 +111,19 @@ function serializeConfiguration({ settings, pushCredentials }: QueueSettingsReco
 
 export function decideRotatePushSecret(
   record: QueueSettingsRecord,
-  { secret, graceMs }: RotatePushSecretCommand,
+  { secret, graceMs, keepsEarlier }: RotatePushSecretCommand,
   now: number,
 ): QueueDecision {
   const { pushCredentials } = record
   if (pushCredentials === undefined) return rejectQueueCommand({ kind: 'not-pushing', queue: record.queue })
-  const previous = graceMs === 0 ? null : { secret: pushCredentials.secret, expiresAt: now + graceMs }
+  const replaced = graceMs === 0 ? null : { secret: pushCredentials.secret, expiresAt: now + graceMs }
+  const [previous = null, ...earlier] = retainRotatedSecrets(
+    replaced,
+    keepsEarlier ? rotatedSecrets(pushCredentials, now) : [],
+  )
+  const rotated = { secret, previous, ...(earlier.length > 0 && { earlier }), headers: pushCredentials.headers }
   return {
-    records: [{ ...record, pushCredentials: { ...pushCredentials, secret, previous } }],
+    records: [{ ...record, pushCredentials: rotated }],
     reply: { kind: 'push-secret-rotated', previousExpiresAt: previous?.expiresAt ?? null },
   }
 }

@@ -30,6 +30,14 @@ export const PUSH_SETTINGS = {
       '`cloudevents` is a CloudEvent in structured mode.',
     help: 'request body',
   },
+  pauseOnGone: {
+    kind: 'boolean',
+    default: false,
+    featureLevel: 7,
+    about: 'If true, a response with status 410 (Gone) pauses the queue and does not count as a failed attempt.',
+    help: 'pause the queue if the endpoint responds with 410 (Gone)',
+    negatedHelp: 'treat status 410 like any other failure',
+  },
 } as const satisfies SettingTable
 
 export interface PushSettings extends SettingValues<typeof PUSH_SETTINGS> {
@@ -37,6 +45,16 @@ export interface PushSettings extends SettingValues<typeof PUSH_SETTINGS> {
   readonly url: string
   /** The names of the additional request headers. Their values are in `PushCredentials`. */
   readonly headerNames: readonly string[]
+  /** The principal that set the URL. Stored from feature level 7. */
+  readonly setBy?: string
+  /** Why the broker has paused the queue. Present only until the queue is resumed. */
+  readonly pauseReason?: string
+}
+
+/** A signing secret that a rotation has replaced. Until `expiresAt`, requests also carry a signature made with it. */
+interface RotatedPushSecret {
+  readonly secret: string
+  readonly expiresAt: number
 }
 
 export interface PushHeader {
@@ -47,17 +65,19 @@ export interface PushHeader {
 export interface PushCredentials {
   /** The signing secret, in the `whsec_` format of Standard Webhooks. */
   readonly secret: string
-  /**
-   * The secret that was in use before the last rotation. Until `expiresAt`, requests also carry a signature made with
-   * this secret.
-   */
-  readonly previous: { readonly secret: string; readonly expiresAt: number } | null
+  /** The secret that was in use before the last rotation. */
+  readonly previous: RotatedPushSecret | null
+  /** The secrets of earlier rotations, newest first. Stored from feature level 7, and only together with `previous`. */
+  readonly earlier?: readonly RotatedPushSecret[] | undefined
   readonly headers: readonly PushHeader[]
 }
 
 /** A change to the push settings. Omitted fields keep their value, or take the default if push is being enabled. */
-export interface PushUpdate extends Pick<PushSettings, 'url'>, Partial<Omit<PushSettings, 'url' | 'headerNames'>> {
+export interface PushUpdate
+  extends Pick<PushSettings, 'url'>, Partial<Omit<PushSettings, 'url' | 'headerNames' | 'setBy' | 'pauseReason'>> {
   readonly headers?: readonly PushHeader[]
+  /** The principal that requests the change. It is stored if the URL changes. */
+  readonly setBy?: string | undefined
   /** The signing secret to use if push is not yet enabled for the queue. */
   readonly secretIfNew: string
 }
@@ -73,6 +93,11 @@ export function pushOrigin(url: string): string {
   return url.slice(0, url.indexOf('/', 'https://'.length))
 }
 
+/** Returns the replaced secrets that have not expired, newest first. */
+export function rotatedSecrets({ previous, earlier = [] }: PushCredentials, now: number): RotatedPushSecret[] {
+  return previous === null ? [] : [previous, ...earlier].filter(({ expiresAt }) => expiresAt > now)
+}
+
 /**
  * Applies an update to the current push settings, which are null if push is not yet enabled. The stored headers are
  * dropped if the URL's origin changes. A caller could otherwise obtain their values by pointing the URL at another
@@ -86,8 +111,16 @@ export function mergePushUpdate(
   const isSameOrigin = current !== null && pushOrigin(current.url) === pushOrigin(given.url)
   const headers = givenHeaders ?? (isSameOrigin ? (credentials?.headers ?? []) : [])
   const settings = withDefaults(PUSH_SETTINGS, { ...current, ...given })
+  const setBy = current?.url === given.url ? current.setBy : given.setBy
+  const pauseReason = current?.pauseReason
   return {
-    push: { url: given.url, ...settings, headerNames: headers.map(({ name }) => name) },
-    credentials: { secret: credentials?.secret ?? secretIfNew, previous: credentials?.previous ?? null, headers },
+    push: {
+      url: given.url,
+      ...settings,
+      headerNames: headers.map(({ name }) => name),
+      ...(setBy !== undefined && { setBy }),
+      ...(pauseReason !== undefined && { pauseReason }),
+    },
+    credentials: { ...(credentials ?? { secret: secretIfNew, previous: null }), headers },
   }
 }

@@ -160,7 +160,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       case 'resume-key':
         return this.#withTotals(queue, decideResumeKey(queue, command), now)
       case 'set-paused':
-        return decideSetPaused(queue, command.paused)
+        return decideSetPaused(queue, command)
       case 'settle':
         return this.#withTotals(queue, decideSettleReceipts(queue, command, context), now)
       case 'rotate-push-secret':

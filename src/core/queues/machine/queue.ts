@@ -130,12 +130,17 @@ export class QueueState {
     return { timer: this.timerName(timer), afterMs: 0, command: { kind: 'time-up', ...this.name, timer } }
   }
 
-  /** Returns the lowest offsets that are ready for redelivery and not blocked by key order. */
-  readyIn(partition: QueuePartition, limit: number): number[] {
+  /** Returns the lowest offsets that are ready for redelivery and neither blocked by key order nor skipped. */
+  readyIn(
+    partition: QueuePartition,
+    limit: number,
+    isSkipped?: (partition: number, offset: number) => boolean,
+  ): number[] {
     const lines = this.keyOrder
-    if (lines === null) return partition.offsetsIn('ready', limit)
+    if (lines === null && isSkipped === undefined) return partition.offsetsIn('ready', limit)
     const isNext = (offset: number, { keyHash }: UnacknowledgedRecord): boolean =>
-      keyHash === undefined || lines.isNext(keyHash, partition.partition, offset)
+      (keyHash === undefined || lines?.isNext(keyHash, partition.partition, offset) !== false) &&
+      isSkipped?.(partition.partition, offset) !== true
     return partition.offsetsIn('ready', limit, isNext)
   }
 

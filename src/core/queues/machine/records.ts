@@ -53,11 +53,20 @@ const RUN_SCHEMA = { offset: isCount, count: isCount, ...UNACKNOWLEDGED_SCHEMA }
 /** A range of consecutive offsets with the same state. */
 export type UnacknowledgedOffsetRange = Infer<typeof RUN_SCHEMA>
 
-const PUSH_SCHEMA = { url: isString, ...storedSettingsSchema(PUSH_SETTINGS), headerNames: listOf(isString) }
+const PUSH_SCHEMA = {
+  url: isString,
+  ...storedSettingsSchema(PUSH_SETTINGS),
+  headerNames: listOf(isString),
+  setBy: optional(isString),
+  pauseReason: optional(isString),
+}
+
+const isRotatedSecret = strictObject({ secret: isString, expiresAt: isCount })
 
 const PUSH_CREDENTIALS_SCHEMA = {
   secret: isString,
-  previous: nullable(strictObject({ secret: isString, expiresAt: isCount })),
+  previous: nullable(isRotatedSecret),
+  earlier: optional(listOf(isRotatedSecret)),
   headers: listOf(strictObject({ name: isString, value: isString })),
 }
 
@@ -164,6 +173,8 @@ export const queueRecordCodec = {
         url: stored.url,
         ...withDefaults(PUSH_SETTINGS, stored),
         headerNames: stored.headerNames,
+        ...(stored.setBy !== undefined && { setBy: stored.setBy }),
+        ...(stored.pauseReason !== undefined && { pauseReason: stored.pauseReason }),
       }
       const complete = { ...withDefaults(QUEUE_SETTINGS, settings), push: push ?? null }
       if ((complete.push === null) !== (pushCredentials === undefined))
@@ -231,8 +242,8 @@ function valueOf(record: QueueRecord): Uint8Array | null {
 function storedQueueSettings({ push, ...settings }: QueueSettings): object {
   const stored = storedSettings(QUEUE_SETTINGS, settings)
   if (push === null) return stored
-  const { url, headerNames, ...rest } = push
-  return { ...stored, push: { url, ...storedSettings(PUSH_SETTINGS, rest), headerNames } }
+  const { url, headerNames, setBy, pauseReason, ...rest } = push
+  return { ...stored, push: { url, ...storedSettings(PUSH_SETTINGS, rest), headerNames, setBy, pauseReason } }
 }
 
 function areWithin(runs: readonly UnacknowledgedOffsetRange[], block: number): boolean {

@@ -27,7 +27,12 @@ export interface LocalQueuePushStatus extends QueuePushStatus {
   readonly topic: string
   readonly queue: string
   readonly origin: string
+  /** Why the endpoint keeps the queue from delivering, or null if it does not. */
+  readonly obstacle: string | null
 }
+
+/** A shorter `Retry-After` is ordinary flow control, which health checks do not report. */
+const ORDINARY_RETRY_AFTER_MS_MAX = 60_000
 
 export class QueuePushService {
   readonly #context: QueuePusherContext
@@ -76,11 +81,25 @@ export class QueuePushService {
     return this.#running.get(queueKey(name))?.pusher.status ?? null
   }
 
+  /** Ends the waits of a queue's pusher, including one that the endpoint has requested with `Retry-After`. */
+  resume(name: QueueId): void {
+    this.#running.get(queueKey(name))?.pusher.resume()
+  }
+
   *localStatuses(): Iterable<LocalQueuePushStatus> {
     for (const { pusher } of this.#running.values()) {
       const topic = this.#context.topicName(pusher.name)
-      if (topic !== null) yield { ...pusher.status, topic, queue: pusher.name.queue, origin: pusher.origin }
+      const { status, name, origin } = pusher
+      if (topic !== null) yield { ...status, topic, queue: name.queue, origin, obstacle: this.#obstacleOf(status) }
     }
+  }
+
+  #obstacleOf({ pauseReason, retryAfterUntil, downSince, lastFailure }: QueuePushStatus): string | null {
+    if (pauseReason !== null) return `the queue is paused because ${pauseReason}`
+    const waitMs = (retryAfterUntil ?? 0) - this.#context.clock.now()
+    if (waitMs > ORDINARY_RETRY_AFTER_MS_MAX)
+      return `${lastFailure} with Retry-After stops the queue for another ${Math.ceil(waitMs / 60_000)} minutes`
+    return downSince === null ? null : lastFailure
   }
 
   /** Starts, reconfigures or stops the pusher of a queue whose settings were written or removed. */

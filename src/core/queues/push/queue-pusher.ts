@@ -8,12 +8,13 @@ import type { Clock, Codec, Counter, EventLogger, Histogram, PushResult, PushSen
 import { RecordReader } from '../../record/index.ts'
 import type { TimerHandle } from '../../timers/index.ts'
 import type { DeliveryReceipt, QueueId } from '../machine/commands.ts'
-import { pushOrigin } from '../machine/push-settings.ts'
+import { pushOrigin, rotatedSecrets } from '../machine/push-settings.ts'
 import type { QueueSettingsRecord } from '../machine/records.ts'
 import { redeliveryBackoffMs, type QueueSettings } from '../machine/settings.ts'
 import type { QueueOperationsForDispatcher } from '../queue-dispatcher.ts'
-import type { QueueDelivery, QueueReceiveRequest, QueueServiceRefusal } from '../requests.ts'
+import type { QueueDelivery, QueueReceiveRequest, QueueServiceRefusal, SkippedRecords } from '../requests.ts'
 import {
+  callsForProbing,
   classifyPushResult,
   describePushFailure,
   PushEndpointMonitor,
@@ -21,6 +22,7 @@ import {
   type PushOutcome,
   requestedDelayMs,
 } from './endpoint-monitor.ts'
+import { FailedPushRecords } from './failed-records.ts'
 import { PushSettler, type PushSettlerContext } from './push-settler.ts'
 
 /** The coordinator operations that a pusher depends on. */
@@ -49,6 +51,8 @@ export interface QueuePusherContext extends PushSettlerContext {
 
 export interface QueuePushStatus extends PushEndpointStatus {
   readonly inFlight: number
+  /** Why the broker has paused the queue, or null if it has not. */
+  readonly pauseReason: string | null
 }
 
 /**
@@ -65,10 +69,12 @@ const RECEIVE_RETRY_MS = 500
  */
 const RECEIVE_BYTES_MAX = 2 << 20
 /**
- * Number of candidate records for a probe request. The pusher picks a candidate with few attempts. Otherwise a record
- * that always fails could make a running endpoint appear to be down.
+ * Number of records that are leased to choose a probe, if the endpoint responds. Every other probe uses the last of
+ * them, so that a long run of records that always fail does not make a running endpoint appear to be down.
  */
-const PROBE_CANDIDATES = 16
+const PROBE_CANDIDATES = 2_000
+/** Number of failed records that a sweep repeats in each round. */
+const REPEATS_PER_ROUND = 256
 /** Number of extra records to lease in advance, in addition to one record for each free request slot. */
 const PREFETCH_RECORDS = 64
 /** Records are leased in advance only while they are small and the endpoint accepts them within this time. */
@@ -76,6 +82,7 @@ const PREFETCH_LATENCY_MS_MAX = 25
 const PREFETCH_RECORD_BYTES_MAX = 16 << 10
 /** A retry delay is extended by a random fraction up to this value. */
 const JITTER_RATIO = 0.2
+const GONE_REASON = 'the endpoint responded with HTTP 410 (Gone)'
 const RELEASE = { kind: 'release' } as const
 const encoder = new TextEncoder()
 
@@ -97,6 +104,16 @@ export class QueuePusher {
   /** The queue's current settings and credentials. */
   #record: QueueSettingsRecord
   #endpoint: PushEndpointMonitor
+  #failed = new FailedPushRecords()
+  /** Whether the pending receive call has skipped a ready record. */
+  #hasSkipped = false
+  #receiveDeadlineMs = 0
+  readonly #skipped: SkippedRecords = {
+    has: (partition, offset) => this.#failed.isSkipped(partition, offset) && (this.#hasSkipped = true),
+    onNoOthers: () => this.#readmitSkipped(),
+  }
+  /** Number of probes since the endpoint went down. */
+  #probeCount = 0
   #messageIdPrefix: string
   /** Leased records that wait for a free slot. If there are any, at least one request is in flight. */
   readonly #waiting: LeasedPushRecord[] = []
@@ -124,7 +141,8 @@ export class QueuePusher {
   }
 
   get status(): QueuePushStatus {
-    return { ...this.#endpoint.status, inFlight: this.#usage.requests }
+    const { pauseReason = null } = this.#record.settings.push!
+    return { ...this.#endpoint.status, inFlight: this.#usage.requests, pauseReason }
   }
 
   get origin(): string {
@@ -133,10 +151,18 @@ export class QueuePusher {
 
   /** Applies changed settings. If the URL has changed, the new endpoint is assumed to be up. */
   reconfigure(record: QueueSettingsRecord): void {
-    if (record.settings.push!.url !== this.#record.settings.push!.url)
+    if (record.settings.push!.url !== this.#record.settings.push!.url) {
       this.#endpoint = new PushEndpointMonitor(this.#context.clock)
+      this.#failed = new FailedPushRecords()
+    }
     this.#record = record
     this.#messageIdPrefix = buildMessageIdPrefix(record, this.#context.codec)
+    this.#interrupt()
+  }
+
+  /** Sends the next request without waiting for `Retry-After` or for the next probe. */
+  resume(): void {
+    this.#endpoint.resume()
     this.#interrupt()
   }
 
@@ -155,6 +181,11 @@ export class QueuePusher {
   async #run(): Promise<void> {
     const { timers, clock } = this.#context
     while (!this.#isStopped) {
+      // A sweep that forgets failed records never runs out of records to try, so it must be slowed down.
+      if (this.#endpoint.isSweeping && this.#failed.isFull) {
+        await this.#pauseUntilRound()
+        continue
+      }
       const { resumeAtMs } = this.#endpoint
       if (resumeAtMs > timers.nowMs()) await this.#pause(resumeAtMs)
       else if (this.#wantedRecords() === 0) {
@@ -165,6 +196,17 @@ export class QueuePusher {
       } else if (!(await this.#receiveAndSend())) await this.#pause(timers.nowMs() + RECEIVE_RETRY_MS)
     }
     while (this.#usage.requests > 0 || !this.#settler.isIdle) await this.#pause(null)
+  }
+
+  async #pauseUntilRound(): Promise<void> {
+    const { repeatAtMs } = this.#endpoint
+    if (repeatAtMs > this.#context.timers.nowMs()) await this.#pause(repeatAtMs)
+    else this.#startRound()
+  }
+
+  #startRound(): void {
+    this.#endpoint.startRound()
+    this.#failed.readmit(REPEATS_PER_ROUND)
   }
 
   /** Waits until a request ends, the settings change or the monotonic time `untilMs` is reached. */
@@ -194,7 +236,9 @@ export class QueuePusher {
     const { requests, bytes } = this.#usage
     const { brokerUsage } = this.#context
     const isLimited =
-      this.#endpoint.isDown || bytes >= limits.QUEUE_PUSH_BYTES_MAX || brokerUsage.bytes >= limits.BROKER_PUSH_BYTES_MAX
+      this.#endpoint.isProbing ||
+      bytes >= limits.QUEUE_PUSH_BYTES_MAX ||
+      brokerUsage.bytes >= limits.BROKER_PUSH_BYTES_MAX
     const free = Math.min(
       this.#record.settings.push!.concurrency - requests,
       limits.BROKER_PUSH_REQUESTS_MAX - brokerUsage.requests,
@@ -205,7 +249,8 @@ export class QueuePusher {
   /** Returns the number of records to lease now. */
   #wantedRecords(): number {
     const free = this.#freeSlots()
-    if (this.#endpoint.isDown) return free === 0 ? 0 : PROBE_CANDIDATES
+    if (this.#endpoint.isProbing)
+      return this.#endpoint.hasResponded && this.#probeCount % 2 === 0 ? free * PROBE_CANDIDATES : free
     const { ratePerS, inFlightMax } = this.#record.settings
     if (this.#waiting.length > PREFETCH_RECORDS / 2) return 0
     // Do not lease in advance if the queue has a rate limit. The limit applies when a record is leased, so prefetched
@@ -216,23 +261,38 @@ export class QueuePusher {
   /** Leases records and starts their requests. Resolves to false if the queue or its topic is unavailable. */
   async #receiveAndSend(): Promise<boolean> {
     const { timers, topicName } = this.#context
+    const { isSweeping, repeatAtMs } = this.#endpoint
+    const nowMs = timers.nowMs()
+    this.#receiveDeadlineMs = isSweeping && repeatAtMs > nowMs ? repeatAtMs : nowMs + RECEIVE_WAIT_MS
+    this.#hasSkipped = false
     const delivery = await this.#coordinator.receive(this.name, {
       recordsMax: this.#wantedRecords(),
       bytesMax: RECEIVE_BYTES_MAX,
       leaseMs: this.#record.settings.push!.timeoutMs + LEASE_MARGIN_MS,
       isDone: false,
-      deadlineMs: timers.nowMs() + RECEIVE_WAIT_MS,
+      deadlineMs: this.#receiveDeadlineMs,
+      skipped: this.#skipped,
       onPark: (cancel) => (this.#cancelReceive = cancel),
     })
     this.#cancelReceive = null
     if (delivery.kind !== 'delivery') return false
     const leased = this.#listRecords(delivery)
-    if (this.#endpoint.isDown) this.#moveProbeToFront(leased)
+    if (this.#endpoint.isProbing && leased.length > 0 && this.#probeCount++ % 2 === 0) leased.reverse()
     this.#waiting.push(...leased)
     const topic = topicName(this.name)
     if (topic === null) this.#releaseWaiting()
     else this.#sendWaiting(topic)
     return topic !== null
+  }
+
+  /** Gives failed records their next turn if it is due. Called when the queue has no other record to deliver. */
+  #readmitSkipped(): void {
+    if (!this.#hasSkipped) return
+    const endpoint = this.#endpoint
+    if (!endpoint.isSweeping) this.#failed.readmit(Infinity)
+    else if (endpoint.repeatAtMs <= this.#context.timers.nowMs()) this.#startRound()
+    else if (this.#receiveDeadlineMs <= endpoint.repeatAtMs) return
+    this.#cancelReceive?.()
   }
 
   /** Starts requests for the waiting records while slots are free. Releases the records if they must not be sent. */
@@ -248,7 +308,7 @@ export class QueuePusher {
       if (this.#waiting[0].leasedUntil < endsAt) return this.#releaseWaiting()
       void this.#send(this.#waiting.shift()!, topic)
     }
-    if (this.#endpoint.isDown) this.#releaseWaiting()
+    if (this.#endpoint.isProbing) this.#releaseWaiting()
   }
 
   #releaseWaiting(): void {
@@ -274,25 +334,20 @@ export class QueuePusher {
     return records
   }
 
-  /** Finds the records with the fewest attempts, picks one of them at random and moves it to the front of the list. */
-  #moveProbeToFront(records: LeasedPushRecord[]): void {
-    if (records.length === 0) return
-    records.sort((a, b) => a.attempt - b.attempt)
-    const candidates = records.filter(({ attempt }) => attempt === records[0].attempt).length
-    records.unshift(...records.splice(this.#context.random.u32() % candidates, 1))
-  }
-
   async #send(leased: LeasedPushRecord, topic: string): Promise<void> {
     const { sender, clock, brokerUrls, requestCounters, requestSeconds } = this.#context
     const { receipt, attempt, batch, bytes } = leased
     const { partition, offset } = receipt
     const { url, timeoutMs, format } = this.#record.settings.push!
-    const { secret, previous, headers } = this.#record.pushCredentials!
-    const secrets = previous !== null && previous.expiresAt > clock.now() ? [secret, previous.secret] : [secret]
+    const credentials = this.#record.pushCredentials!
+    const { headers } = credentials
+    const secrets = [credentials.secret]
+    if (credentials.previous !== null)
+      for (const { secret } of rotatedSecrets(credentials, clock.now())) secrets.push(secret)
     const messageId = `${this.#messageIdPrefix}_${partition}_${offset}`
     const { queue } = this.name
     const endpoint = this.#endpoint
-    const isProbe = endpoint.isDown
+    const startedWhileDown = endpoint.isDown
     const startedAtMs = clock.monotonic()
     this.#addUsage(1, bytes)
     const result = await sender.send({
@@ -317,10 +372,19 @@ export class QueuePusher {
     requestSeconds.observe(elapsedMs / 1_000)
     this.#isEndpointFast =
       outcome === 'delivered' && elapsedMs <= PREFETCH_LATENCY_MS_MAX && bytes <= PREFETCH_RECORD_BYTES_MAX
-    const wasDown = endpoint.isDown
-    endpoint.observe(result, messageId, attempt, isProbe)
+    const { isDown: wasDown, isProbing: wasProbing } = endpoint
+    const isCausedByRecord =
+      outcome !== 'delivered' && !wasDown && !callsForProbing(result) && this.#failed.isSuspect(receipt)
+    endpoint.observe(result, messageId, attempt, isCausedByRecord)
     if (endpoint === this.#endpoint && endpoint.isDown !== wasDown) this.#reportTransition(topic)
-    this.#settle(leased, result, isProbe)
+    // The record count of the pending receive call depends on the state of the endpoint.
+    if (endpoint.isDown !== wasDown || endpoint.isProbing !== wasProbing) this.#cancelReceive?.()
+    const isAssumedDelivered = NARU_INJECT_BUGS && isBugInjected('ack-unanswered-push') && result.kind === 'no-response'
+    if (outcome === 'delivered' || isAssumedDelivered) {
+      this.#failed.noteDelivered(receipt)
+      this.#settler.acknowledge(receipt)
+    } else if (endpoint !== this.#endpoint) void this.#settler.settle([receipt], RELEASE)
+    else this.#settleFailure(leased, result, startedWhileDown || endpoint.isDown)
     this.#sendWaiting(topic)
     if (this.#isStopped || this.#wantedRecords() > 0) this.#resume?.()
   }
@@ -339,19 +403,32 @@ export class QueuePusher {
     const { isDown, status } = this.#endpoint
     if (isDown) events.warn('push-endpoint-down', { ...fields, why: status.lastFailure ?? '' })
     else events.info('push-endpoint-up', fields)
-    // Cancel the pending receive call. Its record count was calculated before the state of the endpoint changed.
-    this.#cancelReceive?.()
+    this.#probeCount = 0
   }
 
-  #settle({ receipt, attempt }: LeasedPushRecord, result: PushResult, isProbe: boolean): void {
+  #settleFailure({ receipt, attempt }: LeasedPushRecord, result: PushResult, isOutage: boolean): void {
+    const { settings } = this.#record
+    if (settings.push!.pauseOnGone && result.kind === 'response' && result.status === 410)
+      return void this.#pauseQueue(receipt)
     const outcome = classifyPushResult(result)
-    const isAssumedDelivered = NARU_INJECT_BUGS && isBugInjected('ack-unanswered-push') && result.kind === 'no-response'
-    if (outcome === 'delivered' || isAssumedDelivered) return this.#settler.acknowledge(receipt)
-    // The record did not cause these failures, so they do not count as attempts.
-    if (outcome === 'denied' || (isProbe && outcome === 'unavailable'))
-      return void this.#settler.settle([receipt], RELEASE)
-    const delayMs = Math.max(this.#backoffMs(this.#record.settings, attempt), requestedDelayMs(result))
+    this.#failed.noteFailed(receipt, outcome === 'rejected')
+    const isAttempt =
+      outcome === 'rejected' || !isOutage || (outcome === 'failed' && this.#endpoint.chargesAttempt(attempt))
+    if (!isAttempt) return void this.#settler.settle([receipt], RELEASE)
+    if (attempt === settings.attemptsMax) this.#failed.noteDead(receipt)
+    // If `Retry-After` stops the whole queue, it does not also delay the record, so that a resume ends both waits.
+    const delayMs = Math.max(
+      this.#backoffMs(settings, attempt),
+      outcome === 'unavailable' ? 0 : requestedDelayMs(result),
+    )
     void this.#settler.settle([receipt], { kind: 'nack', delayMs, isDead: false, reason: describePushFailure(result) })
+  }
+
+  /** Pauses the queue because its endpoint is gone. If the pause fails, the next response with status 410 repeats it. */
+  async #pauseQueue(receipt: DeliveryReceipt): Promise<void> {
+    this.#releaseWaiting()
+    const pausing = this.#coordinator.submit({ kind: 'set-paused', ...this.name, paused: true, reason: GONE_REASON })
+    await Promise.all([pausing, this.#settler.settle([receipt], RELEASE)])
   }
 
   #backoffMs(settings: QueueSettings, attempt: number): number {

@@ -59,6 +59,14 @@ export const QueuePushSchema = z
       .describe('URL that receives the records. A caller without the `push` permission sees only its origin.'),
     ...settingResponseFields(PUSH_SETTINGS),
     headerNames: z.array(z.string()).describe('Names of the additional request headers, in lower case.'),
+    setBy: z
+      .string()
+      .optional()
+      .describe(
+        'Principal that set the URL. Omitted if the caller lacks the `push` permission, or if the URL was set below ' +
+          'feature level 7.',
+      ),
+    pauseReason: z.string().optional().describe('Why the broker has paused the queue. Present until it is resumed.'),
     secret: SigningSecret.optional().describe(
       'Secret that the endpoint uses to verify request signatures. It is returned only once, when push is enabled.',
     ),
@@ -68,7 +76,7 @@ export const QueuePushSchema = z
           .enum(['up', 'down'])
           .describe(
             'Health of the endpoint. It is `down` after several records in a row could not be delivered. The broker ' +
-              'then sends one request at a time until one succeeds.',
+              'then tests the endpoint at growing intervals until a request succeeds.',
           ),
         inFlight: z.int().describe('Number of requests in flight.'),
         lastSuccessAt: timeOrNull('Time of the last 2xx response'),
@@ -76,6 +84,13 @@ export const QueuePushSchema = z
         lastFailure: z.string().nullable().describe('Reason for the last failed request, such as `HTTP 503`, or null.'),
         downSince: timeOrNull('Time when the endpoint was marked as down'),
         nextProbeAt: timeOrNull('Earliest time at which the broker sends the next request'),
+        retryAfterUntil: z
+          .string()
+          .optional()
+          .describe(
+            'Time until which the endpoint has stopped the queue with `Retry-After`, in RFC 3339 format. Resuming ' +
+              'the queue ends the wait. Present only during such a wait.',
+          ),
       })
       .describe('State of the endpoint. It is reset if the queue moves to another broker or the broker restarts.'),
   })
@@ -90,7 +105,7 @@ export const RotatePushSecretRequestSchema = z
       .optional()
       .describe(
         'Time in milliseconds for which requests also carry a signature made with the old secret. Defaults to ' +
-          `${SECRET_ROTATION_GRACE_MS_DEFAULT} (24 hours).`,
+          `${SECRET_ROTATION_GRACE_MS_DEFAULT} (24 hours). 0 also retires the secrets of earlier rotations.`,
       ),
   })
   .openapi('PushSecretRotation')

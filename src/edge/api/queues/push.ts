@@ -42,7 +42,12 @@ export async function parsePushUpdate(
   const reason = await broker.queues.push.checkUrl(url.href)
   if (reason !== null) return Problem.at('/push/url', `is denied by the push address policy: ${reason}`)
   const update = omitUndefined({ ...settings, headers })
-  return { ...update, url: url.origin + url.pathname + url.search, secretIfNew: generateSigningSecret() }
+  return {
+    ...update,
+    url: url.origin + url.pathname + url.search,
+    secretIfNew: generateSigningSecret(),
+    setBy: caller.principal,
+  }
 }
 
 function parseHeaders(given: Readonly<Record<string, string>>): NonNullable<PushUpdate['headers']> | Problem {

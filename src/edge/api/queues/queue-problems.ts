@@ -42,6 +42,10 @@ export function queueRefusalToProblem(refusal: QueueServiceRefusal, topic: strin
         setting: 'push',
       })
     }
+    case 'push-queue-protected': {
+      const detail = `The queue pushes to a URL, so changing its settings requires the push permission on topic ${topic}`
+      return new Problem('not-allowed', detail, { action: 'push', resource: { topic } })
+    }
     case 'too-many-queues': {
       const { queuesMax } = refusal
       return new Problem('limit-reached', `The limit of ${queuesMax} queues has been reached. Delete unused queues.`, {

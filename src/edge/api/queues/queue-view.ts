@@ -21,10 +21,14 @@ export function buildQueueView(
   if (push === null) return view
   const status = broker.queues.push.status(described)
   const downSince = formatOptionalTime(status?.downSince)
+  const retryAfterUntil = formatOptionalTime(status?.retryAfterUntil)
+  const mayPush = caller.mayOnTopic('push', topic)
+  const { setBy, ...settings } = push
   view.push = {
-    ...push,
+    ...settings,
+    ...(mayPush && setBy !== undefined && { setBy }),
     // The path and query of a webhook URL often contain a token.
-    url: caller.mayOnTopic('push', topic) ? push.url : pushOrigin(push.url),
+    url: mayPush ? push.url : pushOrigin(push.url),
     headerNames: [...push.headerNames],
     ...(secret !== undefined && { secret }),
     status: {
@@ -35,6 +39,7 @@ export function buildQueueView(
       lastFailure: status?.lastFailure ?? null,
       downSince,
       nextProbeAt: formatOptionalTime(status?.nextProbeAt),
+      ...(retryAfterUntil !== null && { retryAfterUntil }),
     },
   }
   return view

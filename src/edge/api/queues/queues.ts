@@ -356,13 +356,26 @@ async function putQueue(path: ControlPathDeps, call: ControlRequestContext): Pro
   const handled = await createTopicOfQueue(path, call)
   if (handled !== null) return handled
   const deadLetterIfNew = unfit === null ? own : null
-  const put = await broker.queues.put({ topic, queue, settings: omitUndefined(settings), push, deadLetterIfNew, from })
+  const mayChangePushQueue = caller.mayOnTopic('push', topic)
+  const put = await broker.queues.put({
+    topic,
+    queue,
+    settings: omitUndefined(settings),
+    push,
+    mayChangePushQueue,
+    deadLetterIfNew,
+    from,
+  })
+  if ('kind' in put && put.kind === 'push-queue-protected' && caller.isAnonymous)
+    return problemResponse(caller.refusal('push', { topic }))
   if ('kind' in put) return queueErrorResponse(put, topic)
   const view = buildQueueView(broker, caller, topic, put.queue, put.isPushNew ? push?.secretIfNew : undefined)
   if (put.isNew && settings.deadLetter === undefined && unfit !== null)
     view.warnings = [missingDeadLetterWarning(caller, own)]
+  const current = put.queue.settings.push
   return withAuditedSettings(jsonResponse(view, put.isNew ? 201 : 200), {
-    ...(push !== undefined && { push: push === null ? 'off' : pushOrigin(push.url) }),
+    ...((push !== undefined || put.isPushChanged) && { push: current === null ? 'off' : pushOrigin(current.url) }),
+    ...(put.isPushChanged && Object.keys(settings).length > 0 && { changed: Object.keys(settings).join() }),
     ...(settings.deleteDone === true && { deleteDone: 'true' }),
   })
 }

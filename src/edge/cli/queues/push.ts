@@ -102,14 +102,25 @@ const SECRET_UNCHANGED = 'its signing secret is unchanged'
  */
 export function formatPushSummary({ push }: QueueView): string {
   if (push === undefined) return ''
-  const { url, format, concurrency, timeoutMs, headerNames, status } = push
+  const { url, format, concurrency, timeoutMs, headerNames, setBy, pauseReason, status } = push
   const headers = headerNames.length === 0 ? '' : `, headers ${headerNames.join(',')}`
   const newer = formatNewerSettings(PUSH_SETTINGS, push)
-  const state = status.downSince === null ? 'up' : `down since ${status.downSince}`
+  const setter = setBy === undefined ? '' : `, set by ${setBy}`
+  const states = [
+    ...(status.downSince === null ? [] : [`down since ${status.downSince}`]),
+    ...(status.retryAfterUntil === undefined ? [] : [`asked to wait until ${status.retryAfterUntil}`]),
+    ...(pauseReason === undefined ? [] : ['gone']),
+  ]
+  const stop =
+    pauseReason !== undefined
+      ? `paused because ${pauseReason}; to continue, run naru queue resume\n`
+      : status.retryAfterUntil !== undefined
+        ? 'stopped by Retry-After; to continue now, run naru queue resume\n'
+        : ''
   const failure = status.lastFailure === null ? '' : `, last failure at ${status.lastFailureAt}: ${status.lastFailure}`
   return (
-    `pushes to ${url}  (format ${format}, concurrency ${concurrency}, timeout ${timeoutMs} ms${headers}${newer})\n` +
-    `endpoint ${state}${failure}\n`
+    `pushes to ${url}  (format ${format}, concurrency ${concurrency}, timeout ${timeoutMs} ms${headers}${newer}${setter})\n` +
+    `endpoint ${states.join(', ') || 'up'}${failure}\n${stop}`
   )
 }
 

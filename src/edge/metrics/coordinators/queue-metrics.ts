@@ -45,8 +45,8 @@ export function registerQueueMetrics(registry: MetricsRegistry, broker: Broker, 
   registry.totals('naru_queue_failed_total', () => samplesOf(({ totals }) => totals?.failed ?? 0))
   registry.totals('naru_queue_lost_total', () => samplesOf(({ totals }) => totals?.lost ?? 0))
   registry.gauges('naru_queue_push_down', () =>
-    Array.from(queues.push.localStatuses(), ({ topic, queue, downSince }): Sample => {
-      return [{ topic, queue }, downSince === null ? 0 : 1]
+    Array.from(queues.push.localStatuses(), ({ topic, queue, obstacle }): Sample => {
+      return [{ topic, queue }, obstacle === null ? 0 : 1]
     })
       // Endpoints that are down come first, because an alert depends on their series.
       .sort(([, a], [, b]) => b - a)

@@ -8,7 +8,7 @@ import { sendJson } from '../api/request.ts'
 import { LabeledValue } from '../parts/figure.tsx'
 import { FormDialog } from '../parts/form-dialog.tsx'
 import { FormField } from '../parts/form-field.tsx'
-import { escapeBidiControls, formatTimeOfDay } from '../parts/format.ts'
+import { escapeBidiControls, formatDateTime, formatTimeOfDay, timeZoneLabel } from '../parts/format.ts'
 import { EmptyState } from '../parts/notice.tsx'
 import { RotateSecretDialog, SecretDialog } from '../parts/secret-dialog.tsx'
 import { SettingList } from '../parts/setting-list.tsx'
@@ -19,11 +19,12 @@ import { PUSH_FIELDS } from './setting-fields.ts'
 const EXPLANATIONS = {
   url: "This URL receives one POST request per record. The broker's --push-allow setting must allow the host.",
   headers: 'Additional request headers, such as Authorization. Header values are not shown after you save them.',
+  setBy: 'The principal that set the URL. The queue keeps pushing if its key is revoked.',
 }
 
 export function PushTab({ queue, onChange }: { queue: Queue; onChange: () => void }) {
   const { push } = queue
-  const [dialog, setDialog] = useState<'edit' | 'rotate' | 'stop' | null>(null)
+  const [dialog, setDialog] = useState<'edit' | 'rotate' | 'resume' | 'stop' | null>(null)
   const [secret, setSecret] = useState<string | null>(null)
   const mayChange = mayConfigureQueue(queue) && isAllowedOnTopic('push', queue.topic)
   const finish = (newSecret?: string): void => {
@@ -52,7 +53,14 @@ export function PushTab({ queue, onChange }: { queue: Queue; onChange: () => voi
         </EmptyState>
       ) : (
         <>
-          <EndpointStatus status={push.status} />
+          <EndpointStatus push={push} />
+          {push.status.retryAfterUntil !== undefined && !queue.paused && isAllowedOnTopic('alter', queue.topic) && (
+            <p>
+              <button type="button" onClick={() => setDialog('resume')}>
+                Send now…
+              </button>
+            </p>
+          )}
           <PushSettings push={push} />
           {mayChange && (
             <div class="tools after">
@@ -80,6 +88,17 @@ export function PushTab({ queue, onChange }: { queue: Queue; onChange: () => voi
           onClose={() => setDialog(null)}
         />
       )}
+      {dialog === 'resume' && (
+        <FormDialog
+          title="Send now"
+          button="Resume"
+          curl={buildJsonCurlCommand('POST', `${path}/resume`, {})}
+          onSubmit={() => sendJson('POST', `${path}/resume`).then(() => finish())}
+          onClose={() => setDialog(null)}
+        >
+          <p>The queue continues without waiting for the time that the endpoint has requested.</p>
+        </FormDialog>
+      )}
       {dialog === 'stop' && (
         <FormDialog
           title="Stop pushing"
@@ -101,8 +120,9 @@ export function PushTab({ queue, onChange }: { queue: Queue; onChange: () => voi
   )
 }
 
-function EndpointStatus({ status }: { status: QueuePush['status'] }) {
-  const { state, inFlight, lastSuccessAt, lastFailureAt, lastFailure, downSince, nextProbeAt } = status
+function EndpointStatus({ push: { status, pauseReason } }: { push: QueuePush }) {
+  const { inFlight, lastSuccessAt, lastFailureAt, lastFailure, downSince, nextProbeAt, retryAfterUntil } = status
+  const state = pauseReason !== undefined ? 'gone' : retryAfterUntil !== undefined ? 'asked to wait' : status.state
   const timeOrNone = (at: string | null) => (at === null ? 'none' : <RelativeTime at={at} />)
   return (
     <>
@@ -116,6 +136,13 @@ function EndpointStatus({ status }: { status: QueuePush['status'] }) {
           <LabeledValue name="Next request" value={formatTimeOfDay(Date.parse(nextProbeAt)).slice(0, 8)} />
         )}
       </div>
+      {pauseReason !== undefined && <p class="notice bad">The queue is paused because {pauseReason}.</p>}
+      {retryAfterUntil !== undefined && (
+        <p class="notice warn">
+          The endpoint has stopped the queue with Retry-After until {formatDateTime(Date.parse(retryAfterUntil))}{' '}
+          {timeZoneLabel()}.
+        </p>
+      )}
       {lastFailure !== null && (
         <p class={state === 'down' ? 'notice bad' : 'notice warn'}>Last failure: {escapeBidiControls(lastFailure)}</p>
       )}
@@ -128,6 +155,7 @@ function PushSettings({ push }: { push: QueuePush }) {
     { name: 'url', explanation: EXPLANATIONS.url, value: escapeBidiControls(push.url) },
     ...PUSH_FIELDS.map(({ name, explanation, format }) => ({ name, explanation, value: format(push) })),
     { name: 'headers', explanation: EXPLANATIONS.headers, value: push.headerNames.join(', ') || 'none' },
+    ...(push.setBy === undefined ? [] : [{ name: 'setBy', explanation: EXPLANATIONS.setBy, value: push.setBy }]),
   ]
   return <SettingList settings={settings.map((setting) => ({ ...setting, onEdit: null }))} />
 }
