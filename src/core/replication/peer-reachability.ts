@@ -4,7 +4,10 @@
 // packet, so the connection times out and is reopened again and again. After a connection has broken, the peer is
 // therefore reachable only once it has echoed a probe that is larger than any packet.
 //
-// A probe and its echo are `PROBE_BYTES` long. The first byte is the kind, and the rest is padding.
+// A connection that carries only small messages would never reveal such a fault, so each also carries regular filler
+// messages that do not fit in one Ethernet frame.
+//
+// In all three messages, the first byte is the kind, and the rest is padding.
 
 import type { Clock, Peer, PeerListener, PeerNetwork } from '../ports/index.ts'
 
@@ -19,6 +22,8 @@ export interface PeerReachabilityDeps {
 const PROBE_BYTES = 10 << 10
 const PROBE = 0
 const ECHO = 1
+const FILLER = 2
+const FILLER_BYTES = 1_600
 /** How long a peer must be unreachable to count as cut off. Reconnecting to a healthy peer takes less time. */
 const CUT_OFF_MS = 1_500
 /** How long an echo counts as evidence that the peer is reachable now. */
@@ -70,11 +75,16 @@ export class PeerReachability implements PeerListener {
   }
 
   /**
-   * Probes the given brokers if any of them is unreachable. The fault may be at this broker's end, in which case the
-   * other connections are affected too, but stay open for as long as they carry only small messages.
+   * Probes all the given brokers if any of them is unreachable, because a claim of leadership needs recent echoes.
+   * Otherwise sends each of them a filler. Must be called periodically.
    */
   check(nodeIds: readonly number[]): void {
-    if (nodeIds.some((nodeId) => this.unreachableMs(nodeId) > 0)) for (const nodeId of nodeIds) this.#probe(nodeId)
+    if (!this.#deps.mayProbe()) return
+    const isAnyUnreachable = nodeIds.some((nodeId) => this.unreachableMs(nodeId) > 0)
+    for (const nodeId of nodeIds) {
+      if (isAnyUnreachable) this.#probe(nodeId)
+      else this.#send(nodeId, FILLER)
+    }
   }
 
   onUp({ nodeId }: Peer): void {
@@ -111,7 +121,7 @@ export class PeerReachability implements PeerListener {
   }
 
   #send(nodeId: number, kind: number): boolean {
-    const bytes = new Uint8Array(PROBE_BYTES)
+    const bytes = new Uint8Array(kind === FILLER ? FILLER_BYTES : PROBE_BYTES)
     bytes[0] = kind
     return this.#deps.peers.send(nodeId, 'bulk', 'probe', [bytes])
   }

@@ -47,6 +47,17 @@ test(
 )
 
 test(
+  'a leader that receives no large packets is replaced within 15 seconds, although its followers send it only small ones',
+  () => {
+    const { cluster, scenario, cut, image } = startCluster()
+    scenario.begin({ ...cut, drops: 'large', direction: 'inbound' })
+    cluster.until('both followers are in sync with a new leader', 15_000, () => image().isr.join() === cut.from.join())
+    expect(cut.from).toContain(image().leader!)
+  },
+  TIMEOUT_MS,
+)
+
+test(
   'the simulation detects a leader that keeps a partition although it cannot commit',
   () =>
     withInjectedBug('keep-cut-off-leader', () => {
