@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { hostOfBroker, interleaveByRack, placeReplicas } from '../../../src/core/cluster/placement/placement.ts'
+import { hostOfBroker, nodeIdsOf, placeReplicas } from '../../../src/core/cluster/placement/placement.ts'
 import { nextVoterChange, targetVoterCount } from '../../../src/core/control/voter-placement.ts'
 
 const brokersOn = (hosts: readonly number[], rackOf: (host: number) => string | null = () => null) =>
@@ -33,7 +33,8 @@ test('the host that replica placement derives from a broker address ignores the 
 
 test('the replicas of a partition span as many hosts as possible', () => {
   const property = fc.property(hostLayouts, fc.nat(100), (hosts, rotation) => {
-    const replicas = placeReplicas(interleaveByRack(brokersOn(hosts)), 3, rotation)
+    const brokers = brokersOn(hosts)
+    const [replicas] = placeReplicas(brokers, [{ count: 3, replicas: [], candidates: nodeIdsOf(brokers), rotation }])
     expect(new Set(replicas.map((id) => hosts[id - 1])).size).toBe(Math.min(3, new Set(hosts).size))
   })
   fc.assert(property, { seed: 1, numRuns: 500 })

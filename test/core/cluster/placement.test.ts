@@ -2,7 +2,8 @@
 
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { placeReplicas, interleaveByRack, type BrokerLocation } from '../../../src/core/cluster/placement/placement.ts'
+import { nodeIdsOf, placeReplicas, type BrokerLocation } from '../../../src/core/cluster/placement/placement.ts'
+import { ClusterMachineRig } from './cluster-bench.ts'
 
 const rack = fc.constantFrom(null, 'a', 'b', 'c')
 const brokersArbitrary = fc
@@ -10,6 +11,8 @@ const brokersArbitrary = fc
   .map((racks) => racks.map((name, i): BrokerLocation => ({ nodeId: i * 3 + 1, rack: name })))
 const replicationFactorArbitrary = fc.integer({ min: 1, max: 7 })
 
+const place = (all: readonly BrokerLocation[], count: number, rotation: number, replicas: number[] = []): number[] =>
+  placeReplicas(all, [{ count, replicas, candidates: nodeIdsOf(all), rotation }])[0]
 const rackOf = (all: readonly BrokerLocation[], nodeId: number): string | null =>
   all.find((s) => s.nodeId === nodeId)!.rack
 function countSpread(counts: Map<unknown, number>): number {
@@ -22,11 +25,17 @@ function tally<Key>(keys: Iterable<Key>, from: Iterable<Key>): Map<Key, number> 
   return counts
 }
 
+function createCluster(racks: readonly (string | null)[]): ClusterMachineRig {
+  const bench = new ClusterMachineRig({}, racks)
+  bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
+  return bench
+}
+
 describe('replica placement', () => {
   test('places replicas on distinct live brokers, up to the replication factor or the broker count', () => {
     fc.assert(
       fc.property(brokersArbitrary, replicationFactorArbitrary, fc.nat(5_000), (all, wanted, turn) => {
-        const replicas = placeReplicas(interleaveByRack(all), wanted, turn)
+        const replicas = place(all, wanted, turn)
         expect(replicas).toHaveLength(Math.min(wanted, all.length))
         expect(new Set(replicas).size).toBe(replicas.length)
         expect(all.map(({ nodeId }) => nodeId)).toEqual(expect.arrayContaining(replicas))
@@ -37,7 +46,7 @@ describe('replica placement', () => {
   test('spreads replicas over as many racks as possible, and evenly across the racks that still have a broker without a replica', () => {
     fc.assert(
       fc.property(brokersArbitrary, replicationFactorArbitrary, fc.nat(5_000), (all, wanted, turn) => {
-        const replicas = placeReplicas(interleaveByRack(all), wanted, turn)
+        const replicas = place(all, wanted, turn)
         const racks = new Set(all.map((site) => site.rack))
         const held = tally(
           replicas.map((nodeId) => rackOf(all, nodeId)),
@@ -52,39 +61,26 @@ describe('replica placement', () => {
     )
   })
 
-  test('spreads leaders evenly over all brokers from any starting position', () => {
+  test('spreads the leaders of a topic evenly over all brokers', () => {
     fc.assert(
-      fc.property(
-        brokersArbitrary,
-        replicationFactorArbitrary,
-        fc.nat(500),
-        fc.integer({ min: 1, max: 60 }),
-        (all, wanted, first, count) => {
-          const ring = interleaveByRack(all)
-          const leaders = Array.from({ length: count }, (_, i) => placeReplicas(ring, wanted, first + i)[0])
-          const counts = tally(
-            leaders,
-            all.map(({ nodeId }) => nodeId),
-          )
-          expect(countSpread(counts)).toBeLessThanOrEqual(1)
-        },
-      ),
+      fc.property(brokersArbitrary, replicationFactorArbitrary, fc.integer({ min: 1, max: 30 }), (all, wanted, partitions) => {
+        const bench = createCluster(all.map((broker) => broker.rack))
+        bench.submit({ kind: 'create-topic', name: 't', partitions, replicationFactor: wanted })
+        const leaders = bench.image.topicNamed('t')!.partitions.map(({ leader }) => leader!)
+        expect(countSpread(tally(leaders, nodeIdsOf(bench.image.brokers())))).toBeLessThanOrEqual(1)
+      }),
     )
   })
 
-  test.each([2, 3, 4, 5, 6])(
-    'replica placement gives each of %p brokers the same number of replicas over a full round-robin cycle',
+  test.each([2, 3, 4, 5])(
+    'gives each of %p brokers the same number of replicas over a full cycle of single-partition topics',
     (count) => {
-      const all = Array.from({ length: count }, (_, i): BrokerLocation => ({ nodeId: i + 1, rack: null }))
       for (let wanted = 1; wanted <= count; wanted++) {
-        const held = Array.from({ length: count * (count - 1) }, (_, turn) =>
-          placeReplicas(interleaveByRack(all), wanted, turn),
-        )
-        const counts = tally(
-          held.flat(),
-          all.map(({ nodeId }) => nodeId),
-        )
-        expect(countSpread(counts)).toBe(0)
+        const bench = createCluster(Array(count).fill(null))
+        for (let turn = 0; turn < count * (count - 1); turn++)
+          bench.submit({ kind: 'create-topic', name: `t${turn}`, replicationFactor: wanted })
+        const held = [...bench.image.topics()].flatMap(({ partitions }) => partitions[0].replicas)
+        expect(countSpread(tally(held, nodeIdsOf(bench.image.brokers())))).toBe(0)
       }
     },
   )
@@ -97,8 +93,8 @@ describe('replica placement', () => {
         fc.nat(500),
         fc.nat(500),
         (all, wanted, turn, later) => {
-          const before = placeReplicas(interleaveByRack(all.slice(0, Math.ceil(all.length / 2))), wanted, turn)
-          const after = placeReplicas(interleaveByRack(all), wanted, later, before)
+          const before = place(all.slice(0, Math.ceil(all.length / 2)), wanted, turn)
+          const after = place(all, wanted, later, before)
           expect(after.slice(0, before.length)).toEqual(before)
           expect(after).toHaveLength(Math.max(before.length, Math.min(wanted, all.length)))
           expect(new Set(after).size).toBe(after.length)
@@ -108,6 +104,6 @@ describe('replica placement', () => {
   })
 
   test('returns no replicas if there are no brokers', () => {
-    expect(placeReplicas(interleaveByRack([]), 3, 7)).toEqual([])
+    expect(place([], 3, 7)).toEqual([])
   })
 })

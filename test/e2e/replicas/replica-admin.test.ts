@@ -90,7 +90,7 @@ test('an operator can move leaders, reassign replicas, and drain and remove a br
 
     const factor = ['--replication-factor', '2', '--server', first.url]
     expect((await runCli(['topic', 'alter', 't', ...factor])).code).toBe(0)
-    expect((await partition(cluster)).replicas).toEqual(target.slice(0, 2))
+    expect((await partition(cluster)).replicas).toBeOneOf(target.slice(1).map((follower) => [target[0], follower]))
     await first.call('PATCH', '/v1/topics/t', { replicationFactor: 3 })
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await partition(cluster)).isr.length === 3)
 

@@ -5,6 +5,7 @@ import type { ClusterImage, PartitionImage, TopicImage } from '../image.ts'
 import type { ClusterRecord } from '../records.ts'
 import { replicasChangedRecord } from './alter-partition.ts'
 import { REPLICATION_FEATURE_LEVEL } from './in-sync.ts'
+import { otherAssignments, type PlacementRequest, placeReplicas, targetReplicas } from './placement.ts'
 import { startReassignment } from './reassignment.ts'
 
 export const REPLICATION_UPGRADE_REQUIRED_MESSAGE =
@@ -23,9 +24,13 @@ export function replicationFactorRecords(
   factor: number,
 ): readonly ClusterRecord[] {
   const records: ClusterRecord[] = [{ kind: 'replication-factor-changed', id: topic.id, replicationFactor: factor }]
-  for (const known of topic.partitions.map(clearReplicaCountOverride)) {
-    const target = replicasToKeep(known, factor)
-    if (target !== null) records.push(replicasChangedRecord(topic.id, startReassignment(image, topic, known, target)))
+  const surplus = topic.partitions.filter((known) => targetReplicas(known).length > factor)
+  if (surplus.length === 0) return records
+  const requests = surplus.map((known) => shrinkRequest(known, factor))
+  const retained = placeReplicas(image.brokers(), requests, otherAssignments(image, surplus))
+  for (const [i, known] of surplus.map(clearReplicaCountOverride).entries()) {
+    const target = known.replicas.filter((nodeId) => retained[i].includes(nodeId))
+    records.push(replicasChangedRecord(topic.id, startReassignment(image, topic, known, target)))
   }
   return records
 }
@@ -37,13 +42,15 @@ export function clearReplicaCountOverride(partition: PartitionImage): PartitionI
 }
 
 /**
- * Returns the replicas to keep if the replication factor is lowered to `factor`. Prefers in-sync replicas. Returns null
- * if no replica has to be removed.
+ * Asks for `count` of the partition's replicas: the first ones that are in sync, unless others are better placed. The
+ * first in-sync replica, which is normally the leader, always stays.
  */
-function replicasToKeep({ replicas, removing, isr }: PartitionImage, factor: number): readonly number[] | null {
-  const wanted = replicas.filter((nodeId) => !removing.includes(nodeId))
-  if (wanted.length <= factor) return null
-  const inSyncFirst = [...wanted.filter((id) => isr.includes(id)), ...wanted.filter((id) => !isr.includes(id))]
-  const retained = inSyncFirst.slice(0, factor)
-  return wanted.filter((nodeId) => retained.includes(nodeId))
+function shrinkRequest(known: PartitionImage, count: number): PlacementRequest {
+  const wanted = targetReplicas(known)
+  const inSync = wanted.filter((nodeId) => known.isr.includes(nodeId))
+  // In an offline partition, only the eligible replicas are known to have all committed records.
+  const complete = inSync.length > 0 ? inSync : wanted.filter((nodeId) => known.elr.includes(nodeId))
+  const replicas = [...new Set([...complete, ...wanted])].slice(0, count)
+  const movable = replicas.filter((nodeId) => nodeId !== complete[0])
+  return { count, replicas, movable, candidates: new Set(complete), fallbacks: new Set(wanted), rotation: 0 }
 }
