@@ -35,6 +35,11 @@ nodeSelector: {}
 tolerations: []
 podAnnotations: {}
 
+# Lets `helm upgrade` proceed even if it could stop a ready pod while another pod is not ready.
+allowUnreadyUpgrade: false
+# Creates an admission policy that pauses every rollout while a pod is not ready. Requires cluster-wide permissions.
+rolloutPolicy: false
+
 # Host names for the console in addition to those of the services, such as the name of an ingress.
 hosts: []
 # More flags and environment variables for `naru serve`.

@@ -1,3 +1,4 @@
+{{- include "naru.checkUpgrade" . }}
 {{- $name := include "naru.name" . }}
 {{- $scheme := include "naru.scheme" . }}
 {{- $url := printf "%s://$(POD_NAME).%s:%d" $scheme (include "naru.peerDomain" .) (int .Values.port) -}}
