@@ -81,7 +81,7 @@ class Cluster extends ClusterMachineRig {
     for (const [i, sets] of options.entries()) {
       const lowest = Math.min(...sets.map((set) => this.cost(set)))
       const best = sets.filter((set) => this.cost(set) === lowest)
-      expect(best.map((set) => set.toSorted().join())).toContain(assignments[i].toSorted().join())
+      expect(best.map((set) => set.toSorted((a, b) => a - b).join())).toContain(assignments[i].toSorted((a, b) => a - b).join())
       const next = reachable.flatMap((counts) => best.map((set) => counts.map((n, j) => n + Number(set.includes(ids[j])))))
       reachable = [...new Map(next.map((counts) => [counts.join(), counts])).values()]
     }
@@ -254,7 +254,7 @@ test('a topic that is created while two of five brokers are stopped has three in
   const cluster = new Cluster(inRacks(null, null, null, null, null))
   cluster.stop([4, 5])
   cluster.create(10, 3)
-  expect(cluster.partitions.map(({ isr }) => isr.toSorted())).toEqual(Array(10).fill([1, 2, 3]))
+  expect(cluster.partitions.map(({ isr }) => isr.toSorted((a, b) => a - b))).toEqual(Array(10).fill([1, 2, 3]))
 })
 
 test('balancing gives every partition a replica in a new rack', () => {
