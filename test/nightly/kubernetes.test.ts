@@ -25,9 +25,11 @@ beforeAll(() => plane.start())
 afterAll(() => plane.stop())
 
 const waitUntil = (probe: () => Promise<boolean>): Promise<void> => pollUntilTrue(Date.now() + 120_000, probe)
-const list = async (kind: string): Promise<Resource[]> => (await (await plane.request('GET', `${API}/${kind}`)).json()).items
+const list = async (kind: string): Promise<Resource[]> =>
+  (await (await plane.request('GET', `${API}/${kind}`)).json()).items
 const listUids = async (kind: string): Promise<string[]> => (await list(kind)).map(({ metadata }) => metadata.uid)
-const listTags = async (): Promise<string> => (await list('pods')).map(({ spec }) => spec.containers[0].image.split(':')[1]).join()
+const listTags = async (): Promise<string> =>
+  (await list('pods')).map(({ spec }) => spec.containers[0].image.split(':')[1]).join()
 const waitForTags = (tags: string): Promise<void> => waitUntil(async () => (await listTags()) === tags)
 const waitForField = (resource: string, field: string, value: number | string): Promise<string> =>
   plane.run(`kubectl wait ${resource} --for=jsonpath='{${field}}'=${value} --timeout=50s`)
@@ -36,7 +38,9 @@ const readRejection = (script: string): Promise<string> => plane.run(script).the
 /** Reports a pod's status as a kubelet would. The change is backdated, so that `minReadySeconds` has passed. */
 async function setStatus(name: string, isReady: boolean, phase = 'Running'): Promise<void> {
   const conditions = [{ type: 'Ready', status: isReady ? 'True' : 'False', lastTransitionTime: '2020-01-01T00:00:00Z' }]
-  await waitUntil(async () => (await plane.request('PATCH', `${API}/pods/${name}/status`, { status: { phase, conditions } })).ok)
+  await waitUntil(
+    async () => (await plane.request('PATCH', `${API}/pods/${name}/status`, { status: { phase, conditions } })).ok,
+  )
 }
 
 /** Follows a rollout to its end, and checks that it replaces one pod at a time. */
@@ -49,7 +53,11 @@ async function finishRollout(from: string, to: string): Promise<void> {
 }
 
 test('the chart starts all pods at once in a namespace that enforces the restricted security standard', async () => {
-  const storageClass = { metadata: { name: 'disks' }, provisioner: 'kubernetes.io/no-provisioner', allowVolumeExpansion: true }
+  const storageClass = {
+    metadata: { name: 'disks' },
+    provisioner: 'kubernetes.io/no-provisioner',
+    allowVolumeExpansion: true,
+  }
   await plane.request('POST', '/apis/storage.k8s.io/v1/storageclasses', storageClass)
   for (const name of BROKERS) {
     const csi = { driver: 'disks.example', volumeHandle: name }
@@ -76,7 +84,9 @@ test('the disruption budget allows an eviction only while all pods are ready', a
 })
 
 test('an upgrade is rejected while the first pod is not ready, unless the operator allows it', async () => {
-  expect(await readRejection(`${UPGRADE} --set image.tag=b`)).toContain('could stop naru-1 while these pods are not ready: naru-0')
+  expect(await readRejection(`${UPGRADE} --set image.tag=b`)).toContain(
+    'could stop naru-1 while these pods are not ready: naru-0',
+  )
   expect(await readRejection(`${UPGRADE} --set image.tag=b,allowUnreadyUpgrade=true --dry-run=server`)).toBe('accepted')
   expect(await listTags()).toBe('a,a,a')
   await setStatus('naru-0', true)
@@ -93,7 +103,8 @@ test('an upgrade repairs a rollout whose first new pod never became ready', asyn
 test('with rolloutPolicy, a rollout waits for a pod that is not ready and then finishes', async () => {
   await plane.run(`${UPGRADE} --set rolloutPolicy=true`)
   await setStatus('naru-0', false)
-  const deletion = 'kubectl delete pod naru-2 --dry-run=server --as=system:serviceaccount:kube-system:statefulset-controller'
+  const deletion =
+    'kubectl delete pod naru-2 --dry-run=server --as=system:serviceaccount:kube-system:statefulset-controller'
   await waitUntil(async () => (await readRejection(deletion)).includes('the rollout waits'))
   await plane.run(`${UPGRADE} --set image.tag=c,allowUnreadyUpgrade=true`)
   await waitUntil(async () => (await list('events')).some(({ message }) => message.includes('the rollout waits')))
@@ -137,7 +148,9 @@ test('the documented CronJob creates a pod, and uninstalling the chart keeps the
 })
 
 test('the commands of the documented pods back up the brokers of the chart and recover them from one volume', async () => {
-  const [cronJob, recovery] = ['kubernetes-backup', 'kubernetes-recovery-pod'].map((name) => YAML.parse(readDocExample(name)))
+  const [cronJob, recovery] = ['kubernetes-backup', 'kubernetes-recovery-pod'].map((name) =>
+    YAML.parse(readDocExample(name)),
+  )
   const pods = await ChartPods.install()
   try {
     await pods.startAll()
@@ -151,7 +164,9 @@ test('the commands of the documented pods back up the brokers of the chart and r
     for (const ordinal of [1, 2]) await pods.loseVolume(ordinal)
     await pods.exec(0, ...recovery.spec.containers[0].args)
     await pods.startAll()
-    expect(await (await pods.request(2, 'GET', '/v1/topics/orders/records?from=earliest')).text()).toContain('first order')
+    expect(await (await pods.request(2, 'GET', '/v1/topics/orders/records?from=earliest')).text()).toContain(
+      'first order',
+    )
   } finally {
     await pods.uninstall()
   }

@@ -8,7 +8,10 @@ import { pollUntilTrue } from '../support/broker-process.ts'
 import { readDocExample } from '../support/doc-examples.ts'
 import { SystemdMachine } from '../support/systemd-machine.ts'
 
-const PACKAGE = join(import.meta.dir, `../../dist/release/naru_${version}_${process.arch === 'x64' ? 'amd64' : 'arm64'}.deb`)
+const PACKAGE = join(
+  import.meta.dir,
+  `../../dist/release/naru_${version}_${process.arch === 'x64' ? 'amd64' : 'arm64'}.deb`,
+)
 const RECORDS = 'http://127.0.0.1:7070/v1/topics/orders/records'
 const WAIT_TIMEOUT_MS = 60_000
 
@@ -22,8 +25,10 @@ beforeAll(async () => {
 })
 afterAll(() => machine.powerOff())
 
-const show = (property: string, unit = 'naru'): Promise<string> => machine.run(`systemctl show --value -p ${property} ${unit}`)
-const configure = (settings: object): Promise<number> => Bun.write(join(machine.root, 'etc/naru/naru.json'), JSON.stringify(settings))
+const show = (property: string, unit = 'naru'): Promise<string> =>
+  machine.run(`systemctl show --value -p ${property} ${unit}`)
+const configure = (settings: object): Promise<number> =>
+  Bun.write(join(machine.root, 'etc/naru/naru.json'), JSON.stringify(settings))
 const waitUntil = (probe: () => Promise<boolean>): Promise<void> => pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, probe)
 
 async function expectRecord(): Promise<void> {

@@ -29,7 +29,9 @@ export class ControlPlane {
     const config = {
       apiVersion: 'v1',
       kind: 'Config',
-      clusters: [{ name: 'test', cluster: { server: `https://127.0.0.1:${this.#port}`, 'insecure-skip-tls-verify': true } }],
+      clusters: [
+        { name: 'test', cluster: { server: `https://127.0.0.1:${this.#port}`, 'insecure-skip-tls-verify': true } },
+      ],
       users: [{ name: 'admin', user: { token: this.#token } }],
       contexts: [{ name: 'test', context: { cluster: 'test', user: 'admin' } }],
       'current-context': 'test',
@@ -44,18 +46,25 @@ export class ControlPlane {
       '--service-account-key-file=accounts.key --service-account-signing-key-file=accounts.key',
     )
     await this.#waitFor('kube-apiserver', '/readyz')
-    this.#spawn('kube-controller-manager', '--kubeconfig=kubeconfig --secure-port=0 --leader-elect=false --use-service-account-credentials')
+    this.#spawn(
+      'kube-controller-manager',
+      '--kubeconfig=kubeconfig --secure-port=0 --leader-elect=false --use-service-account-credentials',
+    )
     await this.#waitFor('kube-controller-manager', '/api/v1/namespaces/default/serviceaccounts/default')
   }
 
   #spawn(program: string, ...flags: string[]): void {
     const log = openSync(join(this.folder, `${program}.log`), 'w')
-    this.#processes.push(Bun.spawn([program, ...flags.join(' ').split(' ')], { cwd: this.folder, stdio: ['ignore', log, log] }))
+    this.#processes.push(
+      Bun.spawn([program, ...flags.join(' ').split(' ')], { cwd: this.folder, stdio: ['ignore', log, log] }),
+    )
   }
 
   async #waitFor(program: string, path: string): Promise<void> {
     await pollUntilTrue(Date.now() + START_TIMEOUT_MS, async () => (await this.request('GET', path)).ok).catch(() => {
-      throw new Error(`${program} did not start:\n${readFileSync(join(this.folder, `${program}.log`), 'utf8').slice(-3000)}`)
+      throw new Error(
+        `${program} did not start:\n${readFileSync(join(this.folder, `${program}.log`), 'utf8').slice(-3000)}`,
+      )
     })
   }
 
@@ -72,7 +81,10 @@ export class ControlPlane {
 
   /** Runs a shell script in which `kubectl` and `helm` use this control plane. Throws if a command fails. */
   run(script: string): Promise<string> {
-    return runShellScript(`set -e\n${script}`, this.folder, { HOME: this.folder, KUBECONFIG: join(this.folder, 'kubeconfig') })
+    return runShellScript(`set -e\n${script}`, this.folder, {
+      HOME: this.folder,
+      KUBECONFIG: join(this.folder, 'kubeconfig'),
+    })
   }
 
   async stop(): Promise<void> {

@@ -38,7 +38,8 @@ export class SystemdMachine {
     await Bun.write(join(this.root, 'etc/hosts'), `127.0.0.1 localhost ${hostname}\n`)
     for (const cgroup of this.#cgroups) mkdirSync(cgroup)
     const enter = this.#cgroups.map((cgroup) => `echo $$ >${$.escape(cgroup)}/cgroup.procs && `).join('')
-    const flags = '--boot --register=no --keep-unit --private-network --console=pipe --link-journal=no --resolv-conf=off --timezone=off'
+    const flags =
+      '--boot --register=no --keep-unit --private-network --console=pipe --link-journal=no --resolv-conf=off --timezone=off'
     const script = `${enter}mount -t tmpfs tmpfs /run && exec systemd-nspawn ${flags} -D "$0" --hostname "$1"`
     const nspawn = Bun.spawn(['unshare', '--mount', 'sh', '-c', script, this.root, hostname], {
       stdio: ['ignore', 'ignore', 'inherit'],

@@ -81,8 +81,12 @@ class Cluster extends ClusterMachineRig {
     for (const [i, sets] of options.entries()) {
       const lowest = Math.min(...sets.map((set) => this.cost(set)))
       const best = sets.filter((set) => this.cost(set) === lowest)
-      expect(best.map((set) => set.toSorted((a, b) => a - b).join())).toContain(assignments[i].toSorted((a, b) => a - b).join())
-      const next = reachable.flatMap((counts) => best.map((set) => counts.map((n, j) => n + Number(set.includes(ids[j])))))
+      expect(best.map((set) => set.toSorted((a, b) => a - b).join())).toContain(
+        assignments[i].toSorted((a, b) => a - b).join(),
+      )
+      const next = reachable.flatMap((counts) =>
+        best.map((set) => counts.map((n, j) => n + Number(set.includes(ids[j])))),
+      )
       reachable = [...new Map(next.map((counts) => [counts.join(), counts])).values()]
     }
     const unevenness = (counts: readonly number[]): number => counts.reduce((sum, n) => sum + n * n, 0)
@@ -114,18 +118,29 @@ const scenario = fc.record({
 
 describe('placement is as good as an exhaustive search', () => {
   test.each(['creating', 'restoring'])('when %s a topic', (operation) => {
-    const property = fc.property(scenario, fc.nat(5), ({ first, later, stopped, partitions, factor }, earlierTopics) => {
-      const cluster = new Cluster([...first, ...later])
-      for (let i = 0; i < earlierTopics; i++) cluster.submit({ kind: 'create-topic', name: `earlier-${i}` })
-      cluster.stop(stopped)
-      if (operation === 'creating') cluster.create(partitions, factor)
-      else {
-        const id = topicIdFromRandomBytes(new Uint8Array(20).fill(7))
-        const topic = { id, name: 't', partitionCount: partitions, replicationFactor: factor, config: {}, createdAt: 1 }
-        cluster.submit({ kind: 'restore-topic', ...topic, removed: [], retiring: [], begins: [], epochAtLeast: 1 })
-      }
-      cluster.expectOptimal(cluster.partitions.map(() => extensions([], cluster.ids, factor)))
-    })
+    const property = fc.property(
+      scenario,
+      fc.nat(5),
+      ({ first, later, stopped, partitions, factor }, earlierTopics) => {
+        const cluster = new Cluster([...first, ...later])
+        for (let i = 0; i < earlierTopics; i++) cluster.submit({ kind: 'create-topic', name: `earlier-${i}` })
+        cluster.stop(stopped)
+        if (operation === 'creating') cluster.create(partitions, factor)
+        else {
+          const id = topicIdFromRandomBytes(new Uint8Array(20).fill(7))
+          const topic = {
+            id,
+            name: 't',
+            partitionCount: partitions,
+            replicationFactor: factor,
+            config: {},
+            createdAt: 1,
+          }
+          cluster.submit({ kind: 'restore-topic', ...topic, removed: [], retiring: [], begins: [], epochAtLeast: 1 })
+        }
+        cluster.expectOptimal(cluster.partitions.map(() => extensions([], cluster.ids, factor)))
+      },
+    )
     fc.assert(property, RUNS)
   })
 
@@ -140,7 +155,10 @@ describe('placement is as good as an exhaustive search', () => {
       const lowest = Math.min(...extensions([], cluster.ids, factor).map((set) => cluster.cost(set)))
       const added = cluster.assignments.slice(2)
       expect(added.map((replicas) => cluster.cost(replicas))).toEqual(added.map(() => lowest))
-      cluster.expectOptimal([...before.map((set) => [set]), ...added.map(([leader]) => extensions([leader], cluster.ids, factor))])
+      cluster.expectOptimal([
+        ...before.map((set) => [set]),
+        ...added.map(([leader]) => extensions([leader], cluster.ids, factor)),
+      ])
     })
     fc.assert(property, RUNS)
   })
@@ -181,7 +199,15 @@ describe('placement is as good as an exhaustive search', () => {
       cluster.stop(stopped)
       const { live } = cluster
       cluster.submit({ kind: 'balance-replicas', isDryRun: false })
-      cluster.expectOptimal(before.map((set) => extensions(set.filter((id) => !live.includes(id)), live, set.length)))
+      cluster.expectOptimal(
+        before.map((set) =>
+          extensions(
+            set.filter((id) => !live.includes(id)),
+            live,
+            set.length,
+          ),
+        ),
+      )
       expect(cluster.submit({ kind: 'balance-replicas', isDryRun: true })).toMatchObject({ moves: [] })
     })
     fc.assert(property, RUNS)
@@ -195,7 +221,13 @@ describe('placement is as good as an exhaustive search', () => {
       cluster.add(later)
       cluster.stop(stopped.filter((id) => id !== 1))
       const others = cluster.live.filter((id) => id !== 1)
-      const options = before.map((set) => extensions(set.filter((id) => id !== 1), others, set.length))
+      const options = before.map((set) =>
+        extensions(
+          set.filter((id) => id !== 1),
+          others,
+          set.length,
+        ),
+      )
       const isPossible = others.length > 0 && options.every(([set], i) => set.length === before[i].length)
       const reply = cluster.submit({ kind: 'drain-broker', nodeId: 1, drains: 'replicas' })
       expect(reply.kind).toBe(isPossible ? 'draining' : 'operation-refused')
@@ -214,7 +246,15 @@ describe('placement is as good as an exhaustive search', () => {
       cluster.add([...later, spare])
       cluster.stop([1])
       cluster.submit({ kind: 'forget-broker', nodeId: 1, isLost: true, acceptDataLoss: true, isReplaced })
-      cluster.expectOptimal(before.map((set) => extensions(set.filter((id) => id !== 1), cluster.live, 1)))
+      cluster.expectOptimal(
+        before.map((set) =>
+          extensions(
+            set.filter((id) => id !== 1),
+            cluster.live,
+            1,
+          ),
+        ),
+      )
     })
     fc.assert(property, RUNS)
   })
@@ -234,7 +274,8 @@ describe('placement is as good as an exhaustive search', () => {
           const change = nextVoterChange(voters, brokers.slice(0, joined), new Set())
           if (change === null) break
           expect(step).toBeLessThan(30)
-          voters = change.kind === 'add-voter' ? [...voters, change.nodeId] : voters.filter((id) => id !== change.nodeId)
+          voters =
+            change.kind === 'add-voter' ? [...voters, change.nodeId] : voters.filter((id) => id !== change.nodeId)
         }
       }
       for (const domain of hasRacks ? (['rack', 'address'] as const) : (['address'] as const)) {

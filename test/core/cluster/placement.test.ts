@@ -63,12 +63,17 @@ describe('replica placement', () => {
 
   test('spreads the leaders of a topic evenly over all brokers', () => {
     fc.assert(
-      fc.property(brokersArbitrary, replicationFactorArbitrary, fc.integer({ min: 1, max: 30 }), (all, wanted, partitions) => {
-        const bench = createCluster(all.map((broker) => broker.rack))
-        bench.submit({ kind: 'create-topic', name: 't', partitions, replicationFactor: wanted })
-        const leaders = bench.image.topicNamed('t')!.partitions.map(({ leader }) => leader!)
-        expect(countSpread(tally(leaders, nodeIdsOf(bench.image.brokers())))).toBeLessThanOrEqual(1)
-      }),
+      fc.property(
+        brokersArbitrary,
+        replicationFactorArbitrary,
+        fc.integer({ min: 1, max: 30 }),
+        (all, wanted, partitions) => {
+          const bench = createCluster(all.map((broker) => broker.rack))
+          bench.submit({ kind: 'create-topic', name: 't', partitions, replicationFactor: wanted })
+          const leaders = bench.image.topicNamed('t')!.partitions.map(({ leader }) => leader!)
+          expect(countSpread(tally(leaders, nodeIdsOf(bench.image.brokers())))).toBeLessThanOrEqual(1)
+        },
+      ),
     )
   })
 
