@@ -49,7 +49,8 @@ const SMALL_SEGMENTS = { segmentBytes: 64 * 1024 }
 const WAIT_MS = 90_000
 /** Time after which every transaction of the workload has ended, including those that a coordinator has lost. */
 const UNBLOCKED_MS = 20_000
-const CATCH_UP_MS = 30_000
+/** How long the consumers may receive nothing new before an undelivered record counts as skipped. */
+const STALLED_MS = 15_000
 const SILENT = { info: () => {}, warn: () => {}, error: () => {} }
 const NO_METER = { counter: () => ({ add: () => {} }), gauge: () => {}, histogram: () => ({ observe: () => {} }) }
 
@@ -123,12 +124,7 @@ class DisasterRun {
     clients.isReading = true
     this.#checkReaders()
     const readable = this.#checkRecords()
-    cluster.until(
-      'every consumer has caught up',
-      CATCH_UP_MS,
-      this.#every(250, () => this.#undelivered(readable) === null),
-      () => `(${this.#undelivered(readable)})`,
-    )
+    this.#checkDeliveries(readable)
     clients.stop()
     const rest = new ConvergenceChecker(cluster)
     cluster.until(
@@ -383,6 +379,18 @@ class DisasterRun {
       session.close()
       return typeof records === 'string' ? { kind: records, records: new Map() } : { kind: 'read', records }
     }, 'read').records
+  }
+
+  /** Checks D3. A key-ordered queue delivers a backlog slowly, so this waits for as long as records keep arriving. */
+  #checkDeliveries(readable: readonly string[]): void {
+    const { cluster } = this
+    let progress = { count: 0, atMs: cluster.world.now }
+    for (let why = this.#undelivered(readable); why !== null; why = this.#undelivered(readable)) {
+      const count = Object.values(this.#clients.received).reduce((sum, { size }) => sum + size, 0)
+      if (count > progress.count) progress = { count, atMs: cluster.world.now }
+      if (cluster.world.now > progress.atMs + STALLED_MS) throw new ClusterInvariantError(why)
+      cluster.pass(250)
+    }
   }
 
   /** Describes a violation of D3, or returns null if there is none. */
