@@ -14,7 +14,7 @@ import {
 } from './lifecycle.ts'
 import { QueueState } from './queue.ts'
 import { queuePositionRecord, type QueueRecord } from './records.ts'
-import { needsRewind, rewindPartition } from './rewinding.ts'
+import { hasReadLostRecords, needsRewind, rewindPartition } from './rewinding.ts'
 import { ZERO_QUEUE_TOTALS } from './totals.ts'
 import {
   decideDeadLetterCopied,
@@ -51,6 +51,8 @@ export interface QueueTopicLookup {
 const NONE: readonly string[] = []
 /** Maximum number of tombstones that one refresh writes. */
 const TOMBSTONES_PER_REFRESH_MAX = 4_000
+/** A refresh rewinds no further partition once it has this many records. */
+const REWOUND_RECORDS_PER_REFRESH_MAX = 100
 
 export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, QueueReply, null> {
   readonly #options: QueueMachineOptions
@@ -120,25 +122,27 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     if (command.kind === 'list') return { records: [], reply: { kind: 'listed', views: this.views(command.topicId) } }
     const queue = this.#queues.get(queueKey(command)) ?? new QueueState(command)
     const readsTopic = queue.record !== null && (command.kind === 'take' || command.kind === 'resume-key')
-    const rewind = readsTopic ? this.#decideRewind(queue, command.partition, { kind: 'moved' }, now) : null
+    const rewind = readsTopic ? this.#decideRewind(queue, command.partition, now) : null
     return rewind ?? this.#withLossEpochs(queue, this.#decideFor(queue, command, now))
   }
 
   /** Rewinds the queue in one partition. Returns null if the queue has accounted for every data loss there. */
-  #decideRewind(queue: QueueState, partition: number, reply: QueueReply, now: number): QueueDecision | null {
+  #decideRewind(queue: QueueState, partition: number, now: number): QueueDecision | null {
     const losses = this.#options.topics.losses(queue.name.topicId, partition)
     if (!needsRewind(queue, partition, losses)) return null
     const { records, lostCount } = rewindPartition(queue, partition, losses)
-    return this.#withTotals(queue, { records, reply, counts: { lost: lostCount } }, now)
+    return this.#withTotals(queue, { records, reply: { kind: 'moved' }, counts: { lost: lostCount } }, now)
   }
 
-  /** Adds `lossEpoch` to the positions that a decision stores. A first position refers to the current log. */
+  /** Adds `lossEpoch` to the positions that a decision stores. It stays unchanged while a rewind is due. */
   #withLossEpochs(queue: QueueState, decision: QueueDecision): QueueDecision {
     const stamp = (record: QueueRecord): QueueRecord => {
       if (record.kind !== 'place') return record
       const { topicId, partition } = record
-      const known = queue.partitions.get(partition)?.lossEpoch
-      const field = lossEpochField(known ?? lossEpochOf(this.#options.topics.losses(topicId, partition)))
+      const losses = this.#options.topics.losses(topicId, partition)
+      const known = queue.partitions.get(partition)?.lossEpoch ?? 0
+      const isBehind = hasReadLostRecords(queue, partition, losses)
+      const field = lossEpochField(isBehind ? known : Math.max(known, lossEpochOf(losses)))
       return field === null ? record : { ...record, ...field }
     }
     return { ...decision, records: decision.records.map(stamp) }
@@ -320,13 +324,23 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     return { records, reply: { kind: 'refreshed', isMore } }
   }
 
+  /** Rewinds the next queue that has read lost records. Other queues only update `lossEpoch` when they next read. */
   #decideNextRewind(now: number): QueueDecision | null {
     for (const queue of this.#queues.values()) {
-      if (queue.record === null) continue
-      for (const partition of this.#options.topics.partitionsWithLosses(queue.name.topicId)) {
-        const rewind = this.#decideRewind(queue, partition, { kind: 'refreshed', isMore: true }, now)
-        if (rewind !== null) return rewind
+      const records: QueueRecord[] = []
+      let lost = 0
+      for (const partition of queue.record === null
+        ? []
+        : this.#options.topics.partitionsWithLosses(queue.name.topicId)) {
+        const losses = this.#options.topics.losses(queue.name.topicId, partition)
+        if (!hasReadLostRecords(queue, partition, losses)) continue
+        const rewind = rewindPartition(queue, partition, losses)
+        records.push(...rewind.records)
+        lost += rewind.lostCount
+        if (records.length >= REWOUND_RECORDS_PER_REFRESH_MAX) break
       }
+      if (records.length > 0)
+        return this.#withTotals(queue, { records, reply: { kind: 'refreshed', isMore: true }, counts: { lost } }, now)
     }
     return null
   }
