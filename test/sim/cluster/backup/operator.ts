@@ -21,6 +21,8 @@ import type { BackupWorkload, ConsumerProgress } from './workload.ts'
 export interface ServedPartition {
   readonly startOffset: number
   readonly leaderEpoch: number
+  /** Whether some of the records are only in the archive. */
+  readonly isPartlyArchived: boolean
   readonly records: readonly DecodedTestRecord[]
 }
 
@@ -48,8 +50,9 @@ export function readPartition(cluster: ClusterSimulation, id: TopicPartitionId):
     const session = await broker.openFetch(buildFetchRequest(broker.image.topicById(topicId)!.name, { partition }))
     if (!(session instanceof FetchSession)) return null
     const startOffset = session.positions[0].offset
+    const isPartlyArchived = startOffset < replica.localStartOffset
     const read = await drainFetchSession(session).catch(() => null)
-    return read === null || replica.hasEnded ? null : { startOffset, leaderEpoch, records: read.get(partition) ?? [] }
+    return read === null || replica.hasEnded ? null : { startOffset, leaderEpoch, isPartlyArchived, records: read.get(partition) ?? [] }
   })
 }
 

@@ -12,7 +12,7 @@ import type { SimRandom } from '../../random.ts'
 import { ClusterSimulation } from '../cluster.ts'
 import { type CompletedBackup, readPartition, type ServedPartition } from './operator.ts'
 import { connectTool, createToolContext, requestAtAny, requesterFor } from './tool.ts'
-import { ARCHIVED, GROUP, JOBS, produce, receiveJobs } from './workload.ts'
+import { GROUP, JOBS, produce, receiveJobs } from './workload.ts'
 
 /** The age of a backup when it is restored. It exceeds the sum of the clock jumps in the source. */
 const BACKUP_AGE_MS = 12 * 3_600_000
@@ -193,13 +193,15 @@ export class RestoredCluster {
   ) {
     const { partition, startOffset, stableOffset, endOffset } = range
     const restored = readPartitionNow(this.cluster, { topicId, partition })
-    const hasSizeLimit = hasCleanupRun && name !== ARCHIVED && (config.retentionBytes ?? -1) >= 0
+    const served = this.#backup.served.get(`${topicId}/${partition}`)
+    // If archiving ended before anything was uploaded, the size limit applies in the source too.
+    const isArchived = config.archive === 'copy' || served?.isPartlyArchived || range.archivedOffset! > startOffset
+    const hasSizeLimit = hasCleanupRun && !isArchived && (config.retentionBytes ?? -1) >= 0
     const wasTrimmed = this.#backup.warnings.some((one) => one.startsWith(`partition ${partition} of topic "${name}"`))
     assertGuarantee(
       hasSizeLimit || wasTrimmed ? restored.startOffset >= startOffset : restored.startOffset === startOffset,
       `B2: ${name}/${partition} starts at ${restored.startOffset}, but started at ${startOffset} in the source`,
     )
-    const served = this.#backup.served.get(`${topicId}/${partition}`)
     if (served !== undefined) {
       const from = Math.max(served.startOffset, restored.startOffset)
       const [found, expected] = [restored, served].map(({ records }) =>

@@ -79,9 +79,13 @@ class BackupSimulation {
   /** Repeats `step` from when the cluster has formed until fault injection ends. */
   #repeatDuringFaults(pauseMsMean: number, step: () => Promise<unknown>): void {
     const { source } = this
+    // A topic that is created earlier has only one replica, which the faults may destroy.
+    const hasFormed = () =>
+      source.image?.featureLevel === NEWEST_FEATURE_LEVEL && [...source.image.liveBrokers()].length > 1
     const repeat = async () => {
+      while (!source.isCalm && !hasFormed()) await source.sleep(50)
       while (!source.isCalm) {
-        if (source.image?.featureLevel === NEWEST_FEATURE_LEVEL) await step()
+        await step()
         await source.sleep(this.#random.exponential(pauseMsMean))
       }
     }
