@@ -20,7 +20,7 @@ test.each([
   'the backup simulation detects the injected bug %s',
   (bug, violation) => {
     const seeds = Array.from({ length: 20 }, (_, i) => SEED + i)
-    expect(seeds.some((seed) => runBackupSim(seed, { bug }).failure?.includes(violation))).toBe(true)
+    expect(seeds.some((seed) => runBackupSim(seed, { bug, isShort: true }).failure?.includes(violation))).toBe(true)
   },
   TIMEOUT_MS,
 )

@@ -52,7 +52,9 @@ export function readPartition(cluster: ClusterSimulation, id: TopicPartitionId):
     const startOffset = session.positions[0].offset
     const isPartlyArchived = startOffset < replica.localStartOffset
     const read = await drainFetchSession(session).catch(() => null)
-    return read === null || replica.hasEnded ? null : { startOffset, leaderEpoch, isPartlyArchived, records: read.get(partition) ?? [] }
+    return read === null || replica.hasEnded
+      ? null
+      : { startOffset, leaderEpoch, isPartlyArchived, records: read.get(partition) ?? [] }
   })
 }
 

@@ -28,7 +28,12 @@ export interface BackupSimResult extends ClusterSimResult {
   readonly restores: number
 }
 
-export function runBackupSim(seed: number, options: ClusterSimOptions = {}): BackupSimResult {
+interface BackupSimOptions extends ClusterSimOptions {
+  /** Skips the faults, and makes every change between the later backups instead of a random subset. */
+  readonly isShort?: boolean
+}
+
+export function runBackupSim(seed: number, options: BackupSimOptions = {}): BackupSimResult {
   const simulation = new BackupSimulation(seed, options)
   try {
     withInjectedBug(options.bug, () => simulation.run())
@@ -49,9 +54,15 @@ class BackupSimulation {
   #running = 0
   readonly #workload: BackupWorkload
   readonly #random: SimRandom
+  readonly #isShort: boolean
 
-  constructor(seed: number, options: ClusterSimOptions) {
-    this.source = new ClusterSimulation(generateClusterSwarmConfig(seed, options), {
+  constructor(seed: number, options: BackupSimOptions) {
+    this.#isShort = options.isShort === true
+    const swarm = {
+      ...generateClusterSwarmConfig(seed, options),
+      ...(this.#isShort && { troubleMs: 0, faults: new Map() }),
+    }
+    this.source = new ClusterSimulation(swarm, {
       ...options,
       archive: createSimArchive(),
     })
@@ -99,6 +110,7 @@ class BackupSimulation {
   #changeBetweenBackups(): void {
     const { source } = this
     const [workload, random] = [this.#workload, this.#random]
+    const chance = (probability: number) => this.#isShort || random.chance(probability)
     while (!source.finish(workload.createTopics())) source.pass(100)
     source.finish(workload.writeKeys())
     source.finish(workload.writeAndTrim())
@@ -106,11 +118,11 @@ class BackupSimulation {
     source.finish(workload.deleteKey())
     for (const topic of [COMPACTED, COMPACTED, ARCHIVED, ARCHIVED]) source.finish(workload.fillSegment(topic))
     source.finish(workload.processJobs())
-    if (random.chance(0.8)) source.pass(TOMBSTONE_REMOVAL_MS)
-    if (random.chance(0.5)) source.finish(workload.stopArchiving())
+    if (chance(0.8)) source.pass(TOMBSTONE_REMOVAL_MS)
+    if (chance(0.5)) source.finish(workload.stopArchiving())
     source.finish(workload.writeAndTrim())
-    if (random.chance(0.7)) this.#moveToNewReplica(COMPACTED)
-    if (random.chance(0.3)) source.finish(this.operator.backUp(random.int(0, 4)))
+    if (chance(0.7)) this.#moveToNewReplica(COMPACTED)
+    if (chance(0.3)) source.finish(this.operator.backUp(random.int(0, 4)))
     this.#backUp()
   }
 

@@ -12,7 +12,7 @@ import { leaderOf, requestAt, requestAtAny } from './tool.ts'
 
 export const COMPACTED = 'backup-compacted'
 export const ARCHIVED = 'backup-archived'
-export const TRIMMED = 'backup-trimmed'
+const TRIMMED = 'backup-trimmed'
 export const JOBS = 'backup-jobs'
 export const GROUP = 'backup-group'
 const QUEUE = { topic: JOBS, queue: 'q' }
