@@ -3,6 +3,7 @@
 import { limits } from '../base/index.ts'
 import type { Broker } from '../broker/index.ts'
 import type { UnreadOffsetWithAppendTime } from '../fetch/index.ts'
+import { REPEATED_POLLS_MIN } from '../groups/index.ts'
 import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
 
 /** An open transaction is reported once it reaches this age. Most transactions end within their one-minute timeout. */
@@ -10,6 +11,8 @@ const TRANSACTION_HANG_MS = 5 * 60_000
 /** A group is reported as stuck if it has unread records and has not committed for this long. */
 const GROUP_STUCK_MS = 10 * 60_000
 const MINUTE_MS = 60_000
+/** A group that keeps reading the same records is reported after this shorter time. */
+const GROUP_REPEATING_MS = MINUTE_MS
 /** How long a queue must stay full before it is reported. Fast workers drain a full queue quickly. */
 const QUEUE_FULL_MS = 2 * MINUTE_MS
 /** How long the health finding remains after a queue has lost records. */
@@ -38,6 +41,11 @@ function groupFindings(broker: Broker): HealthFinding[] {
   }
   const findings: HealthFinding[] = []
   for (const position of worst.values()) {
+    const repeating = findings.length < FINDINGS_PER_CODE_MAX ? repeatingFinding(broker, position) : null
+    if (repeating !== null) {
+      findings.push(repeating)
+      continue
+    }
     const forMs = broker.nowMs() - stuckSince(position)
     const topic = image.topicById(position.topicId)?.name
     if (forMs < GROUP_STUCK_MS || topic === undefined || findings.length === FINDINGS_PER_CODE_MAX) continue
@@ -58,6 +66,31 @@ function groupFindings(broker: Broker): HealthFinding[] {
     })
   }
   return findings
+}
+
+/** Returns a finding if the group's members keep reading a partition from the same offset. */
+function repeatingFinding(broker: Broker, position: UnreadOffsetWithAppendTime): HealthFinding | null {
+  const { group, topicId, partition } = position
+  const sinceMs = stuckSince(position)
+  const forMs = broker.nowMs() - sinceMs
+  const topic = broker.image.topicById(topicId)?.name
+  if (forMs < GROUP_REPEATING_MS || topic === undefined) return null
+  const history = broker.groups.coordinators.localCoordinator(group)?.history
+  const { polls = 0, expiry = null } = history?.repeatedReads(group, topicId, partition, sinceMs) ?? {}
+  if (polls < REPEATED_POLLS_MIN) return null
+  const why = expiry === null ? '' : `. A member was removed for exceeding its ${expiry.timeout} of ${expiry.timeoutMs} ms`
+  return {
+    code: 'group-stuck',
+    subject: { group, topic, partitions: [partition] },
+    what:
+      `Consumer group ${group} keeps reading the same records from ${formatPartitionList([partition])} of topic ` +
+      `${topic}, and has not committed them for ${formatMinutes(forMs)}${why}`,
+    doNext:
+      'Run `naru group describe GROUP` and check the log of the consumer. It must pass the cursor of each poll as ' +
+      '"commit" in the next poll. If it is too slow, lower the "limit" of its polls or raise the timeout that it ' +
+      'exceeds. If it crashes, it may be failing repeatedly on one record.',
+    sinceMs,
+  }
 }
 
 /** Returns the start of the period in which the group has had unread records without committing. */

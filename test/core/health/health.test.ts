@@ -65,6 +65,49 @@ test('the health check reports group-stuck only for a consumer group that has le
   ])
 })
 
+test('reports a group that keeps reading the same records after a minute, and no group that commits or waits', () => {
+  const { rig, found } = rigWithHealth()
+  rig.create('orders', 1)
+  rig.create('quiet', 1)
+  rig.produce('orders', ['a'])
+  for (const group of ['forgets', 'commits']) rig.joined(group, 'm', ['orders'])
+  rig.joined('waits', 'm', ['quiet'])
+  for (let round = 0; round < 3; round++) {
+    expect(found()).toEqual([])
+    rig.pass(25_000)
+    rig.poll('forgets', 'm')
+    rig.poll('waits', 'm')
+    rig.poll('commits', 'm', rig.poll('commits', 'm').behind)
+    rig.produce('orders', ['b'])
+  }
+  rig.produce('quiet', ['a'])
+  rig.pass(3_000)
+  expect(found()).toEqual([
+    'group-stuck: Consumer group forgets keeps reading the same records from partition 0 of topic orders, and has not ' +
+      'committed them for 1 minute',
+  ])
+  rig.poll('forgets', 'm', rig.poll('forgets', 'm').behind)
+  rig.pass(3_000)
+  expect(found()).toEqual([])
+})
+
+test.each([
+  ['sessionMs', { sessionMs: 30_000 }],
+  ['pollMs', { pollMs: 30_000 }],
+])('names the exceeded %s to a removed member and in the finding about its group', (timeout, settings) => {
+  const { rig, found } = rigWithHealth()
+  rig.create('orders', 1)
+  rig.produce('orders', ['a'])
+  for (const member of ['one', 'two', 'three']) {
+    rig.pass(1_000)
+    rig.joined('slow', member, ['orders'], settings)
+    rig.poll('slow', member)
+    rig.pass(31_000)
+    expect(rig.refusedPoll('slow', member)).toMatchObject({ expiry: { timeout, timeoutMs: 30_000 } })
+  }
+  expect(found()).toEqual([expect.stringMatching(`keeps reading the same records.* exceeding its ${timeout} of 30000 ms$`)])
+})
+
 test("the group-stuck health finding names the topic where the group has been stuck longest, and lists that topic's stuck partitions", () => {
   const { rig, found } = rigWithHealth()
   rig.create('orders', 3)
