@@ -109,6 +109,9 @@ test('every TypeScript example, and every JavaScript example that uses the clien
   expect(count).toBeGreaterThan(10)
   const compilerOptions = {
     strict: true,
+    // `tsc --init` also enables these two checks.
+    exactOptionalPropertyTypes: true,
+    noUncheckedIndexedAccess: true,
     noEmit: true,
     skipLibCheck: true,
     module: 'nodenext',

@@ -23,26 +23,26 @@ export type Bytes = ArrayBufferView | ArrayBufferLike
 /** A record to produce. Set exactly one of `value`, `json` and `tombstone`. */
 export interface ProducerRecord<T = unknown> {
   /** The record key. Records with the same key go to the same partition, in order. Default: no key. */
-  key?: string | Bytes
+  key?: string | Bytes | undefined
   /**
    * The record value. An `ArrayBuffer`, `DataView` or typed array is stored as bytes. Any other value is stored as
    * JSON.
    */
-  value?: T
+  value?: T | undefined
   /** A value that is already serialized as single-line JSON. It is stored unchanged. */
-  json?: string | Bytes
+  json?: string | Bytes | undefined
   /** Makes the record a tombstone, which deletes its key from a compacted topic. Requires `key`. */
-  tombstone?: true
+  tombstone?: true | undefined
   /** The record headers. */
-  headers?: Readonly<Record<string, string>>
+  headers?: Readonly<Record<string, string>> | undefined
   /** Tags by which consumers and queues can filter records. */
-  tags?: readonly string[]
+  tags?: readonly string[] | undefined
   /** The record timestamp, in milliseconds since the Unix epoch. Default: the current time. */
-  timestamp?: number
+  timestamp?: number | undefined
   /** Time to live in milliseconds, counted from the append. Consumers skip expired records. Default: no expiry. */
-  ttlMs?: number
+  ttlMs?: number | undefined
   /** The partition to write to. Default: chosen by the key, or by the producer if there is no key. */
-  partition?: number
+  partition?: number | undefined
 }
 
 const encoder = new TextEncoder()
@@ -78,7 +78,7 @@ export class RecordEncoder {
   #encode(record: ProducerRecord, isDelayed: boolean): RecordFieldSpans {
     if (typeof record !== 'object' || record === null)
       throw invalidRecordError('the record must be an object, such as { value: 1 }')
-    if (!isDelayed && ('delayMs' in record || 'deliverAt' in record || 'scheduleId' in record)) {
+    if (!isDelayed && isScheduled(record)) {
       throw invalidRecordError('delayMs, deliverAt and scheduleId are supported only by schedule()')
     }
     const { spans } = this
@@ -230,6 +230,11 @@ export class RecordEncoder {
     if (this.spans.value === this.#memory) this.spans.value = wider
     this.#memory = wider
   }
+}
+
+function isScheduled(record: object): boolean {
+  const { delayMs, deliverAt, scheduleId } = record as Record<string, unknown>
+  return delayMs !== undefined || deliverAt !== undefined || scheduleId !== undefined
 }
 
 function isUtf8(bytes: Uint8Array): boolean {
