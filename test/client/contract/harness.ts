@@ -19,6 +19,7 @@ const CI_CELLS: readonly Cell[] = [
   { runtime: 'bun', transport: 'websocket', pace: 'slow', deployment: 'standalone' },
   { runtime: 'node', transport: 'poll', pace: 'slow', deployment: 'standalone' },
   { runtime: 'node', transport: 'events', pace: 'fast', deployment: 'standalone' },
+  { runtime: 'bun', transport: 'poll', pace: 'fast', deployment: 'cluster' },
 ]
 /** The tests mostly wait, so several cells run at a time. */
 const CONCURRENT_CELLS_MAX = 4

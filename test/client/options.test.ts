@@ -1,0 +1,115 @@
+// Tests that each option of each client class is validated in the constructor, and that errors name the option.
+
+import { describe, expect, test } from 'bun:test'
+import { Admin, Consumer, type NaruError, Producer } from '../../src/client/index.ts'
+import type { AdminOptions, ConsumerOptions, ProducerOptions } from '../../src/client/index.ts'
+
+const brokers = 'http://localhost:7070'
+/** For each option, values that are accepted and values that are rejected. */
+type Cases<Options> = { [Name in keyof Options]-?: [accepted: unknown[], rejected: unknown[]] }
+type Case = [unknown[], unknown[]]
+
+const CALLBACK: Case = [[() => {}], ['log', {}]]
+const NAME: Case = [['a.b_c-1', 7], ['', 'a b', '..', 'x'.repeat(250), {}]]
+const POSITIVE: Case = [[1, 0.5, '500', Infinity], [0, -1, Number.NaN, '5s', '']]
+const COUNT: Case = [[1, 2 ** 40], [0, -1, 1.5, Number.NaN, Infinity]]
+const BOOLEAN: Case = [[true, false, 0], ['yes', {}]]
+const SCHEMA: Case = [[{ '~standard': { validate() {} } }], [{}, () => {}]]
+const CREDENTIAL: Case = [['naru_abc', 'naru_abc\n', () => 'naru_abc'], [5, 'a\nb', 'clé']]
+const CONNECTION = {
+  brokers: [[`${brokers}/`, [brokers, 'https://b']], [[], 'localhost:7070', 'http://', 5, undefined]] as Case,
+  key: CREDENTIAL,
+  onWarning: CALLBACK,
+}
+
+const ADMIN: Cases<AdminOptions> = { ...CONNECTION, timeoutMs: POSITIVE }
+
+const PRODUCER: Cases<ProducerOptions> = {
+  ...CONNECTION,
+  schema: SCHEMA,
+  lingerMs: [[0, '5', 0.5], [-1, Number.NaN]],
+  batchBytes: [[1, 2 * 1024 * 1024], [0, 2 * 1024 * 1024 + 1]],
+  bufferBytes: POSITIVE,
+  compression: [['none', 'gzip', false], ['zstd', true]],
+  idempotence: BOOLEAN,
+  inFlightMax: [[1, 5], [0, 6]],
+  acks: [['all', '1', '0', 1], ['2', 'leader']],
+  deliveryTimeoutMs: POSITIVE,
+  requestTimeoutMs: POSITIVE,
+  metadataMs: POSITIVE,
+  createTopics: BOOLEAN,
+  onError: CALLBACK,
+}
+
+const READER = {
+  ...CONNECTION,
+  ticket: CREDENTIAL,
+  topics: [['t', ['t', 'u'], new Set(['t'])], [[], '', 'a b', ['t', null], undefined]],
+  partition: [[0, '3'], [-1, 0.5, 'first']],
+  from: [['latest', '-10', -10, '@-24h'], ['yesterday', '5', 'none']],
+  cursor: [['0.1'], [5, {}]],
+  tags: [[['a,b'], []], ['vip', [''], [5]]],
+  recordKeys: [[['ann']], [[], 'ann', [{}]]],
+  isolation: [['committed', 'uncommitted'], ['read_uncommitted']],
+  parse: CALLBACK,
+  valueFormat: [['auto', 'bytes'], ['text']],
+  schema: SCHEMA,
+  onInvalid: CALLBACK,
+  transports: [[['poll', 'events']], [[], 'poll', ['sse']]],
+  prefetchRecords: COUNT,
+  prefetchBytes: COUNT,
+  onReset: CALLBACK,
+  onInterrupted: CALLBACK,
+} satisfies Partial<Cases<ConsumerOptions>>
+
+const MEMBER: Cases<Omit<ConsumerOptions, keyof typeof READER>> & Partial<Cases<ConsumerOptions>> = {
+  group: NAME,
+  member: NAME,
+  static: NAME,
+  delivery: [['at-most-once'], ['exactly-once']],
+  assignor: [['sticky', 'range'], ['round-robin']],
+  sessionMs: [[6_000, 300_000], [5_999, 300_001, 6_000.5]],
+  pollMs: [[6_000], [5_999, Infinity]],
+  rebalanceMs: [[1_000], [999]],
+  onAssigned: CALLBACK,
+  onRevoked: CALLBACK,
+  onLost: CALLBACK,
+  from: [['none', 'latest'], ['-10', '@-1h']],
+  cursor: [[], ['0.1']],
+  partition: [[], [0]],
+  recordKeys: [[], [['ann']]],
+  ticket: [[], ['nt1.a.b']],
+  transports: [[['events', 'poll']], [['events']]],
+}
+
+describe.each<[string, new (options: never) => object, object, Record<string, Case>]>([
+  ['Admin', Admin, { brokers }, ADMIN],
+  ['Producer', Producer, { brokers }, PRODUCER],
+  ['Consumer', Consumer, { brokers, topics: 't' }, READER],
+  ['Consumer in a group', Consumer, { brokers, topics: 't', group: 'g' }, MEMBER],
+])('%s', (_, Class, required, cases) => {
+  test.each(Object.entries(cases))('validates %s', (name, [accepted, rejected]) => {
+    const create = (value: unknown) => () => new Class({ ...required, [name]: value } as never)
+    for (const value of [...accepted, ...(name in required ? [] : [undefined, null])]) expect(create(value)).not.toThrow()
+    for (const value of rejected) {
+      expect(create(value)).toThrow(TypeError)
+      expect(create(value)).toThrow(name)
+    }
+  })
+
+  test('warns about an unknown option', () => {
+    const warnings: NaruError[] = []
+    new Class({ ...required, groupId: 'g', onWarning: (warning: NaruError) => warnings.push(warning) } as never)
+    expect(warnings).toMatchObject([{ code: 'ignored-option', message: expect.stringContaining('"groupId"') }])
+  })
+})
+
+test('a consumer without a group warns about a group option', () => {
+  const warnings: string[] = []
+  new Consumer({ brokers, topics: 't', sessionMs: 1, onWarning: ({ message }) => warnings.push(message) })
+  expect(warnings).toEqual(['The "sessionMs" option requires the "group" option, so it is ignored'])
+})
+
+test('the error for an invalid key does not contain the key', () => {
+  expect(() => new Admin({ brokers, key: 'secret\nline' })).not.toThrow('secret')
+})
