@@ -82,7 +82,8 @@ describe.each([...DEPLOYMENTS])('naru consume (%s)', (deployment) => {
     const { stage, run } = await prepare(1)
     const { child, result } = run('consume --follow --member one')
     await until(async () => (await stage.committed()) === 1)
-    await stage.admin('DELETE', `/v1/groups/${stage.group}/members/one`)
+    const headers = { authorization: `Bearer ${await stage.key('consumer')}` }
+    await fetch(`${stage.brokers[0]}/v1/groups/${stage.group}/members/one`, { method: 'DELETE', headers })
     await stage.produce(1, 2)
     await until(async () => (await stage.committed()) === 2)
     child.kill('SIGTERM')

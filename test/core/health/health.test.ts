@@ -105,6 +105,7 @@ test.each([
     rig.pass(31_000)
     expect(rig.refusedPoll('slow', member)).toMatchObject({ expiry: { timeout, timeoutMs: 30_000 } })
   }
+  rig.joined('slow', 'four', ['orders'], settings)
   expect(found()).toEqual([expect.stringMatching(`keeps reading the same records.* exceeding its ${timeout} of 30000 ms$`)])
 })
 
