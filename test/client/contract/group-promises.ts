@@ -257,6 +257,8 @@ const PROMISES: readonly ClientPromise[] = [
   },
   {
     title: 'a member that exceeds pollMs is told why and what to do, and resumes at the committed offset',
+    // A coordinator applies `pollMs` to a member that sends heartbeats only if it knows the end of its partitions.
+    when: ({ deployment }) => deployment === 'standalone',
     async run(stage) {
       await stage.createTopic(1, 10)
       const isTooSlow = ({ problem }: NaruError) => problem?.['timeout'] === 'pollMs'
