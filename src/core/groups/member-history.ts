@@ -1,7 +1,7 @@
 // Remembers why members were removed and which members keep reading from the same offsets, to explain a group that makes
 // no progress. The history is kept only in the coordinator's memory, and no decision depends on it.
 
-import type { TopicId } from '../base/index.ts'
+import type { UnreadOffsetWithAppendTime } from '../fetch/index.ts'
 import type { AssignedPosition, MemberExpiry } from './machine/commands.ts'
 
 /** Maximum number of members that one coordinator remembers. The least recently active one is forgotten first. */
@@ -21,6 +21,8 @@ interface MemberEntry {
 /** How often the members of a group have read a partition from the same offset. */
 export interface RepeatedReads {
   readonly polls: number
+  /** The time of the earliest of those polls. */
+  readonly firstAt: number
   /** Why one of those members was removed, if one was. */
   readonly expiry: MemberExpiry | null
 }
@@ -55,17 +57,23 @@ export class MemberHistory {
     return this.#entries.get(`${group}/${member}`)?.expiry ?? null
   }
 
-  /** Counts the recent polls of a partition after `since`, by members whose offsets have not moved. */
-  repeatedReads(group: string, topicId: TopicId, partition: number, since: number): RepeatedReads {
-    let polls = 0
+  /**
+   * Counts the recent polls that read the first unread record of a partition. A poll from another offset counts only if
+   * it came after `committedAt`, which a join also resets if the partition has no committed offset.
+   */
+  repeatedReads(unread: UnreadOffsetWithAppendTime): RepeatedReads {
+    const { group, topicId, partition, nextOffset, appendedAt, committedAt } = unread
+    const times: number[] = []
     let lastExpiry: MemberExpiry | null = null
     for (const { positions, polledAt, expiry } of this.#groups.get(group) ?? []) {
-      const count = polledAt.filter((at) => at > since).length
-      if (count === 0 || !positions.some((one) => one.partition === partition && one.topicId === topicId)) continue
-      polls += count
-      lastExpiry = expiry ?? lastExpiry
+      const position = positions.find((one) => one.partition === partition && one.topicId === topicId)
+      if (position === undefined) continue
+      const since = (position.nextOffset ?? 0) === nextOffset ? appendedAt : Math.max(appendedAt, committedAt)
+      const counted = polledAt.filter((at) => at > since)
+      times.push(...counted)
+      if (counted.length > 0) lastExpiry = expiry ?? lastExpiry
     }
-    return { polls, expiry: lastExpiry }
+    return { polls: times.length, firstAt: Math.min(...times), expiry: lastExpiry }
   }
 
   #touch(group: string, member: string): MemberEntry {

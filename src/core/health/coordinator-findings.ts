@@ -71,13 +71,13 @@ function groupFindings(broker: Broker): HealthFinding[] {
 /** Returns a finding if the group's members keep reading a partition from the same offset. */
 function repeatingFinding(broker: Broker, position: UnreadOffsetWithAppendTime): HealthFinding | null {
   const { group, topicId, partition } = position
-  const sinceMs = stuckSince(position)
+  const reads = broker.groups.coordinators.localCoordinator(group)?.history.repeatedReads(position)
+  if (reads === undefined || reads.polls < REPEATED_POLLS_MIN) return null
+  const { expiry, firstAt } = reads
+  const sinceMs = Math.min(stuckSince(position), firstAt)
   const forMs = broker.nowMs() - sinceMs
   const topic = broker.image.topicById(topicId)?.name
   if (forMs < GROUP_REPEATING_MS || topic === undefined) return null
-  const history = broker.groups.coordinators.localCoordinator(group)?.history
-  const { polls = 0, expiry = null } = history?.repeatedReads(group, topicId, partition, sinceMs) ?? {}
-  if (polls < REPEATED_POLLS_MIN) return null
   const why = expiry === null ? '' : `. A member was removed for exceeding its ${expiry.timeout} of ${expiry.timeoutMs} ms`
   return {
     code: 'group-stuck',
