@@ -25,8 +25,6 @@ const SUBSCRIPTION_ID = 'records'
 const PROTOCOL = 'naru.v1.json'
 /** Timeout for opening the connection and receiving the welcome message. The same timeout applies to a ping. */
 const RESPONSE_TIMEOUT_MS = 10_000
-/** Timeout for the request that finds out why a socket could not be opened. */
-const DIAGNOSIS_TIMEOUT_MS = 2_000
 const UNAUTHENTICATED_CLOSE_CODE = 4401
 /** Maps WebSocket close codes to error codes. The client does not reconnect after these close codes. */
 const FATAL_CLOSE_CODES: ReadonlyMap<number, NaruError['code']> = new Map([
@@ -78,7 +76,7 @@ async function diagnoseHandshake(
   query: { ticket?: string },
   stopping: AbortSignal,
 ): Promise<NaruError | null> {
-  const response = await withRequestTimeout(DIAGNOSIS_TIMEOUT_MS, stopping, (signal) =>
+  const response = await withRequestTimeout(RESPONSE_TIMEOUT_MS, stopping, (signal) =>
     toBrokerResponse(brokers.client().get({ url: '/v1/ws', query, signal })),
   )
   if (response.kind === 'lost') return brokers.unreachableError(response.error)
