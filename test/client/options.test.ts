@@ -10,14 +10,32 @@ type Cases<Options> = { [Name in keyof Options]-?: [accepted: unknown[], rejecte
 type Case = [unknown[], unknown[]]
 
 const CALLBACK: Case = [[() => {}], ['log', {}]]
-const NAME: Case = [['a.b_c-1', 7], ['', 'a b', '..', 'x'.repeat(250), {}]]
-const POSITIVE: Case = [[1, 0.5, '500', Infinity], [0, -1, Number.NaN, '5s', '']]
-const COUNT: Case = [[1, 2 ** 40], [0, -1, 1.5, Number.NaN, Infinity]]
-const BOOLEAN: Case = [[true, false, 0], ['yes', {}]]
+const NAME: Case = [
+  ['a.b_c-1', 7],
+  ['', 'a b', '..', 'x'.repeat(250), {}],
+]
+const POSITIVE: Case = [
+  [1, 0.5, '500', Infinity],
+  [0, -1, Number.NaN, '5s', ''],
+]
+const COUNT: Case = [
+  [1, 2 ** 40],
+  [0, -1, 1.5, Number.NaN, Infinity],
+]
+const BOOLEAN: Case = [
+  [true, false, 0],
+  ['yes', {}],
+]
 const SCHEMA: Case = [[{ '~standard': { validate() {} } }], [{}, () => {}]]
-const CREDENTIAL: Case = [['naru_abc', 'naru_abc\n', () => 'naru_abc'], [5, 'a\nb', 'clé']]
+const CREDENTIAL: Case = [
+  ['naru_abc', 'naru_abc\n', () => 'naru_abc'],
+  [5, 'a\nb', 'clé'],
+]
 const CONNECTION = {
-  brokers: [[`${brokers}/`, [brokers, 'https://b']], [[], 'localhost:7070', 'http://', 5, undefined]] as Case,
+  brokers: [
+    [`${brokers}/`, [brokers, 'https://b']],
+    [[], 'localhost:7070', 'http://', 5, undefined],
+  ] as Case,
   key: CREDENTIAL,
   onWarning: CALLBACK,
 }
@@ -27,13 +45,28 @@ const ADMIN: Cases<AdminOptions> = { ...CONNECTION, timeoutMs: POSITIVE }
 const PRODUCER: Cases<ProducerOptions> = {
   ...CONNECTION,
   schema: SCHEMA,
-  lingerMs: [[0, '5', 0.5], [-1, Number.NaN]],
-  batchBytes: [[1, 2 * 1024 * 1024], [0, 2 * 1024 * 1024 + 1]],
+  lingerMs: [
+    [0, '5', 0.5],
+    [-1, Number.NaN],
+  ],
+  batchBytes: [
+    [1, 2 * 1024 * 1024],
+    [0, 2 * 1024 * 1024 + 1],
+  ],
   bufferBytes: POSITIVE,
-  compression: [['none', 'gzip', false], ['zstd', true]],
+  compression: [
+    ['none', 'gzip', false],
+    ['zstd', true],
+  ],
   idempotence: BOOLEAN,
-  inFlightMax: [[1, 5], [0, 6]],
-  acks: [['all', '1', '0', 1], ['2', 'leader']],
+  inFlightMax: [
+    [1, 5],
+    [0, 6],
+  ],
+  acks: [
+    ['all', '1', '0', 1],
+    ['2', 'leader'],
+  ],
   deliveryTimeoutMs: POSITIVE,
   requestTimeoutMs: POSITIVE,
   metadataMs: POSITIVE,
@@ -44,11 +77,23 @@ const PRODUCER: Cases<ProducerOptions> = {
 const READER = {
   ...CONNECTION,
   ticket: CREDENTIAL,
-  topics: [['t', ['t', 'u'], new Set(['t'])], [[], '', 'a b', ['t', null], undefined]],
-  partition: [[0, '3'], [-1, 0.5, 'first']],
-  from: [['latest', '-10', -10, '@-24h'], ['yesterday', '5', 'none']],
+  topics: [
+    ['t', ['t', 'u'], new Set(['t'])],
+    [[], '', 'a b', ['t', null], undefined],
+  ],
+  partition: [
+    [0, '3'],
+    [-1, 0.5, 'first'],
+  ],
+  from: [
+    ['latest', '-10', -10, '@-24h'],
+    ['yesterday', '5', 'none'],
+  ],
   cursor: [['0.1'], [5, {}]],
-  tags: [[['a,b'], []], ['vip', [''], [5]]],
+  tags: [
+    [['a,b'], []],
+    ['vip', [''], [5]],
+  ],
   recordKeys: [[['ann']], [[], 'ann', [{}]]],
   isolation: [['committed', 'uncommitted'], ['read_uncommitted']],
   parse: CALLBACK,
@@ -68,13 +113,19 @@ const MEMBER: Cases<Omit<ConsumerOptions, keyof typeof READER>> & Partial<Cases<
   static: NAME,
   delivery: [['at-most-once'], ['exactly-once']],
   assignor: [['sticky', 'range'], ['round-robin']],
-  sessionMs: [[6_000, 300_000], [5_999, 300_001, 6_000.5]],
+  sessionMs: [
+    [6_000, 300_000],
+    [5_999, 300_001, 6_000.5],
+  ],
   pollMs: [[6_000], [5_999, Infinity]],
   rebalanceMs: [[1_000], [999]],
   onAssigned: CALLBACK,
   onRevoked: CALLBACK,
   onLost: CALLBACK,
-  from: [['none', 'latest'], ['-10', '@-1h']],
+  from: [
+    ['none', 'latest'],
+    ['-10', '@-1h'],
+  ],
   cursor: [[], ['0.1']],
   partition: [[], [0]],
   recordKeys: [[], [['ann']]],
@@ -90,7 +141,8 @@ describe.each<[string, new (options: never) => object, object, Record<string, Ca
 ])('%s', (_, Class, required, cases) => {
   test.each(Object.entries(cases))('validates %s', (name, [accepted, rejected]) => {
     const create = (value: unknown) => () => new Class({ ...required, [name]: value } as never)
-    for (const value of [...accepted, ...(name in required ? [] : [undefined, null])]) expect(create(value)).not.toThrow()
+    for (const value of [...accepted, ...(name in required ? [] : [undefined, null])])
+      expect(create(value)).not.toThrow()
     for (const value of rejected) {
       expect(create(value)).toThrow(TypeError)
       expect(create(value)).toThrow(name)

@@ -8,7 +8,6 @@ export type {
 } from './requests.ts'
 export { fetchOffsetBounds } from './end-offsets.ts'
 export { GroupCoordinator } from './group-coordinator.ts'
-export { REPEATED_POLLS_MIN } from './member-history.ts'
 export { GroupService, type LongPollOptions } from './groups.ts'
 export type {
   CallerIdentity,

@@ -7,7 +7,7 @@ import type { AssignedPosition, MemberExpiry } from './machine/commands.ts'
 /** Maximum number of members that one coordinator remembers. The least recently active one is forgotten first. */
 const MEMBERS_MAX = 2_000
 /** The number of polls from the same offsets that shows that a group is repeating records. */
-export const REPEATED_POLLS_MIN = 3
+const REPEATED_POLLS_MIN = 3
 
 interface MemberEntry {
   readonly group: string
@@ -20,8 +20,9 @@ interface MemberEntry {
 
 /** How often the members of a group have read a partition from the same offset. */
 export interface RepeatedReads {
-  readonly polls: number
-  /** The time of the earliest of those polls. */
+  /** Whether there were enough polls to show that the group is repeating records. */
+  readonly isRepeating: boolean
+  /** The time of the earliest poll. */
   readonly firstAt: number
   /** Why one of those members was removed, if one was. */
   readonly expiry: MemberExpiry | null
@@ -73,7 +74,7 @@ export class MemberHistory {
       times.push(...counted)
       if (counted.length > 0) lastExpiry = expiry ?? lastExpiry
     }
-    return { polls: times.length, firstAt: Math.min(...times), expiry: lastExpiry }
+    return { isRepeating: times.length >= REPEATED_POLLS_MIN, firstAt: Math.min(...times), expiry: lastExpiry }
   }
 
   #touch(group: string, member: string): MemberEntry {

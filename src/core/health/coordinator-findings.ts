@@ -3,7 +3,6 @@
 import { limits } from '../base/index.ts'
 import type { Broker } from '../broker/index.ts'
 import type { UnreadOffsetWithAppendTime } from '../fetch/index.ts'
-import { REPEATED_POLLS_MIN } from '../groups/index.ts'
 import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
 
 /** An open transaction is reported once it reaches this age. Most transactions end within their one-minute timeout. */
@@ -72,13 +71,14 @@ function groupFindings(broker: Broker): HealthFinding[] {
 function repeatingFinding(broker: Broker, position: UnreadOffsetWithAppendTime): HealthFinding | null {
   const { group, topicId, partition } = position
   const reads = broker.groups.coordinators.localCoordinator(group)?.history.repeatedReads(position)
-  if (reads === undefined || reads.polls < REPEATED_POLLS_MIN) return null
+  if (reads?.isRepeating !== true) return null
   const { expiry, firstAt } = reads
   const sinceMs = Math.min(stuckSince(position), firstAt)
   const forMs = broker.nowMs() - sinceMs
   const topic = broker.image.topicById(topicId)?.name
   if (forMs < GROUP_REPEATING_MS || topic === undefined) return null
-  const why = expiry === null ? '' : `. A member was removed for exceeding its ${expiry.timeout} of ${expiry.timeoutMs} ms`
+  const why =
+    expiry === null ? '' : `. A member was removed for exceeding its ${expiry.timeout} of ${expiry.timeoutMs} ms`
   return {
     code: 'group-stuck',
     subject: { group, topic, partitions: [partition] },

@@ -7,7 +7,8 @@ import { binaryPath, createScratchFolder } from '../../support/broker-process.ts
 import { SecuredBrokers } from './harness.ts'
 import { range, type Role, Stage, until } from './stage.ts'
 
-const DEPLOYMENTS = process.env['NARU_CONTRACT'] === undefined ? (['standalone'] as const) : (['standalone', 'cluster'] as const)
+const DEPLOYMENTS =
+  process.env['NARU_CONTRACT'] === undefined ? (['standalone'] as const) : (['standalone', 'cluster'] as const)
 
 describe.each([...DEPLOYMENTS])('naru consume (%s)', (deployment) => {
   const { folder, remove } = createScratchFolder('contract-cli')
@@ -26,7 +27,10 @@ describe.each([...DEPLOYMENTS])('naru consume (%s)', (deployment) => {
   async function prepare(count: number | null, role: Role = 'consumer') {
     const cell = { runtime: 'bun', transport: 'poll', pace: 'fast', deployment } as const
     const { urls, adminKey } = brokers
-    const stage = new Stage({ cell, brokers: urls, adminKey, controlUrl: '', indexes: [], isChild: false }, stageCount++)
+    const stage = new Stage(
+      { cell, brokers: urls, adminKey, controlUrl: '', indexes: [], isChild: false },
+      stageCount++,
+    )
     if (count !== null) await stage.createTopic(1, count)
     const keyFile = join(folder, `${stage.topic}.key`)
     writeFileSync(keyFile, await stage.key(role), { mode: 0o600 })
@@ -35,15 +39,21 @@ describe.each([...DEPLOYMENTS])('naru consume (%s)', (deployment) => {
     const run = (command: string) => {
       const child = Bun.spawn(['bash', '-c', `${consume}; ${command}`], { stdout: 'pipe', stderr: 'pipe' })
       const ended = Promise.all([child.exited, child.stdout.text(), child.stderr.text()])
-      return { child, result: ended.then(([code, out, err]) => ({ code, values: out.split('\n').slice(0, -1).map(Number), err })) }
+      return {
+        child,
+        result: ended.then(([code, out, err]) => ({ code, values: out.split('\n').slice(0, -1).map(Number), err })),
+      }
     }
     return { stage, run }
   }
 
-  test.concurrent.each(['', '--follow --limit 5'])('prints a topic with a key that can only read it: consume %s', async (flags) => {
-    const { run } = await prepare(5, 'reader')
-    expect(await run(`consume ${flags}`).result).toEqual({ code: 0, values: range(0, 5), err: '' })
-  })
+  test.concurrent.each(['', '--follow --limit 5'])(
+    'prints a topic with a key that can only read it: consume %s',
+    async (flags) => {
+      const { run } = await prepare(5, 'reader')
+      expect(await run(`consume ${flags}`).result).toEqual({ code: 0, values: range(0, 5), err: '' })
+    },
+  )
 
   test.concurrent('commits the printed records, leaves the group and resumes after them', async () => {
     const { stage, run } = await prepare(30)

@@ -106,7 +106,9 @@ test.each([
     expect(rig.refusedPoll('slow', member)).toMatchObject({ expiry: { timeout, timeoutMs: 30_000 } })
   }
   rig.joined('slow', 'four', ['orders'], settings)
-  expect(found()).toEqual([expect.stringMatching(new RegExp(`keeps reading the same records.* exceeding its ${timeout} of 30000 ms$`))])
+  expect(found()).toEqual([
+    expect.stringMatching(new RegExp(`keeps reading the same records.* exceeding its ${timeout} of 30000 ms$`)),
+  ])
 })
 
 test("the group-stuck health finding names the topic where the group has been stuck longest, and lists that topic's stuck partitions", () => {
