@@ -2186,6 +2186,10 @@ export type Webhook = {
      */
     keepHeaders: Array<string>;
     /**
+     * Maximum number of deliveries per second on each broker. Further deliveries are rejected with status 429. By default there is no limit.
+     */
+    ratePerS?: number | null;
+    /**
      * Time when the webhook was created, in Unix milliseconds.
      */
     createdAt: number;
@@ -2194,7 +2198,11 @@ export type Webhook = {
      */
     createdBy: string;
     /**
-     * Time until which the previous URL is valid, in Unix milliseconds. Null if only the current URL is valid.
+     * Principal that last rotated the URL, if it is known.
+     */
+    rotatedBy?: string;
+    /**
+     * Time until which an earlier URL is valid, in Unix milliseconds. Null if only the current URL is valid.
      */
     previousUrlExpiresAt: number | null;
 };
@@ -2236,11 +2244,15 @@ export type WebhookPut = {
      * Request headers to store as record headers. Headers that carry credentials are not allowed.
      */
     keepHeaders?: Array<string>;
+    /**
+     * Maximum number of deliveries per second on each broker. Further deliveries are rejected with status 429. By default there is no limit.
+     */
+    ratePerS?: number | null;
 };
 
 export type WebhookRotate = {
     /**
-     * How long the previous URL stays valid, in milliseconds. 0 invalidates it immediately.
+     * How long the previous URL stays valid, in milliseconds. 0 invalidates all earlier URLs immediately.
      */
     overlapMs?: number;
 };
@@ -3731,6 +3743,59 @@ export type KeyCreate = {
     quota?: Quota & unknown;
 };
 
+/**
+ * What an API key has set up that keeps working after the key is revoked.
+ */
+export type KeyResources = {
+    /**
+     * Queues whose push URL the key has set. URLs that were set below feature level 7 are not listed.
+     */
+    pushQueues: Array<{
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+        /**
+         * Scheme, host and port of the push URL.
+         */
+        origin: string;
+    }>;
+    /**
+     * Inbound webhooks that the key has created, or whose current URL it has received.
+     */
+    webhooks: Array<{
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the webhook.
+         */
+        name: string;
+    }>;
+    /**
+     * API keys that the key has created.
+     */
+    keys: Array<{
+        /**
+         * Public id of the key.
+         */
+        id: string;
+        /**
+         * Name of the key.
+         */
+        name: string;
+    }>;
+    /**
+     * False if a broker did not respond, so that push queues may be missing.
+     */
+    isComplete: boolean;
+};
+
 export type KeyAlter = {
     /**
      * Human-readable name that identifies the owner or purpose of the key.
@@ -3759,6 +3824,7 @@ export type KeyRemoved = {
      * Public id of the key.
      */
     id: string;
+    resources?: KeyResources;
 };
 
 export type Produced = {
@@ -12079,6 +12145,64 @@ export type AlterKeyResponses = {
 };
 
 export type AlterKeyResponse = AlterKeyResponses[keyof AlterKeyResponses];
+
+export type ListKeyResourcesData = {
+    body?: never;
+    path: {
+        /**
+         * Public id of the API key.
+         */
+        key: string;
+    };
+    query?: never;
+    url: '/v1/keys/{key}/resources';
+};
+
+export type ListKeyResourcesErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type ListKeyResourcesError = ListKeyResourcesErrors[keyof ListKeyResourcesErrors];
+
+export type ListKeyResourcesResponses = {
+    /**
+     * The resources that the key has set up.
+     */
+    200: KeyResources;
+};
+
+export type ListKeyResourcesResponse = ListKeyResourcesResponses[keyof ListKeyResourcesResponses];
 
 export type RotateKeyData = {
     body?: KeyRotate;

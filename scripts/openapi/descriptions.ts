@@ -155,7 +155,9 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     pauseQueue:
       'Stops the delivery of records to all receivers until the queue is resumed. Producers can still add records, ' +
       'and leased records can still be settled. The request is idempotent.',
-    resumeQueue: 'Resumes the delivery of records from a paused queue. The request is idempotent.',
+    resumeQueue:
+      'Resumes the delivery of records from a paused queue. A push queue also stops waiting for `Retry-After` ' +
+      'and for its next probe. The request is idempotent.',
     discardRecords:
       'Removes the given dead records from the queue, so that they can no longer be requeued. Copies that were ' +
       'written to a dead-letter topic stay in that topic.',
@@ -171,7 +173,7 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     rotatePushSecret:
       'Replaces the signing secret of a queue that pushes to a URL, and returns the new secret once. During the ' +
       'grace period, each request is signed with both the old and the new secret, so that the endpoint can switch ' +
-      'secrets without rejecting requests. If you rotate again during that period, the oldest secret is dropped.',
+      'secrets without rejecting requests. A further rotation does not shorten that period, unless its `graceMs` is 0.',
     deleteQueue:
       'Deletes a queue and its delivery state. The records stay in the topic. The request fails with ' +
       '`copies-pending` while dead records are still being copied to the dead-letter topic.',
@@ -288,6 +290,9 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Creates an API key with the given grants. The secret is in the `key` field of this response only, so store' +
       ' it now.',
     getKey: 'Returns the name, grants, quota and expiry time of an API key. The secret is not included.',
+    listKeyResources:
+      'Lists the push queues, inbound webhooks and API keys that an API key has set up. They keep working after ' +
+      'the key is revoked, and can still be listed then.',
     alterKey:
       'Changes the name, grants, quota or expiry time of an API key. Each given field replaces the previous ' +
       'value, and the secret stays the same.',
@@ -296,7 +301,7 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'valid while clients switch to the new one.',
     removeKey:
       'Deletes an API key. After a successful response, no live broker accepts the key or any ticket ' +
-      '(short-lived browser credential) created with the key.',
+      '(short-lived browser credential) created with the key. If the key has set up anything, the response lists it.',
 
     // Webhooks
     listWebhooks:

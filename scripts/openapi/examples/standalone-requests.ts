@@ -188,6 +188,7 @@ export const STANDALONE_REQUESTS: ExampleRequests = {
   whoAmI: {},
   createKey: { body: { name: 'checkout-service', grants: [{ actions: ['read', 'write'], topics: ['orders'] }] } },
   getKey: { parameters: { key: '$key' } },
+  listKeyResources: { parameters: { key: '$key' } },
   listKeys: {},
   checkAccess: { body: { principal: 'key:$key', action: 'write', topic: 'orders' } },
   alterKey: { parameters: { key: '$key' }, body: { quota: { requestsPerS: 100 } } },

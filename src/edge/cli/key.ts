@@ -3,7 +3,7 @@
 
 import { fchmodSync, fstatSync, fsyncSync } from 'node:fs'
 import { type Command, InvalidArgumentError } from 'commander'
-import type { KeyList, NewKey } from '../../../openapi/client/types.gen.ts'
+import type { KeyList, KeyRemoved, KeyResources, NewKey } from '../../../openapi/client/types.gen.ts'
 import { generateApiKey } from '../auth/index.ts'
 import { cryptoRandom } from '../host/index.ts'
 import type { ApiKeyView, WhoAmIView } from '../wire/index.ts'
@@ -103,9 +103,23 @@ export function addKeyCommand(program: Command): void {
     })
 
   sub('revoke <id>', 'revoke an API key permanently').action(async (id: string, options: KeyOptions) => {
-    await new ApiClient(options).call('DELETE', `/v1/keys/${encodeURIComponent(id)}`)
-    await print(`revoked ${id}\n`)
+    const { resources } = await new ApiClient(options).call<KeyRemoved>('DELETE', `/v1/keys/${encodeURIComponent(id)}`)
+    await print(`revoked ${id}\n${resources === undefined ? '' : formatResources(resources)}`)
   })
+}
+
+/** Lists what a revoked key has set up, each with the command that ends it. */
+function formatResources({ pushQueues, webhooks, keys, isComplete }: KeyResources): string {
+  const lines = [
+    ...pushQueues.map(({ topic, queue, origin }) => `push to ${origin}: naru queue stop-push ${topic} ${queue}`),
+    ...webhooks.map(({ topic, name }) => `webhook URL: naru webhook rotate ${topic} ${name}`),
+    ...keys.map(({ id }) => `API key: naru key revoke ${id}`),
+  ]
+  const list = lines.map((line) => `  ${line}\n`).join('')
+  return (
+    (list === '' ? '' : `The key has set up the following, which keeps working until you run the command:\n${list}`) +
+    (isComplete ? '' : 'A broker did not respond, so push queues of the key may be missing from this output.\n')
+  )
 }
 
 /**

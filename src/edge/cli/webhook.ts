@@ -1,7 +1,7 @@
 // `naru webhook`: manages the inbound webhooks of a topic. The signing secret is read from a file, so that it appears
 // in neither the process list nor the shell history.
 
-import { type Command, Option } from 'commander'
+import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { Webhook, WebhookList } from '../../../openapi/client/types.gen.ts'
 import { WEBHOOK_SCHEMES } from '../../core/cluster/index.ts'
 import { ApiClient } from './api-client.ts'
@@ -22,6 +22,7 @@ interface PutOptions extends WebhookOptions {
   tagHeader?: string
   idHeader?: string
   keepHeaders?: string
+  ratePerS?: string
 }
 
 export function addWebhookCommand(program: Command): void {
@@ -39,6 +40,7 @@ export function addWebhookCommand(program: Command): void {
     .option('--tag-header <name>', 'request header whose value becomes the record tag')
     .option('--id-header <name>', 'request header with a unique delivery id, used to deduplicate unsigned requests')
     .option('--keep-headers <names>', 'comma-separated request headers to store as record headers')
+    .option('--rate-per-s <number>', 'maximum deliveries per second on each broker', parseRateOption)
     .addHelpText(
       'after',
       '\nOmitted settings are unchanged. To clear a setting, pass an empty value.' +
@@ -56,13 +58,17 @@ export function addWebhookCommand(program: Command): void {
         `/v1/topics/${encodeURIComponent(topic)}/webhooks`,
       )
       if (options.json === true) return printJson(list)
+      const hasRates = list.webhooks.some(({ ratePerS }) => typeof ratePerS === 'number')
+      const hasIssuers = list.webhooks.some(({ createdBy, rotatedBy = createdBy }) => rotatedBy !== 'anonymous')
       return printTable(
-        ['WEBHOOK', 'SIGNATURE', 'KEY', 'TAG'],
-        list.webhooks.map(({ name, verify, keyPointer, tagPointer, tagHeader }) => [
+        ['WEBHOOK', 'SIGNATURE', 'KEY', 'TAG', ...(hasRates ? ['RATE'] : []), ...(hasIssuers ? ['URL ISSUED TO'] : [])],
+        list.webhooks.map(({ name, verify, keyPointer, tagPointer, tagHeader, ratePerS, createdBy, rotatedBy }) => [
           name,
           verify?.scheme ?? 'none',
           keyPointer ?? '-',
           tagPointer ?? tagHeader ?? '-',
+          ...(hasRates ? [typeof ratePerS === 'number' ? `${ratePerS}/s` : '-'] : []),
+          ...(hasIssuers ? [rotatedBy ?? createdBy] : []),
         ]),
       )
     },
@@ -86,12 +92,17 @@ export function addWebhookCommand(program: Command): void {
   )
 }
 
+function parseRateOption(text: string): string {
+  if (!/^\d*$/.test(text)) throw new InvalidArgumentError('Expected a whole number, or an empty value for no limit.')
+  return text
+}
+
 function webhookPath(topic: string, name: string): string {
   return `/v1/topics/${encodeURIComponent(topic)}/webhooks/${encodeURIComponent(name)}`
 }
 
 async function toSettings(options: PutOptions): Promise<object> {
-  const { verify: scheme, secretFile, keyPointer, tagPointer, tagHeader, idHeader, keepHeaders } = options
+  const { verify: scheme, secretFile, keyPointer, tagPointer, tagHeader, idHeader, keepHeaders, ratePerS } = options
   if ((scheme !== undefined && scheme !== 'none') !== (secretFile !== undefined))
     throw new UsageError(
       '--verify <scheme> and --secret-file must be used together (--verify none takes no secret file)',
@@ -100,6 +111,7 @@ async function toSettings(options: PutOptions): Promise<object> {
   return {
     ...Object.fromEntries(texts.map(([field, text]) => [field, text === '' ? null : text])),
     keepHeaders: keepHeaders?.split(',').filter((name) => name !== ''),
+    ratePerS: ratePerS === undefined ? undefined : ratePerS === '' ? null : Number(ratePerS),
     verify: secretFile === undefined ? scheme && null : { scheme, secret: await readSecret(secretFile) },
   }
 }

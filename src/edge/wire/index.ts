@@ -78,6 +78,8 @@ export {
   AlterApiKeyRequestSchema,
   CreateApiKeyRequestSchema,
   ApiKeyListSchema,
+  KeyResourcesSchema,
+  type KeyResourcesView,
   RemoveApiKeyResponseSchema,
   RotateApiKeyRequestSchema,
   ApiKeySchema,

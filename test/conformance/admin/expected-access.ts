@@ -149,6 +149,7 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'GET /v1/keys': 'access cluster',
   'POST /v1/keys': 'access cluster',
   'GET /v1/keys/{key}': 'access cluster',
+  'GET /v1/keys/{key}/resources': 'access cluster',
   'PATCH /v1/keys/{key}': 'access cluster',
   'DELETE /v1/keys/{key}': 'access cluster',
   'POST /v1/keys/{key}/rotate': 'access cluster',

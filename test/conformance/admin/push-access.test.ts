@@ -47,3 +47,44 @@ test('a key without the push permission can declare an existing push queue, but 
     expect((await keyed.as(pusher, 'GET', path)).text).toContain(`"url":"${url}"`)
   }
 })
+
+test('a key without the push permission can repeat the settings of a push queue, but cannot change them', async () => {
+  const worker = await keyed.keyFor([WORKER])
+  await keyed.as(ADMIN_API_KEY, 'PUT', QUEUE, { tags: ['public'] })
+  expect((await keyed.as(worker, 'PUT', QUEUE, { tags: ['public'] })).status).toBe(200)
+  const { status, json } = await keyed.as(worker, 'PUT', QUEUE, { tags: [] })
+  expect([status, json['action']]).toEqual([403, 'push'])
+  expect((await keyed.as(worker, 'GET', QUEUE)).json['tags']).toEqual(['public'])
+})
+
+test('a push queue shows who set its URL, and revoking that key lists what it has set up', async () => {
+  const key = await keyed.keyFor([WORKER, PUSH, { actions: ['alter', 'write'], topics: ['orders'] }])
+  const principal = (await keyed.as(key, 'GET', '/v1/whoami')).json['principal'] as string
+  await keyed.as(key, 'PUT', QUEUE, { push: { url: `${url}2` } })
+  await keyed.as(key, 'PUT', '/v1/topics/orders/webhooks/created')
+  for (const name of ['rotated', 'unrelated'])
+    await keyed.as(ADMIN_API_KEY, 'PUT', `/v1/topics/orders/webhooks/${name}`)
+  await keyed.as(key, 'POST', '/v1/topics/orders/webhooks/rotated/rotate')
+  const updated = await keyed.as(ADMIN_API_KEY, 'PUT', QUEUE, { push: { url: `${url}2`, concurrency: 2 } })
+  expect(updated.json['push']).toMatchObject({ setBy: principal })
+  expect((await keyed.as(await keyed.keyFor([WORKER]), 'GET', QUEUE)).text).not.toContain(principal)
+  const path = `/v1/keys/${principal.slice('key:'.length)}`
+  const resources = {
+    pushQueues: [{ topic: 'orders', queue: 'q', origin: ORIGIN }],
+    webhooks: ['created', 'rotated'].map((name) => ({ topic: 'orders', name })),
+    keys: [],
+    isComplete: true,
+  }
+  expect((await keyed.as(ADMIN_API_KEY, 'DELETE', path)).json['resources']).toEqual(resources)
+  expect((await keyed.as(ADMIN_API_KEY, 'GET', `${path}/resources`)).json).toEqual(resources)
+})
+
+test('a webhook with a rate limit rejects a burst with status 429 until the limit is removed', async () => {
+  const path = '/v1/topics/orders/webhooks/limited'
+  const hook = (await keyed.as(ADMIN_API_KEY, 'PUT', path, { ratePerS: 1 })).json['url'] as string
+  const burst = (): Promise<number[]> =>
+    Promise.all(Array.from({ length: 50 }, async () => (await keyed.as(null, 'POST', hook, {})).status))
+  expect(new Set(await burst())).toEqual(new Set([200, 429]))
+  await keyed.as(ADMIN_API_KEY, 'PUT', path, { ratePerS: null })
+  expect(new Set(await burst())).toEqual(new Set([200]))
+})

@@ -30,6 +30,7 @@ import {
   AlterApiKeyRequestSchema,
   CreateApiKeyRequestSchema,
   ApiKeyListSchema,
+  KeyResourcesSchema,
   RemoveApiKeyResponseSchema,
   RotateApiKeyRequestSchema,
   ApiKeySchema,
@@ -56,6 +57,7 @@ import {
   type QueryValues,
   defineQueryParamHandler,
 } from '../../http/index.ts'
+import { listKeyResources } from './key-resources.ts'
 
 const PAGE_DEFAULT = 100
 const PAGE_MAX = 1_000
@@ -193,6 +195,18 @@ export const accessOperations: readonly ControlOperation[] = [
     },
   },
   {
+    id: 'listKeyResources',
+    method: 'GET',
+    path: '/v1/keys/{key}/resources',
+    leader: 'metadata',
+    needs: REQUIRED_PERMISSIONS,
+    tag: 'access',
+    summary: 'List what an API key has set up',
+    responses: { 200: { about: 'The resources that the key has set up.', shape: KeyResourcesSchema } },
+    problems: [],
+    run: async (path, call) => jsonResponse(await listKeyResources(path, call)),
+  },
+  {
     id: 'alterKey',
     method: 'PATCH',
     path: '/v1/keys/{key}',
@@ -228,8 +242,7 @@ export const accessOperations: readonly ControlOperation[] = [
     summary: 'Revoke an API key',
     responses: { 200: { about: 'The key was revoked.', shape: RemoveApiKeyResponseSchema } },
     problems: [...ACCESS_CHANGE_PROBLEMS, 'unknown-key'],
-    run: (path, { address, caller }) =>
-      submitKeyCommand(path, caller, { kind: 'remove-key', id: address.key, by: caller.principal }),
+    run: removeKey,
   },
 ]
 
@@ -358,6 +371,19 @@ async function rotateKey(path: ControlPathDeps, { address, caller, body }: Contr
   const { overlapMs = 0 } = given
   const secret = { hash, ...generateProofKey(path) }
   return submitKeyCommand(path, caller, { kind: 'rotate-key', by: caller.principal, id, ...secret, overlapMs }, text)
+}
+
+async function removeKey(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
+  const { address, caller } = call
+  const id = address.key
+  // A caller that revokes its own key cannot ask the other brokers afterwards.
+  const own = caller.principal === `key:${id}` ? await listKeyResources(path, call) : null
+  const response = await submitKeyCommand(path, caller, { kind: 'remove-key', id, by: caller.principal })
+  if (!response.ok) return response
+  const resources = own ?? (await listKeyResources(path, call))
+  const { pushQueues, webhooks, keys, isComplete } = resources
+  const isEmpty = isComplete && pushQueues.length + webhooks.length + keys.length === 0
+  return jsonResponse(isEmpty ? { id } : { id, resources })
 }
 
 /** Generates the key for a new secret's ownership proofs, if the cluster's feature level can store it. */

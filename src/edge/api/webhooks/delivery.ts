@@ -18,6 +18,7 @@ import {
 } from '../../http/index.ts'
 import { bodyErrorToProblem, hashIdempotencyKey, Problem, refusalToProblem } from '../../wire/index.ts'
 import { convertWebhookDeliveryToRecord, type WebhookDelivery } from './delivery-record.ts'
+import { admitWebhookDelivery } from './rate-limit.ts'
 import { SIGNATURE_VERIFIERS } from './signatures.ts'
 import { hashUrlSecret, WEBHOOK_PATH_PREFIX } from './url-secret.ts'
 
@@ -104,6 +105,8 @@ async function storeDelivery(
   const topic = broker.image.topicById(webhook.topicId)!.name
   const id = identifyDelivery(broker, topic, delivery)
   if (id instanceof Problem) return id
+  const overLimit = admitWebhookDelivery(broker, webhook)
+  if (overLimit !== null) return overLimit
   const isGitHub = delivery.settings.verify?.scheme === 'github'
   // When GitHub redelivers an event, it reuses the delivery id. The same signed body with a different id is therefore
   // treated as a conflict.

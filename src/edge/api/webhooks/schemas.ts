@@ -28,6 +28,16 @@ const SETTING_FIELDS = {
     .array(HeaderName)
     .max(limits.WEBHOOK_KEPT_HEADERS_MAX)
     .describe('Request headers to store as record headers. Headers that carry credentials are not allowed.'),
+  ratePerS: z
+    .int()
+    .min(1)
+    .max(limits.WEBHOOK_RATE_PER_S_MAX)
+    .nullable()
+    .optional()
+    .describe(
+      'Maximum number of deliveries per second on each broker. Further deliveries are rejected with status 429. ' +
+        'By default there is no limit.',
+    ),
 }
 
 export const PutWebhookRequestSchema = z
@@ -58,7 +68,7 @@ export const RotateWebhookRequestSchema = z
       .max(KEY_ROTATION_OVERLAP_MS_MAX)
       .default(0)
       .optional()
-      .describe('How long the previous URL stays valid, in milliseconds. 0 invalidates it immediately.'),
+      .describe('How long the previous URL stays valid, in milliseconds. 0 invalidates all earlier URLs immediately.'),
   })
   .openapi('WebhookRotate')
 
@@ -83,11 +93,12 @@ export const WebhookSchema = z
     ...SETTING_FIELDS,
     createdAt: z.int().describe('Time when the webhook was created, in Unix milliseconds.'),
     createdBy: z.string().describe('Principal that created the webhook.'),
+    rotatedBy: z.string().optional().describe('Principal that last rotated the URL, if it is known.'),
     previousUrlExpiresAt: z
       .int()
       .nullable()
       .describe(
-        'Time until which the previous URL is valid, in Unix milliseconds. Null if only the current URL is valid.',
+        'Time until which an earlier URL is valid, in Unix milliseconds. Null if only the current URL is valid.',
       ),
   })
   .openapi('Webhook')

@@ -4,6 +4,7 @@
 
 import { isValidResourceName, limits } from '../../../core/base/index.ts'
 import {
+  V0_3_FEATURE_LEVEL,
   type Webhook,
   type WebhookCommand,
   type WebhookRefusalReason,
@@ -78,7 +79,7 @@ export const webhookOperations: readonly ControlOperation[] = [
       200: { about: 'The webhook was updated. Its URL is unchanged and is not returned.', shape: WebhookSchema },
       201: { about: 'The new webhook, including its URL.', shape: WebhookSchema },
     },
-    problems: [...CHANGE_PROBLEMS, 'limit-reached'],
+    problems: [...CHANGE_PROBLEMS, 'limit-reached', 'unsupported'],
     run: putWebhook,
   },
   {
@@ -136,6 +137,8 @@ async function putWebhook(path: ControlPathDeps, { address, caller, body }: Cont
   const given = body.length === 0 ? {} : parseJsonWithSchema(PutWebhookRequestSchema, body)
   const settings = given instanceof Problem ? given : parseSettings(given)
   if (settings instanceof Problem) return problemResponse(settings)
+  const tooLow = typeof settings.ratePerS === 'number' ? await requireLevel7(path, 'ratePerS') : null
+  if (tooLow !== null) return problemResponse(tooLow)
   const { topic, webhook: name } = address
   const secret = generateUrlSecret()
   const hash = hashUrlSecret(secret)
@@ -155,7 +158,14 @@ async function rotateWebhook(
   const { topic, webhook: name } = address
   const { overlapMs = 0 } = given
   const secret = generateUrlSecret()
-  const webhook = await submit(path, { kind: 'rotate-webhook', topic, name, hash: hashUrlSecret(secret), overlapMs })
+  const webhook = await submit(path, {
+    kind: 'rotate-webhook',
+    topic,
+    name,
+    by: caller.principal,
+    hash: hashUrlSecret(secret),
+    overlapMs,
+  })
   if (webhook instanceof Response) return webhook
   // Return the new URL even if some broker does not confirm the change, because the URL cannot be retrieved later. Such
   // a broker rejects all webhook deliveries once its lease has expired.
@@ -163,9 +173,21 @@ async function rotateWebhook(
   return jsonResponse({ ...toView(topic, webhook, path.broker.nowMs()), url: WEBHOOK_PATH_PREFIX + secret })
 }
 
+/** Returns an error if the cluster's feature level is too low for a setting of level 7, otherwise null. */
+async function requireLevel7({ broker }: ControlPathDeps, setting: string): Promise<Problem | null> {
+  const needed = V0_3_FEATURE_LEVEL
+  if (broker.image.featureLevel < needed) await broker.member.catchUp()
+  const { featureLevel } = broker.image
+  if (featureLevel >= needed) return null
+  const detail =
+    `The webhook setting "${setting}" requires feature level ${needed}, but the cluster is at level ${featureLevel}. ` +
+    'Run `naru cluster upgrade`.'
+  return new Problem('unsupported', detail, { featureLevel, needed })
+}
+
 /** Applies the rules that the schema cannot express, and converts header names to lower case. */
 function parseSettings(given: PutWebhookRequest): Partial<WebhookSettings> | Problem {
-  const { verify, keyPointer, tagPointer, tagHeader, idHeader, keepHeaders } = given
+  const { verify, keyPointer, tagPointer, tagHeader, idHeader, keepHeaders, ratePerS } = given
   if (verify?.scheme === 'standard-webhooks' && decodeStandardWebhooksSecret(verify.secret) === null)
     return Problem.at('/verify/secret', 'must be a base64 signing secret, usually with the prefix whsec_')
   if (verify && verify.secret.trim() !== verify.secret)
@@ -185,6 +207,7 @@ function parseSettings(given: PutWebhookRequest): Partial<WebhookSettings> | Pro
     tagHeader: tagHeader && tagHeader.toLowerCase(),
     idHeader: idHeader && idHeader.toLowerCase(),
     keepHeaders: keepHeaders && [...new Set(keepHeaders.map((name) => name.toLowerCase()))],
+    ratePerS,
   })
 }
 
@@ -224,9 +247,13 @@ function refusalResponse(why: WebhookRefusalReason, topic: string): Response {
   }
 }
 
-function toView(topic: string, { name, urls, settings, createdAt, createdBy }: Webhook, nowMs: number): WebhookView {
-  const { verify, keyPointer, tagPointer, tagHeader, idHeader, keepHeaders } = settings
-  const until = urls.at(1)?.until ?? 0
+function toView(
+  topic: string,
+  { name, urls, settings, createdAt, createdBy, rotatedBy }: Webhook,
+  nowMs: number,
+): WebhookView {
+  const { verify, keyPointer, tagPointer, tagHeader, idHeader, keepHeaders, ratePerS = null } = settings
+  const until = Math.max(...urls.map((url) => url.until ?? 0))
   return {
     topic,
     name,
@@ -236,8 +263,10 @@ function toView(topic: string, { name, urls, settings, createdAt, createdBy }: W
     tagHeader,
     idHeader,
     keepHeaders: [...keepHeaders],
+    ...(ratePerS !== null && { ratePerS }),
     createdAt,
     createdBy,
+    ...(rotatedBy !== undefined && { rotatedBy }),
     previousUrlExpiresAt: until > nowMs ? until : null,
   }
 }

@@ -105,7 +105,7 @@ export function formatPushSummary({ push }: QueueView): string {
   const { url, format, concurrency, timeoutMs, headerNames, setBy, pauseReason, status } = push
   const headers = headerNames.length === 0 ? '' : `, headers ${headerNames.join(',')}`
   const newer = formatNewerSettings(PUSH_SETTINGS, push)
-  const setter = setBy === undefined ? '' : `, set by ${setBy}`
+  const setter = setBy === undefined || setBy === 'anonymous' ? '' : `, set by ${setBy}`
   const states = [
     ...(status.downSince === null ? [] : [`down since ${status.downSince}`]),
     ...(status.retryAfterUntil === undefined ? [] : [`asked to wait until ${status.retryAfterUntil}`]),

@@ -126,8 +126,35 @@ export const ApiKeyListSchema = z
   })
   .openapi('KeyList')
 
+const ResourceTopic = z.string().describe('Name of the topic.')
+
+export const KeyResourcesSchema = z
+  .object({
+    pushQueues: z
+      .array(
+        z.object({
+          topic: ResourceTopic,
+          queue: z.string().describe('Name of the queue.'),
+          origin: z.string().describe('Scheme, host and port of the push URL.'),
+        }),
+      )
+      .describe('Queues whose push URL the key has set. URLs that were set below feature level 7 are not listed.'),
+    webhooks: z
+      .array(z.object({ topic: ResourceTopic, name: z.string().describe('Name of the webhook.') }))
+      .describe('Inbound webhooks that the key has created, or whose current URL it has received.'),
+    keys: z
+      .array(
+        z.object({ id: z.string().describe('Public id of the key.'), name: z.string().describe('Name of the key.') }),
+      )
+      .describe('API keys that the key has created.'),
+    isComplete: z.boolean().describe('False if a broker did not respond, so that push queues may be missing.'),
+  })
+  .openapi('KeyResources', { description: 'What an API key has set up that keeps working after the key is revoked.' })
+
+export type KeyResourcesView = z.infer<typeof KeyResourcesSchema>
+
 export const RemoveApiKeyResponseSchema = z
-  .object({ id: z.string().describe('Public id of the key.') })
+  .object({ id: z.string().describe('Public id of the key.'), resources: KeyResourcesSchema.optional() })
   .openapi('KeyRemoved')
 
 const Mode = z

@@ -2,7 +2,7 @@
 // secret is shown only once, when the key is created.
 
 import { useState } from 'preact/hooks'
-import type { Access, Key, KeyList, NewKey } from '../../../../../openapi/client/types.gen.ts'
+import type { Access, Key, KeyList, KeyResources, NewKey } from '../../../../../openapi/client/types.gen.ts'
 import { toAbsoluteUrl, apiPath } from '../api/urls.ts'
 import { usePolledResource } from '../api/polling.ts'
 import { sendJson } from '../api/request.ts'
@@ -134,6 +134,14 @@ function formatExpiry(at: number): string {
 
 function RevokeDialog({ revoked, onClose, onDone }: { revoked: Key; onClose: () => void; onDone: () => void }) {
   const at = apiPath`v1/keys/${revoked.id}`
+  const { answer: resources } = usePolledResource<KeyResources>(`${at}/resources`)
+  const remaining = [
+    ...(resources?.pushQueues ?? []).map(
+      ({ topic, queue, origin }) => `Queue ${queue} of ${topic} pushes to ${origin}`,
+    ),
+    ...(resources?.webhooks ?? []).map(({ topic, name }) => `Webhook ${name} of ${topic}`),
+    ...(resources?.keys ?? []).map(({ id }) => `API key ${id}`),
+  ]
   return (
     <ConfirmDialog
       title={`Revoke key ${revoked.name}`}
@@ -147,6 +155,16 @@ function RevokeDialog({ revoked, onClose, onDone }: { revoked: Key; onClose: () 
       onClose={onClose}
     >
       <p>The broker will reject requests that use this key and close the connections that were opened with it.</p>
+      {remaining.length > 0 && (
+        <div class="notice warn">
+          <p>This key has set up the following, which keeps working:</p>
+          <ul>
+            {remaining.map((text) => (
+              <li key={text}>{text}</li>
+            ))}
+          </ul>
+        </div>
+      )}
     </ConfirmDialog>
   )
 }

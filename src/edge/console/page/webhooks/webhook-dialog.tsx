@@ -33,11 +33,13 @@ export function CreateWebhookDialog({ topic, onCreated, onClose }: CreateWebhook
   const [name, setName] = useState('')
   const [scheme, setScheme] = useState('none')
   const [secret, setSecret] = useState('')
+  const [rate, setRate] = useState('')
   const [texts, setTexts] = useState<Readonly<Record<string, string>>>({})
   const path = apiPath`v1/topics/${topic}/webhooks/${name}`
   const given = Object.entries(texts).filter(([, text]) => text !== '')
   const body = {
     ...(scheme !== 'none' && { verify: { scheme, secret } }),
+    ...(rate !== '' && { ratePerS: Number(rate) }),
     ...Object.fromEntries(given.map(([field, text]) => [field, field === 'keepHeaders' ? splitCommaList(text) : text])),
   }
   const submit = async (): Promise<void> => {
@@ -79,6 +81,13 @@ export function CreateWebhookDialog({ topic, onCreated, onClose }: CreateWebhook
           onChange={setSecret}
         />
       )}
+      <FormField
+        label="Rate limit"
+        hint="Maximum deliveries per second on each broker. Leave it empty for no limit."
+        pattern="[0-9]{1,7}"
+        value={rate}
+        onChange={setRate}
+      />
       <details>
         <summary>Keys, tags and headers</summary>
         <div class="stack">

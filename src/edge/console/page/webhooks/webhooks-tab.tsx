@@ -111,14 +111,31 @@ export function WebhooksTab({ topic }: { topic: string }) {
 }
 
 function WebhookSummary({ webhook }: { webhook: Webhook }) {
-  const { name, keyPointer, tagPointer, tagHeader, idHeader, keepHeaders, previousUrlExpiresAt } = webhook
-  const settings = Object.entries({ keyPointer, tagPointer, tagHeader, idHeader, keepHeaders: keepHeaders.join(', ') })
+  const {
+    name,
+    keyPointer,
+    tagPointer,
+    tagHeader,
+    idHeader,
+    keepHeaders,
+    ratePerS = null,
+    previousUrlExpiresAt,
+  } = webhook
+  const settings = Object.entries({
+    keyPointer,
+    tagPointer,
+    tagHeader,
+    idHeader,
+    keepHeaders: keepHeaders.join(', '),
+    ratePerS,
+  })
     .filter(([, value]) => value !== null && value !== '')
     .map(([field, value]) => `${field} ${value}`)
   return (
     <>
       <strong>{name}</strong>
       <p class="hint">{escapeBidiControls(settings.join(' · '))}</p>
+      <p class="hint">URL issued to {webhook.rotatedBy ?? webhook.createdBy}</p>
       {previousUrlExpiresAt !== null && (
         <p class="hint">
           The previous URL is valid until {formatDateTime(previousUrlExpiresAt).slice(0, 16)} {timeZoneLabel()}.
