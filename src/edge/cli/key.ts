@@ -2,13 +2,14 @@
 // once, to a file or pipe. It is never printed to a terminal, where it would remain in the scrollback.
 
 import { fchmodSync, fstatSync, fsyncSync } from 'node:fs'
-import { type Command, InvalidArgumentError } from 'commander'
+import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { KeyList, KeyRemoved, KeyResources, NewKey } from '../../../openapi/client/types.gen.ts'
 import { generateApiKey } from '../auth/index.ts'
 import { cryptoRandom } from '../host/index.ts'
 import type { ApiKeyView, WhoAmIView } from '../wire/index.ts'
 import { parseDurationOption } from './duration.ts'
-import { CommandError, isTerminal, print, printJson, printTable, tryPrint } from './output.ts'
+import { KEY_ROLES, type KeyRoleName, type RoleGrant } from './key-roles.ts'
+import { CommandError, isTerminal, print, printJson, printTable, tryPrint, UsageError } from './output.ts'
 import { ApiClient } from './api-client.ts'
 import { createRemoteSubcommandFactory } from './remote-command.ts'
 
@@ -18,12 +19,20 @@ interface KeyOptions {
 }
 
 interface GrantOptions {
-  actions: readonly string[]
+  role?: KeyRoleName
+  actions?: readonly string[]
+  outputTopics?: readonly string[]
   topics?: readonly string[]
   groups?: readonly string[]
   cluster?: true
   quota?: readonly string[]
 }
+
+const RESOURCE_OPTIONS = [
+  ['topics', '--topics', 'the names of its topics'],
+  ['groups', '--groups', 'the name of its consumer group or queue'],
+  ['outputTopics', '--output-topics', 'the topics that it writes to'],
+] as const
 
 const FILE_MODE = 0o600
 /** The text with which every API key starts. */
@@ -40,13 +49,23 @@ export function addKeyCommand(program: Command): void {
   const sub = createRemoteSubcommandFactory(key, { json: false })
 
   sub('create <name>', 'create an API key and print its secret, which cannot be retrieved later')
-    .requiredOption('--actions <names>', 'comma-separated actions to allow, such as read,write,create', parseCommaList)
+    .addOption(
+      new Option('--role <role>', 'allow only what this kind of program needs, instead of --actions')
+        .choices(Object.keys(KEY_ROLES))
+        .conflicts(['actions', 'cluster']),
+    )
+    .option('--actions <names>', 'comma-separated actions to allow, such as read,write,create', parseCommaList)
     .option(
       '--topics <patterns>',
       'comma-separated topic names or prefixes ending in *, such as orders,logs.*',
       parseCommaList,
     )
-    .option('--groups <patterns>', 'comma-separated consumer group names or prefixes ending in *', parseCommaList)
+    .option(
+      '--groups <patterns>',
+      'comma-separated consumer group or queue names, or prefixes ending in *',
+      parseCommaList,
+    )
+    .option('--output-topics <patterns>', 'the topics that a key with --role transform writes to', parseCommaList)
     .option(
       '--cluster',
       'apply --actions to the cluster as a whole; required for the actions "monitor", "operate" and "access"',
@@ -56,11 +75,15 @@ export function addKeyCommand(program: Command): void {
       'per-broker quotas for the key, such as requestsPerS=100,waiting=20 ("waiting" limits open streams and long polls)',
       parseCommaList,
     )
-    .addHelpText('after', '\nExample:\n  naru key create shop --actions read,write --topics "orders,logs.*" > shop.key')
+    .addHelpText(
+      'after',
+      '\nExamples:\n  naru key create mailer --role worker --topics mail --groups send > mailer.key\n' +
+        '  naru key create shop --actions read,write --topics "orders,logs.*" > shop.key',
+    )
     .action(async (name: string, options: KeyOptions & GrantOptions) => {
+      const { role, quota } = options
+      const grants = role === undefined ? [grantOfActions(options)] : grantsOfRole(role, options)
       failIfTerminal()
-      const { actions, topics, groups, cluster, quota } = options
-      const grants = [{ actions, topics, groups, cluster }]
       const remote = new ApiClient(options)
       const created = await remote.call<NewKey>('POST', '/v1/keys', {
         name,
@@ -120,6 +143,30 @@ function formatResources({ pushQueues, webhooks, keys, isComplete }: KeyResource
     (list === '' ? '' : `The key has set up the following, which keeps working until you run the command:\n${list}`) +
     (isComplete ? '' : 'A broker did not respond, so push queues of the key may be missing from this output.\n')
   )
+}
+
+function grantOfActions({ actions, topics, groups, cluster, outputTopics }: GrantOptions): object {
+  if (actions === undefined) throw new UsageError('pass --role or --actions to say what the key may do')
+  if (outputTopics !== undefined) throw new UsageError('--output-topics requires --role transform')
+  return { actions, topics, groups, cluster }
+}
+
+function grantsOfRole(role: KeyRoleName, { topics = [], groups = [], outputTopics = [] }: GrantOptions): RoleGrant[] {
+  const { needs, needsExactNames, grants } = KEY_ROLES[role]
+  const resources = { topics, groups, outputTopics }
+  for (const [resource, flag, meaning] of RESOURCE_OPTIONS) {
+    const names = resources[resource]
+    if (needs.includes(resource) && names.length === 0)
+      throw new UsageError(`--role ${role} requires ${flag} with ${meaning}`)
+    if (!needs.includes(resource) && names.length > 0) throw new UsageError(`--role ${role} does not accept ${flag}`)
+    if (needsExactNames === true && names.some((name) => name.endsWith('*'))) {
+      throw new UsageError(
+        `--role ${role} requires exact names in ${flag}, to name the dead-letter topics. For prefixes, use ` +
+          '--role consumer, and create the queues with another key.',
+      )
+    }
+  }
+  return grants(resources)
 }
 
 /**
