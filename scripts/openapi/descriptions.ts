@@ -139,7 +139,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'in a transaction. The response also has a cursor that encodes all the committed offsets.',
     putGroupOffsets:
       'Sets committed offsets from a list or a cursor. Offsets can move forward or backward. While the group ' +
-      'has members, the request must name a member and can include only partitions assigned to that member.',
+      'has members, the request must name a member and can include only partitions assigned to that member. ' +
+      'The `consume` action allows a commit that names a member. Any other request needs `alter`.',
     deleteGroupOffsets:
       'Deletes the committed offsets of a group for one topic or partition. The request fails if a current ' +
       'member subscribes to the topic. If the group later consumes the topic again, reading starts at the ' +

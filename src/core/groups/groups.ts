@@ -17,6 +17,7 @@ import type {
   ClaimOffsetsCommand,
   GroupCommand,
   GroupReply,
+  HeartbeatCommand,
   JoinCommand,
   Membership,
   PollCommand,
@@ -61,6 +62,7 @@ import { GroupMetrics } from './group-metrics.ts'
 import { MemberPoll, type MemberPollDependencies, type PollWatcher } from './member-poll.ts'
 import { fetchOffsetBounds, fetchRemoteEndOffsets } from './end-offsets.ts'
 import { listGroupPositions, resolveResetOffsets, addRemoteEndOffsets, countLagRecords } from './group-positions.ts'
+import { RemoteEndCache } from './remote-end-cache.ts'
 import { PollLossCheck } from './poll-loss-check.ts'
 import { type AssignedFetchPositions, type GroupPollReply, openAssignedPositions } from './fetch-positions.ts'
 import { type TransactionResolver, PendingOffsetResolver } from './pending-offset-resolver.ts'
@@ -114,6 +116,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
   readonly coordinators: CoordinatorRegistry<GroupCoordinator>
   readonly #callRemoteCoordinator: GroupCommandSender
   readonly #undecided: PendingOffsetResolver
+  readonly #remoteEnds: RemoteEndCache
   /** Request counters for the metrics endpoint. */
   readonly metrics = new GroupMetrics()
   readonly lag: GroupLagTracker
@@ -130,6 +133,11 @@ export class GroupService implements CoordinatorServiceLifecycle {
     )
     const topics = createGroupTopicLookup(routes, nodeId)
     this.#topics = topics
+    this.#remoteEnds = new RemoteEndCache({
+      isRemote: (topicId, partition) => routes.forwardsPerPartition && topics.endOffset(topicId, partition) === null,
+      endOf: (topicId, partition) => fetchOffsetBounds(fetchPath, topicId, partition),
+      nowMs: () => timers.nowMs(),
+    })
     const { waiting } = fetchPath
     const times = new OldestUnreadTimestampCache(fetchPath)
     this.lag = new GroupLagTracker({
@@ -268,7 +276,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
     parking: LongPollOptions | null,
   ): Promise<MembershipResult> {
     const waitMs = parking === null ? 0 : Math.max(0, Math.ceil(parking.deadlineMs - this.#timers.nowMs()))
-    const membership = await this.#request({ kind: 'heartbeat', ...request, waitMs }, 'alive')
+    const membership = await this.#submitHeartbeat({ ...request, waitMs })
     if (membership.kind !== 'alive' || parking === null || waitMs === 0) return membership
     // Respond immediately if the member has not seen the current generation.
     if (request.generation !== null && request.generation !== membership.member.generation) {
@@ -385,7 +393,13 @@ export class GroupService implements CoordinatorServiceLifecycle {
 
   /** Returns the current membership of a member by sending a heartbeat for it. */
   refreshMembership({ group, member: { member } }: Membership): Promise<MembershipResult> {
-    return this.#request({ kind: 'heartbeat', group, member, generation: null, owned: null, waitMs: 0 }, 'alive')
+    return this.#submitHeartbeat({ group, member, generation: null, owned: null, waitMs: 0 })
+  }
+
+  async #submitHeartbeat(request: Omit<HeartbeatCommand, 'kind'>): Promise<ReplyOf<'alive'> | GroupServiceRefusal> {
+    const reply = await this.#request({ kind: 'heartbeat', ...request, remoteEndOf: this.#remoteEnds.endOf }, 'alive')
+    if (reply.kind === 'alive') this.#remoteEnds.refresh(reply.member.assignment)
+    return reply
   }
 
   /** Whether this broker may still respond as the coordinator. Polls check this after waiting. */

@@ -156,6 +156,8 @@ export interface HeartbeatCommand extends CallerIdentity {
    * time. If the response is sent earlier, a `touch` command restarts the session timer.
    */
   waitMs: number
+  /** Returns the last known end offset of a partition that another broker leads, or null if there is none. */
+  remoteEndOf?: (topicId: TopicId, partition: number) => number | null
 }
 
 /** Renews a member's session, commits its offsets, completes its revocations and returns its fetch positions. */

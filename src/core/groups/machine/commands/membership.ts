@@ -39,7 +39,7 @@ export function decideHeartbeat(
   ) {
     return rejectGroupCommand(fencedMemberRefusal(member.record, generation ?? member.record.generation))
   }
-  const timers = renewSessionTimers(member.record, waitMs, !hasUncommittedRecords(group, member, context))
+  const timers = renewSessionTimers(member.record, waitMs, !hasUncommittedRecords(group, member, command, context))
   if (owned === null || !hasReleasedRevokedPartitions(member, generation, owned)) {
     return { records: [], reply: { kind: 'alive', ...buildMembership(group, member, context) }, timers }
   }
@@ -93,12 +93,13 @@ export function decideLeave(
 function hasUncommittedRecords(
   group: ConsumerGroupState,
   { record }: GroupMemberState,
+  { remoteEndOf }: HeartbeatCommand,
   { topics }: GroupDecisionContext,
 ): boolean {
   return record.holding.some(({ topicId, partitions }) =>
     partitions.some((partition) => {
       const committed = group.offsets.get(topicId, partition)?.nextOffset ?? 0
-      return (topics.endOffset(topicId, partition) ?? 0) > committed
+      return (topics.endOffset(topicId, partition) ?? remoteEndOf?.(topicId, partition) ?? 0) > committed
     }),
   )
 }
