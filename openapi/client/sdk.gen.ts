@@ -239,7 +239,7 @@ export const getGroupOffsets = <ThrowOnError extends boolean = false>(options: O
 /**
  * Commit offsets for a group
  *
- * Sets committed offsets from a list or a cursor. Offsets can move forward or backward. While the group has members, the request must name a member and can include only partitions assigned to that member.
+ * Sets committed offsets from a list or a cursor. Offsets can move forward or backward. While the group has members, the request must name a member and can include only partitions assigned to that member. The `consume` action allows a commit that names a member. Any other request needs `alter`.
  */
 export const putGroupOffsets = <ThrowOnError extends boolean = false>(options: Options<PutGroupOffsetsData, ThrowOnError>): RequestResult<PutGroupOffsetsResponses, PutGroupOffsetsErrors, ThrowOnError> => (options.client ?? client).put<PutGroupOffsetsResponses, PutGroupOffsetsErrors, ThrowOnError>({
     url: '/v1/groups/{group}/offsets',

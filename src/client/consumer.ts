@@ -321,13 +321,11 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
    * The promise resolves when all of that is done. If the current record takes more than two seconds, as it does when
    * its own handler awaits the promise, the promise resolves once the earlier records are committed.
    *
-   * @throws {NaruError} `commit-failed` if processed records could not be committed. The error is also reported as a
-   * warning, so you need not await the promise.
+   * The promise never rejects, so `close` is safe to call from any listener. If processed records could not be
+   * committed, `onWarning` receives `commit-failed` before the promise resolves.
    */
   close(): Promise<void> {
-    const closed = this.#awaitClose(this.#beginClose())
-    closed.catch(() => {})
-    return closed
+    return this.#awaitClose(this.#beginClose()).catch(() => {})
   }
 
   /** Closes the consumer at the end of an `await using` block, and waits until it has disconnected and left its group. */

@@ -11,6 +11,10 @@ export interface OptionRule {
   /** Returns the value to use, or undefined if the given value is invalid. */
   readonly read: (value: unknown) => unknown
   readonly isRequired?: true
+  /** If true, an invalid value causes a warning and the default applies, because released versions ran with it. */
+  readonly isLenient?: true
+  /** If true, the value is a function that is called with the user's options object as `this`. */
+  readonly isMethod?: true
 }
 
 /** A rule for each option. An option without a rule is a compile error. */
@@ -20,7 +24,7 @@ export type OptionRules<Options> = { readonly [Name in keyof Options]-?: OptionR
  * Returns a copy of the options with normalized values. An option that is null or undefined is left out. An unknown
  * option causes a warning instead of an error, because applications share one configuration object between classes.
  *
- * @throws {TypeError} If an option is invalid. The message names the option.
+ * @throws {TypeError} If an option is invalid and its rule is not lenient. The message names the option.
  */
 export function checkOptions<Options extends object>(
   given: Options,
@@ -30,12 +34,17 @@ export function checkOptions<Options extends object>(
   if (typeof given !== 'object' || given === null)
     throw new TypeError('The options must be an object, such as { brokers: "http://localhost:7070" }')
   const checked: Record<string, unknown> = {}
-  for (const [name, { expected, read, isRequired }] of Object.entries(rules)) {
+  for (const [name, { expected, read, isRequired, isLenient, isMethod }] of Object.entries(rules)) {
     const value = (given as Record<string, unknown>)[name]
     if ((value === undefined || value === null) && isRequired !== true) continue
-    checked[name] = read(value)
-    if (checked[name] === undefined)
-      throw new TypeError(`The "${name}" option must be ${expected}, got ${describeValue(name, value)}`)
+    const result = read(value)
+    if (result !== undefined) {
+      checked[name] = isMethod === true ? (result as () => unknown).bind(given) : result
+      continue
+    }
+    const reason = `must be ${expected}, got ${describeValue(name, value)}`
+    if (isLenient !== true) throw new TypeError(`The "${name}" option ${reason}`)
+    warnings.ignoredOption(name, reason)
   }
   for (const [name, value] of Object.entries(given))
     if (!Object.hasOwn(rules, name) && value !== undefined) warnings.ignoredOption(name, 'is unknown')
@@ -51,6 +60,10 @@ export const rule = {
 
   required(optional: OptionRule): OptionRule {
     return { ...optional, isRequired: true }
+  },
+
+  lenient(strict: OptionRule): OptionRule {
+    return { ...strict, isLenient: true }
   },
 
   /** Accepts a number, or a string that contains one, such as the value of an environment variable. */
@@ -73,7 +86,7 @@ export const rule = {
       ? rule.number('0 or greater', (ms) => ms >= 0)
       : rule.number('greater than 0', (ms) => ms > 0)
     const shorten = (ms: unknown): unknown => (typeof ms === 'number' ? Math.min(ms, TIMER_MS_MAX) : ms)
-    return { expected, read: (value) => shorten(read(value)) }
+    return { expected, read: (value) => shorten(read(value === '' ? 0 : value)) }
   },
 
   /** Accepts one of `choices`. `aliases` maps other spellings to a choice. */
@@ -103,13 +116,15 @@ export const rule = {
 
   boolean: {
     expected: 'true or false',
-    read: (value) =>
-      [true, 1, 'true'].includes(value as never) || ([false, 0, 'false'].includes(value as never) ? false : undefined),
+    read: (value) => (typeof value === 'boolean' ? value : undefined),
+    isLenient: true,
   } satisfies OptionRule as OptionRule,
 
   callback: {
     expected: 'a function',
     read: (value) => (typeof value === 'function' ? value : undefined),
+    isLenient: true,
+    isMethod: true,
   } satisfies OptionRule as OptionRule,
 
   /** The name of a topic, group, queue or member. */

@@ -24,7 +24,7 @@ export class ClientWarnings {
   #isOutageReported = false
 
   constructor(options?: WarningOptions) {
-    this.#onWarning = typeof options?.onWarning === 'function' ? options.onWarning : logWarning
+    this.#onWarning = typeof options?.onWarning === 'function' ? options.onWarning.bind(options) : logWarning
   }
 
   /** Reports a warning. If the callback fails, logs the warning instead. */

@@ -3,13 +3,15 @@
 import { describe, expect, test } from 'bun:test'
 import { Admin, Consumer, type NaruError, Producer } from '../../src/client/index.ts'
 import type { AdminOptions, ConsumerOptions, ProducerOptions } from '../../src/client/index.ts'
+import { checkOptions, CONNECTION_RULES, rule } from '../../src/client/option-rules.ts'
+import { ClientWarnings } from '../../src/client/warnings.ts'
 
 const brokers = 'http://localhost:7070'
-/** For each option, values that are accepted and values that are rejected. */
-type Cases<Options> = { [Name in keyof Options]-?: [accepted: unknown[], rejected: unknown[]] }
-type Case = [unknown[], unknown[]]
+/** For each option, values that are accepted, rejected, and ignored with a warning because a release ran with them. */
+type Cases<Options> = { [Name in keyof Options]-?: Case }
+type Case = [accepted: unknown[], rejected: unknown[], ignored?: unknown[]]
 
-const CALLBACK: Case = [[() => {}], ['log', {}]]
+const CALLBACK: Case = [[() => {}], [], ['log', false]]
 const NAME: Case = [
   ['a.b_c-1', 7],
   ['', 'a b', '..', 'x'.repeat(250), {}],
@@ -22,10 +24,6 @@ const COUNT: Case = [
   [1, 2 ** 40],
   [0, -1, 1.5, Number.NaN, Infinity],
 ]
-const BOOLEAN: Case = [
-  [true, false, 0],
-  ['yes', {}],
-]
 const SCHEMA: Case = [[{ '~standard': { validate() {} } }], [{}, () => {}]]
 const CREDENTIAL: Case = [
   ['naru_abc', 'naru_abc\n', () => 'naru_abc'],
@@ -37,7 +35,7 @@ const CONNECTION = {
     [[], 'localhost:7070', 'http://', 5, undefined],
   ] as Case,
   key: CREDENTIAL,
-  onWarning: CALLBACK,
+  onWarning: [[() => {}], []] as Case,
 }
 
 const ADMIN: Cases<AdminOptions> = { ...CONNECTION, timeoutMs: POSITIVE }
@@ -46,7 +44,7 @@ const PRODUCER: Cases<ProducerOptions> = {
   ...CONNECTION,
   schema: SCHEMA,
   lingerMs: [
-    [0, '5', 0.5],
+    [0, '5', '', 0.5],
     [-1, Number.NaN],
   ],
   batchBytes: [
@@ -54,11 +52,8 @@ const PRODUCER: Cases<ProducerOptions> = {
     [0, 2 * 1024 * 1024 + 1],
   ],
   bufferBytes: POSITIVE,
-  compression: [
-    ['none', 'gzip', false],
-    ['zstd', true],
-  ],
-  idempotence: BOOLEAN,
+  compression: [['none', 'gzip', false], [], ['zstd', true]],
+  idempotence: [[true, false], [], [0, 'false', 'yes']],
   inFlightMax: [
     [1, 5],
     [0, 6],
@@ -70,7 +65,7 @@ const PRODUCER: Cases<ProducerOptions> = {
   deliveryTimeoutMs: POSITIVE,
   requestTimeoutMs: POSITIVE,
   metadataMs: POSITIVE,
-  createTopics: BOOLEAN,
+  createTopics: [[true, false, 0, ''], [], ['false', {}]],
   onError: CALLBACK,
 }
 
@@ -91,16 +86,16 @@ const READER = {
   ],
   cursor: [['0.1'], [5, {}]],
   tags: [
-    [['a,b'], []],
-    ['vip', [''], [5]],
+    [['a,b'], [], [5]],
+    ['vip', ['']],
   ],
   recordKeys: [[['ann']], [[], 'ann', [{}]]],
-  isolation: [['committed', 'uncommitted'], ['read_uncommitted']],
-  parse: CALLBACK,
+  isolation: [['committed', 'uncommitted'], [], ['read_uncommitted']],
+  parse: [[() => {}], ['json']],
   valueFormat: [['auto', 'bytes'], ['text']],
   schema: SCHEMA,
   onInvalid: CALLBACK,
-  transports: [[['poll', 'events']], [[], 'poll', ['sse']]],
+  transports: [[['poll', 'events']], [[], 'poll'], [['sse'], ['websocket', 'sse']]],
   prefetchRecords: COUNT,
   prefetchBytes: COUNT,
   onReset: CALLBACK,
@@ -139,14 +134,19 @@ describe.each<[string, new (options: never) => object, object, Record<string, Ca
   ['Consumer', Consumer, { brokers, topics: 't' }, READER],
   ['Consumer in a group', Consumer, { brokers, topics: 't', group: 'g' }, MEMBER],
 ])('%s', (_, Class, required, cases) => {
-  test.each(Object.entries(cases))('validates %s', (name, [accepted, rejected]) => {
-    const create = (value: unknown) => () => new Class({ ...required, [name]: value } as never)
+  test.each(Object.entries(cases))('validates %s', (name, [accepted, rejected, ignored = []]) => {
+    const warnings: string[] = []
+    const onWarning = ({ message }: NaruError) => warnings.push(message)
+    const create = (value: unknown) => () => new Class({ ...required, onWarning, [name]: value } as never)
     for (const value of [...accepted, ...(name in required ? [] : [undefined, null])])
       expect(create(value)).not.toThrow()
     for (const value of rejected) {
       expect(create(value)).toThrow(TypeError)
       expect(create(value)).toThrow(name)
     }
+    expect(warnings).toEqual([])
+    for (const value of ignored) create(value)()
+    expect(warnings).toEqual(ignored.map(() => expect.stringContaining(`"${name}"`)))
   })
 
   test('warns about an unknown option', () => {
@@ -160,6 +160,23 @@ test('a consumer without a group warns about a group option', () => {
   const warnings: string[] = []
   new Consumer({ brokers, topics: 't', sessionMs: 1, onWarning: ({ message }) => warnings.push(message) })
   expect(warnings).toEqual(['The "sessionMs" option requires the "group" option, so it is ignored'])
+})
+
+test('a callback is called with the options object as this', () => {
+  class Options {
+    readonly brokers = brokers
+    readonly #codes: string[] = []
+    readonly unknown = () => this.#codes
+    onWarning({ code }: NaruError) {
+      this.#codes.push(code)
+    }
+    onError() {
+      return this.#codes
+    }
+  }
+  const given = new Options()
+  const rules = { brokers: CONNECTION_RULES.brokers, onError: rule.callback }
+  expect(checkOptions(given, rules, new ClientWarnings(given)).onError()).toEqual(['ignored-option'])
 })
 
 test('the error for an invalid key does not contain the key', () => {

@@ -103,17 +103,14 @@ const READER_RULES: OptionRules<Omit<ConsumerOptions, keyof GroupOptions>> = {
   },
   cursor: rule.where('a string', (cursor) => typeof cursor === 'string'),
   tags: rule.listOf(
-    rule.where('a non-empty string', (tag) => typeof tag === 'string' && tag !== ''),
+    { expected: 'a non-empty string', read: (tag) => readText(tag) || undefined },
     { min: 0, max: limits.BATCH_TAGS_MAX },
   ),
-  recordKeys: rule.listOf(
-    { expected: 'a string', read: (key) => (['string', 'number'].includes(typeof key) ? String(key) : undefined) },
-    { max: limits.FILTER_KEYS_MAX },
-  ),
-  isolation: rule.oneOf(['committed', 'uncommitted'], { read_committed: 'committed' }),
+  recordKeys: rule.listOf({ expected: 'a string', read: readText }, { max: limits.FILTER_KEYS_MAX }),
+  isolation: rule.lenient(rule.oneOf(['committed', 'uncommitted'], { read_committed: 'committed' })),
   schema: SCHEMA_RULE,
   onInvalid: rule.callback,
-  transports: rule.listOf(rule.oneOf(['websocket', 'events', 'poll'])),
+  transports: rule.listOf(rule.where("'websocket', 'events' or 'poll'", (name) => typeof name === 'string')),
   prefetchRecords: rule.integer(1),
   prefetchBytes: rule.integer(1),
   onReset: rule.callback,
@@ -148,7 +145,20 @@ export function checkConsumerOptions(given: ConsumerOptions, warnings: ClientWar
   checkStartPosition(options)
   for (const name of hasGroup ? [] : Object.keys(GROUP_RULES))
     if (name in options) warnings.ignoredOption(name, 'requires the "group" option')
-  return options
+  const { transports } = options
+  if (transports === undefined) return options
+  const known = transports.filter((name) => TRANSPORTS.includes(name))
+  for (const name of known.length === 0 ? [] : transports)
+    if (!known.includes(name)) warnings.ignoredOption('transports', `has the entry "${name}", which is unknown`)
+  if (known.length > 0) return { ...options, transports: known }
+  warnings.ignoredOption('transports', "must contain 'websocket', 'events' or 'poll'")
+  return { ...options, transports: undefined }
+}
+
+const TRANSPORTS: readonly Transport[] = ['websocket', 'events', 'poll']
+
+function readText(value: unknown): string | undefined {
+  return typeof value === 'string' || typeof value === 'number' ? String(value) : undefined
 }
 
 const ANY_VALUE = rule.where('any value', () => true)

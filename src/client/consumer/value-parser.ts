@@ -24,7 +24,10 @@ export interface ValueOptions {
   valueFormat?: 'auto' | 'bytes' | undefined
 }
 
-export const VALUE_RULES = { parse: rule.callback, valueFormat: rule.oneOf(['auto', 'bytes']) }
+export const VALUE_RULES = {
+  parse: rule.where('a function', (parse) => typeof parse === 'function'),
+  valueFormat: rule.oneOf(['auto', 'bytes']),
+}
 
 /**
  * Returns the parser for record values, or undefined if they are parsed as JSON.

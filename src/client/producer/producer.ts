@@ -132,7 +132,7 @@ const PRODUCER_RULES: OptionRules<ProducerOptions> = {
   lingerMs: rule.duration({ allowsZero: true }),
   batchBytes: rule.number(`between 1 and ${limits.BATCH_BYTES_MAX}`, (n) => n > 0 && n <= limits.BATCH_BYTES_MAX),
   bufferBytes: rule.number('greater than 0', (n) => n > 0),
-  compression: rule.oneOf(['none', 'gzip'], { false: 'none', '': 'none' }),
+  compression: rule.lenient(rule.oneOf(['none', 'gzip'], { false: 'none', '': 'none' })),
   idempotence: rule.boolean,
   inFlightMax: rule.number(
     `between 1 and ${limits.PRODUCER_BATCHES_KEPT}`,
@@ -142,7 +142,7 @@ const PRODUCER_RULES: OptionRules<ProducerOptions> = {
   deliveryTimeoutMs: rule.duration(),
   requestTimeoutMs: rule.duration(),
   metadataMs: rule.duration(),
-  createTopics: rule.boolean,
+  createTopics: { ...rule.boolean, read: (value) => (value ? rule.boolean.read(value) : false) },
   onError: rule.callback,
 }
 

@@ -208,11 +208,11 @@ const PROMISES: readonly ClientPromise[] = [
     },
   })),
   {
-    title: 'close rejects and warns if the processed records cannot be committed',
+    title: 'close resolves and warns if the processed records cannot be committed',
     async run(stage) {
       await stage.createTopic(1, 5)
       const { id, key } = await stage.createKey('consumer')
-      let closed: Promise<NaruError> | undefined
+      let closed: Promise<void> | undefined
       const ann = await start(stage, { key }, async (_, consumer) => {
         void consumer.close()
         await stage.admin('DELETE', `/v1/keys/${id}`)
@@ -221,11 +221,14 @@ const PROMISES: readonly ClientPromise[] = [
         for (const url of stage.brokers)
           await until(async () => (await fetch(`${url}/v1/topics`, { headers })).status === 401)
         await sleep(500)
-        closed = sleep(0).then(() => failureOf(consumer.close()))
+        closed = sleep(0).then(() => consumer.close())
       })
       await ann.done
-      const error = await closed!
-      assertEqual([error.code, stage.warnings.map(({ code }) => code)], ['commit-failed', ['commit-failed']])
+      await closed!
+      assertEqual(
+        stage.warnings.map(({ code }) => code),
+        ['commit-failed'],
+      )
     },
   },
   {
@@ -257,8 +260,6 @@ const PROMISES: readonly ClientPromise[] = [
   },
   {
     title: 'a member that exceeds pollMs is told why and what to do, and resumes at the committed offset',
-    // A coordinator applies `pollMs` to a member that sends heartbeats only if it knows the end of its partitions.
-    when: ({ deployment }) => deployment === 'standalone',
     async run(stage) {
       await stage.createTopic(1, 10)
       const isTooSlow = ({ problem }: NaruError) => problem?.['timeout'] === 'pollMs'
