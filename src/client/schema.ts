@@ -37,12 +37,6 @@ export const SCHEMA_RULE = rule.where(
   (schema) => typeof (schema as StandardSchema | null)?.['~standard']?.validate === 'function',
 )
 
-/** @throws {TypeError} If the `schema` option is set and is not a Standard Schema. */
-export function checkSchemaOption(schema: StandardSchema | undefined): void {
-  if (schema === undefined || SCHEMA_RULE.read(schema) !== undefined) return
-  throw new TypeError(`The "schema" option must be ${SCHEMA_RULE.expected}`)
-}
-
 type Pending<Result> = Result | Promise<Result>
 
 /**

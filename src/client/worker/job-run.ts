@@ -2,7 +2,7 @@
 
 import { UnreadableValue } from '../consumer/value-parser.ts'
 import { NaruError } from '../naru-error.ts'
-import { type StandardSchema, validateValue } from '../schema.ts'
+import { SchemaThrewError, type StandardSchema, validateValue } from '../schema.ts'
 import { NonRetryableError, StopWorkerError } from './job-errors.ts'
 import type { Job, Work } from './options.ts'
 import type { LeasedJob } from './queue-session.ts'
@@ -65,7 +65,12 @@ export class JobRun {
       if (job.value instanceof UnreadableValue) throw job.value.error
       if (schema !== undefined) {
         const validation = await validateValue(schema, job.value)
-        if (validation instanceof NaruError) return { kind: 'failed', error: validation, isDead: true }
+        if (validation instanceof NaruError) {
+          // An exception says nothing about the job. For example, a lookup in the schema may have failed.
+          return { kind: 'failed', error: validation, isDead: !(validation instanceof SchemaThrewError) }
+        }
+        // The job may have been interrupted during an asynchronous validation, and may already run elsewhere.
+        if (this.#interruption !== null) return this.#interruption
         job = { ...job, value: validation.value }
       }
       return { kind: 'completed', result: await work(job, this.#leased.lease.signal), job }

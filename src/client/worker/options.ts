@@ -3,8 +3,10 @@
 import { limits } from '../../core/base/index.ts'
 import type { ApiKeySource } from '../brokers.ts'
 import type { ConsumedRecord } from '../consumer/consumed-record.ts'
-import type { RecordValueParser } from '../consumer/value-parser.ts'
-import { checkSchemaOption, type StandardSchema } from '../schema.ts'
+import { VALUE_RULES, type ValueOptions, valueParserOf } from '../consumer/value-parser.ts'
+import { checkOptions, CONNECTION_RULES, type OptionRule, type OptionRules, rule } from '../option-rules.ts'
+import { SCHEMA_RULE, type StandardSchema } from '../schema.ts'
+import type { ClientWarnings, WarningOptions } from '../warnings.ts'
 
 /** A record delivered from a queue. `T` is the type of its value. */
 export interface Job<T = unknown> extends ConsumedRecord<T> {
@@ -30,40 +32,38 @@ export interface QueueAddress {
 }
 
 /** The options that do not depend on the number of queues. */
-export interface CommonWorkerOptions<T = unknown> {
+export interface CommonWorkerOptions<T = unknown> extends ValueOptions, WarningOptions {
   /** One or more broker URLs. The worker fails over between them. */
   readonly brokers: string | readonly string[]
   /**
    * API key or JWT, if the cluster requires authentication. You can also pass a function that returns it. The function
    * may be async and is called for each request.
    */
-  readonly key?: ApiKeySource
-  /** Parses each JSON value. If it throws, the job fails. Default: `JSON.parse`, which rounds integers above 2^53. */
-  readonly parse?: RecordValueParser
+  readonly key?: ApiKeySource | undefined
   /**
    * A Standard Schema, such as a zod schema. The handler receives its output. A job that does not match is marked as
-   * dead without a retry. Default: no validation.
+   * dead without a retry. If the schema throws, the attempt fails. Default: no validation.
    */
-  schema?: StandardSchema<unknown, T>
+  schema?: StandardSchema<unknown, T> | undefined
   /** Maximum number of jobs to process concurrently, from 1 to 1,000. Default: 1. */
-  concurrency?: number
+  concurrency?: number | undefined
   /**
-   * The lease duration. The worker extends leases automatically while jobs run. If the worker crashes, its jobs are
-   * redelivered after this time. Default: the `leaseMs` setting of the queue.
+   * The lease duration, from 1 second to 12 hours. The worker extends leases automatically while jobs run. If the worker
+   * crashes, its jobs are redelivered after this time. Default: the `leaseMs` setting of the queue.
    */
-  leaseMs?: number
+  leaseMs?: number | undefined
   /** Time limit for each job. When it passes, the handler's signal aborts and the attempt fails. Default: no limit. */
-  timeoutMs?: number
+  timeoutMs?: number | undefined
   /**
    * Called after the broker has acknowledged a completed job, with the handler's return value. If this callback throws,
    * the worker stops and `run` rejects with that error.
    */
-  onCompleted?: (result: unknown, record: Job<T>) => unknown
+  onCompleted?: ((result: unknown, record: Job<T>) => unknown) | undefined
   /**
    * Called when an attempt fails, or when a completed job could not be acknowledged and may be redelivered. The value
    * of the record may not match `schema`. If this callback throws, the worker stops and `run` rejects with that error.
    */
-  onFailed?: (error: unknown, record: Job) => unknown
+  onFailed?: ((error: unknown, record: Job) => unknown) | undefined
 }
 
 /** Options for a {@link Worker} that processes one queue. */
@@ -75,30 +75,54 @@ export interface MultiQueueWorkerOptions<T = unknown> extends CommonWorkerOption
   readonly queues: readonly QueueAddress[]
 }
 
-/** The longest delay that `setTimeout` supports. If the delay is longer, `setTimeout` runs the callback immediately. */
-export const TIMER_MS_MAX = 2 ** 31 - 1
+/**
+ * The parameter of the `Worker` constructor. Both forms have `topic` and `queue`, so that a program which derives this
+ * type from the constructor can read them as strings.
+ */
+export type AnyWorkerOptions<T = unknown> =
+  WorkerOptions<T> | (MultiQueueWorkerOptions<T> & { readonly topic?: any; readonly queue?: any })
+
+const ADDRESS_RULE: OptionRule = {
+  expected: 'a { topic, queue } object with valid names',
+  read: (address) => {
+    const [topic, queue] = (['topic', 'queue'] as const).map((name) => rule.name.read((address as QueueAddress)?.[name]))
+    return topic === undefined || queue === undefined ? undefined : { topic, queue }
+  },
+}
+
+const RULES: OptionRules<WorkerOptions & MultiQueueWorkerOptions> = {
+  ...CONNECTION_RULES,
+  ...VALUE_RULES,
+  topic: rule.name,
+  queue: rule.name,
+  queues: rule.listOf(ADDRESS_RULE),
+  schema: SCHEMA_RULE,
+  concurrency: rule.integer(1, limits.QUEUE_RECORDS_MAX),
+  leaseMs: rule.integer(limits.QUEUE_LEASE_MS_MIN, limits.QUEUE_LEASE_MS_MAX),
+  timeoutMs: rule.duration(),
+  onCompleted: rule.callback,
+  onFailed: rule.callback,
+}
 
 /**
- * Validates the options and returns the queues in priority order.
+ * Validates the options. In the result, `queues` lists the queues in priority order, and `parse` applies `valueFormat`.
  *
  * @throws {TypeError} If an option is invalid.
  */
-export function checkWorkerOptions<T>(options: WorkerOptions<T> | MultiQueueWorkerOptions<T>): readonly QueueAddress[] {
-  const { concurrency = 1, timeoutMs = 1 } = options
-  if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > limits.QUEUE_RECORDS_MAX) {
-    throw new TypeError(`concurrency must be an integer between 1 and ${limits.QUEUE_RECORDS_MAX}, got ${concurrency}`)
-  }
-  if (!(timeoutMs > 0 && timeoutMs <= TIMER_MS_MAX)) {
-    throw new TypeError(`timeoutMs must be between 1 and ${TIMER_MS_MAX}, got ${timeoutMs}`)
-  }
-  checkSchemaOption(options.schema)
-  if ('queues' in options && 'queue' in options) {
+export function checkWorkerOptions<T>(given: AnyWorkerOptions<T>, warnings: ClientWarnings): MultiQueueWorkerOptions {
+  const options = checkOptions(given as CommonWorkerOptions & Partial<WorkerOptions & MultiQueueWorkerOptions>, RULES, warnings)
+  const { topic, queue, queues } = options
+  if (queues !== undefined && queue !== undefined) {
     throw new TypeError('The "queue" and "queues" options cannot be used together')
   }
-  const queues = 'queues' in options ? options.queues : [options]
-  if (queues.length === 0) throw new TypeError('The "queues" option must contain at least one queue')
-  if (queues.some(({ topic, queue }) => topic === undefined || queue === undefined)) {
+  if (queues === undefined && (topic === undefined || queue === undefined)) {
     throw new TypeError('Set "topic" and "queue", or set "queues" to a list of { topic, queue } objects')
   }
-  return queues
+  if (queues !== undefined && topic !== undefined) warnings.ignoredOption('topic', 'does not apply to "queues"')
+  return {
+    ...options,
+    queues: queues ?? [{ topic: topic!, queue: queue! }],
+    parse: valueParserOf(options),
+    onFailed: options.onFailed?.bind(given),
+  }
 }

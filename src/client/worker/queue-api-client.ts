@@ -8,6 +8,7 @@ import { BrokerSelector } from '../brokers.ts'
 import { parseWithValueParser } from '../consumer/value-parser.ts'
 import { NaruError } from '../naru-error.ts'
 import type { StopSignal } from '../stop.ts'
+import { ClientWarnings } from '../warnings.ts'
 import type { CommonWorkerOptions, QueueAddress } from './options.ts'
 
 const REQUEST_TIMEOUT_MS = 30_000
@@ -34,23 +35,27 @@ export class QueueApiClient {
   readonly #path: string
   readonly #readDelivery: (text: string) => unknown
   readonly #stopping: StopSignal
+  /** Tracks the retryable errors of this queue. It is not shared, because a success in another queue would reset it. */
+  readonly #refusals: ClientWarnings
 
-  /** `stopping` aborts all requests. */
+  /** `stopping` aborts all requests. `outages` is told about requests that get no response. */
   constructor(
     { topic, queue }: QueueAddress,
-    { brokers, key, parse }: Pick<CommonWorkerOptions, 'brokers' | 'key' | 'parse'>,
+    { brokers, key, parse, onWarning }: CommonWorkerOptions,
     stopping: StopSignal,
+    outages: ClientWarnings,
   ) {
-    this.#brokers = new BrokerSelector(brokers, key)
+    this.#brokers = new BrokerSelector(brokers, key, outages)
+    this.#refusals = new ClientWarnings({ onWarning })
     this.#path = `/v1/topics/${encodeURIComponent(topic)}/queues/${encodeURIComponent(queue)}`
     this.#readDelivery = parse === undefined ? JSON.parse : (text) => parseWithValueParser(text, parse)
     this.#stopping = stopping
   }
 
-  /** Returns the `leaseMs` setting of the queue. */
-  async fetchLeaseMs(stopping: StopSignal): Promise<number | FailedRequest> {
+  /** Returns the queue with its settings. */
+  async fetchQueue(stopping: StopSignal): Promise<Queue | FailedRequest> {
     const response = await this.#request('get', '', {}, stopping)
-    return response instanceof FailedRequest ? response : (JSON.parse(response) as Queue).leaseMs
+    return response instanceof FailedRequest ? response : (JSON.parse(response) as Queue)
   }
 
   async receive({ limit, leaseMs, waitMs, receipts }: ReceiveRequest): Promise<Received | FailedRequest> {
@@ -92,11 +97,13 @@ export class QueueApiClient {
       client[method]<{ 200: string }>({ url: this.#path + path, ...init, parseAs: 'text', signal }),
     )
     if (response.kind === 'done') {
+      this.#refusals.recovered()
       this.#brokers.switchToLeader(response.leaderUrl)
       return response.data
     }
     if (response.kind === 'lost') return new FailedRequest(this.#brokers.unreachableError(response.error), 0)
     const error = NaruError.of(response.problem)
+    if (error.retryable) this.#refusals.failed(error)
     if (error.retryable && this.#brokers.followLeaderHint(error)) return new FailedRequest(error, 0)
     if (error.retryable) this.#brokers.markFailed(url)
     return new FailedRequest(error, response.retryAfterMs)

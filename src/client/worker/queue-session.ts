@@ -7,6 +7,7 @@ import { errorMessageOf } from '../brokers.ts'
 import { toConsumedRecord } from '../consumer/consumed-record.ts'
 import { yieldToEventLoop } from '../producer/yield-to-event-loop.ts'
 import type { StopSignal } from '../stop.ts'
+import type { ClientWarnings } from '../warnings.ts'
 import { RetryAfterError } from './job-errors.ts'
 import { WorkerLease } from './lease.ts'
 import type { CommonWorkerOptions, Job, QueueAddress } from './options.ts'
@@ -35,6 +36,7 @@ export interface QueueSessionOwner {
   readonly closing: StopSignal
   /** Aborts when the worker abandons its remaining requests. */
   readonly abandoning: StopSignal
+  readonly warnings: ClientWarnings
   /** Returns true if an acknowledgement request may also fetch new jobs from this queue. */
   mayRefill(session: QueueSession): boolean
   /**
@@ -71,14 +73,15 @@ export class QueueSession {
    * such requests.
    */
   #canAckInReceive = true
+  #keepsIsolation = false
 
   constructor(
     address: QueueAddress,
-    options: Pick<CommonWorkerOptions, 'brokers' | 'key' | 'parse' | 'leaseMs'>,
+    options: CommonWorkerOptions,
     owner: QueueSessionOwner,
   ) {
     this.#address = address
-    this.#calls = new QueueApiClient(address, options, owner.abandoning)
+    this.#calls = new QueueApiClient(address, options, owner.abandoning, owner.warnings)
     this.#owner = owner
     this.#leaseMsOption = options.leaseMs
   }
@@ -134,6 +137,14 @@ export class QueueSession {
     }
   }
 
+  /**
+   * Returns true if the broker is known to deliver an isolated job alone again after a release. Versions before 0.3.0,
+   * which have no `redeliverAlone` setting, deliver it together with other jobs.
+   */
+  async keepsIsolationAfterRelease(): Promise<boolean> {
+    return (this.#keepsIsolation ||= 'redeliverAlone' in (await this.#calls.fetchQueue(this.#owner.closing)))
+  }
+
   /** Stops extending leases. */
   end(): void {
     this.#isEnded = true
@@ -142,8 +153,10 @@ export class QueueSession {
 
   async #loadLeaseMs(): Promise<FailedRequest | null> {
     this.#settingsFetchedAtMs = Date.now()
-    const leaseMs = this.#leaseMsOption ?? (await this.#calls.fetchLeaseMs(this.#owner.closing))
-    if (leaseMs instanceof FailedRequest) return leaseMs
+    const settings =
+      this.#leaseMsOption === undefined ? await this.#calls.fetchQueue(this.#owner.closing) : { leaseMs: this.#leaseMsOption }
+    if (settings instanceof FailedRequest) return settings
+    const { leaseMs } = settings
     if (leaseMs !== this.#leaseMs && !this.#isEnded) {
       this.#leaseMs = leaseMs
       clearInterval(this.#extendTimer)

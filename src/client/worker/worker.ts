@@ -8,25 +8,26 @@
 //
 // Closing the worker does not abort a receive request, because the broker may already have leased jobs to it. Those
 // leases would expire and count as failed attempts. The worker waits for the response and releases its jobs instead.
+//
+// A job that may have crashed an earlier worker must run alone. A busy worker releases such a job, so that an idle
+// worker can run it. The busy worker then drains: it starts no other job until the isolated job has left the queue, or
+// until it is idle and runs that job itself.
 
 import { type Backoff, sleep } from '../backoff.ts'
+import { TIMER_MS_MAX } from '../option-rules.ts'
 import { StopController } from '../stop.ts'
+import { ClientWarnings } from '../warnings.ts'
 import { currentJobContext, runInJobContext } from './job-context.ts'
 import { StopWorkerError } from './job-errors.ts'
 import { JOB_INTERRUPT_GRACE_MS, JobRun } from './job-run.ts'
-import {
-  checkWorkerOptions,
-  type CommonWorkerOptions,
-  type MultiQueueWorkerOptions,
-  TIMER_MS_MAX,
-  type Work,
-  type WorkerOptions,
-} from './options.ts'
+import { type AnyWorkerOptions, checkWorkerOptions, type CommonWorkerOptions, type Work } from './options.ts'
 import { createQueueBackoff, FailedRequest } from './queue-api-client.ts'
 import { type LeasedJob, QueueSession, type QueueSessionOwner } from './queue-session.ts'
 
 /** How long a receive request waits for jobs. Closing an idle worker takes up to this long. */
 const POLL_WAIT_MS = 1_000
+/** How often a draining worker checks whether the isolated job is still in the queue. */
+const DRAIN_CHECK_MS = 1_000
 /**
  * How long the worker keeps trying to settle its jobs during `close`. This period starts after the deadline of `close`
  * and the handlers' grace period have both passed.
@@ -71,10 +72,12 @@ export class Worker<T = unknown> {
   /** The jobs in `#runs` that have called `close`. */
   readonly #closingRuns = new Set<JobRun>()
   /**
-   * A job that must not run concurrently with other jobs. It starts after they have finished, and no new job starts
-   * until it is settled.
+   * A job that must not run concurrently with other jobs. It starts when no other job is leased to the worker and no
+   * request could lease one. No new job starts until it is settled.
    */
   #exclusive: LeasedJob | null = null
+  /** The session whose isolated job the worker has released because it was busy. */
+  #drainingFor: QueueSession | null = null
   /** The number of long polls and releases in flight. */
   #backgroundCount = 0
   /** The number of `onCompleted` and `onFailed` calls in progress. */
@@ -87,22 +90,25 @@ export class Worker<T = unknown> {
   #running: Promise<void> | null = null
 
   /** @throws {TypeError} If an option is invalid. */
-  constructor(options: WorkerOptions<T> | MultiQueueWorkerOptions<T>) {
+  constructor(options: AnyWorkerOptions<T>) {
+    const warnings = new ClientWarnings(options)
+    const checked = checkWorkerOptions(options, warnings)
     const owner: QueueSessionOwner = {
       closing: this.#closing,
       abandoning: this.#abandoning,
+      warnings,
       // When a lower-priority job frees a slot, the higher-priority queues get that slot first.
       mayRefill: (session) => this.#isAccepting && this.#callbackCount === 0 && session === this.#queues[0].session,
       onSettled: (leased) => this.#onSettled(leased),
       onReceived: (jobs) => this.#onReceived(jobs),
     }
-    this.#queues = checkWorkerOptions(options).map((address) => ({
-      session: new QueueSession(address, options, owner),
+    this.#queues = checked.queues.map((address) => ({
+      session: new QueueSession(address, checked, owner),
       backoff: createQueueBackoff(),
       isPolling: false,
     }))
-    this.#options = options as CommonWorkerOptions
-    this.#concurrency = options.concurrency ?? 1
+    this.#options = checked
+    this.#concurrency = checked.concurrency ?? 1
   }
 
   /**
@@ -117,6 +123,8 @@ export class Worker<T = unknown> {
     return (this.#running = this.#run())
   }
 
+  /** Stops receiving jobs, and resolves when the jobs in progress have finished. Can be used as a signal listener. */
+  close(): Promise<void>
   /**
    * Stops receiving jobs, and resolves when the jobs in progress have finished. Jobs that were received but not started
    * return to the queue without a counted attempt.
@@ -124,7 +132,8 @@ export class Worker<T = unknown> {
    * After `timeoutMs` (default: no limit), the signals of the running jobs abort and those jobs also return to the
    * queue. A later call can set an earlier deadline. A call from a handler waits at most a second for that handler.
    */
-  async close(options?: { timeoutMs?: number }): Promise<void> {
+  close(options?: { timeoutMs?: number | undefined }): Promise<void>
+  async close(options?: { timeoutMs?: number | undefined }): Promise<void> {
     const caller = currentJobContext() as JobRun
     this.#stopReceiving()
     if (this.#running === null) return
@@ -145,7 +154,7 @@ export class Worker<T = unknown> {
   // --- receiving ---
 
   get #isAccepting(): boolean {
-    return !this.#closing.aborted && this.#exclusive === null
+    return !this.#closing.aborted && this.#exclusive === null && this.#drainingFor === null
   }
 
   get #freeSlots(): number {
@@ -160,8 +169,13 @@ export class Worker<T = unknown> {
   async #run(): Promise<void> {
     try {
       while (!this.#closing.aborted) {
+        if (this.#drainingFor !== null) {
+          await this.#drain(this.#drainingFor)
+          continue
+        }
+        this.#startExclusiveIfIdle()
         if (this.#queues.length > 1 && this.#receiveLimit > 0 && (await this.#receiveByPriority())) continue
-        if (this.#closing.aborted) break
+        if (this.#closing.aborted || this.#drainingFor !== null) continue
         for (const queue of this.#queues) {
           if (!queue.isPolling && this.#receiveLimit > 0) this.#runInBackground(this.#poll(queue))
         }
@@ -210,22 +224,54 @@ export class Worker<T = unknown> {
     const surplus: LeasedJob[] = []
     for (const leased of jobs) {
       if (this.#freeSlots === 0) surplus.push(leased)
-      else if (leased.isExclusive) this.#exclusive = leased
+      else if (leased.isExclusive) this.#holdExclusive(leased)
       else this.#start(leased)
     }
     if (surplus.length > 0) this.#runInBackground(this.#release(surplus))
-    this.#startExclusiveIfIdle()
   }
 
   #onSettled(leased: LeasedJob): void {
     this.#slots.delete(leased)
     if (leased === this.#exclusive) this.#exclusive = null
-    this.#startExclusiveIfIdle()
     this.#notify()
   }
 
+  // --- isolated jobs ---
+
+  #holdExclusive(leased: LeasedJob): void {
+    this.#exclusive = leased
+    // The background task also wakes the receive loop, which starts the job.
+    this.#runInBackground(this.#releaseExclusiveIfBusy(leased))
+  }
+
+  async #releaseExclusiveIfBusy(leased: LeasedJob): Promise<void> {
+    if (this.#slots.size === 0 || !(await leased.session.keepsIsolationAfterRelease())) return
+    if (this.#slots.size === 0 || this.#exclusive !== leased) return
+    this.#exclusive = null
+    this.#drainingFor = leased.session
+    await this.#release([leased])
+  }
+
   #startExclusiveIfIdle(): void {
-    if (this.#exclusive !== null && this.#slots.size === 0) this.#start(this.#exclusive)
+    if (this.#exclusive !== null && this.#isIdle) this.#start(this.#exclusive)
+  }
+
+  get #isIdle(): boolean {
+    return this.#slots.size === 0 && this.#backgroundCount === 0
+  }
+
+  /** Waits until the worker is idle or `DRAIN_CHECK_MS` has passed, and asks the session for its next job. */
+  async #drain(session: QueueSession): Promise<void> {
+    let isDue = false
+    const timer = setTimeout(() => {
+      isDue = true
+      this.#notify()
+    }, DRAIN_CHECK_MS)
+    while (!this.#closing.aborted && !this.#isIdle && !(isDue && this.#backgroundCount === 0)) await this.#nextChange()
+    clearTimeout(timer)
+    this.#drainingFor = null
+    // If the request fails, the next long poll retries or reports it.
+    if (this.#receiveLimit > 0) await session.receive(1, 0)
   }
 
   // --- running jobs ---
