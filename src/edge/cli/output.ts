@@ -2,6 +2,7 @@
 // Progress and warnings go to standard error, so that a pipe receives only results. External text (names, records and
 // broker messages) is escaped wherever a terminal could interpret it.
 
+import { constants } from 'node:os'
 import { isatty } from 'node:tty'
 import { escapeControlChars, escapeControlCharsPerLine } from '../../core/base/index.ts'
 import { inspectOutputPipe } from '../host/index.ts'
@@ -178,7 +179,7 @@ export const EXIT_CODES = { failed: 1, usage: 2, unhealthy: 3, notAllowed: 4, tr
 
 /** Returns the exit code for a graceful stop after a signal: 128 plus the signal number, as shells report it. */
 export function exitCodeForSignal(signal: NodeJS.Signals): number {
-  return signal === 'SIGINT' ? 130 : 143
+  return 128 + constants.signals[signal]
 }
 
 /** An error whose message is shown to the user unchanged. */

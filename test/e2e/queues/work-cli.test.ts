@@ -94,15 +94,36 @@ test.each([
   await expectOneJobReleased(topic)
 })
 
-test('if a record key cannot be passed to the command, only the job with that key fails', async () => {
+test('a key that is not text or contains a zero byte is passed to the command in Base64', async () => {
   const topic = await createQueue([])
-  const records = [{ key: 'a\0b', value: 1 }, { value: 2 }]
+  const records = [{ key: 'a\0b', value: 1 }, { keyBase64: '/w==', value: 2 }, { key: 'ann', value: 3 }, { value: 4 }]
   await broker.call('POST', `/v1/topics/${topic}/records`, { records })
-  const work = startWork(topic, ['--', 'cat'])
-  expect(new TextDecoder().decode((await work.stdout.getReader().read()).value)).toBe('2')
-  await waitFor(async () => (await fetchQueue(topic))['dead'] === 1)
-  expect(await listRecords(topic, 'dead')).toMatchObject([{ value: 1, reason: expect.stringContaining('NUL') }])
+  const work = startWork(topic, ['--', 'sh', '-c', 'echo "$NARU_KEY,$NARU_KEY_BASE64"'])
+  await waitFor(async () => (await fetchQueue(topic))['completed'] === 4)
   work.kill('SIGKILL')
+  expect(await work.stdout.text()).toBe('YQBi,YQBi\n/w==,/w==\nann,\n,\n')
+})
+
+test.each([
+  ['SIGHUP', 129],
+  ['SIGQUIT', 131],
+] as const)('%s to the process group ends the command and releases its job', async (signal, exitCode) => {
+  const topic = await createQueue([1])
+  const [work, pid] = await startBlockedJob(topic)
+  process.kill(-work.pid, signal)
+  expect(await work.exited).toBe(exitCode)
+  expect(() => process.kill(pid, 0)).toThrow('ESRCH')
+  await expectOneJobReleased(topic)
+})
+
+test('a worker that was started with nohup keeps working after SIGHUP', async () => {
+  const topic = await createQueue([1, 2])
+  const argv = ['nohup', binaryPath(), 'work', topic, '--server', broker.url, '--queue', 'q', '--']
+  const work = Bun.spawn([...argv, 'sh', '-c', 'kill -HUP $PPID'], { cwd: folder, stderr: 'ignore' })
+  children.push(work)
+  await waitFor(async () => (await fetchQueue(topic))['completed'] === 2)
+  work.kill('SIGTERM')
+  expect(await work.exited).toBe(0)
 })
 
 test('Ctrl-C lets the running job finish', async () => {

@@ -57,8 +57,9 @@ export async function runJobCommand(command: JobCommand, job: Job, signal: Abort
 
 function spawnJobProcess(argv: readonly string[], job: Job): JobProcess {
   const { topic, queue, partition, offset, attempt, key, value, headers = {} } = job
-  const keyText = typeof key === 'string' ? key : key === undefined ? '' : key.toBase64()
-  if (keyText.includes('\0')) throw new Error('the key contains a NUL character, so it cannot be passed in NARU_KEY')
+  // An environment variable cannot contain a zero byte.
+  const isText = key === undefined || (typeof key === 'string' && !key.includes('\0'))
+  const keyText = isText ? ((key as string | undefined) ?? '') : Buffer.from(key).toString('base64')
   try {
     return Bun.spawn([...argv], {
       stdin: value instanceof Uint8Array ? value : new TextEncoder().encode(typeof value === 'string' ? value : ''),
@@ -75,6 +76,7 @@ function spawnJobProcess(argv: readonly string[], job: Job): JobProcess {
         NARU_OFFSET: String(offset),
         NARU_ATTEMPT: String(attempt),
         NARU_KEY: keyText,
+        NARU_KEY_BASE64: isText ? '' : keyText,
         NARU_HEADERS: JSON.stringify(headers),
       },
     })

@@ -8,7 +8,8 @@ import { isatty } from 'node:tty'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { type Job, type QueueAddress, StopWorkerError, Worker } from '../../../client/index.ts'
 import { escapeControlChars, limits } from '../../../core/base/index.ts'
-import { CommandError, warn } from '../output.ts'
+import { isSignalIgnored } from '../../host/index.ts'
+import { CommandError, exitCodeForSignal, warn } from '../output.ts'
 import { ApiClient, type ApiClientOptions } from '../api-client.ts'
 import { parseDurationOption } from '../duration.ts'
 import { addConnectionOptions } from '../remote-command.ts'
@@ -83,13 +84,17 @@ export function addWorkCommand(program: Command): void {
       `
 The command receives the record value on standard input, and the environment
 variables NARU_KEY, NARU_ATTEMPT, NARU_TOPIC, NARU_QUEUE, NARU_PARTITION,
-NARU_OFFSET and NARU_HEADERS (JSON). Exit code 0 acknowledges the record. By
-default, other exit codes count as a failed attempt, with the last line of
-standard error as the reason. If the command cannot be started, the worker
-releases the record without counting an attempt and exits with code 1.
+NARU_OFFSET and NARU_HEADERS (JSON). If the key is not UTF-8 or contains a zero
+byte, NARU_KEY and NARU_KEY_BASE64 both contain it in Base64. For other keys,
+NARU_KEY_BASE64 is empty.
+
+Exit code 0 acknowledges the record. By default, other exit codes count as a
+failed attempt, with the last line of standard error as the reason. If the
+command cannot be started, the worker releases the record without counting an
+attempt and exits with code 1.
 
 After SIGINT (Ctrl-C) or SIGTERM, running commands finish. A second signal kills
-them and releases their records.
+them and releases their records. SIGHUP and SIGQUIT do so immediately.
 
 Example:
   naru work mail --queue send --concurrency 4 -- ./send-mail.sh`,
@@ -101,19 +106,25 @@ async function work(topic: string, argv: string[], options: WorkOptions): Promis
   if (Bun.which(argv[0]) === null) throw new CommandError(`cannot run ${argv[0]}: not found or not executable`)
   const queues = options.queue.map((name) => parseQueueAddress(name, topic))
   const remote = new ApiClient(options)
-  for (const address of queues) await remote.call('PUT', queuePath(address.topic, address.queue), {})
+  for (const address of queues) {
+    const path = queuePath(address.topic, address.queue)
+    const { warnings = [] } = await remote.call<{ warnings?: string[] }>('PUT', path, {})
+    for (const warning of warnings) warn(escapeControlChars(warning))
+  }
   const worker = new Worker({
     brokers: remote.bases,
-    ...(remote.key && { key: remote.key }),
+    key: remote.key,
     queues,
     concurrency: options.concurrency,
-    ...(options.lease !== undefined && { leaseMs: options.lease }),
-    ...(options.jobTimeout !== undefined && { timeoutMs: options.jobTimeout }),
+    leaseMs: options.lease,
+    timeoutMs: options.jobTimeout,
     // Pass the value to the command as stored, without parsing it. Only JSON strings are unquoted.
     parse: (json) => (json.startsWith('"') ? (JSON.parse(json) as string) : json),
+    onWarning: ({ message }) => warn(escapeControlChars(message)),
     onFailed: (error, job) => reportJob(job, error instanceof Error ? error.message : String(error)),
     ...(options.verbose && { onCompleted: (_: unknown, job: Job) => reportJob(job, 'completed') }),
   })
+  interruptOnFatalSignals(worker)
   let runningCount = 0
   const command: JobCommand = {
     argv,
@@ -152,6 +163,17 @@ function closeOnSignals(worker: Worker, timeoutMs: number, hasRunningJobs: () =>
   process.on('SIGINT', onSignal)
   process.on('SIGTERM', onSignal)
   return promise
+}
+
+/**
+ * Ends the running commands on SIGHUP or SIGQUIT. The commands have their own process groups, so they would otherwise
+ * outlive the worker. A signal that the worker was started to ignore, for example by `nohup`, stays ignored.
+ */
+function interruptOnFatalSignals(worker: Worker): void {
+  for (const signal of ['SIGHUP', 'SIGQUIT'] as const) {
+    if (isSignalIgnored(signal)) continue
+    process.on(signal, () => void worker.close({ timeoutMs: 0 }).then(() => process.exit(exitCodeForSignal(signal))))
+  }
 }
 
 function reportJob({ topic, partition, offset, attempt }: Job, result: string): void {
