@@ -80,6 +80,7 @@ export interface MultiQueueWorkerOptions<T = unknown> extends CommonWorkerOption
  * type from the constructor can read them as strings.
  */
 export type AnyWorkerOptions<T = unknown> =
+  // oxlint-disable-next-line typescript/no-explicit-any -- No other type is optional and can be read as a string.
   WorkerOptions<T> | (MultiQueueWorkerOptions<T> & { readonly topic?: any; readonly queue?: any })
 
 const ADDRESS_RULE: OptionRule = {
