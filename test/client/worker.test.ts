@@ -343,7 +343,9 @@ test('the Worker constructor rejects invalid options', () => {
   const queue = { brokers: fixture.url, topic: 't', queue: 'q' }
   expect(() => new Worker({ ...queue, timeoutMs: 0 })).toThrow('timeoutMs')
   expect(() => new Worker({ ...queue, queues: [queue] })).toThrow('cannot be used together')
-  expect(() => new Worker({ brokers: fixture.url, queues: [] })).toThrow('"queues" option must be an array of at least 1')
+  expect(() => new Worker({ brokers: fixture.url, queues: [] })).toThrow(
+    '"queues" option must be an array of at least 1',
+  )
   expect(() => new Worker({ ...queue, schema: {} as z.ZodAny })).toThrow('Standard Schema')
 })
 
@@ -403,7 +405,11 @@ test('if the lease of a job expired before its last attempt, the worker runs tha
     if (name === 'first') {
       const receipts = [abandoned.records[0].receipt]
       await fixture.broker.call('POST', `${path}/queues/q/extend`, { receipts, leaseMs: 1_000 })
-      await waitFor(async () => (await listRecords(queue, 'leased')).some(({ attempts }) => attempts === 2) || (await listRecords(queue, 'ready')).length > 0)
+      await waitFor(
+        async () =>
+          (await listRecords(queue, 'leased')).some(({ attempts }) => attempts === 2) ||
+          (await listRecords(queue, 'ready')).length > 0,
+      )
     }
     if (name === 'suspect') await fixture.broker.call('POST', `${path}/records`, { value: 'late' })
     if (name === 'late') void worker.close()

@@ -86,7 +86,9 @@ export type AnyWorkerOptions<T = unknown> =
 const ADDRESS_RULE: OptionRule = {
   expected: 'a { topic, queue } object with valid names',
   read: (address) => {
-    const [topic, queue] = (['topic', 'queue'] as const).map((name) => rule.name.read((address as QueueAddress)?.[name]))
+    const [topic, queue] = (['topic', 'queue'] as const).map((name) =>
+      rule.name.read((address as QueueAddress)?.[name]),
+    )
     return topic === undefined || queue === undefined ? undefined : { topic, queue }
   },
 }
@@ -111,7 +113,11 @@ const RULES: OptionRules<WorkerOptions & MultiQueueWorkerOptions> = {
  * @throws {TypeError} If an option is invalid.
  */
 export function checkWorkerOptions<T>(given: AnyWorkerOptions<T>, warnings: ClientWarnings): MultiQueueWorkerOptions {
-  const options = checkOptions(given as CommonWorkerOptions & Partial<WorkerOptions & MultiQueueWorkerOptions>, RULES, warnings)
+  const options = checkOptions(
+    given as CommonWorkerOptions & Partial<WorkerOptions & MultiQueueWorkerOptions>,
+    RULES,
+    warnings,
+  )
   const { topic, queue, queues } = options
   if (queues !== undefined && queue !== undefined) {
     throw new TypeError('The "queue" and "queues" options cannot be used together')

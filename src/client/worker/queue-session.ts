@@ -75,11 +75,7 @@ export class QueueSession {
   #canAckInReceive = true
   #keepsIsolation = false
 
-  constructor(
-    address: QueueAddress,
-    options: CommonWorkerOptions,
-    owner: QueueSessionOwner,
-  ) {
+  constructor(address: QueueAddress, options: CommonWorkerOptions, owner: QueueSessionOwner) {
     this.#address = address
     this.#calls = new QueueApiClient(address, options, owner.abandoning, owner.warnings)
     this.#owner = owner
@@ -154,7 +150,9 @@ export class QueueSession {
   async #loadLeaseMs(): Promise<FailedRequest | null> {
     this.#settingsFetchedAtMs = Date.now()
     const settings =
-      this.#leaseMsOption === undefined ? await this.#calls.fetchQueue(this.#owner.closing) : { leaseMs: this.#leaseMsOption }
+      this.#leaseMsOption === undefined
+        ? await this.#calls.fetchQueue(this.#owner.closing)
+        : { leaseMs: this.#leaseMsOption }
     if (settings instanceof FailedRequest) return settings
     const { leaseMs } = settings
     if (leaseMs !== this.#leaseMs && !this.#isEnded) {

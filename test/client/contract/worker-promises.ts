@@ -140,7 +140,9 @@ const PROMISES: readonly ClientPromise[] = [
     async run(stage) {
       await createQueue(stage, 1, { leaseMs: SHORT_LEASE_MS })
       const attempts: number[] = []
-      const ann = await start(stage, { concurrency: 2 }, ({ attempt }) => sleep(attempts.push(attempt) * 2 * SHORT_LEASE_MS))
+      const ann = await start(stage, { concurrency: 2 }, ({ attempt }) =>
+        sleep(attempts.push(attempt) * 2 * SHORT_LEASE_MS),
+      )
       await until(() => ann.values.length > 0)
       assertEqual([attempts, ann.failures], [[1], []])
     },
@@ -170,7 +172,10 @@ const PROMISES: readonly ClientPromise[] = [
         return value
       }
       const validate = async (value: number) => (check(value, 1) === 0 ? { issues: [{ message: 'zero' }] } : { value })
-      const ann = await start(stage, { schema: { '~standard': { validate } }, parse: (json: string) => check(+json, 2) })
+      const ann = await start(stage, {
+        schema: { '~standard': { validate } },
+        parse: (json: string) => check(+json, 2),
+      })
       await until(async () => ann.values.length + (await counts(stage))['dead'] === 3)
       assertEqual([sorted(ann.values), ann.failures.length, (await list(stage, 'dead'))[0].attempts], [[1, 2], 3, 1])
     },
@@ -249,7 +254,10 @@ const PROMISES: readonly ClientPromise[] = [
       const ann = await start(stage, { concurrency: 2 }, work)
       await until(() => started === 2)
       await ann.worker.close({ timeoutMs: 10 })
-      assertEqual((await list(stage, 'ready')).map(({ attempts }) => attempts), [0, 0])
+      assertEqual(
+        (await list(stage, 'ready')).map(({ attempts }) => attempts),
+        [0, 0],
+      )
     },
   },
   {
@@ -274,7 +282,10 @@ const PROMISES: readonly ClientPromise[] = [
         await start(stage, { brokers, onWarning: (warning: NaruError) => warnings.push(warning) })
         await until(() => warnings.length > 0)
         await sleep(3_000)
-        assertEqual(warnings.map(({ code }) => code), ['unreachable'])
+        assertEqual(
+          warnings.map(({ code }) => code),
+          ['unreachable'],
+        )
         return warnings[0].message
       }
       const [first, second] = await Promise.all([warned(closed), warned(untrusted)])
@@ -289,14 +300,19 @@ const PROMISES: readonly ClientPromise[] = [
       const codeOf = async (options: object) => (await failureOf((await start(stage, options)).done)).code
       assertEqual([await codeOf({}), await codeOf({ leaseMs: 5_000 })], ['unknown-topic', 'unknown-topic'])
       await stage.createTopic()
-      assertEqual([await codeOf({}), await codeOf({ key: await stage.key('producer') })], ['unknown-queue', 'not-allowed'])
+      assertEqual(
+        [await codeOf({}), await codeOf({ key: await stage.key('producer') })],
+        ['unknown-queue', 'not-allowed'],
+      )
     },
   },
   {
     title: 'a job that crashes its worker takes no healthy job to the dead letters',
     async child(stage) {
       const work: Work<number> = ({ value }) => (value === 2 ? sleep(50).then(() => stage.exit()) : sleep(500))
-      await (await start(stage, { concurrency: 10 }, work)).done
+      await (
+        await start(stage, { concurrency: 10 }, work)
+      ).done
     },
     async run(stage) {
       await createQueue(stage, 5, { attemptsMax: 3, leaseMs: SHORT_LEASE_MS }, 2)
@@ -307,7 +323,10 @@ const PROMISES: readonly ClientPromise[] = [
         return completed + dead === 5
       })
       await stage.killChild()
-      assertEqual((await list(stage, 'dead')).map(({ value }) => value), [2])
+      assertEqual(
+        (await list(stage, 'dead')).map(({ value }) => value),
+        [2],
+      )
     },
   },
   {
@@ -355,7 +374,9 @@ const PROMISES: readonly ClientPromise[] = [
     title: 'jobs whose leases expired once run concurrently, together with new jobs',
     async run(stage) {
       await createQueue(stage, 19)
-      await (await lease(stage, 19))()
+      await (
+        await lease(stage, 19)
+      )()
       await stage.produce(19, 20)
       let started = 0
       const ann = await start(stage, { concurrency: 20 }, () => (started++, until(() => started === 20)))
