@@ -76,12 +76,12 @@ export interface MultiQueueWorkerOptions<T = unknown> extends CommonWorkerOption
 }
 
 /**
- * The parameter of the `Worker` constructor. Both forms have `topic` and `queue`, so that a program which derives this
- * type from the constructor can read them as strings.
+ * The parameter of the `Worker` constructor. Both forms declare `topic` and `queue`, so that a program which derives
+ * this type from the constructor can read them.
  */
 export type AnyWorkerOptions<T = unknown> =
-  // oxlint-disable-next-line typescript/no-explicit-any -- No other type is optional and can be read as a string.
-  WorkerOptions<T> | (MultiQueueWorkerOptions<T> & { readonly topic?: any; readonly queue?: any })
+  | WorkerOptions<T>
+  | (MultiQueueWorkerOptions<T> & { readonly topic?: string | undefined; readonly queue?: string | undefined })
 
 const ADDRESS_RULE: OptionRule = {
   expected: 'a { topic, queue } object with valid names',
