@@ -81,6 +81,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       schedules,
       queues,
       queueControls: queues,
+      queueBatches: queues,
       push,
       keys,
       cuts: values.cuts || options.bug === 'keep-cut-off-leader',

@@ -160,7 +160,8 @@ export class QueueDispatcher {
     let recordsMax = 0
     for (const { ask } of receivers) recordsMax += ask.recordsMax
     const skipping = receivers.find(({ ask }) => ask.skipped !== undefined)?.ask.skipped
-    source.syncWithQueue(queue, settings, Math.min(recordsMax, allowance), skipping)
+    const perKeyMax = Math.max(1, ...receivers.map(({ ask }) => ask.perKeyMax ?? 1))
+    source.syncWithQueue(queue, settings, Math.min(recordsMax, allowance), perKeyMax, skipping)
     const leasing: Promise<QueueServiceRefusal | null>[] = []
     for (const [i, receiver] of receivers.entries()) {
       const found = await this.#findFor(receiver, queue, source, allowance)
@@ -228,10 +229,10 @@ export class QueueDispatcher {
     all: readonly LeaseCandidates[],
     isRateLimited: boolean,
   ): Promise<QueueServiceRefusal | null> {
-    const { isDone, leaseMs = defaultLeaseMs } = receiver.ask
+    const { isDone, leaseMs = defaultLeaseMs, perKeyMax } = receiver.ask
     const parts: LeasedPartitionRecords[] = []
     let refusal: QueueServiceRefusal | null = null
-    for (const result of await Promise.all(all.map((found) => this.#propose(queue, found, leaseMs, isDone)))) {
+    for (const result of await Promise.all(all.map((found) => this.#propose(queue, found, leaseMs, isDone, perKeyMax)))) {
       if (result === null) continue
       if ('kind' in result) refusal ??= result
       else parts.push(result)
@@ -260,13 +261,14 @@ export class QueueDispatcher {
     { partition, recordsMax, redeliveries, gone, expired, next, logStartOffset, batches }: LeaseCandidates,
     leaseMs: number,
     isDone: boolean,
+    perKeyMax = 1,
   ): Promise<LeasedPartitionRecords | QueueServiceRefusal | null> {
     // The records were read before a rewind, so other records may have their offsets now.
     if (queue.rewinds !== this.#roundRewinds) return null
     const lease = buildLeaseId(queue, partition, generateLeaseId(this.#context.random))
     const leasedUntil = this.#context.clock.now() + leaseMs
     const taking = { partition, lease, leaseMs, isDone, recordsMax, redeliveries, gone, expired, next, logStartOffset }
-    const reply = await this.#coordinator.submit({ kind: 'take', ...this.#name, ...taking })
+    const reply = await this.#coordinator.submit({ kind: 'take', ...this.#name, ...taking, perKeyMax })
     // The prefetcher's position no longer matches the state machine, so it must be reopened.
     if (reply.kind !== 'taken' || (next !== null && reply.nextOffset !== next.nextOffset)) this.close()
     if (reply.kind !== 'taken') return reply.kind === 'moved' ? null : (reply as QueueServiceRefusal)

@@ -137,7 +137,7 @@ export class QueueRecordPrefetcher {
     queue: QueueState,
     { tags, order, deadLetterExpired }: QueueSettings,
     recordsMax: number,
-    skipped?: SkippedRecords,
+    perKeyMax: number, skipped?: SkippedRecords,
   ): void {
     this.#isOrdered = order === 'key'
     this.#takesExpired = deadLetterExpired
@@ -145,7 +145,7 @@ export class QueueRecordPrefetcher {
     this.#ready.clear()
     for (const { partition, unacknowledgedCounts } of queue.partitions.values()) {
       if (unacknowledgedCounts.ready > 0)
-        this.#ready.set(partition, queue.readyIn(queue.partition(partition), recordsMax, skipped?.has))
+        this.#ready.set(partition, queue.readyIn(queue.partition(partition), recordsMax, skipped?.has, perKeyMax))
     }
     this.full.clear()
     for (const position of this.#session.positions) {
@@ -204,7 +204,9 @@ export class QueueRecordPrefetcher {
     let count = 0
     for (const { reader, offset } of this.#session.positions) {
       if (this.full.has(reader.partition)) continue
-      count += Math.max(0, reader.visibleEnd - Math.max(offset, reader.startOffset))
+      // A purge moves the stored position past that of this prefetcher.
+      const stored = queue.partitions.get(reader.partition)?.nextOffset ?? 0
+      count += Math.max(0, reader.visibleEnd - Math.max(offset, stored, reader.startOffset))
       for (const key of queue.partitions.get(reader.partition)?.deferred ?? []) count += key.count
     }
     return count

@@ -366,6 +366,27 @@ export class QueueService implements CoordinatorServiceLifecycle {
     }
   }
 
+  /**
+   * Drops all records of a queue, including leased and dead ones, after waiting for dead records to be copied to the
+   * dead-letter topic. The records stay in the topic. Once a purge has started, it ends even if this call fails.
+   */
+  async purge(address: QualifiedQueueName): Promise<DescribedQueue | QueueServiceRefusal> {
+    const { featureLevel } = this.#routes.image
+    if (featureLevel < V0_3_FEATURE_LEVEL) return queueUpgradeRefusal(featureLevel, V0_3_FEATURE_LEVEL)
+    const ends = await this.#offsetsAt(address, { kind: 'latest' })
+    if ('kind' in ends) return ends
+    const deadlineMs = this.#timers.nowMs() + DEAD_LETTER_WAIT_MS
+    let reply: ReplyOf<'purged' | 'moved'> | QueueServiceRefusal
+    do reply = await this.#request(address, (name) => ({ kind: 'purge', ...name, ends }), 'purged', 'moved')
+    while (reply.kind === 'moved' || (reply.kind === 'uncopied' && (await this.#waitForCopies(deadlineMs))))
+    if (reply.kind !== 'purged') return reply
+    while (reply.kind === 'purged' && reply.isMore)
+      reply = await this.#request(address, (name) => ({ kind: 'continue-purge', ...name }), 'purged')
+    const described = reply.kind === 'purged' ? await this.describe(address) : reply
+    // Other errors would tell the caller that nothing was changed.
+    return 'kind' in described ? { kind: 'unknown-outcome' } : described
+  }
+
   // --- records -------------------------------------------------------------------------------------------------------
 
   /** Leases records to a receiver. Resolves when the leases are committed or the wait times out. */
@@ -400,6 +421,9 @@ export class QueueService implements CoordinatorServiceLifecycle {
    */
   async settle(request: QueueSettleRequest): Promise<{ readonly lost: readonly number[] } | QueueServiceRefusal> {
     const { receipts, settlement } = request
+    const { featureLevel } = this.#routes.image
+    if (settlement.kind === 'set-visibility' && featureLevel < V0_3_FEATURE_LEVEL)
+      return queueUpgradeRefusal(featureLevel, V0_3_FEATURE_LEVEL)
     const lost: number[] = []
     // Submit even an empty list, so that the request fails if the queue does not exist.
     let at = 0

@@ -76,6 +76,11 @@ export interface PutQueueResult {
 export interface QueueReceiveRequest {
   readonly recordsMax: number
   readonly bytesMax: number
+  /**
+   * Maximum number of consecutive records of one key that a key-ordered queue delivers, under one lease. The key stays
+   * blocked while any of them is leased. Defaults to 1.
+   */
+  readonly perKeyMax?: number
   /** Lease duration. Defaults to the queue's setting. */
   readonly leaseMs?: number
   /** Acknowledges records as they are delivered, for at-most-once delivery. */

@@ -74,6 +74,12 @@ test(
   TIMEOUT_MS,
 )
 
+test(
+  'batches of one key stay ordered and purged records stay gone while brokers fail',
+  () => expect(runClusterSim(1, { queueBatches: true }).failure).toBeNull(),
+  TIMEOUT_MS,
+)
+
 test.each([
   ['ignore-pause', 'L1'],
   ['ignore-in-flight-limit', 'L2'],

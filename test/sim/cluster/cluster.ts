@@ -16,6 +16,7 @@ import { SimPeerNetwork } from './links.ts'
 import { createGroupClients } from './group-clients.ts'
 import { ClusterNemesis } from './nemesis.ts'
 import { QueueExpiryClients } from './expiry-clients.ts'
+import { QueueBatchClients } from './queue-batch-clients.ts'
 import { QueueControlClients } from './queue-control-clients.ts'
 import { PushClients } from './push-clients.ts'
 import { QueueClients } from './queue-clients.ts'
@@ -84,6 +85,7 @@ export class ClusterSimulation {
   readonly #options: ClusterSimOptions
   readonly #clients: SimBrokerClient[]
   readonly #queue: QueueClients | null
+  readonly #queueBatches: QueueBatchClients | null
   readonly #queueControls: QueueControlClients | null
   readonly #expirers: QueueExpiryClients | null
   readonly #push: PushClients | null
@@ -116,6 +118,10 @@ export class ClusterSimulation {
       ? new QueueControlClients(new SimRandom(swarm.seed, 'limited workers'), () => this.world.now)
       : null
     this.#clients.push(...(this.#queueControls?.clients ?? []))
+    this.#queueBatches = swarm.hasQueueBatches
+      ? new QueueBatchClients(new SimRandom(swarm.seed, 'batch workers'), () => this.world.now)
+      : null
+    this.#clients.push(...(this.#queueBatches?.clients ?? []))
     this.#expirers = swarm.hasExpired ? new QueueExpiryClients(new SimRandom(swarm.seed, 'expirers')) : null
     this.#clients.push(...(this.#expirers?.clients ?? []))
     this.#push = swarm.hasPush
@@ -214,7 +220,7 @@ export class ClusterSimulation {
     rest.check()
     if (this.#transactions !== null) this.#checkTransactions(this.#transactions, rest)
     if (this.#schedules !== null) this.#checkSchedules(this.#schedules)
-    for (const queue of [this.#queue, this.#expirers, this.#queueControls, this.#push])
+    for (const queue of [this.#queue, this.#expirers, this.#queueControls, this.#queueBatches, this.#push])
       if (queue !== null) this.#workOff(queue)
     for (const { life } of brokers) {
       if (life === null) continue

@@ -48,6 +48,7 @@ export interface ClusterSwarmConfig {
   readonly hasExpired: boolean
   readonly hasPush: boolean
   readonly hasQueueControls: boolean
+  readonly hasQueueBatches: boolean
   readonly hasTransactions: boolean
   readonly hasSchedules: boolean
   readonly hasKeys: boolean
@@ -66,6 +67,7 @@ export interface RequiredWorkloads {
   readonly schedules?: boolean
   readonly queues?: boolean
   readonly queueControls?: boolean
+  readonly queueBatches?: boolean
   readonly push?: boolean
   readonly keys?: boolean
   /** Whether a lasting network cut precedes the other faults. It needs at least three brokers. */
@@ -117,6 +119,7 @@ export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkload
     isQueueOrdered: new SimRandom(seed, 'queue order').chance(0.5),
     hasExpired: new SimRandom(seed, 'expired').chance(needs.queues === true ? 0.5 : 0.1),
     hasQueueControls: needs.queueControls === true || new SimRandom(seed, 'queue controls').chance(0.15),
+    hasQueueBatches: needs.queueBatches === true,
     hasPush: needs.push === true || new SimRandom(seed, 'push').chance(0.2),
     hasTransactions: needs.transactions === true || new SimRandom(seed, 'transactions').chance(0.4),
     hasSchedules: needs.schedules === true || new SimRandom(seed, 'schedules').chance(0.3),

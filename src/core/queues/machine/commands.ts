@@ -65,6 +65,8 @@ export interface LeaseRecordsCommand extends QueueId {
    * records become ready for other receivers.
    */
   readonly recordsMax: number
+  /** Maximum number of consecutive records of one key to lease if the queue preserves key order. Defaults to 1. */
+  readonly perKeyMax?: number
   /** The offsets of records that the queue has read before and that are ready for redelivery. */
   readonly redeliveries: readonly number[]
   /**
@@ -129,6 +131,11 @@ export type QueueSettlement =
   | { readonly kind: 'release' }
   /** Restarts the lease with a duration of `leaseMs`, or with its current duration if that is null. */
   | { readonly kind: 'extend'; readonly leaseMs: number | null }
+  /**
+   * Hides the record for `leaseMs` without counting an attempt, even if its lease has expired, unless it was redelivered
+   * or is dead. 0 makes the lease expire now, after which the receipt can still acknowledge the record.
+   */
+  | { readonly kind: 'set-visibility'; readonly leaseMs: number }
 
 export interface SettleReceiptsCommand extends QueueId {
   readonly kind: 'settle'
@@ -168,7 +175,15 @@ export interface DeadLetterCopiedCommand extends QueueId {
   readonly wereCopied: boolean
 }
 
+/** Drops all records that the queue tracks, and skips its unread records. */
+export interface PurgeQueueCommand extends QueueId {
+  readonly kind: 'purge'
+  /** The end offset of each partition. */
+  readonly ends: ReadonlyMap<number, number>
+}
+
 export type QueueCommand =
+  | PurgeQueueCommand
   | DeadLetterCopiedCommand
   | PutQueueCommand
   | RotatePushSecretCommand
@@ -177,7 +192,7 @@ export type QueueCommand =
   | ResumeKeyCommand
   | SettleReceiptsCommand
   | SettleDeadRecordsCommand
-  | (QueueId & { readonly kind: 'delete-queue' | 'describe' })
+  | (QueueId & { readonly kind: 'delete-queue' | 'describe' | 'continue-purge' })
   /** Expires the leases and backoffs that belong to this timer. */
   | (QueueId & { readonly kind: 'time-up'; readonly timer: string })
   /** Removes the queue state of deleted topics and removed partitions. */
@@ -273,6 +288,8 @@ export type QueueReply =
   | { readonly kind: 'deleted' }
   /** Only part of the queue's state was deleted, so the command must be submitted again. */
   | { readonly kind: 'deleting' }
+  /** If `isMore` is set, the purge is unfinished, and `continue-purge` performs its next step. */
+  | { readonly kind: 'purged'; readonly isMore: boolean }
   | { readonly kind: 'described'; readonly view: QueueView }
   | { readonly kind: 'listed'; readonly views: readonly QueueView[] }
   /** If `isMore` is set, the command must be resubmitted. */

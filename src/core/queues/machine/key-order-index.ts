@@ -1,6 +1,6 @@
 // Enforces key order in a queue. For each key, it tracks the records that were read but are neither acknowledged nor
 // dead, and how many of them are leased. Records are ordered by offset within a partition. After partitions are added,
-// a key can have records in two partitions. Even then, only one of its records is leased at a time.
+// a key can have records in two partitions. Even then, only one lease holds records of the key at a time.
 
 import type { UnacknowledgedOffsetRange } from './records.ts'
 
@@ -42,11 +42,11 @@ export class KeyOrderIndex {
 
   /**
    * Returns true if a tracked record may be delivered. It must be the earliest tracked record with its key in the
-   * partition, and no record with that key may be leased.
+   * partition, apart from `rank` records that go into the same lease, and no record with that key may be leased.
    */
-  isNext(keyHash: number, partition: number, offset: number): boolean {
+  isNext(keyHash: number, partition: number, offset: number, rank: number): boolean {
     const line = this.#lines.get(keyHash)
-    return line === undefined || (line.leasedCount === 0 && line.offsets.get(partition)?.[0] === offset)
+    return line === undefined || (line.leasedCount === 0 && line.offsets.get(partition)?.[rank] === offset)
   }
 
   /** Returns the number of tracked records of a key in a partition. */

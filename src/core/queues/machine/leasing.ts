@@ -21,7 +21,7 @@ const MOVED: QueueDecision = { records: [], reply: { kind: 'moved' } }
 export function decideLeaseRecords(queue: QueueState, take: LeaseRecordsCommand, mayDefer: boolean): QueueDecision {
   const known = queue.partitions.get(take.partition)
   const from = known?.nextOffset ?? 0
-  if (take.next !== null && take.next.from !== from) return MOVED
+  if ((take.next !== null && take.next.from !== from) || queue.record!.isPurging === true) return MOVED
   const recordsMax = Math.min(take.recordsMax, queue.leasableCount)
   if (recordsMax === 0 && take.recordsMax > 0) return MOVED
   const taking = new LeaseBuilder(queue, { ...take, recordsMax }, mayDefer)
@@ -106,6 +106,8 @@ class LeaseBuilder {
    * wait.
    */
   readonly #keys = new Map<number, number>()
+  /** The number of records that this decision delivers, by key hash. */
+  readonly #deliveredKeys = new Map<number, number>()
   readonly #expired: ReadonlySet<number> | null
   /**
    * Number of additional expired records that the partition may keep as dead records. There is no limit if the queue
@@ -125,7 +127,7 @@ class LeaseBuilder {
   }
 
   leaseRedeliveries(): void {
-    const { partition, redeliveries, gone, recordsMax, logStartOffset } = this.#take
+    const { partition, redeliveries, gone, recordsMax, perKeyMax = 1, logStartOffset } = this.#take
     for (const offset of gone) {
       if (this.draft.isFull) return
       const unacknowledged = this.draft.get(partition, offset)
@@ -144,9 +146,10 @@ class LeaseBuilder {
         this.#expire(offset, unacknowledged)
         continue
       }
+      const rank = keyHash === undefined ? 0 : (this.#deliveredKeys.get(keyHash) ?? 0)
       const isNext =
         keyHash === undefined ||
-        (!this.#keys.has(keyHash) && this.#queue.keyOrder?.isNext(keyHash, partition, offset) !== false)
+        (rank < perKeyMax && this.#queue.keyOrder?.isNext(keyHash, partition, offset, rank) !== false)
       if (isNext) this.#leaseRecord(offset, unacknowledged, keyHash)
     }
   }
@@ -169,11 +172,17 @@ class LeaseBuilder {
       const isBlocked =
         !(NARU_INJECT_BUGS && isBugInjected('ignore-key-order')) &&
         keyHash !== undefined &&
-        (this.#keys.has(keyHash) || this.#queue.keyOrder?.isBusy(keyHash, partition) === true)
+        (!this.#mayJoinLease(keyHash) || this.#queue.keyOrder?.isBusy(keyHash, partition) === true)
       if (isBlocked || this.taken.length >= recordsMax) this.#markReady(offset, keyHash)
       else this.#leaseRecord(offset, null, keyHash)
     }
     return nextOffset
+  }
+
+  /** Whether an unread record may be leased, given the records with its key that this decision has processed. */
+  #mayJoinLease(keyHash: number): boolean {
+    const count = this.#keys.get(keyHash) ?? 0
+    return count === 0 || (count === this.#deliveredKeys.get(keyHash) && count < (this.#take.perKeyMax ?? 1))
   }
 
   /**
@@ -216,6 +225,7 @@ class LeaseBuilder {
     const { partition, isDone } = this.#take
     const attempt = (before?.attempts ?? 0) + 1
     this.taken.push({ offset, attempt })
+    if (keyHash !== undefined) this.#deliveredKeys.set(keyHash, (this.#deliveredKeys.get(keyHash) ?? 0) + 1)
     const isSkipped = NARU_INJECT_BUGS && isBugInjected('pass-leased') && offset % 4 === 0
     if (isDone || isSkipped) return this.draft.set(partition, offset, null)
     let leased = this.#leased.get(before)

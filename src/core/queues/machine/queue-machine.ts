@@ -12,6 +12,7 @@ import {
   decideSetPaused,
   queuePartitionTombstones,
 } from './lifecycle.ts'
+import { continuePurgeTimer, decideContinuePurge, decidePurge } from './purging.ts'
 import { QueueState } from './queue.ts'
 import { queuePositionRecord, type QueueRecord } from './records.ts'
 import { hasReadLostRecords, needsRewind, rewindPartition } from './rewinding.ts'
@@ -163,6 +164,15 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         return this.#withTotals(queue, decideLeaseRecords(queue, command, supportsControls()), now)
       case 'resume-key':
         return this.#withTotals(queue, decideResumeKey(queue, command), now)
+      case 'purge':
+        // A later rewind would move the position back, and deliver the purged records that reuse lost offsets.
+        for (const partition of queue.partitions.keys()) {
+          const losses = this.#options.topics.losses(command.topicId, partition)
+          if (hasReadLostRecords(queue, partition, losses)) return this.#decideRewind(queue, partition, now)!
+        }
+        return decidePurge(queue, command)
+      case 'continue-purge':
+        return decideContinuePurge(queue)
       case 'set-paused':
         return decideSetPaused(queue, command)
       case 'settle':
@@ -216,7 +226,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         queue.record = record
         this.#died.set(queueKey(record), queue.name)
         this.#woken.add(queueKey(record))
-        return NO_TIMERS
+        return record.isPurging === true ? [continuePurgeTimer(queue)] : NO_TIMERS
       case 'totals':
         queue.totals = record.totals
         return NO_TIMERS

@@ -46,9 +46,10 @@ export class QueueState {
     return this.record === null && this.totals === null && this.partitions.size === 0
   }
 
-  /** Number of additional records that may be leased, given the settings `paused` and `inFlightMax`. */
+  /** Number of additional records that may be leased, given `paused`, `inFlightMax` and any unfinished purge. */
   get leasableCount(): number {
     const { paused, inFlightMax } = this.record!.settings
+    if (this.record!.isPurging === true) return 0
     if (paused && !(NARU_INJECT_BUGS && isBugInjected('ignore-pause'))) return 0
     if (inFlightMax === null || (NARU_INJECT_BUGS && isBugInjected('ignore-in-flight-limit'))) return Infinity
     let leased = 0
@@ -130,18 +131,21 @@ export class QueueState {
     return { timer: this.timerName(timer), afterMs: 0, command: { kind: 'time-up', ...this.name, timer } }
   }
 
-  /** Returns the lowest offsets that are ready for redelivery and neither blocked by key order nor skipped. */
-  readyIn(
-    partition: QueuePartition,
-    limit: number,
-    isSkipped?: (partition: number, offset: number) => boolean,
-  ): number[] {
+  /**
+   * Returns the lowest offsets that are ready for redelivery and neither blocked by key order nor skipped. They include up
+   * to `perKeyMax` consecutive records of each key.
+   */
+  readyIn(partition: QueuePartition, limit: number, isSkipped?: (partition: number, offset: number) => boolean, perKeyMax = 1): number[] {
     const lines = this.keyOrder
     if (lines === null && isSkipped === undefined) return partition.offsetsIn('ready', limit)
-    const isNext = (offset: number, { keyHash }: UnacknowledgedRecord): boolean =>
-      (keyHash === undefined || lines?.isNext(keyHash, partition.partition, offset) !== false) &&
-      isSkipped?.(partition.partition, offset) !== true
-    return partition.offsetsIn('ready', limit, isNext)
+    const selected = new Map<number, number>()
+    return partition.offsetsIn('ready', limit, (offset, { keyHash }) => {
+      const rank = keyHash === undefined ? 0 : (selected.get(keyHash) ?? 0)
+      const isBlocked = keyHash !== undefined && (rank >= perKeyMax || lines?.isNext(keyHash, partition.partition, offset, rank) === false)
+      if (isBlocked || isSkipped?.(partition.partition, offset) === true) return false
+      if (keyHash !== undefined) selected.set(keyHash, rank + 1)
+      return true
+    })
   }
 
   /** Whether any record that was already read is ready for delivery. */

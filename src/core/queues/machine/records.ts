@@ -73,6 +73,7 @@ const PUSH_CREDENTIALS_SCHEMA = {
 const QUEUE_SCHEMA = {
   settings: strictObject({ ...storedSettingsSchema(QUEUE_SETTINGS), push: optional(strictObject(PUSH_SCHEMA)) }),
   createdAt: isCount,
+  isPurging: optional(oneOf(true)),
   pushCredentials: optional(strictObject(PUSH_CREDENTIALS_SCHEMA)),
 }
 
@@ -80,6 +81,8 @@ export interface QueueSettingsRecord extends QueueId {
   readonly kind: 'queue'
   readonly settings: QueueSettings
   readonly createdAt: number
+  /** Present while a purge has not removed all tracked records. Stored from feature level 7. */
+  readonly isPurging?: true
   /**
    * Present if and only if `settings.push` is not null. A record that contains credentials is never returned by a fetch
    * (see fetch/push-credentials.ts).
@@ -167,7 +170,7 @@ export const queueRecordCodec = {
     const [partition, block] = numbers.map(Number)
     if (kind === 'queue' && numbers.length === 0) {
       if (value === null) return { kind: 'queue-removed', topicId, queue }
-      const { settings, createdAt, pushCredentials } = parseStoredJson(kind, value, QUEUE_SCHEMA)
+      const { settings, createdAt, isPurging, pushCredentials } = parseStoredJson(kind, value, QUEUE_SCHEMA)
       const { push: stored } = settings
       const push = stored && {
         url: stored.url,
@@ -179,7 +182,7 @@ export const queueRecordCodec = {
       const complete = { ...withDefaults(QUEUE_SETTINGS, settings), push: push ?? null }
       if ((complete.push === null) !== (pushCredentials === undefined))
         throw new UnreadableRecordError('the push settings and their credentials are not stored together')
-      return { kind, topicId, queue, settings: complete, createdAt, ...(pushCredentials && { pushCredentials }) }
+      return { kind, topicId, queue, settings: complete, createdAt, ...(isPurging && { isPurging }), ...(pushCredentials && { pushCredentials }) }
     }
     if (kind === 'totals' && numbers.length === 0) {
       if (value === null) return { kind: 'totals-removed', topicId, queue }
@@ -227,8 +230,8 @@ function valueOf(record: QueueRecord): Uint8Array | null {
     case 'totals':
       return encoder.encode(JSON.stringify(record.totals))
     case 'queue': {
-      const { settings, createdAt, pushCredentials } = record
-      return encoder.encode(JSON.stringify({ settings: storedQueueSettings(settings), createdAt, pushCredentials }))
+      const { settings, createdAt, isPurging, pushCredentials } = record
+      return encoder.encode(JSON.stringify({ settings: storedQueueSettings(settings), createdAt, isPurging, pushCredentials }))
     }
     case 'place': {
       const { nextOffset, deferred, lossEpoch } = record

@@ -12,7 +12,7 @@ import type {
   QueueSettlement,
 } from './commands.ts'
 import type { QueueDecision } from './decision.ts'
-import { isUnexplainedFailure, LEASE_EXPIRED_REASON, truncateReason } from './failure-reasons.ts'
+import { isUnexplainedFailure, LEASE_ENDED_REASON, LEASE_EXPIRED_REASON, truncateReason } from './failure-reasons.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
 import { isLeaseForPartition } from './lease-name.ts'
 import { isAwaitingDeadLetterCopy, deadLetterGroupLeaseId, type QueueState } from './queue.ts'
@@ -34,13 +34,22 @@ export function decideSettleReceipts(
   const { settings } = queue.record!
   const draft = new UnacknowledgedRecordChangeSet(queue)
   const lost: number[] = []
+  let leasableCount = settlement.kind === 'set-visibility' ? queue.leasableCount : 0
   let settled = 0
   let count = 0
   for (; count < receipts.length && !draft.isFull; count++) {
     const { partition, offset, lease } = receipts[count]
     const unacknowledged = draft.get(partition, offset)
     const isTaken = NARU_INJECT_BUGS && isBugInjected('ack-lapsed-lease') && settlement.kind === 'ack'
-    const isLateAck = settlement.kind === 'ack' && unacknowledged?.lease === lease && unacknowledged.state !== 'dead'
+    const isHeld = unacknowledged?.lease === lease && unacknowledged.state !== 'dead'
+    if (isHeld && settlement.kind === 'set-visibility' && unacknowledged.state !== 'leased') {
+      if (settlement.leaseMs === 0) continue
+      // In a key-ordered queue, another record of the key may have been leased since this lease expired.
+      if (settings.order === 'key' || leasableCount-- <= 0) lost.push(count)
+      else draft.set(partition, offset, leasedAgain(unacknowledged, timer, settlement.leaseMs))
+      continue
+    }
+    const isLateAck = isHeld && settlement.kind === 'ack'
     if (isLateAck || (unacknowledged?.state === 'leased' && (unacknowledged.lease === lease || isTaken))) {
       settled++
       draft.set(partition, offset, applySettlement(unacknowledged, settlement, settings, timer, context))
@@ -49,7 +58,8 @@ export function decideSettleReceipts(
     }
   }
   const { kind } = settlement
-  const counts = { completed: kind === 'ack' ? settled : 0, failed: kind === 'nack' ? settled : 0 }
+  const isFailure = kind === 'nack' || (kind === 'set-visibility' && settlement.leaseMs === 0)
+  const counts = { completed: kind === 'ack' ? settled : 0, failed: isFailure ? settled : 0 }
   return { records: draft.records(), reply: { kind: 'settled', count, lost }, isLazy: kind === 'extend', counts }
 }
 
@@ -79,6 +89,11 @@ function applySettlement(
         ? markDeadInGroup(unacknowledged, reason, timer)
         : failDelivery(unacknowledged, settings, { ...context, delayMs, reason, timer, death: timer })
     }
+    case 'set-visibility': {
+      if (settlement.leaseMs > 0) return leasedAgain(unacknowledged, timer, settlement.leaseMs)
+      const failure = { ...context, delayMs: null, reason: LEASE_ENDED_REASON, timer, death: timer }
+      return keepLeaseName(failDelivery(unacknowledged, settings, failure), unacknowledged)
+    }
     case 'release':
       return ready(unacknowledged, unacknowledged.attempts - 1, unacknowledged.reason)
     case 'extend':
@@ -86,6 +101,16 @@ function applySettlement(
       // The records may have leases of different durations, and each duration needs its own timer.
       return { ...unacknowledged, timer: `${timer}-${unacknowledged.timerMs}` }
   }
+}
+
+function leasedAgain(before: UnacknowledgedRecord, timer: string, timerMs: number): UnacknowledgedRecord {
+  const { dueAt: _, ...unacknowledged } = before
+  return { ...unacknowledged, state: 'leased', timer, timerMs }
+}
+
+/** Keeps the name of an expired lease, so that its receipt is still recognized. */
+function keepLeaseName(next: UnacknowledgedRecord, { lease }: UnacknowledgedRecord): UnacknowledgedRecord {
+  return next.state === 'dead' ? next : { ...next, lease }
 }
 
 interface Failure extends FailureContext {
@@ -168,8 +193,7 @@ export function decideQueueTimerExpiry(queue: QueueState, timer: string, context
       if (run.timer !== timer) continue
       if (run.state === 'leased') counts.failed += run.count
       const next = run.state === 'leased' ? failDelivery(run, settings, failure) : ready(run, run.attempts, run.reason)
-      // Keep the name of an expired lease, so that a late acknowledgement is recognized.
-      const unacknowledged = next.state === 'dead' ? next : { ...next, lease: run.lease }
+      const unacknowledged = keepLeaseName(next, run)
       for (let i = 0; i < run.count; i++) draft.set(partition, run.offset + i, unacknowledged)
     }
   }

@@ -2,7 +2,7 @@
 // immediately, and timers fire when the test advances the time.
 
 import { expect } from 'bun:test'
-import { limits, type TopicId } from '../../../../src/core/base/index.ts'
+import { limits, type PartitionLoss, type TopicId } from '../../../../src/core/base/index.ts'
 import type { StoredRecord, TimerChange } from '../../../../src/core/machine/index.ts'
 import {
   buildLeaseId,
@@ -30,6 +30,7 @@ export class QueueMachineRig {
   readonly log: StoredRecord[] = []
   readonly deleted = new Set<TopicId>()
   readonly removed = new Set<number>()
+  losses: PartitionLoss[] = []
   machine = this.#create()
   nowMs = 0
   supportsFailureDetails = true
@@ -169,7 +170,7 @@ export class QueueMachineRig {
     const machine: QueueMachine = new QueueMachine({
       topics: {
         isDeleted: (topicId) => this.deleted.has(topicId),
-        losses: () => [],
+        losses: () => this.losses,
         partitionsWithLosses: () => [],
         isRemoved: (_, partition) => this.removed.has(partition),
       },
