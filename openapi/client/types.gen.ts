@@ -1744,6 +1744,17 @@ export type QueueExtend = {
     leaseMs?: number;
 };
 
+export type QueueVisibility = {
+    /**
+     * Receipts of the records, as returned when they were received.
+     */
+    receipts: Array<string>;
+    /**
+     * How long the records stay hidden from receivers, in milliseconds from now. 0 ends their leases.
+     */
+    leaseMs: number;
+};
+
 export type QueueRedrive = {
     /**
      * Requeue only the dead records at or after this position in the topic, for example `@-1h` (one hour ago).
@@ -7195,6 +7206,72 @@ export type ResumeQueueResponses = {
 
 export type ResumeQueueResponse = ResumeQueueResponses[keyof ResumeQueueResponses];
 
+export type PurgeQueueData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/queues/{queue}/purge';
+};
+
+export type PurgeQueueErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `copies-pending`: Dead-letter copies are pending. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type PurgeQueueError = PurgeQueueErrors[keyof PurgeQueueErrors];
+
+export type PurgeQueueResponses = {
+    /**
+     * The purged queue.
+     */
+    200: Queue;
+};
+
+export type PurgeQueueResponse = PurgeQueueResponses[keyof PurgeQueueResponses];
+
 export type AckRecordsData = {
     body: QueueAck;
     path: {
@@ -7596,6 +7673,88 @@ export type ExtendLeasesResponses = {
 };
 
 export type ExtendLeasesResponse = ExtendLeasesResponses[keyof ExtendLeasesResponses];
+
+export type SetVisibilityData = {
+    body: QueueVisibility;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/queues/{queue}/visibility';
+};
+
+export type SetVisibilityErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `lease-lost`: Lease is no longer valid.
+     */
+    409: Problem;
+    /**
+     * `body-too-large`: Request body too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type SetVisibilityError = SetVisibilityErrors[keyof SetVisibilityErrors];
+
+export type SetVisibilityResponses = {
+    /**
+     * The number of records affected.
+     */
+    200: Settled;
+};
+
+export type SetVisibilityResponse = SetVisibilityResponses[keyof SetVisibilityResponses];
 
 export type RedriveData = {
     body?: QueueRedrive;
@@ -14024,6 +14183,10 @@ export type ReceiveData = {
          * Maximum number of records to receive.
          */
         limit?: number;
+        /**
+         * Maximum number of consecutive records of one key to receive from a queue with `order: key`. The key is blocked while any of them is leased.
+         */
+        perKey?: number;
         /**
          * How long the records stay leased to this receiver, at least 1s. Defaults to the `leaseMs` setting of the queue.
          */

@@ -159,6 +159,13 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     resumeQueue:
       'Resumes the delivery of records from a paused queue. A push queue also stops waiting for `Retry-After` ' +
       'and for its next probe. The request is idempotent.',
+    purgeQueue:
+      'Drops the backlog of a queue and all its leased, waiting and dead records. The records stay in the topic, ' +
+      'and delayed records are not cancelled. The request first waits for pending copies to the dead-letter topic.',
+    setVisibility:
+      'Hides records for `leaseMs` from now without counting an attempt. It also renews an expired lease, unless ' +
+      'the record was redelivered or is dead, or the queue is ordered by key, paused or at its in-flight limit. A ' +
+      '`leaseMs` of 0 ends the lease as a failed attempt, and the receipt can still acknowledge the record.',
     discardRecords:
       'Removes the given dead records from the queue, so that they can no longer be requeued. Copies that were ' +
       'written to a dead-letter topic stay in that topic.',

@@ -157,6 +157,19 @@ export function clientMessageDocs(): MessageDocsByName {
         reason: 'SMTP server timed out',
       },
     },
+    visibility: {
+      summary: 'Set when queue records become visible again',
+      description:
+        'Hides the records for `leaseMs` from now, even if their leases have expired, or ends their leases if it is 0. ' +
+        'The records no longer use credit, and stay hidden if the connection ends. The broker responds with `ok`.',
+      example: {
+        op: 'visibility',
+        id: '13',
+        sub: 'jobs',
+        receipts: ['0.0.2xcav3wpwgov2n4e4axadg.iil4fxuq'],
+        leaseMs: 600000,
+      },
+    },
     extend: {
       summary: 'Extend the leases of queue records',
       description: 'Restarts the leases with a new duration, counted from now. The broker responds with `ok`.',

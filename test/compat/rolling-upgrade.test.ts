@@ -16,6 +16,9 @@ const WITHIN_MS = 90_000
 
 /** Requests that an upgraded broker must reject until the cluster is at their feature level. */
 const GATED_REQUESTS = [
+  { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/purge' },
+  { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/visibility', body: { receipts: [], leaseMs: 0 } },
+  { level: 7, method: 'PUT', path: '/v1/topics/jobs/queues/work', body: { keepDead: false } },
   { level: 6, method: 'POST', path: '/v1/topics/jobs/queues/work/pause' },
   { level: 6, method: 'PUT', path: '/v1/topics/jobs/queues/work', body: { ratePerS: 1 } },
   { level: 7, method: 'PUT', path: '/v1/topics/jobs/webhooks/limited', body: { ratePerS: 1 } },

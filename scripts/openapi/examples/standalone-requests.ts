@@ -116,6 +116,7 @@ export const STANDALONE_REQUESTS: ExampleRequests = {
     body: { graceMs: 3600000 },
   },
   extendLeases: { parameters: QUEUE, body: { receipts: ['$receipt'], leaseMs: 120000 } },
+  setVisibility: { parameters: QUEUE, body: { receipts: ['$receipt'], leaseMs: 600000 } },
   getQueue: { parameters: QUEUE },
   listQueues: { parameters: { topic: 'emails' } },
   listAllQueues: { parameters: { q: 'emails' } },
@@ -135,6 +136,7 @@ export const STANDALONE_REQUESTS: ExampleRequests = {
     body: { records: [{ partition: 0, offset: 3 }] },
   },
   discardDead: { before: [ENQUEUE, RECEIVE, DEAD_LETTER], parameters: QUEUE },
+  purgeQueue: { before: [ENQUEUE], parameters: QUEUE },
   deleteQueue: { parameters: QUEUE },
   listScheduled: {
     before: [

@@ -232,7 +232,9 @@ export class QueueDispatcher {
     const { isDone, leaseMs = defaultLeaseMs, perKeyMax } = receiver.ask
     const parts: LeasedPartitionRecords[] = []
     let refusal: QueueServiceRefusal | null = null
-    for (const result of await Promise.all(all.map((found) => this.#propose(queue, found, leaseMs, isDone, perKeyMax)))) {
+    for (const result of await Promise.all(
+      all.map((found) => this.#propose(queue, found, leaseMs, isDone, perKeyMax)),
+    )) {
       if (result === null) continue
       if ('kind' in result) refusal ??= result
       else parts.push(result)

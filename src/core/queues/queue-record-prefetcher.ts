@@ -137,7 +137,8 @@ export class QueueRecordPrefetcher {
     queue: QueueState,
     { tags, order, deadLetterExpired }: QueueSettings,
     recordsMax: number,
-    perKeyMax: number, skipped?: SkippedRecords,
+    perKeyMax: number,
+    skipped?: SkippedRecords,
   ): void {
     this.#isOrdered = order === 'key'
     this.#takesExpired = deadLetterExpired

@@ -106,6 +106,8 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'POST /v1/topics/{topic}/queues/{queue}/ack': 'read topic + consume group',
   'POST /v1/topics/{topic}/queues/{queue}/nack': 'read topic + consume group',
   'POST /v1/topics/{topic}/queues/{queue}/extend': 'read topic + consume group',
+  'POST /v1/topics/{topic}/queues/{queue}/visibility': 'read topic + consume group',
+  'POST /v1/topics/{topic}/queues/{queue}/purge': 'alter topic',
   'POST /v1/topics/{topic}/queues/{queue}/release': 'read topic + consume group',
   'POST /v1/topics/{topic}/queues/{queue}/rotate-secret': 'read topic + consume group + push topic',
   'POST /v1/topics/{topic}/queues/{queue}/redrive': 'alter topic',

@@ -84,7 +84,10 @@ test('every example succeeds with null in each absent field, and an empty list o
       const parameters = { ...request.parameters, ...(id === 'receive' && { wait: '0s' }) }
       // A receive request would take the record that its example expects.
       if (id === 'receive') await session.send('pauseQueue', STANDALONE_REQUESTS['pauseQueue'])
-      const { response } = await session.send(id, { parameters, body: { [list]: [] } })
+      const { response } = await session.send(id, {
+        parameters,
+        body: { [list]: [], ...(id === 'setVisibility' && { leaseMs: 0 }) },
+      })
       expect([id, response]).toMatchObject([id, 'count' in (response as object) ? { count: 0 } : { records: [] }])
       if (id === 'receive') {
         await session.send(id, { parameters, body: { [list]: null } })

@@ -91,6 +91,38 @@ forEachTarget((target) => {
     expect([headers['naru-dead-queue'], headers['naru-dead-reason']]).toEqual(['q', undefined])
   })
 
+  test('delivers consecutive records of a key together, and blocks the key until none of them is leased', async () => {
+    const queue = await new QueueCaller().put({ order: 'key', backoffMs: [0] })
+    for (const [value, key] of [...'aabaaa'].entries()) await queue.produce(JSON.stringify({ key, value }))
+    const first = await queue.receive('limit=10&perKey=3')
+    expect(first.map(({ value }) => value)).toEqual([0, 1, 2, 3])
+    await queue.say('ack', [first[0].receipt])
+    expect((await queue.say('visibility', [first[1].receipt], { leaseMs: 0 })).json).toEqual({ count: 1 })
+    expect(await queue.receive('limit=10&perKey=3')).toEqual([])
+    await queue.say('release', [first[3].receipt])
+    expect((await queue.receive('limit=10&perKey=3')).map(({ value }) => value)).toEqual([1, 3, 4])
+    expectProblem(await queue.say('visibility', [first[1].receipt], { leaseMs: 0 }), 409, 'lease-lost')
+  })
+
+  test('a purge drops the records of one queue, which then delivers only new records', async () => {
+    const queue = await new QueueCaller().put({}, 2)
+    const other = `/v1/topics/${queue.topic}/queues/other`
+    await sendJson(target(), 'PUT', other, {})
+    for (let i = 0; i < 2; i++) await queue.produce('[{"value":1},{"value":2},{"value":3}]')
+    const [dead, leased] = await queue.receive('limit=2')
+    await queue.say('nack', [dead.receipt], { dead: true })
+    const purged = await sendRequest(target(), 'POST', `${queue.path}/purge`)
+    expect(purged.json).toMatchObject({ backlog: 0, leased: 0, dead: 0, lost: 0, completed: 0 })
+    expect((await queue.say('ack', [leased.receipt])).status).toBe(200)
+    await queue.produce('{"value":"new"}')
+    expect(await queue.receive()).toMatchObject([{ value: 'new' }])
+    expect((await sendGet(target(), other)).json['backlog']).toBe(7)
+    expect((await sendGet(target(), `/v1/topics/${queue.topic}.q.dead/records?wait=10s`)).json['records']).toHaveLength(
+      1,
+    )
+    expectProblem(await sendRequest(target(), 'POST', `${queue.path}2/purge`), 404, 'unknown-queue')
+  })
+
   test('a receive returns at least one record even if maxBytes is 0', async () => {
     const queue = await new QueueCaller().put()
     await queue.produce('[{"value":"a"},{"value":"b"}]')

@@ -211,6 +211,8 @@ async function exerciseQueueMessages(
   const [{ receipt: first }, { receipt: second }] = await next()
   socket.send({ op: 'extend', id: 'e', sub: 'q', receipts: [first], leaseMs: 60_000 })
   await socket.next('ok', ({ id }) => id === 'e')
+  socket.send({ op: 'visibility', id: 'v', sub: 'q', receipts: [], leaseMs: 0 })
+  await socket.next('ok', ({ id }) => id === 'v')
   socket.send({ op: 'nack', id: 'n', sub: 'q', receipts: [first], delayMs: 0, dead: false, reason: 'no' })
   await socket.next('ok', ({ id }) => id === 'n')
   expect(await next()).toMatchObject([{ attempt: 2 }])

@@ -60,6 +60,8 @@ const OTHER_COMMANDS = [
   'naru queue rotate-secret jobs send',
   'naru queue stop-push jobs send',
   'naru queue resume jobs send',
+  'naru queue visibility jobs send 0.0.stale --lease-ms 0',
+  'naru queue purge jobs send --yes',
   'naru queue delete jobs send --yes',
   'naru schedule put report --cron "0 9 1 1 *" --time-zone Asia/Seoul --topic jobs --value 1',
   'naru schedule pause report',

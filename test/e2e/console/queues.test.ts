@@ -258,6 +258,29 @@ test('the Connect commands authenticate with the key in the environment, and the
   await page.getByText('How long records are retained.').waitFor()
 })
 
+test('discards the scheduled records of a topic and purges its queue after the user has typed their names', async () => {
+  const topic = '/v1/topics/stale'
+  await call('PUT', `${topic}/queues/old`)
+  await call('POST', `${topic}/records`, { value: 1 })
+  await call(
+    'POST',
+    `${topic}/records?delay=1h`,
+    Array.from({ length: 501 }, (_, value) => ({ value })),
+  )
+  await open('topics/stale/scheduled')
+  await page.getByText('Showing the first 500 of 501 records.').waitFor()
+  await click('Discard all')
+  await page.getByLabel(/^Type/).fill('stale')
+  await click('Discard records')
+  await page.getByRole('heading', { name: 'No scheduled records' }).waitFor()
+  await open('queues/stale/old/settings')
+  await click('Purge queue…')
+  await page.getByLabel(/^Type/).fill('old')
+  await click('Purge queue')
+  await page.getByRole('dialog').waitFor({ state: 'hidden' })
+  expect(await call<object>('GET', `${topic}/queues/old`)).toMatchObject({ backlog: 0 })
+})
+
 test('signing out discards the key, a read-only key gets no queue controls, and a revoked key returns to the sign-in form', async () => {
   const grants = [{ actions: ['describe', 'read'], topics: ['mail'] }]
   const reader = await call<{ id: string; key: string }>('POST', '/v1/keys', { name: 'reader', grants })

@@ -86,3 +86,22 @@ test('a receiver is notified that a partition has reached its limit of unacknowl
   rig.pass(46_000)
   expect(late.of('delivery').at(-1)).toEqual({ op: 'delivery', sub: 'r', records: [] })
 })
+
+test('a record whose visibility was set frees its credit and stays hidden after the connection is lost', () => {
+  const rig = createRigWithQueue({ backoffMs: [0] })
+  rig.produce('jobs', ['a', 'b'])
+  const [first, second] = [rig.connect(), rig.connect()]
+  first.ask({ op: 'receive', id: 'r', topic: 'jobs', queue: 'q', credit: 1 })
+  rig.settle()
+  first.ask({ op: 'visibility', id: 'v', sub: 'r', receipts: [deliveredTo(first)[0].receipt], leaseMs: 5_000 })
+  rig.pass(100)
+  expect(formatDeliveries(first)).toBe('a#1 b#1')
+  first.hangUp()
+  second.ask({ op: 'receive', id: 'r', topic: 'jobs', queue: 'q', credit: 2 })
+  rig.pass(4_000)
+  expect(formatDeliveries(second)).toBe('b#2')
+  rig.pass(2_000)
+  expect(formatDeliveries(second)).toBe('b#2 a#2')
+  second.hangUp()
+  rig.settle()
+})

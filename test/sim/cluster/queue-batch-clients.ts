@@ -91,7 +91,10 @@ export class QueueBatchClients {
       this.#jobs.set(value, job)
       return job
     })
-    addRecordsToSession(session, jobs.map(({ key, value }) => ({ key, value })))
+    addRecordsToSession(
+      session,
+      jobs.map(({ key, value }) => ({ key, value })),
+    )
     const { refusal } = await session.finish()
     if (refusal === null && !site.isDead) for (const job of jobs) job.storedAt = this.#nowMs()
   }
@@ -145,7 +148,8 @@ export class QueueBatchClients {
 
   async #work(site: SimClientContext): Promise<void> {
     const { broker } = site
-    const isUnreplicated = (): boolean => broker.image.topicNamed(QUEUES_TOPIC)!.partitions.some(({ replicas }) => replicas.length === 1)
+    const isUnreplicated = (): boolean =>
+      broker.image.topicNamed(QUEUES_TOPIC)!.partitions.some(({ replicas }) => replicas.length === 1)
     const askedAt = this.#nowMs()
     let held = (await this.#receive(broker, this.#random.int(1, 8), () => site.isDead)) ?? []
     const wasUnreplicated = held.length > 0 && isUnreplicated()
@@ -187,7 +191,9 @@ export class QueueBatchClients {
     const records = decodeDelivery(delivery)
     const jobs = records.map(({ value }) => this.#jobs.get(value)!)
     for (const [i, job] of jobs.entries()) {
-      const isPurged = this.#purges.some(({ isDone, sentAt, endedAt }) => isDone && job.storedAt < sentAt && endedAt < askedAt)
+      const isPurged = this.#purges.some(
+        ({ isDone, sentAt, endedAt }) => isDone && job.storedAt < sentAt && endedAt < askedAt,
+      )
       assertGuarantee(!isPurged, `B1: ${job.value} was delivered after a purge`)
       const count = jobs.filter(({ key }) => key === job.key).length
       assertGuarantee(count <= request.perKeyMax, `B2: a response has ${count} records with the key ${job.key}`)
@@ -208,7 +214,7 @@ export class QueueBatchClients {
   /** Drains the queue and checks B5. Resolves to false if the broker does not coordinate the queue. */
   async finish(broker: Broker): Promise<boolean> {
     if (!this.#isCreated) return true
-    for (let isEmpty = false; !isEmpty; ) {
+    for (let isEmpty = false; !isEmpty;) {
       const receipts = await this.#receive(broker, 1_000, () => false)
       if (receipts === null) return false
       for (const { value } of receipts) this.#jobs.get(value)!.mayBeFinished = true

@@ -135,13 +135,20 @@ export class QueueState {
    * Returns the lowest offsets that are ready for redelivery and neither blocked by key order nor skipped. They include up
    * to `perKeyMax` consecutive records of each key.
    */
-  readyIn(partition: QueuePartition, limit: number, isSkipped?: (partition: number, offset: number) => boolean, perKeyMax = 1): number[] {
+  readyIn(
+    partition: QueuePartition,
+    limit: number,
+    isSkipped?: (partition: number, offset: number) => boolean,
+    perKeyMax = 1,
+  ): number[] {
     const lines = this.keyOrder
     if (lines === null && isSkipped === undefined) return partition.offsetsIn('ready', limit)
     const selected = new Map<number, number>()
     return partition.offsetsIn('ready', limit, (offset, { keyHash }) => {
       const rank = keyHash === undefined ? 0 : (selected.get(keyHash) ?? 0)
-      const isBlocked = keyHash !== undefined && (rank >= perKeyMax || lines?.isNext(keyHash, partition.partition, offset, rank) === false)
+      const isBlocked =
+        keyHash !== undefined &&
+        (rank >= perKeyMax || lines?.isNext(keyHash, partition.partition, offset, rank) === false)
       if (isBlocked || isSkipped?.(partition.partition, offset) === true) return false
       if (keyHash !== undefined) selected.set(keyHash, rank + 1)
       return true

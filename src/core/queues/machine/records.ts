@@ -182,7 +182,15 @@ export const queueRecordCodec = {
       const complete = { ...withDefaults(QUEUE_SETTINGS, settings), push: push ?? null }
       if ((complete.push === null) !== (pushCredentials === undefined))
         throw new UnreadableRecordError('the push settings and their credentials are not stored together')
-      return { kind, topicId, queue, settings: complete, createdAt, ...(isPurging && { isPurging }), ...(pushCredentials && { pushCredentials }) }
+      return {
+        kind,
+        topicId,
+        queue,
+        settings: complete,
+        createdAt,
+        ...(isPurging && { isPurging }),
+        ...(pushCredentials && { pushCredentials }),
+      }
     }
     if (kind === 'totals' && numbers.length === 0) {
       if (value === null) return { kind: 'totals-removed', topicId, queue }
@@ -231,7 +239,9 @@ function valueOf(record: QueueRecord): Uint8Array | null {
       return encoder.encode(JSON.stringify(record.totals))
     case 'queue': {
       const { settings, createdAt, isPurging, pushCredentials } = record
-      return encoder.encode(JSON.stringify({ settings: storedQueueSettings(settings), createdAt, isPurging, pushCredentials }))
+      return encoder.encode(
+        JSON.stringify({ settings: storedQueueSettings(settings), createdAt, isPurging, pushCredentials }),
+      )
     }
     case 'place': {
       const { nextOffset, deferred, lossEpoch } = record

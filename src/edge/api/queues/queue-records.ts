@@ -32,6 +32,12 @@ import { FETCH_QUERY } from '../records/index.ts'
 
 export const RECEIVE_QUERY = {
   limit: integerParameter('Maximum number of records to receive.', z.int().min(1).max(limits.QUEUE_RECORDS_MAX), 1),
+  perKey: integerParameter(
+    'Maximum number of consecutive records of one key to receive from a queue with `order: key`. The key is ' +
+      'blocked while any of them is leased.',
+    z.int().min(1).max(limits.QUEUE_RECORDS_PER_KEY_MAX),
+    1,
+  ),
   lease: optionalDurationParameter(
     'How long the records stay leased to this receiver, at least 1s. Defaults to the `leaseMs` setting of ' +
       'the queue.',
@@ -62,7 +68,10 @@ const PEEK_PARAMETERS = Object.keys(PEEK_QUERY)
 const encoder = new TextEncoder()
 const RECORDS_JSON_PREFIX = encoder.encode('{"records":[')
 
-interface ReceiveCall extends Pick<QueueReceiveRequest, 'recordsMax' | 'bytesMax' | 'leaseMs' | 'isDone'> {
+interface ReceiveCall extends Pick<
+  QueueReceiveRequest,
+  'recordsMax' | 'perKeyMax' | 'bytesMax' | 'leaseMs' | 'isDone'
+> {
   readonly waitMs: number
   readonly isLines: boolean
   readonly hasBody: boolean
@@ -165,6 +174,8 @@ function readReceiveCall({ request, queryText, headers }: HttpRequestContext): R
   if (query instanceof Problem) return query
   const recordsMax = RECEIVE_QUERY.limit.parse(query, 'limit')
   if (recordsMax instanceof Problem) return recordsMax
+  const perKeyMax = RECEIVE_QUERY.perKey.parse(query, 'perKey')
+  if (perKeyMax instanceof Problem) return perKeyMax
   const bytesMax = RECEIVE_QUERY.maxBytes.parse(query, 'maxBytes')
   if (bytesMax instanceof Problem) return bytesMax
   const waitMs = RECEIVE_QUERY.wait.parse(query, 'wait')
@@ -178,6 +189,7 @@ function readReceiveCall({ request, queryText, headers }: HttpRequestContext): R
   return {
     hasBody,
     recordsMax,
+    perKeyMax,
     bytesMax,
     waitMs,
     ...(leaseMs === undefined ? null : { leaseMs }),

@@ -36,6 +36,7 @@ import {
   QueueSchema,
   type QueueView,
   QueueSettlementResponseSchema,
+  SetVisibilityRequestSchema,
 } from './schemas.ts'
 import { parseReceipts } from './receipt.ts'
 import {
@@ -173,6 +174,18 @@ export const queueOperations: readonly ControlOperation[] = [
     run: (path, call) => setPaused(path, call, false),
   },
   {
+    id: 'purgeQueue',
+    method: 'POST',
+    path: `${QUEUE_PATH}/purge`,
+    leader: 'queue',
+    needs: ALTER_PERMISSIONS,
+    tag: 'queues',
+    summary: 'Purge a queue',
+    responses: { 200: { about: 'The purged queue.', shape: QueueSchema } },
+    problems: [...DEAD_RECORD_PROBLEMS, 'unsupported', 'no-leader'],
+    run: purgeQueue,
+  },
+  {
     id: 'ackRecords',
     method: 'POST',
     path: `${QUEUE_PATH}/ack`,
@@ -246,6 +259,21 @@ export const queueOperations: readonly ControlOperation[] = [
       settle(path, call, ExtendLeaseRequestSchema, ({ leaseMs = null }) => ({ kind: 'extend', leaseMs })),
   },
   {
+    id: 'setVisibility',
+    method: 'POST',
+    path: `${QUEUE_PATH}/visibility`,
+    leader: 'queue',
+    needs: CONSUME_PERMISSIONS,
+    label: 'settle',
+    tag: 'queues',
+    summary: 'Set when records become visible again',
+    body: { shape: SetVisibilityRequestSchema, isOptional: false },
+    responses: settleResponses,
+    problems: [...SETTLE_PROBLEMS, 'unsupported'],
+    run: (path, call) =>
+      settle(path, call, SetVisibilityRequestSchema, ({ leaseMs }) => ({ kind: 'set-visibility', leaseMs })),
+  },
+  {
     id: 'redrive',
     method: 'POST',
     path: `${QUEUE_PATH}/redrive`,
@@ -316,6 +344,12 @@ async function setPaused(
   paused: boolean,
 ): Promise<Response> {
   const described = await broker.queues.setPaused(address, paused)
+  if ('kind' in described) return queueErrorResponse(described, address.topic)
+  return jsonResponse(buildQueueView(broker, caller, address.topic, described))
+}
+
+async function purgeQueue({ broker }: ControlPathDeps, { address, caller }: ControlRequestContext): Promise<Response> {
+  const described = await broker.queues.purge(address)
   if ('kind' in described) return queueErrorResponse(described, address.topic)
   return jsonResponse(buildQueueView(broker, caller, address.topic, described))
 }
@@ -419,7 +453,10 @@ async function deleteQueue({ broker }: ControlPathDeps, { address }: ControlRequ
 }
 
 type SettleRequestSchema =
-  typeof QueueAckRequestSchema | typeof QueueNackRequestSchema | typeof ExtendLeaseRequestSchema
+  | typeof QueueAckRequestSchema
+  | typeof QueueNackRequestSchema
+  | typeof ExtendLeaseRequestSchema
+  | typeof SetVisibilityRequestSchema
 
 async function settle<Schema extends SettleRequestSchema>(
   path: ControlPathDeps,

@@ -84,6 +84,17 @@ export const ExtendLeaseRequestSchema = z
   })
   .openapi('QueueExtend')
 
+export const SetVisibilityRequestSchema = z
+  .strictObject({
+    receipts,
+    leaseMs: z
+      .int()
+      .min(0)
+      .max(limits.QUEUE_LEASE_MS_MAX)
+      .describe('How long the records stay hidden from receivers, in milliseconds from now. 0 ends their leases.'),
+  })
+  .openapi('QueueVisibility')
+
 const recordLocations = z
   .array(z.strictObject({ partition: PartitionNumberSchema, offset: Offset.describe('Offset of the record.') }))
   .max(limits.QUEUE_RECORDS_MAX)
@@ -151,6 +162,7 @@ export function queueSocketMessageSchemas<Id extends z.ZodType<string>>(id: Id) 
     }),
     ack: z.strictObject({ op: z.literal('ack'), ...settling, ...QueueAckRequestSchema.shape }),
     nack: z.strictObject({ op: z.literal('nack'), ...settling, ...QueueNackRequestSchema.shape }),
+    visibility: z.strictObject({ op: z.literal('visibility'), ...settling, ...SetVisibilityRequestSchema.shape }),
     extend: z.strictObject({ op: z.literal('extend'), ...settling, receipts, leaseMs: NewLease }),
   }
 }

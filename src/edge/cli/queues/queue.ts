@@ -1,4 +1,4 @@
-// `naru queue`: creates, lists, describes, pauses and deletes queues, receives records manually, and redrives or
+// `naru queue`: creates, lists, describes, pauses, purges and deletes queues, receives records manually, and redrives or
 // discards dead records.
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
@@ -36,6 +36,7 @@ interface ReceiveOptions extends QueueCommandOptions {
   limit: number
   wait: string
   lease?: string
+  perKey?: number
 }
 
 interface PeekOptions extends QueueCommandOptions {
@@ -85,8 +86,14 @@ export function addQueueCommand(program: Command): void {
     .option('--limit <number>', 'maximum number of records', parseNonNegativeIntegerOption, 1)
     .option('--wait <duration>', 'how long to wait if no record is available', '0s')
     .option('--lease <duration>', 'lease duration (default: the lease duration of the queue)')
-    .action(async (topic: string, queue: string, { limit, wait, lease, ...options }: ReceiveOptions) => {
+    .option(
+      '--per-key <number>',
+      'maximum number of records of one key from a queue that is ordered by key (default: 1)',
+      parseNonNegativeIntegerOption,
+    )
+    .action(async (topic: string, queue: string, { limit, wait, lease, perKey, ...options }: ReceiveOptions) => {
       const query = new URLSearchParams({ limit: String(limit), wait, ...(lease === undefined ? null : { lease }) })
+      if (perKey !== undefined) query.set('perKey', String(perKey))
       const init = { method: 'POST', headers: { accept: 'application/x-ndjson' } }
       const response = await new ApiClient(options).send(`${queuePath(topic, queue)}/receive?${query}`, init)
       const full = response.headers.get('naru-full')
@@ -94,6 +101,22 @@ export function addQueueCommand(program: Command): void {
         warn(`partition ${full} delivers no new records because it has too many unacknowledged records`)
       return printRecords(await response.bytes())
     })
+
+  sub('visibility <topic> <queue> <receipts...>', 'set when received records become visible to other workers again')
+    .requiredOption(
+      '--lease-ms <number>',
+      'how long the records stay hidden; 0 ends their leases',
+      parseNonNegativeIntegerOption,
+    )
+    .action(
+      async (topic: string, queue: string, receipts: string[], options: QueueCommandOptions & { leaseMs: number }) => {
+        const path = `${queuePath(topic, queue)}/visibility`
+        const done = await new ApiClient(options).call<Settled>('POST', path, { receipts, leaseMs: options.leaseMs })
+        return options.json === true
+          ? printJson(done)
+          : print(`set the visibility of ${formatRecordCount(done.count)}\n`)
+      },
+    )
 
   sub('records <topic> <queue>', 'list delivered but unacknowledged records, without leasing them')
     .addOption(
@@ -137,6 +160,14 @@ export function addQueueCommand(program: Command): void {
     })
 
   addPushCommands(sub, queuePath)
+
+  sub('purge <topic> <queue>', 'drop all records of a queue, including leased and dead ones; they remain in the topic')
+    .option(...SKIP_CONFIRMATION_OPTION)
+    .action(async (topic: string, queue: string, options: QueueCommandOptions & { yes?: boolean }) => {
+      await confirmByTypingName(options, queue, () => `Drop all records of queue ${queue} of topic ${topic}?`)
+      const view = await new ApiClient(options).call<QueueView>('POST', `${queuePath(topic, queue)}/purge`)
+      return options.json === true ? printJson(view) : print(`purged ${queue}\n`)
+    })
 
   sub('delete <topic> <queue>', 'delete a queue and its delivery state; the records remain in the topic')
     .option(...SKIP_CONFIRMATION_OPTION)

@@ -109,6 +109,7 @@ const CALLS = {
         ack: {},
         release: {},
         nack: { delayMs: nullable(isCount), isDead: isBoolean, reason: nullable(isString) },
+        'set-visibility': { leaseMs: isCount },
         extend: { leaseMs: nullable(isCount) },
       }),
     }),

@@ -1,6 +1,7 @@
 // The queue operations of a WebSocket receiver, routed to the queue's coordinator.
 
 import type { Broker } from '../../../core/broker/index.ts'
+import { V0_3_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
 import type { NotCoordinatorRefusal } from '../../../core/contracts/index.ts'
 import type {
   QueueDelivery,
@@ -59,6 +60,9 @@ export class QueueCoordinatorClient {
   }
 
   settle(request: QueueSettleRequest): Promise<SettleResult> {
+    // An older coordinator cannot decode this settlement, so let the local service reject it.
+    if (request.settlement.kind === 'set-visibility' && this.#broker.image.featureLevel < V0_3_FEATURE_LEVEL)
+      return this.#broker.queues.settle(request)
     return this.#router.callWithRetries<SettleResult>({ kind: 'settle', request })
   }
 }

@@ -150,13 +150,14 @@ export class PushQueueReceiver implements ActiveSubscription {
     if (receipts.length > 0) void this.#applySettlement(receipts, settlement)
   }
 
-  /** Applies an ack, nack or lease extension. Resolves to null on success, or to the error. */
+  /** Applies an ack, a nack or a change of leases. Resolves to null on success, or to the error. */
   async settle(op: QueueSettleOp): Promise<Problem | null> {
     const receipts = parseReceipts(op.receipts, this.#holder)
     if (receipts instanceof Problem) return receipts
     const done = await this.#applySettlement(receipts, toSettlement(op))
     if ('kind' in done) return queueRefusalToProblem(done, this.#op.topic)
     const lost = done.lost.map((i) => op.receipts[i])
+    // A record whose visibility was set is left to its lease. It uses no credit and survives the end of the connection.
     for (const text of op.op === 'extend' ? lost : op.receipts) this.#unacknowledged.delete(text)
     if (op.op === 'extend') this.#updateLeaseExpiry(op.receipts, this.#broker.nowMs() + op.leaseMs)
     this.resume()
@@ -244,6 +245,8 @@ function toSettlement(op: QueueSettleOp): QueueSettlement {
       return { kind: 'ack' }
     case 'nack':
       return { kind: 'nack', delayMs: op.delayMs ?? null, isDead: op.dead ?? false, reason: op.reason ?? null }
+    case 'visibility':
+      return { kind: 'set-visibility', leaseMs: op.leaseMs }
     case 'extend':
       return { kind: 'extend', leaseMs: op.leaseMs }
   }

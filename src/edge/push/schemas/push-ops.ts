@@ -157,7 +157,13 @@ const CommitOp = z.strictObject({ op: z.literal('commit'), id: Id, sub: Sub, ...
 const ReleaseOp = z.strictObject({ op: z.literal('release'), id: Id, sub: Sub })
 const UnsubscribeOp = z.strictObject({ op: z.literal('unsubscribe'), id: Id, sub: Sub })
 /** The operations that a queue receiver can send. See `queueSocketMessageSchemas`. */
-const { receive: ReceiveOp, ack: AckOp, nack: NackOp, extend: ExtendOp } = queueSocketMessageSchemas(Id)
+const {
+  receive: ReceiveOp,
+  ack: AckOp,
+  nack: NackOp,
+  extend: ExtendOp,
+  visibility: VisibilityOp,
+} = queueSocketMessageSchemas(Id)
 const PingOp = z.strictObject({ op: z.literal('ping'), id: Id })
 
 const subscribeFields = {
@@ -263,6 +269,7 @@ export const clientOpSchemas = {
   ack: AckOp,
   nack: NackOp,
   extend: ExtendOp,
+  visibility: VisibilityOp,
   ping: PingOp,
 }
 
@@ -272,7 +279,7 @@ export type ProduceOp = Omit<z.output<typeof ProduceOpWithoutRecords>, 'records'
 /** An operation that starts receiving from a queue. */
 export type ReceiveOp = z.output<typeof ReceiveOp>
 /** An operation that acknowledges received records, rejects them or extends their lease. */
-export type QueueSettleOp = z.output<typeof AckOp | typeof NackOp | typeof ExtendOp>
+export type QueueSettleOp = z.output<typeof AckOp | typeof NackOp | typeof ExtendOp | typeof VisibilityOp>
 export type ClientOp =
   | ReceiveOp
   | QueueSettleOp
@@ -301,6 +308,7 @@ const opSchemas = {
   ack: AckOp,
   nack: NackOp,
   extend: ExtendOp,
+  visibility: VisibilityOp,
   ping: PingOp,
 }
 

@@ -41,6 +41,7 @@ const authorizers: { readonly [Name in ClientOp['op']]: OpAuthorizer<Name> } = {
   ack: alwaysAllow,
   nack: alwaysAllow,
   extend: alwaysAllow,
+  visibility: alwaysAllow,
   produce: (caller, { topic }) => caller.topicsRefusal('write', [topic]),
 }
 

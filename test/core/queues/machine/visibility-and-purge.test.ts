@@ -69,7 +69,10 @@ describe('purge', () => {
     const { totals } = rig.machine.queue(TEST_QUEUE_NAME)!
     expect(rig.get(purge(250), 'purged').isMore).toBe(false)
     expect(rig.ack([c])).toEqual([])
-    expect(rig.machine.queue(TEST_QUEUE_NAME)!.view).toMatchObject({ totals, places: [{ nextOffset: 300, firstHeld: null }] })
+    expect(rig.machine.queue(TEST_QUEUE_NAME)!.view).toMatchObject({
+      totals,
+      places: [{ nextOffset: 300, firstHeld: null }],
+    })
     expect(rig.timerCount).toBe(0)
     expect(rig.take(1)).toMatchObject([{ offset: 300, attempt: 1 }])
   })

@@ -17,8 +17,10 @@ import { QUEUE_FIELDS, type SettingField } from './setting-fields.ts'
 export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: () => void }) {
   const [edited, setEdited] = useState<SettingField | null>(null)
   const [isDeleting, setDeleting] = useState(false)
+  const [isPurging, setPurging] = useState(false)
   const close = (): void => {
     setEdited(null)
+    setPurging(false)
     onChange()
   }
   return (
@@ -33,12 +35,33 @@ export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: 
       />
       {isAllowedOnTopic('alter', queue.topic) && (
         <p class="after">
+          <button type="button" class="danger quiet" onClick={() => setPurging(true)}>
+            Purge queue…
+          </button>{' '}
           <button type="button" class="danger quiet" onClick={() => setDeleting(true)}>
             Delete queue…
           </button>
         </p>
       )}
       {edited !== null && <EditSettingDialog queue={queue} setting={edited} onClose={close} />}
+      {isPurging && (
+        <ConfirmDialog
+          title={`Purge queue ${queue.queue}`}
+          name={queue.queue}
+          button="Purge queue"
+          curl={buildCurlCommand(`${queuePath(queue)}/purge`, { method: 'POST' })}
+          act={async () => {
+            await sendJson('POST', `${queuePath(queue)}/purge`)
+            close()
+          }}
+          onClose={close}
+        >
+          <p>
+            The queue drops its backlog and all leased, waiting and dead jobs, and never delivers them. The records
+            remain in the topic.
+          </p>
+        </ConfirmDialog>
+      )}
       {isDeleting && (
         <ConfirmDialog
           title={`Delete queue ${queue.queue}`}
