@@ -8,7 +8,7 @@
 import { readSecretFile } from '../host/index.ts'
 import { explainTlsError } from './certificate-error.ts'
 import { CommandError, EXIT_CODES, UsageError } from './output.ts'
-import { loadActiveProfile } from './profile.ts'
+import { type ConnectionProfile, loadActiveProfile } from './profile.ts'
 
 /** The environment variable that provides the default for `--key-file`. */
 export const KEY_FILE_VARIABLE = 'NARU_KEY_FILE'
@@ -71,7 +71,7 @@ export class ApiClient {
   #chosen: BrokerChoice | null = null
 
   constructor(options: ApiClientOptions) {
-    const { server, keyFile = process.env[KEY_FILE_VARIABLE] ?? keyFileFor(server), timeout, http2 = false } = options
+    const { server, keyFile = process.env[KEY_FILE_VARIABLE] ?? profileOf(server)?.keyFile, timeout, http2 = false } = options
     this.#protocol = http2 ? { protocol: 'http2' } : null
     this.#timeoutMs = timeout
     // The profile could not be loaded, so the intended cluster is unknown.
@@ -212,10 +212,9 @@ function chooseBroker(bases: readonly string[], given: AbortSignal | null): Prom
   })
 }
 
-/** Returns the selected profile's key file, but only if `server` is that profile's broker. */
-function keyFileFor(server: string): string | undefined {
-  if (profile instanceof CommandError || server !== profile?.server) return undefined
-  return profile.keyFile ?? undefined
+/** Returns the selected profile, but only if `server` is that profile's broker. */
+export function profileOf(server: string | undefined): ConnectionProfile | null {
+  return profile instanceof CommandError || server !== profile?.server ? null : profile
 }
 
 function readKeyFile(path: string): string {

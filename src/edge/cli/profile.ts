@@ -1,7 +1,8 @@
 // `naru profile`: manages named pairs of broker URL and key file. Profiles are stored in one file per user, which
 // contains the path of each key but never the key itself.
 //
-// The selected profile applies if neither `--server` nor `NARU_SERVER` is set. Its key is sent only to its own broker.
+// The selected profile applies if neither `--server` nor `NARU_SERVER` is set. Its key and CA apply only to its own
+// broker.
 
 import { mkdirSync, renameSync, writeFileSync } from 'node:fs'
 import { homedir } from 'node:os'
@@ -15,6 +16,8 @@ export interface ConnectionProfile {
   readonly server: string
   /** Path of the API key file, or null if the broker requires no key. */
   readonly keyFile: string | null
+  /** Path of the CA certificates to trust for this broker, if not those of the system. */
+  readonly ca?: string
 }
 
 interface ProfilesFile {
@@ -32,18 +35,19 @@ export function addProfileCommand(program: Command): void {
     .description('add or replace a profile')
     .requiredOption('--server <url>', 'broker URL')
     .option('--key-file <file>', 'file that contains the API key')
+    .option('--ca <file>', 'CA certificates (PEM) to trust for this broker instead of the system CAs')
     .addHelpText(
       'after',
       '\nExample:\n  naru profile add shop --server https://naru.shop.example --key-file ~/shop.key',
     )
-    .action(async (name: string, { server, keyFile }: { server: string; keyFile?: string }) => {
+    .action(async (name: string, { server, keyFile, ca }: { server: string; keyFile?: string; ca?: string }) => {
       if (!isValidResourceName(name))
         throw new CommandError(
           `invalid profile name "${name}": use only letters, digits, dots, dashes and underscores`,
           EXIT_CODES.usage,
         )
       const { used, profiles } = readProfiles()
-      const added = { server, keyFile: keyFile === undefined ? null : resolve(keyFile) }
+      const added = { server, keyFile: keyFile === undefined ? null : resolve(keyFile), ...(ca !== undefined && { ca: resolve(ca) }) }
       writeProfiles({ used, profiles: { ...profiles, [name]: added } })
       await print(`saved profile ${name}. To select it, run naru profile use ${name}\n`)
     })
@@ -63,10 +67,11 @@ export function addProfileCommand(program: Command): void {
     .description('list profiles; * marks the selected one')
     .action(async () => {
       const { used, profiles } = readProfiles()
-      const rows = Object.entries(profiles).map(([name, { server, keyFile }]) => {
-        return [name === used ? '*' : '', name, server, keyFile]
+      const hasCa = Object.values(profiles).some(({ ca }) => ca !== undefined)
+      const rows = Object.entries(profiles).map(([name, { server, keyFile, ca = null }]) => {
+        return [name === used ? '*' : '', name, server, keyFile, ...(hasCa ? [ca] : [])]
       })
-      await printTable(['', 'NAME', 'SERVER', 'KEY FILE'], rows)
+      await printTable(['', 'NAME', 'SERVER', 'KEY FILE', ...(hasCa ? ['CA'] : [])], rows)
     })
   profile
     .command('remove <name>')
@@ -141,8 +146,8 @@ function readActiveProfile(): ConnectionProfile | null {
 function parseProfiles(text: string): ProfilesFile | null {
   try {
     const { used, profiles } = JSON.parse(text) as Partial<ProfilesFile>
-    const isValid = (name: string, { server, keyFile }: Partial<ConnectionProfile>): boolean =>
-      isValidResourceName(name) && typeof server === 'string' && (keyFile === null || typeof keyFile === 'string')
+    const isValid = (name: string, { server, keyFile, ca = '' }: Partial<ConnectionProfile>): boolean =>
+      isValidResourceName(name) && typeof server === 'string' && typeof ca === 'string' && (keyFile === null || typeof keyFile === 'string')
     if (typeof used !== 'string' && used !== null) return null
     if (profiles === undefined || !Object.entries(profiles).every(([name, one]) => isValid(name, one))) return null
     return { used, profiles }

@@ -9,7 +9,7 @@ import { escapeControlChars, escapeControlCharsPerLine } from '../../core/base/i
 import { addTlsOptions, applyTlsFlags, type TlsFlags } from './tls-options.ts'
 import { CommandError, EXIT_CODES, OUTPUT_FORMATS, UsageError, setOutputFormat, setQuiet, warn } from './output.ts'
 import { parseDurationOption } from './duration.ts'
-import { BrokerResponseError } from './api-client.ts'
+import { BrokerResponseError, profileOf } from './api-client.ts'
 import { loadCommands } from './command-modules.ts'
 
 /**
@@ -56,8 +56,10 @@ Exit codes:
   for (const addCommands of await loadCommands(commandName)) addCommands(program)
   addSharedOptions(program)
   program.hook('preAction', (_, command) => {
-    const { quiet, ...tlsFlags } = command.opts<TlsFlags & { quiet?: boolean }>()
-    applyTlsFlags(tlsFlags)
+    const { quiet, server, ...tlsFlags } = command.opts<TlsFlags & { quiet?: boolean; server?: string }>()
+    // `naru profile add` must be able to replace a profile whose CA file is gone. Its own --ca is validated here.
+    const ca = command.parent?.name() === 'profile' ? undefined : profileOf(server)?.ca
+    applyTlsFlags({ ...(ca !== undefined && { ca }), ...tlsFlags })
     if (quiet === true) setQuiet()
   })
   overrideExit(program)

@@ -52,7 +52,7 @@ test('the CLI explains an expired, untrusted or mismatched certificate, and conn
   }
 })
 
-test('--ca sets the only trusted CA for requests, producers, WebSockets and HTTP/2', async () => {
+test('--ca sets the only trusted CA for requests, producers, WebSockets and HTTP/2, and a profile saves it for its broker', async () => {
   const { folder, remove } = createScratchFolder('authority')
   const [authority, other] = [
     await TestCertificateAuthority.make(folder, 'ca'),
@@ -91,6 +91,14 @@ test('--ca sets the only trusted CA for requests, producers, WebSockets and HTTP
     const refused = await naru('ready', other.path, { NODE_EXTRA_CA_CERTS: authority.path })
     expect(refused).toEqual([1, expect.stringContaining('is signed by an unknown CA')])
     expect(await naru('ready', key)).toEqual([1, `naru: --ca: ${key} is not a readable PEM certificate file\n`])
+
+    const environment = { NARU_SERVER: undefined, XDG_CONFIG_HOME: folder }
+    const codeOf = async (line: string) => (await runCli(line.split(' '), { environment })).code
+    const add = `profile add shop --server https://127.0.0.1:${broker.port} --ca`
+    expect([await codeOf(`${add} ${key}`), await codeOf(`${add} ${authority.path}`)]).toEqual([1, 0])
+    await codeOf('profile use shop')
+    const overridden = ['ready', `ready --ca ${other.path}`, `ready --server https://localhost:${broker.port}`]
+    expect(await Promise.all(overridden.map(codeOf))).toEqual([0, 1, 1])
   } finally {
     await broker.kill()
     remove()
