@@ -296,6 +296,17 @@ function findBrokenLinks(document: string, text: string): string[] {
   })
 }
 
+test('no runtime dependency makes npm warn about the version of Node.js 20', () => {
+  const manifestIn = (folder: string) =>
+    JSON.parse(readFileSync(join(import.meta.dir, '..', folder, 'package.json'), 'utf8'))
+  const names = new Set(Object.keys(manifestIn('.').dependencies))
+  for (const name of names) {
+    const { engines, dependencies = {} } = manifestIn(`node_modules/${name}`)
+    expect(Bun.semver.satisfies('20.20.0', engines?.node ?? '*'), name).toBe(true)
+    for (const dependency of Object.keys(dependencies)) names.add(dependency)
+  }
+})
+
 test('no file is 1 MiB or larger', () => {
   for (const path of tracked) expect(Bun.file(join(ROOT, path)).size, path).toBeLessThan(1024 * 1024)
 })

@@ -71,7 +71,12 @@ export class ApiClient {
   #chosen: BrokerChoice | null = null
 
   constructor(options: ApiClientOptions) {
-    const { server, keyFile = process.env[KEY_FILE_VARIABLE] ?? profileOf(server)?.keyFile, timeout, http2 = false } = options
+    const {
+      server,
+      keyFile = process.env[KEY_FILE_VARIABLE] ?? profileOf(server)?.keyFile,
+      timeout,
+      http2 = false,
+    } = options
     this.#protocol = http2 ? { protocol: 'http2' } : null
     this.#timeoutMs = timeout
     // The profile could not be loaded, so the intended cluster is unknown.

@@ -47,7 +47,11 @@ export function addProfileCommand(program: Command): void {
           EXIT_CODES.usage,
         )
       const { used, profiles } = readProfiles()
-      const added = { server, keyFile: keyFile === undefined ? null : resolve(keyFile), ...(ca !== undefined && { ca: resolve(ca) }) }
+      const added = {
+        server,
+        keyFile: keyFile === undefined ? null : resolve(keyFile),
+        ...(ca !== undefined && { ca: resolve(ca) }),
+      }
       writeProfiles({ used, profiles: { ...profiles, [name]: added } })
       await print(`saved profile ${name}. To select it, run naru profile use ${name}\n`)
     })
@@ -147,7 +151,10 @@ function parseProfiles(text: string): ProfilesFile | null {
   try {
     const { used, profiles } = JSON.parse(text) as Partial<ProfilesFile>
     const isValid = (name: string, { server, keyFile, ca = '' }: Partial<ConnectionProfile>): boolean =>
-      isValidResourceName(name) && typeof server === 'string' && typeof ca === 'string' && (keyFile === null || typeof keyFile === 'string')
+      isValidResourceName(name) &&
+      typeof server === 'string' &&
+      typeof ca === 'string' &&
+      (keyFile === null || typeof keyFile === 'string')
     if (typeof used !== 'string' && used !== null) return null
     if (profiles === undefined || !Object.entries(profiles).every(([name, one]) => isValid(name, one))) return null
     return { used, profiles }
