@@ -1,8 +1,8 @@
 // Tests that each option of each client class is validated in the constructor, and that errors name the option.
 
 import { describe, expect, test } from 'bun:test'
-import { Admin, Consumer, type NaruError, Producer } from '../../src/client/index.ts'
-import type { AdminOptions, ConsumerOptions, ProducerOptions } from '../../src/client/index.ts'
+import { Admin, Consumer, type NaruError, Producer, Worker } from '../../src/client/index.ts'
+import type { AdminOptions, ConsumerOptions, MultiQueueWorkerOptions, ProducerOptions, WorkerOptions } from '../../src/client/index.ts'
 import { checkOptions, CONNECTION_RULES, rule } from '../../src/client/option-rules.ts'
 import { ClientWarnings } from '../../src/client/warnings.ts'
 
@@ -128,11 +128,32 @@ const MEMBER: Cases<Omit<ConsumerOptions, keyof typeof READER>> & Partial<Cases<
   transports: [[['events', 'poll']], [['events']]],
 }
 
+const WORKER: Cases<WorkerOptions> = {
+  ...CONNECTION,
+  topic: NAME,
+  queue: NAME,
+  parse: READER.parse,
+  valueFormat: READER.valueFormat,
+  schema: SCHEMA,
+  concurrency: [[1, 1_000, '8'], [0, 1_001, 1.5]],
+  leaseMs: [[1_000, '5000', 43_200_000], [999, 43_200_001, 1_000.5, '30s']],
+  timeoutMs: POSITIVE,
+  onCompleted: CALLBACK,
+  onFailed: CALLBACK,
+}
+
+const QUEUES = [{ topic: 't', queue: 'q' }]
+const MULTI_QUEUE_WORKER: Cases<Omit<MultiQueueWorkerOptions, keyof WorkerOptions>> = {
+  queues: [[QUEUES, [{ ...QUEUES[0], brokers }]], [[], 'q', ['q'], [null], [{ topic: 't' }], [{ topic: 't', queue: 'a b' }], undefined]],
+}
+
 describe.each<[string, new (options: never) => object, object, Record<string, Case>]>([
   ['Admin', Admin, { brokers }, ADMIN],
   ['Producer', Producer, { brokers }, PRODUCER],
   ['Consumer', Consumer, { brokers, topics: 't' }, READER],
   ['Consumer in a group', Consumer, { brokers, topics: 't', group: 'g' }, MEMBER],
+  ['Worker', Worker, { brokers, ...QUEUES[0] }, WORKER],
+  ['Worker with several queues', Worker, { brokers, queues: QUEUES }, MULTI_QUEUE_WORKER],
 ])('%s', (_, Class, required, cases) => {
   test.each(Object.entries(cases))('validates %s', (name, [accepted, rejected, ignored = []]) => {
     const warnings: string[] = []

@@ -91,6 +91,19 @@ test('the email example of the worker guide prints the documented output', async
   expect(await start('email-retry').stdout.text()).toBe(readDocExampleOutput('email-retry'))
 })
 
+/** Uses of the worker's types that the examples do not show. */
+const WORKER_TYPE_USES = `import { type MultiQueueWorkerOptions, Worker } from 'naru-client'
+  type Options = ConstructorParameters<typeof Worker>[0]
+  export const nameOf = (options: Options): string => options.topic + '/' + options.queue
+  export const widen = (options: MultiQueueWorkerOptions): Options => options
+  const unset = { key: undefined, schema: undefined, concurrency: undefined, leaseMs: undefined, timeoutMs: undefined }
+  const worker = new Worker({ brokers: '', topic: 't', queue: 'q', ...unset, onCompleted: undefined, onFailed: undefined })
+  process.once('SIGTERM', worker.close.bind(worker))
+  export const listener: (signal: NodeJS.Signals) => void = worker.close.bind(worker)
+  const deadline: Parameters<Worker['close']>[0] = { timeoutMs: undefined }
+  await worker.close(deadline)
+`
+
 test('every TypeScript example, and every JavaScript example that uses the client, compiles in strict mode', async () => {
   const folder = join(project.folder, 'examples')
   mkdirSync(folder)
@@ -107,6 +120,7 @@ test('every TypeScript example, and every JavaScript example that uses the clien
     }
   }
   expect(count).toBeGreaterThan(10)
+  writeFileSync(join(folder, 'worker-types.mts'), WORKER_TYPE_USES)
   const compilerOptions = {
     strict: true,
     // `tsc --init` also enables these two checks.

@@ -130,6 +130,5 @@ export function checkWorkerOptions<T>(given: AnyWorkerOptions<T>, warnings: Clie
     ...options,
     queues: queues ?? [{ topic: topic!, queue: queue! }],
     parse: valueParserOf(options),
-    onFailed: options.onFailed?.bind(given),
   }
 }
