@@ -86,7 +86,7 @@ function* checkWorkers(history: History): Generator<string> {
     if (starts.get(value)?.some(({ attempt }) => attempt! > ATTEMPTS_MAX)) yield `${value} ran too often`
   }
   const runsAgain = ({ value, attempt, at }: HistoryEvent): boolean =>
-    starts.get(value)!.some((start) => start.at > at && start.attempt! > attempt!)
+    (starts.get(value) ?? []).some((start) => start.at > at && start.attempt! > attempt!)
   for (const event of eventsOf(history, 'worker', 'acknowledged'))
     if (runsAgain(event)) yield `${event.value} ran again after its acknowledgement`
   for (const { role, id, events, killedAt } of history.actors) {
