@@ -2,7 +2,13 @@
 
 import { describe, expect, test } from 'bun:test'
 import { Admin, Consumer, type NaruError, Producer, Worker } from '../../src/client/index.ts'
-import type { AdminOptions, ConsumerOptions, MultiQueueWorkerOptions, ProducerOptions, WorkerOptions } from '../../src/client/index.ts'
+import type {
+  AdminOptions,
+  ConsumerOptions,
+  MultiQueueWorkerOptions,
+  ProducerOptions,
+  WorkerOptions,
+} from '../../src/client/index.ts'
 import { checkOptions, CONNECTION_RULES, rule } from '../../src/client/option-rules.ts'
 import { ClientWarnings } from '../../src/client/warnings.ts'
 
@@ -135,8 +141,14 @@ const WORKER: Cases<WorkerOptions> = {
   parse: READER.parse,
   valueFormat: READER.valueFormat,
   schema: SCHEMA,
-  concurrency: [[1, 1_000, '8'], [0, 1_001, 1.5]],
-  leaseMs: [[1_000, '5000', 43_200_000], [999, 43_200_001, 1_000.5, '30s']],
+  concurrency: [
+    [1, 1_000, '8'],
+    [0, 1_001, 1.5],
+  ],
+  leaseMs: [
+    [1_000, '5000', 43_200_000],
+    [999, 43_200_001, 1_000.5, '30s'],
+  ],
   timeoutMs: POSITIVE,
   onCompleted: CALLBACK,
   onFailed: CALLBACK,
@@ -144,7 +156,10 @@ const WORKER: Cases<WorkerOptions> = {
 
 const QUEUES = [{ topic: 't', queue: 'q' }]
 const MULTI_QUEUE_WORKER: Cases<Omit<MultiQueueWorkerOptions, keyof WorkerOptions>> = {
-  queues: [[QUEUES, [{ ...QUEUES[0], brokers }]], [[], 'q', ['q'], [null], [{ topic: 't' }], [{ topic: 't', queue: 'a b' }], undefined]],
+  queues: [
+    [QUEUES, [{ ...QUEUES[0], brokers }]],
+    [[], 'q', ['q'], [null], [{ topic: 't' }], [{ topic: 't', queue: 'a b' }], undefined],
+  ],
 }
 
 describe.each<[string, new (options: never) => object, object, Record<string, Case>]>([
