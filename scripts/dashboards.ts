@@ -176,6 +176,7 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       usagePanel('File descriptor usage', 'process_open_fds', 'process_max_fds', 'instance'),
       panel('Log events by level', 'naru_log_events_total', 'level'),
       panel('Webhook deliveries by outcome', 'naru_webhook_deliveries_total', 'outcome'),
+      panel('Webhook warnings by code', 'naru_webhook_warnings_total', 'code'),
       panel('Webhooks that reject deliveries', 'naru_webhooks_rejecting', 'instance'),
       panel('Dropped audit log entries', 'naru_audit_lost_total', 'instance'),
       panel('Dropped trace spans', 'naru_traces_lost_total', 'instance'),

@@ -1171,7 +1171,7 @@ export const produceBatches = <ThrowOnError extends boolean = false>(options: Op
 /**
  * Deliver an event to an inbound webhook
  *
- * Stores the body as one record in the topic of the webhook. The request needs no API key, but it needs a valid signature if the webhook has `verify` set. If the request duplicates an earlier one, the broker stores nothing and returns the partition and offset of the original record. The query string is ignored.
+ * Stores the body as one record in the topic of the webhook. The request needs no API key, but it needs a valid signature if the webhook has `verify` set. If the request duplicates an earlier one, the broker stores nothing and returns the partition and offset of the original record. The query string is ignored. If the webhook has `cloudEvents` set, the URL also answers the CloudEvents `OPTIONS` handshake.
  */
 export const deliverWebhook = <ThrowOnError extends boolean = false>(options: Options<DeliverWebhookData, ThrowOnError>): RequestResult<DeliverWebhookResponses, DeliverWebhookErrors, ThrowOnError> => (options.client ?? client).post<DeliverWebhookResponses, DeliverWebhookErrors, ThrowOnError>({
     url: '/hooks/{secret}',

@@ -2174,7 +2174,7 @@ export type Webhook = {
         /**
          * The signature scheme of the sender.
          */
-        scheme: 'github' | 'stripe' | 'standard-webhooks';
+        scheme: 'github' | 'stripe' | 'standard-webhooks' | 'slack';
     } | null;
     /**
      * JSON Pointer that selects the record key from a JSON body. If the field is missing, the record has no key.
@@ -2200,6 +2200,15 @@ export type Webhook = {
      * Maximum number of deliveries per second on each broker. Further deliveries are rejected with status 429. By default there is no limit.
      */
     ratePerS?: number | null;
+    /**
+     * Answers the CloudEvents `OPTIONS` handshake, and stores each event of a structured or batch request as a record with its attributes as headers. By default, such a body is stored as one JSON value.
+     */
+    cloudEvents?: {
+        /**
+         * The values of `WebHook-Request-Origin` that pass the handshake. `*` allows any sender.
+         */
+        origins: Array<string>;
+    } | null;
     /**
      * Time when the webhook was created, in Unix milliseconds.
      */
@@ -2229,7 +2238,7 @@ export type WebhookPut = {
         /**
          * The signature scheme of the sender.
          */
-        scheme: 'github' | 'stripe' | 'standard-webhooks';
+        scheme: 'github' | 'stripe' | 'standard-webhooks' | 'slack';
         /**
          * The signing secret, exactly as shown by the sending service. The broker never returns it.
          */
@@ -2259,6 +2268,15 @@ export type WebhookPut = {
      * Maximum number of deliveries per second on each broker. Further deliveries are rejected with status 429. By default there is no limit.
      */
     ratePerS?: number | null;
+    /**
+     * Answers the CloudEvents `OPTIONS` handshake, and stores each event of a structured or batch request as a record with its attributes as headers. By default, such a body is stored as one JSON value.
+     */
+    cloudEvents?: {
+        /**
+         * The values of `WebHook-Request-Origin` that pass the handshake. `*` allows any sender.
+         */
+        origins: Array<string>;
+    } | null;
 };
 
 export type WebhookRotate = {
@@ -4307,13 +4325,30 @@ export type WebhookDelivery = {
      */
     partition: number;
     /**
-     * Offset of the record.
+     * Offset of the record. For a batch of CloudEvents, its first offset in `partition`.
      */
     offset: number;
     /**
      * True if an earlier request had already stored this delivery.
      */
     duplicate: boolean;
+    /**
+     * Present if a key, a tag or the attributes of a CloudEvent could not be read from the request.
+     */
+    warnings?: Array<{
+        /**
+         * What the records were stored without.
+         */
+        code: 'key-missing' | 'tag-missing' | 'key-invalid' | 'tag-invalid' | 'cloudevent-invalid';
+        /**
+         * Number of affected records.
+         */
+        count: number;
+        /**
+         * Explanation of the warning.
+         */
+        detail: string;
+    }>;
 };
 
 export type ProducedTopics = {
@@ -13400,9 +13435,13 @@ export type DeliverWebhookError = DeliverWebhookErrors[keyof DeliverWebhookError
 
 export type DeliverWebhookResponses = {
     /**
-     * The event is stored.
+     * The event is stored. The response to a Slack `url_verification` request is its challenge, as text.
      */
     200: WebhookDelivery;
+    /**
+     * The request is an empty batch of CloudEvents.
+     */
+    204: void;
 };
 
 export type DeliverWebhookResponse = DeliverWebhookResponses[keyof DeliverWebhookResponses];

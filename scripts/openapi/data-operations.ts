@@ -222,7 +222,11 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
     headers: [],
     bodies: { 'application/json': z.unknown(), 'application/octet-stream': Binary },
     answers: {
-      200: { about: 'The event is stored.', content: { 'application/json': WebhookDeliverySchema } },
+      200: {
+        about: 'The event is stored. The response to a Slack `url_verification` request is its challenge, as text.',
+        content: { 'application/json': WebhookDeliverySchema, 'text/plain': z.string() },
+      },
+      204: { about: 'The request is an empty batch of CloudEvents.', content: {} },
     },
     problems: [...produceProblems, 'unknown-webhook', 'signature-invalid', 'delivery-replayed'],
   },

@@ -326,7 +326,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     deliverWebhook:
       'Stores the body as one record in the topic of the webhook. The request needs no API key, but it needs a valid ' +
       'signature if the webhook has `verify` set. If the request duplicates an earlier one, the broker stores ' +
-      'nothing and returns the partition and offset of the original record. The query string is ignored.',
+      'nothing and returns the partition and offset of the original record. The query string is ignored. If the ' +
+      'webhook has `cloudEvents` set, the URL also answers the CloudEvents `OPTIONS` handshake.',
 
     // Monitoring
     getHealth:

@@ -22,6 +22,7 @@ const GATED_REQUESTS = [
   { level: 6, method: 'POST', path: '/v1/topics/jobs/queues/work/pause' },
   { level: 6, method: 'PUT', path: '/v1/topics/jobs/queues/work', body: { ratePerS: 1 } },
   { level: 7, method: 'PUT', path: '/v1/topics/jobs/webhooks/limited', body: { ratePerS: 1 } },
+  { level: 7, method: 'PUT', path: '/v1/topics/jobs/webhooks/events', body: { cloudEvents: { origins: ['*'] } } },
 ]
 
 /** Makes broker N the leader of partition N - 1 of every topic, so that both versions lead and follow. */

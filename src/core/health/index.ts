@@ -3,4 +3,10 @@ export { type HealthFindingCode, type HealthFindingDefinition, HEALTH_FINDING_CA
 export type { HealthFinding } from './finding.ts'
 export { HealthMonitor } from './health.ts'
 export { type MetricAlertCode, METRIC_ALERT_CATALOGUE } from './trends.ts'
-export { WEBHOOK_OUTCOMES, type WebhookMonitor, type WebhookOutcome } from './webhook-monitor.ts'
+export {
+  WEBHOOK_OUTCOMES,
+  WEBHOOK_WARNING_CODES,
+  type WebhookWarningCode,
+  type WebhookMonitor,
+  type WebhookOutcome,
+} from './webhook-monitor.ts'

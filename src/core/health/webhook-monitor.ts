@@ -12,6 +12,16 @@ import { FINDINGS_PER_CODE_MAX, type HealthFinding } from './finding.ts'
 export const WEBHOOK_OUTCOMES = ['stored', 'duplicate', 'unverified', 'rejected', 'failed', 'unknown-url'] as const
 export type WebhookOutcome = (typeof WEBHOOK_OUTCOMES)[number]
 
+/** The reasons for which a delivery is stored without a key, a tag or its CloudEvents attributes. */
+export const WEBHOOK_WARNING_CODES = [
+  'key-missing',
+  'tag-missing',
+  'key-invalid',
+  'tag-invalid',
+  'cloudevent-invalid',
+] as const
+export type WebhookWarningCode = (typeof WEBHOOK_WARNING_CODES)[number]
+
 interface RejectionStreak {
   readonly sinceMs: number
   readonly lastMs: number
@@ -26,6 +36,8 @@ const REPORT_MS = 60 * 60_000
 export class WebhookMonitor {
   /** Called for each delivery, to update the metrics. */
   onDelivery: (outcome: WebhookOutcome) => void = () => {}
+  /** Called for each warning about a stored delivery, to update the metrics. */
+  onWarning: (code: WebhookWarningCode, count: number) => void = () => {}
   readonly #broker: Broker
   /**
    * The consecutive rejections of each webhook. The map is keyed by the webhook's metadata object. Changing the

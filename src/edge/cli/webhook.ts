@@ -23,6 +23,7 @@ interface PutOptions extends WebhookOptions {
   idHeader?: string
   keepHeaders?: string
   ratePerS?: string
+  cloudevents?: string
 }
 
 export function addWebhookCommand(program: Command): void {
@@ -41,6 +42,7 @@ export function addWebhookCommand(program: Command): void {
     .option('--id-header <name>', 'request header with a unique delivery id, used to deduplicate unsigned requests')
     .option('--keep-headers <names>', 'comma-separated request headers to store as record headers')
     .option('--rate-per-s <number>', 'maximum deliveries per second on each broker', parseRateOption)
+    .option('--cloudevents <origins>', 'comma-separated senders that pass the CloudEvents handshake, or * for any')
     .addHelpText(
       'after',
       '\nOmitted settings are unchanged. To clear a setting, pass an empty value.' +
@@ -59,17 +61,29 @@ export function addWebhookCommand(program: Command): void {
       )
       if (options.json === true) return printJson(list)
       const hasRates = list.webhooks.some(({ ratePerS }) => typeof ratePerS === 'number')
+      const hasOrigins = list.webhooks.some(({ cloudEvents }) => cloudEvents)
       const hasIssuers = list.webhooks.some(({ createdBy, rotatedBy = createdBy }) => rotatedBy !== 'anonymous')
       return printTable(
-        ['WEBHOOK', 'SIGNATURE', 'KEY', 'TAG', ...(hasRates ? ['RATE'] : []), ...(hasIssuers ? ['URL ISSUED TO'] : [])],
-        list.webhooks.map(({ name, verify, keyPointer, tagPointer, tagHeader, ratePerS, createdBy, rotatedBy }) => [
-          name,
-          verify?.scheme ?? 'none',
-          keyPointer ?? '-',
-          tagPointer ?? tagHeader ?? '-',
-          ...(hasRates ? [typeof ratePerS === 'number' ? `${ratePerS}/s` : '-'] : []),
-          ...(hasIssuers ? [rotatedBy ?? createdBy] : []),
-        ]),
+        [
+          'WEBHOOK',
+          'SIGNATURE',
+          'KEY',
+          'TAG',
+          ...(hasRates ? ['RATE'] : []),
+          ...(hasOrigins ? ['CLOUDEVENTS'] : []),
+          ...(hasIssuers ? ['URL ISSUED TO'] : []),
+        ],
+        list.webhooks.map(
+          ({ name, verify, keyPointer, tagPointer, tagHeader, ratePerS, cloudEvents, createdBy, rotatedBy }) => [
+            name,
+            verify?.scheme ?? 'none',
+            keyPointer ?? '-',
+            tagPointer ?? tagHeader ?? '-',
+            ...(hasRates ? [typeof ratePerS === 'number' ? `${ratePerS}/s` : '-'] : []),
+            ...(hasOrigins ? [cloudEvents?.origins.join(',') ?? '-'] : []),
+            ...(hasIssuers ? [rotatedBy ?? createdBy] : []),
+          ],
+        ),
       )
     },
   )
@@ -107,11 +121,13 @@ async function toSettings(options: PutOptions): Promise<object> {
     throw new UsageError(
       '--verify <scheme> and --secret-file must be used together (--verify none takes no secret file)',
     )
+  const origins = options.cloudevents?.split(',').map((name) => name.trim())
   const texts = Object.entries({ keyPointer, tagPointer, tagHeader, idHeader })
   return {
     ...Object.fromEntries(texts.map(([field, text]) => [field, text === '' ? null : text])),
     keepHeaders: keepHeaders?.split(',').filter((name) => name !== ''),
     ratePerS: ratePerS === undefined ? undefined : ratePerS === '' ? null : Number(ratePerS),
+    cloudEvents: options.cloudevents === '' ? null : origins && { origins },
     verify: secretFile === undefined ? scheme && null : { scheme, secret: await readSecret(secretFile) },
   }
 }

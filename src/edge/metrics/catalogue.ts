@@ -86,6 +86,10 @@ export const METRIC_CATALOGUE = {
     'Requests to inbound webhooks, by outcome: stored, duplicate, unverified, rejected, failed or unknown-url.',
     'outcome',
   ),
+  naru_webhook_warnings_total: counter(
+    'Records from inbound webhooks that were stored without a key, a tag or CloudEvents attributes, by warning code.',
+    'code',
+  ),
   naru_webhooks_rejecting: gauge('Inbound webhooks that have rejected several deliveries in a row on this broker.'),
   naru_audit_lost_total: counter('Lines that could not be written to the audit log.'),
   naru_traces_lost_total: counter('Trace spans dropped because the export failed or the export buffer was full.'),

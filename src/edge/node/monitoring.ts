@@ -2,7 +2,7 @@
 // settings.
 
 import type { Broker } from '../../core/broker/index.ts'
-import { HealthMonitor, WEBHOOK_OUTCOMES } from '../../core/health/index.ts'
+import { HealthMonitor, WEBHOOK_OUTCOMES, WEBHOOK_WARNING_CODES } from '../../core/health/index.ts'
 import { targetVoterCount } from '../../core/control/index.ts'
 import type { Config } from '../config.ts'
 import type { ProcessMonitor } from '../http/index.ts'
@@ -36,6 +36,10 @@ export function startMonitoring(
     WEBHOOK_OUTCOMES.map((outcome) => [outcome, metrics.counter('naru_webhook_deliveries_total', { outcome })]),
   )
   health.webhooks.onDelivery = (outcome) => deliveries.get(outcome)!.add(1)
+  const warnings = new Map(
+    WEBHOOK_WARNING_CODES.map((code) => [code, metrics.counter('naru_webhook_warnings_total', { code })]),
+  )
+  health.webhooks.onWarning = (code, count) => warnings.get(code)!.add(count)
   const endStats = stats.start()
   const timer = setInterval(() => {
     void health.evaluate()

@@ -61,6 +61,18 @@ forEachTarget((target) => {
     }
   })
 
+  test('exposes every response header of the OpenAPI document to an allowed origin', async () => {
+    const { json, headers } = await sendGet(target(), '/openapi.json', { origin: ALLOWED_ORIGIN })
+    const paths = json['paths'] as Record<string, Record<string, { responses?: Record<string, { headers?: object }> }>>
+    const documented = Object.values(paths)
+      .flatMap((path) => Object.values(path))
+      .flatMap(({ responses = {} }) => Object.values(responses))
+      .flatMap((response) => Object.keys(response.headers ?? {}))
+    const exposed = headers.get('access-control-expose-headers')!.split(', ')
+    expect(documented).toContain('Naru-Resets')
+    expect(documented.filter((name) => !exposed.includes(name))).toEqual([])
+  })
+
   test('a CORS preflight response lists the supported methods and headers', async () => {
     const preflight = await sendRequest(target(), 'OPTIONS', records(uniqueTopicName()), {
       headers: {

@@ -92,6 +92,62 @@ forEachTarget(
       socket.end()
     })
 
+    test('a CloudEvent reads back equal through every route and content mode', async () => {
+      const text = fc.string({ unit: 'grapheme', minLength: 1, maxLength: 6 })
+      const attributes = fc.record({ id: text, type: text, subject: text, partitionkey: text })
+      const contents = [
+        ['application/json', { data: { value: [1] } }, '{"value":[1]}'],
+        ['text/plain', { data: 'two\nlines' }, 'two\nlines'],
+        ['application/x-ndjson', { data_base64: btoa('1\n2\n') }, '1\n2\n'],
+        ['image/png', { data_base64: 'AAE=' }, '\x00\x01'],
+      ] as const
+      const sources = ['https://shop.example/a%20b', '/a%2Fb', 'urn:shop:%C3%A9', '/shop?off=5%25']
+      const batchType = 'application/cloudevents-batch+json'
+      const property = fc.asyncProperty(attributes, async (random) => {
+        for (const [i, [datacontenttype, data, body]] of contents.entries()) {
+          const named = { specversion: '1.0', source: sources[i], ...random }
+          const event = { ...named, datacontenttype, ...data }
+          const binary = (source: string) => ({
+            ...Object.fromEntries(
+              Object.entries(named).map(([name, text]) => [`ce-${name}`, encodeURIComponent(text)]),
+            ),
+            'ce-source': source,
+            'content-type': datacontenttype,
+          })
+          const requests = [
+            // The JavaScript SDK does not encode the source. Others encode its percent signs, or all its delimiters.
+            [body, binary(named.source)],
+            [body, binary(named.source.replaceAll('%', '%25'))],
+            [body, binary(encodeURIComponent(named.source))],
+            [JSON.stringify(event), { 'content-type': 'application/cloudevents+json' }],
+            [JSON.stringify([event]), { 'content-type': batchType }],
+          ] as const
+          const topic = uniqueTopicName()
+          await createTopic(target(), topic, 1)
+          const records = `/v1/topics/${topic}/records`
+          const createUrl = async (name: string, settings: object) =>
+            (await sendJson(target(), 'PUT', `/v1/topics/${topic}/webhooks/${name}`, settings)).json['url'] as string
+          const [plain, unpacking] = [
+            await createUrl('a', {}),
+            await createUrl('b', { cloudEvents: { origins: ['*'] } }),
+          ]
+          const sent = requests.flatMap(([body, headers]) =>
+            [records, unpacking, ...('ce-source' in headers ? [plain] : [])].map((url) =>
+              sendPost(target(), url, body, headers),
+            ),
+          )
+          await Promise.all(sent)
+          expect(JSON.parse((await sendGet(target(), records, { accept: batchType })).text)).toEqual(
+            sent.map(() => event),
+          )
+          expect((await fetchRecords(target(), records)).map(({ key }) => key)).toEqual(
+            sent.map(() => random.partitionkey),
+          )
+        }
+      })
+      await fc.assert(property, { numRuns: 2, endOnFailure: true })
+    })
+
     test('a null value is absent only if the record has another value field', async () => {
       const path = `/v1/topics/${uniqueTopicName()}/records`
       const unset = { value: null, valueBase64: null, tombstone: null }

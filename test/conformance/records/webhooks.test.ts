@@ -157,6 +157,96 @@ forEachTarget((target) => {
     expect(values.sort()).toEqual(['From=%2B1555', 'From=%2B1555', '{"cut":'])
   })
 
+  test('accepts and deduplicates signed deliveries with either header prefix and any id', async () => {
+    const hook = await createWebhook({ verify: { scheme: 'standard-webhooks', secret: SECRET } })
+    for (const id of ['msg_1', 'evt.1798268346', 'evt.1798268346.7']) {
+      const standard = standardHeaders(id, '{}')
+      const svix = Object.fromEntries(
+        Object.entries(standard).map(([name, text]) => [name.replace('webhook', 'svix'), text]),
+      )
+      expectProblem(await hook.post('{ }', svix), 401, 'signature-invalid')
+      expect((await hook.post('{}', svix)).json).toMatchObject({ duplicate: false })
+      expect((await hook.post('{}', standard)).json).toMatchObject({ duplicate: true })
+    }
+  })
+
+  test('stores an event with a counted warning if a pointer or header supplies no valid key or tag', async () => {
+    const hook = await createWebhook({ keyPointer: '/k', tagPointer: '/t', tagHeader: 'x-tag' })
+    const invalid = [true, [1], {}, '\ud800', 'x'.repeat(70_000)]
+    for (const value of invalid) {
+      const { json } = await hook.post(JSON.stringify({ k: value, t: value }), { 'x-tag': 'header' })
+      expect(json['warnings']).toMatchObject([
+        { code: 'key-invalid', count: 1 },
+        { code: 'tag-invalid', count: 1 },
+      ])
+    }
+    expect((await hook.records()).map(({ key, tags }) => [key, tags])).toEqual(
+      invalid.map(() => [undefined, ['header']]),
+    )
+    const { json } = await hook.post('{"t":"body"}', { 'x-tag': 'x'.repeat(129) })
+    expect(json['warnings']).toMatchObject([{ code: 'key-missing' }, { code: 'tag-invalid' }])
+    expect((await send('GET', '/metrics')).text).toMatch(/naru_webhook_warnings_total{code="tag-invalid"} [1-9]/)
+  })
+
+  test('keeps the Content-Encoding in a record header only if the broker did not decode the body', async () => {
+    const hook = await createWebhook({ keyPointer: '/id' })
+    await hook.post(Uint8Array.of(0xff), { 'content-encoding': 'snappy' })
+    await hook.post(Bun.gzipSync('{"id":"a"}'), { 'content-encoding': 'gzip' })
+    const records = await hook.records()
+    expect(records.find(({ key }) => key === 'a')!['headers']).toBeUndefined()
+    expect(records.find(({ key }) => key !== 'a')).toMatchObject({
+      valueBase64: '/w==',
+      headers: { 'content-encoding': 'snappy' },
+    })
+  })
+
+  const slackHeaders = (body: string, ageMs = 0) => {
+    const seconds = String(Math.floor((Date.now() - ageMs) / 1_000))
+    return {
+      'x-slack-request-timestamp': seconds,
+      'x-slack-signature': `v0=${hmacHex(SECRET, `v0:${seconds}:${body}`)}`,
+    }
+  }
+
+  test('answers a signed Slack challenge without storing it, and stores each Slack event once', async () => {
+    const hook = await createWebhook({ verify: { scheme: 'slack', secret: SECRET }, tagPointer: '/event/type' })
+    const challenge = '{"type":"url_verification","challenge":"<b>3eZb"}'
+    const { status, text, headers } = await hook.post(challenge, slackHeaders(challenge))
+    expect([status, text, headers.get('content-type')]).toEqual([200, '<b>3eZb', 'text/plain; charset=utf-8'])
+    for (const invalid of [{}, slackHeaders('{}'), slackHeaders(challenge, 6 * MINUTE_MS)])
+      expectProblem(await hook.post(challenge, invalid), 401, 'signature-invalid')
+    const event = '{"type":"event_callback","event_id":"Ev1","event":{"type":"app_mention"}}'
+    for (const ageMs of [MINUTE_MS, 0]) await hook.post(event, slackHeaders(event, ageMs))
+    expect(await hook.records()).toMatchObject([{ tags: ['app_mention'] }])
+    expect((await (await createWebhook({})).post(challenge)).json).toMatchObject({ duplicate: false })
+  })
+
+  test('applies pointers to the data of CloudEvents, and stores an invalid event as it was sent', async () => {
+    const hook = await createWebhook({ cloudEvents: { origins: ['*'] }, keyPointer: '/k', idHeader: 'x-id' })
+    const type = { 'content-type': 'application/cloudevents-batch+json' }
+    const events = ['a', true, 'b'].map((k) => ({
+      specversion: '1.0',
+      id: `${k}`,
+      source: '/',
+      type: 't',
+      partitionkey: 'p',
+      data: { k },
+    }))
+    const post = () => hook.post(JSON.stringify(events), { ...type, 'x-id': '1' })
+    expect((await post()).json).toMatchObject({ warnings: [{ code: 'key-invalid', count: 1 }] })
+    expect((await post()).json).toMatchObject({ duplicate: true })
+    expect((await hook.post('[]', type)).status).toBe(204)
+    expect((await hook.records()).map(({ key }) => key as string).sort()).toEqual(['a', 'b', 'p'])
+    for (const [body, headers] of [
+      [JSON.stringify([events[0], {}]), type],
+      ['{"k":1}', { 'ce-specversion': '1.0' }],
+    ] as const)
+      expect((await hook.post(body, headers)).json['warnings']).toContainEqual(
+        expect.objectContaining({ code: 'cloudevent-invalid' }),
+      )
+    expect(await hook.records()).toHaveLength(5)
+  })
+
   test('never stores a credential as a record header', async () => {
     const hook = await createWebhook({ keepHeaders: ['User-Agent', 'X-Original-Uri', 'constructor'] })
     await hook.post('{}', { 'user-agent': 'shop/1', 'x-original-uri': hook.url, cookie: 'a=b', 'naru-header-a': 'b' })

@@ -75,7 +75,10 @@ test.each([
   expect(validUrls()).toEqual([29])
 })
 
-test('rejects a webhook rate limit below feature level 7', () => {
-  const limited = { ...put(1), settings: { ratePerS: 5 } }
-  expect([6, 7].map((level) => createRig(level).submit(limited).kind)).toEqual(['webhook-refused', 'webhook'])
-})
+test.each([{ ratePerS: 5 }, { verify: { scheme: 'slack', secret: 's' } }, { cloudEvents: { origins: ['*'] } }])(
+  'rejects the webhook settings %j below feature level 7',
+  (settings) => {
+    const limited = { ...put(1), settings }
+    expect([6, 7].map((level) => createRig(level).submit(limited).kind)).toEqual(['webhook-refused', 'webhook'])
+  },
+)

@@ -20,11 +20,14 @@ const {
 /** The feature level that enables inbound webhooks. */
 export const WEBHOOKS_FEATURE_LEVEL = 6
 
-export const WEBHOOK_SCHEMES = ['github', 'stripe', 'standard-webhooks'] as const
+export const WEBHOOK_SCHEMES = ['github', 'stripe', 'standard-webhooks', 'slack'] as const
 export type WebhookScheme = (typeof WEBHOOK_SCHEMES)[number]
 
 /** Maximum length of a signing secret, JSON Pointer or header name in the settings of a webhook. */
 export const WEBHOOK_TEXT_CHARS_MAX = 256
+
+/** Maximum number of CloudEvents senders that a webhook can name. */
+export const WEBHOOK_ORIGINS_MAX = 16
 
 /** The schema validators count UTF-16 code units, and a character can take two. */
 const isText = stringUpTo(2 * WEBHOOK_TEXT_CHARS_MAX)
@@ -38,6 +41,8 @@ export const WEBHOOK_SETTINGS_SCHEMA = {
   keepHeaders: listOf(isText, limits.WEBHOOK_KEPT_HEADERS_MAX),
   /** The maximum number of deliveries per second on each broker. Requires feature level 7. */
   ratePerS: optional(nullable(isCount)),
+  /** The senders that pass the CloudEvents handshake. Requires feature level 7. */
+  cloudEvents: optional(nullable(objectWith({ origins: listOf(isText, WEBHOOK_ORIGINS_MAX) }))),
 }
 
 export const WEBHOOK_SCHEMA = {
@@ -64,3 +69,10 @@ export const WEBHOOK_RECORD_SCHEMAS = {
 export type WebhookSettings = Infer<typeof WEBHOOK_SETTINGS_SCHEMA>
 export type Webhook = Infer<typeof WEBHOOK_SCHEMA>
 export type WebhookRecord = InferByKind<typeof WEBHOOK_RECORD_SCHEMAS>
+
+/** Returns the name of a setting whose value requires feature level 7, or null if there is none. */
+export function findLevel7WebhookSetting({ verify, ratePerS, cloudEvents }: Partial<WebhookSettings>): string | null {
+  if (verify?.scheme === 'slack') return 'verify.scheme=slack'
+  if (typeof ratePerS === 'number') return 'ratePerS'
+  return cloudEvents ? 'cloudEvents' : null
+}

@@ -1,17 +1,28 @@
-// Converts the headers and body of a webhook delivery to one record.
+// Converts the headers and body of a webhook delivery to records.
 
 import type { WebhookSettings } from '../../../core/cluster/index.ts'
+import type { WebhookWarningCode } from '../../../core/health/index.ts'
 import type { Codec } from '../../../core/ports/index.ts'
-import { isStorableMediaType, mediaTypeOf, type RequestHeaderMap } from '../../http/index.ts'
+import { isStorableMediaType, mediaTypeOf, parseContentEncoding, type RequestHeaderMap } from '../../http/index.ts'
 import {
+  addBinaryCloudEventAttributes,
+  bodyErrorToProblem,
+  BodyReport,
   type BodyValidationError,
+  CLOUD_EVENT_BATCH_MEDIA_TYPE,
+  CLOUD_EVENT_MEDIA_TYPE,
   CONTENT_TYPE_HEADER,
   type JsonPointerPath,
+  JsonValueReader,
+  type KeyAndTagJsonPointers,
   parseJsonPointer,
+  Problem,
+  readCloudEventBody,
   readJsonValueBody,
   readRawBody,
   ProduceRecordTemplate,
   type RecordSink,
+  type UnvalidatedProduceRecordParams,
 } from '../../wire/index.ts'
 
 export interface WebhookDelivery {
@@ -22,8 +33,15 @@ export interface WebhookDelivery {
   readonly body: Uint8Array
 }
 
+export interface WebhookWarning {
+  readonly code: WebhookWarningCode
+  readonly count: number
+  readonly detail: string
+}
+
+const NO_PARAMETERS = ProduceRecordTemplate.of({}) as ProduceRecordTemplate
 /** Request headers that are stored even if `keepHeaders` does not list them. */
-const DEFAULT_KEPT_HEADERS = ['x-github-event', 'x-github-delivery', 'webhook-id']
+const DEFAULT_KEPT_HEADERS = ['x-github-event', 'x-github-delivery', 'webhook-id', 'svix-id']
 /**
  * Matches the names of headers that must not be stored: credentials, headers that contain the request URL, and headers
  * reserved for the broker.
@@ -43,45 +61,114 @@ export function mayCarryCredential(name: string): boolean {
 }
 
 /**
- * Passes the record to `sink`. A JSON body becomes a JSON value, as does the `payload` field of GitHub's form encoding.
- * Any other body is stored unchanged, with its Content-Type.
+ * Reads the records of one delivery. Some senders never retry, so a key, tag or attribute that cannot be stored causes a
+ * warning instead of an error.
  */
-export function convertWebhookDeliveryToRecord(
-  delivery: WebhookDelivery,
-  sink: RecordSink,
-  codec: Codec,
-): BodyValidationError | null {
-  const { settings, headers, body } = delivery
-  const contentType = headers['content-type'] ?? ''
-  const mediaType = isStorableMediaType(contentType) ? mediaTypeOf(contentType) : null
-  const isGitHubForm = mediaType === FORM_MEDIA_TYPE && headers['x-github-event'] !== undefined
-  const json = isGitHubForm ? decodeFormPayload(body) : JSON_MEDIA_TYPE.test(mediaType ?? '') ? body : null
-  if (json !== null) {
-    const parameters = createParameters(delivery, [])
-    if (!(parameters instanceof ProduceRecordTemplate)) return parameters
-    const pointers = { key: toPointerPath(settings.keyPointer), tag: toPointerPath(settings.tagPointer) }
-    const error = readJsonValueBody(json, { parameters, pointers, splitPointer: null }, sink, codec)
-    if (error?.code !== 'malformed') return error
-  }
-  const parameters = createParameters(delivery, mediaType === null ? [] : [[CONTENT_TYPE_HEADER, contentType]])
-  return parameters instanceof ProduceRecordTemplate ? readRawBody(body, parameters, sink) : parameters
-}
+export class WebhookDeliveryReader {
+  readonly #delivery: WebhookDelivery
+  readonly #codec: Codec
+  readonly #report = new BodyReport()
+  readonly #warnings = new Map<WebhookWarningCode, WebhookWarning>()
 
-function createParameters(
-  { settings: { tagHeader, idHeader, keepHeaders }, urlSecret, headers }: WebhookDelivery,
-  more: readonly (readonly [string, string])[],
-): ProduceRecordTemplate | BodyValidationError {
-  // Skip any header whose value contains the URL secret, because a proxy may copy the request URL into a header of any
-  // name.
-  const storableValue = (name: string | null): string | null =>
-    name !== null && Object.hasOwn(headers, name) && !headers[name]!.includes(urlSecret) ? headers[name]! : null
-  const kept = new Map(more)
-  for (const name of [...DEFAULT_KEPT_HEADERS, idHeader, ...keepHeaders]) {
-    const value = storableValue(name)
-    if (value !== null) kept.set(name!, value)
+  constructor(delivery: WebhookDelivery, codec: Codec) {
+    this.#delivery = delivery
+    this.#codec = codec
   }
-  const tag = storableValue(tagHeader)
-  return ProduceRecordTemplate.of({ headers: kept.size === 0 ? undefined : kept, tags: tag ? [tag] : undefined })
+
+  /** The warnings of the latest call to `read`. */
+  get warnings(): WebhookWarning[] {
+    return [...this.#report.warnings, ...this.#warnings.values()]
+  }
+
+  /**
+   * Passes the records to `sink`. A JSON body becomes a JSON value, as does the `payload` field of GitHub's form
+   * encoding. Any other body is stored unchanged, with its Content-Type.
+   */
+  read(sink: RecordSink): BodyValidationError | null {
+    const { settings, headers, body } = this.#delivery
+    this.#warnings.clear()
+    const contentType = headers['content-type'] ?? ''
+    const mediaType = isStorableMediaType(contentType) ? mediaTypeOf(contentType) : null
+    const pointers: KeyAndTagJsonPointers = {
+      key: toPointerPath(settings.keyPointer),
+      tag: toPointerPath(settings.tagPointer),
+      report: this.#report,
+      onInvalid: (field, reason) => this.#warn(`${field}-invalid`, `The ${field} pointer was ignored: ${reason}`),
+    }
+    let given = this.#readRequestFields()
+    const isBatch = mediaType === CLOUD_EVENT_BATCH_MEDIA_TYPE
+    if (!isBatch && mediaType !== CLOUD_EVENT_MEDIA_TYPE) given = this.#addBinaryAttributes(given)
+    else if (settings.cloudEvents) {
+      // Validate first, because the sink cannot take back the events that precede an invalid one.
+      const error = readCloudEventBody(body, isBatch, given, { add() {} }, this.#codec)
+      if (error === null)
+        return readCloudEventBody(body, isBatch, given, new JsonValueReader(sink, NO_PARAMETERS, pointers), this.#codec)
+      this.#warnOfInvalidEvent(bodyErrorToProblem(error))
+    }
+    const isGitHubForm = mediaType === FORM_MEDIA_TYPE && headers['x-github-event'] !== undefined
+    const json = isGitHubForm ? decodeFormPayload(body) : JSON_MEDIA_TYPE.test(mediaType ?? '') ? body : null
+    if (json !== null) {
+      const parameters = ProduceRecordTemplate.of(given)
+      if (!(parameters instanceof ProduceRecordTemplate)) return parameters
+      const error = readJsonValueBody(json, { parameters, pointers, splitPointer: null }, sink, this.#codec)
+      if (error?.code !== 'malformed') return error
+    }
+    if (mediaType !== null)
+      given = { ...given, headers: new Map([[CONTENT_TYPE_HEADER, contentType], ...(given.headers ?? [])]) }
+    const parameters = ProduceRecordTemplate.of(given)
+    return parameters instanceof ProduceRecordTemplate ? readRawBody(body, parameters, sink) : parameters
+  }
+
+  /** Returns the record headers and the tag that the request headers supply. */
+  #readRequestFields(): UnvalidatedProduceRecordParams {
+    const { settings, headers } = this.#delivery
+    // The broker has removed any coding that it supports.
+    const isEncoded = parseContentEncoding(headers['content-encoding']) instanceof Problem
+    const kept = new Map<string, string>()
+    for (const name of [
+      ...DEFAULT_KEPT_HEADERS,
+      isEncoded ? 'content-encoding' : null,
+      settings.idHeader,
+      ...settings.keepHeaders,
+    ]) {
+      const value = this.#storableValue(name)
+      if (value !== null) kept.set(name!, value)
+    }
+    const tag = this.#storableValue(settings.tagHeader)
+    const checked = tag ? ProduceRecordTemplate.of({ tags: [tag] }) : NO_PARAMETERS
+    const error = checked instanceof ProduceRecordTemplate ? null : checked.message
+    if (error !== null) this.#warn('tag-invalid', `The tag header was ignored: ${error}`)
+    return { headers: kept.size === 0 ? undefined : kept, tags: tag && error === null ? [tag] : undefined }
+  }
+
+  /** Adds the attributes of a CloudEvent in binary mode. Returns `given` if the request is not a valid event. */
+  #addBinaryAttributes(given: UnvalidatedProduceRecordParams): UnvalidatedProduceRecordParams {
+    const { headers } = this.#delivery
+    if (headers['ce-specversion'] === undefined) return given
+    const storable = Object.entries(headers).filter(([name]) => this.#storableValue(name) !== null)
+    const merged = addBinaryCloudEventAttributes(given, Object.fromEntries(storable), false)
+    if (merged instanceof Problem) this.#warnOfInvalidEvent(merged)
+    else {
+      const checked = ProduceRecordTemplate.of(merged)
+      if (checked instanceof ProduceRecordTemplate) return merged
+      this.#warnOfInvalidEvent(bodyErrorToProblem(checked))
+    }
+    return given
+  }
+
+  /** Returns the value of a header, unless it contains the URL secret: a proxy may copy the URL into any header. */
+  #storableValue(name: string | null): string | null {
+    const { urlSecret, headers } = this.#delivery
+    return name !== null && Object.hasOwn(headers, name) && !headers[name]!.includes(urlSecret) ? headers[name]! : null
+  }
+
+  #warnOfInvalidEvent({ detail }: Problem): void {
+    this.#warn('cloudevent-invalid', `The body was stored as a record without CloudEvents attributes. ${detail}`)
+  }
+
+  #warn(code: WebhookWarningCode, detail: string): void {
+    this.#warnings.set(code, { code, count: (this.#warnings.get(code)?.count ?? 0) + 1, detail })
+  }
 }
 
 function toPointerPath(text: string | null): JsonPointerPath | null {

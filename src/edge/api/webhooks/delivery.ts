@@ -9,6 +9,7 @@ import type { WebhookMonitor, WebhookOutcome } from '../../../core/health/index.
 import type { ProduceRequest } from '../../../core/produce/index.ts'
 import { AuthenticatedCaller } from '../../auth/index.ts'
 import {
+  bodyResponse,
   type DataPathDeps,
   type HttpRequestContext,
   Intake,
@@ -17,9 +18,10 @@ import {
   problemResponse,
 } from '../../http/index.ts'
 import { bodyErrorToProblem, hashIdempotencyKey, Problem, refusalToProblem } from '../../wire/index.ts'
-import { convertWebhookDeliveryToRecord, type WebhookDelivery } from './delivery-record.ts'
+import { answerCloudEventsHandshake } from './cloud-events-handshake.ts'
+import { type WebhookDelivery, WebhookDeliveryReader, type WebhookWarning } from './delivery-record.ts'
 import { admitWebhookDelivery } from './rate-limit.ts'
-import { SIGNATURE_VERIFIERS } from './signatures.ts'
+import { SIGNATURE_VERIFIERS, type VerifiedWebhookDelivery } from './signatures.ts'
 import { hashUrlSecret, WEBHOOK_PATH_PREFIX } from './url-secret.ts'
 
 /** Maximum difference between a signed timestamp and the broker's clock. */
@@ -31,6 +33,7 @@ interface StoredDelivery {
   readonly partition: number
   readonly offset: number
   readonly duplicate: boolean
+  readonly warnings?: readonly WebhookWarning[]
 }
 
 export async function receiveWebhookDelivery(
@@ -52,6 +55,7 @@ export async function receiveWebhookDelivery(
   const addressed = findWebhook(broker, hash)
   if (addressed instanceof Problem) return bodies.refuse(request, declared, reject(null, addressed))
   call.caller = AuthenticatedCaller.fixed(principalOf(addressed), [], false)
+  if (request.method === 'OPTIONS') return answerCloudEventsHandshake(addressed.settings, headers)
   const intake = new Intake(path.bodyMemory, null)
   try {
     const body = await bodies.readContent(
@@ -72,6 +76,8 @@ export async function receiveWebhookDelivery(
       body,
     })
     if (stored instanceof Problem) return problemResponse(reject(webhook, stored))
+    if (stored instanceof Response) return stored
+    for (const { code, count } of stored.warnings ?? []) monitor.onWarning(code, count)
     monitor.record(webhook, stored.duplicate ? 'duplicate' : 'stored')
     return jsonResponse(stored)
   } finally {
@@ -96,15 +102,19 @@ function principalOf({ name }: Webhook): string {
   return `webhook:${name}`
 }
 
+/** Stores the records of a delivery. Returns a response if the request is valid but contains no event. */
 async function storeDelivery(
   broker: Broker,
   intake: Intake,
   webhook: Webhook,
   delivery: WebhookDelivery,
-): Promise<StoredDelivery | Problem> {
+): Promise<StoredDelivery | Problem | Response> {
   const topic = broker.image.topicById(webhook.topicId)!.name
-  const id = identifyDelivery(broker, topic, delivery)
-  if (id instanceof Problem) return id
+  const verified = verifyDelivery(broker, topic, delivery)
+  if (verified instanceof Problem) return verified
+  if (verified?.challenge !== undefined)
+    return bodyResponse(Buffer.from(verified.challenge), 'text/plain; charset=utf-8', {})
+  const id = verified?.id ?? readUnsignedId(delivery)
   const overLimit = admitWebhookDelivery(broker, webhook)
   if (overLimit !== null) return overLimit
   const isGitHub = delivery.settings.verify?.scheme === 'github'
@@ -123,15 +133,19 @@ async function storeDelivery(
     author: { writerName: principalOf(webhook), ticket: null },
     mayCreate: () => false,
   }
-  const filled = await intake.fill(
-    broker,
-    request,
-    (sink) => convertWebhookDeliveryToRecord(delivery, sink, broker.codec) ?? 'record',
-  )
+  const reader = new WebhookDeliveryReader(delivery, broker.codec)
+  const filled = await intake.fill(broker, request, (sink) => reader.read(sink) ?? 'record')
   if (filled instanceof Problem) return filled
   if ('code' in filled) return bodyErrorToProblem(filled)
+  if (filled.session.recordCount === 0 && filled.session.refusal === null) {
+    filled.session.abandon()
+    return new Response(null, { status: 204 })
+  }
   const { refusal, partitions, replayed } = await filled.session.finish()
-  if (refusal === null) return toStoredDelivery(partitions[0], replayed)
+  if (refusal === null) {
+    const { warnings } = reader
+    return { ...toStoredDelivery(partitions[0], replayed), ...(!replayed && warnings.length > 0 && { warnings }) }
+  }
   if (refusal.kind !== 'key-conflict') return refusalToProblem(refusal)
   // Senders may change fields such as an attempt counter between the attempts of one delivery.
   if (!isGitHub) return toStoredDelivery(refusal.first[0], true)
@@ -141,27 +155,30 @@ async function storeDelivery(
   )
 }
 
-/** Checks the signature, if the webhook requires one. Returns the id by which the delivery is deduplicated, or null. */
-function identifyDelivery(
+/** Returns the id by which an unsigned delivery is deduplicated, or null. */
+function readUnsignedId({ settings: { idHeader }, headers }: WebhookDelivery): string | null {
+  const names = idHeader === null ? ['x-github-delivery', 'webhook-id'] : [idHeader]
+  const name = names.find((candidate) => Object.hasOwn(headers, candidate))
+  return name === undefined ? null : headers[name] || null
+}
+
+/** Checks the signature and its timestamp. Returns null if the webhook requires no signature. */
+function verifyDelivery(
   broker: Broker,
   topic: string,
   { settings, headers, body }: WebhookDelivery,
-): string | null | Problem {
-  const { verify, idHeader } = settings
-  if (verify === null) {
-    const names = idHeader === null ? ['x-github-delivery', 'webhook-id'] : [idHeader]
-    const name = names.find((candidate) => Object.hasOwn(headers, candidate))
-    return name === undefined ? null : headers[name] || null
-  }
+): VerifiedWebhookDelivery | null | Problem {
+  const { verify } = settings
+  if (verify === null) return null
   const verified = SIGNATURE_VERIFIERS[verify.scheme](verify.secret, headers, body)
   if (verified instanceof Problem) return verified
-  if (verified.signedAtMs === null) return verified.id
+  if (verified.signedAtMs === null) return verified
   // The signature must expire before the topic's deduplication window ends. Otherwise a replayed request could store
   // the delivery again.
   const route = broker.routeOf(topic)
   const toleranceMs = Math.min(TIMESTAMP_TOLERANCE_MS, 'kind' in route ? Infinity : route.config.idempotencyMs / 2)
   const skewMs = Math.abs(broker.nowMs() - verified.signedAtMs)
-  if (skewMs <= toleranceMs) return verified.id
+  if (skewMs <= toleranceMs) return verified
   return new Problem(
     'signature-invalid',
     `The signed timestamp differs from the broker's clock by ${Math.round(skewMs / 1_000)} s, but at most ` +

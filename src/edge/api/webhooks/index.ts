@@ -1,3 +1,4 @@
+export { isCloudEventsHandshake } from './cloud-events-handshake.ts'
 export { receiveWebhookDelivery } from './delivery.ts'
 export { WebhookDeliverySchema } from './schemas.ts'
 export { redactWebhookUrl, WEBHOOK_PATH_PREFIX } from './url-secret.ts'

@@ -2,7 +2,13 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
-import { KEY_ROTATION_OVERLAP_MS_MAX, WEBHOOK_SCHEMES, WEBHOOK_TEXT_CHARS_MAX } from '../../../core/cluster/index.ts'
+import {
+  KEY_ROTATION_OVERLAP_MS_MAX,
+  WEBHOOK_ORIGINS_MAX,
+  WEBHOOK_SCHEMES,
+  WEBHOOK_TEXT_CHARS_MAX,
+} from '../../../core/cluster/index.ts'
+import { WEBHOOK_WARNING_CODES } from '../../../core/health/index.ts'
 
 const Scheme = z.enum(WEBHOOK_SCHEMES).describe('The signature scheme of the sender.')
 const HeaderName = z.string().regex(/^[A-Za-z0-9_-]{1,64}$/, 'must be an HTTP header name')
@@ -37,6 +43,20 @@ const SETTING_FIELDS = {
     .describe(
       'Maximum number of deliveries per second on each broker. Further deliveries are rejected with status 429. ' +
         'By default there is no limit.',
+    ),
+  cloudEvents: z
+    .strictObject({
+      origins: z
+        .array(z.string().regex(/^(?:\*|[A-Za-z0-9._-]{1,253})$/, 'must be a DNS name or *'))
+        .min(1)
+        .max(WEBHOOK_ORIGINS_MAX)
+        .describe('The values of `WebHook-Request-Origin` that pass the handshake. `*` allows any sender.'),
+    })
+    .nullable()
+    .optional()
+    .describe(
+      'Answers the CloudEvents `OPTIONS` handshake, and stores each event of a structured or batch request as a ' +
+        'record with its attributes as headers. By default, such a body is stored as one JSON value.',
     ),
 }
 
@@ -112,8 +132,18 @@ export const WebhookDeletedSchema = z.object({ topic: Topic, name: Name }).opena
 export const WebhookDeliverySchema = z
   .object({
     partition: z.int().describe('Partition of the record.'),
-    offset: z.int().describe('Offset of the record.'),
+    offset: z.int().describe('Offset of the record. For a batch of CloudEvents, its first offset in `partition`.'),
     duplicate: z.boolean().describe('True if an earlier request had already stored this delivery.'),
+    warnings: z
+      .array(
+        z.object({
+          code: z.enum(WEBHOOK_WARNING_CODES).describe('What the records were stored without.'),
+          count: z.int().describe('Number of affected records.'),
+          detail: z.string().describe('Explanation of the warning.'),
+        }),
+      )
+      .optional()
+      .describe('Present if a key, a tag or the attributes of a CloudEvent could not be read from the request.'),
   })
   .openapi('WebhookDelivery')
 

@@ -3,6 +3,9 @@
 //   github              X-Hub-Signature-256: sha256=<hex>            over the body
 //   stripe              Stripe-Signature: t=<seconds>,v1=<hex>,…     over "<seconds>.<body>"
 //   standard-webhooks   webhook-signature: v1,<base64> …             over "<webhook-id>.<webhook-timestamp>.<body>"
+//   slack               X-Slack-Signature: v0=<hex>                  over "v0:<X-Slack-Request-Timestamp>:<body>"
+//
+// Svix sends the Standard Webhooks headers with the prefix `svix-`.
 
 import { createHash, createHmac, timingSafeEqual } from 'node:crypto'
 import type { WebhookScheme } from '../../../core/cluster/index.ts'
@@ -15,16 +18,14 @@ export interface VerifiedWebhookDelivery {
   readonly id: string
   /** The signed time of this attempt in Unix milliseconds, or null if the scheme signs none. */
   readonly signedAtMs: number | null
+  /** Set if the request is a handshake instead of an event. The response must contain this text. */
+  readonly challenge?: string
 }
 
 type Verifier = (secret: string, headers: RequestHeaderMap, body: Uint8Array) => VerifiedWebhookDelivery | Problem
 
 const SECONDS = /^[0-9]{1,12}$/
-/**
- * Matches a webhook id that contains a timestamp. With such an id, the signed text would be ambiguous: it could be
- * split into id, timestamp and body in more than one way.
- */
-const AMBIGUOUS_ID = /\.[0-9]{10}(?:\.|$)/
+const ID_WITH_TIMESTAMP = /\.[0-9]{10}(?:\.|$)/
 const decoder = new TextDecoder()
 
 export const SIGNATURE_VERIFIERS: Readonly<Record<WebhookScheme, Verifier>> = {
@@ -42,13 +43,21 @@ export const SIGNATURE_VERIFIERS: Readonly<Record<WebhookScheme, Verifier>> = {
     if (!SECONDS.test(seconds)) return missingHeaderProblem('Stripe-Signature')
     const expected = `v1=${createHmac('sha256', secret).update(`${seconds}.`).update(body).digest('hex')}`
     if (!includesSignature(fields, expected)) return mismatchProblem()
-    return { id: readStripeEventId(body) ?? sha256(body), signedAtMs: Number(seconds) * 1_000 }
+    // The event id is the same in every attempt, although other fields may change.
+    const id = parseJsonFields(body)?.['id']
+    return { id: typeof id === 'string' ? id : sha256(body), signedAtMs: Number(seconds) * 1_000 }
   },
 
   'standard-webhooks'(secret, headers, body) {
-    const { 'webhook-id': id = '', 'webhook-timestamp': seconds = '', 'webhook-signature': signatures } = headers
-    if (id === '' || AMBIGUOUS_ID.test(id)) return missingHeaderProblem('webhook-id')
-    if (!SECONDS.test(seconds)) return missingHeaderProblem('webhook-timestamp')
+    const isSvix = headers['webhook-signature'] === undefined && headers['svix-signature'] !== undefined
+    const prefix = isSvix ? 'svix' : 'webhook'
+    const {
+      [`${prefix}-id`]: id = '',
+      [`${prefix}-timestamp`]: seconds = '',
+      [`${prefix}-signature`]: signatures,
+    } = headers
+    if (id === '' || isAmbiguousId(id, body)) return missingHeaderProblem(`${prefix}-id`)
+    if (!SECONDS.test(seconds)) return missingHeaderProblem(`${prefix}-timestamp`)
     if (signatures === undefined) return missingHeaderProblem('webhook-signature')
     const key = decodeStandardWebhooksSecret(secret)
     if (key === null) return mismatchProblem()
@@ -57,6 +66,28 @@ export const SIGNATURE_VERIFIERS: Readonly<Record<WebhookScheme, Verifier>> = {
       ? { id, signedAtMs: Number(seconds) * 1_000 }
       : mismatchProblem()
   },
+
+  slack(secret, headers, body) {
+    const { 'x-slack-request-timestamp': seconds = '', 'x-slack-signature': signature } = headers
+    if (!SECONDS.test(seconds)) return missingHeaderProblem('X-Slack-Request-Timestamp')
+    if (signature === undefined) return missingHeaderProblem('X-Slack-Signature')
+    const expected = `v0=${createHmac('sha256', secret).update(`v0:${seconds}:`).update(body).digest('hex')}`
+    if (!includesSignature([signature], expected)) return mismatchProblem()
+    const { type, challenge, event_id: id } = parseJsonFields(body) ?? {}
+    return {
+      id: typeof id === 'string' ? id : `${seconds}:${sha256(body)}`,
+      signedAtMs: Number(seconds) * 1_000,
+      ...(type === 'url_verification' && typeof challenge === 'string' && { challenge }),
+    }
+  },
+}
+
+/**
+ * Returns true if the id may be the id and timestamp of another request, followed by the start of that request's body.
+ * Both requests would have the same signature. An id that was made from a JSON body contains a bracket or a quote.
+ */
+function isAmbiguousId(id: string, body: Uint8Array): boolean {
+  return ID_WITH_TIMESTAMP.test(id) && (/[{["]/.test(id) || parseJsonFields(body) === null)
 }
 
 /** Returns the key in a Standard Webhooks secret, or null if the secret is empty or not base64. */
@@ -74,11 +105,11 @@ function includesSignature(candidates: readonly string[], expected: string): boo
   })
 }
 
-/** Returns the id of a Stripe event, which is the same in every attempt although other fields may change. */
-function readStripeEventId(body: Uint8Array): string | null {
+/** Returns the fields of a body that is a JSON object or array, and null for any other body. */
+function parseJsonFields(body: Uint8Array): Readonly<Record<string, unknown>> | null {
   try {
-    const event = JSON.parse(decoder.decode(body)) as { id?: unknown } | null
-    return typeof event?.id === 'string' ? event.id : null
+    const value: unknown = JSON.parse(decoder.decode(body))
+    return typeof value === 'object' ? (value as Record<string, unknown> | null) : null
   } catch {
     return null
   }

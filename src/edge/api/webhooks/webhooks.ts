@@ -4,6 +4,7 @@
 
 import { isValidResourceName, limits } from '../../../core/base/index.ts'
 import {
+  findLevel7WebhookSetting,
   V0_3_FEATURE_LEVEL,
   type Webhook,
   type WebhookCommand,
@@ -137,7 +138,8 @@ async function putWebhook(path: ControlPathDeps, { address, caller, body }: Cont
   const given = body.length === 0 ? {} : parseJsonWithSchema(PutWebhookRequestSchema, body)
   const settings = given instanceof Problem ? given : parseSettings(given)
   if (settings instanceof Problem) return problemResponse(settings)
-  const tooLow = typeof settings.ratePerS === 'number' ? await requireLevel7(path, 'ratePerS') : null
+  const gated = findLevel7WebhookSetting(settings)
+  const tooLow = gated === null ? null : await requireLevel7(path, gated)
   if (tooLow !== null) return problemResponse(tooLow)
   const { topic, webhook: name } = address
   const secret = generateUrlSecret()
@@ -185,9 +187,9 @@ async function requireLevel7({ broker }: ControlPathDeps, setting: string): Prom
   return new Problem('unsupported', detail, { featureLevel, needed })
 }
 
-/** Applies the rules that the schema cannot express, and converts header names to lower case. */
+/** Applies the rules that the schema cannot express, and converts header and host names to lower case. */
 function parseSettings(given: PutWebhookRequest): Partial<WebhookSettings> | Problem {
-  const { verify, keyPointer, tagPointer, tagHeader, idHeader, keepHeaders, ratePerS } = given
+  const { verify, keyPointer, tagPointer, tagHeader, idHeader, keepHeaders, ratePerS, cloudEvents } = given
   if (verify?.scheme === 'standard-webhooks' && decodeStandardWebhooksSecret(verify.secret) === null)
     return Problem.at('/verify/secret', 'must be a base64 signing secret, usually with the prefix whsec_')
   if (verify && verify.secret.trim() !== verify.secret)
@@ -208,6 +210,7 @@ function parseSettings(given: PutWebhookRequest): Partial<WebhookSettings> | Pro
     idHeader: idHeader && idHeader.toLowerCase(),
     keepHeaders: keepHeaders && [...new Set(keepHeaders.map((name) => name.toLowerCase()))],
     ratePerS,
+    cloudEvents: cloudEvents && { origins: [...new Set(cloudEvents.origins.map((name) => name.toLowerCase()))] },
   })
 }
 
@@ -252,7 +255,7 @@ function toView(
   { name, urls, settings, createdAt, createdBy, rotatedBy }: Webhook,
   nowMs: number,
 ): WebhookView {
-  const { verify, keyPointer, tagPointer, tagHeader, idHeader, keepHeaders, ratePerS = null } = settings
+  const { verify, keyPointer, tagPointer, tagHeader, idHeader, keepHeaders, ratePerS = null, cloudEvents } = settings
   const until = Math.max(...urls.map((url) => url.until ?? 0))
   return {
     topic,
@@ -264,6 +267,7 @@ function toView(
     idHeader,
     keepHeaders: [...keepHeaders],
     ...(ratePerS !== null && { ratePerS }),
+    ...(cloudEvents && { cloudEvents: { origins: [...cloudEvents.origins] } }),
     createdAt,
     createdBy,
     ...(rotatedBy !== undefined && { rotatedBy }),

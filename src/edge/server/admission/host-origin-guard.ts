@@ -26,6 +26,8 @@ export interface HostOriginGuardOptions {
 
 const SAFE_METHODS: ReadonlySet<string> = new Set(['GET', 'HEAD'])
 const PROBE_PATH = /^\/(?:healthz|readyz)(?:$|\?)/
+/** Matches an Origin that no browser sends. A CloudEvents sender may identify itself with a DNS name in this header. */
+const SENDER_ORIGIN = /^(?!null$)[A-Za-z0-9._-]+$/
 const SOCKET_PATH = '/v1/ws'
 
 export class HostOriginGuard {
@@ -68,6 +70,7 @@ export class HostOriginGuard {
   }
 
   #isOriginAllowed(request: Request, { host }: RequestHeaderMap, origin: string): boolean {
+    if (isWebhookUrl(request.url) && SENDER_ORIGIN.test(origin)) return true
     // An untrusted page cannot read the response to a GET request, but it could read from and write to a WebSocket.
     return this.isTrustedOrigin(origin, host) || (SAFE_METHODS.has(request.method) && !isWebSocketUrl(request.url))
   }

@@ -3,6 +3,7 @@
 
 import { limits } from '../../../core/base/index.ts'
 import {
+  createInt32ViewForJsonScan,
   RecordAttribute,
   RecordFieldSpans,
   skipJsonValue,
@@ -33,6 +34,8 @@ export interface KeyAndTagJsonPointers {
   tag: JsonPointerPath | null
   /** Receives the number of values in which a pointer selects nothing. Each new reader resets the counts. */
   report?: BodyReport | null
+  /** If set, a field that cannot be a key or tag is passed to this function and ignored, instead of being an error. */
+  onInvalid?: (field: 'key' | 'tag', reason: string) => void
 }
 
 export interface JsonPointerPath {
@@ -41,7 +44,7 @@ export interface JsonPointerPath {
 }
 
 /** Reads values from one buffer at a time. The request's key, tags, timestamp and headers apply to every record. */
-export class JsonValueReader {
+export class JsonValueReader implements RecordSink {
   /** The caller may set this to false if the input has no line breaks, to skip scanning for them. */
   mayContainLineBreaks = true
   readonly #record = new RecordFieldSpans()
@@ -51,12 +54,18 @@ export class JsonValueReader {
   readonly #keyPath: JsonPointerPath | null
   readonly #tagPath: JsonPointerPath | null
   readonly #report: BodyReport | null
+  readonly #onInvalid: KeyAndTagJsonPointers['onInvalid']
   #tags: TagListCache | null = null
   readonly #scratch = new ByteWriter(0)
   #bytes: Uint8Array = NO_BYTES
   #words: Int32Array = NO_WORDS
 
-  constructor(sink: RecordSink, parameters: ProduceRecordTemplate, { key, tag, report = null }: KeyAndTagJsonPointers) {
+  constructor(
+    sink: RecordSink,
+    parameters: ProduceRecordTemplate,
+    { key, tag, report = null, onInvalid }: KeyAndTagJsonPointers,
+  ) {
+    this.#onInvalid = onInvalid
     this.#report = report
     if (report !== null) report.missingKeyCount = report.missingTagCount = 0
     this.#sink = sink
@@ -103,20 +112,40 @@ export class JsonValueReader {
     return null
   }
 
+  /** Applies the pointers to a record from another parser, and passes it to the sink. Requires `onInvalid`. */
+  add(given: RecordFieldSpans, source: Uint8Array, start: number, end: number): void {
+    const search = this.#search
+    if (search === null || (given.attributes & RecordAttribute.json) === 0)
+      return this.#sink.add(given, source, start, end)
+    Object.assign(this.#record, given)
+    this.#scratch.length = 0
+    this.setInput(given.value, createInt32ViewForJsonScan(given.value))
+    this.scan(given.valueStart, given.valueEnd)
+    this.#extractKeyAndTag(search)
+    this.#sink.add(this.#record, source, start, end)
+  }
+
   /** Sets the record's key and tag from the selected fields. An error reports the pointer given in the request. */
   #extractKeyAndTag(search: JsonPointerResolver): BodyValidationError | null {
     const keyPath = this.#keyPath
     if (keyPath !== null) {
+      const record = this.#record
+      const { key, keyStart, keyEnd } = record
       const error = this.#takeKey(search.startOf(0), search.endOf(0))
-      if (error !== null) return createBodyError('invalid', keyPath.text, error)
-      if (this.#report !== null && this.#record.keyStart < 0) this.#report.missingKeyCount++
+      if (error !== null) {
+        if (this.#onInvalid === undefined) return createBodyError('invalid', keyPath.text, error)
+        this.#onInvalid('key', error)
+        Object.assign(record, { key, keyStart, keyEnd })
+      } else if (this.#report !== null && record.keyStart < 0) this.#report.missingKeyCount++
     }
     const tagPath = this.#tagPath
     if (tagPath === null) return null
     const pointer = keyPath === null ? 0 : 1
     const error = this.#takeTag(search.startOf(pointer), search.endOf(pointer))
-    if (error !== null) return createBodyError('invalid', tagPath.text, error)
-    if (this.#report !== null && this.#record.tags.length === 0) this.#report.missingTagCount++
+    if (error !== null) {
+      if (this.#onInvalid === undefined) return createBodyError('invalid', tagPath.text, error)
+      this.#onInvalid('tag', error)
+    } else if (this.#report !== null && this.#record.tags.length === 0) this.#report.missingTagCount++
     return null
   }
 

@@ -8,7 +8,9 @@ import type { Codec } from '../../../../core/ports/index.ts'
 import { encodeSharedHeaders, validateRecordTimestamp } from '../../../../core/record/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import {
+  addBinaryCloudEventAttributes,
   BodyReport,
+  decodeHeaderValue,
   type UnvalidatedProduceRecordParams,
   parseOwnedTransactionId,
   type RecordDelayFields,
@@ -34,9 +36,8 @@ import {
   traceHeaderPairs,
   traceHeaders,
 } from '../../../http/index.ts'
-import { addBinaryCloudEventAttributes, isBinaryCloudEvent } from './binary-cloud-event.ts'
+import { binaryCloudEventBodyKind, isBinaryCloudEvent } from './binary-cloud-event.ts'
 import { type BodyFormat, DEFAULT_BODY_FORMATS, parseBodyFormat, parsePointerParam } from './body-format.ts'
-import { decodeHeaderValue } from './header-value.ts'
 import { PRODUCE_QUERY } from './produce-parameters.ts'
 
 export interface ParsedProduceRequest {
@@ -80,8 +81,7 @@ export function parseProduceRequest(
   if (typeof declaredKind !== 'string' && query.get('format') !== 'raw') return declaredKind
   let mediaKind = typeof declaredKind === 'string' ? declaredKind : 'typed'
   const isEvent = isBinaryCloudEvent(headers, mediaKind, query)
-  // The JSON body of an event is its data. Some SDKs send a string without quotes, so invalid JSON is stored as bytes.
-  if (isEvent && mediaKind === 'json') mediaKind = 'json-suffix'
+  if (isEvent) mediaKind = binaryCloudEventBodyKind(mediaKind, query)
   const format =
     queryText === '' ? DEFAULT_BODY_FORMATS[mediaKind] : parseBodyFormat(query, mediaKind, headers['content-type'])
   if (format instanceof Problem) return format
@@ -95,7 +95,7 @@ export function parseProduceRequest(
         'not in query parameters or HTTP headers',
     )
   }
-  const given = isEvent ? addBinaryCloudEventAttributes(own, headers, format) : own
+  const given = isEvent ? addBinaryCloudEventAttributes(own, headers, lines !== 'none') : own
   if (given instanceof Problem) return given
   const parameters = given === null ? NO_PARAMETERS : ProduceRecordTemplate.of(given)
   if (!(parameters instanceof ProduceRecordTemplate)) return bodyErrorToProblem(parameters)

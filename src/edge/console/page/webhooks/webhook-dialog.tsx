@@ -11,6 +11,7 @@ import { FormField, NAME_HINT, NAME_PATTERN, splitCommaList } from '../parts/for
 export const SIGNATURE_SCHEMES = {
   none: 'None',
   github: 'GitHub',
+  slack: 'Slack',
   stripe: 'Stripe',
   'standard-webhooks': 'Standard Webhooks',
 }
@@ -34,12 +35,14 @@ export function CreateWebhookDialog({ topic, onCreated, onClose }: CreateWebhook
   const [scheme, setScheme] = useState('none')
   const [secret, setSecret] = useState('')
   const [rate, setRate] = useState('')
+  const [origins, setOrigins] = useState('')
   const [texts, setTexts] = useState<Readonly<Record<string, string>>>({})
   const path = apiPath`v1/topics/${topic}/webhooks/${name}`
   const given = Object.entries(texts).filter(([, text]) => text !== '')
   const body = {
     ...(scheme !== 'none' && { verify: { scheme, secret } }),
     ...(rate !== '' && { ratePerS: Number(rate) }),
+    ...(origins !== '' && { cloudEvents: { origins: splitCommaList(origins) } }),
     ...Object.fromEntries(given.map(([field, text]) => [field, field === 'keepHeaders' ? splitCommaList(text) : text])),
   }
   const submit = async (): Promise<void> => {
@@ -87,6 +90,13 @@ export function CreateWebhookDialog({ topic, onCreated, onClose }: CreateWebhook
         pattern="[0-9]{1,7}"
         value={rate}
         onChange={setRate}
+      />
+      <FormField
+        label="CloudEvents senders"
+        hint="Comma-separated senders that pass the CloudEvents handshake, or * for any. Leave it empty for other senders."
+        placeholder="eventgrid.azure.net"
+        value={origins}
+        onChange={setOrigins}
       />
       <details>
         <summary>Keys, tags and headers</summary>

@@ -119,6 +119,7 @@ function WebhookSummary({ webhook }: { webhook: Webhook }) {
     idHeader,
     keepHeaders,
     ratePerS = null,
+    cloudEvents,
     previousUrlExpiresAt,
   } = webhook
   const settings = Object.entries({
@@ -128,6 +129,7 @@ function WebhookSummary({ webhook }: { webhook: Webhook }) {
     idHeader,
     keepHeaders: keepHeaders.join(', '),
     ratePerS,
+    cloudEvents: cloudEvents?.origins.join(', ') ?? null,
   })
     .filter(([, value]) => value !== null && value !== '')
     .map(([field, value]) => `${field} ${value}`)
