@@ -4,6 +4,7 @@ import { expect } from 'bun:test'
 import { randomFillSync } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import type { Route } from 'playwright-core'
 import { generateApiKey } from '../../../src/edge/auth/index.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
@@ -14,7 +15,7 @@ import { ShellRun } from '../../support/shell.ts'
 
 const test = testRequiring('chromium', 'node')
 
-test('the chat example shows each user only the messages of their room, each with its authenticated author', async () => {
+test('the chat example shows each user only the messages of their room, each with its authenticated author, and retries a failed ticket request', async () => {
   await using cleanup = new AsyncDisposableStack()
   const { folder, remove } = createScratchFolder('private-chat')
   cleanup.defer(remove)
@@ -37,9 +38,14 @@ test('the chat example shows each user only the messages of their room, each wit
     ),
   )
 
-  const enter = async (user: string, room: string, text: string) => {
+  const errors: Error[] = []
+  const enter = async (user: string, room: string, text: string, failures: ((route: Route) => unknown)[] = []) => {
     const page = await browser.newPage()
+    page.on('pageerror', (error) => errors.push(error))
+    await page.route('**/ticket?*', (route) => (failures.length > 0 ? failures.shift()!(route) : route.continue()))
+    const streaming = page.waitForResponse(/records\/stream/)
     await page.goto(`${site}/?user=${user}&room=${room}`)
+    await streaming
     await page.waitForFunction('document.querySelector("form").onsubmit !== null')
     await page.getByLabel('Message').fill(text)
     await page.getByText('Send').click()
@@ -47,9 +53,11 @@ test('the chat example shows each user only the messages of their room, each wit
     return page.locator('li')
   }
   const ann = await enter('ann', 'deck', '<b>hello</b>')
-  const eve = await enter('eve', 'galley', 'anyone?')
+  const eve = await enter('eve', 'galley', 'anyone?', [
+ (route) => route.abort(), (route) => route.fulfill({ status: 502, body: '<html>' })])
   const bob = await enter('bob', 'deck', 'hi')
   await ann.nth(1).waitFor()
   for (const messages of [ann, bob]) expect(await messages.allTextContents()).toEqual(['ann: <b>hello</b>', 'bob: hi'])
   expect(await eve.allTextContents()).toEqual(['eve: anyone?'])
+  expect(errors).toEqual([])
 })
