@@ -2,6 +2,7 @@
 // only web APIs. `harness.ts` bundles it with a list of promises, and serves the control requests that it sends.
 
 import { Consumer, type ConsumerOptions, type NaruError, Producer, type Transport } from '../../../src/client/index.ts'
+import { KEY_ROLES } from '../../../src/edge/cli/key-roles.ts'
 
 /** One combination of the conditions under which every promise must hold. */
 export interface Cell {
@@ -91,14 +92,14 @@ export class Stage {
 
   /** Creates a key with the narrowest grants that the manual names for the role. */
   createKey(role: Role): Promise<{ id: string; key: string }> {
-    const read = { actions: ['read'], topics: role === 'transform' ? [this.topic] : [this.topic, this.output] }
-    const consume = { actions: ['consume'], groups: [this.group] }
+    const resources = { topics: [this.topic, this.output], groups: [this.group], outputTopics: [this.output] }
     const grants = {
-      producer: [{ actions: ['write'], topics: [this.topic, this.output] }],
-      reader: [read],
-      consumer: [read, consume],
-      worker: [read, consume],
-      transform: [read, consume, { actions: ['write'], topics: [this.output] }],
+      producer: KEY_ROLES.producer.grants(resources),
+      reader: [{ actions: ['read'], topics: resources.topics }],
+      consumer: KEY_ROLES.consumer.grants(resources),
+      // A worker needs the further grant of its role only to create a queue with a dead-letter topic.
+      worker: KEY_ROLES.consumer.grants(resources),
+      transform: KEY_ROLES.transform.grants({ ...resources, topics: [this.topic] }),
     }[role]
     return this.admin('POST', '/v1/keys', { name: `${role}-${crypto.randomUUID()}`, grants })
   }
