@@ -198,8 +198,16 @@ async function printTopic(options: TopicOptions, topic: TopicView): Promise<void
   await print('\n')
   await printTable(
     ['SETTING', 'VALUE', 'SOURCE'],
-    Object.entries(topic.config).map(([key, { value, source }]) => [key, value, source]),
+    Object.entries(effectiveConfig(topic)).map(([key, { value, source }]) => [key, value, source]),
   )
+}
+
+/** Returns the settings that apply. The default of `minInSyncReplicas` is capped by the number of replicas. */
+function effectiveConfig({ config, partitions }: TopicView): TopicView['config'] {
+  const { value, source } = config.minInSyncReplicas
+  if (source !== 'default') return config
+  const replicaCount = Math.max(1, ...partitions.map(({ replicas }) => replicas.length))
+  return { ...config, minInSyncReplicas: { value: Math.min(Number(value), replicaCount), source } }
 }
 
 export function buildPartitionsTable({ partitions }: TopicView): TableData {
