@@ -54,7 +54,9 @@ test('the chat example shows each user only the messages of their room, each wit
   }
   const ann = await enter('ann', 'deck', '<b>hello</b>')
   const eve = await enter('eve', 'galley', 'anyone?', [
- (route) => route.abort(), (route) => route.fulfill({ status: 502, body: '<html>' })])
+    (route) => route.abort(),
+    (route) => route.fulfill({ status: 502, body: '<html>' }),
+  ])
   const bob = await enter('bob', 'deck', 'hi')
   await ann.nth(1).waitFor()
   for (const messages of [ann, bob]) expect(await messages.allTextContents()).toEqual(['ann: <b>hello</b>', 'bob: hi'])
