@@ -379,6 +379,7 @@ export class ArchiveService implements CoordinatorServiceLifecycle {
     if (name === ARCHIVE_TOPIC) this.#coordinators.syncWithMetadata()
     if (name === ARCHIVE_TOPIC) this.#reloadAfterLoss()
     if (isInternalName(name)) return
+    this.#backup?.topicChanged(name)
     const route = this.#options.routes.routeOf(name)
     if (!(route instanceof TopicRoutingTable) || !mayTopicBeArchived(route.topic.config, route.config)) return
     for (const replica of route.replicas) {

@@ -7,10 +7,10 @@
 //   seen         The time at which the cluster was last alive, written by the controller.
 
 import { forEachTimeSliced, type TopicId } from '../base/index.ts'
-import { ARCHIVE_TOPIC, topicBackupRecords, type ClusterImage, clusterRecordCodec } from '../cluster/index.ts'
+import { ARCHIVE_TOPIC, topicBackupRecords, type ClusterImage, clusterRecordCodec, LossObserver } from '../cluster/index.ts'
 import { PeriodicTask, type Timers } from '../timers/index.ts'
 import { ArchiveError, type Clock, type Codec } from '../ports/index.ts'
-import type { GroupCoordinator, GroupService } from '../groups/index.ts'
+import { firstUnreadOffset, type GroupCoordinator, type GroupService } from '../groups/index.ts'
 import type { ArchiveCoordinator } from './archive-coordinator.ts'
 import type { ArchiveStore } from './archive-store.ts'
 import { encodeLineDelimitedObject } from './line-objects.ts'
@@ -62,6 +62,7 @@ export class MetadataBackup {
   /** Time of the next full backup. */
   #dueMs: number
   #createDueMs = 0
+  readonly #losses = new LossObserver()
 
   constructor(context: MetadataBackupContext) {
     this.#context = context
@@ -71,6 +72,11 @@ export class MetadataBackup {
 
   start(): void {
     this.#task.start()
+  }
+
+  /** Starts the next backup early if the topic has lost records, because the copied offsets may now skip new ones. */
+  topicChanged(name: string): void {
+    if (this.#losses.hasNewLoss(this.#context.image().topicNamed(name))) this.#dueMs = 0
   }
 
   close(): Promise<void> {
@@ -119,7 +125,7 @@ export class MetadataBackup {
       if (this.#task.isClosed || !('view' in (await coordinator.view()))) continue
       await this.#put(
         `${GROUP_OFFSETS_OBJECT_PREFIX}${coordinator.partition}`,
-        encodeGroupOffsets(coordinator.committed()),
+        encodeGroupOffsets(coordinator.committed(), this.#context.image()),
       )
     }
     for (const coordinator of this.#context.archived()) {
@@ -150,9 +156,12 @@ async function encodeClusterMetadata(image: ClusterImage, clock: Clock): Promise
 
 type Committed = ReturnType<GroupCoordinator['committed']>
 
-function* encodeGroupOffsets(committed: Committed): Iterable<Uint8Array> {
+/** Encodes each offset as it applies after all accepted data losses, because the copy has no leader epochs. */
+function* encodeGroupOffsets(committed: Committed, image: ClusterImage): Iterable<Uint8Array> {
   for (const { group, offsets } of committed) {
-    for (const { topicId, partition, nextOffset } of offsets) {
+    for (const offset of offsets) {
+      const { topicId, partition } = offset
+      const nextOffset = firstUnreadOffset(offset, image)
       yield encoder.encode(JSON.stringify({ group, topicId, partition, nextOffset } satisfies BackedUpGroupOffset))
     }
   }

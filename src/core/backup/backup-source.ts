@@ -146,6 +146,9 @@ export class BackupSource {
         if (replica === null || (await replica.startOffsetLoad) === false) return `${name} is not ready on its leader`
         if (replica.isLoading || replica.isCommitUnknown) return `${name} is not ready on its leader`
         const { startOffset, endOffset, leaderEpoch } = replica
+        const losses = routes.image
+.losses(topicId, partition)
+.flatMap(({ epoch, offset }) => (offset === null ? [] : [{ epoch, offset }]))
         const open = [...replica.backupAccess.openTransactions]
         const openTransactions = new Set(open.map((one) => transactionKey(one.producerId, one.producerEpoch)))
         const firstOpenOffset = open.reduce((lowest, one) => Math.min(lowest, one.firstOffset), endOffset)
@@ -166,6 +169,7 @@ export class BackupSource {
           ...offsets,
           compactedOffset,
           archivedOffset: replica.sealedEnd,
+          ...(losses.length > 0 && { losses }),
           bytes,
         }
       }),

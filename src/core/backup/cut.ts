@@ -1,7 +1,7 @@
 // Describes a consistent cut, which is the cluster state that a backup captures: the metadata and the offset range of
 // every partition. The broker returns the description to the backup tool, which stores it in the backup's manifest.
 
-import { type Infer, limits, schema } from '../base/index.ts'
+import { type Infer, isResumedLossList, limits, schema } from '../base/index.ts'
 import { GROUPS_TOPIC, isStoredTopicConfig, QUEUES_TOPIC, SCHEDULES_TOPIC } from '../cluster/index.ts'
 import type { TopicConfigPatch } from '../cluster/index.ts'
 
@@ -28,6 +28,8 @@ export const PARTITION_BACKUP_RANGE_SCHEMA = {
   compactedOffset: isCount,
   /** The offset after the last archived record, or 0. Brokers of version 0.2.0 omit and ignore this field. */
   archivedOffset: optional(isCount),
+  /** The accepted data losses, if there are any. The backup's stored offsets are checked against them. */
+  losses: optional(isResumedLossList),
   /** Estimated size of the offset range. */
   bytes: isCount,
 }

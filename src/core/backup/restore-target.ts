@@ -8,7 +8,7 @@
 //
 // The topics with a `restoreId` are the only state of a restore, so it can continue after any interruption.
 
-import { type Infer, isInternalName, limits, schema, type TopicId } from '../base/index.ts'
+import { type Infer, isInternalName, isResumedLossList, limits, schema, type TopicId } from '../base/index.ts'
 import {
   type ClusterImage,
   isStoredTopicConfig,
@@ -18,6 +18,7 @@ import {
   type TopicCommand,
   type TopicConfigPatch,
   type TopicPartitionId,
+  V0_3_FEATURE_LEVEL,
 } from '../cluster/index.ts'
 import type { Codec } from '../ports/index.ts'
 import {
@@ -33,7 +34,7 @@ import type { Timers } from '../timers/index.ts'
 import { BACKED_UP_INTERNAL_TOPICS, TOPIC_DEFINITION_SCHEMA } from './cut.ts'
 import { type BackupRefusal, backupConflictRefusal, describePartition, backupUnavailableRefusal } from './refusal.ts'
 
-const { integerBetween, isCount, listOf, objectWith } = schema
+const { integerBetween, isCount, listOf, objectWith, optional } = schema
 
 /**
  * Safety margin added to the epochs in the backup. The original cluster may have kept running after the backup, so
@@ -46,6 +47,8 @@ const RESTORED_TOPIC_SCHEMA = {
   ...TOPIC_DEFINITION_SCHEMA,
   /** The offset of the first batch of each partition, indexed by partition. */
   begins: listOf(isCount, schema.PARTITION_NUMBER_MAX),
+  /** The accepted data losses of each partition, indexed by partition. */
+  losses: optional(listOf(isResumedLossList, schema.PARTITION_NUMBER_MAX)),
   /** The original cluster's `--topic-defaults`. */
   defaults: isStoredTopicConfig,
   nextEpoch: integerBetween(1, 0x7fff_ffff - EPOCH_SAFETY_MARGIN),
@@ -132,6 +135,14 @@ export class RestoreTarget {
       return backupConflictRefusal('invalid', 'a topic definition is invalid or from a newer version')
     }
     const { id, name, partitionCount, replicationFactor, createdAt, removed, begins } = given
+    const losses = given.losses?.map((history) => history.map(({ epoch, offset }) => ({ epoch, offset })))
+    if (losses !== undefined && routes.image.featureLevel < V0_3_FEATURE_LEVEL) {
+      return backupConflictRefusal(
+        'level-too-low',
+        `topic "${name}" has accepted data losses, so its restore requires feature level ${V0_3_FEATURE_LEVEL}. ` +
+          'Run naru cluster upgrade',
+      )
+    }
     // Brokers delete the folders of a deleted topic id whenever they find them.
     if (routes.image.isDeleted(id)) {
       return backupConflictRefusal(
@@ -140,7 +151,7 @@ export class RestoreTarget {
       )
     }
     const retiring = given.retiring.map(({ partition, retiredAt, removeAt }) => ({ partition, retiredAt, removeAt }))
-    const topic = { id, name, partitionCount, replicationFactor, createdAt, removed, retiring, begins }
+    const topic = { id, name, partitionCount, replicationFactor, createdAt, removed, retiring, begins, ...(losses && { losses }) }
     const config = this.#adaptConfig(given, warnings)
     const epochAtLeast = given.nextEpoch + EPOCH_SAFETY_MARGIN
     const refusal = await this.#submit({ kind: 'restore-topic', ...topic, config, epochAtLeast, restoreId: backup })
@@ -267,11 +278,12 @@ function isOpen(image: ClusterImage, id: TopicId): boolean {
  * Returns true if the fields of a topic are consistent with each other. The controller can apply the topic's metadata
  * records only if they are.
  */
-function isConsistent({ name, partitionCount, begins, removed, retiring }: RestoredTopic): boolean {
+function isConsistent({ name, partitionCount, begins, removed, retiring, losses, nextEpoch }: RestoredTopic): boolean {
   const special = [...removed, ...retiring.map(({ partition }) => partition)]
   return (
     (!isInternalName(name) || BACKED_UP_INTERNAL_TOPICS.includes(name)) &&
     begins.length === partitionCount &&
+    (losses ?? []).every((history) => history.every(({ epoch }) => epoch < nextEpoch)) &&
     special.length < partitionCount &&
     partitionCount - removed.length <= limits.PARTITIONS_PER_TOPIC_MAX &&
     new Set(special).size === special.length &&

@@ -2,6 +2,7 @@
 // a stored offset is meaningful only together with the part of this history that its owner has already accounted for.
 
 import { isBugInjected } from './injected-bugs.ts'
+import { isCount, isPositiveInteger, listOf, objectWith } from './schema.ts'
 
 /** One data loss that an operator accepted. A history lists its losses in ascending order of epoch and offset. */
 export interface PartitionLoss {
@@ -17,6 +18,11 @@ export interface PartitionLoss {
 }
 
 export const NO_LOSSES: readonly PartitionLoss[] = []
+/** Maximum length of a partition's loss history. The oldest loss is dropped first. */
+export const LOSSES_MAX = 16
+
+/** Accepts the history of a partition that has resumed after each loss, as a backup stores it. */
+export const isResumedLossList = listOf(objectWith({ epoch: isPositiveInteger, offset: isCount }), LOSSES_MAX)
 
 /** Whether the partition serves no requests, because its leader has yet to report the offset at which it resumes. */
 export function isResuming(losses: readonly PartitionLoss[] = NO_LOSSES): boolean {

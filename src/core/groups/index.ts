@@ -23,6 +23,7 @@ export type {
   LeaderAssignmentPlanRequest,
   PollCommand,
 } from './machine/commands.ts'
+export { firstUnreadOffset } from './machine/commands/rewinding.ts'
 export { GroupMachine, type GroupMachineOptions } from './machine/group-machine.ts'
 export { type GroupRecord, groupRecordCodec } from './machine/state/records.ts'
 export type { GroupTopicLookup } from './machine/state/topics.ts'

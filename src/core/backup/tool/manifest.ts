@@ -10,7 +10,7 @@
 // The manifest and the progress file consist of the CRC-32 of a JSON document in hexadecimal, a newline and the
 // document. Fields may be added to the documents. A change that older versions cannot ignore needs a new `format`.
 
-import { type Infer, schema, type Validator } from '../../base/index.ts'
+import { type Infer, isResumedLossList, schema, type Validator } from '../../base/index.ts'
 import { isStoredTopicConfig, type TopicPartitionId } from '../../cluster/index.ts'
 import type { Codec, Random } from '../../ports/index.ts'
 import { TOPIC_DEFINITION_SCHEMA } from '../cut.ts'
@@ -69,6 +69,8 @@ const PARTITION_COPY_SCHEMA = {
   compactedOffset: isCount,
   /** The offset after the last archived record. Absent if a broker of version 0.2.0 led the partition. */
   archivedOffset: optional(isCount),
+  /** The accepted data losses, if there are any. Only a backup of feature level 7 or higher has them. */
+  losses: optional(isResumedLossList),
   /** The log start offset. The first file can begin below it. */
   startOffset: isCount,
   endOffset: isCount,

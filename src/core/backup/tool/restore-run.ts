@@ -141,11 +141,13 @@ export class RestoreRun {
   }
 
   #define(topic: TopicDefinition): RestoredTopic {
-    const begins = Array.from({ length: topic.partitionCount }, (_, partition) => {
-      const copy = this.#copies.get(topicPartitionMapKey({ topicId: topic.id, partition }))
-      return copy?.files[0]?.offset ?? copy?.endOffset ?? 0
-    })
-    return { ...topic, begins, defaults: this.#manifest.topicDefaults, nextEpoch: this.#manifest.nextEpoch }
+    const { topicDefaults: defaults, nextEpoch } = this.#manifest
+    const copies = Array.from({ length: topic.partitionCount }, (_, partition) =>
+      this.#copies.get(topicPartitionMapKey({ topicId: topic.id, partition })),
+    )
+    const begins = copies.map((copy) => copy?.files[0]?.offset ?? copy?.endOffset ?? 0)
+    const losses = copies.map((copy) => copy?.losses ?? [])
+    return { ...topic, begins, defaults, nextEpoch, ...(losses.some(({ length }) => length > 0) && { losses }) }
   }
 
   #createGroupRepair(): GroupLogRepair {

@@ -4,16 +4,13 @@
 // it has reported the offset at which the partition resumes. The offset is therefore committed before any record
 // reuses it, and the owners of stored offsets can check them against the metadata alone, however late they look.
 
-import { isResuming, NO_LOSSES } from '../../base/index.ts'
+import { isResuming, LOSSES_MAX, NO_LOSSES } from '../../base/index.ts'
 import type { StateMachineDecision } from '../../machine/index.ts'
 import type { ClusterCommandOf } from '../command-schemas.ts'
 import { type ClusterImage, findPartition, type PartitionImage } from '../image.ts'
 import { type ClusterRecord, V0_3_FEATURE_LEVEL } from '../records.ts'
 import type { BrokerReply } from '../reply-schemas.ts'
 import { replicasChangedRecord } from './alter-partition.ts'
-
-/** Maximum length of a partition's loss history. The oldest loss is dropped first. */
-const LOSSES_MAX = 16
 
 /** Returns the partition with a loss that is accepted in its current leader epoch. */
 export function withAcceptedLoss(image: ClusterImage, partition: PartitionImage): PartitionImage {

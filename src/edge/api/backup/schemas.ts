@@ -26,6 +26,15 @@ const PartitionCutSchema = z.object({
   endOffset: z.int().describe('Offset after the last record that the backup includes.'),
   compactedOffset: z.int().describe('Compaction has processed the records below this offset.'),
   archivedOffset: z.int().optional().describe('Offset after the last archived record, or 0 if there is none.'),
+  losses: z
+    .array(
+      z.object({
+        epoch: z.int().describe('Leader epoch in which the loss was accepted.'),
+        offset: z.int().describe('Offset at which the partition resumed.'),
+      }),
+    )
+    .optional()
+    .describe('The data losses that an operator has accepted in the partition, oldest first. Absent if there are none.'),
   bytes: z.int().describe('Estimated size of the records, in bytes.'),
 })
 
@@ -85,7 +94,8 @@ export const RestoreStepSchema = z
       .describe(
         'Topics to create. Each is an entry of `topics` from the response to `POST /v1/backup/cut`, with three more ' +
           'fields. `begins` lists the first offset of each partition. `defaults` and `nextEpoch` are copied from the ' +
-          '`topicDefaults` and `nextEpoch` fields of that response.',
+          '`topicDefaults` and `nextEpoch` fields of that response. If any partition has `losses`, a fourth field, ' +
+          '`losses`, lists them for each partition.',
       ),
     metadata: z
       .array(z.string())

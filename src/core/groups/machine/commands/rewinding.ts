@@ -19,7 +19,7 @@ export function inCurrentLog<Offset extends StoredOffset>(offset: Offset, topics
 }
 
 /** Returns the offset from which the group must read to receive every record that it has not processed. */
-export function firstUnreadOffset(offset: StoredOffset, topics: GroupTopicLookup): number {
+export function firstUnreadOffset(offset: StoredOffset, topics: Pick<GroupTopicLookup, 'losses'>): number {
   const { topicId, partition, nextOffset, leaderEpoch, lossEpoch = 0 } = offset
   return Math.min(nextOffset, firstReusedOffset(topics.losses(topicId, partition), leaderEpoch ?? lossEpoch))
 }
