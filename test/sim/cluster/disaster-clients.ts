@@ -61,6 +61,17 @@ export class DisasterClients {
     this.#order = random.pick(['key', 'none'] as const)
   }
 
+  /** Takes over from the clients of a cluster whose backup was restored. `kept` names the records that it must have. */
+  continueFrom(source: DisasterClients, kept: Iterable<string>, received: DisasterClients['received']): void {
+    const { era } = source
+    this.era = era
+    this.#count = source.#count
+    for (const name of kept) this.acknowledged.set(name, { ...source.acknowledged.get(name)!, era })
+    for (const name of source.abandoned) this.abandoned.add(name)
+    for (const [name, retriedIn] of source.retried) this.retried.set(name, retriedIn)
+    Object.assign(this.received, received)
+  }
+
   start(): void {
     const writes: Step[] = [
       (broker, isDead) => this.#write(broker, isDead),

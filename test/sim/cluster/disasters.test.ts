@@ -14,11 +14,16 @@ test.each([
 ] as const)(
   'after %s with accepted data loss, all other records are readable and reach every consumer',
   (disaster, seed) => {
-    const { failure, acknowledged } = runDisasterSim(seed, { disasters: [disaster] })
+    const { failure, acknowledged } = runDisasterSim(seed, { disasters: [disaster], hasBackups: false })
     expect(failure).toBeNull()
     expect(acknowledged).toBeGreaterThan(100)
   },
 )
+
+test('a backup that is taken after a recovery restores the readable records, and they reach every consumer', () => {
+  const { failure, faults } = runDisasterSim(2, { disasters: ['replace'], hasBackups: true })
+  expect([failure, faults.get('restore')]).toEqual([null, 1])
+})
 
 // Each search starts at a seed that is known to detect the bug.
 test.each([
@@ -29,7 +34,7 @@ test.each([
   (bug, invariant, first) => {
     const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => first + i)
     expect(
-      seeds.some((seed) => runDisasterSim(seed, { bug, disasters: ['replace'] }).failure?.includes(invariant)),
+      seeds.some((seed) => runDisasterSim(seed, { bug, disasters: ['replace'], hasBackups: false }).failure?.includes(invariant)),
     ).toBe(true)
   },
 )

@@ -7,6 +7,8 @@
 //   D3  Every acknowledged record that is readable reaches every queue and group.
 //   D4  The records of a transaction that was never committed are never visible.
 //   D5  Soon after a recovery, no transaction that its coordinator has forgotten blocks readers.
+//   D6  On some seeds, backups are taken around the recoveries and one is restored. The restored cluster has the records
+//       that were acknowledged before the cut and not lost, and D1 to D5 hold there too.
 
 import { isResuming } from '../../../src/core/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
@@ -17,12 +19,13 @@ import { FetchSession } from '../../../src/core/fetch/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { buildFetchRequest, drainFetchSession } from '../../support/broker-rig.ts'
-import { SimArchive } from '../archive.ts'
 import { withInjectedBug } from '../injected-bugs.ts'
 import { linksBetween } from '../nemesis.ts'
 import { SimRandom } from '../random.ts'
+import { createSimArchive } from './backup/restored-cluster.ts'
 import { type ClusterSimOptions, type ClusterSimResult, ClusterSimulation } from './cluster.ts'
 import { ConvergenceChecker } from './convergence.ts'
+import { DisasterBackups } from './disaster-backups.ts'
 import { type AcknowledgedRecord, DISASTER_TOPICS, DisasterClients } from './disaster-clients.ts'
 import { ClusterNemesis } from './nemesis.ts'
 import { ClusterInvariantError } from './replication-checker.ts'
@@ -35,6 +38,8 @@ export type Disaster = (typeof DISASTERS)[number]
 export interface DisasterSimOptions extends Pick<ClusterSimOptions, 'bug' | 'print'> {
   /** The recoveries to run, in order. By default the seed selects one or two. */
   readonly disasters?: readonly Disaster[]
+  /** Whether to take and restore backups. By default the seed decides. */
+  readonly hasBackups?: boolean
 }
 
 export interface DisasterSimResult extends Omit<ClusterSimResult, 'faults'> {
@@ -79,27 +84,30 @@ class DisasterRun {
   readonly #faults = new Map<string, number>()
   /** For each recovery, the first offset that each affected partition may have lost, keyed by `topic/partition`. */
   readonly #losses: ReadonlyMap<string, number>[] = []
+  readonly #backups: DisasterBackups | null
   #lost = 0
 
-  constructor(seed: number, { disasters, print }: DisasterSimOptions) {
+  /** `brokers` overrides the size of the cluster. */
+  constructor(seed: number, { disasters, hasBackups, print }: DisasterSimOptions, brokers?: number) {
     const random = (this.#random = new SimRandom(seed, 'disasters'))
     const drawn = generateClusterSwarmConfig(seed)
     const shape = { ...drawn.shape, isJournaled: false, isLazy: false, hasScrub: false, lagMsMax: 1_000 }
     const faults = new Map(HARMLESS_FAULTS.filter(() => random.chance(0.3)).map((fault) => [fault, 1]))
     const swarm = {
       ...drawn,
-      brokers: random.pick([3, 3, 4]),
+      brokers: brokers ?? random.pick([3, 3, 4]),
       racks: [],
       shape,
       faults,
       faultMsMean: 1_000,
       hasKeys: false,
     }
-    const objects = new Map<string, Uint8Array>()
-    const archive: ClusterSimOptions['archive'] = (_, clock) => new SimArchive(() => clock, objects)
-    this.cluster = new ClusterSimulation(swarm, { archive, ...(print && { print }) })
+    this.cluster = new ClusterSimulation(swarm, { archive: createSimArchive(), ...(print && { print }) })
     this.#clients = new DisasterClients(this.cluster, new SimRandom(seed, 'disaster clients'))
     this.#disasters = disasters ?? Array.from({ length: random.pick([1, 1, 2]) }, () => random.pick(DISASTERS))
+    const backupRandom = new SimRandom(seed, 'disaster backups')
+    const isBackedUp = backupRandom.chance(0.4)
+    this.#backups = (hasBackups ?? isBackedUp) ? new DisasterBackups(this.cluster, this.#clients, backupRandom) : null
   }
 
   outcome(): DisasterSimResult {
@@ -120,12 +128,7 @@ class DisasterRun {
       this.#insist((broker) => broker.submit(retire), 'retiring')
     }
     for (const disaster of this.#disasters) this.#survive(disaster)
-    clients.isWriting = false
-    clients.isReading = true
-    this.#checkReaders()
-    const readable = this.#checkRecords()
-    this.#checkDeliveries(readable)
-    clients.stop()
+    const readable = this.#checkWorkload()
     const rest = new ConvergenceChecker(cluster)
     cluster.until(
       'the cluster converges',
@@ -135,6 +138,7 @@ class DisasterRun {
     )
     // Read again, because retention may have deleted local segments since.
     this.#checkRecords()
+    if (this.#backups !== null) this.#checkRestore(this.#backups, readable)
   }
 
   #createTopics(): void {
@@ -162,6 +166,8 @@ class DisasterRun {
   #survive(disaster: Disaster): void {
     const { cluster } = this
     this.#awaitHealth()
+    this.#backups?.take()
+    this.#backups?.startSoon()
     const before = cluster.image!
     const topic = before.topicNamed(this.#random.pick(DISASTER_TOPICS))!
     const replicas = this.#random.shuffled([...topic.partitions[0].replicas]).map((nodeId) => cluster.brokerOf(nodeId)!)
@@ -179,6 +185,7 @@ class DisasterRun {
     this.#awaitHealth()
     this.#losses.push(this.#reportedLosses(before, accepted))
     cluster.pass(this.#random.pick([1_000, 6_000]))
+    this.#backups?.take()
     this.#clients.isReading = true
   }
 
@@ -265,6 +272,7 @@ class DisasterRun {
     const commits = new GroupCommit(disk, clock, NO_METER, (why) => cluster.fail(why))
     const context = { disk, codec: bunCodec, clock, events: SILENT, commits }
     const report = cluster.finish(recoverQuorum({ context, random: this.#random, isDryRun: false, peerFiles: [] }))
+    this.#backups?.changeLocation()
     survivor.end(null)
     survivor.start()
     cluster.until('the survivor is ready', WAIT_MS, () => survivor.isReady)
@@ -301,6 +309,38 @@ class DisasterRun {
   }
 
   // --- invariants ---
+
+  /** Ends the workload, checks it, and returns the names of the acknowledged records that are readable. */
+  #checkWorkload(): string[] {
+    const clients = this.#clients
+    clients.isWriting = false
+    clients.isReading = true
+    this.#checkReaders()
+    const readable = this.#checkRecords()
+    this.#checkDeliveries(readable)
+    clients.stop()
+    return readable
+  }
+
+  /** Checks D6 by continuing the workload in a restored cluster. */
+  #checkRestore(backups: DisasterBackups, readable: readonly string[]): void {
+    const print = (line: string): void => this.cluster.say(`restored: ${line}`)
+    const seed = this.#random.int(1, 2 ** 30)
+    const restored = new DisasterRun(seed, { hasBackups: false, print }, this.#random.int(1, 2))
+    this.#count('backup', backups.count)
+    this.#count('restore', 1)
+    try {
+      const { acknowledged, received } = backups.restoreInto(restored.cluster)
+      restored.#losses.push(...this.#losses)
+      restored.#clients.continueFrom(this.#clients, acknowledged.intersection(new Set(readable)), received)
+      restored.#clients.start()
+      restored.cluster.pass(3_000)
+      restored.#checkWorkload()
+    } catch (error) {
+      const { message, stack } = error as Error
+      throw new ClusterInvariantError(`D6: after a restore, ${error instanceof ClusterInvariantError ? message : stack}`)
+    }
+  }
 
   /** Checks D2, and returns the offsets from which partitions may have lost records since the image `before`. */
   #reportedLosses(before: ClusterImage, accepted: ReadonlySet<string>): Map<string, number> {
