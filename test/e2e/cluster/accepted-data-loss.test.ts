@@ -55,6 +55,40 @@ test('after the only replica is replaced, an archived topic resumes at its archi
   await ClusterProcesses.run(3, use, ['--archive', `file://${archive.folder}`]).finally(archive.remove)
 })
 
+test('after recover-quorum loses the coordinator of an open transaction, the transaction is aborted and readers continue', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    const call = <Answer>(method: string, path: string, body?: object): Promise<Answer> =>
+      cluster.broker(1).call<Answer>(method, path, body)
+    const naru = (command: string) => runCliCombined(...command.split(' '), '--server', cluster.urlOf(1))
+    await call('PUT', '/v1/topics/t', { partitions: 1, replicationFactor: 1 })
+    expect((await naru('cluster reassign t 0 3 --wait 1m')).code).toBe(0)
+    // The first transaction creates the coordinators' topic, which then moves off the broker that will survive.
+    await call('POST', '/v1/transactions', {})
+    const { partitions } = await call<{ partitions: { partition: number }[] }>('GET', '/v1/topics/__transactions')
+    for (const { partition } of partitions)
+      await call('PUT', `/v1/topics/__transactions/partitions/${partition}/replicas`, { replicas: [1, 2] })
+    await pollUntilTrue(Date.now() + 60_000, async () => {
+      const topic = await cluster.broker(3).call<{ partitions: { replicas: number[] }[] }>('GET', '/v1/topics/__transactions')
+      return topic.partitions.every(({ replicas }) => !replicas.includes(3))
+    })
+    const { transaction } = await call<{ transaction: string }>('POST', '/v1/transactions', { timeoutMs: 600_000 })
+    await call('POST', `/v1/topics/t/records?transaction=${transaction}`, { value: 'open' })
+    await call('POST', '/v1/topics/t/records', { value: 'blocked' })
+    expect(await cluster.broker(1).readValues('t')).toEqual([])
+
+    await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
+    const data = join(cluster.folder, '3')
+    expect((await runCliCombined('cluster', 'recover-quorum', '--accept-data-loss', '--data', data)).code).toBe(0)
+    await cluster.startBroker(3)
+    const survivor = cluster.broker(3)
+    // Without the checks that follow a loss, the abort would take two intervals of one minute.
+    await pollUntilTrue(Date.now() + 30_000, async () => (await survivor.readValues('t')).length > 0)
+    expect(await survivor.readValues('t')).toEqual(['blocked'])
+    await pollUntilTrue(Date.now() + 10_000, async () => /transaction-end-lost\b.*aborted/.test(survivor.output))
+    const commit = await fetch(`${survivor.url}/v1/transactions/${transaction}/commit`, { method: 'POST' })
+    expect(commit.status).toBe(404)
+  }))
+
 test.skipIf(process.geteuid?.() !== 0)(
   'recover-quorum and rejoin keep the owner of the data directory if root runs them',
   async () => {
