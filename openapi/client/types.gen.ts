@@ -3422,6 +3422,19 @@ export type BackupCut = {
              */
             archivedOffset?: number;
             /**
+             * The data losses that an operator has accepted in the partition, oldest first. Absent if there are none.
+             */
+            losses?: Array<{
+                /**
+                 * Leader epoch in which the loss was accepted.
+                 */
+                epoch: number;
+                /**
+                 * Offset at which the partition resumed.
+                 */
+                offset: number;
+            }>;
+            /**
              * Estimated size of the records, in bytes.
              */
             bytes: number;
@@ -3460,7 +3473,7 @@ export type RestoreStep = {
      */
     backup: string;
     /**
-     * Topics to create. Each is an entry of `topics` from the response to `POST /v1/backup/cut`, with three more fields. `begins` lists the first offset of each partition. `defaults` and `nextEpoch` are copied from the `topicDefaults` and `nextEpoch` fields of that response.
+     * Topics to create. Each is an entry of `topics` from the response to `POST /v1/backup/cut`, with three more fields. `begins` lists the first offset of each partition. `defaults` and `nextEpoch` are copied from the `topicDefaults` and `nextEpoch` fields of that response. If any partition has `losses`, a fourth field, `losses`, lists them for each partition.
      */
     topics?: Array<{
         [key: string]: unknown;

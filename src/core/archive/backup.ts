@@ -7,7 +7,13 @@
 //   seen         The time at which the cluster was last alive, written by the controller.
 
 import { forEachTimeSliced, type TopicId } from '../base/index.ts'
-import { ARCHIVE_TOPIC, topicBackupRecords, type ClusterImage, clusterRecordCodec, LossObserver } from '../cluster/index.ts'
+import {
+  ARCHIVE_TOPIC,
+  topicBackupRecords,
+  type ClusterImage,
+  clusterRecordCodec,
+  LossObserver,
+} from '../cluster/index.ts'
 import { PeriodicTask, type Timers } from '../timers/index.ts'
 import { ArchiveError, type Clock, type Codec } from '../ports/index.ts'
 import { firstUnreadOffset, type GroupCoordinator, type GroupService } from '../groups/index.ts'

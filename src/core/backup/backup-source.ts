@@ -147,8 +147,8 @@ export class BackupSource {
         if (replica.isLoading || replica.isCommitUnknown) return `${name} is not ready on its leader`
         const { startOffset, endOffset, leaderEpoch } = replica
         const losses = routes.image
-.losses(topicId, partition)
-.flatMap(({ epoch, offset }) => (offset === null ? [] : [{ epoch, offset }]))
+          .losses(topicId, partition)
+          .flatMap(({ epoch, offset }) => (offset === null ? [] : [{ epoch, offset }]))
         const open = [...replica.backupAccess.openTransactions]
         const openTransactions = new Set(open.map((one) => transactionKey(one.producerId, one.producerEpoch)))
         const firstOpenOffset = open.reduce((lowest, one) => Math.min(lowest, one.firstOffset), endOffset)

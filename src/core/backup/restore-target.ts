@@ -151,7 +151,17 @@ export class RestoreTarget {
       )
     }
     const retiring = given.retiring.map(({ partition, retiredAt, removeAt }) => ({ partition, retiredAt, removeAt }))
-    const topic = { id, name, partitionCount, replicationFactor, createdAt, removed, retiring, begins, ...(losses && { losses }) }
+    const topic = {
+      id,
+      name,
+      partitionCount,
+      replicationFactor,
+      createdAt,
+      removed,
+      retiring,
+      begins,
+      ...(losses && { losses }),
+    }
     const config = this.#adaptConfig(given, warnings)
     const epochAtLeast = given.nextEpoch + EPOCH_SAFETY_MARGIN
     const refusal = await this.#submit({ kind: 'restore-topic', ...topic, config, epochAtLeast, restoreId: backup })

@@ -25,7 +25,16 @@ export {
   topicIdFromRandomBytes,
 } from './ids.ts'
 export type { Borrowed, BorrowedBytesCallback } from './borrowed.ts'
-export { firstReusedOffset, isResumedLossList, isResuming, lossEpochField, lossEpochOf, LOSSES_MAX, NO_LOSSES, type PartitionLoss } from './losses.ts'
+export {
+  firstReusedOffset,
+  isResumedLossList,
+  isResuming,
+  lossEpochField,
+  lossEpochOf,
+  LOSSES_MAX,
+  NO_LOSSES,
+  type PartitionLoss,
+} from './losses.ts'
 export * as limits from './limits.ts'
 export { type PersistentMapOperationStats, PersistentMap } from './persistent-map.ts'
 export { isBugInjected, type InjectedBug, injectBug } from './injected-bugs.ts'

@@ -132,6 +132,28 @@ test.each([{ archive: 'off' }, { archive: null }])(
   },
 )
 
+test.each([
+  ['stay readable if local retention is unlimited', -1],
+  ['become unreadable once local retention deletes an unarchived record', 0],
+])('after archiving is disabled, archived records %s', (_, retentionBytes) => {
+  const rig = new ArchiveRig().start().create('t', 1, ARCHIVE_COPY_CONFIG)
+  const values = rig.fillSegments('t', 4)
+  rig.pass(60_000)
+  const objects = rig.archive.recordObjects
+  rig.submit({ kind: 'alter-topic', name: 't', config: { archive: 'off', retentionMs: -1, retentionBytes } })
+  values.push(...rig.fillSegments('t', 4, values.length))
+  rig.pass(5 * 60_000)
+  expect(rig.localStart('t')).toBeGreaterThan(retentionBytes === 0 ? 4 * RECORDS_PER_SEGMENT : 0)
+  expect(rig.values('t')).toEqual(values.slice(retentionBytes === 0 ? rig.localStart('t') : 0))
+  expect(rig.archive.recordObjects).toEqual(objects)
+  rig.submit({ kind: 'alter-topic', name: 't', config: { archive: 'copy' } })
+  rig.fillSegments('t', 2, values.length)
+  rig.pass(60 * 60_000)
+  expect(objects.filter((name) => rig.archive.recordObjects.includes(name))).toEqual(
+    retentionBytes === 0 ? [] : objects,
+  )
+})
+
 test('compaction retains a tombstone while the archive holds an older record with the same key', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, ARCHIVE_COPY_CONFIG)

@@ -68,7 +68,9 @@ test('after recover-quorum loses the coordinator of an open transaction, the tra
     for (const { partition } of partitions)
       await call('PUT', `/v1/topics/__transactions/partitions/${partition}/replicas`, { replicas: [1, 2] })
     await pollUntilTrue(Date.now() + 60_000, async () => {
-      const topic = await cluster.broker(3).call<{ partitions: { replicas: number[] }[] }>('GET', '/v1/topics/__transactions')
+      const topic = await cluster
+        .broker(3)
+        .call<{ partitions: { replicas: number[] }[] }>('GET', '/v1/topics/__transactions')
       return topic.partitions.every(({ replicas }) => !replicas.includes(3))
     })
     const { transaction } = await call<{ transaction: string }>('POST', '/v1/transactions', { timeoutMs: 600_000 })

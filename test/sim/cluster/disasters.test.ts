@@ -34,7 +34,9 @@ test.each([
   (bug, invariant, first) => {
     const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => first + i)
     expect(
-      seeds.some((seed) => runDisasterSim(seed, { bug, disasters: ['replace'], hasBackups: false }).failure?.includes(invariant)),
+      seeds.some((seed) =>
+        runDisasterSim(seed, { bug, disasters: ['replace'], hasBackups: false }).failure?.includes(invariant),
+      ),
     ).toBe(true)
   },
 )

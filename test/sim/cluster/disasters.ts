@@ -338,7 +338,9 @@ class DisasterRun {
       restored.#checkWorkload()
     } catch (error) {
       const { message, stack } = error as Error
-      throw new ClusterInvariantError(`D6: after a restore, ${error instanceof ClusterInvariantError ? message : stack}`)
+      throw new ClusterInvariantError(
+        `D6: after a restore, ${error instanceof ClusterInvariantError ? message : stack}`,
+      )
     }
   }
 

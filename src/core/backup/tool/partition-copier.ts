@@ -88,7 +88,15 @@ export class PartitionCopier {
   #report(): Promise<void> {
     const { topicId, partition, leaderEpoch, compactedOffset, archivedOffset, losses, endOffset } = this.#cut
     const range = { startOffset: this.#startOffset, endOffset, files: this.#files }
-    return this.#context.onCopied({ topicId, partition, leaderEpoch, compactedOffset, archivedOffset, losses, ...range })
+    return this.#context.onCopied({
+      topicId,
+      partition,
+      leaderEpoch,
+      compactedOffset,
+      archivedOffset,
+      losses,
+      ...range,
+    })
   }
 
   /** Returns the files of an earlier copy whose batches still match the beginning of the partition's log. */

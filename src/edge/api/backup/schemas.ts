@@ -34,7 +34,9 @@ const PartitionCutSchema = z.object({
       }),
     )
     .optional()
-    .describe('The data losses that an operator has accepted in the partition, oldest first. Absent if there are none.'),
+    .describe(
+      'The data losses that an operator has accepted in the partition, oldest first. Absent if there are none.',
+    ),
   bytes: z.int().describe('Estimated size of the records, in bytes.'),
 })
 
