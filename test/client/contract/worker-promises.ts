@@ -392,6 +392,8 @@ const PROMISES: readonly ClientPromise[] = [
       const ann = await start(stage, { concurrency: 5 }, ({ value }) =>
         value >= 20 ? (restart ??= stage.restartBroker()) : stage.work(),
       )
+      await until(() => restart !== undefined)
+      await restart
       await until(async () => (await counts(stage))['completed'] === 50)
       await ann.worker.close()
       await ann.done
