@@ -1,0 +1,66 @@
+// A request or CLI call that the latest release accepted keeps its meaning: it gets the same status and fields, and
+// stores the same records.
+
+import { expect, test } from 'bun:test'
+import { join } from 'node:path'
+import { binaryPath, BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
+import { releasedBinary } from '../support/released.ts'
+import { RELEASES } from '../support/releases.ts'
+import { testRequiring } from '../support/requirements.ts'
+import { CORPUS } from './meaning/corpus.ts'
+import { CORRECTIONS } from './meaning/corrections.ts'
+import { findDifference, type Outcome, replay, type Target } from './meaning/replay.ts'
+
+const LATEST = RELEASES.at(-1)!
+const CONCURRENT_CASES = 8
+
+testRequiring('git history')(`the corpus means the same to release ${LATEST.version} and to this build`, async () => {
+  const scratch = createScratchFolder('meaning')
+  const targets: Target[] = []
+  const differences: string[] = []
+  let storingCount = 0
+  try {
+    for (const binary of [await releasedBinary(LATEST.commit), binaryPath()]) {
+      const data = join(scratch.folder, String(targets.length))
+      targets.push({ binary, broker: await BrokerProcess.start({ data, binary }) })
+    }
+    const pending = CORPUS.entries()
+    const replayPending = async (): Promise<void> => {
+      for (const [i, one] of pending) {
+        const [released, current] = await Promise.all(targets.map((target) => replay(one, `t${i}`, target)))
+        const difference = findDifference(released, current)
+        if (difference !== null) differences.push(`${one.name}: ${difference}`)
+        if (released.stored !== '') storingCount++
+      }
+    }
+    await Promise.all(Array.from({ length: CONCURRENT_CASES }, replayPending))
+  } finally {
+    await Promise.all(targets.map(({ broker }) => broker.kill()))
+    scratch.remove()
+  }
+  expect(differences.filter((line) => !CORRECTIONS.some(({ difference }) => difference.test(line))).sort()).toEqual([])
+  expect(CORRECTIONS.filter(({ difference }) => !differences.some((line) => difference.test(line)))).toEqual([])
+  // Two versions also agree on a corpus that both reject.
+  expect(storingCount).toBeGreaterThan(CORPUS.length / 3)
+}, 480_000)
+
+test('every correction has an entry in the upgrade notes of the next version', async () => {
+  const page = await Bun.file(join(import.meta.dir, '../../docs/operations/upgrading.md')).text()
+  const unreleased = page.slice(0, page.indexOf(`## Upgrading to version ${LATEST.version}`))
+  expect(CORRECTIONS.filter(({ note }) => !unreleased.includes(`\n| ${note}`))).toEqual([])
+})
+
+test.each<[string, boolean, number, object, string]>([
+  ['an added field', false, 200, { count: 1, detail: 'a', value: {}, more: 1 }, 'x'],
+  ['other message text', false, 200, { count: 1, detail: 'b', value: {} }, 'x'],
+  ['another status', true, 201, { count: 1, detail: 'a', value: {} }, 'x'],
+  ['a changed field', true, 200, { count: 2, detail: 'a', value: {} }, 'x'],
+  ['a removed message', true, 200, { count: 1, value: {} }, 'x'],
+  ['a field added to a record value', true, 200, { count: 1, detail: 'a', value: { more: 1 } }, 'x'],
+  ['other stored records', true, 200, { count: 1, detail: 'a', value: {} }, 'y'],
+])('%s is a difference: %p', (_, isDifferent, status, body, stored) => {
+  const lines = [{ count: 1, detail: 'a', value: {} }]
+  const released: Outcome = { results: [{ status: 200, isAccepted: true, lines }], stored: 'x' }
+  const current: Outcome = { results: [{ status, isAccepted: true, lines: [body] }], stored }
+  expect(findDifference(released, current) !== null).toBe(isDifferent)
+})

@@ -1,0 +1,10 @@
+// Lists the wrong results of the latest release that this build corrects. Empty the list after a release.
+
+export interface Correction {
+  /** Matches the lines `CASE: DIFFERENCE` that the correction explains. It must match at least one. */
+  readonly difference: RegExp
+  /** The start of the entry in the upgrade notes of the next version. */
+  readonly note: string
+}
+
+export const CORRECTIONS: readonly Correction[] = []
