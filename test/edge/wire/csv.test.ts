@@ -98,7 +98,9 @@ test.each<[string, string | Uint8Array]>([
   ['line 1: this line starts with #', '# one, two\nname,city\nAnn,Rome\n'],
   ['line 2: this may be one row with a quoted line break', 'id\tnote\n1\t"a\n2\tb"\n'],
   ['line 1: this line starts a Markdown code block', '```csv\nname\nAnn\n```\n'],
-  ['line 1: the header row has more than 32768 columns', `a${',b'.repeat(40_000)}\n`],
+  ['line 1: the header row has two columns named "column2"', 'column2,,a\n1,2,3\n'],
+  ['or a title above a header row on line 2', 'place\nRome, Lazio, Italy\nOslo, Oslo, Norway\n'],
+  ['or a title above a header row on line 2', 'name,,\nAnn,x,y\nBob,y,z\n'],
   ['line 1: the text contains a NUL character', Buffer.from('a,b\n1,2\n', 'utf16le')],
 ])('an ambiguous or invalid CSV file fails with: %s', async (message, input) => {
   for (const chunkBytes of [1, 100_000]) await expect(convert(input, chunkBytes)).rejects.toThrow(message)
@@ -108,6 +110,7 @@ test.each<[string, object, unknown[]]>([
   ['Preis\n1,5\n', { headerLine: 1 }, [{ Preis: '1,5' }]],
   ['name,\nAnn,x\n', { headerLine: 1 }, [{ name: 'Ann', column2: 'x' }]],
   ['Staff\nname,city\nAnn,Rome\n', { delimiter: 'comma' }, [{ name: 'Ann', city: 'Rome' }]],
+  ['Staff\nname;city;team\nAnn;Rome;red\n', {}, [{ name: 'Ann', city: 'Rome', team: 'red' }]],
   ['Staff\nid,city\n1,Rome\n', {}, [{ id: '1', city: 'Rome' }]],
   ['# exported\nname,city\nAnn,Rome\n', {}, [{ name: 'Ann', city: 'Rome' }]],
   ['#,name\n1,Ann\n', {}, [{ '#': '1', name: 'Ann' }]],

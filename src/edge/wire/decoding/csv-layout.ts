@@ -133,7 +133,7 @@ export function detectCsvLayout(papa: typeof Papa, sample: string, isLast: boole
   const { name, delimiter, rows, at } =
     candidates.length > 0 ? chooseCandidate(candidates, options) : { ...chooseFallback(readings, options), at: 0 }
   const headerLine = rows[at]?.line ?? firstLine
-  const doubt = options.headerLine === null ? (doubtTitles(rows, at, readings) ?? doubtHeader(rows.slice(at))) : null
+  const doubt = options.headerLine === null ? (doubtTitles({ name, delimiter, rows }, at, readings) ?? doubtHeader(rows.slice(at))) : null
   if (doubt === null) return { name, delimiter, headerLine }
   throw csvError(
     doubt.line,
@@ -164,16 +164,28 @@ function isTable({ rows }: Reading): boolean {
 }
 
 /** Returns a doubt unless there is evidence that the rows before `rows[at]` are titles. */
-function doubtTitles(rows: readonly CsvRow[], at: number, readings: readonly Reading[]): Doubt | null {
+function doubtTitles(reading: Reading, at: number, readings: readonly Reading[]): Doubt | null {
   if (at === 0) return null
+  const { rows } = reading
   const titles = rows.slice(0, at)
   const header = rows[at]
   const isSetOff = isFollowedByBlankLine(titles[at - 1], header) || titles.every(isComment)
   const isOnlyReading = (at === 1 || readings.length === 1) && !readings.some(isTable)
-  if ((isSetOff || isOnlyReading) && !header.fields.every(isNumeric)) return null
+  if ((isSetOff || isOnlyReading || startsWideTable(reading, at)) && !header.fields.every(isNumeric)) return null
   if (namesNumericColumn(rows.slice(at))) return null
   const reason = `this line may be the header row, or a title above a header row on line ${header.line}`
   return { line: titles[0].line, reason }
+}
+
+/**
+ * Returns true if `rows[at]` starts a table that is unlikely to be the values of one column. Such values often have two
+ * parts, such as a surname and a first name, or are prose, or are lists that are separated by pipes.
+ */
+function startsWideTable(reading: Reading, at: number): boolean {
+  const { fields } = reading.rows[at]
+  if (fields.length < 3 || reading.name === 'pipe' || isTable(reading)) return false
+  const isEven = reading.rows.slice(at).every((row) => row.fields.length === fields.length)
+  return isEven && !fields.some((field) => field.startsWith(' '))
 }
 
 /** Returns a doubt if the first row may be a title or a comment instead of the header row. */

@@ -6,6 +6,7 @@ import { limits } from '../../../core/base/index.ts'
 import type { BodyReport } from '../body-report.ts'
 import { Utf8Transcoder } from '../bodies/utf8-transcoder.ts'
 import type { ChunkDecoder, DecodingError } from './chunk-decoder.ts'
+import { CsvColumns } from './csv-columns.ts'
 import {
   countLineFeeds,
   csvError,
@@ -37,16 +38,6 @@ export function createCsvDecoder(options: CsvOptions, report: BodyReport): Chunk
   }
 }
 
-interface Column {
-  /** The column's name as a JSON string, followed by a colon. */
-  readonly prefix: string
-  /**
-   * False if the column has a blank name in the header row. Such a column is omitted from each row in which its value
-   * is blank.
-   */
-  readonly isNamed: boolean
-}
-
 class CsvConverter {
   readonly #papa: typeof Papa
   readonly #options: CsvOptions
@@ -60,9 +51,7 @@ class CsvConverter {
   /** The length that `#pending` must reach before it is parsed again. */
   #parseAtChars = 0
   #layout: CsvLayout | null = null
-  #columns: readonly Column[] | null = null
-  /** The number of columns up to the last one that has a name. */
-  #requiredFieldCount = 0
+  #columns: CsvColumns | null = null
   #outputLine = 1
 
   constructor(papa: typeof Papa, options: CsvOptions, report: BodyReport) {
@@ -163,10 +152,7 @@ class CsvConverter {
       return csvError(line, `a quoted field is not closed, or has text after its closing quote. ${fix}`)
     }
     const columns = this.#columns
-    if (columns === null) {
-      const columnsMax = limits.CSV_COLUMNS_MAX
-      return fields.length > columnsMax ? csvError(line, `the header row has more than ${columnsMax} columns`) : null
-    }
+    if (columns === null) return null
     if (this.#options.quote === null && this.#layout!.delimiter === '\t' && mayBeSeveralRows(fields, columns.length)) {
       const fix = `Set ${names.quote} to double or none.`
       return csvError(line, `this may be one row with a quoted line break, or several rows that contain quotes. ${fix}`)
@@ -175,7 +161,7 @@ class CsvConverter {
     const isPadded =
       fields.length > columns.length
         ? fields.slice(columns.length).every(isBlank)
-        : fields.length >= this.#requiredFieldCount
+        : fields.length >= columns.requiredCount
     if (isPadded) return null
     return csvError(
       line,
@@ -187,15 +173,14 @@ class CsvConverter {
   #convertRow(row: CsvRow): string {
     const columns = this.#columns
     if (columns === null) {
-      this.#columns = parseHeader(row)
-      this.#requiredFieldCount = this.#columns.findLastIndex(({ isNamed }) => isNamed) + 1
+      this.#columns = new CsvColumns(row)
       return ''
     }
     let members = ''
     for (let i = 0; i < Math.min(columns.length, row.fields.length); i++) {
       const field = row.fields[i]
-      if (columns[i].isNamed || !isBlank(field))
-        members += `${members === '' ? '' : ','}${columns[i].prefix}${JSON.stringify(field)}`
+      if (columns.isNamed(i) || !isBlank(field))
+        members += `${members === '' ? '' : ','}${columns.prefix(i)}${JSON.stringify(field)}`
     }
     const blankLines = '\n'.repeat(row.line - this.#outputLine)
     this.#outputLine = row.line + 1
@@ -211,15 +196,4 @@ function mayBeSeveralRows(fields: readonly string[], columnCount: number): boole
   if (!fields.some((field) => field.includes('\n'))) return false
   const lines = fields.join('\t').split('\n')
   return lines.every((line) => line === '' || line.split('\t').length === columnCount)
-}
-
-function parseHeader({ line, fields }: CsvRow): Column[] {
-  const names = new Set<string>()
-  return fields.map((field, index) => {
-    const name = field.trim() || `column${index + 1}`
-    if (names.has(name))
-      throw csvError(line, `the header row has two columns named ${JSON.stringify(name.slice(0, 64))}. Rename one.`)
-    names.add(name)
-    return { prefix: `${JSON.stringify(name)}:`, isNamed: !isBlank(field) }
-  })
 }
