@@ -4,6 +4,7 @@
 import { errorMessageOf } from './brokers.ts'
 import { NaruError } from './naru-error.ts'
 import { rule } from './option-rules.ts'
+import type { ClientWarnings } from './warnings.ts'
 import { isPlainJson, restoreBytes, restoreDates, type Restorer } from './stored-value.ts'
 
 /** A validator that implements version 1 of Standard Schema. It accepts `Input` values and returns `Output` values. */
@@ -93,40 +94,55 @@ function runSchema(schema: StandardSchema, value: unknown): Pending<SchemaValida
   }
 }
 
+/** Validates the values of one producer. */
+export class ProducedValueCheck {
+  readonly #schema: StandardSchema | undefined
+  readonly #warnings: ClientWarnings
+  #hasWarned = false
+
+  constructor(schema: StandardSchema | undefined, warnings: ClientWarnings) {
+    this.#schema = schema
+    this.#warnings = warnings
+  }
+
 /**
- * Validates the value of a record that is about to be produced. Tombstones have no value and are not validated.
+ * Validates the value of a record that is about to be produced. Tombstones have no value and are not validated. Warns
+ * about the first value that would not match the schema when it is read. Such a value is still sent, because its
+ * readers may use another schema.
  *
- * @throws {NaruError} `invalid-record` if the value does not match the schema, or would not match it when it is read.
+ * @throws {NaruError} `invalid-record` if the value does not match the schema.
  * @throws {TypeError} If the schema is asynchronous, because waiting for it could reorder records.
  */
-export function checkProducedValue(
-  schema: StandardSchema | undefined,
-  record: { readonly value?: unknown; readonly json?: unknown; readonly tombstone?: true | undefined },
-): void {
+check(record: { readonly value?: unknown; readonly json?: unknown; readonly tombstone?: true | undefined }): void {
+  const schema = this.#schema
   // If the record is not an object, the record encoder reports the error later.
   if (schema === undefined || typeof record !== 'object' || record === null || record.tombstone === true) return
   const { value, json } = record
   const validation = runSchema(schema, json === undefined ? value : parseJsonField(json))
   if (validation instanceof Promise) throw new TypeError('The "schema" option of a Producer must be synchronous')
   if (validation instanceof NaruError) throw validation
-  if (json === undefined && !isPlainJson(value)) checkReadable(schema, value)
+  const warning = this.#hasWarned || json !== undefined || isPlainJson(value) ? null : unreadableWarning(schema, value)
+  if (warning === null) return
+  this.#hasWarned = true
+  this.#warnings.warn(warning)
+}
 }
 
-/** Throws if storing the value as JSON changes it so that it no longer matches the schema. */
-function checkReadable(schema: StandardSchema, value: unknown): void {
-  if (ArrayBuffer.isView(value) || value instanceof ArrayBuffer) return
+/** Returns a warning if storing the value as JSON changes it so that it no longer matches the schema. */
+function unreadableWarning(schema: StandardSchema, value: unknown): NaruError | null {
+  if (ArrayBuffer.isView(value) || value instanceof ArrayBuffer) return null
   let stored: unknown
   try {
     stored = JSON.parse(JSON.stringify(value))
   } catch {
     // The record encoder reports a value that cannot be serialized.
-    return
+    return null
   }
   const validation = validateValue(schema, stored)
-  if (!(validation instanceof NaruError)) return
+  if (!(validation instanceof NaruError)) return null
   const advice = 'After it is stored as JSON, the value no longer matches the schema. Convert it to JSON types first.'
   const { message, cause } = validation
-  throw new NaruError('invalid-record', `${message}. ${advice}`, { outcome: 'none', retryable: false, cause })
+  return new NaruError('invalid-record', `${message}. ${advice}`, { outcome: 'unknown', retryable: false, cause })
 }
 
 function parseJsonField(json: unknown): unknown {

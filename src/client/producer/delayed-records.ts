@@ -4,7 +4,7 @@
 import { cancelScheduled, produce, type ProduceBody } from '../../../openapi/client/index.ts'
 import { NaruError } from '../naru-error.ts'
 import { generateRandomId } from '../random-name.ts'
-import { checkProducedValue, type StandardSchema } from '../schema.ts'
+import type { ProducedValueCheck } from '../schema.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
 import { formatRecordJsonFields } from './record-text.ts'
 import { type RetriedRequestContext, sendWithRetries } from './retried-request.ts'
@@ -37,9 +37,9 @@ const encoder = new TextEncoder()
 export async function scheduleDelayedRecord(
   topic: string,
   record: DelayedRecord,
-  context: RetriedRequestContext & { readonly encoder: RecordEncoder; readonly schema: StandardSchema | undefined },
+  context: RetriedRequestContext & { readonly encoder: RecordEncoder; readonly values: ProducedValueCheck },
 ): Promise<ScheduledRecord> {
-  checkProducedValue(context.schema, record)
+  context.values.check(record)
   const { delayMs, deliverAt, scheduleId: id = generateRandomId() } = record
   const time = JSON.stringify({ scheduleId: id, delayMs, deliverAt }).slice(0, -1)
   const body = encoder.encode(`${time}${formatRecordJsonFields(record, context.encoder.encode(record, true))}}`)

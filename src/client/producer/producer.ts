@@ -14,7 +14,7 @@ import { Backoff, sleep } from '../backoff.ts'
 import { BrokerSelector, type ApiKeySource } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import { checkOptions, CONNECTION_RULES, type OptionRules, rule, TIMER_MS_MAX } from '../option-rules.ts'
-import { checkProducedValue, SCHEMA_RULE, type StandardSchema } from '../schema.ts'
+import { ProducedValueCheck, SCHEMA_RULE, type StandardSchema } from '../schema.ts'
 import { StopController } from '../stop.ts'
 import { ClientWarnings, type WarningOptions } from '../warnings.ts'
 import { BatchBufferPool } from './batch-buffer-pool.ts'
@@ -215,7 +215,7 @@ export class Producer<T = unknown> {
     this.#transactions = {
       ...this.#context,
       bytesMax: options.bufferBytes ?? BUFFER_BYTES,
-      schema: options.schema,
+      values: new ProducedValueCheck(options.schema, warnings),
       requested: (isRepeat) => this.#countRequest(isRepeat),
     }
   }
@@ -228,7 +228,7 @@ export class Producer<T = unknown> {
    */
   async send(topic: string, record: ProducerRecord<T>): Promise<Sent> {
     this.#checkOpen()
-    checkProducedValue(this.#options.schema, record)
+    this.#transactions.values.check(record)
     const taken = this.#topic(topic).take(record)
     const { batch, ordinal } = taken === null ? await this.#wait(topic, record) : this.#acceptRecord(taken)
     const { baseOffset, appendedAt } = await batch.acknowledged
@@ -246,7 +246,7 @@ export class Producer<T = unknown> {
    */
   add(topic: string, record: ProducerRecord<T>): Promise<void> | undefined {
     this.#checkOpen()
-    checkProducedValue(this.#options.schema, record)
+    this.#transactions.values.check(record)
     const batch = this.#topic(topic).take(record)
     if (batch === null) {
       return this.#wait(topic, record).then(

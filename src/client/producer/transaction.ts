@@ -6,7 +6,7 @@ import { produce, produceTopics, type TopicsBody, type TransactionOffsets } from
 import type { RecordFieldSpans } from '../../core/record/index.ts'
 import { NaruError } from '../naru-error.ts'
 import { generateRandomId } from '../random-name.ts'
-import { checkProducedValue, type StandardSchema } from '../schema.ts'
+import type { ProducedValueCheck } from '../schema.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
 import { formatRecordJsonFields } from './record-text.ts'
 import { type RetriedRequestContext, sendWithRetries } from './retried-request.ts'
@@ -22,7 +22,7 @@ export interface TransactionContext extends RetriedRequestContext {
   /** Maximum size of the buffered records of one transaction. */
   readonly bytesMax: number
   readonly createsTopics: boolean
-  readonly schema: StandardSchema | undefined
+  readonly values: ProducedValueCheck
 }
 
 const encoder = new TextEncoder()
@@ -54,7 +54,7 @@ export class Transaction<T = unknown> {
    */
   add(topic: string, record: ProducerRecord<T>): void {
     this.#checkOpen()
-    checkProducedValue(this.#context.schema, record)
+    this.#context.values.check(record)
     const text = recordText(topic, record, this.#context.encoder.encode(record))
     this.#chars += text.length
     if (this.#chars > this.#context.bytesMax) {

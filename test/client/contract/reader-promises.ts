@@ -173,7 +173,7 @@ export const READER_PROMISES: readonly ClientPromise[] = [
     },
   },
   {
-    title: 'a value that a schema accepts in the producer is readable with the same schema, or is rejected by send',
+    title: 'a value that a schema accepts in the producer is readable with the same schema, or causes a warning',
     async run(stage) {
       await stage.createTopic()
       const dated = z.object({ at: z.array(z.date()), note: z.string() })
@@ -182,8 +182,10 @@ export const READER_PROMISES: readonly ClientPromise[] = [
       const values = [new Date(5), new Uint8Array([8, 1]), { at: [new Date(7)], note: new Date(9).toJSON() }]
       for (const value of values.slice(0, 2)) await producer.send(stage.topic, { value })
       await (await stage.producer({ schema: dated })).send(stage.topic, { value: values[2] })
-      const error = await failureOf(producer.send(stage.topic, { value: { nested: new Uint8Array(1) } }))
-      assertMatch(`${error.code} ${error.message}`, /^invalid-record .*no longer matches the schema/)
+      for (const size of [1, 2]) await producer.send(stage.topic, { value: { nested: new Uint8Array(size) } })
+      const warnings = stage.warnings.filter(({ code }) => code === 'invalid-record')
+      assertEqual(warnings.length, 1)
+      assertMatch(warnings[0], /no longer matches the schema/)
       assertEqual(await take(stage, await stage.reader({ schema }), 2), values.slice(0, 2))
       const invalid: number[] = []
       const onInvalid = (_: unknown, { offset }: { offset: number }) => invalid.push(offset)
