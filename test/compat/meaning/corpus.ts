@@ -120,9 +120,9 @@ const READ_QUERIES = [
 ]
 const SEED = json('POST', RECORDS, {
   records: [
-    { key: 'k', value: { n: 1 }, tags: ['a'] },
-    { value: 'text', headers: { 'content-type': 'text/html' }, tags: ['b'] },
-    { valueBase64: '/w==' },
+    { key: 'k', value: { n: 1 }, tags: ['a'], timestamp: 1 },
+    { value: 'text', headers: { 'content-type': 'text/html' }, tags: ['b'], timestamp: 2 },
+    { valueBase64: '/w==', timestamp: 3 },
   ],
 })
 

@@ -7,4 +7,18 @@ export interface Correction {
   readonly note: string
 }
 
-export const CORRECTIONS: readonly Correction[] = []
+export const CORRECTIONS: readonly Correction[] = [
+  // The release dropped the header row and the first values of a file with one column, or read a comment as the header
+  // row. A title above two columns of text, or above text that is separated by pipes, looks the same.
+  ...[
+    /^csv one column (under a comment|with decimal commas|with pipes) with \[(delimiter=comma)?\]: .* 200 became 400$/,
+    /^csv spaced commented header with \[(delimiter=comma)?\]: .* 200 became 400$/,
+    /^csv two text columns, title (plain|two), .* 200 became 400$/,
+    /^csv (text|years), title (plain|two), pipe: .* 200 became 400$/,
+  ].map((difference) => ({ difference, note: 'A CSV file is rejected if a line could be' })),
+  // The release merged the rows between two stray quotes.
+  {
+    difference: /^csv stray quotes with .* 200 became 400$/,
+    note: 'A tab-separated file is rejected if a quoted line break',
+  },
+]
