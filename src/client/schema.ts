@@ -105,27 +105,28 @@ export class ProducedValueCheck {
     this.#warnings = warnings
   }
 
-/**
- * Validates the value of a record that is about to be produced. Tombstones have no value and are not validated. Warns
- * about the first value that would not match the schema when it is read. Such a value is still sent, because its
- * readers may use another schema.
- *
- * @throws {NaruError} `invalid-record` if the value does not match the schema.
- * @throws {TypeError} If the schema is asynchronous, because waiting for it could reorder records.
- */
-check(record: { readonly value?: unknown; readonly json?: unknown; readonly tombstone?: true | undefined }): void {
-  const schema = this.#schema
-  // If the record is not an object, the record encoder reports the error later.
-  if (schema === undefined || typeof record !== 'object' || record === null || record.tombstone === true) return
-  const { value, json } = record
-  const validation = runSchema(schema, json === undefined ? value : parseJsonField(json))
-  if (validation instanceof Promise) throw new TypeError('The "schema" option of a Producer must be synchronous')
-  if (validation instanceof NaruError) throw validation
-  const warning = this.#hasWarned || json !== undefined || isPlainJson(value) ? null : unreadableWarning(schema, value)
-  if (warning === null) return
-  this.#hasWarned = true
-  this.#warnings.warn(warning)
-}
+  /**
+   * Validates the value of a record that is about to be produced. Tombstones have no value and are not validated. Warns
+   * about the first value that would not match the schema when it is read. Such a value is still sent, because its
+   * readers may use another schema.
+   *
+   * @throws {NaruError} `invalid-record` if the value does not match the schema.
+   * @throws {TypeError} If the schema is asynchronous, because waiting for it could reorder records.
+   */
+  check(record: { readonly value?: unknown; readonly json?: unknown; readonly tombstone?: true | undefined }): void {
+    const schema = this.#schema
+    // If the record is not an object, the record encoder reports the error later.
+    if (schema === undefined || typeof record !== 'object' || record === null || record.tombstone === true) return
+    const { value, json } = record
+    const validation = runSchema(schema, json === undefined ? value : parseJsonField(json))
+    if (validation instanceof Promise) throw new TypeError('The "schema" option of a Producer must be synchronous')
+    if (validation instanceof NaruError) throw validation
+    const warning =
+      this.#hasWarned || json !== undefined || isPlainJson(value) ? null : unreadableWarning(schema, value)
+    if (warning === null) return
+    this.#hasWarned = true
+    this.#warnings.warn(warning)
+  }
 }
 
 /** Returns a warning if storing the value as JSON changes it so that it no longer matches the schema. */

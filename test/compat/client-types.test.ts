@@ -29,10 +29,12 @@ function compile(entry: string): string[] {
     paths: { 'naru-client': [entry] },
   })
   const file = program.getSourceFile(PROGRAM)!
-  return [...program.getSyntacticDiagnostics(file), ...program.getSemanticDiagnostics(file)].map(({ start = 0, messageText }) => {
-    const { line } = file.getLineAndCharacterOfPosition(start)
-    return `line ${line + 1}: ${ts.flattenDiagnosticMessageText(messageText, ' ')}`
-  })
+  return [...program.getSyntacticDiagnostics(file), ...program.getSemanticDiagnostics(file)].map(
+    ({ start = 0, messageText }) => {
+      const { line } = file.getLineAndCharacterOfPosition(start)
+      return `line ${line + 1}: ${ts.flattenDiagnosticMessageText(messageText, ' ')}`
+    },
+  )
 }
 
 testRequiring('git history')(`the program compiles with the client of release ${LATEST.version}`, async () => {

@@ -14,35 +14,41 @@ import { findDifference, type Outcome, replay, type Target } from './meaning/rep
 const LATEST = RELEASES.at(-1)!
 const CONCURRENT_CASES = 8
 
-testRequiring('git history')(`the corpus means the same to release ${LATEST.version} and to this build`, async () => {
-  const scratch = createScratchFolder('meaning')
-  const targets: Target[] = []
-  const differences: string[] = []
-  let storingCount = 0
-  try {
-    for (const binary of [await releasedBinary(LATEST.commit), binaryPath()]) {
-      const data = join(scratch.folder, String(targets.length))
-      targets.push({ binary, broker: await BrokerProcess.start({ data, binary }) })
-    }
-    const pending = CORPUS.entries()
-    const replayPending = async (): Promise<void> => {
-      for (const [i, one] of pending) {
-        const [released, current] = await Promise.all(targets.map((target) => replay(one, `t${i}`, target)))
-        const difference = findDifference(released, current)
-        if (difference !== null) differences.push(`${one.name}: ${difference}`)
-        if (released.stored !== '') storingCount++
+testRequiring('git history')(
+  `the corpus means the same to release ${LATEST.version} and to this build`,
+  async () => {
+    const scratch = createScratchFolder('meaning')
+    const targets: Target[] = []
+    const differences: string[] = []
+    let storingCount = 0
+    try {
+      for (const binary of [await releasedBinary(LATEST.commit), binaryPath()]) {
+        const data = join(scratch.folder, String(targets.length))
+        targets.push({ binary, broker: await BrokerProcess.start({ data, binary }) })
       }
+      const pending = CORPUS.entries()
+      const replayPending = async (): Promise<void> => {
+        for (const [i, one] of pending) {
+          const [released, current] = await Promise.all(targets.map((target) => replay(one, `t${i}`, target)))
+          const difference = findDifference(released, current)
+          if (difference !== null) differences.push(`${one.name}: ${difference}`)
+          if (released.stored !== '') storingCount++
+        }
+      }
+      await Promise.all(Array.from({ length: CONCURRENT_CASES }, replayPending))
+    } finally {
+      await Promise.all(targets.map(({ broker }) => broker.kill()))
+      scratch.remove()
     }
-    await Promise.all(Array.from({ length: CONCURRENT_CASES }, replayPending))
-  } finally {
-    await Promise.all(targets.map(({ broker }) => broker.kill()))
-    scratch.remove()
-  }
-  expect(differences.filter((line) => !CORRECTIONS.some(({ difference }) => difference.test(line))).sort()).toEqual([])
-  expect(CORRECTIONS.filter(({ difference }) => !differences.some((line) => difference.test(line)))).toEqual([])
-  // Two versions also agree on a corpus that both reject.
-  expect(storingCount).toBeGreaterThan(CORPUS.length / 3)
-}, 480_000)
+    expect(differences.filter((line) => !CORRECTIONS.some(({ difference }) => difference.test(line))).sort()).toEqual(
+      [],
+    )
+    expect(CORRECTIONS.filter(({ difference }) => !differences.some((line) => difference.test(line)))).toEqual([])
+    // Two versions also agree on a corpus that both reject.
+    expect(storingCount).toBeGreaterThan(CORPUS.length / 3)
+  },
+  480_000,
+)
 
 test('every correction has an entry in the upgrade notes of the next version', async () => {
   const page = await Bun.file(join(import.meta.dir, '../../docs/operations/upgrading.md')).text()

@@ -80,8 +80,6 @@ export const BUFFERED_RECORDS_BYTES_MAX = 64 * MIB
  * grown beyond `BUFFERED_RECORDS_BYTES_MAX`.
  */
 export const STORED_EXPANSION_RATIO_MAX = 1_000
-/** Maximum number of columns in a CSV body. */
-export const CSV_COLUMNS_MAX = 32_768
 /** Longest `timeout` of a produce request. */
 export const PRODUCE_TIMEOUT_MS_MAX = 600_000
 /**

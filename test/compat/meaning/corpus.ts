@@ -87,7 +87,9 @@ const HEADERS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
 
 const COMPRESSORS = { gzip: gzipSync, deflate: deflateSync, br: brotliCompressSync, zstd: zstdCompressSync }
 
-const RECORD_FIELDS = 'key keyBase64 value valueBase64 headers tags timestamp tombstone partition ttlMs other'.split(' ')
+const RECORD_FIELDS = 'key keyBase64 value valueBase64 headers tags timestamp tombstone partition ttlMs other'.split(
+  ' ',
+)
 const FIELD_VALUES = [null, '', 'YQ==', 0, 3_600_000, true, false, [], ['a'], {}, { a: 'b' }, { a: null }]
 
 const TITLES = { none: '', plain: 'Staff\n', spaced: 'Staff\n\n', comment: '# exported\n', two: 'Staff\nMarch\n' }

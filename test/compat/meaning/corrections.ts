@@ -16,6 +16,16 @@ export const CORRECTIONS: readonly Correction[] = [
     /^csv two text columns, title (plain|two), .* 200 became 400$/,
     /^csv (text|years), title (plain|two), pipe: .* 200 became 400$/,
   ].map((difference) => ({ difference, note: 'A CSV file is rejected if a line could be' })),
+  // The release stored several events with one id.
+  {
+    difference: /^headers of CloudEvent (with escapes )?as \[application\/x-ndjson\]: .*count: 2 became 1$/,
+    note: 'A binary-mode CloudEvent with NDJSON data',
+  },
+  // The release stored a source that is not a URI.
+  {
+    difference: /^headers of CloudEvent with escapes as .*: stored: .*example\/a b.* became .*example\/a%20b/,
+    note: 'A binary-mode CloudEvent keeps the escapes',
+  },
   // The release merged the rows between two stray quotes.
   {
     difference: /^csv stray quotes with .* 200 became 400$/,

@@ -32,7 +32,8 @@ export async function replay({ steps }: Case, topic: string, target: Target): Pr
   const { broker } = target
   await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
   const results: StepResult[] = []
-  for (const step of steps) results.push(await ('args' in step ? runCommand(step, topic, target) : send(step, topic, target)))
+  for (const step of steps)
+    results.push(await ('args' in step ? runCommand(step, topic, target) : send(step, topic, target)))
   const response = await fetch(`${broker.url}/v1/topics/${topic}/records?format=record&maxBytes=8MiB`, {
     headers: { accept: 'application/x-ndjson' },
   })
@@ -40,7 +41,11 @@ export async function replay({ steps }: Case, topic: string, target: Target): Pr
   return { results, stored: (await response.text()).replaceAll(/"(\w+At|timestamp)":\d{13}/g, '"$1":0') }
 }
 
-async function send({ method, path, headers = {}, body }: HttpStep, topic: string, { broker }: Target): Promise<StepResult> {
+async function send(
+  { method, path, headers = {}, body }: HttpStep,
+  topic: string,
+  { broker }: Target,
+): Promise<StepResult> {
   // With a string as the body, `fetch` would add a media type.
   const bytes: Bytes | undefined = typeof body === 'string' ? Buffer.from(body.replaceAll('TOPIC', topic)) : body
   const response = await fetch(broker.url + path.replaceAll('TOPIC', topic), { method, headers, body: bytes as never })

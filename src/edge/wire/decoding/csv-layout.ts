@@ -133,7 +133,10 @@ export function detectCsvLayout(papa: typeof Papa, sample: string, isLast: boole
   const { name, delimiter, rows, at } =
     candidates.length > 0 ? chooseCandidate(candidates, options) : { ...chooseFallback(readings, options), at: 0 }
   const headerLine = rows[at]?.line ?? firstLine
-  const doubt = options.headerLine === null ? (doubtTitles({ name, delimiter, rows }, at, readings) ?? doubtHeader(rows.slice(at))) : null
+  const doubt =
+    options.headerLine === null
+      ? (doubtTitles({ name, delimiter, rows }, at, readings) ?? doubtHeader(rows.slice(at)))
+      : null
   if (doubt === null) return { name, delimiter, headerLine }
   throw csvError(
     doubt.line,
