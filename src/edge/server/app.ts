@@ -30,6 +30,7 @@ import {
   type HttpMethod,
   type RouteLabel,
 } from '../http/index.ts'
+import { isCloudEventsHandshake } from '../api/webhooks/index.ts'
 import { type AdmissionDeps, AdmissionController, isLongRunningRequest } from './admission/admission-control.ts'
 import { type AuthRequestInfo, extractTicketParam, removeTicketParam } from './admission/authorize.ts'
 import type { HostOriginGuard } from './admission/host-origin-guard.ts'
@@ -183,7 +184,8 @@ class HttpApp implements HttpApplication {
     const rawQuery = queryStart < 0 ? '' : url.slice(queryStart + 1)
     const ticket = extractTicketParam(rawQuery)
     const queryText = ticket === null ? rawQuery : removeTicketParam(rawQuery)
-    const found = this.#router.find(request.method, path)
+    // The route that receives the deliveries of a webhook also answers its handshake.
+    const found = this.#router.find(isCloudEventsHandshake(request.method, path, headers) ? 'POST' : request.method, path)
     const requestInfo = { method: request.method, path, queryText, headers, ticket, request, connection }
     const { caller, denied } = this.#admission.admitSync(found, requestInfo)
     const span = options.tracer?.begin(headers) ?? null
