@@ -9,6 +9,7 @@ import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/br
 import { startChromium } from '../support/chromium.ts'
 import { readDocExample } from '../support/doc-examples.ts'
 import { findFreePort } from '../support/free-port.ts'
+import { hasValidSignature, PushEndpoint } from '../support/push-endpoint.ts'
 import { runShellScript, ShellRun } from '../support/shell.ts'
 
 const WAIT_MS = 40_000
@@ -17,7 +18,10 @@ const site = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: () => new Respon
 let broker: BrokerProcess
 
 beforeAll(async () => {
-  broker = await BrokerProcess.start({ data: join(folder, 'data'), flags: ['--allow-origins', site.url.href] })
+  broker = await BrokerProcess.start({
+    data: join(folder, 'data'),
+    flags: ['--allow-origins', site.url.href, '--push-allow', '127.0.0.1'],
+  })
 })
 
 afterAll(async () => {
@@ -112,8 +116,15 @@ test('the OpenTelemetry exporter stores its spans with gzip', async () => {
   ])
 })
 
-test('the CloudEvents SDK reads back the events that it sent in binary, structured and batch mode', async () => {
-  const script = `
+async function createWebhook(topic: string, settings: object): Promise<string> {
+  await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
+  return broker.url + (await broker.call<{ url: string }>('PUT', `/v1/topics/${topic}/webhooks/sender`, settings)).url
+}
+
+test.each(['records', 'webhook'])(
+  'the CloudEvents SDK reads back the events that it sent to a %s URL in each mode',
+  async (kind) => {
+    const script = `
     const { CloudEvent, HTTP, Mode, emitterFor, httpTransport } = require('cloudevents')
     const url = process.env.URL
     const batchType = 'application/cloudevents-batch+json'
@@ -121,22 +132,101 @@ test('the CloudEvents SDK reads back the events that it sent in binary, structur
       { datacontenttype: 'application/json', data: { value: 1, name: 'José' }, subject: 'order 1', tenant: 'acme' },
       { datacontenttype: 'text/plain', data: 'two\\nlines' },
       { datacontenttype: 'image/png', data: Buffer.from([0x89, 0xff, 0]) },
-    ].map((fields) => new CloudEvent({ source: 'https://shop.example/eu', type: 'order.paid', ...fields }))
+    ].map((fields) => new CloudEvent({ source: 'https://shop.example/a%20b', type: 'order.paid', ...fields }))
     async function main() {
       const [binary, structured, batch] = [createEvents(), createEvents(), createEvents()]
       for (const event of binary) await emitterFor(httpTransport(url), { mode: Mode.BINARY })(event)
       for (const event of structured) await emitterFor(httpTransport(url), { mode: Mode.STRUCTURED })(event)
       // The SDK serializes and parses batches, but has no emitter for them.
       await fetch(url, { method: 'POST', body: JSON.stringify(batch), headers: { 'content-type': batchType } })
-      const response = await fetch(url, { headers: { accept: batchType } })
+      const response = await fetch(process.env.RECORDS, { headers: { accept: batchType } })
       const received = HTTP.toEvent({ headers: Object.fromEntries(response.headers), body: await response.text() })
       console.log(JSON.stringify({ sent: [...binary, ...structured, ...batch], received }))
     }
     main()`
-  const result = await runNode(script, { URL: `${broker.url}/v1/topics/events/records` })
-  const { sent, received } = result as Record<string, unknown[]>
-  expect(received).toHaveLength(9)
-  expect(received).toEqual(sent)
+    const RECORDS = `${broker.url}/v1/topics/events-${kind}/records`
+    const URL =
+      kind === 'records' ? RECORDS : await createWebhook('events-webhook', { cloudEvents: { origins: ['*'] } })
+    const result = await runNode(script, { URL, RECORDS })
+    const { sent, received } = result as Record<string, unknown[]>
+    expect(received).toHaveLength(9)
+    expect(received).toEqual(sent)
+  },
+)
+
+/** Scripts that set `headers` to the signature of `body`. Bolt cannot sign, so it checks the headers instead. */
+const SIGNERS = [
+  [
+    'svix',
+    'standard-webhooks',
+    `const signature = new (require('svix').Webhook)(SECRET).sign('evt.' + seconds, new Date(seconds * 1000), body)
+    const headers = { 'svix-id': 'evt.' + seconds, 'svix-timestamp': seconds, 'svix-signature': signature }`,
+  ],
+  [
+    'stripe',
+    'stripe',
+    `const signature = require('stripe').webhooks.generateTestHeaderString({ payload: body, secret: SECRET })
+    const headers = { 'stripe-signature': signature }`,
+  ],
+  [
+    'bolt',
+    'slack',
+    `const hmac = require('node:crypto').createHmac('sha256', SECRET).update('v0:' + seconds + ':' + body)
+    const headers = { 'x-slack-request-timestamp': seconds, 'x-slack-signature': 'v0=' + hmac.digest('hex') }
+    require('@slack/bolt/dist/receivers/verify-request').verifySlackRequest({ signingSecret: SECRET, body, headers })`,
+  ],
+]
+
+test.each(SIGNERS)(
+  'a webhook stores an event once if it has the signature of the %s library',
+  async (name, scheme, sign) => {
+    const SECRET = `whsec_${btoa('0123456789abcdef01234567')}`
+    const value = { id: 'evt_1', event_id: 'Ev1', text: 'café 🎉' }
+    const script = `
+    const { URL, SECRET, BODY: body } = process.env
+    const seconds = Math.floor(Date.now() / 1000)
+    ${sign}
+    const post = async (body) =>
+      (await fetch(URL, { method: 'POST', body, headers: { ...headers, 'content-type': 'application/json' } })).json()
+    async function main() {
+      console.log(JSON.stringify([await post(body), await post(body), await post(body + ' ')]))
+    }
+    main()`
+    const URL = await createWebhook(name, { verify: { scheme, secret: SECRET } })
+    const responses = await runNode(script, { URL, SECRET, BODY: JSON.stringify(value) })
+    expect(responses).toMatchObject([{ duplicate: false }, { duplicate: true }, { code: 'signature-invalid' }])
+    expect(await awaitRecords(name, 1)).toMatchObject([{ value }])
+  },
+)
+
+test('the svix, standardwebhooks and CloudEvents libraries accept a pushed event', async () => {
+  using endpoint = new PushEndpoint()
+  await broker.call('PUT', '/v1/topics/pushed', { partitions: 1 })
+  const push = { url: endpoint.url, format: 'cloudevents' }
+  const { secret } = (await broker.call<{ push: { secret: string } }>('PUT', '/v1/topics/pushed/queues/q', { push }))
+    .push
+  const event = {
+    specversion: '1.0',
+    id: '1',
+    source: 'https://shop.example/a%20b',
+    type: 'paid',
+    data: { name: 'José' },
+  }
+  const init = {
+    method: 'POST',
+    body: JSON.stringify(event),
+    headers: { 'content-type': 'application/cloudevents+json' },
+  }
+  await fetch(`${broker.url}/v1/topics/pushed/records`, init)
+  await pollUntilTrue(Date.now() + WAIT_MS, async () => endpoint.requests.length > 0)
+  const [request] = endpoint.requests
+  const script = `
+    const message = JSON.parse(process.env.MESSAGE)
+    new (require('svix').Webhook)(process.env.SECRET).verify(message.body, message.headers)
+    console.log(JSON.stringify(require('cloudevents').HTTP.toEvent(message)))`
+  const MESSAGE = JSON.stringify({ headers: request.headers, body: request.body.toString() })
+  expect(await runNode(script, { MESSAGE, SECRET: secret })).toMatchObject(event)
+  expect(hasValidSignature(request, secret)).toBe(true)
 })
 
 test('Chromium stores a JSON Blob and a string with sendBeacon from an allowed origin', async () => {

@@ -185,7 +185,10 @@ class HttpApp implements HttpApplication {
     const ticket = extractTicketParam(rawQuery)
     const queryText = ticket === null ? rawQuery : removeTicketParam(rawQuery)
     // The route that receives the deliveries of a webhook also answers its handshake.
-    const found = this.#router.find(isCloudEventsHandshake(request.method, path, headers) ? 'POST' : request.method, path)
+    const found = this.#router.find(
+      isCloudEventsHandshake(request.method, path, headers) ? 'POST' : request.method,
+      path,
+    )
     const requestInfo = { method: request.method, path, queryText, headers, ticket, request, connection }
     const { caller, denied } = this.#admission.admitSync(found, requestInfo)
     const span = options.tracer?.begin(headers) ?? null

@@ -229,12 +229,19 @@ forEachTarget((target) => {
     }
     expect(await ask('a.example')).toEqual([null, null])
     await send('PUT', hook.path, { cloudEvents: { origins: ['A.example'] } })
-    expect([await ask('a.Example'), await ask('b.example')]).toEqual([['a.Example', '*'], [null, null]])
+    expect([await ask('a.Example'), await ask('b.example')]).toEqual([
+      ['a.Example', '*'],
+      [null, null],
+    ])
     await send('PUT', hook.path, { cloudEvents: { origins: ['*'] }, ratePerS: 2 })
-    expect([await ask('b.example'), await ask('b.example', `${hook.url}x`)]).toEqual([['*', '120'], [null, null]])
+    expect([await ask('b.example'), await ask('b.example', `${hook.url}x`)]).toEqual([
+      ['*', '120'],
+      [null, null],
+    ])
     expect(await hook.records()).toEqual([])
     expect((await hook.post('1', { origin: 'b.example' })).status).toBe(200)
-    for (const origin of ['null', 'https://b.example']) expectProblem(await hook.post('1', { origin }), 403, 'forbidden-origin')
+    for (const origin of ['null', 'https://b.example'])
+      expectProblem(await hook.post('1', { origin }), 403, 'forbidden-origin')
   })
 
   test('applies pointers to the data of CloudEvents, and stores an invalid event as it was sent', async () => {
