@@ -192,6 +192,11 @@ export class Log implements CompactableLog, RepairableLog {
     this.#config = config
   }
 
+  /** Whether the log has been closed, or is the placeholder for an offline log. */
+  get isClosed(): boolean {
+    return this.#isClosed
+  }
+
   /**
    * Appends one batch whose header the leader has already assigned. Only the leader may call this, and only with a
    * batch that it built itself. The log must not be corrupt.

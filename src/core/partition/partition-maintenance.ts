@@ -69,14 +69,14 @@ export class PartitionMaintenance {
 
   /**
    * Durably deletes the records below `beforeOffset`. If necessary, it first saves a snapshot of the producer state,
-   * which requires all appended batches to be committed. If they do not commit in time, it deletes nothing and resolves
-   * to `uncommitted`.
+   * which requires all appended batches to be committed. If they do not commit in time, or if the log is offline, it
+   * deletes nothing and resolves to `uncommitted`.
    */
   async trim(beforeOffset: number): Promise<TrimOutcome> {
     let outcome: TrimOutcome = 'trimmed'
     const wasOpen = await this.#runExclusive(async () => {
       if (beforeOffset <= this.#log.startOffset) return
-      if (beforeOffset > this.#keeper.savedEnd && !(await this.#save())) {
+      if (this.#log.isClosed || (beforeOffset > this.#keeper.savedEnd && !(await this.#save()))) {
         outcome = 'uncommitted'
         return
       }

@@ -60,6 +60,8 @@ describe('appending to a partition', () => {
     bench.reopen()
     expect(bench.append(['b'])).toMatchObject({ kind: 'damaged' })
     expect(bench.complaints).toContain('log-offline')
+    expect(bench.run(bench.partition.trim(1))).toBe('uncommitted')
+    expect(bench.append(['b'])).toMatchObject({ kind: 'damaged' })
     bench.leaderEpoch = 8
     bench.reopen()
     expect(bench.append(['b'])).toMatchObject({ kind: 'appended', baseOffset: 1 })
