@@ -69,7 +69,7 @@ function lossEpochs({ broker }: BrokerRig, topic: string): number[] {
   return broker.image.topicNamed(topic)!.partitions.map(({ losses }) => lossEpochOf(losses))
 }
 
-test('a restored backup keeps the loss history, so a group receives the records at reused offsets', () => {
+test('a restored backup keeps the loss history, and a group receives the records at reused offsets', () => {
   const source = createRecoveredBroker()
   const target = restoreBackup(source, new BrokerRig({ seed: 2 }).start()).restart()
   expect(firstOffsetOfGroup(target)).toBe(RESUMED_OFFSET)
