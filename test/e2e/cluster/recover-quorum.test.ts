@@ -35,6 +35,7 @@ test('after recover-quorum, the surviving broker keeps its records, groups and q
     const dryRun = await recover(cluster, 1)
     expect(dryRun.output).toMatch(/^single +1 +0 +2$/m)
     expect(dryRun.output).toMatch(/^t +1 +0 +0$/m)
+    expect(dryRun.output).toMatch(/They start empty\.\n(  .*\n)*  single: \d, \d\n/)
     expect(dryRun.output).toContain('Brokers to remove: 2, 3')
     expect(await recover(cluster, 1)).toEqual({ code: 0, output: dryRun.output })
     expect((await recover(cluster, 1, '--accept-data-loss')).output).toContain('Broker 1 is now the only member')

@@ -4,6 +4,7 @@ export type {
   BalanceResultView,
   BrokerView,
   BrokerRemovalView,
+  DiscardedView,
   PartitionReplicasView,
   ReassignmentsView,
   RecoveredPartitionView,

@@ -40,6 +40,7 @@ import {
   defineQueryParamHandler,
 } from '../../http/index.ts'
 import { voterChangeProblem } from '../admin/index.ts'
+import { awaitResumedLoss, describeDiscarded, findLastReplicas } from './accepted-losses.ts'
 import { controllerReplyToProblem, unknownBrokerProblem } from './replica-problems.ts'
 
 /**
@@ -232,8 +233,16 @@ async function recover({ broker }: ControlPathDeps, { address, body }: ControlRe
   const { member } = broker
   const reply = await member.operate({ kind: 'recover-partition', ...commandTarget(address), nodeId, acceptDataLoss })
   if (reply.kind !== 'partition-set') return problemResponse(controllerReplyToProblem(reply))
-  const lostFrom = await awaitEpochStartOffset(broker, reply.topic, reply.partition)
-  return jsonResponse({ ...replicasView(reply.topic, reply.partition), lostFrom } satisfies RecoveredPartitionView)
+  const { topic, partition } = reply
+  const view = replicasView(topic, partition)
+  // Below feature level 7, the metadata does not record losses.
+  if (partition.losses === undefined) {
+    const lostFrom = await awaitEpochStartOffset(broker, topic, partition)
+    return jsonResponse({ ...view, lostFrom } satisfies RecoveredPartitionView)
+  }
+  const { offset = null, lostFrom } = (await awaitResumedLoss(broker, topic, partition)) ?? {}
+  const uncertain = offset !== null && lostFrom !== undefined && lostFrom < offset ? { uncertainFrom: lostFrom } : null
+  return jsonResponse({ ...view, lostFrom: offset, ...uncertain } satisfies RecoveredPartitionView)
 }
 
 /**
@@ -353,16 +362,23 @@ async function forgetBroker(
   { address, query }: ControlRequestContext<QueryValues<typeof FORGET_BROKER_QUERY>>,
 ): Promise<Response> {
   const { lost: isLost, acceptDataLoss } = query
+  const affected = acceptDataLoss ? await findLastReplicas(broker, address.broker) : []
   const reply = await broker.member.operate({ kind: 'forget-broker', nodeId: address.broker, isLost, acceptDataLoss })
   if (reply.kind !== 'forgotten') return problemResponse(controllerReplyToProblem(reply))
-  return jsonResponse({ broker: reply.nodeId, left: reply.left } satisfies BrokerRemovalView)
+  const discarded = await describeDiscarded(broker, reply.nodeId, affected)
+  return jsonResponse({ broker: reply.nodeId, left: reply.left, ...discarded } satisfies BrokerRemovalView)
 }
 
 async function replace({ broker }: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
   const given = body.length === 0 ? {} : parseJsonWithSchema(ReplaceBrokerRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
-  const reply = await replaceBroker(broker.member, () => broker.image, address.broker, given.acceptDataLoss === true)
-  if (reply.kind === 'forgotten') return jsonResponse({ broker: reply.nodeId } satisfies ReplacedBrokerView)
+  const acceptDataLoss = given.acceptDataLoss === true
+  const affected = acceptDataLoss ? await findLastReplicas(broker, address.broker) : []
+  const reply = await replaceBroker(broker.member, () => broker.image, address.broker, acceptDataLoss)
+  if (reply.kind === 'forgotten') {
+    const discarded = await describeDiscarded(broker, reply.nodeId, affected)
+    return jsonResponse({ broker: reply.nodeId, ...discarded } satisfies ReplacedBrokerView)
+  }
   if (reply.kind !== 'voters-refused') return problemResponse(controllerReplyToProblem(reply))
   const { why } = reply
   if (why === 'already-voter' || why === 'not-a-voter')

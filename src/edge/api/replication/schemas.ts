@@ -77,6 +77,13 @@ export const RecoveredPartitionSchema = PartitionReplicasSchema.extend({
       'Offset at which the new leader continues. Records that other replicas had from this offset onward are lost. ' +
         'Null if the new leader has not reported it yet.',
     ),
+  uncertainFrom: z
+    .int()
+    .optional()
+    .describe(
+      'Set if the new leader did not know that its records from this offset up to `lostFrom` were committed. They ' +
+        'may stand in the place of other records that were acknowledged.',
+    ),
 }).openapi('Recovered')
 
 const Bytes = z.int().min(0).nullable()
@@ -180,11 +187,39 @@ export const ReplaceBrokerRequestSchema = z
   })
   .openapi('ReplaceRequest', { example: { acceptDataLoss: false } })
 
+/** Maximum number of partitions that the response to the removal of a broker lists. */
+export const DISCARDED_PARTITIONS_MAX = 1_000
+
+const DiscardedSchema = z.object({
+  discarded: z
+    .array(
+      z.object({
+        topic: z.string().describe('Name of the topic.'),
+        partition: z.int().describe('Partition number, starting at 0.'),
+        leader: z
+          .int()
+          .nullable()
+          .describe('Id of the new leader. Null if the partition is offline until an out-of-sync replica is recovered.'),
+        resumedAt: z
+          .int()
+          .nullable()
+          .describe('Offset at which the partition resumed. Records from this offset onward are lost. Null if unknown.'),
+      }),
+    )
+    .optional()
+    .describe(
+      `Up to ${DISCARDED_PARTITIONS_MAX} partitions whose last up-to-date replica this request discarded. Absent if ` +
+        'the broker had no such replica.',
+    ),
+  discardedCount: z.int().optional().describe('Number of such partitions, including those that are not listed.'),
+})
+
 export const ReplacedBrokerSchema = z
   .object({
     broker: z
       .int()
       .describe('ID of the replaced broker. A broker with an empty data directory can now join with this ID.'),
+    ...DiscardedSchema.shape,
   })
   .openapi('Replaced', { example: { broker: 1 } })
 
@@ -198,6 +233,7 @@ export const BrokerRemovalSchema = z
       .describe(
         'Number of partitions whose metadata still lists the broker. Repeat the removal request until this number is 0.',
       ),
+    ...DiscardedSchema.shape,
   })
   .openapi('Forgotten')
 
@@ -206,4 +242,5 @@ export type RecoveredPartitionView = z.output<typeof RecoveredPartitionSchema>
 export type ReassignmentsView = z.output<typeof ReassignmentListSchema>
 export type BalanceResultView = z.output<typeof BalanceResultSchema>
 export type BrokerView = z.output<typeof BrokerDetailsSchema>
+export type DiscardedView = z.output<typeof DiscardedSchema>
 export type BrokerRemovalView = z.output<typeof BrokerRemovalSchema>

@@ -51,10 +51,12 @@ async function printReport(report: QuorumRecoveryReport): Promise<void> {
     '',
     'In sync: partitions with every record acknowledged before this broker stopped or was disconnected.',
   ]
-  if (topics.some(({ outOfSync }) => outOfSync.length > 0))
-    lines.push('Out of sync: partitions that may lack their newest records.')
-  if (topics.some(({ lost }) => lost.length > 0))
-    lines.push('Lost: partitions without a replica in this data directory. They start empty.')
+  const list = (kind: 'outOfSync' | 'lost', heading: string): void => {
+    const affected = topics.filter((one) => one[kind].length > 0)
+    if (affected.length > 0) lines.push(heading, ...affected.map((one) => `  ${one.topic}: ${one[kind].join(', ')}`))
+  }
+  list('outOfSync', 'Out of sync: partitions that may lack their newest records.')
+  list('lost', 'Lost: partitions without a replica in this data directory. They start empty.')
   lines.push('Anything that the cluster accepted after this broker stopped or was disconnected is lost.', '')
   const removed = removedBrokers.length === 0 ? 'none' : removedBrokers.toSorted((a, b) => a - b).join(', ')
   if (newClusterId === null) {
@@ -64,6 +66,7 @@ async function printReport(report: QuorumRecoveryReport): Promise<void> {
       `Removed brokers: ${removed}`,
       `Broker ${nodeId} is now the only member of cluster ${newClusterId}.`,
       'Start this broker as usual, then start the other brokers with empty data directories.',
+      'Afterwards, `naru topic describe TOPIC` shows the offset from which each partition may have lost records.',
     )
   }
   await print(`${lines.join('\n')}\n`)

@@ -7,6 +7,7 @@ import type {
   BalanceResultView,
   BrokerView,
   BrokerRemovalView,
+  DiscardedView,
   PartitionReplicasView,
   ReassignmentsView,
   RecoveredPartitionView,
@@ -129,9 +130,16 @@ async function forget(broker: number, options: Options & { lost?: boolean; accep
   const request = (): Promise<BrokerRemovalView> => remote.call('DELETE', path)
   // Each request handles only as many partitions as fit in one controller decision, so repeat until none is left.
   let forgotten = await retryUntilFailureDetected('broker-is-live', request)
-  while (forgotten.left > 0) forgotten = await request()
+  while (forgotten.left > 0) {
+    const { discarded = [], discardedCount = 0 } = forgotten
+    forgotten = await request()
+    if (discardedCount === 0) continue
+    forgotten.discarded = [...discarded, ...(forgotten.discarded ?? [])]
+    forgotten.discardedCount = discardedCount + (forgotten.discardedCount ?? 0)
+  }
   if (options.json === true) return printJson(forgotten)
   await print(`removed broker ${broker} from the cluster\n`)
+  await printDiscarded(forgotten)
 }
 
 async function replace(broker: number, options: Options & { acceptDataLoss?: boolean }): Promise<void> {
@@ -148,6 +156,24 @@ async function replace(broker: number, options: Options & { acceptDataLoss?: boo
   await print(
     `broker ${broker} can now join with an empty data directory; it copies its replicas from the other brokers\n`,
   )
+  await printDiscarded(replaced)
+}
+
+/** Lists the partitions that have lost their last up-to-date replica, and says what remains to be done. */
+async function printDiscarded({ discarded = [], discardedCount = 0 }: DiscardedView): Promise<void> {
+  if (discardedCount === 0) return
+  const count = `${discardedCount} partition${discardedCount === 1 ? '' : 's'}`
+  await print(`\ndiscarded the last up-to-date replica of ${count}:\n`)
+  await printTable(
+    ['TOPIC', 'PARTITION', 'LEADER', 'LOST RECORDS'],
+    discarded.map(({ topic, partition, leader, resumedAt }) => {
+      const unknown = leader === null ? 'unknown (offline)' : 'all that are not archived'
+      return [topic, partition, leader, resumedAt === null ? unknown : `from offset ${resumedAt} onward`]
+    }),
+  )
+  if (discardedCount > discarded.length) await print(`and ${discardedCount - discarded.length} more\n`)
+  if (discarded.some(({ leader }) => leader === null))
+    await print('to bring an offline partition back with an out-of-sync replica, see `naru cluster recover --help`\n')
 }
 
 async function balance(options: Options & { dryRun?: boolean; replicas?: boolean }): Promise<void> {
@@ -205,9 +231,11 @@ async function recover(topic: string, partition: number, broker: number, options
   const request = (): Promise<RecoveredPartitionView> => remote.call('POST', path, { broker, acceptDataLoss: true })
   const recovered = await retryUntilFailureDetected('has-leader', request)
   if (options.json === true) return printJson(recovered)
-  const { lostFrom } = recovered
+  const { lostFrom, uncertainFrom } = recovered
   const from = lostFrom === null ? 'missing from its replica' : `from offset ${lostFrom} onward`
   await print(`broker ${broker} leads ${topic}/${partition}; records ${from} are lost\n`)
+  if (uncertainFrom !== undefined)
+    await print(`the remaining records from offset ${uncertainFrom} onward may differ from those that were acknowledged\n`)
 }
 
 async function moves(options: Options): Promise<void> {

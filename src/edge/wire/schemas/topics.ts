@@ -194,6 +194,21 @@ export const PartitionSchema = z
         'True if the leader has corrupt data. The partition then rejects writes, and consumers must skip the corrupt ' +
           'range.',
       ),
+    losses: z
+      .array(
+        z.object({
+          resumedAt: NullableOffset.describe(
+            'Offset at which the partition resumed. Earlier records from this offset onward are lost, and new records ' +
+              'reuse their offsets. Null until the partition has resumed.',
+          ),
+          lostFrom: NullableOffset.describe(
+            'Lowest offset at which an acknowledged record may be missing. It is below `resumedAt` if the remaining ' +
+              'replica did not know that its last records were committed. Null until the partition has resumed.',
+          ),
+        }),
+      )
+      .optional()
+      .describe('The latest data losses that an operator has accepted, oldest first. Absent if there are none.'),
   })
   .openapi('Partition')
 
@@ -246,6 +261,7 @@ export function partitionView(
   status: PartitionStatus | null,
 ): PartitionView {
   const { partition, state, leader, leaderEpoch, partitionEpoch, replicas, adding, removing, isr, elr } = image
+  const losses = (image.losses ?? []).map(({ offset, lostFrom }) => ({ resumedAt: offset, lostFrom: lostFrom ?? offset }))
   const isDamaged = status?.isDamaged ?? false
   // A new leader's high watermark is only a lower bound until it reaches the offset at which its epoch began.
   const committed = status !== null && status.highWatermark >= status.epochStart ? status : null
@@ -269,6 +285,7 @@ export function partitionView(
     elr: [...elr],
     health: isDamaged ? 'damaged' : partitionHealth(topic, image),
     damaged: isDamaged,
+    ...(losses.length > 0 && { losses }),
   }
 }
 
