@@ -16,6 +16,10 @@ const GROUP_REPEATING_MS = MINUTE_MS
 const QUEUE_FULL_MS = 2 * MINUTE_MS
 /** How long the health finding remains after a queue has lost records. */
 const QUEUE_LOSS_REPORT_MS = 60 * MINUTE_MS
+const ACCEPTED_LOSS_ADVICE =
+  'Run `naru topic describe TOPIC` to see the offsets from which records were lost, and produce those records again ' +
+  'if they are still needed. The queue continues with new records, and this finding ends an hour after the loss. ' +
+  'To survive the loss of a disk, use a replication factor of 3.'
 const { QUEUE_HELD_MAX } = limits
 
 export async function collectCoordinatorFindings(broker: Broker): Promise<HealthFinding[]> {
@@ -123,8 +127,15 @@ async function queueFindings(broker: Broker): Promise<HealthFinding[]> {
       })
     }
     if (totals !== null && totals.lostAt !== null && broker.nowMs() - totals.lostAt < QUEUE_LOSS_REPORT_MS) {
-      const what = `Records of topic ${topic} were deleted before queue ${queue} processed them (up to ${totals.lost} in total)`
-      findings.push({ code: 'queue-records-lost', subject: { topic, queue }, what })
+      const isAccepted = totals.lostBy === 'recovery'
+      const how = isAccepted ? 'discarded by a recovery with accepted data loss' : 'deleted'
+      findings.push({
+        code: 'queue-records-lost',
+        subject: { topic, queue },
+        what: `Records of topic ${topic} were ${how} before queue ${queue} processed them (up to ${totals.lost} in total)`,
+        sinceMs: totals.lostAt,
+        ...(isAccepted && { doNext: ACCEPTED_LOSS_ADVICE }),
+      })
     }
     const dead = places.reduce((sum, { held }) => sum + held.dead, 0)
     if (dead === 0) continue

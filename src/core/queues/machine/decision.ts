@@ -4,7 +4,7 @@ import type { QueueRecord } from './records.ts'
 import type { QueueTotals } from './totals.ts'
 
 export interface QueueDecision extends StateMachineDecision<QueueRecord, QueueReply, QueueCommand> {
-  /** The amounts to add to the queue's totals. */
+  /** The amounts to add to the queue's totals, and the cause of any loss. */
   readonly counts?: Partial<Omit<QueueTotals, 'lostAt'>>
 }
 

@@ -132,7 +132,8 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     const losses = this.#options.topics.losses(queue.name.topicId, partition)
     if (!needsRewind(queue, partition, losses)) return null
     const { records, lostCount } = rewindPartition(queue, partition, losses)
-    return this.#withTotals(queue, { records, reply: { kind: 'moved' }, counts: { lost: lostCount } }, now)
+    const counts = { lost: lostCount, lostBy: 'recovery' } as const
+    return this.#withTotals(queue, { records, reply: { kind: 'moved' }, counts }, now)
   }
 
   /** Adds `lossEpoch` to the positions that a decision stores. It stays unchanged while a rewind is due. */
@@ -200,11 +201,13 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     const { completed = 0, failed = 0, lost = 0 } = decision.counts ?? {}
     if (completed + failed + lost === 0 || !this.#options.supportsControls()) return decision
     const before = queue.totals ?? ZERO_QUEUE_TOTALS
+    const lostBy = lost > 0 ? decision.counts?.lostBy : before.lostBy
     const totals = {
       completed: before.completed + completed,
       failed: before.failed + failed,
       lost: before.lost + lost,
       lostAt: lost > 0 ? now : before.lostAt,
+      ...(lostBy !== undefined && { lostBy }),
     }
     return { ...decision, records: [...decision.records, { kind: 'totals', ...queue.name, totals }] }
   }
@@ -349,8 +352,9 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         lost += rewind.lostCount
         if (records.length >= REWOUND_RECORDS_PER_REFRESH_MAX) break
       }
-      if (records.length > 0)
-        return this.#withTotals(queue, { records, reply: { kind: 'refreshed', isMore: true }, counts: { lost } }, now)
+      if (records.length === 0) continue
+      const counts = { lost, lostBy: 'recovery' } as const
+      return this.#withTotals(queue, { records, reply: { kind: 'refreshed', isMore: true }, counts }, now)
     }
     return null
   }

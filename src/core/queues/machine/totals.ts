@@ -2,7 +2,7 @@
 
 import { type Infer, schema } from '../../base/index.ts'
 
-const { isCount, nullable } = schema
+const { isCount, nullable, oneOf, optional } = schema
 
 export const QUEUE_TOTALS_SCHEMA = {
   /** Number of acknowledged records. */
@@ -13,6 +13,8 @@ export const QUEUE_TOTALS_SCHEMA = {
   lost: isCount,
   /** The time at which `lost` last increased. */
   lostAt: nullable(isCount),
+  /** Set if an accepted data loss caused that increase. Requires feature level 7. */
+  lostBy: optional(oneOf('recovery')),
 }
 
 /** The running totals of a queue. */
