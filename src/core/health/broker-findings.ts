@@ -64,6 +64,8 @@ function peerFindings(broker: Broker, { peersDown }: HostMeasurements): HealthFi
     const finding = { code: 'peer-down', subject: { broker: peer } } as const
     const what = `Broker ${nodeId} cannot reach broker ${peer}`
     const forMs = broker.peerUnreachableMs(peer)
+    // Two short interruptions must not add up to one long one.
+    if (forMs > 0 && forMs < PEER_DOWN_MS) continue
     if (peersDown.includes(peer)) findings.push({ ...finding, what, reportAfterMs: PEER_DOWN_MS })
     else if (forMs >= PEER_DOWN_MS) {
       const why = 'connections open, but large messages do not arrive'

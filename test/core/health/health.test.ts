@@ -3,6 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import { HealthMonitor, type HostMeasurements } from '../../../src/core/health/index.ts'
+import { collectBrokerFindings } from '../../../src/core/health/broker-findings.ts'
 import { GroupRig } from '../groups/group-rig.ts'
 import { QueueRig } from '../queues/queue-rig.ts'
 
@@ -290,4 +291,36 @@ test('reports queue-full after a queue has been at its unacknowledged record lim
   expect(found()).toEqual([`queue-full: Queue q has stopped delivering new records from ${where}. ${until}`])
   rig.settle(taken.slice(0, 1_000))
   expect(found()).toEqual([])
+})
+
+test('queue-records-lost keeps the time of the loss across restarts, and ends an hour after it', () => {
+  const rig = new QueueRig().start().create('jobs', 1).put()
+  const found = () => rig.run(new HealthMonitor(rig.broker, () => HEALTHY_HOST).evaluate()).own
+  rig.produce('jobs', ['a', 'b'])
+  rig.run(rig.broker.trim('jobs', 0, 1))
+  rig.settle(rig.receive())
+  const [{ code, sinceMs, doNext }] = found()
+  expect([code, doNext]).toEqual(['queue-records-lost', undefined])
+  rig.pass(50 * MINUTE_MS)
+  rig.restart().pass(1_000)
+  expect(found()).toMatchObject([{ code, sinceMs }])
+  rig.pass(11 * MINUTE_MS)
+  rig.restart().pass(1_000)
+  expect(found()).toEqual([])
+})
+
+test('peer-down is not reported for a link that broke a moment ago, whatever happened to it earlier', async () => {
+  const codesAfter = async (ms: number): Promise<string[]> => {
+    const broker = {
+      identity: { nodeId: 1 },
+      image: { liveBrokers: () => [{ nodeId: 2 }] },
+      status: { disk: { level: 'ok' } },
+      archives: { status: null, lacksStorage: () => false },
+      corruptPartitions: () => [],
+      nowMs: () => 0,
+      peerUnreachableMs: () => ms,
+    }
+    return (await collectBrokerFindings(broker, { ...HEALTHY_HOST, peersDown: [2] })).map(({ code }) => code)
+  }
+  expect([await codesAfter(200), await codesAfter(10_000)]).toEqual([[], ['peer-down']])
 })

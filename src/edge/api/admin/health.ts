@@ -42,11 +42,15 @@ export const healthOperations: readonly ControlOperation[] = [
 
 /** Clock skew above which a finding is reported. The tolerance allows for request latency and normal drift. */
 const CLOCK_SKEW_MAX_MS = 5_000
+/** How long a forwarded request waits for fresh measurements. This is well below the timeout of the fan-out. */
+const MEASURE_WAIT_MS = 500
 
 async function getHealth(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
   const { nodeId, version } = path
   const { health } = path.monitor
-  await health.measure()
+  // Measuring group lag waits for partitions that have no leader. The broker that asks must not take that for an outage
+  // of this one, so the previous measurement is used instead.
+  await (isForwardedRequest(call) ? waitAtMost(health.measure(), MEASURE_WAIT_MS) : health.measure())
   const { own, cluster } = await health.evaluate()
   const requestedAtMs = path.broker.nowMs()
   const reportHeader = { broker: nodeId, version, now: new Date(requestedAtMs).toISOString() }
@@ -65,8 +69,8 @@ async function getHealth(path: ControlPathDeps, call: ControlRequestContext): Pr
       findings.push(...view.findings.map((one) => toLocalClock(one, aheadMs)))
       if (aheadMs !== 0) found.push(clockFinding(nodeId, broker, aheadMs))
     } else if (status === 0 && !own.some(({ code, subject }) => code === 'peer-down' && subject.broker === broker)) {
-      const what = `Broker ${nodeId} cannot reach broker ${broker}`
-      found.push({ code: 'peer-down', subject: { broker }, what })
+      const isConnected = !health.host().peersDown.includes(broker) && path.broker.peerUnreachableMs(broker) === 0
+      found.push(unansweredFinding(nodeId, broker, isConnected))
     }
   }
   if (new Set(versions.values()).size > 1) {
@@ -77,6 +81,25 @@ async function getHealth(path: ControlPathDeps, call: ControlRequestContext): Pr
   // their start time is unknown.
   findings.push(...[...cluster, ...own, ...found].map(findingView))
   return jsonResponse(healthReport(findings, reportHeader, ({ subject }) => isVisibleToCaller(call, subject)))
+}
+
+async function waitAtMost(work: Promise<void>, ms: number): Promise<void> {
+  const { promise, resolve } = Promise.withResolvers<void>()
+  const timer = setTimeout(resolve, ms)
+  await Promise.race([work, promise]).finally(() => clearTimeout(timer))
+}
+
+/** Describes a live broker that did not respond to the forwarded health request. */
+function unansweredFinding(nodeId: number, broker: number, isConnected: boolean): HealthFinding {
+  const finding = { code: 'peer-down', subject: { broker } } as const
+  if (!isConnected) return { ...finding, what: `Broker ${nodeId} cannot reach broker ${broker}` }
+  return {
+    ...finding,
+    what: `Broker ${broker} is connected to broker ${nodeId}, but did not respond to its health request in time`,
+    doNext:
+      'This report lacks the findings of broker BROKER. Run `naru cluster health` again. If the finding remains, ' +
+      'check whether that broker is overloaded or paused, and whether it accepts new connections.',
+  }
 }
 
 /**
