@@ -39,6 +39,10 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
   'controller-changes': { for: '0m', expr: `${perCluster('max', 'changes(naru_raft_term[1h])')} > 5` },
   'partitions-offline': { for: '1m', expr: `${perCluster('max', 'naru_partitions_offline')} > 0` },
   'under-min-isr': { for: '2m', expr: `${perCluster('sum', 'naru_partitions_under_min_isr')} > 0` },
+  'replica-stalled': {
+    for: '1m',
+    expr: 'naru_replica_lag_seconds > 30 and on (namespace, instance) naru_partitions_under_replicated == 0',
+  },
   'under-replicated': {
     for: '10m',
     expr:

@@ -366,6 +366,31 @@ test(
   TEST_TIMEOUT_MS,
 )
 
+test(
+  'the replica-stalled alert fires if the disk of a follower hangs and the follower stays in sync',
+  async () => {
+    await replaceCluster([])
+    await call('PUT', '/v1/topics/patient', { partitions: 3, config: { replicaLagMsMax: 3_600_000 } })
+    const produce = (partition: number): Promise<unknown> =>
+      call('POST', `/v1/topics/patient/partitions/${partition}/records`, { value: 1 })
+    await Promise.all([0, 1, 2].map(produce))
+    const controller = await cluster.controller()
+    const { pid } = cluster.broker(controller === 2 ? 3 : 2)
+    const delay = ['-e', 'trace=fdatasync', '-e', 'inject=fdatasync:delay_exit=100s']
+    const strace = Bun.spawn(['strace', '-f', '-qq', '-o', '/dev/null', ...delay, '-p', String(pid)])
+    try {
+      await expectAlertsTriggered(['replica-stalled'], async () => {
+        for (const partition of [0, 1, 2]) produce(partition).catch(() => {})
+        await Bun.sleep(2_000)
+      })
+    } finally {
+      strace.kill('SIGKILL')
+      await strace.exited
+    }
+  },
+  TEST_TIMEOUT_MS,
+)
+
 test('every alert rule fired at least once during the tests in this file', () => {
   expect(ALERTS.filter((alert) => !seen.has(alert))).toEqual([])
 })

@@ -27,6 +27,7 @@ import {
   type TopicStats,
   computeTopicStats,
   type BrokerThroughputMetrics,
+  type LocalPartition,
 } from '../replicas/index.ts'
 import type { ReplicationStatus } from '../replication/index.ts'
 import type { ReplicaRepairManager } from '../repair/index.ts'
@@ -152,6 +153,11 @@ export class Broker {
       found.push({ topic: topic.name, partition, offset, nextReadableOffset, isLastCopy, isRepairable })
     }
     return found
+  }
+
+  /** Returns the replicas that this broker hosts. */
+  localPartitions(): Iterable<LocalPartition> {
+    return this.#parts.replicas.localPartitions()
   }
 
   /** Iterates over a large collection, such as all topics, and yields to the event loop periodically. */

@@ -56,6 +56,17 @@ export const HEALTH_FINDING_CATALOGUE = {
       'the brokers whose replicas are out of sync, and the network between them and the leader.',
     prevent: 'Stop only one broker at a time, and set the replication factor higher than `minInSyncReplicas`.',
   },
+  'replica-stalled': {
+    severity: 'critical',
+    means:
+      'An in-sync replica has not stored new records for 30 seconds, so its partitions cannot commit them. Writes ' +
+      'with `acks=all` time out, and consumers receive nothing new. The usual cause is a hung disk.',
+    doNext:
+      'Check the disk of broker BROKER with `iostat -x 1` and `dmesg`. If the disk hangs, kill that broker, so that ' +
+      'the other replicas continue without it. If the broker is only a follower, you can instead lower ' +
+      '`replicaLagMsMax` of the topic and set `replicaLagMessagesMax` to -1.',
+    prevent: 'Keep `replicaLagMsMax` near its default, so that a stalled follower soon leaves the in-sync replicas.',
+  },
   'under-replicated': {
     severity: 'warning',
     means:
@@ -328,8 +339,9 @@ export const HEALTH_FINDING_CATALOGUE = {
       'Within the last hour, retention, a trim or an accepted data loss removed records from a topic before a queue ' +
       'had processed them. The queue will never deliver these records.',
     doNext:
-      'Run `naru queue describe TOPIC QUEUE` to see the backlog and whether the queue is paused or limited. Start ' +
-      'more workers or increase the retention of the topic. Produce the lost records again if they are still needed.',
+      'Run `naru queue describe TOPIC QUEUE` to see the backlog and whether the queue is paused or limited. If ' +
+      'retention deleted the records, start more workers or increase the retention of the topic. Produce the lost ' +
+      'records again if they are still needed.',
     prevent:
       'If only queues read the topic, set its retentionMs to -1 and enable deleteDone on the queues, so that ' +
       'records are deleted only after they are processed.',

@@ -11,6 +11,7 @@ import { collectClusterFindings } from './cluster-findings.ts'
 import type { HealthFinding } from './finding.ts'
 import { HotPartitionDetector } from './hot-partitions.ts'
 import { collectQuorumFindings } from './quorum-findings.ts'
+import { StalledReplicaDetector } from './stalled-replicas.ts'
 import { WebhookMonitor } from './webhook-monitor.ts'
 
 export interface TrackedHealthFinding extends HealthFinding {
@@ -39,10 +40,12 @@ export class HealthMonitor {
   readonly #known = new Map<string, { readonly sinceMs: number; seenMs: number }>()
   #cluster: ClusterFindingsCache | null = null
   readonly #hot: HotPartitionDetector
+  readonly #stalled: StalledReplicaDetector
 
   constructor(broker: Broker, host: () => HostMeasurements) {
     this.#broker = broker
     this.#hot = new HotPartitionDetector(broker)
+    this.#stalled = new StalledReplicaDetector(broker)
     this.host = host
     this.webhooks = new WebhookMonitor(broker)
   }
@@ -74,6 +77,7 @@ export class HealthMonitor {
     const cluster = this.#track(await this.#clusterFindings())
     const own = this.#track([
       ...ofBroker,
+      ...(await this.#stalled.check()),
       ...(await collectCoordinatorFindings(this.#broker)),
       ...this.#hot.findings,
       ...this.webhooks.findings(),

@@ -344,6 +344,11 @@ export class Partition extends ReadablePartition implements LogListener {
     return { ...ends, epochStart: this.inSync?.epochStart ?? endOffset, isDamaged: damage !== null, bytes, behind }
   }
 
+  /** The offset after the last record that this replica has stored durably. */
+  get durableEnd(): number {
+    return this.log.durableEnd
+  }
+
   /** Each follower's lag in stored bytes and milliseconds. Empty if this replica is not the leader. */
   get followerLags(): { nodeId: number; bytes: number; ms: number }[] {
     const { inSync, endOffset, startOffset } = this

@@ -47,6 +47,13 @@ const FIRING_SCENARIOS: Readonly<Record<keyof typeof ALERT_RULES, AlertScenario>
   },
   'rack-loss-stops-writes': singleSeriesScenario('naru_rack_loss_risks{instance="a"}', '1x60', '30m'),
   'host-loss-stops-writes': singleSeriesScenario('naru_host_loss_risks{instance="a"}', '1x60', '30m'),
+  'replica-stalled': {
+    series: {
+      'naru_replica_lag_seconds{instance="a", follower="2"}': '0+60x60',
+      'naru_partitions_under_replicated{instance="a"}': '0x60',
+    },
+    at: '15m',
+  },
   'peer-down': singleSeriesScenario('naru_peer_up{instance="a", peer="2"}', '0x60'),
   'mixed-versions': {
     series: {

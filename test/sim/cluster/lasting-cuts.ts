@@ -9,11 +9,12 @@
 
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { type PartitionImage, QUEUES_TOPIC } from '../../../src/core/cluster/index.ts'
-import { HealthMonitor, type HostMeasurements } from '../../../src/core/health/index.ts'
+import { HealthMonitor } from '../../../src/core/health/index.ts'
 import { ProduceSession } from '../../../src/core/produce/index.ts'
 import { decodeDelivery } from '../../core/queues/queue-rig.ts'
 import { addRecordsToSession, buildProduceRequest } from '../../support/broker-rig.ts'
 import { SimRandom } from '../random.ts'
+import { HEALTHY_HOST } from './blocked-health.ts'
 import type { ClusterSimulation } from './cluster.ts'
 import { ClusterInvariantError, formatPartitionImage } from './replication-checker.ts'
 import type { SimBroker } from './sim-broker.ts'
@@ -40,11 +41,6 @@ const CUT_MS = 65_000
 const HEALTH_INTERVAL_MS = 5_000
 /** A new controller may fence a leader, after which the partition is claimed and then returns to its preferred leader. */
 const LEADER_CHANGES_MAX = 3
-/** The host of a simulated broker has no problems of its own. */
-const HOST: HostMeasurements = {
-  ...{ startedAt: 0, residentBytes: 0, isJitOn: true, syncMs: NaN, openDescriptors: 0, descriptorsMax: Infinity },
-  ...{ connections: 0, connectionsMax: Infinity, budgets: [], peersDown: [], certificateEndsAt: null },
-}
 
 /** Repeats one operation through one broker, and records the longest time without a success. */
 interface Probe {
@@ -137,7 +133,7 @@ export class LastingCutScenario {
   check(cut: LastingCut): void {
     const cluster = this.#cluster
     const { world, brokers } = cluster
-    const monitors = brokers.map(({ life }) => new HealthMonitor(life!.broker!, () => HOST))
+    const monitors = brokers.map(({ life }) => new HealthMonitor(life!.broker!, () => HEALTHY_HOST))
     const numbers = this.#partitions(PROBE_TOPIC).map(({ partition }) => partition)
     // Only the coordinator of the queue delivers, so the probes that receive share one record of their progress.
     const deliveries = { succeededAtMs: world.now, gapMs: 0 }

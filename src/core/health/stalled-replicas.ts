@@ -1,0 +1,65 @@
+// Detects in-sync replicas that hold back the commits of partitions that this broker leads. The metadata shows nothing
+// in this case: a leader never leaves the ISR, and a follower stays for as long as the topic's lag settings allow.
+
+import type { Broker } from '../broker/index.ts'
+import { type HealthFinding, FINDING_PARTITIONS_MAX, FINDINGS_PER_CODE_MAX, formatPartitionList } from './finding.ts'
+
+/** How long a record may wait to be committed. By default, a lagging follower leaves the ISR much earlier. */
+const STALLED_MS = 30_000
+
+/** The records of a partition below `endOffset` had been appended, but not all committed, at `sinceMs`. */
+interface PendingCommit {
+  readonly leaderEpoch: number
+  readonly endOffset: number
+  readonly sinceMs: number
+}
+
+export class StalledReplicaDetector {
+  readonly #broker: Broker
+  #pending: ReadonlyMap<object, PendingCommit> = new Map()
+
+  constructor(broker: Broker) {
+    this.#broker = broker
+  }
+
+  /** Returns one finding per stalled broker and topic. Must be called periodically. */
+  async check(): Promise<HealthFinding[]> {
+    const broker = this.#broker
+    const self = broker.identity.nodeId
+    const nowMs = broker.monotonicMs()
+    const pending = new Map<object, PendingCommit>()
+    const stalls: { nodeId: number; topic: string; partition: number; forMs: number }[] = []
+    await broker.inSlices(broker.localPartitions(), ({ live, topic, partition }) => {
+      const { inSync, highWatermark, endOffset } = live
+      // A partition with too few in-sync replicas is reported as `under-min-isr`.
+      if (inSync === null || inSync.isBelowMin || highWatermark >= endOffset) return
+      const { leaderEpoch } = inSync.assignment
+      const known = this.#pending.get(live)
+      const isSame = known?.leaderEpoch === leaderEpoch && highWatermark < known.endOffset
+      const commit = isSame ? known : { leaderEpoch, endOffset, sinceMs: nowMs }
+      pending.set(live, commit)
+      const forMs = nowMs - commit.sinceMs
+      if (forMs < STALLED_MS) return
+      // The followers may be waiting for the leader's disk, so they are named only if the leader has synced.
+      const behind =
+        live.durableEnd < commit.endOffset
+          ? [self]
+          : inSync.isr.filter((nodeId) => nodeId !== self && inSync.syncedEndOf(nodeId) < commit.endOffset)
+      for (const nodeId of behind) stalls.push({ nodeId, topic: topic.name, partition, forMs })
+    })
+    this.#pending = pending
+    const groups = [...Map.groupBy(stalls, ({ nodeId, topic }) => `${nodeId}/${topic}`).values()]
+    return groups.slice(0, FINDINGS_PER_CODE_MAX).map((group) => {
+      const [{ nodeId, topic, forMs }] = group
+      const partitions = group.map(({ partition }) => partition).sort((a, b) => a - b)
+      return {
+        code: 'replica-stalled',
+        subject: { broker: nodeId, topic, partitions: partitions.slice(0, FINDING_PARTITIONS_MAX) },
+        what:
+          `Writes to ${formatPartitionList(partitions)} of topic ${topic} have waited for ${Math.round(forMs / 1_000)} ` +
+          `seconds, because the in-sync replica on broker ${nodeId} has not stored them`,
+        sinceMs: broker.nowMs() - Math.round(forMs),
+      }
+    })
+  }
+}
