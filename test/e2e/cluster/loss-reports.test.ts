@@ -37,5 +37,6 @@ test('health blames only the lost broker, and the commands and findings say what
       doNext: expect.stringContaining('`naru topic describe t`'),
     })
     expect((await broker.call('GET', '/v1/topics/t')).partitions[0].losses).toEqual([{ resumedAt: 0, lostFrom: 0 }])
+    expect((await naru('topic describe t')).output).toMatch(/^Accepted data losses:\n.*\n *0 +0 +0$/m)
   })
 })

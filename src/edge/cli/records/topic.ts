@@ -196,6 +196,14 @@ async function printTopic(options: TopicOptions, topic: TopicView): Promise<void
   await print(`${topic.topic}  (${topic.topicId})\n\n`)
   await printTable(...buildPartitionsTable(topic))
   await print('\n')
+  const losses = topic.partitions.flatMap(({ partition, losses: accepted = [] }) =>
+    accepted.map(({ lostFrom, resumedAt }) => [partition, lostFrom, resumedAt]),
+  )
+  if (losses.length > 0) {
+    await print('Accepted data losses:\n')
+    await printTable(['PARTITION', 'LOST FROM', 'RESUMED AT'], losses)
+    await print('\n')
+  }
   await printTable(
     ['SETTING', 'VALUE', 'SOURCE'],
     Object.entries(effectiveConfig(topic)).map(([key, { value, source }]) => [key, value, source]),
