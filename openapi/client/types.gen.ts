@@ -467,6 +467,19 @@ export type Partition = {
      * True if the leader has corrupt data. The partition then rejects writes, and consumers must skip the corrupt range.
      */
     damaged: boolean;
+    /**
+     * The latest data losses that an operator has accepted, oldest first. Absent if there are none.
+     */
+    losses?: Array<{
+        /**
+         * Offset at which the partition resumed. Earlier records from this offset onward are lost, and new records reuse their offsets. Null until the partition has resumed.
+         */
+        resumedAt: number | null;
+        /**
+         * Lowest offset at which an acknowledged record may be missing. It is below `resumedAt` if the remaining replica did not know that its last records were committed. Null until the partition has resumed.
+         */
+        lostFrom: number | null;
+    }>;
 };
 
 export type TopicCreate = {
@@ -2529,7 +2542,7 @@ export type Finding = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'push-endpoint-down' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'push-endpoint-down' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
     /**
      * `critical` if client requests are failing or data is at risk, otherwise `warning`.
      */
@@ -2593,7 +2606,7 @@ export type HealthCause = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'push-endpoint-down' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'push-endpoint-down' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
     /**
      * Highest severity of this root cause and of the health findings grouped under it.
      */
@@ -3061,6 +3074,10 @@ export type Recovered = PartitionReplicas & {
      * Offset at which the new leader continues. Records that other replicas had from this offset onward are lost. Null if the new leader has not reported it yet.
      */
     lostFrom: number | null;
+    /**
+     * Set if the new leader did not know that its records from this offset up to `lostFrom` were committed. They may stand in the place of other records that were acknowledged.
+     */
+    uncertainFrom?: number;
 };
 
 export type RecoverRequest = {
@@ -3149,6 +3166,31 @@ export type Forgotten = {
      * Number of partitions whose metadata still lists the broker. Repeat the removal request until this number is 0.
      */
     left: number;
+    /**
+     * Up to 1000 partitions whose last up-to-date replica this request discarded. Absent if the broker had no such replica.
+     */
+    discarded?: Array<{
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
+        partition: number;
+        /**
+         * Id of the new leader. Null if the partition is offline until an out-of-sync replica is recovered.
+         */
+        leader: number | null;
+        /**
+         * Offset at which the partition resumed. Records from this offset onward are lost. Null if unknown.
+         */
+        resumedAt: number | null;
+    }>;
+    /**
+     * Number of such partitions, including those that are not listed.
+     */
+    discardedCount?: number;
 };
 
 export type Replaced = {
@@ -3156,6 +3198,31 @@ export type Replaced = {
      * ID of the replaced broker. A broker with an empty data directory can now join with this ID.
      */
     broker: number;
+    /**
+     * Up to 1000 partitions whose last up-to-date replica this request discarded. Absent if the broker had no such replica.
+     */
+    discarded?: Array<{
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Partition number, starting at 0.
+         */
+        partition: number;
+        /**
+         * Id of the new leader. Null if the partition is offline until an out-of-sync replica is recovered.
+         */
+        leader: number | null;
+        /**
+         * Offset at which the partition resumed. Records from this offset onward are lost. Null if unknown.
+         */
+        resumedAt: number | null;
+    }>;
+    /**
+     * Number of such partitions, including those that are not listed.
+     */
+    discardedCount?: number;
 };
 
 export type ReplaceRequest = {

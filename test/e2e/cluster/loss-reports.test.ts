@@ -22,7 +22,9 @@ test('health blames only the lost broker, and the commands and findings say what
     await waitUntil(async () => (await findings(1)).some(({ code }) => code === 'partitions-offline'))
     for (const id of [1, 2]) {
       await waitUntil(async () => {
-        const aboutLinks = (await findings(id)).filter(({ code, subject }) => code === 'peer-down' && subject.broker !== 3)
+        const aboutLinks = (await findings(id)).filter(
+          ({ code, subject }) => code === 'peer-down' && subject.broker !== 3,
+        )
         expect(aboutLinks.filter(({ what }) => what.includes('cannot reach'))).toEqual([])
         return aboutLinks.length === 0
       })

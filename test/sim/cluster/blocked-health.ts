@@ -59,7 +59,9 @@ export function checkBlockedHealth(
   const lacksQuorum = culprits.length > 0 && findings.some(({ code }) => code === 'no-controller')
   if (blocked.length > 0 && !namesCause && !lacksQuorum) {
     const reported = [...new Set(findings.map(({ what }) => what))].join('; ')
-    throw new ClusterInvariantError(`N3: ${blocked.join(', ')} are blocked by [${culprits}], but health says [${reported}]`)
+    throw new ClusterInvariantError(
+      `N3: ${blocked.join(', ')} are blocked by [${culprits}], but health says [${reported}]`,
+    )
   }
   cluster.say(`blocked for a minute: [${blocked.join(', ')}]`)
   return { blocked, findings }

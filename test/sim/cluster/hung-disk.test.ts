@@ -8,7 +8,10 @@ import { generateClusterSwarmConfig } from './swarm.ts'
 test('health names the broker whose hung disk blocks writes, as a leader and as a follower that stays in sync', () => {
   const swarm = generateClusterSwarmConfig(1)
   const shape = { ...swarm.shape, isJournaled: false, isLazy: false, hasScrub: false }
-  const cluster = new ClusterSimulation({ ...swarm, brokers: 3, racks: [], shape, faults: new Map(), hasKeys: false }, {})
+  const cluster = new ClusterSimulation(
+    { ...swarm, brokers: 3, racks: [], shape, faults: new Map(), hasKeys: false },
+    {},
+  )
   cluster.form()
   const broker = cluster.brokers[0].life!.broker!
   cluster.until('the quorum is complete', 30_000, () => broker.member.voters.length === 3)

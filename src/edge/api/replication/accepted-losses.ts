@@ -1,12 +1,13 @@
 // Reports what a recovery operation has discarded.
 
-import type { PartitionLoss } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
 import { findPartition, isLastEligibleReplica, type PartitionImage } from '../../../core/cluster/index.ts'
 import { type DiscardedView, DISCARDED_PARTITIONS_MAX } from './schemas.ts'
 
 const RESUME_POLL_INTERVAL_MS = 50
 const RESUME_POLLS_MAX = 40
+
+type PartitionLoss = NonNullable<PartitionImage['losses']>[number]
 
 /** A partition as it was before the recovery. */
 interface AffectedPartition {

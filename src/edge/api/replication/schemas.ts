@@ -199,11 +199,15 @@ const DiscardedSchema = z.object({
         leader: z
           .int()
           .nullable()
-          .describe('Id of the new leader. Null if the partition is offline until an out-of-sync replica is recovered.'),
+          .describe(
+            'Id of the new leader. Null if the partition is offline until an out-of-sync replica is recovered.',
+          ),
         resumedAt: z
           .int()
           .nullable()
-          .describe('Offset at which the partition resumed. Records from this offset onward are lost. Null if unknown.'),
+          .describe(
+            'Offset at which the partition resumed. Records from this offset onward are lost. Null if unknown.',
+          ),
       }),
     )
     .optional()

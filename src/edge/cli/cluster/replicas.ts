@@ -235,7 +235,9 @@ async function recover(topic: string, partition: number, broker: number, options
   const from = lostFrom === null ? 'missing from its replica' : `from offset ${lostFrom} onward`
   await print(`broker ${broker} leads ${topic}/${partition}; records ${from} are lost\n`)
   if (uncertainFrom !== undefined)
-    await print(`the remaining records from offset ${uncertainFrom} onward may differ from those that were acknowledged\n`)
+    await print(
+      `the remaining records from offset ${uncertainFrom} onward may differ from those that were acknowledged\n`,
+    )
 }
 
 async function moves(options: Options): Promise<void> {

@@ -261,7 +261,10 @@ export function partitionView(
   status: PartitionStatus | null,
 ): PartitionView {
   const { partition, state, leader, leaderEpoch, partitionEpoch, replicas, adding, removing, isr, elr } = image
-  const losses = (image.losses ?? []).map(({ offset, lostFrom }) => ({ resumedAt: offset, lostFrom: lostFrom ?? offset }))
+  const losses = (image.losses ?? []).map(({ offset, lostFrom }) => ({
+    resumedAt: offset,
+    lostFrom: lostFrom ?? offset,
+  }))
   const isDamaged = status?.isDamaged ?? false
   // A new leader's high watermark is only a lower bound until it reaches the offset at which its epoch began.
   const committed = status !== null && status.highWatermark >= status.epochStart ? status : null
