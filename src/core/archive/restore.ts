@@ -391,7 +391,14 @@ export class ArchiveRestoreJob {
       this.progress.emptyTopics++
       if (image().topicNamed(name) !== null) return
       const partitions = partitionCount - removed.length - retiring.length
-      const command = { kind: 'create-topic', name, partitions, replicationFactor, config } as const
+      const command = {
+        kind: 'create-topic',
+        name,
+        partitions,
+        replicationFactor,
+        config,
+        ...(topic.sqs && { sqs: topic.sqs }),
+      } as const
       return this.#retryUntil('created', () => submit(command))
     }
     this.progress.topics++

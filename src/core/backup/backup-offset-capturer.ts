@@ -176,7 +176,17 @@ function defineTopic(topic: TopicImage): TopicDefinition {
     (one) => !existing.has(one),
   )
   const retiring = partitions.flatMap(({ partition, retirement }) => (retirement ? [{ partition, ...retirement }] : []))
-  return { id, name, partitionCount, replicationFactor, config, createdAt, removed, retiring }
+  return {
+    id,
+    name,
+    partitionCount,
+    replicationFactor,
+    config,
+    createdAt,
+    removed,
+    retiring,
+    ...(topic.sqs && { sqs: topic.sqs }),
+  }
 }
 
 function addTo<Key, Value>(lists: Map<Key, Value[]>, key: Key, value: Value): void {

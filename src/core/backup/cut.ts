@@ -2,7 +2,13 @@
 // every partition. The broker returns the description to the backup tool, which stores it in the backup's manifest.
 
 import { type Infer, isResumedLossList, limits, schema } from '../base/index.ts'
-import { GROUPS_TOPIC, isStoredTopicConfig, QUEUES_TOPIC, SCHEDULES_TOPIC } from '../cluster/index.ts'
+import {
+  GROUPS_TOPIC,
+  isSqsQueueMetadata,
+  isStoredTopicConfig,
+  QUEUES_TOPIC,
+  SCHEDULES_TOPIC,
+} from '../cluster/index.ts'
 import type { TopicConfigPatch } from '../cluster/index.ts'
 
 const { integerBetween, isCount, isPartitionNumber, isResourceName, isTopicIdField, listOf, objectWith, optional } =
@@ -44,6 +50,7 @@ export const TOPIC_DEFINITION_SCHEMA = {
   replicationFactor: integerBetween(1, 64),
   config: isStoredTopicConfig,
   createdAt: isCount,
+  sqs: optional(isSqsQueueMetadata),
   removed: listOf(isPartitionNumber, schema.PARTITION_NUMBER_MAX),
   retiring: listOf(
     objectWith({ partition: isPartitionNumber, retiredAt: isCount, removeAt: isCount }),

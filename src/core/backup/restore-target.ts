@@ -161,6 +161,7 @@ export class RestoreTarget {
       retiring,
       begins,
       ...(losses && { losses }),
+      ...(given.sqs && { sqs: given.sqs }),
     }
     const config = this.#adaptConfig(given, warnings)
     const epochAtLeast = given.nextEpoch + EPOCH_SAFETY_MARGIN

@@ -296,6 +296,13 @@ export const FILTER_KEYS_MAX = 64
 /** Maximum length of a ticket that allows writes or is restricted to keys or tags. The ticket must fit in a URL. */
 export const TICKET_CHARS_MAX = 4_096
 
+/** Maximum size of a request to the SQS API. Form encoding can triple the size of a message. */
+export const SQS_REQUEST_BYTES_MAX = 4 * MIB
+/** Maximum number of tags of an SQS queue. */
+export const SQS_TAGS_MAX = 50
+/** Number of message move tasks that an SQS queue remembers. */
+export const SQS_MOVE_TASKS_MAX = 10
+
 /** Maximum number of inbound webhooks in a cluster. */
 export const WEBHOOKS_MAX = 10_000
 /** Maximum number of inbound webhooks of one topic. */

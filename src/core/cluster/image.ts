@@ -7,6 +7,7 @@ import { prefixOfProducerId } from './producer-id-prefix.ts'
 import { INTERNAL_TOPICS } from './internal-names.ts'
 import type { UnknownRecordFields } from './records.ts'
 import type { TopicConfigPatch } from './topic-config.ts'
+import type { SqsQueueMetadata } from './sqs-metadata.ts'
 import { WebhookImage } from './webhooks/webhook-image.ts'
 
 export interface PartitionImage {
@@ -100,6 +101,8 @@ export interface TopicImage {
   readonly begins?: readonly number[]
   /** The id of the backup from which the topic is being restored. While it is set, the topic rejects writes. */
   readonly restoreId?: string
+  /** Present if the topic is an SQS queue. */
+  readonly sqs?: SqsQueueMetadata
   /** Fields written by a newer version, preserved unchanged. */
   readonly extra?: UnknownRecordFields
 }

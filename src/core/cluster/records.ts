@@ -9,6 +9,7 @@
 import { type InferByKind, schema, type TopicId } from '../base/index.ts'
 import { UnreadableRecordError } from '../machine/index.ts'
 import { isStoredTopicConfig } from './topic-config-check.ts'
+import { isSqsQueueMetadata } from './sqs-metadata.ts'
 import { ACCESS_RECORD_SCHEMAS } from './access/access-records.ts'
 import { WEBHOOK_RECORD_SCHEMAS } from './webhooks/webhook-records.ts'
 
@@ -148,7 +149,11 @@ const RECORD_SCHEMAS = {
     begins: optional(listOf(isCount)),
     /** The id of the backup from which the topic is being restored (level 6). `topic-restored` removes it. */
     restoreId: optional(isString),
+    /** Present if the topic is an SQS queue (level 7). */
+    sqs: optional(isSqsQueueMetadata),
   },
+  /** Replaces the metadata of an SQS queue (level 7). */
+  'topic-sqs-changed': { id: isTopicIdField, sqs: isSqsQueueMetadata },
   /** Completes the restore of a topic from a backup, so that the topic accepts writes (level 6). */
   'topic-restored': { id: isTopicIdField },
   'topic-altered': {

@@ -31,7 +31,7 @@ function* recordsOfTopic(topic: TopicImage, featureLevel: number): Iterable<Clus
   const { id, name, partitions, nextPartition, replicationFactor, config, createdAt, begins, restoreId, extra } = topic
   const created = { id, name, partitionCount: nextPartition, replicationFactor, config, createdAt }
   const restored = { ...(begins && { begins }), ...(restoreId === undefined ? null : { restoreId }) }
-  yield { kind: 'topic-created', ...created, ...restored, ...extra }
+  yield { kind: 'topic-created', ...created, ...restored, ...(topic.sqs && { sqs: topic.sqs }), ...extra }
   const existing = new Set(partitions.map(({ partition }) => partition))
   for (let partition = 0; partition < nextPartition; partition++) {
     if (!existing.has(partition)) yield { kind: 'partition-removed', id, partition }

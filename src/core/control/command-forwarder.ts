@@ -95,6 +95,7 @@ const NEEDS_READ_YOUR_WRITES: Partial<Record<ControllerCommand['kind'], true>> =
   'restore-metadata': true,
   'create-internal-topic': true,
   'alter-topic': true,
+  'alter-sqs-queue': true,
   'delete-topic': true,
   'add-partitions': true,
   'retire-partition': true,

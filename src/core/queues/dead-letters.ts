@@ -8,6 +8,7 @@ import type { Clock, EventLogger } from '../ports/index.ts'
 import type { DeadLetterRecordSet, QueueState } from './machine/queue.ts'
 import type { QueueId } from './machine/commands.ts'
 import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
+import { SQS_ID_HEADER, sqsMessageIdOf } from './sqs-message-id.ts'
 import { type RecordCopyHeaders, RecordCopier, type RecordCopierContext } from '../redelivery/index.ts'
 
 export interface DeadLetterWriterContext extends RecordCopierContext {
@@ -103,10 +104,15 @@ export class DeadLetterWriter {
       offsets,
       isKept: true,
       key: `dead/${topicId}/${name}/${partition}/${death.name}${keySuffix}`,
-      copyOf: ({ offset }) => {
+      copyOf: (record) => {
+        const { offset } = record
         const { attempts, reason } = records.get(offset)!
         const position = { topic: route.topic.name, partition, offset, queue: name }
-        return { topic, headers: headersOf(position, attempts, reason, nowMs) }
+        const headers = headersOf(position, attempts, reason, nowMs)
+        if (route.topic.sqs === undefined) return { topic, headers }
+        // The copy has another position, so store the id if it is derived from the position.
+        const id = sqsMessageIdOf(this.#context.codec, topicId, partition, record)
+        return { topic, headers: [...headers, [SQS_ID_HEADER, id]] }
       },
     })
     if (result.kind === 'later') return RETRY_LATER

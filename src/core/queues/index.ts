@@ -28,4 +28,5 @@ export {
 export { QUEUE_SETTINGS, type QueueSettings } from './machine/settings.ts'
 export { createQueueTopicLookup } from './queue-topics.ts'
 export { QueueService } from './queues.ts'
+export { deriveSqsMessageId, SQS_ID_HEADER, sqsMessageIdOf } from './sqs-message-id.ts'
 export { QUEUE_PROTOCOL } from './peer-commands.ts'

@@ -42,6 +42,11 @@ const SECRET_SCHEMA = {
    * the hash of its secret, but cannot compute this value. Absent if the secret was issued below feature level 6.
    */
   proofKey: optional(isKeyHash),
+  /**
+   * The hash with which the SQS API verifies signatures (feature level 7). It is enough to sign SQS requests, so it is
+   * stored only on request.
+   */
+  signingHash: optional(isKeyHash),
 }
 
 /**

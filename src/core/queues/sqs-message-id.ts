@@ -1,0 +1,30 @@
+// Determines the id that a record has in the SQS API. Some SQS clients require a UUID.
+
+import type { TopicId } from '../base/index.ts'
+import type { Codec } from '../ports/index.ts'
+import { readRecordHeader, type RecordFieldSpans } from '../record/index.ts'
+
+export const SQS_ID_HEADER = 'sqs-id'
+const UUID = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/
+const encoder = new TextEncoder()
+
+/** Returns the id in the record's header. If it has none, derives the id from the record's position. */
+export function sqsMessageIdOf(
+  codec: Pick<Codec, 'sha256'>,
+  topicId: TopicId,
+  partition: number,
+  record: RecordFieldSpans,
+): string {
+  const id = readRecordHeader(record, SQS_ID_HEADER)
+  return id !== null && UUID.test(id) ? id : deriveSqsMessageId(codec, topicId, partition, record.offset)
+}
+
+export function deriveSqsMessageId(
+  codec: Pick<Codec, 'sha256'>,
+  topicId: TopicId,
+  partition: number,
+  offset: number,
+): string {
+  const hex = codec.sha256(encoder.encode(`${topicId}/${partition}/${offset}`)).toHex()
+  return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-4${hex.slice(12, 15)}-8${hex.slice(15, 18)}-${hex.slice(18, 30)}`
+}
