@@ -1,7 +1,7 @@
 // Reads the admin key from a file. It grants all permissions on brokers started with it, regardless of the cluster
 // metadata. It is used to create the first API key and to recover access if all other keys are lost.
 
-import { type ParsedApiKey, parseApiKey } from './key-text.ts'
+import { deriveSigningHash, type ParsedApiKey, parseApiKey } from './key-text.ts'
 import { readSecretFile } from '../host/index.ts'
 
 export type AdminKeyReadResult =
@@ -13,5 +13,5 @@ export function readAdminKey(path: string): AdminKeyReadResult {
   const key = parseApiKey(read.text)
   return key === null
     ? { kind: 'unusable', why: `${path} does not contain an API key. Create one with: naru key new > ${path}` }
-    : { kind: 'key', key }
+    : { kind: 'key', key: { ...key, signingHash: deriveSigningHash(read.text) } }
 }

@@ -388,6 +388,18 @@ export class RequestAuthenticator {
     const parts = parseApiKey(token)
     if (parts === null)
       return credentialProblem('token-invalid', 'The API key is malformed. Check that it was copied completely.')
+    return this.callerForKey(parts)
+  }
+
+  /** Returns the secrets of an API key that can sign SQS requests. They include expired ones. */
+  signingSecretsOf(id: string): { readonly hash: string; readonly signingHash: string }[] {
+    const secrets =
+      this.#adminKey?.id === id ? [this.#adminKey] : (this.#source.image.access.keys.get(id)?.secrets ?? [])
+    return secrets.flatMap(({ hash, signingHash }) => (signingHash === undefined ? [] : [{ hash, signingHash }]))
+  }
+
+  /** Returns the caller for a client that has proven that it has the secret with this hash. */
+  callerForKey(parts: ParsedApiKey): AuthenticatedCaller {
     if (this.#adminKey !== null && isSameHash(this.#adminKey.hash, parts.hash)) {
       return this.#caller(ADMIN_PRINCIPAL, ({ mode }) => {
         const isCurrent = this.#adminKey?.hash === parts.hash

@@ -7,6 +7,8 @@ export interface ParsedApiKey {
   readonly id: string
   /** The SHA-256 of the entire key, in hexadecimal. */
   readonly hash: string
+  /** The result of `deriveSigningHash`. Only the admin key has it. */
+  readonly signingHash?: string
 }
 
 const KEY = /^naru_([a-z0-9]{12})_([A-Za-z0-9_-]{43})([0-9A-Za-z]{6})$/
@@ -32,6 +34,15 @@ export function parseApiKey(text: string): ParsedApiKey | null {
   const [, id, secret, check] = KEY.exec(text) ?? []
   if (id === undefined || computeChecksum(id + secret) !== check) return null
   return { id, hash: createHash('sha256').update(text).digest('hex') }
+}
+
+/**
+ * Returns a hash that can replace the key in AWS Signature Version 4, but does not reveal it. That algorithm starts with
+ * an HMAC whose key is `AWS4` and the secret, and HMAC replaces a key of more than 64 bytes with its SHA-256. An API key
+ * must therefore have at least 61 characters.
+ */
+export function deriveSigningHash(text: string): string {
+  return createHash('sha256').update(`AWS4${text}`).digest('hex')
 }
 
 /** Compares two hexadecimal hashes in constant time. */

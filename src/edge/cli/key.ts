@@ -26,6 +26,7 @@ interface GrantOptions {
   groups?: readonly string[]
   cluster?: true
   quota?: readonly string[]
+  sqs?: true
 }
 
 const RESOURCE_OPTIONS = [
@@ -75,6 +76,7 @@ export function addKeyCommand(program: Command): void {
       'per-broker quotas for the key, such as requestsPerS=100,waiting=20 ("waiting" limits open streams and long polls)',
       parseCommaList,
     )
+    .option('--sqs', 'let the key sign SQS requests, with its id as the access key id')
     .addHelpText(
       'after',
       '\nExamples:\n  naru key create mailer --role worker --topics mail --groups send > mailer.key\n' +
@@ -89,6 +91,7 @@ export function addKeyCommand(program: Command): void {
         name,
         grants,
         quota: quota && parseQuotas(quota),
+        sqs: options.sqs,
       })
       await printSecret(`${created.key}\n`).catch(async (error: Error) => {
         const outcome = await remote.call('DELETE', `/v1/keys/${created.id}`).then(
@@ -97,6 +100,7 @@ export function addKeyCommand(program: Command): void {
         )
         throw new CommandError(`${error.message}. ${outcome}`)
       })
+      if (options.sqs === true) process.stderr.write(`The access key id for SQS clients is ${created.id}\n`)
       const { access } = await remote.call<WhoAmIView>('GET', '/v1/whoami')
       if (access === 'open') {
         process.stderr.write(
@@ -119,10 +123,12 @@ export function addKeyCommand(program: Command): void {
 
   sub('rotate <id>', 'replace the secret of an API key and print the new secret')
     .option('--overlap <duration>', 'how long the old secret remains valid, such as 1h', parseDurationOption)
+    .option('--sqs', 'let the new secret sign SQS requests; the default if the old one can')
+    .option('--no-sqs', 'do not let the new secret sign SQS requests')
     .addHelpText('after', '\nExample:\n  naru key rotate ID --overlap 1h > shop-new.key')
-    .action(async (id: string, options: KeyOptions & { overlap?: number }) => {
+    .action(async (id: string, options: KeyOptions & { overlap?: number; sqs?: boolean }) => {
       failIfTerminal()
-      await rotateKey(new ApiClient(options), id, options.overlap)
+      await rotateKey(new ApiClient(options), id, { overlapMs: options.overlap, sqs: options.sqs })
     })
 
   sub('revoke <id>', 'revoke an API key permanently').action(async (id: string, options: KeyOptions) => {
@@ -174,14 +180,14 @@ function grantsOfRole(role: KeyRoleName, { topics = [], groups = [], outputTopic
  * constant key prefix. If the disk is full or the pipe is closed, the command then fails while the old secret is still
  * valid.
  */
-async function rotateKey(remote: ApiClient, id: string, overlapMs: number | undefined): Promise<void> {
+async function rotateKey(remote: ApiClient, id: string, request: object): Promise<void> {
   const path = `/v1/keys/${encodeURIComponent(id)}`
   // Fails before any output if the key does not exist or the caller may not manage keys.
   await remote.call('GET', path)
   await printSecret(KEY_PREFIX).catch((error: Error) => {
     throw new CommandError(`${error.message}. Key ${id} was not rotated, and its secret remains valid.`)
   })
-  const { key } = await remote.call<NewKey>('POST', `${path}/rotate`, { overlapMs })
+  const { key } = await remote.call<NewKey>('POST', `${path}/rotate`, request)
   await printSecret(`${key.slice(KEY_PREFIX.length)}\n`).catch((error: Error) => {
     throw new CommandError(`${error.message}. Key ${id} was rotated, but its new secret is lost. Rotate it again.`)
   })

@@ -20,7 +20,7 @@ import {
   PRIVATE_FEEDS_FEATURE_LEVEL,
   RECOVERY_FEATURE_LEVEL,
 } from '../../../core/cluster/index.ts'
-import { type AuthenticatedCaller, parseApiKey, generateApiKey } from '../../auth/index.ts'
+import { type AuthenticatedCaller, deriveSigningHash, parseApiKey, generateApiKey } from '../../auth/index.ts'
 import {
   AccessCheckRequestSchema,
   SetAccessPolicyRequestSchema,
@@ -342,7 +342,14 @@ async function createKey(path: ControlPathDeps, { caller, body }: ControlRequest
   return submitKeyCommand(
     path,
     caller,
-    { kind: 'create-key', by: caller.principal, ...parseApiKey(text)!, ...generateProofKey(path), ...attributes },
+    {
+      kind: 'create-key',
+      by: caller.principal,
+      ...parseApiKey(text)!,
+      ...generateProofKey(path),
+      ...(given.sqs === true && { signingHash: deriveSigningHash(text) }),
+      ...attributes,
+    },
     text,
   )
 }
@@ -365,11 +372,12 @@ async function rotateKey(path: ControlPathDeps, { address, caller, body }: Contr
   const given = body.length === 0 ? {} : parseJsonWithSchema(RotateApiKeyRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const id = address.key
-  if (path.broker.image.access.keys.get(id) === undefined) return unknownKeyResponse()
+  const key = path.broker.image.access.keys.get(id)
+  if (key === undefined) return unknownKeyResponse()
   const text = generateApiKey(randomFillSync, id)
   const { hash } = parseApiKey(text)!
-  const { overlapMs = 0 } = given
-  const secret = { hash, ...generateProofKey(path) }
+  const { overlapMs = 0, sqs = canSignSqsRequests(key) } = given
+  const secret = { hash, ...generateProofKey(path), ...(sqs && { signingHash: deriveSigningHash(text) }) }
   return submitKeyCommand(path, caller, { kind: 'rotate-key', by: caller.principal, id, ...secret, overlapMs }, text)
 }
 
@@ -471,8 +479,14 @@ function parseGrants(given: z.infer<typeof ApiKeySchema>['grants'], pointer: str
   return Problem.ofErrors(errors.map((error) => ({ pointer: pointer + error.pointer, message: error.message })))
 }
 
-function keyView({ id, name, grants, expiresAt, createdAt, createdBy, quota }: ApiKeyImage): ApiKeyView {
-  return { id, name, grants: grantsView(grants), expiresAt, createdAt, createdBy, ...(quota && { quota }) }
+function canSignSqsRequests({ secrets }: ApiKeyImage): boolean {
+  return secrets[0].signingHash !== undefined
+}
+
+function keyView(key: ApiKeyImage): ApiKeyView {
+  const { id, name, grants, expiresAt, createdAt, createdBy, quota } = key
+  const sqs = canSignSqsRequests(key) && { sqs: true }
+  return { id, name, grants: grantsView(grants), expiresAt, createdAt, createdBy, ...(quota && { quota }), ...sqs }
 }
 
 function accessView(mode: AccessPolicyView['mode'], anonymous: readonly Grant[]): AccessPolicyView {

@@ -47,6 +47,10 @@ const TopicCutSchema = z.object({
   replicationFactor: z.int().describe('Requested number of replicas.'),
   config: settings.describe('Settings that are explicitly configured for the topic.'),
   createdAt: z.int().describe('Creation time of the topic, in Unix milliseconds.'),
+  sqs: z
+    .record(z.string(), z.unknown())
+    .optional()
+    .describe('Attributes, tags and move tasks, if the topic is an SQS queue.'),
   removed: z.array(z.int()).describe('Partition number of each removed partition.'),
   retiring: z
     .array(

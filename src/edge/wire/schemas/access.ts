@@ -70,8 +70,18 @@ const QuotaSchema = z
       '/v1/limits`.',
   })
 
+const SQS_KEY_DESCRIPTION =
+  'Whether the key can sign requests to the SQS API. The broker then stores a second hash, with which anyone who can ' +
+  'read its disk or a backup could sign such requests. Requires feature level 7.'
+
 export const CreateApiKeyRequestSchema = z
-  .strictObject({ name: KeyName, grants: Grants, expiresAt: ExpiresAt.optional(), quota: QuotaSchema.optional() })
+  .strictObject({
+    name: KeyName,
+    grants: Grants,
+    expiresAt: ExpiresAt.optional(),
+    quota: QuotaSchema.optional(),
+    sqs: z.boolean().optional().describe(SQS_KEY_DESCRIPTION),
+  })
   .openapi('KeyCreate')
 
 export const AlterApiKeyRequestSchema = z
@@ -92,6 +102,7 @@ export const RotateApiKeyRequestSchema = z
       .default(0)
       .optional()
       .describe('How long the previous secret stays valid, in milliseconds. 0 invalidates it immediately.'),
+    sqs: z.boolean().optional().describe(`${SQS_KEY_DESCRIPTION} Defaults to the key's current setting.`),
   })
   .openapi('KeyRotate')
 
@@ -104,6 +115,7 @@ export const ApiKeySchema = z
     createdAt: z.int().describe('Time when the key was created, in Unix milliseconds.'),
     createdBy: z.string().describe('Principal that created the key.'),
     quota: QuotaSchema.optional(),
+    sqs: z.boolean().optional().describe('True if the key can sign requests to the SQS API.'),
   })
   .openapi('Key')
 
