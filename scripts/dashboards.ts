@@ -175,6 +175,8 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       panel('Virtual memory', 'process_virtual_memory_bytes', 'instance'),
       usagePanel('File descriptor usage', 'process_open_fds', 'process_max_fds', 'instance'),
       panel('Log events by level', 'naru_log_events_total', 'level'),
+      panel('SQS requests by action', 'naru_sqs_requests_total', 'action'),
+      panel('SQS receives that hid a failure', 'naru_sqs_hidden_failures_total', 'instance'),
       panel('Webhook deliveries by outcome', 'naru_webhook_deliveries_total', 'outcome'),
       panel('Webhook warnings by code', 'naru_webhook_warnings_total', 'code'),
       panel('Webhooks that reject deliveries', 'naru_webhooks_rejecting', 'instance'),

@@ -588,6 +588,27 @@ const LAYERS: readonly Layer[] = [
     },
   },
   {
+    'edge/api/sqs': {
+      summary: 'The Amazon SQS API',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/access',
+        'core/record',
+        'core/cluster',
+        'core/contracts',
+        'core/produce',
+        'core/queues',
+        'core/broker',
+        'edge/host',
+        'edge/wire',
+        'edge/auth',
+        'edge/http',
+        'edge/api/schedules',
+        'edge/api/queues',
+      ],
+      packages: ['node'],
+    },
     'edge/api/transactions': {
       summary: 'Routes for transactions',
       imports: [
@@ -661,6 +682,7 @@ const LAYERS: readonly Layer[] = [
         'edge/api/admin',
         'edge/api/replication',
         'edge/api/webhooks',
+        'edge/api/sqs',
         'edge/push',
         'edge/documents',
       ],

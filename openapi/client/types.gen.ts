@@ -3436,6 +3436,12 @@ export type BackupCut = {
          */
         createdAt: number;
         /**
+         * Attributes, tags and move tasks, if the topic is an SQS queue.
+         */
+        sqs?: {
+            [key: string]: unknown;
+        };
+        /**
          * Partition number of each removed partition.
          */
         removed: Array<number>;
@@ -3827,6 +3833,10 @@ export type Key = {
      */
     createdBy: string;
     quota?: Quota & unknown;
+    /**
+     * True if the key can sign requests to the SQS API.
+     */
+    sqs?: boolean;
 };
 
 export type NewKey = Key & {
@@ -3850,6 +3860,10 @@ export type KeyCreate = {
      */
     expiresAt?: number | null;
     quota?: Quota & unknown;
+    /**
+     * Whether the key can sign requests to the SQS API. The broker then stores a second hash, with which anyone who can read its disk or a backup could sign such requests. Requires feature level 7.
+     */
+    sqs?: boolean;
 };
 
 /**
@@ -3926,6 +3940,10 @@ export type KeyRotate = {
      * How long the previous secret stays valid, in milliseconds. 0 invalidates it immediately.
      */
     overlapMs?: number;
+    /**
+     * Whether the key can sign requests to the SQS API. The broker then stores a second hash, with which anyone who can read its disk or a backup could sign such requests. Requires feature level 7. Defaults to the key's current setting.
+     */
+    sqs?: boolean;
 };
 
 export type KeyRemoved = {

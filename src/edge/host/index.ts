@@ -1,3 +1,4 @@
+export { formatCanonicalQuery } from './archive/aws-signature.ts'
 export { CLIENT_CERTIFICATE_REJECTED, classifyTlsError, type TlsFailure } from './tls-errors.ts'
 export {
   readKeyPair,

@@ -7,7 +7,14 @@ export type {
   RouteLabel,
 } from './address.ts'
 export { ResponseBufferPool } from './response-buffer-pool.ts'
-export { bodyResponse, jsonResponse, jsonTextResponse, problemResponse, problemOfResponse } from './responses.ts'
+export {
+  bodyResponse,
+  jsonResponse,
+  jsonTextResponse,
+  problemResponse,
+  problemOfResponse,
+  withProblem,
+} from './responses.ts'
 export { compressResponse, isCompressible, markCompressible, variesByEncoding } from './response-compression.ts'
 export { ResponseMemoryReservation, ResponseMemoryBudget } from './response-memory-budget.ts'
 export { BodyMemoryBudget } from './body/body-memory-budget.ts'

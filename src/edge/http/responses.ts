@@ -56,9 +56,14 @@ export function problemOfResponse(response: Response): Problem | null {
   return response.status < 400 ? null : ((response as { [PROBLEM]?: Problem })[PROBLEM] ?? null)
 }
 
-export function problemResponse(problem: Problem): Response {
-  const response: Response & { [PROBLEM]?: Problem } = problem.response()
+/** Attaches a problem to an error response, so that metrics and logs report its code. */
+export function withProblem(response: Response & { [PROBLEM]?: Problem }, problem: Problem): Response {
   response[PROBLEM] = problem
+  return response
+}
+
+export function problemResponse(problem: Problem): Response {
+  const response = withProblem(problem.response(), problem)
   for (const [name, value] of Object.entries(COMMON_RESPONSE_HEADERS)) response.headers.set(name, value)
   return response
 }

@@ -91,6 +91,10 @@ export const METRIC_CATALOGUE = {
     'code',
   ),
   naru_webhooks_rejecting: gauge('Inbound webhooks that have rejected several deliveries in a row on this broker.'),
+  naru_sqs_requests_total: counter('Requests to the SQS API, by action.', 'action'),
+  naru_sqs_hidden_failures_total: counter(
+    'SQS receive requests that returned no messages because of a transient error, such as a failover.',
+  ),
   naru_audit_lost_total: counter('Lines that could not be written to the audit log.'),
   naru_traces_lost_total: counter('Trace spans dropped because the export failed or the export buffer was full.'),
   naru_http_in_flight: gauge('HTTP requests in progress.'),

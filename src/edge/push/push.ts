@@ -17,6 +17,7 @@ import {
 import { BodyMemoryBudget, DeadlineList } from '../http/index.ts'
 import { CoordinatorRouter } from './coordinator/coordinator-router.ts'
 import { GroupCoordinatorClient } from './coordinator/group-coordinator-client.ts'
+import { SqsCoordinatorClient } from './coordinator/sqs-coordinator-client.ts'
 import { QueueCoordinatorClient } from './coordinator/queue-coordinator-client.ts'
 import { PushEventStream } from './event-stream.ts'
 import { SharedFeedRegistry } from './feed/feed-registry.ts'
@@ -85,6 +86,7 @@ const FRAME_MARGIN_BYTES = limits.CURSOR_BYTES_MAX + 1024
 
 export class PushServer {
   readonly #options: PushServerOptions
+  readonly sqsQueues: SqsCoordinatorClient
   readonly #context: PushContext
   readonly #sockets = new Set<PushSocket>()
   readonly #streams = new Set<PushEventStream>()
@@ -101,6 +103,7 @@ export class PushServer {
     const slow = new SlowConsumerTracker(bufferedBytesMax)
     const onFailure = (error: unknown): void => reportPushFailure(options.events, error)
     const router = new CoordinatorRouter(broker, options.peers ?? NO_PEER_NETWORK, clock, onFailure)
+    this.sqsQueues = new SqsCoordinatorClient(broker, router)
     this.#context = {
       broker,
       router,

@@ -31,6 +31,7 @@ import {
   type RouteLabel,
 } from '../http/index.ts'
 import { isCloudEventsHandshake } from '../api/webhooks/index.ts'
+import { SqsApi, type SqsQueueCalls } from '../api/sqs/index.ts'
 import { type AdmissionDeps, AdmissionController, isLongRunningRequest } from './admission/admission-control.ts'
 import { type AuthRequestInfo, extractTicketParam, removeTicketParam } from './admission/authorize.ts'
 import type { HostOriginGuard } from './admission/host-origin-guard.ts'
@@ -47,6 +48,7 @@ import type { RouteContext, RouteMatch, Route } from './route.ts'
 import { urlPathStartIndex, Router } from './router.ts'
 import { REQUEST_ID_HEADER, type RequestLog } from './request-log.ts'
 import { routes } from './routes.ts'
+import { findSqsRoute } from './sqs-routes.ts'
 import type { Tracer } from './tracing/tracer.ts'
 
 export interface HttpAppOptions extends AdmissionDeps {
@@ -60,7 +62,7 @@ export interface HttpAppOptions extends AdmissionDeps {
    * buffered.
    */
   readonly lingerMs: number
-  readonly push: PushUpgradeHandler
+  readonly push: PushUpgradeHandler & { readonly sqsQueues: SqsQueueCalls }
   /** Limits derived from the resources that the operating system grants this process. `GET /v1/limits` reports them. */
   readonly limits?: LimitsView
   /** Request metrics, updated when a request starts and when it completes. */
@@ -134,22 +136,23 @@ class HttpApp implements HttpApplication {
     this.#responses = new ResponseMemoryBudget(buffers, () => push.streamCount, options.limits?.['answerBytesMax'])
     const forwardToBroker: RouteContext['data']['forwardToBroker'] = (...forwarded) =>
       this.#forwarder.queryBroker(...forwarded)
+    const data: RouteContext['data'] = {
+      broker,
+      authenticator: options.gate,
+      bodies: this.#bodies,
+      kinds: new ProduceBodyKindCache(),
+      bodyMemory: bodyMemory,
+      records: new RecordsJsonWriter(broker.codec),
+      buffers,
+      responseMemory: this.#responses,
+      searches: new WeightedSemaphore('searches', limits.SEARCHES_MAX),
+      lingerMs,
+      heartbeatMs,
+      forwardToBroker: forwardToBroker,
+      onFailure: (error) => options.onFailure(error),
+    }
     this.#context = {
-      data: {
-        broker,
-        authenticator: options.gate,
-        bodies: this.#bodies,
-        kinds: new ProduceBodyKindCache(),
-        bodyMemory: bodyMemory,
-        records: new RecordsJsonWriter(broker.codec),
-        buffers,
-        responseMemory: this.#responses,
-        searches: new WeightedSemaphore('searches', limits.SEARCHES_MAX),
-        lingerMs,
-        heartbeatMs,
-        forwardToBroker: forwardToBroker,
-        onFailure: (error) => options.onFailure(error),
-      },
+      data,
       control: {
         broker,
         authenticator: options.gate,
@@ -162,6 +165,7 @@ class HttpApp implements HttpApplication {
         metrics: (accept) => options.metrics(accept),
       },
       push,
+      sqs: new SqsApi(data, push.sqsQueues, this.#admission, options.meter),
     }
     registerPoolGauges(options.meter, 'answers', this.#responses.bytesMax, () => this.#responses.usedBytes)
     // Small and large request bodies have separate memory budgets. A body is rejected if its budget is exhausted.
@@ -185,10 +189,9 @@ class HttpApp implements HttpApplication {
     const ticket = extractTicketParam(rawQuery)
     const queryText = ticket === null ? rawQuery : removeTicketParam(rawQuery)
     // The route that receives the deliveries of a webhook also answers its handshake.
-    const found = this.#router.find(
-      isCloudEventsHandshake(request.method, path, headers) ? 'POST' : request.method,
-      path,
-    )
+    const found =
+      this.#router.find(isCloudEventsHandshake(request.method, path, headers) ? 'POST' : request.method, path) ??
+      findSqsRoute(request.method, path, headers)
     const requestInfo = { method: request.method, path, queryText, headers, ticket, request, connection }
     const { caller, denied } = this.#admission.admitSync(found, requestInfo)
     const span = options.tracer?.begin(headers) ?? null
@@ -222,6 +225,7 @@ class HttpApp implements HttpApplication {
 
   stop(drainMs: number): void {
     this.#bodies.stop()
+    this.#context.sqs.stop()
     this.#forwarder.stop(drainMs)
   }
 

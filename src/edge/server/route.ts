@@ -14,6 +14,7 @@ import type {
   DataPathDeps,
   PushUpgradeHandler,
 } from '../http/index.ts'
+import type { SqsApi } from '../api/sqs/index.ts'
 import type { Problem } from '../wire/index.ts'
 import type { DataEndpoint } from './data-endpoints.ts'
 
@@ -22,6 +23,7 @@ export interface RouteContext {
   readonly data: DataPathDeps
   readonly control: ControlPathDeps
   readonly push: PushUpgradeHandler
+  readonly sqs: SqsApi
 }
 
 export interface Route {

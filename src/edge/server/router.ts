@@ -14,7 +14,7 @@ const INTEGER = /^(?:0|[1-9][0-9]{0,15})$/
  */
 const CACHED_PATHS_MAX = 1_024
 const CACHED_PATH_LENGTH_MAX = 512
-const EMPTY_ADDRESS: RouteParams = {
+export const EMPTY_ADDRESS: RouteParams = {
   topic: '',
   partition: null,
   offset: 0,

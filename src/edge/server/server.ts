@@ -16,11 +16,10 @@ import {
   problemResponse,
   type ServerConnectionControls,
   type RequestHeaderMap,
-  type PushUpgradeHandler,
   type ProcessMonitor,
   CONNECTION_IDLE_TIMEOUT_S,
 } from '../http/index.ts'
-import { type HttpApplication, createHttpApp, type RequestMetricsRecorder } from './app.ts'
+import { type HttpApplication, type HttpAppOptions, createHttpApp, type RequestMetricsRecorder } from './app.ts'
 import type { AdmissionDeps } from './admission/admission-control.ts'
 import { addCorsHeaders, corsPreflightResponse, isCorsPreflight } from './admission/cors.ts'
 import { keepEventSourceOpen } from './admission/event-source.ts'
@@ -40,7 +39,7 @@ export interface HttpServerDeps extends AdmissionDeps {
   readonly monitor: ProcessMonitor
   /** Renders the metrics in the format that the Accept header requests. */
   metrics(accept: string | undefined): Promise<{ readonly contentType: string; readonly text: string }>
-  readonly push: PushUpgradeHandler
+  readonly push: HttpAppOptions['push']
   /** Limits derived from the resources that the operating system grants this process. */
   readonly limits: LimitsView
   /** Null if TLS is disabled. */

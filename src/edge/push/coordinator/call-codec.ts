@@ -1,7 +1,8 @@
-// The calls that a broker makes to a coordinator on behalf of a WebSocket, and their encoding. A call is a JSON object.
+// The calls that a broker makes to a coordinator on behalf of a WebSocket or an SQS request, and their encoding.
+// A call is a JSON object.
 // A reply consists of the length of a JSON object (u32, little-endian), that object, and the batches of a queue delivery.
 
-import { type InferByKind, schema, type Validator } from '../../../core/base/index.ts'
+import { type InferByKind, limits, schema, type Validator } from '../../../core/base/index.ts'
 import type { GroupService, Membership } from '../../../core/groups/index.ts'
 import { InvalidPeerMessageError } from '../../../core/ports/index.ts'
 import type { QueueDelivery, QueueService } from '../../../core/queues/index.ts'
@@ -98,9 +99,27 @@ const CALLS = {
   leave: { ...MEMBER_FIELDS, generation: isCount },
   receive: {
     address: strictObject(QUEUE_FIELDS),
-    request: objectWith({ recordsMax: isCount, bytesMax: isCount, leaseMs: optional(isCount), isDone: isBoolean }),
+    request: objectWith({
+      recordsMax: isCount,
+      bytesMax: isCount,
+      leaseMs: optional(isCount),
+      isDone: isBoolean,
+      perKeyMax: optional(isCount),
+    }),
     waitMs: isWaitMs,
   },
+  // Only the SQS API makes the next three calls, so they are not sent below feature level 7.
+  configure: {
+    request: strictObject({
+      ...QUEUE_FIELDS,
+      isFifo: isBoolean,
+      attemptsMax: schema.integerBetween(0, limits.QUEUE_ATTEMPTS_MAX),
+      deadLetter: nullable(schema.isResourceName),
+      mayChangePushQueue: isBoolean,
+    }),
+  },
+  purge: { address: strictObject(QUEUE_FIELDS) },
+  count: { address: strictObject(QUEUE_FIELDS) },
   settle: {
     request: strictObject({
       ...QUEUE_FIELDS,
@@ -140,6 +159,7 @@ const isEncodedDelivery = objectWith({
  */
 const REPLY_VALIDATORS: ReadonlyMap<unknown, Validator> = new Map<unknown, Validator>([
   [undefined, objectWith({ lost: listOf(isCount) })],
+  ['counted', objectWith({ visible: isCount, inFlight: isCount })],
   ['joined', objectWith(MEMBERSHIP_FIELDS)],
   ['alive', objectWith(MEMBERSHIP_FIELDS)],
   [

@@ -14,6 +14,7 @@ import {
   encodeCoordinatorCall,
   encodeCoordinatorCallReply,
 } from './call-codec.ts'
+import { configureQueue, countRecords, purgeQueue } from './sqs-queue-calls.ts'
 
 /** How long to wait for the reply of another broker, in addition to the call's own wait time. */
 const REPLY_TIMEOUT_MS = 15_000
@@ -96,8 +97,11 @@ export class CoordinatorRouter {
     const { groups, queues } = this.#broker
     switch (call.kind) {
       case 'receive':
+      case 'purge':
+      case 'count':
         return queues.remoteCoordinator(call.address)
       case 'settle':
+      case 'configure':
         return queues.remoteCoordinator(call.request)
       case 'watch':
         return groups.remoteCoordinator(call.membership.group)
@@ -172,6 +176,12 @@ export class CoordinatorRouter {
         return queues.receive(call.address, { ...call.request, ...parking } as Parameters<typeof queues.receive>[1])
       case 'settle':
         return queues.settle(call.request)
+      case 'configure':
+        return configureQueue(queues, call.request)
+      case 'purge':
+        return purgeQueue(queues, call.address)
+      case 'count':
+        return countRecords(queues, call.address)
     }
   }
 }

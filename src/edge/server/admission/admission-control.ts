@@ -14,6 +14,7 @@ import { Problem } from '../../wire/index.ts'
 import { type RouteLabel, type HttpRequestContext, FORWARDED_HEADER, takeAuditedSettings } from '../../http/index.ts'
 import { REQUEST_ID_HEADER } from '../request-log.ts'
 import type { RouteMatch } from '../route.ts'
+import { SQS_ROUTE_PATH } from '../sqs-routes.ts'
 import {
   type AdmissionResult,
   authorizeRequest,
@@ -21,6 +22,8 @@ import {
   extractCredential,
   type AuthRequestInfo,
 } from './authorize.ts'
+
+type ClientConnection = Pick<AuthRequestInfo, 'request' | 'connection'>
 
 export interface AdmissionDeps {
   readonly gate: RequestAuthenticator
@@ -71,16 +74,29 @@ export class AdmissionController {
    * invalid credentials.
    */
   async admitAsync(found: RouteMatch | null, requestInfo: AuthRequestInfo): Promise<AdmissionResult> {
-    const { gate, strangers } = this.#deps
+    const { gate } = this.#deps
     const key = requestInfo.headers[FORWARDED_HEADER] === undefined ? extractCredential(requestInfo.headers) : undefined
     const admission = await authorizeAfterRefresh(gate, found, requestInfo, this.#isStandalone())
-    if (strangers !== null && typeof key === 'string' && admission.denied?.code === 'token-invalid') {
-      const address = this.#clientAddressOf(requestInfo)
-      const waitMs = strangers.waitMs(address)
-      if (waitMs > 0) return { caller: gate.unauthorizedCaller, denied: tooManyAttemptsProblem(waitMs) }
-      strangers.recordFailure(address, key)
-    }
+    const isInvalid = typeof key === 'string' && admission.denied?.code === 'token-invalid'
+    const throttled = isInvalid ? this.throttleFailure(requestInfo, key) : null
+    if (throttled !== null) return { caller: gate.unauthorizedCaller, denied: throttled }
     return this.#applyQuotas(admission, found, requestInfo)
+  }
+
+  /** Counts an invalid credential. Returns an error if the client's address has sent too many. */
+  throttleFailure(client: ClientConnection, credential: string): Problem | null {
+    const { strangers } = this.#deps
+    if (strangers === null) return null
+    const address = this.#clientAddressOf(client)
+    const waitMs = strangers.waitMs(address)
+    if (waitMs > 0) return tooManyAttemptsProblem(waitMs)
+    strangers.recordFailure(address, credential)
+    return null
+  }
+
+  /** Applies the quotas to a request whose handler has authenticated the caller. */
+  chargeRequest(call: HttpRequestContext, sends: boolean): AdmissionResult {
+    return this.#charge({ caller: call.caller, denied: null }, call, sends, false)
   }
 
   /**
@@ -93,8 +109,10 @@ export class AdmissionController {
     code: string | null,
   ): void {
     const { audit } = this.#deps
-    if (headers[FORWARDED_HEADER] !== undefined) return
-    const settings = found?.route.method === 'PUT' ? takeAuditedSettings(response) : null
+    // An SQS request is never forwarded, and nothing has verified such a header on it.
+    const isSqs = found?.route.path === SQS_ROUTE_PATH
+    if (headers[FORWARDED_HEADER] !== undefined && !isSqs) return
+    const settings = found?.route.method === 'PUT' || isSqs ? takeAuditedSettings(response) : null
     if (audit === null) return
     const { status } = response
     const isRefused = DENIAL_STATUSES.has(status)
@@ -119,30 +137,36 @@ export class AdmissionController {
    * Applies the caller's quotas. Forwarded requests were already counted by the first broker. The admin key is exempt,
    * so that an operator can always regain access.
    */
-  #applyQuotas(
+  #applyQuotas(admission: AdmissionResult, found: RouteMatch | null, requestInfo: AuthRequestInfo): AdmissionResult {
+    if (requestInfo.headers[FORWARDED_HEADER] !== undefined) return admission
+    const sends = PRODUCE_ROUTES.has(found?.route.label ?? 'control')
+    return this.#charge(admission, requestInfo, sends, isLongRunningRequest(found, requestInfo.queryText))
+  }
+
+  #charge(
     { caller, denied }: AdmissionResult,
-    found: RouteMatch | null,
-    requestInfo: AuthRequestInfo,
+    client: ClientConnection,
+    sends: boolean,
+    mayWait: boolean,
   ): AdmissionResult {
     const { quotas, gate } = this.#deps
     const isUncounted = caller === gate.unauthorizedCaller || caller.principal === ADMIN_PRINCIPAL
-    if (quotas === null || isUncounted || requestInfo.headers[FORWARDED_HEADER] !== undefined) return { caller, denied }
+    if (quotas === null || isUncounted) return { caller, denied }
     const { quota, isFree } = caller.permissions
     // Check whether any quota applies before looking up the client address, because the lookup requires a system call.
     if (!quotas.needsTracking(quota, isFree)) return { caller, denied }
-    const who = caller.isAnonymous ? `${caller.principal} ${this.#clientAddressOf(requestInfo)}` : caller.principal
+    const who = caller.isAnonymous ? `${caller.principal} ${this.#clientAddressOf(client)}` : caller.principal
     const allowance = quotas.of(who, quota)
-    const sends = PRODUCE_ROUTES.has(found?.route.label ?? 'control')
     const over =
       denied ??
       allowance.refusal('requests') ??
       (sends ? allowance.refusal('produceBytes') : null) ??
-      (!isFree && isLongRunningRequest(found, requestInfo.queryText) ? allowance.waitingRefusal() : null)
+      (!isFree && mayWait ? allowance.waitingRefusal() : null)
     if (over === null) allowance.take('requests', 1)
     return { caller: caller.withQuota(allowance), denied: over }
   }
 
-  #clientAddressOf({ request, connection }: Pick<AuthRequestInfo, 'request' | 'connection'>): string {
+  #clientAddressOf({ request, connection }: ClientConnection): string {
     const peer = connection?.requestIP(request)?.address ?? ''
     return this.#deps.proxies?.resolveClientAddress(peer, request.headers) ?? peer
   }

@@ -1,0 +1,251 @@
+// SendMessage and SendMessageBatch.
+
+import { hash } from 'node:crypto'
+import type { PartitionProduceResult } from '../../../core/contracts/index.ts'
+import type { ProduceRequest } from '../../../core/produce/index.ts'
+import { deriveSqsMessageId } from '../../../core/queues/index.ts'
+import type { RecordFieldSpans } from '../../../core/record/index.ts'
+import { Intake } from '../../http/index.ts'
+import { bodyErrorToProblem, hashIdempotencyKey, Problem, type RecordSink, refusalToProblem } from '../../wire/index.ts'
+import { scheduleDelayedRecords } from '../schedules/index.ts'
+import { parseEntries, runBatch, runSingle } from './batch.ts'
+import { asSqsError, invalidParameter, SqsError } from './errors.ts'
+import { digestAttributes, isSqsText, measureAttributes, parseMessageAttributes } from './message-attributes.ts'
+import { encodeMessage, formatSequenceNumber, type Message } from './message-record.ts'
+import type { Parameters } from './parameters.ts'
+import { attributeOf, DELAY_S_MAX, FIFO_DELAY_MESSAGE, MESSAGE_BYTES_MAX } from './queue-attributes.ts'
+import { isFifoName, type SqsCall, type SqsQueue } from './sqs-call.ts'
+
+interface OutgoingMessage extends Message {
+  readonly record: RecordFieldSpans
+  readonly delayMs: number
+  /** The size as SQS measures it. */
+  readonly bytes: number
+  readonly digests: object
+}
+
+const FIFO_ID = /^[!-~]{1,128}$/
+const TRACE_CHARS_MAX = 1_024
+/** Takes the place of the principal in idempotency keys, so that all API keys deduplicate against each other. */
+const DEDUPLICATION_SCOPE = 'sqs'
+const NO_BYTES = new Uint8Array(0)
+
+export async function sendMessage(call: SqsCall, parameters: Parameters): Promise<object> {
+  const queue = await call.openQueue(parameters, 'write')
+  return runSingle(parameters, (entries) => send(call, queue, entries))
+}
+
+export async function sendMessageBatch(call: SqsCall, parameters: Parameters): Promise<object> {
+  const queue = await call.openQueue(parameters, 'write')
+  return runBatch(parameters, (entries) => send(call, queue, entries))
+}
+
+async function send(call: SqsCall, queue: SqsQueue, entries: readonly Parameters[]): Promise<(object | SqsError)[]> {
+  const parsed = parseEntries(entries, (entry) => parseMessage(queue, entry))
+  const messages = parsed.filter((one): one is OutgoingMessage => !(one instanceof SqsError))
+  const bytes = messages.reduce((sum, message) => sum + message.bytes, 0)
+  if (bytes > MESSAGE_BYTES_MAX)
+    throw new SqsError(
+      'BatchRequestTooLong',
+      `Batch requests cannot be longer than ${MESSAGE_BYTES_MAX} bytes. You have sent ${bytes} bytes.`,
+    )
+  if (isFifoName(queue.name)) return sendInOrder(call, queue, entries, parsed)
+  // One produce request cannot have both delayed and immediate records.
+  const [immediateError, delayedError] = await Promise.all(
+    [false, true].map(async (isDelayed) => {
+      const part = messages.filter(({ delayMs }) => delayMs > 0 === isDelayed)
+      if (part.length === 0) return null
+      const store = (): Promise<unknown> =>
+        isDelayed
+          ? schedule(call, queue, part)
+          : append(
+              call,
+              queue,
+              part.map(({ record }) => record),
+              null,
+            )
+      return call.retry(false, store).then(() => null, asSqsError)
+    }),
+  )
+  return parsed.map((one) =>
+    one instanceof SqsError
+      ? one
+      : ((one.delayMs > 0 ? delayedError : immediateError) ?? { MessageId: one.id, ...one.digests }),
+  )
+}
+
+/** Appends each message as its own batch, because a batch has one idempotency key. */
+async function sendInOrder(
+  call: SqsCall,
+  queue: SqsQueue,
+  entries: readonly Parameters[],
+  parsed: readonly (OutgoingMessage | SqsError)[],
+): Promise<(object | SqsError)[]> {
+  const groupIds = parseEntries(entries, (entry) => entry.string('MessageGroupId'))
+  const isPerGroup = attributeOf(queue, 'DeduplicationScope') === 'messageGroup'
+  const failures = new Map<unknown, SqsError>()
+  const store = async ({ record, groupId, deduplicationId, digests }: OutgoingMessage): Promise<object> => {
+    const key = isPerGroup ? `${groupId} ${deduplicationId}` : deduplicationId!
+    const { partition, baseOffset } = await call.retry(true, () => append(call, queue, [record], key))
+    const MessageId = deriveSqsMessageId(call.broker.codec, queue.id, partition, baseOffset)
+    return { MessageId, ...digests, SequenceNumber: formatSequenceNumber(baseOffset) }
+  }
+  const results: (object | SqsError)[] = []
+  for (const [i, message] of parsed.entries()) {
+    const result =
+      message instanceof SqsError ? message : (failures.get(groupIds[i]) ?? (await store(message).catch(asSqsError)))
+    if (result instanceof SqsError && !failures.has(groupIds[i])) {
+      const skipped = new SqsError(
+        result.type,
+        `An earlier message of the same group failed: ${result.message}`,
+        result.problem,
+      )
+      failures.set(groupIds[i], skipped)
+    }
+    results.push(result)
+  }
+  return results
+}
+
+function parseMessage(queue: SqsQueue, entry: Parameters): OutgoingMessage {
+  const isFifo = isFifoName(queue.name)
+  const body = entry.requiredString('MessageBody')
+  if (!isSqsText(body)) {
+    const message =
+      'Invalid characters found. Valid unicode characters are #x9 | #xA | #xD | #x20 to #xD7FF | #xE000 to #xFFFD | #x10000 to #x10FFFF'
+    throw new SqsError('InvalidMessageContents', message)
+  }
+  const attributes = parseMessageAttributes(entry.map('MessageAttributes'))
+  const bytes = Buffer.byteLength(body) + measureAttributes(attributes)
+  const bytesMax = Number(attributeOf(queue, 'MaximumMessageSize'))
+  if (bytes > bytesMax)
+    throw new SqsError(
+      'InvalidParameterValue',
+      `One or more parameters are invalid. Reason: Message must be shorter than ${bytesMax} bytes.`,
+    )
+  const system = parseSystemAttributes(entry)
+  const delayS = entry.integer('DelaySeconds', 0, DELAY_S_MAX) ?? Number(attributeOf(queue, 'DelaySeconds'))
+  if (isFifo && delayS > 0) throw invalidParameter('DelaySeconds', delayS, FIFO_DELAY_MESSAGE)
+  const groupId = parseFifoId(entry, 'MessageGroupId')
+  if (isFifo && groupId === undefined) entry.requiredString('MessageGroupId')
+  const message = {
+    id: isFifo ? null : crypto.randomUUID(),
+    body,
+    attributes,
+    groupId,
+    deduplicationId: parseDeduplicationId(queue, entry, body),
+    trace: system[0]?.[1].StringValue,
+  }
+  const digests = {
+    MD5OfMessageBody: hash('md5', body),
+    MD5OfMessageAttributes: digestAttributes(attributes),
+    MD5OfMessageSystemAttributes: digestAttributes(system),
+  }
+  return { ...message, record: encodeMessage(message), delayMs: delayS * 1_000, bytes, digests }
+}
+
+function parseSystemAttributes(entry: Parameters): Message['attributes'] {
+  const attributes = parseMessageAttributes(entry.map('MessageSystemAttributes'))
+  for (const [name, { DataType, StringValue = '' }] of attributes) {
+    if (name !== 'AWSTraceHeader' || DataType !== 'String' || StringValue.length > TRACE_CHARS_MAX)
+      throw invalidParameter(
+        'MessageSystemAttributes',
+        name,
+        `Only AWSTraceHeader can be set, as a String of up to ${TRACE_CHARS_MAX} characters.`,
+      )
+  }
+  return attributes
+}
+
+function parseFifoId(entry: Parameters, name: string): string | undefined {
+  const id = entry.string(name)
+  if (id === undefined || FIFO_ID.test(id)) return id
+  throw invalidParameter(
+    name,
+    id,
+    `${name} can only include alphanumeric and punctuation characters. 1 to 128 in length.`,
+  )
+}
+
+function parseDeduplicationId(queue: SqsQueue, entry: Parameters, body: string): string | undefined {
+  const id = parseFifoId(entry, 'MessageDeduplicationId')
+  if (!isFifoName(queue.name)) {
+    if (id === undefined) return undefined
+    throw invalidParameter(
+      'MessageDeduplicationId',
+      id,
+      'The request includes a parameter that is not valid for this queue type.',
+    )
+  }
+  if (id !== undefined) return id
+  if (attributeOf(queue, 'ContentBasedDeduplication') === 'true') return hash('sha256', body)
+  const message =
+    'The queue should either have ContentBasedDeduplication enabled or MessageDeduplicationId provided explicitly'
+  throw new SqsError('InvalidParameterValue', message)
+}
+
+/** Appends records to one queue. If an earlier call had the same `key`, returns the position of its records instead. */
+export function append(
+  call: SqsCall,
+  queue: SqsQueue,
+  records: readonly RecordFieldSpans[],
+  key: string | null,
+): Promise<PartitionProduceResult> {
+  return withIntake(call, queue, records, async (intake, request) => {
+    const idempotency =
+      key === null ? null : hashIdempotencyKey(request, DEDUPLICATION_SCOPE, key, '', call.broker.codec)
+    const filled = await intake.fill(call.broker, { ...request, idempotency }, (sink) => {
+      // Pass no source bytes, because a duplicate may have any content.
+      for (const record of records) sink.add(record, NO_BYTES, 0, 0)
+      return 'messages'
+    })
+    if (filled instanceof Problem) throw SqsError.of(filled)
+    if ('code' in filled) throw SqsError.of(bodyErrorToProblem(filled))
+    const { refusal, partitions, count } = await filled.session.finish()
+    if (refusal === null) return partitions[0]
+    const problem = refusalToProblem(refusal)
+    throw SqsError.of(count > 0 ? problem.with({}, 'partial') : problem)
+  })
+}
+
+function schedule(call: SqsCall, queue: SqsQueue, messages: readonly OutgoingMessage[]): Promise<void> {
+  const read = (sink: RecordSink): 'messages' => {
+    for (const { record, delayMs } of messages) sink.addDelayed!(record, { delayMs, deliverAt: null, scheduleId: null })
+    return 'messages'
+  }
+  return withIntake(
+    call,
+    queue,
+    messages.map(({ record }) => record),
+    async (intake, request) => {
+      const scheduled = await scheduleDelayedRecords(call.broker, intake, request, null, NO_BYTES, read)
+      if (scheduled instanceof Problem) throw SqsError.of(scheduled)
+    },
+  )
+}
+
+async function withIntake<Value>(
+  { deps, caller }: SqsCall,
+  { name }: SqsQueue,
+  records: readonly RecordFieldSpans[],
+  store: (intake: Intake, request: ProduceRequest) => Promise<Value>,
+): Promise<Value> {
+  const intake = new Intake(deps.data.bodyMemory, caller.allowance)
+  try {
+    intake.receive(records.reduce((sum, { payloadBytes }) => sum + payloadBytes, 0))
+    return await store(intake, {
+      topic: name,
+      partition: null,
+      acks: 'all',
+      timeoutMs: null,
+      streaming: false,
+      expectOffset: null,
+      producer: null,
+      idempotency: null,
+      author: { writerName: caller.writerName, ticket: null },
+      mayCreate: () => false,
+    })
+  } finally {
+    intake.end()
+  }
+}

@@ -1,0 +1,95 @@
+// DeleteMessage, ChangeMessageVisibility and their batch forms.
+
+import type { DeliveryReceipt, QueueSettlement } from '../../../core/queues/index.ts'
+import { Problem } from '../../wire/index.ts'
+import { parseReceipts, queueRefusalToProblem } from '../queues/index.ts'
+import { parseEntries, runBatch, runSingle } from './batch.ts'
+import { asSqsError, missingParameter, SqsError } from './errors.ts'
+import type { Parameters } from './parameters.ts'
+import { VISIBILITY_S_MAX } from './queue-attributes.ts'
+import { addressOf, isFifoName, type SqsAction, type SqsCall, type SqsQueue } from './sqs-call.ts'
+
+/** Returns the new visibility of an entry in milliseconds, or null if the entry deletes its message. */
+type VisibilityReader = (entry: Parameters) => number | null
+
+const readVisibility: VisibilityReader = (entry) => {
+  const seconds = entry.integer('VisibilityTimeout', 0, VISIBILITY_S_MAX)
+  if (seconds === undefined) throw missingParameter('VisibilityTimeout')
+  return seconds * 1_000
+}
+
+export const deleteMessage = settleAction(false, () => null)
+export const deleteMessageBatch = settleAction(true, () => null)
+export const changeMessageVisibility = settleAction(false, readVisibility)
+export const changeMessageVisibilityBatch = settleAction(true, readVisibility)
+
+function settleAction(isBatch: boolean, visibilityOf: VisibilityReader): SqsAction {
+  return async (call, parameters) => {
+    const queue = await call.openQueue(parameters, 'consume')
+    const result = await (isBatch ? runBatch : runSingle)(parameters, (entries) =>
+      settleEntries(call, queue, entries, visibilityOf),
+    )
+    return isBatch ? result : null
+  }
+}
+
+async function settleEntries(
+  call: SqsCall,
+  queue: SqsQueue,
+  entries: readonly Parameters[],
+  visibilityOf: VisibilityReader,
+): Promise<(object | SqsError)[]> {
+  const parsed = parseEntries(entries, (entry) => ({ receipt: parseHandle(call, entry), leaseMs: visibilityOf(entry) }))
+  const valid = parsed.flatMap((one, index) => (one instanceof SqsError ? [] : [{ ...one, index }]))
+  const results = parsed.map((one): object => (one instanceof SqsError ? one : {}))
+  await Promise.all(
+    Array.from(
+      Map.groupBy(valid, ({ leaseMs }) => leaseMs),
+      async ([leaseMs, group]) => {
+        const settlement: QueueSettlement = leaseMs === null ? { kind: 'ack' } : { kind: 'set-visibility', leaseMs }
+        const lost = await settle(
+          call,
+          queue,
+          group.map(({ receipt }) => receipt),
+          settlement,
+        ).catch(asSqsError)
+        if (lost instanceof SqsError) for (const { index } of group) results[index] = lost
+        // As in SQS, a delete with an outdated handle succeeds on a standard queue, and has no effect.
+        else if (leaseMs !== null || isFifoName(queue.name))
+          for (const i of lost) results[group[i].index] = expiredHandle(leaseMs === null)
+      },
+    ),
+  )
+  return results
+}
+
+/** Settles receipts, and returns the indexes of those whose lease was lost. */
+export function settle(
+  call: SqsCall,
+  queue: SqsQueue,
+  receipts: readonly DeliveryReceipt[],
+  settlement: QueueSettlement,
+): Promise<readonly number[]> {
+  return call.retry(true, async () => {
+    const reply = await call.deps.queues.settle({ ...addressOf(queue), receipts, settlement })
+    if ('kind' in reply) throw SqsError.of(queueRefusalToProblem(reply, queue.name))
+    return reply.lost
+  })
+}
+
+function parseHandle({ caller }: SqsCall, entry: Parameters): DeliveryReceipt {
+  const receipts = parseReceipts([entry.requiredString('ReceiptHandle')], caller)
+  if (!(receipts instanceof Problem)) return receipts[0]
+  const message =
+    receipts.code === 'invalid'
+      ? 'The input receipt handle is invalid.'
+      : 'The receipt handle was issued to another API key.'
+  throw new SqsError('ReceiptHandleIsInvalid', message)
+}
+
+function expiredHandle(isDelete: boolean): SqsError {
+  const reason = isDelete
+    ? 'The receipt handle has expired.'
+    : 'Message does not exist or is not available for visibility timeout change.'
+  return new SqsError('InvalidParameterValue', `The value for parameter ReceiptHandle is invalid. Reason: ${reason}`)
+}

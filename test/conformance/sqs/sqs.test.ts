@@ -1,0 +1,257 @@
+// The actions of the SQS API. test/e2e/sqs runs the real SDK against a cluster.
+
+import { expect, test } from 'bun:test'
+import { hash } from 'node:crypto'
+import { pollUntilTrue } from '../../support/broker-process.ts'
+import { sendPost, sendRequest } from '../client.ts'
+import { forEachTarget } from '../target.ts'
+import { SqsTestClient } from './sqs-client.ts'
+
+const FIFO = { FifoQueue: 'true', ContentBasedDeduplication: 'true' }
+const WAIT = { WaitTimeSeconds: 20 }
+const text = (StringValue: string) => ({ DataType: 'String', StringValue })
+const bodiesOf = (messages: readonly Record<string, unknown>[]) => messages.map(({ Body }) => Body)
+const entriesOf = (entries: readonly object[]) => ({ Entries: entries.map((entry, i) => ({ Id: `e${i}`, ...entry })) })
+const redrive = (deadLetterTargetArn: string) => ({
+  RedrivePolicy: JSON.stringify({ deadLetterTargetArn, maxReceiveCount: 1 }),
+})
+
+forEachTarget((target) => {
+  const sqs = new SqsTestClient(target)
+  const native = (method: string, path: string, body: object = {}) =>
+    sendRequest(target(), method, `/v1/topics/${path}`, {
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify(body),
+    })
+
+  test('a message keeps its body and attributes, and its receipt works until it is received again', async () => {
+    const queue = await sqs.createQueue()
+    const MessageBody = '\uFEFF<a>&\r\n😀'
+    const MessageAttributes = { big: text('x'.repeat(9_000)), 'a.b': { DataType: 'Binary.png', BinaryValue: 'AP8=' } }
+    const sent = await queue.call('SendMessage', { MessageBody, MessageAttributes })
+    expect(sent['MD5OfMessageBody']).toBe(hash('md5', MessageBody))
+    const [first] = await queue.receive({ ...WAIT, VisibilityTimeout: 0 })
+    expect(first).toMatchObject({
+      MessageId: sent['MessageId'],
+      Body: MessageBody,
+      MessageAttributes,
+      MD5OfMessageAttributes: sent['MD5OfMessageAttributes'],
+    })
+    const [second] = await queue.receive({ ...WAIT, MessageAttributeNames: ['a.*'] })
+    expect(second['Attributes'].ApproximateReceiveCount).toBe('2')
+    expect(Object.keys(second['MessageAttributes'])).toEqual(['a.b'])
+    const change = ({ ReceiptHandle }: Record<string, unknown>) =>
+      queue.errorOf('ChangeMessageVisibility', { ReceiptHandle, VisibilityTimeout: 0 })
+    await queue.call('DeleteMessage', { ReceiptHandle: first['ReceiptHandle'] })
+    expect(await queue.attributes()).toMatchObject({
+      ApproximateNumberOfMessages: '0',
+      ApproximateNumberOfMessagesNotVisible: '1',
+    })
+    expect([await change(first), await change(second)]).toEqual(['InvalidParameterValue', null])
+    await queue.call('DeleteMessage', { ReceiptHandle: second['ReceiptHandle'] })
+    expect(await queue.call('ReceiveMessage')).toEqual({})
+  })
+
+  test('a batch reports each entry, and a purge removes visible, leased and delayed messages', async () => {
+    const queue = await sqs.createQueue()
+    const entries = [
+      { MessageBody: 'a' },
+      { MessageBody: '\0' },
+      { MessageBody: 'b', DelaySeconds: 900 },
+      { MessageBody: 'c' },
+    ]
+    expect(await queue.call('SendMessageBatch', entriesOf(entries))).toMatchObject({
+      Successful: [{ Id: 'e0' }, { Id: 'e2' }, { Id: 'e3' }],
+      Failed: [{ Id: 'e1', Code: 'InvalidMessageContents', SenderFault: true }],
+    })
+    await queue.receive({ ...WAIT, MaxNumberOfMessages: 1 })
+    const counts = (count: string) =>
+      Object.fromEntries(['', 'NotVisible', 'Delayed'].map((state) => [`ApproximateNumberOfMessages${state}`, count]))
+    expect(await queue.attributes()).toMatchObject(counts('1'))
+    await queue.call('PurgeQueue')
+    expect(await queue.attributes()).toMatchObject(counts('0'))
+    const { MessageId } = await queue.call('SendMessage', { MessageBody: 'late', DelaySeconds: 1 })
+    expect(await queue.receive(WAIT)).toMatchObject([{ MessageId, Body: 'late' }])
+  })
+
+  test('a FIFO queue deduplicates, delivers a group in order, and blocks it while a message is in flight', async () => {
+    const queue = await sqs.createQueue(FIFO)
+    const send = (MessageBody: string, more = {}) => ({ MessageBody, MessageGroupId: 'g', ...more })
+    const { Successful } = await queue.call(
+      'SendMessageBatch',
+      entriesOf([send('1', { MessageDeduplicationId: 'd' }), send('2'), send('2'), send('3')]),
+    )
+    const duplicate = await queue.call(
+      'SendMessage',
+      send('other', { MessageDeduplicationId: 'd', MessageGroupId: 'h' }),
+    )
+    expect(duplicate).toMatchObject({ MessageId: Successful[0].MessageId, SequenceNumber: '10000000000000000000' })
+    const two = await queue.receive({ ...WAIT, MaxNumberOfMessages: 2 })
+    expect(two).toMatchObject([{ Body: '1', MessageId: duplicate['MessageId'] }, { Body: '2' }])
+    expect(await queue.receive()).toEqual([])
+    await queue.call('DeleteMessageBatch', entriesOf(two.map(({ ReceiptHandle }) => ({ ReceiptHandle }))))
+    expect(bodiesOf(await queue.receive(WAIT))).toEqual(['3'])
+    const partly = await queue.call(
+      'SendMessageBatch',
+      entriesOf([send(''), send('4'), send('5', { MessageGroupId: 'h' })]),
+    )
+    expect(partly['Successful']).toMatchObject([{ Id: 'e2' }])
+    expect((await native('POST', `${queue.name}/partitions`, { count: 2 })).text).toContain('FIFO')
+  })
+
+  test.each([{}, FIFO])('a dead letter keeps its id, and a move task returns it: %j', async (kind) => {
+    const dead = await sqs.createQueue(kind)
+    const queue = await sqs.createQueue({ ...kind, ...redrive(dead.arn) })
+    expect(await dead.call('ListDeadLetterSourceQueues')).toEqual({ queueUrls: [queue.url] })
+    const { MessageId } = await queue.call('SendMessage', {
+      MessageBody: 'm',
+      MessageGroupId: 'g',
+      MessageAttributes: { a: text('b') },
+    })
+    await queue.receive({ ...WAIT, VisibilityTimeout: 0 })
+    const Attributes = { ApproximateReceiveCount: '2', DeadLetterQueueSourceArn: queue.arn }
+    expect(await dead.receive({ ...WAIT, VisibilityTimeout: 0 })).toMatchObject([{ MessageId, Attributes }])
+    await sqs.call('StartMessageMoveTask', { SourceArn: dead.arn })
+    const [moved] = await queue.receive(WAIT)
+    expect(moved).toMatchObject({
+      Body: 'm',
+      MessageAttributes: { a: text('b') },
+      Attributes: { ApproximateReceiveCount: '1' },
+    })
+    const latest = async () => (await sqs.call('ListMessageMoveTasks', { SourceArn: dead.arn }))['Results'][0]
+    await pollUntilTrue(Date.now() + 60_000, async () => (await latest()).Status !== 'RUNNING')
+    expect(await latest()).toMatchObject({ Status: 'COMPLETED', ApproximateNumberOfMessagesMoved: 1 })
+    expect(await dead.receive()).toEqual([])
+  })
+
+  test('only one move task runs at a time, and a cancelled or failed task loses no message', async () => {
+    const dead = await sqs.createQueue()
+    const queue = await sqs.createQueue(redrive(dead.arn))
+    for (let i = 0; i < 10; i++) await dead.call('SendMessageBatch', entriesOf(Array(10).fill({ MessageBody: 'm' })))
+    const latest = async () => (await sqs.call('ListMessageMoveTasks', { SourceArn: dead.arn }))['Results'][0]
+    await sqs.call('StartMessageMoveTask', { SourceArn: dead.arn })
+    await pollUntilTrue(Date.now() + 60_000, async () => (await latest()).Status === 'FAILED')
+    const slow = { SourceArn: dead.arn, DestinationArn: queue.arn, MaxNumberOfMessagesPerSecond: 1 }
+    const { TaskHandle } = await sqs.call('StartMessageMoveTask', slow)
+    expect(await sqs.errorOf('StartMessageMoveTask', slow)).toBe('InvalidParameterValue')
+    await sqs.call('CancelMessageMoveTask', { TaskHandle })
+    expect(await latest()).toMatchObject({ Status: 'CANCELLED', ApproximateNumberOfMessagesToMove: 100 })
+    const count = async (one: typeof queue) => Number((await one.attributes())['ApproximateNumberOfMessages'])
+    await pollUntilTrue(Date.now() + 60_000, async () => (await count(dead)) + (await count(queue)) === 100)
+  })
+
+  test('messages stay in their queue while its dead-letter queue is deleted', async () => {
+    const dead = await sqs.createQueue()
+    const queue = await sqs.createQueue(redrive(dead.arn))
+    await dead.call('DeleteQueue')
+    await queue.call('SendMessage', { MessageBody: 'm' })
+    for (let i = 0; i < 2; i++) expect(await queue.receive({ ...WAIT, VisibilityTimeout: 0 })).toHaveLength(1)
+    await sqs.call('CreateQueue', { QueueName: dead.name })
+    await queue.receive({ ...WAIT, VisibilityTimeout: 0 })
+    expect(bodiesOf(await dead.receive(WAIT))).toEqual(['m'])
+  })
+
+  test('attributes and tags can be changed, and CreateQueue accepts only the current attributes', async () => {
+    const queue = await sqs.createQueue({ VisibilityTimeout: '5' })
+    await queue.call('SetQueueAttributes', { Attributes: { MessageRetentionPeriod: '120', Policy: '' } })
+    expect(await queue.attributes()).toMatchObject({
+      VisibilityTimeout: '5',
+      MessageRetentionPeriod: '120',
+      QueueArn: queue.arn,
+    })
+    const create = (VisibilityTimeout: string) =>
+      sqs.errorOf('CreateQueue', { QueueName: queue.name, Attributes: { VisibilityTimeout } })
+    expect([await create('5'), await create('6')]).toEqual([null, 'QueueNameExists'])
+    await queue.call('TagQueue', { Tags: JSON.parse('{"a":"1","__proto__":"2"}') })
+    await queue.call('UntagQueue', { TagKeys: ['a'] })
+    expect(JSON.stringify(await queue.call('ListQueueTags'))).toBe('{"Tags":{"__proto__":"2"}}')
+    const page = await sqs.call('ListQueues', { MaxResults: 1 })
+    const next = await sqs.call('ListQueues', { MaxResults: 1, NextToken: page['NextToken'] })
+    expect(next['QueueUrls']).not.toEqual(page['QueueUrls'])
+  })
+
+  test('an ordinary topic is invisible, and any native record can be received', async () => {
+    await native('PUT', 'not-sqs')
+    expect(await sqs.errorOf('CreateQueue', { QueueName: 'not-sqs' })).toBe('QueueNameExists')
+    const { status, headers } = await sqs.request('DeleteQueue', { QueueUrl: 'not-sqs' })
+    expect([status, headers.get('x-amzn-query-error')]).toEqual([400, 'AWS.SimpleQueueService.NonExistentQueue;Sender'])
+    const queue = await sqs.createQueue()
+    const forged = {
+      'naru-header-sqs-id': 'x',
+      'naru-header-sqs-attributes': '[1]',
+      'naru-header-sqs-envelope': 'true',
+    }
+    await sendPost(target(), `/v1/topics/${queue.name}/records`, Uint8Array.of(0, 255), forged)
+    expect(await queue.receive(WAIT)).toMatchObject([
+      {
+        Body: 'AP8=',
+        MessageId: expect.stringMatching(/^[0-9a-f-]{36}$/),
+        MessageAttributes: { 'naru-encoding': text('base64') },
+      },
+    ])
+  })
+
+  test('invalid requests and unenforced attributes are rejected, and store nothing', async () => {
+    const [queue, fifo] = [
+      await sqs.createQueue({ MaximumMessageSize: '1024' }),
+      await sqs.createQueue({ FifoQueue: 'true' }),
+    ]
+    const set = (Attributes: object) => ['SetQueueAttributes', { Attributes }] as const
+    const send = (more: object) => ['SendMessage', { MessageBody: 'm', ...more }] as const
+    const cases = [
+      [queue, set({ Policy: '{}' }), 'InvalidAttributeValue'],
+      [queue, set({ SqsManagedSseEnabled: 'true' }), 'InvalidAttributeValue'],
+      [queue, set({ KmsMasterKeyId: 'k' }), 'InvalidAttributeValue'],
+      [queue, set({ constructor: '1' }), 'InvalidAttributeName'],
+      [queue, set(redrive(fifo.arn)), 'InvalidParameterValue'],
+      [queue, set(redrive(`${queue.arn}-missing`)), 'InvalidParameterValue'],
+      [fifo, set({ DelaySeconds: '1' }), 'InvalidAttributeValue'],
+      [queue, send({ MessageBody: 'm'.repeat(1_025) }), 'InvalidParameterValue'],
+      [queue, send({ MessageBody: '\uD800' }), 'InvalidMessageContents'],
+      [queue, send({ MessageBody: 1 }), 'InvalidParameterValue'],
+      [queue, send({ MessageAttributes: { 'AWS.x': text('y') } }), 'InvalidParameterValue'],
+      [fifo, send({ MessageDeduplicationId: 'd' }), 'MissingParameter'],
+      [fifo, send({ MessageGroupId: 'g' }), 'InvalidParameterValue'],
+      [queue, ['SendMessageBatch', entriesOf([])], 'EmptyBatchRequest'],
+      [queue, ['SendMessageBatch', entriesOf(Array(11).fill({}))], 'TooManyEntriesInBatchRequest'],
+      [
+        queue,
+        ['SendMessageBatch', entriesOf(Array(2).fill({ Id: 'a', MessageBody: 'm' }))],
+        'BatchEntryIdsNotDistinct',
+      ],
+      [queue, ['ReceiveMessage', { WaitTimeSeconds: 21 }], 'InvalidParameterValue'],
+      [queue, ['DeleteMessage', { ReceiptHandle: 'x' }], 'ReceiptHandleIsInvalid'],
+      [queue, ['AddPermission', {}], 'UnsupportedOperation'],
+      [queue, ['toString', {}], 'InvalidAction'],
+    ] as const
+    for (const [one, [action, parameters], type] of cases)
+      expect([parameters, await one.errorOf(action, parameters)]).toEqual([parameters, type])
+    expect([await queue.receive(), await fifo.receive()]).toEqual([[], []])
+  })
+
+  test('the Query protocol accepts a form at the queue URL, and escapes text in its XML', async () => {
+    const queue = await sqs.createQueue()
+    const query = async (fields: Record<string, string>) =>
+      (
+        await sendPost(target(), new URL(queue.url).pathname, new URLSearchParams(fields).toString(), {
+          'content-type': 'application/x-www-form-urlencoded',
+        })
+      ).text
+    const entry = 'SendMessageBatchRequestEntry.1'
+    const sent = await query({
+      Action: 'SendMessageBatch',
+      [`${entry}.Id`]: 'a',
+      [`${entry}.MessageBody`]: '</Body>& \r',
+      [`${entry}.MessageAttribute.1.Name`]: 'n',
+      [`${entry}.MessageAttribute.1.Value.DataType`]: 'String',
+      [`${entry}.MessageAttribute.1.Value.StringValue`]: '<v>',
+    })
+    expect(sent).toContain('<SendMessageBatchResult><SendMessageBatchResultEntry><Id>a</Id>')
+    const received = await query({ Action: 'ReceiveMessage', WaitTimeSeconds: '20', 'MessageAttributeName.1': 'All' })
+    expect(received).toContain('<Body>&lt;/Body&gt;&amp; &#xD;</Body>')
+    expect(received).toContain(
+      '<MessageAttribute><Name>n</Name><Value><DataType>String</DataType><StringValue>&lt;v&gt;</StringValue></Value>',
+    )
+    expect(await query({ Action: '<x>' })).toContain('<Code>InvalidAction</Code><Message>The action &lt;x&gt;')
+  })
+})
