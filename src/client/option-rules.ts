@@ -154,7 +154,8 @@ export const CONNECTION_RULES = {
       { allowsOne: true },
     ),
   ),
-  key: CREDENTIAL_RULE,
+  // `key: isProduction && secret` gives false, which means no key.
+  key: { ...CREDENTIAL_RULE, read: (value: unknown) => (value === false ? null : CREDENTIAL_RULE.read(value)) },
   onWarning: rule.callback,
 }
 

@@ -40,7 +40,7 @@ const CONNECTION = {
     [`${brokers}/`, [brokers, 'https://b']],
     [[], 'localhost:7070', 'http://', 5, undefined],
   ] as Case,
-  key: CREDENTIAL,
+  key: [[...CREDENTIAL[0], false], CREDENTIAL[1]] as Case,
   onWarning: [[() => {}], []] as Case,
 }
 
