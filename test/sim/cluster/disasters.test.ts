@@ -40,3 +40,9 @@ test.each([
     ).toBe(true)
   },
 )
+
+test('while the operator hesitates for a minute, the health report names the broker that blocks writes', () => {
+  const { failure, faults } = runDisasterSim(2, { disasters: ['recover'], isOperatorSlow: true, hasBackups: false })
+  expect(failure).toBeNull()
+  expect(faults.get('blocked')).toBeGreaterThan(0)
+})

@@ -23,6 +23,7 @@ import { withInjectedBug } from '../injected-bugs.ts'
 import { linksBetween } from '../nemesis.ts'
 import { SimRandom } from '../random.ts'
 import { createSimArchive } from './backup/restored-cluster.ts'
+import { checkBlockedHealth } from './blocked-health.ts'
 import { type ClusterSimOptions, type ClusterSimResult, ClusterSimulation } from './cluster.ts'
 import { ConvergenceChecker } from './convergence.ts'
 import { DisasterBackups } from './disaster-backups.ts'
@@ -38,6 +39,8 @@ export type Disaster = (typeof DISASTERS)[number]
 export interface DisasterSimOptions extends Pick<ClusterSimOptions, 'bug' | 'print'> {
   /** The recoveries to run, in order. By default the seed selects one or two. */
   readonly disasters?: readonly Disaster[]
+  /** Whether the operator waits a minute before each recovery, during which N3 is checked. See `blocked-health.ts`. */
+  readonly isOperatorSlow?: boolean
   /** Whether to take and restore backups. By default the seed decides. */
   readonly hasBackups?: boolean
 }
@@ -85,10 +88,11 @@ class DisasterRun {
   /** For each recovery, the first offset that each affected partition may have lost, keyed by `topic/partition`. */
   readonly #losses: ReadonlyMap<string, number>[] = []
   readonly #backups: DisasterBackups | null
+  readonly #isOperatorSlow: boolean
   #lost = 0
 
   /** `brokers` overrides the size of the cluster. */
-  constructor(seed: number, { disasters, hasBackups, print }: DisasterSimOptions, brokers?: number) {
+  constructor(seed: number, { disasters, isOperatorSlow, hasBackups, print }: DisasterSimOptions, brokers?: number) {
     const random = (this.#random = new SimRandom(seed, 'disasters'))
     const drawn = generateClusterSwarmConfig(seed)
     const shape = { ...drawn.shape, isJournaled: false, isLazy: false, hasScrub: false, lagMsMax: 1_000 }
@@ -104,6 +108,7 @@ class DisasterRun {
     }
     this.cluster = new ClusterSimulation(swarm, { archive: createSimArchive(), ...(print && { print }) })
     this.#clients = new DisasterClients(this.cluster, new SimRandom(seed, 'disaster clients'))
+    this.#isOperatorSlow = isOperatorSlow ?? (disasters === undefined && seed % 10 === 0)
     this.#disasters = disasters ?? Array.from({ length: random.pick([1, 1, 2]) }, () => random.pick(DISASTERS))
     const backupRandom = new SimRandom(seed, 'disaster backups')
     const isBackedUp = backupRandom.chance(0.4)
@@ -187,6 +192,7 @@ class DisasterRun {
     cluster.pass(this.#random.pick([1_000, 6_000]))
     this.#backups?.take()
     this.#clients.isReading = true
+    this.#checkOutage()
   }
 
   /** Destroys a broker's disk and replaces the broker. Returns the partitions in which the operator accepted loss. */
@@ -197,6 +203,7 @@ class DisasterRun {
     victim.wipe()
     this.#clients.era++
     cluster.until('the broker is fenced', WAIT_MS, () => cluster.image!.broker(nodeId)!.isFenced)
+    this.#checkOutage(victim)
     const accepted = this.#partitionsWhere((one) => one.replicas.includes(nodeId) && isLastEligibleReplica(one, nodeId))
     this.#insist((broker) => replaceBroker(broker.member, () => broker.image, nodeId, true), 'forgotten')
     victim.start()
@@ -232,6 +239,7 @@ class DisasterRun {
       const { image } = cluster
       return stale.isReady && image!.broker(ahead.nodeId)!.isFenced && !image!.broker(stale.nodeId)!.isFenced
     })
+    this.#checkOutage(ahead)
     const accepted = this.#recoverOffline()
     ahead.start()
     return accepted
@@ -342,6 +350,16 @@ class DisasterRun {
         `D6: after a restore, ${error instanceof ClusterInvariantError ? message : stack}`,
       )
     }
+  }
+
+  /** Checks N3 while the operator waits. Without a culprit, nothing may stay blocked. The workload pauses meanwhile. */
+  #checkOutage(...down: SimBroker[]): void {
+    if (!this.#isOperatorSlow) return
+    const { isWriting, isReading } = this.#clients
+    Object.assign(this.#clients, { isWriting: false, isReading: false })
+    const outage = { topics: DISASTER_TOPICS, queue: 'work', culprits: down.map(({ nodeId }) => nodeId) }
+    this.#count('blocked', checkBlockedHealth(this.cluster, outage).blocked.length)
+    Object.assign(this.#clients, { isWriting, isReading })
   }
 
   /** Checks D2, and returns the offsets from which partitions may have lost records since the image `before`. */
