@@ -74,6 +74,21 @@ forEachTarget((target) => {
     expect(await queue.receive(WAIT)).toMatchObject([{ MessageId, Body: 'late' }])
   })
 
+  test.each([
+    ['no group id', { MessageDeduplicationId: 'e' }, 'MissingParameter'],
+    ['no deduplication id', { MessageGroupId: 'h' }, 'InvalidParameterValue'],
+    [
+      'a body over 1 MiB',
+      { MessageGroupId: 'h', MessageDeduplicationId: 'e', MessageBody: 'x'.repeat(2 ** 20 + 1) },
+      'BatchRequestTooLong',
+    ],
+  ])('a FIFO batch stores nothing if an entry has %s', async (_, entry, error) => {
+    const queue = await sqs.createQueue({ FifoQueue: 'true' })
+    const valid = { MessageBody: 'a', MessageGroupId: 'g', MessageDeduplicationId: 'd' }
+    expect(await queue.errorOf('SendMessageBatch', entriesOf([valid, { MessageBody: 'b', ...entry }]))).toBe(error)
+    expect(await queue.attributes()).toMatchObject({ ApproximateNumberOfMessages: '0' })
+  })
+
   test('a FIFO queue deduplicates, delivers a group in order, and blocks it while a message is in flight', async () => {
     const queue = await sqs.createQueue(FIFO)
     const send = (MessageBody: string, more = {}) => ({ MessageBody, MessageGroupId: 'g', ...more })

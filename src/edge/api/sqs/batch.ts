@@ -14,10 +14,11 @@ export async function runSingle(parameters: Parameters, run: EntriesAction): Pro
   return result
 }
 
-export async function runBatch(parameters: Parameters, run: EntriesAction): Promise<object> {
+/** `action` is the action of a single entry, such as `SendMessage`. */
+export async function runBatch(action: string, parameters: Parameters, run: EntriesAction): Promise<object> {
   const entries = parameters.list('Entries').map((entry) => new Parameters(entry, 'Each element of Entries'))
   if (entries.length === 0)
-    throw new SqsError('EmptyBatchRequest', 'There should be at least one entry in the request.')
+    throw new SqsError('EmptyBatchRequest', `There should be at least one ${action}BatchRequestEntry in the request.`)
   if (entries.length > BATCH_ENTRIES_MAX) {
     const message = `Maximum number of entries per request are ${BATCH_ENTRIES_MAX}. You have sent ${entries.length}.`
     throw new SqsError('TooManyEntriesInBatchRequest', message)

@@ -36,6 +36,13 @@ export function parseMessageAttributes(given: readonly (readonly [string, unknow
 function parseValue(name: string, given: unknown): AttributeValue {
   const invalid = (reason: string): SqsError =>
     new SqsError('InvalidParameterValue', `The message attribute '${shorten(name)}' ${reason}.`)
+  if (/[^\w.-]/.test(name)) {
+    const allowed = 'A-Z, a-z, 0-9, underscore (_), hyphen (-), and period (.) characters'
+    throw new SqsError(
+      'InvalidParameterValue',
+      `The message attribute name '${shorten(name)}' is invalid. Attribute name can contain ${allowed}.`,
+    )
+  }
   if (name.length > 256 || !NAME.test(name))
     throw invalid(
       'has an invalid name. Use up to 256 letters, digits, hyphens, underscores and single inner periods, ' +

@@ -38,13 +38,14 @@ const ATTRIBUTE_NAMES = [
 
 /** Creates the topic, then the queue, and then makes both visible. If a step fails, the next request resumes. */
 export async function createQueue(call: SqsCall, parameters: Parameters): Promise<object> {
-  const name = parameters.requiredString('QueueName')
-  if (!QUEUE_NAME.test(name) || isInternalName(name)) {
-    const message =
-      'A queue name can only include alphanumeric characters, hyphens, or underscores, 1 to 80 in length, ' +
-      'and must not start with two underscores. The name of a FIFO queue ends in .fifo.'
-    throw new SqsError('InvalidParameterValue', message)
-  }
+  const name = parameters.string('QueueName')
+  if (name === undefined) throw missingParameter('QueueName')
+  if (!QUEUE_NAME.test(name))
+    throw new SqsError(
+      'InvalidParameterValue',
+      'Can only include alphanumeric characters, hyphens, or underscores. 1 to 80 in length',
+    )
+  if (isInternalName(name)) throw invalidParameter('QueueName', name, 'It must not start with two underscores.')
   const given = parameters.stringMap('Attributes')
   if (isFifoName(name) !== given.some(([key, value]) => key === 'FifoQueue' && value.toLowerCase() === 'true'))
     throw new SqsError(

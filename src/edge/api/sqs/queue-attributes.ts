@@ -21,7 +21,7 @@ export const VISIBILITY_S_MAX = 43_200
 export const DELAY_S_MAX = 900
 export const WAIT_S_MAX = 20
 export const MESSAGE_BYTES_MAX = 1_048_576
-export const FIFO_DELAY_MESSAGE = 'Naru does not delay the messages of a FIFO queue.'
+const FIFO_DELAY_MESSAGE = 'Naru does not delay the messages of a FIFO queue.'
 const RECEIVE_COUNT_MAX = 1_000
 const DAY_MS = 86_400_000
 

@@ -9,11 +9,11 @@ import { Intake } from '../../http/index.ts'
 import { bodyErrorToProblem, hashIdempotencyKey, Problem, type RecordSink, refusalToProblem } from '../../wire/index.ts'
 import { scheduleDelayedRecords } from '../schedules/index.ts'
 import { parseEntries, runBatch, runSingle } from './batch.ts'
-import { asSqsError, invalidParameter, SqsError } from './errors.ts'
+import { asSqsError, invalidParameter, missingParameter, SqsError } from './errors.ts'
 import { digestAttributes, isSqsText, measureAttributes, parseMessageAttributes } from './message-attributes.ts'
 import { encodeMessage, formatSequenceNumber, type Message } from './message-record.ts'
 import type { Parameters } from './parameters.ts'
-import { attributeOf, DELAY_S_MAX, FIFO_DELAY_MESSAGE, MESSAGE_BYTES_MAX } from './queue-attributes.ts'
+import { attributeOf, DELAY_S_MAX, MESSAGE_BYTES_MAX } from './queue-attributes.ts'
 import { isFifoName, type SqsCall, type SqsQueue } from './sqs-call.ts'
 
 interface OutgoingMessage extends Message {
@@ -28,6 +28,8 @@ const FIFO_ID = /^[!-~]{1,128}$/
 const TRACE_CHARS_MAX = 1_024
 /** Takes the place of the principal in idempotency keys, so that all API keys deduplicate against each other. */
 const DEDUPLICATION_SCOPE = 'sqs'
+/** The exact text of SQS. */
+const WRONG_QUEUE_TYPE = 'The request include parameter that is not valid for this queue type.'
 const NO_BYTES = new Uint8Array(0)
 
 export async function sendMessage(call: SqsCall, parameters: Parameters): Promise<object> {
@@ -37,18 +39,36 @@ export async function sendMessage(call: SqsCall, parameters: Parameters): Promis
 
 export async function sendMessageBatch(call: SqsCall, parameters: Parameters): Promise<object> {
   const queue = await call.openQueue(parameters, 'write')
-  return runBatch(parameters, (entries) => send(call, queue, entries))
+  return runBatch('SendMessage', parameters, (entries) => {
+    checkBatch(queue, entries)
+    return send(call, queue, entries)
+  })
 }
 
-async function send(call: SqsCall, queue: SqsQueue, entries: readonly Parameters[]): Promise<(object | SqsError)[]> {
-  const parsed = parseEntries(entries, (entry) => parseMessage(queue, entry))
-  const messages = parsed.filter((one): one is OutgoingMessage => !(one instanceof SqsError))
-  const bytes = messages.reduce((sum, message) => sum + message.bytes, 0)
+/** Throws the errors for which SQS rejects a whole batch instead of one entry. */
+function checkBatch(queue: SqsQueue, entries: readonly Parameters[]): void {
+  const bytes = parseEntries(entries, (entry) => Buffer.byteLength(entry.string('MessageBody') ?? ''))
+  checkBatchBytes(bytes.filter((size) => typeof size === 'number'))
+  if (!isFifoName(queue.name)) return
+  for (const entry of entries) {
+    if (entry.string('MessageGroupId') === undefined) throw missingParameter('MessageGroupId')
+    if (entry.string('MessageDeduplicationId') === undefined) requireContentBasedDeduplication(queue)
+  }
+}
+
+function checkBatchBytes(sizes: readonly number[]): void {
+  const bytes = sizes.reduce((sum, size) => sum + size, 0)
   if (bytes > MESSAGE_BYTES_MAX)
     throw new SqsError(
       'BatchRequestTooLong',
       `Batch requests cannot be longer than ${MESSAGE_BYTES_MAX} bytes. You have sent ${bytes} bytes.`,
     )
+}
+
+async function send(call: SqsCall, queue: SqsQueue, entries: readonly Parameters[]): Promise<(object | SqsError)[]> {
+  const parsed = parseEntries(entries, (entry) => parseMessage(queue, entry))
+  const messages = parsed.filter((one): one is OutgoingMessage => !(one instanceof SqsError))
+  checkBatchBytes(messages.map(({ bytes }) => bytes))
   if (isFifoName(queue.name)) return sendInOrder(call, queue, entries, parsed)
   // One produce request cannot have both delayed and immediate records.
   const [immediateError, delayedError] = await Promise.all(
@@ -125,7 +145,7 @@ function parseMessage(queue: SqsQueue, entry: Parameters): OutgoingMessage {
     )
   const system = parseSystemAttributes(entry)
   const delayS = entry.integer('DelaySeconds', 0, DELAY_S_MAX) ?? Number(attributeOf(queue, 'DelaySeconds'))
-  if (isFifo && delayS > 0) throw invalidParameter('DelaySeconds', delayS, FIFO_DELAY_MESSAGE)
+  if (isFifo && delayS > 0) throw invalidParameter('DelaySeconds', delayS, WRONG_QUEUE_TYPE)
   const groupId = parseFifoId(entry, 'MessageGroupId')
   if (isFifo && groupId === undefined) entry.requiredString('MessageGroupId')
   const message = {
@@ -171,14 +191,15 @@ function parseDeduplicationId(queue: SqsQueue, entry: Parameters, body: string):
   const id = parseFifoId(entry, 'MessageDeduplicationId')
   if (!isFifoName(queue.name)) {
     if (id === undefined) return undefined
-    throw invalidParameter(
-      'MessageDeduplicationId',
-      id,
-      'The request includes a parameter that is not valid for this queue type.',
-    )
+    throw invalidParameter('MessageDeduplicationId', id, WRONG_QUEUE_TYPE)
   }
   if (id !== undefined) return id
-  if (attributeOf(queue, 'ContentBasedDeduplication') === 'true') return hash('sha256', body)
+  requireContentBasedDeduplication(queue)
+  return hash('sha256', body)
+}
+
+function requireContentBasedDeduplication(queue: SqsQueue): void {
+  if (attributeOf(queue, 'ContentBasedDeduplication') === 'true') return
   const message =
     'The queue should either have ContentBasedDeduplication enabled or MessageDeduplicationId provided explicitly'
   throw new SqsError('InvalidParameterValue', message)

@@ -18,18 +18,19 @@ const readVisibility: VisibilityReader = (entry) => {
   return seconds * 1_000
 }
 
-export const deleteMessage = settleAction(false, () => null)
-export const deleteMessageBatch = settleAction(true, () => null)
-export const changeMessageVisibility = settleAction(false, readVisibility)
-export const changeMessageVisibilityBatch = settleAction(true, readVisibility)
+export const deleteMessage = settleAction('DeleteMessage', false, () => null)
+export const deleteMessageBatch = settleAction('DeleteMessage', true, () => null)
+export const changeMessageVisibility = settleAction('ChangeMessageVisibility', false, readVisibility)
+export const changeMessageVisibilityBatch = settleAction('ChangeMessageVisibility', true, readVisibility)
 
-function settleAction(isBatch: boolean, visibilityOf: VisibilityReader): SqsAction {
+function settleAction(action: string, isBatch: boolean, visibilityOf: VisibilityReader): SqsAction {
   return async (call, parameters) => {
     const queue = await call.openQueue(parameters, 'consume')
-    const result = await (isBatch ? runBatch : runSingle)(parameters, (entries) =>
-      settleEntries(call, queue, entries, visibilityOf),
-    )
-    return isBatch ? result : null
+    const run = (entries: readonly Parameters[]): Promise<(object | SqsError)[]> =>
+      settleEntries(call, queue, entries, visibilityOf)
+    if (isBatch) return runBatch(action, parameters, run)
+    await runSingle(parameters, run)
+    return null
   }
 }
 
