@@ -37,6 +37,7 @@ import {
 } from './reported.ts'
 import { benchManyScheduledRecords, benchDelayedProduce } from './schedule-paths.ts'
 import { benchWebSocketProduce } from './socket-produce.ts'
+import { benchSqs } from './sqs-paths.ts'
 import { type BaselineServer, MetricsSnapshot, startBroker, startBaselineServer } from './servers.ts'
 import { benchManyPartitionsRestart, benchStartup, type StartupBenchOptions } from './startup.ts'
 import { printRows } from './table.ts'
@@ -57,6 +58,7 @@ const BASELINE_BENCHMARKS: Record<string, (world: BenchContext) => Promise<Bench
   groups: benchConsumerGroups,
   queues: benchQueues,
   'queue-push': benchQueuePush,
+  sqs: benchSqs,
   schedules: benchDelayedProduce,
   transactions: benchTransactions,
   access: benchAuthentication,
