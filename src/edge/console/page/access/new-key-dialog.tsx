@@ -8,12 +8,13 @@ import { sendJson } from '../api/request.ts'
 import { buildJsonCurlCommand } from '../api/curl.ts'
 import { FormDialog } from '../parts/form-dialog.tsx'
 
-type Role = 'produce' | 'consume' | 'both' | 'monitor' | 'everything'
+type Role = 'produce' | 'consume' | 'both' | 'sqs' | 'monitor' | 'everything'
 
 const ROLE_LABELS: Readonly<Record<Role, string>> = {
   consume: 'Consumer: read topics and join consumer groups',
   produce: 'Producer: create and write to topics',
   both: 'Producer and consumer',
+  sqs: 'SQS client: create queues, and send and receive messages',
   monitor: 'Monitoring: view health and metrics, but no records',
   everything: 'Admin: full access, including key management',
 }
@@ -27,9 +28,13 @@ export function NewKeyDialog({ onClose, onCreated }: NewKeyDialogProps) {
   const [name, setName] = useState('')
   const [purpose, setPurpose] = useState<Role>('consume')
   const [topics, setTopics] = useState('*')
-  const body = { name, grants: grantsFor(purpose, topics.split(/[\s,]+/).filter(Boolean)) }
+  const body = {
+    name,
+    grants: grantsFor(purpose, topics.split(/[\s,]+/).filter(Boolean)),
+    ...(purpose === 'sqs' && { sqs: true }),
+  }
   const submit = async (): Promise<void> => onCreated(await sendJson('POST', 'v1/keys', body))
-  const isForTopics = purpose === 'produce' || purpose === 'consume' || purpose === 'both'
+  const isForTopics = purpose === 'produce' || purpose === 'consume' || purpose === 'both' || purpose === 'sqs'
   return (
     <FormDialog
       title="New API key"
@@ -88,6 +93,8 @@ function grantsFor(purpose: Role, topics: string[]): Grant[] {
       return [writing]
     case 'both':
       return [reading, writing]
+    case 'sqs':
+      return [{ ...reading, groups: topics }, writing]
     case 'monitor':
       return [{ actions: ['describe', 'monitor'], topics: ['*'], groups: ['*'], cluster: true }]
     case 'everything':
