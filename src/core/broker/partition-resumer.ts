@@ -101,7 +101,8 @@ export class PartitionResumer implements CoordinatorServiceLifecycle {
     const { leaderEpoch } = live
     const isReady = (): boolean =>
       !held.isClosed && held.isResuming && !held.isComparingLogs && live.isLeading && live.leaderEpoch === leaderEpoch
-    if (!isReady()) return null
+    // The end offset of an offline log is a placeholder. The real one is unknown until the files open.
+    if (!isReady() || live.isOffline) return null
     const archived = await this.#context.archives.archivedEnd(held.topic, partition, leaderEpoch)
     if (archived === null || !isReady()) return null
     const { endOffset, startOffset } = live

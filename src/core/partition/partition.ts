@@ -131,6 +131,11 @@ export class Partition extends ReadablePartition implements LogListener {
     return this.#isOfOtherHistory
   }
 
+  /** Whether the files could not be opened, so that the log is a placeholder. */
+  get isOffline(): boolean {
+    return this.#isOffline
+  }
+
   get isLeading(): boolean {
     return this.#role?.kind === 'leader'
   }
