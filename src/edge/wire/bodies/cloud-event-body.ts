@@ -22,7 +22,7 @@ import {
 import { decodeUtf8Span, parseJsonStringSpan } from '../json/json-text.ts'
 import { type BodyValidationError, createBodyError, jsonPointerSegment } from '../problems/body-error.ts'
 import { readJsonValueBody } from './json-value-body.ts'
-import { type UnvalidatedProduceRecordParams, ProduceRecordTemplate } from './produce-record-template.ts'
+import { type UnvalidatedProduceRecordParams, ProduceRecordTemplate, SharedRecordFields } from './produce-record-template.ts'
 import type { RecordSink } from './record-sink.ts'
 
 const QUOTE = 0x22
@@ -57,12 +57,13 @@ export function readCloudEventBody(
   sink: RecordSink,
   codec: Codec,
 ): BodyValidationError | null {
+  const shared = isBatch ? new SharedRecordFields(given ?? {}) : undefined
   let index = 0
   let invalid: BodyValidationError | null = null
   const events: RecordSink = {
     add({ value, valueStart, valueEnd }) {
       if (invalid !== null) return
-      const error = readEvent(value.subarray(valueStart, valueEnd), given, sink)
+      const error = readEvent(value.subarray(valueStart, valueEnd), given, shared, sink)
       if (error !== null)
         invalid = { ...error, pointer: `${isBatch ? `/${index}` : ''}${error.pointer}`, record: index }
       index++
@@ -79,6 +80,7 @@ export function readCloudEventBody(
 function readEvent(
   event: Uint8Array,
   given: UnvalidatedProduceRecordParams | null,
+  shared: SharedRecordFields | undefined,
   sink: RecordSink,
 ): BodyValidationError | null {
   if (event[0] !== OPEN_OBJECT) return createBodyError('invalid', '', 'a CloudEvent must be a JSON object')
@@ -100,7 +102,7 @@ function readEvent(
   }
   const merged = mergeCloudEventAttributes(attributes, given)
   if ('code' in merged) return merged
-  const parameters = ProduceRecordTemplate.of(merged)
+  const parameters = ProduceRecordTemplate.of(merged, shared)
   if (!(parameters instanceof ProduceRecordTemplate)) return parameters
   const record = new RecordFieldSpans()
   parameters.fill(record)

@@ -10,7 +10,7 @@ import {
 } from '../../../core/record/index.ts'
 import { ByteWriter } from '../json/byte-writer.ts'
 import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
-import { encodeHeaders } from './record-headers.ts'
+import { encodeHeader, encodeHeaders } from './record-headers.ts'
 
 export interface UnvalidatedProduceRecordParams {
   readonly key?: string | undefined
@@ -22,6 +22,23 @@ export interface UnvalidatedProduceRecordParams {
 
 const encoder = new TextEncoder()
 
+/** The encoded key and headers of a request whose records each add their own fields to them. */
+export class SharedRecordFields {
+  readonly key: Uint8Array | undefined
+  /** Omits invalid headers, so that each template reports them. */
+  readonly headers = new Map<string, Uint8Array>()
+  /** Holds the headers of the latest template. */
+  readonly writer = new ByteWriter()
+
+  constructor({ key, headers }: UnvalidatedProduceRecordParams) {
+    this.key = key === undefined ? undefined : encoder.encode(key)
+    for (const [name, value] of new Map(headers)) {
+      this.writer.clear()
+      if (encodeHeader(name, value, this.writer) === null) this.headers.set(name, this.writer.view().slice())
+    }
+  }
+}
+
 /** Validated request parameters, stored as a template record without a value. */
 export class ProduceRecordTemplate {
   readonly #template: RecordFieldSpans
@@ -30,10 +47,11 @@ export class ProduceRecordTemplate {
     this.#template = template
   }
 
-  static of(given: UnvalidatedProduceRecordParams): ProduceRecordTemplate | BodyValidationError {
+  /** `given` must include the fields of `shared`. The template is valid until the next call with the same `shared`. */
+  static of(given: UnvalidatedProduceRecordParams, shared?: SharedRecordFields): ProduceRecordTemplate | BodyValidationError {
     const template = new RecordFieldSpans()
     if (given.key !== undefined) {
-      template.key = encoder.encode(given.key)
+      template.key = shared?.key ?? encoder.encode(given.key)
       template.keyStart = 0
       template.keyEnd = template.key.length
       if (template.keyEnd > limits.KEY_BYTES_MAX) {
@@ -56,7 +74,8 @@ export class ProduceRecordTemplate {
       template.timestamp = given.timestamp
     }
     if (given.headers !== undefined) {
-      const error = encodeHeaders(given.headers, template, new ByteWriter())
+      shared?.writer.clear()
+      const error = encodeHeaders(given.headers, template, shared?.writer ?? new ByteWriter(), shared?.headers)
       if (error !== null) return error
     }
     if (given.isTombstone === true) {

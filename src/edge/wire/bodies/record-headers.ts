@@ -51,31 +51,44 @@ export function readJsonRecordHeaders(
   return encodeHeaders(Object.entries(headers), record, into)
 }
 
-/** Encodes headers that are already strings, from `Naru-Header-…` request headers or from decoded JSON. */
+/**
+ * Encodes headers that are already strings, from `Naru-Header-…` request headers or from decoded JSON. A header whose
+ * name is in `encoded` is copied from there.
+ */
 export function encodeHeaders(
   headers: Iterable<readonly [string, unknown]>,
   record: RecordFieldSpans,
   into: ByteWriter,
+  encoded?: ReadonlyMap<string, Uint8Array>,
 ): BodyValidationError | null {
   const from = into.length
   let count = 0
   for (const [name, value] of headers) {
     if (value === null) continue
-    const pointer = `/headers${jsonPointerSegment(name)}`
-    if (typeof value !== 'string') return createBodyError('invalid', pointer, 'a header value must be a string')
-    if (name === '') return createBodyError('invalid', pointer, 'a header name must not be empty')
-    const error = validateSurrogatePairs(name) ?? validateSurrogatePairs(value)
-    if (error !== null) return createBodyError('invalid', pointer, error)
-    for (const text of [name, value]) {
-      const utf8 = encoder.encode(text)
-      into.reserve(utf8.length + 5)
-      into.length = writeVarint(into.bytes, into.length, utf8.length)
-      into.copy(utf8, 0, utf8.length)
-    }
+    const bytes = encoded?.get(name)
+    if (bytes === undefined) {
+      const error = encodeHeader(name, value, into)
+      if (error !== null) return createBodyError('invalid', `/headers${jsonPointerSegment(name)}`, error)
+    } else into.append(bytes)
     if (into.length - from > limits.RECORD_HEADERS_BYTES_MAX) return headersTooLargeError()
     count++
   }
   return setHeaders(record, into, from, count)
+}
+
+/** Appends one header. If it is invalid, appends nothing and returns the reason. */
+export function encodeHeader(name: string, value: unknown, into: ByteWriter): string | null {
+  if (typeof value !== 'string') return 'a header value must be a string'
+  if (name === '') return 'a header name must not be empty'
+  const error = validateSurrogatePairs(name) ?? validateSurrogatePairs(value)
+  if (error !== null) return error
+  for (const text of [name, value]) {
+    const utf8 = encoder.encode(text)
+    into.reserve(utf8.length + 5)
+    into.length = writeVarint(into.bytes, into.length, utf8.length)
+    into.copy(utf8, 0, utf8.length)
+  }
+  return null
 }
 
 /** Checks the limits and sets the record's header span to the bytes written after `from`. */
