@@ -25,6 +25,7 @@ import {
   type RouteParams,
   type RequestBodyStream,
 } from '../../../http/index.ts'
+import { PARSE_TURN_BYTES_MIN, waitForParseTurn } from './parse-turns.ts'
 import { produceSuccessResponse, produceErrorResponse, type ProduceBodyFormat } from './produce-response.ts'
 import { type ParsedProduceRequest, parseProduceRequest } from './produce-call.ts'
 import { produceDelayed } from './produce-delayed.ts'
@@ -67,6 +68,7 @@ export async function produceRecords(
     if (body instanceof Response) return body
     if (body instanceof Problem) return await path.bodies.refuse(call.request, declared, body)
     intake.receive(body.length)
+    if (body.length >= PARSE_TURN_BYTES_MIN) await waitForParseTurn()
     const readInto = (sink: RecordSink): ProduceBodyFormat | BodyValidationError =>
       readBody(path, produceCall, body, sink)
     if (produceCall.delay !== null) return await produceDelayed(path, produceCall, intake, body, readInto)

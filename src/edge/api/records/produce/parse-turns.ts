@@ -1,0 +1,15 @@
+// Lets large buffered bodies take turns. A body is parsed in one step, so bodies that arrive together would otherwise
+// hold the event loop for the sum of their steps.
+
+/** Smaller bodies never wait. */
+export const PARSE_TURN_BYTES_MIN = 256 * 1024
+
+let lastTurn = Promise.resolve()
+
+/**
+ * Resolves one iteration of the event loop after the previous turn. A turn depends only on the event loop and is never
+ * released, so a request that fails or stalls cannot block the others.
+ */
+export function waitForParseTurn(): Promise<void> {
+  return (lastTurn = lastTurn.then(() => new Promise<void>((resolve) => setImmediate(resolve))))
+}
