@@ -74,6 +74,16 @@ const CASES: Record<string, Sender> = {
   'streamed lines that end with CR': shaped({ format: 'lines that end with CR', count: 20_000 }, { isChunked: true }),
   'a compressed array': shaped({ format: 'array', encoding: 'gzip', count: 2_000_000 }),
   'compressed CSV': shaped({ format: 'csv', encoding: 'zstd' }),
+  'a CSV header with a million columns': overHttp(() => ({
+    query: 'format=csv',
+    headers: { 'content-type': 'text/csv' },
+    body: Buffer.from(`a${','.repeat(999_999)}\n1\n`),
+  })),
+  'a CSV header with 400,000 named columns': overHttp(() => ({
+    query: 'format=csv',
+    headers: { 'content-type': 'text/csv' },
+    body: Buffer.from(`${Array.from({ length: 400_000 }, (_, i) => i.toString(36)).join(',')}\n`),
+  })),
   'CloudEvents just below the limit': shaped({ format: 'cloudevents', count: 8_000 }),
   'delayed lines': shaped({}, { query: '&delay=1h' }),
   'zstd with the largest window': compressed('zstd'),

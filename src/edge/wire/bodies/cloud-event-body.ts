@@ -22,7 +22,11 @@ import {
 import { decodeUtf8Span, parseJsonStringSpan } from '../json/json-text.ts'
 import { type BodyValidationError, createBodyError, jsonPointerSegment } from '../problems/body-error.ts'
 import { readJsonValueBody } from './json-value-body.ts'
-import { type UnvalidatedProduceRecordParams, ProduceRecordTemplate, SharedRecordFields } from './produce-record-template.ts'
+import {
+  type UnvalidatedProduceRecordParams,
+  ProduceRecordTemplate,
+  SharedRecordFields,
+} from './produce-record-template.ts'
 import type { RecordSink } from './record-sink.ts'
 
 const QUOTE = 0x22

@@ -48,7 +48,10 @@ export class ProduceRecordTemplate {
   }
 
   /** `given` must include the fields of `shared`. The template is valid until the next call with the same `shared`. */
-  static of(given: UnvalidatedProduceRecordParams, shared?: SharedRecordFields): ProduceRecordTemplate | BodyValidationError {
+  static of(
+    given: UnvalidatedProduceRecordParams,
+    shared?: SharedRecordFields,
+  ): ProduceRecordTemplate | BodyValidationError {
     const template = new RecordFieldSpans()
     if (given.key !== undefined) {
       template.key = shared?.key ?? encoder.encode(given.key)
