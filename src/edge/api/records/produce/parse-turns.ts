@@ -1,7 +1,7 @@
-// Lets large buffered bodies take turns. A body is parsed in one step, so bodies that arrive together would otherwise
-// hold the event loop for the sum of their steps.
+// Lets requests take turns at parsing. A large buffered body is parsed in one step, and an upload in many. Without
+// turns, each iteration of the event loop would take the sum of one step of every request.
 
-/** Smaller bodies never wait. */
+/** Smaller buffered bodies never wait. */
 export const PARSE_TURN_BYTES_MIN = 256 * 1024
 
 let lastTurn = Promise.resolve()

@@ -27,6 +27,7 @@ import {
   restoreIdleTimeout,
 } from '../../../http/index.ts'
 import { LineResponseStream } from '../fetch/line-stream.ts'
+import { waitForParseTurn } from './parse-turns.ts'
 import { produceSuccessResponse, formatProduceResultJson } from './produce-response.ts'
 import type { ParsedProduceRequest } from './produce-call.ts'
 import { createLineBodyParser, reportedBodyFormat, prefersNdjson, valueOptions } from './produce-lines.ts'
@@ -313,7 +314,7 @@ class ProduceStream {
     const capacity = lines?.waitForCapacity()
     if (capacity) await capacity
     if (!this.#body.isPaused || performance.now() - this.#yieldedAtMs < STEP_MS) return
-    await new Promise((resolve) => setImmediate(resolve))
+    await waitForParseTurn()
     this.#yieldedAtMs = performance.now()
   }
 
