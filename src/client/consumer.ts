@@ -15,7 +15,7 @@ import { limits } from '../core/base/index.ts'
 import { Backoff, sleep } from './backoff.ts'
 import { BrokerSelector } from './brokers.ts'
 import { runEventStreamTransport } from './feeds/feed-events.ts'
-import { runHttpGroupTransport, isMemberRemoved, leaveGroup } from './feeds/feed-member.ts'
+import { runHttpGroupTransport, isMemberRemoved, leaveGroup, shortenSession } from './feeds/feed-member.ts'
 import { runLongPollTransport, pollOnce } from './feeds/feed-poll.ts'
 import { runWebSocketTransport, hasWebSocket } from './feeds/feed-websocket.ts'
 import { type ConsumerTransportLoop, type ConsumerTransportContext, RecordExceedsFrameSizeError } from './feeds/feed.ts'
@@ -26,6 +26,7 @@ import { StopController } from './stop.ts'
 import { TicketCache } from './ticket-cache.ts'
 import { ClientWarnings } from './warnings.ts'
 import { validateBatch } from './consumer/batch-validation.ts'
+import { isCalledFromEventLoop, LazyPromise, prepareCallerCheck } from './consumer/close-caller.ts'
 import { GroupMember } from './consumer/group-member.ts'
 import { PrefetchBuffer, type RecordBatch } from './consumer/prefetch-buffer.ts'
 import { Membership } from './consumer/membership.ts'
@@ -52,7 +53,7 @@ const TRANSACTION_INVALIDATED_CODES: ReadonlySet<string> = new Set(['fenced', 'n
 const DELETED_INPUT_CODES: ReadonlySet<string> = new Set(['unknown-topic', 'unknown-partition'])
 const CREDENTIAL_CODES: ReadonlySet<string> = new Set(['token-expired', 'token-invalid', 'token-missing'])
 const REQUEST_TIMEOUT_MS = 30_000
-/** How long `close` waits for the current record. It must give up, because that record's handler may be its caller. */
+/** How long `close` waits for the current record if that record's handler may be its caller. */
 const CLOSE_WAIT_MS = 2_000
 const RETRY_FIRST_MS = 100
 const RETRY_LONGEST_MS = 5_000
@@ -97,6 +98,8 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   readonly #stopped = new StopController()
   /** Settles when a closed consumer has committed and disconnected. Null until it is closed. */
   #finished: Promise<void> | null = null
+  /** Settles when `close` has stopped waiting for the current record, and has prepared for the process to exit. */
+  #preparedForExit: Promise<void> | null = null
   #resolveOpened!: () => void
   #rejectOpened!: (error: unknown) => void
   /**
@@ -318,14 +321,19 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
    * Closes the consumer. Processing of the current record or batch may finish first, however long it takes. If the
    * consumer is in a group, it then commits its offsets and leaves. Finally, the loop or `run` ends.
    *
-   * The promise resolves when all of that is done. If the current record takes more than two seconds, as it does when
-   * its own handler awaits the promise, the promise resolves once the earlier records are committed.
+   * In a group, the promise resolves when all of that is done, provided that a signal listener or timer on Node.js or
+   * Bun calls `close` before its first `await`. Any other caller may be the handler of the current record, so it waits
+   * at most two seconds for that record. The promise then resolves once the earlier records are committed, and
+   * `onWarning` receives `close-incomplete`.
    *
    * The promise never rejects, so `close` is safe to call from any listener. If processed records could not be
    * committed, `onWarning` receives `commit-failed` before the promise resolves.
    */
   close(): Promise<void> {
-    return this.#awaitClose(this.#beginClose()).catch(() => {})
+    const isOutsideLoop = isCalledFromEventLoop()
+    const finished = this.#beginClose()
+    // A caller that ignores the promise cannot deadlock, so it needs neither a time limit nor a warning.
+    return new LazyPromise(() => this.#awaitClose(finished, isOutsideLoop).catch(() => {}))
   }
 
   /** Closes the consumer at the end of an `await using` block, and waits until it has disconnected and left its group. */
@@ -333,11 +341,35 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
     await this.#beginClose().catch(() => {})
   }
 
-  async #awaitClose(finished: Promise<void>): Promise<void> {
+  async #awaitClose(finished: Promise<void>, isOutsideLoop: Promise<boolean>): Promise<void> {
     const member = this.#member
-    if (member?.isAttached !== true) return finished
+    if ((await isOutsideLoop) || member?.isAttached !== true) return finished
     await sleep(CLOSE_WAIT_MS, this.#stopped)
-    return this.#stopped.aborted ? finished : member.commitBeforeClose()
+    if (this.#stopped.aborted || !member.isAttached) return finished
+    await (this.#preparedForExit ??= this.#prepareForExit(member))
+    if (this.#stopped.aborted) await finished
+  }
+
+  /**
+   * Limits the effect of an exit during the current record. The member stays in its group, because it could not
+   * otherwise commit that record if it does finish.
+   */
+  async #prepareForExit(member: GroupMember): Promise<void> {
+    await Promise.allSettled([
+      member.commitBeforeClose(),
+      shortenSession(this.#context, member.membership, this.#connection.signal),
+    ])
+    if (this.#stopped.aborted) return
+    this.#warnOfIncompleteClose(
+      CLOSE_WAIT_MS,
+      'It will be delivered again if the process exits now. Wait for the loop or run() to end before you exit, and ' +
+        'call close() without await inside the loop.',
+    )
+  }
+
+  #warnOfIncompleteClose(waitedMs: number, consequence: string): void {
+    const message = `close() stopped waiting for the current record or batch after ${waitedMs} ms. ${consequence}`
+    this.#warnings.warn(new NaruError('close-incomplete', message, { outcome: 'unknown', retryable: false }))
   }
 
   #beginClose(): Promise<void> {
@@ -358,10 +390,14 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
     try {
       if (member?.isAttached !== true) return
       // After `pollMs`, the broker no longer accepts the commit.
-      await sleep(this.#options.pollMs ?? limits.GROUP_POLL_MS_DEFAULT, this.#stopped)
+      const { pollMs = limits.GROUP_POLL_MS_DEFAULT } = this.#options
+      await sleep(pollMs, this.#stopped)
+      if (!this.#stopped.aborted) this.#warnOfIncompleteClose(pollMs, 'It exceeded "pollMs", and is not committed.')
       timer = setTimeout(() => this.#connection.abort(), REQUEST_TIMEOUT_MS)
       await member.commitBeforeClose()
     } finally {
+      // Shortening the session is a join request, which must not arrive after the member has left.
+      if (this.#preparedForExit !== null) await this.#preparedForExit
       if (member?.isAttached === true) await member.leave()
       clearTimeout(timer)
       this.#connection.abort()
@@ -374,6 +410,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   }
 
   async #run(): Promise<void> {
+    prepareCallerCheck()
     await this.#maintainConnection()
     // If the consumer is still a group member after losing its connection, leave the group explicitly. Otherwise the
     // other members would have to wait for `sessionMs`.

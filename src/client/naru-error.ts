@@ -12,6 +12,7 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  * Error codes raised by the client itself. All other codes come from the broker.
  *
  * - `buffer-full`: too many records are waiting for space in the producer's buffer.
+ * - `close-incomplete`: `close` stopped waiting for a consumer's current record. This code is used only for warnings.
  * - `closed`: the producer, consumer or transaction is closed.
  * - `commit-failed`: a group member could not commit processed records, so they will be delivered again.
  * - `delivery-timeout`: the broker did not acknowledge the write within `deliveryTimeoutMs`.
@@ -20,7 +21,7 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  * - `unreachable`: no broker responded.
  */
 export type ClientCode =
-  'buffer-full' | 'closed' | 'commit-failed' | 'delivery-timeout' | 'ignored-option' | 'invalid-record' | 'unreachable'
+  'buffer-full' | 'close-incomplete' | 'closed' | 'commit-failed' | 'delivery-timeout' | 'ignored-option' | 'invalid-record' | 'unreachable'
 
 /**
  * The error type for failed operations. Switch on `code`, and check `retryable` and `outcome` before you retry.

@@ -17,6 +17,9 @@ const ATTEMPTS_MAX = 5
 const COMMIT_DELAY_MS = 100
 /** Timeout for leaving the group after the connection is lost. */
 const DISCONNECTED_LEAVE_TIMEOUT_MS = 5_000
+/** The heartbeat interval and the request timeout of a member whose session is shortened. */
+const SHORT_HEARTBEAT_MS = limits.GROUP_SESSION_MS_MIN / 6
+const SHORT_REQUEST_TIMEOUT_MS = limits.GROUP_SESSION_MS_MIN / 2
 
 interface TopicPartitions {
   topic: string
@@ -71,6 +74,36 @@ export async function leaveGroup({ brokers }: ConsumerTransportContext, membersh
 }
 
 /**
+ * Lowers the session timeout to the minimum, so that the group soon continues if the process exits without leaving. On
+ * any transport, it then sends heartbeats in the background until `stopping` aborts. A static member keeps its timeout,
+ * which reserves its partitions for its restart.
+ */
+export async function shortenSession(
+  context: ConsumerTransportContext,
+  membership: Membership,
+  stopping: StopSignal,
+): Promise<void> {
+  if (membership.settings.static !== undefined) return
+  const send = (method: 'put' | 'post', path: string, body: object) =>
+    context.brokers.request(SHORT_REQUEST_TIMEOUT_MS, stopping, (client, signal) =>
+      client[method]({ url: urlOf(membership) + path, body, headers: { 'content-type': 'application/json' }, signal }),
+    )
+  const heartbeat = () => send('post', '/heartbeat', { generation: membership.latestGeneration })
+  // A join would add a member that was removed, or change the session of a process that has taken over its name.
+  if ((await heartbeat()).kind !== 'done') return
+  // A repeated join changes the timeouts, and keeps the member's generation and partitions.
+  await send('put', '', { ...joinSettingsOf(context, membership), sessionMs: limits.GROUP_SESSION_MS_MIN })
+  const keepAlive = async (): Promise<void> => {
+    for (;;) {
+      await sleep(SHORT_HEARTBEAT_MS, stopping)
+      if (stopping.aborted || !membership.isJoined) return
+      await heartbeat()
+    }
+  }
+  keepAlive().catch(() => {})
+}
+
+/**
  * Throws if another process has since joined under this consumer's member name. Rejoining would fence that newer
  * process.
  */
@@ -86,6 +119,10 @@ export async function throwIfMemberReplaced(
   )
   if (response.kind === 'lost') throw brokers.unreachableError(response.error)
   if (response.kind === 'refused' && response.problem['replaced'] === true) throw NaruError.of(response.problem)
+}
+
+function joinSettingsOf({ topics, from, tags }: ConsumerTransportContext, { settings }: Membership): object {
+  return { topics, from, ...(tags === null ? null : { tags }), ...settings }
 }
 
 function urlOf({ group, member }: Membership): string {
@@ -186,11 +223,9 @@ class HttpMemberSession implements MemberChannel {
   }
 
   #join(): Promise<MemberStatus> {
-    const { topics, from, tags } = this.#context
-    const { settings, hasExplicitName } = this.#membership
-    const takeOver = hasExplicitName ? { takeOver: true } : null
+    const takeOver = this.#membership.hasExplicitName ? { takeOver: true } : null
     this.#membership.latestGeneration = null
-    const body = { topics, from, ...(tags === null ? null : { tags }), ...settings, ...takeOver }
+    const body = { ...joinSettingsOf(this.#context, this.#membership), ...takeOver }
     // Wait for the join response even if the consumer is closing. Otherwise the join could reach the broker after the
     // leave request. The group would then have a member without a running consumer.
     return this.#request({ method: 'put', path: this.#path, body, signal: new StopController() })

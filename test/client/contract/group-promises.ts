@@ -182,6 +182,84 @@ const PROMISES: readonly ClientPromise[] = [
       assertEqual([await stage.committed(), await stage.memberCount()], [11, 0])
     },
   },
+  ...(['signal listener', 'timer'] as const).map((caller): ClientPromise => ({
+    title: `close in a ${caller} waits for slow processing, so that the process can exit without repeating a record`,
+    when: (cell) => isSlow(cell) && cell.runtime !== 'chromium',
+    async child(stage) {
+      const consumer = await stage.member()
+      const shutDown = async () => {
+        await consumer.close()
+        process.exit(0)
+      }
+      if (caller === 'timer') return consumer.run(() => (setTimeout(shutDown), sleep(4_000)))
+      process.on('SIGTERM', shutDown)
+      for await (const _ of consumer) {
+        process.kill(process.pid, 'SIGTERM')
+        await sleep(4_000)
+      }
+    },
+    async run(stage) {
+      await stage.createTopic(1, 1)
+      await stage.spawn()
+      await until(async () => (await stage.childState()).hasEnded)
+      assertEqual([await stage.committed(), await stage.memberCount()], [1, 0])
+    },
+  })),
+  {
+    title: 'a process that awaits close in the loop and exits is warned, and its restart does not wait for sessionMs',
+    when: isSlow,
+    async child(stage) {
+      // The session outlasts the test.
+      const consumer = await stage.member({ sessionMs: 300_000 })
+      for await (const { value } of consumer) {
+        if (value !== 3) continue
+        await consumer.close()
+        await stage.report(stage.warnings.map(({ code }) => code))
+        await stage.exit()
+      }
+    },
+    async run(stage) {
+      await stage.createTopic(1, 5)
+      await stage.spawn()
+      await until(async () => (await stage.childState()).hasEnded)
+      assertEqual((await stage.childState()).reports, [['close-incomplete']])
+      const restarted = await start(stage)
+      await untilProcessed(2, restarted)
+      assertEqual(await stop(restarted), [3, 4])
+    },
+  },
+  {
+    title: 'a handler that awaits close keeps its partition, and commits a record that outlasts the shortened session',
+    when: isSlow,
+    async run(stage) {
+      await stage.createTopic(1, 3)
+      let isClosed = false
+      const ann = await start(stage, {}, async (_, consumer) => {
+        await consumer.close()
+        isClosed = true
+        await sleep(10_000)
+      })
+      await until(() => isClosed)
+      const bob = await start(stage)
+      await ann.done
+      await untilProcessed(3, ann, bob)
+      assertEqual([await stop(ann, bob), stage.warnings.map(({ code }) => code)], [[0, 1, 2], ['close-incomplete']])
+    },
+  },
+  {
+    title: 'close warns and resolves after pollMs if the current record never finishes',
+    when: isSlow,
+    async run(stage) {
+      await stage.createTopic(1, 1)
+      await new Promise<void>((resolve, reject) => {
+        const hang = (_: number, consumer: Consumer) =>
+          new Promise(() => setTimeout(() => consumer.close().then(resolve)))
+        start(stage, { pollMs: POLL_MS }, hang).catch(reject)
+      })
+      await until(() => stage.warnings.some(({ code }) => code === 'close-incomplete'))
+      assertEqual(await stage.committed(), 0)
+    },
+  },
   {
     title: 'a handler can await close, and its record is committed when the loop ends',
     async run(stage) {
