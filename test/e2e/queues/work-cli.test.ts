@@ -189,7 +189,7 @@ test('the exit code of the command decides whether a job is marked dead, delayed
   const work = startWork(topic, [...flags, '--', 'sh', '-c', `read code; [ $code != 0 ] || kill $PPID; exit $code`])
   expect(await work.exited).toBe(0)
   expect((await work.stderr.text()).trimEnd().split('\n')).toEqual([
-    `naru: ${topic}/0/0, attempt 1: exit code 65`,
+    `naru: ${topic}/0/0, attempt 1: exit code 65 (marking the job dead)`,
     `naru: ${topic}/0/1, attempt 1: exit code 75`,
     `naru: ${topic}/0/2, attempt 1: exit code 127`,
     `naru: ${low}/0/0, attempt 1: completed`,

@@ -6,7 +6,7 @@
 
 import { isatty } from 'node:tty'
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { type Job, type QueueAddress, StopWorkerError, Worker } from '../../../client/index.ts'
+import { type Job, type QueueAddress, NonRetryableError, StopWorkerError, Worker } from '../../../client/index.ts'
 import { escapeControlChars, limits } from '../../../core/base/index.ts'
 import { isSignalIgnored } from '../../host/index.ts'
 import { CommandError, exitCodeForSignal, warn } from '../output.ts'
@@ -121,7 +121,7 @@ async function work(topic: string, argv: string[], options: WorkOptions): Promis
     // Pass the value to the command as stored, without parsing it. Only JSON strings are unquoted.
     parse: (json) => (json.startsWith('"') ? (JSON.parse(json) as string) : json),
     onWarning: ({ message }) => warn(escapeControlChars(message)),
-    onFailed: (error, job) => reportJob(job, error instanceof Error ? error.message : String(error)),
+    onFailed: (error, job) => reportJob(job, describeFailure(error)),
     ...(options.verbose && { onCompleted: (_: unknown, job: Job) => reportJob(job, 'completed') }),
   })
   interruptOnFatalSignals(worker)
@@ -174,6 +174,11 @@ function interruptOnFatalSignals(worker: Worker): void {
     if (isSignalIgnored(signal)) continue
     process.on(signal, () => void worker.close({ timeoutMs: 0 }).then(() => process.exit(exitCodeForSignal(signal))))
   }
+}
+
+function describeFailure(error: unknown): string {
+  if (error instanceof NonRetryableError) return `${error.message} (marking the job dead)`
+  return error instanceof Error ? error.message : String(error)
 }
 
 function reportJob({ topic, partition, offset, attempt }: Job, result: string): void {
