@@ -1,6 +1,6 @@
 // What the parsers detected or could not find in a body. Produce responses and `naru produce` report it.
 
-export const BODY_WARNING_CODES = ['key-missing', 'tag-missing'] as const
+export const BODY_WARNING_CODES = ['key-missing', 'tag-missing', 'rows-missing'] as const
 
 interface BodyWarning {
   readonly code: (typeof BODY_WARNING_CODES)[number]
@@ -16,13 +16,26 @@ interface CsvReport {
   readonly skippedLines: number[]
 }
 
+const ROWS_MISSING: BodyWarning = {
+  code: 'rows-missing',
+  count: 0,
+  detail:
+    'the CSV data has a header row and no other rows. If you sent it with curl, use --data-binary, because -d ' +
+    'removes line breaks',
+}
+
 export class BodyReport {
   csv: CsvReport | null = null
+  /** The number of fields in the header row of a CSV file. */
+  csvColumnCount = 0
+  /** Whether a CSV file ended after its header row. */
+  isCsvHeaderOnly = false
   /** The number of records in which the key pointer or the tag pointer selected no value. */
   missingKeyCount = 0
   missingTagCount = 0
 
   get warnings(): BodyWarning[] {
+    if (this.isCsvHeaderOnly) return [ROWS_MISSING]
     const counts = [
       ['key', this.missingKeyCount],
       ['tag', this.missingTagCount],

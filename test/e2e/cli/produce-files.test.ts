@@ -74,6 +74,22 @@ test.each([
   expect(err).toContain('a.csv.gz: 1 record has no key')
 })
 
+test('warns about a CSV file that has only a header row', async () => {
+  const response = await fetch(`${broker.url}/v1/topics/header-only/records?format=csv`, {
+    method: 'POST',
+    body: 'id,note1,x2,y',
+  })
+  expect(await response.json()).toMatchObject({ count: 0, warnings: [{ code: 'rows-missing' }] })
+  const { code, err } = await run(`echo id,note | naru produce header-only --format csv`)
+  expect([code, err]).toEqual([0, expect.stringContaining('a header row and no other rows')])
+})
+
+test('names no delimiter for a CSV file with one column', async () => {
+  const { err } = await run(`printf 'People\\nname\\nDoe, J\\n' | naru produce people --format csv --header-line 2`)
+  expect(err).toContain('one column, header row on line 2, skipped line 1')
+  expect(err).not.toContain('no other rows')
+})
+
 test('copies a record of the maximum size with a media type to another topic', async () => {
   const body = Buffer.alloc(1024 * 1024, 0xff)
   await fetch(`${broker.url}/v1/topics/image/records`, {

@@ -53,10 +53,11 @@ export function openInputs(files: readonly string[], options: InputOptions): Pro
 export function reportInputs(inputs: readonly ProduceInput[], { json }: { json?: boolean }): { inputs?: object[] } {
   const reports = []
   for (const input of inputs) {
-    const { csv, warnings } = input.report
+    const { csv, csvColumnCount, warnings } = input.report
     if (csv !== null) {
       const { delimiter, headerLine, skippedLines } = csv
-      const layout = input.describe(`delimiter ${delimiter}, header row on line ${headerLine}`)
+      const columns = csvColumnCount === 1 ? 'one column' : `delimiter ${delimiter}`
+      const layout = input.describe(`${columns}, header row on line ${headerLine}`)
       if (skippedLines.length > 0)
         warn(`${layout}, skipped ${skippedLines.length === 1 ? 'line' : 'lines'} ${skippedLines.join(', ')}`)
       else if (json !== true) printSummary(layout)

@@ -83,6 +83,7 @@ class CsvConverter {
       if (error !== null) throw error
     }
     if (output !== '') yield encoder.encode(output)
+    if (isLast) this.#report.isCsvHeaderOnly = this.#columns !== null && this.#outputLine === 1
     if (rest.length > limits.LINE_BYTES_MAX)
       throw csvError(nextLine, `the row exceeds the limit of ${limits.LINE_BYTES_MAX} bytes, or a quote is not closed`)
   }
@@ -174,6 +175,7 @@ class CsvConverter {
     const columns = this.#columns
     if (columns === null) {
       this.#columns = new CsvColumns(row)
+      this.#report.csvColumnCount = row.fields.length
       return ''
     }
     let members = ''
