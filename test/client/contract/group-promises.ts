@@ -191,8 +191,8 @@ const PROMISES: readonly ClientPromise[] = [
         await consumer.close()
         process.exit(0)
       }
-      if (caller === 'timer') return consumer.run(() => (setTimeout(shutDown), sleep(4_000)))
-      process.on('SIGTERM', shutDown)
+      if (caller === 'timer') return consumer.run(() => (setTimeout(() => void shutDown()), sleep(4_000)))
+      process.on('SIGTERM', () => void shutDown())
       for await (const _ of consumer) {
         process.kill(process.pid, 'SIGTERM')
         await sleep(4_000)
@@ -253,7 +253,7 @@ const PROMISES: readonly ClientPromise[] = [
       await stage.createTopic(1, 1)
       await new Promise<void>((resolve, reject) => {
         const hang = (_: number, consumer: Consumer) =>
-          new Promise(() => setTimeout(() => consumer.close().then(resolve)))
+          new Promise(() => setTimeout(() => void consumer.close().then(resolve)))
         start(stage, { pollMs: POLL_MS }, hang).catch(reject)
       })
       await until(() => stage.warnings.some(({ code }) => code === 'close-incomplete'))
