@@ -21,7 +21,14 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  * - `unreachable`: no broker responded.
  */
 export type ClientCode =
-  'buffer-full' | 'close-incomplete' | 'closed' | 'commit-failed' | 'delivery-timeout' | 'ignored-option' | 'invalid-record' | 'unreachable'
+  | 'buffer-full'
+  | 'close-incomplete'
+  | 'closed'
+  | 'commit-failed'
+  | 'delivery-timeout'
+  | 'ignored-option'
+  | 'invalid-record'
+  | 'unreachable'
 
 /**
  * The error type for failed operations. Switch on `code`, and check `retryable` and `outcome` before you retry.

@@ -159,7 +159,11 @@ export const ProduceResponseSchema = z
     warnings: z
       .array(
         z.object({
-          code: z.enum(BODY_WARNING_CODES).describe('`keyPointer` or `tagPointer` selected no value in some records, or a CSV body had only a header row.'),
+          code: z
+            .enum(BODY_WARNING_CODES)
+            .describe(
+              '`keyPointer` or `tagPointer` selected no value in some records, or a CSV body had only a header row.',
+            ),
           count: z.int().describe('Number of affected records.'),
           detail: z.string().describe('Explanation for people.'),
         }),
