@@ -3993,9 +3993,9 @@ export type Produced = {
      */
     warnings?: Array<{
         /**
-         * `keyPointer` or `tagPointer` selected no value in some records.
+         * `keyPointer` or `tagPointer` selected no value in some records, or a CSV body had only a header row.
          */
-        code: 'key-missing' | 'tag-missing';
+        code: 'key-missing' | 'tag-missing' | 'rows-missing';
         /**
          * Number of affected records.
          */
@@ -4106,9 +4106,9 @@ export type ProducedLine = (PartitionResult & {
      */
     warnings?: Array<{
         /**
-         * `keyPointer` or `tagPointer` selected no value in some records.
+         * `keyPointer` or `tagPointer` selected no value in some records, or a CSV body had only a header row.
          */
-        code: 'key-missing' | 'tag-missing';
+        code: 'key-missing' | 'tag-missing' | 'rows-missing';
         /**
          * Number of affected records.
          */
@@ -4492,9 +4492,9 @@ export type ProducedTopics = {
          */
         warnings?: Array<{
             /**
-             * `keyPointer` or `tagPointer` selected no value in some records.
+             * `keyPointer` or `tagPointer` selected no value in some records, or a CSV body had only a header row.
              */
-            code: 'key-missing' | 'tag-missing';
+            code: 'key-missing' | 'tag-missing' | 'rows-missing';
             /**
              * Number of affected records.
              */

@@ -2,8 +2,8 @@
 
 export const BODY_WARNING_CODES = ['key-missing', 'tag-missing', 'rows-missing'] as const
 
-interface BodyWarning {
-  readonly code: (typeof BODY_WARNING_CODES)[number]
+interface BodyWarning<Code = (typeof BODY_WARNING_CODES)[number]> {
+  readonly code: Code
   readonly count: number
   readonly detail: string
 }
@@ -35,7 +35,10 @@ export class BodyReport {
   missingTagCount = 0
 
   get warnings(): BodyWarning[] {
-    if (this.isCsvHeaderOnly) return [ROWS_MISSING]
+    return this.isCsvHeaderOnly ? [ROWS_MISSING] : this.pointerWarnings
+  }
+
+  get pointerWarnings(): BodyWarning<'key-missing' | 'tag-missing'>[] {
     const counts = [
       ['key', this.missingKeyCount],
       ['tag', this.missingTagCount],

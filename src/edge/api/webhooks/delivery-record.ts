@@ -77,7 +77,7 @@ export class WebhookDeliveryReader {
 
   /** The warnings of the latest call to `read`. */
   get warnings(): WebhookWarning[] {
-    return [...this.#report.warnings, ...this.#warnings.values()]
+    return [...this.#report.pointerWarnings, ...this.#warnings.values()]
   }
 
   /**
