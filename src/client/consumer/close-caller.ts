@@ -34,7 +34,6 @@ export class LazyPromise extends Promise<void> {
     return Promise
   }
 
-  // oxlint-disable-next-line unicorn/no-thenable
   override then<Fulfilled = void, Rejected = never>(
     onFulfilled?: ((value: void) => Fulfilled | PromiseLike<Fulfilled>) | null,
     onRejected?: ((reason: unknown) => Rejected | PromiseLike<Rejected>) | null,
