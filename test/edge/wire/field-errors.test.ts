@@ -16,7 +16,7 @@ test.each([
   ['{"topics":[],"rules":[{"action":"read","x":1}]}', '/rules/0/x: unknown field: the accepted fields are action'],
   ['{}', '/topics: this field is required'],
   ['{"topics":[],"rules":[{}]}', '/rules/0/action: this field is required'],
-  ['{"topics":null}', '/topics: Invalid input: expected array, received null'],
+  ['{"topics":null}', '/topics: this field is required'],
 ])('schema validation rejects the JSON body %s with the message "%s"', (body, detail) => {
   expect(parseJsonWithSchema(bodySchema, new TextEncoder().encode(body))).toMatchObject({ code: 'invalid', detail })
 })
