@@ -13,6 +13,7 @@ export { transcodeToUtf8ByBom, findEncoding, Utf8Transcoder } from './bodies/utf
 export { type ChunkDecoder, decodeChunks, type DecoderMemory, DecodingError } from './decoding/chunk-decoder.ts'
 export { compressChunks, CONTENT_CODINGS, createDecompressor } from './decoding/compression.ts'
 export { createCsvDecoder } from './decoding/csv.ts'
+export { PARSE_TURN_BYTES_MIN, waitForParseTurn } from './decoding/parse-turns.ts'
 export {
   CSV_DELIMITER_NAMES,
   CSV_HEADER_LINE_MAX,

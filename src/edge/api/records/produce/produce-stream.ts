@@ -13,6 +13,7 @@ import {
   Problem,
   refusalToProblem,
   bodyErrorToProblem,
+  waitForParseTurn,
 } from '../../../wire/index.ts'
 import type { PrincipalQuota } from '../../../auth/index.ts'
 import {
@@ -27,7 +28,6 @@ import {
   restoreIdleTimeout,
 } from '../../../http/index.ts'
 import { LineResponseStream } from '../fetch/line-stream.ts'
-import { waitForParseTurn } from './parse-turns.ts'
 import { produceSuccessResponse, formatProduceResultJson } from './produce-response.ts'
 import type { ParsedProduceRequest } from './produce-call.ts'
 import { createLineBodyParser, reportedBodyFormat, prefersNdjson, valueOptions } from './produce-lines.ts'

@@ -14,6 +14,8 @@ import {
   readJsonValueBody,
   readRawBody,
   type RecordSink,
+  PARSE_TURN_BYTES_MIN,
+  waitForParseTurn,
 } from '../../../wire/index.ts'
 import {
   problemResponse,
@@ -25,7 +27,6 @@ import {
   type RouteParams,
   type RequestBodyStream,
 } from '../../../http/index.ts'
-import { PARSE_TURN_BYTES_MIN, waitForParseTurn } from './parse-turns.ts'
 import { produceSuccessResponse, produceErrorResponse, type ProduceBodyFormat } from './produce-response.ts'
 import { type ParsedProduceRequest, parseProduceRequest } from './produce-call.ts'
 import { produceDelayed } from './produce-delayed.ts'
