@@ -9,7 +9,12 @@ import type { PartitionImage, TopicImage } from '../../../src/core/cluster/index
 import { buildLogBatch } from '../log/log-rig.ts'
 import { PARTITION_DIRECTORY, PartitionRig } from '../partition/partition-bench.ts'
 
-const topic = { id: topicIdFromRandomBytes(new Uint8Array(20).fill(7)), name: 't', config: {}, partitions: [] } as TopicImage
+const topic = {
+  id: topicIdFromRandomBytes(new Uint8Array(20).fill(7)),
+  name: 't',
+  config: {},
+  partitions: [],
+} as TopicImage
 const context = {
   nodeId: 1,
   traffic: new BrokerThroughputMetrics(),

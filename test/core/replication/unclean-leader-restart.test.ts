@@ -20,7 +20,12 @@ import type { PeerListener } from '../../../src/core/ports/index.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { PARTITION_DIRECTORY, PartitionRig } from '../partition/partition-bench.ts'
 
-const topic = { id: topicIdFromRandomBytes(new Uint8Array(20).fill(7)), name: 't', config: {}, partitions: [] } as TopicImage
+const topic = {
+  id: topicIdFromRandomBytes(new Uint8Array(20).fill(7)),
+  name: 't',
+  config: {},
+  partitions: [],
+} as TopicImage
 const context = {
   nodeId: 1,
   traffic: new BrokerThroughputMetrics(),

@@ -17,6 +17,7 @@ import {
   isBlank,
   parseCsvRows,
 } from './csv-layout.ts'
+import { PARSE_TURN_BYTES_MIN, waitForParseTurn } from './parse-turns.ts'
 
 /** The layout is detected when this many lines or characters have arrived, or at the end of the input. */
 const SAMPLE_LINES = 50
@@ -33,7 +34,11 @@ const encoder = new TextEncoder()
 export function createCsvDecoder(options: CsvOptions, report: BodyReport): ChunkDecoder {
   return async function* (chunks) {
     const converter = new CsvConverter((await import('papaparse')).default, options, report)
-    for await (const chunk of chunks) yield* converter.convert(chunk, false)
+    for await (const chunk of chunks) {
+      if (converter.hasLongRow) await waitForParseTurn()
+      yield* converter.convert(chunk, false)
+    }
+    if (converter.hasLongRow) await waitForParseTurn()
     yield* converter.convert(new Uint8Array(0), true)
   }
 }
@@ -59,6 +64,11 @@ class CsvConverter {
     this.#papa = papa
     this.#options = options
     this.#transcoder = new Utf8Transcoder(options.encoding)
+  }
+
+  /** True if so much text is pending that parsing it would delay other requests. */
+  get hasLongRow(): boolean {
+    return this.#pending.length >= PARSE_TURN_BYTES_MIN
   }
 
   *convert(chunk: Uint8Array, isLast: boolean): Iterable<Uint8Array> {
