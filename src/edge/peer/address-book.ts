@@ -9,15 +9,13 @@ import { z } from 'zod'
 import type { EventLogger } from '../../core/ports/index.ts'
 import { isPeerAddress } from './trust/hello.ts'
 
+/** The digests of the broker's own address and seeds have their own file, because old versions dial every entry of `peers`. */
+const SITE_SUFFIX = '.site'
+
 /** The files that the address book creates in the data directory. */
-export const ADDRESS_BOOK_FILES: readonly string[] = ['peers', 'peers.new']
+export const ADDRESS_BOOK_FILES: readonly string[] = ['peers', 'peers.new', `peers${SITE_SUFFIX}`]
 
 const AddressBookSchema = z.record(z.string().regex(/^[1-9][0-9]{0,8}$/), z.string().max(512))
-/**
- * The key of the entry that holds digests of the broker's own address and seeds at its last start. No broker has this
- * id, and earlier versions skip the entry because its value is not a URL.
- */
-const SITE_KEY = '999999999'
 
 export class PeerAddressBook {
   readonly #path: string
@@ -28,10 +26,8 @@ export class PeerAddressBook {
   constructor(folder: string, events: EventLogger) {
     this.#path = join(folder, ADDRESS_BOOK_FILES[0])
     this.#events = events
-    const stored = readAddressBook(this.#path)
-    const addresses = Object.entries(stored).filter(([, address]) => isPeerAddress(address))
-    this.#addresses = new Map(addresses.map(([nodeId, address]) => [Number(nodeId), address]))
-    this.#site = stored[SITE_KEY]
+    this.#addresses = readAddressBook(this.#path)
+    this.#site = readSite(this.#path + SITE_SUFFIX)
   }
 
   /**
@@ -70,22 +66,36 @@ export class PeerAddressBook {
   }
 
   #save(): void {
+    this.#write(this.#path, JSON.stringify(Object.fromEntries(this.#addresses)))
+    if (this.#site !== undefined) this.#write(this.#path + SITE_SUFFIX, this.#site)
+  }
+
+  #write(path: string, line: string): void {
     const temporaryPath = `${this.#path}.new`
     try {
       rmSync(temporaryPath, { force: true })
-      const line = `${JSON.stringify({ ...Object.fromEntries(this.#addresses), [SITE_KEY]: this.#site })}\n`
-      writeFileSync(temporaryPath, line, { flag: 'wx', mode: 0o600 })
-      renameSync(temporaryPath, this.#path)
+      writeFileSync(temporaryPath, `${line}\n`, { flag: 'wx', mode: 0o600 })
+      renameSync(temporaryPath, path)
     } catch (error) {
       this.#events.warn('peers-not-kept', { error: String(error) })
     }
   }
 }
 
-function readAddressBook(path: string): Record<string, string> {
+function readAddressBook(path: string): Map<number, string> {
   try {
-    return AddressBookSchema.parse(JSON.parse(readFileSync(path, 'utf8')))
+    const book = AddressBookSchema.parse(JSON.parse(readFileSync(path, 'utf8')))
+    const good = Object.entries(book).filter(([, address]) => isPeerAddress(address))
+    return new Map(good.map(([nodeId, address]) => [Number(nodeId), address]))
   } catch {
-    return {}
+    return new Map()
+  }
+}
+
+function readSite(path: string): string | undefined {
+  try {
+    return /^[0-9a-f]{64} [0-9a-f]{64}$/m.exec(readFileSync(path, 'utf8'))?.[0]
+  } catch {
+    return undefined
   }
 }
