@@ -29,7 +29,7 @@ export interface InputOptions extends LineFormatOptions {
   readonly splitPointer?: string
   readonly delimiter?: CsvDelimiterName
   readonly headerLine?: number
-  readonly quote?: CsvQuoteName
+  readonly quoting?: CsvQuoteName
   readonly charset?: string
 }
 
@@ -41,7 +41,7 @@ const CSV_OPTION_NAMES = {
   encoding: '--charset',
   delimiter: '--delimiter',
   headerLine: '--header-line',
-  quote: '--quote',
+  quote: '--quoting',
 }
 
 /** Checks the options and that every file is readable. The name `-`, or an empty list, selects standard input. */
@@ -148,10 +148,10 @@ export class ProduceInput {
 }
 
 function createConverter(options: InputOptions, report: BodyReport): ChunkDecoder | null {
-  const { format, delimiter = null, headerLine = null, quote = null, charset } = options
+  const { format, delimiter = null, headerLine = null, quoting: quote = null, charset } = options
   if (format !== 'csv' && (delimiter !== null || headerLine !== null || charset !== undefined))
     throw new UsageError('--delimiter, --header-line and --charset require --format csv')
-  if (format !== 'csv' && quote !== null) throw new UsageError('--quote requires --format csv')
+  if (format !== 'csv' && quote !== null) throw new UsageError('--quoting requires --format csv')
   if (format !== 'json' && (options.split ?? options.splitPointer) !== undefined)
     throw new UsageError('--split and --split-pointer require --format json')
   if (format === 'json') return createJsonConverter(options)

@@ -56,7 +56,7 @@ export function addProduceCommand(program: Command): void {
     .addOption(new Option('--delimiter <name>', 'CSV field delimiter (default: detected)').choices(CSV_DELIMITER_NAMES))
     .option('--header-line <number>', 'line number of the CSV header row (default: detected)', parseHeaderLineOption)
     .addOption(
-      new Option('--quote <name>', 'CSV quoting; with none, a double quote is ordinary text (default: double)').choices(
+      new Option('--quoting <name>', 'CSV quoting; with none, a double quote is ordinary text (default: double)').choices(
         CSV_QUOTE_NAMES,
       ),
     )

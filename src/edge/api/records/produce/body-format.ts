@@ -50,7 +50,7 @@ const PARAMETERS_BY_KIND: Readonly<Record<BodyParserKind, readonly string[]>> = 
   'json-or-raw': RAW,
   raw: RAW,
   form: RAW,
-  csv: [...COMMON, ...RECORD_FIELDS, ...POINTERS, 'delimiter', 'headerLine', 'quote'],
+  csv: [...COMMON, ...RECORD_FIELDS, ...POINTERS, 'delimiter', 'headerLine', 'quoting'],
   cloudevent: [...COMMON, ...RECORD_FIELDS],
   'cloudevent-batch': [...COMMON, ...RECORD_FIELDS],
 }
@@ -64,7 +64,7 @@ const CSV_OPTION_NAMES = {
   encoding: 'the charset in Content-Type',
   delimiter: 'the "delimiter" parameter',
   headerLine: 'the "headerLine" parameter',
-  quote: 'the "quote" parameter',
+  quote: 'the "quoting" parameter',
 }
 const ENTIRE_BODY: JsonPointerPath = { text: '', steps: [] }
 
@@ -136,7 +136,7 @@ function parseCsvFormat(query: QueryParams, contentType: string | undefined): Bo
   if (delimiter instanceof Problem) return delimiter
   const headerLine = PRODUCE_QUERY.headerLine.parse(query, 'headerLine') ?? null
   if (headerLine instanceof Problem) return headerLine
-  const quote = PRODUCE_QUERY.quote.parse(query, 'quote') ?? null
+  const quote = PRODUCE_QUERY.quoting.parse(query, 'quoting') ?? null
   if (quote instanceof Problem) return quote
   const charset = charsetOf(contentType)
   const encoding = charset === undefined ? null : findEncoding(charset)

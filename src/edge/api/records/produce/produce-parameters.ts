@@ -99,7 +99,7 @@ export const PRODUCE_QUERY = {
     'Field delimiter for `format=csv`. By default, the broker detects it from the first rows.',
     CSV_DELIMITER_NAMES,
   ),
-  quote: enumParameter(
+  quoting: enumParameter(
     'Quoting for `format=csv`. With `none`, a double quote is ordinary text. By default, fields may be in double ' +
       'quotes, and a tab-separated row is rejected if it can be read both ways.',
     CSV_QUOTE_NAMES,
