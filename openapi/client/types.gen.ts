@@ -12464,6 +12464,10 @@ export type ListKeyResourcesErrors = {
      */
     403: Problem;
     /**
+     * `unknown-key`: API key not found.
+     */
+    404: Problem;
+    /**
      * `unsupported`: Feature not supported.
      */
     422: Problem;
@@ -12803,7 +12807,7 @@ export type ProduceData = {
         /**
          * Quoting for `format=csv`. With `none`, a double quote is ordinary text. By default, fields may be in double quotes, and a tab-separated row is rejected if it can be read both ways.
          */
-        quote?: 'double' | 'none';
+        quoting?: 'double' | 'none';
         /**
          * Line number of the header row for `format=csv`. Earlier lines are skipped. By default, the broker skips blank lines and title lines, and rejects the body if a line could be either a title or data.
          */
@@ -13139,7 +13143,7 @@ export type ProduceToPartitionData = {
         /**
          * Quoting for `format=csv`. With `none`, a double quote is ordinary text. By default, fields may be in double quotes, and a tab-separated row is rejected if it can be read both ways.
          */
-        quote?: 'double' | 'none';
+        quoting?: 'double' | 'none';
         /**
          * Line number of the header row for `format=csv`. Earlier lines are skipped. By default, the broker skips blank lines and title lines, and rejects the body if a line could be either a title or data.
          */

@@ -77,6 +77,7 @@ test('a push queue shows who set its URL, and revoking that key lists what it ha
   }
   expect((await keyed.as(ADMIN_API_KEY, 'DELETE', path)).json['resources']).toEqual(resources)
   expect((await keyed.as(ADMIN_API_KEY, 'GET', `${path}/resources`)).json).toEqual(resources)
+  expect((await keyed.as(ADMIN_API_KEY, 'GET', '/v1/keys/not-an-id/resources')).json.code).toBe('unknown-key')
 })
 
 test('a webhook with a rate limit rejects a burst with status 429 until the limit is removed', async () => {

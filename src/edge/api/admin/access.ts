@@ -17,6 +17,7 @@ import {
   type AccessCommand,
   type ApiKeyImage,
   BROKER_SESSION_TIMEOUT_MS,
+  isKeyId,
   PRIVATE_FEEDS_FEATURE_LEVEL,
   RECOVERY_FEATURE_LEVEL,
 } from '../../../core/cluster/index.ts'
@@ -203,8 +204,9 @@ export const accessOperations: readonly ControlOperation[] = [
     tag: 'access',
     summary: 'List what an API key has set up',
     responses: { 200: { about: 'The resources that the key has set up.', shape: KeyResourcesSchema } },
-    problems: [],
-    run: async (path, call) => jsonResponse(await listKeyResources(path, call)),
+    problems: ['unknown-key'],
+    run: async (path, call) =>
+      isKeyId(call.address.key) ? jsonResponse(await listKeyResources(path, call)) : unknownKeyResponse(),
   },
   {
     id: 'alterKey',

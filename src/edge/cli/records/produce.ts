@@ -56,9 +56,10 @@ export function addProduceCommand(program: Command): void {
     .addOption(new Option('--delimiter <name>', 'CSV field delimiter (default: detected)').choices(CSV_DELIMITER_NAMES))
     .option('--header-line <number>', 'line number of the CSV header row (default: detected)', parseHeaderLineOption)
     .addOption(
-      new Option('--quoting <name>', 'CSV quoting; with none, a double quote is ordinary text (default: double)').choices(
-        CSV_QUOTE_NAMES,
-      ),
+      new Option(
+        '--quoting <name>',
+        'CSV quoting; with none, a double quote is ordinary text (default: double)',
+      ).choices(CSV_QUOTE_NAMES),
     )
     .option('--charset <name>', 'encoding of a CSV file without a byte order mark (default: utf-8)')
     .option(
