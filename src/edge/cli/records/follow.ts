@@ -81,7 +81,7 @@ function createConsumer(options: ConsumerOptions): Consumer {
   try {
     return new Consumer(options)
   } catch (error) {
-    throw error instanceof TypeError ? new UsageError(error.message) : error
+    throw error instanceof TypeError ? new CommandError(error.message) : error
   }
 }
 
