@@ -115,3 +115,19 @@ test('the signing hash verifies a signature of the entire key, and no change to 
     RUNS,
   )
 })
+
+test('a signature verifies only with its own secret, whichever secrets and dates were verified before', () => {
+  const keys = [generateApiKey(randomFillSync), generateApiKey(randomFillSync)]
+  const bodyHash = new Bun.CryptoHasher('sha256').digest('hex')
+  fc.assert(
+    // There are more pairs of a key and a day than the cache of derived keys can hold.
+    fc.property(fc.constantFrom(...keys), fc.integer({ min: 0, max: 5_000 }), (signer, day) => {
+      const nowMs = day * 86_400_000
+      const headers = signHeaders(signer, {}, '', nowMs)
+      const signature = parseSignature(headers, nowMs)
+      for (const key of [...keys, ...keys])
+        expect(isSignedBy(deriveSigningHash(key), signature, { path: '/', queryText: '', headers }, bodyHash)).toBe(key === signer)
+    }),
+    RUNS,
+  )
+})

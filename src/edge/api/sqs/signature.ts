@@ -23,6 +23,10 @@ const AUTHORIZATION = new RegExp(
 )
 const TIME = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z$/
 const DEFAULT_REGION = 'us-east-1'
+const SIGNING_KEYS_MAX = 1_024
+
+/** The derived keys by signing hash and scope. Only a valid signature adds a key, and the oldest key is evicted first. */
+const signingKeys = new Map<string, Buffer>()
 
 /** Returns the region that the client has signed its request for, without verifying anything. */
 export function regionOf({ authorization = '' }: RequestHeaderMap): string {
@@ -69,11 +73,19 @@ export function isSignedBy(
   const query = queryText === '' ? '' : formatCanonicalQuery(new URLSearchParams(queryText))
   const lines = signedHeaders.map((name) => `${name}:${valueOf(name)}`)
   const request = ['POST', path, query, ...lines, '', signedHeaders.join(';'), bodyHash].join('\n')
-  const scope = [time.slice(0, 8), region, 'sqs', 'aws4_request']
-  const signed = [ALGORITHM, time, scope.join('/'), hash('sha256', request)].join('\n')
-  const expected = [...scope, signed].reduce(
-    (key, text) => createHmac('sha256', key).update(text).digest(),
-    Buffer.from(signingHash, 'hex'),
-  )
-  return timingSafeEqual(expected, Buffer.from(signature, 'hex'))
+  const scope = `${time.slice(0, 8)}/${region}/sqs/aws4_request`
+  const cacheKey = `${signingHash}/${scope}`
+  const cached = signingKeys.get(cacheKey)
+  const key = cached ?? scope.split('/').reduce(hmacSha256, Buffer.from(signingHash, 'hex'))
+  const expected = hmacSha256(key, `${ALGORITHM}\n${time}\n${scope}\n${hash('sha256', request)}`)
+  if (!timingSafeEqual(expected, Buffer.from(signature, 'hex'))) return false
+  if (cached === undefined) {
+    if (signingKeys.size >= SIGNING_KEYS_MAX) signingKeys.delete(signingKeys.keys().next().value!)
+    signingKeys.set(cacheKey, key)
+  }
+  return true
+}
+
+function hmacSha256(key: Buffer, text: string): Buffer {
+  return createHmac('sha256', key).update(text).digest()
 }
