@@ -123,6 +123,19 @@ test('keys deduplicate against each other, but cannot use the receipts of each o
   expect(await other.errorOf('DeleteMessage', { QueueUrl: queue.url, ReceiptHandle })).toBe('ReceiptHandleIsInvalid')
 })
 
+test('a batch deletes the messages of valid receipts, and rejects a forged receipt of the same lease', async () => {
+  const queue = await (await createKey()).sqs.createQueue()
+  await queue.call('SendMessageBatch', { Entries: ['a', 'b', 'c'].map((Id) => ({ Id, MessageBody: Id })) })
+  const handles = (await queue.receive({ WaitTimeSeconds: 20 })).map((message) => message['ReceiptHandle'] as string)
+  handles[1] = handles[1].slice(0, handles[1].lastIndexOf('.'))
+  const Entries = handles.map((ReceiptHandle, i) => ({ Id: String(i), ReceiptHandle }))
+  expect(await queue.call('DeleteMessageBatch', { Entries })).toMatchObject({
+    Successful: [{ Id: '0' }, { Id: '2' }],
+    Failed: [{ Id: '1', Code: 'ReceiptHandleIsInvalid' }],
+  })
+  expect(await queue.attributes()).toMatchObject({ ApproximateNumberOfMessagesNotVisible: '1' })
+})
+
 test('revoking a key ends its long poll', async () => {
   const { sqs, path } = await createKey()
   const polling = (await sqs.createQueue()).errorOf('ReceiveMessage', { WaitTimeSeconds: 20 })

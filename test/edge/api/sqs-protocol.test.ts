@@ -126,7 +126,9 @@ test('a signature verifies only with its own secret, whichever secrets and dates
       const headers = signHeaders(signer, {}, '', nowMs)
       const signature = parseSignature(headers, nowMs)
       for (const key of [...keys, ...keys])
-        expect(isSignedBy(deriveSigningHash(key), signature, { path: '/', queryText: '', headers }, bodyHash)).toBe(key === signer)
+        expect(isSignedBy(deriveSigningHash(key), signature, { path: '/', queryText: '', headers }, bodyHash)).toBe(
+          key === signer,
+        )
     }),
     RUNS,
   )

@@ -51,11 +51,11 @@ export async function runBatch(action: string, parameters: Parameters, run: Entr
 /** Parses each entry, and returns its error in place of an invalid one. */
 export function parseEntries<Entry>(
   entries: readonly Parameters[],
-  parse: (entry: Parameters) => Entry,
+  parse: (entry: Parameters, index: number) => Entry,
 ): (Entry | SqsError)[] {
-  return entries.map((entry) => {
+  return entries.map((entry, index) => {
     try {
-      return parse(entry)
+      return parse(entry, index)
     } catch (error) {
       return asSqsError(error)
     }

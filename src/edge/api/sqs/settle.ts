@@ -40,8 +40,13 @@ async function settleEntries(
   entries: readonly Parameters[],
   visibilityOf: VisibilityReader,
 ): Promise<(object | SqsError)[]> {
-  const parsed = parseEntries(entries, (entry) => ({ receipt: parseHandle(call, entry), leaseMs: visibilityOf(entry) }))
-  const valid = parsed.flatMap((one, index) => (one instanceof SqsError ? [] : [{ ...one, index }]))
+  const receipts = parseAllHandles(call, entries)
+  const parsed = parseEntries(entries, (entry, index) => ({
+    receipt: receipts?.[index] ?? parseHandle(call, entry),
+    leaseMs: visibilityOf(entry),
+    index,
+  }))
+  const valid = parsed.filter((one): one is Exclude<typeof one, SqsError> => !(one instanceof SqsError))
   const results = parsed.map((one): object => (one instanceof SqsError ? one : {}))
   await Promise.all(
     Array.from(
@@ -76,6 +81,14 @@ export function settle(
     if ('kind' in reply) throw SqsError.of(queueRefusalToProblem(reply, queue.name))
     return reply.lost
   })
+}
+
+/** Parses the handles together, so that the proof of a lease is verified once. Returns null if any of them is invalid. */
+function parseAllHandles({ caller }: SqsCall, entries: readonly Parameters[]): DeliveryReceipt[] | null {
+  const handles = parseEntries(entries, (entry) => entry.requiredString('ReceiptHandle'))
+  if (!handles.every((handle) => typeof handle === 'string')) return null
+  const receipts = parseReceipts(handles, caller)
+  return receipts instanceof Problem ? null : receipts
 }
 
 function parseHandle({ caller }: SqsCall, entry: Parameters): DeliveryReceipt {
