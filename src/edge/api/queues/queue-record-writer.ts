@@ -8,7 +8,7 @@ const encoder = new TextEncoder()
 
 /**
  * The batches of one partition to serialize. `extraFieldsAt` returns the additional JSON fields of the record at an
- * offset, or null to omit that record.
+ * offset, or null to omit that record. The result is valid only until the next call.
  */
 export interface QueueOutputBatches {
   readonly partition: number
@@ -56,12 +56,21 @@ export function toQueueOutputBatches(
 ): QueueOutputBatches {
   const { partition, batches, leasedUntil, attempts } = part
   const lease = isDone ? '' : formatLeaseToken(part.lease, holder)
+  // Most records differ from the previous one only in the offset in their receipt, which is then overwritten in place.
+  let encoded: { fields: Uint8Array; attempt: number; digitsAt: number; digitCount: number } | null = null
   const extraFieldsAt = (offset: number): Uint8Array | null => {
     const attempt = attempts.get(offset)
     if (attempt === undefined) return null
-    const receipt = `,"receipt":"${formatReceipt({ partition, offset, lease })}"`
-    const members = isDone ? `,"attempt":${attempt}` : `${receipt},"attempt":${attempt},"leasedUntil":${leasedUntil}`
-    return encoder.encode(members)
+    const digits = String(offset)
+    if (encoded?.attempt !== attempt || encoded.digitCount !== digits.length) {
+      const receipt = `,"receipt":"${formatReceipt({ partition, offset, lease })}"`
+      const members = isDone ? `,"attempt":${attempt}` : `${receipt},"attempt":${attempt},"leasedUntil":${leasedUntil}`
+      const digitsAt = receipt.indexOf('.') + 1
+      encoded = { fields: encoder.encode(members), attempt, digitsAt, digitCount: digits.length }
+    } else if (!isDone) {
+      for (let i = 0; i < digits.length; i++) encoded.fields[encoded.digitsAt + i] = digits.charCodeAt(i)
+    }
+    return encoded.fields
   }
   return { partition, batches, extraFieldsAt }
 }

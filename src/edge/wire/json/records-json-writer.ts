@@ -64,7 +64,7 @@ export interface RecordsWriteOptions {
   inflatedBytesMax: number
   /**
    * Returns extra JSON fields for a record, each preceded by a comma, or null to skip the record. The fields are not
-   * written in `ndjson-values`.
+   * written in `ndjson-values`. The result is used only until the next call.
    */
   extraFields?: (offset: number) => Uint8Array | null
   /** Values larger than this are replaced by their size and a prefix. Does not apply to `ndjson-values`. */
