@@ -66,3 +66,9 @@ test('readOp uses the last records field if it appears twice, as JSON.parse does
   const op = parseClientOp('{"op":"produce","id":"i","topic":"t","records":[1],"records":[2]}')
   expect(op?.op === 'produce' && decoder.decode(op.records)).toBe('[2]')
 })
+
+test('keeps the records of produce frames of any size intact while later frames are parsed', () => {
+  const bodies = [9_000, 5_450, 5_400, 100, 0].map((count) => `[{"value":"${'€'.repeat(count)}"}]`)
+  const ops = bodies.map((records) => parseClientOp(`{"op":"produce","id":"p","topic":"t","records":${records}}`))
+  expect(ops.map((op) => decoder.decode(op.records))).toEqual(bodies)
+})

@@ -40,8 +40,7 @@ export function parseReceipts(texts: readonly string[], holder: ResourceOwner): 
       const prefix = `${partition}.`
       const suffix = text.slice(prefix.length + digits.length)
       const isVerified = suffix === previous?.suffix
-      if (!isVerified && !holder.verifyProof(leaseProofSubject(lease), proof))
-        return notOwnerProblem(holder, 'receipt')
+      if (!isVerified && !holder.verifyProof(leaseProofSubject(lease), proof)) return notOwnerProblem(holder, 'receipt')
       previous = { partition: Number(partition), lease, prefix, suffix }
       offset = Number(digits)
     }
@@ -60,7 +59,8 @@ interface VerifiedLease extends Omit<DeliveryReceipt, 'offset'> {
 function offsetUnderLease(text: string, { prefix, suffix }: VerifiedLease): number | null {
   const end = text.length - suffix.length
   const digitCount = end - prefix.length
-  if (digitCount < 1 || digitCount > OFFSET_DIGITS_MAX || !text.startsWith(prefix) || !text.endsWith(suffix)) return null
+  if (digitCount < 1 || digitCount > OFFSET_DIGITS_MAX || !text.startsWith(prefix) || !text.endsWith(suffix))
+    return null
   if (digitCount > 1 && text.charCodeAt(prefix.length) === ZERO) return null
   let offset = 0
   for (let at = prefix.length; at < end; at++) {

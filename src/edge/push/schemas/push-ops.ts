@@ -313,6 +313,8 @@ const opSchemas = {
 }
 
 const encoder = new TextEncoder()
+/** Holds a small frame while it is split, because a new buffer costs more than the scan. */
+const frameScratch = new Uint8Array(16 * 1024)
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 const QUOTE = 0x22
 const COMMA = 0x2c
@@ -350,7 +352,8 @@ function validateOp(value: Record<string, unknown>, split: SplitFrame | null): C
   const { op } = value
   if (typeof op !== 'string') return Problem.at('/op', 'must be the name of an operation, such as "subscribe"')
   if (!Object.hasOwn(opSchemas, op)) return unknownOp(op)
-  if (op === 'produce') for (const name in produceFields) if (value[name] === null) delete value[name]
+  if (op === 'produce')
+    for (const name in value) if (value[name] === null && Object.hasOwn(produceFields, name)) delete value[name]
   const checked = validateWithSchema(opSchemas[op as keyof typeof opSchemas], value)
   if (checked instanceof Problem) return checked
   switch (checked.op) {
@@ -405,7 +408,11 @@ interface SplitFrame {
  * `records` field. If the field is repeated, the last one wins, as in `JSON.parse`.
  */
 function splitRecordsFromFrame(text: string): SplitFrame | null {
-  const bytes = encoder.encode(text)
+  // UTF-8 needs at most three bytes per UTF-16 code unit.
+  const isSmall = text.length * 3 <= frameScratch.length
+  const bytes = isSmall
+    ? frameScratch.subarray(0, encoder.encodeInto(text, frameScratch).written)
+    : encoder.encode(text)
   const words = createInt32ViewForJsonScan(bytes)
   const end = bytes.length
   let records: Uint8Array | null = null
