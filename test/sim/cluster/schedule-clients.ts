@@ -211,6 +211,8 @@ export class ScheduleClients {
     } catch {
       // A partition currently has no leader.
       return null
+    } finally {
+      session.close()
     }
   }
 }
