@@ -62,15 +62,22 @@ export function isMemberRemoved(error: unknown): boolean {
 }
 
 /**
- * Leaves the group without committing, for a consumer that closes while disconnected. If the request fails, the
+ * Leaves the group without committing, for a consumer that closes while disconnected. If every attempt fails, the
  * coordinator removes the member after `sessionMs`.
  */
 export async function leaveGroup({ brokers }: ConsumerTransportContext, membership: Membership): Promise<void> {
   const { latestGeneration: generation, hasExplicitName } = membership
   const query = hasExplicitName && generation !== null ? { query: { generation } } : null
-  await brokers.request(DISCONNECTED_LEAVE_TIMEOUT_MS, new AbortController().signal, (client, signal) =>
-    client.delete({ url: urlOf(membership), ...query, signal }),
-  )
+  const never = new StopController()
+  const backoff = new Backoff(25, 200)
+  const endMs = Date.now() + DISCONNECTED_LEAVE_TIMEOUT_MS
+  for (let attempt = 1; attempt <= ATTEMPTS_MAX && Date.now() < endMs; attempt++) {
+    if (attempt > 1) await sleep(backoff.next(), never)
+    const response = await brokers.request(Math.max(1, endMs - Date.now()), never, (client, signal) =>
+      client.delete({ url: urlOf(membership), ...query, signal }),
+    )
+    if (response.kind !== 'lost') return
+  }
 }
 
 /**
@@ -222,13 +229,21 @@ class HttpMemberSession implements MemberChannel {
     return this.#ended.aborted ? null : this.#heartbeat()
   }
 
-  #join(): Promise<MemberStatus> {
+  async #join(): Promise<MemberStatus> {
     const takeOver = this.#membership.hasExplicitName ? { takeOver: true } : null
     this.#membership.latestGeneration = null
     const body = { ...joinSettingsOf(this.#context, this.#membership), ...takeOver }
     // Wait for the join response even if the consumer is closing. Otherwise the join could reach the broker after the
     // leave request. The group would then have a member without a running consumer.
-    return this.#request({ method: 'put', path: this.#path, body, signal: new StopController() })
+    try {
+      return await this.#request({ method: 'put', path: this.#path, body, signal: new StopController() })
+    } catch (error) {
+      // Only the response may have been lost, so a closing consumer must leave. An explicit name may belong to another
+      // process, and without a generation the leave request would remove that process.
+      const isInDoubt = error instanceof NaruError && error.problem === null && !this.#membership.hasExplicitName
+      if (isInDoubt && this.#context.closing.aborted) this.#membership.isJoined = true
+      throw error
+    }
   }
 
   /**
