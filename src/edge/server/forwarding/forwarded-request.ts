@@ -64,6 +64,8 @@ const STRIPPED_REQUEST_HEADERS = [
   'host',
   'connection',
   'origin',
+  // Without the Origin header, the other broker would reject a cross-origin request that this one has allowed.
+  'sec-fetch-site',
   'transfer-encoding',
   'content-length',
   'keep-alive',
