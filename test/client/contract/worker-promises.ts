@@ -46,9 +46,14 @@ async function start(stage: Stage, options: object = {}, work: Work<number> = ()
     ...(options as Partial<WorkerOptions<number>>),
   })
   stage.defer(() => worker.close({ timeoutMs: 0 }))
-  const done = worker.run(work)
+  // Acknowledgements overlap, so only this list is in the order of delivery.
+  const started: number[] = []
+  const done = worker.run((job, signal) => {
+    started.push(job.value)
+    return work(job, signal)
+  })
   done.catch(() => {})
-  return { worker, values, failures, done }
+  return { worker, values, started, failures, done }
 }
 
 const counts = (stage: Stage) => stage.admin<Record<string, number>>('GET', queuePath(stage))
@@ -131,7 +136,7 @@ const PROMISES: readonly ClientPromise[] = [
       await createQueue(stage, 2, { attemptsMax: 1 })
       const work: Work<number> = ({ value }, signal) => (value === 0 ? untilAborted(signal) : new Promise(() => {}))
       const ann = await start(stage, { timeoutMs: 50, concurrency: 2 }, work)
-      await until(async () => (await counts(stage))['dead'] === 2)
+      await until(async () => ann.failures.length >= 2 && (await counts(stage))['dead'] === 2)
       assertEqual([ann.values, ann.failures.map(({ name }) => name)], [[], ['TimeoutError', 'TimeoutError']])
     },
   },
@@ -176,7 +181,7 @@ const PROMISES: readonly ClientPromise[] = [
         schema: { '~standard': { validate } },
         parse: (json: string) => check(+json, 2),
       })
-      await until(async () => ann.values.length + (await counts(stage))['dead'] === 3)
+      await until(async () => ann.failures.length >= 3 && ann.values.length + (await counts(stage))['dead'] === 3)
       assertEqual([sorted(ann.values), ann.failures.length, (await list(stage, 'dead'))[0].attempts], [[1, 2], 3, 1])
     },
   },
@@ -190,7 +195,7 @@ const PROMISES: readonly ClientPromise[] = [
       for (const value of values) await producer.send(stage.topic, { value })
       const ann = await start(stage, { schema })
       await until(() => ann.values.length + ann.failures.length === 3)
-      assertEqual(ann.values, values)
+      assertEqual(ann.started, values)
     },
   },
   {
@@ -200,7 +205,7 @@ const PROMISES: readonly ClientPromise[] = [
       await stage.produce(1, 2, { value: Uint8Array.of(8, 1) })
       const ann = await start(stage, { valueFormat: 'bytes' })
       await until(() => ann.values.length === 2)
-      assertEqual(ann.values, [Uint8Array.of(48), Uint8Array.of(8, 1)])
+      assertEqual(ann.started, [Uint8Array.of(48), Uint8Array.of(8, 1)])
     },
   },
   {
@@ -224,7 +229,7 @@ const PROMISES: readonly ClientPromise[] = [
       const queues = [stage.output, stage.topic].map((topic) => ({ topic, queue: stage.group }))
       const ann = await start(stage, { queues, topic: undefined, queue: undefined })
       await until(() => ann.values.length === 6)
-      assertEqual(ann.values, [10, 11, 12, 0, 1, 2])
+      assertEqual(ann.started, [10, 11, 12, 0, 1, 2])
     },
   },
   {
