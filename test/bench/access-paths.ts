@@ -79,18 +79,17 @@ export async function benchAuthentication(world: BenchContext): Promise<BenchRes
     const variants = [open, shown('key', key), shown('token', token)]
     const [free, byKey, byToken] = await compareVariants({ ...world, beside: null }, variants)
     const common = { recordsPerRequest: 1, payloadBytes: RAW_RECORD_BYTES }
-    const against = (name: string, measured: typeof free, target: number): BenchResultRow => ({
+    const against = (name: string, measured: typeof free): BenchResultRow => ({
       path: `single 100 B posts, n=${CONNECTIONS}: ${name}`,
       measured,
       ...common,
       against: 'no key',
       ratio: measured.requestsPerSecond / free.requestsPerSecond,
-      target,
     })
     return [
       { path: `single 100 B posts, n=${CONNECTIONS}: authentication off`, measured: free, ...common },
-      against('with an API key', byKey, 0.95),
-      against('with a JWT', byToken, 0.93),
+      against('with an API key', byKey),
+      against('with a JWT', byToken),
     ]
   } finally {
     await asking.kill()

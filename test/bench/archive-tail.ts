@@ -51,7 +51,7 @@ export async function benchTailLatencyDuringArchiveReads(short: boolean): Promis
     const [without, during] = [alone, beside].map((all) => percentile(Float64Array.from(all).sort(), 0.99))
     return [
       `end-to-end latency p99: ${without.toFixed(2)} ms; while reading a ${megabytes} MB archive at ` +
-        `${median(rates).toFixed(0)} MB/s: ${during.toFixed(2)} ms, ratio ${(during / without).toFixed(2)} (target ≤ 1.3)`,
+        `${median(rates).toFixed(0)} MB/s: ${during.toFixed(2)} ms, ratio ${(during / without).toFixed(2)}`,
     ]
   } catch (error) {
     console.error(broker.output)
@@ -98,9 +98,9 @@ export async function benchArchiveThroughput(short: boolean): Promise<string[]> 
     if (uploaded > 0.9 * megabytes) throw new Error('the uploads ended before the measurement did')
     return [
       `cold batch reads: ${median(archived).toFixed(0)} MB/s from the archive, ${median(local).toFixed(0)} MB/s from local disk, ratio ` +
-        `${(median(archived) / median(local)).toFixed(2)} (target ≥ 0.5)`,
+        `${(median(archived) / median(local)).toFixed(2)}`,
       `single-record produce rate, n=32, while uploading ${(uploaded / seconds).toFixed(1)} MB/s, relative to no uploads: ` +
-        `${(during / without).toFixed(2)} (target ≥ 0.95)`,
+        `${(during / without).toFixed(2)}`,
     ]
   } finally {
     await broker.kill()

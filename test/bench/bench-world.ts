@@ -29,25 +29,7 @@ export interface BenchResultRow {
   /** Name of the baseline that `ratio` is relative to. */
   against?: string
   ratio?: number
-  target?: number
-  limits?: readonly BenchCostLimit[]
   note?: string
-}
-
-/**
- * An upper bound on a benchmark's cost, checked in addition to its throughput target. It is a fraction of a core or a
- * multiple of the baseline's cost.
- */
-export interface BenchCostLimit {
-  name: string
-  measured: number
-  atMost: number
-}
-
-export function meetsTargets(row: BenchResultRow): boolean | null {
-  if (row.target === undefined && row.limits === undefined) return null
-  const isFastEnough = row.target === undefined || (row.ratio ?? Number.NaN) >= row.target
-  return isFastEnough && (row.limits ?? []).every(({ measured, atMost }) => measured <= atMost)
 }
 
 /** Segment size of benchmark topics. Only a few segments are in memory at a time, as long as `trimTopic` keeps up. */

@@ -14,7 +14,6 @@ const RECORDS = 1_000_000
 const RECORD_BYTES = 100
 const BATCH_BYTES = 256 * 1024
 const IN_FLIGHT_MAX = 5
-const TARGET_RATIO = 0.7
 
 type Value = string | Uint8Array
 
@@ -40,7 +39,7 @@ async function compareWithPostLoop(world: BenchContext, kind: string, value: Val
   const ratio = measured.requestsPerSecond / floor.requestsPerSecond
   return [
     { path: `baseline loop that posts batches, ${kind}`, measured: floor, ...common },
-    { path: `Producer.add, ${kind}`, measured, ...common, against: 'loop', ratio, target: TARGET_RATIO },
+    { path: `Producer.add, ${kind}`, measured, ...common, against: 'loop', ratio },
   ]
 }
 

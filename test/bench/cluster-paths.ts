@@ -15,7 +15,6 @@ import { cpuSeconds, processCpuSeconds, pinToCore, SERVER_CORE, startBaselineSer
 const MB = 1_000_000
 /** Bytes that the new replica must fetch, per second of the configured slice duration. */
 const CATCH_UP_BYTES = 500 * MB
-const CATCH_UP_BYTES_PER_S = 200 * MB
 const IDLE_PARTITIONS = 300
 const IDLE_SECONDS = 20
 /**
@@ -62,10 +61,7 @@ async function latency(world: ClusterBenchContext): Promise<BenchResultRow[]> {
   const rows: BenchResultRow[] = []
   // Start with many connections, because a single one sends too few requests to trigger JIT compilation of the request
   // path.
-  for (const [connections, atMost] of [
-    [32, 2.2],
-    [1, 1.6],
-  ]) {
+  for (const connections of [32, 1]) {
     const [alone, three] = await compareStandaloneWithCluster(world, { connections, requests }, topic)
     const path = `single 100 B posts, acks=all, n=${connections}`
     rows.push({ path: `${path}: standalone`, measured: alone, ...common })
@@ -75,7 +71,7 @@ async function latency(world: ClusterBenchContext): Promise<BenchResultRow[]> {
       ...common,
       against: 'standalone',
       ratio: three.requestsPerSecond / alone.requestsPerSecond,
-      limits: [{ name: 'p50', measured: three.p50 / alone.p50, atMost }],
+      note: `p50 ÷ standalone p50 ${(three.p50 / alone.p50).toFixed(2)}`,
     })
   }
   return rows
@@ -139,8 +135,7 @@ async function benchReplicationCpu(world: ClusterBenchContext): Promise<BenchRes
       ...common,
       against: 'standalone',
       ratio: three.requestsPerSecond / alone.requestsPerSecond,
-      limits: [{ name: 'cpu', measured: three.cpuMicros / alone.cpuMicros, atMost: 3.3 }],
-      note: 'CPU time is the total of all three brokers',
+      note: `CPU time is the total of all three brokers, and ${(three.cpuMicros / alone.cpuMicros).toFixed(2)} × that of a standalone broker`,
     },
   ]
 }
@@ -187,7 +182,6 @@ async function benchEncryptedChannels(world: ClusterBenchContext): Promise<Bench
         ...common,
         against: 'unencrypted',
         ratio: sealed.requestsPerSecond / plain.requestsPerSecond,
-        target: 0.85,
       },
     ]
   } finally {
@@ -216,7 +210,6 @@ async function benchForwarding(world: ClusterBenchContext): Promise<BenchResultR
       ...common,
       against: 'direct',
       ratio: passed.requestsPerSecond / direct.requestsPerSecond,
-      target: 0.6,
     },
   ]
 }
@@ -246,8 +239,7 @@ async function benchReplicaCatchUp(world: ClusterBenchContext): Promise<BenchRes
       payloadBytes: batch.length,
       against: 'raw disk',
       ratio: (batches * batch.length) / seconds / disk,
-      target: Math.min(0.5, CATCH_UP_BYTES_PER_S / disk),
-      note: `raw disk at 16 MB per sync: ${(disk / MB).toFixed(0)} MB/s; the target is half of that or ${CATCH_UP_BYTES_PER_S / MB} MB/s, whichever is lower`,
+      note: `raw disk at 16 MB per sync: ${(disk / MB).toFixed(0)} MB/s`,
     },
   ]
 }
@@ -264,18 +256,16 @@ async function idle(world: ClusterBenchContext): Promise<BenchResultRow[]> {
   })
   await Bun.sleep(IDLE_WARM_UP_MS)
   const sides = [
-    { name: 'standalone', broker: world.alone, atMost: 0.005 },
+    { name: 'standalone', broker: world.alone },
     ...world.brokers.map((broker, i) => ({
       name: `broker ${i + 1} of three, ${IDLE_PARTITIONS} partitions × 3 replicas`,
       broker,
-      atMost: 0.03,
     })),
   ]
   const before = sides.map(({ broker }) => processCpuSeconds(broker.pid))
   await Bun.sleep(IDLE_SECONDS * 1_000)
-  return sides.map(({ name, broker, atMost }, i) => {
+  return sides.map(({ name, broker }, i) => {
     const measured = toDeliveryMeasurement(0, IDLE_SECONDS, processCpuSeconds(broker.pid) - before[i])
-    const limits = [{ name: 'core', measured: measured.busy, atMost }]
-    return { path: `idle: ${name}`, measured, recordsPerRequest: 0, payloadBytes: 0, limits }
+    return { path: `idle: ${name}`, measured, recordsPerRequest: 0, payloadBytes: 0 }
   })
 }

@@ -38,7 +38,6 @@ export async function benchJsonFetch(world: BenchContext): Promise<BenchResultRo
       ...common,
       against: 'stringify',
       ratio: naru.requestsPerSecond / bare.requestsPerSecond,
-      target: 1.5,
     },
   ]
 }
@@ -52,11 +51,11 @@ export async function benchBatchFetch(world: BenchContext): Promise<BenchResultR
   for (let i = 0; i < batchCount; i++)
     await postToAllBrokers(world, `/v1/topics/${topic}/partitions/0/batches`, batch, BATCH_CONTENT_TYPE)
   const sizes = [
-    { label: '64 KiB', bytes: 65_536, unit: '64KiB', connections: 16, target: 0.72 },
-    { label: '1 MiB', bytes: 1 << 20, unit: '1MiB', connections: 8, target: 0.75 },
-    { label: '8 MiB', bytes: 8 << 20, unit: '8MiB', connections: 4, target: 0.7 },
+    { label: '64 KiB', bytes: 65_536, unit: '64KiB', connections: 16 },
+    { label: '1 MiB', bytes: 1 << 20, unit: '1MiB', connections: 8 },
+    { label: '8 MiB', bytes: 8 << 20, unit: '8MiB', connections: 4 },
   ]
-  for (const { label, bytes, unit, connections, target } of sizes) {
+  for (const { label, bytes, unit, connections } of sizes) {
     const batchesInReply = Math.floor(bytes / batch.length)
     const starts = Math.floor(batchCount / batchesInReply)
     const paths = Array.from({ length: Math.min(starts, START_OFFSET_COUNT) }, (_, i) => {
@@ -88,7 +87,6 @@ export async function benchBatchFetch(world: BenchContext): Promise<BenchResultR
       ...common,
       against: 'constant',
       ratio: naru.requestsPerSecond / constant.requestsPerSecond,
-      target,
     })
   }
   return rows

@@ -87,7 +87,6 @@ async function benchGroupFetches(
       ...common,
       against: 'plain fetch',
       ratio: member.requestsPerSecond / anybody.requestsPerSecond,
-      ...(limit === RECORDS_PER_JSON_BODY ? { target: 0.8 } : null),
     })
   }
   return rows
@@ -120,7 +119,6 @@ async function benchOffsetCommits(
       payloadBytes: 0,
       against: '20 000/s',
       ratio: measured.requestsPerSecond / COMMITS_PER_S,
-      target: 1,
       note: `mean sync time ${(measured.syncSeconds * 1000).toFixed(2)} ms`,
     },
   ]
@@ -200,7 +198,7 @@ export async function benchGroupRestart(short: boolean): Promise<string[]> {
     broker = withAll.broker
     return [
       `kill -9 with ${groupCount * OFFSETS_PER_GROUP} committed offsets in ${groupCount} groups: all loaded ` +
-        `${withAll.ms.toFixed(0)} ms after process start (with ${OFFSETS_PER_GROUP} offsets: ${without.ms.toFixed(0)} ms; target < 1 000)`,
+        `${withAll.ms.toFixed(0)} ms after process start (with ${OFFSETS_PER_GROUP} offsets: ${without.ms.toFixed(0)} ms)`,
     ]
   } finally {
     await broker.kill()

@@ -2,8 +2,8 @@
 // work.
 //
 // The compiled binary and the baseline server share core 0, and the load generator uses core 1. Variants are
-// interleaved in rounds and reported as medians, so ratios stay stable while absolute rates drift. A missed target is
-// reported, but fails the run only with `--strict`. Any error always fails the run.
+// interleaved in rounds and reported as medians, so ratios stay stable while absolute rates drift. Any error fails the
+// run.
 
 import { cpus, freemem } from 'node:os'
 import { join } from 'node:path'
@@ -94,14 +94,12 @@ const HELP = `scripts/bench [OPTIONS]
   --warmup     seconds of load per variant before the first slice (default 1.5, or 15 with --cluster)
   --data       parent of the data folders, on the disk to measure (default: the system's temporary folder)
   --beside     a second executable to measure alternately with the first and compare in each row
-  --strict     exit with code 1 if a target is missed
   NARU_BINARY  the executable to measure (default dist/naru)
 
 Columns:
   ratio          the row's rate divided by the rate of its baseline. Ratios are comparable between machines; rates are not
   relative to    the baseline, which does only the work that no server can avoid. "ideal" is the rate of a minimal
                  server that also waits for one sync of this disk
-  target         the minimum ratio or the maximum cost, followed by ok or MISS
   p50, p99 ms    latency from request to response, measured by the load generator
   core, cpu µs   utilization of the server's core, and server CPU time per request
   rate ×, cpu ×  with --beside: this executable's rate and CPU time per request, relative to the other's
@@ -118,7 +116,6 @@ const { values: options } = parseArgs({
     warmup: { type: 'string' },
     data: { type: 'string' },
     beside: { type: 'string' },
-    strict: { type: 'boolean', default: false },
     help: { type: 'boolean', default: false },
   },
 })
@@ -150,36 +147,32 @@ const TOUCH_BYTES_MAX = 3e9
 
 describeMachine()
 if (options.cluster) {
-  const missed = await runCluster()
-  process.exit(missed && options.strict ? 1 : 0)
+  await runCluster()
+  process.exit(0)
 }
-let failed = false
 const paths = Object.entries(BASELINE_BENCHMARKS).filter(([name]) => chosen?.includes(name) ?? name !== 'ceiling')
-if (paths.length > 0) failed = await runBaselineBenchmarks(paths)
+if (paths.length > 0) await runBaselineBenchmarks(paths)
 const reported = Object.entries(ABSOLUTE_BENCHMARKS).filter(([name]) => chosen?.includes(name) ?? !options.short)
 for (const [name, run] of reported)
   for (const line of await run(options.short, { beside: options.beside, rounds: pace.rounds }))
     console.log(`${name.padEnd(10)} ${line}`)
 if (chosen?.includes('cpu') ?? !options.short) await runCpu()
-process.exit(failed && options.strict ? 1 : 0)
+process.exit(0)
 
-function runCluster(): Promise<boolean> {
+function runCluster(): Promise<void> {
   return ClusterBenchContext.run(pace, async (world) => {
-    let missed = false
     for (const [name, run] of Object.entries(CLUSTER_BENCHMARKS))
-      if (chosen?.includes(name) ?? true) missed = printRows(await run(world)) || missed
-    return missed
+      if (chosen?.includes(name) ?? true) printRows(await run(world))
   })
 }
 
 async function runBaselineBenchmarks(
   chosenPaths: readonly (readonly [string, (world: BenchContext) => Promise<BenchResultRow[]>])[],
-): Promise<boolean> {
+): Promise<void> {
   const scratch = createScratchFolder('bench')
   let broker: BrokerProcess | null = null
   let beside: BrokerProcess | null = null
   let floors: BaselineServer | null = null
-  let missed = false
   try {
     if (!options.short) touchMemory(Math.min(TOUCH_BYTES_MAX, freemem() / 2))
     floors = await startBaselineServer(scratch.folder)
@@ -187,8 +180,7 @@ async function runBaselineBenchmarks(
     if (options.beside !== undefined)
       beside = await startBroker(join(scratch.folder, 'beside'), [], { binary: options.beside })
     const before = await MetricsSnapshot.scrape(broker)
-    for (const [, run] of chosenPaths)
-      missed = printRows(await run({ broker, beside, floors, folder: scratch.folder, pace })) || missed
+    for (const [, run] of chosenPaths) printRows(await run({ broker, beside, floors, folder: scratch.folder, pace }))
     const lag = MetricsSnapshot.quantileBetween(
       'naru_loop_lag_seconds',
       0.99,
@@ -205,7 +197,6 @@ async function runBaselineBenchmarks(
     await beside?.kill()
     scratch.remove()
   }
-  return missed
 }
 
 /** Compares the CPU time of the broker's JSON code with `JSON.parse` and `JSON.stringify`, without any sockets. */

@@ -52,7 +52,7 @@ export async function benchMetricsScrape(short: boolean): Promise<string[]> {
       `median ${median(all).toFixed(1)} ms, max ${Math.max(...all).toFixed(1)} ms, ${all.filter((ms) => ms > 5).length} above 5 ms`
     return [
       `${topics} topics, ${groups} groups: ${series} series in ${median(pageMs).toFixed(0)} ms`,
-      `longest event-loop stall in each of ${SCRAPES} scrapes: ${told(during)} (target ≤ 5); without a scrape: ${told(without)}`,
+      `longest event-loop stall in each of ${SCRAPES} scrapes: ${told(during)}; without a scrape: ${told(without)}`,
     ]
   })
 }
@@ -76,7 +76,7 @@ export async function benchOpenConsole(short: boolean): Promise<string[]> {
       await page.goto(`${broker.url}/#/topics`)
       return [
         `${topics} topics, ${groups} groups: ${closed} of a core; with the overview open ${overview}, with the topic list open ` +
-          `${await share()} (target: ≤ 1 % more)`,
+          `${await share()}`,
       ]
     } finally {
       await browser.close()

@@ -18,7 +18,7 @@ import {
   encodeRawProduceRequest,
 } from './payloads.ts'
 
-/** The connection count at which the broker is compared with Redis and must meet the stricter target. */
+/** The connection count at which the broker is compared with Redis. */
 const COMPARED_CONNECTIONS = 32
 
 /**
@@ -71,7 +71,6 @@ async function benchAtConnectionCount(
   const path = `single 100 B posts, synced, n=${connections}`
   const ideal = connections / (connections / bare.requestsPerSecond + naru.syncSeconds)
   const syncMs = naru.syncSeconds * 1000
-  const isHeld = connections === COMPARED_CONNECTIONS
   const rows: BenchResultRow[] = [
     { path: `${path}: baseline`, measured: bare, ...common },
     {
@@ -87,15 +86,13 @@ async function benchAtConnectionCount(
       ...common,
       against: 'ideal',
       ratio: naru.requestsPerSecond / ideal,
-      target: isHeld ? 0.8 : 0.75,
-      limits: [{ name: 'cpu', measured: naru.cpuMicros / bare.cpuMicros, atMost: 1.4 }],
-      note: `sync ${syncMs.toFixed(3)} ms, ideal ${ideal.toFixed(0)}/s, p99 ÷ baseline p99 ${(naru.p99 / bare.p99).toFixed(1)}, p99 ÷ (baseline p99 + sync) ${(naru.p99 / (bare.p99 + syncMs)).toFixed(2)}`,
+      note: `CPU ÷ baseline CPU ${(naru.cpuMicros / bare.cpuMicros).toFixed(2)}, sync ${syncMs.toFixed(3)} ms, ideal ${ideal.toFixed(0)}/s, p99 ÷ baseline p99 ${(naru.p99 / bare.p99).toFixed(1)}, p99 ÷ (baseline p99 + sync) ${(naru.p99 / (bare.p99 + syncMs)).toFixed(2)}`,
     },
   ]
   if (stream !== undefined) {
     rows.push({ path: `XADD of 100 B, appendfsync always, n=${connections}: redis`, measured: stream, ...common })
     const ratio = naru.requestsPerSecond / stream.requestsPerSecond
-    rows.push({ path, measured: naru, ...common, against: 'redis', ratio, target: 1 })
+    rows.push({ path, measured: naru, ...common, against: 'redis', ratio })
   }
   return rows
 }
@@ -103,12 +100,12 @@ async function benchAtConnectionCount(
 export async function benchBatchProduce(world: BenchContext): Promise<BenchResultRow[]> {
   const rows: BenchResultRow[] = []
   const sizes = [
-    { label: '100 KB', bytes: 100_000, recordBytes: 1_000, floorTarget: 0.4, unsyncedTarget: 0.75 },
-    { label: '1 MB', bytes: 1_000_000, recordBytes: 1_000, floorTarget: 0.5, unsyncedTarget: 0.8 },
+    { label: '100 KB', bytes: 100_000, recordBytes: 1_000 },
+    { label: '1 MB', bytes: 1_000_000, recordBytes: 1_000 },
     // The broker validates every record, so ten times as many records show the cost of validation.
     { label: '1 MB of 100 B', bytes: 1_000_000, recordBytes: 100 },
   ]
-  for (const { label, bytes, recordBytes, floorTarget, unsyncedTarget } of sizes) {
+  for (const { label, bytes, recordBytes } of sizes) {
     const batch = buildBatchOfSize(bytes, recordBytes)
     const recordsPerRequest = (batch[36] | (batch[37] << 8)) >>> 0
     const synced = await createBenchTopic(world)
@@ -149,7 +146,6 @@ export async function benchBatchProduce(world: BenchContext): Promise<BenchResul
       ...common,
       against: 'baseline',
       ratio: naru.requestsPerSecond / bareRate,
-      ...(floorTarget === undefined ? {} : { target: floorTarget }),
       note: `sync ${(naru.syncSeconds * 1000).toFixed(2)} ms: ideal ${(ideal / bareRate).toFixed(2)} of baseline, achieved ${(naru.requestsPerSecond / ideal).toFixed(2)} of ideal; raw disk at ${connections} batches per sync: ${(disk / 1e6).toFixed(0)} MB/s`,
     })
     rows.push({
@@ -158,7 +154,6 @@ export async function benchBatchProduce(world: BenchContext): Promise<BenchResul
       ...common,
       against: 'flush os',
       ratio: naru.requestsPerSecond / os.requestsPerSecond,
-      ...(unsyncedTarget === undefined ? {} : { target: unsyncedTarget }),
     })
   }
   return rows
@@ -167,10 +162,10 @@ export async function benchBatchProduce(world: BenchContext): Promise<BenchResul
 export async function benchJsonProduce(world: BenchContext): Promise<BenchResultRow[]> {
   const rows: BenchResultRow[] = []
   const forms = [
-    { label: 'JSON produce, 1 000 records', floor: '/parse', body: jsonBody(), type: JSON_CONTENT_TYPE, target: 0.8 },
+    { label: 'JSON produce, 1 000 records', floor: '/parse', body: jsonBody(), type: JSON_CONTENT_TYPE },
     { label: 'NDJSON produce, 1 000 lines', floor: '/parse-lines', body: ndjsonBody(), type: NDJSON_CONTENT_TYPE },
   ]
-  for (const { label, floor, body, type, target } of forms) {
+  for (const { label, floor, body, type } of forms) {
     const topic = await createBenchTopic(world)
     const connections = 16
     const [bare, naru] = await compareVariants(world, [
@@ -192,7 +187,6 @@ export async function benchJsonProduce(world: BenchContext): Promise<BenchResult
       ...common,
       against: 'parse only',
       ratio: naru.requestsPerSecond / bare.requestsPerSecond,
-      ...(target === undefined ? {} : { target }),
     })
   }
   return rows

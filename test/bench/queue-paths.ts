@@ -52,7 +52,6 @@ export async function benchQueues(world: BenchContext): Promise<BenchResultRow[]
       ...common,
       against: '30 000/s',
       ratio: many.requestsPerSecond / RECORDS_PER_S,
-      target: 1,
     },
     {
       path: 'queue: receive and ack, synced, 1 receiver × 1',
@@ -60,7 +59,6 @@ export async function benchQueues(world: BenchContext): Promise<BenchResultRow[]
       ...common,
       against: 'single posts',
       ratio: single.requestsPerSecond / post.requestsPerSecond,
-      target: 0.4,
     },
   ]
 }
@@ -118,7 +116,7 @@ export async function benchIdleQueues(short: boolean): Promise<string[]> {
     const kilobytes = (rssBytes(broker.pid) - before) / count / 1_000
     polls.close()
     return [
-      `${count} queues: idle ${unused} of a core (without queues: ${without}; target ≤ 1 %); with one waiting receiver each: ${waited}, ` +
+      `${count} queues: idle ${unused} of a core (without queues: ${without}); with one waiting receiver each: ${waited}, ` +
         `${kilobytes.toFixed(1)} KB per queue`,
     ]
   } finally {

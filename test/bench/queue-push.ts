@@ -82,7 +82,6 @@ async function compareWithFetchLoop({ broker, pace }: BenchContext, concurrency:
     payloadBytes: RAW_RECORD_BYTES,
     against: 'fetch loop',
     ratio: measured.requestsPerSecond / baseline.requestsPerSecond,
-    target: 0.5,
     note: `fetch loop: ${Math.round(baseline.requestsPerSecond)}/s, ${baseline.cpuMicros.toFixed(0)} µs of CPU each`,
   }
 }

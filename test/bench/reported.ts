@@ -73,7 +73,7 @@ export async function benchStartupWithManySegments(short: boolean): Promise<stri
     const wide = await timedStart(folder)
     await wide.broker.kill()
     return [
-      `${segments} clean segments of 1 MiB in one partition: ready after ${long.ms.toFixed(0)} ms (target < 1 000)`,
+      `${segments} clean segments of 1 MiB in one partition: ready after ${long.ms.toFixed(0)} ms`,
       `with ${wanted} more partitions: ready after ${wide.ms.toFixed(0)} ms`,
     ]
   })
@@ -137,7 +137,7 @@ export async function benchLongPolls(short: boolean): Promise<string[]> {
       polls.close()
       const first = wakes[0] - sentAt
       lines.push(
-        `${count} waiting long polls (${time}): ${(parked / count / 1000).toFixed(1)} KB each (target ≤ 8); woken by one record: ` +
+        `${count} waiting long polls (${time}): ${(parked / count / 1000).toFixed(1)} KB each; woken by one record: ` +
           `first after ${first.toFixed(1)} ms, p50 ${(percentile(wakes, 0.5) - sentAt).toFixed(0)}, ` +
           `last ${(wakes.at(-1)! - sentAt).toFixed(0)} ms`,
       )

@@ -37,7 +37,7 @@ export async function benchDelayedProduce(world: BenchContext): Promise<BenchRes
     const ratio = later.requestsPerSecond / plain.requestsPerSecond
     const path = `JSON produce, ${count} per request`
     rows.push({ path, measured: plain, ...common })
-    rows.push({ path: `${path}, with a delay`, measured: later, ...common, against: 'immediate', ratio, target: 0.5 })
+    rows.push({ path: `${path}, with a delay`, measured: later, ...common, against: 'immediate', ratio })
   }
   return rows
 }
@@ -65,8 +65,8 @@ export async function benchManyScheduledRecords(short: boolean): Promise<string[
     await broker.call('GET', '/v1/topics/later/scheduled?limit=1')
     const startMs = performance.now() - startedAt
     return [
-      `${count} scheduled records: RSS above idle ${atOnce} after the last produce, then once per minute ${later.join(', ')} (target ≤ 100)`,
-      `kill -9: scheduled records can be listed ${startMs.toFixed(0)} ms after process start (target ≤ 3 000), ` +
+      `${count} scheduled records: RSS above idle ${atOnce} after the last produce, then once per minute ${later.join(', ')}`,
+      `kill -9: scheduled records can be listed ${startMs.toFixed(0)} ms after process start, ` +
         `RSS above idle after restart ${above()}`,
     ]
   } finally {

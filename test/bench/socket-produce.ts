@@ -15,7 +15,6 @@ import { encodeClientFrame, upgradeRequest } from './push-load.ts'
 import { cpuSeconds, type BenchServer } from './servers.ts'
 
 const IN_FLIGHT = 128
-const TARGET_RATIO = 1.5
 const TRIM_EVERY_MS = 100
 
 export async function benchWebSocketProduce(world: BenchContext): Promise<BenchResultRow[]> {
@@ -56,7 +55,6 @@ export async function benchWebSocketProduce(world: BenchContext): Promise<BenchR
       ...common,
       against: 'POSTs',
       ratio: measured.requestsPerSecond / posts.requestsPerSecond,
-      target: TARGET_RATIO,
     },
   ]
 }

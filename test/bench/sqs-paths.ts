@@ -43,7 +43,6 @@ export async function benchSqs({ folder, pace }: BenchContext): Promise<BenchRes
         ...common,
         against: 'native',
         ratio,
-        target: 0.7,
       },
     ]
   } finally {

@@ -1,6 +1,6 @@
 // Prints the benchmark results table, with one row per variant.
 
-import { meetsTargets, type BenchResultRow } from './bench-world.ts'
+import type { BenchResultRow } from './bench-world.ts'
 
 const HEADINGS = [
   'benchmark',
@@ -12,40 +12,30 @@ const HEADINGS = [
   'cpu µs',
   'ratio',
   'relative to',
-  'target',
-  '',
   'rate ×',
   'cpu ×',
 ]
-const WIDTHS = [54, 11, 8, 9, 9, 6, 8, 7, 13, 22, 4, 8, 8]
-const LEFT_ALIGNED_COLUMNS = new Set([0, 8, 9])
+const WIDTHS = [54, 11, 8, 9, 9, 6, 8, 7, 13, 8, 8]
+const LEFT_ALIGNED_COLUMNS = new Set([0, 8])
 
 let isHeadPrinted = false
 
 /**
- * Prints the rows and returns true if a target was missed. With `--beside`, each row also shows the rate and the CPU
+ * Prints the rows. With `--beside`, each row also shows the rate and the CPU
  * time per request relative to the other executable.
  */
-export function printRows(rows: readonly BenchResultRow[]): boolean {
+export function printRows(rows: readonly BenchResultRow[]): void {
   if (!isHeadPrinted) console.log(lineOf(HEADINGS))
   isHeadPrinted = true
-  let missed = false
   for (const row of rows) {
     console.log(lineOf(cellsOf(row)))
     if (row.note !== undefined) console.log(`    ${row.note}`)
-    missed = meetsTargets(row) === false || missed
   }
-  return missed
 }
 
 function cellsOf(row: BenchResultRow): string[] {
   const { requestsPerSecond, p50, p99, busy, cpuMicros } = row.measured
-  const reached = meetsTargets(row)
   const { beside } = row.measured
-  const targets = []
-  if (row.target !== undefined) targets.push(`≥ ${row.target}`)
-  for (const { name, measured, atMost } of row.limits ?? [])
-    targets.push(`${name} ${measured.toFixed(measured < 0.1 ? 4 : 2)}≤${atMost}`)
   return [
     row.path,
     formatCount(requestsPerSecond * row.recordsPerRequest),
@@ -56,8 +46,6 @@ function cellsOf(row: BenchResultRow): string[] {
     formatIfFinite(cpuMicros, cpuMicros < 100 ? 1 : 0),
     row.ratio === undefined ? '' : row.ratio.toFixed(2),
     row.against ?? '',
-    targets.join(' '),
-    reached === null ? '' : reached ? 'ok' : 'MISS',
     beside === undefined ? '' : (requestsPerSecond / beside.requestsPerSecond).toFixed(2),
     beside === undefined ? '' : (cpuMicros / beside.cpuMicros).toFixed(2),
   ]

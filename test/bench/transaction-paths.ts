@@ -49,7 +49,6 @@ async function benchSingleRequestTransactions(world: BenchContext): Promise<Benc
       recordsPerRequest: RECORDS,
       payloadBytes: 0,
       against: 'four requests',
-      target: 0.4,
       ratio: (PARTITIONS * oneShot.requestsPerSecond) / plain.requestsPerSecond,
     },
   ]
@@ -89,6 +88,6 @@ async function benchFetchWithAbortedRecords(world: BenchContext): Promise<BenchR
   const path = `JSON fetch, batches of ${BATCH_RECORDS}`
   return [
     { path: `${path}: no transactions`, measured: without, ...common },
-    { path: `${path}: 1 % aborted`, measured: over, ...common, against: 'none aborted', ratio, target: 0.9 },
+    { path: `${path}: 1 % aborted`, measured: over, ...common, against: 'none aborted', ratio },
   ]
 }

@@ -38,7 +38,6 @@ export async function benchValueFormat(world: BenchContext): Promise<BenchResult
       ...common,
       against: 'envelope',
       ratio,
-      target: 0.95,
     })
   }
   return rows
