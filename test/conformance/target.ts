@@ -7,7 +7,14 @@ import { afterAll, beforeAll, describe } from 'bun:test'
 import { Broker } from '../../src/core/broker/index.ts'
 import { NO_PUSH_SENDER } from '../../src/core/ports/index.ts'
 import { type Config, resolveConfig } from '../../src/edge/config.ts'
-import { systemClock, bunCodec, cachingCronEvaluator, FileSystemDisk, cryptoRandom } from '../../src/edge/host/index.ts'
+import {
+  systemClock,
+  bunBufferFreeing,
+  bunCodec,
+  cachingCronEvaluator,
+  FileSystemDisk,
+  cryptoRandom,
+} from '../../src/edge/host/index.ts'
 import { RequestAuthenticator, type ParsedApiKey } from '../../src/edge/auth/index.ts'
 import {
   createHttpApp,
@@ -74,6 +81,7 @@ function startBroker(folder: string): Promise<Broker> {
     clock: systemClock,
     random: cryptoRandom,
     codec: bunCodec,
+    freeing: bunBufferFreeing,
     cronTimes: cachingCronEvaluator,
     // Queues can be configured with any URL, but no request is sent.
     pushSender: { ...NO_PUSH_SENDER, check: () => Promise.resolve(null) },

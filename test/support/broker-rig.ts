@@ -18,6 +18,7 @@ import {
 import { batchBytesOf, RecordAttribute, RecordReader, RecordFieldSpans } from '../../src/core/record/index.ts'
 import { JournaledDisk } from '../../src/core/volume/index.ts'
 import { bunCodec } from '../../src/edge/host/index.ts'
+import { POISONING } from '../sim/buffer-poisoning.ts'
 import { SimClock } from '../sim/clock.ts'
 import { type PowerLossPolicy, SimDisk, type SimDiskOptions } from '../sim/disk.ts'
 import { SimRandom } from '../sim/random.ts'
@@ -111,6 +112,7 @@ export class BrokerRig {
       clock: this.clock,
       random: this.#random,
       codec: bunCodec,
+      freeing: POISONING,
       meter,
       events,
       settings: {

@@ -1,4 +1,5 @@
 export { assert, InvariantViolationError, unreachable } from './assert.ts'
+export { type BufferFreeing, BufferOwners, RetainedBuffers } from './buffer-owners.ts'
 export { Backoff } from './backoff.ts'
 export { WeightedSemaphore } from './weighted-semaphore.ts'
 export {

@@ -262,13 +262,18 @@ export class Broker {
 
   /**
    * Appends one or more batches in the storage format to one partition, in order. Either all pass validation or none is
-   * appended.
+   * appended. If `isUnshared` is true, the broker takes over the buffer of `bytes` and may free it.
    */
-  produceBatches(
+  async produceBatches(
     request: ProduceRequest & { partition: number },
     bytes: Uint8Array,
+    isUnshared = false,
   ): Promise<ProduceOutcome | ProduceRefusal> {
-    return this.#parts.producePath.appendStored(request, bytes)
+    const { producePath, commits } = this.#parts
+    if (isUnshared) commits.buffers.adopt(bytes)
+    const outcome = await producePath.appendStored(request, bytes)
+    if (isUnshared) commits.buffers.release(bytes)
+    return outcome
   }
 
   statuses(topic: TopicImage): Promise<ReadonlyMap<number, PartitionStatus>> {

@@ -4,7 +4,7 @@
 // leader epoch of this run. The broker then registers, so that the controller knows about the restart, and only then
 // opens the replicas listed in the metadata. `Broker.start` is the only caller.
 
-import { limits } from '../base/index.ts'
+import { type BufferFreeing, BufferOwners, limits } from '../base/index.ts'
 import { type ClusterImage, type InternalTopic, RECOVERY_FEATURE_LEVEL, type TopicDefaults } from '../cluster/index.ts'
 import {
   type BrokerClusterOptions,
@@ -81,6 +81,8 @@ export interface BrokerOptions {
   codec: Codec
   meter: Meter
   events: EventLogger
+  /** Frees received buffers as soon as they have no owner. If absent, they are left to the garbage collector. */
+  freeing?: BufferFreeing
   /** Evaluates cron expressions. If absent, schedules can repeat only at fixed intervals. */
   cronTimes?: CronEvaluator
   /** Sends the outgoing HTTP requests of push queues. If absent, every push URL is denied. */
@@ -97,6 +99,10 @@ export interface BrokerOptions {
   metadataSnapshotBytes?: number
   /** Number of bytes by which a `__schedules` partition must grow to trigger a snapshot of its state. */
   scheduleSnapshotBytes?: number
+  /** Overrides the size of the recent-writes cache, for tests. */
+  recentBytesMax?: number
+  /** Overrides the size from which batches are written and cached without a copy, for tests. */
+  directBytesMin?: number
 }
 
 export interface BrokerSettings {
@@ -179,7 +185,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   const clock = new JumpResistantClock(options.clock, events)
   const timers = new Timers(options.clock)
   const space = new DiskSpaceMonitor(disk, events)
-  const commits = new GroupCommit(disk, options.clock, options.meter, halt)
+  const commits = new GroupCommit(disk, options.clock, options.meter, halt, new BufferOwners(options.freeing))
   const waiting = new FetchWaitManager(options.clock, timers, commits)
   const traffic = new BrokerThroughputMetrics()
   const lifecycle = new BrokerLifecycle()
@@ -190,9 +196,18 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   const folder = await DataFolder.open({ disk, codec, random, events }, {}, settings.foreignFiles)
   const { identity } = folder
   const { nodeId } = identity
-  const recent = new RecentWritesCache(limits.RECENT_BYTES_MAX)
+  const recent = new RecentWritesCache(options.recentBytesMax ?? limits.RECENT_BYTES_MAX, commits.buffers)
   registerBudgetMetrics(options.meter, 'recent-writes', recent.limitBytes, () => recent.usedBytes)
-  const logContext: LogContext = { disk, codec, clock, events, commits, space, recent }
+  const logContext: LogContext = {
+    disk,
+    codec,
+    clock,
+    events,
+    commits,
+    space,
+    recent,
+    directBytesMin: options.directBytesMin,
+  }
   const joins = cluster?.joins ?? false
   const isUsed = folder.isUsed || disk.list(TOPICS_FOLDER).length > 0
   const metadata = await MetadataService.open({

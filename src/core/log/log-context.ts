@@ -14,6 +14,8 @@ export interface LogContext {
   readonly space?: DiskSpaceMonitor
   /** Cache of the most recent writes. Without it, all reads go to the files. */
   readonly recent?: RecentWritesCache
+  /** Overrides the size from which batches are written and cached without a copy, for tests. */
+  readonly directBytesMin?: number | undefined
 }
 
 export interface LogListener {

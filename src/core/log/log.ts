@@ -6,7 +6,13 @@
 // leader's start offset (`startAt`). Truncation and reset are recorded in the recovery checkpoint first, which makes
 // them atomic across crashes.
 
-import { assert, SerialExecutor, type BorrowedBytesCallback, yieldToEventLoop } from '../base/index.ts'
+import {
+  assert,
+  SerialExecutor,
+  type BorrowedBytesCallback,
+  type RetainedBuffers,
+  yieldToEventLoop,
+} from '../base/index.ts'
 import { DiskError, type DiskFile } from '../ports/index.ts'
 import { baseOffsetOf } from '../record/index.ts'
 import { LogAppender } from './append/log-appender.ts'
@@ -216,7 +222,10 @@ export class Log implements CompactableLog, RepairableLog {
     if (this.damage !== null) return { kind: 'unavailable', why: 'damaged' }
     if (this.#isClosed) return { kind: 'unavailable', why: 'closed' }
     if (this.#isTruncating) return { kind: 'unavailable', why: 'truncating' }
-    return appendReplicatedBatches(this, bytes, this.#context.codec, (batch) => this.#tail.append(batch))
+    const result = appendReplicatedBatches(this, bytes, this.#context.codec, (batch) => this.#tail.append(batch))
+    // The caller appends the same bytes again after it has reset the log.
+    if (result.kind === 'begins-within') this.#context.commits.buffers.disown(bytes)
+    return result
   }
 
   /**
@@ -232,9 +241,14 @@ export class Log implements CompactableLog, RepairableLog {
     return this.#tail.settled(end)
   }
 
-  read(from: number, upTo: number, bytesMax: number): LogReadResult | Promise<LogReadResult> {
+  read(
+    from: number,
+    upTo: number,
+    bytesMax: number,
+    retained?: RetainedBuffers,
+  ): LogReadResult | Promise<LogReadResult> {
     this.#tail.beforeRead(upTo)
-    return this.#reader.read(from, upTo, bytesMax)
+    return this.#reader.read(from, upTo, bytesMax, retained)
   }
 
   readBorrowed(

@@ -4,7 +4,7 @@
 // All logs on an event loop share one memory budget (`RecentWritesCache`), and the oldest write of any log is evicted
 // first. The writer adds to each segment's `SegmentTailCache`, and readers check it before they read the file.
 
-import { Deque } from '../base/index.ts'
+import { BufferOwners, Deque } from '../base/index.ts'
 import { batchBytesOf } from '../record/index.ts'
 import type { ReadBuffer } from '../volume/index.ts'
 
@@ -28,10 +28,12 @@ const NO_BYTES = new Uint8Array(0)
 
 export class RecentWritesCache {
   readonly limitBytes: number
+  readonly #buffers: BufferOwners
   readonly #pieces = new Deque<CacheEntry>()
   #usedBytes = 0
 
-  constructor(limitBytes: number) {
+  constructor(limitBytes: number, buffers = new BufferOwners()) {
+    this.#buffers = buffers
     this.limitBytes = limitBytes
   }
 
@@ -41,6 +43,7 @@ export class RecentWritesCache {
 
   /** Registers an entry and evicts the oldest ones if the budget is exceeded. Called by `SegmentTailCache`. */
   add(piece: CacheEntry): void {
+    this.#buffers.retain(piece.memory)
     this.#pieces.push(piece)
     this.#usedBytes += piece.memory.length
     // Released entries stay in the queue with empty buffers, so the number of entries needs a limit too.
@@ -54,6 +57,7 @@ export class RecentWritesCache {
   /** Frees the memory of an entry. `SegmentTailCache` calls this when it is cleared. */
   release(piece: CacheEntry): void {
     this.#usedBytes -= piece.memory.length
+    this.#buffers.release(piece.memory)
     piece.memory = NO_BYTES
   }
 }
@@ -83,8 +87,8 @@ export class SegmentTailCache {
 
   /**
    * Returns the cached bytes from the batch at `position` to approximately `end`, or null on a cache miss. If the range
-   * is within one cache entry, the bytes are returned without copying, because they never change. If it spans several
-   * entries, they are joined in `buffer`. If `buffer` is null, only the first entry is returned.
+   * is within one cache entry, the bytes are returned without copying, and are valid until the entry is evicted. If it
+   * spans several entries, they are joined in `buffer`. If `buffer` is null, only the first entry is returned.
    */
   from(position: number, end: number, buffer: ReadBuffer | null): Uint8Array | null {
     const first = this.#indexOf(position)

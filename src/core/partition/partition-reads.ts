@@ -1,7 +1,7 @@
 // The read side of an open partition in any role: its offsets, committed records, and producer and idempotency key
 // state. `Partition` extends it with the write side.
 
-import { isBugInjected, type BorrowedBytesCallback } from '../base/index.ts'
+import { isBugInjected, type BorrowedBytesCallback, type RetainedBuffers } from '../base/index.ts'
 import type {
   LogCorruption,
   Log,
@@ -296,8 +296,8 @@ export abstract class ReadablePartition {
    * Reads batches from the one that contains `from`, including unsynced and uncommitted ones, so that a follower syncs
    * in parallel with its leader.
    */
-  readForFollower(from: number, bytesMax: number): LogReadResult | Promise<LogReadResult> {
-    return this.log.read(from, this.log.endOffset, bytesMax)
+  readForFollower(from: number, bytesMax: number, retained?: RetainedBuffers): LogReadResult | Promise<LogReadResult> {
+    return this.log.read(from, this.log.endOffset, bytesMax, retained)
   }
 
   /** Validates a follower's fetch position. Its log may contain records of another leader that this log lacks. */

@@ -136,6 +136,8 @@ export class ProduceService implements ProduceSessionDependencies {
     if (isInternalName(request.topic)) return { kind: 'internal-topic', topic: request.topic }
     const found = route.replica(request.partition) ?? this.openRemoteWriter(route, request.partition, request)
     if (found === null) return route.missingPartitionRefusal(request.partition)
+    // A forwarded batch can stay in a send queue after its request has timed out.
+    if (!found.isLocal) this.#context.commits.buffers.disown(bytes)
     const { transaction = null } = request
     const writer =
       transaction === null ? found : new TransactionalPartitionWriter(this, route.topic.id, found, transaction)

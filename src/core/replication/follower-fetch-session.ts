@@ -9,7 +9,7 @@
 // without copying or decoding. In-sync replicas have priority, and the others share the rate that `CatchUpThrottle`
 // allows.
 
-import { totalByteLength } from '../base/index.ts'
+import { RetainedBuffers, totalByteLength } from '../base/index.ts'
 import type { TimerHandle, Timers } from '../timers/index.ts'
 import type { ProducerSnapshotStream } from '../partition/index.ts'
 import { baseOffsetOf } from '../record/index.ts'
@@ -112,6 +112,8 @@ export class FollowerFetchSession {
   #parked = 0
   #isResponseScheduled = false
   #isGathering = false
+  /** The buffers of the response that is being built. The cache may evict them while another partition is read. */
+  readonly #retained = new RetainedBuffers()
   /** True if another response was requested while one was being built. */
   #isMissed = false
   /** True if a response is scheduled for the time when the catch-up throttle allows more data. */
@@ -302,6 +304,12 @@ export class FollowerFetchSession {
     this.#isGathering = false
     if (this.#isMissed) this.#scheduleResponse()
     this.#isMissed = false
+    this.#sendGathered(gathered, session, number, isDue)
+    this.#retained.releaseAll()
+  }
+
+  /** Sends the response that was built for the fetch `number` of `session`, unless it is outdated. */
+  #sendGathered(gathered: readonly PreparedPartitionResponse[], session: number, number: number, isDue: boolean): void {
     if (session !== this.#session || (number !== this.#parked && !this.#isStreamed)) {
       // Another fetch arrived while the response was being built.
       if (session === this.#session) this.#requeue(gathered.map(({ entry }) => entry))
@@ -451,7 +459,7 @@ export class FollowerFetchSession {
     let left = bytesMax
     let end = next
     for (;;) {
-      const read = await live.readForFollower(end, left)
+      const read = await live.readForFollower(end, left, this.#retained)
       if (read.kind !== 'batches') {
         // The log is corrupt, or was truncated or trimmed during the read. The follower will retry.
         if (pieces.length === 0)

@@ -18,7 +18,12 @@ import {
 import type { GroupCommit } from '../volume/index.ts'
 import type { LocalPartition, ReplicationListener } from '../replicas/index.ts'
 import { CatchUpThrottle } from './catch-up-throttle.ts'
-import { decodeReplicaMessage, encodeReplicaMessage, STREAMING_REPLICATION_FEATURE_LEVEL } from './fetch-codec.ts'
+import {
+  decodeReplicaMessage,
+  encodeReplicaMessage,
+  type ReplicaFetchResponse,
+  STREAMING_REPLICATION_FEATURE_LEVEL,
+} from './fetch-codec.ts'
 import { FollowerFetchSession, type FollowerFetchSessionContext } from './follower-fetch-session.ts'
 import { LeadershipClaims } from './leadership-claims.ts'
 import { PeerReachability } from './peer-reachability.ts'
@@ -33,7 +38,7 @@ export interface ReplicationContext {
   readonly clock: Clock
   readonly random: Random
   readonly events: EventLogger
-  readonly commits: Pick<GroupCommit, 'commitImmediately'>
+  readonly commits: Pick<GroupCommit, 'commitImmediately' | 'buffers'>
   /** Rate limit for out-of-sync replicas, or 0 for unlimited. */
   readonly catchUpBytesPerS: number
   readonly forwarding: Pick<ClusterMember['forwarding'], 'submit'>
@@ -205,11 +210,18 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
         else this.#feedOf(nodeId).refuse(message)
         return
       case 'answer':
-        this.#context.commits.commitImmediately(() => this.#links.get(nodeId)?.onResponse(message))
-        return
+        return this.#applyResponse(nodeId, message, bytes)
       case 'unknown':
         this.#links.get(nodeId)?.onUnknown(message)
     }
+  }
+
+  /** Applies a response that was decoded from `bytes`. Their buffer is freed once no log needs its batches. */
+  #applyResponse(leader: number, response: ReplicaFetchResponse, bytes: Uint8Array): void {
+    const { commits } = this.#context
+    if (response.entries.every(({ kind }) => kind !== 'begins')) commits.buffers.adopt(bytes)
+    commits.commitImmediately(() => this.#links.get(leader)?.onResponse(response))
+    commits.buffers.release(bytes)
   }
 
   #linkTo(leader: number): ReplicaFetcher {

@@ -8,6 +8,7 @@
 // sync is never retried, because unwritten pages may be marked clean afterwards. Instead, acknowledgements stop and
 // `halt` is called.
 
+import { BufferOwners } from '../base/index.ts'
 import {
   type Clock,
   type Counter,
@@ -48,6 +49,8 @@ export class GroupCommit {
   readonly readBuffer = new ReadBuffer()
   /** Shared buffer for reads that return only a filtered part of the batches. */
   readonly filteredReadBuffer = new ReadBuffer()
+  /** The owners of the received buffers that contain appended batches. */
+  readonly buffers: BufferOwners
   readonly #disk: Disk
   readonly #clock: Clock
   readonly #halt: (why: string, error: unknown) => void
@@ -74,7 +77,14 @@ export class GroupCommit {
   #lateAppends: (() => void)[] = []
   #idle: { resolve: () => void; reject: (error: unknown) => void }[] = []
 
-  constructor(disk: Disk, clock: Clock, meter: Meter, halt: (why: string, error: unknown) => void) {
+  constructor(
+    disk: Disk,
+    clock: Clock,
+    meter: Meter,
+    halt: (why: string, error: unknown) => void,
+    buffers = new BufferOwners(),
+  ) {
+    this.buffers = buffers
     this.#disk = disk
     this.#clock = clock
     this.#halt = halt

@@ -9,6 +9,7 @@ export {
 export { type AcceptedSocketInspector, inspectAcceptedSockets, preferNewestListener } from './accepted-sockets.ts'
 export { openArchive } from './archive/archive.ts'
 export { readBootId } from './boot-id.ts'
+export { bunBufferFreeing, freeUnsharedBytes } from './buffer-freeing.ts'
 export { systemClock } from './clock.ts'
 export { bunCodec } from './codec.ts'
 export { cachingCronEvaluator } from './cron/cron-times.ts'

@@ -18,7 +18,7 @@ export {
 export { compressResponse, isCompressible, markCompressible, variesByEncoding } from './response-compression.ts'
 export { ResponseMemoryReservation, ResponseMemoryBudget } from './response-memory-budget.ts'
 export { BodyMemoryBudget } from './body/body-memory-budget.ts'
-export { RequestBodyReader, parseContentLength, type UploadLimits } from './body/body.ts'
+export { RequestBodyReader, isReadIntoOwnBuffer, parseContentLength, type UploadLimits } from './body/body.ts'
 export { parseContentEncoding } from './body/content-encoding.ts'
 export type { RequestBodyStream } from './body/decompressed-request-body.ts'
 export { Deadline, DeadlineList } from './body/deadlines.ts'

@@ -4,6 +4,7 @@
 
 import { totalByteLength } from '../../core/base/index.ts'
 import type { PeerMessageSubject } from '../../core/ports/index.ts'
+import { freeUnsharedBytes } from '../host/index.ts'
 import { KEEPALIVE_FRAME, PeerMessageAssembler, encodePeerFrames } from './peer-message-assembler.ts'
 import type { PeerHandshake, HandshakeStep } from './trust/handshake.ts'
 import type { FrameCipher } from './trust/frame-cipher.ts'
@@ -106,12 +107,14 @@ export class PeerSocket {
     }
   }
 
+  /** Handles a binary frame, and takes ownership of its buffer. */
   onBinary(frame: Uint8Array, nowMs: number): void {
     if (this.#isClosed) return
     this.#lastReceivedAtMs = nowMs
     if (!this.#isEstablished) return this.#closeAsMalformed('a binary frame arrived before the handshake finished')
     const opened = this.#cipher === null ? frame : this.#cipher.decrypt(frame)
     if (opened === null) return this.#closeAsMalformed('a frame failed authentication: it was changed in transit')
+    if (opened !== frame) freeUnsharedBytes(frame)
     const taken = this.#assembler.addFrame(opened)
     if (taken.kind === 'garbage') this.#closeAsMalformed(taken.why)
     else if (taken.kind === 'message') this.#owner.onMessage(this, taken.subject, taken.bytes)

@@ -1,5 +1,6 @@
 // A test harness that runs a log on a simulated disk and clock and records the calls to its listener.
 
+import { BufferOwners } from '../../../src/core/base/index.ts'
 import {
   Log,
   RecentWritesCache,
@@ -21,6 +22,7 @@ import {
 } from '../../../src/core/record/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
+import { POISONING } from '../../sim/buffer-poisoning.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimDisk, type SimDiskOptions } from '../../sim/disk.ts'
 
@@ -140,11 +142,18 @@ export class LogRig implements LogListener {
 
   open(): this {
     const disk = this.clock.run(this.port(this.disk, this.events))
-    this.commits = new GroupCommit(disk, this.clock, noopMeter, (why) => this.halts.push(why))
+    this.commits = new GroupCommit(
+      disk,
+      this.clock,
+      noopMeter,
+      (why) => this.halts.push(why),
+      new BufferOwners(POISONING),
+    )
     // Overwrite returned buffers, so that code that keeps a borrowed view after its callback fails immediately.
     this.commits.readBuffer.onReturned = (bytes) => bytes.fill(0xdd)
     this.world = { disk, codec: bunCodec, clock: this.clock, events: this.events, commits: this.commits }
-    if (this.recentBytesMax > 0) this.world = { ...this.world, recent: new RecentWritesCache(this.recentBytesMax) }
+    if (this.recentBytesMax > 0)
+      this.world = { ...this.world, recent: new RecentWritesCache(this.recentBytesMax, this.commits.buffers) }
     this.log = this.clock.run(Log.open(TEST_LOG_FOLDER, this.config, this.world, this))
     this.durableEnd = this.log.durableEnd
     this.epoch = this.log.latestEpoch + 1

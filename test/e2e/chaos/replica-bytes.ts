@@ -37,7 +37,7 @@ export function replicaFolder(topic: string, partition: number): string {
   return join(topic, folders.toSorted((a, b) => numberOf(b) - numberOf(a))[0] ?? String(partition))
 }
 
-function readLogBytes(topic: string, partition: number): Buffer {
+export function readLogBytes(topic: string, partition: number): Buffer {
   const folder = replicaFolder(topic, partition)
   const names = readdirSync(folder).filter((name) => name.endsWith('.log'))
   return Buffer.concat(names.toSorted().map((name) => readFileSync(join(folder, name))))

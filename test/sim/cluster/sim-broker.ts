@@ -9,6 +9,7 @@ import { isSegmentPath } from '../../../src/core/log/index.ts'
 import type { ArchiveStorage, Disk, EventLogger, Meter, Peer, PushSender } from '../../../src/core/ports/index.ts'
 import { DataFolder, JournaledDisk } from '../../../src/core/volume/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
+import { POISONING } from '../buffer-poisoning.ts'
 import { SimClock } from '../clock.ts'
 import { type PowerLossPolicy, SimDisk } from '../disk.ts'
 import { SimRandom } from '../random.ts'
@@ -28,6 +29,8 @@ export interface SimBrokerSettings {
   readonly hasScrub?: boolean
   /** Maximum time that a follower may lag before it leaves the ISR. */
   readonly lagMsMax: number
+  /** If set, the recent-writes cache has this size and holds even small batches in the buffers that they arrived in. */
+  readonly recentBytesMax?: number
 }
 
 export interface SimBrokerEnvironment {
@@ -183,6 +186,8 @@ export class SimBroker {
       clock: life.clock,
       random,
       codec: bunCodec,
+      freeing: POISONING,
+      ...(shape.recentBytesMax !== undefined && { recentBytesMax: shape.recentBytesMax, directBytesMin: 1 }),
       meter,
       events,
       ...(pushSender && { pushSender: pushSender(life.clock) }),

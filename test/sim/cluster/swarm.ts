@@ -93,6 +93,7 @@ export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkload
   const flipsEverywhere = harm === 'flip' && new SimRandom(seed, 'flip everywhere').chance(0.6)
   const driftMax = random.pick([0, 0.001, 0.02])
   const racks = brokers === 4 && new SimRandom(seed, 'racks').chance(0.7) ? ['a', 'a', 'b', 'c'] : []
+  const cache = new SimRandom(seed, 'cache')
   return {
     seed,
     brokers,
@@ -105,6 +106,7 @@ export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkload
       isLazy,
       hasScrub: new SimRandom(seed, 'scrub').chance(flipsEverywhere ? 0.6 : 0.1),
       lagMsMax: random.pick([1_000, 1_000, 10_000]),
+      ...(cache.chance(0.4) && { recentBytesMax: cache.pick([10_000, 100_000, 1_000_000]) }),
     },
     times: {
       delayMsMin: random.pick([0.05, 0.5]),

@@ -101,8 +101,9 @@ export class LogAppender implements GroupCommitMember {
     return this.#synced.end === this.writer.written.end
   }
 
-  /** Appends `batch`, which must start at `endOffset`. The log takes ownership of the buffer. */
+  /** Appends `batch`, which must start at `endOffset`. The log owns the buffer until it is written. */
   append(batch: Uint8Array): void {
+    this.#context.commits.buffers.retain(batch)
     const epoch = leaderEpochOf(batch, 0)
     if (epoch !== this.#epochs.latest) this.#epochs.note(epoch, this.#endOffset)
     this.#endOffset = lastOffsetOf(batch, 0) + 1
@@ -170,6 +171,7 @@ export class LogAppender implements GroupCommitMember {
       if (!(error instanceof DiskError && error.code === 'no-space')) throw error
       this.#truncatePartialBatch()
     }
+    this.#release(batches)
     if (config.flush === 'os') this.#acknowledge(this.writer.written.end)
   }
 
@@ -219,11 +221,16 @@ export class LogAppender implements GroupCommitMember {
   #refuse(): void {
     const from = this.writer.written.end
     this.#refusal = 'none'
+    this.#release(this.#pending)
     this.#pending = []
     this.#endOffset = from
     this.#appendedAtMax = this.writer.written.appendedAtMax
     this.#epochs.truncateFrom(from)
     this.#listener.onRefused(from)
+  }
+
+  #release(batches: readonly Uint8Array[]): void {
+    for (const batch of batches) this.#context.commits.buffers.release(batch)
   }
 
   #acknowledge(end: number): void {

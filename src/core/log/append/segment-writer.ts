@@ -1,7 +1,7 @@
 // Writes batches to segment files in order. It coalesces small batches, rolls segments by size and age, and tracks the
 // files that the next sync must cover. It owns the log's segment list; `active` is the segment being appended to.
 
-import { totalByteLength } from '../../base/index.ts'
+import { assert, totalByteLength } from '../../base/index.ts'
 import type { Codec, Disk } from '../../ports/index.ts'
 import { appendedAtOf, baseOffsetOf, lastOffsetOf, leaderEpochOf } from '../../record/index.ts'
 import type { DiskSpaceMonitor, GroupCommitRound } from '../../volume/index.ts'
@@ -28,6 +28,7 @@ export class SegmentWriter {
   readonly #disk: Disk
   readonly #codec: Codec
   readonly #recent: RecentWritesCache | null
+  readonly #directBytesMin: number
   readonly #space: DiskSpaceMonitor | null
   readonly #epochs: LeaderEpochCache
   readonly #reader: LogReader
@@ -44,7 +45,7 @@ export class SegmentWriter {
 
   constructor(
     folder: string,
-    { disk, codec, recent, space }: Pick<LogContext, 'disk' | 'codec' | 'recent' | 'space'>,
+    { disk, codec, recent, space, directBytesMin = DIRECT_BYTES }: LogContext,
     { segments, epochs, end }: { segments: SegmentSet; epochs: LeaderEpochCache; end: LogEndPosition },
     reader: LogReader,
     onRoll: (sealedEnd: number) => void,
@@ -53,6 +54,7 @@ export class SegmentWriter {
     this.#disk = disk
     this.#codec = codec
     this.#recent = recent ?? null
+    this.#directBytesMin = directBytesMin
     this.#space = space ?? null
     this.#epochs = epochs
     this.#reader = reader
@@ -90,10 +92,12 @@ export class SegmentWriter {
       this.#epochs.write()
       this.#isEpochsUnsynced = true
     }
+    // A freed buffer reads as empty.
+    for (const batch of batches) assert(batch.length > 0, 'a batch was freed before it was written')
     let bufferedBytes = 0
     for (let i = 0; i < batches.length; i++) {
       const batch = batches[i]
-      const isDirect = batch.length >= DIRECT_BYTES
+      const isDirect = batch.length >= this.#directBytesMin
       const isFull = !this.#fits(batch, bufferedBytes, config)
       if (bufferedBytes > 0 && (isFull || isDirect || bufferedBytes + batch.length > gather.length)) {
         this.#writeParts([gather.subarray(0, bufferedBytes)], batches[i - 1], false)
@@ -124,7 +128,7 @@ export class SegmentWriter {
       const next = batches[last + 1]
       const { buffer, byteOffset, length } = parts.at(-1)!
       const isAdjacent = next.buffer === buffer && next.byteOffset === byteOffset + length
-      if ((!isAdjacent && next.length < DIRECT_BYTES) || !this.#fits(next, bytes, config)) break
+      if ((!isAdjacent && next.length < this.#directBytesMin) || !this.#fits(next, bytes, config)) break
       this.#indexBatch(next, bytes)
       bytes += next.length
       if (isAdjacent) parts[parts.length - 1] = new Uint8Array(buffer, byteOffset, length + next.length)

@@ -1,6 +1,6 @@
 // Result types of log reads, which return either owned or borrowed bytes, and the log interface that a reader needs.
 
-import type { Borrowed } from '../../base/index.ts'
+import type { Borrowed, BufferOwners } from '../../base/index.ts'
 import type { Clock, Codec } from '../../ports/index.ts'
 import type { ReadBuffer } from '../../volume/index.ts'
 import type { LogCorruption } from '../corruption.ts'
@@ -36,5 +36,5 @@ export interface ReadableLogState {
 export interface LogReadContext {
   readonly codec: Codec
   readonly clock: Clock
-  readonly commits: { readonly readBuffer: ReadBuffer }
+  readonly commits: { readonly readBuffer: ReadBuffer; readonly buffers: BufferOwners }
 }

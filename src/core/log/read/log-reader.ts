@@ -7,7 +7,7 @@
 // The next position of a sequential reader is cached. Other reads start at the sparse index and scan forward.
 // Corruption is reported together with the next readable offset.
 
-import { type Borrowed, type BorrowedBytesCallback, yieldToEventLoop } from '../../base/index.ts'
+import { type Borrowed, type BorrowedBytesCallback, type RetainedBuffers, yieldToEventLoop } from '../../base/index.ts'
 import { type Codec, DiskError } from '../../ports/index.ts'
 import {
   appendedAtOf,
@@ -72,9 +72,22 @@ export class LogReader {
   /**
    * Reads batches starting with the one that contains `from`. The caller may retain the bytes but must not modify them,
    * because they can be shared. The result may be shorter than `bytesMax` if the next batch is in a different buffer.
+   *
+   * If `retained` is given, the bytes are valid only until it is released. That allows their buffer to be freed early.
    */
-  read(from: number, upTo: number, bytesMax: number): LogReadResult | Promise<LogReadResult> {
-    return this.#read(from, upTo, bytesMax, null)
+  read(
+    from: number,
+    upTo: number,
+    bytesMax: number,
+    retained?: RetainedBuffers,
+  ): LogReadResult | Promise<LogReadResult> {
+    const read = this.#read(from, upTo, bytesMax, null)
+    // An asynchronous read returns a new buffer, or the result of another call to this method.
+    if (read instanceof Promise || read.kind !== 'batches' || read.bytes.length === 0) return read
+    const { buffers } = this.#context.commits
+    if (retained === undefined) buffers.disown(read.bytes)
+    else retained.add(buffers, read.bytes)
+    return read
   }
 
   /**

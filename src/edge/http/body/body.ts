@@ -43,6 +43,15 @@ export function parseContentLength(contentLength: string | null | undefined): nu
   return contentLength === null || contentLength === undefined ? -1 : Number(contentLength)
 }
 
+/**
+ * Whether `readContent` returns this body in a buffer that nothing else refers to. The chunks of other bodies may be
+ * views of a stream's or a decompressor's memory.
+ */
+export function isReadIntoOwnBuffer(headers: Readonly<Record<string, string | undefined>>): boolean {
+  const declared = parseContentLength(headers['content-length'])
+  return headers['content-encoding'] === undefined && declared >= 0 && declared <= UPFRONT_RESERVATION_BYTES_MAX
+}
+
 /** The streamed uploads in progress. */
 interface OpenUploads {
   readonly all: Set<StreamedUpload>

@@ -14,6 +14,7 @@ import {
   hkdfSync,
   type KeyObject,
 } from 'node:crypto'
+import { freeUnsharedBytes } from '../../host/index.ts'
 import { PEER_FRAME_BYTES_MAX } from '../peer-message-assembler.ts'
 
 const CIPHER = 'aes-256-gcm'
@@ -75,7 +76,9 @@ export class FrameCipher {
   /** Encrypts the next outgoing frame. The result is valid only until the next frame is encrypted on any channel. */
   encrypt(frame: Uint8Array): Uint8Array {
     const cipher = createCipheriv(CIPHER, this.#ownKey, this.#sent.next())
-    buffer.set(cipher.update(frame))
+    const encrypted = cipher.update(frame)
+    buffer.set(encrypted)
+    freeUnsharedBytes(encrypted)
     cipher.final()
     buffer.set(cipher.getAuthTag(), frame.length)
     return buffer.subarray(0, frame.length + TAG_BYTES)

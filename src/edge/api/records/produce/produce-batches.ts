@@ -12,6 +12,7 @@ import {
 import { Problem, refusalToProblem } from '../../../wire/index.ts'
 import {
   Intake,
+  isReadIntoOwnBuffer,
   problemResponse,
   parseContentEncoding,
   parseContentLength,
@@ -41,7 +42,7 @@ export async function produceBatches(
     const body = await path.bodies.readContent(call.request, call.headers, path.bodies.requestBytesMax, intake.share)
     if (body instanceof Problem) return await path.bodies.refuse(call.request, declared, body)
     intake.receive(body.length)
-    return await appendBatches(path, address, request, body)
+    return await appendBatches(path, address, request, body, isReadIntoOwnBuffer(call.headers))
   } finally {
     intake.end()
   }
@@ -52,10 +53,11 @@ async function appendBatches(
   address: RouteParams,
   request: ProduceRequest,
   body: Uint8Array,
+  isUnshared: boolean,
 ): Promise<Response> {
   const error = validateProducerHeaders(request, body)
   if (error !== null) return problemResponse(error)
-  const outcome = await path.broker.produceBatches({ ...request, partition: address.partition! }, body)
+  const outcome = await path.broker.produceBatches({ ...request, partition: address.partition! }, body, isUnshared)
   if ('kind' in outcome) return problemResponse(refusalToProblem(outcome))
   if (outcome.refusal !== null) return produceErrorResponse(path.broker, outcome)
   return produceSuccessResponse(path.broker, outcome, 'records', request.acks === '0' ? outcome.count : null)
