@@ -1812,6 +1812,36 @@ export type QueueDiscard = {
     }>;
 };
 
+export type Stats = {
+    /**
+     * Interval between consecutive values, in milliseconds.
+     */
+    stepMs: number;
+    /**
+     * The time series of each broker that responded.
+     */
+    brokers: Array<{
+        /**
+         * Node id of the broker.
+         */
+        broker: number;
+        /**
+         * Time of the first value in each series. If the broker started after the requested start time, the series begin later than requested.
+         */
+        from: string;
+        /**
+         * Time series by name; each name includes its unit. Values at the same index belong to the same time. Null means that there is no data for that interval.
+         */
+        series: {
+            [key: string]: Array<number | null>;
+        };
+    }>;
+    /**
+     * Ids of the live brokers that did not respond.
+     */
+    silent?: Array<number>;
+};
+
 export type ScheduledList = {
     /**
      * The delayed records on this page, earliest first.
@@ -2749,36 +2779,6 @@ export type Broker = {
             refuseBelowBytes: number;
         };
     } | null;
-};
-
-export type Stats = {
-    /**
-     * Interval between consecutive values, in milliseconds.
-     */
-    stepMs: number;
-    /**
-     * The time series of each broker that responded.
-     */
-    brokers: Array<{
-        /**
-         * Node id of the broker.
-         */
-        broker: number;
-        /**
-         * Time of the first value in each series. If the broker started after the requested start time, the series begin later than requested.
-         */
-        from: string;
-        /**
-         * Time series by name; each name includes its unit. Values at the same index belong to the same time. Null means that there is no data for that interval.
-         */
-        series: {
-            [key: string]: Array<number | null>;
-        };
-    }>;
-    /**
-     * Ids of the live brokers that did not respond.
-     */
-    silent?: Array<number>;
 };
 
 export type EventList = {
@@ -8110,6 +8110,72 @@ export type DiscardDeadResponses = {
 };
 
 export type DiscardDeadResponse = DiscardDeadResponses[keyof DiscardDeadResponses];
+
+export type GetQueueStatsData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/queues/{queue}/stats';
+};
+
+export type GetQueueStatsErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type GetQueueStatsError = GetQueueStatsErrors[keyof GetQueueStatsErrors];
+
+export type GetQueueStatsResponses = {
+    /**
+     * The series `completedPerS` and `failedPerS`.
+     */
+    200: Stats;
+};
+
+export type GetQueueStatsResponse = GetQueueStatsResponses[keyof GetQueueStatsResponses];
 
 export type CancelAllScheduledData = {
     body?: never;

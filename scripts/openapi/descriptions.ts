@@ -173,6 +173,9 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Returns the settings of a queue and its record counts, in total and per partition. Records are ' +
       'counted by state: not yet delivered, ready for delivery, leased to a receiver, waiting for a retry, ' +
       'or dead-lettered.',
+    getQueueStats:
+      'Returns the completed jobs and failed attempts per second for the last hour, at intervals of 10 seconds. ' +
+      'The coordinator of the queue keeps them in memory, so they start again after a restart or failover.',
     putQueue:
       'Creates a queue on a topic, or changes the given settings of an existing queue. A queue leases each ' +
       'record to one receiver at a time and redelivers the record until it is acknowledged or dead-lettered. ' +
@@ -347,7 +350,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'status is 200 even if the cluster is unhealthy, so check the `status` field.',
     getStats:
       'Returns recent throughput, latency and resource statistics from the memory of each broker. A broker ' +
-      'starts recording statistics for a topic or group only when a client first requests those statistics. ' +
+      'keeps ten minutes of statistics for up to 200 active topics and 200 groups, and starts recording any other ' +
+      'when a client first requests it. ' +
       'The example shows only part of the response.',
     listEvents:
       'Returns recent structured log events. Each broker keeps its last 1,000 events in memory. To follow the ' +

@@ -118,6 +118,7 @@ export const STANDALONE_REQUESTS: ExampleRequests = {
   extendLeases: { parameters: QUEUE, body: { receipts: ['$receipt'], leaseMs: 120000 } },
   setVisibility: { parameters: QUEUE, body: { receipts: ['$receipt'], leaseMs: 600000 } },
   getQueue: { parameters: QUEUE },
+  getQueueStats: { parameters: QUEUE },
   listQueues: { parameters: { topic: 'emails' } },
   listAllQueues: { parameters: { q: 'emails' } },
   releaseRecords: { parameters: QUEUE, body: { receipts: ['$receipt'] } },

@@ -14,8 +14,8 @@ export interface ProcessMonitor {
 /** Provides time series of statistics. NaN marks a missing sample. */
 export interface StatsSource {
   since(query: {
-    /** The topic or group to report on, or null for the broker. */
-    readonly of: { readonly kind: 'topic' | 'group'; readonly name: string } | null
+    /** The resource to report on, or null for the broker. A queue's name is `<topic id>/<queue>`. */
+    readonly of: { readonly kind: 'topic' | 'group' | 'queue'; readonly name: string } | null
     readonly sinceMs: number
   }): {
     readonly fromMs: number

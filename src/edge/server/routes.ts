@@ -35,7 +35,7 @@ import {
 import { archiveOperations } from '../api/archive/index.ts'
 import { backupOperations } from '../api/backup/index.ts'
 import { monitoringOperations } from './operations.ts'
-import { queueOperations, peekQueue, receiveFromQueue } from '../api/queues/index.ts'
+import { queueOperations, queueStatsOperation, peekQueue, receiveFromQueue } from '../api/queues/index.ts'
 import { cronOperations, scheduledRecordOperations } from '../api/schedules/index.ts'
 import { transactionOperations, produceToTopicsAtomically } from '../api/transactions/index.ts'
 import { receiveWebhookDelivery, webhookOperations } from '../api/webhooks/index.ts'
@@ -138,6 +138,7 @@ const controlOperations: readonly ControlOperation[] = [
   ...groupOperations,
   ...groupOffsetOperations,
   ...queueOperations,
+  queueStatsOperation,
   ...scheduledRecordOperations,
   ...cronOperations,
   ...webhookOperations,

@@ -53,7 +53,14 @@ export {
   type HealthReportView,
 } from './monitor/health.ts'
 export { BrokerSettingsSchema, type SettingsView } from './monitor/settings.ts'
-export { EVENT_LEVELS, EventListSchema, type EventListView, StatsSchema, type StatsView } from './monitor/stats.ts'
+export {
+  brokerSeriesView,
+  EVENT_LEVELS,
+  EventListSchema,
+  type EventListView,
+  StatsSchema,
+  type StatsView,
+} from './monitor/stats.ts'
 export {
   mergeTopicStats,
   TopicListSchema,

@@ -98,6 +98,7 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'GET /v1/topics/{topic}/queues': 'read topic',
   'PUT /v1/topics/{topic}/queues/{queue}': 'read topic + consume group',
   'GET /v1/topics/{topic}/queues/{queue}': 'read topic',
+  'GET /v1/topics/{topic}/queues/{queue}/stats': 'read topic',
   'GET /v1/topics/{topic}/queues/{queue}/records': 'read topic',
   'DELETE /v1/topics/{topic}/queues/{queue}': 'alter topic',
   'DELETE /v1/topics/{topic}/queues/{queue}/dead': 'alter topic',

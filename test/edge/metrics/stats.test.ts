@@ -3,6 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import { estimateHistogramQuantile } from '../../../src/edge/metrics/stats/broker-stats-sampler.ts'
+import { CounterHistory } from '../../../src/edge/metrics/stats/counter-history.ts'
 import { TimeSeriesRing, MultiResolutionTimeSeries } from '../../../src/edge/metrics/stats/time-series-ring.ts'
 
 test('a ring buffer retains the latest samples and reports NaN for missed intervals', () => {
@@ -41,4 +42,42 @@ test('quantile interpolates within a bucket and uses only observations since the
   expect(estimateHistogramQuantile(0.5, buckets(100, 100, 100, 100), buckets(100, 110, 110, 110))).toBeCloseTo(0.3)
   expect(estimateHistogramQuantile(0.99, new Map(), buckets(0, 0, 0, 5))).toBe(1)
   expect(estimateHistogramQuantile(0.99, buckets(1, 1, 1, 1), buckets(1, 1, 1, 1))).toBeNaN()
+})
+
+function createHistory(activeMax = 10) {
+  const history = new CounterHistory({ names: ['rate'], stepMs: 1_000, steps: 4, activeMax })
+  let nowMs = 100_000
+  return {
+    sample: (totals: Record<string, number>, isNew = false) => {
+      history.sample((nowMs += 1_000), (observe) => {
+        for (const [key, total] of Object.entries(totals)) observe(key, [total], isNew)
+      })
+    },
+    rates: (key: string) => history.since(key, 0).series['rate'],
+  }
+}
+
+test('the first request for a resource returns its past rates, with zeros for the time in which it was quiet', () => {
+  const { sample, rates } = createHistory()
+  for (const burst of [50, 50, 50, 57, 57]) sample({ burst, quiet: 9 })
+  expect([rates('burst'), rates('quiet'), rates('unknown')]).toEqual([[0, 0, 7, 0], [0, 0, 0, 0], []])
+})
+
+test('a total that is taken over or reset causes no spike, and the first increase of a new total counts', () => {
+  const { sample, rates } = createHistory()
+  sample({})
+  sample({ created: 3 }, true)
+  sample({ created: 4, moved: 1_000 })
+  sample({ created: 1, moved: 1_002 })
+  expect([rates('created'), rates('moved')]).toEqual([[3, 1, Number.NaN], [2]])
+  sample({ created: 1 })
+  expect(rates('moved')).toEqual([])
+})
+
+test('beyond the limit of active resources, a request evicts a series and no zero is reported for unrecorded activity', () => {
+  const { sample, rates } = createHistory(1)
+  for (const total of [0, 1, 2]) sample({ first: total, second: total })
+  expect(rates('second')).toEqual([])
+  sample({ first: 3, second: 5 })
+  expect([rates('second'), rates('first')]).toEqual([[3], []])
 })

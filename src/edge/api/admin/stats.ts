@@ -2,6 +2,7 @@
 
 import { z } from '@hono/zod-openapi'
 import {
+  brokerSeriesView,
   EVENT_LEVELS,
   EventListSchema,
   type EventListView,
@@ -121,11 +122,7 @@ async function getStats(
   const isOwn = (only === null || only === path.nodeId) && topicExists
   const own = isOwn ? path.monitor.stats.since({ of, sinceMs: Date.now() - sinceMs }) : null
   const view: StatsView = { stepMs: own?.stepMs ?? 0, brokers: [] }
-  if (own !== null) {
-    const series = Object.entries(own.series).map(([name, values]) => [name, values.map(roundForChart)] as const)
-    const from = new Date(own.fromMs).toISOString()
-    view.brokers.push({ broker: path.nodeId, from, series: Object.fromEntries(series) })
-  }
+  if (own !== null) view.brokers.push(brokerSeriesView(path.nodeId, own))
   if (isForwardedRequest(call) || only === path.nodeId) return jsonResponse(view)
   const silent: number[] = []
   const responses = await fanOutToBrokers<StatsView>(path, call, { only })
@@ -136,14 +133,6 @@ async function getStats(
     view.stepMs = Math.max(view.stepMs, other?.stepMs ?? 0)
   }
   return jsonResponse({ ...view, ...(silent.length === 0 ? null : { silent }) })
-}
-
-/**
- * Rounds a value to the precision that a chart needs. Returns null for NaN and infinity, which JSON cannot represent.
- */
-function roundForChart(value: number): number | null {
-  if (!Number.isFinite(value)) return null
-  return Math.abs(value) >= 1_000 ? Math.round(value) : Math.round(value * 1_000) / 1_000
 }
 
 async function listEvents(

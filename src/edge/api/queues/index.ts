@@ -1,6 +1,7 @@
 export { toQueueOutputBatches, writeQueueRecords } from './queue-record-writer.ts'
 export { peekQueue, receiveFromQueue } from './queue-records.ts'
 export { queueRefusalToProblem } from './queue-problems.ts'
+export { queueStatsOperation } from './queue-stats.ts'
 export { queueOperations } from './queues.ts'
 export { formatLeaseToken, parseReceipts, formatReceipt } from './receipt.ts'
 export {

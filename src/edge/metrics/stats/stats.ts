@@ -1,11 +1,11 @@
-// Records time series for the built-in charts, which work without Prometheus. Broker series are always recorded. Topic
-// and group series are recorded only while a client keeps requesting them. The data is in memory and is lost on
-// restart.
+// Records time series for the built-in charts, which work without Prometheus: those of the broker, and those of its
+// active topics, groups and queues. The data is in memory and is lost on restart.
 
 import type { Broker } from '../../../core/broker/index.ts'
 import type { MetricsRegistry } from '../registry.ts'
 import { BROKER_SERIES_NAMES, BrokerStatsSampler } from './broker-stats-sampler.ts'
-import { MultiResolutionTimeSeries, type TimeSeriesRange } from './time-series-ring.ts'
+import { CounterHistory } from './counter-history.ts'
+import { MultiResolutionTimeSeries, type TimeSeriesRange, TimeSeriesRing } from './time-series-ring.ts'
 
 const SAMPLE_INTERVAL_MS = 2_000
 /** The three resolutions cover ten minutes, four hours and one week, and use about half a megabyte in total. */
@@ -14,38 +14,44 @@ const RESOLUTIONS = [
   { stepMs: 30_000, steps: 480 },
   { stepMs: 300_000, steps: 2_016 },
 ]
-/** Maximum number of topics and groups tracked at once. Beyond it, the least recently requested one is evicted. */
+/** Maximum number of topics, of groups and of queues that have time series. */
 const TRACKED_RESOURCES_MAX = 200
-const TRACKING_IDLE_TIMEOUT_MS = 10 * 60_000
-/**
- * Number of samples between two refreshes of the consumer lag. The lag is refreshed only while at least one group is
- * tracked.
- */
-const LAG_REFRESH_SAMPLES = 5
+const GROUP_IDLE_TIMEOUT_MS = 10 * 60_000
+/** Interval between two measurements of the consumer lag while clients request it. */
+const LAG_REQUESTED_INTERVAL_MS = 10_000
+/** Interval between two measurements of the consumer lag while the broker has traffic. An idle broker measures none. */
+const LAG_BACKGROUND_INTERVAL_MS = 30_000
 
 const TOPIC_SERIES = ['inRecordsPerS', 'inBytesPerS', 'outRecordsPerS', 'outBytesPerS']
 const GROUP_SERIES = ['lagRecords']
+const QUEUE_SERIES = ['completedPerS', 'failedPerS']
+/** The series of a queue cover one hour. */
+const QUEUE_RESOLUTION = { stepMs: 10_000, steps: 360 }
 
 export interface StatsQuery {
-  /** The topic or group to query, or null for the broker's own series. */
-  readonly of: { readonly kind: 'topic' | 'group'; readonly name: string } | null
+  /** The resource to query, or null for the broker's own series. A queue's name is `<topic id>/<queue>`. */
+  readonly of: { readonly kind: 'topic' | 'group' | 'queue'; readonly name: string } | null
   readonly sinceMs: number
 }
 
-interface TrackedResource {
-  readonly rings: MultiResolutionTimeSeries
-  lastRequestedAtMs: number
-  next(seconds: number): number[]
+interface TrackedGroup {
+  readonly ring: TimeSeriesRing
+  /** The time at which the group was last requested or measured. */
+  usedAtMs: number
 }
 
 export class StatsHistory {
   readonly #broker: Broker
   readonly #series: BrokerStatsSampler
   readonly #rings = new MultiResolutionTimeSeries(BROKER_SERIES_NAMES, RESOLUTIONS)
-  /** Tracked topics and groups, keyed by kind and name. The least recently requested comes first. */
-  readonly #tracked = new Map<string, TrackedResource>()
-  #atMs = Number.NaN
-  #step = 0
+  readonly #topics = new CounterHistory({ names: TOPIC_SERIES, ...RESOLUTIONS[0], activeMax: TRACKED_RESOURCES_MAX })
+  readonly #queues = new CounterHistory({ names: QUEUE_SERIES, ...QUEUE_RESOLUTION, activeMax: TRACKED_RESOURCES_MAX })
+  /** The tracked groups by name, least recently requested first. */
+  readonly #groups = new Map<string, TrackedGroup>()
+  #lagRequestedAtMs = Number.NEGATIVE_INFINITY
+  #lagMeasuredAtMs = Number.NEGATIVE_INFINITY
+  /** The number of records that the broker had stored and delivered when the lag was last measured. */
+  #recordsAtLag = 0
 
   constructor(registry: MetricsRegistry, broker: Broker) {
     this.#broker = broker
@@ -60,50 +66,66 @@ export class StatsHistory {
   }
 
   tick(nowMs: number): void {
-    const seconds = (nowMs - this.#atMs) / 1_000
-    this.#atMs = nowMs
+    const { throughput, queues } = this.#broker
     this.#rings.put(nowMs, this.#series.next(nowMs))
-    let hasGroups = false
-    for (const [key, watched] of this.#tracked) {
-      if (nowMs - watched.lastRequestedAtMs > TRACKING_IDLE_TIMEOUT_MS) this.#tracked.delete(key)
-      else watched.rings.put(nowMs, watched.next(seconds))
-      hasGroups ||= key.startsWith('group')
-    }
-    if (hasGroups && this.#step++ % LAG_REFRESH_SAMPLES === 0) void this.#broker.groups.lag.refresh()
+    this.#topics.sample(nowMs, (observe) => {
+      for (const [name, { producedRecords, producedBytes, fetchedRecords, fetchedBytes }] of throughput.topics()) {
+        observe(name, [producedRecords, producedBytes, fetchedRecords, fetchedBytes], true)
+      }
+    })
+    this.#queues.sample(nowMs, (observe) => {
+      for (const { topicId, queue, totals, createdAt } of queues.localQueues()) {
+        const isNew = createdAt > this.#queues.sampledAtMs
+        observe(`${topicId}/${queue}`, [totals?.completed ?? 0, totals?.failed ?? 0], isNew)
+      }
+    })
+    this.#sampleGroups(nowMs)
   }
 
-  /**
-   * Returns the samples since `sinceMs`. The first request for a topic or group starts tracking it and returns no
-   * samples.
-   */
+  /** Returns the samples since `sinceMs`. A resource that has no time series gets one with its first request. */
   since({ of, sinceMs }: StatsQuery, nowMs = Date.now()): TimeSeriesRange {
-    return (of === null ? this.#rings : this.#track(of, nowMs)).since(sinceMs, nowMs)
+    if (of === null) return this.#rings.since(sinceMs, nowMs)
+    if (of.kind === 'queue') return this.#queues.since(of.name, sinceMs)
+    if (of.kind === 'topic') {
+      // This creates the counters of a topic that has had no traffic, so that its series report zero.
+      this.#broker.throughput.topic(of.name)
+      return this.#topics.since(of.name, sinceMs)
+    }
+    this.#lagRequestedAtMs = nowMs
+    const group = this.#trackGroup(of.name, nowMs)
+    this.#groups.delete(of.name)
+    this.#groups.set(of.name, group)
+    if (this.#groups.size > TRACKED_RESOURCES_MAX) this.#groups.delete(this.#groups.keys().next().value!)
+    return group.ring.since(sinceMs)
   }
 
-  #track({ kind, name }: NonNullable<StatsQuery['of']>, nowMs: number): MultiResolutionTimeSeries {
-    const key = `${kind} ${name}`
-    const watched = this.#tracked.get(key) ?? this.#createTracked(kind, name)
-    watched.lastRequestedAtMs = nowMs
-    this.#tracked.delete(key)
-    this.#tracked.set(key, watched)
-    if (this.#tracked.size > TRACKED_RESOURCES_MAX) this.#tracked.delete(this.#tracked.keys().next().value!)
-    return watched.rings
+  #sampleGroups(nowMs: number): void {
+    const { groups, throughput } = this.#broker
+    const records = throughput.producedRecords + throughput.fetchedRecords
+    const ageMs = nowMs - this.#lagMeasuredAtMs
+    const isFresh = ageMs < LAG_BACKGROUND_INTERVAL_MS + 2 * SAMPLE_INTERVAL_MS
+    for (const [name, { ring, usedAtMs }] of this.#groups) {
+      if (nowMs - usedAtMs > GROUP_IDLE_TIMEOUT_MS) this.#groups.delete(name)
+      else ring.put(nowMs, [(isFresh ? groups.lag.of(name)?.records : null) ?? Number.NaN])
+    }
+    const isRequested = nowMs - this.#lagRequestedAtMs < GROUP_IDLE_TIMEOUT_MS
+    if (!isRequested && records === this.#recordsAtLag) return
+    if (ageMs < (isRequested ? LAG_REQUESTED_INTERVAL_MS : LAG_BACKGROUND_INTERVAL_MS)) return
+    this.#lagMeasuredAtMs = nowMs
+    this.#recordsAtLag = records
+    void groups.lag.refresh().then(() => {
+      for (const { group } of groups.lag.lags) {
+        if (this.#groups.has(group) || this.#groups.size < TRACKED_RESOURCES_MAX) this.#trackGroup(group, nowMs)
+      }
+    })
   }
 
-  #createTracked(kind: 'topic' | 'group', name: string): TrackedResource {
-    const broker = this.#broker
-    if (kind === 'group') {
-      const next = (): number[] => [broker.groups.lag.of(name)?.records ?? Number.NaN]
-      return { rings: new MultiResolutionTimeSeries(GROUP_SERIES, RESOLUTIONS.slice(0, 1)), lastRequestedAtMs: 0, next }
-    }
-    let before: number[] | null = null
-    const next = (seconds: number): number[] => {
-      const { producedRecords, producedBytes, fetchedRecords, fetchedBytes } = broker.throughput.topic(name)
-      const now = [producedRecords, producedBytes, fetchedRecords, fetchedBytes]
-      const rates = now.map((total, i) => (before === null ? Number.NaN : (total - before[i]) / seconds))
-      before = now
-      return rates
-    }
-    return { rings: new MultiResolutionTimeSeries(TOPIC_SERIES, RESOLUTIONS.slice(0, 1)), lastRequestedAtMs: 0, next }
+  #trackGroup(name: string, nowMs: number): TrackedGroup {
+    const { stepMs, steps } = RESOLUTIONS[0]
+    const group = this.#groups.getOrInsertComputed(name, () => {
+      return { ring: new TimeSeriesRing(GROUP_SERIES, stepMs, steps), usedAtMs: nowMs }
+    })
+    group.usedAtMs = nowMs
+    return group
   }
 }

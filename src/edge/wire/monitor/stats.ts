@@ -52,3 +52,20 @@ export const EventListSchema = z
 
 export type StatsView = z.output<typeof StatsSchema>
 export type EventListView = z.output<typeof EventListSchema>
+
+/** Builds the API view of one broker's time series, in which NaN marks a missing sample. */
+export function brokerSeriesView(
+  broker: number,
+  range: { readonly fromMs: number; readonly series: Readonly<Record<string, readonly number[]>> },
+): StatsView['brokers'][number] {
+  const series = Object.entries(range.series).map(([name, values]) => [name, values.map(roundForChart)] as const)
+  return { broker, from: new Date(range.fromMs).toISOString(), series: Object.fromEntries(series) }
+}
+
+/**
+ * Rounds a value to the precision that a chart needs. Returns null for NaN and infinity, which JSON cannot represent.
+ */
+function roundForChart(value: number): number | null {
+  if (!Number.isFinite(value)) return null
+  return Math.abs(value) >= 1_000 ? Math.round(value) : Math.round(value * 1_000) / 1_000
+}
