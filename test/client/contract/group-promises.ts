@@ -116,13 +116,14 @@ const PROMISES: readonly ClientPromise[] = [
   },
   ...(['at-least-once', 'at-most-once'] as const).map((delivery): ClientPromise => ({
     title: `a member that makes progress stays in the group although its batch takes longer than pollMs (${delivery})`,
+    hasShortTimeout: true,
     when: isSlow,
     async run(stage) {
       // With at-most-once delivery, heartbeats suffice unless there are records that the member has not received.
       await stage.createTopic(1, 30)
-      const ann = await start(stage, { delivery, pollMs: POLL_MS }, (n) =>
-        n === 0 ? stage.produce(30, 31) : sleep(RECORD_MS),
-      )
+      const ann = await start(stage, { delivery, pollMs: POLL_MS }, () => sleep(RECORD_MS))
+      await untilProcessed(1, ann)
+      await stage.produce(30, 31)
       await untilCommitted(stage, 31)
       await untilProcessed(31, ann)
       assertEqual([await stop(ann), ann.events, stage.warnings], [range(0, 31), ['assigned'], []])
@@ -130,6 +131,7 @@ const PROMISES: readonly ClientPromise[] = [
   })),
   {
     title: 'a member that is killed has committed all but its last few seconds of work',
+    hasShortTimeout: true,
     when: isSlow,
     async child(stage) {
       await (
@@ -324,6 +326,7 @@ const PROMISES: readonly ClientPromise[] = [
   },
   {
     title: 'a paused member stays in the group for longer than pollMs, and releases revoked partitions',
+    hasShortTimeout: true,
     async run(stage) {
       await stage.createTopic(2, 40)
       const ann = await start(stage, { pollMs: POLL_MS }, (_, consumer) => ann.values.length === 0 && consumer.pause())
@@ -338,6 +341,7 @@ const PROMISES: readonly ClientPromise[] = [
   },
   {
     title: 'a member that exceeds pollMs is told why and what to do, and resumes at the committed offset',
+    hasShortTimeout: true,
     async run(stage) {
       await stage.createTopic(1, 10)
       const isTooSlow = ({ problem }: NaruError) => problem?.['timeout'] === 'pollMs'

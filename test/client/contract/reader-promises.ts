@@ -24,12 +24,8 @@ async function take(stage: Stage, consumer: Consumer, count: number, values: unk
 }
 
 async function createTicket(stage: Stage, key: string, fields: object = {}): Promise<string> {
-  const response = await fetch(`${stage.brokers[0]}/v1/tickets`, {
-    method: 'POST',
-    headers: { authorization: `Bearer ${key}`, 'content-type': 'application/json' },
-    body: JSON.stringify({ topics: [stage.topic], ...fields }),
-  })
-  return ((await response.json()) as { ticket: string }).ticket
+  return (await stage.request<{ ticket: string }>(key, 'POST', '/v1/tickets', { topics: [stage.topic], ...fields }))
+    .ticket
 }
 
 export const READER_PROMISES: readonly ClientPromise[] = [

@@ -20,6 +20,11 @@ export interface ClientPromise {
   readonly when?: (cell: Cell) => boolean
   /** Set if the test restarts brokers. Such tests run one at a time, after the others, which run concurrently. */
   readonly isDisruptive?: true
+  /**
+   * Set if the test fails when a request takes a few seconds. Such tests run after the others, whose concurrent start
+   * delays requests by that much on a busy host.
+   */
+  readonly hasShortTimeout?: true
   /** Set if the test takes too long for CI. */
   readonly isNightly?: true
   run(stage: Stage): Promise<void>
@@ -77,9 +82,13 @@ export class Stage {
     this.group = `group-${index}`
   }
 
-  /** Sends a request with the admin key, and retries it while a broker is unavailable. */
-  async admin<Answer = unknown>(method: string, path: string, body?: object): Promise<Answer> {
-    const headers = { authorization: `Bearer ${this.#assignment.adminKey}`, 'content-type': 'application/json' }
+  admin<Answer = unknown>(method: string, path: string, body?: object): Promise<Answer> {
+    return this.request(this.#assignment.adminKey, method, path, body)
+  }
+
+  /** Sends a request, and retries it while a broker is unavailable. */
+  async request<Answer = unknown>(key: string, method: string, path: string, body?: object): Promise<Answer> {
+    const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json' }
     const deadline = Date.now() + WAIT_TIMEOUT_MS
     for (;;) {
       const response = await fetch(this.brokers[0] + path, { method, headers, body: JSON.stringify(body) ?? null })
@@ -162,8 +171,14 @@ export class Stage {
     return (await this.admin<{ members: unknown[] }>('GET', `/v1/groups/${this.group}`)).members.length
   }
 
+  /** Returns the records of a topic. Repeats the fetch if the leader of a partition did not respond in time. */
   async stored(topic = this.topic): Promise<StoredRecord[]> {
-    return (await this.admin<{ records: StoredRecord[] }>('GET', `/v1/topics/${topic}/records?limit=100000`)).records
+    let fetched!: { records: StoredRecord[]; partitions: { problem?: object }[] }
+    await until(async () => {
+      fetched = await this.admin('GET', `/v1/topics/${topic}/records?limit=100000`)
+      return fetched.partitions.every(({ problem }) => problem === undefined)
+    })
+    return fetched.records
   }
 
   /** Kills a broker and starts it again. In a cluster, each call picks the next broker. */
@@ -233,7 +248,9 @@ export async function runPromises(promises: readonly ClientPromise[], assignment
     await stage.end()
     await stage.control('result', failure)
   }
-  await Promise.all(indexes.filter((index) => !promises[index].isDisruptive).map(runOne))
+  const concurrent = indexes.filter((index) => !promises[index].isDisruptive)
+  await Promise.all(concurrent.filter((index) => !promises[index].hasShortTimeout).map(runOne))
+  await Promise.all(concurrent.filter((index) => promises[index].hasShortTimeout).map(runOne))
   for (const index of indexes) if (promises[index].isDisruptive) await runOne(index)
 }
 

@@ -59,7 +59,8 @@ describe.each(DEPLOYMENTS.slice(0, process.env['NARU_CONTRACT'] === undefined ? 
       return { stage, work, counts, untilSettled, listDead }
     }
 
-    test.concurrent('runs each job once, even if it takes longer than its lease', async () => {
+    // Runs alone, because the start of the other tests can delay a request by more than the lease.
+    test('runs each job once, even if it takes longer than its lease', async () => {
       const { work, untilSettled } = await prepare(20, { leaseMs: 4_000 })
       const { stop } = work('[ $n != 0 ] || sleep 8; echo $n', '--concurrency', '3')
       await untilSettled()

@@ -142,6 +142,7 @@ const PROMISES: readonly ClientPromise[] = [
   },
   {
     title: 'a job that takes longer than its lease runs once',
+    hasShortTimeout: true,
     async run(stage) {
       await createQueue(stage, 1, { leaseMs: SHORT_LEASE_MS })
       const attempts: number[] = []
@@ -313,6 +314,7 @@ const PROMISES: readonly ClientPromise[] = [
   },
   {
     title: 'a job that crashes its worker takes no healthy job to the dead letters',
+    hasShortTimeout: true,
     async child(stage) {
       const work: Work<number> = ({ value }) => (value === 2 ? sleep(50).then(() => stage.exit()) : sleep(500))
       await (
