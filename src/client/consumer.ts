@@ -484,12 +484,19 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   /** Warns about topics that do not exist. A group accepts them, and reads them once they are created. */
   async #warnOfMissingTopics({ group }: Membership): Promise<void> {
     const { brokers, topics } = this.#context
+    const closing = this.#closing.signal
     for (const topic of topics) {
       // The broker creates the retry topic of a group when it is first needed.
       if (topic === `${group}.retry`) continue
-      const response = await brokers.request(REQUEST_TIMEOUT_MS, this.#closing.signal, (client, signal) =>
-        getTopic({ client, path: { topic }, signal }),
-      )
+      const describe = () =>
+        brokers.request(REQUEST_TIMEOUT_MS, closing, (client, signal) => getTopic({ client, path: { topic }, signal }))
+      const backoff = new Backoff(RETRY_FIRST_MS, RETRY_LONGEST_MS)
+      let response = await describe()
+      while (response.kind === 'lost' || (response.kind === 'refused' && response.problem.retryable)) {
+        await sleep(backoff.next(), closing)
+        if (closing.aborted || this.#inbox.hasEnded) return
+        response = await describe()
+      }
       if (response.kind !== 'refused' || response.problem.code !== 'unknown-topic') continue
       const { problem } = response
       const message = `Topic "${topic}" does not exist. Group "${group}" will read it once it is created. Check the "topics" option.`
