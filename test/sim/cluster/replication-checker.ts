@@ -26,6 +26,10 @@ export class ClusterInvariantError extends Error {}
 
 /** The last observed state of an open replica. */
 interface ObservedReplicaState {
+  /** Shared by the replicas of the partition. */
+  readonly newestLead: { leaderEpoch: number; sinceMs: number }
+  /** The value of this replica in `synced`. */
+  notedEnd: number
   /** The key `topic id/partition`, used in messages and maps. */
   readonly place: string
   highWatermark: number
@@ -57,7 +61,7 @@ export class ReplicationInvariantChecker {
   /**
    * For each partition, the newest epoch in which a broker with a lease has led it, and when that was first observed.
    */
-  readonly #newestLeads = new Map<string, { readonly leaderEpoch: number; readonly sinceMs: number }>()
+  readonly #newestLeads = new Map<string, ObservedReplicaState['newestLead']>()
   /** The highest high watermark ever observed for each partition. */
   readonly #committed = new Map<string, number>()
   /** The synced end offsets by broker, keyed by partition. */
@@ -84,8 +88,9 @@ export class ReplicationInvariantChecker {
       this.#lookAtImage(broker.nodeId, image)
       const { hasLease } = parts.member
       for (const held of parts.replicas.localPartitions()) {
-        if (hasLease && held.live.isLeading && !held.isComparingLogs) this.#lookAtLead(broker, held)
-        this.#lookAt(broker, held)
+        const seen = this.#seenOf(held)
+        if (hasLease && held.live.isLeading && !held.isComparingLogs) this.#lookAtLead(broker, held, seen)
+        this.#lookAt(broker, held, seen)
       }
     }
   }
@@ -97,7 +102,7 @@ export class ReplicationInvariantChecker {
   lookLast({ nodeId, life }: SimBroker): void {
     if (life === null || life.parts === null) return
     this.#lookAtImage(nodeId, life.parts.metadata.image)
-    for (const held of life.parts.replicas.localPartitions()) this.#noteSynced(nodeId, held, this.#seenOf(held).synced)
+    for (const held of life.parts.replicas.localPartitions()) this.#noteSynced(nodeId, held, this.#seenOf(held))
   }
 
   /** Checks P11 for a client that has read the partition up to `endOffset`. */
@@ -148,13 +153,14 @@ export class ReplicationInvariantChecker {
   }
 
   /** Checks that a deposed leader stops acting as the leader when its lease expires. */
-  #lookAtLead({ nodeId }: SimBroker, { topicId, partition, live: { leaderEpoch } }: LocalPartition): void {
-    const place = `${topicId}/${partition}`
+  #lookAtLead(
+    { nodeId }: SimBroker,
+    { live: { leaderEpoch } }: LocalPartition,
+    { place, newestLead: newest }: ObservedReplicaState,
+  ): void {
     const { now } = this.#cluster.world
-    const newest = this.#newestLeads.get(place)
-    if (newest === undefined || leaderEpoch > newest.leaderEpoch)
-      this.#newestLeads.set(place, { leaderEpoch, sinceMs: now })
-    if (newest === undefined || leaderEpoch >= newest.leaderEpoch) return
+    if (leaderEpoch > newest.leaderEpoch) Object.assign(newest, { leaderEpoch, sinceMs: now })
+    if (leaderEpoch === newest.leaderEpoch) return
     const isGivenUp = this.#newest?.broker(nodeId)?.isFenced === true
     if (now - newest.sinceMs > (isGivenUp ? LEASE_LEFT_MS_MAX : LEASE_MS_MAX))
       this.#cluster.fail(
@@ -162,14 +168,13 @@ export class ReplicationInvariantChecker {
       )
   }
 
-  #lookAt({ nodeId }: SimBroker, held: LocalPartition): void {
+  #lookAt({ nodeId }: SimBroker, held: LocalPartition, seen: ObservedReplicaState): void {
     const { live } = held
     const { highWatermark, isLeading, leaderEpoch } = live
-    const seen = this.#seenOf(held)
     const { place, synced } = seen
     // A leader that lost power first compares its log with the other replicas, and accepts no writes until then.
     const leadsUnder = isLeading && !held.isComparingLogs ? leaderEpoch : -1
-    this.#noteSynced(nodeId, held, synced)
+    this.#noteSynced(nodeId, held, seen)
     if (live.syncedEnd < seen.syncedEnd || held.image !== seen.image) this.#lookAtPlace(nodeId, held, place)
     seen.syncedEnd = live.syncedEnd
     seen.image = held.image
@@ -209,11 +214,13 @@ export class ReplicationInvariantChecker {
    * that it has reported to the leader: in a power loss with `flush: os`, during a rebuild after corruption, or in a
    * folder rollback.
    */
-  #noteSynced(nodeId: number, held: LocalPartition, synced: ObservedReplicaState['synced']): void {
+  #noteSynced(nodeId: number, held: LocalPartition, seen: ObservedReplicaState): void {
+    if (seen.notedEnd === held.live.syncedEnd) return
     const mayGo =
       this.#cluster.swarm.shape.isLazy || held.isRebuilding || this.#cluster.brokerOf(nodeId)?.wasRolledBack === true
-    const hadSynced = mayGo ? (synced.get(nodeId) ?? 0) : 0
-    synced.set(nodeId, Math.max(hadSynced, held.live.syncedEnd))
+    const hadSynced = mayGo ? (seen.synced.get(nodeId) ?? 0) : 0
+    seen.notedEnd = Math.max(hadSynced, held.live.syncedEnd)
+    seen.synced.set(nodeId, seen.notedEnd)
   }
 
   /**
@@ -243,7 +250,8 @@ export class ReplicationInvariantChecker {
     if (seen === undefined) {
       const place = `${held.topicId}/${held.partition}`
       const synced = this.#synced.getOrInsertComputed(place, () => new Map())
-      seen = { place, highWatermark: -1, syncedEnd: 0, image: null, leadsUnder: -1, synced }
+      const newestLead = this.#newestLeads.getOrInsertComputed(place, () => ({ leaderEpoch: -1, sinceMs: 0 }))
+      seen = { place, highWatermark: -1, syncedEnd: 0, notedEnd: -1, image: null, leadsUnder: -1, synced, newestLead }
       this.#seen.set(held, seen)
     }
     return seen
