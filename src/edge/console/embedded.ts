@@ -4,15 +4,16 @@
 
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { packText } from './packed-text.ts'
 
 const PAGE_DIRECTORY = join(import.meta.dir, 'page')
 
-/** Bundles a script or style sheet and all its imports into one minified string. */
+/** Bundles a script or style sheet and all its imports into one minified string, and packs it with `packText`. */
 export function bundlePageAsset(name: string): string {
   const command = [process.execPath, 'build', join(PAGE_DIRECTORY, name), '--target=browser', '--minify']
   const built = Bun.spawnSync(command)
   if (!built.success) throw new Error(`${name} cannot be bundled: ${built.stderr.toString()}`)
-  return built.stdout.toString()
+  return packText(built.stdout.toString())
 }
 
 /** Returns the unmodified contents of a file in the `page` directory. */

@@ -3,6 +3,7 @@
 
 import { readFileSync } from 'node:fs'
 import { basename, join, posix } from 'node:path'
+import { packText } from './packed-text.ts'
 
 const DOCS = join(import.meta.dir, '../../../docs')
 const INDEX = 'README.md'
@@ -16,6 +17,11 @@ export interface CompiledManualPage {
   readonly html: string
 }
 
+/** Returns the result of `compileManualPages`, with the HTML of each page packed by `packText`. */
+export function packManualPages(): (Omit<CompiledManualPage, 'html'> & { readonly packedHtml: string })[] {
+  return compileManualPages().map(({ html, ...page }) => ({ ...page, packedHtml: packText(html) }))
+}
+
 /** Returns the index, followed by the pages in the order in which the index lists them. */
 export function compileManualPages(): CompiledManualPage[] {
   const sections = read(INDEX).split(/^## /m).slice(1)
@@ -25,7 +31,7 @@ export function compileManualPages(): CompiledManualPage[] {
   return [compile(INDEX, ''), ...listed]
 }
 
-/** Returns the JSON that page/manual.ts searches, with one entry for each section of each page. */
+/** Returns the packed JSON that page/manual.ts searches, with one entry for each section of each page. */
 export function buildManualSearchIndex(): string {
   const entries = compileManualPages()
     .slice(1)
@@ -41,7 +47,7 @@ export function buildManualSearchIndex(): string {
         }
       }),
     )
-  return JSON.stringify(entries)
+  return packText(JSON.stringify(entries))
 }
 
 function read(file: string): string {

@@ -1,7 +1,7 @@
 // Defines the URLs and the page layout of the manual. All links are relative, so the pages work under any proxy path
 // prefix.
 
-import { compileManualPages } from './manual-source.ts' with { type: 'macro' }
+import { packManualPages } from './manual-source.ts' with { type: 'macro' }
 
 export const MANUAL_PATH = '/docs/manual'
 
@@ -24,7 +24,7 @@ interface Link {
   readonly title: string
 }
 
-const PAGES = compileManualPages().map(({ name, ...page }) => ({
+const PAGES = packManualPages().map(({ name, ...page }) => ({
   ...page,
   path: name === '' ? MANUAL_PATH : `${MANUAL_PATH}/${name}`,
 }))
@@ -35,7 +35,7 @@ const SIDEBAR: readonly Link[] = [
   { path: '/docs/runbooks', section: 'Reference', title: 'Runbooks' },
 ]
 
-export function manualPages(): readonly (Link & { readonly html: string })[] {
+export function manualPages(): readonly (Link & { readonly packedHtml: string })[] {
   return PAGES
 }
 

@@ -8,6 +8,7 @@ import swaggerStyle from 'swagger-ui-dist/swagger-ui.css' with { type: 'file' }
 import { bundlePageAsset, readPageAsset } from './embedded.ts' with { type: 'macro' }
 import { MANUAL_PATH, renderManualLayout, manualPages, MANUAL_REDIRECTS, relativeLink } from './manual.ts'
 import { buildManualSearchIndex } from './manual-source.ts' with { type: 'macro' }
+import { unpackText } from './packed-text.ts'
 
 interface Page {
   /** Returns the page's text, or an embedded file that is sent without copying. */
@@ -37,19 +38,19 @@ const STYLE = 'text/css; charset=utf-8'
 
 const PAGES: ReadonlyMap<string, Page> = new Map([
   ['/', textPage(HTML, readPageAsset('console.html'), CONSOLE_POLICY)],
-  ['/console/console.js', lazyPage(() => textPage(SCRIPT, bundlePageAsset('console.tsx')))],
-  ['/console/console.css', lazyPage(() => textPage(STYLE, bundlePageAsset('console.css')))],
+  ['/console/console.js', packedPage(SCRIPT, bundlePageAsset('console.tsx'))],
+  ['/console/console.css', packedPage(STYLE, bundlePageAsset('console.css'))],
   ['/docs', textPage(HTML, readPageAsset('docs.html'), CONTENT_SECURITY_POLICY)],
-  ['/docs/docs.js', lazyPage(() => textPage(SCRIPT, bundlePageAsset('docs.ts')))],
-  ['/docs/docs.css', lazyPage(() => textPage(STYLE, bundlePageAsset('docs.css')))],
+  ['/docs/docs.js', packedPage(SCRIPT, bundlePageAsset('docs.ts'))],
+  ['/docs/docs.css', packedPage(STYLE, bundlePageAsset('docs.css'))],
   ['/docs/swagger-ui.js', filePage(SCRIPT, swaggerScript)],
   ['/docs/swagger-ui.css', filePage(STYLE, swaggerStyle)],
-  ['/docs/manual.css', lazyPage(() => textPage(STYLE, bundlePageAsset('manual.css')))],
-  ['/docs/manual.js', lazyPage(() => textPage(SCRIPT, bundlePageAsset('manual.ts')))],
-  [`${MANUAL_PATH}/search.json`, lazyPage(() => textPage('application/json', buildManualSearchIndex()))],
+  ['/docs/manual.css', packedPage(STYLE, bundlePageAsset('manual.css'))],
+  ['/docs/manual.js', packedPage(SCRIPT, bundlePageAsset('manual.ts'))],
+  [`${MANUAL_PATH}/search.json`, packedPage('application/json', buildManualSearchIndex())],
   ...manualPages().map(
-    ({ path, title, html }) =>
-      [path, lazyPage(() => textPage(HTML, renderManualLayout(path, title, html), CONTENT_SECURITY_POLICY))] as const,
+    ({ path, title, packedHtml }) =>
+      [path, lazyPage(() => textPage(HTML, renderManualLayout(path, title, unpackText(packedHtml)), CONTENT_SECURITY_POLICY))] as const,
   ),
 ])
 
@@ -87,6 +88,10 @@ function lazyPage(create: () => Page): Page {
       return load().headers
     },
   }
+}
+
+function packedPage(type: string, packed: string): Page {
+  return lazyPage(() => textPage(type, unpackText(packed)))
 }
 
 /** Creates a page from a string that is compiled into the code. */

@@ -13,20 +13,34 @@ interface OpenApiDocument {
   components: { schemas: Record<string, unknown> }
 }
 
-export function readOpenApiDocument(): string {
+/**
+ * Returns the documents compressed with zstd, in base64. The executable stores a literal twice, in the source and in
+ * the bytecode, so the plain documents would add several megabytes.
+ */
+export function packDocuments() {
+  const pack = (text: string): string => Bun.zstdCompressSync(text, { level: 9 }).toBase64()
+  return {
+    openApi: pack(readOpenApiDocument()),
+    openApiWithoutStreams: pack(buildOpenApiDocumentWithoutStreams()),
+    clientOpenApi: pack(buildClientOpenApiDocument()),
+    asyncApi: pack(readAsyncApiDocument()),
+  }
+}
+
+function readOpenApiDocument(): string {
   return readFileSync(join(FOLDER, 'openapi.json'), 'utf8')
 }
 
-export function readAsyncApiDocument(): string {
+function readAsyncApiDocument(): string {
   return readFileSync(join(FOLDER, 'asyncapi.json'), 'utf8')
 }
 
-export function buildClientOpenApiDocument(): string {
+function buildClientOpenApiDocument(): string {
   return generateClientOpenApiDocument(readOpenApiDocument())
 }
 
 /** Returns the OpenAPI document without the event stream routes, and without the schemas that only they use. */
-export function buildOpenApiDocumentWithoutStreams(): string {
+function buildOpenApiDocumentWithoutStreams(): string {
   const document = JSON.parse(readOpenApiDocument()) as OpenApiDocument
   const { paths, components } = document
   document.paths = Object.fromEntries(

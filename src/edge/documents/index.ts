@@ -1,1 +1,1 @@
-export { type ServedDocumentName, servedDocuments } from './served-documents.ts'
+export { type ServedDocumentName, unpackDocument } from './served-documents.ts'

@@ -1,17 +1,12 @@
-// The API documents that the broker serves. They take several megabytes, so this file is imported on first use.
+// The API documents that the broker serves. This file is imported on first use.
 
-import {
-  buildClientOpenApiDocument,
-  buildOpenApiDocumentWithoutStreams,
-  readAsyncApiDocument,
-  readOpenApiDocument,
-} from './document-source.ts' with { type: 'macro' }
+import { packDocuments } from './document-source.ts' with { type: 'macro' }
 
-export type ServedDocumentName = 'openApi' | 'openApiWithoutStreams' | 'clientOpenApi' | 'asyncApi'
+const PACKED_DOCUMENTS = packDocuments()
 
-export const servedDocuments: Readonly<Record<ServedDocumentName, string>> = {
-  openApi: readOpenApiDocument(),
-  openApiWithoutStreams: buildOpenApiDocumentWithoutStreams(),
-  clientOpenApi: buildClientOpenApiDocument(),
-  asyncApi: readAsyncApiDocument(),
+export type ServedDocumentName = keyof typeof PACKED_DOCUMENTS
+
+/** Decompresses a document outside the event loop, and returns its JSON text in UTF-8. */
+export function unpackDocument(name: ServedDocumentName): Promise<Uint8Array> {
+  return Bun.zstdDecompress(Uint8Array.fromBase64(PACKED_DOCUMENTS[name]))
 }

@@ -231,9 +231,7 @@ function handleAtomicProduce(
 function lazyDocumentResponse(name: ServedDocumentName): () => Promise<Response> {
   let cached: Promise<Uint8Array> | null = null
   return async () => {
-    cached ??= import('../documents/index.ts').then(({ servedDocuments }) =>
-      new TextEncoder().encode(servedDocuments[name]),
-    )
+    cached ??= import('../documents/index.ts').then(({ unpackDocument }) => unpackDocument(name))
     return markCompressible(bodyResponse(await cached, 'application/json'))
   }
 }
