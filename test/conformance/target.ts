@@ -4,7 +4,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe } from 'bun:test'
-import { Broker } from '../../src/core/broker/index.ts'
+import { Broker, type BrokerSettings } from '../../src/core/broker/index.ts'
 import { NO_PUSH_SENDER } from '../../src/core/ports/index.ts'
 import { type Config, resolveConfig } from '../../src/edge/config.ts'
 import {
@@ -75,7 +75,7 @@ function config(folder: string, uploadIdleMs = UPLOAD_IDLE_MS): Config {
   return resolved.config
 }
 
-function startBroker(folder: string): Promise<Broker> {
+function startBroker(folder: string, settings: Partial<BrokerSettings> = {}): Promise<Broker> {
   return Broker.start({
     disk: new FileSystemDisk(folder),
     clock: systemClock,
@@ -91,6 +91,7 @@ function startBroker(folder: string): Promise<Broker> {
       autoCreateTopics: true,
       topicDefaults: { partitions: 1, replicationFactor: 3, config: {} },
       foreignFiles: [],
+      ...settings,
     },
     halt(why, error) {
       throw new Error(`the broker halted: ${why}`, { cause: error })
@@ -119,14 +120,15 @@ const fail = (error: unknown): never => {
 
 /**
  * Starts a broker that is called in process, without a socket. `adminKey` plays the role of the key in the admin key
- * file.
+ * file. `data` is a data folder that outlives the target.
  */
 export async function startInProcessTarget(
   adminKey: ParsedApiKey | null = null,
   uploadIdleMs = UPLOAD_IDLE_MS,
+  { data, settings }: { data?: string; settings?: Partial<BrokerSettings> } = {},
 ): Promise<InProcessTarget> {
   const scratch = createScratchFolder('conformance')
-  const broker = await startBroker(scratch.folder)
+  const broker = await startBroker(data ?? scratch.folder, settings)
   const gate = new RequestAuthenticator(broker, systemClock, adminKey)
   const { requestBytesMax, bodyMs, allowOrigins } = config(scratch.folder)
   const monitor = startMonitoring(

@@ -117,6 +117,22 @@ export class Broker {
     return collectBrokerStatus(this.#parts)
   }
 
+  /** True while a broker that is ready still opens its topics. See `DeferredTopics`. */
+  get isOpeningTopics(): boolean {
+    return this.#parts.startup.allOpened !== null
+  }
+
+  /** Resolves to true when all topics are open, or to false if the broker stops first. */
+  async whenTopicsOpen(): Promise<boolean> {
+    return (await this.#parts.startup.allOpened) ?? true
+  }
+
+  /** Like `whenTopicsOpen`, but opens the named topic first and waits only for it. */
+  whenTopicOpen(name: string): Promise<boolean> {
+    const topic = this.image.topicNamed(name)
+    return topic === null ? this.whenTopicsOpen() : this.#parts.startup.open(topic.id)
+  }
+
   /** Resolves to null if this broker has rejoined the ISR of its partitions since it started. */
   checkInitialSync(): Promise<InitialSyncBlocker | null> {
     return this.#initialSync.check(this.image)
@@ -201,6 +217,7 @@ export class Broker {
   async close(): Promise<void> {
     const { lifecycle, maintenance, timers, metadata, replication, replicas, commits, cleanStop, starts } = this.#parts
     if (lifecycle.phase !== 'closing') this.stopTakingWork()
+    if (this.isOpeningTopics) await this.#parts.startup.close()
     this.#parts.scrubber?.close()
     this.repairs.close()
     await maintenance.close()

@@ -62,6 +62,7 @@ import { createQueueTopicLookup, QueueService, QUEUE_PROTOCOL } from '../queues/
 import { ScheduleService, SCHEDULE_PROTOCOL } from '../schedules/index.ts'
 import { ReplicationManager } from '../replication/index.ts'
 import { BrokerLifecycle } from './broker-lifecycle.ts'
+import { DEFERRED_PARTITIONS_MIN, DeferredTopics, shouldDeferTopics } from './deferred-topics.ts'
 import { JumpResistantClock } from './jump-resistant-clock.ts'
 import { PartitionResumer } from './partition-resumer.ts'
 import { TopicCommandService } from './topic-commands.ts'
@@ -118,6 +119,8 @@ export interface BrokerSettings {
   trackedGroupsMax?: number
   /** Maximum number of open partitions on this broker. Defaults to 50,000. */
   partitionsMax?: number
+  /** The number of partitions from which a standalone broker opens its topics after it is ready. Defaults to 500. */
+  deferredPartitionsMin?: number
   /**
    * The total rate limit for all replicas that are catching up or being moved. There is no limit if it is 0 or absent.
    */
@@ -147,6 +150,7 @@ export interface BrokerComponents {
   readonly member: ClusterMember
   readonly producerIds: ProducerIdAllocator
   readonly replicas: ReplicaManager
+  readonly startup: DeferredTopics
   readonly replication: ReplicationManager
   readonly maintenance: ReplicaMaintenance
   readonly repairs: ReplicaRepairManager
@@ -305,7 +309,9 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     folderState,
     replication,
   })
-  const routes = new TopicRouter({ nodeId, isStandalone, topicDefaults, replicas, metadata })
+  const isClosing = (): boolean => lifecycle.phase === 'closing'
+  const startup = new DeferredTopics({ clock: options.clock, replicas, isClosing, halt })
+  const routes = new TopicRouter({ nodeId, isStandalone, topicDefaults, replicas, metadata, startup })
   const quota = new PartitionLimitEnforcer(settings.partitionsMax ?? limits.PARTITIONS_MAX, topicDefaults)
   const topicCommands = new TopicCommandService({
     hasArchive: settings.archive !== undefined,
@@ -315,6 +321,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     metadata,
     replicas,
     routes,
+    startup,
     forwarding,
   })
   const peerTransport = new PeerDataTransport({ nodeId, peers, clock: options.clock, timers, random })
@@ -546,7 +553,9 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     locator.follow(delta)
   })
   repairs.start()
-  await replicas.load(metadata.image)
+  const { deferredPartitionsMin = DEFERRED_PARTITIONS_MIN } = settings
+  const mayDefer = isStandalone && settings.archive === undefined
+  await replicas.load(metadata.image, mayDefer && shouldDeferTopics(metadata.image, deferredPartitionsMin))
   replication.start()
   const maintenance = new ReplicaMaintenance(clock, timers, space, replicas, halt)
   maintenance.start()
@@ -562,8 +571,16 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
           halt,
           localPartitions: () => replicas.localPartitions(),
         })
-  scrubber?.start()
-  for (const service of services) service.start()
+  const startServices = (): void => {
+    scrubber?.start()
+    for (const service of services) service.start()
+  }
+  if (replicas.hasDeferred) {
+    startup.start(() => {
+      startServices()
+      events.info('topics-opened', { topics: image().topicCount, partitions: replicas.count })
+    })
+  } else startServices()
   member.start()
   // After a quorum recovery, every partition must resume before it serves requests.
   if (resumer.isBusy) await resumer.waitUntilResumed()
@@ -583,6 +600,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     member,
     producerIds,
     replicas,
+    startup,
     replication,
     maintenance,
     routes,

@@ -35,6 +35,7 @@ interface TopicCommandsContext {
   readonly metadata: Pick<MetadataService, 'image' | 'followed'>
   readonly replicas: Pick<ReplicaManager, 'count' | 'countOf'>
   readonly routes: TopicRouter
+  readonly startup: { readonly allOpened: Promise<unknown> | null }
   readonly forwarding: ClusterMember['forwarding']
 }
 
@@ -63,7 +64,9 @@ export class TopicCommandService {
 
   /** Submits a command. Resolves once it is committed and applied to the local replicas. */
   async submit(command: TopicCommand): Promise<MetadataReply | PartitionLimitRefusal> {
-    const { space, quota, metadata, forwarding } = this.#context
+    const { space, quota, metadata, forwarding, startup } = this.#context
+    // The partition limit counts open partitions.
+    if (startup.allOpened !== null) await startup.allOpened
     if (!this.#context.isReady()) return { kind: 'closing' }
     if (!this.#context.hasArchive && enablesArchiving(command)) return NO_ARCHIVE_STORAGE_ERROR
     if (space.isLow && this.#createsPartitions(command)) return { kind: 'no-space' }

@@ -29,9 +29,11 @@ export const LOG_EVENT_CATALOGUE = {
     'version settings',
   ),
   'broker-ready': info(
-    'The broker opened its partition logs and loaded the cluster metadata.',
+    'The broker loaded the cluster metadata and opened `partitions` partition logs. A standalone broker with many ' +
+      'partitions opens them afterwards, and then logs `topics-opened`.',
     'leaderEpoch topics partitions',
   ),
+  'topics-opened': info('The broker finished opening its partition logs in the background.', 'topics partitions'),
   listening: info('The broker is accepting requests at `url`.', 'url port'),
   stopping: info('The broker received a shutdown signal and is transferring its partition leaderships.', 'signal'),
   stopped: info('The broker flushed all data to disk and is exiting.'),

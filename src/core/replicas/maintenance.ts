@@ -55,6 +55,7 @@ export class ReplicaMaintenance {
 
   async #tick(): Promise<void> {
     this.#space.refresh()
+    if (this.#replicas.hasDeferred) return
     await this.#replicas.retryUnopened()
     await this.#replicas.rebuildCorrupt()
     if (++this.#ticks % CHECKPOINT_TICKS === 0) await this.#replicas.checkpoint()

@@ -31,6 +31,8 @@ import { WatermarkCheckpoint } from './watermark-checkpoint.ts'
  * limit the additional opens would only wait.
  */
 const CONCURRENT_OPENS_MAX = 16
+/** Number of partitions that one step of `openNextDeferred` opens. A request for a topic waits for at most one step. */
+const DEFERRED_OPENS_PER_STEP = 64
 
 export interface ReplicaManagerOptions extends ReplicaContext {
   world: LogContext
@@ -68,6 +70,8 @@ export class ReplicaManager {
   readonly #keyBudget = new IdempotencyKeyBudget()
   /** Topics with partitions that could not be opened because the disk was full. */
   readonly #unopened = new Map<TopicId, TopicImage>()
+  /** The topics that `load` has left closed and that are not completely open yet. */
+  readonly #deferred = new Map<TopicId, TopicImage>()
   readonly #opened: CreatedPartitionRegistry
   readonly #folders: PartitionFolders
   /**
@@ -138,8 +142,11 @@ export class ReplicaManager {
     return this.#partitions.get(topicId)?.get(partition) ?? null
   }
 
-  /** Opens the partitions in the image and moves unknown folders aside. Call it once before any other method. */
-  load(image: ClusterImage): Promise<void> {
+  /**
+   * Opens the partitions in the image and moves unknown folders aside. Call it once before any other method. If `defers`
+   * is true, all topics stay closed, and the caller must open them with `openNextDeferred`.
+   */
+  load(image: ClusterImage, defers = false): Promise<void> {
     return this.#changes.run(async () => {
       this.#folders.setStraysAside(image)
       await this.#opened.load(
@@ -148,8 +155,44 @@ export class ReplicaManager {
       )
       await this.#checkpoint.load()
       if (this.#options.folderState !== 'current') this.#markUnverified(image)
-      await this.#reconcile([...image.topics()])
+      if (defers) for (const topic of image.topics()) this.#deferred.set(topic.id, topic)
+      else await this.#reconcile([...image.topics()])
       await this.#removeMoved(image)
+    })
+  }
+
+  get hasDeferred(): boolean {
+    return this.#deferred.size > 0
+  }
+
+  /** Opens a deferred topic ahead of the others. Returns null if the topic is not deferred. */
+  openDeferred(topicId: TopicId): Promise<void> | null {
+    if (!this.#deferred.has(topicId)) return null
+    return this.#changes.run(async () => {
+      const topic = this.#deferred.get(topicId)
+      if (topic !== undefined) await this.#reconcile([topic])
+    })
+  }
+
+  /** Opens the next few deferred partitions, and publishes their topic's route if they are its last ones. */
+  openNextDeferred(): Promise<void> {
+    return this.#changes.run(async () => {
+      const topics: TopicImage[] = []
+      let room = DEFERRED_OPENS_PER_STEP
+      for (const topic of this.#deferred.values()) {
+        const update = this.#planUpdate(topic)
+        const closed = update.wanted.filter(({ partition }) => !update.held.has(partition))
+        if (closed.length > room && topics.length > 0) break
+        if (closed.length > room) {
+          const wanted = closed.slice(0, room)
+          await this.#openMissing([{ ...update, wanted }])
+          // If the disk is full, `retryUnopened` takes over.
+          if (wanted.every(({ partition }) => update.held.has(partition))) return
+        }
+        topics.push(topic)
+        room -= closed.length
+      }
+      await this.#reconcile(topics)
     })
   }
 
@@ -172,6 +215,8 @@ export class ReplicaManager {
 
   /** Writes the high watermarks to disk if they have changed. */
   async checkpoint(): Promise<void> {
+    // The file would lose the entries of the deferred partitions.
+    if (this.hasDeferred) return
     if (this.#options.featureLevel() >= RECOVERY_FEATURE_LEVEL) await this.#checkpoint.save(this.localPartitions())
   }
 
@@ -252,6 +297,7 @@ export class ReplicaManager {
     for (const put of puts) {
       await this.#applyRoles(put, slices)
       this.#publishRoute(put)
+      this.#deferred.delete(put.topic.id)
       await this.#closeUnassigned(put)
       await slices.pause()
     }
@@ -358,12 +404,16 @@ export class ReplicaManager {
    */
   async #removeMoved(image: ClusterImage): Promise<void> {
     if (this.#options.featureLevel() < REPLICATION_FEATURE_LEVEL) return
+    const assigned = new Map<TopicId, Set<number>>()
+    const findAssigned = (topicId: TopicId): Set<number> => {
+      const mine = image
+        .topicById(topicId)!
+        .partitions.filter((one) => isAssignedToBroker(this.#options.nodeId, one, true))
+      return new Set(mine.map(({ partition }) => partition))
+    }
     for (const [topicId, partition] of this.#folders.existing(image)) {
       const topic = image.topicById(topicId)!
-      const isMine = topic.partitions.some((one) => {
-        return one.partition === partition && isAssignedToBroker(this.#options.nodeId, one, true)
-      })
-      if (isMine || !hasLeader(topic, partition)) continue
+      if (assigned.getOrInsertComputed(topicId, findAssigned).has(partition) || !hasLeader(topic, partition)) continue
       this.#folders.remove(topicId, partition)
       await this.#opened.forget(topicId, partition)
     }
@@ -414,6 +464,7 @@ export class ReplicaManager {
     this.#partitions.delete(topicId)
     this.#routes.delete(topicId)
     this.#unopened.delete(topicId)
+    this.#deferred.delete(topicId)
     for (const one of localPartitions) one.stopServing('topic-removed')
     this.#options.onRemoved()
     await this.#closeAll(localPartitions)

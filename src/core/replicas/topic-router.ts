@@ -17,6 +17,8 @@ export interface TopicRouterContext {
   readonly replicas: ReplicaManager
   /** The current metadata. `followed` resolves once the image has been applied to the local replicas. */
   readonly metadata: { readonly image: ClusterImage; readonly followed: Promise<unknown> }
+  /** Resolves when the topics that were deferred at startup are open. Null if there is nothing to wait for. */
+  readonly startup: { readonly allOpened: Promise<unknown> | null }
 }
 
 /**
@@ -46,7 +48,8 @@ export class TopicRouter {
 
   /** Resolves once the current metadata image has been applied to the local replicas. */
   get opened(): Promise<unknown> {
-    return this.#context.metadata.followed
+    const { startup, metadata } = this.#context
+    return startup.allOpened?.then(() => metadata.followed) ?? metadata.followed
   }
 
   route(topicId: TopicId): TopicRoutingTable | null {
@@ -117,7 +120,7 @@ export class TopicRouter {
   async openedRouteOf(topic: string): Promise<TopicRoutingTable | RoutingRefusal> {
     const route = this.dataRouteOf(topic)
     if (route instanceof TopicRoutingTable || route.kind !== 'loading') return route
-    await this.#context.metadata.followed
+    await this.opened
     return this.dataRouteOf(topic)
   }
 

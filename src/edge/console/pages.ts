@@ -50,7 +50,12 @@ const PAGES: ReadonlyMap<string, Page> = new Map([
   [`${MANUAL_PATH}/search.json`, packedPage('application/json', buildManualSearchIndex())],
   ...manualPages().map(
     ({ path, title, packedHtml }) =>
-      [path, lazyPage(() => textPage(HTML, renderManualLayout(path, title, unpackText(packedHtml)), CONTENT_SECURITY_POLICY))] as const,
+      [
+        path,
+        lazyPage(() =>
+          textPage(HTML, renderManualLayout(path, title, unpackText(packedHtml)), CONTENT_SECURITY_POLICY),
+        ),
+      ] as const,
   ),
 ])
 

@@ -42,6 +42,7 @@ export function startMonitoring(
   health.webhooks.onWarning = (code, count) => warnings.get(code)!.add(count)
   const endStats = stats.start()
   const timer = setInterval(() => {
+    if (broker.isOpeningTopics) return
     void health.evaluate()
     void broker.sampleThroughput()
   }, HEALTH_CHECK_INTERVAL_MS)

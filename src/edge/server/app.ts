@@ -7,7 +7,7 @@
 import { WeightedSemaphore, limits } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import type { Meter } from '../../core/ports/index.ts'
-import { type LimitsView, limitsView, Problem, RecordsJsonWriter } from '../wire/index.ts'
+import { type LimitsView, limitsView, Problem, RecordsJsonWriter, refusalToProblem } from '../wire/index.ts'
 import {
   problemResponse,
   problemOfResponse,
@@ -29,6 +29,8 @@ import {
   type RouteParams,
   type HttpMethod,
   type RouteLabel,
+  disableIdleTimeout,
+  restoreIdleTimeout,
 } from '../http/index.ts'
 import { isCloudEventsHandshake } from '../api/webhooks/index.ts'
 import { SqsApi, type SqsQueueCalls } from '../api/sqs/index.ts'
@@ -49,6 +51,7 @@ import { urlPathStartIndex, Router } from './router.ts'
 import { REQUEST_ID_HEADER, type RequestLog } from './request-log.ts'
 import { routes } from './routes.ts'
 import { findSqsRoute } from './sqs-routes.ts'
+import { waitForTopics } from './topic-wait.ts'
 import type { Tracer } from './tracing/tracer.ts'
 
 export interface HttpAppOptions extends AdmissionDeps {
@@ -336,9 +339,18 @@ class HttpApp implements HttpApplication {
     if (found === null) return this.#notFound(call)
     const { route, address } = found
     if (address instanceof Problem) return this.#reject(call, address)
-    return this.#broker.isStandalone
-      ? route.handle(this.#context, address, call)
-      : this.#routeInCluster(route, address, call)
+    if (!this.#broker.isStandalone) return this.#routeInCluster(route, address, call)
+    return this.#broker.isOpeningTopics
+      ? this.#routeWhenOpen(route, address, call)
+      : route.handle(this.#context, address, call)
+  }
+
+  async #routeWhenOpen(route: Route, address: RouteParams, call: HttpRequestContext): Promise<Response> {
+    disableIdleTimeout(call)
+    const isOpen = await waitForTopics(this.#broker, route, address)
+    restoreIdleTimeout(call)
+    if (!isOpen) return this.#reject(call, refusalToProblem({ kind: 'closing' }))
+    return route.handle(this.#context, address, call)
   }
 
   /** Routes a request in a cluster, forwarding it if another broker leads the resource. */
