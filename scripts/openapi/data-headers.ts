@@ -1,5 +1,6 @@
 // OpenAPI definitions of the request headers of the record routes.
 
+import { ReceiverNameSchema } from '../../src/edge/api/queues/index.ts'
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../src/core/base/index.ts'
 import type { QueryParameter } from '../../src/edge/http/index.ts'
@@ -41,6 +42,12 @@ export const partitionProduceHeaders: readonly QueryParameter[] = [
     shape: z.int().min(0).max(UINT32_MAX),
   },
 ]
+
+export const receiverHeader: QueryParameter = {
+  name: 'Naru-Receiver',
+  about: 'Name of this receiver in the description of the queue. Defaults to the first word of the user agent.',
+  shape: ReceiverNameSchema,
+}
 
 export const eventStreamHeaders: readonly QueryParameter[] = [
   {

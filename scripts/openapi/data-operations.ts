@@ -35,7 +35,7 @@ import {
   STREAM_QUERY,
   TOPICS_QUERY,
 } from '../../src/edge/api/records/index.ts'
-import { eventStreamHeaders, idempotencyKeyHeader, partitionProduceHeaders } from './data-headers.ts'
+import { eventStreamHeaders, idempotencyKeyHeader, partitionProduceHeaders, receiverHeader } from './data-headers.ts'
 import { listQueryParameters, type QueryParameter } from '../../src/edge/http/index.ts'
 import type { DataOperationId } from '../../src/edge/server/index.ts'
 
@@ -353,7 +353,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
     tag: 'queues',
     summary: 'Receive records from a queue',
     query: listQueryParameters(RECEIVE_QUERY),
-    headers: [],
+    headers: [receiverHeader],
     bodies: { 'application/json': QueueReceiveRequestSchema },
     isBodyOptional: true,
     answers: {

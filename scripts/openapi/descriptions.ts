@@ -154,8 +154,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     listAllQueues:
       'Returns a page of the queues of all topics that the caller may read, with their settings and record counts.',
     pauseQueue:
-      'Stops the delivery of records to all receivers until the queue is resumed. Producers can still add records, ' +
-      'and leased records can still be settled. The request is idempotent.',
+      'Stops the delivery of records to all receivers until the queue is resumed, or until the time `until`. ' +
+      'Producers can still add records, and leased records can still be settled. The request is idempotent.',
     resumeQueue:
       'Resumes the delivery of records from a paused queue. A push queue also stops waiting for `Retry-After` ' +
       'and for its next probe. The request is idempotent.',
@@ -167,12 +167,17 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'the record was redelivered or is dead, or the queue is ordered by key, paused or at its in-flight limit. A ' +
       '`leaseMs` of 0 ends the lease as a failed attempt, and the receipt can still acknowledge the record.',
     discardRecords:
-      'Removes the given dead records from the queue, so that they can no longer be requeued. Copies that were ' +
+      'Removes the selected dead records from the queue, so that they can no longer be requeued. Copies that were ' +
       'written to a dead-letter topic stay in that topic.',
     getQueue:
-      'Returns the settings of a queue and its record counts, in total and per partition. Records are ' +
-      'counted by state: not yet delivered, ready for delivery, leased to a receiver, waiting for a retry, ' +
-      'or dead-lettered.',
+      'Returns the settings of a queue, its receivers, and the number of jobs that are waiting, delayed, in flight, ' +
+      'retrying or dead. It also returns the position and record counts of the queue in each partition.',
+    listJobs:
+      'Returns a page of the jobs that are waiting, in flight, retrying or dead, with their attempt counts and last ' +
+      'failure reasons. The request does not lease or change the jobs. Follow `after` until it is null.',
+    listDeadReasons:
+      'Groups the dead jobs of a queue by the reason of their last failure. Pass a reason to the list of jobs, a ' +
+      'redrive or a discard to select the jobs of that group.',
     getQueueStats:
       'Returns the completed jobs and failed attempts per second for the last hour, at intervals of 10 seconds. ' +
       'The coordinator of the queue keeps them in memory, so they start again after a restart or failover.',
@@ -214,7 +219,7 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'processing takes longer than expected.',
     redrive:
       'Makes the dead (dead-lettered) records of a queue available for delivery again and resets their ' +
-      'attempt counts. To requeue only some of them, set `records`, `from`, `until` or `limit`. Copies that were ' +
+      'attempt counts. To requeue only some of them, set `records`, `reason`, `from`, `until` or `limit`. Copies that were ' +
       'written to a dead-letter topic stay in that topic.',
     discardDead:
       'Removes all dead (dead-lettered) records from the queue, so that they can no longer be requeued. ' +

@@ -128,6 +128,8 @@ export const STANDALONE_REQUESTS: ExampleRequests = {
     body: { receipts: ['$receipt'], dead: true, reason: 'Mailbox does not exist' },
   },
   getQueueRecords: { parameters: { topic: 'emails', queue: 'send', state: 'dead' } },
+  listJobs: { parameters: { topic: 'emails', queue: 'send', state: 'dead', q: 'mailbox' } },
+  listDeadReasons: { parameters: QUEUE },
   redrive: { parameters: QUEUE, body: { limit: 100 } },
   ackRecords: { before: [RECEIVE], parameters: QUEUE, body: { receipts: ['$receipt'] } },
   ackRecord: { before: [ENQUEUE, RECEIVE], parameters: { topic: 'emails', queue: 'send', receipt: '$receipt' } },

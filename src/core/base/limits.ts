@@ -255,6 +255,15 @@ export const QUEUE_RECORDS_PER_KEY_MAX = 100
 export const QUEUE_DEFERRED_KEYS_MAX = 64
 /** Maximum stored length of the `reason` of a nack. A longer reason is truncated. */
 export const QUEUE_REASON_CHARS_MAX = 200
+/** Maximum number of receivers that one queue keeps track of. Further receivers get records, but are not counted. */
+export const QUEUE_RECEIVERS_MAX = 1_000
+/** Maximum length of the name of a queue's receiver. */
+export const QUEUE_RECEIVER_NAME_CHARS_MAX = 128
+/**
+ * How long a receiver without records stays in the description of a queue after its last request. A queue is unattended
+ * if it has had a waiting job and no receiver for this long.
+ */
+export const QUEUE_RECEIVER_IDLE_MS = 60_000
 /** Maximum number of concurrent push requests of one queue. */
 export const QUEUE_PUSH_CONCURRENCY_MAX = 256
 /** Shortest timeout of a push request. */

@@ -306,6 +306,18 @@ export const HEALTH_FINDING_CATALOGUE = {
       'records are redelivered when their leases expire.',
     prevent: 'Acknowledge each record as soon as it is processed, and give the queue a dead-letter topic.',
   },
+  'queue-unattended': {
+    severity: 'warning',
+    scope: 'queue',
+    means:
+      'Jobs are waiting in a queue, but no receiver has asked for one for over a minute. The jobs stay in the topic ' +
+      'until a receiver takes them or retention deletes them.',
+    doNext:
+      'Run `naru queue describe TOPIC QUEUE` to see how many jobs are waiting. Start the workers of the queue, or ' +
+      'check their logs for connection and permission errors. If the queue is stopped on purpose, run ' +
+      '`naru queue pause TOPIC QUEUE`.',
+    prevent: 'Run at least two workers under a supervisor that restarts them, and delete queues that are no longer used.',
+  },
   'push-endpoint-down': {
     severity: 'warning',
     scope: 'queue',

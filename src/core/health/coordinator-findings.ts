@@ -22,6 +22,8 @@ const ACCEPTED_LOSS_ADVICE =
   'To survive the loss of a disk, use a replication factor of 3.'
 const { QUEUE_HELD_MAX } = limits
 
+export type UnattendedQueue = Awaited<ReturnType<Broker['queues']['findUnattended']>>[number]
+
 export async function collectCoordinatorFindings(broker: Broker): Promise<HealthFinding[]> {
   return [
     ...groupFindings(broker),
@@ -29,6 +31,22 @@ export async function collectCoordinatorFindings(broker: Broker): Promise<Health
     ...pushFindings(broker),
     ...transactionFindings(broker),
   ]
+}
+
+/** Returns the findings for those of the measured unattended queues that still have no receiver. */
+export function unattendedQueueFindings(broker: Broker, measured: readonly UnattendedQueue[]): HealthFinding[] {
+  const findings: HealthFinding[] = []
+  for (const unattended of measured) {
+    if (findings.length === FINDINGS_PER_CODE_MAX) break
+    if (!broker.queues.lacksReceivers(unattended)) continue
+    const { topic, queue, places, oldestAt } = unattended
+    const count = places.reduce((sum, { backlog, held }) => sum + (backlog ?? 0) + held.ready, 0)
+    const what =
+      `Queue ${queue} of topic ${topic} has ${count} waiting job${count === 1 ? '' : 's'} and no receiver. The ` +
+      `oldest job was added ${formatMinutes(broker.nowMs() - oldestAt!)} ago`
+    findings.push({ code: 'queue-unattended', subject: { topic, queue }, what })
+  }
+  return findings
 }
 
 /**

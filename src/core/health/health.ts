@@ -6,7 +6,7 @@
 import type { ClusterImage } from '../cluster/index.ts'
 import type { Broker } from '../broker/index.ts'
 import { collectBrokerFindings, type HostMeasurements } from './broker-findings.ts'
-import { collectCoordinatorFindings } from './coordinator-findings.ts'
+import { collectCoordinatorFindings, type UnattendedQueue, unattendedQueueFindings } from './coordinator-findings.ts'
 import { collectClusterFindings } from './cluster-findings.ts'
 import type { HealthFinding } from './finding.ts'
 import { HotPartitionDetector } from './hot-partitions.ts'
@@ -31,6 +31,8 @@ interface ClusterFindingsCache {
 
 /** A finding that has been absent for this long is resolved. If it recurs, it gets a new start time. */
 const RESOLVED_AFTER_MS = 60_000
+/** Maximum number of partitions whose backlog is measured to find unattended queues. */
+const MEASURED_PARTITIONS_MAX = 1_000
 
 export class HealthMonitor {
   readonly #broker: Broker
@@ -39,6 +41,7 @@ export class HealthMonitor {
   readonly webhooks: WebhookMonitor
   readonly #known = new Map<string, { readonly sinceMs: number; seenMs: number }>()
   #cluster: ClusterFindingsCache | null = null
+  #unattended: readonly UnattendedQueue[] = []
   readonly #hot: HotPartitionDetector
   readonly #stalled: StalledReplicaDetector
 
@@ -60,9 +63,14 @@ export class HealthMonitor {
     return this.#cluster?.findings.filter((finding) => finding.code === code).length ?? 0
   }
 
-  /** Refreshes group lag, which is measured only on demand. Call it before `evaluate` when serving a request. */
-  measure(): Promise<void> {
-    return this.#broker.groups.lag.refresh()
+  /**
+   * Refreshes group lag and queue backlogs, which are measured only on demand. Call it before `evaluate` when serving a
+   * request.
+   */
+  async measure(): Promise<void> {
+    const { groups, queues } = this.#broker
+    const [unattended] = await Promise.all([queues.findUnattended(MEASURED_PARTITIONS_MAX), groups.lag.refresh()])
+    this.#unattended = unattended
   }
 
   /**
@@ -79,6 +87,7 @@ export class HealthMonitor {
       ...ofBroker,
       ...(await this.#stalled.check()),
       ...(await collectCoordinatorFindings(this.#broker)),
+      ...unattendedQueueFindings(this.#broker, this.#unattended),
       ...this.#hot.findings,
       ...this.webhooks.findings(),
     ])

@@ -20,6 +20,9 @@ import {
 } from '../coordinator/index.ts'
 import type { Replica, TopicRoutingTable } from '../replicas/index.ts'
 import type {
+  JobListRequest,
+  JobPage,
+  JobStatus,
   QueueDelivery,
   UnacknowledgedPartitionRecords,
   UnacknowledgedRecordStatus,
@@ -29,6 +32,8 @@ import type {
   QueueReceiveRequest,
 } from './requests.ts'
 import { DeliveryRateLimiter } from './delivery-rate-limiter.ts'
+import { JobLister } from './job-lister.ts'
+import { type ReceiverId, ReceiverTracker } from './receiver-tracker.ts'
 import { DeadLetterWriter, type DeadLetterWriterContext } from './dead-letters.ts'
 import type { AcknowledgedRecordTrimmer } from './acknowledged-record-trimmer.ts'
 import type { QueuePushService } from './push/push-service.ts'
@@ -48,6 +53,8 @@ export interface QueueCoordinatorContext extends QueueDispatcherContext, DeadLet
 
 export type DeadRecordRange = Pick<SettleDeadRecordsCommand, 'limit' | 'from' | 'until' | 'only'>
 
+/** Stands for a receiver whose request came from a broker of an earlier version, which only WebSockets do. */
+const UNNAMED_RECEIVER: ReceiverId = { name: 'unnamed', transport: 'websocket' }
 const REFRESH_RETRY_MS = 1_000
 /** Interval at which feeds without receivers are closed to release their partition readers. */
 const IDLE_FEED_CHECK_MS = 30_000
@@ -63,6 +70,8 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
    * between deliveries are long.
    */
   readonly #rateLimiters = new Map<string, DeliveryRateLimiter>()
+  /** A recreated or reloaded queue has a new state object, and therefore a new tracker. */
+  readonly #trackers = new WeakMap<QueueState, ReceiverTracker>()
   readonly #deadLetters: DeadLetterWriter
   readonly #trimmedRecordSweeper: TrimmedRecordSweeper
   #idleTimer: TimerHandle | null = null
@@ -153,7 +162,32 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
   }
 
   /** Resolves when records are available and their leases are committed, or when the receiver's deadline passes. */
-  receive(name: QueueId, request: QueueReceiveRequest): Promise<QueueDelivery | QueueServiceRefusal> {
+  async receive(name: QueueId, request: QueueReceiveRequest): Promise<QueueDelivery | QueueServiceRefusal> {
+    if (this.queue(name) === null) {
+      // The queue may still be loading, and its tracker exists only afterwards.
+      const known = await this.submit({ kind: 'describe', ...name })
+      if (known.kind !== 'described') return known as QueueServiceRefusal
+    }
+    const { timers } = this.#context
+    const tracker = this.receiversOf(name)
+    const receiver = tracker?.beginRequest(request.receiver ?? UNNAMED_RECEIVER, timers.nowMs())
+    const delivery = await this.#dispatch(name, request)
+    const leases = delivery.kind === 'delivery' && !request.isDone ? delivery.parts : []
+    tracker?.endRequest(receiver!, leases, timers.nowMs())
+    return delivery
+  }
+
+  /** Returns the tracker of a queue's receivers, or null if the queue does not exist. */
+  receiversOf(name: QueueId): ReceiverTracker | null {
+    const queue = this.queue(name)
+    if (queue === null) return null
+    let tracker = this.#trackers.get(queue)
+    if (tracker === undefined)
+      this.#trackers.set(queue, (tracker = new ReceiverTracker(queue, this.#context.timers.nowMs())))
+    return tracker
+  }
+
+  #dispatch(name: QueueId, request: QueueReceiveRequest): Promise<QueueDelivery | QueueServiceRefusal> {
     const key = queueKey(name)
     let feed = this.#feeds.get(key)
     if (feed === undefined)
@@ -168,6 +202,25 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
     if (limiter === undefined)
       this.#rateLimiters.set(key, (limiter = new DeliveryRateLimiter('full', this.#context.timers.nowMs())))
     return limiter
+  }
+
+  /** Returns one page of the jobs in one state. */
+  async listJobs(route: TopicRoutingTable, name: QueueId, request: JobListRequest): Promise<JobPage | QueueServiceRefusal> {
+    const queue = this.queue(name)
+    if (queue === null) return { kind: 'coordinator-loading' }
+    const listed = await new JobLister(this.#context.fetchPath, route, queue, request).list()
+    if ('kind' in listed) return listed
+    const endOf = await this.#timerExpiryLookup(name)
+    const tracker = this.receiversOf(name)
+    const parts = listed.parts.map(({ jobs, ...part }) => {
+      const statuses = Array.from(jobs, ([offset, job]): [number, JobStatus] => {
+        const { attempts = 0, reason = null, timer = null } = job ?? {}
+        const receiver = job?.state === 'leased' ? (tracker?.holderOf(job.lease!) ?? null) : null
+        return [offset, { attempts, reason, until: endOf(timer), receiver }]
+      })
+      return { ...part, jobs: new Map(statuses) }
+    })
+    return { parts, next: listed.next }
   }
 
   /** Reads unacknowledged records without changing their state, lowest offsets first within each partition. */
@@ -306,7 +359,11 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
     for (const [key, name] of this.#machine.takeDied()) {
       this.#deadLetters.copy(key, name)
     }
-    for (const name of this.#machine.takeReconfigured()) this.#context.push.sync(this, name)
+    for (const name of this.#machine.takeReconfigured()) {
+      // The time without a receiver counts from the moment at which the queue is created or loaded.
+      this.receiversOf(name)
+      this.#context.push.sync(this, name)
+    }
     this.#trimmedRecordSweeper.watch()
     for (const { topicId } of this.#machine.takeProgressed()) this.#context.trimmer.progressed(topicId)
   }

@@ -1,10 +1,13 @@
-// Builds queue descriptions for the API and for metrics. A queue's committed view lacks two figures that must be read
-// from the topic: the backlog of each partition and the append time of the oldest unacknowledged record.
+// Builds queue descriptions for the API and for metrics. A queue's committed view lacks the backlog of each partition,
+// the append time of the oldest unacknowledged record, the number of delayed records and the receivers.
 
+import { limits } from '../base/index.ts'
 import { type FetchSessionDependencies, OldestUnreadTimestampCache, RecordCounter } from '../fetch/index.ts'
 import { fetchOffsetBounds } from '../groups/index.ts'
 import type { TopicRouter } from '../replicas/index.ts'
-import type { QueueView } from './machine/commands.ts'
+import type { ScheduleService } from '../schedules/index.ts'
+import type { QueueId, QueueView } from './machine/commands.ts'
+import type { QueueReceivers } from './receiver-tracker.ts'
 import type { DescribedQueue, QueuePartitionDescription } from './requests.ts'
 
 interface CountedPartition extends QueuePartitionDescription {
@@ -26,13 +29,30 @@ const NO_UNACKNOWLEDGED_RECORDS = {
   held: { ready: 0, leased: 0, waiting: 0, dead: 0 },
 }
 
+export interface QueueDescriberContext {
+  readonly routes: TopicRouter
+  readonly fetchPath: FetchSessionDependencies
+  readonly schedules: Pick<ScheduleService, 'estimatePending'>
+  readonly receiversOf: (name: QueueId) => QueueReceivers
+}
+
+/** Whether a queue that could deliver records has had no receiver for long enough to count as unattended. */
+export function lacksReceivers({ settings, places }: QueueView, silentMs: number): boolean {
+  if (settings.paused || settings.push !== null || silentMs < limits.QUEUE_RECEIVER_IDLE_MS) return false
+  // The holder of a lease may be busy, or may have received it from an earlier coordinator.
+  return places.every(({ held }) => held.leased === 0)
+}
+
 export class QueueDescriber {
+  readonly #context: QueueDescriberContext
   readonly #routes: TopicRouter
   readonly #fetchPath: FetchSessionDependencies
   /** Caches append times for metrics, which request the same offsets repeatedly. */
   readonly #times: OldestUnreadTimestampCache
 
-  constructor(routes: TopicRouter, fetchPath: FetchSessionDependencies) {
+  constructor(context: QueueDescriberContext) {
+    const { routes, fetchPath } = context
+    this.#context = context
     this.#routes = routes
     this.#fetchPath = fetchPath
     this.#times = new OldestUnreadTimestampCache(fetchPath)
@@ -56,7 +76,7 @@ export class QueueDescriber {
       if (partitions > partitionsMax) break
       measured.push({ ...(await this.#withBacklog(view, counter)), topic: topic.name })
     }
-    return this.#withOldestTime(measured, this.#times)
+    return this.#withActivity(await this.#withOldestTime(measured, this.#times))
   }
 
   /** Describes one queue without using cached append times. */
@@ -72,7 +92,22 @@ export class QueueDescriber {
     const counter = new RecordCounter(this.#fetchPath)
     const counted: CountedQueue[] = []
     for (const view of views) counted.push(await this.#withBacklog(view, counter))
-    return this.#withOldestTime(counted, new OldestUnreadTimestampCache(this.#fetchPath))
+    return this.#withActivity(await this.#withOldestTime(counted, new OldestUnreadTimestampCache(this.#fetchPath)))
+  }
+
+  /** Adds the receivers and the number of delayed records. */
+  async #withActivity<Timed extends CountedQueue & Pick<DescribedQueue, 'oldestAt'>>(
+    queues: readonly Timed[],
+  ): Promise<(Timed & DescribedQueue)[]> {
+    const { schedules, receiversOf, fetchPath } = this.#context
+    const delayed = await schedules.estimatePending(queues.map(({ topicId }) => topicId))
+    return queues.map((queue) => {
+      const receivers = receiversOf(queue)
+      const isOld = queue.oldestAt !== null && fetchPath.nowMs() - queue.oldestAt >= limits.QUEUE_RECEIVER_IDLE_MS
+      const hasWaiting = queue.places.some(({ backlog, held }) => (backlog ?? 0) + held.ready > 0)
+      const isUnattended = isOld && hasWaiting && lacksReceivers(queue, receivers.silentMs)
+      return { ...queue, delayedCount: delayed.get(queue.topicId) ?? null, receivers, isUnattended }
+    })
   }
 
   /** Adds the backlog of each partition to a view, including partitions that the queue has not read yet. */

@@ -17,6 +17,7 @@ import {
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec, EventLogger, Random } from '../ports/index.ts'
 import type { QueueCommand, QueueId, QueueReply, QueueView, SettleDeadRecordsCommand } from './machine/commands.ts'
+import type { QueueState } from './machine/queue.ts'
 import { PUSH_SETTINGS, pushOrigin } from './machine/push-settings.ts'
 import { queueKey } from './machine/queue-machine.ts'
 import { requiredFeatureLevel } from './machine/setting-table.ts'
@@ -39,6 +40,8 @@ import type { ScheduleService } from '../schedules/index.ts'
 import type { TransactionService } from '../transactions/index.ts'
 import {
   type DeadRecordSelection,
+  type JobListRequest,
+  type JobPage,
   type RecordLocation,
   type QueueDelivery,
   type DescribedQueue,
@@ -54,9 +57,11 @@ import {
   queueUpgradeRefusal,
 } from './requests.ts'
 import { type MinRequiredOffsetProviders, AcknowledgedRecordTrimmer } from './acknowledged-record-trimmer.ts'
+import { countDeadReasons, type DeadReasonCounts, findDeadWithReason } from './dead-reasons.ts'
 import { generateLeaseId } from './lease-name.ts'
 import { type DeadRecordRange, QueueCoordinator } from './queue-coordinator.ts'
-import { QueueDescriber } from './queue-describer.ts'
+import { lacksReceivers, QueueDescriber } from './queue-describer.ts'
+import type { ReceiverTracker } from './receiver-tracker.ts'
 import { QueuePushService, type QueuePushServiceOptions } from './push/push-service.ts'
 import { createQueueTopicLookup } from './queue-topics.ts'
 import type { QueueCommandSender } from './peer-commands.ts'
@@ -103,7 +108,10 @@ export class QueueService implements CoordinatorServiceLifecycle {
     this.#fetchPath = fetchPath
     this.#random = options.random
     this.#timers = options.timers
-    this.#describer = new QueueDescriber(routes, fetchPath)
+    this.#describer = new QueueDescriber({
+      ...options,
+      receiversOf: (name) => this.#receiversOf(name)?.status(this.#timers.nowMs(), clock.now()) ?? { active: [], silentMs: 0 },
+    })
     this.#trimmer = new AcknowledgedRecordTrimmer({
       queues: this,
       groups: options.groups,
@@ -202,7 +210,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
     if (!isValidResourceName(name.queue)) return { kind: 'invalid-name', field: 'queue', name: name.queue }
     const { featureLevel } = this.#routes.image
     const required = Math.max(
-      requiredFeatureLevel(QUEUE_SETTINGS, request.settings),
+      requiredFeatureLevel(QUEUE_SETTINGS, { ...request.settings, paused: request.isPausedIfNew }),
       request.push ? Math.max(PUSH_FEATURE_LEVEL, requiredFeatureLevel(PUSH_SETTINGS, { ...request.push })) : 0,
     )
     if (featureLevel < required) return queueUpgradeRefusal(featureLevel, required)
@@ -216,11 +224,11 @@ export class QueueService implements CoordinatorServiceLifecycle {
     if ('kind' in starts) return starts
     const creationError = await this.ensureTopic()
     if (creationError !== null) return creationError
-    const { settings, mayChangePushQueue, deadLetterIfNew } = request
+    const { settings, mayChangePushQueue, deadLetterIfNew, isPausedIfNew } = request
     // Older brokers cannot read who set the URL.
     const push =
       request.push && featureLevel < V0_3_FEATURE_LEVEL ? { ...request.push, setBy: undefined } : request.push
-    const put = { kind: 'put-queue', ...name, settings, push, mayChangePushQueue, deadLetterIfNew, starts } as const
+    const put = { kind: 'put-queue', ...name, settings, push, mayChangePushQueue, deadLetterIfNew, isPausedIfNew, starts } as const
     for (;;) {
       const reply = await this.#submit(name, put)
       if (reply.kind === 'put') {
@@ -267,12 +275,15 @@ export class QueueService implements CoordinatorServiceLifecycle {
     return this.#request(address, (name) => ({ ...rotation, ...name }), 'push-secret-rotated')
   }
 
-  /** Pauses or resumes a queue. Once a pause has resolved, no further record is leased. */
-  async setPaused(address: QualifiedQueueName, paused: boolean): Promise<DescribedQueue | QueueServiceRefusal> {
+  /**
+   * Pauses or resumes a queue. Once a pause has resolved, no further record is leased. The pause ends by itself at the
+   * wall-clock time `until`, if that is given.
+   */
+  async setPaused(address: QualifiedQueueName, paused: boolean, until?: number): Promise<DescribedQueue | QueueServiceRefusal> {
     const { featureLevel } = this.#routes.image
-    if (paused && featureLevel < QUEUE_CONTROLS_FEATURE_LEVEL)
-      return queueUpgradeRefusal(featureLevel, QUEUE_CONTROLS_FEATURE_LEVEL)
-    const reply = await this.#request(address, (name) => ({ kind: 'set-paused', ...name, paused }), 'described')
+    const required = requiredFeatureLevel(QUEUE_SETTINGS, { paused, pausedUntil: until })
+    if (featureLevel < required) return queueUpgradeRefusal(featureLevel, required)
+    const reply = await this.#request(address, (name) => ({ kind: 'set-paused', ...name, paused, until }), 'described')
     if (reply.kind === 'described' && !paused) this.push.resume(reply.view)
     return reply.kind === 'described' ? this.#describer.describe(reply.view) : reply
   }
@@ -356,6 +367,22 @@ export class QueueService implements CoordinatorServiceLifecycle {
     return this.#describer.measure(this.localQueues(), partitionsMax)
   }
 
+  /** Describes the local queues that are unattended. It examines queues with at most `partitionsMax` partitions in total. */
+  async findUnattended(partitionsMax: number): Promise<readonly (DescribedQueue & { readonly topic: string })[]> {
+    const silent = [...this.localQueues()].filter((view) => this.lacksReceivers(view))
+    return (await this.#describer.measure(silent, partitionsMax)).filter(({ isUnattended }) => isUnattended)
+  }
+
+  /** Whether a local queue would be unattended if it had old records. */
+  lacksReceivers(name: QueueId): boolean {
+    const queue = this.#coordinators.localCoordinator(queueKey(name))?.queue(name) ?? null
+    return queue !== null && lacksReceivers(queue.view, this.#receiversOf(name)!.silentMs(this.#timers.nowMs()))
+  }
+
+  #receiversOf(name: QueueId): ReceiverTracker | null {
+    return this.#coordinators.localCoordinator(queueKey(name))?.receiversOf(name) ?? null
+  }
+
   /** Deletes a queue, after waiting for its dead records to be copied to the dead-letter topic. */
   async delete(address: QualifiedQueueName): Promise<{ kind: 'deleted' } | QueueServiceRefusal> {
     const deadlineMs = this.#timers.nowMs() + DEAD_LETTER_WAIT_MS
@@ -405,14 +432,39 @@ export class QueueService implements CoordinatorServiceLifecycle {
   async peek(
     request: QueuePeekRequest,
   ): Promise<{ readonly parts: readonly UnacknowledgedPartitionRecords[] } | QueueServiceRefusal> {
-    const described = await this.#request(request, (name) => ({ kind: 'describe', ...name }), 'described')
+    const found = await this.#locate(request)
+    return 'kind' in found ? found : { parts: await found.coordinator.peek(found.route, found.view, request) }
+  }
+
+  /** Lists or searches the jobs in one state, without leasing them. */
+  async listJobs(request: JobListRequest): Promise<JobPage | QueueServiceRefusal> {
+    const found = await this.#locate(request)
+    return 'kind' in found ? found : found.coordinator.listJobs(found.route, found.view, request)
+  }
+
+  /** Counts the dead records by reason, and returns the `limit` most frequent reasons. */
+  async countDeadReasons(address: QualifiedQueueName, limit: number): Promise<DeadReasonCounts | QueueServiceRefusal> {
+    const queue = await this.#stateOf(address)
+    return 'kind' in queue ? queue : countDeadReasons(queue, limit, () => this.#fetchPath.waiting.yieldToEventLoop())
+  }
+
+  async #stateOf(address: QualifiedQueueName): Promise<QueueState | QueueServiceRefusal> {
+    const found = await this.#locate(address)
+    return 'kind' in found ? found : (found.coordinator.queue(found.view) ?? { kind: 'coordinator-loading' })
+  }
+
+  /** Waits until the queue is loaded and its earlier changes are committed, and returns what is needed to read it. */
+  async #locate(
+    address: QualifiedQueueName,
+  ): Promise<{ view: QueueView; coordinator: QueueCoordinator; route: TopicRoutingTable } | QueueServiceRefusal> {
+    const described = await this.#request(address, (name) => ({ kind: 'describe', ...name }), 'described')
     if (described.kind !== 'described') return described
     const { view } = described
     const coordinator = this.#coordinators.localCoordinator(queueKey(view))
     const route = this.#fetchPath.route(view.topicId)
     if (coordinator === null) return this.#coordinators.refusalOf(queueKey(view))
     if (route === null) return { kind: 'unreadable', refusal: { kind: 'loading' } }
-    return { parts: await coordinator.peek(route, view, request) }
+    return { view, coordinator, route }
   }
 
   /**
@@ -424,6 +476,8 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const { featureLevel } = this.#routes.image
     if (settlement.kind === 'set-visibility' && featureLevel < V0_3_FEATURE_LEVEL)
       return queueUpgradeRefusal(featureLevel, V0_3_FEATURE_LEVEL)
+    const known = this.#nameOf(request)
+    if (!('kind' in known) && receipts.length > 0) this.#receiversOf(known)?.settled(receipts[0].lease, this.#timers.nowMs())
     const lost: number[] = []
     // Submit even an empty list, so that the request fails if the queue does not exist.
     let at = 0
@@ -451,7 +505,12 @@ export class QueueService implements CoordinatorServiceLifecycle {
     if ('kind' in from) return from
     const until = range.until === undefined ? null : await this.#offsetsAt(address, range.until)
     if (until !== null && 'kind' in until) return until
-    const only = range.records === undefined ? undefined : groupOffsetsByPartition(range.records)
+    let only = range.records === undefined ? undefined : groupOffsetsByPartition(range.records)
+    if (range.reason !== undefined) {
+      const queue = await this.#stateOf(address)
+      if ('kind' in queue) return queue
+      only = await findDeadWithReason(queue, range.reason, only, () => this.#fetchPath.waiting.yieldToEventLoop())
+    }
     const deadlineMs = this.#timers.nowMs() + DEAD_LETTER_WAIT_MS
     let countMax = limit
     let count = 0

@@ -11,6 +11,7 @@ import type {
   DeliveryReceipt,
   QueueSettlement,
 } from './machine/commands.ts'
+import type { QueueReceivers, ReceiverId } from './receiver-tracker.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
 import type { FetchStart, FetchRefusal } from '../contracts/index.ts'
 
@@ -51,6 +52,8 @@ interface AppendTimeRange {
 /** Selects the dead records that match all given conditions. */
 export interface DeadRecordSelection extends AppendTimeRange {
   readonly records?: readonly RecordLocation[]
+  /** The reason of the last failure. The empty string selects the records without one. */
+  readonly reason?: string
 }
 
 export interface PutQueueRequest extends QualifiedQueueName {
@@ -60,6 +63,7 @@ export interface PutQueueRequest extends QualifiedQueueName {
   readonly mayChangePushQueue?: PutQueueCommand['mayChangePushQueue']
   /** The dead-letter topic to use if the queue is new and the settings do not specify one. */
   readonly deadLetterIfNew: string | null
+  readonly isPausedIfNew?: boolean | undefined
   /** The start position to use if the queue is new. */
   readonly from: QueueStartPosition
 }
@@ -74,6 +78,8 @@ export interface PutQueueResult {
 }
 
 export interface QueueReceiveRequest {
+  /** Who is asking, for the queue's description. */
+  readonly receiver?: ReceiverId | undefined
   readonly recordsMax: number
   readonly bytesMax: number
   /**
@@ -146,6 +152,39 @@ export interface QueuePeekRequest extends QualifiedQueueName {
   readonly bytesMax: number
 }
 
+/** The states of the jobs in a queue's topic. A delayed job is still in `__schedules`. */
+export const JOB_STATES = ['waiting', 'in-flight', 'retrying', 'dead'] as const
+export type JobState = (typeof JOB_STATES)[number]
+
+export interface JobListRequest extends QualifiedQueueName, Pick<DeadRecordSelection, 'reason'> {
+  readonly state: JobState
+  /** Selects the jobs whose reason, key or value contains this text, ignoring case. */
+  readonly text?: string
+  /** The position at which the page starts. */
+  readonly from: RecordLocation
+  readonly limit: number
+}
+
+export interface JobStatus {
+  readonly attempts: number
+  readonly reason: string | null
+  /** The wall-clock time at which the job's lease or backoff ends. */
+  readonly until: number | null
+  /** The receiver of a job in flight, if it is known. */
+  readonly receiver: ReceiverId | null
+}
+
+export interface JobPage {
+  /** The jobs by offset, with the batches that contain them. The batches may include other records. */
+  readonly parts: readonly {
+    readonly partition: number
+    readonly jobs: ReadonlyMap<number, JobStatus>
+    readonly batches: readonly Uint8Array[]
+  }[]
+  /** The position at which the next page starts, or null if there are no more jobs. */
+  readonly next: RecordLocation | null
+}
+
 /** The state of an unacknowledged record, with the wall-clock time at which its lease or backoff ends. */
 export interface UnacknowledgedRecordStatus extends UnacknowledgedRecord {
   readonly until: number | null
@@ -179,4 +218,9 @@ export interface DescribedQueue extends QueueView {
    * responds.
    */
   readonly oldestAt: number | null
+  /** A recent number of the topic's delayed records, or null if their coordinator is unavailable. */
+  readonly delayedCount: number | null
+  readonly receivers: QueueReceivers
+  /** Whether old records are waiting although the queue could deliver them, because it has no receiver. */
+  readonly isUnattended: boolean
 }

@@ -1,8 +1,10 @@
 // The commands that a broker sends to a remote schedule coordinator.
 
-import { schema } from '../base/index.ts'
+import { limits, schema } from '../base/index.ts'
 import type { RemoteCoordinatorCall, PeerProtocol } from '../coordinator/index.ts'
 import type {
+  EstimatePendingRequest,
+  PendingEstimates,
   PendingRecordsRequest,
   ScheduledRecordCount,
   StoreScheduledRecordsRequest,
@@ -14,11 +16,11 @@ import { SCHEDULE_REPLY_SCHEMAS } from './peer-replies.ts'
 
 const { isCount, isTopicIdField, listOf, nullable, strictObject, stringWhere } = schema
 
-type SchedulePeerCommand = ({ readonly kind: 'keep-scheduled' } & StoreScheduledRecordsRequest) | PendingRecordsRequest
+type SchedulePeerCommand = ({ readonly kind: 'keep-scheduled' } & StoreScheduledRecordsRequest) | PendingRecordsRequest | EstimatePendingRequest
 
 export type ScheduleCommandSender = RemoteCoordinatorCall<
   SchedulePeerCommand,
-  { 'keep-scheduled': StoreScheduledRecordsResult | ScheduleServiceRefusal } & Record<
+  { 'keep-scheduled': StoreScheduledRecordsResult | ScheduleServiceRefusal, 'estimate-scheduled': PendingEstimates | ScheduleServiceRefusal } & Record<
     PendingRecordsRequest['kind'],
     ScheduledRecordCount | ScheduleServiceRefusal
   >
@@ -36,6 +38,7 @@ export const SCHEDULE_PROTOCOL: PeerProtocol<SchedulePeerCommand> = {
     // Supported from feature level 7.
     'count-scheduled': { topicId: isTopicIdField },
     'cancel-all-scheduled': { topicId: isTopicIdField },
+    'estimate-scheduled': { topicIds: listOf(isTopicIdField, limits.QUEUES_MAX) },
   },
   replies: SCHEDULE_REPLY_SCHEMAS,
 }

@@ -3,7 +3,7 @@
 import { limits, schema } from '../base/index.ts'
 import type { ReplySchemasByKind } from '../coordinator/index.ts'
 import { isBoundedPeerString } from '../remote/index.ts'
-import type { ScheduledRecordCount, StoreScheduledRecordsResult, ScheduleServiceRefusal } from './requests.ts'
+import type { PendingEstimates, ScheduledRecordCount, StoreScheduledRecordsResult, ScheduleServiceRefusal } from './requests.ts'
 
 const { isBoolean, isCount, isPartitionNumber, isTimestampMs, isTopicIdField, listOf, nullable, objectWith, oneOf } =
   schema
@@ -20,9 +20,10 @@ const isEnded = objectWith({
 })
 
 export const SCHEDULE_REPLY_SCHEMAS: ReplySchemasByKind<
-  StoreScheduledRecordsResult | ScheduledRecordCount | ScheduleServiceRefusal
+  PendingEstimates | StoreScheduledRecordsResult | ScheduledRecordCount | ScheduleServiceRefusal
 > = {
   'scheduled-count': { count: isCount },
+  'scheduled-estimates': { counts: listOf(nullable(isCount), limits.QUEUES_MAX) },
   'kept-scheduled': { places: listOf(isCount, limits.SCHEDULED_PER_REQUEST_MAX) },
   'scheduled-ended': { id: nullable(isBoundedPeerString), ended: nullable(isEnded) },
   'too-many-scheduled': { scheduledMax: isCount },

@@ -3,6 +3,8 @@
 
 import type { TopicId } from '../base/index.ts'
 import type { CancelScheduledRecordsCommand } from './machine/commands.ts'
+import type { ScheduleMachine } from './machine/schedule-machine.ts'
+import type { TopicScheduledRecords } from './machine/topic-schedule.ts'
 import type { ScheduledRecordCount, ScheduleServiceRefusal } from './requests.ts'
 import type { ScheduleCoordinator } from './schedule-coordinator.ts'
 
@@ -21,12 +23,20 @@ export async function countPendingRecords(
   const settled = await coordinator.submit({ kind: 'settle' })
   if (settled.kind !== 'done') return settled as ScheduleServiceRefusal
   const { machine } = coordinator
+  return { kind: 'scheduled-count', count: await countWaiting(machine, machine.topic(topicId), yieldToEventLoop) }
+}
+
+export async function countWaiting(
+  machine: ScheduleMachine,
+  topic: TopicScheduledRecords | null,
+  yieldToEventLoop: () => Promise<void>,
+): Promise<number> {
   let count = 0
-  const steps = machine.topic(topicId)?.due.scanAll((position) => {
+  const steps = topic?.due.scanAll((position) => {
     if (machine.isWaiting(position)) count++
   })
   for (const _ of steps ?? []) await yieldToEventLoop()
-  return { kind: 'scheduled-count', count }
+  return count
 }
 
 /** Cancels the records that were stored before this call and whose delivery has not started, except delayed copies. */

@@ -51,6 +51,18 @@ export interface ScheduledRecordCount {
   readonly count: number
 }
 
+/** A request for the recent numbers of pending records of topics whose coordinators are on one broker. */
+export interface EstimatePendingRequest {
+  readonly kind: 'estimate-scheduled'
+  readonly topicIds: readonly TopicId[]
+}
+
+export interface PendingEstimates {
+  readonly kind: 'scheduled-estimates'
+  /** The number for each topic of the request, or null if its coordinator is unavailable. */
+  readonly counts: readonly (number | null)[]
+}
+
 /** Identifies a scheduled record by its client-assigned id, or by its position if it has no id. */
 export type ScheduledRecordRef = { readonly id: string } | { readonly place: number }
 

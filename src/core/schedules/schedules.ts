@@ -33,6 +33,8 @@ import { type ProduceService, type ProduceRequest, ProduceSession } from '../pro
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type {
   ScheduledRecordListCursor,
+  EstimatePendingRequest,
+  PendingEstimates,
   PendingRecordsRequest,
   PendingScheduledRecord,
   ScheduledRecordCount,
@@ -45,6 +47,7 @@ import type {
 import { CronSchedules } from './cron-schedules.ts'
 import { ScheduleCoordinator, type ScheduleCoordinatorContext } from './schedule-coordinator.ts'
 import { DelayedProduceSession } from './delayed-produce-session.ts'
+import { PendingCountCache } from './pending-count-cache.ts'
 import { cancelPendingRecords, countPendingRecords } from './pending-records.ts'
 import { ScheduleMetrics } from './schedule-metrics.ts'
 import type { ScheduleCommandSender } from './peer-commands.ts'
@@ -61,6 +64,9 @@ const LISTED_BYTES = limits.FETCH_BYTES_DEFAULT
  * Maximum number of records to read at a time when listing. It is small, because each record may have the maximum size.
  */
 const RECORDS_PER_LIST_READ = 16
+/** How long a queue description waits for the number of delayed records. */
+const ESTIMATE_TIMEOUT_MS = 1_000
+const TOPICS_PER_ESTIMATE_STEP = 20
 
 export class ScheduleService implements CoordinatorServiceLifecycle {
   /** Delivery counters for the metrics endpoint. */
@@ -70,10 +76,12 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
   readonly #coordinators: CoordinatorRegistry<ScheduleCoordinator>
   readonly #followed: FollowerSnapshotter<ScheduleRecord>
   readonly #spare = new ScheduledRecordBufferPool()
+  readonly #pendingCounts: PendingCountCache
 
   constructor(options: ScheduleServiceOptions) {
     const { codec, clock } = options
     this.#options = options
+    this.#pendingCounts = new PendingCountCache(clock)
     this.metrics = new ScheduleMetrics(options.meter)
     const context: ScheduleCoordinatorContext = {
       ...options,
@@ -277,6 +285,48 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
     return this.#scanPending({ kind: 'count-scheduled', topicId })
   }
 
+  /**
+   * Returns a recent number of pending records for each topic, with one request to each other broker. A topic is
+   * missing if its coordinator does not respond in time.
+   */
+  async estimatePending(topicIds: Iterable<TopicId>): Promise<ReadonlyMap<TopicId, number | null>> {
+    const { callRemoteCoordinator, routes, timers } = this.#options
+    const counts = new Map<TopicId, number | null>()
+    const byBroker = Map.groupBy(new Set(topicIds), (id) => {
+      const remote = this.remoteCoordinator(id)
+      return remote === null ? 'local' : remote.leader?.nodeId
+    })
+    const requests = Array.from(byBroker.values(), async (ids) => {
+      const remote = this.remoteCoordinator(ids[0])
+      if (remote !== null && routes.image.featureLevel < V0_3_FEATURE_LEVEL) return
+      const reply = await (remote === null
+        ? this.#estimatePendingLocally(ids)
+        : callRemoteCoordinator(remote, { kind: 'estimate-scheduled', topicIds: ids }))
+      if (reply.kind === 'scheduled-estimates') for (const [i, id] of ids.entries()) counts.set(id, reply.counts[i])
+    })
+    await timers.within(ESTIMATE_TIMEOUT_MS, Promise.all(requests))
+    return counts
+  }
+
+  /** Returns the estimates for topics that this broker coordinates. */
+  async #estimatePendingLocally(topicIds: readonly TopicId[]): Promise<PendingEstimates> {
+    const loaded = new Set<ScheduleCoordinator>()
+    const counts: (number | null)[] = []
+    for (const topicId of topicIds) {
+      const coordinator = await this.#coordinators.of(topicId, false)
+      if (!(coordinator instanceof ScheduleCoordinator)) {
+        counts.push(coordinator === null ? 0 : null)
+        continue
+      }
+      if (!loaded.has(coordinator) && (await coordinator.submit({ kind: 'settle' })).kind === 'done')
+        loaded.add(coordinator)
+      const { machine } = coordinator
+      counts.push(loaded.has(coordinator) ? await this.#pendingCounts.count(machine, machine.topic(topicId)) : null)
+      if (counts.length % TOPICS_PER_ESTIMATE_STEP === 0) await yieldToEventLoop(this.#options.clock)
+    }
+    return { kind: 'scheduled-estimates', counts }
+  }
+
   /** Cancels the pending records of a topic, except the retries of consumer groups. Repeat the call after an error. */
   cancelAll(topicId: TopicId): Promise<ScheduledRecordCount | ScheduleServiceRefusal> {
     return this.#scanPending({ kind: 'cancel-all-scheduled', topicId })
@@ -285,13 +335,22 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
   async #scanPending(request: PendingRecordsRequest): Promise<ScheduledRecordCount | ScheduleServiceRefusal> {
     const { callRemoteCoordinator, routes } = this.#options
     const remoteCoordinator = this.remoteCoordinator(request.topicId)
-    if (remoteCoordinator === null) return this.scanPendingLocally(request)
+    if (remoteCoordinator === null) return this.#countOrCancelLocally(request)
     if (routes.image.featureLevel < V0_3_FEATURE_LEVEL) return remoteCoordinator
     return callRemoteCoordinator(remoteCoordinator, request)
   }
 
+  /** Counts or cancels pending records for another broker. */
+  scanPendingLocally(
+    request: PendingRecordsRequest | EstimatePendingRequest,
+  ): Promise<ScheduledRecordCount | PendingEstimates | ScheduleServiceRefusal> {
+    return request.kind === 'estimate-scheduled'
+      ? this.#estimatePendingLocally(request.topicIds)
+      : this.#countOrCancelLocally(request)
+  }
+
   /** Counts or cancels the pending records of a topic that this broker coordinates. */
-  async scanPendingLocally({
+  async #countOrCancelLocally({
     kind,
     topicId,
   }: PendingRecordsRequest): Promise<ScheduledRecordCount | ScheduleServiceRefusal> {

@@ -282,6 +282,17 @@ export const METRIC_CATALOGUE = {
     'queue',
   ),
   naru_queue_paused: gauge('1 if the queue is paused, otherwise 0.', 'topic', 'queue'),
+  naru_queue_receivers: gauge(
+    'Receivers of each queue that have jobs in flight or were active within the last minute.',
+    'topic',
+    'queue',
+  ),
+  naru_queue_unattended: gauge(
+    '1 if the queue has had waiting jobs and no receiver for a minute, otherwise 0. Always 0 if it is paused or pushes.',
+    'topic',
+    'queue',
+  ),
+  naru_queue_delayed: gauge('Delayed records of the topic of each queue.', 'topic', 'queue'),
   naru_queue_completed_total: counter('Records of each queue that were acknowledged.', 'topic', 'queue'),
   naru_queue_failed_total: counter('Failed delivery attempts (nack or expired lease), by queue.', 'topic', 'queue'),
   naru_queue_lost_total: counter(

@@ -100,6 +100,8 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'GET /v1/topics/{topic}/queues/{queue}': 'read topic',
   'GET /v1/topics/{topic}/queues/{queue}/stats': 'read topic',
   'GET /v1/topics/{topic}/queues/{queue}/records': 'read topic',
+  'GET /v1/topics/{topic}/queues/{queue}/jobs': 'read topic',
+  'GET /v1/topics/{topic}/queues/{queue}/dead/reasons': 'read topic',
   'DELETE /v1/topics/{topic}/queues/{queue}': 'alter topic',
   'DELETE /v1/topics/{topic}/queues/{queue}/dead': 'alter topic',
   'DELETE /v1/topics/{topic}/queues/{queue}/leases/{receipt}': 'read topic + consume group',

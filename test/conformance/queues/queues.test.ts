@@ -61,6 +61,70 @@ forEachTarget((target) => {
     }
   }
 
+  test('describes the receivers of a queue and counts its jobs in each state', async () => {
+    const queue = await new QueueCaller().put({ leaseMs: 600_000 })
+    await queue.produce('{"records":[{"value":0},{"value":1},{"value":2},{"value":3},{"value":4},{"value":5}]}')
+    await queue.produce('{"records":[{"value":"later","delayMs":3600000}]}')
+    const [failed, dead] = await queue.receive('limit=2')
+    await queue.say('nack', [failed.receipt], { delayMs: 600_000 })
+    await queue.say('nack', [dead.receipt], { dead: true })
+    await sendPost(target(), `${queue.path}/receive`, '', { 'naru-receiver': '<b>mailer</b> 1' })
+    await sendPost(target(), `${queue.path}/receive`, '', { 'user-agent': 'curl/8.5.0 (linux)' })
+    const { jobs, receivers } = (await sendGet(target(), queue.path)).json
+    expect(jobs).toEqual({ waiting: 2, delayed: 1, inFlight: 2, retrying: 1, dead: 1 })
+    const active = { transport: 'http', inFlight: 1, lastActiveAt: expect.any(String) }
+    expect(receivers).toContainEqual({ name: '<b>mailer</b> 1', ...active })
+    expect(receivers).toContainEqual({ name: 'curl/8.5.0', ...active })
+    expect((await sendGet(target(), `${queue.path}/jobs?state=in-flight&limit=1`)).json).toMatchObject({
+      jobs: [{ value: 2, state: 'in-flight', attempts: 1, receiver: '<b>mailer</b> 1', until: expect.any(Number) }],
+      after: '0.3',
+    })
+    const refused = await sendPost(target(), `${queue.path}/receive`, '', { 'naru-receiver': 'x'.repeat(129) })
+    expect([refused.status, refused.json['code']]).toEqual([400, 'malformed'])
+  })
+
+  test('searches dead jobs, groups them by reason, and redrives or discards the jobs of one reason', async () => {
+    const queue = await new QueueCaller().put({ leaseMs: 600_000, deadLetter: null })
+    await queue.produce('{"records":[{"value":"Ann"},{"value":"Bob"},{"value":"Cy","key":"anna"},{"value":"Di"}]}')
+    const reasons = ['a "timeout"', 'a "timeout"', 'bounced', undefined]
+    for (const [i, { receipt }] of (await queue.receive()).entries())
+      await queue.say('nack', [receipt], { dead: true, reason: reasons[i] })
+    const values = async (query: string): Promise<unknown[]> =>
+      ((await sendGet(target(), `${queue.path}/jobs?${query}`)).json['jobs'] as LeasedRecord[]).map(({ value }) => value)
+    expect(await values('state=dead&q=aNN')).toEqual(['Ann', 'Cy'])
+    expect(await values('state=dead&q=TIMEOUT&after=0.1')).toEqual(['Bob'])
+    expect(await values('state=dead&reason=')).toEqual(['Di'])
+    expect((await sendGet(target(), `${queue.path}/dead/reasons?limit=2`)).json).toEqual({
+      reasons: [
+        { reason: 'a "timeout"', count: 2 },
+        { reason: 'bounced', count: 1 },
+      ],
+      otherCount: 1,
+    })
+    const settle = async (action: string, body: object): Promise<unknown> =>
+      (await sendJson(target(), 'POST', `${queue.path}/${action}`, body)).json
+    expect(await settle('discard', {})).toMatchObject({ code: 'invalid' })
+    expect(await settle('discard', { reason: 'other' })).toEqual({ count: 0 })
+    expect(await settle('discard', { reason: 'bounced', records: [{ partition: 0, offset: 0 }] })).toEqual({ count: 0 })
+    expect(await settle('discard', { reason: '' })).toEqual({ count: 1 })
+    expect(await settle('redrive', { reason: 'a "timeout"' })).toEqual({ count: 2 })
+    expect([await values('state=waiting'), await values('state=dead')]).toEqual([['Ann', 'Bob'], ['Cy']])
+    expect((await sendGet(target(), `${queue.path}/jobs?after=x`)).json['code']).toBe('malformed')
+  })
+
+  test('creates a queue paused, and pauses it until a time in the future', async () => {
+    const queue = await new QueueCaller().put({ paused: true })
+    await queue.produce('{"value":0}')
+    expect(await queue.receive()).toEqual([])
+    const pause = async (until: string): Promise<object> =>
+      (await sendRequest(target(), 'POST', `${queue.path}/pause?until=${until}`)).json
+    expect(await pause('@-1s')).toMatchObject({ code: 'invalid' })
+    expect(await pause('2999-01-01T00:00:00Z')).toMatchObject({ paused: true, pausedUntil: '2999-01-01T00:00:00.000Z' })
+    await sendRequest(target(), 'POST', `${queue.path}/resume`)
+    const declared = await sendJson(target(), 'PUT', queue.path, { paused: true })
+    expect(declared.json).toMatchObject({ paused: false, pausedUntil: null })
+  })
+
   test('a queue delivers each record unchanged and leases it to a single receiver until it is acknowledged', async () => {
     const queue = await new QueueCaller().put()
     await queue.produce('[{"key":"k","value":12.50,"tags":["t"],"headers":{"h":"v"}},{"value":9007199254740993}]')

@@ -249,6 +249,20 @@ test('the health check reports transaction-hangs for a transaction that has been
   expect(found()).toEqual([])
 })
 
+test('queue-unattended appears when old jobs have no receiver, and ends when a receiver asks for one', () => {
+  const rig = new QueueRig().start().create('jobs').put()
+  const health = new HealthMonitor(rig.broker, () => HEALTHY_HOST)
+  const found = (): string[] => rig.run(health.evaluate()).own.map(({ code, what }) => `${code}: ${what}`)
+  rig.produce('jobs', ['a', 'b'])
+  rig.pass(2.5 * MINUTE_MS)
+  rig.run(health.measure())
+  expect(found()).toEqual([
+    'queue-unattended: Queue q of topic jobs has 2 waiting jobs and no receiver. The oldest job was added 2 minutes ago',
+  ])
+  rig.settle(rig.receive(1))
+  expect(found()).toEqual([])
+})
+
 test('the queue-dead health finding counts dead records until they are trimmed, and warns if the dead-letter topic is compacted', () => {
   const rig = new QueueRig()
     .start()

@@ -36,6 +36,32 @@ describe('queue limits', () => {
     expect(rig.broker.monotonicMs() - resumedAt).toBeLessThan(1_000)
   })
 
+  test('a pause until a given time survives a crash and a restart, and ends at that time', () => {
+    const rig = startWithJobs(1, {})
+    const until = rig.broker.nowMs() + 600_000
+    rig.run(rig.broker.queues.setPaused(JOBS_QUEUE, true, until))
+    rig.crash().pass(200_000)
+    expect(describeQueue(rig.restart()).settings).toMatchObject({ paused: true, pausedUntil: until })
+    expect(rig.receive(1, { waitMs: 900_000 })).toHaveLength(1)
+    expect(rig.broker.nowMs() - until).toBeWithin(0, 1_000)
+    expect(describeQueue(rig.crash()).settings).toMatchObject({ paused: false, pausedUntil: null })
+  })
+
+  test('a pause ends on start if its time passed while the broker was stopped', () => {
+    const rig = startWithJobs(1, {})
+    rig.run(rig.broker.queues.setPaused(JOBS_QUEUE, true, rig.broker.nowMs() + 3_600_000))
+    rig.clock.wallOffsetMs += 7_200_000
+    expect(rig.restart().receive(1, { waitMs: 1_000 })).toHaveLength(1)
+  })
+
+  test.each([undefined, 600_000])('a later pause of %p ms replaces the end of an earlier pause', (forMs) => {
+    const rig = startWithJobs(1, {})
+    const { queues } = rig.broker
+    rig.run(queues.setPaused(JOBS_QUEUE, true, rig.broker.nowMs() + 1_000))
+    rig.run(queues.setPaused(JOBS_QUEUE, true, forMs && rig.broker.nowMs() + forMs))
+    expect(rig.receive(1, { waitMs: 300_000 })).toEqual([])
+  })
+
   test.each([0.5, 20, 100])(
     'a rate limit of %d records per second applies to the combined deliveries to ten receivers',
     (ratePerS) => {

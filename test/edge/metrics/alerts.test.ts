@@ -114,6 +114,7 @@ const FIRING_SCENARIOS: Readonly<Record<keyof typeof ALERT_RULES, AlertScenario>
     '10000x60',
   ),
   'queue-records-lost': singleSeriesScenario('naru_queue_lost_total{instance="a", topic="t", queue="q"}', '0+1x60'),
+  'queue-unattended': singleSeriesScenario('naru_queue_unattended{instance="a", topic="t", queue="q"}', '1x60'),
   'queue-dead': singleSeriesScenario('naru_queue_records{instance="a", topic="t", queue="q", state="dead"}', '1x60'),
   'push-endpoint-down': singleSeriesScenario('naru_queue_push_down{instance="a", topic="t", queue="q"}', '1x60'),
   'webhook-rejecting': singleSeriesScenario('naru_webhooks_rejecting{instance="a"}', '1x60'),

@@ -27,6 +27,7 @@ export interface PutQueueCommand extends QueueId {
   readonly mayChangePushQueue?: boolean | undefined
   /** The dead-letter topic to use if the queue is new and the settings do not specify one. */
   readonly deadLetterIfNew: string | null
+  readonly isPausedIfNew?: boolean | undefined
   /** Start offsets of a new queue. Unlisted partitions start at their first record. Ignored if the queue exists. */
   readonly starts: readonly { readonly partition: number; readonly nextOffset: number }[]
 }
@@ -35,6 +36,8 @@ export interface PutQueueCommand extends QueueId {
 export interface SetPausedCommand extends QueueId {
   readonly kind: 'set-paused'
   readonly paused: boolean
+  /** The time at which the pause ends by itself. */
+  readonly until?: number | undefined
   /** Why the broker itself pauses a push queue. */
   readonly reason?: string
 }
@@ -192,7 +195,7 @@ export type QueueCommand =
   | ResumeKeyCommand
   | SettleReceiptsCommand
   | SettleDeadRecordsCommand
-  | (QueueId & { readonly kind: 'delete-queue' | 'describe' | 'continue-purge' })
+  | (QueueId & { readonly kind: 'delete-queue' | 'describe' | 'continue-purge' | 'end-pause' })
   /** Expires the leases and backoffs that belong to this timer. */
   | (QueueId & { readonly kind: 'time-up'; readonly timer: string })
   /** Removes the queue state of deleted topics and removed partitions. */

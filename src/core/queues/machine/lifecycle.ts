@@ -1,7 +1,8 @@
 // Decides the creation, update and deletion of a queue.
 
 import { isValidResourceName, limits, retainRotatedSecrets } from '../../base/index.ts'
-import type { PutQueueCommand, QueueView, RotatePushSecretCommand, SetPausedCommand } from './commands.ts'
+import type { TimerChange } from '../../machine/index.ts'
+import type { PutQueueCommand, QueueCommand, QueueView, RotatePushSecretCommand, SetPausedCommand } from './commands.ts'
 import { type QueueDecision, rejectQueueCommand } from './decision.ts'
 import { DEFAULT_PUSH_RETRIES, mergePushUpdate, rotatedSecrets } from './push-settings.ts'
 import type { QueueState } from './queue.ts'
@@ -11,6 +12,8 @@ import { DEFAULT_QUEUE_SETTINGS } from './settings.ts'
 
 /** Maximum number of state blocks that one decision deletes. These blocks hold the state of unacknowledged records. */
 const REMOVED_PER_DECISION = 4_000
+/** Maximum interval between checks for the end of a pause, because the wall clock may jump. */
+const PAUSE_CHECK_INTERVAL_MS = 60_000
 
 export function decidePutQueue(
   queue: QueueState,
@@ -53,7 +56,7 @@ export function decidePutQueue(
     kind: 'queue',
     topicId,
     queue: name,
-    settings: { ...DEFAULT_QUEUE_SETTINGS, deadLetter },
+    settings: { ...DEFAULT_QUEUE_SETTINGS, deadLetter, paused: put.isPausedIfNew === true },
     createdAt: now,
   }
   const created = applyPut(defaults, put)
@@ -74,18 +77,36 @@ export function decidePutQueue(
   return { records, reply: { kind: 'put', isNew: true, isPushNew, isPushChanged: false, view } }
 }
 
-export function decideSetPaused(queue: QueueState, { paused, reason }: SetPausedCommand): QueueDecision {
+export function decideSetPaused(queue: QueueState, { paused, until, reason }: SetPausedCommand): QueueDecision {
   const record = queue.record!
   let { push } = record.settings
   if (push !== null && paused !== record.settings.paused) {
     const { pauseReason: _, ...rest } = push
     push = reason === undefined ? rest : { ...rest, pauseReason: reason }
   }
-  const settings = { ...record.settings, paused, push }
+  // A pause by the broker does not change the end of a user's pause.
+  const pausedUntil = reason === undefined ? (until ?? null) : record.settings.pausedUntil
+  const settings = { ...record.settings, paused, pausedUntil, push }
+  const isSame = paused === record.settings.paused && pausedUntil === record.settings.pausedUntil
   return {
-    records: paused === record.settings.paused ? [] : [{ ...record, settings }],
+    records: isSame ? [] : [{ ...record, settings }],
     reply: { kind: 'described', view: { ...queue.view, settings } },
   }
+}
+
+/** Resumes a queue whose pause has ended, or otherwise restarts the timer for the end of its pause. */
+export function decideEndPause(queue: QueueState, now: number): QueueDecision {
+  const { pausedUntil } = queue.record!.settings
+  if (pausedUntil !== null && pausedUntil <= now)
+    return decideSetPaused(queue, { kind: 'set-paused', ...queue.name, paused: false })
+  return { records: [], reply: { kind: 'time-taken' }, timers: endPauseTimers(queue) }
+}
+
+export function endPauseTimers(queue: QueueState): TimerChange<QueueCommand>[] {
+  const dueAt = queue.record!.settings.pausedUntil
+  if (dueAt === null) return []
+  const command = { kind: 'end-pause', ...queue.name } as const
+  return [{ timer: queue.timerName('~pause'), afterMs: PAUSE_CHECK_INTERVAL_MS, dueAt, command }]
 }
 
 /** Applies the settings of the command to the record, and returns the result. */

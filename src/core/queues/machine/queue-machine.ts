@@ -8,8 +8,10 @@ import { type QueueDecision, rejectQueueCommand } from './decision.ts'
 import {
   decidePutQueue,
   decideDeleteQueue,
+  decideEndPause,
   decideRotatePushSecret,
   decideSetPaused,
+  endPauseTimers,
   queuePartitionTombstones,
 } from './lifecycle.ts'
 import { continuePurgeTimer, decideContinuePurge, decidePurge } from './purging.ts'
@@ -176,6 +178,8 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         return decideContinuePurge(queue)
       case 'set-paused':
         return decideSetPaused(queue, command)
+      case 'end-pause':
+        return decideEndPause(queue, now)
       case 'settle':
         return this.#withTotals(queue, decideSettleReceipts(queue, command, context), now)
       case 'rotate-push-secret':
@@ -229,7 +233,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         queue.record = record
         this.#died.set(queueKey(record), queue.name)
         this.#woken.add(queueKey(record))
-        return record.isPurging === true ? [continuePurgeTimer(queue)] : NO_TIMERS
+        return [...endPauseTimers(queue), ...(record.isPurging === true ? [continuePurgeTimer(queue)] : [])]
       case 'totals':
         queue.totals = record.totals
         return NO_TIMERS

@@ -100,6 +100,13 @@ export const QUEUE_SETTINGS = {
     access: 'read-only',
     about: 'True if the queue is paused and delivers no records.',
   },
+  pausedUntil: {
+    kind: 'time',
+    default: null,
+    featureLevel: 7,
+    access: 'read-only',
+    about: 'Time when the paused queue resumes by itself. Null if it is not paused, or is paused until it is resumed.',
+  },
   ratePerS: {
     kind: 'number',
     default: null,

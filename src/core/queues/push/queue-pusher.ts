@@ -266,6 +266,7 @@ export class QueuePusher {
     this.#receiveDeadlineMs = isSweeping && repeatAtMs > nowMs ? repeatAtMs : nowMs + RECEIVE_WAIT_MS
     this.#hasSkipped = false
     const delivery = await this.#coordinator.receive(this.name, {
+      receiver: { name: this.origin, transport: 'push' },
       recordsMax: this.#wantedRecords(),
       bytesMax: RECEIVE_BYTES_MAX,
       leaseMs: this.#record.settings.push!.timeoutMs + LEASE_MARGIN_MS,

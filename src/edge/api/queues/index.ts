@@ -3,6 +3,7 @@ export { peekQueue, receiveFromQueue } from './queue-records.ts'
 export { queueRefusalToProblem } from './queue-problems.ts'
 export { queueStatsOperation } from './queue-stats.ts'
 export { queueOperations } from './queues.ts'
+export { parseReceiverName, ReceiverNameSchema, UNNAMED_RECEIVER } from './receiver-name.ts'
 export { formatLeaseToken, parseReceipts, formatReceipt } from './receipt.ts'
 export {
   UnacknowledgedRecordsSchema,

@@ -17,7 +17,7 @@ import {
 } from '../../http/index.ts'
 import { queueRefusalToProblem } from './queue-problems.ts'
 import { buildQueueView } from './queue-view.ts'
-import { QueuePageSchema, type QueueView } from './schemas.ts'
+import { QueuePageSchema, type QueueView, toListedQueueView } from './schemas.ts'
 
 const PAGE_DEFAULT = 100
 const PAGE_MAX = 1_000
@@ -59,7 +59,7 @@ async function listAllQueues(
   }
   const listed = await listAcrossCoordinators(path, call, service, () => service.listAll(isWanted, limit + 1), toError)
   if (listed instanceof Response) return listed
-  const found = listed.local.map((queue) => buildQueueView(path.broker, caller, queue.topic, queue))
+  const found = listed.local.map((queue) => toListedQueueView(buildQueueView(path.broker, caller, queue.topic, queue)))
   let isMore = false
   for (const response of listed.remote) {
     const page = (await response.json()) as QueuePage

@@ -8,6 +8,7 @@ import type { QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from '..
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { toQueueOutputBatches, writeQueueRecords } from './queue-record-writer.ts'
 import { parseReceipts } from './receipt.ts'
+import { parseReceiverName } from './receiver-name.ts'
 import { QueueReceiveRequestSchema, UNACKNOWLEDGED_STATES } from './schemas.ts'
 import { parseJsonWithSchema, PartitionNumberSchema, Problem } from '../../wire/index.ts'
 import { queueRefusalToProblem } from './queue-problems.ts'
@@ -70,7 +71,7 @@ const RECORDS_JSON_PREFIX = encoder.encode('{"records":[')
 
 interface ReceiveCall extends Pick<
   QueueReceiveRequest,
-  'recordsMax' | 'perKeyMax' | 'bytesMax' | 'leaseMs' | 'isDone'
+  'receiver' | 'recordsMax' | 'perKeyMax' | 'bytesMax' | 'leaseMs' | 'isDone'
 > {
   readonly waitMs: number
   readonly isLines: boolean
@@ -184,9 +185,12 @@ function readReceiveCall({ request, queryText, headers }: HttpRequestContext): R
   if (leaseMs instanceof Problem) return leaseMs
   const ack = RECEIVE_QUERY.ack.parse(query, 'ack')
   if (ack instanceof Problem) return ack
+  const name = parseReceiverName(headers)
+  if (name instanceof Problem) return name
   const form = negotiateFormat(headers['accept'], ['json', 'lines'])
   if (form === null) return new Problem('not-acceptable', 'Accept must allow application/json or application/x-ndjson')
   return {
+    receiver: { name, transport: 'http' },
     hasBody,
     recordsMax,
     perKeyMax,

@@ -21,6 +21,7 @@ import { RotatedPushSecretSchema, RotatePushSecretRequestSchema } from './push-s
 import { buildQueueView } from './queue-view.ts'
 import { queueRefusalToProblem } from './queue-problems.ts'
 import { createTopicOfQueue } from './topic-creation.ts'
+import { queueJobOperations } from './queue-jobs.ts'
 import { queueListOperation } from './queue-list.ts'
 import {
   DiscardRequestSchema,
@@ -37,6 +38,7 @@ import {
   type QueueView,
   QueueSettlementResponseSchema,
   SetVisibilityRequestSchema,
+  toListedQueueView,
 } from './schemas.ts'
 import { parseReceipts } from './receipt.ts'
 import {
@@ -48,6 +50,9 @@ import {
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
+  defineQueryParamHandler,
+  type QueryValues,
+  timeParameter,
   withAuditedSettings,
 } from '../../http/index.ts'
 
@@ -74,8 +79,13 @@ const DEAD_RECORD_PROBLEMS: readonly ProblemCode[] = [...QUEUE_WRITE_PROBLEMS, '
 const SETTLE_PROBLEMS: readonly ProblemCode[] = ['malformed', 'invalid', 'lease-lost', ...QUEUE_WRITE_PROBLEMS]
 const settleResponses = { 200: { about: 'The number of records affected.', shape: QueueSettlementResponseSchema } }
 
+const PAUSE_QUERY = {
+  until: timeParameter('Time when the queue resumes by itself. By default, it stays paused until it is resumed.'),
+}
+
 export const queueOperations: readonly ControlOperation[] = [
   queueListOperation,
+  ...queueJobOperations,
   {
     id: 'listQueues',
     method: 'GET',
@@ -158,8 +168,8 @@ export const queueOperations: readonly ControlOperation[] = [
     tag: 'queues',
     summary: 'Pause a queue',
     responses: { 200: { about: 'The paused queue.', shape: QueueSchema } },
-    problems: [...QUEUE_WRITE_PROBLEMS, 'unsupported'],
-    run: (path, call) => setPaused(path, call, true),
+    problems: [...QUEUE_WRITE_PROBLEMS, 'malformed', 'invalid', 'unsupported'],
+    ...defineQueryParamHandler(PAUSE_QUERY, pauseQueue),
   },
   {
     id: 'resumeQueue',
@@ -324,7 +334,7 @@ async function listQueues(path: ControlPathDeps, call: ControlRequestContext): P
   const toError = (refusal: QueueServiceRefusal): Response => queueErrorResponse(refusal, topic)
   const listed = await listAcrossCoordinators(path, call, queues, () => queues.list(topic), toError)
   if (listed instanceof Response) return listed
-  const found = listed.local.map((queue) => buildQueueView(path.broker, call.caller, topic, queue))
+  const found = listed.local.map((queue) => toListedQueueView(buildQueueView(path.broker, call.caller, topic, queue)))
   for (const response of listed.remote) {
     found.push(...((await response.json()) as { queues: QueueView[] }).queues)
   }
@@ -338,12 +348,23 @@ async function getQueue({ broker }: ControlPathDeps, { address, caller }: Contro
   return jsonResponse(buildQueueView(broker, caller, topic, described))
 }
 
+function pauseQueue(
+  path: ControlPathDeps,
+  call: ControlRequestContext<QueryValues<typeof PAUSE_QUERY>>,
+): Response | Promise<Response> {
+  const { until } = call.query
+  if (until === undefined || until > path.broker.nowMs()) return setPaused(path, call, true, until)
+  const detail = `until must be in the future, but it is ${new Date(until).toISOString()}`
+  return problemResponse(new Problem('invalid', detail, { parameter: 'until' }))
+}
+
 async function setPaused(
   { broker }: ControlPathDeps,
-  { address, caller }: ControlRequestContext,
+  { address, caller }: Pick<ControlRequestContext, 'address' | 'caller'>,
   paused: boolean,
+  until?: number,
 ): Promise<Response> {
-  const described = await broker.queues.setPaused(address, paused)
+  const described = await broker.queues.setPaused(address, paused, until)
   if ('kind' in described) return queueErrorResponse(described, address.topic)
   return jsonResponse(buildQueueView(broker, caller, address.topic, described))
 }
@@ -359,7 +380,7 @@ async function putQueue(path: ControlPathDeps, call: ControlRequestContext): Pro
   const { address, caller, body } = call
   const given = body.length === 0 ? {} : parseJsonWithSchema(QueuePutRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
-  const { from: text = 'earliest', push: givenPush, ...settings } = given
+  const { from: text = 'earliest', push: givenPush, paused: isPausedIfNew, ...settings } = given
   const from = parseStartParameter(text, broker.nowMs(), false, 'from')
   if (from instanceof Problem) return problemResponse(from)
   const { topic, queue } = address
@@ -375,8 +396,8 @@ async function putQueue(path: ControlPathDeps, call: ControlRequestContext): Pro
   const denied =
     (deadLetter === null ? null : await validateDeadLetterTopic(path, caller, deadLetter)) ??
     // The `deleteDone` setting deletes processed records from the topic, so enabling it requires the `alter` permission
-    // on the topic.
-    (settings.deleteDone === true ? caller.topicsRefusal('alter', [topic]) : null)
+    // on the topic, as pausing does.
+    (settings.deleteDone === true || isPausedIfNew === true ? caller.topicsRefusal('alter', [topic]) : null)
   if (denied !== null) return problemResponse(denied)
   const push = await parsePushUpdate(path, caller, topic, givenPush)
   if (push instanceof Problem) return problemResponse(push)
@@ -398,6 +419,7 @@ async function putQueue(path: ControlPathDeps, call: ControlRequestContext): Pro
     push,
     mayChangePushQueue,
     deadLetterIfNew,
+    isPausedIfNew,
     from,
   })
   if ('kind' in put && put.kind === 'push-queue-protected' && caller.isAnonymous)
@@ -503,13 +525,13 @@ function redrive(path: ControlPathDeps, { address, body }: ControlRequestContext
     address,
     'redrive',
     given.limit ?? Infinity,
-    omitUndefined({ from, until, records: given.records }),
+    omitUndefined({ from, until, records: given.records, reason: given.reason }),
   )
 }
 
 function discardRecords(path: ControlPathDeps, { address, body }: ControlRequestContext): Response | Promise<Response> {
   const given = parseJsonWithSchema(DiscardRequestSchema, body)
-  return given instanceof Problem ? problemResponse(given) : settleDead(path, address, 'discard-dead', Infinity, given)
+  return given instanceof Problem ? problemResponse(given) : settleDead(path, address, 'discard-dead', Infinity, omitUndefined(given))
 }
 
 async function settleDead(

@@ -2,9 +2,10 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
-import { type DescribedQueue, QUEUE_SETTINGS, type UnacknowledgedState } from '../../../core/queues/index.ts'
+import { type DescribedQueue, QUEUE_SETTINGS, RECEIVER_TRANSPORTS, type UnacknowledgedState } from '../../../core/queues/index.ts'
 import { PushRequestSchema, QueuePushSchema } from './push-schemas.ts'
 import { RECEIPT_PATTERN } from './receipt.ts'
+import { ReceiverNameSchema } from './receiver-name.ts'
 import { settingRequestFields, settingResponseFields, settingsView } from './setting-schemas.ts'
 import {
   FetchedRecordSchema,
@@ -35,9 +36,20 @@ export const UNACKNOWLEDGED_STATES = [
   'dead',
 ] as const satisfies readonly UnacknowledgedState[]
 
+/** Maximum number of receivers in the description of one queue, and of each queue in a list. */
+const RECEIVERS_SHOWN_MAX = 100
+const RECEIVERS_LISTED_MAX = 10
+
 // --- Requests ---
 
-const settings = { ...settingRequestFields(QUEUE_SETTINGS), push: PushRequestSchema }
+const settings = {
+  paused: z
+    .boolean()
+    .optional()
+    .describe('If true, a new queue starts paused, which requires the `alter` permission. Ignored if the queue exists.'),
+  ...settingRequestFields(QUEUE_SETTINGS),
+  push: PushRequestSchema,
+}
 
 export const QueuePutRequestSchema = z.strictObject({ from: z.string().optional(), ...settings })
 
@@ -99,16 +111,21 @@ const recordLocations = z
   .array(z.strictObject({ partition: PartitionNumberSchema, offset: Offset.describe('Offset of the record.') }))
   .max(limits.QUEUE_RECORDS_MAX)
 
+const WITH_REASON = 'with exactly this reason. An empty string selects the records without a reason.'
+
 export const DiscardRequestSchema = z
   .strictObject({
-    records: recordLocations.describe('The dead records to discard. Records that are not dead are ignored.'),
+    records: recordLocations.optional().describe('Discard only these dead records. Records that are not dead are ignored.'),
+    reason: z.string().optional().describe(`Discard only the dead records ${WITH_REASON}`),
   })
-  .openapi('QueueDiscard')
+  .refine(({ records, reason }) => records !== undefined || reason !== undefined, 'must have "records" or "reason"')
+  .openapi('QueueDiscard', { description: 'At least one field is required.', minProperties: 1 })
 
 const redrive = {
   records: recordLocations
     .optional()
     .describe('Requeue only these dead records. Records that are not dead are ignored.'),
+  reason: z.string().optional().describe(`Requeue only the dead records ${WITH_REASON}`),
   limit: z
     .int()
     .min(1)
@@ -147,6 +164,7 @@ export function queueSocketMessageSchemas<Id extends z.ZodType<string>>(id: Id) 
       id,
       topic: TopicNameSchema,
       queue: QueueName,
+      receiver: ReceiverNameSchema.optional().describe('Name of this receiver in the description of the queue.'),
       credit: z
         .int()
         .min(1)
@@ -188,6 +206,34 @@ const counts = {
   ),
 }
 
+const JobCountsSchema = z
+  .object({
+    waiting: Count.nullable().describe(
+      'Jobs that are waiting for a receiver: the sum of `backlog` and `ready`. Null if a partition leader is unavailable.',
+    ),
+    delayed: Count.nullable().describe(
+      'Delayed records of the topic that are not due yet, whatever their tags. Above 1,000 records, the number can ' +
+        'be out of date by one second per 100,000 records. Null if their coordinator is unavailable.',
+    ),
+    inFlight: Count.describe('Jobs that are leased to receivers.'),
+    retrying: Count.describe('Jobs whose next attempt is not due yet.'),
+    dead: Count.describe('Jobs that are no longer retried.'),
+  })
+  .openapi('JobCounts', { description: 'Number of jobs in each state.' })
+
+const ReceiverSchema = z
+  .object({
+    name: z
+      .string()
+      .describe('The name that the receiver sent, or else the first word of its user agent. For a push queue, the origin of its URL.'),
+    transport: z.enum(RECEIVER_TRANSPORTS).describe('How the receiver gets its jobs.'),
+    inFlight: Count.describe('Number of jobs that are leased to the receiver. Leases from before a failover are not counted.'),
+    lastActiveAt: z
+      .string()
+      .describe('Time when the receiver last waited for jobs or settled one, in RFC 3339 format.'),
+  })
+  .openapi('QueueReceiver')
+
 export const QueueSchema = z
   .object({
     topic: TopicNameSchema,
@@ -201,6 +247,20 @@ export const QueueSchema = z
       .describe(
         'Append time of the oldest record that is neither acknowledged nor dead, in RFC 3339 format. Null if there ' +
           'is none.',
+      ),
+    jobs: JobCountsSchema,
+    receivers: z
+      .array(ReceiverSchema)
+      .describe(
+        'The receivers that have jobs in flight or were active within the last minute, ordered by name. At most ' +
+          `${RECEIVERS_SHOWN_MAX} are included, or ${RECEIVERS_LISTED_MAX} in a list of queues.`,
+      ),
+    receiverCount: Count.describe('Number of receivers, including those that `receivers` omits.'),
+    isUnattended: z
+      .boolean()
+      .describe(
+        'True if jobs are waiting, the oldest job is over a minute old, and the queue has had no receiver for a ' +
+          'minute. Always false for a paused queue and for a push queue.',
       ),
     ...counts,
     completed: Count.describe('Total number of records that receivers have acknowledged.'),
@@ -352,5 +412,17 @@ export function queueView(
   const about = settingsView(QUEUE_SETTINGS, given, isTopicVisible)
   const isEstimate = partitions.some((partition) => partition.isEstimate)
   const { completed = 0, failed = 0, lost = 0 } = described.totals ?? {}
-  return { topic, queue, ...about, createdAt, oldestAt, ...sums, isEstimate, completed, failed, lost, partitions }
+  const waiting = sums.backlog === null ? null : sums.backlog + sums.ready
+  const jobs = { waiting, delayed: described.delayedCount, inFlight: sums.leased, retrying: sums.waiting, dead: sums.dead }
+  const { active } = described.receivers
+  const receivers = active.slice(0, RECEIVERS_SHOWN_MAX).map((receiver) => {
+    return { ...receiver, lastActiveAt: new Date(receiver.lastActiveAt).toISOString() }
+  })
+  const activity = { jobs, receivers, receiverCount: active.length, isUnattended: described.isUnattended }
+  return { topic, queue, ...about, createdAt, oldestAt, ...activity, ...sums, isEstimate, completed, failed, lost, partitions }
+}
+
+/** Shortens the view of a queue for a list. */
+export function toListedQueueView(view: QueueView): QueueView {
+  return { ...view, receivers: view.receivers.slice(0, RECEIVERS_LISTED_MAX) }
 }

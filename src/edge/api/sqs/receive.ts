@@ -97,6 +97,7 @@ export async function lease(
   })
   try {
     const delivery = await deps.queues.receive(addressOf(queue), {
+      receiver: { name: call.receiverName, transport: 'sqs' },
       recordsMax,
       perKeyMax: recordsMax,
       bytesMax: limits.FETCH_BYTES_DEFAULT,

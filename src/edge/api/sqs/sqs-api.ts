@@ -1,6 +1,7 @@
 // Handles a request to the SQS API: authenticates it, decodes it, runs its action and encodes the result. The queue name
 // is in the body, so this module applies the permissions and quotas that the server applies to native routes.
 
+import { parseReceiverName } from '../queues/index.ts'
 import { hash } from 'node:crypto'
 import { limits, schema } from '../../../core/base/index.ts'
 import type { Counter, Meter } from '../../../core/ports/index.ts'
@@ -227,6 +228,11 @@ export class SqsApi {
       originOf(http),
       regionOf(http.headers),
     ))
+    if (kind === 'receive') {
+      const name = parseReceiverName(http.headers)
+      if (name instanceof Problem) throwIfProblem(name)
+      else call.receiverName = name
+    }
     const encode = (result: object | null): string =>
       isJson ? JSON.stringify(result ?? {}) : encodeQueryResponse(action, result, requestId)
     if (kind !== 'receive') {

@@ -90,6 +90,8 @@ export class SqsCall {
   readonly signal: AbortSignal
   /** The queue that the request names, for the audit log. */
   queueName = ''
+  /** The caller's name among the receivers of a queue. The default applies to the broker's own move tasks. */
+  receiverName = 'message move task'
   readonly #origin: string
   readonly #region: string
   readonly #retryUntilMs: number

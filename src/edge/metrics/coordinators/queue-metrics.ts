@@ -21,9 +21,9 @@ export function registerQueueMetrics(registry: MetricsRegistry, broker: Broker, 
     reported.map((one) => [{ topic: one.topic, queue: one.queue }, valueOf(one)])
   registry.beforeScrape(async () => {
     const measured = await queues.measure(MEASURED_PARTITIONS_MAX)
-    const hasFailures = ({ places, totals }: MeasuredQueue): boolean =>
-      (totals?.lost ?? 0) > 0 || places.some(({ held }) => held.dead > 0)
-    // Queues with dead or lost records come first, because alerts depend on their series.
+    const hasFailures = ({ places, totals, isUnattended }: MeasuredQueue): boolean =>
+      isUnattended || (totals?.lost ?? 0) > 0 || places.some(({ held }) => held.dead > 0)
+    // Unattended queues and those with dead or lost records come first, because alerts depend on their series.
     reported = [...measured.filter(hasFailures), ...measured.filter((one) => !hasFailures(one))].slice(0, namesMax)
     const nowMs = broker.nowMs()
     ages = reported.map(({ topic, queue, oldestAt }): Sample => {
@@ -41,6 +41,9 @@ export function registerQueueMetrics(registry: MetricsRegistry, broker: Broker, 
   registry.gauge('naru_queues', () => queues.count)
   registry.gauges('naru_queue_records', () => samples)
   registry.gauges('naru_queue_paused', () => samplesOf(({ settings }) => Number(settings.paused)))
+  registry.gauges('naru_queue_receivers', () => samplesOf(({ receivers }) => receivers.active.length))
+  registry.gauges('naru_queue_unattended', () => samplesOf(({ isUnattended }) => Number(isUnattended)))
+  registry.gauges('naru_queue_delayed', () => samplesOf(({ delayedCount }) => delayedCount ?? Number.NaN).filter(([, count]) => count >= 0))
   registry.totals('naru_queue_completed_total', () => samplesOf(({ totals }) => totals?.completed ?? 0))
   registry.totals('naru_queue_failed_total', () => samplesOf(({ totals }) => totals?.failed ?? 0))
   registry.totals('naru_queue_lost_total', () => samplesOf(({ totals }) => totals?.lost ?? 0))

@@ -5,7 +5,7 @@
 import { type InferByKind, limits, schema, type Validator } from '../../../core/base/index.ts'
 import type { GroupService, Membership } from '../../../core/groups/index.ts'
 import { InvalidPeerMessageError } from '../../../core/ports/index.ts'
-import type { QueueDelivery, QueueService } from '../../../core/queues/index.ts'
+import { type QueueDelivery, type QueueService, RECEIVER_TRANSPORTS } from '../../../core/queues/index.ts'
 
 const { isBoolean, isCount, isNumber, isObject, isPartitionNumber, isString, isTopicIdField } = schema
 const { listOf, nullable, objectWith, oneOf, optional, parseJson, strictObject, unionByKind } = schema
@@ -105,6 +105,8 @@ const CALLS = {
       leaseMs: optional(isCount),
       isDone: isBoolean,
       perKeyMax: optional(isCount),
+      // An older coordinator ignores this field.
+      receiver: optional(strictObject({ name: isString, transport: oneOf(...RECEIVER_TRANSPORTS) })),
     }),
     waitMs: isWaitMs,
   },

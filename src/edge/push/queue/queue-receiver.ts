@@ -21,6 +21,7 @@ import {
   formatLeaseToken,
   parseReceipts,
   formatReceipt,
+  UNNAMED_RECEIVER,
   writeQueueRecords,
 } from '../../api/queues/index.ts'
 import type { ReceiveOp, QueueSettleOp } from '../schemas/push-ops.ts'
@@ -186,11 +187,12 @@ export class PushQueueReceiver implements ActiveSubscription {
 
   async #run(): Promise<void> {
     this.#isRunning = true
-    const { topic, queue, leaseMs } = this.#op
+    const { topic, queue, leaseMs, receiver: name = UNNAMED_RECEIVER } = this.#op
     while (!this.#isClosed && this.#outlet.isWritable && this.#hasCapacity) {
       const delivery = await this.#queues.receive(
         { topic, queue },
         {
+          receiver: { name, transport: 'websocket' },
           recordsMax: this.#credit - this.#unacknowledged.size,
           bytesMax: DELIVERY_BYTES_MAX,
           isDone: false,

@@ -1,0 +1,163 @@
+// Lists and searches the jobs of a queue in one state, ordered by partition and offset. One call reads a bounded part of
+// the topic, and returns the position from which the next call continues.
+
+import { limits } from '../base/index.ts'
+import type { FetchSessionDependencies } from '../fetch/index.ts'
+import { fetchOffsetBounds } from '../groups/index.ts'
+import { RecordReader } from '../record/index.ts'
+import { readRecordsAtOffsets, readRecordsFrom, type RecordSlice } from '../redelivery/index.ts'
+import type { TopicRoutingTable } from '../replicas/index.ts'
+import type { UnacknowledgedState } from './machine/commands.ts'
+import type { QueueState } from './machine/queue.ts'
+import type { UnacknowledgedRecord } from './machine/records.ts'
+import type { JobListRequest, JobState, QueueServiceRefusal, RecordLocation } from './requests.ts'
+
+const TRACKED_STATES: Record<JobState, UnacknowledgedState> = {
+  waiting: 'ready',
+  'in-flight': 'leased',
+  retrying: 'waiting',
+  dead: 'dead',
+}
+
+/** Limits of one call. A read covers up to 256 KiB of the log. */
+const READS_MAX = 256
+const DURATION_MS_MAX = 1_000
+const PAGE_BYTES_MAX = limits.FETCH_BYTES_DEFAULT
+const UNREADABLE: QueueServiceRefusal = { kind: 'unreadable', refusal: { kind: 'loading' } }
+const decoder = new TextDecoder()
+
+export interface ListedPartitionJobs {
+  readonly partition: number
+  /** The state of each listed job by offset, or null if the queue has not read the job yet. */
+  readonly jobs: ReadonlyMap<number, UnacknowledgedRecord | null>
+  /** The batches that contain the jobs. They may include other records. */
+  readonly batches: readonly Uint8Array[]
+}
+
+export interface ListedJobs {
+  readonly parts: readonly ListedPartitionJobs[]
+  /** The position at which the next page starts, or null if there are no more jobs. */
+  readonly next: RecordLocation | null
+}
+
+type Slice = RecordSlice & { readonly nextOffset: number }
+
+export class JobLister {
+  readonly #host: FetchSessionDependencies
+  readonly #route: TopicRoutingTable
+  readonly #queue: QueueState
+  readonly #request: JobListRequest
+  readonly #text: string
+
+  constructor(host: FetchSessionDependencies, route: TopicRoutingTable, queue: QueueState, request: JobListRequest) {
+    this.#host = host
+    this.#route = route
+    this.#queue = queue
+    this.#request = request
+    this.#text = request.text?.toLowerCase() ?? ''
+  }
+
+  async list(): Promise<ListedJobs | QueueServiceRefusal> {
+    const { from, limit } = this.#request
+    const deadlineMs = this.#host.monotonicMs() + DURATION_MS_MAX
+    const partitions = this.#route.topic.partitions.map(({ partition }) => partition).sort((a, b) => a - b)
+    const parts: ListedPartitionJobs[] = []
+    let [count, bytes, reads] = [0, 0, 0]
+    for (const partition of partitions.filter((partition) => partition >= from.partition)) {
+      let offset = partition === from.partition ? from.offset : 0
+      for (;;) {
+        const read = await this.#nextRead(partition, offset)
+        if (read === 'end') break
+        const isLate = reads > 0 && this.#host.monotonicMs() > deadlineMs
+        if (count === limit || bytes >= PAGE_BYTES_MAX || reads++ === READS_MAX || isLate)
+          return { parts, next: { partition, offset } }
+        const slice = await read(this.#text === '' ? limit - count : limits.QUEUE_RECORDS_MAX)
+        if (slice === null) return count === 0 ? UNREADABLE : { parts, next: { partition, offset } }
+        const found = this.#select(partition, slice)
+        const listed = found.slice(0, limit - count)
+        if (listed.length > 0) {
+          parts.push({ partition, jobs: new Map(listed), batches: slice.batches })
+          count += listed.length
+          bytes += slice.bytes
+        }
+        offset = found.at(listed.length)?.[0] ?? slice.nextOffset
+        await this.#host.waiting.yieldToEventLoop()
+      }
+    }
+    return { parts, next: null }
+  }
+
+  /** Returns a function that reads the next candidates from `from` on. It resolves to null if they are unreadable. */
+  async #nextRead(partition: number, from: number): Promise<((recordsMax: number) => Promise<Slice | null>) | 'end'> {
+    const { state, reason } = this.#request
+    const settings = this.#queue.record?.settings
+    if (settings === undefined) return 'end'
+    const known = this.#queue.partitions.get(partition)
+    const bytesMax = PAGE_BYTES_MAX / 4
+    // The queue stores no state for unread records and for those of deferred keys, so they must be found by a scan.
+    const scanFrom =
+      state === 'waiting' && (reason ?? '') === ''
+        ? Math.max(from, Math.min(known?.nextOffset ?? 0, ...(known?.deferred ?? []).map(({ offset }) => offset)))
+        : Infinity
+    const offsets = known?.offsetsIn(TRACKED_STATES[state], limits.QUEUE_RECORDS_MAX, (offset, job) => {
+      return offset >= from && offset < scanFrom && this.#hasReason(job)
+    })
+    if (offsets !== undefined && offsets.length > 0) {
+      return async (recordsMax) => {
+        const bounds = { recordsMax, bytesMax, takesExpired: true }
+        const slice = await readRecordsAtOffsets(this.#host, this.#route, partition, offsets, bounds)
+        return slice && { ...slice, nextOffset: Math.min(slice.nextOffset, offsets.at(-1)! + 1) }
+      }
+    }
+    if (scanFrom === Infinity) return 'end'
+    const bounds = await fetchOffsetBounds(this.#host, this.#route.topic.id, partition)
+    if ('kind' in bounds) return async () => null
+    const start = Math.max(scanFrom, bounds.logStartOffset)
+    if (start >= bounds.visibleEnd) return 'end'
+    const tags = settings.tags.length === 0 ? null : new Set(settings.tags)
+    const wanted = { bytesMax, tags, offsets: null, isKeyed: true, takesExpired: settings.deadLetterExpired }
+    return (recordsMax) => readRecordsFrom(this.#host, this.#route, partition, start, { ...wanted, recordsMax })
+  }
+
+  /** Returns the jobs of a slice that are in the requested state and match the filters. */
+  #select(partition: number, { offsets, keyHashes, batches }: Slice): [number, UnacknowledgedRecord | null][] {
+    const { state } = this.#request
+    const known = this.#queue.partitions.get(partition)
+    const containing = this.#text === '' ? null : this.#offsetsContainingText(batches)
+    const selected: [number, UnacknowledgedRecord | null][] = []
+    for (const [i, offset] of offsets.entries()) {
+      const job = known?.at(offset) ?? null
+      const isUnread =
+        offset >= (known?.nextOffset ?? 0) ||
+        known!.deferred.some((key) => key.keyHash === keyHashes[i] && offset >= key.offset)
+      const isInState = job === null ? state === 'waiting' && isUnread : job.state === TRACKED_STATES[state]
+      const hasText = containing === null || containing.has(offset) || this.#containsText(job?.reason ?? '')
+      if (isInState && hasText && this.#hasReason(job)) selected.push([offset, job])
+    }
+    return selected
+  }
+
+  #hasReason(job: UnacknowledgedRecord | null): boolean {
+    const { reason } = this.#request
+    return reason === undefined || reason === (job?.reason ?? '')
+  }
+
+  #containsText(text: string): boolean {
+    return text.toLowerCase().includes(this.#text)
+  }
+
+  #offsetsContainingText(batches: readonly Uint8Array[]): Set<number> {
+    const offsets = new Set<number>()
+    const reader = new RecordReader()
+    const contains = (bytes: Uint8Array, start: number, end: number): boolean =>
+      start >= 0 && this.#containsText(decoder.decode(bytes.subarray(start, end)))
+    for (const batch of batches) {
+      if (!reader.open(batch, 0, this.#host.codec)) continue
+      for (let record = reader.next(); record !== null; record = reader.next()) {
+        const { key, keyStart, keyEnd, value, valueStart, valueEnd } = record
+        if (contains(key, keyStart, keyEnd) || contains(value, valueStart, valueEnd)) offsets.add(record.offset)
+      }
+    }
+    return offsets
+  }
+}
