@@ -1394,6 +1394,10 @@ export type Queue = {
      */
     paused: boolean;
     /**
+     * Time when the paused queue resumes by itself. Null if it is not paused, or is paused until it is resumed.
+     */
+    pausedUntil: string | null;
+    /**
      * Maximum number of deliveries per second, or null for no limit.
      */
     ratePerS: number | null;
@@ -1422,6 +1426,19 @@ export type Queue = {
      * Append time of the oldest record that is neither acknowledged nor dead, in RFC 3339 format. Null if there is none.
      */
     oldestAt: string | null;
+    jobs: JobCounts;
+    /**
+     * The receivers that have jobs in flight or were active within the last minute, ordered by name. At most 100 are included, or 10 in a list of queues.
+     */
+    receivers: Array<QueueReceiver>;
+    /**
+     * Number of receivers, including those that `receivers` omits.
+     */
+    receiverCount: number;
+    /**
+     * True if jobs are waiting, the oldest job is over a minute old, and the queue has had no receiver for a minute. Always false for a paused queue and for a push queue.
+     */
+    isUnattended: boolean;
     /**
      * Number of records that the queue has yet to deliver for the first time. Null if a partition leader is unavailable.
      */
@@ -1588,6 +1605,172 @@ export type QueuePush = {
     };
 };
 
+/**
+ * Number of jobs in each state.
+ */
+export type JobCounts = {
+    /**
+     * Jobs that are waiting for a receiver: the sum of `backlog` and `ready`. Null if a partition leader is unavailable.
+     */
+    waiting: number | null;
+    /**
+     * Delayed records of the topic that are not due yet, whatever their tags. Above 1,000 records, the number can be out of date by one second per 100,000 records. Null if their coordinator is unavailable.
+     */
+    delayed: number | null;
+    /**
+     * Jobs that are leased to receivers.
+     */
+    inFlight: number;
+    /**
+     * Jobs whose next attempt is not due yet.
+     */
+    retrying: number;
+    /**
+     * Jobs that are no longer retried.
+     */
+    dead: number;
+};
+
+export type QueueReceiver = {
+    /**
+     * The name that the receiver sent, or else the first word of its user agent. For a push queue, the origin of its URL.
+     */
+    name: string;
+    /**
+     * How the receiver gets its jobs.
+     */
+    transport: 'http' | 'websocket' | 'sqs' | 'push';
+    /**
+     * Number of jobs that are leased to the receiver. Leases from before a failover are not counted.
+     */
+    inFlight: number;
+    /**
+     * Time when the receiver last waited for jobs or settled one, in RFC 3339 format.
+     */
+    lastActiveAt: string;
+};
+
+export type JobList = {
+    /**
+     * The jobs on this page, ordered by partition and offset.
+     */
+    jobs: Array<Record & {
+        /**
+         * State of the job.
+         */
+        state: 'waiting' | 'in-flight' | 'retrying' | 'dead';
+        /**
+         * Number of delivery attempts so far.
+         */
+        attempts: number;
+        /**
+         * Time when the lease expires or the next attempt is due, in Unix milliseconds.
+         */
+        until?: number;
+        /**
+         * Reason why the last attempt failed.
+         */
+        reason?: string;
+        /**
+         * Name of the receiver of a job in flight. Omitted if the job was received before a failover.
+         */
+        receiver?: string;
+    }>;
+    /**
+     * Pagination token to pass as `after` for the next page. Null on the last page. An earlier page can be short or empty, because one request reads a limited part of the topic.
+     */
+    after: string | null;
+};
+
+export type Record = {
+    /**
+     * Topic of the record. Present when the request reads more than one topic.
+     */
+    topic?: string;
+    /**
+     * Partition of the record.
+     */
+    partition: number;
+    /**
+     * Offset of the record in its partition.
+     */
+    offset: number;
+    /**
+     * Timestamp of the record in Unix milliseconds: the value set by the producer, or else the time when the broker received it.
+     */
+    timestamp: number;
+    /**
+     * Time when the broker appended the record, in Unix milliseconds.
+     */
+    appendedAt: number;
+    /**
+     * Key of the record, if it has one that is valid UTF-8.
+     */
+    key?: string;
+    /**
+     * Key of the record in base64, if it is binary.
+     */
+    keyBase64?: string;
+    /**
+     * Value of the record, if it is JSON or text.
+     */
+    value?: unknown;
+    /**
+     * Value of the record in base64, if it is binary.
+     */
+    valueBase64?: string;
+    /**
+     * Full size of the value in bytes. Present if the value was truncated because of the `preview` parameter.
+     */
+    valueBytes?: number;
+    /**
+     * First part of a value that was truncated because of the `preview` parameter. For a JSON value, this field holds the start of the JSON text.
+     */
+    valuePreview?: string;
+    /**
+     * Base64-encoded first part of a binary value that was truncated because of the `preview` parameter.
+     */
+    valuePreviewBase64?: string;
+    /**
+     * Present if the record is a tombstone, which has no value.
+     */
+    tombstone?: true;
+    /**
+     * Headers of the record, as string names and values.
+     */
+    headers?: {
+        [key: string]: string;
+    };
+    /**
+     * Tags of the record.
+     */
+    tags?: Array<string>;
+    /**
+     * Time to live in milliseconds, counted from when the record is appended.
+     */
+    ttlMs?: number;
+};
+
+export type DeadReasons = {
+    /**
+     * The most frequent reasons, most frequent first.
+     */
+    reasons: Array<{
+        /**
+         * Reason why the last attempt failed. Empty if none was given.
+         */
+        reason: string;
+        /**
+         * Number of dead jobs with this reason.
+         */
+        count: number;
+    }>;
+    /**
+     * Number of dead jobs with any other reason.
+     */
+    otherCount: number;
+};
+
 export type QueueList = {
     /**
      * The queues of the topic, ordered by name.
@@ -1603,6 +1786,10 @@ export type QueuePut = {
      * Start position of a new queue: `earliest` (default), `latest`, a negative count such as `-10` (the last 10 records of each partition), or a time such as `@-1h` (one hour ago). Ignored if the queue exists.
      */
     from?: string;
+    /**
+     * If true, a new queue starts paused, which requires the `alter` permission. Ignored if the queue exists.
+     */
+    paused?: boolean;
     /**
      * Deliver only records that have at least one of these tags. An empty list delivers all records.
      */
@@ -1791,16 +1978,23 @@ export type QueueRedrive = {
         offset: number;
     }>;
     /**
+     * Requeue only the dead records with exactly this reason. An empty string selects the records without a reason.
+     */
+    reason?: string;
+    /**
      * Maximum number of dead records to requeue. Defaults to all.
      */
     limit?: number;
 };
 
+/**
+ * At least one field is required.
+ */
 export type QueueDiscard = {
     /**
-     * The dead records to discard. Records that are not dead are ignored.
+     * Discard only these dead records. Records that are not dead are ignored.
      */
-    records: Array<{
+    records?: Array<{
         /**
          * Partition number, starting at 0.
          */
@@ -1810,6 +2004,10 @@ export type QueueDiscard = {
          */
         offset: number;
     }>;
+    /**
+     * Discard only the dead records with exactly this reason. An empty string selects the records without a reason.
+     */
+    reason?: string;
 };
 
 export type Stats = {
@@ -2572,7 +2770,7 @@ export type Finding = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'push-endpoint-down' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
     /**
      * `critical` if client requests are failing or data is at risk, otherwise `warning`.
      */
@@ -2636,7 +2834,7 @@ export type HealthCause = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'push-endpoint-down' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
     /**
      * Highest severity of this root cause and of the health findings grouped under it.
      */
@@ -4736,75 +4934,6 @@ export type Fetched = {
     }>;
 };
 
-export type Record = {
-    /**
-     * Topic of the record. Present when the request reads more than one topic.
-     */
-    topic?: string;
-    /**
-     * Partition of the record.
-     */
-    partition: number;
-    /**
-     * Offset of the record in its partition.
-     */
-    offset: number;
-    /**
-     * Timestamp of the record in Unix milliseconds: the value set by the producer, or else the time when the broker received it.
-     */
-    timestamp: number;
-    /**
-     * Time when the broker appended the record, in Unix milliseconds.
-     */
-    appendedAt: number;
-    /**
-     * Key of the record, if it has one that is valid UTF-8.
-     */
-    key?: string;
-    /**
-     * Key of the record in base64, if it is binary.
-     */
-    keyBase64?: string;
-    /**
-     * Value of the record, if it is JSON or text.
-     */
-    value?: unknown;
-    /**
-     * Value of the record in base64, if it is binary.
-     */
-    valueBase64?: string;
-    /**
-     * Full size of the value in bytes. Present if the value was truncated because of the `preview` parameter.
-     */
-    valueBytes?: number;
-    /**
-     * First part of a value that was truncated because of the `preview` parameter. For a JSON value, this field holds the start of the JSON text.
-     */
-    valuePreview?: string;
-    /**
-     * Base64-encoded first part of a binary value that was truncated because of the `preview` parameter.
-     */
-    valuePreviewBase64?: string;
-    /**
-     * Present if the record is a tombstone, which has no value.
-     */
-    tombstone?: true;
-    /**
-     * Headers of the record, as string names and values.
-     */
-    headers?: {
-        [key: string]: string;
-    };
-    /**
-     * Tags of the record.
-     */
-    tags?: Array<string>;
-    /**
-     * Time to live in milliseconds, counted from when the record is appended.
-     */
-    ttlMs?: number;
-};
-
 /**
  * The data of a server-sent event. `type` is also the event name.
  */
@@ -6845,6 +6974,164 @@ export type ListAllQueuesResponses = {
 
 export type ListAllQueuesResponse = ListAllQueuesResponses[keyof ListAllQueuesResponses];
 
+export type ListJobsData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: {
+        /**
+         * State of the jobs to return. To list delayed jobs, use `GET /v1/topics/{topic}/scheduled`.
+         */
+        state?: 'waiting' | 'in-flight' | 'retrying' | 'dead';
+        /**
+         * Return only jobs whose reason, key or value contains this text, ignoring case.
+         */
+        q?: string;
+        /**
+         * Return only jobs with exactly this reason. An empty value selects jobs without a reason.
+         */
+        reason?: string;
+        /**
+         * Pagination token: the `after` value of the previous page.
+         */
+        after?: string;
+        /**
+         * Maximum number of jobs to return. A page is also limited to about 1 MiB.
+         */
+        limit?: number;
+    };
+    url: '/v1/topics/{topic}/queues/{queue}/jobs';
+};
+
+export type ListJobsErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type ListJobsError = ListJobsErrors[keyof ListJobsErrors];
+
+export type ListJobsResponses = {
+    /**
+     * One page of the jobs in the requested state.
+     */
+    200: JobList;
+};
+
+export type ListJobsResponse = ListJobsResponses[keyof ListJobsResponses];
+
+export type ListDeadReasonsData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: {
+        /**
+         * Maximum number of reasons to return.
+         */
+        limit?: number;
+    };
+    url: '/v1/topics/{topic}/queues/{queue}/dead/reasons';
+};
+
+export type ListDeadReasonsErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type ListDeadReasonsError = ListDeadReasonsErrors[keyof ListDeadReasonsErrors];
+
+export type ListDeadReasonsResponses = {
+    /**
+     * The number of dead jobs by reason.
+     */
+    200: DeadReasons;
+};
+
+export type ListDeadReasonsResponse = ListDeadReasonsResponses[keyof ListDeadReasonsResponses];
+
 export type ListQueuesData = {
     body?: never;
     path: {
@@ -7219,7 +7506,12 @@ export type PauseQueueData = {
          */
         queue: string;
     };
-    query?: never;
+    query?: {
+        /**
+         * Time when the queue resumes by itself. By default, it stays paused until it is resumed.
+         */
+        until?: string;
+    };
     url: '/v1/topics/{topic}/queues/{queue}/pause';
 };
 
@@ -7241,7 +7533,7 @@ export type PauseQueueErrors = {
      */
     404: Problem;
     /**
-     * `unsupported`: Feature not supported.
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**
@@ -14375,6 +14667,12 @@ export type PollResponse = PollResponses[keyof PollResponses];
 
 export type ReceiveData = {
     body?: QueueReceive;
+    headers?: {
+        /**
+         * Name of this receiver in the description of the queue. Defaults to the first word of the user agent.
+         */
+        'Naru-Receiver'?: string;
+    };
     path: {
         /**
          * Name of the topic.

@@ -32,6 +32,8 @@ export interface RecordPosition {
 
 /** A delivered but unacknowledged record, with its state, attempts and last failure reason. */
 export type QueueRecord = api.HeldRecords['records'][number]
+/** A listed job, with its state, attempts and last failure reason. */
+export type QueueJob = api.JobList['jobs'][number]
 export type TopicSummary = api.TopicList['topics'][number]
 export type QueueSummary = api.QueuePage['queues'][number]
 
@@ -111,7 +113,7 @@ export class Admin {
     return this.#idempotent((request) => api.putQueue({ ...request, path: { topic, queue }, body: settings }))
   }
 
-  /** Returns the settings and record counts of a queue. */
+  /** Returns the settings of a queue, its receivers and the number of jobs in each state. */
   getQueue(topic: string, queue: string): Promise<api.Queue> {
     return this.#idempotent((request) => api.getQueue({ ...request, path: { topic, queue } }))
   }
@@ -126,14 +128,35 @@ export class Admin {
     })
   }
 
-  /** Stops deliveries to all workers. Jobs in progress can still be acknowledged. */
-  pauseQueue(topic: string, queue: string): Promise<api.Queue> {
-    return this.#idempotent((request) => api.pauseQueue({ ...request, path: { topic, queue } }))
+  /**
+   * Stops deliveries to all workers. Jobs in progress can still be acknowledged. The queue resumes by itself at `until`,
+   * which is a date or a time in Unix milliseconds.
+   */
+  pauseQueue(topic: string, queue: string, { until }: { until?: Date | number | undefined } = {}): Promise<api.Queue> {
+    const query = until === undefined ? {} : { until: String(Math.ceil(Number(until))) }
+    return this.#idempotent((request) => api.pauseQueue({ ...request, path: { topic, queue }, query }))
   }
 
   /** Resumes deliveries after {@link Admin.pauseQueue}. */
   resumeQueue(topic: string, queue: string): Promise<api.Queue> {
     return this.#idempotent((request) => api.resumeQueue({ ...request, path: { topic, queue } }))
+  }
+
+  /**
+   * Returns a page of the jobs in one state, by default the waiting ones. Pass `after` for the next page until it is
+   * null, even if a page is empty. {@link Admin.listDelayed} lists the delayed jobs.
+   */
+  listJobs(topic: string, queue: string, query: NonNullable<api.ListJobsData['query']> = {}): Promise<api.JobList> {
+    return this.#idempotent((request) => api.listJobs({ ...request, path: { topic, queue }, query }))
+  }
+
+  /** Returns the most frequent reasons of the dead jobs, with their counts. */
+  listDeadReasons(
+    topic: string,
+    queue: string,
+    query: NonNullable<api.ListDeadReasonsData['query']> = {},
+  ): Promise<api.DeadReasons> {
+    return this.#idempotent((request) => api.listDeadReasons({ ...request, path: { topic, queue }, query }))
   }
 
   /** Returns the records in one state without leasing them. By default, it returns the first 100 dead records. */
@@ -157,10 +180,18 @@ export class Admin {
     return (await this.#once<api.Settled>((request) => api.redrive({ ...request, path: { topic, queue }, body }))).count
   }
 
-  /** Removes the given dead records, or all of them, from the queue and returns their number. */
-  async discard(topic: string, queue: string, records: readonly RecordPosition[] | 'all'): Promise<number> {
-    if (records.length === 0) return 0
+  /** Removes the given dead records, those with one reason, or all of them, and returns their number. */
+  async discard(
+    topic: string,
+    queue: string,
+    records: readonly RecordPosition[] | 'all' | { reason: string },
+  ): Promise<number> {
     const path = { topic, queue }
+    if (typeof records === 'object' && 'reason' in records) {
+      const body = { reason: records.reason }
+      return (await this.#once<api.Settled>((request) => api.discardRecords({ ...request, path, body }))).count
+    }
+    if (records.length === 0) return 0
     const send: Send<api.Settled> = (request) =>
       records === 'all'
         ? api.discardDead({ ...request, path })
@@ -168,9 +199,45 @@ export class Admin {
     return (await this.#once(send)).count
   }
 
+  /** Hides received jobs for `leaseMs` from now, and returns their number. 0 ends their leases as failed attempts. */
+  async setVisibility(topic: string, queue: string, receipts: readonly string[], leaseMs: number): Promise<number> {
+    const body = { receipts: [...receipts], leaseMs }
+    return (await this.#once<api.Settled>((request) => api.setVisibility({ ...request, path: { topic, queue }, body })))
+      .count
+  }
+
+  /** Drops all jobs of a queue except the delayed ones. The records stay in the topic. */
+  purgeQueue(topic: string, queue: string): Promise<api.Queue> {
+    return this.#once((request) => api.purgeQueue({ ...request, path: { topic, queue } }))
+  }
+
   /** Deletes a queue. Its records stay in the topic. */
   async deleteQueue(topic: string, queue: string): Promise<void> {
     await this.#once((request) => api.deleteQueue({ ...request, path: { topic, queue } }))
+  }
+
+  // --- delayed records ---
+
+  /** Returns a page of the delayed records of a topic, earliest first. */
+  listDelayed(topic: string, query: NonNullable<api.ListScheduledData['query']> = {}): Promise<api.ScheduledList> {
+    return this.#idempotent((request) => api.listScheduled({ ...request, path: { topic }, query }))
+  }
+
+  /** Returns the number of delayed records of a topic. */
+  async countDelayed(topic: string): Promise<number> {
+    return (await this.listDelayed(topic, { limit: 1, count: true })).count!
+  }
+
+  /** Cancels one delayed record. Succeeds if the record is already cancelled. */
+  async cancelDelayed(topic: string, id: string): Promise<void> {
+    await this.#idempotent((request) => api.cancelScheduled({ ...request, path: { topic, scheduled: id } }))
+  }
+
+  /** Cancels all delayed records of a topic, and returns their number. */
+  async cancelAllDelayed(topic: string): Promise<number> {
+    return (
+      await this.#once<api.ScheduledAllCancelled>((request) => api.cancelAllScheduled({ ...request, path: { topic } }))
+    ).count
   }
 
   // --- recurring schedules ---

@@ -1,6 +1,7 @@
 export {
   Admin,
   type AdminOptions,
+  type QueueJob,
   type QueueRecord,
   type QueueSummary,
   type RecordPosition,

@@ -48,6 +48,37 @@ test('the admin client configures, pauses and lists queues, and redrives or disc
   expect(await failureOf(admin.getQueue('mail', 'send'))).toMatchObject({ code: 'unknown-queue' })
 })
 
+test('the admin client shows the workers of a queue, and searches, groups and discards its dead jobs', async () => {
+  await admin.putQueue('sms', 'send', { deadLetter: null })
+  await fixture.broker.call('POST', '/v1/topics/sms/records', { records: [0, 1, 2].map((value) => ({ value })) })
+  const worker = new Worker({ brokers: fixture.url, topic: 'sms', queue: 'send', name: 'texter', leaseMs: 600_000 })
+  let receivers: unknown
+  await worker.run(async ({ value }) => {
+    if (value === 0) receivers = (await admin.getQueue('sms', 'send')).receivers
+    if (value === 2) void worker.close()
+    throw new NonRetryableError(value === 1 ? 'blocked' : 'bounced')
+  })
+  expect(receivers).toMatchObject([{ name: 'texter', transport: 'http', inFlight: 1 }])
+  expect(await admin.listJobs('sms', 'send', { state: 'dead', q: 'block' })).toMatchObject({ jobs: [{ value: 1 }] })
+  expect((await admin.listDeadReasons('sms', 'send')).reasons[0]).toEqual({ reason: 'bounced', count: 2 })
+  expect(await admin.discard('sms', 'send', { reason: 'bounced' })).toBe(2)
+  expect(await admin.redrive('sms', 'send', { reason: 'blocked' })).toBe(1)
+})
+
+test('the admin client sets the visibility of jobs, pauses and purges a queue, and cancels delayed records', async () => {
+  await admin.putQueue('fax', 'send')
+  await fixture.broker.call('POST', '/v1/topics/fax/records', { value: 0 })
+  const path = '/v1/topics/fax/queues/send/receive?lease=10m'
+  const { records } = await fixture.broker.call<{ records: { receipt: string }[] }>('POST', path)
+  expect(await admin.setVisibility('fax', 'send', [records[0].receipt], 3_600_000)).toBe(1)
+  const until = new Date(Date.now() + 3_600_000)
+  expect(await admin.pauseQueue('fax', 'send', { until })).toMatchObject({ pausedUntil: until.toISOString() })
+  for (const value of [1, 2, 3]) await fixture.broker.call('POST', '/v1/topics/fax/records?delay=1h', { value })
+  expect((await admin.purgeQueue('fax', 'send')).jobs).toMatchObject({ inFlight: 0, delayed: 3 })
+  await admin.cancelDelayed('fax', (await admin.listDelayed('fax')).scheduled[0].id)
+  expect([await admin.countDelayed('fax'), await admin.cancelAllDelayed('fax')]).toEqual([2, 2])
+})
+
 test('creates, pauses, runs and deletes a schedule', async () => {
   await admin.createTopic('reports')
   await admin.putSchedule('yearly', { cron: '0 3 1 1 *', topic: 'reports', record: { value: 'go' } })

@@ -256,8 +256,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'A queue has reached its limit of unacknowledged records in a partition. Records count toward the limit if they are in flight, waiting for a retry, or dead (failed permanently). The queue delivers no new records from that partition until workers acknowledge some of the outstanding records.'
-          action: 'Run `naru queue records {{ $labels.topic }} {{ $labels.queue }} --state leased` to list the in-flight records and their lease expiry. Check that workers acknowledge the records they finish, and restart workers that hang. Unacknowledged records are redelivered when their leases expire.'
+          summary: 'A queue has reached its limit of unacknowledged records in a partition. Records count toward the limit if they are in flight, retrying, or dead (failed permanently). The queue delivers no new records from that partition until workers acknowledge some of the outstanding records.'
+          action: 'Run `naru queue jobs {{ $labels.topic }} {{ $labels.queue }} --state in-flight` to list the in-flight records and their lease expiry. Check that workers acknowledge the records they finish, and restart workers that hang. Unacknowledged records are redelivered when their leases expire.'
           runbook: /docs/runbooks/queue-full
       - alert: NaruQueueRecordsLost
         expr: 'sum by (cluster_id, topic, queue) (increase(naru_queue_lost_total[1h]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
@@ -273,8 +273,16 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'A queue has dead records: records that used all of their delivery attempts or that a worker rejected permanently. They are retained, but not redelivered automatically.'
-          action: 'Inspect the dead records with `naru queue records {{ $labels.topic }} {{ $labels.queue }} --state dead`. Fix the cause of the failures, then retry the records with `naru queue redrive {{ $labels.topic }} {{ $labels.queue }}`.'
+          action: 'Inspect the dead records with `naru queue jobs {{ $labels.topic }} {{ $labels.queue }} --state dead`. Fix the cause of the failures, then retry the records with `naru queue redrive {{ $labels.topic }} {{ $labels.queue }}`.'
           runbook: /docs/runbooks/queue-dead
+      - alert: NaruQueueUnattended
+        expr: 'max by (cluster_id, topic, queue) (naru_queue_unattended * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Jobs are waiting in a queue, but no receiver has asked for one for over a minute. The jobs stay in the topic until a receiver takes them or retention deletes them.'
+          action: 'Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see how many jobs are waiting. Start the workers of the queue, or check their logs for connection and permission errors. If the queue is stopped on purpose, run `naru queue pause {{ $labels.topic }} {{ $labels.queue }}`.'
+          runbook: /docs/runbooks/queue-unattended
       - alert: NaruPushEndpointDown
         expr: 'max by (cluster_id, topic, queue) (naru_queue_push_down * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 1m

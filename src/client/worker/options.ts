@@ -45,6 +45,11 @@ export interface CommonWorkerOptions<T = unknown> extends ValueOptions, WarningO
    * dead without a retry. If the schema throws, the attempt fails. Default: no validation.
    */
   schema?: StandardSchema<unknown, T> | undefined
+  /**
+   * The name of this worker among the receivers of its queues, in up to 128 printable ASCII characters. Default: the
+   * host name and the process id.
+   */
+  name?: string | undefined
   /** Maximum number of jobs to process concurrently, from 1 to 1,000. Default: 1. */
   concurrency?: number | undefined
   /**
@@ -93,6 +98,10 @@ const ADDRESS_RULE: OptionRule = {
   },
 }
 
+function isWorkerName(name: unknown): boolean {
+  return typeof name === 'string' && /^[ -~]+$/.test(name) && name.length <= limits.QUEUE_RECEIVER_NAME_CHARS_MAX
+}
+
 const RULES: OptionRules<WorkerOptions & MultiQueueWorkerOptions> = {
   ...CONNECTION_RULES,
   ...VALUE_RULES,
@@ -100,6 +109,9 @@ const RULES: OptionRules<WorkerOptions & MultiQueueWorkerOptions> = {
   queue: rule.name,
   queues: rule.listOf(ADDRESS_RULE),
   schema: SCHEMA_RULE,
+  name: rule.lenient(
+    rule.where(`1 to ${limits.QUEUE_RECEIVER_NAME_CHARS_MAX} printable ASCII characters`, isWorkerName),
+  ),
   concurrency: rule.integer(1, limits.QUEUE_RECORDS_MAX),
   leaseMs: rule.integer(limits.QUEUE_LEASE_MS_MIN, limits.QUEUE_LEASE_MS_MAX),
   timeoutMs: rule.duration(),

@@ -10,6 +10,7 @@ import { NaruError } from '../naru-error.ts'
 import type { StopSignal } from '../stop.ts'
 import { ClientWarnings } from '../warnings.ts'
 import type { CommonWorkerOptions, QueueAddress } from './options.ts'
+import { defaultWorkerName } from './worker-name.ts'
 
 const REQUEST_TIMEOUT_MS = 30_000
 const JSON_HEADERS = { 'content-type': 'application/json' }
@@ -33,6 +34,7 @@ export class FailedRequest {
 export class QueueApiClient {
   readonly #brokers: BrokerSelector
   readonly #path: string
+  readonly #nameHeader: Readonly<Record<string, string>>
   readonly #readDelivery: (text: string) => unknown
   readonly #stopping: StopSignal
   /** Tracks the retryable errors of this queue. It is not shared, because a success in another queue would reset it. */
@@ -41,13 +43,14 @@ export class QueueApiClient {
   /** `stopping` aborts all requests. `outages` is told about requests that get no response. */
   constructor(
     { topic, queue }: QueueAddress,
-    { brokers, key, parse, onWarning }: CommonWorkerOptions,
+    { brokers, key, parse, onWarning, name = defaultWorkerName() }: CommonWorkerOptions,
     stopping: StopSignal,
     outages: ClientWarnings,
   ) {
     this.#brokers = new BrokerSelector(brokers, key, outages)
     this.#refusals = new ClientWarnings({ onWarning })
     this.#path = `/v1/topics/${encodeURIComponent(topic)}/queues/${encodeURIComponent(queue)}`
+    this.#nameHeader = { 'naru-receiver': name }
     this.#readDelivery = parse === undefined ? JSON.parse : (text) => parseWithValueParser(text, parse)
     this.#stopping = stopping
   }
@@ -60,7 +63,10 @@ export class QueueApiClient {
 
   async receive({ limit, leaseMs, waitMs, receipts }: ReceiveRequest): Promise<Received | FailedRequest> {
     const query = { limit, lease: `${leaseMs}ms`, wait: `${waitMs}ms` }
-    const init = receipts === undefined ? { query } : { query, body: { receipts }, headers: JSON_HEADERS }
+    const init =
+      receipts === undefined
+        ? { query, headers: this.#nameHeader }
+        : { query, body: { receipts }, headers: { ...JSON_HEADERS, ...this.#nameHeader } }
     const response = await this.#request('post', '/receive', init, this.#stopping)
     return response instanceof FailedRequest ? response : (this.#readDelivery(response) as Received)
   }

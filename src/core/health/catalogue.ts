@@ -298,10 +298,10 @@ export const HEALTH_FINDING_CATALOGUE = {
     scope: 'queue',
     means:
       'A queue has reached its limit of unacknowledged records in a partition. Records count toward the limit ' +
-      'if they are in flight, waiting for a retry, or dead (failed permanently). The queue delivers no new ' +
+      'if they are in flight, retrying, or dead (failed permanently). The queue delivers no new ' +
       'records from that partition until workers acknowledge some of the outstanding records.',
     doNext:
-      'Run `naru queue records TOPIC QUEUE --state leased` to list the in-flight records and their lease expiry. ' +
+      'Run `naru queue jobs TOPIC QUEUE --state in-flight` to list the in-flight records and their lease expiry. ' +
       'Check that workers acknowledge the records they finish, and restart workers that hang. Unacknowledged ' +
       'records are redelivered when their leases expire.',
     prevent: 'Acknowledge each record as soon as it is processed, and give the queue a dead-letter topic.',
@@ -316,7 +316,8 @@ export const HEALTH_FINDING_CATALOGUE = {
       'Run `naru queue describe TOPIC QUEUE` to see how many jobs are waiting. Start the workers of the queue, or ' +
       'check their logs for connection and permission errors. If the queue is stopped on purpose, run ' +
       '`naru queue pause TOPIC QUEUE`.',
-    prevent: 'Run at least two workers under a supervisor that restarts them, and delete queues that are no longer used.',
+    prevent:
+      'Run at least two workers under a supervisor that restarts them, and delete queues that are no longer used.',
   },
   'push-endpoint-down': {
     severity: 'warning',
@@ -365,7 +366,7 @@ export const HEALTH_FINDING_CATALOGUE = {
       'A queue has dead records: records that used all of their delivery attempts or that a worker rejected ' +
       'permanently. They are retained, but not redelivered automatically.',
     doNext:
-      'Inspect the dead records with `naru queue records TOPIC QUEUE --state dead`. Fix the cause of the failures, ' +
+      'Inspect the dead records with `naru queue jobs TOPIC QUEUE --state dead`. Fix the cause of the failures, ' +
       'then retry the records with `naru queue redrive TOPIC QUEUE`.',
     prevent: 'Give the queue a dead-letter topic, and monitor that topic.',
   },

@@ -205,7 +205,11 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
   }
 
   /** Returns one page of the jobs in one state. */
-  async listJobs(route: TopicRoutingTable, name: QueueId, request: JobListRequest): Promise<JobPage | QueueServiceRefusal> {
+  async listJobs(
+    route: TopicRoutingTable,
+    name: QueueId,
+    request: JobListRequest,
+  ): Promise<JobPage | QueueServiceRefusal> {
     const queue = this.queue(name)
     if (queue === null) return { kind: 'coordinator-loading' }
     const listed = await new JobLister(this.#context.fetchPath, route, queue, request).list()

@@ -110,7 +110,8 @@ export class QueueService implements CoordinatorServiceLifecycle {
     this.#timers = options.timers
     this.#describer = new QueueDescriber({
       ...options,
-      receiversOf: (name) => this.#receiversOf(name)?.status(this.#timers.nowMs(), clock.now()) ?? { active: [], silentMs: 0 },
+      receiversOf: (name) =>
+        this.#receiversOf(name)?.status(this.#timers.nowMs(), clock.now()) ?? { active: [], silentMs: 0 },
     })
     this.#trimmer = new AcknowledgedRecordTrimmer({
       queues: this,
@@ -228,7 +229,16 @@ export class QueueService implements CoordinatorServiceLifecycle {
     // Older brokers cannot read who set the URL.
     const push =
       request.push && featureLevel < V0_3_FEATURE_LEVEL ? { ...request.push, setBy: undefined } : request.push
-    const put = { kind: 'put-queue', ...name, settings, push, mayChangePushQueue, deadLetterIfNew, isPausedIfNew, starts } as const
+    const put = {
+      kind: 'put-queue',
+      ...name,
+      settings,
+      push,
+      mayChangePushQueue,
+      deadLetterIfNew,
+      isPausedIfNew,
+      starts,
+    } as const
     for (;;) {
       const reply = await this.#submit(name, put)
       if (reply.kind === 'put') {
@@ -279,7 +289,11 @@ export class QueueService implements CoordinatorServiceLifecycle {
    * Pauses or resumes a queue. Once a pause has resolved, no further record is leased. The pause ends by itself at the
    * wall-clock time `until`, if that is given.
    */
-  async setPaused(address: QualifiedQueueName, paused: boolean, until?: number): Promise<DescribedQueue | QueueServiceRefusal> {
+  async setPaused(
+    address: QualifiedQueueName,
+    paused: boolean,
+    until?: number,
+  ): Promise<DescribedQueue | QueueServiceRefusal> {
     const { featureLevel } = this.#routes.image
     const required = requiredFeatureLevel(QUEUE_SETTINGS, { paused, pausedUntil: until })
     if (featureLevel < required) return queueUpgradeRefusal(featureLevel, required)
@@ -477,7 +491,8 @@ export class QueueService implements CoordinatorServiceLifecycle {
     if (settlement.kind === 'set-visibility' && featureLevel < V0_3_FEATURE_LEVEL)
       return queueUpgradeRefusal(featureLevel, V0_3_FEATURE_LEVEL)
     const known = this.#nameOf(request)
-    if (!('kind' in known) && receipts.length > 0) this.#receiversOf(known)?.settled(receipts[0].lease, this.#timers.nowMs())
+    if (!('kind' in known) && receipts.length > 0)
+      this.#receiversOf(known)?.settled(receipts[0].lease, this.#timers.nowMs())
     const lost: number[] = []
     // Submit even an empty list, so that the request fails if the queue does not exist.
     let at = 0

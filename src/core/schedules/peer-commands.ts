@@ -16,14 +16,15 @@ import { SCHEDULE_REPLY_SCHEMAS } from './peer-replies.ts'
 
 const { isCount, isTopicIdField, listOf, nullable, strictObject, stringWhere } = schema
 
-type SchedulePeerCommand = ({ readonly kind: 'keep-scheduled' } & StoreScheduledRecordsRequest) | PendingRecordsRequest | EstimatePendingRequest
+type SchedulePeerCommand =
+  ({ readonly kind: 'keep-scheduled' } & StoreScheduledRecordsRequest) | PendingRecordsRequest | EstimatePendingRequest
 
 export type ScheduleCommandSender = RemoteCoordinatorCall<
   SchedulePeerCommand,
-  { 'keep-scheduled': StoreScheduledRecordsResult | ScheduleServiceRefusal, 'estimate-scheduled': PendingEstimates | ScheduleServiceRefusal } & Record<
-    PendingRecordsRequest['kind'],
-    ScheduledRecordCount | ScheduleServiceRefusal
-  >
+  {
+    'keep-scheduled': StoreScheduledRecordsResult | ScheduleServiceRefusal
+    'estimate-scheduled': PendingEstimates | ScheduleServiceRefusal
+  } & Record<PendingRecordsRequest['kind'], ScheduledRecordCount | ScheduleServiceRefusal>
 >
 
 const isScheduled = stringWhere(isValidBase64ScheduledRecord)

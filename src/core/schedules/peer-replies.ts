@@ -3,7 +3,12 @@
 import { limits, schema } from '../base/index.ts'
 import type { ReplySchemasByKind } from '../coordinator/index.ts'
 import { isBoundedPeerString } from '../remote/index.ts'
-import type { PendingEstimates, ScheduledRecordCount, StoreScheduledRecordsResult, ScheduleServiceRefusal } from './requests.ts'
+import type {
+  PendingEstimates,
+  ScheduledRecordCount,
+  StoreScheduledRecordsResult,
+  ScheduleServiceRefusal,
+} from './requests.ts'
 
 const { isBoolean, isCount, isPartitionNumber, isTimestampMs, isTopicIdField, listOf, nullable, objectWith, oneOf } =
   schema

@@ -22,7 +22,8 @@ interface Fact {
 
 const TOPICS = ['own', 'other']
 const QUEUES = ['own-pull', 'own-push', 'other-pull']
-const QUEUE_PROGRESS = /^(oldestAt|backlog|ready|leased|waiting|dead|isEstimate|completed|failed|lost.*|partitions)$/
+const QUEUE_PROGRESS =
+  /^(oldestAt|backlog|ready|leased|waiting|dead|isEstimate|completed|failed|lost.*|partitions|jobs|receiver.*|isUnattended)$/
 
 /** Text that only a caller with certain permissions may receive. */
 const SECRETS: readonly (readonly [RegExp, Requirement])[] = [

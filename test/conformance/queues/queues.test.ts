@@ -64,7 +64,7 @@ forEachTarget((target) => {
   test('describes the receivers of a queue and counts its jobs in each state', async () => {
     const queue = await new QueueCaller().put({ leaseMs: 600_000 })
     await queue.produce('{"records":[{"value":0},{"value":1},{"value":2},{"value":3},{"value":4},{"value":5}]}')
-    await queue.produce('{"records":[{"value":"later","delayMs":3600000}]}')
+    await sendPost(target(), `/v1/topics/${queue.topic}/records?delay=1h`, 'later')
     const [failed, dead] = await queue.receive('limit=2')
     await queue.say('nack', [failed.receipt], { delayMs: 600_000 })
     await queue.say('nack', [dead.receipt], { dead: true })
@@ -90,7 +90,9 @@ forEachTarget((target) => {
     for (const [i, { receipt }] of (await queue.receive()).entries())
       await queue.say('nack', [receipt], { dead: true, reason: reasons[i] })
     const values = async (query: string): Promise<unknown[]> =>
-      ((await sendGet(target(), `${queue.path}/jobs?${query}`)).json['jobs'] as LeasedRecord[]).map(({ value }) => value)
+      ((await sendGet(target(), `${queue.path}/jobs?${query}`)).json['jobs'] as LeasedRecord[]).map(
+        ({ value }) => value,
+      )
     expect(await values('state=dead&q=aNN')).toEqual(['Ann', 'Cy'])
     expect(await values('state=dead&q=TIMEOUT&after=0.1')).toEqual(['Bob'])
     expect(await values('state=dead&reason=')).toEqual(['Di'])

@@ -4,7 +4,7 @@ import { describe, expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
 import { type DescribedQueue, JOB_STATES } from '../../../src/core/queues/index.ts'
 import { RecordFieldSpans } from '../../../src/core/record/index.ts'
-import { DelayedProduceSession } from '../../../src/core/schedules/index.ts'
+import type { DelayedProduceSession } from '../../../src/core/schedules/index.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { buildProduceRequest } from '../../support/broker-rig.ts'
 import { JOBS_QUEUE, QueueRig } from './queue-rig.ts'
@@ -88,7 +88,10 @@ describe('unattended queues', () => {
   test.each<[string, (rig: QueueRig) => unknown]>([
     ['is paused', (rig) => rig.run(rig.broker.queues.setPaused(JOBS_QUEUE, true))],
     ['has no jobs', (rig) => rig.settle(rig.receive())],
-    ['has only retrying jobs', (rig) => rig.settle(rig.receive(), { kind: 'nack', delayMs: 3_600_000, isDead: false, reason: null })],
+    [
+      'has only retrying jobs',
+      (rig) => rig.settle(rig.receive(), { kind: 'nack', delayMs: 3_600_000, isDead: false, reason: null }),
+    ],
     ['has a job in flight from before a restart', (rig) => [rig.receive(1), rig.restart()]],
   ])('does not flag a queue that %s', (_, prepare) => {
     const rig = startWithJobs(2)
@@ -113,48 +116,55 @@ test('counts few delayed records exactly, and reuses the count of many for a sho
   expect(describeQueue(rig).delayedCount).toBe(0)
 })
 
-test.each([1, 2, 3, 4])('the pages of each state list exactly the jobs that the description counts (seed %d)', (seed) => {
-  const random = new SimRandom(seed, 'jobs')
-  const rig = new QueueRig().start().create('jobs', 2)
-  rig.put({ leaseMs: 3_600_000, order: seed % 2 === 0 ? 'key' : 'none', tags: seed > 2 ? ['a'] : [] })
-  const unfinished = new Set<string>()
-  for (let batch = 0; batch < 6; batch++) {
-    const records = Array.from({ length: 150 }, (_, i) => {
-      const tags = [random.chance(0.8) ? 'a' : 'b']
-      if (seed <= 2 || tags[0] === 'a') unfinished.add(`v${batch}.${i}`)
-      return { value: `v${batch}.${i}`, key: random.chance(0.7) ? 'hot' : `k${random.int(0, 200)}`, tags }
-    })
-    rig.produce('jobs', records)
-  }
-  for (const job of rig.receive(120)) {
-    const fate = random.pick(['ack', 'release', 'retry', 'dead', 'keep'] as const)
-    if (fate === 'ack') unfinished.delete(job.value)
-    if (fate === 'ack' || fate === 'release') rig.settle([job], { kind: fate })
-    else if (fate !== 'keep') rig.settle([job], { kind: 'nack', delayMs: 3_600_000, isDead: fate === 'dead', reason: fate })
-  }
-  const list = (state: (typeof JOB_STATES)[number], text?: string): string[] => {
-    const jobs: string[] = []
-    for (let from: { partition: number; offset: number } | null = { partition: 0, offset: 0 }; from !== null; ) {
-      const limit = random.int(1, 200)
-      const page = rig.run(rig.broker.queues.listJobs({ ...JOBS_QUEUE, state, from, limit, ...(text && { text }) }))
-      if ('kind' in page) throw new Error(page.kind)
-      const found = page.parts.flatMap(({ partition, jobs }) => Array.from(jobs.keys(), (offset) => stored[partition][offset].value))
-      expect(found.length).toBeLessThanOrEqual(limit)
-      jobs.push(...found)
-      from = page.next
+test.each([1, 2, 3, 4])(
+  'the pages of each state list exactly the jobs that the description counts (seed %d)',
+  (seed) => {
+    const random = new SimRandom(seed, 'jobs')
+    const rig = new QueueRig().start().create('jobs', 2)
+    rig.put({ leaseMs: 3_600_000, order: seed % 2 === 0 ? 'key' : 'none', tags: seed > 2 ? ['a'] : [] })
+    const unfinished = new Set<string>()
+    for (let batch = 0; batch < 6; batch++) {
+      const records = Array.from({ length: 150 }, (_, i) => {
+        const tags = [random.chance(0.8) ? 'a' : 'b']
+        if (seed <= 2 || tags[0] === 'a') unfinished.add(`v${batch}.${i}`)
+        return { value: `v${batch}.${i}`, key: random.chance(0.7) ? 'hot' : `k${random.int(0, 200)}`, tags }
+      })
+      rig.produce('jobs', records)
     }
-    return jobs
-  }
-  const stored = rig.records('jobs')
-  const lists = JOB_STATES.map((state) => list(state))
-  const { places } = describeQueue(rig)
-  const total = (countOf: (place: (typeof places)[number]) => number): number => places.reduce((sum, place) => sum + countOf(place), 0)
-  expect(lists.map(({ length }) => length)).toEqual([
-    total(({ backlog, held }) => backlog! + held.ready),
-    total(({ held }) => held.leased),
-    total(({ held }) => held.waiting),
-    total(({ held }) => held.dead),
-  ])
-  expect(lists.flat().sort()).toEqual([...unfinished].sort())
-  expect(list('waiting', 'V3.1')).toEqual(lists[0].filter((value) => value.includes('v3.1')))
-})
+    for (const job of rig.receive(120)) {
+      const fate = random.pick(['ack', 'release', 'retry', 'dead', 'keep'] as const)
+      if (fate === 'ack') unfinished.delete(job.value)
+      if (fate === 'ack' || fate === 'release') rig.settle([job], { kind: fate })
+      else if (fate !== 'keep')
+        rig.settle([job], { kind: 'nack', delayMs: 3_600_000, isDead: fate === 'dead', reason: fate })
+    }
+    const list = (state: (typeof JOB_STATES)[number], text?: string): string[] => {
+      const jobs: string[] = []
+      for (let from: { partition: number; offset: number } | null = { partition: 0, offset: 0 }; from !== null;) {
+        const limit = random.int(1, 200)
+        const page = rig.run(rig.broker.queues.listJobs({ ...JOBS_QUEUE, state, from, limit, ...(text && { text }) }))
+        if ('kind' in page) throw new Error(page.kind)
+        const found = page.parts.flatMap(({ partition, jobs }) =>
+          Array.from(jobs.keys(), (offset) => stored[partition][offset].value),
+        )
+        expect(found.length).toBeLessThanOrEqual(limit)
+        jobs.push(...found)
+        from = page.next
+      }
+      return jobs
+    }
+    const stored = rig.records('jobs')
+    const lists = JOB_STATES.map((state) => list(state))
+    const { places } = describeQueue(rig)
+    const total = (countOf: (place: (typeof places)[number]) => number): number =>
+      places.reduce((sum, place) => sum + countOf(place), 0)
+    expect(lists.map(({ length }) => length)).toEqual([
+      total(({ backlog, held }) => backlog! + held.ready),
+      total(({ held }) => held.leased),
+      total(({ held }) => held.waiting),
+      total(({ held }) => held.dead),
+    ])
+    expect(lists.flat().sort()).toEqual([...unfinished].sort())
+    expect(list('waiting', 'V3.1')).toEqual(lists[0].filter((value) => value.includes('v3.1')))
+  },
+)

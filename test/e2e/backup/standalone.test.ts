@@ -71,7 +71,12 @@ async function expectSameState(restored: BrokerProcess): Promise<void> {
     'schedules',
     'keys',
   ]) {
-    expect(await restored.call('GET', `/v1/${path}`)).toEqual(await source.call('GET', `/v1/${path}`))
+    // The receivers of a queue are not stored.
+    const stored = async (broker: BrokerProcess): Promise<object> => {
+      const described = await broker.call<object>('GET', `/v1/${path}`)
+      return { ...described, receivers: null, receiverCount: null, isUnattended: null }
+    }
+    expect(await stored(restored)).toEqual(await stored(source))
   }
   expect(await restored.call('GET', '/v1/topics/orders')).toMatchObject({
     config: { recordBytesMax: { value: 500_000 }, retentionMs: { value: -1 } },

@@ -51,6 +51,8 @@ const OTHER_COMMANDS = [
   `naru work jobs --queue other --server "$BROKER" -- sh -c 'cat; echo; kill $PPID'`,
   'naru queue receive jobs send --wait 30s --lease 1h',
   'naru queue records jobs send --state leased',
+  'naru queue jobs jobs send --state in-flight | jq -cM "{offset, state, attempts}"',
+  'naru queue reasons jobs send',
   'naru queue redrive jobs send',
   'naru queue discard jobs send --record 0:0',
   'naru queue pause jobs send',
@@ -180,7 +182,8 @@ async function createFixtures(broker: BrokerProcess): Promise<{ aliases: Record<
     offsets: [{ topic: 'orders', partition: 0, nextOffset: 2 }],
   })
   await broker.call('PUT', `${orders}/queues/mail`, { attemptsMax: 3 })
-  await broker.call('POST', `${orders}/queues/mail/receive?limit=1&lease=1h`)
+  const receiving = { method: 'POST', headers: { 'naru-receiver': 'mailer' } }
+  await fetch(`${broker.url}${orders}/queues/mail/receive?limit=1&lease=1h`, receiving)
   await broker.call('POST', `${orders}/records?delay=1h&scheduleId=reminder`, { key: 'ann', value: 1 })
   await broker.call('PUT', '/v1/schedules/yearly', { cron: '0 0 1 1 *', topic: LONG_TOPIC_NAME, record: { value: 1 } })
   const begun = { name: 'copier', timeoutMs: 900_000 }

@@ -44,7 +44,11 @@ test('"naru work" runs a command for each record, retries failed records and the
   const isDead = async (): Promise<boolean> =>
     (await broker.call<{ dead: number }>('GET', '/v1/topics/mail/queues/send')).dead === 1
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isDead)
-  expect((await broker.cli('queue', 'list', 'mail')).out).toContain('send         0      0       0        0     1')
+  expect((await broker.cli('queue', 'list', 'mail')).out).toMatch(/send +0 +0 +0 +0 +1 +1 +active/)
+  expect((await broker.cli('queue', 'describe', 'mail', 'send')).out).toMatch(new RegExp(`:${work.pid} +http +0 `))
+  expect((await broker.cli('queue', 'reasons', 'mail', 'send')).out).toBe('DEAD  REASON\n   1  not this\n')
+  const found = await broker.cli('queue', 'jobs', 'mail', 'send', '--state', 'dead', '--search', 'json')
+  expect(JSON.parse(found.out)).toMatchObject({ offset: 1, state: 'dead', reason: 'not this' })
   const series = 'naru_queue_records{topic="mail",queue="send",state="dead"} 1'
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
     (await (await fetch(`${broker.url}/metrics`)).text()).includes(series),
@@ -57,12 +61,12 @@ test('"naru work" runs a command for each record, retries failed records and the
     '1#2 k1 no JSON',
   ])
   expect(await work.stderr.text()).toContain('naru: mail/0/1, attempt 2: not this')
-  expect((await broker.cli('queue', 'redrive', 'mail', 'send')).out).toBe('returned 1 record to the queue\n')
+  expect((await broker.cli('queue', 'redrive', 'mail', 'send', '--reason', 'not this')).out).toBe(
+    'returned 1 record to the queue\n',
+  )
   const taken = JSON.parse((await broker.cli('queue', 'receive', 'mail', 'send')).out) as object
   expect(taken).toMatchObject({ offset: 1, value: 'no JSON', attempt: 1 })
-  expect((await broker.cli('queue', 'describe', 'mail', 'send')).out).toContain(
-    '        0     2        0      0       1        0     0',
-  )
+  expect((await broker.cli('queue', 'describe', 'mail', 'send')).out).toMatch(/\n +0 +2 +0 +1 +0 +0\n/)
   expect((await broker.cli('queue', 'delete', 'mail', 'send', '--yes')).out).toBe('deleted send\n')
   expect((await broker.cli('queue', 'describe', 'mail', 'send')).err).toContain('Queue "send" does not exist')
 })
@@ -112,6 +116,14 @@ test('queue and work commands authenticate with --key-file if the broker require
   } finally {
     await locked.kill()
   }
+})
+
+test('queue create --paused and queue pause --for pause a queue, and queue jobs lists its delayed jobs', async () => {
+  expect((await broker.cli('queue', 'create', 'held', 'q', '--paused')).out).toContain(', paused)')
+  expect((await broker.cli('queue', 'pause', 'held', 'q', '--for', '1h')).out).toMatch(/^paused q until 2\S+Z\n$/)
+  await broker.call('POST', '/v1/topics/held/records?delay=1h', { value: 'later' })
+  const delayed = await broker.cli('queue', 'jobs', 'held', 'q', '--state', 'delayed')
+  expect(JSON.parse(delayed.out)).toMatchObject({ value: 'later' })
 })
 
 test('queue create sets the dead-letter topic with --dead-letter and disables it with --no-dead-letter', async () => {

@@ -1,7 +1,7 @@
 // Tests queues in a cluster: access through any broker, and failover when a broker is lost.
 
 import { expect, test } from 'bun:test'
-import { Producer, Worker } from '../../../src/client/index.ts'
+import { Producer, type Queue, Worker } from '../../../src/client/index.ts'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
@@ -65,6 +65,30 @@ async function expectTopicCreationThroughEveryBroker(cluster: ClusterProcesses):
   }
 }
 
+/** Asserts that every broker describes the receivers and delayed jobs of queues on all coordinators. */
+async function expectDescriptionThroughEveryBroker(cluster: ClusterProcesses): Promise<void> {
+  const sockets = cluster.up.map((id) => {
+    const socket = new WebSocket(`${cluster.urlOf(id).replace('http', 'ws')}/v1/ws`)
+    const receive = { op: 'receive', id: 's', topic: 'fresh-1', queue: 'q', receiver: `socket-${id}` }
+    socket.onopen = () => socket.send(JSON.stringify(receive))
+    return socket
+  })
+  const counts = [1, 2, 3, 4, 5, 6]
+  for (const n of counts) {
+    const records = Array.from({ length: n }, (_, value) => ({ value }))
+    await cluster.broker(1).call('POST', `/v1/topics/fresh-${n}/records?delay=1h`, { records })
+  }
+  const expected = JSON.stringify([counts, cluster.up.map((id) => `socket-${id} websocket`)])
+  for (const id of cluster.up) {
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+      const { queues } = await cluster.broker(id).call<{ queues: Queue[] }>('GET', '/v1/queues?q=fresh-')
+      const receivers = queues[0].receivers.map(({ name, transport }) => `${name} ${transport}`)
+      return JSON.stringify([queues.map(({ jobs }) => jobs.delayed), receivers]) === expected
+    })
+  }
+  for (const socket of sockets) socket.close()
+}
+
 interface SocketResponse {
   readonly op: string
   readonly id?: string
@@ -104,6 +128,7 @@ test('queues are usable through any broker, and all jobs complete if the queue c
       expect(queues.map(({ queue, backlog }) => [queue, backlog])).toEqual(QUEUES.map((queue) => [queue, JOB_COUNT]))
     }
     await expectTopicCreationThroughEveryBroker(cluster)
+    await expectDescriptionThroughEveryBroker(cluster)
     await expectRetryThroughEveryBroker(cluster)
     await expectReceiveThroughEveryBroker(cluster)
     const done = new Set<unknown>()

@@ -115,7 +115,11 @@ export class ClusterSimulation {
     this.#queue = swarm.hasQueues ? new QueueClients(this.random, swarm.isQueueOrdered, () => this.world.now) : null
     this.#clients.push(...(this.#queue?.clients ?? []))
     this.#queueControls = swarm.hasQueueControls
-      ? new QueueControlClients(new SimRandom(swarm.seed, 'limited workers'), () => this.world.now)
+      ? new QueueControlClients(
+          new SimRandom(swarm.seed, 'limited workers'),
+          () => this.world.now,
+          (wallMs) => this.hasSeen('clock-jump') || this.brokers.some(({ disk }) => disk.clock.now() >= wallMs),
+        )
       : null
     this.#clients.push(...(this.#queueControls?.clients ?? []))
     this.#queueBatches = swarm.hasQueueBatches

@@ -1,10 +1,12 @@
 // Workload for a queue with limits: ten workers, and an operator who pauses and resumes the queue. It checks these
 // invariants, also across failovers and restarts of the coordinator:
 //
-//   L1  A receive request that is sent after a successful pause gets no record until a resume request is sent.
+//   L1  A receive request that is sent after a successful pause gets no record until a resume request is sent, or
+//       until a broker's clock reaches the end of the pause.
 //   L2  The number of leased records never exceeds `inFlightMax`.
 //   L3  The deliveries in any period never exceed `ratePerS` for that period, plus the documented burst.
 //   L4  At the end, the settings are intact and the resumed queue delivers its backlog.
+//   L5  A pause with an end keeps that time, and then ends by itself.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { QUEUES_TOPIC } from '../../../src/core/cluster/index.ts'
@@ -26,6 +28,9 @@ const CLOCK_DRIFT_MAX = 0.03
 /** Long enough for every lease to expire, even if a failover has just restarted it. */
 const FINAL_WAIT_MS = 3 * SETTINGS.leaseMs
 
+/** A coordinator notices within this time that its clock has jumped past the end of a pause. */
+const PAUSE_END_DELAY_MS_MAX = 65_000
+
 /** A lease that a worker has received and has not tried to settle. */
 interface ObservedLease {
   readonly expiresAt: number
@@ -42,10 +47,16 @@ export class QueueControlClients {
   readonly #leases = new Set<ObservedLease>()
   /** The time at which a pause succeeded, or infinity if a resume request has been sent since. */
   #pausedAt = Infinity
+  /** The wall-clock time at which that pause ends. */
+  #pausedUntil: number | undefined
+  readonly #mayHaveReached: (wallMs: number) => boolean
+  #pauseCount = 0
+  #pauseOverdueAt = Infinity
   #isCreated = false
   #count = 0
 
-  constructor(random: SimRandom, nowMs: () => number) {
+  constructor(random: SimRandom, nowMs: () => number, mayHaveReached: (wallMs: number) => boolean) {
+    this.#mayHaveReached = mayHaveReached
     this.#random = random
     this.#nowMs = nowMs
     const workers = Array.from({ length: WORKER_COUNT }, (): SimBrokerClient => ({ step: (site) => this.#work(site) }))
@@ -76,8 +87,11 @@ export class QueueControlClients {
     }
     if (queues.remoteCoordinator(QUEUE) !== null) return
     const paused = this.#random.chance(0.3)
-    if (!paused) this.#pausedAt = Infinity
-    const result = await queues.setPaused(QUEUE, paused)
+    const until =
+      paused && this.#pauseCount++ % 2 === 1 ? site.broker.nowMs() + this.#random.int(100, 3_000) : undefined
+    if (!paused || until !== undefined || this.#pausedUntil !== undefined) this.#pausedAt = Infinity
+    this.#pausedUntil = until
+    const result = await queues.setPaused(QUEUE, paused, until)
     site.note(`${paused ? 'pause' : 'resume'}: ${'kind' in result ? result.kind : 'done'}`)
     if (site.isDead || 'kind' in result) return
     if (paused) this.#pausedAt = Math.min(this.#pausedAt, this.#nowMs())
@@ -92,7 +106,7 @@ export class QueueControlClients {
     const receipts = decodeDelivery(delivery)
     site.note(`received ${receipts.length} limited records`)
     assertGuarantee(
-      askedAt <= this.#pausedAt,
+      askedAt <= this.#pausedAt || (this.#pausedUntil !== undefined && this.#mayHaveReached(this.#pausedUntil)),
       `L1: a request at ${askedAt} got records after a pause at ${this.#pausedAt}`,
     )
     const isUnreplicated = broker.image
@@ -131,9 +145,24 @@ export class QueueControlClients {
     }
   }
 
+  /** Resolves to false while the last pause is about to end by itself. */
+  async #hasPauseEnded(broker: Broker): Promise<boolean> {
+    const until = this.#pausedUntil
+    if (until === undefined || this.#pausedAt === Infinity) return true
+    const queue = await broker.queues.describe(QUEUE)
+    if ('kind' in queue || !queue.settings.paused) return !('kind' in queue)
+    assertGuarantee(queue.settings.pausedUntil === until, `L5: the pause no longer ends at ${until}`)
+    // After a clock jump, the end may be hours away.
+    if (until > broker.nowMs() + PAUSE_END_DELAY_MS_MAX) return true
+    this.#pauseOverdueAt = Math.min(this.#pauseOverdueAt, this.#nowMs() + 2 * PAUSE_END_DELAY_MS_MAX)
+    assertGuarantee(this.#nowMs() < this.#pauseOverdueAt, `L5: the pause did not end at ${until}`)
+    return false
+  }
+
   /** Checks the final state. Resolves to false if the broker does not coordinate the queue. */
   async finish(broker: Broker): Promise<boolean> {
     if (!this.#isCreated) return true
+    if (!(await this.#hasPauseEnded(broker))) return false
     const queue = await broker.queues.setPaused(QUEUE, false)
     if ('kind' in queue) return false
     const { ratePerS, inFlightMax } = queue.settings

@@ -82,7 +82,10 @@ const LIST_JOBS_QUERY = {
   ),
   q: textParameter('Return only jobs whose reason, key or value contains this text, ignoring case.'),
   reason: textParameter('Return only jobs with exactly this reason. An empty value selects jobs without a reason.'),
-  after: textParameter('Pagination token: the `after` value of the previous page.', z.string().regex(PAGE_TOKEN_PATTERN)),
+  after: textParameter(
+    'Pagination token: the `after` value of the previous page.',
+    z.string().regex(PAGE_TOKEN_PATTERN),
+  ),
   limit: integerParameter(
     'Maximum number of jobs to return. A page is also limited to about 1 MiB.',
     z.int().min(1).max(limits.QUEUE_RECORDS_MAX),

@@ -531,7 +531,9 @@ function redrive(path: ControlPathDeps, { address, body }: ControlRequestContext
 
 function discardRecords(path: ControlPathDeps, { address, body }: ControlRequestContext): Response | Promise<Response> {
   const given = parseJsonWithSchema(DiscardRequestSchema, body)
-  return given instanceof Problem ? problemResponse(given) : settleDead(path, address, 'discard-dead', Infinity, omitUndefined(given))
+  return given instanceof Problem
+    ? problemResponse(given)
+    : settleDead(path, address, 'discard-dead', Infinity, omitUndefined(given))
 }
 
 async function settleDead(

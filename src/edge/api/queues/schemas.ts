@@ -2,7 +2,12 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
-import { type DescribedQueue, QUEUE_SETTINGS, RECEIVER_TRANSPORTS, type UnacknowledgedState } from '../../../core/queues/index.ts'
+import {
+  type DescribedQueue,
+  QUEUE_SETTINGS,
+  RECEIVER_TRANSPORTS,
+  type UnacknowledgedState,
+} from '../../../core/queues/index.ts'
 import { PushRequestSchema, QueuePushSchema } from './push-schemas.ts'
 import { RECEIPT_PATTERN } from './receipt.ts'
 import { ReceiverNameSchema } from './receiver-name.ts'
@@ -46,7 +51,9 @@ const settings = {
   paused: z
     .boolean()
     .optional()
-    .describe('If true, a new queue starts paused, which requires the `alter` permission. Ignored if the queue exists.'),
+    .describe(
+      'If true, a new queue starts paused, which requires the `alter` permission. Ignored if the queue exists.',
+    ),
   ...settingRequestFields(QUEUE_SETTINGS),
   push: PushRequestSchema,
 }
@@ -115,11 +122,13 @@ const WITH_REASON = 'with exactly this reason. An empty string selects the recor
 
 export const DiscardRequestSchema = z
   .strictObject({
-    records: recordLocations.optional().describe('Discard only these dead records. Records that are not dead are ignored.'),
+    records: recordLocations
+      .optional()
+      .describe('Discard only these dead records. Records that are not dead are ignored.'),
     reason: z.string().optional().describe(`Discard only the dead records ${WITH_REASON}`),
   })
   .refine(({ records, reason }) => records !== undefined || reason !== undefined, 'must have "records" or "reason"')
-  .openapi('QueueDiscard', { description: 'At least one field is required.', minProperties: 1 })
+  .openapi('QueueDiscard', { description: 'At least one field is required.' })
 
 const redrive = {
   records: recordLocations
@@ -225,9 +234,13 @@ const ReceiverSchema = z
   .object({
     name: z
       .string()
-      .describe('The name that the receiver sent, or else the first word of its user agent. For a push queue, the origin of its URL.'),
+      .describe(
+        'The name that the receiver sent, or else the first word of its user agent. For a push queue, the origin of its URL.',
+      ),
     transport: z.enum(RECEIVER_TRANSPORTS).describe('How the receiver gets its jobs.'),
-    inFlight: Count.describe('Number of jobs that are leased to the receiver. Leases from before a failover are not counted.'),
+    inFlight: Count.describe(
+      'Number of jobs that are leased to the receiver. Leases from before a failover are not counted.',
+    ),
     lastActiveAt: z
       .string()
       .describe('Time when the receiver last waited for jobs or settled one, in RFC 3339 format.'),
@@ -413,13 +426,32 @@ export function queueView(
   const isEstimate = partitions.some((partition) => partition.isEstimate)
   const { completed = 0, failed = 0, lost = 0 } = described.totals ?? {}
   const waiting = sums.backlog === null ? null : sums.backlog + sums.ready
-  const jobs = { waiting, delayed: described.delayedCount, inFlight: sums.leased, retrying: sums.waiting, dead: sums.dead }
+  const jobs = {
+    waiting,
+    delayed: described.delayedCount,
+    inFlight: sums.leased,
+    retrying: sums.waiting,
+    dead: sums.dead,
+  }
   const { active } = described.receivers
   const receivers = active.slice(0, RECEIVERS_SHOWN_MAX).map((receiver) => {
     return { ...receiver, lastActiveAt: new Date(receiver.lastActiveAt).toISOString() }
   })
   const activity = { jobs, receivers, receiverCount: active.length, isUnattended: described.isUnattended }
-  return { topic, queue, ...about, createdAt, oldestAt, ...activity, ...sums, isEstimate, completed, failed, lost, partitions }
+  return {
+    topic,
+    queue,
+    ...about,
+    createdAt,
+    oldestAt,
+    ...activity,
+    ...sums,
+    isEstimate,
+    completed,
+    failed,
+    lost,
+    partitions,
+  }
 }
 
 /** Shortens the view of a queue for a list. */

@@ -6,18 +6,28 @@ import type { HeldRecords, QueueList, QueuePage, Settled } from '../../../../ope
 import { QUEUE_SETTINGS } from '../../../core/queues/index.ts'
 import type { QueueView } from '../../api/queues/index.ts'
 import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'
-import { print, printJson, printRecords, printTable, warn, formatRecordCount } from '../output.ts'
+import { CommandError, print, printJson, printRecords, printTable, warn, formatRecordCount } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
 import { createRemoteSubcommandFactory } from '../remote-command.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 import { formatCount } from '../estimated-count.ts'
 import { parseJsonLossless } from '../exact-json.ts'
+import { parseDurationOption } from '../duration.ts'
+import { addJobCommands } from './jobs.ts'
 import { addPushCommands, formatPushSummary } from './push.ts'
 import { addSettingOptions, formatNewerSettings, settingsFromOptions } from './setting-options.ts'
 
 interface QueueCommandOptions {
   server: string
   json?: boolean
+}
+
+/** The fields of a description that brokers of earlier versions do not return. */
+type QueueActivity = Partial<Pick<QueueView, 'jobs' | 'receivers' | 'receiverCount' | 'isUnattended'>>
+
+interface PauseOptions extends QueueCommandOptions {
+  until?: string
+  for?: number
 }
 
 interface RecordLocation {
@@ -29,6 +39,7 @@ interface RedriveOptions extends QueueCommandOptions {
   from?: string
   until?: string
   record?: RecordLocation[]
+  reason?: string
   limit?: number
 }
 
@@ -56,25 +67,32 @@ export function addQueueCommand(program: Command): void {
   const createCommand = sub(
     'create <topic> <queue>',
     'create a queue, or update the given settings of an existing queue',
-  ).option(
-    '--from <position>',
-    'where a new queue starts: earliest, latest, -N (the last N records) or @time (@-1h is an hour ago)',
   )
+    .option(
+      '--from <position>',
+      'where a new queue starts: earliest, latest, -N (the last N records) or @time (@-1h is an hour ago)',
+    )
+    .option('--paused', 'create the queue paused; has no effect on an existing queue')
   addSettingOptions(createCommand, QUEUE_SETTINGS)
     .addHelpText('after', '\nExample:\n  naru queue create mail send --attempts-max 3 --backoff-ms 1000,60000')
     .action(create)
 
   sub('list [topic]', 'list the queues of a topic, or of all topics').action(list)
 
-  sub('pause <topic> <queue>', 'stop delivering records; leased records can still be acknowledged').action(
-    (topic: string, queue: string, options: QueueCommandOptions) => setPaused(topic, queue, 'pause', options),
-  )
+  sub('pause <topic> <queue>', 'stop delivering records; leased records can still be acknowledged')
+    .option('--until <time>', 'resume at this time, such as 2026-12-24T08:00:00Z')
+    .addOption(
+      new Option('--for <duration>', 'resume after this duration, such as 30m')
+        .argParser(parseDurationOption)
+        .conflicts('until'),
+    )
+    .action((topic: string, queue: string, options: PauseOptions) => setPaused(topic, queue, 'pause', options))
 
   sub('resume <topic> <queue>', 'resume delivery from a paused queue').action(
     (topic: string, queue: string, options: QueueCommandOptions) => setPaused(topic, queue, 'resume', options),
   )
 
-  sub('describe <topic> <queue>', 'show the settings of a queue and its record counts by state').action(
+  sub('describe <topic> <queue>', 'show the settings of a queue, its job counts by state and its receivers').action(
     async (topic: string, queue: string, options: QueueCommandOptions) =>
       printQueue(options, await new ApiClient(options).call<QueueView>('GET', queuePath(topic, queue))),
   )
@@ -118,7 +136,9 @@ export function addQueueCommand(program: Command): void {
       },
     )
 
-  sub('records <topic> <queue>', 'list delivered but unacknowledged records, without leasing them')
+  addJobCommands(sub, queuePath)
+
+  sub('records <topic> <queue>', 'list delivered but unacknowledged records by their internal state (see also jobs)')
     .addOption(
       new Option('--state <state>', 'state of the records to list')
         .choices(['dead', 'waiting', 'leased', 'ready'])
@@ -144,20 +164,31 @@ export function addQueueCommand(program: Command): void {
       parseNonNegativeIntegerOption,
     )
     .option('--record <partition:offset>', 'requeue only this dead record; can be repeated', addRecordLocation)
+    .option('--reason <text>', 'requeue only the dead records with exactly this reason')
     .action(async (topic: string, queue: string, options: RedriveOptions) => {
-      const { from, until, limit, record: records } = options
+      const { from, until, limit, reason, record: records } = options
       const path = `${queuePath(topic, queue)}/redrive`
-      const done = await new ApiClient(options).call<Settled>('POST', path, { from, until, limit, records })
+      const done = await new ApiClient(options).call<Settled>('POST', path, { from, until, limit, records, reason })
       return options.json === true ? printJson(done) : print(`returned ${formatRecordCount(done.count)} to the queue\n`)
     })
 
   sub('discard <topic> <queue>', 'remove dead records from the queue, so that they can no longer be redriven')
-    .requiredOption('--record <partition:offset>', 'the dead record to discard; can be repeated', addRecordLocation)
-    .action(async (topic: string, queue: string, options: QueueCommandOptions & { record: RecordLocation[] }) => {
-      const path = `${queuePath(topic, queue)}/discard`
-      const done = await new ApiClient(options).call<Settled>('POST', path, { records: options.record })
-      return options.json === true ? printJson(done) : print(`discarded ${formatRecordCount(done.count)}\n`)
-    })
+    .option('--record <partition:offset>', 'the dead record to discard; can be repeated', addRecordLocation)
+    .option('--reason <text>', 'discard the dead records with exactly this reason')
+    .action(
+      async (
+        topic: string,
+        queue: string,
+        options: Pick<RedriveOptions, keyof QueueCommandOptions | 'record' | 'reason'>,
+      ) => {
+        const { reason, record: records } = options
+        if (records === undefined && reason === undefined)
+          throw new CommandError('select the dead records with --record or --reason')
+        const path = `${queuePath(topic, queue)}/discard`
+        const done = await new ApiClient(options).call<Settled>('POST', path, { records, reason })
+        return options.json === true ? printJson(done) : print(`discarded ${formatRecordCount(done.count)}\n`)
+      },
+    )
 
   addPushCommands(sub, queuePath)
 
@@ -204,10 +235,12 @@ async function setPaused(
   topic: string,
   queue: string,
   action: 'pause' | 'resume',
-  options: QueueCommandOptions,
+  options: PauseOptions,
 ): Promise<void> {
-  const view = await new ApiClient(options).call<QueueView>('POST', `${queuePath(topic, queue)}/${action}`)
-  return options.json === true ? printJson(view) : print(`${action}d ${queue}\n`)
+  const until = options.for === undefined ? options.until : String(Date.now() + options.for)
+  const query = until === undefined ? '' : `?${new URLSearchParams({ until })}`
+  const view = await new ApiClient(options).call<QueueView>('POST', `${queuePath(topic, queue)}/${action}${query}`)
+  return options.json === true ? printJson(view) : print(`${action}d ${queue}${formatPauseEnd(view.pausedUntil)}\n`)
 }
 
 async function printQueue(options: QueueCommandOptions, view: QueueView): Promise<void> {
@@ -219,31 +252,67 @@ async function printQueue(options: QueueCommandOptions, view: QueueView): Promis
   const about = `lease ${leaseMs} ms, ${attempts}, backoff ${backoffMs.join(',')} ms${only}${ordered}${formatControls(view)}`
   await print(`${topic}/${queue}  (${about})\n${formatPushSummary(view)}\n`)
   await printTable(
-    ['PARTITION', 'NEXT', 'BACKLOG', 'READY', 'LEASED', 'WAITING', 'DEAD'],
-    view.partitions.map((at) => [
-      at.partition,
-      at.nextOffset,
-      formatCount(at.backlog, at.isEstimate),
-      at.ready,
-      at.leased,
-      at.waiting,
-      at.dead,
-    ]),
+    ['PARTITION', 'NEXT', 'WAITING', 'IN-FLIGHT', 'RETRYING', 'DEAD'],
+    view.partitions.map((at) => [at.partition, at.nextOffset, formatWaiting(at), at.leased, at.waiting, at.dead]),
   )
+  await printActivity(view)
 }
 
-function formatControls({ ratePerS, inFlightMax, paused, ...rest }: QueueView): string {
+async function printActivity({ jobs, receivers, receiverCount = 0, isUnattended }: QueueActivity): Promise<void> {
+  if (jobs === undefined || receivers === undefined) return
+  await print(`\ndelayed jobs: ${jobs.delayed ?? 'unknown'}\n`)
+  if (receivers.length === 0)
+    return print(isUnattended === true ? 'no receivers, although jobs are waiting\n' : 'no receivers\n')
+  await print('\n')
+  await printTable(
+    ['RECEIVER', 'TRANSPORT', 'IN-FLIGHT', 'LAST-ACTIVE'],
+    receivers.map(({ name, transport, inFlight, lastActiveAt }) => [
+      name,
+      transport,
+      inFlight,
+      `${lastActiveAt.slice(0, 19)}Z`,
+    ]),
+  )
+  if (receiverCount > receivers.length) await print(`and ${receiverCount - receivers.length} more receivers\n`)
+}
+
+function formatWaiting({
+  backlog,
+  ready,
+  isEstimate,
+}: Pick<QueueView, 'backlog' | 'ready' | 'isEstimate'>): number | string | null {
+  return formatCount(backlog === null ? null : backlog + ready, isEstimate)
+}
+
+function formatControls({ ratePerS, inFlightMax, paused, pausedUntil, ...rest }: QueueView): string {
   const rate = typeof ratePerS === 'number' ? `, at most ${ratePerS} per second` : ''
   const inFlight = typeof inFlightMax === 'number' ? `, at most ${inFlightMax} in flight` : ''
-  return `${rate}${inFlight}${paused ? ', paused' : ''}${formatNewerSettings(QUEUE_SETTINGS, rest)}`
+  const pause = paused ? `, paused${formatPauseEnd(pausedUntil)}` : ''
+  return `${rate}${inFlight}${pause}${formatNewerSettings(QUEUE_SETTINGS, rest)}`
+}
+
+function formatPauseEnd(pausedUntil: string | null): string {
+  return typeof pausedUntil === 'string' ? ` until ${pausedUntil}` : ''
 }
 
 function printQueues(queues: QueueList['queues'], hasTopic: boolean): Promise<void> {
   return printTable(
-    [...(hasTopic ? ['TOPIC'] : []), 'QUEUE', 'BACKLOG', 'READY', 'LEASED', 'WAITING', 'DEAD', 'STATE'],
-    queues.map(({ topic, queue, backlog, isEstimate, ready, leased, waiting, dead, paused }) => {
-      const counts = [formatCount(backlog, isEstimate), ready, leased, waiting, dead]
-      return [...(hasTopic ? [topic] : []), queue, ...counts, paused ? 'paused' : 'active']
+    [
+      ...(hasTopic ? ['TOPIC'] : []),
+      'QUEUE',
+      'WAITING',
+      'DELAYED',
+      'IN-FLIGHT',
+      'RETRYING',
+      'DEAD',
+      'RECEIVERS',
+      'STATE',
+    ],
+    queues.map((view) => {
+      const { jobs, receiverCount, isUnattended }: QueueActivity = view
+      const counts = [formatWaiting(view), jobs?.delayed, view.leased, view.waiting, view.dead, receiverCount]
+      const state = view.paused ? 'paused' : isUnattended === true ? 'unattended' : 'active'
+      return [...(hasTopic ? [view.topic] : []), view.queue, ...counts, state]
     }),
   )
 }

@@ -18,6 +18,7 @@ import { queuePath } from './queue.ts'
 
 interface WorkOptions extends ApiClientOptions {
   queue: string[]
+  name?: string
   concurrency: number
   lease?: number
   jobTimeout?: number
@@ -48,6 +49,7 @@ export function addWorkCommand(program: Command): void {
       'queue name, or TOPIC/QUEUE for a queue of another topic; repeat the option to list several queues, highest priority first',
       (queue: string, earlier: string[] | undefined) => [...(earlier ?? []), queue],
     )
+    .option('--name <name>', 'name of this worker among the receivers of the queue (default: HOST:PID)')
     .option('--concurrency <number>', 'number of commands to run in parallel', parseConcurrency, 1)
     .option('--lease <duration>', "lease duration (default: the queue's setting)", (text) =>
       parseDurationBetween(text, limits.QUEUE_LEASE_MS_MIN, limits.QUEUE_LEASE_MS_MAX),
@@ -115,6 +117,7 @@ async function work(topic: string, argv: string[], options: WorkOptions): Promis
     brokers: remote.bases,
     key: remote.key,
     queues,
+    name: options.name,
     concurrency: options.concurrency,
     leaseMs: options.lease,
     timeoutMs: options.jobTimeout,

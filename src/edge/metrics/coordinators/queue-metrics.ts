@@ -43,7 +43,9 @@ export function registerQueueMetrics(registry: MetricsRegistry, broker: Broker, 
   registry.gauges('naru_queue_paused', () => samplesOf(({ settings }) => Number(settings.paused)))
   registry.gauges('naru_queue_receivers', () => samplesOf(({ receivers }) => receivers.active.length))
   registry.gauges('naru_queue_unattended', () => samplesOf(({ isUnattended }) => Number(isUnattended)))
-  registry.gauges('naru_queue_delayed', () => samplesOf(({ delayedCount }) => delayedCount ?? Number.NaN).filter(([, count]) => count >= 0))
+  registry.gauges('naru_queue_delayed', () =>
+    samplesOf(({ delayedCount }) => delayedCount ?? Number.NaN).filter(([, count]) => count >= 0),
+  )
   registry.totals('naru_queue_completed_total', () => samplesOf(({ totals }) => totals?.completed ?? 0))
   registry.totals('naru_queue_failed_total', () => samplesOf(({ totals }) => totals?.failed ?? 0))
   registry.totals('naru_queue_lost_total', () => samplesOf(({ totals }) => totals?.lost ?? 0))

@@ -1,0 +1,78 @@
+// `naru queue jobs` and `naru queue reasons`: list and search the jobs of a queue by state, and group its dead jobs.
+
+import { Option } from 'commander'
+import type { DeadReasons } from '../../../../openapi/client/types.gen.ts'
+import { limits } from '../../../core/base/index.ts'
+import { JOB_STATES } from '../../../core/queues/index.ts'
+import { ApiClient } from '../api-client.ts'
+import { parseJsonLossless } from '../exact-json.ts'
+import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
+import { CommandError, printJson, printRecords, printTable, warn } from '../output.ts'
+import type { createRemoteSubcommandFactory } from '../remote-command.ts'
+
+interface ListOptions {
+  server: string
+  json?: boolean
+  limit: number
+}
+
+interface JobsOptions extends ListOptions {
+  state: string
+  search?: string
+  reason?: string
+}
+
+/** A page of jobs or of delayed records. */
+interface Page {
+  readonly jobs?: object[]
+  readonly scheduled?: object[]
+  readonly after: string | null
+}
+
+export function addJobCommands(
+  sub: ReturnType<typeof createRemoteSubcommandFactory>,
+  queuePath: (topic: string, queue: string) => string,
+): void {
+  sub('jobs <topic> <queue>', 'list or search the jobs in one state, without leasing them')
+    .addOption(
+      new Option('--state <state>', 'state of the jobs to list').choices([...JOB_STATES, 'delayed']).default('waiting'),
+    )
+    .option('--search <text>', 'list only jobs whose reason, key or value contains this text, ignoring case')
+    .option('--reason <text>', 'list only jobs with exactly this reason')
+    .option('--limit <number>', 'maximum number of jobs', parseNonNegativeIntegerOption, 100)
+    .action(async (topic: string, queue: string, { state, search, reason, ...options }: JobsOptions) => {
+      const filters = { ...(search !== undefined && { q: search }), ...(reason !== undefined && { reason }) }
+      if (state !== 'delayed') return printPages(options, `${queuePath(topic, queue)}/jobs`, { state, ...filters })
+      if (Object.keys(filters).length > 0) throw new CommandError('--search and --reason do not apply to delayed jobs')
+      // Delayed records belong to the topic, so check separately that the queue exists.
+      await new ApiClient(options).call('GET', queuePath(topic, queue))
+      return printPages(options, `/v1/topics/${encodeURIComponent(topic)}/scheduled`, {})
+    })
+
+  sub('reasons <topic> <queue>', 'count the dead jobs by the reason of their last failure')
+    .option('--limit <number>', 'maximum number of reasons', parseNonNegativeIntegerOption, 20)
+    .action(async (topic: string, queue: string, options: ListOptions) => {
+      const path = `${queuePath(topic, queue)}/dead/reasons?limit=${options.limit}`
+      const counted = await new ApiClient(options).call<DeadReasons>('GET', path)
+      if (options.json === true) return printJson(counted)
+      const rows = counted.reasons.map(({ count, reason }) => [count, reason === '' ? '(no reason)' : reason])
+      if (counted.otherCount > 0) rows.push([counted.otherCount, '(other reasons)'])
+      return printTable(['DEAD', 'REASON'], rows)
+    })
+}
+
+/** Prints one line of JSON for each job, up to the limit. */
+async function printPages(options: ListOptions, path: string, filters: Record<string, string>): Promise<void> {
+  const api = new ApiClient(options)
+  let after: string | null = ''
+  for (let left = options.limit; left > 0 && after !== null;) {
+    const query = new URLSearchParams({ ...filters, after, limit: String(Math.min(left, limits.QUEUE_RECORDS_MAX)) })
+    const response = await api.send(`${path}?${query}`, { method: 'GET' })
+    const page = parseJsonLossless(await response.text()) as Page
+    const jobs = page.jobs ?? page.scheduled ?? []
+    await printRecords(jobs.map((job) => `${JSON.stringify(job)}\n`).join(''))
+    left -= jobs.length
+    after = page.after
+  }
+  if (after !== null) warn(`stopped after ${options.limit} jobs. Increase --limit to see more.`)
+}
