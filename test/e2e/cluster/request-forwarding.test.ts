@@ -132,3 +132,23 @@ test('forwarded request bodies share a memory limit, and stalled uploads time ou
     ['--body-ms', '500'],
   )
 })
+
+test('every broker accepts a write from an allowed origin, whichever broker coordinates it', async () => {
+  const origin = 'https://app.example'
+  const cluster = new ClusterProcesses(['--allow-origins', origin])
+  try {
+    for (const id of [1, 2]) await cluster.startBroker(id)
+    await cluster.broker(1).call('PUT', '/v1/topics/jobs')
+    for (const id of [1, 2]) {
+      let status = 0
+      await pollUntilTrue(Date.now() + 60_000, async () => {
+        const headers = { origin, 'sec-fetch-site': 'cross-site' }
+        ;({ status } = await fetch(`${cluster.urlOf(id)}/v1/topics/jobs/queues/work`, { method: 'PUT', headers }))
+        return status < 500
+      })
+      expect(status).toBeOneOf([200, 201])
+    }
+  } finally {
+    await cluster.end()
+  }
+})
