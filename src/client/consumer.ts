@@ -68,7 +68,8 @@ const ATTEMPTS_PER_TRANSPORT = 2
  * Leaving the loop closes the consumer. The loop throws a {@link NaruError} on a non-retryable error, such as
  * `unknown-topic` or `fenced`.
  *
- * `T` is the type of the record values. It is checked at run time only if you set the `schema` option.
+ * `T` is the type of the record values. It is checked at run time only if you set the `schema` option. With
+ * `valueFormat: 'bytes'`, use `Consumer<Uint8Array>`.
  *
  * @example
  * for await (const record of new Consumer({ brokers, topics: 'orders' })) console.log(record.value)
@@ -133,7 +134,8 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
       partition,
       from,
       read: parse === undefined ? JSON.parse : (text) => parseWithValueParser(text, parse),
-      acceptsBatches: parse === undefined,
+      acceptsBatches: options.parse === undefined,
+      valueFormat: options.valueFormat ?? 'auto',
       tags: tags.length === 0 ? null : tags,
       keys: recordKeys === undefined ? null : [...recordKeys],
       isolation: options.isolation === 'uncommitted' ? { isolation: 'uncommitted' } : {},

@@ -153,6 +153,46 @@ test.each<[string, Partial<ReadOptions>, boolean]>([
   expect(records.some(({ value }) => value === 'abort')).toBe(options.isolation === 'uncommitted')
 })
 
+test.each<[string, Partial<ReadOptions>]>([
+  ['a WebSocket', { transports: ['websocket'] }],
+  ['a WebSocket in a group', { transports: ['websocket'], group: 'bytes' }],
+  ['polling', { transports: ['poll'] }],
+])('valueFormat bytes delivers the same bytes over %s as over an event stream', async (_, options) => {
+  const json = await readToEnd({ topics: 'mixed', valueFormat: 'bytes', transports: ['events'] })
+  let binaryFrames = 0
+  onBinaryFrame = () => binaryFrames++
+  const { result } = await readToEnd({ topics: 'mixed', valueFormat: 'bytes', ...options }, json.records.length)
+  expect(result.records).toStrictEqual(json.result.records)
+  expect(result.records.every(({ value, tombstone }) => tombstone === true || value instanceof Uint8Array)).toBe(true)
+  expect(binaryFrames > 0).toBe(options.transports![0] === 'websocket')
+})
+
+test.each<[string, readonly (string | number[])[]]>([
+  ['ascii', []],
+  ['multibyte', ['é', '\ufffd', '\ufeff茶']],
+  ['binary', [[0xff], [0xe8, 0x8c], [0xb6]]],
+])('text values are delivered unchanged among %s values', async (topic, others) => {
+  await fixture.broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
+  const values = Array.from({ length: 6_000 }, (_, n) => {
+    const other = others[n % 2_500];
+    return Array.isArray(other) ? new Uint8Array(other) : (other ?? ''.padEnd(n % 1_000 === 9 ? 20_000 : n % 200, `${n} `))
+  }).toReversed()
+  const producer = new Producer({ brokers: fixture.url })
+  for (const [n, value] of values.entries()) {
+    const { key, headers } = variedRecord(n)
+    await producer.add(topic, { key, headers, value: typeof value === 'string' ? new TextEncoder().encode(value) : value })
+  }
+  await producer.close()
+  const { records } = await expectSameResult({ topics: topic }, true)
+  expect(records.map(({ value }) => value)).toStrictEqual(values)
+})
+
+test('consumers that share cached frames all receive every record', async () => {
+  const json = await readToEnd({ topics: 'mixed', transports: ['events'] })
+  const reads = await Promise.all([1, 2, 3].map(() => readToEnd({ topics: 'mixed', transports: ['websocket'] })))
+  for (const { result, errors } of reads) expect({ result, errors }).toStrictEqual({ result: json.result, errors: [] })
+})
+
 test('the JSON path resumes from each cursor of the stored-batch path without gaps or duplicates', async () => {
   const { records, checkpoints } = await readToEnd({ topics: 'mixed' })
   expect(checkpoints.length).toBeGreaterThan(2)

@@ -10,6 +10,7 @@ import {
   RecordAttribute,
   type RecordFieldSpans,
   RecordReader,
+  skipJsonSpace,
   splitBatchFrame,
   ttlMsOf,
   validateStoredBatch,
@@ -18,6 +19,7 @@ import { createTableCrc32, nativeCrc32 } from '../producer/crc32.ts'
 import { type ConsumedRecord, toConsumedRecord } from './consumed-record.ts'
 import type { RecordBatch } from './prefetch-buffer.ts'
 import { decodeUtf8OrNull } from './utf8.ts'
+import { jsonTextToBytes, type ValueFormat } from './value-parser.ts'
 
 type DraftRecord = { -readonly [Field in keyof ConsumedRecord]: ConsumedRecord[Field] } & { ttlMs?: number }
 
@@ -34,18 +36,26 @@ const CLOSE_ARRAY = 0x5d
 const LONG_STRING_BYTES = 384
 /** Minimum length of a range that is filled with `fill`. For shorter ranges, a loop is faster. */
 const NATIVE_FILL_BYTES = 48
+/**
+ * Maximum size of a range of text values that is decoded in one call. Each value is a substring, so one that the
+ * application keeps also keeps that much text in memory.
+ */
+const TEXT_RUN_BYTES_MAX = 16 * 1024
 /** The broker sends only uncompressed batches, so a compressed one is invalid. */
 const NO_DECOMPRESSOR = { inflate: (): null => null }
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 let checksums: { crc32: (bytes: Uint8Array) => number } | null = null
 
-/** Decodes a binary `records` message and overwrites `frame` in the process. Throws if the frame is corrupt. */
-export function decodeBatchFrame(frame: Uint8Array): RecordBatch {
+/**
+ * Decodes a binary `records` message. Throws if the frame is corrupt. `read` parses the frame's JSON part. With the
+ * format `bytes`, values are views of `frame`. Otherwise they are copies, and `frame` is overwritten.
+ */
+export function decodeBatchFrame(frame: Uint8Array, format: ValueFormat, read: (text: string) => unknown): RecordBatch {
   const parts = splitBatchFrame(frame)
   if (parts === null) throw new Error('the message is truncated')
-  const message = JSON.parse(decoder.decode(parts.message)) as Omit<RecordBatch, 'records'> & { records: WireRecord[] }
+  const message = read(decoder.decode(parts.message)) as Omit<RecordBatch, 'records'> & { records: WireRecord[] }
   const { topic, cursor, caughtUp } = message
-  const builder = new RecordListBuilder(frame, topic)
+  const builder = new RecordListBuilder(frame, topic, format)
   let taken = 0
   const takeJsonRecords = (until: number): void => {
     while (taken < until) builder.records.push(toConsumedRecord(message.records[taken++], topic))
@@ -55,11 +65,12 @@ export function decodeBatchFrame(frame: Uint8Array): RecordBatch {
     builder.addSection(section)
   }
   takeJsonRecords(message.records.length)
+  builder.decodeRawValues()
   builder.parseJsonValues()
   return { topic, records: builder.records, cursor, caughtUp }
 }
 
-/** Builds the records of one frame. JSON values are parsed last, all in one call. */
+/** Builds the records of one frame. Values are decoded last, many in one call. */
 class RecordListBuilder {
   readonly records: ConsumedRecord[] = []
   readonly #frame: Uint8Array
@@ -69,8 +80,13 @@ class RecordListBuilder {
   readonly #unparsed: DraftRecord[] = []
   /** The start and end position of each unparsed value. */
   readonly #spans: number[] = []
+  /** The records whose text or binary values are not decoded yet, and the start and end position of each value. */
+  readonly #undecoded: DraftRecord[] = []
+  readonly #rawSpans: number[] = []
+  readonly #isBytes: boolean
 
-  constructor(frame: Uint8Array, topic: string) {
+  constructor(frame: Uint8Array, topic: string, format: ValueFormat) {
+    this.#isBytes = format === 'bytes'
     this.#frame = frame
     this.#topic = topic
   }
@@ -84,6 +100,34 @@ class RecordListBuilder {
     }
   }
 
+  /** Decodes the values that are not JSON: in runs for as long as they are ASCII text, and then one by one. */
+  decodeRawValues(): void {
+    const spans = this.#rawSpans
+    const records = this.#undecoded
+    let next = 0
+    // A run overwrites the bytes between its values, which could include JSON values.
+    for (let count = this.#unparsed.length === 0 ? 1 : 0; count > 0 && next < records.length; next += count)
+      count = this.#decodeAsciiRun(next)
+    for (; next < records.length; next++)
+      records[next].value = decodeTextOrBytes(this.#frame, spans[2 * next], spans[2 * next + 1])
+  }
+
+  /** Decodes adjacent values, starting with the one at `first`. Returns their number, or 0 if they are not ASCII. */
+  #decodeAsciiRun(first: number): number {
+    const frame = this.#frame
+    const spans = this.#rawSpans
+    const start = spans[2 * first]
+    let after = 2 * first + 2
+    for (; after < spans.length && spans[after + 1] - start <= TEXT_RUN_BYTES_MAX; after += 2)
+      fillWithSpaces(frame, spans[after - 1], spans[after])
+    const end = spans[after - 1]
+    const text = decodeUtf8OrNull(frame, start, end)
+    if (text?.length !== end - start) return 0
+    for (let i = 2 * first; i < after; i += 2)
+      this.#undecoded[i >> 1].value = text.slice(spans[i] - start, spans[i + 1] - start)
+    return (after >> 1) - first
+  }
+
   /**
    * Turns the frame into a JSON array by overwriting the bytes between the values with commas and spaces. Parsing it
    * once is several times faster than parsing each value. At least one byte precedes and follows every value.
@@ -94,11 +138,8 @@ class RecordListBuilder {
     const unparsed = this.#unparsed
     if (unparsed.length === 0) return
     for (let i = 2; i < spans.length; i += 2) {
-      let at = spans[i - 1]
-      const end = spans[i]
-      frame[at++] = COMMA
-      if (end - at >= NATIVE_FILL_BYTES) frame.fill(SPACE, at, end)
-      else while (at < end) frame[at++] = SPACE
+      frame[spans[i - 1]] = COMMA
+      fillWithSpaces(frame, spans[i - 1] + 1, spans[i])
     }
     const start = spans[0] - 1
     const end = spans[spans.length - 1]
@@ -126,16 +167,19 @@ class RecordListBuilder {
         record = { partition, offset, timestamp, appendedAt, ...keyField, tombstone: true, topic } as DraftRecord
       } else {
         const isJson = (attributes & RecordAttribute.json) !== 0
-        const value = isJson
-          ? decodeLongJsonString(frame, valueStart, valueEnd)
-          : decodeTextOrBytes(frame, valueStart, valueEnd)
+        let value: string | Uint8Array | null = null
+        if (this.#isBytes) value = isJson ? jsonValueBytes(frame, valueStart, valueEnd) : frame.subarray(valueStart, valueEnd)
+        else if (isJson) value = decodeLongJsonString(frame, valueStart, valueEnd)
         record =
           key === undefined
             ? { partition, offset, timestamp, appendedAt, value, topic }
             : { partition, offset, timestamp, appendedAt, key, value, topic }
-        if (value === null) {
+        if (value === null && isJson) {
           this.#unparsed.push(record)
           this.#spans.push(valueStart, valueEnd)
+        } else if (value === null) {
+          this.#undecoded.push(record)
+          this.#rawSpans.push(valueStart, valueEnd)
         }
       }
       if (fields.headerCount > 0) record.headers = decodeHeaders(fields)
@@ -146,6 +190,20 @@ class RecordListBuilder {
     }
     if (reader.isDamaged) throw new Error(`partition ${partition}: a record is malformed`)
   }
+}
+
+function fillWithSpaces(bytes: Uint8Array, start: number, end: number): void {
+  if (end - start >= NATIVE_FILL_BYTES) bytes.fill(SPACE, start, end)
+  else for (let at = start; at < end; at++) bytes[at] = SPACE
+}
+
+/** Returns the result of `jsonTextToBytes` for a stored JSON value. It is a view unless a string contains escapes. */
+function jsonValueBytes(bytes: Uint8Array, start: number, end: number): Uint8Array {
+  start = skipJsonSpace(bytes, start, end)
+  while (end > start && bytes[end - 1] <= SPACE) end--
+  if (bytes[start] !== QUOTE) return bytes.subarray(start, end)
+  const content = bytes.subarray(start + 1, end - 1)
+  return content.indexOf(BACKSLASH) < 0 ? content : jsonTextToBytes(decoder.decode(bytes.subarray(start, end)))
 }
 
 /**

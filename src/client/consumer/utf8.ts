@@ -8,6 +8,11 @@ const { process } = globalThis as {
 }
 /** The native UTF-8 check of Node and Bun, which avoids an exception for each binary value. Undefined in browsers. */
 const isUtf8 = process?.getBuiltinModule?.('node:buffer')?.isUtf8
+const { Buffer } = globalThis as { Buffer?: { prototype: { utf8Slice?: (start: number, end: number) => string } } }
+/** Decodes a range in one native call, without creating a view. Only Node and Bun have it, as they have `isUtf8`. */
+const utf8Slice = isUtf8 === undefined ? undefined : Buffer?.prototype.utf8Slice
+/** Whether the previous range was text. After a binary range, the next one is checked before it is decoded. */
+let wasText = true
 
 /** Returns the text of `bytes[start, end)`, or null if the bytes are not valid UTF-8. */
 export function decodeUtf8OrNull(bytes: Uint8Array, start: number, end: number): string | null {
@@ -17,8 +22,14 @@ export function decodeUtf8OrNull(bytes: Uint8Array, start: number, end: number):
     while (at < end && bytes[at] < 0x80) text += String.fromCharCode(bytes[at++])
     if (at === end) return text
   }
+  if (utf8Slice !== undefined && wasText) {
+    // Invalid bytes decode to U+FFFD, so text without that character needs no second check.
+    const text = utf8Slice.call(bytes, start, end)
+    if (!text.includes('\uFFFD')) return text
+  }
   const range = bytes.subarray(start, end)
-  if (isUtf8?.(range) === false) return null
+  wasText = isUtf8?.(range) !== false
+  if (!wasText) return null
   try {
     return decoder.decode(range)
   } catch {

@@ -13,6 +13,8 @@ import { rule } from '../option-rules.ts'
 
 export type RecordValueParser = (json: string) => unknown
 
+export type ValueFormat = 'auto' | 'bytes'
+
 /** The options that decide how a reader receives record values. */
 export interface ValueOptions {
   /** Parses each JSON value. Default: `JSON.parse`, which rounds integers above 2^53. */
@@ -21,7 +23,7 @@ export interface ValueOptions {
    * With `bytes`, every value is a `Uint8Array`: the stored bytes, the UTF-8 text of a JSON string, or the JSON text of
    * any other value. Cannot be used with `parse`. Default: `auto`, with which bytes that are valid UTF-8 are a string.
    */
-  valueFormat?: 'auto' | 'bytes' | undefined
+  valueFormat?: ValueFormat | undefined
 }
 
 export const VALUE_RULES = {
@@ -37,7 +39,12 @@ export const VALUE_RULES = {
 export function valueParserOf({ parse, valueFormat }: ValueOptions): RecordValueParser | undefined {
   if (valueFormat !== 'bytes') return parse
   if (parse !== undefined) throw new TypeError(`The "parse" option cannot be used with valueFormat: 'bytes'`)
-  return (json) => encoder.encode(json.startsWith('"') ? (JSON.parse(json) as string) : json)
+  return jsonTextToBytes
+}
+
+/** Returns the bytes that `valueFormat: 'bytes'` delivers for a JSON value. */
+export function jsonTextToBytes(json: string): Uint8Array {
+  return encoder.encode(json.startsWith('"') ? (JSON.parse(json) as string) : json)
 }
 
 const encoder = new TextEncoder()

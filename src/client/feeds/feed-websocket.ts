@@ -25,6 +25,11 @@ const SUBSCRIPTION_ID = 'records'
 const PROTOCOL = 'naru.v1.json'
 /** Timeout for opening the connection and receiving the welcome message. The same timeout applies to a ping. */
 const RESPONSE_TIMEOUT_MS = 10_000
+/**
+ * Frames of at least this size are freed after decoding, so that the next frame reuses their pages. This applies only to
+ * Bun, because detaching a buffer makes V8 add checks to every typed array access in the process.
+ */
+const FREED_FRAME_BYTES_MIN = 'Bun' in globalThis ? 64 * 1024 : Infinity
 const UNAUTHENTICATED_CLOSE_CODE = 4401
 /** Maps WebSocket close codes to error codes. The client does not reconnect after these close codes. */
 const FATAL_CLOSE_CODES: ReadonlyMap<number, NaruError['code']> = new Map([
@@ -158,15 +163,17 @@ class WebSocketSession {
    * connection reads them again as JSON. The broker then reports any corrupt stored batch as a reset.
    */
   #bufferStoredBatches(frame: Uint8Array): void {
-    const { inbox, member } = this.#context
+    const { inbox, member, valueFormat } = this.#context
     let batch: RecordBatch
     try {
-      batch = decodeBatchFrame(frame)
+      batch = decodeBatchFrame(frame, valueFormat, (text) => this.#context.read(text))
     } catch (cause) {
       this.#context.acceptsBatches = false
       throw new Error(`received a corrupt record batch (${errorMessageOf(cause)}); reconnecting`, { cause })
     }
     inbox.push({ kind: 'batch', batch, bytes: frame.length, stamp: member?.membership.stamp ?? 0 })
+    if (valueFormat !== 'bytes' && frame.length >= FREED_FRAME_BYTES_MIN)
+      (frame.buffer as { transfer?: (bytes: number) => unknown }).transfer?.(0)
   }
 
   #dispatch(message: Message, text: string): void {

@@ -6,7 +6,7 @@ import type { BrokerSelector } from '../brokers.ts'
 import type { PrefetchBuffer } from '../consumer/prefetch-buffer.ts'
 import type { GroupMember } from '../consumer/group-member.ts'
 import { toConsumedRecord } from '../consumer/consumed-record.ts'
-import { UnreadableValue } from '../consumer/value-parser.ts'
+import { UnreadableValue, type ValueFormat } from '../consumer/value-parser.ts'
 
 /**
  * The consumer's state and callbacks that a transport (WebSocket, server-sent events or long polling) needs in order to
@@ -35,6 +35,7 @@ export interface ConsumerTransportContext {
    * a parser needs JSON text. Also false once a batch has failed to decode.
    */
   acceptsBatches: boolean
+  readonly valueFormat: ValueFormat
   /** Parses a message from the broker. */
   read(text: string): unknown
   /**
