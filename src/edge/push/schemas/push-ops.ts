@@ -315,6 +315,7 @@ const opSchemas = {
 const encoder = new TextEncoder()
 /** Holds a small frame while it is split, because a new buffer costs more than the scan. */
 const frameScratch = new Uint8Array(16 * 1024)
+const frameScratchWords = createInt32ViewForJsonScan(frameScratch)
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 const QUOTE = 0x22
 const COMMA = 0x2c
@@ -322,8 +323,50 @@ const OPEN_ARRAY = 0x5b
 const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
 
+/** Printable ASCII that needs no escape in a JSON string. */
+const PLAIN_CHAR = String.raw`[ !#-[\]-~]`
+/** Matches a `produce` operation up to its records, if it has the usual fields in the usual order. */
+const USUAL_PRODUCE_HEAD = new RegExp(
+  String.raw`^\{"op": ?"produce", ?"id": ?"(${PLAIN_CHAR}{1,${limits.SOCKET_ID_CHARS_MAX}})", ?` +
+    String.raw`"topic": ?"(${PLAIN_CHAR}{1,255})", ?(?:"partition": ?(0|[1-9]\d{0,8}), ?)?` +
+    String.raw`(?:"acks": ?"(all|1|0)", ?)?"records": ?(?=\[)`,
+)
+
 /** Parses and validates one frame. Returns null if it is not a JSON object. */
 export function parseClientOp(text: string): ClientOp | InvalidClientOp | null {
+  return parseUsualProduce(text) ?? parseWithSchemas(text)
+}
+
+/**
+ * Returns the same result as `parseWithSchemas` for the usual form of a `produce` operation, at a fraction of the cost.
+ * Returns null for any other frame, valid or not.
+ */
+export function parseUsualProduce(text: string): ProduceOp | null {
+  const head = text.charCodeAt(text.length - 1) === CLOSE_OBJECT ? USUAL_PRODUCE_HEAD.exec(text) : null
+  if (head === null) return null
+  // The head is ASCII, so its length is also the position of the records in the encoded frame.
+  const start = head[0].length
+  let records: Uint8Array
+  if (fitsInScratch(text)) {
+    const end = encoder.encodeInto(text, frameScratch).written - 1
+    if (skipJsonValue(frameScratch, start, end, frameScratchWords) !== end) return null
+    records = frameScratch.slice(start, end)
+  } else {
+    records = encoder.encode(text.slice(start, -1))
+    if (skipJsonValue(records, 0, records.length, createInt32ViewForJsonScan(records)) !== records.length) return null
+  }
+  const op: ProduceOp = { op: 'produce', id: head[1], topic: head[2], acks: (head[4] ?? 'all') as ProduceOp['acks'], records }
+  if (head[3] !== undefined) op.partition = Number(head[3])
+  return op
+}
+
+/** UTF-8 needs at most three bytes per UTF-16 code unit. */
+function fitsInScratch(text: string): boolean {
+  return text.length * 3 <= frameScratch.length
+}
+
+/** Parses any frame, and validates it with the schema of its operation. */
+export function parseWithSchemas(text: string): ClientOp | InvalidClientOp | null {
   // This is a cheap test for a possible `produce` operation. A false positive, such as `"produce"` inside a value,
   // costs only an unnecessary scan.
   const split = text.includes('"produce"') ? splitRecordsFromFrame(text) : null
@@ -408,9 +451,7 @@ interface SplitFrame {
  * `records` field. If the field is repeated, the last one wins, as in `JSON.parse`.
  */
 function splitRecordsFromFrame(text: string): SplitFrame | null {
-  // UTF-8 needs at most three bytes per UTF-16 code unit.
-  const isSmall = text.length * 3 <= frameScratch.length
-  const bytes = isSmall
+  const bytes = fitsInScratch(text)
     ? frameScratch.subarray(0, encoder.encodeInto(text, frameScratch).written)
     : encoder.encode(text)
   const words = createInt32ViewForJsonScan(bytes)
