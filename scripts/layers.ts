@@ -647,6 +647,7 @@ const LAYERS: readonly Layer[] = [
         'core/groups',
         'core/queues',
         'core/broker',
+        'edge/host',
         'edge/wire',
         'edge/auth',
         'edge/http',

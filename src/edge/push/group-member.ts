@@ -253,6 +253,7 @@ export class PushGroupMember implements ActiveSubscription {
         if (this.#isAtMostOnce && this.#fits(step)) return this.#sendAtMostOnce(poll, step)
         if (this.#send(step)) this.#assigned.markSent()
         else this.#resetReader(poll)
+        step.free()
         await this.#yieldIfDue()
       } else if (step.kind === 'gone' && step.problem.code !== 'unknown-topic') {
         this.#outlet.sendEnd(this, step.problem)

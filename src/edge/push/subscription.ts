@@ -183,7 +183,9 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
     }
     const sentBefore = this.#bytesSinceYield
     // The connection may have become unwritable during the read.
-    if (!this.offer(step)) {
+    const isSent = this.offer(step)
+    if (step.kind === 'unit') step.free()
+    if (!isSent) {
       this.#reader = reader.fork()
       reader.close()
     } else if (this.#bytesSinceYield === sentBefore || this.#bytesSinceYield >= BYTES_PER_TICK) {

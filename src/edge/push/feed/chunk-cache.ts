@@ -52,6 +52,7 @@ export class ChunkCache {
     const { memoryBytes } = cached.chunk
     const isOnlyReader = (this.#readerCounts.get(key) ?? 0) < 2
     if (isOnlyReader || memoryBytes > CACHED_CHUNK_BYTES_MAX || this.#chunks.has(positionKey)) return
+    cached.chunk.isCached = true
     this.#chunks.set(positionKey, cached)
     this.#bytes += memoryBytes
     for (const [oldest, { chunk }] of this.#chunks) {

@@ -4,9 +4,12 @@
 
 import { assert, writeU32 } from '../../../core/base/index.ts'
 import { FRAME_LENGTH_BYTES } from '../../../core/record/index.ts'
+import { freeUnsharedBytes } from '../../host/index.ts'
 
 const encoder = new TextEncoder()
 const CACHED_FRAMES_MAX = 16
+/** A binary frame of at least this size is freed after it is sent, so that the next frame reuses its pages. */
+export const FREED_FRAME_BYTES_MIN = 64 * 1024
 
 export interface RecordChunkContent {
   readonly topic: string
@@ -29,6 +32,8 @@ export interface RecordChunkContent {
 
 export class RecordChunk {
   readonly kind = 'unit'
+  /** True if the chunk has been cached, so that any subscription may still send it. */
+  isCached = false
   readonly #content: RecordChunkContent
   readonly #tail: string
   /** The binary frame for the subscription `#content.sub`, or null if the chunk has no stored batches. */
@@ -73,14 +78,22 @@ export class RecordChunk {
     if (this.#toggledCopy === null) {
       const frame = this.#head(this.#content.sub) + this.#recordsText + recordsFrameSuffix(this.cursor, isCaughtUp)
       this.#toggledCopy = new RecordChunk({ ...this.#content, isCaughtUp, frame })
+      this.#toggledCopy.isCached = this.isCached
     }
     return this.#toggledCopy
+  }
+
+  /** Frees a large binary frame, unless the chunk is cached. Call this after the chunk's only recipient has sent it. */
+  free(): void {
+    const frame = this.#binaryFrame
+    if (frame !== null && !this.isCached && frame.length >= FREED_FRAME_BYTES_MIN) freeUnsharedBytes(frame)
   }
 
   /** Returns the WebSocket frame for the subscription named `sub`. */
   frame(sub: string): string | Uint8Array {
     const { sections } = this.#content
     if (sections === null) return this.#textFrame(sub)
+    assert(sections.length > 0, 'a chunk was used after it was freed')
     return sub === this.#content.sub ? this.#binaryFrame! : encodeBinaryFrame(this.#textFrame(sub), sections)
   }
 

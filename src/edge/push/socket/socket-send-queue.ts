@@ -2,6 +2,8 @@
 // buffers a message, no further chunk is sent until the buffer drains, so a slow reader has at most one chunk in
 // memory.
 
+import { assert } from '../../../core/base/index.ts'
+import { FREED_FRAME_BYTES_MIN } from '../feed/chunk.ts'
 import type { Flushable, SocketFlushScheduler } from '../flush-scheduler.ts'
 
 /** The subset of Bun's server WebSocket that push connections use. */
@@ -19,8 +21,11 @@ export interface RawClientSocket {
   resume(): void
 }
 
-/** The queue is flushed immediately at this size, because batching it with later messages would save little. */
-const FLUSH_THRESHOLD_CHARS = 64 * 1024
+/**
+ * The queue is flushed immediately at this size, because batching it with later messages would save little. A larger
+ * frame must not stay in the queue, because its sender frees it.
+ */
+const FLUSH_THRESHOLD_CHARS = FREED_FRAME_BYTES_MIN
 
 export class SocketSendQueue implements Flushable {
   /** True while Bun is buffering outgoing data for this socket. */
@@ -64,6 +69,7 @@ export class SocketSendQueue implements Flushable {
   }
 
   #sendNow(frame: string | Uint8Array): void {
+    assert(frame.length > 0, 'a frame was freed before it was sent')
     const sent = typeof frame === 'string' ? this.#raw.sendText(frame) : this.#raw.sendBinary(frame)
     if (sent > 0) return
     if (sent === 0) {
