@@ -174,13 +174,19 @@ test.each<[string, readonly (string | number[])[]]>([
 ])('text values are delivered unchanged among %s values', async (topic, others) => {
   await fixture.broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
   const values = Array.from({ length: 6_000 }, (_, n) => {
-    const other = others[n % 2_500];
-    return Array.isArray(other) ? new Uint8Array(other) : (other ?? ''.padEnd(n % 1_000 === 9 ? 20_000 : n % 200, `${n} `))
+    const other = others[n % 2_500]
+    return Array.isArray(other)
+      ? new Uint8Array(other)
+      : (other ?? ''.padEnd(n % 1_000 === 9 ? 20_000 : n % 200, `${n} `))
   }).toReversed()
   const producer = new Producer({ brokers: fixture.url })
   for (const [n, value] of values.entries()) {
     const { key, headers } = variedRecord(n)
-    await producer.add(topic, { key, headers, value: typeof value === 'string' ? new TextEncoder().encode(value) : value })
+    await producer.add(topic, {
+      key,
+      headers,
+      value: typeof value === 'string' ? new TextEncoder().encode(value) : value,
+    })
   }
   await producer.close()
   const { records } = await expectSameResult({ topics: topic }, true)

@@ -168,7 +168,8 @@ class RecordListBuilder {
       } else {
         const isJson = (attributes & RecordAttribute.json) !== 0
         let value: string | Uint8Array | null = null
-        if (this.#isBytes) value = isJson ? jsonValueBytes(frame, valueStart, valueEnd) : frame.subarray(valueStart, valueEnd)
+        if (this.#isBytes)
+          value = isJson ? jsonValueBytes(frame, valueStart, valueEnd) : frame.subarray(valueStart, valueEnd)
         else if (isJson) value = decodeLongJsonString(frame, valueStart, valueEnd)
         record =
           key === undefined

@@ -25,11 +25,32 @@ const usualFields = fc.record({
 const usualFrame = fc.tuple(usualFields, fc.constantFrom('', ' ')).map(([fields, space]) => {
   const { id, topic, partition, acks, records } = fields
   const entries = Object.entries({ op: 'produce', id, topic, partition, acks, records })
-  const members = entries.flatMap(([name, one]) => (one === undefined ? [] : `"${name}":${space}${JSON.stringify(one)}`))
+  const members = entries.flatMap(([name, one]) =>
+    one === undefined ? [] : `"${name}":${space}${JSON.stringify(one)}`,
+  )
   return `{${members.join(`,${space}`)}}`
 })
 
-const FRAGMENTS = ['', '"', '\\', '\\u0041', '\n', '\x7f', 'é', '\ud800', '0', '-', '.5', 'e3', ' ', ',', '[', ']', '{', '}']
+const FRAGMENTS = [
+  '',
+  '"',
+  '\\',
+  '\\u0041',
+  '\n',
+  '\x7f',
+  'é',
+  '\ud800',
+  '0',
+  '-',
+  '.5',
+  'e3',
+  ' ',
+  ',',
+  '[',
+  ']',
+  '{',
+  '}',
+]
 const FIELDS = [',"records":[]', ',"acks":"0"', ',"id":"b"', ',"op":"ping"', ',"other":[]', ',"partition":null']
 const insertion = fc.constantFrom(...FRAGMENTS, ...FIELDS, 'x'.repeat(limits.SOCKET_ID_CHARS_MAX), '9'.repeat(20))
 
@@ -58,8 +79,11 @@ test('an edited produce frame has the same result with and without the quick par
   )
 })
 
-test.each([-1, 0, 1])('records nested %d levels beyond the depth limit have the same result in both parsers', (extra) => {
-  const depth = limits.JSON_DEPTH_MAX + extra
-  const frame = `{"op":"produce","id":"a","topic":"t","records":${'['.repeat(depth)}${']'.repeat(depth)}}`
-  expect(parseClientOp(frame)).toStrictEqual(parseWithSchemas(frame))
-})
+test.each([-1, 0, 1])(
+  'records nested %d levels beyond the depth limit have the same result in both parsers',
+  (extra) => {
+    const depth = limits.JSON_DEPTH_MAX + extra
+    const frame = `{"op":"produce","id":"a","topic":"t","records":${'['.repeat(depth)}${']'.repeat(depth)}}`
+    expect(parseClientOp(frame)).toStrictEqual(parseWithSchemas(frame))
+  },
+)

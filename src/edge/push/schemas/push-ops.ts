@@ -355,7 +355,13 @@ export function parseUsualProduce(text: string): ProduceOp | null {
     records = encoder.encode(text.slice(start, -1))
     if (skipJsonValue(records, 0, records.length, createInt32ViewForJsonScan(records)) !== records.length) return null
   }
-  const op: ProduceOp = { op: 'produce', id: head[1], topic: head[2], acks: (head[4] ?? 'all') as ProduceOp['acks'], records }
+  const op: ProduceOp = {
+    op: 'produce',
+    id: head[1],
+    topic: head[2],
+    acks: (head[4] ?? 'all') as ProduceOp['acks'],
+    records,
+  }
   if (head[3] !== undefined) op.partition = Number(head[3])
   return op
 }
