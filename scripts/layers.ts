@@ -309,6 +309,7 @@ const LAYERS: readonly Layer[] = [
         'core/ports',
         'core/timers',
         'core/record',
+        'core/cluster',
         'core/contracts',
         'core/replicas',
         'core/fetch',

@@ -4,6 +4,7 @@
 // commits past the record.
 
 import { lossEpochOf, type TopicId } from '../base/index.ts'
+import { SCHEDULES_TOPIC } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import { readRecordHeader, type RecordFieldSpans } from '../record/index.ts'
 import {
@@ -153,7 +154,7 @@ export class GroupRetryService {
     // After a data loss, another record can have the offset of one that was already retried.
     const lossEpoch = lossEpochOf(this.#context.routes.image.losses(topicId, partition), offset)
     const source = `${topicId}/${partition}/${offset}${lossEpoch === 0 ? '' : `@${lossEpoch}`}`
-    const key = `retry/${group}${begunAt === null ? '' : `@${begunAt}`}/${source}`
+    const key = `retry/${group}${begunAt === null ? '' : `@${begunAt}`}/${source}${this.#copyLossSuffix(request)}`
     const resultOf = (): string => JSON.stringify(to)
     const copy = { topicId, partition, offsets: [offset], key, isKept: false, copyOf, resultOf }
     for (;;) {
@@ -169,6 +170,18 @@ export class GroupRetryService {
       if (timers.nowMs() >= deadlineMs) return { kind: 'not-copied', topic: to.topic, refusal: null, hasOthers }
       await timers.sleep(COPY_RETRY_INTERVAL_MS)
     }
+  }
+
+  /**
+   * Returns the part of the idempotency key that changes with each data loss in a topic that holds copies. The result
+   * of an earlier request can outlive its copy, so the record must then be copied again.
+   */
+  #copyLossSuffix({ group }: GroupRetryRequest): string {
+    const { image } = this.#context.routes
+    const topics = [...Object.values(retryTopicsOf(group)), SCHEDULES_TOPIC]
+    const partitions = topics.flatMap((name) => image.topicNamed(name)?.partitions ?? [])
+    const epoch = partitions.reduce((newest, { losses }) => Math.max(newest, lossEpochOf(losses)), 0)
+    return epoch === 0 ? '' : `>${epoch}`
   }
 }
 

@@ -101,3 +101,18 @@ test('a delayed retry of a consumer group is due at the same time however often 
   rig.pass(6_500)
   expect(rig.records('g.retry').flat()).toHaveLength(1)
 })
+
+test('a repeated retry of a consumer group copies the record again only if the retry topic has lost data', () => {
+  const rig = createRig(1).create('g.retry')
+  const member = { group: 'g', member: 'm' }
+  rig.run(rig.broker.groups.join({ ...member, topics: ['jobs', 'g.retry'] }))
+  const records = [{ topic: 'jobs', partition: 0, offset: 0 }]
+  const retry = () => {
+    rig.run(rig.broker.retries.retry({ ...member, records, attemptsMax: 5, delayMs: 0, reason: null }))
+    rig.pass(1_000)
+    return rig.records('g.retry').flat().length
+  }
+  expect([retry(), retry()]).toEqual([1, 1])
+  Object.assign(rig.broker.image.topicNamed('g.retry')!.partitions[0], { losses: [{ epoch: 1, offset: 0 }] })
+  expect([retry(), retry()]).toEqual([2, 2])
+})
