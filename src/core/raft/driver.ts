@@ -428,6 +428,8 @@ export class RaftDriver implements RaftStoreListener {
     this.#noteRollback()
     if (ready.softState !== null) {
       if (ready.softState.role !== 'leader') this.#failReads()
+      // Non-voters take no part in an election. Without this, each would search for the new leader after a timeout.
+      else for (const replica of this.#connected) raft.observe(replica)
       listener.onSoftState(ready.softState)
     }
     if (ready.vote !== null) this.#saveVote(raft, ready.vote)

@@ -22,12 +22,12 @@ const DETECTING_SEEDS: Record<RaftSimInjectedBug, number> = {
   'apply-before-commit': 1,
   'reply-before-commit': 1,
   'count-old-terms': 1,
-  'vote-twice': 7,
+  'vote-twice': 8,
   'install-over-newer': 25,
   'skip-vote-sync': 36,
   'two-changes': 184,
   'reuse-read-round': 216,
-  'vote-blindly': 952,
+  'vote-blindly': 447,
   'trust-rolled-back': 61,
 }
 

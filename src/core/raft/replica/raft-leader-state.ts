@@ -58,6 +58,8 @@ interface Transfer {
   isTimeoutNowSent: boolean
 }
 
+const OBSERVER_COLLECTED_RECORDS_MAX = 1_000
+
 export class RaftLeaderState {
   readonly #context: RaftLeaderContext
   readonly #log: RaftLog
@@ -261,8 +263,21 @@ export class RaftLeaderState {
 
   /** Queues the pending heartbeats and appends. */
   flush(): void {
-    if (this.#reads.begin()) this.#broadcastHeartbeat()
-    for (const [replica, progress] of this.#progress) while (this.#sendAppend(replica, progress, false));
+    // Only voters confirm a read. Every broker's heartbeat is a read, so asking all replicas would cost quadratic time.
+    if (this.#reads.begin()) this.#sendHeartbeats(this.#log.members.current.voters)
+    for (const [replica, progress] of this.#progress)
+      while (!this.#collectsEntries(replica, progress) && this.#sendAppend(replica, progress, false));
+  }
+
+  /**
+   * Whether new entries wait until the replica has acknowledged the previous append. No commit waits for an observer,
+   * so it receives a burst of small entries in a few messages. One that is far behind still gets a full pipeline.
+   */
+  #collectsEntries(replica: ReplicaId, { inflight, next }: FollowerProgress): boolean {
+    if (inflight === 0 || this.#log.commit - next >= OBSERVER_COLLECTED_RECORDS_MAX) return false
+    // A voter that has been removed must learn of it at once.
+    const { index, voters } = this.#log.members.current
+    return index < next && !voters.includes(replica)
   }
 
   /** Returns the ids of the reads that are confirmed and whose read index is applied. */
@@ -351,7 +366,13 @@ export class RaftLeaderState {
   #broadcastHeartbeat(): void {
     this.#lastHeartbeatAt = this.#now
     this.#commitAtLastHeartbeat = this.#log.commit
-    for (const [replica, progress] of this.#progress) {
+    this.#sendHeartbeats(this.#progress.keys())
+  }
+
+  #sendHeartbeats(replicas: Iterable<ReplicaId>): void {
+    for (const replica of replicas) {
+      const progress = this.#progress.get(replica)
+      if (progress === undefined) continue
       const commit = Math.min(progress.match, this.#log.commit)
       this.#context.send(replica, { kind: 'heartbeat', commit, round: this.#reads.round })
     }
