@@ -7,6 +7,7 @@
 // Brokers are fenced this way only from feature level 2 on, when another replica can take over.
 
 import {
+  type BrokerImage,
   type ClusterCommand,
   type ClusterImage,
   RECOVERY_FEATURE_LEVEL,
@@ -43,6 +44,8 @@ export interface FailureDetectorDeps {
 export class BrokerFailureDetector {
   readonly #context: FailureDetectorDeps
   readonly #probing = new Set<number>()
+  /** The registration of the last controller that this broker found dead. */
+  #deadController: BrokerImage | null = null
 
   constructor(context: FailureDetectorDeps) {
     this.#context = context
@@ -108,16 +111,18 @@ export class BrokerFailureDetector {
   async #probeAndFence(nodeId: number): Promise<void> {
     const { metadata, events } = this.#context
     const broker = metadata.image.broker(nodeId)
-    if (!(await this.#isDead(nodeId)) || !this.#shouldProbe(nodeId)) return
+    // A new controller has usually seen its predecessor refuse connections already, and only needs to confirm that.
+    const isSuspect = metadata.isController && broker !== null && broker.brokerEpoch === this.#deadController?.brokerEpoch && nodeId === this.#deadController.nodeId
+    if (!(await this.#isDead(nodeId, isSuspect ? CONSECUTIVE_REFUSALS - 1 : 0)) || !this.#shouldProbe(nodeId)) return
     events.warn('broker-dead', { nodeId, why: 'connections to the broker are refused' })
+    this.#deadController = metadata.controller === nodeId ? broker : null
     if (metadata.controller === nodeId) return metadata.onControllerExited(nodeId)
     // Use the broker epoch from before the probes, so that a restarted process is not fenced.
     if (broker !== null) await metadata.decide({ kind: 'fence-broker', nodeId, brokerEpoch: broker.brokerEpoch })
   }
 
   /** Probes the broker and returns true after `CONSECUTIVE_REFUSALS` refused connections in a row. */
-  async #isDead(nodeId: number): Promise<boolean> {
-    let refusals = 0
+  async #isDead(nodeId: number, refusals: number): Promise<boolean> {
     for (let probes = 0; probes < PROBES_MAX; probes++) {
       refusals = (await this.#context.peers.refusesConnections(nodeId)) ? refusals + 1 : 0
       if (refusals === CONSECUTIVE_REFUSALS) return true
