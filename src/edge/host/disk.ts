@@ -46,6 +46,8 @@ export class FileSystemDisk implements Disk {
   /** The normalized root with a trailing separator. */
   readonly #prefix: string
   readonly openFiles: FileDescriptorCache
+  /** For each folder that is being synced: that sync, and the one that follows it for the callers that came later. */
+  readonly #syncsByFolder = new Map<string, { readonly running: Promise<void>; next?: Promise<void> }>()
   readonly #folderSyncs = new WeightedSemaphore('folder syncs', FOLDER_SYNC_CONCURRENCY)
   /** All unclosed files by path, including those whose descriptor has been evicted. */
   readonly #files = new Map<string, Set<HostFile>>()
@@ -169,7 +171,20 @@ export class FileSystemDisk implements Disk {
     for (const result of await Promise.allSettled(workers)) if (result.status === 'rejected') throw result.reason
   }
 
-  async syncFolder(folder: string): Promise<void> {
+  /**
+   * Concurrent calls for one folder share a sync, as when the partitions of a topic are created. A sync that is already
+   * running may have missed the caller's change, so the caller waits for the next one.
+   */
+  syncFolder(folder: string): Promise<void> {
+    const syncs = this.#syncsByFolder.get(folder)
+    if (syncs !== undefined)
+      return (syncs.next ??= syncs.running.then(() => (this.exists(folder) ? this.syncFolder(folder) : undefined)))
+    const running = this.#syncFolderInTurn(folder).finally(() => this.#syncsByFolder.delete(folder))
+    this.#syncsByFolder.set(folder, { running })
+    return running
+  }
+
+  async #syncFolderInTurn(folder: string): Promise<void> {
     // Windows cannot open a directory, and persists directory entries together with the files.
     if (process.platform === 'win32') return
     const hasWaited = !this.#folderSyncs.tryTake(1)

@@ -94,7 +94,7 @@ test.skipIf(process.platform === 'win32')('the descriptor count includes folders
   const disk = new FileSystemDisk(join(root, 'folders'), 2)
   disk.createFolder('f')
   const { descriptorCount } = disk.openFiles
-  const syncs = [disk.syncFolder('f'), disk.syncFolder('f')]
+  const syncs = [disk.syncFolder('f'), disk.syncFolder('')]
   expect(disk.openFiles.descriptorCount).toBe(descriptorCount + 2)
   await Promise.all(syncs)
   expect(disk.openFiles.descriptorCount).toBe(descriptorCount)
