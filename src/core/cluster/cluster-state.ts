@@ -9,7 +9,7 @@ import { InapplicableRecordError } from '../machine/index.ts'
 import { type AccessImage, applyAccessRecord, OPEN_ACCESS_IMAGE } from './access/access-image.ts'
 import type { AccessRecord } from './access/access-records.ts'
 import { prefixOfProducerId } from './producer-id-prefix.ts'
-import { type BrokerImage, ClusterImage, type TopicDeletion, type PartitionImage, type TopicImage } from './image.ts'
+import { type BrokerImage, ClusterImage, NO_NODES, type TopicDeletion, type PartitionImage, type TopicImage } from './image.ts'
 import {
   electLeader,
   type ElectionContext,
@@ -30,6 +30,7 @@ import {
   type TopicDeletedRecord,
   unknownRecordFields,
 } from './records.ts'
+import { ReplicaIndex } from './replica-index.ts'
 import type { TopicConfigPatch } from './topic-config.ts'
 import { WebhookImage } from './webhooks/webhook-image.ts'
 import type { WebhookRecord } from './webhooks/webhook-records.ts'
@@ -45,6 +46,14 @@ export class ClusterState {
   /** Topics by topic id. */
   #topics: PersistentMap<TopicImage>
   #topicByName: PersistentMap<TopicImage>
+  #replicaIndex = ReplicaIndex.empty
+  /**
+   * The topic whose replicas have changed since `#replicaIndex` was updated. Consecutive records usually change one
+   * topic, and then share one update.
+   */
+  #unindexed: TopicId | null = null
+  /** The partition lists that no image refers to yet. A run of records changes them in place, without a copy each. */
+  readonly #unpublished = new Map<TopicId, PartitionImage[]>()
   /** Deletions by topic id. */
   #deletions: PersistentMap<TopicDeletion>
   /** The retained topic deletions in the order in which they expire, oldest first. */
@@ -76,9 +85,11 @@ export class ClusterState {
 
   /** The current image. It is built lazily, so that replaying a long log does not build one per record. */
   get image(): ClusterImage {
+    this.#unpublished.clear()
     this.#image ??= new ClusterImage({
       topics: this.#topics,
       topicByName: this.#topicByName,
+      replicaIndex: this.#updateIndex(),
       deletions: this.#deletions,
       deletedAtByName: this.#deletedAtByName,
       producerIdEnds: this.#producerIdEnds,
@@ -99,12 +110,12 @@ export class ClusterState {
       throw new InapplicableRecordError(`the name ${topic.name} belongs to the topic ${named.id}`)
     }
     this.#put(topic)
+    this.#markUnindexed(topic.id)
   }
 
   changeTopic(id: TopicId, changed: (topic: TopicImage) => TopicImage): void {
-    const topic = this.#topics.get(id)
-    if (topic === undefined) throw new InapplicableRecordError(`topic ${id} does not exist`)
-    this.#put(changed(topic))
+    this.#put(changed(this.#topic(id)))
+    this.#markUnindexed(id)
   }
 
   reconfigureTopic(id: TopicId, config: TopicConfigPatch): void {
@@ -119,6 +130,7 @@ export class ClusterState {
   /** Records a deletion, even if the topic does not exist: a snapshot contains deletions without the deleted topics. */
   deleteTopic({ id, name, deletedAt }: TopicDeletedRecord): void {
     this.#invalidateImage()
+    if (this.#topics.has(id)) this.#markUnindexed(id)
     this.#topics = this.#topics.without(id)
     this.#webhooks = this.#webhooks.withoutTopic(id)
     if (this.#topicByName.get(name)?.id === id) this.#topicByName = this.#topicByName.without(name)
@@ -146,26 +158,29 @@ export class ClusterState {
   changePartition(record: LegacyPartitionChangedRecord | ReplicasChangedRecord): void {
     const { kind: _, id, partition, ...members } = record
     const extra = unknownRecordFields(record)
-    const known = Object.fromEntries(Object.entries(members).filter(([name]) => extra?.[name] === undefined))
-    const change = { ...known, ...(extra && { extra }) }
-    this.changeTopic(id, (topic) => {
-      // Removed partitions leave gaps, so the partition number may differ from the array index.
-      const isLikely = topic.partitions[partition]?.partition === partition
-      const at = isLikely ? partition : topic.partitions.findIndex((one) => one.partition === partition)
-      if (at < 0) throw new InapplicableRecordError(`partition ${partition} of topic ${id} does not exist`)
-      return { ...topic, partitions: topic.partitions.with(at, { ...topic.partitions[at], ...change }) }
-    })
+    const known = extra === undefined ? members : Object.fromEntries(Object.entries(members).filter(([name]) => extra[name] === undefined))
+    const topic = this.#topic(id)
+    const at = positionOf(topic, partition)
+    if (at < 0) throw new InapplicableRecordError(`partition ${partition} of topic ${id} does not exist`)
+    const before = topic.partitions[at]
+    const after = { ...before, ...known, ...(extra && { extra }) }
+    // Share equal lists, which would otherwise take most of a partition's memory.
+    after.replicas = reuseIfEqual(after.replicas, before.replicas)
+    after.isr = reuseIfEqual(after.isr, after.replicas)
+    after.adding = reuseIfEqual(after.adding, before.adding)
+    after.removing = reuseIfEqual(after.removing, before.removing)
+    after.elr = reuseIfEqual(after.elr, before.elr)
+    this.#writablePartitionsOf(topic)[at] = after
+    const isMoved = after.replicas !== before.replicas || after.removing !== before.removing
+    if (isMoved || after.replicasWanted !== before.replicasWanted) this.#markUnindexed(id)
     this.markEpochUsed(Math.max(record.leaderEpoch, record.partitionEpoch))
   }
 
   loseReplicas({ nodeId, epoch, partitions }: ReplicasLostRecord): void {
-    for (const { topicId, partition } of partitions) {
-      this.changeTopic(topicId, (topic) => ({
-        ...topic,
-        partitions: topic.partitions.map((one) =>
-          one.partition === partition ? markReplicaLost(one, nodeId, this.#electionContext(topic, one, epoch)) : one,
-        ),
-      }))
+    for (const [topicId, lost] of Map.groupBy(partitions, (one) => one.topicId)) {
+      const topic = this.#topic(topicId)
+      const positions = lost.map(({ partition }) => positionOf(topic, partition)).filter((at) => at >= 0)
+      this.#changePartitionsAt(topic, positions, epoch, (one, election) => markReplicaLost(one, nodeId, election))
     }
     this.markEpochUsed(epoch)
   }
@@ -190,11 +205,11 @@ export class ClusterState {
     this.markEpochUsed(epoch)
     const broker = { ...known, isFenced }
     this.#putBroker(broker)
-    this.#changePartitions((partition, topic) => {
+    // The broker can be elected only where it has a replica, and all other partitions already have a leader if they can.
+    this.#changePartitionsOn(nodeId, epoch, (partition, election) => {
       if (this.#featureLevel < REPLICATION_FEATURE_LEVEL) {
         return isFenced ? clearFencedLeader(partition, nodeId, epoch) : reinstateLeader(partition, nodeId, epoch)
       }
-      const election = this.#electionContext(topic, partition, epoch)
       return isFenced ? removeFromIsr(partition, nodeId, election) : electLeader(partition, election)
     })
     return broker
@@ -208,9 +223,7 @@ export class ClusterState {
     const broker = { ...rest, ...(drains !== 'none' && { drains }) }
     this.#putBroker(broker)
     if (drains !== 'none') {
-      this.#changePartitions((one, topic) =>
-        transferLeadershipFrom(one, nodeId, this.#electionContext(topic, one, epoch)),
-      )
+      this.#changePartitionsOn(nodeId, epoch, (one, election) => transferLeadershipFrom(one, nodeId, election))
     }
     return broker
   }
@@ -253,12 +266,13 @@ export class ClusterState {
     this.#featureLevel = Math.max(this.#featureLevel, level)
     if (!isFirst) return
     const epoch = this.#nextEpoch
-    this.#changePartitions((partition, topic) => {
-      const election = this.#electionContext(topic, partition, epoch)
-      return partition.isr
-        .filter((nodeId) => !election.isLive(nodeId))
-        .reduce((left, nodeId) => removeFromIsr(left, nodeId, election), partition)
-    })
+    for (const topic of this.#topics.values()) {
+      this.#changePartitionsAt(topic, topic.partitions.keys(), epoch, (partition, election) =>
+        partition.isr
+          .filter((nodeId) => !election.isLive(nodeId))
+          .reduce((left, nodeId) => removeFromIsr(left, nodeId, election), partition),
+      )
+    }
     this.markEpochUsed(epoch)
   }
 
@@ -284,20 +298,61 @@ export class ClusterState {
     this.#topicByName = this.#topicByName.with(topic.name, topic)
   }
 
-  /** Applies `changed` to every partition of every topic. */
-  #changePartitions(changed: (partition: PartitionImage, topic: TopicImage) => PartitionImage): void {
-    for (const topic of this.#topics.values()) {
-      const partitions = topic.partitions.map((partition) => changed(partition, topic))
-      if (partitions.some((partition, i) => partition !== topic.partitions[i])) this.#put({ ...topic, partitions })
+  #topic(id: TopicId): TopicImage {
+    const topic = this.#topics.get(id)
+    if (topic === undefined) throw new InapplicableRecordError(`topic ${id} does not exist`)
+    return topic
+  }
+
+  #markUnindexed(id: TopicId): void {
+    if (id !== this.#unindexed) this.#updateIndex()
+    this.#unindexed = id
+  }
+
+  #updateIndex(): ReplicaIndex {
+    const id = this.#unindexed
+    this.#unindexed = null
+    if (id !== null) this.#replicaIndex = this.#replicaIndex.with(id, this.#topics.get(id))
+    return this.#replicaIndex
+  }
+
+  /** Applies `change` to every partition that has a replica on the broker. */
+  #changePartitionsOn(nodeId: number, epoch: number, change: LeadershipChange): void {
+    for (const { topicId, positions } of this.#updateIndex().topicsOn(nodeId))
+      this.#changePartitionsAt(this.#topic(topicId), positions, epoch, change)
+  }
+
+  #changePartitionsAt(topic: TopicImage, positions: Iterable<number>, epoch: number, change: LeadershipChange): void {
+    const isLive = (nodeId: number): boolean => this.#brokers.get(nodeId)?.isFenced === false
+    const isDraining = (nodeId: number): boolean => this.#brokers.get(nodeId)?.drains !== undefined
+    let writable: PartitionImage[] | null = null
+    for (const at of positions) {
+      const before = (writable ?? topic.partitions)[at]
+      const after = change(before, { epoch, minInSync: minInSyncReplicas(topic, before), isLive, isDraining })
+      if (after !== before) (writable ??= this.#writablePartitionsOf(topic))[at] = after
     }
   }
 
-  #electionContext(topic: TopicImage, partition: PartitionImage, epoch: number): ElectionContext {
-    return {
-      epoch,
-      minInSync: minInSyncReplicas(topic, partition),
-      isLive: (nodeId) => this.#brokers.get(nodeId)?.isFenced === false,
-      isDraining: (nodeId) => this.#brokers.get(nodeId)?.drains !== undefined,
-    }
+  /** Returns the topic's partition list, after replacing it with a copy if an image may refer to it. */
+  #writablePartitionsOf(topic: TopicImage): PartitionImage[] {
+    const known = this.#unpublished.get(topic.id)
+    if (known === topic.partitions) return known
+    const partitions = topic.partitions.slice()
+    this.#put({ ...topic, partitions })
+    this.#unpublished.set(topic.id, partitions)
+    return partitions
   }
+}
+
+/** Changes the leader, ISR or ELR of a partition, but never its replicas. */
+type LeadershipChange = (partition: PartitionImage, election: ElectionContext) => PartitionImage
+
+/** Returns the partition's position in the topic's list, or -1. Removed partitions leave gaps in the numbers. */
+function positionOf({ partitions }: TopicImage, partition: number): number {
+  return partitions[partition]?.partition === partition ? partition : partitions.findIndex((one) => one.partition === partition)
+}
+
+function reuseIfEqual(nodes: readonly number[], known: readonly number[]): readonly number[] {
+  if (nodes.length === known.length && nodes.every((nodeId, i) => nodeId === known[i])) return known
+  return nodes.length === 0 ? NO_NODES : nodes
 }

@@ -6,6 +6,7 @@ import { type AccessImage, OPEN_ACCESS_IMAGE } from './access/access-image.ts'
 import { prefixOfProducerId } from './producer-id-prefix.ts'
 import { INTERNAL_TOPICS } from './internal-names.ts'
 import type { UnknownRecordFields } from './records.ts'
+import { ReplicaIndex } from './replica-index.ts'
 import type { TopicConfigPatch } from './topic-config.ts'
 import type { SqsQueueMetadata } from './sqs-metadata.ts'
 import { WebhookImage } from './webhooks/webhook-image.ts'
@@ -53,6 +54,9 @@ export interface PartitionImage {
   readonly partitionEpoch: number
   readonly extra?: UnknownRecordFields
 }
+
+/** The empty list of node ids. Partitions share it, because every broker holds all partitions in memory. */
+export const NO_NODES: readonly number[] = []
 
 export interface PartitionRetirement {
   /** The time at which the partition stopped accepting records. */
@@ -130,6 +134,7 @@ export interface ClusterImageFields {
   /** Topics by topic id. */
   topics: PersistentMap<TopicImage>
   topicByName: PersistentMap<TopicImage>
+  replicaIndex: ReplicaIndex
   /** Deletions by topic id. */
   deletions: PersistentMap<TopicDeletion>
   deletedAtByName: PersistentMap<number>
@@ -224,6 +229,18 @@ export class ClusterImage {
     return this.#parts.topics.values()
   }
 
+  get replicaIndex(): ReplicaIndex {
+    return this.#parts.replicaIndex
+  }
+
+  /** Yields the partitions that have a replica on the broker, without visiting any others. */
+  *partitionsOn(nodeId: number): Iterable<readonly [TopicImage, PartitionImage]> {
+    for (const { topicId, positions } of this.replicaIndex.topicsOn(nodeId)) {
+      const topic = this.topicById(topicId)!
+      for (const position of positions) yield [topic, topic.partitions[position]]
+    }
+  }
+
   topicNamed(name: string): TopicImage | null {
     return this.#parts.topicByName.get(name) ?? null
   }
@@ -274,6 +291,7 @@ export class ClusterImage {
 export const EMPTY_CLUSTER_IMAGE = new ClusterImage({
   topics: PersistentMap.empty(),
   topicByName: PersistentMap.empty(),
+  replicaIndex: ReplicaIndex.empty,
   deletions: PersistentMap.empty(),
   deletedAtByName: PersistentMap.empty(),
   producerIdEnds: new Map(),

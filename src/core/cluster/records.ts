@@ -337,6 +337,7 @@ export const clusterRecordCodec = {
 /** Returns the fields of a record that this version does not recognize, or undefined if there are none. */
 export function unknownRecordFields(record: ClusterRecord): UnknownRecordFields | undefined {
   const known = RECORD_SCHEMAS[record.kind]
-  const unknown = Object.entries(record).filter(([name]) => name !== 'kind' && !Object.hasOwn(known, name))
-  return unknown.length === 0 ? undefined : Object.fromEntries(unknown)
+  const unknown = Object.keys(record).filter((name) => name !== 'kind' && !Object.hasOwn(known, name))
+  if (unknown.length === 0) return undefined
+  return Object.fromEntries(Object.entries(record).filter(([name]) => unknown.includes(name)))
 }

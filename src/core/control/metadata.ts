@@ -3,9 +3,10 @@
 // the latest image, one change at a time. The `followed` promise resolves when the replicas match the current image or
 // a newer one.
 
-import { topicIdFromRandomBytes } from '../base/index.ts'
+import { SerialExecutor, TimeSlicer, topicIdFromRandomBytes } from '../base/index.ts'
 import {
   type ClusterCommand,
+  type ClusterCommandOf,
   type ClusterDelta,
   type ClusterImage,
   ClusterMachine,
@@ -13,6 +14,7 @@ import {
   clusterRecordCodec,
   type ClusterReply,
   EMPTY_CLUSTER_IMAGE,
+  planReplicaBalance,
   ProducerIdPrefixAllocator,
   RECOVERY_FEATURE_LEVEL,
   type TopicDefaults,
@@ -68,6 +70,7 @@ export type ControllerCommandResult =
 
 /** Maximum time that closing waits for an unresponsive quorum. */
 const CLOSE_TIMEOUT_MS = 2_000
+const MOVES_PER_DECISION = 200
 
 export class MetadataService {
   readonly #journal: RaftStateLog
@@ -86,6 +89,7 @@ export class MetadataService {
   readonly #halt: (why: string, error: unknown) => void
   #unreadable: StartupRefusedError | null = null
   #wasController = false
+  readonly #balances = new SerialExecutor()
   /** Called when the access control state changes. */
   onAccess: (() => void) | null = null
   /** Called when a broker's registration, fencing or drain state changes. */
@@ -229,6 +233,7 @@ export class MetadataService {
 
   /** Decides a command locally. Returns a refusal if this broker is not the controller. */
   async decide(command: ClusterCommand): Promise<ControllerCommandResult> {
+    if (command.kind === 'balance-replicas') return this.#balances.run(() => this.#balanceReplicas(command))
     const deciding = this.#runtime.submit(command)
     const end = this.#journal.endOffset
     const submitted = await deciding
@@ -240,6 +245,32 @@ export class MetadataService {
       case 'lost':
         if (submitted.outcome === 'unknown') return { kind: 'unknown-outcome' }
         return { kind: 'refused', why: this.#journal.isDiskFull ? 'no-space' : 'not-controller' }
+    }
+  }
+
+  /** Plans a balance in time slices, and then submits its moves. */
+  async #balanceReplicas(command: ClusterCommandOf<'balance-replicas'>): Promise<ControllerCommandResult> {
+    // After this read, the image includes all earlier commands.
+    const read = await this.decide({ kind: 'look' })
+    if (read.kind !== 'decided') return read
+    const slices = new TimeSlicer(this.#clock)
+    const plan = planReplicaBalance(this.#image, command)
+    for (let step = plan.next(); ; step = plan.next()) {
+      if (step.done === true) return this.#moveReplicas(step.value)
+      await slices.pause()
+    }
+  }
+
+  /** Submits the moves in several decisions, so that none blocks the event loop, and combines the replies. */
+  async #moveReplicas({ targets, ...plan }: ClusterCommandOf<'move-replicas'>): Promise<ControllerCommandResult> {
+    const moves: Extract<ClusterReply, { kind: 'replicas-balanced' }>['moves'][number][] = []
+    for (let from = 0, { left } = plan; ; from += MOVES_PER_DECISION) {
+      const result = await this.decide({ ...plan, left, targets: targets.slice(from, from + MOVES_PER_DECISION) })
+      if (result.kind !== 'decided' || result.reply.kind !== 'replicas-balanced')
+        return moves.length === 0 || plan.isDryRun ? result : { kind: 'unknown-outcome' }
+      moves.push(...result.reply.moves)
+      left = result.reply.left
+      if (from + MOVES_PER_DECISION >= targets.length) return { ...result, reply: { ...result.reply, moves } }
     }
   }
 

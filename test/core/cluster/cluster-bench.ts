@@ -13,6 +13,8 @@ import {
   type ClusterReply,
   ProducerIdPrefixAllocator,
 } from '../../../src/core/cluster/index.ts'
+import { electLeader, REPLICATION_FEATURE_LEVEL } from '../../../src/core/cluster/placement/in-sync.ts'
+import { targetReplicas } from '../../../src/core/cluster/placement/placement.ts'
 import type { TimerChange } from '../../../src/core/machine/index.ts'
 
 export class ClusterMachineRig {
@@ -86,6 +88,7 @@ export class ClusterMachineRig {
       this.log.push(stored)
     }
     this.#change(timers)
+    if (records.length > 0) checkReplicaIndex(this.image)
     return reply
   }
 
@@ -118,6 +121,24 @@ export class ClusterMachineRig {
     const id = this.#ids++
     return topicIdFromRandomBytes(new Uint8Array(20).map((_, i) => (i < 6 ? id >> (i * 5) : 0)))
   }
+}
+
+/** Compares the replica index with a scan, and checks that no election is left for a later scan to find. */
+function checkReplicaIndex(image: ClusterImage): void {
+  const all = [...image.topics()].flatMap(({ partitions }) => partitions)
+  const isLive = (nodeId: number): boolean => image.broker(nodeId)?.isFenced === false
+  const loads = image.replicaIndex.loads()
+  for (const [nodeId, load] of loads) {
+    const hosted = all.filter(({ replicas }) => replicas.includes(nodeId))
+    const indexed = Array.from(image.partitionsOn(nodeId), ([, partition]) => partition)
+    expect(indexed.length === hosted.length && indexed.every((one, i) => one === hosted[i])).toBe(true)
+    const targets = hosted.map(targetReplicas).filter((target) => target.includes(nodeId))
+    expect(load).toEqual({ replicas: targets.length, leaders: targets.filter(([first]) => first === nodeId).length })
+  }
+  expect(all.every(({ replicas }) => replicas.every((id) => loads.has(id)))).toBe(true)
+  if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return
+  const election = { epoch: image.nextEpoch, minInSync: 1, isLive, isDraining: () => false }
+  expect(all.filter((partition) => electLeader(partition, election) !== partition)).toEqual([])
 }
 
 /** Serializes a metadata image, so that tests can compare two images. */

@@ -2,6 +2,8 @@
 
 import { describe as group, expect, test } from 'bun:test'
 import type { ClusterCommand, ClusterReply, OperatorCommand, PartitionImage } from '../../../src/core/cluster/index.ts'
+import { runAllSteps } from '../../../src/core/cluster/placement/placement.ts'
+import { planReplicaBalance } from '../../../src/core/cluster/placement/replica-balance.ts'
 import { ClusterMachineRig, serializeClusterImage } from './cluster-bench.ts'
 
 const FOUR_BROKERS = [null, null, null, null]
@@ -232,6 +234,18 @@ group('leadership commands', () => {
     expect(bench.writes).toBe(writes)
   })
 
+  test('automatic leader balancing also runs if a tenth of the partitions is more than one decision can move', () => {
+    const bench = createCluster(1, [null, null], 2)
+    const decide = (command: ClusterCommand): number => {
+      const { records } = bench.machine.decide(command, 0)
+      for (const record of records) bench.put(record)
+      return records.length
+    }
+    for (let i = 0; i < 11; i++) decide({ kind: 'create-topic', name: `t${i}`, partitions: 1_000 })
+    while (decide({ kind: 'leave-leads', nodeId: 2 }) > 0);
+    expect(decide({ kind: 'balance-by-itself' })).toBe(1_000)
+  })
+
   test('if only 1 of 20 partitions is not led by its preferred leader, automatic balancing leaves it and manual balancing moves it back', () => {
     const bench = createCluster(20)
     bench.submit({ kind: 'move-leader', ...FIRST_PARTITION, nodeId: partitionAt(bench).replicas[1] })
@@ -293,6 +307,18 @@ group('replica balancing', () => {
     expect(allPartitions(bench).every(({ replicas, isr }) => replicas.length === 3 && isr.length === 3)).toBe(true)
     const leads = [1, 2, 3, 4].map((id) => allPartitions(bench).filter(({ replicas }) => replicas[0] === id).length)
     expect(leads).toEqual([10, 10, 10, 10])
+  })
+
+  test('a planned move is left for the next plan if its partition or its target has changed', () => {
+    const bench = createCluster(8, [null, null, null])
+    bench.join(4)
+    const plan = runAllSteps(planReplicaBalance(bench.image, { kind: 'balance-replicas', isDryRun: true }))
+    expect(bench.submit(plan)).toMatchObject({ moves: { length: 6 }, left: 0 })
+    const { partition } = plan.targets[0]
+    reportIsr(bench, partitionAt(bench, partition).isr.slice(0, 2), partition)
+    expect(bench.submit(plan)).toMatchObject({ moves: { length: 5 }, left: 1 })
+    fence(bench, 4)
+    expect(bench.submit(plan)).toMatchObject({ moves: [], left: 6 })
   })
 
   test('balance-replicas keeps the replicas of a partition on different racks', () => {

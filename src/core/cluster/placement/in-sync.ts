@@ -6,7 +6,7 @@
 // replica (KIP-966). Every function here is pure and idempotent, as records are.
 
 import { isBugInjected, isResuming } from '../../base/index.ts'
-import type { PartitionImage, TopicImage } from '../image.ts'
+import { NO_NODES, type PartitionImage, type TopicImage } from '../image.ts'
 import { TOPIC_SETTINGS } from '../topic-config.ts'
 
 /** The feature level from which all assigned replicas replicate data and can be elected leader. */
@@ -91,12 +91,13 @@ export function withIsr(
   isr: readonly number[],
   { epoch, minInSync }: Pick<ElectionContext, 'epoch' | 'minInSync'>,
 ): PartitionImage {
-  const eligible = new Set([...partition.elr, ...partition.isr])
+  const { adding, replicas } = partition
+  const hasLeft = (id: number): boolean => (partition.elr.includes(id) || partition.isr.includes(id)) && !isr.includes(id)
   return {
     ...partition,
-    adding: partition.adding.filter((nodeId) => !isr.includes(nodeId)),
+    adding: adding.length === 0 ? adding : adding.filter((nodeId) => !isr.includes(nodeId)),
     isr,
-    elr: isr.length >= minInSync ? [] : partition.replicas.filter((id) => eligible.has(id) && !isr.includes(id)),
+    elr: isr.length >= minInSync ? NO_NODES : replicas.filter(hasLeft),
     partitionEpoch: epoch,
   }
 }
@@ -124,7 +125,7 @@ export function electLeader(partition: PartitionImage, election: ElectionContext
   return {
     ...partition,
     isr: nextIsr,
-    elr: nextIsr.length >= minInSync ? [] : elr.filter((nodeId) => nodeId !== next),
+    elr: nextIsr.length >= minInSync ? NO_NODES : elr.filter((nodeId) => nodeId !== next),
     leader: next,
     lastKnownLeader: null,
     leaderEpoch: epoch,

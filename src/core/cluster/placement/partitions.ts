@@ -4,7 +4,7 @@
 // leader is fenced, the partition is offline until that broker returns. Epochs come from one cluster-wide counter, so a
 // partition's epochs always increase. Every change is idempotent.
 
-import type { PartitionImage } from '../image.ts'
+import { NO_NODES, type PartitionImage } from '../image.ts'
 import type { PartitionsAssignedRecord } from '../records.ts'
 
 /**
@@ -18,10 +18,10 @@ export function createPartitionWithoutReplicas(partition: number): PartitionImag
     partition,
     state: 'active',
     replicas: [FIRST_NODE_ID],
-    adding: [],
-    removing: [],
+    adding: NO_NODES,
+    removing: NO_NODES,
     isr: [FIRST_NODE_ID],
-    elr: [],
+    elr: NO_NODES,
     leader: null,
     lastKnownLeader: null,
     leaderEpoch: 0,
@@ -56,14 +56,14 @@ export function assignReplicasToEmptyPartition(
   replicas: readonly number[],
   { fenced, epoch }: Pick<PartitionsAssignedRecord, 'fenced' | 'epoch'>,
 ): PartitionImage {
-  const isr = replicas.filter((nodeId) => !fenced.includes(nodeId))
+  const isr = fenced.length === 0 ? replicas : replicas.filter((nodeId) => !fenced.includes(nodeId))
   return {
     ...known,
     replicas,
-    adding: [],
-    removing: [],
+    adding: NO_NODES,
+    removing: NO_NODES,
     isr,
-    elr: [],
+    elr: NO_NODES,
     leader: isr[0] ?? null,
     lastKnownLeader: null,
     leaderEpoch: epoch,

@@ -20,16 +20,16 @@ export class PreferredLeaders {
     const undrained = [...image.liveBrokers()].filter(({ drains }) => drains === undefined)
     this.#candidates = new Set(undrained.map(({ nodeId }) => nodeId))
     let partitions = 0
-    for (const topic of image.topics()) {
-      partitions += topic.partitions.length
-      for (const { replicas } of topic.partitions) add(this.#totals, replicas[0], 1)
+    for (const [nodeId, { leaders }] of image.replicaIndex.loads()) {
+      partitions += leaders
+      this.#totals.set(nodeId, leaders)
     }
     this.#fairShare = partitions / Math.max(1, undrained.length)
   }
 
   /**
-   * Counts the preferred leader of a partition that gets no new replicas. The caller must visit every partition in
-   * order, and call either this method or `order` for each.
+   * Counts the preferred leader of a partition that gets no new replicas. The caller must visit every partition of a
+   * growing topic in order, and call either this method or `order` for each.
    */
   recordLeader(replicas: readonly number[]): void {
     add(this.#visited, replicas[0], 1)

@@ -5,7 +5,7 @@ import type { ClusterImage, PartitionImage, TopicImage } from '../image.ts'
 import type { ClusterRecord } from '../records.ts'
 import { replicasChangedRecord } from './alter-partition.ts'
 import { REPLICATION_FEATURE_LEVEL } from './in-sync.ts'
-import { otherAssignments, type PlacementRequest, placeReplicas, targetReplicas } from './placement.ts'
+import { type PlacementRequest, placeReplicasInCluster, targetReplicas } from './placement.ts'
 import { startReassignment } from './reassignment.ts'
 
 export const REPLICATION_UPGRADE_REQUIRED_MESSAGE =
@@ -27,7 +27,7 @@ export function replicationFactorRecords(
   const surplus = topic.partitions.filter((known) => targetReplicas(known).length > factor)
   if (surplus.length === 0) return records
   const requests = surplus.map((known) => shrinkRequest(known, factor))
-  const retained = placeReplicas(image.brokers(), requests, otherAssignments(image, surplus))
+  const retained = placeReplicasInCluster(image, requests, surplus)
   for (const [i, known] of surplus.map(clearReplicaCountOverride).entries()) {
     const target = known.replicas.filter((nodeId) => retained[i].includes(nodeId))
     records.push(replicasChangedRecord(topic.id, startReassignment(image, topic, known, target)))
