@@ -14,6 +14,9 @@
 //   … --bug ack-before-sync        injects a bug and stops at the first seed that detects it
 //   … --search                     injects each bug in turn and prints how many seeds it takes to detect it
 //
+// `--world scale` has no seeds. It prints the costs of common events in large clusters, and fails if one grows too fast.
+// `--brokers N` runs only the clusters of that size.
+//
 // Trace columns: virtual time in ms, replica, role, term, commit index, applied index, last index and event. Group
 // traces have only the time and the event.
 
@@ -27,6 +30,8 @@ import { type BugDetectedBy, bugsDetectedBy } from '../test/sim/injected-bugs.ts
 import * as quorum from '../test/sim/quorum/quorum.ts'
 import * as raft from '../test/sim/raft/run.ts'
 import { RAFT_INJECTED_BUGS, type RaftSimInjectedBug } from '../test/sim/raft/swarm.ts'
+import { findExcessiveCounts } from '../test/sim/scale/growth-rules.ts'
+import { runScaleSim, type ScaleShape } from '../test/sim/scale/scale.ts'
 import { watchSeeds } from '../test/sim/watchdog.ts'
 
 interface SimulationOutcome {
@@ -109,6 +114,30 @@ const DISASTER: World<disaster.DisasterSimResult, BugDetectedBy<'disaster'>> = {
     `lost with consent ${sum((it) => it.lost)}`,
 }
 
+const SCALE_DEFAULTS = { partitionsPerTopic: 1_000, restarts: 2, idleMs: 60_000 }
+const SCALE_SHAPES: readonly ScaleShape[] = [
+  { ...SCALE_DEFAULTS, kind: 'complete', brokers: 10, partitions: 1_000 },
+  { ...SCALE_DEFAULTS, kind: 'complete', brokers: 30, partitions: 3_000 },
+  { ...SCALE_DEFAULTS, kind: 'metadata', brokers: 10, partitions: 10_000 },
+  { ...SCALE_DEFAULTS, kind: 'metadata', brokers: 30, partitions: 30_000 },
+  { ...SCALE_DEFAULTS, kind: 'metadata', brokers: 100, partitions: 100_000 },
+]
+
+function runScaleShapes(): never {
+  const shapes = SCALE_SHAPES.filter(({ brokers }) => (values.brokers ?? `${brokers}`) === `${brokers}`)
+  if (shapes.length === 0) exitWithUsageError('--brokers must be one of: 10 30 100')
+  let failures = 0
+  for (const shape of shapes) {
+    console.log(`${shape.brokers} ${shape.kind} brokers, ${shape.partitions} partitions`)
+    const results = runScaleSim(shape)
+    console.table(results)
+    const excessive = findExcessiveCounts(shape, results)
+    for (const line of excessive) console.log(line)
+    failures += excessive.length
+  }
+  process.exit(failures === 0 ? 0 : 1)
+}
+
 function exitWithUsageError(why: string): never {
   console.error(why)
   process.exit(2)
@@ -125,6 +154,7 @@ const { values } = parseArgs({
     push: { type: 'boolean', default: false },
     keys: { type: 'boolean', default: false },
     cuts: { type: 'boolean', default: false },
+    brokers: { type: 'string' },
     bug: { type: 'string' },
     search: { type: 'boolean', default: false },
   },
@@ -233,11 +263,13 @@ function runFromArguments<Of extends SimulationOutcome>(world: World<Of>): Promi
   return values.search ? searchForInjectedBugs(world, from, to) : runSeedRange(world, from, to)
 }
 
+if (values.world === 'scale') runScaleShapes()
 if (values.world === 'backup') await runFromArguments(BACKUP)
 if (values.transactions && values.world !== 'cluster') exitWithUsageError('--transactions requires --world cluster')
 if (values.world === 'cluster') await runFromArguments(CLUSTER)
 if (values.world === 'disaster') await runFromArguments(DISASTER)
 if (values.world === 'group') await runFromArguments(GROUP)
 if (values.world === 'quorum') await runFromArguments(QUORUM)
-if (values.world !== 'raft') exitWithUsageError('--world must be one of: raft quorum cluster backup disaster group')
+if (values.world !== 'raft')
+  exitWithUsageError('--world must be one of: raft quorum cluster backup disaster group scale')
 await runFromArguments(RAFT)

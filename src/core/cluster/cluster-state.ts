@@ -9,7 +9,14 @@ import { InapplicableRecordError } from '../machine/index.ts'
 import { type AccessImage, applyAccessRecord, OPEN_ACCESS_IMAGE } from './access/access-image.ts'
 import type { AccessRecord } from './access/access-records.ts'
 import { prefixOfProducerId } from './producer-id-prefix.ts'
-import { type BrokerImage, ClusterImage, NO_NODES, type TopicDeletion, type PartitionImage, type TopicImage } from './image.ts'
+import {
+  type BrokerImage,
+  ClusterImage,
+  NO_NODES,
+  type TopicDeletion,
+  type PartitionImage,
+  type TopicImage,
+} from './image.ts'
 import {
   electLeader,
   type ElectionContext,
@@ -158,7 +165,10 @@ export class ClusterState {
   changePartition(record: LegacyPartitionChangedRecord | ReplicasChangedRecord): void {
     const { kind: _, id, partition, ...members } = record
     const extra = unknownRecordFields(record)
-    const known = extra === undefined ? members : Object.fromEntries(Object.entries(members).filter(([name]) => extra[name] === undefined))
+    const known =
+      extra === undefined
+        ? members
+        : Object.fromEntries(Object.entries(members).filter(([name]) => extra[name] === undefined))
     const topic = this.#topic(id)
     const at = positionOf(topic, partition)
     if (at < 0) throw new InapplicableRecordError(`partition ${partition} of topic ${id} does not exist`)
@@ -349,7 +359,9 @@ type LeadershipChange = (partition: PartitionImage, election: ElectionContext) =
 
 /** Returns the partition's position in the topic's list, or -1. Removed partitions leave gaps in the numbers. */
 function positionOf({ partitions }: TopicImage, partition: number): number {
-  return partitions[partition]?.partition === partition ? partition : partitions.findIndex((one) => one.partition === partition)
+  return partitions[partition]?.partition === partition
+    ? partition
+    : partitions.findIndex((one) => one.partition === partition)
 }
 
 function reuseIfEqual(nodes: readonly number[], known: readonly number[]): readonly number[] {

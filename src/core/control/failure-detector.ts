@@ -112,7 +112,11 @@ export class BrokerFailureDetector {
     const { metadata, events } = this.#context
     const broker = metadata.image.broker(nodeId)
     // A new controller has usually seen its predecessor refuse connections already, and only needs to confirm that.
-    const isSuspect = metadata.isController && broker !== null && broker.brokerEpoch === this.#deadController?.brokerEpoch && nodeId === this.#deadController.nodeId
+    const isSuspect =
+      metadata.isController &&
+      broker !== null &&
+      broker.brokerEpoch === this.#deadController?.brokerEpoch &&
+      nodeId === this.#deadController.nodeId
     if (!(await this.#isDead(nodeId, isSuspect ? CONSECUTIVE_REFUSALS - 1 : 0)) || !this.#shouldProbe(nodeId)) return
     events.warn('broker-dead', { nodeId, why: 'connections to the broker are refused' })
     this.#deadController = metadata.controller === nodeId ? broker : null

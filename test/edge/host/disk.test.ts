@@ -148,17 +148,20 @@ test('space reports the free and total bytes of the volume', () => {
   expect(totalBytes).toBeGreaterThan(freeBytes)
 })
 
-test.skipIf(process.platform === 'win32')('syncs of a folder that is already being synced share one later sync', async () => {
-  const pending: (() => void)[] = []
-  using fsync = spyOn(fs, 'fsync').mockImplementation(((_: number, done: () => void) => pending.push(done)) as never)
-  disk.createFolder('shared')
-  const done: number[] = []
-  const syncs = [0, 1, 2, 3].map((i) => disk.syncFolder('shared').then(() => done.push(i)))
-  pending[0]()
-  await syncs[0]
-  while (pending.length < 2) await Bun.sleep(1)
-  expect(done).toEqual([0])
-  pending[1]()
-  await Promise.all(syncs)
-  expect(fsync).toHaveBeenCalledTimes(2)
-})
+test.skipIf(process.platform === 'win32')(
+  'syncs of a folder that is already being synced share one later sync',
+  async () => {
+    const pending: (() => void)[] = []
+    using fsync = spyOn(fs, 'fsync').mockImplementation(((_: number, done: () => void) => pending.push(done)) as never)
+    disk.createFolder('shared')
+    const done: number[] = []
+    const syncs = [0, 1, 2, 3].map((i) => disk.syncFolder('shared').then(() => done.push(i)))
+    pending[0]()
+    await syncs[0]
+    while (pending.length < 2) await Bun.sleep(1)
+    expect(done).toEqual([0])
+    pending[1]()
+    await Promise.all(syncs)
+    expect(fsync).toHaveBeenCalledTimes(2)
+  },
+)

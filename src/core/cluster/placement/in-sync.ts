@@ -92,7 +92,8 @@ export function withIsr(
   { epoch, minInSync }: Pick<ElectionContext, 'epoch' | 'minInSync'>,
 ): PartitionImage {
   const { adding, replicas } = partition
-  const hasLeft = (id: number): boolean => (partition.elr.includes(id) || partition.isr.includes(id)) && !isr.includes(id)
+  const hasLeft = (id: number): boolean =>
+    (partition.elr.includes(id) || partition.isr.includes(id)) && !isr.includes(id)
   return {
     ...partition,
     adding: adding.length === 0 ? adding : adding.filter((nodeId) => !isr.includes(nodeId)),

@@ -172,7 +172,11 @@ class PlacementPlan {
   readonly #numbers = new Map<string | null, number>()
   readonly #requests: readonly PlacementRequest[]
 
-  constructor(brokers: readonly BrokerLocation[], requests: readonly PlacementRequest[], loads?: ReadonlyMap<number, BrokerLoad>) {
+  constructor(
+    brokers: readonly BrokerLocation[],
+    requests: readonly PlacementRequest[],
+    loads?: ReadonlyMap<number, BrokerLoad>,
+  ) {
     const usableIds = new Set<number>()
     requests.forEach(({ candidates, fallbacks }, i) => {
       if (i > 0 && candidates === requests[i - 1].candidates && fallbacks === requests[i - 1].fallbacks) return
@@ -350,7 +354,7 @@ class PlacementPlan {
           if (reachedBy.has(way.to)) continue
           reachedBy.set(way.to, way)
           if (way.to.replicas > source.replicas - 2) continue
-          for (let step: Exchange | null | undefined = way; step; ) step = reachedBy.get(exchange(step))
+          for (let step: Exchange | null | undefined = way; step;) step = reachedBy.get(exchange(step))
           return true
         }
       }
@@ -364,7 +368,10 @@ class PlacementPlan {
   *#exchangesFrom(from: Site, assignments: readonly Assignment[]): Steps<Exchange[]> {
     const found: Exchange[] = []
     // For each rack, the brokers for which no exchange has been found yet.
-    const racks = [...Map.groupBy(this.#ring, ({ rack }) => rack)].map(([rack, left]) => ({ rack, left: new Set(left) }))
+    const racks = [...Map.groupBy(this.#ring, ({ rack }) => rack)].map(([rack, left]) => ({
+      rack,
+      left: new Set(left),
+    }))
     for (const { left } of racks) left.delete(from)
     yield* forEachInSteps(assignments, (assignment) => {
       const { request, sites } = assignment
