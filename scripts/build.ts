@@ -1,5 +1,5 @@
 // Builds the executable `dist/naru` for the current platform. `--all` builds one executable per platform, and
-// `--client` builds the client package instead.
+// `--client` builds the client package instead. `--profile` first records `bytecode-order.txt` again.
 //
 // The executable embeds the runtime, the code and the OpenAPI document, and does not load .env, bunfig or tsconfig
 // files. The code is stored as bytecode, which cuts the startup time to a third. Bun downloads the runtimes for other
@@ -9,9 +9,20 @@ import { $ } from 'bun'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { buildClient } from './client-package.ts'
+import { BYTECODE_ORDER_FILE, recordBytecodeOrder } from './bytecode-order.ts'
 import { signAdHoc } from './mach-o-signature.ts'
 
 const ROOT = join(import.meta.dir, '..')
+
+/** Makes the broker build each schema on first use. */
+export const LAZY_ZOD_PLUGIN: Bun.BunPlugin = {
+  name: 'lazy-zod',
+  setup(build) {
+    build.onResolve({ filter: /^(?:zod|@hono\/zod-openapi)$/ }, ({ importer }) =>
+      importer.startsWith(join(ROOT, 'src')) ? { path: join(ROOT, 'scripts/lazy-zod.ts') } : undefined,
+    )
+  },
+}
 
 export const PLATFORMS = [
   'linux-x64',
@@ -50,7 +61,11 @@ export async function buildExecutable(platform?: Platform): Promise<string> {
     sourcemap: 'inline',
     // `NARU_INJECT_BUGS: 'false'` turns the injected bugs into dead code, which the bundler removes.
     define: { 'process.env.NARU_COMMIT': JSON.stringify(commit), NARU_INJECT_BUGS: 'false' },
+    plugins: [LAZY_ZOD_PLUGIN],
     compile: {
+      bytecodeOrder: BYTECODE_ORDER_FILE,
+      // Most code of a start runs only once, so compiling it is wasted. src/main.ts restores the normal policy.
+      jitPolicy: 8,
       outfile: join(ROOT, outfile),
       autoloadDotenv: false,
       autoloadBunfig: false,
@@ -66,6 +81,7 @@ export async function buildExecutable(platform?: Platform): Promise<string> {
 }
 
 if (import.meta.main) {
+  if (process.argv.includes('--profile')) await recordBytecodeOrder(await buildExecutable())
   if (process.argv.includes('--client')) await buildClient()
   else if (process.argv.includes('--all')) for (const platform of PLATFORMS) await buildExecutable(platform)
   else await buildExecutable()

@@ -582,6 +582,11 @@ export function resolveConfig(
     }
     const source = SOURCES.find((one) => given[one] !== undefined)!
     sources[name] = source
+    // A numeric default needs no conversion, and building its schema would slow down the start.
+    if (source === 'default' && 'bounds' in setting) {
+      values[name] = setting.default
+      continue
+    }
     const parsed = setting.schema.safeParse(given[source])
     if (parsed.success) values[name] = parsed.data
     else problems.push(`${called[source]}: ${parsed.error.issues.map((issue) => issue.message).join('; ')}`)
