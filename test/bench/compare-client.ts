@@ -1,7 +1,7 @@
 // Runs the workloads of `scripts/compare` that use a JavaScript client: Naru's own, or BullMQ. Its arguments are a
 // LoadSpec as JSON and the npm prefix that contains BullMQ. Its output has the format of the Go load generator.
 
-import { Admin, Consumer, Producer, Worker } from '../../src/client/index.ts'
+import type * as Client from '../../src/client/index.ts'
 import type { LoadSpec } from './peers/load.ts'
 import { HOST } from './peers/systems.ts'
 
@@ -23,6 +23,9 @@ const JOBS_PER_BULK = 1_000
 
 const spec = JSON.parse(process.argv[2]) as LoadSpec
 const { topic, concurrency } = spec
+const { Admin, Consumer, Producer, Worker } = (await import(
+  spec.client ?? '../../src/client/index.ts'
+)) as typeof Client
 const brokers = `http://${HOST}:${spec.targets[0].port}`
 const value = Uint8Array.from({ length: spec.recordBytes }, () => 'a'.charCodeAt(0) + Math.random() * 26)
 const job = { text: new TextDecoder().decode(value.subarray('{"text":""}'.length)) }
@@ -57,6 +60,7 @@ async function consume(deadline: number): Promise<number> {
       topics: topic,
       prefetchRecords: 10_000,
       prefetchBytes: 4 << 20,
+      ...(spec.returnsBytes && { valueFormat: 'bytes' }),
     })
     for await (const batch of consumer.batches()) {
       for (const record of batch.records) {

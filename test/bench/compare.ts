@@ -1,9 +1,10 @@
 // Entry point of `scripts/compare`. Measures Naru and other systems in turn on one machine, and prints Markdown tables.
+// `scripts/bench --targets` runs it with an earlier version of Naru as the only other system.
 
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { availableParallelism, cpus, totalmem } from 'node:os'
 import { basename, join, resolve } from 'node:path'
-import { Command, InvalidArgumentError } from 'commander'
+import { Command, InvalidArgumentError, Option } from 'commander'
 import { binaryPath } from '../support/broker-process.ts'
 import { drawChart } from './peers/chart.ts'
 import { installTools, type Peer } from './peers/install.ts'
@@ -13,7 +14,11 @@ import type { Results } from './peers/results.ts'
 import { ComparisonRun } from './peers/run.ts'
 import { defineNaru, definePeer } from './peers/systems.ts'
 import { formatTables } from './peers/tables.ts'
+import { formatTargets } from './peers/targets.ts'
 import {
+  compareKeys,
+  compareManyConnections,
+  compareSustainedBatches,
   compareBatches,
   compareBrokerCounts,
   compareConsumers,
@@ -27,10 +32,13 @@ import {
 const SCENARIO_GROUPS: Record<string, (run: ComparisonRun) => Promise<void>>[] = [
   {
     single: compareSingleRecords,
+    connections: compareManyConnections,
     batches: compareBatches,
     consume: compareConsumers,
     latency: compareLatency,
     jobs: compareWorkers,
+    keys: compareKeys,
+    sustained: compareSustainedBatches,
   },
   { replication: compareReplication, failover: compareFailover },
   { start: compareStartup },
@@ -39,13 +47,27 @@ const SCENARIO_GROUPS: Record<string, (run: ComparisonRun) => Promise<void>>[] =
 ]
 const SCENARIOS = SCENARIO_GROUPS.flatMap((group) => Object.keys(group))
 const PEERS: Peer[] = ['kafka', 'nats', 'redis']
+/** The defaults with `--targets`. Many short rounds give steadier ratios than a few long ones. */
+const TARGET_DEFAULTS = {
+  only: ['single', 'batches', 'consume', 'jobs', 'replication', 'start', 'partitions'],
+  peers: [],
+  rounds: 5,
+  seconds: 1,
+}
+const SOURCE_CLIENT = join(import.meta.dir, '../../src/client/index.ts')
 const PAGE_SECTION = /(?<=<!-- comparison -->\n)[^]*(?=<!-- \/comparison -->)/
 
 interface Options {
   only: string[]
   peers: Peer[]
   beside?: string
+  besideClient?: string
+  targets?: true
+  strict?: true
   rounds: number
+  longRounds: number
+  latencySamples: number
+  sustainedSeconds: number
   peerFailoverRounds?: number
   seconds: number
   warmup: number
@@ -88,10 +110,20 @@ const program = new Command('scripts/compare')
   .option('--only <names>', 'scenarios to run, separated by commas', parseNames(SCENARIOS), SCENARIOS)
   .option('--peers <names>', 'systems to compare with, separated by commas', parseNames(PEERS), PEERS)
   .option('--beside <file>', 'a second Naru executable to compare with', parseExistingFile)
-  .option('--rounds <count>', 'number of measurements of each system in each row', parseCount, 5)
+  .option('--beside-client <folder>', 'the built client package to use with that executable', parseExistingFile)
+  .addOption(
+    new Option('--targets', 'compare only with --beside, and print the ratios with their targets').implies(
+      TARGET_DEFAULTS,
+    ),
+  )
+  .option('--strict', 'with --targets, exit with code 1 if a target is missed')
+  .option('--rounds <count>', 'number of measurements of each system in each row', parseCount, 3)
+  .option('--long-rounds <count>', 'number of measurements in the latency and sustained rows', parseCount, 1)
+  .option('--latency-samples <count>', 'number of records in one latency measurement', parseCount, 20_000)
+  .option('--sustained-seconds <seconds>', 'duration of one sustained measurement', parsePositive, 60)
   .option('--peer-failover-rounds <count>', 'use fewer rounds for the failover of Kafka and NATS', parseCount)
-  .option('--seconds <seconds>', 'duration of one measurement', parsePositive, 2)
-  .option('--warmup <seconds>', "duration of Kafka's first warm-up; the others are fractions of it", parsePositive, 20)
+  .option('--seconds <seconds>', 'duration of one measurement', parsePositive, 3)
+  .option('--warmup <seconds>', "duration of Kafka's first warm-up; the others are fractions of it", parsePositive, 15)
   .option('--cache <folder>', 'folder in which the other systems are installed', '.tools/compare')
   .option('--data <folder>', 'parent of the data folders, on the disk to measure (default: the cache folder)')
   .option('--json <file>', 'write the value of every round to this file')
@@ -107,8 +139,10 @@ const options = program.opts<Options>()
 async function measure(): Promise<Results> {
   const executable = resolve(binaryPath())
   const tools = await installTools(resolve(options.cache), options.peers)
-  const naru = defineNaru('Naru', executable)
-  const beside = options.beside === undefined ? null : defineNaru(`\`${basename(options.beside)}\``, options.beside)
+  const naru = defineNaru('Naru', executable, SOURCE_CLIENT)
+  const besideClient = options.besideClient === undefined ? SOURCE_CLIENT : join(options.besideClient, 'index.js')
+  const beside =
+    options.beside === undefined ? null : defineNaru(`\`${basename(options.beside)}\``, options.beside, besideClient)
   const peers = options.peers.map((peer) => definePeer(peer, tools))
   const { rounds, seconds, warmup: warmupSeconds, peerFailoverRounds = rounds } = options
   const results: Results = {
@@ -123,13 +157,14 @@ async function measure(): Promise<Results> {
   const dataParent = resolve(options.data ?? options.cache)
   mkdirSync(dataParent, { recursive: true })
   const dataFolder = mkdtempSync(join(dataParent, 'run-'))
+  const memoryFolder = mkdtempSync('/dev/shm/naru-compare-')
   // Removing the folders of 10,000 partitions is slow, so it happens after the results have been reported.
   process.on('exit', () => {
     killChildren()
-    rmSync(dataFolder, { recursive: true, force: true, maxRetries: 5 })
+    for (const folder of [dataFolder, memoryFolder]) rmSync(folder, { recursive: true, force: true, maxRetries: 5 })
   })
   const run = new ComparisonRun(
-    { tools, naru, beside, peers, dataFolder, rounds, peerFailoverRounds, seconds, warmupSeconds },
+    { ...options, tools, naru, beside, peers, dataFolder, memoryFolder, peerFailoverRounds, seconds, warmupSeconds },
     results,
   )
   const interrupted = new Promise<void>((resolve) => {
@@ -161,10 +196,18 @@ function readResults(files: readonly string[]): Results {
   return { ...runs[0], rows: [...rows.values()], failures: runs.at(-1)!.failures }
 }
 
+/** Prints the table of targets. Returns false if one is missed. */
+function reportTargets(results: Results, beside: string): boolean {
+  const megabytes = [binaryPath(), beside].map((path) => statSync(path).size / 1e6)
+  const { table, isMet } = formatTargets(results, megabytes)
+  console.log(`Measured on ${results.machine}, with ${results.rounds} rounds of ${results.seconds} s.\n\n${table}`)
+  for (const failure of results.failures) console.error(failure)
+  return isMet
+}
+
 function report(results: Results): void {
   const tables = formatTables(results)
   console.log(tables)
-  if (options.json !== undefined) writeFileSync(options.json, `${JSON.stringify(results, null, 2)}\n`)
   if (options.chart !== undefined) writeFileSync(options.chart, drawChart(results))
   if (options.page !== undefined) {
     const page = readFileSync(options.page, 'utf8')
@@ -178,6 +221,11 @@ function report(results: Results): void {
 if (options.page !== undefined && !PAGE_SECTION.test(readFileSync(options.page, 'utf8'))) {
   program.error(`error: ${options.page} has no section between <!-- comparison --> and <!-- /comparison -->`)
 }
+if (options.targets && (options.beside === undefined || options.besideClient === undefined)) {
+  program.error('error: --targets needs --beside and --beside-client')
+}
 const results = options.from === undefined ? await measure() : readResults(options.from)
-report(results)
-process.exit(results.failures.length === 0 ? 0 : 1)
+if (options.json !== undefined) writeFileSync(options.json, `${JSON.stringify(results, null, 2)}\n`)
+if (!options.targets) report(results)
+const isMissed = options.targets && !reportTargets(results, options.beside!) && options.strict
+process.exit(results.failures.length > 0 || isMissed ? 1 : 0)

@@ -2,7 +2,7 @@
 
 import { Admin, Producer } from '../../../src/client/index.ts'
 import type { Deployment } from './deployment.ts'
-import { readResidentMiB, runCommand } from './processes.ts'
+import { readMemoryMiB, runCommand } from './processes.ts'
 import type { Metric } from './results.ts'
 import type { ComparisonRun } from './run.ts'
 import type { System } from './systems.ts'
@@ -11,6 +11,7 @@ import type { BenchTopic } from './topic.ts'
 const WIDE_TOPICS = 10
 const PARTITIONS_PER_WIDE_TOPIC = 1_000
 const IDLE_BEFORE_MEMORY_READING_MS = 5_000
+const IDLE_CPU_SECONDS_MAX = 2
 const SECTION = 'Startup and idle cost'
 
 function costMetric(section: string, label: string, unit: string, isCharted = false): Metric {
@@ -58,14 +59,15 @@ export async function compareStartup(run: ComparisonRun): Promise<void> {
   const metrics = [
     costMetric(SECTION, 'Start until the first acknowledged write', 'ms', true),
     costMetric(SECTION, 'Idle memory', 'MiB resident', true),
+    costMetric(SECTION, 'Idle memory without the pages of files', 'MiB resident'),
   ]
   await run.interleave(metrics, systems, async (system) => {
     // Memory is read before the next restart, so a server can be idle while the others are measured.
     const { topic, finishedAt } = restarts.get(system)!
     await Bun.sleep(Math.max(0, finishedAt + IDLE_BEFORE_MEMORY_READING_MS - performance.now()))
-    const residentMiB = readResidentMiB(topic.deployment.pids[0])
+    const memoryMiB = (['VmRSS', 'RssAnon'] as const).map((field) => readMemoryMiB(topic.deployment.pids[0], field))
     restarts.set(system, await restart(topic))
-    return [restarts.get(system)!.durationMs, residentMiB]
+    return [restarts.get(system)!.durationMs, ...memoryMiB]
   })
 
   await run.interleave([costMetric(SECTION, '`naru topic list`', 'ms')], run.select('beside'), async (system) => {
@@ -80,13 +82,14 @@ export async function compareManyPartitions(run: ComparisonRun): Promise<void> {
   const systems = run.select('beside')
   await Promise.all(
     systems.map(async (system) => {
-      const deployment = await run.deploy(system, 1, 'synced')
+      const deployment = await run.deploy(system, 1, 'synced', run.options.memoryFolder)
       await fillPartitions(deployment)
       await deployment.stop('SIGTERM')
     }),
   )
   const metrics = [
     costMetric(SECTION, 'Restart with 10,000 partitions', 'ms'),
+    costMetric(SECTION, 'Restart until all 10,000 partitions are open', 'ms'),
     costMetric(SECTION, 'Idle CPU with 10,000 partitions', '% of a core'),
   ]
   await run.interleave(metrics, systems, async (system) => {
@@ -95,15 +98,18 @@ export async function compareManyPartitions(run: ComparisonRun): Promise<void> {
     await deployment.start()
     await writeToPartitions(deployment, WIDE_TOPICS - 1, [PARTITIONS_PER_WIDE_TOPIC - 1])
     const restartMs = performance.now() - startedAt
+    // The topic list waits for the topics that are still opening.
+    await (await fetch(`${deployment.url}/v1/topics`)).bytes()
+    const openMs = performance.now() - startedAt
 
-    await Bun.sleep(1_000 * run.options.seconds)
-    const idleSeconds = 2 * run.options.seconds
+    const idleSeconds = Math.min(2 * run.options.seconds, IDLE_CPU_SECONDS_MAX)
+    await Bun.sleep(500 * idleSeconds)
     const cpuSecondsBefore = deployment.cpuSeconds
     await Bun.sleep(1_000 * idleSeconds)
     const idlePercent = (100 * (deployment.cpuSeconds - cpuSecondsBefore)) / idleSeconds
     // A broker that stayed up would take CPU time from the other executable's restart.
     await deployment.stop('SIGTERM')
-    return [restartMs, idlePercent]
+    return [restartMs, openMs, idlePercent]
   })
 }
 

@@ -12,7 +12,18 @@ const LOAD_TIMEOUT_MS = 150_000
 const CLIENT_SCRIPT = join(import.meta.dir, '../compare-client.ts')
 
 export type Workload =
-  'create-topic' | 'delete-topic' | 'single' | 'batches' | 'consume' | 'jobs' | 'latency' | 'first-write' | 'failover'
+  | 'create-topic'
+  | 'delete-topic'
+  | 'single'
+  | 'batches'
+  | 'consume'
+  | 'jobs'
+  | 'latency'
+  | 'first-write'
+  | 'failover'
+  | 'key-fill'
+  | 'key-writes'
+  | 'key-reads'
 
 export interface LoadSpec {
   readonly system: Protocol
@@ -23,10 +34,18 @@ export interface LoadSpec {
   readonly partitions: number
   readonly replicas: number
   readonly isSynced: boolean
+  /** Whether the topic is a key-value store. */
+  readonly hasKeys: boolean
+  /** Whether `single` uses Naru's WebSocket API instead of HTTP. */
+  readonly usesWebSocket: boolean
+  /** Whether Naru's `Consumer` returns bytes instead of strings. */
+  readonly returnsBytes: boolean
+  /** The entry file of Naru's client. */
+  readonly client: string | undefined
   readonly seconds: number
   readonly warmupSeconds: number
   readonly recordBytes: number
-  /** The limit for `batches`, the size of the topic for `consume`, and the length of the queue for `jobs`. */
+  /** The limit for `batches`, the size of the topic for `consume`, the length of the queue for `jobs`, or the number of keys. */
   readonly records: number
   /** The number of connections, or of jobs that run at a time. */
   readonly concurrency: number

@@ -51,6 +51,6 @@ export function readCpuSeconds(pid: number): number {
   return (Number(userTicks) + Number(systemTicks)) / CLOCK_TICKS_PER_S
 }
 
-export function readResidentMiB(pid: number): number {
-  return Number(/^VmRSS:\s*(\d+) kB/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))![1]) / 1024
+export function readMemoryMiB(pid: number, field: 'VmRSS' | 'RssAnon'): number {
+  return Number(new RegExp(`^${field}:\\s*(\\d+) kB`, 'm').exec(readFileSync(`/proc/${pid}/status`, 'utf8'))![1]) / 1024
 }

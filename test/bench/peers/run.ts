@@ -12,7 +12,13 @@ export interface RunOptions {
   readonly beside: System | null
   readonly peers: readonly System[]
   readonly dataFolder: string
+  /** A folder on tmpfs, for the scenario that must exclude disk waits. */
+  readonly memoryFolder: string
   readonly rounds: number
+  /** The number of rounds of the latency and sustained rows, which take much longer than the others. */
+  readonly longRounds: number
+  readonly latencySamples: number
+  readonly sustainedSeconds: number
   readonly peerFailoverRounds: number
   readonly seconds: number
   readonly warmupSeconds: number
@@ -24,6 +30,9 @@ export interface Contender {
   /** Overrides the number of rounds. */
   readonly rounds?: number
 }
+
+/** The values that each contender returned in each round. */
+export type Samples<Item> = ReadonlyMap<Item, readonly (readonly number[])[]>
 
 /** The warm-up time of each runtime relative to `--warmup`. NATS and Redis are compiled ahead of time. */
 const WARMUP_SHARES: Record<Protocol, number> = { kafka: 1, naru: 0.2, nats: 0, redis: 0 }
@@ -46,10 +55,10 @@ export class ComparisonRun {
   }
 
   /** Returns a deployment of `size` servers. It is started on first use, and runs until {@link stopDeployments}. */
-  deploy(system: System, size: number, durability: Durability): Promise<Deployment> {
+  deploy(system: System, size: number, durability: Durability, folder = this.options.dataFolder): Promise<Deployment> {
     const key = `${system.name} ${size} ${system.hasTopicDurability || durability}`
     if (!this.#deployments.has(key)) {
-      this.#deployments.set(key, Deployment.launch(system, size, durability, this.options.dataFolder))
+      this.#deployments.set(key, Deployment.launch(system, size, durability, folder))
     }
     return this.#deployments.get(key)!
   }
@@ -66,32 +75,51 @@ export class ComparisonRun {
     }
   }
 
-  /**
-   * Measures every contender once in each round, and rotates their order between rounds. `measure` returns one value
-   * for each metric. A contender that fails is reported, and is left out of the remaining rounds.
-   */
+  /** Measures the contenders with {@link sample}, and adds one row for each metric. */
   async interleave<Item extends Contender>(
     metrics: readonly Metric[],
     contenders: readonly Item[],
     measure: (contender: Item) => Promise<number[]>,
   ): Promise<void> {
-    const rows = metrics.map((metric) => ({
-      ...metric,
-      samples: Object.fromEntries(contenders.map(({ name }): [string, number[]] => [name, []])),
-    }))
-    this.results.rows.push(...rows)
-    const failed = new Set<Item>()
-    for (let round = 0; round < this.options.rounds; round++) {
+    const samples = await this.sample(metrics[0].label, contenders, measure)
+    this.addRows(metrics, samples, contenders, ({ name }) => name)
+  }
+
+  /**
+   * Measures every contender once in each round, and rotates their order between rounds. A contender that fails is
+   * reported, and is left out of the remaining rounds.
+   */
+  async sample<Item extends Contender>(
+    label: string,
+    contenders: readonly Item[],
+    measure: (contender: Item) => Promise<number[]>,
+  ): Promise<Samples<Item>> {
+    const samples = new Map(contenders.map((contender): [Item, number[][]] => [contender, []]))
+    const roundsOf = ({ rounds }: Item): number => rounds ?? this.options.rounds
+    for (let round = 0; round < Math.max(...contenders.map(roundsOf)); round++) {
       for (const contender of contenders.map((_, index) => contenders[(index + round) % contenders.length])) {
-        if (failed.has(contender) || round >= (contender.rounds ?? Infinity)) continue
-        const subject = `${metrics[0].label}, ${contender.name}, round ${round + 1}`
-        const isDone = await this.#reportFailure(subject, async () => {
+        if (samples.get(contender)!.length < round || round >= roundsOf(contender)) continue
+        const subject = `${label}, ${contender.name}, round ${round + 1}`
+        await this.#reportFailure(subject, async () => {
           const values = await measure(contender)
-          for (const [index, value] of values.entries()) rows[index].samples[contender.name].push(value)
+          samples.get(contender)!.push(values)
           console.error(`${subject}: ${values.map((value) => Number(value.toPrecision(3))).join(', ')}`)
         })
-        if (!isDone) failed.add(contender)
       }
+    }
+    return samples
+  }
+
+  /** Adds one row for each metric, with a column for each of `contenders`. The metrics are in the order of the values. */
+  addRows<Item>(
+    metrics: readonly Metric[],
+    samples: Samples<Item>,
+    contenders: readonly Item[],
+    titleOf: (contender: Item) => string,
+  ): void {
+    for (const [index, metric] of metrics.entries()) {
+      const columns = contenders.map((one) => [titleOf(one), samples.get(one)!.map((values) => values[index])] as const)
+      this.results.rows.push({ ...metric, samples: Object.fromEntries(columns) })
     }
   }
 
@@ -101,15 +129,13 @@ export class ComparisonRun {
     for (const result of deployments) if (result.status === 'fulfilled') await result.value.stop('SIGKILL')
   }
 
-  /** Runs `action` and returns whether it succeeded. An error is added to the results. */
-  async #reportFailure(subject: string, action: () => Promise<unknown>): Promise<boolean> {
+  /** Runs `action`, and adds its error to the results. */
+  async #reportFailure(subject: string, action: () => Promise<unknown>): Promise<void> {
     try {
       await action()
-      return true
     } catch (error) {
       this.results.failures.push(`${subject}: ${String(error)}`)
       console.error(`${subject} failed: ${String(error)}`)
-      return false
     }
   }
 }

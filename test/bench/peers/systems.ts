@@ -25,6 +25,8 @@ export interface ServerNode {
 export interface System {
   readonly name: string
   readonly protocol: Protocol
+  /** The entry file of Naru's client. */
+  readonly client?: string
   /** The setting that selects each durability, as Markdown. */
   readonly durability: Readonly<Record<Durability, string>>
   /** Whether durability is a topic setting, so that one server can be measured with both. */
@@ -33,9 +35,10 @@ export interface System {
   configure(node: ServerNode, cluster: readonly ServerNode[], durability: Durability): Promise<string[]> | string[]
 }
 
-export function defineNaru(name: string, executable: string): System {
+export function defineNaru(name: string, executable: string, client: string): System {
   return {
     name,
+    client,
     protocol: 'naru',
     durability: { synced: '`flush: group` (default)', unsynced: '`flush: os`' },
     hasTopicDurability: true,

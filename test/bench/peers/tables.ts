@@ -2,7 +2,7 @@
 
 import { compareColumns, median, type Results, type Row } from './results.ts'
 
-const NUMBER_FORMAT = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 3 })
+export const NUMBER_FORMAT = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 3 })
 const RATIO_FORMAT = new Intl.NumberFormat('en-US', { minimumSignificantDigits: 2, maximumSignificantDigits: 2 })
 
 export function formatRatio(ratio: number): string {
@@ -41,14 +41,14 @@ function formatCell(row: Row, column: string, rounds: number): string {
     NUMBER_FORMAT.format(value),
   )
   const count = samples.length === rounds ? '' : `; ${samples.length} of ${rounds} rounds`
-  const summary = `${middle} (${lowest}–${highest}${count})`
+  const summary = samples.length === 1 ? `${middle} (one round)` : `${middle} (${lowest}–${highest}${count})`
   const comparison = compareColumns(row, column)
   if (comparison === null) return summary
   const ratio = formatRatio(comparison.ratio)
   return `${summary}, ${comparison.advantage < 1 ? `**${ratio}**` : ratio}`
 }
 
-function formatTable(header: readonly string[], rows: readonly string[][]): string {
+export function formatTable(header: readonly string[], rows: readonly string[][]): string {
   const formatLine = (cells: readonly string[]): string => `| ${cells.join(' | ')} |`
   return [formatLine(header), `|${'---|'.repeat(header.length)}`, ...rows.map(formatLine)].join('\n')
 }

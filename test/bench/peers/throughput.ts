@@ -1,10 +1,11 @@
-// The scenarios that measure running servers: throughput, latency and jobs.
+// The scenarios that measure running servers: throughput, latency, jobs and keys.
 
+import { statfsSync } from 'node:fs'
 import { VERSIONS } from './install.ts'
-import type { LoadResult } from './load.ts'
+import type { LoadResult, LoadSpec } from './load.ts'
 import type { Metric } from './results.ts'
-import type { ComparisonRun } from './run.ts'
-import type { System } from './systems.ts'
+import type { ComparisonRun, Contender, Samples } from './run.ts'
+import type { Durability, System } from './systems.ts'
 import { BenchTopic } from './topic.ts'
 
 const RECORD_SIZES = [
@@ -16,9 +17,14 @@ const BATCH_BYTES_PER_S_MAX = 600_000_000
 /** The size of the topic that consumers read repeatedly, for each second of a measurement. */
 const CONSUMED_BYTES_PER_S = 200_000_000
 const CONSUMED_RECORDS_PER_S_MAX = 1_000_000
+/** A longer measurement reads the topic more often instead, because filling it takes the slowest system a long time. */
+const CONSUMED_SECONDS_MAX = 1.5
 const LATENCY_RATE_PER_S = 1_000
 /** The number of jobs to add for each second of a measurement. A measurement ends early if the queue runs empty. */
-const JOBS_PER_S = { naru: 200_000, bullmq: 15_000 }
+const JOBS_PER_S = { naru: 100_000, bullmq: 15_000 }
+const KEYS_PER_S = 10_000
+/** The JavaScript clients start in a new process for each round, and must compile their code first. */
+const CLIENT_WARMUP_SECONDS_MAX = 0.6
 
 function rateMetric(section: string, label: string, unit = 'records/s'): Metric {
   return { section, label, unit, better: 'higher', isCharted: true }
@@ -34,52 +40,135 @@ function rateAndCpu({ records, seconds, serverCpuSeconds }: LoadResult): number[
 
 function produceBatches(topic: BenchTopic, recordBytes: number, seconds: number): Promise<LoadResult> {
   const records = Math.round((BATCH_BYTES_PER_S_MAX * seconds) / recordBytes)
-  return topic.run('batches', { recordBytes, records, seconds, warmupSeconds: seconds / 2 })
+  return topic.run('batches', { recordBytes, records, seconds, warmupSeconds: clientWarmupSeconds(seconds) })
+}
+
+function clientWarmupSeconds(seconds: number): number {
+  return Math.min(seconds / 2, CLIENT_WARMUP_SECONDS_MAX)
+}
+
+/** A system with one durability and load. Several rows can show the same variant. */
+interface Variant extends Contender {
+  readonly system: System
+  readonly durability: Durability
+  readonly spec: Partial<LoadSpec>
+}
+
+function defineVariant(system: System, durability: Durability, spec: Partial<LoadSpec> = {}): Variant {
+  return { name: [system.name, durability, ...Object.keys(spec)].join(' '), system, durability, spec }
+}
+
+/** Adds the rows for the rate and the CPU time. */
+function addRateRows(
+  run: ComparisonRun,
+  section: string,
+  label: string,
+  samples: Samples<Variant>,
+  variants: readonly Variant[],
+): void {
+  run.addRows([rateMetric(section, label), cpuMetric(section, label)], samples, variants, ({ system }) => system.name)
+}
+
+/** Adds a row that compares Naru's default, which syncs, with the defaults of Kafka and NATS, which do not. */
+function addDefaultsRow(
+  run: ComparisonRun,
+  label: string,
+  samples: Samples<Variant>,
+  naru: Variant,
+  unsynced: readonly Variant[],
+): void {
+  const peers = unsynced.filter(({ system }) => system.protocol === 'kafka' || system.protocol === 'nats')
+  if (peers.length === 0) return
+  const metric = { ...rateMetric('Each system at its default durability', label), isCharted: false }
+  run.addRows([metric], samples, [naru, ...peers], ({ system, durability }) => `${system.name}, ${durability}`)
 }
 
 export async function compareSingleRecords(run: ComparisonRun): Promise<void> {
-  const systems = run.select('beside', 'kafka', 'nats', 'redis')
-  // A server handles more requests without syncs, so the compiler reaches its thresholds sooner.
-  await run.warmUp(systems, async (system, seconds) => {
-    for (const durability of ['unsynced', 'synced'] as const) {
-      await using topic = await run.createTopic(system, 1, durability)
-      await topic.run('single', {
-        concurrency: 32,
-        seconds: seconds * (durability === 'synced' ? 0.2 : 0.8),
-        warmupSeconds: 0,
-      })
-    }
-  })
-  for (const concurrency of [32, 128]) {
-    const label = `Single records, synced, ${concurrency} connections`
-    await run.interleave([rateMetric('Produce', label), cpuMetric('Produce', label)], systems, async (system) => {
-      await using topic = await run.createTopic(system, 1, 'synced')
-      return rateAndCpu(await topic.run('single', { concurrency }))
-    })
-  }
+  await measureSingleRecords(run, 32, true)
 }
 
-export async function compareBatches(run: ComparisonRun): Promise<void> {
-  const systems = run.select('kafka', 'nats', 'redis')
+export async function compareManyConnections(run: ComparisonRun): Promise<void> {
+  await measureSingleRecords(run, 128, false)
+}
+
+async function measureSingleRecords(run: ComparisonRun, concurrency: number, hasUnsynced: boolean): Promise<void> {
+  const systems = run.select('beside', 'kafka', 'nats', 'redis')
+  const measure = async ({ system, durability, spec }: Variant, timing: Partial<LoadSpec> = {}): Promise<number[]> => {
+    await using topic = await run.createTopic(system, 1, durability)
+    return rateAndCpu(await topic.run('single', { concurrency, ...spec, ...timing }))
+  }
+  const socket = defineVariant(run.options.naru, 'synced', { usesWebSocket: true })
+  const synced = systems.map((system) => defineVariant(system, 'synced'))
+  const unsynced = hasUnsynced ? systems.map((system) => defineVariant(system, 'unsynced')) : []
+  // A server handles more requests without syncs, so the compiler reaches its thresholds sooner.
+  await run.warmUp(systems, async (system, seconds) => {
+    await measure(defineVariant(system, 'unsynced'), { seconds: 0.8 * seconds, warmupSeconds: 0 })
+    await measure(defineVariant(system, 'synced'), { seconds: 0.2 * seconds, warmupSeconds: 0 })
+  })
+  await run.warmUp(run.select(), (_, seconds) => measure(socket, { seconds, warmupSeconds: 0 }))
+  const load = `${concurrency} connections`
+  const samples = await run.sample(`Single records, ${load}`, [socket, ...synced, ...unsynced], (one) => measure(one))
+  addRateRows(run, 'Produce', `Single records, synced, ${load}`, samples, synced)
+  addRateRows(run, 'Produce', `Single records over WebSocket, synced, ${load}`, samples, [
+    socket,
+    ...synced.filter(({ system }) => system.protocol !== 'naru'),
+  ])
+  if (!hasUnsynced) return
+  addRateRows(run, 'Produce', `Single records, unsynced, ${load}`, samples, unsynced)
+  addDefaultsRow(run, `Single records, ${load}`, samples, synced[0], unsynced)
+  addDefaultsRow(run, `Single records over WebSocket, ${load}`, samples, socket, unsynced)
+}
+
+async function warmUpBatches(run: ComparisonRun, systems: readonly System[]): Promise<void> {
   await run.warmUp(systems, async (system, seconds) => {
     await using topic = await run.createTopic(system, 1, 'unsynced')
     await topic.run('batches', { records: 10_000_000, seconds: seconds / 4, warmupSeconds: 0 })
   })
-  const label = '1 KB batches, unsynced'
-  await run.interleave([rateMetric('Produce', label), cpuMetric('Produce', label)], systems, async (system) => {
-    await using topic = await run.createTopic(system, 1, 'unsynced')
+}
+
+export async function compareBatches(run: ComparisonRun): Promise<void> {
+  const systems = run.select('beside', 'kafka', 'nats', 'redis')
+  await warmUpBatches(run, systems)
+  const unsynced = systems.map((system) => defineVariant(system, 'unsynced'))
+  const synced = defineVariant(run.options.naru, 'synced')
+  const variants = run.select('kafka', 'nats').length > 1 ? [synced, ...unsynced] : unsynced
+  const samples = await run.sample('1 KB batches', variants, async ({ system, durability }) => {
+    await using topic = await run.createTopic(system, 1, durability)
     return rateAndCpu(await produceBatches(topic, 1_000, run.options.seconds))
   })
+  addRateRows(run, 'Produce', '1 KB batches, unsynced', samples, unsynced)
+  addDefaultsRow(run, '1 KB batches', samples, synced, unsynced)
+}
+
+/** Writes for long enough that the kernel must write pages to the disk, even for a system that never syncs. */
+export async function compareSustainedBatches(run: ComparisonRun): Promise<void> {
+  const { sustainedSeconds, longRounds, dataFolder, naru } = run.options
+  const { bavail, bsize } = statfsSync(dataFolder)
+  const bytesMax = 1.2 * BATCH_BYTES_PER_S_MAX * sustainedSeconds
+  if (bavail * bsize < bytesMax) throw new Error(`${dataFolder} needs ${Math.ceil(bytesMax / 1e9)} GB of free space`)
+  const systems = run.select('kafka')
+  await warmUpBatches(run, systems)
+  const variants = systems.map((system) => ({
+    ...defineVariant(system, system === naru ? 'synced' : 'unsynced'),
+    rounds: longRounds,
+  }))
+  const label = `1 KB batches for ${sustainedSeconds} s`
+  const samples = await run.sample(label, variants, async ({ system, durability }) => {
+    await using topic = await run.createTopic(system, 1, durability)
+    return rateAndCpu(await produceBatches(topic, 1_000, sustainedSeconds))
+  })
+  addDefaultsRow(run, label, samples, variants[0], variants)
 }
 
 export async function compareConsumers(run: ComparisonRun): Promise<void> {
-  const { seconds } = run.options
-  const systems = run.select('kafka', 'nats', 'redis')
+  const { seconds, naru } = run.options
+  const systems = run.select('beside', 'kafka', 'nats', 'redis')
   for (const { recordBytes, label } of RECORD_SIZES) {
     await using topics = new AsyncDisposableStack()
-    const limit = Math.round(Math.min(CONSUMED_BYTES_PER_S / recordBytes, CONSUMED_RECORDS_PER_S_MAX) * seconds)
+    const recordsPerS = Math.min(CONSUMED_BYTES_PER_S / recordBytes, CONSUMED_RECORDS_PER_S_MAX)
+    const limit = Math.round(recordsPerS * Math.min(seconds, CONSUMED_SECONDS_MAX))
     const filledTopics = new Map<System, { topic: BenchTopic; records: number }>()
-    const consume = async (system: System, duration: number): Promise<LoadResult> => {
+    const consume = async ({ system, spec }: Variant, duration: number): Promise<LoadResult> => {
       if (!filledTopics.has(system)) {
         const topic = topics.use(await run.createTopic(system, 1, 'unsynced'))
         const { records } = await topic.run('batches', { recordBytes, records: limit, seconds: 60, warmupSeconds: 0 })
@@ -87,12 +176,44 @@ export async function compareConsumers(run: ComparisonRun): Promise<void> {
         filledTopics.set(system, { topic, records })
       }
       const { topic, records } = filledTopics.get(system)!
-      return topic.run('consume', { recordBytes, records, seconds: duration, warmupSeconds: seconds / 2 })
+      const warmupSeconds = clientWarmupSeconds(seconds)
+      return topic.run('consume', { recordBytes, records, seconds: duration, warmupSeconds, ...spec })
     }
-    await run.warmUp(systems, (system, duration) => consume(system, duration / 8))
+    await run.warmUp(systems, (system, duration) => consume(defineVariant(system, 'unsynced'), duration / 8))
     const title = `Consume ${label} records`
-    const metrics = [rateMetric('Consume', title), cpuMetric('Consume', title)]
-    await run.interleave(metrics, systems, async (system) => rateAndCpu(await consume(system, seconds)))
+    const variants = systems.map((system) => defineVariant(system, 'unsynced'))
+    // Only for large records does decoding take much of the client's time.
+    const asBytes = recordBytes < 1_000 ? [] : [defineVariant(naru, 'unsynced', { returnsBytes: true })]
+    const samples = await run.sample(title, [...asBytes, ...variants], async (one) =>
+      rateAndCpu(await consume(one, seconds)),
+    )
+    addRateRows(run, 'Consume', title, samples, variants)
+    // The clients of the other systems always return bytes.
+    const peers = variants.filter(({ system }) => system.protocol !== 'naru')
+    if (asBytes.length > 0) addRateRows(run, 'Consume', `${title} as bytes`, samples, [...asBytes, ...peers])
+  }
+}
+
+export async function compareKeys(run: ComparisonRun): Promise<void> {
+  const systems = run.select('nats')
+  const load = { concurrency: 32, records: Math.ceil(KEYS_PER_S * run.options.seconds) }
+  const keys = `${load.records.toLocaleString('en-US')} keys, ${load.concurrency} connections`
+  for (const workload of ['key-reads', 'key-writes'] as const) {
+    await using topics = new AsyncDisposableStack()
+    const topicOf = new Map<System, BenchTopic>()
+    const durability = workload === 'key-reads' ? 'unsynced' : 'synced'
+    for (const system of systems) {
+      const deployment = await run.deploy(system, 1, durability)
+      topicOf.set(system, topics.use(await BenchTopic.create(run.options, deployment, { durability, hasKeys: true })))
+      if (workload === 'key-reads') await topicOf.get(system)!.run('key-fill', load)
+    }
+    await run.warmUp(systems, (system, seconds) => topicOf.get(system)!.run(workload, { ...load, seconds }))
+    const label = workload === 'key-reads' ? `Key reads, ${keys}` : `Key writes, synced, ${keys}`
+    const metrics = [
+      rateMetric('Keys', label, 'requests/s'),
+      { ...cpuMetric('Keys', label), unit: 'server CPU µs per request' },
+    ]
+    await run.interleave(metrics, systems, async (system) => rateAndCpu(await topicOf.get(system)!.run(workload, load)))
   }
 }
 
@@ -109,11 +230,13 @@ export async function compareLatency(run: ComparisonRun): Promise<void> {
     better: 'lower',
     isCharted: true,
   }))
-  await run.interleave(metrics, systems, async (system) => {
+  const { latencySamples, longRounds } = run.options
+  const contenders = systems.map((system) => ({ name: system.name, system, rounds: longRounds }))
+  await run.interleave(metrics, contenders, async ({ system }) => {
     await using topic = await run.createTopic(system, 1, 'synced')
     const { p50Ms, p99Ms } = await topic.run('latency', {
       ratePerS: LATENCY_RATE_PER_S,
-      seconds: 1.5 * run.options.seconds,
+      seconds: latencySamples / LATENCY_RATE_PER_S,
     })
     return [p50Ms, p99Ms]
   })
@@ -121,12 +244,12 @@ export async function compareLatency(run: ComparisonRun): Promise<void> {
 
 export async function compareWorkers(run: ComparisonRun): Promise<void> {
   const { seconds } = run.options
-  const contenders = run.select('redis').map((system) => {
+  const contenders = run.select('beside', 'redis').map((system) => {
     const isNaru = system.protocol === 'naru'
     const name = isNaru ? system.name : `BullMQ ${VERSIONS.bullmq}`
     return { name, system, records: Math.round(JOBS_PER_S[isNaru ? 'naru' : 'bullmq'] * seconds) }
   })
-  await run.warmUp(run.select(), async (system, duration) => {
+  await run.warmUp(run.select('beside'), async (system, duration) => {
     await using topic = await run.createTopic(system, 1, 'synced')
     await topic.run('jobs', { concurrency: 100, records: contenders[0].records, seconds: duration })
   })
@@ -134,7 +257,7 @@ export async function compareWorkers(run: ComparisonRun): Promise<void> {
     const metric = rateMetric('Jobs', `One worker, ${concurrency} jobs at a time, synced`, 'jobs/s')
     await run.interleave([metric], contenders, async ({ system, records }) => {
       await using topic = await run.createTopic(system, 1, 'synced')
-      const result = await topic.run('jobs', { concurrency, records, warmupSeconds: seconds / 2 })
+      const result = await topic.run('jobs', { concurrency, records, warmupSeconds: clientWarmupSeconds(seconds) })
       return [result.records / result.seconds]
     })
   }

@@ -12,6 +12,8 @@ export interface TopicOptions {
   readonly partitions?: number
   /** Default: one replica on each server. */
   readonly replicas?: number
+  /** Creates a topic with a key index, or a NATS key-value bucket. */
+  readonly hasKeys?: boolean
 }
 
 /** The parts of a run's context that a workload needs. */
@@ -21,6 +23,8 @@ export interface LoadContext {
 }
 
 const FLUSH_MODES: Record<Durability, string> = { synced: 'group', unsynced: 'os' }
+/** The servers are already warm, so a round only needs to open its connections. */
+const ROUND_WARMUP_SECONDS_MAX = 0.3
 
 let topicCount = 0
 
@@ -36,7 +40,7 @@ export class BenchTopic {
     this.deployment = deployment
     this.leaders = [deployment.nodes[0]]
     this.#context = context
-    this.#options = { partitions: 1, replicas: deployment.nodes.length, ...options }
+    this.#options = { partitions: 1, hasKeys: false, replicas: deployment.nodes.length, ...options }
   }
 
   /** Creates a topic, and waits until all of its replicas are in sync. */
@@ -53,7 +57,7 @@ export class BenchTopic {
   }
 
   run(workload: Workload, spec: Partial<LoadSpec> = {}, onMeasuring?: () => Promise<void> | void): Promise<LoadResult> {
-    const { durability, partitions, replicas } = this.#options
+    const { durability, partitions, replicas, hasKeys } = this.#options
     const { tools, seconds } = this.#context
     const defaults: LoadSpec = {
       system: this.deployment.system.protocol,
@@ -63,8 +67,12 @@ export class BenchTopic {
       partitions,
       replicas,
       isSynced: durability === 'synced',
+      hasKeys,
+      usesWebSocket: false,
+      returnsBytes: false,
+      client: this.deployment.system.client,
       seconds,
-      warmupSeconds: seconds / 4,
+      warmupSeconds: Math.min(seconds / 4, ROUND_WARMUP_SECONDS_MAX),
       recordBytes: 100,
       records: 0,
       concurrency: 1,
@@ -93,10 +101,14 @@ export class BenchTopic {
 
   /** Returns the node id of each partition's leader, or null if the topic is not ready yet. */
   async #createInNaru(): Promise<number[] | null> {
-    const { durability, partitions, replicas } = this.#options
-    const settings = { partitions, replicationFactor: replicas, config: { flush: FLUSH_MODES[durability] } }
+    const { durability, partitions, replicas, hasKeys } = this.#options
+    const config = { flush: FLUSH_MODES[durability], ...(hasKeys && { keyIndex: 'on' }) }
+    const settings = { partitions, replicationFactor: replicas, config }
     const headers = { 'content-type': 'application/json' }
-    if (!(await fetch(this.#url, { method: 'PUT', headers, body: JSON.stringify(settings) })).ok) return null
+    const created = await fetch(this.#url, { method: 'PUT', headers, body: JSON.stringify(settings) })
+    // A cluster rejects the replication factor until all its brokers have joined.
+    if (!created.ok && created.status < 500 && this.deployment.nodes.length === 1) throw new Error(await created.text())
+    if (!created.ok) return null
     const response = await fetch(this.#url)
     if (!response.ok) return null
     const topic = (await response.json()) as { partitions: { leader: number | null; isr: number[] }[] }

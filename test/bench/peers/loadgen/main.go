@@ -33,7 +33,8 @@ type loadSpec struct {
 	Records                 int
 	RatePerS                int
 	Replicas, Partitions    int
-	IsSynced                bool
+	IsSynced, HasKeys       bool
+	UsesWebSocket           bool
 	Seconds, WarmupSeconds  float64
 }
 
@@ -72,6 +73,12 @@ type adminDriver interface {
 	deleteTopic() error
 }
 
+// keyDriver is implemented for the systems that can read the latest value of a key.
+type keyDriver interface {
+	// connectToKeys opens a connection that writes or reads one key at a time without a client library.
+	connectToKeys(socket *socket, to target) (put func(key int, value []byte) error, get func(key int) error)
+}
+
 var spec loadSpec
 
 var drivers = map[string]driver{
@@ -87,6 +94,9 @@ var workloads = map[string]func(driver) loadResult{
 	"single":       produceSingleRecords,
 	"batches":      produceBatches,
 	"consume":      consume,
+	"key-fill":     fillKeys,
+	"key-writes":   writeKeys,
+	"key-reads":    readKeys,
 	"latency":      measureLatency,
 	"first-write":  awaitFirstWrite,
 	"failover":     measureFailover,

@@ -11,6 +11,9 @@ import (
 type naruDriver struct{}
 
 func (naruDriver) connect(s *socket, to target) (sender, error) {
+	if spec.UsesWebSocket {
+		return connectWebSocket(s, to)
+	}
 	path := "/v1/topics/" + spec.Topic + "/records"
 	if spec.Partitions > 1 {
 		path = fmt.Sprintf("/v1/topics/%s/partitions/%d/records", spec.Topic, to.Partition)
@@ -25,6 +28,26 @@ func (naruDriver) connect(s *socket, to target) (sender, error) {
 		}
 		return readHTTPResponse(s)
 	}, nil
+}
+
+func (naruDriver) connectToKeys(s *socket, to target) (func(int, []byte) error, func(int) error) {
+	const head = " /v1/topics/%s/keys/k%d HTTP/1.1\r\nHost: %s\r\n"
+	address := to.address()
+	var request []byte
+	call := func() error {
+		must(s.Write(request))
+		return readHTTPResponse(s)
+	}
+	put := func(key int, value []byte) error {
+		request = fmt.Appendf(request[:0], "PUT"+head+"Content-Type: text/plain\r\nContent-Length: %d\r\n\r\n%s",
+			spec.Topic, key, address, len(value), value)
+		return call()
+	}
+	get := func(key int) error {
+		request = fmt.Appendf(request[:0], "GET"+head+"\r\n", spec.Topic, key, address)
+		return call()
+	}
+	return put, get
 }
 
 // readHTTPResponse skips one response, and returns an error unless its status is 200. It uses less CPU than net/http,
@@ -44,7 +67,7 @@ func readHTTPResponse(s *socket) error {
 	}
 	body, err := s.readBytes(bodyBytes)
 	if err == nil && !isOK {
-		return fmt.Errorf("produce request failed: %s", body)
+		return fmt.Errorf("request failed: %s", body)
 	}
 	return err
 }

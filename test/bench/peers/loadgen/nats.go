@@ -20,10 +20,16 @@ func connectToNats() (*nats.Conn, error) {
 	return nats.Connect(spec.Targets[0].address(), nats.NoReconnect())
 }
 
-func (natsDriver) connect(s *socket, _ target) (sender, error) {
+// subscribeToInbox opens the protocol on a socket, and returns the subject on which it receives replies.
+func subscribeToInbox(s *socket) (string, error) {
 	const options = `{"verbose":false,"protocol":1,"headers":true,"no_responders":true}`
 	inbox := nats.NewInbox()
 	_, err := fmt.Fprintf(s, "CONNECT %s\r\nSUB %s 1\r\n", options, inbox)
+	return inbox, err
+}
+
+func (natsDriver) connect(s *socket, _ target) (sender, error) {
+	inbox, err := subscribeToInbox(s)
 	command := fmt.Appendf(nil, "PUB %s %s %d\r\n", spec.Topic, inbox, spec.RecordBytes)
 	prefixBytes := len(command)
 	return func(value []byte) error {
@@ -31,11 +37,31 @@ func (natsDriver) connect(s *socket, _ target) (sender, error) {
 		if _, err := s.Write(command); err != nil {
 			return err
 		}
-		return readPublishAck(s)
+		return readReply(s)
 	}, err
 }
 
-func readPublishAck(s *socket) error {
+// connectToKeys sends the requests that the Put and Get methods of the NATS client send for a key-value bucket.
+func (natsDriver) connectToKeys(s *socket, _ target) (func(int, []byte) error, func(int) error) {
+	inbox := must(subscribeToInbox(s))
+	var command []byte
+	call := func() error {
+		must(s.Write(command))
+		return readReply(s)
+	}
+	put := func(key int, value []byte) error {
+		command = fmt.Appendf(command[:0], "PUB $KV.%s.k%d %s %d\r\n%s\r\n", spec.Topic, key, inbox, len(value), value)
+		return call()
+	}
+	get := func(key int) error {
+		command = fmt.Appendf(command[:0], "PUB $JS.API.DIRECT.GET.KV_%s.$KV.%s.k%d %s 0\r\n\r\n", spec.Topic, spec.Topic, key, inbox)
+		return call()
+	}
+	return put, get
+}
+
+// readReply reads a publish acknowledgement or the value of a key.
+func readReply(s *socket) error {
 	for {
 		line, err := s.readLine()
 		if err != nil {
@@ -51,6 +77,13 @@ func readPublishAck(s *socket) error {
 			body, err := s.readBytes(parseInt(line[bytes.LastIndexByte(line, ' '):]) + len("\r\n"))
 			if err == nil && bytes.Contains(body, []byte(`"error"`)) {
 				return fmt.Errorf("publish failed: %s", body)
+			}
+			return err
+		case "HMSG":
+			body, err := s.readBytes(parseInt(line[bytes.LastIndexByte(line, ' '):]) + len("\r\n"))
+			// The first header line of an error has a status code.
+			if err == nil && !bytes.HasPrefix(body, []byte("NATS/1.0\r\n")) {
+				return fmt.Errorf("request failed: %s", body)
 			}
 			return err
 		default:
@@ -146,6 +179,10 @@ func (natsDriver) createTopic() (int, error) {
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
+	if spec.HasKeys {
+		_, err := must(jetstream.New(conn)).CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: spec.Topic})
+		return 1, err
+	}
 	stream, err := must(jetstream.New(conn)).CreateStream(ctx, jetstream.StreamConfig{
 		Name:              spec.Topic,
 		Subjects:          []string{spec.Topic},
@@ -171,5 +208,9 @@ func (natsDriver) createTopic() (int, error) {
 func (natsDriver) deleteTopic() error {
 	ctx, cancel := context.WithTimeout(context.Background(), workloadTimeout)
 	defer cancel()
-	return must(jetstream.New(must(connectToNats()))).DeleteStream(ctx, spec.Topic)
+	streams := must(jetstream.New(must(connectToNats())))
+	if spec.HasKeys {
+		return streams.DeleteKeyValue(ctx, spec.Topic)
+	}
+	return streams.DeleteStream(ctx, spec.Topic)
 }

@@ -55,7 +55,11 @@ func openSenders(d driver, count int) []sender {
 
 // produceSingleRecords keeps one record in flight on each connection.
 func produceSingleRecords(d driver) loadResult {
-	senders := openSenders(d, spec.Concurrency)
+	return sendRepeatedly(openSenders(d, spec.Concurrency))
+}
+
+// sendRepeatedly calls each sender in its own loop, and counts the calls.
+func sendRepeatedly(senders []sender) loadResult {
 	run := func(seconds float64) (total int) {
 		deadline := time.Now().Add(duration(seconds))
 		counts := make([]int, len(senders))
