@@ -248,15 +248,7 @@ export class Producer<T = unknown> {
     this.#checkOpen()
     this.#transactions.values.check(record)
     const batch = this.#topic(topic).take(record)
-    if (batch === null) {
-      return this.#wait(topic, record).then(
-        (queued) => void (queued.batch.hasUnawaitedRecords = true),
-        (error: unknown) => {
-          if (error instanceof NaruError && error.code !== 'invalid-record') this.#failure ??= error
-          throw error
-        },
-      )
-    }
+    if (batch === null) return this.#addAfterWait(topic, record)
     this.#recordsAccepted++
     batch.hasUnawaitedRecords = true
     return batch.hasBacklog && batch.recordCount === 1 ? yieldToEventLoop() : undefined
@@ -412,6 +404,17 @@ export class Producer<T = unknown> {
       const waiting = new UnbatchedRecord(record, deadlineMs, (batch) => resolve(this.#acceptRecord(batch)), reject)
       topic.wait(waiting)
     })
+  }
+
+  /** The slow path of `add`. It is a separate method, because its closures would make every call allocate a scope. */
+  #addAfterWait(topic: string, record: ProducerRecord): Promise<void> {
+    return this.#wait(topic, record).then(
+      (queued) => void (queued.batch.hasUnawaitedRecords = true),
+      (error: unknown) => {
+          if (error instanceof NaruError && error.code !== 'invalid-record') this.#failure ??= error
+          throw error
+      },
+    )
   }
 
   #countRequest(isRepeat: boolean): void {
