@@ -411,8 +411,8 @@ export class Producer<T = unknown> {
     return this.#wait(topic, record).then(
       (queued) => void (queued.batch.hasUnawaitedRecords = true),
       (error: unknown) => {
-          if (error instanceof NaruError && error.code !== 'invalid-record') this.#failure ??= error
-          throw error
+        if (error instanceof NaruError && error.code !== 'invalid-record') this.#failure ??= error
+        throw error
       },
     )
   }

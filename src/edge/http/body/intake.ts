@@ -114,7 +114,7 @@ export class Intake implements RecordSink {
     }
     const opened = broker.openProduce(request)
     return opened instanceof Promise
-      ? opened.then((late) => this.#fillOpened(late, request, read))
+      ? this.#fillOnceOpened(opened, request, read)
       : this.#fillOpened(opened, request, read)
   }
 
@@ -171,6 +171,14 @@ export class Intake implements RecordSink {
       this.#sentBytes = (this.#sentBytes ?? 0) + chunk.length
       yield chunk
     }
+  }
+
+  async #fillOnceOpened<Format extends string>(
+    opening: Promise<ProduceSession | ProduceRefusal>,
+    request: ProduceRequest,
+    read: BodyRecordReader<Format>,
+  ): Promise<IntakeResult<Format>> {
+    return this.#fillOpened(await opening, request, read)
   }
 
   #fillOpened<Format extends string>(

@@ -2,7 +2,7 @@
 // records are stored.
 
 import type { Broker } from '../../../core/broker/index.ts'
-import type { ProduceOutcome, ProduceRequest } from '../../../core/produce/index.ts'
+import type { ProduceOutcome, ProduceRequest, ProduceSession } from '../../../core/produce/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import {
   ByteWriter,
@@ -27,49 +27,108 @@ import { encodeErrorMessage } from '../messages.ts'
  */
 const JSON_BODY_FINGERPRINT = JSON.stringify(['json', 'none', null, null, null])
 
+/** The socket on which a `produce` operation arrived. */
+export interface ProduceResponder {
+  /** Sends the response to an operation whose frame had `frameBytes` bytes. Called once for each operation. */
+  respondToProduce(text: string, frameBytes: number): void
+}
+
 /**
  * Appends the records of a `produce` operation. Returns or resolves as soon as their order in the log is fixed, so that
- * the next operation can append after them. Calls `respond` once, when the outcome is known.
+ * the next operation can append after them. Responds when the outcome is known.
  */
 export function handleSocketProduce(
-  { broker, bodyMemory }: PushContext,
+  context: PushContext,
   caller: AuthenticatedCaller,
   op: ProduceOp,
-  respond: (text: string) => void,
-  onFailure: (error: unknown) => void,
+  frameBytes: number,
+  socket: ProduceResponder,
 ): void | Promise<void> {
-  const { id, records } = op
-  const request = caller.allowance?.refusal('produceBytes') ?? toProduceRequest(broker, caller, op)
-  if (request instanceof Problem) return respond(encodeErrorMessage(op, request))
-  const intake = new Intake(bodyMemory, caller.allowance)
-  intake.receive(records.length)
-  const finish = (text: string): void => {
-    intake.end()
-    respond(text)
+  const request = caller.allowance?.refusal('produceBytes') ?? toProduceRequest(context.broker, caller, op)
+  if (request instanceof Problem) return socket.respondToProduce(encodeErrorMessage(op, request), frameBytes)
+  const intake = new Intake(context.bodyMemory, caller.allowance)
+  return new SocketProduce(context, op, request, intake, frameBytes, socket).start()
+}
+
+/** One `produce` operation in progress. It is a class because a closure for each step would allocate much more. */
+class SocketProduce {
+  readonly #context: PushContext
+  readonly #op: ProduceOp
+  readonly #request: ProduceRequest
+  readonly #intake: Intake
+  readonly #frameBytes: number
+  readonly #socket: ProduceResponder
+
+  constructor(
+    context: PushContext,
+    op: ProduceOp,
+    request: ProduceRequest,
+    intake: Intake,
+    frameBytes: number,
+    socket: ProduceResponder,
+  ) {
+    this.#context = context
+    this.#op = op
+    this.#request = request
+    this.#intake = intake
+    this.#frameBytes = frameBytes
+    this.#socket = socket
   }
-  const fail = (error: unknown): void => {
-    intake.end()
-    onFailure(error)
-  }
-  const append = (filled: IntakeResult<'records'>): void | Promise<void> => {
-    if (filled instanceof Problem) return finish(encodeErrorMessage({ id }, filled))
-    if ('code' in filled) {
-      if (filled.code === 'later') return produceDelayed(broker, intake, op, request).then(finish)
-      return finish(encodeErrorMessage({ id }, bodyErrorToProblem({ ...filled, pointer: `/records${filled.pointer}` })))
+
+  start(): void | Promise<void> {
+    const bytes = this.#op.records.length
+    this.#intake.receive(bytes)
+    try {
+      const reserved = this.#intake.share.acquire(bytes)
+      const ordered = typeof reserved === 'boolean' ? this.#read(reserved) : reserved.then(this.#read.bind(this))
+      return ordered?.catch(this.#fail.bind(this))
+    } catch (error) {
+      return this.#fail(error)
     }
-    const taken = op.acks === '0' ? filled.session.recordCount : null
-    filled.session.finish().then((outcome) => finish(encodeProduceOutcome(broker, id, outcome, taken)), fail)
   }
-  const read = (isReserved: boolean): void | Promise<void> => {
-    if (!isReserved) return finish(encodeErrorMessage({ id }, bodyMemory.refusal()))
-    const filled = intake.fill(broker, request, (sink) => readJsonBody(records, sink, broker.codec) ?? 'records')
-    return filled instanceof Promise ? filled.then(append) : append(filled)
+
+  #read(isReserved: boolean): void | Promise<void> {
+    const { broker, bodyMemory } = this.#context
+    if (!isReserved) return this.#refuse(bodyMemory.refusal())
+    const { records } = this.#op
+    const filled = this.#intake.fill(
+      broker,
+      this.#request,
+      (sink) => readJsonBody(records, sink, broker.codec) ?? 'records',
+    )
+    return filled instanceof Promise ? filled.then(this.#append.bind(this)) : this.#append(filled)
   }
-  try {
-    const reserved = intake.share.acquire(records.length)
-    return (typeof reserved === 'boolean' ? read(reserved) : reserved.then(read))?.catch(fail)
-  } catch (error) {
-    return fail(error)
+
+  #append(filled: IntakeResult<'records'>): void | Promise<void> {
+    if (filled instanceof Problem) return this.#refuse(filled)
+    if (!('code' in filled)) return this.#commit(filled.session)
+    if (filled.code !== 'later')
+      return this.#refuse(bodyErrorToProblem({ ...filled, pointer: `/records${filled.pointer}` }))
+    return produceDelayed(this.#context.broker, this.#intake, this.#op, this.#request).then(this.#respond.bind(this))
+  }
+
+  #commit(session: ProduceSession): void {
+    const taken = this.#op.acks === '0' ? session.recordCount : null
+    session.finish().then(
+      (outcome) => this.#respond(encodeProduceOutcome(this.#context.broker, this.#op.id, outcome, taken)),
+      (error: unknown) => this.#fail(error),
+    )
+  }
+
+  #fail(error: unknown): void {
+    this.#context.onFailure(error)
+    this.#refuse(
+      new Problem('internal', 'An unexpected error occurred. See the broker log for details.', {}, 'unknown'),
+    )
+  }
+
+  #refuse(problem: Problem): void {
+    this.#respond(encodeErrorMessage({ id: this.#op.id }, problem))
+  }
+
+  #respond(text: string): void {
+    this.#intake.end()
+    this.#socket.respondToProduce(text, this.#frameBytes)
   }
 }
 

@@ -56,10 +56,14 @@ export class SocketSendQueue implements Flushable {
   flush(): void {
     const frames = this.#frames
     if (frames.length === 0) return
-    this.#frames = []
     this.#chars = 0
-    if (frames.length === 1) this.#sendNow(frames[0])
-    else this.#raw.cork(() => frames.forEach((frame) => this.#sendNow(frame)))
+    if (frames.length === 1) return this.#sendNow(frames.pop()!)
+    this.#frames = []
+    this.#sendCorked(frames)
+  }
+
+  #sendCorked(frames: readonly (string | Uint8Array)[]): void {
+    this.#raw.cork(() => frames.forEach((frame) => this.#sendNow(frame)))
   }
 
   /** Discards the queued messages. */

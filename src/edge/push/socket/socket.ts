@@ -51,9 +51,9 @@ import {
   validateNewSubscription,
   recordTooLargeForFrameError,
 } from './socket-ops.ts'
-import { handleSocketProduce } from './socket-produce.ts'
+import { handleSocketProduce, type ProduceResponder } from './socket-produce.ts'
 
-export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, SlowConsumerConnection {
+export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, SlowConsumerConnection, ProduceResponder {
   readonly transport = 'ws'
   readonly acceptsBatches: boolean
   readonly #context: PushContext
@@ -117,12 +117,16 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
       const done = this.#perform(op, text.length)
       if (done instanceof Promise) this.#blockLaterOperations(done, 0)
     } else {
-      this.#beginOperation(text.length)
-      this.#blockLaterOperations(
-        this.#pendingOperation.then(() => this.#perform(op, text.length)),
-        text.length,
-      )
+      this.#performAfter(this.#pendingOperation, op, text.length)
     }
+  }
+
+  #performAfter(earlier: Promise<void>, op: ClientOp | InvalidClientOp, bytes: number): void {
+    this.#beginOperation(bytes)
+    this.#blockLaterOperations(
+      earlier.then(() => this.#perform(op, bytes)),
+      bytes,
+    )
   }
 
   /**
@@ -275,7 +279,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     switch (op.op) {
       case 'hello':
         if (op.token === undefined) return this.#send(this.#caller.welcome())
-        return this.#caller.reauthenticate(op.id ?? null, op.token).then((response) => this.#send(response))
+        return this.#caller.reauthenticate(op.id ?? null, op.token).then(this.#send.bind(this))
       case 'ping':
         return this.#send(encodeReplyMessage('pong', op.id))
       case 'subscribe':
@@ -290,26 +294,17 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
         return this.#unsubscribe(op)
       case 'receive':
         return this.#receive(op)
-      case 'produce': {
+      case 'produce':
         this.#beginOperation(bytes)
-        const response = (text: string): void => {
-          this.#send(text)
-          this.#endOperation(bytes)
-        }
-        const fail = (error: unknown): void => {
-          this.#context.onFailure(error)
-          response(
-            encodeErrorMessage(
-              op,
-              new Problem('internal', 'An unexpected error occurred. See the broker log for details.', {}, 'unknown'),
-            ),
-          )
-        }
-        return handleSocketProduce(this.#context, this.#caller.current, op, response, fail)
-      }
+        return handleSocketProduce(this.#context, this.#caller.current, op, bytes, this)
       default:
         return this.#settle(op)
     }
+  }
+
+  respondToProduce(text: string, frameBytes: number): void {
+    this.#send(text)
+    this.#endOperation(frameBytes)
   }
 
   async #subscribe(op: SubscribeOp): Promise<void> {

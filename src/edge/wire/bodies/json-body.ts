@@ -19,11 +19,22 @@ const CLOSE_ARRAY = 0x5d
 const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
 
+/**
+ * The record parser of the previous body, or null while it is in use. Creating one allocates more than all the rest of
+ * parsing a small body.
+ */
+let idleParser: JsonRecordParser | null = null
+
 /** Passes every record in the body to `sink`. Returns the first error, or null on success. */
 export function readJsonBody(body: Uint8Array, sink: RecordSink, codec: Codec): BodyValidationError | null {
   const bytes = transcodeToUtf8ByBom(asPlainUint8Array(body))
   if (!codec.isUtf8(bytes)) return createBodyError('malformed', '', 'the body is not valid UTF-8')
-  return new JsonBodyParser(bytes, sink).read()
+  const parser = idleParser ?? new JsonRecordParser()
+  idleParser = null
+  const error = new JsonBodyParser(bytes, sink, parser).read()
+  parser.reset()
+  idleParser = parser
+  return error
 }
 
 /** A single-pass parser for one body. The scanner returns a negative position to indicate where the JSON is invalid. */
@@ -31,9 +42,10 @@ class JsonBodyParser {
   readonly #bytes: Uint8Array
   readonly #words: Int32Array
   readonly #sink: RecordSink
-  readonly #envelope = new JsonRecordParser()
+  readonly #envelope: JsonRecordParser
 
-  constructor(bytes: Uint8Array, sink: RecordSink) {
+  constructor(bytes: Uint8Array, sink: RecordSink, envelope: JsonRecordParser) {
+    this.#envelope = envelope
     this.#bytes = bytes
     this.#words = createInt32ViewForJsonScan(bytes)
     this.#sink = sink

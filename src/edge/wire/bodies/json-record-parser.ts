@@ -38,18 +38,21 @@ const KEYS = (1 << RecordField.key) | (1 << RecordField.keyBase64)
 const VALUES = VALUE_ONLY | (1 << RecordField.valueBase64) | (1 << RecordField.tombstone)
 const DELAY_FIELDS = (1 << RecordField.delayMs) | (1 << RecordField.deliverAt) | (1 << RecordField.scheduleId)
 
+const NO_BYTES = new Uint8Array(0)
+const NO_WORDS = new Int32Array(0)
+
 export class JsonRecordParser {
   readonly record = new RecordFieldSpans()
   /** The error from the last failed `read`, with a pointer relative to the record. */
   error: BodyValidationError | null = null
   /** The caller may set this to false if the input has no line breaks, to skip scanning for them. */
   mayContainLineBreaks = true
-  #bytes: Uint8Array = new Uint8Array(0)
-  #words: Int32Array = new Int32Array(0)
+  #bytes: Uint8Array = NO_BYTES
+  #words: Int32Array = NO_WORDS
   readonly #fields = new RecordFieldScanner()
   /** Scratch buffer for decoded data. It starts empty because few records need it. */
   readonly #scratch = new ByteWriter(0)
-  readonly #tags = new TagListCache()
+  #tags: TagListCache | null = null
 
   /** Sets whether records may have `topic` and `partition` fields. */
   set namesTopic(namesTopic: boolean) {
@@ -122,6 +125,15 @@ export class JsonRecordParser {
     this.#bytes = bytes
     this.#words = words
     this.#fields.setInput(bytes, words, origin)
+  }
+
+  /** Drops all references to the input and to data decoded from it, so that the parser can be kept for another body. */
+  reset(): void {
+    const { record } = this
+    record.clear()
+    record.key = record.value = record.headers = this.#scratch.bytes = NO_BYTES
+    this.#tags = null
+    this.setInput(NO_BYTES, NO_WORDS)
   }
 
   /** Parses the record that starts at `at`. Returns the position after it, or -1 after setting `error`. */
@@ -252,6 +264,7 @@ export class JsonRecordParser {
   }
 
   #takeTags(): boolean {
+    this.#tags ??= new TagListCache()
     const tags = this.#tags.read(
       this.#bytes,
       this.#fields.startOf(RecordField.tags),

@@ -19,6 +19,10 @@ import type { ProduceRecordTemplate } from './produce-record-template.ts'
 import type { RecordSink } from './record-sink.ts'
 import { transcodeToUtf8ByBom } from './utf8-transcoder.ts'
 
+const NO_BYTES = new Uint8Array(0)
+/** The record that `readRawBody` passes to its sink, which must not keep it. */
+const rawRecord = new RecordFieldSpans()
+
 const OPEN_ARRAY = 0x5b
 const OPEN_OBJECT = 0x7b
 
@@ -32,11 +36,13 @@ export function readRawBody(
     return createBodyError('invalid', '/tombstone', 'a tombstone has no value, so the body must be empty')
   }
   const bytes = asPlainUint8Array(body)
-  const record = new RecordFieldSpans()
+  const record = rawRecord
+  record.clear()
   parameters.fill(record)
   record.value = bytes
   record.valueEnd = bytes.length
   sink.add(record, bytes, 0, bytes.length)
+  record.value = NO_BYTES
   return null
 }
 
