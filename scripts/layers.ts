@@ -215,6 +215,22 @@ const LAYERS: readonly Layer[] = [
     },
   },
   {
+    'core/keys': {
+      summary: 'Reads and conditional writes of single keys in indexed topics',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/timers',
+        'core/record',
+        'core/log',
+        'core/cluster',
+        'core/partition',
+        'core/contracts',
+        'core/replicas',
+        'core/remote',
+        'core/produce',
+      ],
+    },
     'core/groups': {
       summary: 'Consumer groups',
       imports: [
@@ -364,6 +380,7 @@ const LAYERS: readonly Layer[] = [
         'core/repair',
         'core/fetch',
         'core/produce',
+        'core/keys',
         'core/coordinator',
         'core/groups',
         'core/transactions',
@@ -525,6 +542,7 @@ const LAYERS: readonly Layer[] = [
         'core/replicas',
         'core/fetch',
         'core/produce',
+        'core/keys',
         'core/broker',
         'edge/wire',
         'edge/auth',

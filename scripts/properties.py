@@ -120,6 +120,13 @@ def backup_cut() -> dict:
     return {"backup": "nightly", "topicId": cut["topics"][0]["id"], "partition": cut["topics"][0]["partitions"][0]["partition"]}
 
 
+def record_key() -> dict:
+    """Writes a key of an indexed topic and returns its path parameters."""
+    requests.put(f"{URL}/v1/topics/states", json={"config": {"keyIndex": "on"}})
+    requests.put(f"{URL}/v1/topics/states/keys/a", json=1)
+    return {"topic": "states", "recordKey": "a"}
+
+
 def begun() -> str:
     """Begins a transaction and returns its id."""
     return requests.post(f"{URL}/v1/transactions").json()["transaction"]
@@ -183,6 +190,11 @@ def after_load_schema(context, schema) -> None:
         "fetchTopics": lambda: {"query": {"topics": "orders,spare"}},
         "fetchBatches": lambda: {"path_parameters": partition},
         "getRecordValue": lambda: {"path_parameters": {**partition, "offset": 4}},
+        "listRecordKeys": lambda: {"path_parameters": {"topic": record_key()["topic"]}},
+        "getKeyValue": lambda: {"path_parameters": record_key()},
+        "putKeyValue": lambda: {"path_parameters": record_key(), "body": {"a": 1}, **json_type},
+        "deleteKeyValue": lambda: {"path_parameters": record_key()},
+        "produceToKey": lambda: {"path_parameters": record_key(), "body": {"value": 1}, **json_type},
         "produceToPartition": lambda: {"path_parameters": partition, "body": {"value": 1}, **json_type},
         "addPartitions": lambda: {"path_parameters": {"topic": "orders"}, "body": {"count": 4}, **json_type},
         "putPlan": lambda: {"path_parameters": {"group": "planned"}, "body": plan(), **json_type},

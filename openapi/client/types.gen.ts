@@ -103,7 +103,7 @@ export type Problem = {
     /**
      * Stable, machine-readable error code. Clients should branch on this field. See /docs/manual/errors.
      */
-    code: 'malformed' | 'unknown-parameter' | 'token-missing' | 'token-invalid' | 'signature-invalid' | 'token-expired' | 'not-allowed' | 'forbidden-host' | 'forbidden-origin' | 'internal-topic' | 'not-found' | 'unknown-topic' | 'unknown-partition' | 'unknown-group' | 'unknown-queue' | 'unknown-schedule' | 'unknown-scheduled' | 'unknown-transaction' | 'unknown-key' | 'unknown-webhook' | 'unknown-broker' | 'method-not-allowed' | 'not-acceptable' | 'upload-stalled' | 'voters-conflict' | 'upgrade-conflict' | 'backup-conflict' | 'backup-expired' | 'archive-conflict' | 'operation-conflict' | 'access-would-lock-out' | 'topic-exists' | 'partition-retiring' | 'last-partition' | 'fenced' | 'not-held' | 'no-position' | 'lease-lost' | 'queue-differs' | 'group-differs' | 'group-not-empty' | 'not-leader-member' | 'stale-plan' | 'transaction-ended' | 'already-delivered' | 'already-cancelled' | 'gap' | 'unknown-producer' | 'below-log-start' | 'transaction-expired' | 'topic-recreated' | 'diverged' | 'offset-mismatch' | 'body-too-large' | 'record-too-large' | 'unsupported-media-type' | 'beyond-end' | 'invalid' | 'unsupported' | 'foreign-topic' | 'invalid-plan' | 'key-required' | 'bad-batch' | 'delivery-replayed' | 'key-conflict' | 'limit-reached' | 'quota' | 'damaged' | 'internal' | 'archive-unavailable' | 'issuer-unreachable' | 'busy' | 'not-enough-replicas' | 'not-leader' | 'not-coordinator' | 'partition-offline' | 'no-leader' | 'offsets-pending' | 'transaction-pending' | 'copies-pending' | 'not-in-time' | 'disk-low' | 'loading' | 'shutting-down' | 'outcome-unknown';
+    code: 'malformed' | 'unknown-parameter' | 'token-missing' | 'token-invalid' | 'signature-invalid' | 'token-expired' | 'not-allowed' | 'forbidden-host' | 'forbidden-origin' | 'internal-topic' | 'not-found' | 'unknown-topic' | 'unknown-partition' | 'unknown-group' | 'unknown-queue' | 'key-not-found' | 'unknown-schedule' | 'unknown-scheduled' | 'unknown-transaction' | 'unknown-key' | 'unknown-webhook' | 'unknown-broker' | 'method-not-allowed' | 'not-acceptable' | 'upload-stalled' | 'key-index-off' | 'voters-conflict' | 'upgrade-conflict' | 'backup-conflict' | 'backup-expired' | 'archive-conflict' | 'operation-conflict' | 'access-would-lock-out' | 'topic-exists' | 'partition-retiring' | 'last-partition' | 'fenced' | 'not-held' | 'no-position' | 'lease-lost' | 'queue-differs' | 'group-differs' | 'group-not-empty' | 'not-leader-member' | 'stale-plan' | 'transaction-ended' | 'already-delivered' | 'already-cancelled' | 'gap' | 'unknown-producer' | 'below-log-start' | 'transaction-expired' | 'topic-recreated' | 'diverged' | 'precondition-failed' | 'offset-mismatch' | 'body-too-large' | 'record-too-large' | 'unsupported-media-type' | 'beyond-end' | 'invalid' | 'unsupported' | 'foreign-topic' | 'invalid-plan' | 'key-required' | 'bad-batch' | 'delivery-replayed' | 'key-conflict' | 'limit-reached' | 'quota' | 'damaged' | 'internal' | 'archive-unavailable' | 'issuer-unreachable' | 'busy' | 'not-enough-replicas' | 'not-leader' | 'not-coordinator' | 'partition-offline' | 'no-leader' | 'offsets-pending' | 'transaction-pending' | 'copies-pending' | 'not-in-time' | 'disk-low' | 'loading' | 'shutting-down' | 'outcome-unknown';
     /**
      * Effect of the failed request. `none`: it had no effect. `partial`: part of it was applied, as the other fields describe. `unknown`: it may have been applied, so check the state or retry idempotently.
      */
@@ -387,6 +387,19 @@ export type Topic = {
              */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
+        keyIndex?: {
+            /**
+             * Effective value of the setting.
+             */
+            value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
+            source: 'topic' | 'broker' | 'default';
+        };
     };
 };
 
@@ -570,6 +583,10 @@ export type TopicConfigPatch = {
      * With "on", the broker sets the header naru-writer of each new record to the authenticated writer, and replaces any value that the client sent.
      */
     writerHeader?: 'off' | 'on';
+    /**
+     * With "on", the broker indexes the newest record of each key, so that clients can read a key and write it conditionally. An indexed topic does not support transactions, archiving or changes to its partition count.
+     */
+    keyIndex?: 'off' | 'on';
 };
 
 export type TopicAlter = {
@@ -656,6 +673,10 @@ export type TopicConfigChange = {
      * With "on", the broker sets the header naru-writer of each new record to the authenticated writer, and replaces any value that the client sent.
      */
     writerHeader?: 'off' | 'on' | null;
+    /**
+     * With "on", the broker indexes the newest record of each key, so that clients can read a key and write it conditionally. An indexed topic does not support transactions, archiving or changes to its partition count.
+     */
+    keyIndex?: 'off' | 'on' | null;
 };
 
 export type TopicDeleted = {
@@ -5074,6 +5095,46 @@ export type SearchLine = Record | {
     };
 } | {
     problem: Problem;
+};
+
+export type RecordKeyList = {
+    /**
+     * The keys of this page. A page can be empty although more keys follow.
+     */
+    keys: Array<{
+        /**
+         * The key.
+         */
+        key: string;
+        /**
+         * Present if the key is encoded, because it is not UTF-8.
+         */
+        keyEncoding?: 'base64url';
+        /**
+         * Partition of the key.
+         */
+        partition: number;
+        /**
+         * Offset of the newest record of the key.
+         */
+        offset: number;
+        /**
+         * The ETag of the key, with its double quotes.
+         */
+        etag: string;
+        /**
+         * Time when the broker appended the record, in Unix milliseconds.
+         */
+        appendedAt: number;
+    }>;
+    /**
+     * Cursor for the next page, or null after the last page.
+     */
+    cursor: string | null;
+    /**
+     * Present if the partitions that begin on this page have records that are not indexed, because their key belongs to another partition. Such records were written before the index was enabled.
+     */
+    misplacedRecords?: number;
 };
 
 export type GroupPolled = {
@@ -14549,6 +14610,535 @@ export type GetRecordValueResponses = {
 };
 
 export type GetRecordValueResponse = GetRecordValueResponses[keyof GetRecordValueResponses];
+
+export type ListRecordKeysData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+    };
+    query?: {
+        /**
+         * Maximum number of keys to return.
+         */
+        limit?: number;
+        /**
+         * The `cursor` of the previous page.
+         */
+        cursor?: string;
+    };
+    url: '/v1/topics/{topic}/keys';
+};
+
+export type ListRecordKeysErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found.
+     */
+    404: Problem;
+    /**
+     * `key-index-off`: Topic has no key index.
+     */
+    409: Problem;
+    /**
+     * `topic-recreated`: Cursor belongs to a deleted topic.
+     */
+    410: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+};
+
+export type ListRecordKeysError = ListRecordKeysErrors[keyof ListRecordKeysErrors];
+
+export type ListRecordKeysResponses = {
+    /**
+     * One page of keys.
+     */
+    200: RecordKeyList;
+};
+
+export type ListRecordKeysResponse = ListRecordKeysResponses[keyof ListRecordKeysResponses];
+
+export type DeleteKeyValueData = {
+    body?: never;
+    headers?: {
+        /**
+         * The ETag that the key must have, or `*` if it must exist. Several ETags can be separated by commas.
+         */
+        'If-Match'?: string;
+        /**
+         * An ETag that the key must not have, or `*` if it must not exist. Several ETags can be separated by commas.
+         */
+        'If-None-Match'?: string;
+        /**
+         * Unique key that makes the request safe to retry. A retry with the same key and body returns the original result, or completes an interrupted request, without duplicates.
+         */
+        'Idempotency-Key'?: string;
+    };
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Key of the record, with its bytes percent-encoded.
+         */
+        recordKey: string;
+    };
+    query?: {
+        /**
+         * Set to `base64url` if the key in the path is encoded that way. The keys `.` and `..` need it, because clients remove them from URLs.
+         */
+        keyEncoding?: 'base64url';
+        /**
+         * How long to wait for the acknowledgement, such as 30s. After this time the request fails with `outcome-unknown`.
+         */
+        timeout?: string;
+    };
+    url: '/v1/topics/{topic}/keys/{recordKey}';
+};
+
+export type DeleteKeyValueErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found.
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `key-index-off`: Topic has no key index.
+     */
+    409: Problem;
+    /**
+     * `precondition-failed`: Condition on the key is not met.
+     */
+    412: Problem;
+    /**
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type DeleteKeyValueError = DeleteKeyValueErrors[keyof DeleteKeyValueErrors];
+
+export type DeleteKeyValueResponses = {
+    /**
+     * The records were committed.
+     */
+    200: Produced;
+};
+
+export type DeleteKeyValueResponse = DeleteKeyValueResponses[keyof DeleteKeyValueResponses];
+
+export type GetKeyValueData = {
+    body?: never;
+    headers?: {
+        /**
+         * The ETag that the key must have, or `*` if it must exist. Several ETags can be separated by commas.
+         */
+        'If-Match'?: string;
+        /**
+         * An ETag that the key must not have, or `*` if it must not exist. Several ETags can be separated by commas.
+         */
+        'If-None-Match'?: string;
+    };
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Key of the record, with its bytes percent-encoded.
+         */
+        recordKey: string;
+    };
+    query?: {
+        /**
+         * Set to `base64url` if the key in the path is encoded that way. The keys `.` and `..` need it, because clients remove them from URLs.
+         */
+        keyEncoding?: 'base64url';
+        /**
+         * How long to wait for a change, such as 30s. With `If-None-Match`, the request waits until the key no longer has that ETag. Without it, the request waits until the key exists.
+         */
+        wait?: string;
+    };
+    url: '/v1/topics/{topic}/keys/{recordKey}';
+};
+
+export type GetKeyValueErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `key-not-found`: Record key not found.
+     */
+    404: Problem;
+    /**
+     * `key-index-off`: Topic has no key index.
+     */
+    409: Problem;
+    /**
+     * `precondition-failed`: Condition on the key is not met.
+     */
+    412: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+};
+
+export type GetKeyValueError = GetKeyValueErrors[keyof GetKeyValueErrors];
+
+export type GetKeyValueResponses = {
+    /**
+     * The value as it was produced, with the same media type as when it is read by offset.
+     */
+    200: unknown;
+};
+
+export type PutKeyValueData = {
+    body: unknown;
+    headers?: {
+        /**
+         * The ETag that the key must have, or `*` if it must exist. Several ETags can be separated by commas.
+         */
+        'If-Match'?: string;
+        /**
+         * An ETag that the key must not have, or `*` if it must not exist. Several ETags can be separated by commas.
+         */
+        'If-None-Match'?: string;
+        /**
+         * Unique key that makes the request safe to retry. A retry with the same key and body returns the original result, or completes an interrupted request, without duplicates.
+         */
+        'Idempotency-Key'?: string;
+    };
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Key of the record, with its bytes percent-encoded.
+         */
+        recordKey: string;
+    };
+    query?: {
+        /**
+         * Set to `base64url` if the key in the path is encoded that way. The keys `.` and `..` need it, because clients remove them from URLs.
+         */
+        keyEncoding?: 'base64url';
+        /**
+         * How long to wait for the acknowledgement, such as 30s. After this time the request fails with `outcome-unknown`.
+         */
+        timeout?: string;
+        /**
+         * Time to live of the records, such as 10m, counted from when they are appended. Expired records are not returned to consumers. JSON records can set `ttlMs` instead.
+         */
+        ttl?: string;
+        /**
+         * Comma-separated tags of the record. Not allowed if the body contains record objects, which have their own `tags` field.
+         */
+        tags?: string;
+        /**
+         * A tag to attach to the record. The tag may contain commas. Repeat the parameter for more tags. Not allowed if the body contains record objects.
+         */
+        tag?: Array<string>;
+        /**
+         * Timestamp of the record in Unix milliseconds. Not allowed if the body contains record objects.
+         */
+        timestamp?: number | number;
+    };
+    url: '/v1/topics/{topic}/keys/{recordKey}';
+};
+
+export type PutKeyValueErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found.
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `key-index-off`: Topic has no key index.
+     */
+    409: Problem;
+    /**
+     * `precondition-failed`: Condition on the key is not met.
+     */
+    412: Problem;
+    /**
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type PutKeyValueError = PutKeyValueErrors[keyof PutKeyValueErrors];
+
+export type PutKeyValueResponses = {
+    /**
+     * The records were committed.
+     */
+    200: Produced;
+};
+
+export type PutKeyValueResponse = PutKeyValueResponses[keyof PutKeyValueResponses];
+
+export type ProduceToKeyData = {
+    body: ProduceBody;
+    headers?: {
+        /**
+         * The ETag that the key must have, or `*` if it must exist. Several ETags can be separated by commas.
+         */
+        'If-Match'?: string;
+        /**
+         * An ETag that the key must not have, or `*` if it must not exist. Several ETags can be separated by commas.
+         */
+        'If-None-Match'?: string;
+        /**
+         * Unique key that makes the request safe to retry. A retry with the same key and body returns the original result, or completes an interrupted request, without duplicates.
+         */
+        'Idempotency-Key'?: string;
+    };
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Key of the record, with its bytes percent-encoded.
+         */
+        recordKey: string;
+    };
+    query?: {
+        /**
+         * Set to `base64url` if the key in the path is encoded that way. The keys `.` and `..` need it, because clients remove them from URLs.
+         */
+        keyEncoding?: 'base64url';
+        /**
+         * How long to wait for the acknowledgement, such as 30s. After this time the request fails with `outcome-unknown`.
+         */
+        timeout?: string;
+        /**
+         * Time to live of the records, such as 10m, counted from when they are appended. Expired records are not returned to consumers. JSON records can set `ttlMs` instead.
+         */
+        ttl?: string;
+        /**
+         * Comma-separated tags of the record. Not allowed if the body contains record objects, which have their own `tags` field.
+         */
+        tags?: string;
+        /**
+         * A tag to attach to the record. The tag may contain commas. Repeat the parameter for more tags. Not allowed if the body contains record objects.
+         */
+        tag?: Array<string>;
+        /**
+         * Timestamp of the record in Unix milliseconds. Not allowed if the body contains record objects.
+         */
+        timestamp?: number | number;
+        /**
+         * How to read the body. `value`: JSON that becomes the record value. `record`: record objects with fields such as `key` and `value`. `raw`: bytes that are stored exactly. `csv`: one JSON object per row, with the field names from the header row. Defaults to `record` for `application/json`, to `value` for `application/x-ndjson` and types that end in `+json`, and to `raw` for other types.
+         */
+        format?: 'value' | 'record' | 'raw' | 'csv';
+        /**
+         * Set to `lines` to stream the body and store each line as a record. Set to `array` to store each element of a JSON array as a record value.
+         */
+        split?: 'lines' | 'array';
+    };
+    url: '/v1/topics/{topic}/keys/{recordKey}/records';
+};
+
+export type ProduceToKeyErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found.
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `key-index-off`: Topic has no key index.
+     */
+    409: Problem;
+    /**
+     * `precondition-failed`: Condition on the key is not met.
+     */
+    412: Problem;
+    /**
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type ProduceToKeyError = ProduceToKeyErrors[keyof ProduceToKeyErrors];
+
+export type ProduceToKeyResponses = {
+    /**
+     * The records were committed.
+     */
+    200: Produced;
+};
+
+export type ProduceToKeyResponse = ProduceToKeyResponses[keyof ProduceToKeyResponses];
 
 export type PollData = {
     body?: never;

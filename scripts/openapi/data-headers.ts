@@ -56,3 +56,18 @@ export const eventStreamHeaders: readonly QueryParameter[] = [
     shape: CursorTextSchema,
   },
 ]
+
+const EtagListSchema = z.string().regex(/^(\*|"[0-9a-z-]+")$/)
+
+export const keyConditionHeaders: readonly QueryParameter[] = [
+  {
+    name: 'If-Match',
+    about: 'The ETag that the key must have, or `*` if it must exist. Several ETags can be separated by commas.',
+    shape: EtagListSchema,
+  },
+  {
+    name: 'If-None-Match',
+    about: 'An ETag that the key must not have, or `*` if it must not exist. Several ETags can be separated by commas.',
+    shape: EtagListSchema,
+  },
+]

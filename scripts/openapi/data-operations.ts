@@ -30,12 +30,24 @@ import {
   BATCH_FETCH_QUERY,
   BATCH_PRODUCE_QUERY,
   FETCH_QUERY,
+  KEY_APPEND_QUERY,
+  KEY_DELETE_QUERY,
+  KEY_LIST_QUERY,
+  KEY_PUT_QUERY,
+  KEY_READ_QUERY,
+  RecordKeyListSchema,
   PRODUCE_QUERY,
   SEARCH_QUERY,
   STREAM_QUERY,
   TOPICS_QUERY,
 } from '../../src/edge/api/records/index.ts'
-import { eventStreamHeaders, idempotencyKeyHeader, partitionProduceHeaders, receiverHeader } from './data-headers.ts'
+import {
+  eventStreamHeaders,
+  idempotencyKeyHeader,
+  keyConditionHeaders,
+  partitionProduceHeaders,
+  receiverHeader,
+} from './data-headers.ts'
 import { listQueryParameters, type QueryParameter } from '../../src/edge/http/index.ts'
 import type { DataOperationId } from '../../src/edge/server/index.ts'
 
@@ -183,6 +195,22 @@ const queueProblems: readonly ProblemCode[] = [
   ...(['malformed', 'unknown-parameter', 'internal-topic', 'unknown-topic', 'unknown-queue'] as const),
   ...(['loading', 'not-coordinator', 'partition-offline', 'shutting-down'] as const),
 ]
+
+const keyProblems: readonly ProblemCode[] = [
+  ...(['malformed', 'unknown-parameter', 'invalid', 'unknown-topic', 'key-index-off', 'limit-reached'] as const),
+  ...(['busy', 'not-enough-replicas', 'loading', 'damaged', 'shutting-down'] as const),
+]
+
+const keyWrite = {
+  tag: 'records',
+  headers: [...keyConditionHeaders, idempotencyKeyHeader],
+  answers: { 200: { about: 'The records were committed.', content: { 'application/json': ProduceResponseSchema } } },
+  problems: [
+    ...keyProblems,
+    ...(['precondition-failed', 'key-conflict', 'upload-stalled', 'body-too-large', 'record-too-large'] as const),
+    ...(['unsupported-media-type', 'unsupported', 'disk-low', 'outcome-unknown'] as const),
+  ],
+} satisfies Partial<DataOperation>
 
 export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = {
   produce: {
@@ -335,6 +363,41 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
       ...(['invalid', 'unknown-topic', 'unknown-partition', 'below-log-start', 'beyond-end', 'damaged'] as const),
       'transaction-pending',
     ],
+  },
+  listRecordKeys: {
+    tag: 'records',
+    summary: 'List the keys of an indexed topic',
+    query: listQueryParameters(KEY_LIST_QUERY),
+    headers: [],
+    answers: { 200: { about: 'One page of keys.', content: { 'application/json': RecordKeyListSchema } } },
+    problems: [...keyProblems, 'topic-recreated'],
+  },
+  getKeyValue: {
+    tag: 'records',
+    summary: 'Get the newest value of a key',
+    query: listQueryParameters(KEY_READ_QUERY),
+    headers: keyConditionHeaders,
+    answers: {
+      200: {
+        about: 'The value as it was produced, with the same media type as when it is read by offset.',
+        content: { 'application/octet-stream': Binary, 'application/json': z.unknown(), '*/*': Binary },
+      },
+      304: { about: 'The key still has an ETag that `If-None-Match` lists.', content: {} },
+    },
+    problems: [...keyProblems, 'key-not-found', 'precondition-failed'],
+  },
+  putKeyValue: {
+    ...keyWrite,
+    summary: 'Set the value of a key',
+    query: listQueryParameters(KEY_PUT_QUERY),
+    bodies: { 'application/json': z.unknown(), 'application/octet-stream': Binary },
+  },
+  deleteKeyValue: { ...keyWrite, summary: 'Delete a key', query: listQueryParameters(KEY_DELETE_QUERY) },
+  produceToKey: {
+    ...keyWrite,
+    summary: 'Produce records to a key',
+    query: listQueryParameters(KEY_APPEND_QUERY),
+    bodies: produceBodies,
   },
   poll: {
     tag: 'groups',

@@ -59,6 +59,23 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     getRecordValue:
       'Returns the value of the record at an offset as the response body, without a JSON envelope. The key and ' +
       'the timestamps are in the response headers.',
+    listRecordKeys:
+      'Returns one page of the keys of a topic whose `keyIndex` is `on`, by partition and in the order of their latest ' +
+      'writes. A key that is written during the listing can appear again on a later page.',
+    getKeyValue:
+      'Returns the newest committed value of a key in a topic whose `keyIndex` is `on`. The read is linearizable ' +
+      'through any broker. If the newest record is a tombstone, has expired or was deleted by retention, the ' +
+      'request fails with `key-not-found`. Set `wait` to wait for a change.',
+    putKeyValue:
+      'Appends a record with this key, whose value is the body. For compare-and-set, send the ETag of the key as ' +
+      '`If-Match`, or send `If-None-Match: *` to create the key. The broker responds when the record is committed. ' +
+      'Send an `Idempotency-Key` so that a retry does not fail against its own write.',
+    deleteKeyValue:
+      'Appends a tombstone for the key, after which reads return `key-not-found`. It accepts the same conditions ' +
+      'as setting the value.',
+    produceToKey:
+      'Appends several records with this key atomically, under one condition. It accepts the same bodies as ' +
+      'producing to a topic, if the records fit in one batch. The last record becomes the value of the key.',
 
     // Topics
     listTopics:

@@ -144,6 +144,7 @@ function parameters(
 function pathParameterSchema(name: string): z.ZodType {
   const example = NAME_EXAMPLES[name]
   if (name === 'secret') return z.string().min(1).openapi({ example: 'naruhook_Qm8' })
+  if (name === 'recordKey') return z.string().min(1).openapi({ example: 'order-1001' })
   if (name === 'receipt') return ReceiptSchema
   if (name === 'scheduled') return ScheduledRecordIdSchema
   if (name === 'transaction') return TransactionIdSchema

@@ -15,6 +15,7 @@ export function pathParameterDescriptions(): Readonly<Record<string, string | un
     transaction: 'Id of the transaction, from `POST /v1/transactions`.',
     broker: 'Node id of the broker.',
     key: 'Public id of the API key.',
+    recordKey: 'Key of the record, with its bytes percent-encoded.',
     webhook: 'Name of the inbound webhook.',
     secret: 'Secret part of the URL that was returned when the webhook was created or rotated.',
   }
@@ -48,6 +49,12 @@ export function responseHeaderDescriptions(): Readonly<Record<string, Readonly<R
   const produced = {
     'Idempotency-Replayed': '`true` if the response is the stored result of an earlier identical request.',
   }
+  const producedToKey = { ...produced, ETag: 'Identifies the last record that the request appended.' }
+  const value = {
+    'Naru-Key': 'Key of the record, percent-encoded. A binary key is sent in base64, with the prefix `base64:`.',
+    'Naru-Timestamp': 'Timestamp of the record in Unix milliseconds.',
+    'Naru-Appended-At': 'Time when the broker appended the record, in Unix milliseconds.',
+  }
   return {
     getPartition: partition,
     headPartition: partition,
@@ -58,11 +65,16 @@ export function responseHeaderDescriptions(): Readonly<Record<string, Readonly<R
     fetchTopics: fetched,
     fetchPartition: fetchedPartition,
     fetchBatches: fetchedPartition,
-    getRecordValue: {
-      'Naru-Key': 'Key of the record, percent-encoded. A binary key is sent in base64, with the prefix `base64:`.',
-      'Naru-Timestamp': 'Timestamp of the record in Unix milliseconds.',
-      'Naru-Appended-At': 'Time when the broker appended the record, in Unix milliseconds.',
+    getRecordValue: value,
+    getKeyValue: {
+      ...value,
+      ETag: 'Identifies the record. Send it as `If-Match` to update the key, or as `If-None-Match` to wait for a change.',
+      'Naru-Partition': 'Partition of the key.',
+      'Naru-Offset': 'Offset of the record.',
     },
+    putKeyValue: producedToKey,
+    deleteKeyValue: producedToKey,
+    produceToKey: producedToKey,
     poll: {
       ...position,
       'Naru-Generation': 'Generation number of the consumer group member. Sent with NDJSON responses.',

@@ -20,6 +20,7 @@ const GATED_REQUESTS = [
   { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/visibility', body: { receipts: [], leaseMs: 0 } },
   { level: 7, method: 'PUT', path: '/v1/topics/jobs/queues/work', body: { keepDead: false } },
   { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/pause?until=2999-01-01T00:00:00Z' },
+  { level: 7, method: 'PATCH', path: '/v1/topics/jobs', body: { config: { keyIndex: 'on' } } },
   { level: 6, method: 'POST', path: '/v1/topics/jobs/queues/work/pause' },
   { level: 6, method: 'PUT', path: '/v1/topics/jobs/queues/work', body: { ratePerS: 1 } },
   { level: 7, method: 'PUT', path: '/v1/topics/jobs/webhooks/limited', body: { ratePerS: 1 } },

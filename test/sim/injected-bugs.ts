@@ -66,6 +66,9 @@ const SIMULATION_BY_BUG = {
   'trust-restored-folder': 'cluster',
   'keep-cut-off-leader': 'cluster',
   'report-unknown-end': 'cluster',
+  'read-key-unconfirmed': 'cluster',
+  'read-key-uncommitted': 'cluster',
+  'check-condition-first': 'cluster',
 } as const satisfies Record<InjectedBug, Simulation>
 
 export type BugDetectedBy<S extends Simulation> = {

@@ -2,6 +2,7 @@
 
 import { BINARY_BODY_PLACEHOLDER, type ExampleRequests, type Preparation } from './example-session.ts'
 
+const ORDER_KEY = { topic: 'order-status', recordKey: 'order-1001' }
 const QUEUE = { topic: 'emails', queue: 'send' }
 const ENQUEUE: Preparation = [
   'produce',
@@ -27,6 +28,18 @@ export const STANDALONE_REQUESTS: ExampleRequests = {
   streamTopics: { parameters: { topics: 'orders', from: '-1' } },
   search: { parameters: { topic: 'orders', pointer: '/orderId', equals: '1002' } },
   getRecordValue: { parameters: { topic: 'orders', partition: 0, offset: 0 } },
+  putKeyValue: {
+    before: [['createTopic', { parameters: { topic: 'order-status' }, body: { config: { keyIndex: 'on' } } }]],
+    parameters: { ...ORDER_KEY, 'If-None-Match': '*' },
+    body: { status: 'placed' },
+  },
+  produceToKey: {
+    parameters: { ...ORDER_KEY, 'If-Match': '*' },
+    body: { records: [{ value: { status: 'paid' } }, { value: { status: 'shipped' } }] },
+  },
+  getKeyValue: { parameters: ORDER_KEY },
+  listRecordKeys: { parameters: { topic: 'order-status' } },
+  deleteKeyValue: { parameters: ORDER_KEY },
   fetchBatches: { parameters: { topic: 'orders', partition: 0, from: '1' } },
   produceBatches: { parameters: { topic: 'orders', partition: 0 }, body: BINARY_BODY_PLACEHOLDER },
   createProducer: { body: {} },

@@ -135,6 +135,12 @@ type BrokerBug =
   | 'keep-cut-off-leader'
   /** A new leader reports the end of the log before it knows which records are committed. */
   | 'report-unknown-end'
+  /** A leader responds to a key read without checking that it is still the leader. */
+  | 'read-key-unconfirmed'
+  /** A key read or a failed condition is reported before the record that decided it is committed. */
+  | 'read-key-uncommitted'
+  /** The condition of a write to a key is checked before its Idempotency-Key. */
+  | 'check-condition-first'
 
 let injectedBug: InjectedBug | null = null
 

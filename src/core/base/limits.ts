@@ -96,6 +96,14 @@ export const IDEMPOTENCY_RANGES_PER_PARTITION_MAX = 1_000_000
  * 1,000.
  */
 export const IDEMPOTENCY_RANGES_MAX = 4_000_000
+/** Maximum number of keys in the key index of one partition. */
+export const INDEXED_KEYS_PER_PARTITION_MAX = 4_000_000
+/** Maximum number of keys in all key indexes of a broker, including those of follower replicas. */
+export const INDEXED_KEYS_MAX = 16_000_000
+/** Maximum number of ETags in one conditional header. */
+export const CONDITION_ETAGS_MAX = 16
+/** No ETag of a key is longer than this. */
+export const ETAG_CHARS_MAX = 48
 /** Maximum number of producer ids that a partition tracks. */
 export const PRODUCERS_PER_PARTITION_MAX = 50_000
 /**

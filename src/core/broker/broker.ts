@@ -29,6 +29,7 @@ import {
   type BrokerThroughputMetrics,
   type LocalPartition,
 } from '../replicas/index.ts'
+import type { KeyService } from '../keys/index.ts'
 import type { ReplicationStatus } from '../replication/index.ts'
 import type { ReplicaRepairManager } from '../repair/index.ts'
 import { type InitialSyncBlocker, InitialSyncTracker } from './initial-sync.ts'
@@ -53,6 +54,8 @@ export class Broker {
   readonly codec: Codec
   readonly waiting: FetchWaitManager
   readonly throughput: BrokerThroughputMetrics
+  /** Reads and conditionally writes the keys of indexed topics. */
+  readonly keys: KeyService
   readonly groups: GroupService
   /** Retries the records that group members failed to process. */
   readonly retries: GroupRetryService
@@ -77,6 +80,7 @@ export class Broker {
     this.codec = codec
     this.waiting = parts.waiting
     this.throughput = parts.traffic
+    this.keys = parts.keys
     this.groups = parts.groups
     this.retries = parts.retries
     this.queues = parts.queues
@@ -111,6 +115,11 @@ export class Broker {
   /** Sets the callback that runs after each access control change has been applied to the metadata image. */
   set onAccess(listener: () => void) {
     this.#parts.metadata.onAccess = listener
+  }
+
+  /** The size of the key indexes of all local replicas, and their limits. */
+  get keyIndexTotals(): Readonly<BrokerComponents['keyIndexBudget']> {
+    return this.#parts.keyIndexBudget
   }
 
   get status(): BrokerStatus {

@@ -4,7 +4,7 @@
 // leader epoch of this run. The broker then registers, so that the controller knows about the restart, and only then
 // opens the replicas listed in the metadata. `Broker.start` is the only caller.
 
-import { type BufferFreeing, BufferOwners, limits } from '../base/index.ts'
+import { type BufferFreeing, BufferOwners, limits, yieldToEventLoop } from '../base/index.ts'
 import { type ClusterImage, type InternalTopic, RECOVERY_FEATURE_LEVEL, type TopicDefaults } from '../cluster/index.ts'
 import {
   type BrokerClusterOptions,
@@ -45,6 +45,8 @@ import {
   RemotePartitionAdmin,
 } from '../remote/index.ts'
 import { PeerRequestHandler } from './peer-handlers/peer-request-handler.ts'
+import { KeyService } from '../keys/index.ts'
+import { KeyIndexBudget } from '../partition/index.ts'
 import { ProduceService } from '../produce/index.ts'
 import { ReplicaRepairManager, Scrubber, type ScrubSettings } from '../repair/index.ts'
 import {
@@ -125,6 +127,8 @@ export interface BrokerSettings {
    * The total rate limit for all replicas that are catching up or being moved. There is no limit if it is 0 or absent.
    */
   replicationBytesPerS?: number
+  /** Maximum numbers of indexed keys on this broker and in one partition. Default to the values in `limits`. */
+  indexedKeysMax?: { readonly broker: number; readonly partition: number }
   /** Settings for the background verification of log checksums. If absent, that verification is disabled. */
   scrub?: ScrubSettings
   /** The object storage to which closed segments are copied. If absent, archiving is disabled. */
@@ -159,6 +163,8 @@ export interface BrokerComponents {
   readonly topicCommands: TopicCommandService
   readonly producePath: ProduceService
   readonly fetchPath: FetchService
+  readonly keys: KeyService
+  readonly keyIndexBudget: KeyIndexBudget
   readonly groups: GroupService
   readonly queues: QueueService
   readonly retries: GroupRetryService
@@ -284,12 +290,14 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     image: () => metadata.image,
     findLocalPartition: (topicId, partition) => replicas.localPartition(topicId, partition),
   })
+  const keyIndexBudget = new KeyIndexBudget(random, settings.indexedKeysMax?.broker, settings.indexedKeysMax?.partition)
   const replicas: ReplicaManager = new ReplicaManager({
     onDamaged: (localPartition) => repairs.onDamaged(localPartition),
     nodeId,
     traffic,
     world: logContext,
     space,
+    keyIndexBudget,
     topicDefaults: topicDefaults.config,
     onAdvance: (replica) => waiting.wake(replica.waitList),
     hasLease: () => member.hasLease,
@@ -363,6 +371,17 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   const commands = new PeerCommandRegistry(peerTransport)
   const isUpToDate = async (): Promise<boolean> => (await member.catchUp()) === null
   const internal = { isUpToDate, openInternal: (topic: InternalTopic) => topicCommands.openInternal(topic) }
+  const keys = new KeyService({
+    nodeId,
+    codec,
+    routes,
+    producePath,
+    ...remoteDeps,
+    isReady,
+    catchUp: isStandalone ? null : isUpToDate,
+    yieldToEventLoop: () => yieldToEventLoop(clock),
+    onFailure: (error) => events.error('place-failed', { error: String(error) }),
+  })
   const groups: GroupService = new GroupService({
     nodeId,
     routes,
@@ -540,6 +559,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     fetchPath,
     isReady,
     keysUnderWay: producePath.keyLocks,
+    keyLeader: keys.leader,
     commands,
     yieldToEventLoop: (run) => options.clock.yieldToEventLoop(run),
     onFailure: (error) => events.error('place-failed', { error: String(error) }),
@@ -607,6 +627,8 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     topicCommands,
     producePath,
     fetchPath,
+    keys,
+    keyIndexBudget,
     repairs,
     scrubber,
     groups,

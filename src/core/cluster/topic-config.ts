@@ -23,6 +23,7 @@ export interface TopicConfig {
   archiveRetentionBytes: number
   archiveCaching: 'none' | 'public'
   writerHeader: 'off' | 'on'
+  keyIndex: 'off' | 'on'
 }
 
 export type TopicConfigKey = keyof TopicConfig
@@ -238,6 +239,14 @@ export const TOPIC_SETTINGS: TopicSettings = {
     about:
       'With "on", the broker sets the header naru-writer of each new record to the authenticated writer, and ' +
       'replaces any value that the client sent.',
+  },
+  keyIndex: {
+    kind: 'choice',
+    default: 'off',
+    choices: ['off', 'on'],
+    about:
+      'With "on", the broker indexes the newest record of each key, so that clients can read a key and write it ' +
+      'conditionally. An indexed topic does not support transactions, archiving or changes to its partition count.',
   },
 }
 

@@ -32,3 +32,13 @@ export type { TransactionHandle } from './transaction-handle.ts'
 export type { TransactionServiceRefusal } from './transactions-refusal.ts'
 export { ARCHIVE_READER_PACING, ReaderScheduler } from './reader-scheduler.ts'
 export { FetchWaitManager, FetchWaitList, type WakeReason } from './fetch-wait-manager.ts'
+export type {
+  EtagSet,
+  KeyCondition,
+  KeyOperationResult,
+  KeyReadResult,
+  KeyStatePage,
+  KeyStateRange,
+  KeyWaitCondition,
+  KeyWriteResult,
+} from './key-operations.ts'

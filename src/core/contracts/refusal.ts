@@ -60,6 +60,15 @@ export type ProduceRefusal =
   /** The producer id was issued to another client. */
   | { kind: 'foreign-producer'; producerId: number }
   | { kind: 'key-conflict'; first: readonly PartitionProduceResult[] }
+  /** The operation needs a key index, and the topic has none. */
+  | { kind: 'key-index-off'; topic: string }
+  /** The partition has so many keys that its index was discarded. */
+  | { kind: 'key-index-too-large'; topic: string; partition: number }
+  | Extract<AppendRefusal, { kind: 'indexed-transaction' | 'misplaced-key' | 'too-many-keys' }>
+  /** The condition of a write to a key is not met. `etag` is the key's tag, or null if the key does not exist. */
+  | { kind: 'precondition-failed'; etag: string | null }
+  /** A record of a write to one key has another key, or does not fit in the batch of the earlier records. */
+  | { kind: 'invalid-key-write'; reason: 'other-key' | 'several-batches'; record: number }
   /** An error from the transaction to which the records belong. */
   | TransactionServiceRefusal
   /**

@@ -19,6 +19,12 @@ export type AppendRefusal =
   | { kind: 'loading' }
   /** The partition accepts no new records. Retries of stored batches are still reported as duplicates. */
   | { kind: 'retiring' }
+  /** The topic has a key index, which does not support transactions. */
+  | { kind: 'indexed-transaction' }
+  /** The topic has a key index, and the key of a record belongs to another partition. */
+  | { kind: 'misplaced-key'; partition: number; keyPartition: number }
+  /** The batch has new keys that would exceed a limit of the key index. */
+  | { kind: 'too-many-keys'; scope: 'partition' | 'broker'; keysMax: number }
   | { kind: 'offset-mismatch'; nextOffset: number }
   | { kind: 'producer-fenced'; currentEpoch: number }
   /**

@@ -11,6 +11,9 @@ export {
   type ReplicaLagLimits,
   type IsrProposalOutcome,
 } from './in-sync-replica-tracker.ts'
+export { KeyIndex, type KeyPlacement } from './keys/key-index.ts'
+export { KeyIndexBudget } from './keys/key-index-budget.ts'
+export { readRecordBatches } from './keys/record-scan.ts'
 export { Partition } from './partition.ts'
 export type { HighWatermarkWithEpoch, PartitionChange, PartitionOptions, PartitionStatus } from './partition-options.ts'
 export type { FetchPositionCheck } from './partition-reads.ts'

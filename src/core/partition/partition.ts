@@ -19,6 +19,9 @@ import { type CommitOutcome, type CommitWaiter, HighWatermark } from './high-wat
 import { PartitionMaintenance, type PartitionConfig, type TrimOutcome } from './partition-maintenance.ts'
 import { IdempotencyKeyBudget } from './idempotency-keys.ts'
 import { type LeaderAssignment, type FollowerLogOffsets, InSyncReplicaTracker } from './in-sync-replica-tracker.ts'
+import { KeyIndex, type KeyPlacement } from './keys/key-index.ts'
+import type { KeyIndexBudget } from './keys/key-index-budget.ts'
+import { KeySnapshotFile } from './keys/key-snapshot-file.ts'
 import { validateAppend } from './append-validation.ts'
 import type {
   HighWatermarkWithEpoch,
@@ -53,6 +56,8 @@ export class Partition extends ReadablePartition implements LogListener {
   /** Set if the files could not be opened. The partition then responds as if it were corrupt and keeps no file open. */
   #isOffline = false
   #isOfOtherHistory = false
+  /** Null if the topic has no key index, and undefined until that is known. */
+  #keyIndex: KeyIndex | null | undefined
 
   private constructor(options: PartitionOptions) {
     const { folder, config, context, keyBudget = new IdempotencyKeyBudget() } = options
@@ -265,6 +270,16 @@ export class Partition extends ReadablePartition implements LogListener {
     this.#noteStarts()
   }
 
+  /** A log start offset that every in-sync replica is known to have reached. */
+  get confirmedStartOffset(): number {
+    return this.#trimWaiters.value
+  }
+
+  /** Resolves when the current log start offset is durable on this replica. */
+  startOffsetSynced(): Promise<void> {
+    return this.#housekeeping.idle()
+  }
+
   /** Cancels a pending waiter of `notifyWhenTrimmed`. */
   cancelTrimWaiter(waiter: CommitWaiter): void {
     this.#trimWaiters.forget(waiter)
@@ -384,6 +399,26 @@ export class Partition extends ReadablePartition implements LogListener {
     this.keeper.configure(config.idempotencyMs)
   }
 
+  get keyIndex(): KeyIndex | null {
+    return this.#keyIndex ?? null
+  }
+
+  /** Starts to index the keys that `placement` assigns to this partition. Null removes the index. */
+  configureKeyIndex(placement: KeyPlacement | null, budget: KeyIndexBudget): void {
+    const { log, context, keeper } = this
+    const current = this.#keyIndex
+    if (this.#isClosed) return
+    if (current !== undefined && current?.placement.partitions.join() === placement?.partitions.join()) return
+    current?.destroy()
+    // The index may have been disabled while the broker was stopped.
+    if (current === undefined && placement === null) new KeySnapshotFile(context, log.folder).remove()
+    const transactions = (): ProducerStateManager['transactions'] => keeper.transactions
+    const lastStableOffset = (): number => this.lastStableOffset
+    this.#keyIndex = placement && new KeyIndex({ log, context, budget, placement, transactions, lastStableOffset })
+    keeper.derived = this.#keyIndex
+    if (keeper.state !== null) this.#keyIndex?.load()
+  }
+
   // --- append and commit ---------------------------------------------------------------------------------------------
 
   /**
@@ -413,9 +448,11 @@ export class Partition extends ReadablePartition implements LogListener {
     })
     if (result !== null) return result
     if (offer.isRetiring === true) return { kind: 'retiring' }
+    const keyRefusal = this.#keyIndex?.validate(batch) ?? null
+    if (keyRefusal !== null) return keyRefusal
     writeLeaderAssignedFields(batch, 0, baseOffset, appendedAt, this.#leaderEpoch)
     log.append(batch)
-    this.keeper.apply(batch, 0, batch.length)
+    this.keeper.apply(batch, 0, batch.length, true)
     if (role.inSync.hasFollowers) this.#onChange('appended')
     const lastOffset = baseOffset + lastOffsetDeltaOf(batch, 0)
     return { kind: 'appended', baseOffset, lastOffset, count: recordCountOf(batch, 0), appendedAt }
@@ -487,7 +524,12 @@ export class Partition extends ReadablePartition implements LogListener {
 
   /** Rolls segments by age, applies retention if this replica is the leader, and expires producer state. */
   async maintain(): Promise<void> {
+    const { startOffset } = this.log
     await this.#housekeeping.maintain(this.config, this.retainedEnd, this.isLeading)
+    if (this.keyIndex === null) return
+    this.keyIndex.maintain()
+    // A key is reported as deleted only after the followers have adopted the new start offset.
+    if (this.log.startOffset > startOffset && this.inSync?.hasFollowers === true) this.#onChange('appended')
   }
 
   get isCompactionDue(): boolean {
@@ -510,6 +552,7 @@ export class Partition extends ReadablePartition implements LogListener {
   async trim(beforeOffset: number): Promise<TrimOutcome> {
     assert(beforeOffset <= this.highWatermark, 'only what is committed is trimmed')
     const outcome = await this.#housekeeping.trim(beforeOffset)
+    this.#keyIndex?.wakeAll()
     if (outcome === 'trimmed' && (this.inSync?.hasFollowers ?? false)) this.#onChange('appended')
     return outcome
   }
@@ -527,8 +570,10 @@ export class Partition extends ReadablePartition implements LogListener {
     await this.#housekeeping.close(async () => {
       await this.#truncations.idle()
       await this.keeper.loaded()
+      await this.#keyIndex?.stop()
       await this.log.close()
       await this.keeper.close(this.highWatermark)
+      await this.#keyIndex?.close()
       this.abortWaiters()
     })
   }

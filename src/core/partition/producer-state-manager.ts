@@ -17,7 +17,15 @@ import { type ProducerSnapshotChunk, ProducerSnapshotStream } from './producers/
 import { ProducerSnapshotStore } from './snapshot-store.ts'
 import { PartitionTransactions } from './transactions/transactions.ts'
 
+/** Other state that is derived from the log, and is discarded and reloaded together with the producer state. */
+interface DerivedState {
+  apply(bytes: Uint8Array, at: number, isValidated: boolean): void
+  drop(end: number): void
+  load(): void
+}
+
 export class ProducerStateManager {
+  derived: DerivedState | null = null
   readonly #context: LogContext
   readonly #keyBudget: IdempotencyKeyBudget
   readonly #snapshots: ProducerSnapshotStore
@@ -87,9 +95,10 @@ export class ProducerStateManager {
     return this.#snapshots.oldestOffset
   }
 
-  /** Applies a batch that has just been appended. */
-  apply(bytes: Uint8Array, at: number, batchBytes: number): void {
+  /** Applies a batch that has just been appended. `isValidated` is true if this replica has accepted it as the leader. */
+  apply(bytes: Uint8Array, at: number, batchBytes: number, isValidated = false): void {
     this.#state?.apply(bytes, at, this.#idempotencyMs)
+    this.derived?.apply(bytes, at, isValidated)
     this.#appendedBytes += batchBytes
   }
 
@@ -137,6 +146,7 @@ export class ProducerStateManager {
     if (this.#capture !== null && this.#capture.nextOffset > end) this.#capture = null
     this.#state?.keys.close()
     this.#state = null
+    this.derived?.drop(end)
   }
 
   /**
@@ -166,6 +176,7 @@ export class ProducerStateManager {
       const state = await this.#snapshots.load(this.#log, this.#keyBudget, this.#idempotencyMs)
       assert(endOffset === this.#log.endOffset, 'nothing is appended while the state is read')
       this.#setState(state)
+      this.derived?.load()
     } catch (error) {
       if (!(error instanceof DiskError)) throw error
       this.#context.events.error('producer-state-unreadable', { folder: this.#log.folder, why: error.message })

@@ -452,6 +452,24 @@ export const LOG_EVENT_CATALOGUE = {
     'A producer state snapshot is corrupt. The broker rebuilds the state from the partition log.',
     'path',
   ),
+  'key-snapshot-unwritable': warn(
+    'The broker cannot write the snapshot of a key index. The next start reads more of the partition log.',
+    'path why',
+  ),
+  'key-snapshot-unreadable': warn(
+    'The snapshot of a key index is corrupt. The broker rebuilds the index from the partition log.',
+    'path',
+  ),
+  'keys-misplaced': warn(
+    'A key index omits records whose keys belong to other partitions. The records were produced to a chosen ' +
+      'partition, or before the partition count changed. Produce their values again to make them readable by key.',
+    'folder records',
+  ),
+  'key-index-too-large': error(
+    'A partition or the broker has twice as many indexed keys as its limit, so the broker has discarded the key ' +
+      'index of the partition. It tries again every 10 minutes. Delete old records or set keyIndex to "off".',
+    'folder keys',
+  ),
 
   // --- Groups, queues, schedules and transactions ---
   'groups-unreadable': error(

@@ -125,6 +125,12 @@ export class AppendQueue {
     const buffer = this.#buffers[0]
     const { writer, builder, firstRecord } = buffer
     if (buffer.batches !== null || !(writer instanceof Replica) || !isJoinable(this.#request, builder)) return false
+    // One record that the key index rejects would fail all requests of the shared batch.
+    if (
+      writer.keyIndex !== null &&
+      (this.#request.partition !== null || !writer.keyIndex.hasRoomFor(limits.BATCH_RECORDS_MAX))
+    )
+      return false
     const { recordCount, batchBytes } = builder
     const unsettled: PendingCommit = { firstRecord, at: 0, forget: doNothing }
     this.#addPending(unsettled)

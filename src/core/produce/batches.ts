@@ -7,6 +7,11 @@ import type { CommitOutcome, CommitWaiter } from '../partition/index.ts'
 import {
   validateClientBatchAsync,
   batchBytesOf,
+  isBatchBodyIntact,
+  isControlBatch,
+  isTransactionMarker,
+  lastOffsetDeltaOf,
+  validateBatchFrame,
   NO_PRODUCER,
   producerIdOf,
   recordCountOf,
@@ -225,4 +230,17 @@ export function appendResultToRefusal(
   return offered.kind === 'refused'
     ? offered.refusal
     : toProduceRefusal(offered as Exclude<RejectedAppend, { kind: 'refused' }>, topic, partition)
+}
+
+/** Whether `bytes` is one intact batch that another broker may forward to a leader. */
+export function isForwardableBatch(bytes: Uint8Array, { codec }: Pick<ProduceSessionDependencies, 'codec'>): boolean {
+  return (
+    validateBatchFrame(bytes, 0, bytes.length) === null &&
+    batchBytesOf(bytes, 0) === bytes.length &&
+    isBatchBodyIntact(bytes, 0, codec) &&
+    // The only control batches accepted are transaction markers, which the transaction coordinator sends.
+    (!isControlBatch(bytes, 0) || isTransactionMarker(bytes, 0)) &&
+    recordCountOf(bytes, 0) > 0 &&
+    lastOffsetDeltaOf(bytes, 0) === recordCountOf(bytes, 0) - 1
+  )
 }

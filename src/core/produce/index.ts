@@ -1,15 +1,16 @@
-export { appendInSequence, appendResultToRefusal } from './batches.ts'
+export { appendInSequence, appendResultToRefusal, isForwardableBatch } from './batches.ts'
 export { BatchBuilderPool } from './builder-pool.ts'
 export { findRecordsByIdempotencyKey, IdempotencyKeyLocks } from './idempotency.ts'
 export { awaitCommittedAppend } from './committed-append.ts'
 export { ProduceService } from './produce-service.ts'
-export { validateRecordForTopic } from './record-refusal.ts'
+export { validateKeyPartition, validateRecordForTopic } from './record-refusal.ts'
 export type {
   AppendedBatch,
   ProduceSessionDependencies,
   ProduceOutcome,
   ProduceRequest,
   IdempotencyKeyInfo,
+  SingleKeyTarget,
 } from './request.ts'
 export { ProduceSession } from './session.ts'
 export { WriterHeaderPolicy } from './writer-policy.ts'

@@ -130,7 +130,10 @@ export class PartitionBuffers {
   }
 
   #open(partition: number): PartitionBuffer | null {
-    const found = this.#route.replica(partition) ?? this.#host.openRemoteWriter(this.#route, partition, this.#request)
+    const found =
+      this.#request.keyTarget?.openWriter(this.#route, partition) ??
+      this.#route.replica(partition) ??
+      this.#host.openRemoteWriter(this.#route, partition, this.#request)
     if (found === null) {
       this.missing = partition
       return null

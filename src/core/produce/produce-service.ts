@@ -91,7 +91,8 @@ export class ProduceService implements ProduceSessionDependencies {
     request: ProduceRequest,
     created: boolean,
   ): ProduceSession | ProduceRefusal | Promise<ProduceSession | ProduceRefusal> {
-    const refusal = route.acksRefusal(request.acks, request.partition)
+    if (request.keyTarget !== undefined) return this.#sessionForKey(route, request)
+    const refusal = route.acksRefusal(request.acks, request.partition) ?? validateTransactionSupport(route, request)
     if (refusal !== null) return refusal
     if (route.active.length === 0) return { kind: 'loading' }
     if (request.producer !== null) {
@@ -103,6 +104,13 @@ export class ProduceService implements ProduceSessionDependencies {
       if (grant !== 'granted') return refusalOfGrant(grant)
     }
     return this.#openGranted(route, request, created)
+  }
+
+  /** The leader of the key's partition checks its replicas and recognizes a retry, so no other leader is asked. */
+  #sessionForKey(route: TopicRoutingTable, request: ProduceRequest): ProduceSession {
+    const { idempotency } = request
+    const attempt = idempotency && new PreviousProduceAttempt([], route.topic.nextPartition, idempotency.keyHash)
+    return this.#sessionOn(route, request, false, attempt)
   }
 
   async #openOnceGranted(
@@ -143,6 +151,7 @@ export class ProduceService implements ProduceSessionDependencies {
       transaction === null ? found : new TransactionalPartitionWriter(this, route.topic.id, found, transaction)
     const refusal =
       route.acksRefusal(request.acks, request.partition) ??
+      validateTransactionSupport(route, request) ??
       (await validateBatches(bytes, this, route, transaction, () => this.#yieldToEventLoop())) ??
       (transaction === null ? await this.#validateProducers(request, bytes) : null) ??
       this.appendRefusal(writer)
@@ -349,6 +358,14 @@ export class ProduceService implements ProduceSessionDependencies {
       }, reject)
     })
   }
+}
+
+/** Rejects a transactional request for an indexed topic before the partition joins the transaction. */
+function validateTransactionSupport(
+  { config }: TopicRoutingTable,
+  { transaction = null }: ProduceRequest,
+): ProduceRefusal | null {
+  return transaction !== null && config.keyIndex === 'on' ? { kind: 'indexed-transaction' } : null
 }
 
 /**

@@ -1,7 +1,7 @@
 // Checks a well-formed record against its topic's configuration, for both immediate and delayed delivery.
 
 import { TTL_FEATURE_LEVEL } from '../cluster/index.ts'
-import { exceedsRecordSize, type RecordFieldSpans } from '../record/index.ts'
+import { exceedsRecordSize, hashSlotOfKey, type RecordFieldSpans } from '../record/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 
@@ -35,4 +35,15 @@ export function validateTtlSupport(
   // key's latest value.
   if (cleanup !== 'delete') return { kind: 'ttl-unsupported', topic, record, reason: 'compacted' }
   return featureLevel < TTL_FEATURE_LEVEL ? { kind: 'ttl-unsupported', topic, record, reason: 'feature-level' } : null
+}
+
+/** Returns an error if the topic has a key index and the record's key does not belong to the chosen partition. */
+export function validateKeyPartition(
+  route: TopicRoutingTable,
+  { key, keyStart, keyEnd }: RecordFieldSpans,
+  partition: number | null,
+): ProduceRefusal | null {
+  if (partition === null || keyStart < 0 || route.config.keyIndex === 'off') return null
+  const keyPartition = route.slots.partitionOf(hashSlotOfKey(key, keyStart, keyEnd))
+  return keyPartition === partition ? null : { kind: 'misplaced-key', partition, keyPartition }
 }

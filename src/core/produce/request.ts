@@ -52,6 +52,14 @@ export interface ProduceRequest {
   producerRefusal?: (producerId: number, producerEpoch: number) => 'producer-unknown' | 'foreign-producer' | null
   /** True if the forwarding broker has already created the topic for this request. */
   isTopicNew?: boolean
+  /** Set if the records are a conditional write to one key. */
+  keyTarget?: SingleKeyTarget
+}
+
+/** The destination of a request whose records all get the same key and must fit in one batch. */
+export interface SingleKeyTarget {
+  readonly key: Uint8Array
+  openWriter(route: TopicRoutingTable, partition: number): PartitionWriter
 }
 
 export interface RecordAuthor {

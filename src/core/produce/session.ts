@@ -6,13 +6,13 @@
 // called, until the first error. Offsets are assigned at append time, but the outcome waits for the commit. Small
 // requests may share a batch (batch-joiner.ts).
 
-import { assert } from '../base/index.ts'
+import { assert, equalBytes } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import {
   type BatchCompression,
   type BatchHeaderOptions,
   estimateEncodedRecordBytes,
-  type RecordFieldSpans,
+  RecordFieldSpans,
 } from '../record/index.ts'
 import { mergePartitionProduceResults, type PartitionProduceResult, type ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
@@ -134,8 +134,12 @@ export class ProduceSession {
    * Adds a record. `start` and `end` delimit its original bytes in `source`. A retry with the same Idempotency-Key must
    * send the same bytes.
    */
-  add(record: RecordFieldSpans, source: Uint8Array, start: number, end: number): void {
+  add(given: RecordFieldSpans, source: Uint8Array, start: number, end: number): void {
     if (this.#queue.refusal !== null) return
+    const { keyTarget } = this.#request
+    const record = keyTarget === undefined ? given : withKey(given, keyTarget.key)
+    if (record === null)
+      return this.#refuseRecord({ kind: 'invalid-key-write', reason: 'other-key', record: this.recordCount++ })
     if (record.ttlMs === 0) record.ttlMs = this.#request.ttlMs ?? 0
     const refusal = this.refusalOf(record)
     const index = this.recordCount++
@@ -145,7 +149,11 @@ export class ProduceSession {
     if (this.#previousAttempt !== null && this.#isAlreadyStored(this.#previousAttempt, buffer, source, start, end))
       return
     const stored = this.withWriter(record)
-    while (!buffer.builder.add(stored, this.#nowMs)) buffer = this.#nextBuffer(buffer, record, index)
+    while (!buffer.builder.add(stored, this.#nowMs)) {
+      if (keyTarget !== undefined)
+        return this.#refuseRecord({ kind: 'invalid-key-write', reason: 'several-batches', record: index })
+      buffer = this.#nextBuffer(buffer, record, index)
+    }
     if (buffer.builder.recordCount === 1) {
       buffer.firstRecord = index
       buffer.batchOrdinal = buffer.ordinal - 1
@@ -159,7 +167,8 @@ export class ProduceSession {
   measure(record: RecordFieldSpans): void {
     if (this.#queue.refusal !== null) return
     if (record.ttlMs === 0) record.ttlMs = this.#request.ttlMs ?? 0
-    const refusal = this.refusalOf(record)
+    const { keyTarget } = this.#request
+    const refusal = this.refusalOf(keyTarget === undefined ? record : (withKey(record, keyTarget.key) ?? record))
     this.recordCount++
     if (refusal !== null) return this.#refuseRecord(refusal)
     this.storedBytes += estimateEncodedRecordBytes(this.withWriter(record))
@@ -327,4 +336,10 @@ export class ProduceSession {
   #refuseConflict(previousAttempt: PreviousProduceAttempt): void {
     this.#queue.refuse({ kind: 'key-conflict', first: previousAttempt.results() }, 0)
   }
+}
+
+/** Returns a copy of `record` that has `key`, or null if the record has a different key. */
+function withKey(record: RecordFieldSpans, key: Uint8Array): RecordFieldSpans | null {
+  if (record.keyStart >= 0 && !equalBytes(record.key.subarray(record.keyStart, record.keyEnd), key)) return null
+  return Object.assign(new RecordFieldSpans(), record, { key, keyStart: 0, keyEnd: key.length })
 }

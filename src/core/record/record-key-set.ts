@@ -5,16 +5,16 @@ import type { RecordFieldSpans } from './record/record.ts'
 const encoder = new TextEncoder()
 
 export class RecordKeySet {
-  readonly #keys: readonly Uint8Array[]
+  readonly keys: readonly Uint8Array[]
 
   constructor(keys: Iterable<string>) {
-    this.#keys = Array.from(keys, (key) => encoder.encode(key))
+    this.keys = Array.from(keys, (key) => encoder.encode(key))
   }
 
   /** Whether the record has a key that is in the set. */
   hasKeyOf({ key, keyStart, keyEnd }: RecordFieldSpans): boolean {
     if (keyStart < 0) return false
-    for (const wanted of this.#keys) {
+    for (const wanted of this.keys) {
       if (wanted.length !== keyEnd - keyStart) continue
       // Keys usually share a prefix, so compare from the end.
       let i = wanted.length - 1

@@ -164,7 +164,7 @@ export class RecordCopier {
     return batches
   }
 
-  /** Opens a produce session. Returns an error if the topic name is unusable, or null if the caller should retry. */
+  /** Opens a produce session. Returns an error if the topic is unusable, or null if the caller should retry. */
   async #open(topic: string, transaction: DeferredTransactionHandle): Promise<ProduceSession | ProduceRefusal | null> {
     const { producePath, createTopic } = this.#context
     const session = await producePath.open({
@@ -182,6 +182,7 @@ export class RecordCopier {
     })
     if (session instanceof ProduceSession) return session
     if (session.kind === 'invalid-name' || session.kind === 'internal-topic') return session
+    if (session.kind === 'indexed-transaction') return session
     if (session.kind === 'unknown-topic' || session.kind === 'may-not-create') await createTopic(topic)
     return null
   }

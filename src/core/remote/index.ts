@@ -13,6 +13,7 @@ export type {
   WireIdempotencyKeyRecords,
   PeerIdempotencyKeyLockRequest,
   PeerOpenFetchRequest,
+  PeerKeyRequest,
   PeerTrimRequest,
 } from './message.ts'
 export { PeerDataTransport, type PeerRequestServer } from './peer-data-transport.ts'

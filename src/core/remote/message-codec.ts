@@ -19,6 +19,8 @@ const NO_BYTES = new Uint8Array(0)
 
 const encoder = new TextEncoder()
 
+/** The item kinds whose payload may be empty. */
+const MAY_HAVE_PAYLOAD: ReadonlySet<PeerDataItem['kind']> = new Set(['key-request', 'key-result'])
 /** The item kinds that carry a non-empty payload. All other kinds have none. */
 const HAS_PAYLOAD: Partial<Record<PeerDataItem['kind'], true>> = { append: true, batches: true, command: true }
 
@@ -57,7 +59,8 @@ export const peerDataCodec = {
         return malformed('reply of reply is invalid or unsupported by this version')
       }
       const payloadBytes = value['payload'] ?? 0
-      if (HAS_PAYLOAD[item.kind] === true ? !isPayload(payloadBytes) : payloadBytes !== 0) {
+      const hasPayload = HAS_PAYLOAD[item.kind] === true || (payloadBytes !== 0 && MAY_HAVE_PAYLOAD.has(item.kind))
+      if (hasPayload ? !isPayload(payloadBytes) : payloadBytes !== 0) {
         return malformed(`the payload length of ${item.kind} is invalid`)
       }
       const end = at + Number(payloadBytes)

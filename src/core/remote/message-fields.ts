@@ -152,6 +152,13 @@ const PRODUCE_REFUSAL_SCHEMAS = {
   'foreign-producer': { producerId: isCount },
   'transaction-ended': { isCommitted: isBoolean, by: oneOf(null) },
   'key-conflict': { first: listOf(isResult, limits.PARTITIONS_PER_TOPIC_MAX) },
+  'key-index-off': { topic: isBoundedPeerString },
+  'key-index-too-large': { topic: isBoundedPeerString, partition: isPartitionNumber },
+  'indexed-transaction': {},
+  'misplaced-key': { partition: isPartitionNumber, keyPartition: isPartitionNumber },
+  'too-many-keys': { scope: oneOf('partition', 'broker'), keysMax: isCount },
+  'precondition-failed': { etag: nullable(isBoundedPeerString) },
+  'invalid-key-write': { reason: oneOf('other-key', 'several-batches'), record: isCount },
   'commit-unknown': { reason: oneOf('lead-ended', 'not-enough-replicas') },
   'ack-timeout': { timeoutMs: isCount },
 } satisfies {

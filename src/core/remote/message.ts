@@ -31,6 +31,8 @@ const {
   oneOf,
   optional,
   stringMatching,
+  stringUpTo,
+  unionByKind,
 } = schema
 
 /** The reply of a coordinator. Its other fields are declared by the feature that owns the command. */
@@ -113,6 +115,43 @@ const KEY_RECORDS_SCHEMA = {
 /** The committed records that one partition stores under an Idempotency-Key. */
 export type WireIdempotencyKeyRecords = Infer<typeof KEY_RECORDS_SCHEMA>
 
+const isEtag = stringUpTo(limits.ETAG_CHARS_MAX)
+const isEtagList = listOf(isEtag, limits.CONDITION_ETAGS_MAX)
+const isEtagSet = nullable((value): value is '*' | readonly string[] => value === '*' || isEtagList(value))
+/** The fields are those of the types in contracts/key-operations.ts. */
+const isKeyOperation = unionByKind({
+  read: { wait: nullable(objectWith({ ms: integerBetween(0, limits.FETCH_WAIT_MS_MAX), ifNoneMatch: isEtagSet })) },
+  write: { condition: objectWith({ ifMatch: isEtagSet, ifNoneMatch: isEtagSet }) },
+  state: {
+    from: isCount,
+    since: nullable(isCount),
+    isFiltered: isBoolean,
+    recordsMax: integerBetween(1, limits.BATCH_RECORDS_MAX),
+    bytesMax: integerBetween(1, limits.BATCH_BYTES_MAX),
+    withValues: isBoolean,
+  },
+})
+const isKeyResult = unionByKind({
+  found: { partition: isPartitionNumber, etag: isEtag },
+  absent: { partition: isPartitionNumber },
+  written: {
+    partition: isPartitionNumber,
+    baseOffset: isCount,
+    lastOffset: isCount,
+    count: isCount,
+    appendedAt: isTimestampMs,
+    etag: isEtag,
+    isReplayed: isBoolean,
+  },
+  state: {
+    nextOffset: isCount,
+    since: isCount,
+    epoch: nullable(isCount),
+    isComplete: isBoolean,
+    misplacedRecords: isCount,
+  },
+})
+
 const REQUEST_SCHEMAS = {
   /** Forwards one finished batch that has no offset or timestamp yet. The batch is the item's payload. */
   append: {
@@ -173,11 +212,28 @@ const REQUEST_SCHEMAS = {
   'ask-key': { id: isCount, topicId: isTopicIdField, keyHash: isKeyHash },
   /** Requests the status of the topic's partitions that the receiver leads. */
   'ask-status': { id: isCount, topicId: isTopicIdField },
+  /**
+   * Runs an operation on a partition's key index. The payload starts with `keyBytes` bytes that hold the key, or the
+   * key filter of a state request. For a write, the batch follows. Only topics of feature level 7 have an index.
+   */
+  'key-request': {
+    id: isCount,
+    topicId: isTopicIdField,
+    partition: isPartitionNumber,
+    /** How long the leader waits for its index and for a commit, in addition to the time of a long poll. */
+    timeoutMs: integerBetween(0, limits.PRODUCE_TIMEOUT_MS_MAX),
+    keyBytes: isCount,
+    operation: isKeyOperation,
+  },
+  /** Ends a long poll whose response is no longer needed. */
+  'end-key-request': { id: isCount },
   /** Carries a command for a coordinator on the receiver. The command is the payload (see `PeerCommandRegistry`). */
   command: { id: isCount, command: isBoundedPeerString },
 }
 
 const RESPONSE_SCHEMAS = {
+  /** The result of a `key-request`. The payload holds its records as stored batches. */
+  'key-result': { id: isCount, result: isKeyResult },
   'key-held': { id: isCount },
   'key-told': {
     id: isCount,
@@ -236,6 +292,7 @@ export const PEER_DATA_ITEM_SCHEMAS = { ...REQUEST_SCHEMAS, ...RESPONSE_SCHEMAS 
 
 export type PeerAppendRequest = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'append'>
 export type PeerOpenFetchRequest = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'open'>
+export type PeerKeyRequest = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'key-request'>
 export type PeerTrimRequest = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'trim'>
 export type PeerIdempotencyKeyLockRequest = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'hold-key'>
 export type PeerIdempotencyKeyLookupRequest = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'ask-key'>

@@ -9,6 +9,7 @@ import type {
   CommitOutcome,
   CommitWaiter,
   IdempotencyKeyState,
+  KeyIndex,
   Partition,
   PartitionStatus,
 } from '../partition/index.ts'
@@ -127,6 +128,7 @@ export class Replica extends ReadableReplica implements PartitionWriter {
     this.openBatch?.append()
     this.endReason ??= end
     this.archive?.end()
+    this.live.keyIndex?.wakeAll()
     this.moved()
   }
 
@@ -254,6 +256,22 @@ export class Replica extends ReadableReplica implements PartitionWriter {
     'backupOffset' | 'compactedEnd' | 'openTransactions' | 'isAborted' | 'appendRestored'
   > {
     return this.live
+  }
+
+  // --- Key index ---
+
+  get keyIndex(): KeyIndex | null {
+    return this.live.keyIndex
+  }
+
+  /** A log start offset that every in-sync replica is known to have reached. */
+  get confirmedStartOffset(): number {
+    return this.live.confirmedStartOffset
+  }
+
+  /** Resolves when the current log start offset is durable on this replica. */
+  startOffsetSynced(): Promise<void> {
+    return this.live.startOffsetSynced()
   }
 
   // --- Partition writer interface ---

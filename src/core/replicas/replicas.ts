@@ -15,8 +15,9 @@ import {
   type TopicImage,
 } from '../cluster/index.ts'
 import type { LogContext } from '../log/index.ts'
-import { IdempotencyKeyBudget, Partition } from '../partition/index.ts'
+import { IdempotencyKeyBudget, type KeyIndexBudget, Partition } from '../partition/index.ts'
 import { DiskError } from '../ports/index.ts'
+import { HashSlotToPartitionTable } from '../record/index.ts'
 import { LocalPartition, isAssignedToBroker, type ReplicationListener } from './local-partition.ts'
 import { countIsrChanges, classifyElection } from './leader-changes.ts'
 import { CreatedPartitionRegistry } from './partition-registry.ts'
@@ -36,6 +37,7 @@ const DEFERRED_OPENS_PER_STEP = 64
 
 export interface ReplicaManagerOptions extends ReplicaContext {
   world: LogContext
+  keyIndexBudget: KeyIndexBudget
   topicDefaults: TopicConfigPatch
   /** Returns the cluster's current feature level. */
   featureLevel: () => number
@@ -357,6 +359,7 @@ export class ReplicaManager {
     else this.#unopened.set(topic.id, topic)
     const { config } = resolveTopicConfig(topic.config, this.#options.topicDefaults)
     for (const one of localPartitions.values()) one.configure(config)
+    this.#configureKeyIndexes(topic, localPartitions.values())
     if (partitions.length === 0) {
       if (openCount !== 0) this.#routes.delete(topic.id)
       if (openCount !== 0) this.#options.onRouted(topic)
@@ -374,6 +377,13 @@ export class ReplicaManager {
     this.#routes.set(topic.id, route)
     for (const replica of replicas) this.#options.onAdvance(replica)
     this.#options.onRouted(seen)
+  }
+
+  #configureKeyIndexes(topic: TopicImage, localPartitions: Iterable<LocalPartition>): void {
+    const partitions = topic.config.keyIndex === 'on' ? topic.partitions.map(({ partition }) => partition) : null
+    const shared = partitions && { partitions, slots: new HashSlotToPartitionTable(partitions) }
+    for (const { live, partition } of localPartitions)
+      live.configureKeyIndex(shared && { ...shared, partition }, this.#options.keyIndexBudget)
   }
 
   /**

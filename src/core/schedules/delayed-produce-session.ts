@@ -7,7 +7,12 @@ import type { Codec } from '../ports/index.ts'
 import { SharedHeaderMerger, type RecordFieldSpans } from '../record/index.ts'
 import type { ScheduledRecordBuffer, ScheduledRecordBufferPool } from './machine/scheduled-record-buffer.ts'
 import { ScheduledRecordWriter } from './machine/scheduled-record.ts'
-import { validateRecordForTopic, type ProduceRequest, WriterHeaderPolicy } from '../produce/index.ts'
+import {
+  validateKeyPartition,
+  validateRecordForTopic,
+  type ProduceRequest,
+  WriterHeaderPolicy,
+} from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 import type { StoreScheduledRecordsResult, ScheduleServiceRefusal } from './requests.ts'
@@ -71,7 +76,9 @@ export class DelayedProduceSession {
     if (this.refusal !== null) return
     const { records } = this
     if (record.ttlMs === 0) record.ttlMs = this.#request.ttlMs ?? 0
-    this.refusal = validateRecordForTopic(this.#route, record, records.count, this.#host.featureLevel)
+    this.refusal =
+      validateRecordForTopic(this.#route, record, records.count, this.#host.featureLevel) ??
+      validateKeyPartition(this.#route, record, this.#request.partition)
     if (this.refusal !== null) return
     if (this.#request.headers !== undefined) this.#sharing.add(record, this.#request.headers)
     this.#writer.add(this.#policy?.withWriter(record) ?? record, id, deliverAt, delayMs)

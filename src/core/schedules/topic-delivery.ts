@@ -177,13 +177,15 @@ export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryL
     return null
   }
 
-  #partitionOf(value: Uint8Array, { active, slots }: TopicRoutingTable, sticky: number): number {
+  #partitionOf(value: Uint8Array, { active, slots, config }: TopicRoutingTable, sticky: number): number {
     const { partition } = decodeScheduledRecordMetadata(value)
-    if (partition !== null && active.includes(partition)) return partition
+    const chosen = partition !== null && active.includes(partition) ? partition : null
+    // A key index may have been enabled after the partition was chosen. It accepts a key only in its own partition.
+    if (chosen !== null && config.keyIndex === 'off') return chosen
     if (active.length === 1) return active[0]
     decodeScheduledRecord(value, this.#record)
     const { key, keyStart, keyEnd } = this.#record
-    return keyStart < 0 ? sticky : slots.partitionOf(hashSlotOfKey(key, keyStart, keyEnd))
+    return keyStart < 0 ? (chosen ?? sticky) : slots.partitionOf(hashSlotOfKey(key, keyStart, keyEnd))
   }
 
   #target(partition: number): ScheduledPartitionDelivery {

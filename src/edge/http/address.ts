@@ -21,6 +21,8 @@ export interface RouteParams {
   readonly broker: number
   /** The id of an API key. */
   readonly key: string
+  /** The key of a record. It is still percent-encoded, because it need not be UTF-8. */
+  readonly recordKey: string
   /** The name of an inbound webhook. */
   readonly webhook: string
 }
@@ -77,6 +79,8 @@ export type RouteLabel =
   | 'fetchBatches'
   | 'fetchTopics'
   | 'getRecordValue'
+  | 'readKey'
+  | 'writeKey'
   | 'poll'
   | 'heartbeat'
   | 'receive'

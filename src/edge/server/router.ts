@@ -27,6 +27,7 @@ export const EMPTY_ADDRESS: RouteParams = {
   schedule: '',
   broker: 0,
   key: '',
+  recordKey: '',
   webhook: '',
 }
 
@@ -56,6 +57,8 @@ export class Router {
     const address = parsePathParams(indices as Readonly<Record<string, number>>, segments as readonly string[])
     const found = { route, address }
     if (known === undefined || address instanceof Problem || path.length > CACHED_PATH_LENGTH_MAX) return found
+    // The paths of keys rarely repeat, and would displace those that do.
+    if (address.recordKey !== '') return found
     if (known.size >= CACHED_PATHS_MAX) known.clear()
     known.set(path, found)
     return found
@@ -81,7 +84,7 @@ function parsePathParams(
 ): RouteParams | Problem {
   let address: { -readonly [Name in keyof RouteParams]: RouteParams[Name] } | null = null
   for (const name in indices) {
-    const text = decodeSegment(segments[indices[name]])
+    const text = name === 'recordKey' ? segments[indices[name]] : decodeSegment(segments[indices[name]])
     if (text === null) return new Problem('malformed', 'The request path has invalid percent-encoding')
     address ??= { ...EMPTY_ADDRESS }
     switch (name) {
@@ -94,6 +97,7 @@ function parsePathParams(
       case 'scheduled':
       case 'schedule':
       case 'key':
+      case 'recordKey':
       case 'webhook':
         address[name] = text
         break

@@ -51,6 +51,11 @@ import {
   parseEventStreamRequest,
   produceBatches,
   produceRecords,
+  appendToRecordKey,
+  deleteRecordKey,
+  listRecordKeys,
+  putRecordKey,
+  readRecordKey,
 } from '../api/records/index.ts'
 import type { RouteContext, Route } from './route.ts'
 
@@ -73,6 +78,10 @@ const SCOPED_TICKET_OPERATIONS = new Set<DataOperationId>([
   'fetchTopics',
   'stream',
   'streamTopics',
+  'getKeyValue',
+  'putKeyValue',
+  'deleteKeyValue',
+  'produceToKey',
 ])
 
 /** The routing rules, permissions and handler of each documented record operation. */
@@ -110,6 +119,11 @@ const dataRouteBindings: Readonly<Record<DataOperationId, RouteBinding>> = {
     label: 'getRecordValue',
     handle: withDataPath(fetchRecordValue),
   },
+  listRecordKeys: { leader: 'any', needs: READS_TOPIC, label: 'control', handle: withDataPath(listRecordKeys) },
+  getKeyValue: { leader: 'any', needs: READS_TOPIC, label: 'readKey', handle: withDataPath(readRecordKey) },
+  putKeyValue: { leader: 'any', needs: WRITES, label: 'writeKey', handle: withDataPath(putRecordKey) },
+  deleteKeyValue: { leader: 'any', needs: WRITES, label: 'writeKey', handle: withDataPath(deleteRecordKey) },
+  produceToKey: { leader: 'any', needs: WRITES, label: 'writeKey', handle: withDataPath(appendToRecordKey) },
   poll: {
     leader: 'group',
     needs: [

@@ -4,6 +4,7 @@
 // All transports use this table, so a refusal has the same code, fields and outcome over HTTP, WebSocket and event
 // streams. The `detail` text is for people. Clients should switch on the code and use the extension fields.
 
+import { limits } from '../../core/base/index.ts'
 import type { FetchRefusal, ProduceRefusal } from '../../core/contracts/index.ts'
 import type { InvalidField, TopicRefusal } from '../../core/cluster/index.ts'
 import type { BodyValidationError } from './problems/body-error.ts'
@@ -208,6 +209,53 @@ const rows: Rows = {
         : 'The records were appended, but too few replicas are in sync to commit them. They become readable when ' +
           'enough replicas have caught up.'
     return new Problem('outcome-unknown', detail, { reason })
+  },
+
+  // --- key index ---
+  'key-index-off': ({ topic }) =>
+    new Problem(
+      'key-index-off',
+      `Topic "${topic}" has no key index. Enable it with PATCH /v1/topics/{topic} and {"config":{"keyIndex":"on"}}.`,
+      { topic },
+    ),
+  'key-index-too-large': ({ topic, partition }) => {
+    const detail =
+      `Partition ${partition} of topic "${topic}" has too many keys to be indexed. Delete old records, or copy them ` +
+      'to a topic with more partitions.'
+    return new Problem('limit-reached', detail, { topic, partition })
+  },
+  'indexed-transaction': () =>
+    new Problem('unsupported', 'A topic with a key index does not accept records in a transaction'),
+  'misplaced-key': ({ partition, keyPartition }) => {
+    const detail =
+      `A record for partition ${partition} has a key that belongs to partition ${keyPartition}, and the topic has a ` +
+      'key index. Produce without a partition number.'
+    return new Problem('invalid', detail, { partition, keyPartition })
+  },
+  'too-many-keys': ({ scope, keysMax }) => {
+    const detail =
+      `The new keys would exceed the limit of ${keysMax} indexed keys per ${scope}. Existing keys can still be ` +
+      'updated and deleted.'
+    return new Problem('limit-reached', detail, { keysMax })
+  },
+  'precondition-failed': ({ etag }) =>
+    etag === null
+      ? new Problem('precondition-failed', 'The condition is not met: the key does not exist', { etag })
+      : new Problem(
+          'precondition-failed',
+          `The condition is not met: the key has the ETag "${etag}"`,
+          { etag: `"${etag}"` },
+          'none',
+          { etag: `"${etag}"` },
+        ),
+  'invalid-key-write': ({ reason, record }) => {
+    const detail =
+      reason === 'other-key'
+        ? `Record ${record} has a key that differs from the key in the path. Remove its key.`
+        : `Record ${record} does not fit in one batch with the earlier records. The records of a write to a key ` +
+          `must have the same ttl, and are limited to ${limits.BATCH_RECORDS_MAX} records and ` +
+          `${limits.BATCH_BYTES_MAX} bytes.`
+    return new Problem('invalid', detail, { record })
   },
 
   // --- fetch ---

@@ -74,6 +74,11 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'GET /v1/topics/{topic}/partitions/{partition}/records': 'read topic',
   'GET /v1/topics/{topic}/partitions/{partition}/batches': 'read topic',
   'GET /v1/topics/{topic}/partitions/{partition}/records/{offset}': 'read topic',
+  'GET /v1/topics/{topic}/keys': 'read topic',
+  'GET /v1/topics/{topic}/keys/{recordKey}': 'read topic',
+  'PUT /v1/topics/{topic}/keys/{recordKey}': 'write topic',
+  'DELETE /v1/topics/{topic}/keys/{recordKey}': 'write topic',
+  'POST /v1/topics/{topic}/keys/{recordKey}/records': 'write topic',
   'GET /v1/records': 'read topic',
   'GET /v1/records/stream': 'read topic',
 

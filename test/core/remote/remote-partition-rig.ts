@@ -179,6 +179,7 @@ export class RemotePartitionRig {
       timers,
       waiting,
       fetchPath,
+      keyLeader: { onPeerLost() {} },
       keysUnderWay: producePath.keyLocks,
       commands,
       isReady: () => this.leader.lifecycle.phase === 'ready',

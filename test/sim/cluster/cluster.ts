@@ -11,6 +11,7 @@ import { SimRandom } from '../random.ts'
 import { SimWorld } from '../world.ts'
 import { ClusterLedger } from './cluster-ledger.ts'
 import { ApiKeyClients } from './api-key-clients.ts'
+import { KeyIndexClients } from './key-index-clients.ts'
 import { LastingCutScenario } from './lasting-cuts.ts'
 import { SimPeerNetwork } from './links.ts'
 import { createGroupClients } from './group-clients.ts'
@@ -92,6 +93,7 @@ export class ClusterSimulation {
   readonly #transactions: TransactionClients | null
   readonly #schedules: ScheduleClients | null
   readonly #keys: ApiKeyClients | null
+  readonly #keyIndex: KeyIndexClients | null
   #nodes = 0
   #clusterId: string | null = null
   #nemesis: ClusterNemesis | null = null
@@ -150,6 +152,8 @@ export class ClusterSimulation {
       ? new ApiKeyClients(new SimRandom(swarm.seed, 'key holders'), () => this.world.now)
       : null
     this.#clients.push(...(this.#keys?.clients ?? []))
+    this.#keyIndex = swarm.hasKeyIndex ? new KeyIndexClients(this, new SimRandom(swarm.seed, 'key writers')) : null
+    this.#clients.push(...(this.#keyIndex?.clients ?? []))
     for (let i = 0; i < swarm.brokers; i++) this.add(i > 0)
   }
 
@@ -200,7 +204,7 @@ export class ClusterSimulation {
   run(): void {
     const { brokers } = this
     this.form()
-    for (const client of this.#clients) void this.#work(client)
+    for (const client of this.#clients) void this.work(client)
     if (this.#keys !== null) void this.#showKeys(this.#keys)
     const lastingCut = this.#options.cuts === true ? new LastingCutScenario(this) : null
     lastingCut?.run()
@@ -222,6 +226,7 @@ export class ClusterSimulation {
       // Check convergence again, because a queue may start copying dead letters while the brokers are queried.
     } while (rest.findsDamage() || this.#isScheduled() || this.#isPushing() || !rest.isReached)
     rest.check()
+    this.#keyIndex?.check()
     if (this.#transactions !== null) this.#checkTransactions(this.#transactions, rest)
     if (this.#schedules !== null) this.#checkSchedules(this.#schedules)
     for (const queue of [this.#queue, this.#expirers, this.#queueControls, this.#queueBatches, this.#push])
@@ -368,7 +373,7 @@ export class ClusterSimulation {
   // --- clients ---
 
   /** Runs the steps of a client sequentially, each on a random ready broker, until fault injection ends. */
-  async #work(client: SimBrokerClient): Promise<void> {
+  async work(client: SimBrokerClient): Promise<void> {
     this.#working++
     while (!this.isCalm) {
       await this.sleep(this.random.exponential(this.swarm.thinkMsMean))

@@ -9,6 +9,8 @@
 //   D5  Soon after a recovery, no transaction that its coordinator has forgotten blocks readers.
 //   D6  On some seeds, backups are taken around the recoveries and one is restored. The restored cluster has the records
 //       that were acknowledged before the cut and not lost, and D1 to D5 hold there too.
+//
+// Some seeds also run the workload of `key-index-clients.ts`, in which only a reported loss may turn a key back.
 
 import { isResuming } from '../../../src/core/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
@@ -28,6 +30,7 @@ import { type ClusterSimOptions, type ClusterSimResult, ClusterSimulation } from
 import { ConvergenceChecker } from './convergence.ts'
 import { DisasterBackups } from './disaster-backups.ts'
 import { type AcknowledgedRecord, DISASTER_TOPICS, DisasterClients } from './disaster-clients.ts'
+import { KeyIndexClients } from './key-index-clients.ts'
 import { ClusterNemesis } from './nemesis.ts'
 import { ClusterInvariantError } from './replication-checker.ts'
 import type { SimBroker } from './sim-broker.ts'
@@ -36,7 +39,7 @@ import { type ClusterFaultKind, generateClusterSwarmConfig } from './swarm.ts'
 const DISASTERS = ['replace', 'recover', 'recover-quorum'] as const
 export type Disaster = (typeof DISASTERS)[number]
 
-export interface DisasterSimOptions extends Pick<ClusterSimOptions, 'bug' | 'print'> {
+export interface DisasterSimOptions extends Pick<ClusterSimOptions, 'bug' | 'print' | 'keyIndex'> {
   /** The recoveries to run, in order. By default the seed selects one or two. */
   readonly disasters?: readonly Disaster[]
   /** Whether the operator waits a minute before each recovery, during which N3 is checked. See `blocked-health.ts`. */
@@ -88,11 +91,16 @@ class DisasterRun {
   /** For each recovery, the first offset that each affected partition may have lost, keyed by `topic/partition`. */
   readonly #losses: ReadonlyMap<string, number>[] = []
   readonly #backups: DisasterBackups | null
+  readonly #keyIndex: KeyIndexClients | null
   readonly #isOperatorSlow: boolean
   #lost = 0
 
   /** `brokers` overrides the size of the cluster. */
-  constructor(seed: number, { disasters, isOperatorSlow, hasBackups, print }: DisasterSimOptions, brokers?: number) {
+  constructor(
+    seed: number,
+    { disasters, isOperatorSlow, hasBackups, keyIndex, print }: DisasterSimOptions,
+    brokers?: number,
+  ) {
     const random = (this.#random = new SimRandom(seed, 'disasters'))
     const drawn = generateClusterSwarmConfig(seed)
     const shape = { ...drawn.shape, isJournaled: false, isLazy: false, hasScrub: false, lagMsMax: 1_000 }
@@ -105,11 +113,16 @@ class DisasterRun {
       faults,
       faultMsMean: 1_000,
       hasKeys: false,
+      hasKeyIndex: false,
     }
     this.cluster = new ClusterSimulation(swarm, { archive: createSimArchive(), ...(print && { print }) })
     this.#clients = new DisasterClients(this.cluster, new SimRandom(seed, 'disaster clients'))
     this.#isOperatorSlow = isOperatorSlow ?? (disasters === undefined && seed % 10 === 0)
     this.#disasters = disasters ?? Array.from({ length: random.pick([1, 1, 2]) }, () => random.pick(DISASTERS))
+    const keyRandom = new SimRandom(seed, 'disaster keys')
+    const replication = { replicationFactor: keyRandom.int(1, 3), minInSyncReplicas: 1 }
+    const hasKeyIndex = keyIndex ?? (disasters === undefined && drawn.hasKeyIndex && !this.#isOperatorSlow)
+    this.#keyIndex = hasKeyIndex ? new KeyIndexClients(this.cluster, keyRandom, replication) : null
     const backupRandom = new SimRandom(seed, 'disaster backups')
     const isBackedUp = backupRandom.chance(0.4)
     this.#backups = (hasBackups ?? isBackedUp) ? new DisasterBackups(this.cluster, this.#clients, backupRandom) : null
@@ -127,13 +140,16 @@ class DisasterRun {
     for (const broker of cluster.brokers) broker.seeds = cluster.brokers.map(({ nodeId }) => nodeId)
     this.#createTopics()
     clients.start()
+    for (const client of this.#keyIndex?.clients ?? []) void cluster.work(client)
     this.#troubleFor(3_000)
     if (this.#random.chance(0.5)) {
       const retire = { kind: 'retire-partition', name: 'jobs', partition: 1, afterMs: 3_600_000 } as const
       this.#insist((broker) => broker.submit(retire), 'retiring')
     }
     for (const disaster of this.#disasters) this.#survive(disaster)
+    cluster.isCalm = true
     const readable = this.#checkWorkload()
+    this.#keyIndex?.check()
     const rest = new ConvergenceChecker(cluster)
     cluster.until(
       'the cluster converges',
@@ -178,6 +194,7 @@ class DisasterRun {
     const replicas = this.#random.shuffled([...topic.partitions[0].replicas]).map((nodeId) => cluster.brokerOf(nodeId)!)
     cluster.say(`disaster ${disaster} at ${replicas[0].nodeId}`)
     this.#count(disaster, 1)
+    this.#keyIndex?.beginLoss()
     const accepted =
       disaster === 'recover-quorum'
         ? this.#recoverQuorum(this.#random.pick(cluster.brokers))
@@ -189,6 +206,7 @@ class DisasterRun {
     this.#troubleFor(4_000)
     this.#awaitHealth()
     this.#losses.push(this.#reportedLosses(before, accepted))
+    this.#keyIndex?.endLoss(this.#losses.at(-1)!.keys())
     cluster.pass(this.#random.pick([1_000, 6_000]))
     this.#backups?.take()
     this.#clients.isReading = true
@@ -334,7 +352,7 @@ class DisasterRun {
   #checkRestore(backups: DisasterBackups, readable: readonly string[]): void {
     const print = (line: string): void => this.cluster.say(`restored: ${line}`)
     const seed = this.#random.int(1, 2 ** 30)
-    const restored = new DisasterRun(seed, { hasBackups: false, print }, this.#random.int(1, 2))
+    const restored = new DisasterRun(seed, { hasBackups: false, keyIndex: false, print }, this.#random.int(1, 2))
     this.#count('backup', backups.count)
     this.#count('restore', 1)
     try {

@@ -52,6 +52,7 @@ export interface ClusterSwarmConfig {
   readonly hasTransactions: boolean
   readonly hasSchedules: boolean
   readonly hasKeys: boolean
+  readonly hasKeyIndex: boolean
   /** Whether a producer sends bursts of small requests, which the leader joins into one batch. */
   readonly hasBursts: boolean
   readonly thinkMsMean: number
@@ -70,6 +71,7 @@ export interface RequiredWorkloads {
   readonly queueBatches?: boolean
   readonly push?: boolean
   readonly keys?: boolean
+  readonly keyIndex?: boolean
   /** Whether a lasting network cut precedes the other faults. It needs at least three brokers. */
   readonly cuts?: boolean
 }
@@ -126,6 +128,7 @@ export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkload
     hasTransactions: needs.transactions === true || new SimRandom(seed, 'transactions').chance(0.4),
     hasSchedules: needs.schedules === true || new SimRandom(seed, 'schedules').chance(0.3),
     hasKeys: needs.keys === true || new SimRandom(seed, 'keys').chance(0.3),
+    hasKeyIndex: needs.keyIndex === true,
     hasBursts: new SimRandom(seed, 'bursts').chance(0.3),
     thinkMsMean: random.pick([30, 100, 300]),
     faults: new Map<ClusterFaultKind, number>([

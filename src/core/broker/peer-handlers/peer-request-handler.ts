@@ -4,6 +4,7 @@
 import { isInternalName, limits } from '../../base/index.ts'
 import { RemoteCommandHandler, type RemoteCommandHandlerContext } from '../../coordinator/index.ts'
 import type { FetchService } from '../../fetch/index.ts'
+import type { KeyService } from '../../keys/index.ts'
 import type { FetchWaitManager, FetchRefusal } from '../../contracts/index.ts'
 import type { ReadableReplica } from '../../replicas/index.ts'
 import type { PeerRequestItem, PeerOpenFetchRequest, PeerTrimRequest, PeerRequestServer } from '../../remote/index.ts'
@@ -15,6 +16,7 @@ export interface PeerRequestHandlerContext
   extends RemoteAppendHandlerContext, RemoteKeyHandlerContext, RemoteCommandHandlerContext {
   readonly waiting: FetchWaitManager
   readonly fetchPath: Pick<FetchService, 'trimLocal'>
+  readonly keyLeader: KeyService['leader']
   readonly yieldToEventLoop: (run: () => void) => void
 }
 
@@ -66,6 +68,10 @@ export class PeerRequestHandler implements PeerRequestServer {
         return this.#keys.unlock(from, item.id)
       case 'ask-key':
         return this.#keys.handleLookup(from, item)
+      case 'key-request':
+        return this.#context.keyLeader.handleRequest(from, item, bytes)
+      case 'end-key-request':
+        return this.#context.keyLeader.cancel(from, item.id)
       case 'ask-status': {
         const replicas = this.#context.routes.route(item.topicId)?.replicas ?? []
         const partitions = replicas.map(({ partition, status }) => ({ partition, ...status }))
@@ -79,6 +85,7 @@ export class PeerRequestHandler implements PeerRequestServer {
   onPeerLost(from: number): void {
     this.#appends.onPeerLost(from)
     this.#keys.onPeerLost(from)
+    this.#context.keyLeader.onPeerLost(from)
     for (const read of [...(this.#reads.get(from)?.values() ?? [])]) read.end()
   }
 

@@ -12,17 +12,14 @@ import { WeightedSemaphore, limits } from '../../base/index.ts'
 import type { CommitOutcome, CommitWaiter } from '../../partition/index.ts'
 import type { TimerHandle, Timers } from '../../timers/index.ts'
 import { InvalidPeerMessageError } from '../../ports/index.ts'
-import {
-  batchBytesOf,
-  validateBatchFrame,
-  isBatchBodyIntact,
-  isControlBatch,
-  isTransactionMarker,
-  lastOffsetDeltaOf,
-  recordCountOf,
-} from '../../record/index.ts'
+import { isControlBatch } from '../../record/index.ts'
 import type { PartitionAppendResult, ProduceRefusal } from '../../contracts/index.ts'
-import { appendInSequence, appendResultToRefusal, type ProduceSessionDependencies } from '../../produce/index.ts'
+import {
+  appendInSequence,
+  appendResultToRefusal,
+  isForwardableBatch,
+  type ProduceSessionDependencies,
+} from '../../produce/index.ts'
 import type { Replica, TopicRoutingTable, TopicRouter } from '../../replicas/index.ts'
 import type { PeerResponseItem, PeerAppendRequest, PeerDataTransport } from '../../remote/index.ts'
 
@@ -63,7 +60,8 @@ export class RemoteAppendHandler {
 
   handleAppend(from: number, item: PeerAppendRequest, bytes: Uint8Array): void {
     const { routes, host } = this.#context
-    if (!isValidBatch(bytes, host)) throw new InvalidPeerMessageError('a forwarded batch is incomplete or corrupt')
+    if (!isForwardableBatch(bytes, host))
+      throw new InvalidPeerMessageError('a forwarded batch is incomplete or corrupt')
     const route = this.#context.isReady() ? routes.route(item.topicId) : null
     const replica = route?.replica(item.partition) ?? null
     if (route === null || replica === null) return this.#refuse(from, item, NOT_LEADER)
@@ -238,16 +236,4 @@ class ForwardedAppend implements CommitWaiter {
     this.#onResponded()
     return true
   }
-}
-
-function isValidBatch(bytes: Uint8Array, { codec }: ProduceSessionDependencies): boolean {
-  return (
-    validateBatchFrame(bytes, 0, bytes.length) === null &&
-    batchBytesOf(bytes, 0) === bytes.length &&
-    isBatchBodyIntact(bytes, 0, codec) &&
-    // The only control batches accepted are transaction markers, which the transaction coordinator sends.
-    (!isControlBatch(bytes, 0) || isTransactionMarker(bytes, 0)) &&
-    recordCountOf(bytes, 0) > 0 &&
-    lastOffsetDeltaOf(bytes, 0) === recordCountOf(bytes, 0) - 1
-  )
 }

@@ -16,3 +16,13 @@ export { produceBatches } from './produce/produce-batches.ts'
 export { produceRecords } from './produce/produce.ts'
 export { BATCH_FETCH_QUERY, FETCH_QUERY, SEARCH_QUERY, STREAM_QUERY, TOPICS_QUERY } from './fetch/fetch-parameters.ts'
 export { BATCH_PRODUCE_QUERY, PRODUCE_QUERY } from './produce/produce-parameters.ts'
+export {
+  KEY_APPEND_QUERY,
+  KEY_DELETE_QUERY,
+  KEY_LIST_QUERY,
+  KEY_PUT_QUERY,
+  KEY_READ_QUERY,
+} from './keys/key-parameters.ts'
+export { listRecordKeys, RecordKeyListSchema } from './keys/list-keys.ts'
+export { readRecordKey } from './keys/read-key.ts'
+export { appendToRecordKey, deleteRecordKey, putRecordKey } from './keys/write-key.ts'

@@ -31,6 +31,8 @@ const OPERATIONS: Readonly<Partial<Record<RouteLabel, 'send' | 'receive' | 'sett
   fetchBatches: 'receive',
   fetchTopics: 'receive',
   getRecordValue: 'receive',
+  readKey: 'receive',
+  writeKey: 'send',
   poll: 'receive',
   receive: 'receive',
   settle: 'settle',

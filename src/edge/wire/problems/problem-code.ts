@@ -126,6 +126,13 @@ export const problemCodes = {
     explanation: 'The topic has no queue with this name.',
     remedy: 'Check the name, or create the queue with `PUT /v1/topics/{topic}/queues/{queue}`.',
   },
+  'key-not-found': {
+    status: 404,
+    title: 'Record key not found',
+    retryable: false,
+    explanation: 'The key was never written, or its newest record is a tombstone, has expired or has been deleted.',
+    remedy: 'Write the key, or pass `wait` to wait until it exists.',
+  },
   'unknown-schedule': {
     status: 404,
     title: 'Schedule not found',
@@ -191,6 +198,13 @@ export const problemCodes = {
     retryable: true,
     explanation: 'The client stopped sending the body, or sent it too slowly.',
     remedy: 'Retry. If `outcome` is `partial`, send only the records that were not stored.',
+  },
+  'key-index-off': {
+    status: 409,
+    title: 'Topic has no key index',
+    retryable: false,
+    explanation: 'The request reads or writes a single key, but the topic setting `keyIndex` is `off`.',
+    remedy: 'Set `keyIndex` to `on`.',
   },
   'voters-conflict': {
     status: 409,
@@ -441,6 +455,15 @@ export const problemCodes = {
       'Resume from the position in the `cursor` field of the error. The `nearestOffset` field gives the first ' +
       'offset that was lost or replaced. Discard any results that you computed from records at or after that ' +
       'offset.',
+  },
+  'precondition-failed': {
+    status: 412,
+    title: 'Condition on the key is not met',
+    retryable: false,
+    explanation:
+      'The key does not meet the condition in `If-Match` or `If-None-Match`. No records were appended. The `etag` ' +
+      'field has the current ETag of the key, or is null if the key does not exist.',
+    remedy: 'Read the key again, and retry with its current ETag.',
   },
   'offset-mismatch': {
     status: 412,

@@ -85,12 +85,16 @@ async function readValueFromSession(
   return response ?? problemResponse(recordNotFoundProblem(topic, partition!, offset))
 }
 
-/** Builds the response for the record at `offset`. Returns null if `batches` has no readable record at that offset. */
-async function findValueResponse(
+/**
+ * Builds the response for the record at `offset`, and adds its metadata to `headers`. Returns null if `batches` has no
+ * readable record at that offset.
+ */
+export async function findValueResponse(
   batches: Uint8Array,
   offset: number,
   codec: Codec,
   share: ResponseMemoryReservation,
+  headers: Record<string, string> = {},
 ): Promise<Response | null> {
   let at = 0
   while (at < batches.length && lastOffsetOf(batches, at) < offset) at += batchBytesOf(batches, at)
@@ -101,17 +105,20 @@ async function findValueResponse(
   if (!isReadable || !reader.open(batches, at, codec, records)) return null
   reader.skipTo(offset)
   for (let record = reader.next(); record !== null; record = reader.next()) {
-    if (record.offset === offset) return recordValueResponse(record, appendedAtOf(batches, at), share)
+    if (record.offset === offset) return recordValueResponse(record, appendedAtOf(batches, at), share, headers)
     if (record.offset > offset) return null
   }
   return null
 }
 
-function recordValueResponse(record: RecordFieldSpans, appendedAt: number, share: ResponseMemoryReservation): Response {
-  const headers: Record<string, string> = {
-    'naru-timestamp': String(record.timestamp),
-    'naru-appended-at': String(appendedAt),
-  }
+function recordValueResponse(
+  record: RecordFieldSpans,
+  appendedAt: number,
+  share: ResponseMemoryReservation,
+  headers: Record<string, string>,
+): Response {
+  headers['naru-timestamp'] = String(record.timestamp)
+  headers['naru-appended-at'] = String(appendedAt)
   if (record.keyStart >= 0) headers['naru-key'] = encodeKeyHeader(record)
   if ((record.attributes & RecordAttribute.tombstone) !== 0) {
     return new Response(null, {

@@ -130,7 +130,7 @@ async function bufferOrStreamLines(
  * Returns true if the request must have a body. An empty body is valid for a tombstone, a line-based format or a
  * CloudEvent. It is also valid if the Content-Type shows that the body is a record value.
  */
-function isBodyRequired(
+export function isBodyRequired(
   { format: { kind, lines }, parameters }: ParsedProduceRequest,
   headers: RequestHeaderMap,
 ): boolean {
@@ -163,7 +163,7 @@ function streamedProducerHeadersProblem(): Problem {
   )
 }
 
-function readBody(
+export function readBody(
   path: DataPathDeps,
   produceCall: ParsedProduceRequest,
   body: Uint8Array,

@@ -1,0 +1,3 @@
+export { etagOf, IF_ABSENT, isConditionMet } from './condition.ts'
+export { KeyService } from './key-service.ts'
+export { Cancellation } from './key-request-context.ts'

@@ -1,0 +1,55 @@
+// Connects a produce request to a conditional write. The request validates its records and builds their batch as usual,
+// and this writer passes the batch to the leader together with the condition.
+
+import {
+  FetchWaitList,
+  type KeyWriteResult,
+  type PartitionAppendResult,
+  type PartitionWriter,
+  type ProduceRefusal,
+} from '../contracts/index.ts'
+import type { SingleKeyTarget } from '../produce/index.ts'
+import type { TopicRoutingTable } from '../replicas/index.ts'
+
+const EMPTY_WAIT_LIST = new FetchWaitList()
+
+type SendBatch = (
+  route: TopicRoutingTable,
+  partition: number,
+  batch: Uint8Array,
+) => Promise<KeyWriteResult | ProduceRefusal>
+
+export class KeyWrite implements SingleKeyTarget {
+  /** Set once the records are committed. */
+  result: KeyWriteResult | null = null
+  readonly #send: SendBatch
+
+  constructor(
+    readonly key: Uint8Array,
+    send: SendBatch,
+  ) {
+    this.#send = send
+  }
+
+  openWriter(route: TopicRoutingTable, partition: number): PartitionWriter {
+    const append = async (batch: Uint8Array): Promise<PartitionAppendResult> => {
+      const result = await this.#send(route, partition, batch)
+      if (result.kind !== 'written') return { kind: 'refused', refusal: result }
+      this.result = result
+      return { ...result, kind: 'kept' }
+    }
+    // `append` resolves only after the commit, so there is nothing else to wait for.
+    return {
+      partition,
+      isLocal: false,
+      waitList: EMPTY_WAIT_LIST,
+      append,
+      isAcknowledged: () => true,
+      notifyWhenAcknowledged() {},
+      forget() {},
+      settled: () => Promise.resolve(),
+      refusalOf: () => ({ kind: 'leader-lost', topic: route.topic.name, partition }),
+      end() {},
+    }
+  }
+}

@@ -1,0 +1,168 @@
+// Reads and conditionally writes one key on its partition's leader. Each operation is decided at the log end, where it
+// sees uncommitted records, and responds once the record that decided it is committed.
+
+import { isBugInjected } from '../base/index.ts'
+import type {
+  KeyCondition,
+  KeyReadResult,
+  KeyWaitCondition,
+  KeyWriteResult,
+  ProduceRefusal,
+} from '../contracts/index.ts'
+import type { BorrowedLogReadResult } from '../log/index.ts'
+import { KeyIndex, readRecordBatches } from '../partition/index.ts'
+import { appendResultToRefusal } from '../produce/index.ts'
+import { BATCH_HEADER_BYTES, findMetaEntry, metaBytesOf, MetaEntryType, readIdempotencyEntry } from '../record/index.ts'
+import { etagOf, formatEtag, isConditionMet } from './condition.ts'
+import type { KeyRequestContext } from './key-request-context.ts'
+import { hasKey } from './record-copier.ts'
+
+/** The state of a key at the log end. */
+interface KeyVersion {
+  readonly kind: 'version'
+  /** The key's newest record, or null if the key does not exist. */
+  readonly batch: Uint8Array | null
+  readonly etag: string | null
+  /** The offset in the key's index entry, or -1 if it has none. */
+  readonly indexedOffset: number
+  readonly expiresAt: number
+  /** The arguments for `KeyRequestContext.confirm`. */
+  readonly decidedEnd: number
+  readonly startOffset: number
+  readonly index: KeyIndex
+  readonly generation: number
+}
+
+export async function readKey(
+  context: KeyRequestContext,
+  key: Uint8Array,
+  wait: (KeyWaitCondition & { readonly untilMs: number }) | null,
+): Promise<KeyReadResult | ProduceRefusal> {
+  const { partition } = context.replica
+  for (let isClosing = false; ;) {
+    const version = await findVersion(context, key, true)
+    if (version.kind !== 'version') return version
+    const refusal = await context.confirm(version.decidedEnd, version.startOffset)
+    if (refusal !== null) return refusal
+    const { batch, etag, index, expiresAt } = version
+    if (wait === null || isClosing || context.isOver(wait.untilMs) || isAwaited(wait, etag))
+      return batch === null ? { kind: 'absent', partition } : { kind: 'found', partition, etag: etag!, batch }
+    if (!isCurrent(context, key, version)) continue
+    const expiresMs = expiresAt === 0 ? Infinity : context.deps.timers.nowMs() + expiresAt - index.nowStamp
+    isClosing = (await context.watch(index, key, Math.min(wait.untilMs, expiresMs))) === 'closing'
+  }
+}
+
+function isAwaited({ ifNoneMatch }: KeyWaitCondition, etag: string | null): boolean {
+  return ifNoneMatch === null ? etag !== null : isConditionMet({ ifMatch: null, ifNoneMatch }, etag)
+}
+
+/** Appends `batch`, whose records all have `key`, if the condition is met. */
+export async function writeKey(
+  context: KeyRequestContext,
+  key: Uint8Array,
+  condition: KeyCondition,
+  batch: Uint8Array,
+  timeoutMs: number,
+): Promise<KeyWriteResult | ProduceRefusal> {
+  const { replica, route } = context
+  const isConditional = condition.ifMatch !== null || condition.ifNoneMatch !== null
+  // A retry must not be compared with the record that its first attempt wrote. The append reports it as a duplicate.
+  while (isConditional && !isRetry(context, batch)) {
+    if (replica.isLoading) return { kind: 'loading' }
+    const version = await findVersion(context, key, false)
+    if (version.kind !== 'version') return version
+    // Records that are waiting to be joined into a batch are appended first, and may change the key.
+    replica.openBatch?.append()
+    if (isRetry(context, batch)) break
+    if (!isConditionMet(condition, version.etag)) {
+      const refusal = await context.confirm(version.decidedEnd, version.startOffset)
+      return refusal ?? { kind: 'precondition-failed', etag: version.etag }
+    }
+    if (isCurrent(context, key, version)) break
+    if (context.isOver(context.deadlineMs)) return { kind: 'busy', topic: route.topic.name }
+  }
+  const appended = replica.append(batch, null)
+  if (appended.kind !== 'appended' && appended.kind !== 'duplicate') {
+    if (appended.kind === 'key-conflict') await context.committed(replica.endOffset - 1)
+    return appendResultToRefusal(appended, route.topic, replica.partition)
+  }
+  const { baseOffset, lastOffset, count, appendedAt } = appended
+  const outcome = await context.committed(lastOffset)
+  if (outcome === 'late') return { kind: 'ack-timeout', timeoutMs }
+  if (outcome !== 'committed') return replica.refusalOf(outcome)
+  const etag = formatEtag(lastOffset, Math.max(0, replica.epochAt(lastOffset)), appendedAt)
+  const isReplayed = appended.kind === 'duplicate'
+  return { kind: 'written', partition: replica.partition, baseOffset, lastOffset, count, appendedAt, etag, isReplayed }
+}
+
+function isRetry({ replica }: KeyRequestContext, batch: Uint8Array): boolean {
+  if (NARU_INJECT_BUGS && isBugInjected('check-condition-first')) return false
+  const at = findMetaEntry(
+    batch,
+    BATCH_HEADER_BYTES,
+    BATCH_HEADER_BYTES + metaBytesOf(batch, 0),
+    MetaEntryType.idempotency,
+  )
+  return at >= 0 && replica.findStoredKey(readIdempotencyEntry(batch, at).keyHash) !== null
+}
+
+/** Whether the key has not changed since `version` was read. */
+function isCurrent(context: KeyRequestContext, key: Uint8Array, version: KeyVersion): boolean {
+  const { index, batch, indexedOffset, expiresAt } = version
+  if (context.index() !== index || index.generation !== version.generation) return false
+  if ((index.find(key)?.offset ?? -1) !== indexedOffset) return false
+  return batch === null || (indexedOffset >= index.log.startOffset && (expiresAt === 0 || expiresAt > index.nowStamp))
+}
+
+async function findVersion(
+  context: KeyRequestContext,
+  key: Uint8Array,
+  withValue: boolean,
+): Promise<KeyVersion | ProduceRefusal> {
+  const { copier } = context.deps
+  for (;;) {
+    const index = context.index()
+    if (index === null) {
+      const refusal = await context.waitForIndex()
+      if (refusal !== null) return refusal
+      continue
+    }
+    if (!(index instanceof KeyIndex)) return index
+    const { log, generation } = index
+    const entry = index.find(key)
+    const offset = entry?.offset ?? -1
+    const isLive =
+      entry !== null && offset >= log.startOffset && !(entry.expiresAt > 0 && entry.expiresAt <= index.nowStamp)
+    let batch = null as Uint8Array | null
+    if (isLive) {
+      // A read beyond the written end would force pending batches to be written early.
+      const range = { from: offset, upTo: offset < log.writtenEnd ? log.writtenEnd : log.endOffset, bytesMax: 1 }
+      const reading = readRecordBatches(log, copier.codec, range, (bytes, at, records) => {
+        copier.reader.open(bytes, at, copier.codec, records)
+        copier.reader.skipTo(offset)
+        const record = copier.reader.next()
+        // Comparing the key itself rules out a collision of fingerprints.
+        if (record?.offset === offset && hasKey(record, key)) batch = copier.copy(bytes, at, record, withValue)
+        return false
+      })
+      const read: BorrowedLogReadResult = reading instanceof Promise ? await reading : reading
+      if (context.index() !== index || index.generation !== generation || read.kind === 'below-start') continue
+      if (read.kind === 'damaged') return context.damaged(read)
+      if (read.kind !== 'lent') return { kind: 'loading' }
+      // Compaction has removed the record in favour of a newer one.
+      if (batch === null && index.find(key)?.offset !== offset) continue
+    }
+    return {
+      kind: 'version',
+      batch,
+      etag: batch === null ? null : etagOf(batch, 0),
+      indexedOffset: offset,
+      expiresAt: batch === null ? 0 : entry!.expiresAt,
+      decidedEnd: entry === null ? index.deletionsEnd : offset + 1,
+      startOffset: batch === null ? log.startOffset : 0,
+      index,
+      generation,
+    }
+  }
+}

@@ -1,0 +1,436 @@
+// The key index of one replica: a table from each key to its newest record at the end of the log, committed or not.
+//
+//   loading ── reads the snapshot, then the log ──▶ ready ── applies each appended batch
+//      ▲                                              │
+//      └──────────── the log is truncated ────────────┘
+//
+// Loading runs in the background and never delays appends. The index omits records without a key, aborted records, and
+// records whose key belongs to another partition.
+
+import { SerialExecutor, TimeSlicer, writeU32 } from '../../base/index.ts'
+import type { Log, LogContext, LogCorruption } from '../../log/index.ts'
+import {
+  appendedAtOf,
+  hashSlotOfKey,
+  type HashSlotToPartitionTable,
+  isControlBatch,
+  isTransactional,
+  lastOffsetOf,
+  RecordAttribute,
+  recordCountOf,
+  type RecordFieldSpans,
+  RecordReader,
+  ttlMsOf,
+} from '../../record/index.ts'
+import type { AppendRefusal } from '../append-outcome.ts'
+import type { PartitionTransactions } from '../transactions/transactions.ts'
+import { KEY_SECRET_BYTES, KeyHasher } from './key-hasher.ts'
+import type { KeyIndexBudget } from './key-index-budget.ts'
+import { WORDS_PER_SLOT } from './key-shard.ts'
+import { KeySnapshotFile, type KeySnapshotHeader } from './key-snapshot-file.ts'
+import { type KeyEntry, KeyTable } from './key-table.ts'
+import { readRecordBatches } from './record-scan.ts'
+
+const LOAD_READ_BYTES = 256 * 1024
+/** How often a load checks whether an open transaction has ended or a failed write has been rolled back. */
+const LOAD_RETRY_MS = 100
+/**
+ * An index is discarded if it reaches this multiple of a key limit. Only a leader with a loaded index can reject new
+ * keys, so existing records and replicated records can exceed the limits.
+ */
+const OVERFLOW_FACTOR = 2
+const OVERFLOW_RETRY_MS = 10 * 60_000
+/** A snapshot is saved after this many records, or after as many records as the index has keys if that is more. */
+const SNAPSHOT_RECORDS_MIN = 100_000
+
+/** Determines which keys belong to a partition. */
+export interface KeyPlacement {
+  readonly partition: number
+  /** The topic's partitions that accept records. */
+  readonly partitions: readonly number[]
+  readonly slots: HashSlotToPartitionTable
+}
+
+export interface KeyIndexSource {
+  readonly log: Log
+  readonly context: LogContext
+  readonly budget: KeyIndexBudget
+  readonly placement: KeyPlacement
+  transactions(): PartitionTransactions
+  lastStableOffset(): number
+}
+
+export class KeyIndex {
+  /** A key that is not in the table has no record, or was deleted, below this offset. */
+  deletionsEnd = 0
+  /** The number of records that were omitted because their key belongs to another partition. */
+  misplacedRecords = 0
+  readonly #source: KeyIndexSource
+  readonly #snapshot: KeySnapshotFile
+  readonly #placementChecksum: number
+  readonly #reader = new RecordReader()
+  /** Serializes loads, saves and sweeps. */
+  readonly #jobs = new SerialExecutor()
+  /** The callbacks that wait for a change, by the first word of the key's fingerprint. */
+  readonly #watchers = new Map<number, Set<() => void>>()
+  #state: 'loading' | 'ready' | 'overflowed' = 'loading'
+  #table: KeyTable | null = null
+  /** Increases when the table is discarded, which cancels the jobs that use it. */
+  #generation = 0
+  #isClosed = false
+  #isMaintaining = false
+  #nextOffset = 0
+  /** The last corrupt range that the load skipped. */
+  #skipped: LogCorruption | null = null
+  #saved: Pick<KeySnapshotHeader, 'fromOffset' | 'endOffset'> | null = null
+  #sweptStart = 0
+  /** No key expires before this append timestamp. */
+  #earliestExpiry = 0
+  #overflowedMs = 0
+  #countedKeys = 0
+  #countedBytes = 0
+
+  constructor(source: KeyIndexSource) {
+    this.#source = source
+    this.#snapshot = new KeySnapshotFile(source.context, source.log.folder)
+    const { partitions } = source.placement
+    const numbers = new Uint8Array(partitions.length * 4)
+    partitions.forEach((partition, i) => writeU32(numbers, i * 4, partition))
+    this.#placementChecksum = source.context.codec.crc32(numbers)
+  }
+
+  get log(): Log {
+    return this.#source.log
+  }
+
+  get placement(): KeyPlacement {
+    return this.#source.placement
+  }
+
+  get state(): 'loading' | 'ready' | 'overflowed' {
+    return this.#state
+  }
+
+  /** Changes whenever the table is discarded. Entries of different generations cannot be compared. */
+  get generation(): number {
+    return this.#generation
+  }
+
+  get count(): number {
+    return this.#table?.count ?? 0
+  }
+
+  /** A corrupt range of the log whose records are missing from the index, or null. */
+  get skipped(): LogCorruption | null {
+    return this.#skipped !== null && this.#skipped.nextReadableOffset > this.log.startOffset ? this.#skipped : null
+  }
+
+  /** The current time on the clock of the log, for comparison with `KeyEntry.expiresAt`. */
+  get nowStamp(): number {
+    return this.log.clock.stampMs(this.log.appendedAtMax)
+  }
+
+  // --- Lookups ---
+
+  /** Returns the entry of a key. Its record may have expired or be below the log start offset. */
+  find(key: Uint8Array, start = 0, end = key.length): KeyEntry | null {
+    const table = this.#table
+    return table === null ? null : table.get(table.hasher.hash(key, start, end))
+  }
+
+  /** Returns the lowest offset of a key that is at least `from`, or infinity. */
+  async lowestOffsetFrom(from: number): Promise<number> {
+    const slices = new TimeSlicer(this.#source.context.clock)
+    let lowest = Infinity
+    for (const [shard] of this.#table?.shards() ?? []) {
+      for (let at = 0; at < shard.words.length; at += WORDS_PER_SLOT) {
+        const offset = shard.offsetAt(at)
+        if (offset >= from && offset < lowest && shard.isUsed(at)) lowest = offset
+      }
+      await slices.pause()
+    }
+    return lowest
+  }
+
+  /** Whether the record's key belongs to this partition. */
+  owns(record: RecordFieldSpans): boolean {
+    return this.#ownerOf(record) === this.placement.partition
+  }
+
+  /**
+   * Calls `wake` when the key may have changed or the state of the index changes. Returns a function that cancels the
+   * calls.
+   */
+  watch(key: Uint8Array, wake: () => void): () => void {
+    const word = this.#table?.hasher.hash(key, 0, key.length).a ?? 0
+    const watchers = this.#watchers.get(word) ?? new Set()
+    this.#watchers.set(word, watchers.add(wake))
+    return () => {
+      if (watchers.delete(wake) && watchers.size === 0) this.#watchers.delete(word)
+    }
+  }
+
+  wakeAll(): void {
+    for (const watchers of this.#watchers.values()) for (const wake of watchers) wake()
+  }
+
+  // --- Appends ---
+
+  /** Whether `count` more keys would stay within the limits. */
+  hasRoomFor(count: number): boolean {
+    return this.#limitRefusal(count) === null
+  }
+
+  /** Checks a new batch on the leader. Returns null if it may be appended. */
+  validate(batch: Uint8Array): AppendRefusal | null {
+    if (isControlBatch(batch, 0)) return null
+    if (isTransactional(batch, 0)) return { kind: 'indexed-transaction' }
+    const table = this.hasRoomFor(recordCountOf(batch, 0)) ? null : this.#table
+    if (table === null && this.placement.partitions.length === 1) return null
+    const reader = this.#reader
+    const added = new Set<number>()
+    reader.open(batch, 0, this.#source.context.codec)
+    for (let record = reader.next(); record !== null; record = reader.next()) {
+      if (record.keyStart < 0) continue
+      if (!this.owns(record))
+        return { kind: 'misplaced-key', partition: this.placement.partition, keyPartition: this.#ownerOf(record) }
+      if (table === null || (record.attributes & RecordAttribute.tombstone) !== 0) continue
+      const key = table.hasher.hash(record.key, record.keyStart, record.keyEnd)
+      if (table.get(key) === null) added.add(key.a * 2 ** 21 + (key.b >>> 11))
+    }
+    return added.size === 0 ? null : this.#limitRefusal(added.size)
+  }
+
+  /** Applies a batch that has just been appended. `isValidated` is true if it has passed `validate`. */
+  apply(bytes: Uint8Array, at: number, isValidated: boolean): void {
+    if (this.#state !== 'ready') return
+    // A follower can learn of the setting before its leader does, and then still receives transactional batches.
+    if (isTransactional(bytes, at) && !isControlBatch(bytes, at)) {
+      this.#state = 'loading'
+      return this.#run((isCurrent) => this.#catchUp(isCurrent))
+    }
+    this.#applyBatch(bytes, at, null, isValidated)
+  }
+
+  #limitRefusal(count: number): AppendRefusal | null {
+    const { keys, keysMax, partitionKeysMax } = this.#source.budget
+    if (this.count + count > partitionKeysMax)
+      return { kind: 'too-many-keys', scope: 'partition', keysMax: partitionKeysMax }
+    return keys + count > keysMax ? { kind: 'too-many-keys', scope: 'broker', keysMax } : null
+  }
+
+  #ownerOf({ key, keyStart, keyEnd }: RecordFieldSpans): number {
+    const { partitions, slots } = this.placement
+    return partitions.length === 1 ? partitions[0] : slots.partitionOf(hashSlotOfKey(key, keyStart, keyEnd))
+  }
+
+  #applyBatch(bytes: Uint8Array, at: number, records: Uint8Array | null, isValidated: boolean): void {
+    this.#nextOffset = lastOffsetOf(bytes, at) + 1
+    if (isControlBatch(bytes, at) || this.#source.transactions().isAborted(bytes, at)) return
+    const table = this.#table!
+    const reader = this.#reader
+    const ttlMs = ttlMsOf(bytes, at)
+    const expiresAt = ttlMs === 0 ? 0 : appendedAtOf(bytes, at) + ttlMs
+    if (ttlMs > 0) this.#earliestExpiry = Math.min(this.#earliestExpiry, expiresAt)
+    const watchers = this.#watchers.size === 0 ? null : this.#watchers
+    reader.open(bytes, at, this.#source.context.codec, records)
+    for (let record = reader.next(); record !== null; record = reader.next()) {
+      if (record.keyStart < 0) continue
+      if (!isValidated && !this.owns(record)) {
+        this.misplacedRecords++
+        continue
+      }
+      const key = table.hasher.hash(record.key, record.keyStart, record.keyEnd)
+      if ((record.attributes & RecordAttribute.tombstone) === 0) {
+        table.set(key, record.offset, expiresAt)
+      } else {
+        table.delete(key)
+        this.deletionsEnd = Math.max(this.deletionsEnd, record.offset + 1)
+      }
+      if (watchers !== null) for (const wake of watchers.get(key.a) ?? []) wake()
+    }
+    this.#updateBudget()
+    const { budget, context } = this.#source
+    if (table.count <= budget.partitionKeysMax * OVERFLOW_FACTOR && budget.keys <= budget.keysMax * OVERFLOW_FACTOR)
+      return
+    context.events.error('key-index-too-large', { folder: this.log.folder, keys: table.count })
+    this.#discardTable('overflowed')
+    this.#overflowedMs = context.clock.monotonic()
+  }
+
+  #updateBudget(): void {
+    const { budget } = this.#source
+    const bytes = this.#table?.bytes ?? 0
+    budget.keys += this.count - this.#countedKeys
+    budget.bytes += bytes - this.#countedBytes
+    this.#countedKeys = this.count
+    this.#countedBytes = bytes
+  }
+
+  // --- Loading ---
+
+  /** Discards the table before the log is cut back to `end`. It stays unavailable until `load` completes. */
+  drop(end: number): void {
+    this.#discardTable('loading')
+    if (this.#saved !== null && this.#saved.endOffset > end) this.#snapshot.remove()
+    this.#saved = null
+  }
+
+  /** Starts to load the table from the snapshot and the log. */
+  load(): void {
+    if (this.#isClosed) return
+    this.#discardTable('loading')
+    this.#run(async (isCurrent) => {
+      const loaded = await this.#snapshot.load((header) => this.#matchesLog(header))
+      if (!isCurrent()) return
+      this.#table = loaded?.table ?? this.#createTable()
+      this.#saved = loaded?.header ?? null
+      this.#nextOffset = loaded?.header.fromOffset ?? 0
+      this.deletionsEnd = loaded?.header.endOffset ?? 0
+      this.misplacedRecords = loaded?.header.misplacedRecords ?? 0
+      this.#skipped = null
+      this.#sweptStart = 0
+      this.#earliestExpiry = 0
+      this.#updateBudget()
+      await this.#catchUp(isCurrent)
+      if (!isCurrent() || loaded !== null || this.misplacedRecords === 0) return
+      this.#source.context.events.warn('keys-misplaced', { folder: this.log.folder, records: this.misplacedRecords })
+    })
+  }
+
+  #createTable(): KeyTable {
+    const secret = new Uint8Array(KEY_SECRET_BYTES)
+    this.#source.budget.random.fill(secret)
+    return new KeyTable(new KeyHasher(secret))
+  }
+
+  #matchesLog({ fromOffset, endOffset, epoch, startOffset, placement }: KeySnapshotHeader): boolean {
+    const { log } = this
+    if (placement !== this.#placementChecksum || startOffset > log.startOffset) return false
+    // Compaction may have removed tombstones that the snapshot has not seen.
+    if (log.compactor.cleanEnd > fromOffset) return false
+    return endOffset > log.startOffset && endOffset <= log.endOffset && log.epochAt(endOffset - 1) === epoch
+  }
+
+  async #catchUp(isCurrent: () => boolean): Promise<void> {
+    const { log, context, budget } = this.#source
+    const slices = new TimeSlicer(context.clock)
+    while (isCurrent()) {
+      const from = Math.max(this.#nextOffset, log.startOffset)
+      if (from >= log.endOffset) {
+        this.#nextOffset = from
+        this.#state = 'ready'
+        return this.wakeAll()
+      }
+      // Whether a transactional record counts is unknown until the marker of its transaction is committed.
+      const stableEnd = this.#source.lastStableOffset()
+      const upTo = stableEnd < this.#source.transactions().end ? stableEnd : log.endOffset
+      const range = { from, upTo, bytesMax: LOAD_READ_BYTES }
+      const read = await readRecordBatches(log, context.codec, range, (bytes, at, records) => {
+        if (!isCurrent()) return false
+        budget.scannedRecords += recordCountOf(bytes, at)
+        this.#applyBatch(bytes, at, records, false)
+        return true
+      })
+      if (!isCurrent()) return
+      if (read.kind === 'damaged') {
+        this.#skipped = log.damages.findLast(({ offset }) => offset <= from) ?? log.damage
+        this.#nextOffset = Math.max(read.nextReadableOffset, from + 1)
+      }
+      if (read.kind !== 'nothing') await slices.pause()
+      else await new Promise<void>((wake) => context.clock.wakeAt(context.clock.monotonic() + LOAD_RETRY_MS, wake))
+    }
+  }
+
+  #discardTable(state: 'loading' | 'overflowed'): void {
+    this.#generation++
+    this.#state = state
+    this.#table = null
+    this.#updateBudget()
+    this.wakeAll()
+  }
+
+  /** Queues a background job. `isCurrent` returns false once the job has been cancelled. */
+  #run(job: (isCurrent: () => boolean) => Promise<void>): void {
+    const generation = this.#generation
+    const isCurrent = (): boolean => generation === this.#generation
+    void this.#jobs.run(async () => (isCurrent() ? job(isCurrent) : undefined))
+  }
+
+  // --- Maintenance ---
+
+  /** Starts to remove the keys that retention has deleted or that have expired, and to save a snapshot if one is due. */
+  maintain(): void {
+    const { log, context } = this.#source
+    if (this.#state === 'overflowed' && context.clock.monotonic() > this.#overflowedMs + OVERFLOW_RETRY_MS) this.load()
+    if (this.#state !== 'ready' || this.#isMaintaining) return
+    this.#isMaintaining = true
+    this.#run(async (isCurrent) => {
+      if (log.startOffset > this.#sweptStart || this.#earliestExpiry <= this.nowStamp) await this.#sweep(isCurrent)
+      const savedFrom = this.#saved?.fromOffset ?? 0
+      const isOld = this.#nextOffset - savedFrom >= Math.max(SNAPSHOT_RECORDS_MIN, this.count)
+      if (isCurrent() && (isOld || log.compactor.cleanEnd > savedFrom)) await this.#save(isCurrent)
+    })
+    void this.#jobs.idle().then(() => (this.#isMaintaining = false))
+  }
+
+  async #sweep(isCurrent: () => boolean): Promise<void> {
+    const table = this.#table!
+    const slices = new TimeSlicer(this.#source.context.clock)
+    const { startOffset } = this.log
+    const { nowStamp } = this
+    const committedEnd = this.#source.lastStableOffset()
+    const { count } = table
+    this.#sweptStart = startOffset
+    this.#earliestExpiry = Infinity
+    const isDead = (offset: number, expiresAt: number): boolean => {
+      if (offset < startOffset || (expiresAt > 0 && expiresAt <= nowStamp && offset < committedEnd)) return true
+      if (expiresAt > 0 && expiresAt < this.#earliestExpiry) this.#earliestExpiry = expiresAt
+      return false
+    }
+    for (const [shard, first] of table.shards()) {
+      table.removeWhere(shard, first, isDead)
+      await slices.pause()
+      if (!isCurrent()) return
+    }
+    this.#updateBudget()
+    if (table.count !== count) this.wakeAll()
+  }
+
+  async #save(isCurrent: () => boolean): Promise<void> {
+    const { log, misplacedRecords } = this
+    const fromOffset = this.#nextOffset
+    if (this.#state !== 'ready' || this.skipped !== null || fromOffset <= log.startOffset) return
+    let endOffset = fromOffset
+    const finish = async (): Promise<KeySnapshotHeader> => {
+      endOffset = this.#nextOffset
+      const epoch = log.epochAt(endOffset - 1)
+      // After a failed write, other records can take the same offsets in the same leader epoch.
+      if (log.durableEnd < endOffset) await log.synced(endOffset)
+      const placement = this.#placementChecksum
+      return { fromOffset, endOffset, epoch, startOffset: log.startOffset, misplacedRecords, placement }
+    }
+    if (await this.#snapshot.save(this.#table!, finish, isCurrent)) this.#saved = { fromOffset, endOffset }
+  }
+
+  /** Cancels a running load, so that the log can be closed. */
+  async stop(): Promise<void> {
+    this.#isClosed = true
+    if (this.#state === 'loading') this.#discardTable('loading')
+    await this.#jobs.idle()
+  }
+
+  /** Saves a final snapshot and frees the table. Call this after closing the log. */
+  async close(): Promise<void> {
+    if (this.#nextOffset > (this.#saved?.fromOffset ?? 0)) this.#run((isCurrent) => this.#save(isCurrent))
+    await this.#jobs.idle()
+    this.#discardTable('loading')
+  }
+
+  /** Frees the table and deletes the snapshot, because the topic is no longer indexed. */
+  destroy(): void {
+    this.#isClosed = true
+    this.#discardTable('loading')
+    this.#snapshot.remove()
+  }
+}

@@ -1,0 +1,295 @@
+// Workload that reads and conditionally writes the keys of indexed topics through any broker, while their logs are
+// compacted, trimmed and truncated. Failure messages use these labels:
+//
+//   K1  The reads, writes and failed conditions of each key are linearizable.
+//   K2  A retry with the same Idempotency-Key does not fail against its own write.
+//   K3  An ETag never stands for two values of a key.
+
+import type { Broker } from '../../../src/core/broker/index.ts'
+import { IF_ABSENT } from '../../../src/core/keys/index.ts'
+import { ProduceSession } from '../../../src/core/produce/index.ts'
+import {
+  HashSlotToPartitionTable,
+  hashSlotOfKey,
+  RecordAttribute,
+  RecordFieldSpans,
+} from '../../../src/core/record/index.ts'
+import {
+  addRecordsToSession,
+  buildIdempotencyKey,
+  buildProduceRequest,
+  decodeBatchRecords,
+} from '../../support/broker-rig.ts'
+import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
+import { assertGuarantee } from '../broker/ledger.ts'
+import type { SimRandom } from '../random.ts'
+import type { ClusterSimulation } from './cluster.ts'
+import { findUnexplainedOperation, type KeyOperation, type KeyState } from './key-history.ts'
+
+const INDEXED = { keyIndex: 'on', segmentBytes: 64 * 1024 } as const
+const TOPICS = {
+  'keys-compacted': { partitions: 2, config: { ...INDEXED, cleanup: 'compact', deleteRetentionMs: 0 } },
+  'keys-expiring': { partitions: 1, config: { ...INDEXED, retentionBytes: 0 } },
+} as const
+type Topic = keyof typeof TOPICS
+const TOPIC_NAMES = Object.keys(TOPICS) as Topic[]
+const CLIENTS = 3
+/** The clients move on to a new key after this many operations, which keeps each search short. */
+const OPERATIONS_PER_KEY = 40
+const PADDING_BYTES_MAX = 12_000
+const FINAL_READS_MAX = 5
+const UNKNOWN_OUTCOMES = ['leader-lost', 'commit-unknown', 'ack-timeout']
+const encoder = new TextEncoder()
+
+type ReadContext = Pick<SimClientContext, 'broker' | 'isDead' | 'note'>
+
+class TrackedKey {
+  readonly bytes: Uint8Array
+  readonly partition: number
+  readonly operations: KeyOperation[] = []
+  readonly valueByEtag = new Map<string, string>()
+  /** The failed conditions. Their ETags are translated to values at the end. */
+  readonly mismatches: { start: number; end: number; etag: string; value: KeyState }[] = []
+  /** The writes that were sent more than once. */
+  readonly retried: KeyOperation[] = []
+
+  constructor(
+    readonly topic: Topic,
+    readonly name: string,
+  ) {
+    this.bytes = encoder.encode(name)
+    const slots = new HashSlotToPartitionTable(Array.from({ length: TOPICS[topic].partitions }, (_, i) => i))
+    this.partition = slots.partitionOf(hashSlotOfKey(this.bytes, 0, this.bytes.length))
+  }
+
+  learn(etag: string, value: string): void {
+    const known = this.valueByEtag.get(etag) ?? value
+    assertGuarantee(known === value, `K3: the ETag ${etag} of ${this.name} stands for ${known} and ${value}`)
+    this.valueByEtag.set(etag, value)
+  }
+}
+
+interface PendingWrite {
+  readonly key: TrackedKey
+  readonly operation: KeyOperation
+  readonly request: Parameters<Broker['keys']['put']>[0]
+}
+
+export class KeyIndexClients {
+  readonly clients: SimBrokerClient[]
+  /** Number of operations that have a known outcome. */
+  completed = 0
+  readonly #cluster: ClusterSimulation
+  readonly #random: SimRandom
+  readonly #replication: { replicationFactor?: number; minInSyncReplicas?: number }
+  readonly #keys: Record<Topic, TrackedKey[]> = { 'keys-compacted': [], 'keys-expiring': [] }
+  readonly #losses: { start: number; end: number; places: ReadonlySet<string> }[] = []
+  #lossStart: number | null = null
+  /** A logical clock, which orders the starts and ends of operations. */
+  #time = 0
+
+  constructor(cluster: ClusterSimulation, random: SimRandom, replication = {}) {
+    this.#cluster = cluster
+    this.#random = random
+    this.#replication = replication
+    this.clients = Array.from({ length: CLIENTS }, () => {
+      const doubt: { write: PendingWrite | null } = { write: null }
+      return { step: (site) => this.#step(site, doubt) }
+    })
+  }
+
+  /** Called before a disaster. */
+  beginLoss(): void {
+    this.#lossStart = ++this.#time
+  }
+
+  /** Called after the recovery, with the `topic/partition` of each partition that has reported a loss. */
+  endLoss(places: Iterable<string>): void {
+    this.#losses.push({ start: this.#lossStart!, end: ++this.#time, places: new Set(places) })
+    this.#lossStart = null
+  }
+
+  async #step(site: SimClientContext, doubt: { write: PendingWrite | null }): Promise<void> {
+    const random = this.#random
+    const topic = random.pick(TOPIC_NAMES)
+    site.ledger.checkedElsewhere.add(topic)
+    if (site.broker.image.topicNamed(topic) === null) {
+      const { minInSyncReplicas, ...replication } = this.#replication
+      const { partitions, config } = TOPICS[topic]
+      const settings = {
+        partitions,
+        ...replication,
+        config: { ...config, ...(minInSyncReplicas && { minInSyncReplicas }) },
+      }
+      return void (await site.broker.submit({ kind: 'create-topic', name: topic, ...settings }))
+    }
+    if (doubt.write !== null) return this.#send(site, doubt, doubt.write)
+    const key = this.#pickKey(topic)
+    const roll = random.between(0, 1)
+    if (roll < 0.3) await this.#read(site, key)
+    else if (roll < 0.75) await this.#send(site, doubt, this.#newWrite(key))
+    else if (roll < 0.85) await this.#produce(site, key)
+    else if (roll < 0.92) await this.#readState(site, key)
+    else await this.#clean(site, topic)
+  }
+
+  #pickKey(topic: Topic): TrackedKey {
+    const keys = this.#keys[topic]
+    if (keys.length === 0 || keys.at(-1)!.operations.length >= OPERATIONS_PER_KEY)
+      keys.push(new TrackedKey(topic, `${topic}-${keys.length}`))
+    return this.#random.chance(0.15) ? this.#random.pick(keys) : keys.at(-1)!
+  }
+
+  async #read(site: ReadContext, key: TrackedKey): Promise<void> {
+    const start = ++this.#time
+    const wait = { ms: 200, ifNoneMatch: [...key.valueByEtag.keys()].slice(-1) }
+    const read = await site.broker.keys.read({
+      topic: key.topic,
+      key: key.bytes,
+      ...(this.#random.chance(0.2) && { wait }),
+    })
+    if (site.isDead || (read.kind !== 'found' && read.kind !== 'absent')) return
+    const value = read.kind === 'found' ? decodeBatchRecords(read.batch)[0].value.trimEnd() : null
+    if (read.kind === 'found') key.learn(read.etag, value!)
+    this.#observe(site, key, start, value)
+  }
+
+  async #readState(site: SimClientContext, key: TrackedKey): Promise<void> {
+    const { topic, partition, name } = key
+    const start = ++this.#time
+    const keys = this.#random.chance(0.3) ? [name] : null
+    const range = { from: 0, since: null as number | null, keys, recordsMax: 2, bytesMax: 1 << 20, withValues: true }
+    let value: KeyState = null
+    for (let isComplete = false; !isComplete;) {
+      const page = await site.broker.keys.readState({ topic, partition, ...range })
+      // The offsets of earlier pages mean nothing after a loss.
+      if (site.isDead || page.kind !== 'state' || this.#lossStart !== null) return
+      for (const record of decodeBatchRecords(page.batches))
+        if (record.key === name) value = record.value.trimEnd() || null
+      Object.assign(range, { from: page.nextOffset, since: page.since })
+      isComplete = page.isComplete
+    }
+    this.#observe(site, key, start, value)
+  }
+
+  #observe(site: ReadContext, key: TrackedKey, start: number, value: KeyState): void {
+    key.operations.push({ start, end: ++this.#time, needs: [value] })
+    site.note(`${key.name} is ${value} (${start}-${this.#time})`)
+    this.completed++
+  }
+
+  #padded(value: string): string {
+    return value.padEnd(this.#random.int(0, PADDING_BYTES_MAX))
+  }
+
+  #newWrite(key: TrackedKey): PendingWrite {
+    const random = this.#random
+    const start = ++this.#time
+    const value = random.chance(0.2) ? null : `v${start}`
+    const record = new RecordFieldSpans()
+    if (value === null) record.attributes = RecordAttribute.tombstone
+    else record.value = encoder.encode(this.#padded(value))
+    record.valueEnd = record.value.length
+    const known = [...key.valueByEtag].at(-1)
+    const [condition, needs] =
+      known !== undefined && random.chance(0.6)
+        ? [{ ifMatch: [known[0]], ifNoneMatch: null }, [known[1]]]
+        : random.chance(0.6)
+          ? [IF_ABSENT, [null]]
+          : [{ ifMatch: null, ifNoneMatch: null }, undefined]
+    const idempotency = random.chance(0.7) ? buildIdempotencyKey(`write ${start}`) : null
+    return {
+      key,
+      operation: { start, end: Infinity, writes: value, ...(needs && { needs }) },
+      request: { topic: key.topic, key: key.bytes, record, condition, idempotency },
+    }
+  }
+
+  /** Sends a write. If its outcome is unknown and it has an Idempotency-Key, the client's next step sends it again. */
+  async #send(site: SimClientContext, doubt: { write: PendingWrite | null }, write: PendingWrite): Promise<void> {
+    const { key, operation, request } = write
+    const isRetry = doubt.write === write
+    const start = isRetry ? ++this.#time : operation.start
+    ;(isRetry ? key.retried : key.operations).push(operation)
+    doubt.write = request.idempotency === null ? null : write
+    const result = await site.broker.keys.put(request)
+    if (site.isDead) return
+    const end = ++this.#time
+    site.note(`${key.name} ${JSON.stringify([operation, request.condition])}: ${JSON.stringify(result)} (${end})`)
+    if (UNKNOWN_OUTCOMES.includes(result.kind)) return
+    if (result.kind === 'written') {
+      operation.end = end
+      if (operation.writes !== null) key.learn(result.etag, operation.writes!)
+    } else if (!isRetry) {
+      key.operations.splice(key.operations.indexOf(operation), 1)
+    } else if (result.kind !== 'precondition-failed') {
+      return
+    }
+    doubt.write = null
+    if (result.kind === 'written' || result.kind === 'precondition-failed') this.completed++
+    if (result.kind !== 'precondition-failed') return
+    if (result.etag === null) key.operations.push({ start, end, needs: [null] })
+    else key.mismatches.push({ start, end, etag: result.etag, value: operation.writes! })
+  }
+
+  /** Produces to the key in the ordinary way. With `acks=1`, a failover may truncate the record. */
+  async #produce(site: SimClientContext, key: TrackedKey): Promise<void> {
+    const acks = this.#random.pick(['all', '1'] as const)
+    const session = await site.broker.openProduce(
+      buildProduceRequest(key.topic, { acks, timeoutMs: 2_000, mayCreate: () => false }),
+    )
+    if (!(session instanceof ProduceSession)) return
+    const start = ++this.#time
+    const operation = { start, end: Infinity, writes: `v${start}` }
+    key.operations.push(operation)
+    addRecordsToSession(session, [{ key: key.name, value: this.#padded(operation.writes) }])
+    const { refusal } = await session.finish()
+    if (!site.isDead && refusal === null && acks === 'all') operation.end = ++this.#time
+    site.note(`${key.name} produced ${JSON.stringify([operation, acks, refusal])}`)
+  }
+
+  /** Runs retention and compaction now, because the broker runs them only once in ten seconds. */
+  async #clean({ broker }: SimClientContext, topic: Topic): Promise<void> {
+    const life = this.#cluster.brokers.find((one) => one.life?.broker === broker)!.life!
+    for (const local of [...life.parts!.replicas.localPartitions()]) {
+      if (local.topic.name !== topic || local.isClosed || local.repair !== null) continue
+      if (topic === 'keys-expiring' && local.replica !== null && this.#random.chance(0.3))
+        await broker.trim(topic, local.partition, local.live.highWatermark)
+      await local.live.maintain()
+      await local.live.compact()
+    }
+  }
+
+  /** Reads every key once more, and checks all histories. Call this when the cluster is healthy. */
+  check(): void {
+    const cluster = this.#cluster
+    const site = { broker: cluster.ready()[0].life!.broker!, isDead: false, note: (line: string) => cluster.say(line) }
+    for (const key of Object.values(this.#keys).flat()) {
+      const { completed } = this
+      for (let attempt = 0; this.completed === completed; attempt++) {
+        assertGuarantee(attempt < FINAL_READS_MAX, `K1: ${key.name} is unreadable in a healthy cluster`)
+        cluster.finish(this.#read(site, key))
+      }
+      this.#checkKey(key)
+    }
+  }
+
+  #checkKey({ topic, partition, name, operations, mismatches, retried, valueByEtag }: TrackedKey): void {
+    const losses = this.#losses.filter(({ places }) => places.has(`${topic}/${partition}`))
+    const history: KeyOperation[] = [...operations]
+    for (const { start, end } of losses) history.push({ start, end, isLoss: true })
+    // A loss can remove the first attempt of a write, so that its retry takes effect again.
+    if (losses.length > 0) for (const write of new Set(retried)) history.push({ ...write, end: Infinity })
+    const identified = new Set<KeyState>(losses.length > 0 ? [] : valueByEtag.values())
+    for (const { start, end, etag, value } of mismatches) {
+      const known = valueByEtag.get(etag)
+      assertGuarantee(known !== value, `K2: the retry of ${value} to ${name} failed against its own write`)
+      const unidentified = operations.flatMap(({ start: sent, writes }) =>
+        sent < end && typeof writes === 'string' && !identified.has(writes) ? [writes] : [],
+      )
+      history.push({ start, end, needs: known === undefined ? unidentified : [known] })
+    }
+    const failed = findUnexplainedOperation(history, topic === 'keys-expiring')
+    assertGuarantee(failed === null, `K1: no order of the operations on ${name} explains ${JSON.stringify(failed)}`)
+  }
+}
