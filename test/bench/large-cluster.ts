@@ -68,9 +68,9 @@ try {
   const statuses = cluster.up.map((id) => readFileSync(`/proc/${cluster.broker(id).pid}/status`, 'utf8'))
   const residentKiB = Math.max(...statuses.map((status) => Number(/VmRSS:\s+(\d+)/.exec(status)![1])))
   console.log(`${brokers} brokers, ${partitions} partitions, at most ${residentKiB >> 10} MiB resident per broker`)
-  console.table(rows)
   // A clean stop lets a profiler write its results.
   await Promise.all(cluster.up.map((id) => cluster.broker(id).stop(TIMEOUT_MS)))
 } finally {
+  console.table(rows)
   await cluster.end()
 }

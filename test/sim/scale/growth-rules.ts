@@ -6,6 +6,7 @@ import type { ScaleCounts, ScaleEvent, ScaleShape } from './scale.ts'
 /** Ten Raft heartbeats and two broker heartbeats, with their responses and their confirmation by four other voters. */
 const IDLE_MESSAGES_PER_BROKER_S = 42
 const IDLE_BYTES_PER_BROKER_S = 3_200
+const HEARTBEAT_INTERVAL_MS = 500
 /** Less than the shortest election timeout, so no broker can have waited for one. */
 const FAILOVER_MS_MAX = 390
 
@@ -36,8 +37,10 @@ export function findExcessiveCounts(shape: ScaleShape, results: Record<ScaleEven
       // A new controller checks each partition's leader once.
       'controller restart': { ...restart, examined: partitions + affected },
     }[event as ScaleEvent]
-    bounds.messages! += (IDLE_MESSAGES_PER_BROKER_S * brokers * virtualMs) / 1000
-    bounds.bytes! += (IDLE_BYTES_PER_BROKER_S * brokers * virtualMs) / 1000
+    // Brokers that started together send their heartbeats together, so even a short event can include a whole round.
+    const brokerSeconds = (brokers * (virtualMs + HEARTBEAT_INTERVAL_MS)) / 1000
+    bounds.messages! += IDLE_MESSAGES_PER_BROKER_S * brokerSeconds
+    bounds.bytes! += IDLE_BYTES_PER_BROKER_S * brokerSeconds
     return Object.entries(bounds)
       .filter(([name, bound]) => counts[name as keyof ScaleCounts] > bound)
       .map(([name, bound]) => `${event}: ${name} is ${counts[name as keyof ScaleCounts]}, above ${Math.round(bound)}`)
