@@ -52,10 +52,24 @@ async function restart(topic: BenchTopic): Promise<Restart> {
   return { topic, durationMs: seconds * 1_000, finishedAt: performance.now() }
 }
 
+/**
+ * Makes the next start read the file from the disk. Linux maps more pages of an executable that was written recently,
+ * which adds about 5 MiB to the resident memory of a new build.
+ */
+async function evictFromPageCache(file: string): Promise<void> {
+  await runCommand(['sync', file])
+  await runCommand(['dd', `if=${file}`, 'iflag=nocache', 'count=0'])
+}
+
 export async function compareStartup(run: ComparisonRun): Promise<void> {
   const systems = run.select('beside', 'kafka', 'nats', 'redis')
   const restarts = new Map<System, Restart>()
-  for (const system of systems) restarts.set(system, await restart(await run.createTopic(system, 1, 'synced')))
+  for (const system of systems) {
+    const topic = await run.createTopic(system, 1, 'synced')
+    await topic.deployment.stop('SIGTERM')
+    await evictFromPageCache(Bun.which(topic.deployment.executable)!)
+    restarts.set(system, await restart(topic))
+  }
   const metrics = [
     costMetric(SECTION, 'Start until the first acknowledged write', 'ms', true),
     costMetric(SECTION, 'Idle memory', 'MiB resident', true),
