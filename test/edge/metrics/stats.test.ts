@@ -2,8 +2,11 @@
 // buckets.
 
 import { expect, test } from 'bun:test'
+import type { Broker } from '../../../src/core/broker/index.ts'
+import { MetricsRegistry } from '../../../src/edge/metrics/registry.ts'
 import { estimateHistogramQuantile } from '../../../src/edge/metrics/stats/broker-stats-sampler.ts'
 import { CounterHistory } from '../../../src/edge/metrics/stats/counter-history.ts'
+import { StatsHistory } from '../../../src/edge/metrics/stats/stats.ts'
 import { TimeSeriesRing, MultiResolutionTimeSeries } from '../../../src/edge/metrics/stats/time-series-ring.ts'
 
 test('a ring buffer retains the latest samples and reports NaN for missed intervals', () => {
@@ -80,4 +83,22 @@ test('beyond the limit of active resources, a request evicts a series and no zer
   expect(rates('second')).toEqual([])
   sample({ first: 3, second: 5 })
   expect([rates('second'), rates('first')]).toEqual([[3], []])
+})
+
+test("the first request for a queue's series returns the completed jobs and failed attempts per second", () => {
+  const queue = { topicId: 7, queue: 'send', createdAt: 0, totals: { completed: 500, failed: 40 } }
+  const broker = {
+    throughput: { topics: () => [], producedRecords: 0, fetchedRecords: 0 },
+    queues: { localQueues: () => [queue] },
+  }
+  const history = new StatsHistory(new MetricsRegistry(), broker as unknown as Broker)
+  history.tick(10_000_000)
+  queue.totals = { completed: 530, failed: 45 }
+  history.tick(10_010_000)
+  history.tick(10_020_000)
+  expect(history.since({ of: { kind: 'queue', name: '7/send' }, sinceMs: 0 }, 10_020_000)).toEqual({
+    fromMs: 10_010_000,
+    stepMs: 10_000,
+    series: { completedPerS: [3, 0], failedPerS: [0.5, 0] },
+  })
 })
