@@ -20,7 +20,7 @@ function startDemo(name: string, flags: string[]) {
   return demo
 }
 
-test('demo --chaos kills a broker and loses no record, and Ctrl-C stops the brokers and removes their data', async () => {
+test('demo --chaos shows a failing job and push, kills a broker and loses no record, and Ctrl-C stops the brokers and removes their data', async () => {
   const demo = startDemo('chaos', ['--port', '0', '--chaos'])
   try {
     const afterRestart = /Restarted broker 2\n[^]*read back [1-9]\d*  lost 0  consumed [1-9]\d*  jobs done [1-9]/
@@ -29,6 +29,15 @@ test('demo --chaos kills a broker and loses no record, and Ctrl-C stops the brok
     expect(demo.output).not.toMatch(/lost [1-9]/)
     const page = await fetch(/Console: +(\S+)/.exec(demo.output)![1], { headers: { accept: 'text/html' } })
     expect([page.status, page.headers.get('content-type')]).toEqual([200, expect.stringContaining('text/html')])
+    const queues = `${page.url}v1/topics/orders/queues`
+    for (const [queue, failure] of [
+      ['emails', /the mailbox does not exist/],
+      ['shipping', /HTTP 422/],
+    ] as const) {
+      await pollUntilTrue(Date.now() + 60_000, async () =>
+        failure.test(await (await fetch(`${queues}/${queue}/jobs?state=dead`)).text()),
+      )
+    }
   } finally {
     demo.child.kill('SIGINT')
   }

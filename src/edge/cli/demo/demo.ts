@@ -66,7 +66,8 @@ async function runDemo({ port, chaos = false, duration = Infinity }: DemoOptions
   const [url] = cluster.urls
   await print(
     `Console:  ${url}/\nBrokers:  ${cluster.urls.join(', ')}\n` +
-      'Traffic:  topic orders, consumer group billing, queue emails (a few jobs fail on purpose)\n' +
+      'Traffic:  topic orders, consumer group billing, queue emails, push queue shipping\n' +
+      'Failures: a few jobs and push deliveries fail on purpose; open a queue in the console to see why\n' +
       `Try:      curl '${url}/v1/topics/orders/records?from=-1'\nPress Ctrl-C to stop.\n`,
   )
   const report = (line: string): Promise<void> => {

@@ -1,8 +1,10 @@
-// The demo's workload: a producer of orders, a consumer group that reads them, and a queue worker that processes them.
+// The demo's workload: a producer of orders, a consumer group that reads them, a queue worker that processes them, and a
+// queue that pushes them to an endpoint.
 
 import { Consumer, Producer, Worker } from '../../../client/index.ts'
 import { CommandError } from '../output.ts'
 import { type AuditedRecord, LossAudit } from './loss-audit.ts'
+import { startPartnerEndpoint } from './partner-endpoint.ts'
 
 const TOPIC = 'orders'
 const ORDER_INTERVAL_MS = 50
@@ -10,7 +12,7 @@ const UNACKNOWLEDGED_MAX = 1_000
 const READ_TIMEOUT_MS = 2_000
 const CUSTOMERS = ['ann', 'bo', 'chen', 'dara', 'emil', 'farah', 'gita', 'hugo']
 const ITEMS = ['tea', 'coffee', 'cocoa', 'juice', 'water']
-/** One order in this many fails permanently, so that the console has failed jobs to show. */
+/** One order in this many fails permanently, beginning with the first, so that the console has failures to show. */
 const FAILING_ORDER_PERIOD = 200
 
 interface FetchResponse {
@@ -35,6 +37,8 @@ export class SampleTraffic {
   async createResources(): Promise<void> {
     await this.#put(`/v1/topics/${TOPIC}`, { partitions: 3, config: { retentionMs: 3_600_000 } })
     await this.#put(`/v1/topics/${TOPIC}/queues/emails`, { attemptsMax: 2 })
+    const push = { url: startPartnerEndpoint(isFailingOrder) }
+    await this.#put(`/v1/topics/${TOPIC}/queues/shipping`, { attemptsMax: 3, backoffMs: [1_000], push })
   }
 
   /** Runs until the process exits. Rejects if a client fails permanently. */
@@ -47,7 +51,7 @@ export class SampleTraffic {
       consumer.run(({ records }) => void (this.consumedCount += records.length)),
       worker.run(({ value }) => {
         const { id } = (value ?? {}) as { id?: number }
-        if (id !== undefined && id % FAILING_ORDER_PERIOD === 0) throw new Error('the mailbox does not exist')
+        if (id !== undefined && isFailingOrder(id)) throw new Error('the mailbox does not exist')
         this.jobCount++
       }),
     ])
@@ -103,4 +107,8 @@ export class SampleTraffic {
     const response = await fetch(this.#urls[0] + path, { method: 'PUT', headers, body: JSON.stringify(body) })
     if (!response.ok) throw new CommandError(`PUT ${path} failed with ${response.status}: ${await response.text()}`)
   }
+}
+
+function isFailingOrder(id: number): boolean {
+  return id % FAILING_ORDER_PERIOD === 1
 }
