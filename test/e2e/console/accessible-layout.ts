@@ -5,7 +5,7 @@ import type { Page } from 'playwright-core'
 import { join } from 'node:path'
 
 export const DESKTOP_VIEWPORT = { width: 1280, height: 800 }
-const PHONE_VIEWPORT = { width: 360, height: 740 }
+export const PHONE_VIEWPORT = { width: 360, height: 740 }
 
 /**
  * Asserts that the page has no axe violations and no horizontal overflow, in dark mode at phone size and in light mode

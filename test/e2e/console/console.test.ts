@@ -263,7 +263,7 @@ test('a user can search, open a topic and open a record with the keyboard only',
   await page.getByRole('heading', { name: 'Topics' }).waitFor()
 })
 
-test('the overview reports dead records, and the queue page retries one or all of them', async () => {
+test('the overview reports dead records, and the queue page retries the selected ones or all of them', async () => {
   const queue = '/v1/topics/orders/queues/mail'
   await broker.call('PUT', queue, { attemptsMax: 1, deadLetter: null })
   type Received = { records: { receipt: string }[] }
@@ -275,13 +275,14 @@ test('the overview reports dead records, and the queue page retries one or all o
   // Dead records are a problem of the queue, so the cluster gets no badge.
   await page.getByText('The cluster is healthy.').waitFor()
   expect(await page.locator('.mark-count').count()).toBe(0)
-  await page.getByRole('link', { name: 'View queue' }).click()
+  await page.getByRole('link', { name: 'View dead jobs' }).click()
   await rows().nth(4).waitFor()
   expect(await rows().first().innerText()).toContain('no <b>such</b> user')
-  await page.getByRole('button', { name: 'Retry one' }).click()
-  await page.getByText('1 record queued for retry').waitFor()
-  await page.getByRole('button', { name: 'Retry all dead records (4)' }).click()
-  await page.getByText('4 records queued for retry').waitFor()
+  await rows().first().getByRole('checkbox').check()
+  await page.getByRole('button', { name: 'Retry selected (1)' }).click()
+  await page.getByText('1 job queued for retry').waitFor()
+  await page.getByRole('button', { name: 'Retry all (4)' }).click()
+  await page.getByText('4 jobs queued for retry').waitFor()
   expect(await broker.call('GET', queue)).toMatchObject({ dead: 0, ready: 5 })
 })
 
@@ -386,7 +387,7 @@ const VIEWS = [
   'topics/orders?publish=1',
   'topics/orders?find=25',
   'topics/orders/partitions',
-  'topics/orders/queues/mail?state=ready',
+  'queues/orders/mail/waiting',
   'queues',
   'topics/orders/settings',
   'topics/orders/connect',

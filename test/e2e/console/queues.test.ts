@@ -99,12 +99,19 @@ test('a user creates a queue with its topic, changes a setting, and pauses and r
   await page.getByText('Attempts and limits').click()
   await fill('attemptsMax', '3')
   await expectAccessibleLayout(page, 'new-queue')
+  await page.getByLabel('Create the queue paused').check()
   await click('Create')
-  await click('Pause')
   await page.getByText('The queue is paused.').waitFor()
   expect(await call('GET', QUEUE)).toMatchObject({ paused: true, attemptsMax: 3 })
   await click('Resume')
-  await page.getByRole('button', { name: 'Pause' }).waitFor()
+  await click('Pause')
+  await page.getByText('until you resume it').waitFor()
+  await click('Pause until…')
+  await click('Pause')
+  await page.getByText(/delivers none until \d{4}-/).waitFor()
+  expect(await call('GET', QUEUE)).toMatchObject({ paused: true, pausedUntil: expect.any(String) })
+  await click('Resume')
+  await page.getByRole('button', { name: 'Pause', exact: true }).waitFor()
 
   await page.getByRole('link', { name: 'Settings' }).click()
   await click('Edit backoffMs')
@@ -126,12 +133,13 @@ test('a user finds a failed job through search, reads its reason and payload, an
   await page.keyboard.press('/')
   await page.keyboard.type('sen')
   await page.getByRole('option', { name: 'mail/send' }).click()
-  await page.getByText('No records in this state.').waitFor()
+  await page.getByText('No jobs are waiting.').waitFor()
   await call('POST', '/v1/topics/mail/records', {
     records: ['ann', 'bob', '<b>eve</b>'].map((to) => ({ value: { to } })),
   })
   await failJobs(QUEUE, 3, 'no <b>such</b> user\u202E')
-  await page.locator('figure', { hasText: 'Failures per second' }).locator('canvas').waitFor()
+  await page.getByRole('link', { name: 'Dead 3' }).click()
+  await page.getByRole('button', { name: 'Retry all (3)' }).waitFor()
   await rows().nth(2).waitFor()
   await expectAccessibleLayout(page, 'queue')
 
@@ -157,17 +165,24 @@ test('the list of dead jobs continues from one partition to the next', async () 
   await call('PUT', '/v1/topics/wide', { partitions: 3 })
   await call('PUT', '/v1/topics/wide/queues/all', { deadLetter: null })
   for (const [partition, length] of [
-    [0, 200],
+    [0, 100],
     [2, 1],
   ]) {
     const records = Array.from({ length }, (_, value) => ({ value }))
     await call('POST', `/v1/topics/wide/partitions/${partition}/records`, { records })
   }
-  await failJobs('/v1/topics/wide/queues/all', 201, 'failed')
+  await failJobs('/v1/topics/wide/queues/all', 101, 'failed')
   await open('queues/wide/all')
-  await page.getByRole('link', { name: 'Next page' }).dispatchEvent('click')
-  await page.getByRole('link', { name: '2 · 0' }).waitFor()
-  expect(await page.getByRole('link', { name: 'Next page' }).count()).toBe(0)
+  const more = page.getByRole('button', { name: 'Load more jobs' })
+  const last = page.getByRole('link', { name: '2 · 0' })
+  await more.waitFor()
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+    await page.evaluate(
+      "document.querySelector('.scroller').scrollTop = 1e6; document.querySelector('.foot button')?.click()",
+    )
+    return last.isVisible()
+  })
+  expect(await more.count()).toBe(0)
 })
 
 test('a user enables push, sees the state of the endpoint, and gets a working signing secret once and after a rotation', async () => {
@@ -258,7 +273,7 @@ test('the Connect commands authenticate with the key in the environment, and the
   await page.getByText('How long records are retained.').waitFor()
 })
 
-test('discards the scheduled records of a topic and purges its queue after the user has typed their names', async () => {
+test('discards the delayed records of a topic and purges its queue after the user has typed their names', async () => {
   const topic = '/v1/topics/stale'
   await call('PUT', `${topic}/queues/old`)
   await call('POST', `${topic}/records`, { value: 1 })
@@ -272,7 +287,7 @@ test('discards the scheduled records of a topic and purges its queue after the u
   await click('Discard all')
   await page.getByLabel(/^Type/).fill('stale')
   await click('Discard records')
-  await page.getByRole('heading', { name: 'No scheduled records' }).waitFor()
+  await page.getByRole('heading', { name: 'No delayed records' }).waitFor()
   await open('queues/stale/old/settings')
   await click('Purge queue…')
   await page.getByLabel(/^Type/).fill('old')

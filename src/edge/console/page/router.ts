@@ -42,7 +42,12 @@ export function navigateTo(link: string): void {
 
 /** Updates the current view's query parameters without adding a history entry, for example while the user types. */
 export function replaceRouteQuery(query: Query): void {
-  history.replaceState(null, '', linkWithQuery(query))
+  replaceRoute(linkWithQuery(query))
+}
+
+/** Shows another view in place of the current history entry. */
+export function replaceRoute(link: string): void {
+  history.replaceState(null, '', link)
   hash.value = location.hash
 }
 

@@ -27,7 +27,7 @@ export function AccessScreen() {
   const [created, setCreated] = useState<NewKey | null>(null)
   const [revoked, setRevoked] = useState<Key | null>(null)
   const columns: readonly TableColumn<Key>[] = [
-    { title: 'Name', kind: 'name', cell: ({ name }) => name },
+    { title: 'Name', kind: 'name clipped', cell: ({ name }) => name },
     { title: 'Key ID', kind: 'code', cell: ({ id }) => id },
     { title: 'Permissions', kind: 'rest', cell: ({ grants }) => formatGrants(grants) },
     { title: 'Expires', cell: ({ expiresAt }) => (expiresAt === null ? 'never' : formatExpiry(expiresAt)) },

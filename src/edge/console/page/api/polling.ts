@@ -68,18 +68,6 @@ function cacheResponse(to: string, text: string): void {
   if (responseCache.size > CACHE_ENTRIES_MAX) responseCache.delete(responseCache.keys().next().value!)
 }
 
-const observers = new Set<{ readonly to: string; readonly observe: (text: string) => void }>()
-
-/**
- * Calls `observe` with every successful response to a poll of `to`, including unchanged ones. Returns a function that
- * stops the calls.
- */
-export function observePollResponses(to: string, observe: (text: string) => void): () => void {
-  const observer = { to, observe }
-  observers.add(observer)
-  return () => void observers.delete(observer)
-}
-
 /** The active polls by path. */
 const polls = new Map<string, Poll>()
 
@@ -122,10 +110,7 @@ class Poll {
     // Discard the response if the poll has stopped or a newer request has started.
     if (polls.get(this.#to) !== this || sequence !== this.#requestSequence) return
     const hasChanged = problem !== null || this.#failures > 0 || text !== responseCache.get(this.#to)
-    if (text !== null) {
-      cacheResponse(this.#to, text)
-      for (const { to, observe } of observers) if (to === this.#to) observe(text)
-    }
+    if (text !== null) cacheResponse(this.#to, text)
     this.#failures = problem === null ? 0 : this.#failures + 1
     if (hasChanged) for (const listener of this.#listeners.keys()) listener(text, problem)
     if (document.visibilityState !== 'visible') return

@@ -10,7 +10,7 @@ export interface ConsoleRecord extends Omit<ParsedRecord, 'value'> {
 }
 
 /** The response fields that contain arrays of records. */
-const RECORD_LIST_FIELDS = ['records', 'scheduled']
+const RECORD_LIST_FIELDS = ['records', 'scheduled', 'jobs']
 
 /** Parses a response. Its record arrays are scanned separately to preserve the raw values. */
 export function parseRecordsResponse<Rest>(text: string): Rest & { records: ConsoleRecord[] } {

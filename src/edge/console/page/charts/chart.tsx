@@ -26,6 +26,7 @@ const POWERS_OF_2 = Array.from({ length: 50 }, (_, i) => 2 ** i)
  */
 const UNITS = {
   count: { format: formatCompactNumber, topMin: 10 },
+  jobs: { format: formatCompactNumber, topMin: 1 },
   bytes: { format: formatBytes, topMin: 1024, steps: POWERS_OF_2 },
   ms: { format: formatDuration, topMin: 10 },
   cores: { format: (value: number) => value.toFixed(2), topMin: 1 },

@@ -1,9 +1,15 @@
-// Renders the health report with one entry per root cause. The findings that follow from a cause are listed under it.
+// Renders the health report with one entry for all root causes of the same kind, and buttons that open the affected
+// resources. The findings that follow from a cause are listed under it.
 
 import { Fragment } from 'preact'
+import { useState } from 'preact/hooks'
 import type { Finding, HealthCause, HealthReport } from '../../../../../openapi/client/types.gen.ts'
 import { formatDuration } from '../parts/format.ts'
 import { buildRouteLink } from '../router.ts'
+import { FINDING_KINDS, findingTarget } from './finding-targets.ts'
+
+/** Number of buttons that an entry shows until the user asks for all of them. */
+const BUTTONS_MAX = 4
 
 /**
  * Health findings with these codes are not listed individually under their root cause. They are collapsed into one line
@@ -31,37 +37,78 @@ export function HealthFindings({ report, isClusterOnly = false }: { report: Heal
     <ul class="findings" aria-label="Health">
       {isHealthy && <li class="notice good">The cluster is healthy.</li>}
       {isHidden && <li class="notice warn">There are problems with topics that your API key is not allowed to see.</li>}
-      {causes.map((cause, i) => (
-        <Cause key={JSON.stringify([cause.code, cause.subject, i])} cause={cause} />
-      ))}
+      {Array.from(
+        Map.groupBy(causes, ({ code }) => code),
+        ([code, similar]) => (
+          <SimilarCauses key={code} causes={similar} />
+        ),
+      )}
     </ul>
   )
 }
 
-function Cause({ cause }: { cause: HealthCause }) {
-  const { severity, what, since, doNext, runbook, related } = cause
-  const target = targetOf(cause.subject)
+function SimilarCauses({ causes }: { causes: readonly HealthCause[] }) {
+  const [{ code, what, since, runbook, scope }] = causes
+  const related = causes.flatMap((cause) => cause.related)
+  const plural = FINDING_KINDS[code]?.plural
+  const isSingle = causes.length === 1
+  const combined = plural === undefined ? `${what} (and ${causes.length - 1} similar)` : `${causes.length} ${plural}`
   return (
-    <li class={`notice ${severity === 'critical' ? 'bad' : 'warn'}`}>
+    <li class={`notice ${causes.some(({ severity }) => severity === 'critical') ? 'bad' : 'warn'}`}>
       <div>
         <p>
-          <strong>{what}</strong>{' '}
-          {since !== undefined && (
-            <small class="muted">for {formatDuration(Math.max(Date.now() - Date.parse(since), 1_000))}</small>
-          )}
-        </p>
-        <p>
-          {doNext.split('`').map((part, i) => (i % 2 === 0 ? part : <code key={i}>{part}</code>))}{' '}
-          <a href={`.${runbook}`}>Runbook</a>
+          <strong>{isSingle ? what : combined}</strong>{' '}
+          <small class="muted">
+            {isSingle &&
+              since !== undefined &&
+              `for ${formatDuration(Math.max(Date.now() - Date.parse(since), 1_000))} · `}
+            <a href={`.${runbook}`}>Runbook</a>
+          </small>
         </p>
         {related.length > 0 && <Related findings={related} />}
+        {scope === 'cluster' && <Remedies causes={causes} />}
       </div>
-      {target !== null && (
-        <a class="button" href={target.link}>
-          View {target.name}
-        </a>
-      )}
+      <TargetButtons causes={causes} />
     </li>
+  )
+}
+
+/** Shows the remedies of cluster problems, which need commands because the console cannot start or repair a broker. */
+function Remedies({ causes }: { causes: readonly HealthCause[] }) {
+  return (
+    <details>
+      <summary>What to do</summary>
+      {causes.map(({ what, doNext }, at) => (
+        <p key={at}>
+          {causes.length > 1 && <strong>{what}. </strong>}
+          {doNext.split('`').map((part, i) => (i % 2 === 0 ? part : <code key={i}>{part}</code>))}
+        </p>
+      ))}
+    </details>
+  )
+}
+
+function TargetButtons({ causes }: { causes: readonly HealthCause[] }) {
+  const [showsAll, setShowsAll] = useState(false)
+  const found = causes.flatMap((cause) => {
+    const target = findingTarget(cause)
+    return target === null ? [] : [[target.link, { ...target, what: cause.what }] as const]
+  })
+  const targets = [...new Map(found).values()]
+  if (targets.length === 0) return null
+  return (
+    <span class="targets">
+      {targets.slice(0, showsAll ? undefined : BUTTONS_MAX).map(({ link, action, name, what }) => (
+        <a key={link} class="button" href={link} title={what}>
+          {causes.length === 1 ? action : name}
+        </a>
+      ))}
+      {!showsAll && targets.length > BUTTONS_MAX && (
+        <button type="button" class="link" onClick={() => setShowsAll(true)}>
+          {targets.length - BUTTONS_MAX} more
+        </button>
+      )}
+    </span>
   )
 }
 
@@ -83,7 +130,7 @@ function TopicList({ label, findings }: { label: string; findings: readonly Find
   if (findings.length === 0) return null
   // If the health report was truncated, one finding without a partition list stands for all the omitted topics.
   const isTruncated = findings.some(({ subject }) => subject.partitions === undefined)
-  const sorted = findings
+  const sorted = [...new Map(findings.map((finding) => [finding.subject.topic, finding])).values()]
     .map(({ subject: { topic = '' }, what }) => ({ topic, what }))
     .sort((a, b) => Number(isInternal(a.topic)) - Number(isInternal(b.topic)) || a.topic.localeCompare(b.topic))
   return (
@@ -108,20 +155,4 @@ function TopicList({ label, findings }: { label: string; findings: readonly Find
 
 function isInternal(topic: string): boolean {
   return topic.startsWith('__')
-}
-
-/** Returns the console page of the resource that a finding is about, or null if it is about the entire cluster. */
-function targetOf({
-  broker,
-  topic,
-  group,
-  queue,
-  transaction,
-}: Finding['subject']): { name: string; link: string } | null {
-  if (topic !== undefined && queue !== undefined)
-    return { name: 'queue', link: buildRouteLink(['queues', topic, queue]) }
-  if (group !== undefined) return { name: 'group', link: buildRouteLink(['groups', group]) }
-  if (topic !== undefined) return { name: 'topic', link: buildRouteLink(['topics', topic, 'partitions']) }
-  if (transaction !== undefined) return { name: 'transactions', link: buildRouteLink(['transactions']) }
-  return broker === undefined ? null : { name: 'broker', link: buildRouteLink(['cluster', broker]) }
 }

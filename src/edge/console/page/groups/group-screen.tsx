@@ -136,7 +136,7 @@ function OldestUnreadAge({ group }: { group: string }) {
   return age ? <LabeledValue name="Oldest unread" value={formatDuration(age)} /> : null
 }
 
-/** Charts the group's lag over time. The broker starts sampling it on the first request. */
+/** Charts the group's lag over time. */
 function LagChart({ group }: { group: string }) {
   const stats = useStats({ group })
   if (stats === null) return null
@@ -145,7 +145,18 @@ function LagChart({ group }: { group: string }) {
 }
 
 const PARTITIONS: readonly TableColumn<GroupPartition>[] = [
-  { title: 'Partition', cell: ({ topic, partition }) => `${topic}/${partition}` },
+  {
+    title: 'Partition',
+    kind: 'name',
+    cell: ({ topic, partition }) => (
+      <>
+        <span class="clip" title={topic}>
+          {topic}
+        </span>
+        /{partition}
+      </>
+    ),
+  },
   {
     title: 'Lag',
     kind: 'number',
@@ -153,15 +164,16 @@ const PARTITIONS: readonly TableColumn<GroupPartition>[] = [
   },
   { title: 'Committed offset', kind: 'number', cell: ({ nextOffset }) => nextOffset ?? 'none' },
   { title: 'End offset', kind: 'number', cell: ({ highWatermark }) => highWatermark ?? '?' },
-  { title: 'Assigned to', cell: ({ member }) => member ?? <span class="muted">unassigned</span> },
+  { title: 'Assigned to', kind: 'clipped', cell: ({ member }) => member ?? <span class="muted">unassigned</span> },
   { title: 'Last commit', cell: ({ committedAt }) => committedAt !== null && <RelativeTime at={committedAt} /> },
 ]
 
 const MEMBERS: readonly TableColumn<GroupMember>[] = [
-  { title: 'Member', kind: 'name', cell: ({ member }) => member },
+  { title: 'Member', kind: 'name clipped', cell: ({ member }) => member },
   { title: 'State', cell: ({ state }) => state },
   {
     title: 'Partitions',
+    kind: 'wraps',
     cell: ({ assignment, revoke }) => `${formatAssignment(assignment)}${formatRevocations(revoke)}`,
   },
   { title: 'Joined', cell: ({ joinedAt }) => <RelativeTime at={joinedAt} /> },

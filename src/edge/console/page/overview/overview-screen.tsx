@@ -1,8 +1,9 @@
-// The Overview screen, which shows health findings, throughput, the busiest topics and the groups with the highest lag.
+// The Overview screen, which shows health findings, queues, throughput, the busiest topics and the groups with the
+// highest lag.
 
 import { useState } from 'preact/hooks'
 import type { GroupList, HealthReport, Stats, TopicList } from '../../../../../openapi/client/types.gen.ts'
-import { isAllowedOnCluster } from '../api/access.ts'
+import { isAllowedOnCluster, isAllowedOnSomeTopic } from '../api/access.ts'
 import { SORTED_LIST_POLL_INTERVAL_MS, usePolledResource } from '../api/polling.ts'
 import { TimeSeriesChart } from '../charts/chart.tsx'
 import { type ChartSeries, buildChartSeries, type StatsTimeRange, useStats } from '../charts/series.ts'
@@ -14,6 +15,7 @@ import { LogEventTable } from '../cluster/events.tsx'
 import { GettingStarted } from '../topics/getting-started.tsx'
 import { topicColumns } from '../topics/topic-columns.tsx'
 import { HealthFindings } from '../cluster/findings.tsx'
+import { QueueSummary } from './queue-summary.tsx'
 
 const ROWS_MAX = 6
 
@@ -33,6 +35,7 @@ export function OverviewScreen() {
       {isAllowedOnCluster('monitor') && <Health />}
       <ErrorNotice error={topics.problem} onRetry={topics.reload} />
       {isEmpty && <GettingStarted />}
+      {isAllowedOnSomeTopic('read') && !isEmpty && <QueueSummary rowsMax={ROWS_MAX} />}
       {isAllowedOnCluster('monitor') && !isEmpty && <Traffic />}
       {!isEmpty && (
         <div class="pair">

@@ -54,6 +54,10 @@ export function formatTimeAgo(then: number, now = Date.now()): string {
   return ms < 1_000 ? 'just now' : `${formatDuration(ms)} ago`
 }
 
+export function formatTimeUntil(then: number, now = Date.now()): string {
+  return then - now < 1_000 ? 'now' : `in ${formatDuration(then - now)}`
+}
+
 /** Formats the time of day with millisecond precision in the selected time zone. */
 export function formatTimeOfDay(ms: number): string {
   return toZonedIsoString(ms).slice(11, 23)
@@ -62,6 +66,16 @@ export function formatTimeOfDay(ms: number): string {
 /** Formats a timestamp in the selected time zone, such as `2026-12-21 20:45:47.123`. */
 export function formatDateTime(ms: number): string {
   return toZonedIsoString(ms).slice(0, 23).replace('T', ' ')
+}
+
+/** Formats a timestamp as the value of a `datetime-local` input, in the selected time zone. */
+export function formatDateTimeInput(ms: number): string {
+  return toZonedIsoString(ms).slice(0, 'yyyy-mm-ddThh:mm:ss'.length)
+}
+
+/** Parses the value of a `datetime-local` input in the selected time zone. Returns NaN if it is not a time. */
+export function parseDateTimeInput(text: string): number {
+  return Date.parse(selectedTimeZone.value === 'UTC' ? `${text}Z` : text)
 }
 
 /** Returns the selected time zone as `UTC` or as an offset such as `UTC+2`. */

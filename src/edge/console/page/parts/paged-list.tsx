@@ -73,6 +73,7 @@ export function PagedList<Result extends { readonly after: string | null }, Row>
           label={title}
           columns={columns.map((column) => ({
             ...column,
+            label: typeof column.title === 'string' ? column.title : column.label,
             title: <SortHeader column={column} sort={sort || 'name'} />,
           }))}
           rows={rows}

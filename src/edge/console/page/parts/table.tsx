@@ -1,14 +1,17 @@
 // A data table. The first column links to each row's resource, and a click anywhere in the row follows that link. `j`,
 // `k` and the arrow keys move between rows, and Enter opens one. With `fills`, the table scrolls independently and
-// renders only visible rows.
+// renders only visible rows. On a phone, each row becomes a card in which the cells wrap and carry their column's title.
 
 import type { ComponentChildren } from 'preact'
 import { useRef } from 'preact/hooks'
 import { navigateTo } from '../router.ts'
+import { isNarrowScreen } from './narrow-screen.ts'
 import { useVirtualRows } from './virtual-rows.ts'
 
 export interface TableColumn<Row> {
   readonly title: ComponentChildren
+  /** The label of the cell in a card. Defaults to `title` if that is a string. */
+  readonly label?: string | undefined
   /**
    * CSS classes for the column. `number` aligns right, `code` uses a monospace font, and further classes can set the
    * width.
@@ -27,18 +30,31 @@ interface TableProps<Row> {
   readonly isCurrent?: (row: Row) => boolean
   /** If true, the table fills the remaining height and scrolls. */
   readonly fills?: boolean
+  /** Keeps the table virtualized on a phone, with rows of this height that the caller's style sheet lays out. */
+  readonly narrowRowPx?: number
+  /** Returns a control, such as a checkbox, to show before the row's link. */
+  readonly controlOf?: ((row: Row) => ComponentChildren) | undefined
   readonly onScroll?: (top: number) => void
   /** Content rendered below the last row. */
   readonly foot?: ComponentChildren
 }
 
+/** Row height in pixels, which must match the style sheet. */
+const ROW_PX = 32
+/** Cards differ in height and cannot be virtualized. A longer table keeps its columns on a phone. */
+const CARDS_MAX = 1_000
+
 export function DataTable<Row>(props: TableProps<Row>) {
-  return props.fills === true ? <VirtualTable {...props} /> : <StaticTable {...props} />
+  const { fills = false, narrowRowPx, rows } = props
+  const isNarrow = isNarrowScreen.value
+  if (!fills || (isNarrow && narrowRowPx === undefined && rows.length <= CARDS_MAX)) return <StaticTable {...props} />
+  const rowPx = (isNarrow ? narrowRowPx : undefined) ?? ROW_PX
+  return <VirtualTable key={rowPx} {...props} rowPx={rowPx} />
 }
 
 function StaticTable<Row>(props: TableProps<Row>) {
   return (
-    <div class="scroller" role="region" aria-label={props.label} tabIndex={0} onKeyDown={moveFocusOnKey}>
+    <div class="scroller cards" role="region" aria-label={props.label} tabIndex={0} onKeyDown={moveFocusOnKey}>
       <table>
         <Head columns={props.columns} />
         <tbody>
@@ -52,13 +68,14 @@ function StaticTable<Row>(props: TableProps<Row>) {
   )
 }
 
-function VirtualTable<Row>(props: TableProps<Row>) {
+function VirtualTable<Row>(props: TableProps<Row> & { rowPx: number }) {
   const scroller = useRef<HTMLDivElement>(null)
   const { rows, columns, label, keyOf, onScroll } = props
-  const view = useVirtualRows(rows.length, () => scroller.current)
+  const view = useVirtualRows(rows.length, props.rowPx, () => scroller.current)
   return (
     <div
       class="scroller fills"
+      style={{ '--row': `${props.rowPx}px` }}
       role="region"
       aria-label={label}
       tabIndex={0}
@@ -106,8 +123,9 @@ function TableRow<Row>(props: TableProps<Row> & { row: Row; index: number }) {
       class={link === undefined ? undefined : 'leads'}
       onClick={link === undefined ? undefined : ({ target }) => followClick(target, link)}
     >
-      {columns.map(({ kind, cell }, i) => (
-        <td key={i} class={kind}>
+      {columns.map(({ kind, cell, title, label = typeof title === 'string' ? title : undefined }, i) => (
+        <td key={i} class={kind} data-label={label}>
+          {i === 0 && props.controlOf?.(row)}
           {i === 0 && link !== undefined ? <a href={link}>{cell(row)}</a> : cell(row)}
         </td>
       ))}

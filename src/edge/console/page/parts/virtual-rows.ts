@@ -10,8 +10,6 @@ import {
 } from '@tanstack/virtual-core'
 import { useLayoutEffect, useReducer, useState } from 'preact/hooks'
 
-/** Row height in pixels, which must match the style sheet. */
-const ROW_PX = 32
 /** Number of extra rows rendered beyond each edge of the viewport, so that scrolling shows no gaps. */
 const OVERSCAN_ROWS = 12
 
@@ -24,12 +22,12 @@ export interface VirtualRows {
 }
 
 /** Returns the rows to render. `scroller` returns the scrolling element, or null before it is mounted. */
-export function useVirtualRows(count: number, scroller: () => HTMLElement | null): VirtualRows {
+export function useVirtualRows(count: number, rowPx: number, scroller: () => HTMLElement | null): VirtualRows {
   const [, draw] = useReducer((n: number) => n + 1, 0)
   const options = {
     count,
     getScrollElement: scroller,
-    estimateSize: () => ROW_PX,
+    estimateSize: () => rowPx,
     scrollToFn: elementScroll,
     observeElementRect,
     observeElementOffset,

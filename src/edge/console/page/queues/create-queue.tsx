@@ -2,6 +2,7 @@
 
 import { useState } from 'preact/hooks'
 import type { Queue, QueuePage } from '../../../../../openapi/client/types.gen.ts'
+import { isAllowedOnTopic } from '../api/access.ts'
 import { buildJsonCurlCommand } from '../api/curl.ts'
 import { fetchJson, sendJson } from '../api/request.ts'
 import { withQueryParams } from '../api/urls.ts'
@@ -19,10 +20,17 @@ export function CreateQueueDialog({ topic, onClose }: { topic: string | null; on
   const [name, setName] = useState<QueueName>({ topic: topic ?? '', queue: '' })
   const [from, setFrom] = useState('earliest')
   const [order, setOrder] = useState('none')
+  const [isPaused, setPaused] = useState(false)
+  const mayPause = name.topic === '' || isAllowedOnTopic('alter', name.topic)
   const [texts, setTexts] = useState<Readonly<Record<string, string>>>({})
   const [warnings, setWarnings] = useState<readonly string[]>([])
   const given = OPTIONAL_SETTINGS.filter((setting) => (texts[setting.name] ?? '') !== '')
-  const body = { from, order, ...Object.fromEntries(given.map((one) => [one.name, one.parse(texts[one.name])])) }
+  const body = {
+    from,
+    order,
+    ...(isPaused && mayPause && { paused: true }),
+    ...Object.fromEntries(given.map((one) => [one.name, one.parse(texts[one.name])])),
+  }
   const openQueue = (): void => {
     onClose()
     navigateTo(linkToQueue(name))
@@ -86,6 +94,12 @@ export function CreateQueueDialog({ topic, onClose }: { topic: string | null; on
         value={order}
         onChange={setOrder}
       />
+      {mayPause && (
+        <label class="check">
+          <input type="checkbox" checked={isPaused} onChange={() => setPaused(!isPaused)} />
+          Create the queue paused
+        </label>
+      )}
       <details>
         <summary>Attempts and limits</summary>
         <div class="stack">

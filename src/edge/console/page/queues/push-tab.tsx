@@ -13,7 +13,7 @@ import { EmptyState } from '../parts/notice.tsx'
 import { RotateSecretDialog, SecretDialog } from '../parts/secret-dialog.tsx'
 import { SettingList } from '../parts/setting-list.tsx'
 import { RelativeTime } from '../parts/time.tsx'
-import { mayConfigureQueue, queuePath } from './queue-paths.ts'
+import { mayChangePush, queuePath } from './queue-paths.ts'
 import { PUSH_FIELDS } from './setting-fields.ts'
 
 const EXPLANATIONS = {
@@ -26,7 +26,7 @@ export function PushTab({ queue, onChange }: { queue: Queue; onChange: () => voi
   const { push } = queue
   const [dialog, setDialog] = useState<'edit' | 'rotate' | 'resume' | 'stop' | null>(null)
   const [secret, setSecret] = useState<string | null>(null)
-  const mayChange = mayConfigureQueue(queue) && isAllowedOnTopic('push', queue.topic)
+  const mayChange = mayChangePush(queue)
   const finish = (newSecret?: string): void => {
     setDialog(null)
     setSecret(newSecret ?? null)
@@ -136,7 +136,6 @@ function EndpointStatus({ push: { status, pauseReason } }: { push: QueuePush }) 
           <LabeledValue name="Next request" value={formatTimeOfDay(Date.parse(nextProbeAt)).slice(0, 8)} />
         )}
       </div>
-      {pauseReason !== undefined && <p class="notice bad">The queue is paused because {pauseReason}.</p>}
       {retryAfterUntil !== undefined && (
         <p class="notice warn">
           The endpoint has stopped the queue with Retry-After until {formatDateTime(Date.parse(retryAfterUntil))}{' '}
@@ -144,7 +143,9 @@ function EndpointStatus({ push: { status, pauseReason } }: { push: QueuePush }) 
         </p>
       )}
       {lastFailure !== null && (
-        <p class={state === 'down' ? 'notice bad' : 'notice warn'}>Last failure: {escapeBidiControls(lastFailure)}</p>
+        <div class={state === 'down' ? 'notice bad' : 'notice warn'}>
+          <p>Last failure: {escapeBidiControls(lastFailure)}</p>
+        </div>
       )}
     </>
   )

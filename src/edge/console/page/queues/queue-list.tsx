@@ -1,4 +1,4 @@
-// Lists queues with their state and record counts: all queues on the Queues screen, and a topic's queues in its tab.
+// Lists queues with their state and job counts: all queues on the Queues screen, and a topic's queues in its tab.
 
 import type { Queue, QueueList, QueuePage } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnSomeGroup, isAllowedOnSomeTopic, isAllowedOnTopic } from '../api/access.ts'
@@ -14,17 +14,25 @@ import { RelativeTime } from '../parts/time.tsx'
 import { currentRoute, linkWithQuery, replaceRouteQuery } from '../router.ts'
 import { CreateQueueDialog } from './create-queue.tsx'
 import { linkToQueue, queuePath } from './queue-paths.ts'
-import { formatBacklog, QueueStateLabel } from './queue-state.tsx'
+import { formatJobCount, JOB_STATES, type JobState, QueueStateLabel } from './queue-state.tsx'
 
 const NAME_COLUMN: TableColumn<Queue> = { title: 'Queue', kind: 'name', cell: ({ queue }) => queue }
 const STATUS_COLUMNS: readonly TableColumn<Queue>[] = [
-  { title: 'Backlog', kind: 'number', cell: formatBacklog },
-  { title: 'Dead', kind: 'number', cell: ({ dead }) => <span class={dead > 0 ? 'bad' : ''}>{formatCount(dead)}</span> },
   { title: 'State', cell: (queue) => <QueueStateLabel queue={queue} /> },
-  { title: 'In flight', kind: 'number', cell: ({ leased }) => formatCount(leased) },
-  { title: 'Awaiting retry', kind: 'number', cell: ({ ready, waiting }) => formatCount(ready + waiting) },
+  ...(Object.keys(JOB_STATES) as JobState[]).map((state) => ({
+    title: JOB_STATES[state].label,
+    kind: 'number',
+    cell: (queue: Queue) => (
+      <span class={state === 'dead' && queue.dead > 0 ? 'bad' : ''}>{formatJobCount(queue, state)}</span>
+    ),
+  })),
   { title: 'Completed', kind: 'number', cell: ({ completed }) => formatCount(completed) },
   { title: 'Oldest', kind: 'number', cell: ({ oldestAt }) => oldestAt !== null && <RelativeTime at={oldestAt} /> },
+]
+export const QUEUE_COLUMNS: readonly TableColumn<Queue>[] = [
+  NAME_COLUMN,
+  { title: 'Topic', kind: 'clipped', cell: ({ topic }) => topic },
+  ...STATUS_COLUMNS,
 ]
 
 export function QueuesScreen() {
@@ -34,7 +42,7 @@ export function QueuesScreen() {
       path="v1/queues"
       hasStatsParameter={false}
       rowsOf={({ queues }: QueuePage) => queues}
-      columns={[NAME_COLUMN, { title: 'Topic', kind: 'clipped', cell: ({ topic }) => topic }, ...STATUS_COLUMNS]}
+      columns={QUEUE_COLUMNS}
       nameOf={({ topic, queue }) => `${topic}/${queue}`}
       linkOf={(queue) => linkToQueue(queue)}
       empty={<NoQueues title="No queues yet" topic="mail" />}

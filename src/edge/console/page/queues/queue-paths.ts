@@ -13,8 +13,8 @@ export function queuePath({ topic, queue }: QueueName): string {
   return apiPath`v1/topics/${topic}/queues/${queue}`
 }
 
-export function linkToQueue({ topic, queue }: QueueName, tab?: string): string {
-  return buildRouteLink(['queues', topic, queue, ...(tab === undefined ? [] : [tab])])
+export function linkToQueue({ topic, queue }: QueueName, tab?: string, query: Record<string, string> = {}): string {
+  return buildRouteLink(['queues', topic, queue, ...(tab === undefined ? [] : [tab])], query)
 }
 
 /**
@@ -23,4 +23,9 @@ export function linkToQueue({ topic, queue }: QueueName, tab?: string): string {
  */
 export function mayConfigureQueue({ topic, queue }: QueueName): boolean {
   return isAllowedOnTopic('read', topic) && isAllowedOnGroup('consume', queue)
+}
+
+/** Returns true if the user may change the queue's push settings and send requests to its endpoint. */
+export function mayChangePush(name: QueueName): boolean {
+  return mayConfigureQueue(name) && isAllowedOnTopic('push', name.topic)
 }

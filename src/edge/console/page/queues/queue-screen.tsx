@@ -1,39 +1,39 @@
-// The screen for one queue, with a pause button and tabs for its jobs, push delivery and settings.
+// The screen for one queue: its summary, and tabs for the jobs in each state, the receivers, push delivery
+// and the settings.
 
+import { useLayoutEffect } from 'preact/hooks'
 import type { Queue } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../api/access.ts'
 import { usePolledResource } from '../api/polling.ts'
-import { sendJson } from '../api/request.ts'
-import { TimeSeriesChart } from '../charts/chart.tsx'
-import { useAsyncAction } from '../parts/action.ts'
-import { LabeledValue } from '../parts/figure.tsx'
-import { formatCount, formatCountWithNoun } from '../parts/format.ts'
+import { formatCount } from '../parts/format.ts'
 import { ErrorNotice, LoadingIndicator } from '../parts/notice.tsx'
 import { Tabs } from '../parts/tabs.tsx'
-import { RelativeTime } from '../parts/time.tsx'
-import { buildRouteLink, currentRoute } from '../router.ts'
+import { buildRouteLink, currentRoute, replaceRoute } from '../router.ts'
+import { ScheduledRecordsTab } from '../topics/scheduled.tsx'
+import { JobPanel } from './jobs/job-panel.tsx'
+import { JobsTab } from './jobs/jobs-tab.tsx'
+import { PauseControls } from './pause-controls.tsx'
 import { PushTab } from './push-tab.tsx'
-import { buildRateSeries, type QueueSample, useQueueHistory } from './queue-history.ts'
 import { linkToQueue, type QueueName, queuePath } from './queue-paths.ts'
-import { QueueRecords } from './queue-records.tsx'
 import { QueueSettingsTab } from './queue-settings.tsx'
-import { formatBacklog, QueueStateLabel } from './queue-state.tsx'
+import { formatJobCount, hasNoWorker, isPushFailing, JOB_STATES, jobCounts, type JobState } from './queue-state.tsx'
+import { QueueStatusSummary } from './queue-status-summary.tsx'
+import { ReceiversTab } from './receivers-tab.tsx'
 
 const POLL_INTERVAL_MS = 2_000
-const TABS = [
-  [undefined, 'Jobs'],
-  ['push', 'Push'],
-  ['settings', 'Settings'],
-] as const
+const STATES = Object.keys(JOB_STATES) as JobState[]
+const TABS = [...STATES, 'receivers', 'push', 'settings'] as const
 
-export function QueueScreen({ name, tab }: { name: QueueName; tab: string | undefined }) {
-  const path = queuePath(name)
-  const samples = useQueueHistory(path)
-  const { answer: queue, problem, reload } = usePolledResource<Queue>(path, POLL_INTERVAL_MS)
-  const toggle = useAsyncAction(async () => {
-    await sendJson('POST', `${path}/${queue!.paused ? 'resume' : 'pause'}`)
-    reload()
-  })
+type QueueTab = (typeof TABS)[number]
+
+export function QueueScreen({ name, tab: wanted }: { name: QueueName; tab: string | undefined }) {
+  const { answer: queue, problem, reload } = usePolledResource<Queue>(queuePath(name), POLL_INTERVAL_MS)
+  const { query } = currentRoute.value
+  const tab = TABS.find((one) => one === wanted) ?? (queue === null ? null : chooseTab(queue))
+  // Store the chosen tab in the URL, so that it stays open when the counts change.
+  useLayoutEffect(() => {
+    if (tab !== null && tab !== wanted) replaceRoute(linkToQueue(name, tab, Object.fromEntries(query)))
+  }, [tab, wanted])
   return (
     <section class="screen">
       <header class="head">
@@ -43,77 +43,70 @@ export function QueueScreen({ name, tab }: { name: QueueName; tab: string | unde
         <p class="muted wraps">
           Topic <a href={buildRouteLink(['topics', name.topic])}>{name.topic}</a>
         </p>
-        {queue !== null && isAllowedOnTopic('alter', name.topic) && (
-          <button type="button" class={queue.paused ? 'primary' : undefined} onClick={toggle.run}>
-            {queue.paused ? 'Resume' : 'Pause'}
-          </button>
-        )}
+        {queue !== null && isAllowedOnTopic('alter', name.topic) && <PauseControls queue={queue} onChange={reload} />}
       </header>
-      <Tabs
-        label="Queue sections"
-        tabs={TABS.map(([one, title]) => ({ title, link: linkToQueue(name, one), isCurrent: one === tab }))}
-      />
-      <ErrorNotice error={problem ?? toggle.error} onRetry={reload} />
-      {queue === null ? (
+      <ErrorNotice error={problem} onRetry={reload} />
+      {queue === null || tab === null ? (
         problem === null && <LoadingIndicator />
-      ) : tab === 'settings' ? (
-        <QueueSettingsTab queue={queue} onChange={reload} />
-      ) : tab === 'push' ? (
-        <PushTab queue={queue} onChange={reload} />
       ) : (
         <>
-          {!currentRoute.value.query.has('at') && <QueueSummary queue={queue} samples={samples} />}
-          <QueueRecords queue={queue} onChange={reload} />
+          {!query.has('at') && <QueueStatusSummary queue={queue} />}
+          <Tabs
+            label="Queue sections"
+            tabs={TABS.map((one) => ({
+              ...describeTab(queue, one),
+              link: linkToQueue(name, one),
+              isCurrent: one === tab,
+            }))}
+          />
+          <TabContent key={tab} queue={queue} tab={tab} onChange={reload} />
         </>
       )}
     </section>
   )
 }
 
-function QueueSummary({ queue, samples }: { queue: Queue; samples: readonly QueueSample[] }) {
-  return (
-    <>
-      {listWarnings(queue).map((warning) => (
-        <p key={warning} class="notice warn">
-          {warning}
-        </p>
-      ))}
-      <div class="figures">
-        <LabeledValue name="State" value={<QueueStateLabel queue={queue} />} />
-        <LabeledValue name="Backlog" value={formatBacklog(queue)} />
-        <LabeledValue name="Completed" value={formatCount(queue.completed)} />
-        <LabeledValue name="Failed attempts" value={formatCount(queue.failed)} />
-        <LabeledValue
-          name="Oldest job"
-          value={queue.oldestAt === null ? 'none' : <RelativeTime at={queue.oldestAt} />}
-        />
-      </div>
-      <div class="charts">
-        <TimeSeriesChart
-          title="Completed per second"
-          names={['']}
-          unit="count"
-          lines={buildRateSeries(samples, 'completed')}
-        />
-        <TimeSeriesChart
-          title="Failures per second"
-          names={['']}
-          unit="count"
-          lines={buildRateSeries(samples, 'failed')}
-        />
-      </div>
-    </>
-  )
+/** Returns the tab that is most likely to answer why the user has opened the queue. */
+function chooseTab(queue: Queue): QueueTab {
+  const { waiting, delayed, inFlight, retrying, dead } = jobCounts(queue)
+  if (isPushFailing(queue)) return 'push'
+  if (dead > 0) return 'dead'
+  if (hasNoWorker(queue)) return 'waiting'
+  if (retrying > 0) return 'retrying'
+  if (queue.push !== undefined) return 'push'
+  if (inFlight > 0) return 'in-flight'
+  return waiting === 0 && (delayed ?? 0) > 0 ? 'delayed' : 'waiting'
 }
 
-function listWarnings({ paused, lost, partitions }: Queue): string[] {
-  const fullCount = partitions.filter(({ isFull }) => isFull).length
-  return [
-    paused && 'The queue is paused. It accepts new jobs, but delivers none until you resume it.',
-    fullCount > 0 &&
-      `The queue cannot deliver new jobs from ${formatCountWithNoun(fullCount, 'partition')}, because too many ` +
-        'records are unacknowledged or dead. Retry or discard the dead records.',
-    lost > 0 &&
-      `Retention or a trim request deleted up to ${formatCountWithNoun(lost, 'record')} that the queue had not processed.`,
-  ].filter((warning) => warning !== false)
+function describeTab(queue: Queue, tab: QueueTab): { title: string; count?: string; isAlarming?: boolean } {
+  switch (tab) {
+    case 'receivers':
+      return { title: 'Receivers', count: formatCount(queue.receiverCount ?? 0), isAlarming: hasNoWorker(queue) }
+    case 'push':
+      return { title: 'Push' }
+    case 'settings':
+      return { title: 'Settings' }
+    default:
+      return {
+        title: JOB_STATES[tab].label,
+        count: formatJobCount(queue, tab),
+        isAlarming: tab === 'dead' && queue.dead > 0,
+      }
+  }
+}
+
+function TabContent({ queue, tab, onChange }: { queue: Queue; tab: QueueTab; onChange: () => void }) {
+  if (tab === 'settings') return <QueueSettingsTab queue={queue} onChange={onChange} />
+  if (tab === 'push') return <PushTab queue={queue} onChange={onChange} />
+  if (tab === 'receivers') return <ReceiversTab queue={queue} />
+  if (tab === 'delayed') return <ScheduledRecordsTab topic={queue.topic} noun="job" />
+  const opened = currentRoute.value.query.get('at')
+  return (
+    <div class={opened === null ? 'records jobs' : 'records jobs beside'}>
+      <div class="list record-rows">
+        <JobsTab queue={queue} state={tab} onChange={onChange} />
+      </div>
+      {opened !== null && <JobPanel key={opened} queue={queue} at={opened} onChange={onChange} />}
+    </div>
+  )
 }

@@ -57,7 +57,7 @@ export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: 
           onClose={close}
         >
           <p>
-            The queue drops its backlog and all leased, waiting and dead jobs, and never delivers them. The records
+            The queue drops all jobs that are waiting, in flight, retrying or dead, and never delivers them. The records
             remain in the topic.
           </p>
         </ConfirmDialog>
@@ -75,9 +75,8 @@ export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: 
           onClose={() => setDeleting(false)}
         >
           <p>
-            The queue, its delivery state and its list of{' '}
-            <strong>{formatCountWithNoun(queue.dead, 'dead record')}</strong> will be deleted. The records remain in the
-            topic.
+            The queue, its delivery state and its list of <strong>{formatCountWithNoun(queue.dead, 'dead job')}</strong>{' '}
+            will be deleted. The records remain in the topic.
           </p>
         </ConfirmDialog>
       )}

@@ -1,15 +1,59 @@
-// Formats the state and the backlog of a queue for the queue lists and the queue screen.
+// Names the states of a job, and formats the counts and the status of a queue for the queue lists and the queue screen.
 
-import type { Queue } from '../../../../../openapi/client/types.gen.ts'
+import type { JobCounts, Queue } from '../../../../../openapi/client/types.gen.ts'
 import { formatCount } from '../parts/format.ts'
 
-export function QueueStateLabel({ queue: { paused, push } }: { queue: Queue }) {
-  if (paused) return <span class="warn">paused</span>
-  if (push?.status.state === 'down') return <span class="bad">endpoint down</span>
-  return <span class="good">{push === undefined ? 'active' : 'pushing'}</span>
+/** The states of a job, by the name of their tab. */
+export const JOB_STATES = {
+  waiting: { label: 'Waiting', count: 'waiting' },
+  delayed: { label: 'Delayed', count: 'delayed' },
+  'in-flight': { label: 'In flight', count: 'inFlight' },
+  retrying: { label: 'Retrying', count: 'retrying' },
+  dead: { label: 'Dead', count: 'dead' },
+} as const satisfies Readonly<Record<string, { label: string; count: keyof JobCounts }>>
+
+export type JobState = keyof typeof JOB_STATES
+
+/** How long a push queue counts as failing after a failed request, although later requests have succeeded. */
+const RECENT_FAILURE_MS = 60_000
+
+/** Returns the number of jobs in each state. During an upgrade, an older coordinator reports them in other fields. */
+export function jobCounts({ jobs, backlog, ready, leased, waiting, dead }: Queue): JobCounts {
+  const undelivered = backlog === null ? null : backlog + ready
+  return jobs ?? { waiting: undelivered, delayed: null, inFlight: leased, retrying: waiting, dead }
 }
 
-/** Formats the backlog. The prefix `~` marks an upper bound. */
-export function formatBacklog({ backlog, isEstimate }: Queue): string {
-  return backlog === null ? 'unknown' : `${isEstimate ? '~' : ''}${formatCount(backlog)}`
+/** Formats the number of jobs in a state. The prefix `~` marks an upper bound. */
+export function formatJobCount(queue: Queue, state: JobState): string {
+  const count = jobCounts(queue)[JOB_STATES[state].count]
+  return count === null ? '?' : `${state === 'waiting' && queue.isEstimate ? '~' : ''}${formatCount(count)}`
+}
+
+/** Returns true if jobs are waiting and nothing receives them. */
+export function hasNoWorker(queue: Queue): boolean {
+  const { receiverCount, paused, push } = queue
+  return receiverCount === 0 && !paused && push === undefined && (jobCounts(queue).waiting ?? 0) > 0
+}
+
+export function isPushFailing({ push }: Queue): boolean {
+  if (push === undefined) return false
+  if (push.status.state === 'down' || push.pauseReason !== undefined) return true
+  const { lastFailureAt, lastSuccessAt } = push.status
+  if (lastFailureAt === null) return false
+  return lastFailureAt >= (lastSuccessAt ?? '') || Date.now() - Date.parse(lastFailureAt) < RECENT_FAILURE_MS
+}
+
+export function queueStatus(queue: Queue): { label: string; tone: 'good' | 'muted' | 'warn' | 'bad' } {
+  const { paused, push, receiverCount, isUnattended } = queue
+  if (paused) return { label: 'paused', tone: 'warn' }
+  if (push?.status.state === 'down') return { label: 'endpoint down', tone: 'bad' }
+  if (isPushFailing(queue)) return { label: 'pushes failing', tone: 'warn' }
+  if (push !== undefined) return { label: 'pushing', tone: 'good' }
+  if (hasNoWorker(queue)) return { label: 'no worker', tone: isUnattended === true ? 'bad' : 'warn' }
+  return receiverCount === 0 ? { label: 'idle', tone: 'muted' } : { label: 'active', tone: 'good' }
+}
+
+export function QueueStateLabel({ queue }: { queue: Queue }) {
+  const { label, tone } = queueStatus(queue)
+  return <span class={tone}>{label}</span>
 }

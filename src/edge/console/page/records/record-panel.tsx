@@ -150,7 +150,7 @@ export function RecordMetadataList({
   )
 }
 
-export function RecordMetadataRow({ name, children }: { name: string; children: preact.ComponentChildren }) {
+function RecordMetadataRow({ name, children }: { name: string; children: preact.ComponentChildren }) {
   return (
     <div>
       <dt>{escapeBidiControls(name)}</dt>

@@ -6,6 +6,7 @@ import { escapeBidiControls, timeZoneLabel } from '../parts/format.ts'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { TimeOfDay } from '../parts/time.tsx'
 import { linkWithQuery } from '../router.ts'
+import { buildFieldColumns } from './field-columns.tsx'
 import { HighlightedJson } from './highlighted-json.tsx'
 import type { LiveTail } from './tail.ts'
 
@@ -13,6 +14,16 @@ import type { LiveTail } from './tail.ts'
 const PREVIEW_CHARS = 300
 /** Matches the start of a JSON object or array. A truncated preview cannot be validated by parsing it. */
 const JSON_START = /^\s*(\{\s*"|\[\s*(["[{]|-?[\d.]+\s*,))/
+
+/** On a phone, a row has one line for the position, time, key and tags, and one for the value or for each field. */
+const NARROW_LINE_PX = 20
+const NARROW_PADDING_PX = 12
+
+export const VALUE_COLUMN: TableColumn<ConsoleRecord> = {
+  title: 'Value',
+  kind: 'code value',
+  cell: (record) => <ValuePreview record={record} />,
+}
 
 interface RecordTableProps {
   readonly topic: string
@@ -26,6 +37,7 @@ interface RecordTableProps {
 
 export function RecordTable({ topic, rows, opened, isOldestFirst, tail, foot }: RecordTableProps) {
   const time = `Time (${timeZoneLabel()}) ${isOldestFirst ? '↑' : '↓'}`
+  const fields = buildFieldColumns(topic)
   const columns: readonly TableColumn<ConsoleRecord>[] = [
     { title: 'Partition · Offset', kind: 'place', cell: ({ partition, offset }) => `${partition} · ${offset}` },
     {
@@ -34,7 +46,7 @@ export function RecordTable({ topic, rows, opened, isOldestFirst, tail, foot }: 
       cell: ({ appendedAt }) => <TimeOfDay ms={appendedAt} />,
     },
     { title: 'Key', kind: 'code key', cell: (record) => escapeBidiControls(recordKeyText(record) ?? '') },
-    { title: 'Value', kind: 'code value', cell: (record) => <ValuePreview record={record} /> },
+    ...(fields.length > 0 ? fields : [VALUE_COLUMN]),
     { title: 'Tags', kind: 'tags', cell: ({ tags = [] }) => tags.map((tag) => <TagBadge key={tag} name={tag} />) },
   ]
   return (
@@ -46,6 +58,7 @@ export function RecordTable({ topic, rows, opened, isOldestFirst, tail, foot }: 
       linkOf={linkToRecord}
       isCurrent={(record) => formatRecordPosition(record) === opened}
       fills
+      narrowRowPx={NARROW_PADDING_PX + NARROW_LINE_PX * (1 + Math.max(fields.length, 1))}
       // Pause the live tail while the user has scrolled down, so that rows do not move.
       onScroll={(top) => (top > 0 ? tail?.pause() : opened === null && tail?.resume())}
       foot={foot}

@@ -5,7 +5,7 @@ import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'
 import { replaceRouteQuery, navigateTo, linkWithQuery } from '../router.ts'
-import { formatDateTime, timeZoneLabel } from '../parts/format.ts'
+import { formatDateTimeInput, parseDateTimeInput, timeZoneLabel } from '../parts/format.ts'
 import { TextField } from '../parts/text-field.tsx'
 import type { RecordQuery } from './use-records.ts'
 
@@ -127,10 +127,7 @@ function FromOffset({ topic, query }: { topic: Topic; query: RecordQuery }) {
   )
 }
 
-/**
- * The form for jumping to a time. A `datetime-local` input has no time zone, so its value is interpreted in the
- * selected one.
- */
+/** The form for jumping to a time. */
 function FromTime({ from }: { from: string | null }) {
   const given = from?.startsWith('@') === true ? Date.parse(from.slice(1)) : Number.NaN
   const [text, setText] = useState(() => formatDateTimeInput(Number.isNaN(given) ? Date.now() - HOUR_MS : given))
@@ -139,8 +136,9 @@ function FromTime({ from }: { from: string | null }) {
       class="inline"
       onSubmit={(event) => {
         event.preventDefault()
-        const zoned = timeZoneLabel() === 'UTC' ? `${text}Z` : text
-        navigateTo(linkWithQuery({ from: `@${new Date(zoned).toISOString()}`, live: null, at: null }))
+        navigateTo(
+          linkWithQuery({ from: `@${new Date(parseDateTimeInput(text)).toISOString()}`, live: null, at: null }),
+        )
       }}
     >
       <label>
@@ -159,10 +157,6 @@ function FromTime({ from }: { from: string | null }) {
 }
 
 const HOUR_MS = 3_600_000
-
-function formatDateTimeInput(ms: number): string {
-  return formatDateTime(ms).slice(0, 'yyyy-mm-dd hh:mm:ss'.length).replace(' ', 'T')
-}
 
 /** Parses a comma-separated list of tags. */
 export function parseTagList(text: string): string[] {

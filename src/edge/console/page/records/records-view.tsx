@@ -9,6 +9,7 @@ import { ExportRecordsButton } from './export/export-records.tsx'
 import { formatCountWithNoun } from '../parts/format.ts'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { buildRouteLink, currentRoute } from '../router.ts'
+import { ChooseColumnsButton } from './field-columns.tsx'
 import { PublishPanel } from './publish-panel.tsx'
 import { RecordPanel } from './record-panel.tsx'
 import { RecordTable } from './record-table.tsx'
@@ -31,8 +32,9 @@ export function RecordsView({ topic }: { topic: Topic }) {
   }, 0)
   return (
     <div class={`records ${opened === null && !isPublishing ? '' : 'beside'}`}>
-      <div class="list record-rows">
+      <div class="list record-rows browser">
         <RecordToolbar topic={topic} query={query}>
+          <ChooseColumnsButton topic={topic.topic} rows={rows} />
           <ExportRecordsButton topic={topic.topic} rows={rows} />
           {tail === null ? (
             search === null && <NewerRecords topic={topic} browsed={browsed} query={query} onShow={reload} />

@@ -54,7 +54,7 @@ export function TopicPartitionsTab({ topic, onChange }: TopicPartitionsTabProps)
 /** Tables with more rows than this are virtualized. */
 const VIRTUALIZE_ABOVE_ROWS = 50
 
-/** Charts the topic's throughput. The broker starts sampling it on the first request. */
+/** Charts the topic's throughput. */
 function Traffic({ topic }: { topic: string }) {
   const stats = useStats({ topic })
   if (stats === null) return null

@@ -11,7 +11,13 @@ import { recordKeyText, parseRecordsResponse, type ConsoleRecord } from '../api/
 import { useAsyncAction } from '../parts/action.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
 import { ConfirmDialog } from '../parts/confirm.tsx'
-import { formatCountWithNoun, formatDateTime, formatDuration, timeZoneLabel } from '../parts/format.ts'
+import {
+  escapeBidiControls,
+  formatCountWithNoun,
+  formatDateTime,
+  formatDuration,
+  timeZoneLabel,
+} from '../parts/format.ts'
 import { EmptyState, LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { ValuePreview } from '../records/record-table.tsx'
@@ -24,7 +30,7 @@ const COUNT_POLL_INTERVAL_MS = 30_000
 const parseScheduled = (text: string): { scheduled: DelayedRecord[]; after: string | null } =>
   parseRecordsResponse(text) as unknown as { scheduled: DelayedRecord[]; after: string | null }
 
-export function ScheduledRecordsTab({ topic }: { topic: string }) {
+export function ScheduledRecordsTab({ topic, noun = 'record' }: { topic: string; noun?: 'record' | 'job' }) {
   const at = apiPath`v1/topics/${topic}/scheduled`
   const { answer, problem, reload } = usePolledResource(
     withQueryParams(at, { limit: ROWS_MAX }),
@@ -32,11 +38,11 @@ export function ScheduledRecordsTab({ topic }: { topic: string }) {
     parseScheduled,
   )
   if (answer === null) return problem === null ? <LoadingIndicator /> : <ErrorNotice error={problem} onRetry={reload} />
-  if (answer.scheduled.length === 0) return <NothingScheduled topic={topic} />
+  if (answer.scheduled.length === 0) return <NothingScheduled topic={topic} noun={noun} />
   const columns: readonly TableColumn<DelayedRecord>[] = [
     { title: `Delivery time (${timeZoneLabel()})`, cell: ({ deliverAt }) => formatDateTime(deliverAt).slice(0, -4) },
     { title: 'Due in', kind: 'number', cell: ({ deliverAt }) => formatDuration(Math.max(deliverAt - Date.now(), 0)) },
-    { title: 'Key', kind: 'code', cell: (record) => recordKeyText(record) },
+    { title: 'Key', kind: 'code clipped', cell: (record) => escapeBidiControls(recordKeyText(record) ?? '') || null },
     { title: 'Value', kind: 'code rest', cell: (record) => <ValuePreview record={record} /> },
     ...(isAllowedOnTopic('write', topic)
       ? [
@@ -49,7 +55,7 @@ export function ScheduledRecordsTab({ topic }: { topic: string }) {
   ]
   return (
     <DataTable
-      label="Scheduled records"
+      label={`Delayed ${noun}s`}
       columns={columns}
       rows={answer.scheduled}
       keyOf={({ id }) => id}
@@ -83,7 +89,7 @@ function CancelAllButton({ topic, at, onDone }: { topic: string; at: string; onD
       </button>
       {isOpen && (
         <ConfirmDialog
-          title={`Discard the scheduled records of ${topic}`}
+          title={`Discard the delayed records of ${topic}`}
           name={topic}
           button="Discard records"
           curl={buildCurlCommand(at, { method: 'DELETE' })}
@@ -116,10 +122,10 @@ function CancelButton({ at, onDone }: { at: string; onDone: () => void }) {
   )
 }
 
-function NothingScheduled({ topic }: { topic: string }) {
+function NothingScheduled({ topic, noun }: { topic: string; noun: string }) {
   const to = `${apiPath`v1/topics/${topic}/records`}?delay=10m`
   return (
-    <EmptyState title="No scheduled records">
+    <EmptyState title={`No delayed ${noun}s`}>
       <p>
         If you publish a record with a delay, the broker stores it and appends it to the topic when the delay has
         passed:

@@ -23,7 +23,7 @@ const TABS = [
   ['partitions', 'Partitions'],
   ['groups', 'Groups'],
   ['queues', 'Queues'],
-  ['scheduled', 'Scheduled'],
+  ['scheduled', 'Delayed'],
   ['webhooks', 'Webhooks'],
   ['settings', 'Settings'],
   ['connect', 'Connect'],

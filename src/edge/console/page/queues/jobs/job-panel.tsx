@@ -1,0 +1,130 @@
+// The detail panel for one job, with its state, failure reason and payload. A dead job can be retried or discarded.
+
+import { useState } from 'preact/hooks'
+import type { Queue, Settled } from '../../../../../../openapi/client/types.gen.ts'
+import { isAllowedOnTopic } from '../../api/access.ts'
+import { buildJsonCurlCommand } from '../../api/curl.ts'
+import { sendJson } from '../../api/request.ts'
+import { apiPath } from '../../api/urls.ts'
+import { useAsyncAction } from '../../parts/action.ts'
+import { FormDialog } from '../../parts/form-dialog.tsx'
+import { escapeBidiControls, formatTimeUntil } from '../../parts/format.ts'
+import { Icon } from '../../parts/icon.tsx'
+import { ErrorNotice, LoadingIndicator } from '../../parts/notice.tsx'
+import { RecordMetadataList } from '../../records/record-panel.tsx'
+import { RecordValueViewer } from '../../records/record-value.tsx'
+import { buildRouteLink, linkWithQuery } from '../../router.ts'
+import { queuePath } from '../queue-paths.ts'
+import { JOB_STATES } from '../queue-state.tsx'
+import { type FollowedJob, useJob } from './use-job.ts'
+
+interface JobPanelProps {
+  readonly queue: Queue
+  /** The job's partition and offset, as formatted by `formatRecordPosition`. */
+  readonly at: string
+  readonly onChange: () => void
+}
+
+export function JobPanel({ queue, at, onChange }: JobPanelProps) {
+  const [partition, offset] = at.split('.').map(Number)
+  const path = queuePath(queue)
+  const { status, record, problem, reload } = useJob(queue, partition, offset)
+  const [outcome, setOutcome] = useState('')
+  const [isDiscarding, setDiscarding] = useState(false)
+  const body = { records: [{ partition, offset }] }
+  const settle = async (action: 'redrive' | 'discard', message: string): Promise<void> => {
+    const { count } = await sendJson<Settled>('POST', `${path}/${action}`, body)
+    setOutcome(count === 0 ? 'The job was not changed, because it is no longer dead.' : message)
+    setDiscarding(false)
+    reload()
+    onChange()
+  }
+  const retry = useAsyncAction(() => settle('redrive', 'The job was queued for retry.'))
+  const reason = status?.held?.reason
+  return (
+    <aside class="panel" aria-label="Job">
+      <header>
+        <h2>
+          Job at partition {partition}, offset {offset}
+        </h2>
+        <a class="button quiet" href={linkWithQuery({ at: null })} aria-label="Close job details">
+          <Icon name="close" />
+        </a>
+      </header>
+      <ErrorNotice error={problem ?? retry.error} />
+      <div class="tools">
+        {status !== null && <JobStatusLine queue={queue} status={status} />}
+        {status?.state === 'dead' && isAllowedOnTopic('alter', queue.topic) && (
+          <>
+            <button type="button" class="primary" disabled={retry.isBusy} onClick={retry.run}>
+              Retry this job
+            </button>
+            <button type="button" class="danger quiet" onClick={() => setDiscarding(true)}>
+              Discard this job…
+            </button>
+          </>
+        )}
+      </div>
+      <p role="status" class="good">
+        {outcome}
+      </p>
+      {reason !== undefined && (
+        <section>
+          <h3>Failure reason</h3>
+          <p class="notice bad failure">{escapeBidiControls(reason)}</p>
+        </section>
+      )}
+      {record === undefined && problem === null && <LoadingIndicator />}
+      {record === null && <p>The topic has no record at this offset. Retention or compaction may have deleted it.</p>}
+      {record !== undefined && record !== null && (
+        <>
+          <RecordValueViewer
+            record={record}
+            stored={apiPath`v1/topics/${queue.topic}/partitions/${partition}/records/${offset}`}
+          />
+          <RecordMetadataList record={record} />
+          <p>
+            <a href={buildRouteLink(['topics', queue.topic], { partition, from: offset, at })}>
+              View the record in its topic
+            </a>
+          </p>
+        </>
+      )}
+      {isDiscarding && (
+        <FormDialog
+          title="Discard this job"
+          button="Discard"
+          isDestructive
+          curl={buildJsonCurlCommand('POST', `${path}/discard`, body)}
+          onSubmit={() => settle('discard', 'The job was discarded.')}
+          onClose={() => setDiscarding(false)}
+        >
+          <p>
+            This removes the job from the queue, so that it can no longer be retried. The record remains in the topic.
+          </p>
+        </FormDialog>
+      )}
+    </aside>
+  )
+}
+
+function JobStatusLine({ queue, status }: { queue: Queue; status: NonNullable<FollowedJob['status']> }) {
+  const { state, held } = status
+  if (state === 'unlisted') {
+    // A queue with key order does not hold the jobs that wait behind an earlier job with the same key.
+    const blocked = queue.order === 'key' ? ', or is waiting for an earlier job with its key' : ''
+    return <p class="job-state muted">The job has been completed or discarded{blocked}.</p>
+  }
+  const { attempts = 0, until } = held ?? {}
+  const facts = [
+    attempts > 0 && `attempt ${attempts}${queue.attemptsMax === 0 ? '' : ` of ${queue.attemptsMax}`}`,
+    until !== undefined && state === 'retrying' && `next attempt ${formatTimeUntil(until)}`,
+    until !== undefined && state === 'in-flight' && `lease ends ${formatTimeUntil(until)}`,
+  ]
+  return (
+    <p class="job-state">
+      <strong class={state === 'dead' ? 'bad' : undefined}>{JOB_STATES[state].label}</strong>{' '}
+      <span class="muted">{facts.filter(Boolean).join(', ')}</span>
+    </p>
+  )
+}

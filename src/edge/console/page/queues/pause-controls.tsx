@@ -1,0 +1,67 @@
+// The buttons that pause a queue, indefinitely or until a time, and resume it.
+
+import { useState } from 'preact/hooks'
+import type { Queue } from '../../../../../openapi/client/types.gen.ts'
+import { buildCurlCommand } from '../api/curl.ts'
+import { sendJson } from '../api/request.ts'
+import { withQueryParams } from '../api/urls.ts'
+import { useAsyncAction } from '../parts/action.ts'
+import { FormDialog } from '../parts/form-dialog.tsx'
+import { formatDateTimeInput, parseDateTimeInput, timeZoneLabel } from '../parts/format.ts'
+import { ErrorNotice } from '../parts/notice.tsx'
+import { queuePath } from './queue-paths.ts'
+
+const SUGGESTED_PAUSE_MS = 3_600_000
+
+export function PauseControls({ queue, onChange }: { queue: Queue; onChange: () => void }) {
+  const path = queuePath(queue)
+  /** The text of the time input, or null while the dialog is closed. */
+  const [until, setUntil] = useState<string | null>(null)
+  const toggle = useAsyncAction(async () => {
+    await sendJson('POST', `${path}/${queue.paused ? 'resume' : 'pause'}`)
+    onChange()
+  })
+  const untilMs = parseDateTimeInput(until ?? '')
+  const pausePath = Number.isNaN(untilMs)
+    ? null
+    : withQueryParams(`${path}/pause`, { until: `@${new Date(untilMs).toISOString()}` })
+  return (
+    <>
+      <span class="tools">
+        <button type="button" class={queue.paused ? 'primary' : undefined} onClick={toggle.run}>
+          {queue.paused ? 'Resume' : 'Pause'}
+        </button>
+        <button type="button" onClick={() => setUntil(formatDateTimeInput(Date.now() + SUGGESTED_PAUSE_MS))}>
+          Pause until…
+        </button>
+      </span>
+      <ErrorNotice error={toggle.error} />
+      {until !== null && (
+        <FormDialog
+          title="Pause the queue until a time"
+          button="Pause"
+          canSubmit={pausePath !== null}
+          curl={pausePath === null ? null : buildCurlCommand(pausePath, { method: 'POST' })}
+          onSubmit={async () => {
+            await sendJson('POST', pausePath!)
+            setUntil(null)
+            onChange()
+          }}
+          onClose={() => setUntil(null)}
+        >
+          <label>
+            Resume at ({timeZoneLabel()})
+            <input
+              type="datetime-local"
+              step="1"
+              required
+              value={until}
+              onInput={({ currentTarget }) => setUntil(currentTarget.value)}
+            />
+          </label>
+          <p class="hint">Until then, the queue accepts new jobs but delivers none.</p>
+        </FormDialog>
+      )}
+    </>
+  )
+}

@@ -1,0 +1,83 @@
+// The part of a queue's screen above its tabs: warnings, totals and a chart of the last hour.
+
+import type { Queue, Stats } from '../../../../../openapi/client/types.gen.ts'
+import { usePolledResource } from '../api/polling.ts'
+import { TimeSeriesChart } from '../charts/chart.tsx'
+import { buildChartSeries } from '../charts/series.ts'
+import { LabeledValue } from '../parts/figure.tsx'
+import { escapeBidiControls, formatCount, formatCountWithNoun, formatDateTime, timeZoneLabel } from '../parts/format.ts'
+import { RelativeTime } from '../parts/time.tsx'
+import { linkToQueue, queuePath } from './queue-paths.ts'
+import { formatJobCount, hasNoWorker, jobCounts, QueueStateLabel } from './queue-state.tsx'
+
+/** The chart covers at least this time, and grows with the broker's history. */
+const CHART_RANGE_S_MIN = 300
+
+export function QueueStatusSummary({ queue }: { queue: Queue }) {
+  return (
+    <>
+      {hasNoWorker(queue) && (
+        <div class={`notice ${queue.isUnattended === true ? 'bad' : 'warn'}`}>
+          <p>
+            <strong>No worker is receiving from this queue.</strong> {formatJobCount(queue, 'waiting')}{' '}
+            {jobCounts(queue).waiting === 1 ? 'job is' : 'jobs are'} waiting.
+          </p>
+          <a class="button" href={linkToQueue(queue, 'receivers')}>
+            Start a worker
+          </a>
+        </div>
+      )}
+      {listWarnings(queue).map((warning) => (
+        <p key={warning} class="notice warn">
+          {warning}
+        </p>
+      ))}
+      <div class="queue-summary">
+        <div class="figures">
+          <LabeledValue name="State" value={<QueueStateLabel queue={queue} />} />
+          <LabeledValue
+            name="Oldest job"
+            value={queue.oldestAt === null ? 'none' : <RelativeTime at={queue.oldestAt} />}
+          />
+          <LabeledValue name="Completed" value={formatCount(queue.completed)} />
+          <LabeledValue name="Failed attempts" value={formatCount(queue.failed)} />
+        </div>
+        <RateChart queue={queue} />
+      </div>
+    </>
+  )
+}
+
+function RateChart({ queue }: { queue: Queue }) {
+  const stats = usePolledResource<Stats>(`${queuePath(queue)}/stats`).answer ?? { stepMs: 1, brokers: [] }
+  const { times, values, range } = buildChartSeries(stats, { names: ['completedPerS', 'failedPerS'] })
+  const from = Math.min(times[0] ?? Infinity, range[1] - CHART_RANGE_S_MIN)
+  return (
+    <TimeSeriesChart
+      title="Jobs/s"
+      names={['completed', 'failed']}
+      unit="jobs"
+      lines={{ times, values, range: [from, range[1]] }}
+    />
+  )
+}
+
+function listWarnings({ paused, pausedUntil, push, lost, partitions }: Queue): string[] {
+  const fullCount = partitions.filter(({ isFull }) => isFull).length
+  const end =
+    typeof pausedUntil !== 'string'
+      ? 'you resume it'
+      : `${formatDateTime(Date.parse(pausedUntil)).slice(0, -4)} ${timeZoneLabel()}`
+  const cause = push?.pauseReason === undefined ? '' : ` because ${push.pauseReason}`
+  return [
+    paused && `The queue is paused${cause}. It accepts new jobs, but delivers none until ${end}.`,
+    !paused &&
+      push?.status.state === 'down' &&
+      `The endpoint is down: ${escapeBidiControls(push.status.lastFailure ?? 'no response')}. Jobs wait without using attempts.`,
+    fullCount > 0 &&
+      `The queue cannot deliver new jobs from ${formatCountWithNoun(fullCount, 'partition')}, because too many ` +
+        'jobs are in flight, retrying or dead. Retry or discard the dead jobs.',
+    lost > 0 &&
+      `Retention or a trim request deleted up to ${formatCountWithNoun(lost, 'job')} that the queue had not processed.`,
+  ].filter((warning) => warning !== false)
+}
