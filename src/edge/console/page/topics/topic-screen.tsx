@@ -14,7 +14,7 @@ import { RecordsView } from '../records/records-view.tsx'
 import { WebhooksTab } from '../webhooks/webhooks-tab.tsx'
 import { ConnectionExamples } from './connect.tsx'
 import { TopicPartitionsTab } from './partitions.tsx'
-import { ScheduledRecordsTab } from './scheduled.tsx'
+import { ScheduledRecordsTab } from '../records/scheduled.tsx'
 import { TopicGroupsTab } from './topic-groups.tsx'
 import { TopicSettingsTab } from './topic-settings.tsx'
 

@@ -20,7 +20,7 @@ import {
 } from '../parts/format.ts'
 import { EmptyState, LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
-import { ValuePreview } from '../records/record-table.tsx'
+import { ValuePreview } from './record-table.tsx'
 
 type DelayedRecord = ConsoleRecord & Pick<ScheduledRecord, 'id' | 'deliverAt'>
 
