@@ -148,6 +148,32 @@ test('bulk delete requires typing the topic count and deletes only the listed to
   expect(topics.map(({ topic }) => topic)).toEqual(['temple', 'tmp-later'])
 })
 
+test('the Keys tab pages through the keys of an indexed topic, and looks up the newest value and ETag of a key', async () => {
+  await broker.call('PUT', '/v1/topics/carts', { config: { keyIndex: 'on' } })
+  const records = Array.from({ length: 100 }, (_, i) => ({ key: i === 0 ? '..' : `cart-${i}`, value: `old ${i}` }))
+  const key = `${HTML_INJECTION_TEXT}/é?`
+  await broker.call('POST', '/v1/topics/carts/records', {
+    records: [...records, { key, value: 'old' }, { key, value: 'newest' }],
+  })
+  await open('topics/carts')
+  await page.getByRole('link', { name: 'Keys', exact: true }).click()
+  const panel = page.getByRole('complementary', { name: 'Key' })
+  await rows().getByRole('link', { name: '..', exact: true }).click()
+  await panel.getByText('old 0').waitFor()
+  await page.getByRole('link', { name: 'Next page' }).dispatchEvent('click')
+  await rows().getByRole('link', { name: key }).waitFor()
+  await page.getByLabel('Look up').fill('absent')
+  await page.keyboard.press('Enter')
+  await panel.getByText('The key has no value.').waitFor()
+  await page.getByLabel('Look up').fill(key)
+  await page.keyboard.press('Enter')
+  await panel.getByText('newest', { exact: true }).waitFor()
+  const { headers } = await fetch(`${broker.url}/v1/topics/carts/keys/${encodeURIComponent(key)}`)
+  await panel.getByText(headers.get('etag')!).waitFor()
+  expect(await page.locator('main img').count()).toBe(0)
+  await expectAccessibleLayout(page, 'keys')
+})
+
 // This test must run last, because it makes the broker require API keys.
 test("the console checks a key's permissions and hides the settings page from a key that may only monitor the cluster", async () => {
   const make = (name: string, grant: object) =>

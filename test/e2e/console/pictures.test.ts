@@ -70,7 +70,10 @@ test('console screenshots match the stored baseline', async () => {
       await page.goto(`${broker.url}/#/${view}`)
       await page.locator('main :is(table, .ways, aside)').filter({ visible: true }).first().waitFor()
       // The overview loads its sections separately, and each one moves those below it.
-      if (view === '') await Promise.all(['.findings', '[aria-label=Queues] table', 'canvas'].map((part) => page.locator(part).first().waitFor()))
+      if (view === '')
+        await Promise.all(
+          ['.findings', '[aria-label=Queues] table', 'canvas'].map((part) => page.locator(part).first().waitFor()),
+        )
       const name = `${view || 'overview'}, ${colorScheme}${viewport === PHONE_VIEWPORT ? ', phone' : ''}`
       const png = await takeStableScreenshot(page)
       found[name] = (await greys(png)).toHex()

@@ -76,6 +76,14 @@ export async function fetchBytes(to: string): Promise<Uint8Array> {
   throw toApiError(response, await response.text())
 }
 
+/** Sends a GET request and returns the response headers without reading the body. */
+export async function fetchHeaders(to: string): Promise<Headers> {
+  const response = await fetchResponse(to, {})
+  if (!response.ok) throw toApiError(response, await response.text())
+  await response.body?.cancel()
+  return response.headers
+}
+
 /** Streams an NDJSON response and calls `onLine` for each line, until the response ends or `aborted` fires. */
 export async function fetchLines(to: string, aborted: AbortSignal, onLine: (line: string) => void): Promise<void> {
   const response = await fetchResponse(to, { accept: 'application/x-ndjson', aborted })

@@ -1,4 +1,4 @@
-// The screen for one topic, with tabs for its records, partitions, consumer groups, queues, delayed records,
+// The screen for one topic, with tabs for its records, keys, partitions, consumer groups, queues, delayed records,
 // webhooks, settings and connection examples.
 
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'
@@ -13,6 +13,7 @@ import { TopicQueuesTab } from '../queues/queue-list.tsx'
 import { RecordsView } from '../records/records-view.tsx'
 import { WebhooksTab } from '../webhooks/webhooks-tab.tsx'
 import { ConnectionExamples } from './connect.tsx'
+import { TopicKeysTab } from './keys-tab.tsx'
 import { TopicPartitionsTab } from './partitions.tsx'
 import { ScheduledRecordsTab } from '../records/scheduled.tsx'
 import { TopicGroupsTab } from './topic-groups.tsx'
@@ -20,6 +21,7 @@ import { TopicSettingsTab } from './topic-settings.tsx'
 
 const TABS = [
   ['records', 'Records'],
+  ['keys', 'Keys'],
   ['partitions', 'Partitions'],
   ['groups', 'Groups'],
   ['queues', 'Queues'],
@@ -58,11 +60,13 @@ export function TopicScreen({ topic, part }: TopicScreenProps) {
       </header>
       <Tabs
         label="Topic sections"
-        tabs={TABS.map(([name, title]) => ({
-          title,
-          link: buildRouteLink(name === 'records' ? ['topics', topic] : ['topics', topic, name]),
-          isCurrent: name === part,
-        }))}
+        tabs={TABS.filter(([name]) => name !== 'keys' || answer?.config.keyIndex?.value === 'on').map(
+          ([name, title]) => ({
+            title,
+            link: buildRouteLink(name === 'records' ? ['topics', topic] : ['topics', topic, name]),
+            isCurrent: name === part,
+          }),
+        )}
       />
       <ErrorNotice error={problem} onRetry={reload} />
       {answer === null ? (
@@ -77,6 +81,8 @@ export function TopicScreen({ topic, part }: TopicScreenProps) {
 function TabContent(props: Omit<TopicScreenProps, 'topic'> & { topic: Topic; onChange: () => void }) {
   const { topic, part, onChange } = props
   switch (part) {
+    case 'keys':
+      return <TopicKeysTab topic={topic.topic} />
     case 'partitions':
       return <TopicPartitionsTab topic={topic} onChange={onChange} />
     case 'groups':

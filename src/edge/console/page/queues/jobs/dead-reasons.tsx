@@ -19,7 +19,9 @@ export function chosenReason(): string | null {
 export function useDeadReasons(queue: Queue): DeadReasons['reasons'] {
   const path = `${queuePath(queue)}/dead/reasons?limit=100`
   const { answer, reload } = usePolledResource<DeadReasons>(path, POLL_INTERVAL_MS)
-  useEffect(() => { reload() }, [queue.dead])
+  useEffect(() => {
+    reload()
+  }, [queue.dead])
   return answer?.reasons ?? []
 }
 
