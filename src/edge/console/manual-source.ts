@@ -23,7 +23,7 @@ export function packManualPages(): (Omit<CompiledManualPage, 'html'> & { readonl
 }
 
 /** Returns the index, followed by the pages in the order in which the index lists them. */
-export function compileManualPages(): CompiledManualPage[] {
+function compileManualPages(): CompiledManualPage[] {
   const sections = read(INDEX).split(/^## /m).slice(1)
   const listed = sections.flatMap((text) =>
     [...text.matchAll(/^- \[[^\]]+\]\(([^)]+)\)/gm)].map(([, file]) => compile(file, text.split('\n', 1)[0])),
