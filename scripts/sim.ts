@@ -87,6 +87,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       queues,
       queueControls: queues,
       queueBatches: queues,
+      debounce: schedules,
       push,
       keys,
       cuts: values.cuts || options.bug === 'keep-cut-off-leader',

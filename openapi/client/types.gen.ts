@@ -2143,6 +2143,10 @@ export type Scheduled = {
      * Time when the record was scheduled, in Unix milliseconds.
      */
     scheduledAt: number;
+    /**
+     * Debounce id. Present only if the record is debounced.
+     */
+    debounce?: string;
 };
 
 export type ScheduledAllCancelled = {
@@ -4414,6 +4418,14 @@ export type ProduceBody = {
      * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
     scheduleId?: string;
+    /**
+     * Debounce id. The record replaces the pending record with this debounce id and restarts the delay.
+     */
+    debounce?: string | null;
+    /**
+     * With `debounce`, the longest time from the first replaced record to the delivery, in milliseconds.
+     */
+    delayMaxMs?: number | null;
 } | {
     /**
      * Binary value of the record in base64. Use it instead of `value`.
@@ -4457,6 +4469,14 @@ export type ProduceBody = {
      * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
     scheduleId?: string;
+    /**
+     * Debounce id. The record replaces the pending record with this debounce id and restarts the delay.
+     */
+    debounce?: string | null;
+    /**
+     * With `debounce`, the longest time from the first replaced record to the delivery, in milliseconds.
+     */
+    delayMaxMs?: number | null;
 } | {
     /**
      * Marks the record as a tombstone, which deletes its key from a compacted topic. A tombstone has no value.
@@ -4500,6 +4520,14 @@ export type ProduceBody = {
      * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
     scheduleId?: string;
+    /**
+     * Debounce id. The record replaces the pending record with this debounce id and restarts the delay.
+     */
+    debounce?: string | null;
+    /**
+     * With `debounce`, the longest time from the first replaced record to the delivery, in milliseconds.
+     */
+    delayMaxMs?: number | null;
 };
 
 /**
@@ -4548,6 +4576,14 @@ export type RecordIn = {
      * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
     scheduleId?: string;
+    /**
+     * Debounce id. The record replaces the pending record with this debounce id and restarts the delay.
+     */
+    debounce?: string | null;
+    /**
+     * With `debounce`, the longest time from the first replaced record to the delivery, in milliseconds.
+     */
+    delayMaxMs?: number | null;
 } | {
     /**
      * Binary value of the record in base64. Use it instead of `value`.
@@ -4591,6 +4627,14 @@ export type RecordIn = {
      * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
     scheduleId?: string;
+    /**
+     * Debounce id. The record replaces the pending record with this debounce id and restarts the delay.
+     */
+    debounce?: string | null;
+    /**
+     * With `debounce`, the longest time from the first replaced record to the delivery, in milliseconds.
+     */
+    delayMaxMs?: number | null;
 } | {
     /**
      * Marks the record as a tombstone, which deletes its key from a compacted topic. A tombstone has no value.
@@ -4634,6 +4678,14 @@ export type RecordIn = {
      * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
     scheduleId?: string;
+    /**
+     * Debounce id. The record replaces the pending record with this debounce id and restarts the delay.
+     */
+    debounce?: string | null;
+    /**
+     * With `debounce`, the longest time from the first replaced record to the delivery, in milliseconds.
+     */
+    delayMaxMs?: number | null;
 };
 
 export type WebhookDelivery = {
@@ -13176,6 +13228,14 @@ export type ProduceData = {
          */
         scheduleId?: string;
         /**
+         * Debounce id for a single delayed record. The record replaces the pending record with this debounce id and restarts the delay. The id is free again after delivery. Requires `delay`.
+         */
+        debounce?: string;
+        /**
+         * With `debounce`, the longest time from the first replaced record to the delivery, such as 1m (default and maximum: one year). JSON records can set `delayMaxMs` instead.
+         */
+        delayMax?: string;
+        /**
          * Time to live of the records, such as 10m, counted from when they are appended. Expired records are not returned to consumers. JSON records can set `ttlMs` instead.
          */
         ttl?: string;
@@ -13511,6 +13571,14 @@ export type ProduceToPartitionData = {
          * Client-chosen id for a single delayed record. If a record with this id is still waiting for delivery, the new record replaces it. After delivery, the id cannot be reused for one day. The id is released sooner if 50000 more records with a `scheduleId` are delivered.
          */
         scheduleId?: string;
+        /**
+         * Debounce id for a single delayed record. The record replaces the pending record with this debounce id and restarts the delay. The id is free again after delivery. Requires `delay`.
+         */
+        debounce?: string;
+        /**
+         * With `debounce`, the longest time from the first replaced record to the delivery, such as 1m (default and maximum: one year). JSON records can set `delayMaxMs` instead.
+         */
+        delayMax?: string;
         /**
          * Time to live of the records, such as 10m, counted from when they are appended. Expired records are not returned to consumers. JSON records can set `ttlMs` instead.
          */

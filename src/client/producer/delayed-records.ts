@@ -17,6 +17,10 @@ export interface DelayedRecord<T = unknown> extends Omit<ProducerRecord<T>, 'par
   deliverAt?: number | undefined
   /** The ID of the delayed record. Scheduling the same ID again replaces the pending record. Default: a random ID. */
   scheduleId?: string | undefined
+  /** A debounce ID. The record replaces the pending record with this debounce ID and restarts `delayMs`. */
+  debounce?: string | undefined
+  /** With `debounce`, the longest time from the first replaced record to the delivery. Default: one year. */
+  delayMaxMs?: number | undefined
 }
 
 /** @deprecated Use {@link DelayedRecord}. */
@@ -28,7 +32,7 @@ export interface ScheduledRecord {
   readonly topic: string
   /** The ID to pass to {@link Producer.cancel}. */
   readonly id: string
-  /** The delivery time, in milliseconds since the Unix epoch. Null if the record has already been delivered. */
+  /** The delivery time, in milliseconds since the Unix epoch. Null if the record has already been delivered or replaced. */
   readonly deliverAt: number | null
 }
 
@@ -40,8 +44,8 @@ export async function scheduleDelayedRecord(
   context: RetriedRequestContext & { readonly encoder: RecordEncoder; readonly values: ProducedValueCheck },
 ): Promise<ScheduledRecord> {
   context.values.check(record)
-  const { delayMs, deliverAt, scheduleId: id = generateRandomId() } = record
-  const time = JSON.stringify({ scheduleId: id, delayMs, deliverAt }).slice(0, -1)
+  const { delayMs, deliverAt, debounce, delayMaxMs, scheduleId: id = generateRandomId() } = record
+  const time = JSON.stringify({ scheduleId: id, delayMs, deliverAt, debounce, delayMaxMs }).slice(0, -1)
   const body = encoder.encode(`${time}${formatRecordJsonFields(record, context.encoder.encode(record, true))}}`)
   try {
     const { scheduled = [] } = await sendWithRetries(context, 'request', (signal) =>
@@ -56,9 +60,11 @@ export async function scheduleDelayedRecord(
     )
     return { topic, id, deliverAt: scheduled[0]?.deliverAt ?? null }
   } catch (error) {
-    // An earlier attempt succeeded although its response was lost, and the record has since been delivered.
-    const wasDelivered = error instanceof NaruError && error.code === 'already-delivered' && error.outcome === 'unknown'
-    if (wasDelivered) return { topic, id, deliverAt: null }
+    // An earlier attempt succeeded although its response was lost, and the record has since been delivered, or
+    // replaced by a later record with its debounce ID.
+    const code = error instanceof NaruError && error.outcome === 'unknown' ? error.code : null
+    if (code === 'already-delivered' || (code === 'already-cancelled' && debounce !== undefined))
+      return { topic, id, deliverAt: null }
     throw error
   }
 }

@@ -79,7 +79,9 @@ export class RecordEncoder {
     if (typeof record !== 'object' || record === null)
       throw invalidRecordError('the record must be an object, such as { value: 1 }')
     if (!isDelayed && isScheduled(record)) {
-      throw invalidRecordError('delayMs, deliverAt and scheduleId are supported only by schedule()')
+      throw invalidRecordError(
+        'delayMs, deliverAt, scheduleId, debounce and delayMaxMs are supported only by schedule()',
+      )
     }
     const { spans } = this
     spans.clear()
@@ -233,8 +235,14 @@ export class RecordEncoder {
 }
 
 function isScheduled(record: object): boolean {
-  const { delayMs, deliverAt, scheduleId } = record as Record<string, unknown>
-  return delayMs !== undefined || deliverAt !== undefined || scheduleId !== undefined
+  const { delayMs, deliverAt, scheduleId, debounce, delayMaxMs } = record as Record<string, unknown>
+  return (
+    delayMs !== undefined ||
+    deliverAt !== undefined ||
+    scheduleId !== undefined ||
+    debounce !== undefined ||
+    delayMaxMs !== undefined
+  )
 }
 
 function isUtf8(bytes: Uint8Array): boolean {

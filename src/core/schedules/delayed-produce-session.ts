@@ -1,11 +1,11 @@
 // One produce request with delayed records, which are stored atomically. They are validated now, like ordinary records,
 // because errors cannot be reported to the client at delivery time.
 
-import { limits } from '../base/index.ts'
-import type { TopicImage } from '../cluster/index.ts'
+import { assert, limits } from '../base/index.ts'
+import { type TopicImage, V0_3_FEATURE_LEVEL } from '../cluster/index.ts'
 import type { Codec } from '../ports/index.ts'
 import { SharedHeaderMerger, type RecordFieldSpans } from '../record/index.ts'
-import type { ScheduledRecordBuffer, ScheduledRecordBufferPool } from './machine/scheduled-record-buffer.ts'
+import type { Debounce, ScheduledRecordBuffer, ScheduledRecordBufferPool } from './machine/scheduled-record-buffer.ts'
 import { ScheduledRecordWriter } from './machine/scheduled-record.ts'
 import {
   validateKeyPartition,
@@ -72,7 +72,11 @@ export class DelayedProduceSession {
    * Validates and buffers a record. The caller must have validated `deliverAt`. `delayMs` is measured from the time at
    * which the record arrives at the coordinator. If it is `NO_DELAY`, `deliverAt` applies instead.
    */
-  add(record: RecordFieldSpans, id: string | null, deliverAt: number, delayMs?: number): void {
+  add(record: RecordFieldSpans, id: string | null, deliverAt: number, delayMs?: number, debounce?: Debounce): void {
+    assert(
+      debounce === undefined || this.#host.featureLevel >= V0_3_FEATURE_LEVEL,
+      'the feature level allows debouncing',
+    )
     if (this.refusal !== null) return
     const { records } = this
     if (record.ttlMs === 0) record.ttlMs = this.#request.ttlMs ?? 0
@@ -81,7 +85,7 @@ export class DelayedProduceSession {
       validateKeyPartition(this.#route, record, this.#request.partition)
     if (this.refusal !== null) return
     if (this.#request.headers !== undefined) this.#sharing.add(record, this.#request.headers)
-    this.#writer.add(this.#policy?.withWriter(record) ?? record, id, deliverAt, delayMs)
+    this.#writer.add(this.#policy?.withWriter(record) ?? record, id, deliverAt, delayMs, debounce)
     if (records.bytes <= limits.SCHEDULED_BYTES_PER_REQUEST_MAX && records.count <= limits.SCHEDULED_PER_REQUEST_MAX) {
       return
     }

@@ -10,8 +10,18 @@ import type {
   ScheduleServiceRefusal,
 } from './requests.ts'
 
-const { isBoolean, isCount, isPartitionNumber, isTimestampMs, isTopicIdField, listOf, nullable, objectWith, oneOf } =
-  schema
+const {
+  isBoolean,
+  isCount,
+  isPartitionNumber,
+  isTimestampMs,
+  isTopicIdField,
+  listOf,
+  nullable,
+  objectWith,
+  oneOf,
+  optional,
+} = schema
 
 const isEnded = objectWith({
   kind: oneOf('ended'),
@@ -29,7 +39,10 @@ export const SCHEDULE_REPLY_SCHEMAS: ReplySchemasByKind<
 > = {
   'scheduled-count': { count: isCount },
   'scheduled-estimates': { counts: listOf(nullable(isCount), limits.QUEUES_MAX) },
-  'kept-scheduled': { places: listOf(isCount, limits.SCHEDULED_PER_REQUEST_MAX) },
+  'kept-scheduled': {
+    places: listOf(isCount, limits.SCHEDULED_PER_REQUEST_MAX),
+    moved: optional(listOf(objectWith({ index: isCount, deliverAt: isCount }), limits.SCHEDULED_PER_REQUEST_MAX)),
+  },
   'scheduled-ended': { id: nullable(isBoundedPeerString), ended: nullable(isEnded) },
-  'too-many-scheduled': { scheduledMax: isCount },
+  'too-many-scheduled': { scheduledMax: isCount, isDebounced: optional(isBoolean) },
 }

@@ -3,6 +3,7 @@
 
 import type { TopicId } from '../base/index.ts'
 import type { CancelScheduledRecordsCommand } from './machine/commands.ts'
+import { DEBOUNCE_ID_PREFIX } from './machine/debounce.ts'
 import type { ScheduleMachine } from './machine/schedule-machine.ts'
 import type { TopicScheduledRecords } from './machine/topic-schedule.ts'
 import type { ScheduledRecordCount, ScheduleServiceRefusal } from './requests.ts'
@@ -71,7 +72,7 @@ export async function cancelPendingRecords(
   let idCount = 0
   for (const [id, place] of topic?.ids.entries() ?? []) {
     if (id.startsWith(DELAYED_COPY_ID_PREFIX)) copies.add(place)
-    else select(place, id)
+    else if (!id.startsWith(DEBOUNCE_ID_PREFIX)) select(place, id)
     if (++idCount % IDS_PER_STEP === 0 && !(await cancelSelected())) return { kind: 'unknown-outcome' }
   }
   if (!(await cancelSelected())) return { kind: 'unknown-outcome' }

@@ -2,6 +2,7 @@
 
 import type { TopicId } from '../base/index.ts'
 import type { ScheduledRecordMetadata } from './machine/scheduled-record.ts'
+import type { MovedDelivery } from './machine/debounce.ts'
 import type { ScheduleRefusal } from './machine/commands.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
 
@@ -37,6 +38,8 @@ export interface ForwardedScheduledRecord {
 export interface StoreScheduledRecordsResult {
   readonly kind: 'kept-scheduled'
   readonly places: readonly number[]
+  /** Present if debouncing changed a delivery time. */
+  readonly moved?: readonly MovedDelivery[]
 }
 
 /** A request that counts or cancels all pending records of a topic. */

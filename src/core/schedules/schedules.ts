@@ -19,6 +19,7 @@ import {
   decodeScheduledRecordMetadata,
 } from './machine/scheduled-record.ts'
 import { ScheduledRecordBuffer, NO_DELAY, ScheduledRecordBufferPool } from './machine/scheduled-record-buffer.ts'
+import type { MovedDelivery } from './machine/debounce.ts'
 import { ScheduleMachine } from './machine/schedule-machine.ts'
 import { type ScheduleRecord, scheduleRecordCodec } from './machine/records.ts'
 import {
@@ -223,12 +224,14 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
       parts.map((part) => coordinator.submit({ kind: 'schedule', topicId, parts: [part], requestIds })),
     )
     const positions: number[] = []
+    const moved: MovedDelivery[] = []
     for (const [i, reply] of replies.entries()) {
       if (reply.kind !== 'scheduled') continue
+      for (const { index, deliverAt } of reply.moved ?? []) moved.push({ index: positions.length + index, deliverAt })
       for (let at = 0; at < parts[i].count; at++) positions.push(reply.firstPlace + at)
     }
     const refused = replies.find(({ kind }) => kind !== 'scheduled')
-    if (refused === undefined) return { kind: 'kept-scheduled', places: positions }
+    if (refused === undefined) return { kind: 'kept-scheduled', places: positions, ...(moved.length > 0 && { moved }) }
     const isOpen = replies.some(({ kind }) => kind === 'unknown-outcome')
     // Roll back a partly stored request, for example after the disk filled up. If the request replaced earlier records,
     // those cannot be restored. The new records then stay, and the outcome is reported as unknown.
@@ -259,6 +262,8 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
     if (value === null) return { kind: 'unknown-scheduled' }
     const fields = decodeScheduledRecordMetadata(value)
     if (fields.topicId !== topicId || (id === null && fields.id !== null)) return { kind: 'unknown-scheduled' }
+    // A debounced record without an id leaves no outcome, so it may have been either delivered or replaced.
+    if (fields.debounce !== undefined && !isWaiting && !machine.isBound(position)) return { kind: 'unknown-scheduled' }
     return isWaiting ? this.#toPendingRecord(position, value) : { kind: 'scheduled-ended', id, ended: null }
   }
 

@@ -23,6 +23,7 @@ export {
 } from './decoding/csv-layout.ts'
 export { readFormBody, readRawBody, RawLineParser } from './bodies/raw-line-parser.ts'
 export { type UnvalidatedProduceRecordParams, ProduceRecordTemplate } from './bodies/produce-record-template.ts'
+export { DEBOUNCE_ID_PATTERN, DEBOUNCE_ID_RULE, isValidDebounceId } from './bodies/debounce-id.ts'
 export type { RecordDelayFields, RecordSink } from './bodies/record-sink.ts'
 export { RecordSizeCheckSink } from './bodies/size-check.ts'
 export { scanMultiTopicBody, readMultiTopicRecords } from './bodies/topics-body.ts'

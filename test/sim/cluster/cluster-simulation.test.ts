@@ -127,3 +127,9 @@ test(
   },
   TIMEOUT_MS,
 )
+
+test(
+  'the last debounced change is delivered within its maximum delay while brokers fail',
+  () => expect(runClusterSim(4, { debounce: true }).failure).toBeNull(),
+  TIMEOUT_MS,
+)

@@ -22,6 +22,7 @@ import { QueueControlClients } from './queue-control-clients.ts'
 import { PushClients } from './push-clients.ts'
 import { QueueClients } from './queue-clients.ts'
 import { ConvergenceChecker } from './convergence.ts'
+import { DebounceClients } from './debounce-clients.ts'
 import { ScheduleClients } from './schedule-clients.ts'
 import { type SimBrokerEnvironment, type SimBrokerProcess, SimBroker } from './sim-broker.ts'
 import {
@@ -91,7 +92,7 @@ export class ClusterSimulation {
   readonly #expirers: QueueExpiryClients | null
   readonly #push: PushClients | null
   readonly #transactions: TransactionClients | null
-  readonly #schedules: ScheduleClients | null
+  readonly #schedules: (ScheduleClients | DebounceClients)[] = []
   readonly #keys: ApiKeyClients | null
   readonly #keyIndex: KeyIndexClients | null
   #nodes = 0
@@ -140,14 +141,21 @@ export class ClusterSimulation {
     this.#clients.push(...(this.#push?.clients ?? []))
     this.#transactions = swarm.hasTransactions ? new TransactionClients(new SimRandom(swarm.seed, 'transactors')) : null
     this.#clients.push(...(this.#transactions?.clients ?? []))
-    this.#schedules = swarm.hasSchedules
-      ? new ScheduleClients(
+    if (swarm.hasSchedules)
+      this.#schedules.push(
+        new ScheduleClients(
           new SimRandom(swarm.seed, 'schedulers'),
           () => this.world.now,
           () => this.hasSeen('clock-jump'),
-        )
-      : null
-    this.#clients.push(...(this.#schedules?.clients ?? []))
+        ),
+      )
+    if (swarm.hasDebounce) {
+      const latestMs = (): number => Math.max(...this.brokers.map(({ disk }) => disk.clock.now()))
+      const isOrdered = (): boolean =>
+        !this.hasSeen('clock-jump') && !this.hasSeen('flip') && !this.hasSeen('flip-everywhere')
+      this.#schedules.push(new DebounceClients(new SimRandom(swarm.seed, 'debouncers'), { latestMs, isOrdered }))
+    }
+    for (const { clients } of this.#schedules) this.#clients.push(...clients)
     this.#keys = swarm.hasKeys
       ? new ApiKeyClients(new SimRandom(swarm.seed, 'key holders'), () => this.world.now)
       : null
@@ -228,7 +236,7 @@ export class ClusterSimulation {
     rest.check()
     this.#keyIndex?.check()
     if (this.#transactions !== null) this.#checkTransactions(this.#transactions, rest)
-    if (this.#schedules !== null) this.#checkSchedules(this.#schedules)
+    for (const schedules of this.#schedules) this.#checkSchedules(schedules)
     for (const queue of [this.#queue, this.#expirers, this.#queueControls, this.#queueBatches, this.#push])
       if (queue !== null) this.#workOff(queue)
     for (const { life } of brokers) {
@@ -250,9 +258,9 @@ export class ClusterSimulation {
    * comparison.
    */
   #isScheduled(): boolean {
-    const schedules = this.#schedules
-    if (schedules === null) return false
-    if (!this.brokers.some(({ life }) => this.finish(schedules.areDueSoon(life!.broker!)))) return false
+    const isDue = (schedules: ScheduleClients | DebounceClients): boolean =>
+      this.brokers.some(({ life }) => this.finish(schedules.areDueSoon(life!.broker!)))
+    if (!this.#schedules.some(isDue)) return false
     if (this.world.now > this.#calmAtMs + FORMATION_TIMEOUT_MS + CONVERGENCE_TIMEOUT_MS)
       throw new ClusterInvariantError('S2: scheduled records that are due were not delivered')
     this.pass(1_000)
@@ -269,7 +277,7 @@ export class ClusterSimulation {
     return true
   }
 
-  #checkSchedules(schedules: ScheduleClients): void {
+  #checkSchedules(schedules: ScheduleClients | DebounceClients): void {
     while (!this.finish(schedules.check(this.brokers.map(({ life }) => life!.broker!)))) this.pass(500)
   }
 

@@ -142,7 +142,7 @@ export class ScheduleClients {
   }
 
   async #look(site: SimClientContext): Promise<void> {
-    const values = await this.#values(site.broker)
+    const values = await readDeliveredValues(site.broker, TOPIC)
     if (values !== null && !site.isDead) this.#check(values)
   }
 
@@ -150,28 +150,18 @@ export class ScheduleClients {
    * Resolves to true if records are due soon or are being delivered. After a clock jump, some records are due only in
    * hours.
    */
-  async areDueSoon(broker: Broker): Promise<boolean> {
-    const waiting = await this.#waiting(broker, broker.nowMs() + DUE_SOON_MS)
-    return waiting === null || waiting.length > 0 || broker.schedules.dueCount > 0
-  }
-
-  /** Resolves to the values of the records that are due by `untilMs`, or null if the coordinator is unavailable. */
-  async #waiting({ image, schedules }: Broker, untilMs: number): Promise<string[] | null> {
-    const topic = image.topicNamed(TOPIC)
-    if (topic === null) return []
-    const waiting = await schedules.list(topic.id, untilMs, 10_000)
-    if ('kind' in waiting) return waiting.kind === 'not-coordinator' ? [] : null
-    return waiting.scheduled.flatMap(({ batch }) => decodeBatchRecords(batch).map(({ value }) => value))
+  areDueSoon(broker: Broker): Promise<boolean> {
+    return areRecordsDueSoon(broker, TOPIC)
   }
 
   /** Checks the invariants at the end of the run. Resolves to false if the topic or the schedule cannot be read yet. */
   async check(brokers: readonly Broker[]): Promise<boolean> {
-    const values = await this.#values(brokers[0])
+    const values = await readDeliveredValues(brokers[0], TOPIC)
     if (values === null) return brokers[0].image.topicNamed(TOPIC) === null
     this.#check(values)
     const there = new Set(values)
     for (const broker of brokers) {
-      const waiting = await this.#waiting(broker, Infinity)
+      const waiting = await readPendingValues(broker, TOPIC, Infinity)
       if (waiting === null) return false
       for (const value of waiting) {
         assertGuarantee(!there.has(value), `S4: ${value} was delivered, but is still scheduled`)
@@ -202,17 +192,35 @@ export class ScheduleClients {
       )
     }
   }
+}
 
-  async #values(broker: Broker): Promise<string[] | null> {
-    const session = await broker.openFetch(buildFetchRequest(TOPIC))
-    if (!(session instanceof FetchSession)) return null
-    try {
-      return [...(await drainFetchSession(session)).values()].flatMap((records) => records.map(({ value }) => value))
-    } catch {
-      // A partition currently has no leader.
-      return null
-    } finally {
-      session.close()
-    }
+export async function areRecordsDueSoon(broker: Broker, topic: string): Promise<boolean> {
+  const waiting = await readPendingValues(broker, topic, broker.nowMs() + DUE_SOON_MS)
+  return waiting === null || waiting.length > 0 || broker.schedules.dueCount > 0
+}
+
+/** Resolves to the values of the records that are due by `untilMs`, or null if the coordinator is unavailable. */
+export async function readPendingValues(
+  { image, schedules }: Broker,
+  name: string,
+  untilMs: number,
+): Promise<string[] | null> {
+  const topic = image.topicNamed(name)
+  if (topic === null) return []
+  const waiting = await schedules.list(topic.id, untilMs, 10_000)
+  if ('kind' in waiting) return waiting.kind === 'not-coordinator' ? [] : null
+  return waiting.scheduled.flatMap(({ batch }) => decodeBatchRecords(batch).map(({ value }) => value))
+}
+
+export async function readDeliveredValues(broker: Broker, topic: string): Promise<string[] | null> {
+  const session = await broker.openFetch(buildFetchRequest(topic))
+  if (!(session instanceof FetchSession)) return null
+  try {
+    return [...(await drainFetchSession(session)).values()].flatMap((records) => records.map(({ value }) => value))
+  } catch {
+    // A partition currently has no leader.
+    return null
+  } finally {
+    session.close()
   }
 }

@@ -51,6 +51,7 @@ export interface ClusterSwarmConfig {
   readonly hasQueueBatches: boolean
   readonly hasTransactions: boolean
   readonly hasSchedules: boolean
+  readonly hasDebounce: boolean
   readonly hasKeys: boolean
   readonly hasKeyIndex: boolean
   /** Whether a producer sends bursts of small requests, which the leader joins into one batch. */
@@ -66,6 +67,7 @@ export interface ClusterSwarmConfig {
 export interface RequiredWorkloads {
   readonly transactions?: boolean
   readonly schedules?: boolean
+  readonly debounce?: boolean
   readonly queues?: boolean
   readonly queueControls?: boolean
   readonly queueBatches?: boolean
@@ -127,6 +129,7 @@ export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkload
     hasPush: needs.push === true || new SimRandom(seed, 'push').chance(0.2),
     hasTransactions: needs.transactions === true || new SimRandom(seed, 'transactions').chance(0.4),
     hasSchedules: needs.schedules === true || new SimRandom(seed, 'schedules').chance(0.3),
+    hasDebounce: needs.debounce === true,
     hasKeys: needs.keys === true || new SimRandom(seed, 'keys').chance(0.3),
     hasKeyIndex: needs.keyIndex === true,
     hasBursts: new SimRandom(seed, 'bursts').chance(0.3),

@@ -2,6 +2,7 @@
 // unique sequence number in the state machine's log. The fields that hold a position are named `place`.
 
 import type { TopicId } from '../../base/index.ts'
+import type { MovedDelivery } from './debounce.ts'
 import type { ScheduledRecordChunk } from './scheduled-record-buffer.ts'
 import type {
   CronScheduleRecord,
@@ -10,7 +11,7 @@ import type {
   DeliveryPartitionId,
 } from './records.ts'
 
-/** Stores records atomically. A record replaces any pending record with the same id. */
+/** Stores records atomically. A record replaces any pending record with the same id or debounce id. */
 export interface ScheduleRecordsCommand {
   readonly kind: 'schedule'
   readonly topicId: TopicId
@@ -131,14 +132,20 @@ export type ScheduleRefusal =
   /** The record was already delivered or cancelled, or is being delivered. */
   | { readonly kind: 'scheduled-ended'; readonly id: string | null; readonly ended: ScheduledOutcomeRecord | null }
   | { readonly kind: 'unknown-scheduled' }
-  | { readonly kind: 'too-many-scheduled'; readonly scheduledMax: number }
+  /** `isDebounced` is set if the limit is the one for debounced records. */
+  | { readonly kind: 'too-many-scheduled'; readonly scheduledMax: number; readonly isDebounced?: boolean }
 
 export type ScheduleReply =
   /**
    * The records were stored at consecutive positions from `firstPlace`. `hasReplaced` is set if they replaced pending
-   * records.
+   * records. `moved` is present if debouncing changed a delivery time.
    */
-  | { readonly kind: 'scheduled'; readonly firstPlace: number; readonly hasReplaced: boolean }
+  | {
+      readonly kind: 'scheduled'
+      readonly firstPlace: number
+      readonly hasReplaced: boolean
+      readonly moved?: readonly MovedDelivery[]
+    }
   | { readonly kind: 'cancelled' }
   | { readonly kind: 'cancelled-many'; readonly count: number }
   | { readonly kind: 'handing-over'; readonly target: DeliveryPartitionRecord }

@@ -179,9 +179,9 @@ export const scheduleRecordCodec = {
     const scheduledPosition =
       key !== null && value !== null && isScheduledRecordValue(value) ? parsePositionKey(key) : -1
     if (scheduledPosition >= 0) {
-      const { topicId, id, deliverAt } = decodeScheduledRecordMetadata(value!)
+      const { topicId, id, deliverAt, debounce } = decodeScheduledRecordMetadata(value!)
       const part = new ScheduledRecordChunk(value!)
-      part.add(value!.length, id, deliverAt, NO_DELAY)
+      part.add(value!.length, id, deliverAt, NO_DELAY, debounce)
       return { kind: 'scheduled', place: scheduledPosition, topicId, part }
     }
     const text = key === null ? '' : decoder.decode(key)

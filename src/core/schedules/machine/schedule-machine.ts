@@ -21,6 +21,7 @@ import type {
   ScheduleReply,
 } from './commands.ts'
 import { CronScheduleState } from './crons.ts'
+import { type DebouncedRecord, debounceIndexId, debounceRecords } from './debounce.ts'
 import type { DueTimeWheelChunk } from './due-wheel.ts'
 import type { ScheduledIdEntry } from './scheduled-id-index.ts'
 import { type PositionBitsetPage, LogPositionBitset } from './position-set.ts'
@@ -42,6 +43,9 @@ const INITIAL_PRODUCER_STATE = { producerEpoch: 1, sequence: 0 }
 const OUTCOME_RETENTION_MS = 24 * 60 * 60_000
 const OUTCOMES_EXPIRED_PER_DECISION = 1_000
 const NAMES_PER_RECORD = 1_000
+const DEBOUNCED_PER_RECORD = 400
+/** Maximum number of pending debounced records in one partition of `__schedules`. */
+const DEBOUNCED_MAX = 200_000
 
 export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRecord, ScheduleReply, null> {
   readonly #nowMs: number
@@ -52,6 +56,8 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   readonly #bound = new Set<number>()
   /** The outcomes of delivered and cancelled records, keyed by the record's log position, oldest first. */
   readonly #ended = new Map<number, ScheduledOutcomeRecord>()
+  /** The pending records that have a debounce id, keyed by log position. */
+  readonly #debounced = new Map<number, DebouncedRecord>()
   /** Topics that received new records since the last call to `takeWoken`. */
   readonly #woken = new Set<TopicScheduledRecords>()
   readonly crons = new CronScheduleState()
@@ -117,7 +123,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   decide(command: ScheduleCommand, now: number, nextOffset: number): ScheduleDecision {
     switch (command.kind) {
       case 'schedule':
-        return this.#decideSchedule(command, nextOffset)
+        return this.#decideSchedule(command, now, nextOffset)
       case 'cancel':
         return this.#decideCancel(command, now)
       case 'cancel-many':
@@ -143,7 +149,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
       case 'drop-targets':
         return this.#decideDropTargets(command.topicId)
       case 'fire-cron':
-        return this.#decideFire(command, nextOffset)
+        return this.#decideFire(command, now, nextOffset)
       case 'put-cron':
       case 'pause-cron':
       case 'delete-cron':
@@ -166,7 +172,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
       }
       case 'ended': {
         const { place, topicId, id, isCancelled } = record
-        this.#waiting.delete(place)
+        this.#removePending(place)
         if (isCancelled) this.#topicOf(topicId).staleCount++
         if (id !== null) this.#topicOf(topicId).ids.set(id, place)
         this.#ended.set(place, record)
@@ -174,7 +180,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
       }
       case 'removed': {
         const ended = this.#ended.get(record.place)
-        this.#waiting.delete(record.place)
+        this.#removePending(record.place)
         if (ended !== undefined) this.#forget(ended)
         return NO_TIMERS
       }
@@ -202,6 +208,9 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
         for (const [id, position] of record.places) ids.set(id, position)
         return NO_TIMERS
       }
+      case 'debounced':
+        for (const debounced of record.records) this.#debounced.set(debounced.place, debounced)
+        return NO_TIMERS
       default:
         return unreachable(record)
     }
@@ -217,7 +226,12 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     const topics = Array.from(this.#topics.values(), ({ topicId, due, ids, targets }) => {
       return { topicId, due: due.capture(), ids: ids.capture(), targets: [...targets.values()] }
     })
-    return snapshotRecords(this.#waiting.pages(), topics, [...this.#ended.values(), ...this.crons.byName.values()])
+    return snapshotRecords(
+      this.#waiting.pages(),
+      topics,
+      [...this.#debounced.values()],
+      [...this.#ended.values(), ...this.crons.byName.values()],
+    )
   }
 
   /** Removes the state of a deleted topic that has no pending records left. */
@@ -237,47 +251,100 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
       if (id !== null) topic.ids.set(id, position)
       topic.due.add(part.dueTimes[i], position)
     }
+    for (const [i, debounce] of part.debounces ?? []) {
+      const place = firstPlace + i
+      const indexId = debounceIndexId(debounce.id)
+      if (topic.ids.get(indexId) !== undefined) topic.staleCount++
+      topic.ids.set(indexId, place)
+      this.#debounced.set(place, { place, topicId, id: part.ids[i], debounce })
+    }
     this.#woken.add(topic)
   }
 
-  #decideSchedule({ topicId, parts, requestIds = [] }: ScheduleRecordsCommand, nextOffset: number): ScheduleDecision {
+  /** Removes a record from the pending records and frees its debounce id. */
+  #removePending(position: number): void {
+    this.#waiting.delete(position)
+    const debounced = this.#debounced.get(position)
+    if (debounced === undefined) return
+    this.#debounced.delete(position)
+    const ids = this.#topics.get(debounced.topicId)?.ids
+    const indexId = debounceIndexId(debounced.debounce.id)
+    if (ids?.get(indexId) === position) ids.delete(indexId)
+  }
+
+  /**
+   * Whether a new record may replace this one. A debounced record that has reached its deadline is final, because a
+   * steady stream of changes could otherwise replace it each time before its delivery starts.
+   */
+  #isReplaceable(position: number, now: number): boolean {
+    return this.isWaiting(position) && now < (this.#debounced.get(position)?.debounce.deadline ?? Infinity)
+  }
+
+  #decideSchedule(
+    { topicId, parts, requestIds = [] }: ScheduleRecordsCommand,
+    now: number,
+    nextOffset: number,
+  ): ScheduleDecision {
     const scheduledMax = limits.SCHEDULED_MAX
     const count = parts.reduce((sum, part) => sum + part.count, 0)
     if (this.#waiting.size + count > scheduledMax) return replyOnly({ kind: 'too-many-scheduled', scheduledMax })
     for (const id of requestIds) {
       const position = this.positionOfId(topicId, id)
-      if (position !== undefined && !this.isWaiting(position)) {
+      if (position !== undefined && !this.#isReplaceable(position, now)) {
         return replyOnly({ kind: 'scheduled-ended', id, ended: this.outcomeAt(position) })
       }
     }
     let hasReplaced = false
     const given = new Map<string, number>()
     const records: ScheduleRecord[] = []
-    const replaced: ScheduleRecord[] = []
+    const replaced = new Set<number>()
+    const debounced = debounceRecords(parts, now, (debounceId) => {
+      const latest = this.positionOfId(topicId, debounceIndexId(debounceId))
+      return latest !== undefined && this.#isReplaceable(latest, now) ? this.#debounced.get(latest) : undefined
+    })
     let position = nextOffset
-    for (const part of parts) {
+    for (const part of debounced.parts) {
       records.push({ kind: 'scheduled', place: position, topicId, part })
       for (const id of part.ids) {
         if (id !== null) {
           const earlier = given.get(id) ?? this.positionOfId(topicId, id)
-          if (earlier !== undefined && !given.has(id) && !this.isWaiting(earlier)) {
+          if (earlier !== undefined && !given.has(id) && !this.#isReplaceable(earlier, now)) {
             return replyOnly({ kind: 'scheduled-ended', id, ended: this.outcomeAt(earlier) })
           }
           hasReplaced ||= earlier !== undefined && !given.has(id)
-          if (earlier !== undefined) replaced.push({ kind: 'removed', place: earlier })
+          if (earlier !== undefined) replaced.add(earlier)
           given.set(id, position)
         }
         position++
       }
     }
-    for (const record of replaced) records.push(record)
-    return { records, reply: { kind: 'scheduled', firstPlace: nextOffset, hasReplaced } }
+    if (this.#debounced.size + debounced.addedCount > DEBOUNCED_MAX)
+      return replyOnly({ kind: 'too-many-scheduled', scheduledMax: DEBOUNCED_MAX, isDebounced: true })
+    for (const place of replaced) records.push({ kind: 'removed', place })
+    // A replaced change that has its own id keeps an outcome, so that its retry cannot overwrite the later change.
+    let endedCount = 0
+    for (const { place, id } of debounced.replaced) {
+      hasReplaced = true
+      if (replaced.has(place)) continue
+      if (id !== null) endedCount++
+      records.push(id === null ? { kind: 'removed', place } : cancelledOutcome({ place, topicId, id, endedAt: now }))
+    }
+    if (endedCount > 0) records.push(...this.#evictOldestOutcomes(endedCount))
+    const { moved } = debounced
+    return {
+      records,
+      reply: { kind: 'scheduled', firstPlace: nextOffset, hasReplaced, ...(moved.length > 0 && { moved }) },
+    }
   }
 
-  #decideFire({ name, dueAt, topicId, parts, lastAt, nextAt }: FireCronCommand, nextOffset: number): ScheduleDecision {
+  #decideFire(
+    { name, dueAt, topicId, parts, lastAt, nextAt }: FireCronCommand,
+    now: number,
+    nextOffset: number,
+  ): ScheduleDecision {
     const cron = this.crons.byName.get(name)
     if (cron === undefined || cron.isPaused || cron.nextAt !== dueAt) return replyOnly({ kind: 'nothing' })
-    const scheduled = this.#decideSchedule({ kind: 'schedule', topicId, parts }, nextOffset)
+    const scheduled = this.#decideSchedule({ kind: 'schedule', topicId, parts }, now, nextOffset)
     if (scheduled.reply.kind !== 'scheduled') return scheduled
     const fired = { ...cron, lastAt: lastAt ?? cron.lastAt, nextAt }
     return { records: [...scheduled.records, fired], reply: { kind: 'done' } }
@@ -290,7 +357,14 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     if (ended?.isCancelled === true) return replyOnly({ kind: 'cancelled' })
     const isBoundToo = NARU_INJECT_BUGS && isBugInjected('cancel-bound') && this.#waiting.has(position)
     if (!this.isWaiting(position) && !isBoundToo) return replyOnly({ kind: 'scheduled-ended', id, ended })
-    const cancelled = cancelledOutcome({ place: position, topicId, id, endedAt })
+    // The outcome holds the record's own id, even if the request named its debounce id.
+    const debounced = this.#debounced.get(position)
+    const cancelled = cancelledOutcome({
+      place: position,
+      topicId,
+      id: debounced === undefined ? id : debounced.id,
+      endedAt,
+    })
     return { records: [cancelled, ...this.#evictOldestOutcomes(1)], reply: { kind: 'cancelled' } }
   }
 
@@ -440,6 +514,7 @@ interface CapturedTopic {
 function* snapshotRecords(
   pages: readonly PositionBitsetPage[],
   topics: readonly CapturedTopic[],
+  debounced: readonly DebouncedRecord[],
   others: readonly ScheduleRecord[],
 ): Iterable<ScheduleRecord> {
   for (const page of pages) yield { kind: 'waiting-places', page }
@@ -454,6 +529,8 @@ function* snapshotRecords(
     if (positions.length > 0) yield { kind: 'named-places', topicId, places: positions }
     yield* targets
   }
+  for (let from = 0; from < debounced.length; from += DEBOUNCED_PER_RECORD)
+    yield { kind: 'debounced', records: debounced.slice(from, from + DEBOUNCED_PER_RECORD) }
   yield* others
 }
 

@@ -4,6 +4,13 @@
 
 export const NO_DELAY = -1
 
+/** The debounce settings of a record (debounce.ts). */
+export interface Debounce {
+  readonly id: string
+  /** The latest delivery time of this record and of any record that replaces it, in Unix milliseconds. */
+  readonly deadline: number
+}
+
 const PART_BYTES_MIN = 256
 const PART_BYTES_MAX = 32 * 1024
 /** The first chunk of a request starts small and grows up to this size, so that small requests use little memory. */
@@ -58,8 +65,8 @@ export class ScheduledRecordBuffer {
    * Registers the record that was just written at the end of the last chunk. `delayMs` is measured from the time at
    * which the record arrives at the coordinator. If it is `NO_DELAY`, the absolute time `dueMs` applies.
    */
-  add(bytes: number, id: string | null, dueMs: number, delayMs: number): void {
-    this.parts.at(-1)!.add(bytes, id, dueMs, delayMs)
+  add(bytes: number, id: string | null, dueMs: number, delayMs: number, debounce?: Debounce): void {
+    this.parts.at(-1)!.add(bytes, id, dueMs, delayMs, debounce)
     this.bytes += bytes
     this.count++
   }
@@ -87,6 +94,8 @@ export class ScheduledRecordChunk {
    * coordinator's clock. `NO_DELAY` means that the absolute due time applies.
    */
   readonly delays: number[] = []
+  /** The debounce settings by record index, or null if no record is debounced. */
+  debounces: Map<number, Debounce> | null = null
   readonly #ends: number[] = []
 
   constructor(bytes: Uint8Array) {
@@ -110,7 +119,8 @@ export class ScheduledRecordChunk {
     return this.bytes.slice(this.startOf(i), this.endOf(i))
   }
 
-  add(bytes: number, id: string | null, dueMs: number, delayMs: number): void {
+  add(bytes: number, id: string | null, dueMs: number, delayMs: number, debounce?: Debounce): void {
+    if (debounce !== undefined) (this.debounces ??= new Map()).set(this.count, debounce)
     this.end += bytes
     this.#ends.push(this.end)
     this.ids.push(id)

@@ -1,10 +1,11 @@
 // The stored format of a scheduled record in `__schedules`. Integers are little-endian.
 //
 //    0 u8  format = 1                    22 20 bytes topic id
-//    1 u8  1 if it has a TTL, else 0     42 u8 id length, 0 for no id · id
+//    1 u8  flags: 1 TTL, 2 debounce      42 u8 id length, 0 for no id · id
 //    2 u64 deliverAt, ms                    u8 tag count · { u8 length · tag }…
 //   10 u64 scheduledAt, ms                  the record as in a batch (core/record), timed relative to scheduledAt
-//   18 u32 partition + 1, 0 for none        u64 TTL in ms, if it has one
+//   18 u32 partition + 1, 0 for none        debounce id · u8 id length · u64 deadline, if debounced (feature level 7)
+//                                           u64 TTL in ms, if it has one
 //
 // All other values in `__schedules` are JSON objects, which start with a different byte. The `naru-scheduled-at` header
 // is added when the record is stored, so that delivery only has to copy it.
@@ -23,7 +24,12 @@ import {
   RecordFieldSpans,
   writeRecord,
 } from '../../record/index.ts'
-import { ScheduledRecordBuffer, NO_DELAY, type ScheduledRecordBufferPool } from './scheduled-record-buffer.ts'
+import {
+  type Debounce,
+  ScheduledRecordBuffer,
+  NO_DELAY,
+  type ScheduledRecordBufferPool,
+} from './scheduled-record-buffer.ts'
 
 export interface ScheduledRecordMetadata {
   readonly topicId: TopicId
@@ -33,13 +39,17 @@ export interface ScheduledRecordMetadata {
   readonly partition: number | null
   /** The client-assigned id, if any. */
   readonly id: string | null
+  readonly debounce?: Debounce
 }
 
 /** The fields shared by all scheduled records that one writer encodes. */
 export type SharedScheduledRecordMetadata = Pick<ScheduledRecordMetadata, 'scheduledAt' | 'topicId' | 'partition'>
 
 const FORMAT_VERSION = 1
-const TTL_AT = 1
+const FLAGS_AT = 1
+const HAS_TTL = 1
+const IS_DEBOUNCED = 2
+const DEADLINE_BYTES = 8
 const DELIVER_AT = 2
 const SCHEDULED_AT = 10
 const PARTITION_AT = 18
@@ -61,7 +71,7 @@ export class ScheduledRecordWriter {
   readonly written: ScheduledRecordBuffer
   readonly #codec: Codec
   readonly #scheduledAt: number
-  /** The fixed prefix of every record. Only the delivery time and the TTL flag are set per record. */
+  /** The fixed prefix of every record. Only the delivery time and the flags are set per record. */
   readonly #head: Uint8Array
   /** The encoded `naru-scheduled-at` header that is added to every record. */
   readonly #header: Uint8Array
@@ -86,10 +96,10 @@ export class ScheduledRecordWriter {
    * Appends a record to `written`. Leaves `record` unchanged, because the caller may reuse it with another value.
    * `delayMs` is the delay from the record's arrival at the coordinator, or `NO_DELAY` if `deliverAt` applies.
    */
-  add(record: RecordFieldSpans, id: string | null, deliverAt: number, delayMs = NO_DELAY): void {
+  add(record: RecordFieldSpans, id: string | null, deliverAt: number, delayMs = NO_DELAY, debounce?: Debounce): void {
     const { headers, headersStart, headersEnd, headerCount } = record
     this.#addHeader(record)
-    this.written.add(this.#write(record, id, deliverAt), id, deliverAt, delayMs)
+    this.written.add(this.#write(record, id, deliverAt, debounce), id, deliverAt, delayMs, debounce)
     record.headers = headers
     record.headersStart = headersStart
     record.headersEnd = headersEnd
@@ -97,10 +107,11 @@ export class ScheduledRecordWriter {
   }
 
   /** Encodes a record at the end of the buffer and returns its size in bytes. */
-  #write(record: RecordFieldSpans, id: string | null, deliverAt: number): number {
+  #write(record: RecordFieldSpans, id: string | null, deliverAt: number, debounce: Debounce | undefined): number {
     const tags = record.tags.length === 0 ? NO_TAGS : record.tags.map((tag) => encoder.encode(tag))
     const idBytes = id?.length ?? 0
     let bytesMax = ID_AT + 2 + idBytes + maxEncodedRecordBytes(record) + TTL_BYTES
+    if (debounce !== undefined) bytesMax += debounce.id.length + 1 + DEADLINE_BYTES
     for (const tag of tags) bytesMax += 1 + tag.length
     const { bytes, end: start } = this.written.partFor(bytesMax)
     bytes.set(this.#head, start)
@@ -115,9 +126,16 @@ export class ScheduledRecordWriter {
       at += tag.length
     }
     const afterMs = record.timestamp === NO_TIMESTAMP ? 0 : record.timestamp - this.#scheduledAt
-    const end = writeRecord(bytes, at, record, afterMs, 0, this.#codec)
+    let end = writeRecord(bytes, at, record, afterMs, 0, this.#codec)
+    if (debounce !== undefined) {
+      bytes[start + FLAGS_AT] = IS_DEBOUNCED
+      for (let i = 0; i < debounce.id.length; i++) bytes[end++] = debounce.id.charCodeAt(i)
+      bytes[end++] = debounce.id.length
+      writeU64(bytes, end, debounce.deadline)
+      end += DEADLINE_BYTES
+    }
     if (record.ttlMs === 0) return end - start
-    bytes[start + TTL_AT] = 1
+    bytes[start + FLAGS_AT] |= HAS_TTL
     writeU64(bytes, end, record.ttlMs)
     return end + TTL_BYTES - start
   }
@@ -150,31 +168,59 @@ export function isScheduledRecordValue(value: Uint8Array): boolean {
 export function decodeScheduledRecordMetadata(value: Uint8Array): ScheduledRecordMetadata {
   const topicId = decoder.decode(value.subarray(TOPIC_ID_AT, ID_AT))
   const idEnd = ID_AT + 1 + value[ID_AT]
-  if (value[0] !== FORMAT_VERSION || value[TTL_AT] > 1 || !isTopicId(topicId) || idEnd >= value.length) {
+  if (
+    value[0] !== FORMAT_VERSION ||
+    value[FLAGS_AT] > (HAS_TTL | IS_DEBOUNCED) ||
+    !isTopicId(topicId) ||
+    idEnd >= value.length
+  ) {
     throw new UnreadableRecordError('the delayed record has a format that this version does not support')
   }
   const partition = readU32(value, PARTITION_AT)
-  return {
+  const metadata = {
     topicId,
     deliverAt: readU64(value, DELIVER_AT),
     scheduledAt: readU64(value, SCHEDULED_AT),
     partition: partition === 0 ? null : partition - 1,
     id: value[ID_AT] === 0 ? null : decoder.decode(value.subarray(ID_AT + 1, idEnd)),
   }
+  if ((value[FLAGS_AT] & IS_DEBOUNCED) === 0) return metadata
+  const lengthAt = findDeadline(value) - 1
+  const id = decoder.decode(value.subarray(lengthAt - value[lengthAt], lengthAt))
+  if (lengthAt - value[lengthAt] <= idEnd || !/^[ -~]{1,245}$/.test(id))
+    throw new UnreadableRecordError('the delayed record has an invalid debounce id')
+  return { ...metadata, debounce: { id, deadline: readU64(value, lengthAt + 1) } }
 }
 
-/** Appends an already validated record in its stored format. `dueAt` overrides its delivery time unless it is null. */
+/** Returns the byte position of the deadline in a debounced record. */
+function findDeadline(value: Uint8Array): number {
+  return value.length - DEADLINE_BYTES - ((value[FLAGS_AT] & HAS_TTL) === 0 ? 0 : TTL_BYTES)
+}
+
+/** Overwrites the delivery time and the deadline of a debounced record. */
+export function writeDebounceTimes(value: Uint8Array, deliverAt: number, deadline: number): void {
+  writeU64(value, DELIVER_AT, deliverAt)
+  writeU64(value, findDeadline(value), deadline)
+}
+
+/**
+ * Appends an already validated record in its stored format. `dueAt` overrides its delivery time unless it is null. The
+ * deadline of a debounced record moves by the same amount.
+ */
 export function appendEncodedScheduledRecord(to: ScheduledRecordBuffer, value: Uint8Array, dueAt: number | null): void {
   const { bytes, end } = to.partFor(value.length)
   bytes.set(value, end)
   if (dueAt !== null) writeU64(bytes, end + DELIVER_AT, dueAt)
-  const { id, deliverAt } = decodeScheduledRecordMetadata(value)
-  to.add(value.length, id, dueAt ?? deliverAt, NO_DELAY)
+  const { id, deliverAt, debounce } = decodeScheduledRecordMetadata(value)
+  const dueMs = dueAt ?? deliverAt
+  const shifted = debounce && { id: debounce.id, deadline: dueMs + Math.max(0, debounce.deadline - deliverAt) }
+  if (shifted !== undefined) writeDebounceTimes(bytes.subarray(end, end + value.length), dueMs, shifted.deadline)
+  to.add(value.length, id, dueMs, NO_DELAY, shifted)
 }
 
 /** Returns the TTL that applies once the record is delivered, or 0 if it has none. */
 export function readScheduledRecordTtlMs(value: Uint8Array): number {
-  return value[TTL_AT] === 0 ? 0 : readU64(value, value.length - TTL_BYTES)
+  return (value[FLAGS_AT] & HAS_TTL) === 0 ? 0 : readU64(value, value.length - TTL_BYTES)
 }
 
 export function readScheduledRecordTags(value: Uint8Array): readonly string[] {

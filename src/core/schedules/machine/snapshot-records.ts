@@ -4,9 +4,11 @@
 //   w/<page>                                         a bitset of the pending and bound positions
 //   d/<topic id>/<level>/<slot>/<count>/<earliest>   due times, encoded as in packed-times.ts
 //   n/<topic id>                                     positions by id: { u64 position · u8 id length · id }…
+//   debounced                                        pending debounced records, as JSON (feature level 7)
 
-import { isTopicId, readU64, type TopicId, writeU64 } from '../../base/index.ts'
-import { type StoredRecord, UnreadableRecordError } from '../../machine/index.ts'
+import { isTopicId, readU64, schema, type TopicId, writeU64 } from '../../base/index.ts'
+import { parseStoredJson, type StoredRecord, UnreadableRecordError } from '../../machine/index.ts'
+import type { DebouncedRecord } from './debounce.ts'
 import type { DueTimeWheelChunk } from './due-wheel.ts'
 import type { ScheduledIdEntry } from './scheduled-id-index.ts'
 import type { PositionBitsetPage } from './position-set.ts'
@@ -15,7 +17,21 @@ export type ScheduleSnapshotRecord =
   | { readonly kind: 'waiting-places'; readonly page: PositionBitsetPage }
   | { readonly kind: 'due-times'; readonly topicId: TopicId; readonly piece: DueTimeWheelChunk }
   | { readonly kind: 'named-places'; readonly topicId: TopicId; readonly places: readonly ScheduledIdEntry[] }
+  | { readonly kind: 'debounced'; readonly records: readonly DebouncedRecord[] }
 
+const { isCount, isString, isTopicIdField, listOf, nullable, strictObject } = schema
+
+const DEBOUNCED_KEY = 'debounced'
+const DEBOUNCED_SCHEMA = {
+  records: listOf(
+    strictObject({
+      place: isCount,
+      topicId: isTopicIdField,
+      id: nullable(isString),
+      debounce: strictObject({ id: isString, deadline: isCount }),
+    }),
+  ),
+}
 const POSITION_BYTES = 8
 const KEY = /^(?:w\/(\d{1,12})|d\/([a-z2-7]{20})\/(\d)\/(\d{1,16})\/(\d{1,10})\/(\d{1,16})|n\/([a-z2-7]{20}))$/
 const encoder = new TextEncoder()
@@ -32,11 +48,14 @@ export function encodeSnapshotRecord(record: ScheduleSnapshotRecord): StoredReco
     }
     case 'named-places':
       return { key: encoder.encode(`n/${record.topicId}`), value: encodeNames(record.places), isBinary: true }
+    case 'debounced':
+      return { key: encoder.encode(DEBOUNCED_KEY), value: encoder.encode(JSON.stringify({ records: record.records })) }
   }
 }
 
 /** Decodes a snapshot record. Throws `UnreadableRecordError` if its key is unknown. */
 export function decodeSnapshotRecord(key: string, value: Uint8Array): ScheduleSnapshotRecord {
+  if (key === DEBOUNCED_KEY) return { kind: 'debounced', ...parseStoredJson(key, value, DEBOUNCED_SCHEMA) }
   const [, page, dueTopic, level, slot, count, earliestMs, namedTopic] = (KEY.exec(key) ?? []) as (string | undefined)[]
   if (page !== undefined) return { kind: 'waiting-places', page: { number: Number(page), bits: value } }
   const topicId = dueTopic ?? namedTopic ?? ''

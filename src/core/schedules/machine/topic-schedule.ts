@@ -15,7 +15,7 @@ export class TopicScheduledRecords {
   readonly due: DueTimeWheel
   /**
    * Maps each client-assigned id to the log position of its record. Includes delivered and cancelled records while
-   * their outcome is retained.
+   * their outcome is retained. Also maps each debounce id (`debounceIndexId`) to its latest pending record.
    */
   readonly ids = new ScheduledIdIndex()
   /** Approximate number of entries in `due` whose records were cancelled or replaced. */

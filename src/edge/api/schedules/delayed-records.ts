@@ -6,7 +6,13 @@ import type { Broker } from '../../../core/broker/index.ts'
 import { DeferredTransactionHandle, runSingleRequestTransaction } from '../../../core/transactions/index.ts'
 import type { ProduceRefusal } from '../../../core/contracts/index.ts'
 import type { ProduceRequest } from '../../../core/produce/index.ts'
-import { type ScheduleServiceRefusal, DelayedProduceSession } from '../../../core/schedules/index.ts'
+import {
+  type Debounce,
+  V0_3_FEATURE_LEVEL,
+  type MovedDelivery,
+  type ScheduleServiceRefusal,
+  DelayedProduceSession,
+} from '../../../core/schedules/index.ts'
 import type { RecordFieldSpans } from '../../../core/record/index.ts'
 import {
   type RecordDelayFields,
@@ -23,6 +29,8 @@ import { DryRunScheduleSession } from './dry-run-session.ts'
 
 /** How long a retry waits for an earlier request with the same Idempotency-Key to finish. */
 const DUPLICATE_WAIT_MS = 15_000
+/** How many changed delivery times are stored with an Idempotency-Key. A replay reports the full delay for the rest. */
+const REPLAYED_MOVES_MAX = 100
 const encoder = new TextEncoder()
 
 /** How far in the past a delivery time may be. The tolerance allows for clock skew and network latency. */
@@ -56,10 +64,11 @@ export async function scheduleDelayedRecords<Taken extends string>(
   if (acks !== 'all' || expectOffset !== null || producer !== null || transaction !== null)
     return unsupportedOptionsProblem()
   const key = idempotency?.keyHash.toHex() ?? null
+  const { featureLevel } = broker.image
   // Validate the records first, because a rejected request must not create its topic.
   if (broker.image.topicNamed(topic) === null) {
     const trial = new DryRunScheduleSession(broker.codec, broker.nowMs())
-    const tried = new DelayedRecordSink(trial, defaults, key)
+    const tried = new DelayedRecordSink(trial, defaults, key, featureLevel)
     const error = read(tried)
     const problem =
       typeof error === 'string' ? (tried.problem ?? trial.problem ?? tried.pastTimeProblem) : bodyErrorToProblem(error)
@@ -67,7 +76,7 @@ export async function scheduleDelayedRecords<Taken extends string>(
   }
   const session = await broker.schedules.open({ ...request, idempotency: null })
   if (!(session instanceof DelayedProduceSession)) return scheduleRefusalToProblem(session, topic)
-  const sink = new DelayedRecordSink(session, defaults, key)
+  const sink = new DelayedRecordSink(session, defaults, key, featureLevel)
   const taken = read(sink)
   if (typeof taken !== 'string') return bodyErrorToProblem(taken)
   if (sink.problem !== null) return sink.problem
@@ -75,24 +84,52 @@ export async function scheduleDelayedRecords<Taken extends string>(
   const { records, nowMs, created } = session
   intake.hold(records.bytes)
   let positions: readonly number[] = []
-  const store = async (): Promise<DelayedProduceRefusal | null> => {
-    if (sink.pastTimeProblem !== null || records.count === 0) return sink.pastTimeProblem
+  const store = async (): Promise<DelayedProduceRefusal | DeliveryTimes> => {
+    if (sink.pastTimeProblem !== null || records.count === 0)
+      return sink.pastTimeProblem ?? { askedAt: nowMs, moved: [] }
     const first = await session.finish()
     const scheduled = key === null ? first : await scheduleRemainingRecords(broker.schedules, session, key, first)
     if (!('places' in scheduled)) return scheduled
     positions = scheduled.places
-    return null
+    return { askedAt: nowMs, moved: scheduled.moved ?? [] }
   }
   const meaning = [request.partition, defaults]
   const done =
     idempotency === null ? await store() : await scheduleIdempotently(broker, request, session, meaning, body, store)
   if (done instanceof Problem) return done
-  if (done !== null && 'kind' in done) return scheduleRefusalToProblem(done, topic)
-  const { askedAt, replayed } = done ?? { askedAt: nowMs, replayed: false }
-  return { taken, count: records.count, created, replayed, topic, parts: records.parts, places: positions, askedAt }
+  if ('kind' in done) return scheduleRefusalToProblem(done, topic)
+  const { askedAt, moved, replayed = false } = done
+  return {
+    taken,
+    count: records.count,
+    created,
+    replayed,
+    topic,
+    parts: records.parts,
+    places: positions,
+    askedAt,
+    moved,
+  }
 }
 
 type DelayedProduceRefusal = ScheduleServiceRefusal | ProduceRefusal | Problem
+
+interface DeliveryTimes extends Pick<StoredDelayedRecords, 'askedAt' | 'moved'> {
+  /** True if the times are those of an earlier request with the same Idempotency-Key. */
+  readonly replayed?: boolean
+}
+
+/** Formats the result that is stored with an Idempotency-Key: `askedAt`, then ` index:deliverAt` for each move. */
+function formatDeliveryTimes({ askedAt, moved }: DeliveryTimes): string {
+  return [askedAt, ...moved.slice(0, REPLAYED_MOVES_MAX).map(({ index, deliverAt }) => `${index}:${deliverAt}`)].join(
+    ' ',
+  )
+}
+
+function parseDeliveryTimes(text: string): DeliveryTimes {
+  const [[askedAt], ...moves] = text.split(' ').map((word) => word.split(':').map(Number))
+  return { askedAt, moved: moves.map(([index, deliverAt]): MovedDelivery => ({ index, deliverAt })), replayed: true }
+}
 
 /**
  * Runs `store` in a dedicated transaction that records the idempotency key and the time of the first attempt. All
@@ -101,32 +138,33 @@ type DelayedProduceRefusal = ScheduleServiceRefusal | ProduceRefusal | Problem
 async function scheduleIdempotently(
   { codec, transactions }: Pick<Broker, 'transactions' | 'codec'>,
   { idempotency, timeoutMs }: ProduceRequest,
-  { topic, nowMs }: DelayedProduceSession,
+  { topic }: DelayedProduceSession,
   meaning: readonly unknown[],
   body: Uint8Array,
-  store: () => Promise<DelayedProduceRefusal | null>,
-): Promise<{ readonly askedAt: number; readonly replayed: boolean } | DelayedProduceRefusal> {
+  store: () => Promise<DelayedProduceRefusal | DeliveryTimes>,
+): Promise<DeliveryTimes | DelayedProduceRefusal> {
   const { keyHash, bodySeed } = idempotency!
   // Scope the key to the topic id, so that a recreated topic with the same name has its own keys.
   const ofTopic = codec.sha256(encoder.encode(`${topic.id}/${keyHash.toHex()}`)).subarray(0, 16)
   const seed = codec.xxHash64(encoder.encode(JSON.stringify(meaning)), bodySeed)
-  let isStored = false
+  let stored = null as DeliveryTimes | null
   const outcome = await runSingleRequestTransaction(transactions, {
     sessions: [],
     transaction: new DeferredTransactionHandle(),
     offsets: null,
     timeoutMs: timeoutMs ?? DUPLICATE_WAIT_MS,
     request: { keyHash: ofTopic.toHex(), digest: codec.xxHash64(body, seed).toString(16) },
-    resultOf: () => String(nowMs),
+    resultOf: () => formatDeliveryTimes(stored!),
     additionalStep: async () => {
-      const refusal = await store()
-      isStored = refusal === null
-      return refusal
+      const result = await store()
+      if (result instanceof Problem || 'kind' in result) return result
+      stored = result
+      return null
     },
   })
-  if (outcome.kind === 'committed') return { askedAt: Number(outcome.result), replayed: outcome.isRepeat }
+  if (outcome.kind === 'committed') return outcome.isRepeat ? parseDeliveryTimes(outcome.result) : stored!
   // The transaction did not commit, but the records were stored. A retry finds them by their ids.
-  if (isStored) return { kind: 'unknown-outcome' }
+  if (stored !== null) return { kind: 'unknown-outcome' }
   // The transaction commits no offsets, so this cannot be a consumer group refusal.
   return outcome.refusal as DelayedProduceRefusal
 }
@@ -142,7 +180,9 @@ class DelayedRecordSink implements RecordSink {
   readonly #session: DelayedProduceSession | DryRunScheduleSession
   readonly #defaults: RecordDelayFields | null
   readonly #key: string | null
+  readonly #featureLevel: number
   readonly #ids = new Set<string>()
+  readonly #debounceIds = new Set<string>()
 
   /**
    * If a record has no id, its id is derived from `key`. A retry then replaces that record instead of adding a
@@ -152,7 +192,9 @@ class DelayedRecordSink implements RecordSink {
     session: DelayedProduceSession | DryRunScheduleSession,
     defaults: RecordDelayFields | null,
     key: string | null,
+    featureLevel: number,
   ) {
+    this.#featureLevel = featureLevel
     this.#key = key
     this.#session = session
     this.#defaults = defaults
@@ -197,16 +239,47 @@ class DelayedRecordSink implements RecordSink {
         return
       }
       if (id !== null) this.#ids.add(id)
-      this.#session.add(record, id, dueMs, deliverAt === null ? delayMs! : undefined)
+      const debounce = this.#readDebounce(own, index, deliverAt === null ? delayMs : null)
+      if (debounce instanceof Problem) this.problem = debounce
+      else this.#session.add(record, id, dueMs, deliverAt === null ? delayMs! : undefined, debounce)
     }
+  }
+
+  /** Returns the debounce settings of a record, if any. `delayMs` is null if the record has an absolute time. */
+  #readDebounce(own: RecordDelayFields | null, index: number, delayMs: number | null): Debounce | Problem | undefined {
+    const all = this.#defaults
+    const id = own?.debounce ?? all?.debounce
+    const delayMaxMs = own?.delayMaxMs ?? all?.delayMaxMs
+    if (id === undefined && delayMaxMs === undefined) return undefined
+    const invalid = (detail: string): Problem => Problem.at(`/records/${index}`, detail)
+    if (id === undefined) return invalid('a maximum delay requires a debounce id')
+    if (delayMs === null) return invalid('a debounced record requires a delay instead of a delivery time')
+    if (delayMaxMs !== undefined && delayMaxMs < delayMs)
+      return invalid(`the maximum delay must not be shorter than the delay (${delayMaxMs} ms and ${delayMs} ms)`)
+    if (all?.debounce !== undefined && index > 0) {
+      const detail =
+        'The debounce parameter applies to a single record. For several records, set debounce on each record in the ' +
+        'body.'
+      return new Problem('invalid', detail)
+    }
+    if (this.#debounceIds.has(id)) return invalid('duplicates the debounce id of another record in this request')
+    this.#debounceIds.add(id)
+    const featureLevel = this.#featureLevel
+    if (featureLevel < V0_3_FEATURE_LEVEL) {
+      const detail =
+        `Debouncing requires feature level ${V0_3_FEATURE_LEVEL}, but the cluster is at level ${featureLevel}. Run ` +
+        '`naru cluster upgrade`.'
+      return new Problem('unsupported', detail, { featureLevel, needed: V0_3_FEATURE_LEVEL })
+    }
+    return { id, deadline: this.#session.nowMs + (delayMaxMs ?? limits.SCHEDULE_MS_MAX) }
   }
 }
 
 function validateDeliveryTime(dueMs: number, nowMs: number): string | null {
   if (Number.isNaN(dueMs)) {
     return (
-      'has no delivery time. If a request contains a delayed record or a scheduleId, every record needs a delivery ' +
-      'time. Send this record separately, or pass ?delay=0s.'
+      'has no delivery time. If a request contains a delayed record, a debounce id or a scheduleId, every record ' +
+      'needs a delivery time. Send this record separately, or pass ?delay=0s.'
     )
   }
   if (dueMs > nowMs + limits.SCHEDULE_MS_MAX) return 'the delivery time must be at most one year in the future'

@@ -4,7 +4,7 @@
 import { limits, type TopicId } from '../../../core/base/index.ts'
 import type { Codec } from '../../../core/ports/index.ts'
 import type { RecordFieldSpans } from '../../../core/record/index.ts'
-import { type ScheduledRecordBuffer, ScheduledRecordWriter } from '../../../core/schedules/index.ts'
+import { type Debounce, type ScheduledRecordBuffer, ScheduledRecordWriter } from '../../../core/schedules/index.ts'
 import { RecordSizeCheckSink, type Problem } from '../../wire/index.ts'
 import { scheduleRefusalToProblem } from './schedule-problems.ts'
 
@@ -30,11 +30,11 @@ export class DryRunScheduleSession {
     return this.#writer.written
   }
 
-  add(record: RecordFieldSpans, id: string | null, deliverAt: number): void {
+  add(record: RecordFieldSpans, id: string | null, deliverAt: number, delayMs?: number, debounce?: Debounce): void {
     this.#sizes.add(record)
     this.problem ??= this.#sizes.problem
     if (this.problem !== null) return
-    this.#writer.add(record, id, deliverAt)
+    this.#writer.add(record, id, deliverAt, delayMs, debounce)
     const { SCHEDULED_PER_REQUEST_MAX: recordsMax, SCHEDULED_BYTES_PER_REQUEST_MAX: bytesMax } = limits
     if (this.records.count <= recordsMax && this.records.bytes <= bytesMax) return
     this.problem = scheduleRefusalToProblem({ kind: 'too-many-at-once', recordsMax, bytesMax }, '')

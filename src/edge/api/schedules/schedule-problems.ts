@@ -34,10 +34,11 @@ export function scheduleRefusalToProblem(
       })
     }
     case 'too-many-scheduled': {
-      const { scheduledMax } = refusal
+      const { scheduledMax, isDebounced } = refusal
+      const records = isDebounced === true ? 'debounced' : 'scheduled'
       return new Problem(
         'limit-reached',
-        `The limit of ${scheduledMax} scheduled records has been reached. Cancel some, or wait until they are ` +
+        `The limit of ${scheduledMax} ${records} records has been reached. Cancel some, or wait until they are ` +
           'delivered.',
         { scheduledMax },
       )

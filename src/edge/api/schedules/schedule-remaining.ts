@@ -39,12 +39,17 @@ export async function scheduleRemainingRecords(
     // cancelled. Submit the records in reverse order to find the last such record.
     const backwards = await schedules.schedule(topic.id, copyRecords(rest.toReversed()))
     const last = endedIn(backwards)
-    if (last === null) return backwards
+    if (last === null) return withoutMoved(backwards)
     rest = rest.slice(rest.findIndex(({ part, i }) => part.ids[i] === last) + 1)
     if (rest.length === 0) return { kind: 'kept-scheduled', places: [] }
     const result = await schedules.schedule(topic.id, copyRecords(rest))
-    if (endedIn(result) === null) return result
+    if (endedIn(result) === null) return withoutMoved(result)
   }
+}
+
+/** Removes the changed delivery times, whose indexes refer to a copy of the records and not to the request. */
+function withoutMoved(result: ScheduleResult): ScheduleResult {
+  return result.kind === 'kept-scheduled' ? { kind: result.kind, places: result.places } : result
 }
 
 function copyRecords(records: readonly PartRecord[]): ScheduledRecordBuffer {
@@ -53,7 +58,7 @@ function copyRecords(records: readonly PartRecord[]): ScheduledRecordBuffer {
     const stored = part.stored(i)
     const { bytes, end } = copy.partFor(stored.length)
     bytes.set(stored, end)
-    copy.add(stored.length, part.ids[i], part.dueTimes[i], part.delays[i])
+    copy.add(stored.length, part.ids[i], part.dueTimes[i], part.delays[i], part.debounces?.get(i))
   }
   return copy
 }

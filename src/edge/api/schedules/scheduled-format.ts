@@ -2,13 +2,15 @@
 //
 // A record has either the id that its producer chose or a generated id: `~` followed by its offset in the schedule log,
 // in base 36. Client ids cannot contain a tilde. A delayed retry of a consumer group has an id of the form `~copy-…`,
-// and can be inspected but not cancelled.
+// and can be inspected but not cancelled. `~debounce-` followed by a debounce id names the pending record with that id.
 
-import type {
-  ScheduledRecordListCursor,
-  PendingScheduledRecord,
-  ScheduledRecordRef,
-  ScheduledRecordChunk,
+import {
+  DEBOUNCE_ID_PREFIX,
+  type MovedDelivery,
+  type ScheduledRecordListCursor,
+  type PendingScheduledRecord,
+  type ScheduledRecordRef,
+  type ScheduledRecordChunk,
 } from '../../../core/schedules/index.ts'
 import { isValidResourceName } from '../../../core/base/index.ts'
 import { ByteWriter, writeDecimal, type RecordsJsonWriter } from '../../wire/index.ts'
@@ -20,6 +22,8 @@ export interface StoredDelayedRecords {
   readonly places: readonly number[]
   /** The time of the request, from which the delays are measured. */
   readonly askedAt: number
+  /** The delivery times that debouncing changed, in request order. */
+  readonly moved: readonly MovedDelivery[]
 }
 
 const RETRY_COPY_ID_PATTERN = /^~copy-[0-9a-f]{32}$/
@@ -47,10 +51,11 @@ const decoder = new TextDecoder()
 export function writeScheduledResponse(
   out: ByteWriter,
   head: string,
-  { topic, parts, places, askedAt }: StoredDelayedRecords,
+  { topic, parts, places, askedAt, moved }: StoredDelayedRecords,
 ): void {
   const between = encoder.encode(`","topic":"${topic}","deliverAt":`)
   let count = 0
+  let movedCount = 0
   // If consecutive records have the same delivery time, the bytes after the id are copied from the previous record.
   let dueAt = Number.NEGATIVE_INFINITY
   let restStart = 0
@@ -62,7 +67,8 @@ export function writeScheduledResponse(
       const id = ids[i]
       if (id === null) writeGeneratedId(out, places[count])
       else out.text(id)
-      const at = delays[i] >= 0 ? askedAt + delays[i] : dueTimes[i]
+      let at = delays[i] >= 0 ? askedAt + delays[i] : dueTimes[i]
+      if (movedCount < moved.length && moved[movedCount].index === count) at = moved[movedCount++].deliverAt
       if (at === dueAt) {
         out.copy(out.bytes, restStart, restEnd)
         continue
@@ -100,7 +106,9 @@ function writeGeneratedId(out: ByteWriter, position: number): void {
 export function parseScheduledId(text: string): ScheduledRecordRef | null {
   const position = Number.parseInt(GENERATED_ID_PATTERN.exec(text)?.[1] ?? '', 36)
   if (Number.isSafeInteger(position)) return { place: position }
-  return isValidResourceName(text) || isDelayedRetryId(text) ? { id: text } : null
+  return isValidResourceName(text) || isDelayedRetryId(text) || text.startsWith(DEBOUNCE_ID_PREFIX)
+    ? { id: text }
+    : null
 }
 
 /** Creates a pagination token from the position of the last record on a page. */
@@ -118,18 +126,19 @@ export function isDelayedRetryId(id: string): boolean {
   return RETRY_COPY_ID_PATTERN.test(id)
 }
 
-/** Serializes a scheduled record as `{id, topic, deliverAt, scheduledAt, partition?, key?, value, headers, tags?}`. */
+/** Serializes a scheduled record as `{id, topic, deliverAt, scheduledAt, debounce?, partition?, key?, value, headers, tags?}`. */
 export function formatScheduledRecordJson(
   found: PendingScheduledRecord,
   topic: string,
   records: RecordsJsonWriter,
 ): string {
-  const { deliverAt, scheduledAt, partition, batch } = found
+  const { deliverAt, scheduledAt, partition, debounce, batch } = found
   const fields = {
     id: found.id ?? `~${found.place.toString(36)}`,
     topic,
     deliverAt,
     scheduledAt,
+    debounce: debounce?.id,
     ...(partition === null ? null : { partition }),
   }
   return `${JSON.stringify(fields).slice(0, -1)},${formatRecordContentJson(batch, records)}`

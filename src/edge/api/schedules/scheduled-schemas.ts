@@ -9,13 +9,14 @@ import { DelayedRecordSchema, FetchedRecordSchema } from '../../wire/index.ts'
  */
 export const ScheduledRecordIdSchema = z
   .string()
-  .regex(/^(~[0-9a-z]{1,11}|[A-Za-z0-9._-]{1,249})$/)
+  .regex(/^(~[0-9a-z]{1,11}|(~debounce-)?[A-Za-z0-9._-]{1,249})$/)
   .openapi({ example: 'reminder-17' })
 
 export const ScheduledRecordSchema = FetchedRecordSchema.omit({ offset: true, timestamp: true, appendedAt: true })
   .extend({
     ...DelayedRecordSchema.shape,
     scheduledAt: z.int().describe('Time when the record was scheduled, in Unix milliseconds.'),
+    debounce: z.string().optional().describe('Debounce id. Present only if the record is debounced.'),
     partition: z.int().optional().describe('Target partition. Present only if the producer chose one.'),
   })
   .openapi('Scheduled')

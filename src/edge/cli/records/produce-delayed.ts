@@ -18,6 +18,8 @@ export interface DelayedProduceOptions extends UploadOptions {
   delay?: string
   at?: string
   scheduleId?: string
+  debounce?: string
+  delayMax?: string
 }
 
 export async function produceDelayed(
@@ -25,11 +27,13 @@ export async function produceDelayed(
   inputs: readonly ProduceInput[],
   options: DelayedProduceOptions,
 ): Promise<void> {
-  const { delay, at, scheduleId } = options
+  const { delay, at, scheduleId, debounce, delayMax } = options
   const path = produceLinesPath(topic, options, {
     ...(delay === undefined ? null : { delay }),
     ...(at === undefined ? null : { at }),
     ...(scheduleId === undefined ? null : { scheduleId }),
+    ...(debounce === undefined ? null : { debounce }),
+    ...(delayMax === undefined ? null : { delayMax }),
   })
   const remote = new ApiClient(options)
   const headers = { 'content-type': linesContentType(options) }

@@ -76,6 +76,8 @@ export function addProduceCommand(program: Command): void {
       '--schedule-id <id>',
       'ID for a single delayed record; sending the same ID again replaces the pending record',
     )
+    .option('--debounce <id>', 'replace the pending record with this debounce ID and restart its --delay')
+    .option('--delay-max <duration>', 'with --debounce, deliver at most this long after the first replaced record')
     .option('--ttl <duration>', 'time to live; consumers skip the records after it expires', parseDurationOption)
     .option(
       '--idempotency-key <key>',
@@ -114,6 +116,9 @@ async function produce(topic: string, files: readonly string[], given: ProduceOp
     throw new UsageError('--key-pointer and --tag-pointer cannot be used with --format record')
   const isDelayed = options.delay !== undefined || options.at !== undefined
   if (!isDelayed && options.scheduleId !== undefined) throw new UsageError('--schedule-id requires --delay or --at')
+  if (options.delay === undefined && options.debounce !== undefined) throw new UsageError('--debounce requires --delay')
+  if (options.debounce === undefined && options.delayMax !== undefined)
+    throw new UsageError('--delay-max requires --debounce')
   if (isDelayed && options.idempotencyKey !== undefined)
     throw new UsageError('--idempotency-key cannot be used with --delay or --at')
   const isTransactional = options.transaction === true

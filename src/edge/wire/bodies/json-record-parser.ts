@@ -19,6 +19,7 @@ import { ByteWriter } from '../json/byte-writer.ts'
 import { parseJsonSpan, parseJsonStringSpan, decodeUtf8Span } from '../json/json-text.ts'
 import { removeJsonLineBreaks } from '../json/line-breaks.ts'
 import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
+import { DEBOUNCE_ID_RULE, isValidDebounceId } from './debounce-id.ts'
 import { RecordField, RECORD_FIELD_NAMES, type RecordFieldNumber } from './record-fields.ts'
 import { readJsonRecordHeaders } from './record-headers.ts'
 import { RecordFieldScanner } from './record-field-scanner.ts'
@@ -36,7 +37,12 @@ const VALUE_ONLY = 1 << RecordField.value
 const KEY_AND_VALUE = VALUE_ONLY | (1 << RecordField.key)
 const KEYS = (1 << RecordField.key) | (1 << RecordField.keyBase64)
 const VALUES = VALUE_ONLY | (1 << RecordField.valueBase64) | (1 << RecordField.tombstone)
-const DELAY_FIELDS = (1 << RecordField.delayMs) | (1 << RecordField.deliverAt) | (1 << RecordField.scheduleId)
+const DELAY_FIELDS =
+  (1 << RecordField.delayMs) |
+  (1 << RecordField.deliverAt) |
+  (1 << RecordField.scheduleId) |
+  (1 << RecordField.debounce) |
+  (1 << RecordField.delayMaxMs)
 
 const NO_BYTES = new Uint8Array(0)
 const NO_WORDS = new Int32Array(0)
@@ -72,7 +78,7 @@ export class JsonRecordParser {
     return Number.isSafeInteger(value) ? Number(value) : -1
   }
 
-  /** Whether the last parsed record has `delayMs`, `deliverAt` or `scheduleId`. */
+  /** Whether the last parsed record has any field of a delayed record. */
   get isDelayed(): boolean {
     return (this.#fields.seen & DELAY_FIELDS) !== 0
   }
@@ -98,11 +104,13 @@ export class JsonRecordParser {
   }
 
   #readDelayFields(): RecordDelayFields | BodyValidationError {
-    const [delayMs, deliverAt] = [RecordField.delayMs, RecordField.deliverAt].map((field) => {
-      if (!this.#fields.has(field)) return null
-      const value = this.#jsonOf(field)
-      return Number.isSafeInteger(value) && Number(value) >= 0 ? Number(value) : Number.NaN
-    })
+    const [delayMs, deliverAt, delayMaxMs] = [RecordField.delayMs, RecordField.deliverAt, RecordField.delayMaxMs].map(
+      (field) => {
+        if (!this.#fields.has(field)) return null
+        const value = this.#jsonOf(field)
+        return Number.isSafeInteger(value) && Number(value) >= 0 ? Number(value) : Number.NaN
+      },
+    )
     const scheduleId = this.#fields.has(RecordField.scheduleId) ? this.#jsonOf(RecordField.scheduleId) : null
     if (Number.isNaN(delayMs))
       return createBodyError('invalid', '/delayMs', 'must be a non-negative integer number of milliseconds')
@@ -113,7 +121,16 @@ export class JsonRecordParser {
     if (scheduleId !== null && (typeof scheduleId !== 'string' || !isValidResourceName(scheduleId))) {
       return createBodyError('invalid', '/scheduleId', 'must have 1 to 249 characters from A-Z a-z 0-9 . _ -')
     }
-    return { delayMs, deliverAt, scheduleId }
+    const debounce = this.#fields.has(RecordField.debounce) ? this.#jsonOf(RecordField.debounce) : undefined
+    if (debounce !== undefined && !isValidDebounceId(debounce))
+      return createBodyError('invalid', '/debounce', DEBOUNCE_ID_RULE)
+    if (delayMaxMs !== null && !(delayMaxMs <= limits.SCHEDULE_MS_MAX))
+      return createBodyError(
+        'invalid',
+        '/delayMaxMs',
+        'must be a non-negative integer number of milliseconds, at most one year',
+      )
+    return { delayMs, deliverAt, scheduleId, debounce, delayMaxMs: delayMaxMs ?? undefined }
   }
 
   #jsonOf(field: RecordFieldNumber): unknown {

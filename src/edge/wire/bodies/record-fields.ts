@@ -18,9 +18,11 @@ export const RecordField = {
   delayMs: 9,
   deliverAt: 10,
   scheduleId: 11,
+  debounce: 12,
+  delayMaxMs: 13,
   /** The following fields are allowed only in request bodies that write to several topics. */
-  topic: 12,
-  partition: 13,
+  topic: 14,
+  partition: 15,
 } as const
 
 export type RecordFieldNumber = (typeof RecordField)[keyof typeof RecordField]

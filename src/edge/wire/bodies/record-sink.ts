@@ -11,9 +11,11 @@ export interface RecordSink {
   addDelayed?(record: RecordFieldSpans, delay: RecordDelayFields): void
 }
 
-/** The scheduling fields of a delayed record. Absent fields are null. */
+/** The scheduling fields of a delayed record. Absent fields are null or undefined. */
 export interface RecordDelayFields {
   readonly delayMs: number | null
   readonly deliverAt: number | null
   readonly scheduleId: string | null
+  readonly debounce?: string | undefined
+  readonly delayMaxMs?: number | undefined
 }

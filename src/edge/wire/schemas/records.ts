@@ -3,6 +3,7 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
+import { DEBOUNCE_ID_PATTERN } from '../bodies/debounce-id.ts'
 import { TIMESTAMP_IN_SECONDS_MAX, TIMESTAMP_IN_SECONDS_MIN } from '../../../core/record/index.ts'
 import { BODY_WARNING_CODES } from '../body-report.ts'
 import { CSV_DELIMITER_NAMES } from '../decoding/csv-layout.ts'
@@ -61,6 +62,17 @@ const delayFields = {
   scheduleId: ResourceNameSchema.optional().describe(
     'Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.',
   ),
+  debounce: z
+    .string()
+    .regex(DEBOUNCE_ID_PATTERN)
+    .nullish()
+    .describe('Debounce id. The record replaces the pending record with this debounce id and restarts the delay.'),
+  delayMaxMs: z
+    .int()
+    .min(0)
+    .max(limits.SCHEDULE_MS_MAX)
+    .nullish()
+    .describe('With `debounce`, the longest time from the first replaced record to the delivery, in milliseconds.'),
 }
 
 export const ProduceRecordSchema = produceRecordSchema('RecordIn', { ...commonFields, ...delayFields })

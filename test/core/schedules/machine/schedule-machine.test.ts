@@ -255,3 +255,32 @@ test('after a data loss, resends the bound batch unchanged and numbers later bat
   expect(handOver(null)).toEqual({ kind: 'needs-producer-id' })
   expect(handOver(8)).toMatchObject({ target: { producerId: 8, sequence: 0, places: [1] } })
 })
+
+function scheduleDebounced(rig: ScheduleMachineRig, id: string, delayMaxMs: number): ScheduleReply {
+  const writer = new ScheduledRecordWriter(bunCodec, { scheduledAt: rig.nowMs, topicId: TOPIC, partition: null })
+  writer.add(new RecordFieldSpans(), null, rig.nowMs + 1_000, 1_000, { id, deadline: rig.nowMs + delayMaxMs })
+  return rig.ask({ kind: 'schedule', topicId: TOPIC, parts: writer.written.parts })
+}
+
+test('a debounce deadline survives compaction, and a bound record is not replaced', () => {
+  const rig = new ScheduleMachineRig()
+  scheduleDebounced(rig, 'u', 1_500)
+  rig.nowMs += 400
+  scheduleDebounced(rig, 'u', HOUR_MS)
+  rig.machine = rig.reload()
+  rig.nowMs += 400
+  expect(scheduleDebounced(rig, 'u', HOUR_MS)).toMatchObject({ moved: [{ index: 0, deliverAt: NOW + 1_500 }] })
+  rig.handOver([rig.machine.positionOfId(TOPIC, '~debounce-u')!])
+  expect(scheduleDebounced(rig, 'u', HOUR_MS)).toMatchObject({ kind: 'scheduled', hasReplaced: false })
+  expect(rig.machine.count).toBe(2)
+})
+
+test('at the limit of debounced records, rejects a new debounce id but accepts a replacement', () => {
+  const rig = new ScheduleMachineRig()
+  scheduleDebounced(rig, 'u', HOUR_MS)
+  const other = { topicId: TOPIC, id: null, debounce: { id: 'other', deadline: NOW } }
+  const records = Array.from({ length: 200_000 - 1 }, (_, i) => ({ ...other, place: 1_000 + i }))
+  rig.machine.apply({ kind: 'debounced', records }, 0)
+  expect(scheduleDebounced(rig, 'v', HOUR_MS)).toMatchObject({ kind: 'too-many-scheduled', isDebounced: true })
+  expect(scheduleDebounced(rig, 'u', HOUR_MS)).toMatchObject({ kind: 'scheduled', hasReplaced: true })
+})

@@ -39,7 +39,7 @@ export interface BodyFormat {
   readonly report?: BodyReport
 }
 
-const COMMON = ['acks', 'timeout', 'transaction', 'ttl', 'delay', 'at', 'scheduleId', 'format']
+const COMMON = ['acks', 'timeout', 'transaction', 'ttl', 'delay', 'at', 'scheduleId', 'debounce', 'delayMax', 'format']
 const RECORD_FIELDS = ['key', 'tag', 'tags', 'timestamp']
 const POINTERS = ['keyPointer', 'tagPointer']
 const RAW = [...COMMON, ...RECORD_FIELDS, 'tombstone', 'split']

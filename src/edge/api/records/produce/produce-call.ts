@@ -10,7 +10,9 @@ import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import {
   addBinaryCloudEventAttributes,
   BodyReport,
+  DEBOUNCE_ID_RULE,
   decodeHeaderValue,
+  isValidDebounceId,
   type UnvalidatedProduceRecordParams,
   parseOwnedTransactionId,
   type RecordDelayFields,
@@ -211,7 +213,13 @@ function parseDelayParams(query: QueryParams): RecordDelayFields | null | Proble
   const at = query.get('at')
   const scheduleId = query.get('scheduleId') ?? null
   const hasDelay = query.get('delay') !== undefined
-  if (at === undefined && scheduleId === null && !hasDelay) return null
+  const debounce = query.get('debounce')
+  const delayMaxMs = PRODUCE_QUERY.delayMax.parse(query, 'delayMax')
+  if (delayMaxMs instanceof Problem) return delayMaxMs
+  if (at === undefined && scheduleId === null && !hasDelay && debounce === undefined && delayMaxMs === undefined)
+    return null
+  if (debounce !== undefined && !isValidDebounceId(debounce))
+    return new Problem('invalid', `debounce ${DEBOUNCE_ID_RULE}`, { parameter: 'debounce' })
   if (at !== undefined && hasDelay)
     return new Problem('malformed', 'The "delay" and "at" parameters cannot be used together')
   if (scheduleId !== null && !isValidResourceName(scheduleId)) {
@@ -222,7 +230,7 @@ function parseDelayParams(query: QueryParams): RecordDelayFields | null | Proble
   const delayMs = PRODUCE_QUERY.delay.parse(query, 'delay') ?? null
   if (delayMs instanceof Problem) return delayMs
   const deliverAt = at === undefined ? null : parseTimeParam(at.replace(/^@/, ''), null, 'at')
-  return deliverAt instanceof Problem ? deliverAt : { delayMs, deliverAt, scheduleId }
+  return deliverAt instanceof Problem ? deliverAt : { delayMs, deliverAt, scheduleId, debounce, delayMaxMs }
 }
 
 /**

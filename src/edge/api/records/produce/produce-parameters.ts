@@ -14,6 +14,7 @@ import {
   CSV_DELIMITER_NAMES,
   CSV_HEADER_LINE_MAX,
   CSV_QUOTE_NAMES,
+  DEBOUNCE_ID_PATTERN,
   TagListTextSchema,
   TimestampSchema,
 } from '../../../wire/index.ts'
@@ -50,6 +51,16 @@ export const PRODUCE_QUERY = {
       'the new record replaces it. After delivery, the id cannot be reused for one day. The id is released ' +
       `sooner if ${limits.SCHEDULED_ENDED_MAX} more records with a \`scheduleId\` are delivered.`,
     z.string().regex(/^[A-Za-z0-9._-]{1,249}$/),
+  ),
+  debounce: textParameter(
+    'Debounce id for a single delayed record. The record replaces the pending record with this debounce id and ' +
+      'restarts the delay. The id is free again after delivery. Requires `delay`.',
+    z.string().regex(DEBOUNCE_ID_PATTERN),
+  ),
+  delayMax: optionalDurationParameter(
+    'With `debounce`, the longest time from the first replaced record to the delivery, such as 1m (default and ' +
+      'maximum: one year). JSON records can set `delayMaxMs` instead.',
+    limits.SCHEDULE_MS_MAX,
   ),
   ttl: optionalDurationParameter(
     'Time to live of the records, such as 10m, counted from when they are appended. Expired records are not ' +
