@@ -71,7 +71,14 @@ export function generateOpenApiDocument(routes: readonly Route[]): string {
     tags: openApiTags(),
   })
   annotateOpenApiPaths(document.paths as DocumentedPaths)
-  return `${JSON.stringify(document, null, '\t')}\n`
+  return `${joinInnermostLines(JSON.stringify(document, null, '\t'))}\n`
+}
+
+/** Puts each object or array of indented JSON on one line if it contains no other. This saves much indentation. */
+function joinInnermostLines(json: string): string {
+  return json.replaceAll(/[[{]\n(?:\t+[^\t\]}\n](?:[^\n]*[^[{\n])?\n)+\t+[\]}]/g, (lines) =>
+    lines.replaceAll(/\n\t+/g, ' '),
+  )
 }
 
 function controlRoute(operation: ControlOperation): RouteConfig {
