@@ -318,6 +318,10 @@ const LAYERS: readonly Layer[] = [
         'core/groups',
       ],
     },
+    'core/attempts': {
+      summary: 'The history of failed deliveries, push requests and rejected webhook deliveries',
+      imports: ['core/base', 'core/ports', 'core/timers', 'core/machine', 'core/cluster', 'core/contracts', 'core/replicas', 'core/coordinator'],
+    },
     'core/redelivery': {
       summary: 'Copies records for consumer group retries and dead-letter topics',
       imports: [
@@ -356,6 +360,7 @@ const LAYERS: readonly Layer[] = [
         'core/transactions',
         'core/schedules',
         'core/redelivery',
+        'core/attempts',
       ],
     },
   },
@@ -386,6 +391,7 @@ const LAYERS: readonly Layer[] = [
         'core/transactions',
         'core/schedules',
         'core/redelivery',
+        'core/attempts',
         'core/queues',
         'core/archive',
         'core/backup',
@@ -572,6 +578,7 @@ const LAYERS: readonly Layer[] = [
       imports: [
         'core/base',
         'core/ports',
+        'core/attempts',
         'core/cluster',
         'core/contracts',
         'core/produce',
@@ -586,7 +593,7 @@ const LAYERS: readonly Layer[] = [
     },
     'edge/api/queues': {
       summary: 'Routes for queues',
-      imports: ['core/base', 'core/queues', 'edge/wire', 'edge/auth', 'edge/outbound', 'edge/http', 'edge/api/records'],
+      imports: ['core/base', 'core/attempts', 'core/queues', 'edge/wire', 'edge/auth', 'edge/outbound', 'edge/http', 'edge/api/records'],
       packages: ['@hono/zod-openapi'],
     },
     'edge/api/groups': {

@@ -61,9 +61,9 @@ def seed() -> None:
 
 
 def pushing_queue() -> dict:
-    """Creates a queue that pushes. Its topic is empty, so the broker sends no request."""
+    """Creates a queue that pushes. Its topic is empty, so the broker sends only test events, which time out."""
     requests.put(f"{URL}/v1/topics/silent", json={})
-    push = {"url": f"http://localhost:{RESERVED_SOCKET.getsockname()[1]}/"}
+    push = {"url": f"http://localhost:{RESERVED_SOCKET.getsockname()[1]}/", "timeoutMs": 100}
     requests.put(f"{URL}/v1/topics/silent/queues/hooks", json={"push": push})
     return {"topic": "silent", "queue": "hooks"}
 
@@ -226,7 +226,7 @@ def after_load_schema(context, schema) -> None:
         "checkAccess": lambda: {"body": {"action": "read", "topic": "orders"}, **json_type},
         "createTicket": lambda: {"body": {"topics": ["orders"]}, **json_type},
         "listWebhooks": lambda: {"path_parameters": orders},
-        **{name: lambda: {"path_parameters": webhook()} for name in ("getWebhook", "deleteWebhook")},
+        **{name: lambda: {"path_parameters": webhook()} for name in ("getWebhook", "listWebhookRejections", "deleteWebhook")},
         **{name: lambda: {"path_parameters": webhook(), "body": {}, **json_type} for name in ("putWebhook", "rotateWebhook")},
         "deliverWebhook": lambda: {"path_parameters": {"secret": webhook_secret()}, "body": {"id": 1}, **json_type},
         "createKey": lambda: {"body": KEY, **json_type},
@@ -242,6 +242,10 @@ def after_load_schema(context, schema) -> None:
         "listAllQueues": lambda: {},
         "discardRecords": lambda: {"path_parameters": jobs, "body": {"records": [{"partition": 0, "offset": 0}]}, **json_type},
         "rotatePushSecret": lambda: {"path_parameters": pushing_queue(), "body": {}, **json_type},
+        "testPush": lambda: {"path_parameters": pushing_queue()},
+        "resendRecord": lambda: {"path_parameters": pushing_queue(), "body": {"partition": 0, "offset": 0}, **json_type},
+        "listAttempts": lambda: {"path_parameters": jobs},
+        "postponeRecords": lambda: {"path_parameters": jobs, "body": {"receipts": [receipt()], "delayMs": 0}, **json_type},
         "discardDead": lambda: {"path_parameters": jobs},
         "ackRecord": lambda: {"path_parameters": {**jobs, "receipt": receipt()}},
         **{

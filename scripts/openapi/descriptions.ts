@@ -179,6 +179,20 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     purgeQueue:
       'Drops the backlog of a queue and all its leased, waiting and dead records. The records stay in the topic, ' +
       'and delayed records are not cancelled. The request first waits for pending copies to the dead-letter topic.',
+    postponeRecords:
+      'Returns records to the queue and redelivers them after `delayMs`. The delivery does not count as an attempt, ' +
+      'so a record can be postponed any number of times. Requires feature level 7.',
+    listAttempts:
+      'Returns the latest failed attempts of a queue with their reasons and details, and the latest requests of a ' +
+      'push queue. Pass `partition` and `offset` to select one record. The history is best effort and limited in age ' +
+      'and size, so attempts can be missing. It is empty below feature level 7.',
+    testPush:
+      'Sends one signed request with a fixed JSON value and the header `Naru-Trigger: test` to the URL of the queue, ' +
+      'and waits up to 10 seconds for the response. The event is not stored in the topic and is not retried.',
+    resendRecord:
+      'Sends one record of the topic to the URL of the queue with its usual `Webhook-Id` and the header ' +
+      '`Naru-Trigger: resend`, and waits up to 10 seconds for the response. The request is not retried, and the state ' +
+      'of the record in the queue does not change.',
     setVisibility:
       'Hides records for `leaseMs` from now without counting an attempt. It also renews an expired lease, unless ' +
       'the record was redelivered or is dead, or the queue is ordered by key, paused or at its in-flight limit. A ' +
@@ -342,6 +356,9 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     putWebhook:
       'Creates a URL that can only append to this topic, for senders that cannot send an API key. The URL is in the ' +
       '`url` field of this response only. If the webhook exists, the request changes the given settings and keeps the URL.',
+    listWebhookRejections:
+      'Returns the latest deliveries that the webhook did not store, with the cause of each. The list is best effort ' +
+      'and limited in age and size. It is empty below feature level 7.',
     getWebhook: 'Returns the settings of one inbound webhook. Its URL and signing secret are never included.',
     rotateWebhook:
       'Generates a new URL for a webhook. The URL appears only in this response. ' +

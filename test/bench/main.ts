@@ -26,7 +26,7 @@ import { benchBatchProduce, benchJsonProduce, benchManyPartitions, benchSingleRe
 import { benchValueFormat } from './value-format.ts'
 import { benchIdleSubscribers } from './push-idle.ts'
 import { benchPush } from './push-paths.ts'
-import { benchIdleQueues, benchQueues } from './queue-paths.ts'
+import { benchFailingJobs, benchIdleQueues, benchQueues } from './queue-paths.ts'
 import { benchQueuePush } from './queue-push.ts'
 import {
   benchPartitionMemory,
@@ -57,6 +57,7 @@ const BASELINE_BENCHMARKS: Record<string, (world: BenchContext) => Promise<Bench
   client: benchClientProducer,
   groups: benchConsumerGroups,
   queues: benchQueues,
+  'failing-jobs': benchFailingJobs,
   'queue-push': benchQueuePush,
   sqs: benchSqs,
   schedules: benchDelayedProduce,

@@ -1,4 +1,4 @@
-// Queue receivers that run a closed loop over raw sockets, each alternating receive and acknowledge requests. Receipts
+// Queue receivers that run a closed loop over raw sockets, each alternating receive and ack or nack requests. Receipts
 // are extracted from the response as text, so that the load generator uses less CPU than the broker.
 
 import { encodeHttpRequest } from './load.ts'
@@ -17,7 +17,8 @@ export class QueueReceivers {
   #done: () => void = () => {}
   #fail: (error: Error) => void = () => {}
 
-  static async open(port: number, path: string, receivers: number, limit: number): Promise<QueueReceivers> {
+  /** If `failure` is given, the receivers fail their records with these fields instead of acknowledging them. */
+  static async open(port: number, path: string, receivers: number, limit: number, failure?: object): Promise<QueueReceivers> {
     const all = new QueueReceivers()
     for (let i = 0; i < receivers; i++) {
       all.#lanes.push(
@@ -29,6 +30,7 @@ export class QueueReceivers {
           (error) => all.#fail(error),
         ),
       )
+      if (failure !== undefined) all.#lanes[i].failWith(failure)
     }
     return all
   }
@@ -75,6 +77,9 @@ class ReceiverConnection {
   #pending: Uint8Array | null = null
   /** Number of records in the acknowledge request that is in flight, or 0 during a receive. */
   #acking = 0
+  #operation = 'ack'
+  /** The start of the request body, up to the receipts. */
+  #bodyStart = '{'
 
   private constructor(path: string, limit: number, onAcked: OnAcked, onFailed: OnFailed) {
     this.#path = path
@@ -103,6 +108,11 @@ class ReceiverConnection {
       },
     })
     return lane
+  }
+
+  failWith(fields: object): void {
+    this.#operation = 'nack'
+    this.#bodyStart = `${JSON.stringify(fields).slice(0, -1)},`
   }
 
   receive(): void {
@@ -140,7 +150,7 @@ class ReceiverConnection {
     this.#pieces = []
     if (receipts.length === 0) return this.#onFailed(new Error('nothing was received: the queue is empty'))
     this.#acking = receipts.length
-    this.#send(encodeHttpRequest('POST', `${this.#path}/ack`, `{"receipts":["${receipts.join('","')}"]}`, JSON_TYPE))
+    this.#send(encodeHttpRequest('POST', `${this.#path}/${this.#operation}`, `${this.#bodyStart}"receipts":["${receipts.join('","')}"]}`, JSON_TYPE))
   }
 }
 

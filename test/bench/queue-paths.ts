@@ -1,6 +1,6 @@
-// Queue benchmarks: receiving records and acknowledging them durably.
+// Queue benchmarks: receiving records, and acknowledging or failing them durably.
 
-import { createScratchFolder } from '../support/broker-process.ts'
+import { type BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import {
   type BenchContext,
   measuredBrokers,
@@ -26,6 +26,7 @@ const RECORDS_PER_S = 30_000
 const RECEIVERS = 8
 const RECEIVE_LIMIT = 100
 const BATCH_BYTES = 1_000_000
+const FAILING_BATCH_BYTES = 20_000
 /** Records to store per second of measurement. This exceeds the rate at which the queue can deliver them. */
 const STORED_PER_S = 250_000
 /** Time allowed for JIT compilation and garbage collection, which continue after the work has ended. */
@@ -63,20 +64,48 @@ export async function benchQueues(world: BenchContext): Promise<BenchResultRow[]
   ]
 }
 
-async function measureReceiveAndAck(world: BenchContext, receivers: number, limit: number): Promise<BenchMeasurement> {
+/** Measures jobs that fail with a stack trace, one per request as a worker sends them, and in batches. */
+export async function benchFailingJobs(world: BenchContext): Promise<BenchResultRow[]> {
+  const rows: BenchResultRow[] = []
+  for (const [receivers, limit] of [[32, 1], [RECEIVERS, RECEIVE_LIMIT]]) {
+    const measured = await measureReceiveAndAck(world, receivers, limit, true)
+    rows.push({
+      path: `queue: receive and nack, synced, ${receivers} receivers × ${limit}`,
+      measured,
+      recordsPerRequest: 1,
+      payloadBytes: RAW_RECORD_BYTES,
+      against: '30 000/s',
+      ratio: measured.requestsPerSecond / RECORDS_PER_S,
+      note: 'target: 0.8 of 0.2.0 (--beside), which is sent no stack',
+    })
+  }
+  return rows
+}
+
+/** Returns the fields of a nack, with a stack of about 1 KiB unless the broker is too old to accept one. */
+function failureFor(broker: BrokerProcess, path: string): Promise<object> {
+  const reason = 'the mail server timed out'
+  const failure = { reason, detail: `Error: ${reason}${'\n    at sendMail (/srv/app/src/mail/send.ts:120:17)'.repeat(20)}` }
+  return broker.call('POST', `${path}/nack`, { receipts: [], ...failure }).then(() => failure, () => ({ reason }))
+}
+
+async function measureReceiveAndAck(world: BenchContext, receivers: number, limit: number, fails = false): Promise<BenchMeasurement> {
   const topic = await createBenchTopic(world)
   const path = `/v1/topics/${topic}/queues/q`
   const { warmSeconds, seconds, rounds } = world.pace
   const loads: QueueReceivers[] = []
   const slices: BenchMeasurement[][] = []
   for (const broker of measuredBrokers(world)) {
-    await broker.call('PUT', path)
-    loads.push(await QueueReceivers.open(broker.port, path, receivers, limit))
+    await broker.call('PUT', path, fails ? { attemptsMax: 0, backoffMs: [0] } : undefined)
+    const failure = fails ? await failureFor(broker, path) : undefined
+    loads.push(await QueueReceivers.open(broker.port, path, receivers, limit, failure))
     slices.push([])
   }
   for (let round = -1; round < rounds; round++) {
     const length = round < 0 ? warmSeconds : seconds
-    await fill(world, topic, length * STORED_PER_S)
+    // Failed records are delivered again, so they need no refill. Each redelivery reads a batch, which is kept small.
+    if (!fails) await fill(world, topic, length * STORED_PER_S)
+    else if (round < 0) await fill(world, topic, 2 * receivers * limit, FAILING_BATCH_BYTES)
     for (const [i, broker] of inRoundOrder(measuredBrokers(world), round)) {
       const cpu = cpuSeconds(broker.pid)
       const taken = await loads[i].measure(length)
@@ -88,8 +117,8 @@ async function measureReceiveAndAck(world: BenchContext, receivers: number, limi
   return beside === undefined ? measured : { ...measured, beside }
 }
 
-async function fill(world: BenchContext, topic: string, records: number): Promise<void> {
-  const batch = buildBatchOfSize(BATCH_BYTES, RAW_RECORD_BYTES)
+async function fill(world: BenchContext, topic: string, records: number, batchBytes = BATCH_BYTES): Promise<void> {
+  const batch = buildBatchOfSize(batchBytes, RAW_RECORD_BYTES)
   const each = recordCountOf(batch, 0)
   for (let stored = 0; stored < records; stored += each) {
     await postToAllBrokers(world, `/v1/topics/${topic}/partitions/0/batches`, batch, BATCH_CONTENT_TYPE)

@@ -18,6 +18,7 @@ const WITHIN_MS = 90_000
 const GATED_REQUESTS = [
   { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/purge' },
   { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/visibility', body: { receipts: [], leaseMs: 0 } },
+  { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/postpone', body: { receipts: [], delayMs: 0 } },
   { level: 7, method: 'PUT', path: '/v1/topics/jobs/queues/work', body: { keepDead: false } },
   { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/pause?until=2999-01-01T00:00:00Z' },
   { level: 7, method: 'PATCH', path: '/v1/topics/jobs', body: { config: { keyIndex: 'on' } } },
@@ -83,6 +84,12 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
       await cluster.settled(3)
       await runRounds()
       expect(await levelAt(id)).toBe(featureLevel)
+      if (binary !== undefined) continue
+      // An upgraded broker accepts `detail`, even if it forwards the request to an older coordinator.
+      const nack = { receipts: ['0.0.stale'], detail: 'a stack' }
+      await pollUntilTrue(Date.now() + WITHIN_MS, async () =>
+        String(await cluster.broker(id).call('POST', '/v1/topics/jobs/queues/work/nack', nack).catch(String)).includes('lease-lost'),
+      )
     }
     for (const { level, method, path, body } of GATED_REQUESTS) {
       if (level <= featureLevel) continue

@@ -21,6 +21,23 @@ export class RetryAfterError extends Error {
 }
 
 /**
+ * Returns the job to the queue, which delivers it again after `delayMs`. The attempt is not counted, and the job is not
+ * reported as failed. A cluster that cannot postpone jobs (before 0.3.0) treats it as a {@link RetryAfterError}.
+ */
+export class PostponeError extends Error {
+  override readonly name: string = 'PostponeError'
+  /** The delay before the next delivery, in milliseconds. The worker shortens a longer delay to 24 hours. */
+  readonly delayMs: number
+
+  /** @throws {TypeError} If `delayMs` is negative or not a number. */
+  constructor(delayMs: number) {
+    super(`the job was postponed for ${delayMs} ms`)
+    if (!(delayMs >= 0)) throw new TypeError(`delayMs of a PostponeError must be 0 or greater, got ${delayMs}`)
+    this.delayMs = delayMs
+  }
+}
+
+/**
  * Reports a problem in the worker itself that would make every job fail, such as a wrong database password. The job
  * returns to the queue, and the attempt is not counted. The worker then closes, and `run` rejects with this error.
  */

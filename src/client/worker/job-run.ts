@@ -3,7 +3,7 @@
 import { UnreadableValue } from '../consumer/value-parser.ts'
 import { NaruError } from '../naru-error.ts'
 import { SchemaThrewError, type StandardSchema, validateValue } from '../schema.ts'
-import { NonRetryableError, StopWorkerError } from './job-errors.ts'
+import { NonRetryableError, PostponeError, StopWorkerError } from './job-errors.ts'
 import type { Job, Work } from './options.ts'
 import type { LeasedJob } from './queue-session.ts'
 
@@ -15,6 +15,7 @@ export type JobOutcome =
   | { readonly kind: 'failed'; readonly error: unknown; readonly isDead: boolean }
   /** The job returns to the queue, and the attempt is not counted. */
   | { readonly kind: 'released'; readonly error: Error }
+  | { readonly kind: 'postponed'; readonly error: PostponeError }
 
 export class JobRun {
   readonly #leased: LeasedJob
@@ -76,6 +77,7 @@ export class JobRun {
       return { kind: 'completed', result: await work(job, this.#leased.lease.signal), job }
     } catch (error) {
       if (error instanceof StopWorkerError) return { kind: 'released', error }
+      if (error instanceof PostponeError) return { kind: 'postponed', error }
       return { kind: 'failed', error, isDead: error instanceof NonRetryableError }
     }
   }

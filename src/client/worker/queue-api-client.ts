@@ -72,11 +72,11 @@ export class QueueApiClient {
   }
 
   /**
-   * Acknowledges, rejects or releases jobs, or extends their leases. Returns the receipts whose leases were lost.
-   * Retries on the available brokers until one of them responds or `shouldGiveUp` returns true.
+   * Acknowledges, rejects, postpones or releases jobs, or extends their leases. Returns the receipts whose leases were
+   * lost. Retries on the available brokers until one of them responds or `shouldGiveUp` returns true.
    */
   async settle(
-    operation: 'ack' | 'nack' | 'release' | 'extend',
+    operation: 'ack' | 'nack' | 'postpone' | 'release' | 'extend',
     body: QueueNack | { receipts: string[]; leaseMs: number },
     shouldGiveUp: () => boolean,
   ): Promise<readonly string[]> {

@@ -5,10 +5,12 @@ import type { Received } from '../../../openapi/client/index.ts'
 import { limits } from '../../core/base/index.ts'
 import { errorMessageOf } from '../brokers.ts'
 import { toConsumedRecord } from '../consumer/consumed-record.ts'
+import { NaruError } from '../naru-error.ts'
 import { yieldToEventLoop } from '../producer/yield-to-event-loop.ts'
 import type { StopSignal } from '../stop.ts'
 import type { ClientWarnings } from '../warnings.ts'
-import { RetryAfterError } from './job-errors.ts'
+import { failureDetailOf } from './failure-detail.ts'
+import { PostponeError, RetryAfterError } from './job-errors.ts'
 import { WorkerLease } from './lease.ts'
 import type { CommonWorkerOptions, Job, QueueAddress } from './options.ts'
 import { FailedRequest, QueueApiClient } from './queue-api-client.ts'
@@ -20,6 +22,10 @@ const SETTINGS_CACHE_MS = 30_000
  * option is set, it overrides this value.
  */
 const SETTLE_RETRY_MS = 30_000
+/** How long failures are reported without their detail after a broker has rejected it. The broker may be upgraded. */
+const DETAIL_PAUSE_MS = 60_000
+/** The errors with which a cluster rejects an operation that it does not have. */
+const UNKNOWN_OPERATION_CODES: readonly string[] = ['not-found', 'unsupported']
 
 /** A job that is leased to this worker. */
 export interface LeasedJob {
@@ -74,6 +80,8 @@ export class QueueSession {
    */
   #canAckInReceive = true
   #keepsIsolation = false
+  /** Versions before 0.3.0 reject a `nack` with a detail, so none is sent before this time. */
+  #detailResumesAtMs = 0
 
   constructor(address: QueueAddress, options: CommonWorkerOptions, owner: QueueSessionOwner) {
     this.#address = address
@@ -113,11 +121,31 @@ export class QueueSession {
     const reason = errorMessageOf(error)
       .slice(0, limits.QUEUE_REASON_CHARS_MAX)
       .replace(/\p{Surrogate}/gu, '')
-    const delay =
-      error instanceof RetryAfterError ? { delayMs: Math.min(Math.ceil(error.delayMs), limits.QUEUE_DELAY_MS_MAX) } : {}
+    const delay = error instanceof RetryAfterError || error instanceof PostponeError ? delayOf(error) : {}
     const body = { receipts: [leased.lease.receipt], reason, ...(isDead ? { dead: true } : delay) }
-    await this.#calls.settle('nack', body, this.#giveUpPredicate()).catch(() => {})
+    const detail = Date.now() < this.#detailResumesAtMs ? '' : failureDetailOf(error)
+    const shouldGiveUp = this.#giveUpPredicate()
+    try {
+      await this.#calls.settle('nack', detail === '' ? body : { ...body, detail }, shouldGiveUp)
+    } catch (refusal) {
+      if (detail !== '' && refusal instanceof NaruError && !refusal.retryable) {
+        this.#detailResumesAtMs = Date.now() + DETAIL_PAUSE_MS
+        await this.#calls.settle('nack', body, shouldGiveUp).catch(() => {})
+      }
+    }
     this.#forget(leased)
+  }
+
+  /** Postpones a job. Resolves to null on success. Otherwise the attempt has failed, and it resolves to the error. */
+  async postpone(leased: LeasedJob, postponement: PostponeError): Promise<unknown> {
+    const body = { receipts: [leased.lease.receipt], ...delayOf(postponement) }
+    const error = await this.#calls.settle('postpone', body, this.#giveUpPredicate()).then(() => null, (refusal: unknown) => refusal)
+    if (error instanceof NaruError && UNKNOWN_OPERATION_CODES.includes(error.code)) {
+      await this.nack(leased, postponement, false)
+      return postponement
+    }
+    this.#forget(leased)
+    return error
   }
 
   /** Returns jobs to the queue without counting an attempt. Resolves to null on success, and otherwise to the error. */
@@ -252,6 +280,10 @@ export class QueueSession {
       }
     }
   }
+}
+
+function delayOf({ delayMs }: RetryAfterError | PostponeError): { delayMs: number } {
+  return { delayMs: Math.min(Math.ceil(delayMs), limits.QUEUE_DELAY_MS_MAX) }
 }
 
 function leaseLostError(): Error {

@@ -298,6 +298,9 @@ export class Worker<T = unknown> {
         this.#reportFailure(outcome.error, leased),
         session.nack(leased, outcome.error, outcome.isDead),
       ])
+    } else if (outcome.kind === 'postponed') {
+      const error = await session.postpone(leased, outcome.error)
+      if (error !== null) await this.#reportFailure(error, leased)
     } else {
       if (outcome.error instanceof StopWorkerError) this.#fail(outcome.error)
       await this.#release([leased])

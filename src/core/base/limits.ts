@@ -263,6 +263,16 @@ export const QUEUE_RECORDS_PER_KEY_MAX = 100
 export const QUEUE_DEFERRED_KEYS_MAX = 64
 /** Maximum stored length of the `reason` of a nack. A longer reason is truncated. */
 export const QUEUE_REASON_CHARS_MAX = 200
+/** Maximum stored size of the `detail` of a nack. A longer detail is truncated. */
+export const QUEUE_DETAIL_BYTES_MAX = 8 << 10
+/** How long the attempt history keeps an entry. */
+export const ATTEMPT_HISTORY_MS_MAX = 604_800_000
+/** Maximum size of the attempt history in each of the 16 partitions of `__attempts`, and therefore of one queue's. */
+export const ATTEMPT_HISTORY_BYTES_MAX = 4 << 20
+/** Maximum size of the recent successes of one push queue, and of the rejections of one inbound webhook. */
+export const ATTEMPT_SAMPLE_BYTES_MAX = 128 << 10
+/** Size of the log at which a partition of `__attempts` drops new entries until it has been compacted. */
+export const ATTEMPT_LOG_BYTES_MAX = 24 << 20
 /** Maximum number of receivers that one queue keeps track of. Further receivers get records, but are not counted. */
 export const QUEUE_RECEIVERS_MAX = 1_000
 /** Maximum length of the name of a queue's receiver. */
@@ -303,6 +313,8 @@ export const BROKER_PUSH_BYTES_MAX = 128 << 20
  * longer.
  */
 export const QUEUE_PUSH_RESPONSE_BYTES_MAX = 64 << 10
+/** Number of bytes of the response to a push request that the attempt history keeps. */
+export const QUEUE_PUSH_RESPONSE_SHOWN_BYTES = 1 << 10
 /** Longest time for which the previous signing secret of a queue stays in use after a rotation. */
 export const QUEUE_PUSH_GRACE_MS_MAX = 604_800_000
 

@@ -19,6 +19,7 @@ import type {
 import { countLocalRecords, type FetchSession } from '../fetch/index.ts'
 import type { GroupService } from '../groups/index.ts'
 import type { GroupRetryService } from '../redelivery/index.ts'
+import type { AttemptHistory } from '../attempts/index.ts'
 import type { QueueService } from '../queues/index.ts'
 import type { ScheduleService } from '../schedules/index.ts'
 import type { BatchBuilderPool, ProduceOutcome, ProduceRequest, ProduceSession } from '../produce/index.ts'
@@ -60,6 +61,7 @@ export class Broker {
   /** Retries the records that group members failed to process. */
   readonly retries: GroupRetryService
   readonly queues: QueueService
+  readonly attempts: AttemptHistory
   readonly schedules: ScheduleService
   readonly transactions: TransactionService
   readonly archives: ArchiveService
@@ -84,6 +86,7 @@ export class Broker {
     this.groups = parts.groups
     this.retries = parts.retries
     this.queues = parts.queues
+    this.attempts = parts.attempts
     this.schedules = parts.schedules
     this.transactions = parts.transactions
     this.archives = parts.archives
@@ -209,7 +212,8 @@ export class Broker {
   }
 
   /** Transfers leadership to other brokers, if possible, before shutdown. Requests are still served meanwhile. */
-  transferLeaderships(): Promise<void> {
+  async transferLeaderships(): Promise<void> {
+    await this.attempts.flush()
     return this.member.resignLeaderships()
   }
 
@@ -229,6 +233,7 @@ export class Broker {
     if (this.isOpeningTopics) await this.#parts.startup.close()
     this.#parts.scrubber?.close()
     this.repairs.close()
+    await this.attempts.flush()
     await maintenance.close()
     await this.archives.closeStorage()
     await this.member.close()

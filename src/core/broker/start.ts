@@ -60,6 +60,7 @@ import {
   BrokerThroughputMetrics,
 } from '../replicas/index.ts'
 import { GroupRetryService } from '../redelivery/index.ts'
+import { ATTEMPT_PROTOCOL, AttemptHistory } from '../attempts/index.ts'
 import { createQueueTopicLookup, QueueService, QUEUE_PROTOCOL } from '../queues/index.ts'
 import { ScheduleService, SCHEDULE_PROTOCOL } from '../schedules/index.ts'
 import { ReplicationManager } from '../replication/index.ts'
@@ -167,6 +168,7 @@ export interface BrokerComponents {
   readonly keyIndexBudget: KeyIndexBudget
   readonly groups: GroupService
   readonly queues: QueueService
+  readonly attempts: AttemptHistory
   readonly retries: GroupRetryService
   readonly schedules: ScheduleService
   readonly transactions: TransactionService
@@ -485,6 +487,18 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     trim: (topic, partition, beforeOffset) => fetchPath.trim(topic, partition, beforeOffset),
   })
 
+  const attempts: AttemptHistory = new AttemptHistory({
+    routes,
+    callRemoteCoordinator: commands.register(ATTEMPT_PROTOCOL, (command) => attempts.handlePeerCommand(command)),
+    clock,
+    codec,
+    events,
+    meter,
+    timers,
+    ...internal,
+    hasLease: () => member.hasLease,
+    isDiskLow: () => space.isLow,
+  })
   /**
    * Creates a topic that receives copies of failed records, such as a dead-letter topic. It is never compacted,
    * regardless of the defaults, because every copy must be retained and copies can have duplicate keys or no key.
@@ -492,6 +506,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   const createTopicOfCopies = (name: string): Promise<unknown> =>
     topicCommands.submit({ kind: 'create-topic', name, config: { cleanup: 'delete' } })
   const queues: QueueService = new QueueService({
+    attempts,
     hasRunningBackup: () => backups.hasRunningBackup,
     pushSender: options.pushSender ?? NO_PUSH_SENDER,
     meter,
@@ -532,6 +547,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     archives,
     groups,
     queues,
+    attempts,
     schedules,
     transactions,
     resumer,
@@ -634,6 +650,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     groups,
     retries,
     queues,
+    attempts,
     schedules,
     transactions,
     archives,

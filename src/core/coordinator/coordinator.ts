@@ -29,7 +29,7 @@ const CLOSE_TIMEOUT_MS = 1_000
 export interface CoordinatorOptions<Command, Rec, Reply, View> {
   readonly topic: string
   /** The event to log if the state machine cannot apply a stored record. */
-  readonly offlineEvent: `${'groups' | 'queues' | 'transactions' | 'schedules' | 'archive'}-unreadable`
+  readonly offlineEvent: `${'groups' | 'queues' | 'transactions' | 'schedules' | 'archive' | 'attempts'}-unreadable`
   readonly replica: Replica
   readonly clock: Clock
   readonly timers: Timers
@@ -42,6 +42,8 @@ export interface CoordinatorOptions<Command, Rec, Reply, View> {
   readonly records: RecordCodec<Rec>
   /** Receives each committed view, in order. */
   readonly onView: (view: View) => void
+  /** Receives the reply to each command that a timer has submitted, once it is committed. */
+  readonly onTimerReply?: (command: Command, reply: Reply) => void
   /** Called when the state machine has loaded for the first time. */
   readonly onLoaded: () => void
   /**
@@ -92,6 +94,7 @@ export class Coordinator<Command, Rec, Reply, View> {
         snapshotBytes: this.#options.snapshots?.everyBytes ?? Number.POSITIVE_INFINITY,
         snapshotMs: snapshotRenewalIntervalMs(replica),
         onCommitted: onView,
+        onTimerReply: this.#options.onTimerReply,
         onFailed: (error) => this.#goOffline(error),
         onUndecided: (error) => {
           events.error('command-failed', { topic, partition: replica.partition, why: String(error) })

@@ -1,7 +1,7 @@
 // The broker's fetch path. It opens fetch sessions, supplies them with routes and wake-ups, and trims partitions.
 
 import { isInternalName, type TopicId } from '../base/index.ts'
-import type { TopicImage } from '../cluster/index.ts'
+import { ATTEMPTS_TOPIC, type TopicImage } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { CommitOutcome, PartitionStatus } from '../partition/index.ts'
 import type { Clock, Codec } from '../ports/index.ts'
@@ -103,6 +103,8 @@ export class FetchService implements FetchSessionDependencies {
     if (!this.#context.isReady()) return { kind: 'closing' }
     const routes: TopicRoutingTable[] = []
     for (const topic of request.topics) {
+      // Its records contain the responses of push endpoints, which require the `push` permission.
+      if (topic === ATTEMPTS_TOPIC) return { kind: 'internal-topic', topic }
       const route = await this.#context.routes.openedRouteOf(topic)
       if (!(route instanceof TopicRoutingTable)) return route
       routes.push(route)

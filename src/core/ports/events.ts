@@ -488,6 +488,11 @@ export const LOG_EVENT_CATALOGUE = {
       'records may then be delivered late.',
     'folder why',
   ),
+  'attempts-unreadable': error(
+    'The broker cannot read a partition of the internal topic __attempts, so the attempt history stored in that ' +
+      'partition is unavailable. Queues are not affected. See `/docs/runbooks/damaged`.',
+    'topic partition why',
+  ),
   'queues-unreadable': error(
     'The broker cannot read a partition of the internal topic __queues, so the queues stored in that partition ' +
       'are offline. See `/docs/runbooks/damaged`.',

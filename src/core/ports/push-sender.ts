@@ -27,14 +27,19 @@ export interface PushRequest {
   readonly partition: number
   readonly offset: number
   readonly attempt: number
+  /** Present if a user asked for the request, so that it is not a delivery of the queue. */
+  readonly trigger?: 'test' | 'resend'
   /** A batch in the storage format that contains the record. */
   readonly batch: Uint8Array
 }
 
 /** The result of a push request. A `reason` never contains the path or query of the URL, or a header value. */
 export type PushResult =
-  /** `retryAfterMs` is the delay in the `Retry-After` header, or null if there is no valid one. */
-  | { readonly kind: 'response'; readonly status: number; readonly retryAfterMs: number | null }
+  /**
+   * `retryAfterMs` is the delay in the `Retry-After` header, or null if there is no valid one. `body` is the start of
+   * the response body, and is absent if none has arrived. It can contain the request's credentials.
+   */
+  | { readonly kind: 'response'; readonly status: number; readonly retryAfterMs: number | null; readonly body?: Uint8Array }
   /** The endpoint may have received the request, but no valid response arrived in time. */
   | { readonly kind: 'no-response'; readonly reason: string }
   /** The request was not sent, because name resolution, the connection or the TLS handshake failed. */

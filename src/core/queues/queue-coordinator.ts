@@ -34,6 +34,7 @@ import type {
 import { DeliveryRateLimiter } from './delivery-rate-limiter.ts'
 import { JobLister } from './job-lister.ts'
 import { type ReceiverId, ReceiverTracker } from './receiver-tracker.ts'
+import { type FailureRecordingContext, recordFailedDeliveries } from './failed-deliveries.ts'
 import { DeadLetterWriter, type DeadLetterWriterContext } from './dead-letters.ts'
 import type { AcknowledgedRecordTrimmer } from './acknowledged-record-trimmer.ts'
 import type { QueuePushService } from './push/push-service.ts'
@@ -42,7 +43,7 @@ import { readRecordsAtOffsets } from '../redelivery/index.ts'
 import { type QueueOperationsForDispatcher, QueueDispatcher, type QueueDispatcherContext } from './queue-dispatcher.ts'
 
 /** Dependencies shared by all queue coordinators of a broker. */
-export interface QueueCoordinatorContext extends QueueDispatcherContext, DeadLetterWriterContext, QueueMachineOptions {
+export interface QueueCoordinatorContext extends QueueDispatcherContext, DeadLetterWriterContext, FailureRecordingContext, QueueMachineOptions {
   readonly events: EventLogger
   readonly pen: StateBatchEncoder
   readonly push: QueuePushService
@@ -96,6 +97,7 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
       create: () => (this.#machine = new QueueMachine(context)),
       records: queueRecordCodec,
       onView: () => this.#wakeReady(),
+      onTimerReply: (command, reply) => void this.#recordFailures(command, reply),
       onLoaded: () => {
         // The previous coordinator may have just used up a queue's rate limit, so each rate limiter starts without
         // tokens.
@@ -119,11 +121,21 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
   /** Submits a command and resolves to its reply once the result is committed. */
   submit(command: QueueCommand): Promise<QueueReply | CoordinatorRefusal> {
     const submitted = this.#coordinator.submit(command)
+    if (command.kind === 'settle' && command.settlement.kind !== 'ack')
+      return submitted.then((reply) => this.#recordFailures(command, reply))
     const mayFindLoss =
       command.kind === 'resume-key' ||
       (command.kind === 'take' &&
         (command.gone.length > 0 || (command.next?.from ?? Infinity) < command.logStartOffset))
     return mayFindLoss ? submitted.then((reply) => this.#logLoss(command, reply)) : submitted
+  }
+
+  #recordFailures(command: QueueCommand, reply: QueueReply | CoordinatorRefusal): QueueReply | CoordinatorRefusal {
+    if ('failed' in reply && 'queue' in command) {
+      const settlement = command.kind === 'settle' ? command.settlement : null
+      recordFailedDeliveries(this.#context, command, reply.failed, settlement, this.receiversOf(command))
+    }
+    return reply
   }
 
   #logLoss(

@@ -59,6 +59,7 @@ import {
 import { type MinRequiredOffsetProviders, AcknowledgedRecordTrimmer } from './acknowledged-record-trimmer.ts'
 import { countDeadReasons, type DeadReasonCounts, findDeadWithReason } from './dead-reasons.ts'
 import { generateLeaseId } from './lease-name.ts'
+import { QueueAttemptService } from './queue-attempts.ts'
 import { type DeadRecordRange, QueueCoordinator } from './queue-coordinator.ts'
 import { lacksReceivers, QueueDescriber } from './queue-describer.ts'
 import type { ReceiverTracker } from './receiver-tracker.ts'
@@ -68,7 +69,7 @@ import type { QueueCommandSender } from './peer-commands.ts'
 
 /** The broker services that the queue service depends on. */
 export interface QueueServiceOptions
-  extends CoordinatorRegistryContext, Pick<QueuePushServiceOptions, 'pushSender' | 'meter'> {
+  extends CoordinatorRegistryContext, Pick<QueuePushServiceOptions, 'attempts' | 'pushSender' | 'meter'> {
   readonly producePath: ProduceService
   readonly transactions: TransactionService
   readonly schedules: ScheduleService
@@ -94,6 +95,7 @@ type ReplyOf<Kind extends QueueReply['kind']> = Extract<QueueReply, { kind: Kind
 
 export class QueueService implements CoordinatorServiceLifecycle {
   readonly push: QueuePushService
+  readonly attempts: QueueAttemptService
   readonly #routes: TopicRouter
   readonly #fetchPath: FetchSessionDependencies
   readonly #random: Random
@@ -125,6 +127,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
       },
     })
     this.push = new QueuePushService(options)
+    this.attempts = new QueueAttemptService({ ...options, manualPush: this.push.manual, stateOf: (address) => this.#stateOf(address) })
     const context = {
       ...options,
       push: this.push,
@@ -488,7 +491,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
   async settle(request: QueueSettleRequest): Promise<{ readonly lost: readonly number[] } | QueueServiceRefusal> {
     const { receipts, settlement } = request
     const { featureLevel } = this.#routes.image
-    if (settlement.kind === 'set-visibility' && featureLevel < V0_3_FEATURE_LEVEL)
+    if ((settlement.kind === 'set-visibility' || settlement.kind === 'postpone') && featureLevel < V0_3_FEATURE_LEVEL)
       return queueUpgradeRefusal(featureLevel, V0_3_FEATURE_LEVEL)
     const known = this.#nameOf(request)
     if (!('kind' in known) && receipts.length > 0)

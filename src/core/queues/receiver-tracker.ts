@@ -34,6 +34,7 @@ export interface TrackedReceiver extends ReceiverId {
 
 interface LeaseHolder {
   readonly receiver: TrackedReceiver
+  readonly leasedAtMs: number
   /** Whether the previous sweep found no leased record. The holder is kept until the next one for late lookups. */
   hasEnded: boolean
 }
@@ -74,7 +75,7 @@ export class ReceiverTracker {
     this.#requestCount--
     receiver.activeAtMs = this.#activeAtMs = nowMs
     if (this.#holders.size >= this.#sweepAtSize) this.#sweepHolders()
-    for (const { lease } of leases) this.#holders.set(lease, { receiver, hasEnded: false })
+    for (const { lease } of leases) this.#holders.set(lease, { receiver, leasedAtMs: nowMs, hasEnded: false })
   }
 
   /** Registers a settlement of records of this lease. */
@@ -87,6 +88,11 @@ export class ReceiverTracker {
   /** Returns the holder of a current or recent lease, or null if an earlier coordinator granted the lease. */
   holderOf(lease: string): ReceiverId | null {
     return this.#holders.get(lease)?.receiver ?? null
+  }
+
+  /** Returns the monotonic time at which a lease was granted, under the same conditions as `holderOf`. */
+  leasedAtMs(lease: string): number | null {
+    return this.#holders.get(lease)?.leasedAtMs ?? null
   }
 
   /** `nowMs` is the monotonic time, and `wallMs` is the same moment on the wall clock. */

@@ -31,6 +31,8 @@ import {
 /** A message accepts no more items once it reaches this size or the item limit below. */
 const MESSAGE_BYTES = 512 * 1024
 const MESSAGE_ITEMS = 500
+/** Replies are part of the header, whose size the receiver limits. */
+const MESSAGE_REPLY_CHARS = 256 * 1024
 /** Maximum number of event-loop ticks during which batches are collected for one message. */
 const BATCHING_TICKS_MAX = 4
 /** Delay before retrying a send if the channel's buffer is full. */
@@ -239,9 +241,12 @@ export class PeerDataTransport implements PeerListener {
     while (queue.count > 0) {
       const items: PeerItemWithPayload[] = []
       let payloadBytes = 0
+      let replyChars = 0
       while (items.length < queue.count && items.length < MESSAGE_ITEMS && payloadBytes < MESSAGE_BYTES) {
         const carried = queue.at(items.length)
         if (items.length > 0 && payloadBytes + carried.bytes.length > 2 * MESSAGE_BYTES) break
+        if (carried.item.kind === 'reply') replyChars += JSON.stringify(carried.item.reply).length
+        if (items.length > 0 && replyChars > MESSAGE_REPLY_CHARS) break
         items.push(carried)
         payloadBytes += carried.bytes.length
       }

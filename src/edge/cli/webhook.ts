@@ -2,10 +2,11 @@
 // in neither the process list nor the shell history.
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import type { Webhook, WebhookList } from '../../../openapi/client/types.gen.ts'
+import type { Webhook, WebhookList, WebhookRejectionList } from '../../../openapi/client/types.gen.ts'
 import { WEBHOOK_SCHEMES } from '../../core/cluster/index.ts'
 import { ApiClient } from './api-client.ts'
 import { parseDurationOption } from './duration.ts'
+import { parseNonNegativeIntegerOption } from './non-negative-integer.ts'
 import { CommandError, print, printJson, printTable, UsageError } from './output.ts'
 import { createRemoteSubcommandFactory } from './remote-command.ts'
 
@@ -95,6 +96,18 @@ export function addWebhookCommand(program: Command): void {
       await printResult(
         await new ApiClient(options).call<Webhook>('POST', `${webhookPath(topic, name)}/rotate`, body),
         options,
+      )
+    })
+
+  sub('rejections <topic> <name>', 'list the deliveries that a webhook has recently rejected, with their causes')
+    .option('--limit <number>', 'maximum number of rejections', parseNonNegativeIntegerOption, 20)
+    .action(async (topic: string, name: string, options: WebhookOptions & { limit: number }) => {
+      const path = `${webhookPath(topic, name)}/rejections?limit=${options.limit}`
+      const list = await new ApiClient(options).call<WebhookRejectionList>('GET', path)
+      if (options.json === true) return printJson(list)
+      return printTable(
+        ['TIME', 'STATUS', 'CODE', 'DELIVERY', 'SENDER', 'REASON'],
+        list.rejections.map((one) => [one.at, one.status, one.code, one.deliveryId, one.userAgent, one.reason]),
       )
     })
 

@@ -276,6 +276,12 @@ export const METRIC_CATALOGUE = {
   ),
   naru_queue_push_seconds: histogram('Duration of push requests in seconds.', REQUEST_BUCKETS_SECONDS),
   naru_queue_push_in_flight: gauge('Push requests in flight.'),
+  naru_attempt_history_bytes: gauge('Size of the attempt history that this broker coordinates and keeps in memory.'),
+  naru_attempt_history_dropped_total: counter(
+    'Entries that were left out of the attempt history because they arrived too fast or could not be stored, by ' +
+      'kind: attempts, successes (of push queues) or rejections (of inbound webhooks).',
+    'kind',
+  ),
   naru_queue_push_down: gauge(
     '1 if the push endpoint of a queue is down or has stopped the queue, and otherwise 0.',
     'topic',

@@ -18,7 +18,7 @@ export interface HttpDestination {
 }
 
 export type HttpExchangeResult =
-  | ({ readonly kind: 'response' } & HttpResponseHead)
+  | ({ readonly kind: 'response'; readonly body?: Uint8Array | undefined } & HttpResponseHead)
   /** `unreachable` means that the request was not sent. */
   | { readonly kind: 'no-response' | 'unreachable'; readonly reason: string }
 
@@ -222,7 +222,7 @@ class HttpConnection {
       return this.#abort('the response is not valid HTTP/1.1, or its headers are too large')
     if (pending.progress === 'reusable') {
       if (!pending.isSent) this.close()
-      this.#finish({ kind: 'response', ...pending.parser.head! })
+      this.#finish({ kind: 'response', ...pending.parser.head!, body: pending.parser.body })
     } else if (startsBodyTimeout) {
       clearTimeout(pending.timer)
       pending.timer = this.#startTimer(Math.min(BODY_TIMEOUT_MS, pending.deadlineMs - performance.now()))
@@ -250,7 +250,7 @@ class HttpConnection {
     if (head !== null && pending!.isSent && pending!.requestBytes > SMALL_REQUEST_BYTES_MAX) this.#closeGracefully()
     else this.close()
     if (head === null) this.#finish({ kind: 'no-response', reason })
-    else if (!isAcceptedEarly(pending!)) this.#finish({ kind: 'response', ...head })
+    else if (!isAcceptedEarly(pending!)) this.#finish({ kind: 'response', ...head, body: pending!.parser.body })
     else
       this.#finish({ kind: 'no-response', reason: `the endpoint sent HTTP ${head.status} but did not read the body` })
   }

@@ -57,6 +57,7 @@ export class PushRequestEncoder {
       `webhook-signature: ${signWebhook(request.secrets, messageId, timestampS, body)}\r\n` +
       `naru-topic: ${topic}\r\nnaru-queue: ${queue}\r\nnaru-partition: ${partition}\r\nnaru-offset: ${offset}\r\n` +
       `naru-attempt: ${attempt}\r\n`
+    if (request.trigger !== undefined) head += `naru-trigger: ${request.trigger}\r\n`
     if (record.keyStart >= 0 && record.keyEnd - record.keyStart <= KEY_HEADER_BYTES_MAX)
       head += `naru-key: ${encodeKeyHeader(record)}\r\n`
     if ((record.attributes & RecordAttribute.tombstone) !== 0) head += 'naru-tombstone: true\r\n'

@@ -1,12 +1,14 @@
-// Parses an HTTP/1.1 response incrementally (RFC 9112). Only the status and `Retry-After` are of interest. The body is
-// skipped, so that the connection can be reused, and is never stored.
+// Parses an HTTP/1.1 response incrementally (RFC 9112). Only the status, `Retry-After` and the start of the body are of
+// interest. The rest of the body is skipped, so that the connection can be reused.
 
 import type { Buffer } from 'node:buffer'
-import { limits } from '../../core/base/index.ts'
+import { concatBytes, limits } from '../../core/base/index.ts'
 
 const STATUS_LINE = /^HTTP\/1\.([01]) ([1-9]\d\d)(?: |$)/
 const CHUNK_SIZE = /^([0-9a-f]{1,8})[ \t]*(?:;|$)/i
 const LINE_FEED = 0x0a
+/** More of the body is kept than is shown, so that a credential at the end of the shown part is recognized. */
+const KEPT_BODY_BYTES = 2 * limits.QUEUE_PUSH_RESPONSE_SHOWN_BYTES
 
 export interface HttpResponseHead {
   readonly status: number
@@ -28,6 +30,8 @@ export class HttpResponseParser {
   /** The head of the final response, or null until it is complete. Interim (1xx) responses are skipped. */
   head: HttpResponseHead | null = null
   receivedBytes = 0
+  /** The start of the body, or undefined if none has arrived. */
+  body: Uint8Array | undefined
   #expected: Expected = 'status'
   #partialLine = ''
   #status = 0
@@ -35,6 +39,8 @@ export class HttpResponseParser {
   #contentLength: string | null = null
   #transferEncoding: string | null = null
   #keepsAlive = true
+  /** Whether only the start of the body is read, because the body is too long or has no length. */
+  #isBodyCut = false
   /** The remaining bytes of the body or of the current chunk. */
   #bytesLeft = 0
 
@@ -45,6 +51,7 @@ export class HttpResponseParser {
     while (at < end && this.#expected !== 'nothing') {
       if (this.#expected === 'body' || this.#expected === 'chunk') {
         const skipped = Math.min(this.#bytesLeft, end - at)
+        this.#keep(bytes.subarray(at, at + skipped))
         at += skipped
         this.#bytesLeft -= skipped
         if (this.#bytesLeft === 0) this.#expected = this.#expected === 'body' ? 'nothing' : 'chunk-end'
@@ -62,7 +69,16 @@ export class HttpResponseParser {
     }
     // Bytes after the end of the response would be mistaken for the response to the next request.
     if (this.#expected === 'nothing') return this.#keepsAlive && at === bytes.length ? 'reusable' : 'unusable'
+    // A success does not wait for a body that will not be read to its end.
+    if (this.#isBodyCut && this.#status < 300) return 'unusable'
     return this.receivedBytes >= limits.QUEUE_PUSH_RESPONSE_BYTES_MAX ? 'unusable' : 'incomplete'
+  }
+
+  #keep(bytes: Uint8Array): void {
+    const room = KEPT_BODY_BYTES - (this.body?.length ?? 0)
+    if (room <= 0) return
+    const part = new Uint8Array(bytes.subarray(0, room))
+    this.body = this.body === undefined ? part : concatBytes([this.body, part])
   }
 
   /** Processes one line. Returns false if parsing cannot continue. */
@@ -129,10 +145,12 @@ export class HttpResponseParser {
       return this.#transferEncoding === 'chunked' && this.#contentLength === null
     }
     // Without a length, the body ends only when the connection closes.
-    if (this.#contentLength === null || !/^\d+$/.test(this.#contentLength)) return false
-    this.#bytesLeft = Number(this.#contentLength)
+    const length = /^\d+$/.test(this.#contentLength ?? '') ? Number(this.#contentLength) : Infinity
+    this.#isBodyCut = length >= limits.QUEUE_PUSH_RESPONSE_BYTES_MAX
+    this.#keepsAlive &&= !this.#isBodyCut
+    this.#bytesLeft = this.#isBodyCut ? KEPT_BODY_BYTES : length
     this.#expected = this.#bytesLeft === 0 ? 'nothing' : 'body'
-    return this.#bytesLeft < limits.QUEUE_PUSH_RESPONSE_BYTES_MAX
+    return true
   }
 }
 

@@ -80,7 +80,7 @@ export class HttpPushSender implements PushSender {
       const result = await this.#transport.exchange({ address: addresses[at], port, tlsHost }, bytes, leftMs, connectMs)
       if (result.kind === 'response') {
         const retryAfterMs = parseRetryAfterMs(result.retryAfter, clock.now())
-        return { kind: 'response', status: result.status, retryAfterMs }
+        return { kind: 'response', status: result.status, retryAfterMs, ...(result.body && { body: result.body }) }
       }
       if (result.kind === 'no-response' || isLast || clock.monotonic() >= deadlineMs) return result
       endpoint.firstAddress = at + 1

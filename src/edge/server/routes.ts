@@ -38,7 +38,7 @@ import { monitoringOperations } from './operations.ts'
 import { queueOperations, queueStatsOperation, peekQueue, receiveFromQueue } from '../api/queues/index.ts'
 import { cronOperations, scheduledRecordOperations } from '../api/schedules/index.ts'
 import { transactionOperations, produceToTopicsAtomically } from '../api/transactions/index.ts'
-import { receiveWebhookDelivery, webhookOperations } from '../api/webhooks/index.ts'
+import { receiveWebhookDelivery, webhookOperations, webhookRejectionOperation } from '../api/webhooks/index.ts'
 import { dataEndpoints, type DataOperationId } from './data-endpoints.ts'
 import { runbookResponse, runbookPaths } from './runbooks.ts'
 import type { ServedDocumentName } from '../documents/index.ts'
@@ -156,6 +156,7 @@ const controlOperations: readonly ControlOperation[] = [
   ...scheduledRecordOperations,
   ...cronOperations,
   ...webhookOperations,
+  webhookRejectionOperation,
   ...transactionOperations,
   ...monitoringOperations,
   ...healthOperations,

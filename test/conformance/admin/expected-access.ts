@@ -117,6 +117,10 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'POST /v1/topics/{topic}/queues/{queue}/visibility': 'read topic + consume group',
   'POST /v1/topics/{topic}/queues/{queue}/purge': 'alter topic',
   'POST /v1/topics/{topic}/queues/{queue}/release': 'read topic + consume group',
+  'POST /v1/topics/{topic}/queues/{queue}/postpone': 'read topic + consume group',
+  'GET /v1/topics/{topic}/queues/{queue}/attempts': 'read topic',
+  'POST /v1/topics/{topic}/queues/{queue}/push/test': 'read topic + consume group + push topic',
+  'POST /v1/topics/{topic}/queues/{queue}/push/resend': 'read topic + consume group + push topic',
   'POST /v1/topics/{topic}/queues/{queue}/rotate-secret': 'read topic + consume group + push topic',
   'POST /v1/topics/{topic}/queues/{queue}/redrive': 'alter topic',
 
@@ -145,6 +149,7 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
 
   'GET /v1/topics/{topic}/webhooks': 'describe topic',
   'GET /v1/topics/{topic}/webhooks/{webhook}': 'describe topic',
+  'GET /v1/topics/{topic}/webhooks/{webhook}/rejections': 'describe topic',
   'PUT /v1/topics/{topic}/webhooks/{webhook}': 'alter topic + write topic',
   'POST /v1/topics/{topic}/webhooks/{webhook}/rotate': 'alter topic + write topic',
   'DELETE /v1/topics/{topic}/webhooks/{webhook}': 'alter topic',

@@ -2,6 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { Grant } from '../../../src/core/access/index.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ADMIN_API_KEY, AuthenticatedTarget } from '../keyed-target.ts'
 
 const QUEUE = '/v1/topics/orders/queues/q'
@@ -46,6 +47,15 @@ test('a key without the push permission can declare an existing push queue, but 
     expect((await keyed.as(worker, 'GET', path)).text).toContain(`"url":"${ORIGIN}"`)
     expect((await keyed.as(pusher, 'GET', path)).text).toContain(`"url":"${url}"`)
   }
+})
+
+test('a key without the push permission sees the attempts of a push queue without the response bodies', async () => {
+  const [worker, pusher] = [await keyed.keyFor([WORKER]), await keyed.keyFor([WORKER, PUSH])]
+  expect((await keyed.as(pusher, 'POST', `${QUEUE}/push/test`)).status).toBe(200)
+  const list = async (key: string): Promise<string> => (await keyed.as(key, 'GET', `${QUEUE}/attempts`)).text
+  await pollUntilTrue(Date.now() + 60_000, async () => (await list(worker)).includes('"trigger":"test"'))
+  expect(await list(pusher)).toContain('"response":')
+  expect(await list(worker)).not.toMatch(/"response":|\/token/)
 })
 
 test('a key without the push permission can repeat the settings of a push queue, but cannot change them', async () => {

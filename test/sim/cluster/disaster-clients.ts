@@ -11,6 +11,7 @@ import { ProduceSession } from '../../../src/core/produce/index.ts'
 import { RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { DelayedProduceSession } from '../../../src/core/schedules/index.ts'
 import { addRecordsToSession, buildProduceRequest, decodeBatchRecords } from '../../support/broker-rig.ts'
+import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
 import type { ClusterSimulation } from './cluster.ts'
 
@@ -207,6 +208,7 @@ export class DisasterClients {
       deadlineMs: broker.monotonicMs() + 100,
       onPark: () => {},
     }
+    const { era } = this
     const delivery = await queues.receive(address, ask)
     if (delivery.kind === 'unknown-queue') {
       const settings = {
@@ -218,19 +220,31 @@ export class DisasterClients {
       await queues.put({ ...address, settings, deadLetterIfNew: null, from: { kind: 'earliest' } })
     }
     if (delivery.kind !== 'delivery' || isDead()) return
+    const values: Record<string, string> = {}
     const receipts = delivery.parts.flatMap(({ partition, lease, attempts, batches }) =>
       batches
         .flatMap((bytes) => decodeBatchRecords(bytes))
         .filter(({ offset }) => attempts.has(offset))
         .map(({ offset, value }) => {
           this.received.queue.add(value.trimEnd())
+          values[`${partition}/${offset}`] = value.trimEnd()
           return { partition, offset, lease }
         }),
     )
     const fate = this.isWriting ? this.#random.int(0, 19) : -1
     if (receipts.length === 0 || fate === 0) return
-    const failure = { kind: 'nack', delayMs: null, isDead: fate === 1, reason: null } as const
+    const detail = JSON.stringify(values)
+    const failure = { kind: 'nack', delayMs: null, isDead: fate === 1, reason: null, detail } as const
     await queues.settle({ ...address, receipts, settlement: fate === 1 || fate === 2 ? failure : { kind: 'ack' } })
+    // The history must not show the failure of a lost record under the record that has reused its offset.
+    const history = await queues.attempts.list(address, { before: [], limit: 100 })
+    if ('kind' in history || isDead() || this.era !== era) return
+    for (const entry of history.entries) {
+      const place = `${entry.partition}/${entry.offset}`
+      const failed = (JSON.parse(entry.detail?.endsWith('}') ? entry.detail : '{}') as typeof values)[place]
+      const current = values[place] ?? failed
+      assertGuarantee(failed === undefined || failed === current, `${current} at ${place} has an attempt of ${failed}`)
+    }
   }
 
   async #poll(broker: Broker, isDead: () => boolean, group: 'cursors' | 'offsets'): Promise<void> {

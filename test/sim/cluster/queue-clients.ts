@@ -2,13 +2,16 @@
 //
 //   Q1  A record is not redelivered before its lease expires or is settled.
 //   Q2  A record is never delivered after its acknowledgement has succeeded.
-//   Q3  The attempt number rises with each delivery, except after a release. It never exceeds the number of
-//       deliveries or `attemptsMax`. An unreplicated coordinator may lose the latest attempts if it is killed.
+//   Q3  The attempt number rises with each delivery, except after a release or a postponement. It never exceeds
+//       `attemptsMax` or the number of deliveries that were not postponed.
+//       An unreplicated coordinator may lose the latest attempts if it is killed.
 //   Q4  At the end, every record is acknowledged or dead.
 //   Q5  The dead-letter topic contains exactly one copy of each dead record, and no other records.
 //   Q6  A receipt cannot settle a record that has since been redelivered.
 //   Q7  In a key-ordered queue, a record is delivered only if all earlier ones with its key are acknowledged or dead.
+//   Q8  The attempt history shows a `nack` at most once for each record, and only for the deliveries that it named.
 
+import type { AttemptEntry } from '../../../src/core/attempts/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { QUEUES_TOPIC } from '../../../src/core/cluster/index.ts'
 import type { QueueSettlement } from '../../../src/core/queues/index.ts'
@@ -70,6 +73,8 @@ class DeliveryChecker {
   /** Number of receive calls with an unknown outcome. Each may have leased records. */
   unheard = 0
   readonly #told = new Map<string, ObservedDeliveryState>()
+  /** The deliveries that each `nack` named. The `detail` of a `nack` is its index. */
+  readonly #nacks: string[][] = []
 
   constructor(isOrdered: boolean, nowMs: () => number) {
     this.isOrdered = isOrdered
@@ -159,6 +164,22 @@ class DeliveryChecker {
     return told.attempt > attempt && !told.mayBeDone && !(kind === 'ack' && told.isForgettable)
   }
 
+  /** Returns the `detail` for a `nack` of these records. */
+  detailOfNack(records: readonly ReceivedQueueRecord[]): string {
+    return String(this.#nacks.push(records.map(({ partition, offset, attempt }) => `${partition}/${offset}/${attempt}`)) - 1)
+  }
+
+  checkHistory(entries: readonly AttemptEntry[]): void {
+    const seen = new Set<string>()
+    for (const { partition, offset, attempt, detail } of entries) {
+      if (detail === undefined) continue
+      const delivery = `${partition}/${offset}/${attempt}`
+      const shown = `nack ${detail} for ${delivery}`
+      assertGuarantee(this.#nacks[Number(detail)].includes(delivery) && !seen.has(shown), `Q8: the history shows ${shown}`)
+      seen.add(shown)
+    }
+  }
+
   /** Registers a settle request before it is sent, because it may take effect even if the response is lost. */
   settling({ partition, offset }: ReceivedQueueRecord, settlement: QueueSettlement): void {
     const { kind } = settlement
@@ -166,11 +187,12 @@ class DeliveryChecker {
     if (kind === 'extend') return
     told.mayBeDone ||= kind === 'ack' || (kind === 'nack' && settlement.isDead)
     told.leasedUntil = 0
-    told.isReleased ||= kind === 'release'
+    told.isReleased ||= kind === 'release' || kind === 'postpone'
   }
 
   settled({ partition, offset }: ReceivedQueueRecord, { kind }: QueueSettlement, askedAt: number): void {
     const told = this.#told.get(`${partition}/${offset}`)!
+    if (kind === 'postpone') told.count--
     if (kind === 'ack') told.ackedAt = Math.min(told.ackedAt, this.nowMs())
     if (kind === 'extend') told.leasedUntil = Math.max(told.leasedUntil, askedAt + LEASE_MS * (1 - CLOCK_DRIFT_MAX))
   }
@@ -261,15 +283,17 @@ class Receiver implements SimBrokerClient {
   }
 
   async #settle(site: SimClientContext): Promise<void> {
-    const settlement = this.#random.pick<QueueSettlement>([
+    const picked = this.#random.pick<QueueSettlement>([
       { kind: 'ack' },
       { kind: 'ack' },
       { kind: 'nack', delayMs: null, isDead: false, reason: 'no' },
       { kind: 'nack', delayMs: null, isDead: true, reason: 'never' },
       { kind: 'release' },
+      { kind: 'postpone', delayMs: 300 },
       { kind: 'extend', leaseMs: LEASE_MS },
     ])
     const receipts = this.#inHand
+    const settlement = picked.kind === 'nack' ? { ...picked, detail: this.#deliveries.detailOfNack(receipts) } : picked
     if (settlement.kind !== 'extend') this.#inHand = []
     const askedAt = this.#deliveries.nowMs()
     const lapsed = receipts.map((receipt) => this.#deliveries.isLapsed(receipt, settlement))
@@ -287,6 +311,10 @@ class Receiver implements SimBrokerClient {
       if (!isLost) this.#deliveries.settled(receipt, settlement, askedAt)
     }
     this.#inHand = this.#inHand.filter((_, i) => !done.lost.includes(i))
+    if (settlement.kind !== 'nack' || !this.#random.chance(0.3)) return
+    const history = await site.broker.queues.attempts.list(JOB_QUEUE, { before: [], limit: 200 })
+    site.note(`history: ${'kind' in history ? history.kind : history.entries.length}`)
+    if (!site.isDead && !('kind' in history)) this.#deliveries.checkHistory(history.entries)
   }
 }
 

@@ -127,9 +127,11 @@ export type QueueSettlement =
   | { readonly kind: 'ack' }
   /**
    * Fails the delivery. The record is retried after `delayMs`, or after the queue's backoff if that is null. With
-   * `isDead`, it becomes dead immediately.
+   * `isDead`, it becomes dead immediately. Only the attempt history keeps `detail`.
    */
-  | { readonly kind: 'nack'; readonly delayMs: number | null; readonly isDead: boolean; readonly reason: string | null }
+  | { readonly kind: 'nack'; readonly delayMs: number | null; readonly isDead: boolean; readonly reason: string | null; readonly detail?: string | undefined }
+  /** Makes the record wait for `delayMs`, without counting the delivery as an attempt. */
+  | { readonly kind: 'postpone'; readonly delayMs: number }
   /** Makes the record ready again immediately, without counting the delivery as an attempt. */
   | { readonly kind: 'release' }
   /** Restarts the lease with a duration of `leaseMs`, or with its current duration if that is null. */
@@ -146,6 +148,21 @@ export interface SettleReceiptsCommand extends QueueId {
   readonly timer: string
   readonly receipts: readonly DeliveryReceipt[]
   readonly settlement: QueueSettlement
+  /** Set if the receiver has already added the failure to the attempt history. */
+  readonly isInHistory?: true
+}
+
+export interface FailedDelivery extends DeliveryReceipt {
+  /** The epoch of the latest data loss for which the queue had been rewound in the partition. */
+  readonly lossEpoch: number
+  readonly attempt: number
+  readonly isDead: boolean
+}
+
+/** The deliveries that a decision has counted as failed attempts. */
+export interface FailedDeliveries {
+  readonly queueCreatedAt: number
+  readonly deliveries: readonly FailedDelivery[]
 }
 
 /** Redrives dead records with their attempts reset, or discards them permanently, starting with the lowest offsets. */
@@ -282,7 +299,7 @@ export type QueueReply =
    * The first `count` receipts were processed, and the rest must be resubmitted. `lost` lists the indexes of the
    * receipts that are no longer valid because their lease has ended.
    */
-  | { readonly kind: 'settled'; readonly count: number; readonly lost: readonly number[] }
+  | { readonly kind: 'settled'; readonly count: number; readonly lost: readonly number[]; readonly failed?: FailedDeliveries }
   /**
    * `count` dead records were redriven or discarded. Another `uncopied` records must first be copied to the dead-letter
    * topic. `isMore` is set if more dead records remain.
@@ -297,4 +314,5 @@ export type QueueReply =
   | { readonly kind: 'listed'; readonly views: readonly QueueView[] }
   /** If `isMore` is set, the command must be resubmitted. */
   | { readonly kind: 'refreshed'; readonly isMore: boolean }
-  | { readonly kind: 'time-taken' | 'copies-kept' }
+  | { readonly kind: 'time-taken'; readonly failed?: FailedDeliveries }
+  | { readonly kind: 'copies-kept' }

@@ -1,12 +1,14 @@
-// Decides what happens to delivered records. A record can be acknowledged, retried, marked as dead or released, or its
-// lease can be extended. A receipt names a lease and is valid while that lease holds the record. Both a `nack` and an
-// expired lease count as a failed attempt. After the lease has expired, the receipt can still acknowledge the record
-// until it is redelivered or marked as dead.
+// Decides what happens to delivered records. A record can be acknowledged, retried, marked as dead, released or
+// postponed, or its lease can be extended. A receipt names a lease and is valid while that lease holds the record. Both a
+// `nack` and an expired lease count as a failed attempt. After the lease has expired, the receipt can still acknowledge
+// the record until it is redelivered or marked as dead.
 
 import { isBugInjected } from '../../base/index.ts'
 import type {
   DeadLetterCopiedCommand,
   DeliveryReceipt,
+  FailedDeliveries,
+  FailedDelivery,
   SettleReceiptsCommand,
   SettleDeadRecordsCommand,
   QueueSettlement,
@@ -28,12 +30,15 @@ export interface FailureContext {
 
 export function decideSettleReceipts(
   queue: QueueState,
-  { receipts, settlement, timer }: SettleReceiptsCommand,
+  { receipts, settlement, timer, isInHistory }: SettleReceiptsCommand,
   context: FailureContext,
 ): QueueDecision {
   const { settings } = queue.record!
   const draft = new UnacknowledgedRecordChangeSet(queue)
   const lost: number[] = []
+  const { kind } = settlement
+  const isFailure = kind === 'nack' || (kind === 'set-visibility' && settlement.leaseMs === 0)
+  const failures: FailedDelivery[] = []
   let leasableCount = settlement.kind === 'set-visibility' ? queue.leasableCount : 0
   let settled = 0
   let count = 0
@@ -52,15 +57,31 @@ export function decideSettleReceipts(
     const isLateAck = isHeld && settlement.kind === 'ack'
     if (isLateAck || (unacknowledged?.state === 'leased' && (unacknowledged.lease === lease || isTaken))) {
       settled++
-      draft.set(partition, offset, applySettlement(unacknowledged, settlement, settings, timer, context))
+      const next = applySettlement(unacknowledged, settlement, settings, timer, context)
+      draft.set(partition, offset, next)
+      if (isFailure && !isInHistory) failures.push(describeFailure(queue, partition, offset, unacknowledged, next!))
     } else if (unacknowledged !== null || settlement.kind !== 'ack' || !wasDelivered(queue, receipts[count])) {
       lost.push(count)
     }
   }
-  const { kind } = settlement
-  const isFailure = kind === 'nack' || (kind === 'set-visibility' && settlement.leaseMs === 0)
   const counts = { completed: kind === 'ack' ? settled : 0, failed: isFailure ? settled : 0 }
-  return { records: draft.records(), reply: { kind: 'settled', count, lost }, isLazy: kind === 'extend', counts }
+  const reply = { kind: 'settled', count, lost, ...failedField(queue, failures) } as const
+  return { records: draft.records(), reply, isLazy: kind === 'extend', counts }
+}
+
+function describeFailure(
+  queue: QueueState,
+  partition: number,
+  offset: number,
+  { lease, attempts }: UnacknowledgedRecord,
+  next: UnacknowledgedRecord,
+): FailedDelivery {
+  const { lossEpoch } = queue.partitions.get(partition)!
+  return { partition, offset, lease: lease!, lossEpoch, attempt: attempts, isDead: next.state === 'dead' }
+}
+
+function failedField(queue: QueueState, deliveries: readonly FailedDelivery[]): { failed: FailedDeliveries } | null {
+  return deliveries.length === 0 ? null : { failed: { queueCreatedAt: queue.record!.createdAt, deliveries } }
 }
 
 /**
@@ -96,6 +117,12 @@ function applySettlement(
     }
     case 'release':
       return ready(unacknowledged, unacknowledged.attempts - 1, unacknowledged.reason)
+    case 'postpone': {
+      const released = ready(unacknowledged, unacknowledged.attempts - 1, unacknowledged.reason)
+      const { delayMs: timerMs } = settlement
+      if (timerMs === 0) return released
+      return { ...released, state: 'waiting', timer: `${timer}.${timerMs}`, timerMs, dueAt: Math.ceil(context.now) + timerMs }
+    }
     case 'extend':
       if (settlement.leaseMs !== null) return { ...unacknowledged, timer, timerMs: settlement.leaseMs }
       // The records may have leases of different durations, and each duration needs its own timer.
@@ -182,22 +209,28 @@ function redriven(before: UnacknowledgedRecord): UnacknowledgedRecord {
 export function decideQueueTimerExpiry(queue: QueueState, timer: string, context: FailureContext): QueueDecision {
   const { settings } = queue.record!
   const draft = new UnacknowledgedRecordChangeSet(queue)
-  const reply = { kind: 'time-taken' } as const
-  const counts = { failed: 0 }
+  const failures: FailedDelivery[] = []
+  const decision = (): QueueDecision => ({
+    records: draft.records(),
+    reply: { kind: 'time-taken', ...failedField(queue, failures) },
+    counts: { failed: failures.length },
+  })
   for (const { partition, block, runs } of queue.timers.get(timer) ?? []) {
-    if (draft.isFull) return { records: draft.records(), reply, counts, timers: [queue.refireTimer(timer)] }
+    if (draft.isFull) return { ...decision(), timers: [queue.refireTimer(timer)] }
     // Include the block number in the name of the group of dead records. This keeps the name unique if a later decision
     // handles the remaining blocks of this timer.
     const failure = { ...context, delayMs: null, reason: LEASE_EXPIRED_REASON, timer, death: `${timer}.${block}` }
     for (const run of runs) {
       if (run.timer !== timer) continue
-      if (run.state === 'leased') counts.failed += run.count
       const next = run.state === 'leased' ? failDelivery(run, settings, failure) : ready(run, run.attempts, run.reason)
       const unacknowledged = keepLeaseName(next, run)
-      for (let i = 0; i < run.count; i++) draft.set(partition, run.offset + i, unacknowledged)
+      for (let offset = run.offset; offset < run.offset + run.count; offset++) {
+        draft.set(partition, offset, unacknowledged)
+        if (run.state === 'leased') failures.push(describeFailure(queue, partition, offset, run, next))
+      }
     }
   }
-  return { records: draft.records(), reply, counts }
+  return decision()
 }
 
 export function decideDeadLetterCopied(

@@ -6,6 +6,7 @@ import type { TopicRouter } from '../../replicas/index.ts'
 import type { QueueId } from '../machine/commands.ts'
 import { queueKey } from '../machine/queue-machine.ts'
 import type { PushOutcome } from './endpoint-monitor.ts'
+import { ManualPushSender } from './manual-push.ts'
 import {
   QueuePusher,
   type QueuePusherContext,
@@ -15,7 +16,7 @@ import {
 
 export interface QueuePushServiceOptions extends Pick<
   QueuePusherContext,
-  'clock' | 'codec' | 'events' | 'random' | 'timers'
+  'attempts' | 'clock' | 'codec' | 'events' | 'random' | 'timers'
 > {
   readonly pushSender: PushSender
   readonly meter: Meter
@@ -35,6 +36,7 @@ export interface LocalQueuePushStatus extends QueuePushStatus {
 const ORDINARY_RETRY_AFTER_MS_MAX = 60_000
 
 export class QueuePushService {
+  readonly manual: ManualPushSender
   readonly #context: QueuePusherContext
   /** The pushers and their coordinators, by queue key. */
   readonly #running = new Map<
@@ -43,12 +45,13 @@ export class QueuePushService {
   >()
   #isDraining = false
 
-  constructor({ pushSender, meter, routes, clock, codec, events, random, timers }: QueuePushServiceOptions) {
+  constructor({ attempts, pushSender, meter, routes, clock, codec, events, random, timers }: QueuePushServiceOptions) {
     const counter = (outcome: PushOutcome): Counter => meter.counter('naru_queue_push_requests_total', { outcome })
     const brokerUsage = { requests: 0, bytes: 0 }
     meter.gauge('naru_queue_push_in_flight', () => brokerUsage.requests)
     this.#context = {
       sender: pushSender,
+      attempts,
       clock,
       codec,
       events,
@@ -66,6 +69,7 @@ export class QueuePushService {
       brokerUrls: () => Array.from(routes.image.brokers(), ({ address }) => address),
       topicName: ({ topicId }) => routes.image.topicById(topicId)?.name ?? null,
     }
+    this.manual = new ManualPushSender(this.#context)
   }
 
   /**

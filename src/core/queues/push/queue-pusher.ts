@@ -3,12 +3,13 @@
 // the endpoint responds quickly, the pusher also leases a few records in advance, so that a free slot does not have to
 // wait for a lease to be committed.
 
+import type { AttemptHistory } from '../../attempts/index.ts'
 import { isBugInjected, limits, yieldToEventLoop } from '../../base/index.ts'
 import type { Clock, Codec, Counter, EventLogger, Histogram, PushResult, PushSender } from '../../ports/index.ts'
 import { RecordReader } from '../../record/index.ts'
 import type { TimerHandle } from '../../timers/index.ts'
 import type { DeliveryReceipt, QueueId } from '../machine/commands.ts'
-import { pushOrigin, rotatedSecrets } from '../machine/push-settings.ts'
+import { pushOrigin } from '../machine/push-settings.ts'
 import type { QueueSettingsRecord } from '../machine/records.ts'
 import { redeliveryBackoffMs, type QueueSettings } from '../machine/settings.ts'
 import type { QueueOperationsForDispatcher } from '../queue-dispatcher.ts'
@@ -23,6 +24,7 @@ import {
   requestedDelayMs,
 } from './endpoint-monitor.ts'
 import { FailedPushRecords } from './failed-records.ts'
+import { buildMessageIdPrefix, buildPushRequest, describePushAttempt } from './push-request.ts'
 import { PushSettler, type PushSettlerContext } from './push-settler.ts'
 
 /** The coordinator operations that a pusher depends on. */
@@ -39,6 +41,7 @@ export interface InFlightPushUsage {
 /** Dependencies shared by all pushers of a broker. */
 export interface QueuePusherContext extends PushSettlerContext {
   readonly sender: PushSender
+  readonly attempts: AttemptHistory
   readonly clock: Clock
   readonly codec: Codec
   readonly events: EventLogger
@@ -84,12 +87,12 @@ const PREFETCH_RECORD_BYTES_MAX = 16 << 10
 const JITTER_RATIO = 0.2
 const GONE_REASON = 'the endpoint responded with HTTP 410 (Gone)'
 const RELEASE = { kind: 'release' } as const
-const encoder = new TextEncoder()
 
 interface LeasedPushRecord {
   readonly receipt: DeliveryReceipt
   readonly attempt: number
   readonly leasedUntil: number
+  readonly lossEpoch: number
   readonly batch: Uint8Array
   readonly bytes: number
 }
@@ -322,13 +325,14 @@ export class QueuePusher {
     const reader = this.#reader
     const records: LeasedPushRecord[] = []
     for (const { partition, lease, leasedUntil, attempts, batches } of parts) {
+      const lossEpoch = this.#coordinator.queue(this.name)?.partitions.get(partition)?.lossEpoch ?? 0
       for (const batch of batches) {
         reader.open(batch, 0, this.#context.codec)
         for (let record = reader.next(); record !== null; record = reader.next()) {
           const { offset, payloadBytes: bytes } = record
           const attempt = attempts.get(offset)
           if (attempt === undefined) continue
-          records.push({ receipt: { partition, offset, lease }, attempt, leasedUntil, batch, bytes })
+          records.push({ receipt: { partition, offset, lease }, attempt, leasedUntil, lossEpoch, batch, bytes })
         }
       }
     }
@@ -336,36 +340,17 @@ export class QueuePusher {
   }
 
   async #send(leased: LeasedPushRecord, topic: string): Promise<void> {
-    const { sender, clock, brokerUrls, requestCounters, requestSeconds } = this.#context
-    const { receipt, attempt, batch, bytes } = leased
+    const { sender, attempts, clock, brokerUrls, requestCounters, requestSeconds } = this.#context
+    const { receipt, attempt, lossEpoch, batch, bytes } = leased
     const { partition, offset } = receipt
-    const { url, timeoutMs, format } = this.#record.settings.push!
-    const credentials = this.#record.pushCredentials!
-    const { headers } = credentials
-    const secrets = [credentials.secret]
-    if (credentials.previous !== null)
-      for (const { secret } of rotatedSecrets(credentials, clock.now())) secrets.push(secret)
+    const record = this.#record
     const messageId = `${this.#messageIdPrefix}_${partition}_${offset}`
-    const { queue } = this.name
+    const request = buildPushRequest(record, { brokerUrls, messageId, topic, partition, offset, attempt, batch }, clock.now())
     const endpoint = this.#endpoint
     const startedWhileDown = endpoint.isDown
     const startedAtMs = clock.monotonic()
     this.#addUsage(1, bytes)
-    const result = await sender.send({
-      url,
-      timeoutMs,
-      format,
-      headers,
-      secrets,
-      brokerUrls,
-      messageId,
-      topic,
-      queue,
-      partition,
-      offset,
-      attempt,
-      batch,
-    })
+    const result = await sender.send(request)
     this.#addUsage(-1, -bytes)
     const outcome = classifyPushResult(result)
     requestCounters[outcome].add(1)
@@ -381,11 +366,23 @@ export class QueuePusher {
     // The record count of the pending receive call depends on the state of the endpoint.
     if (endpoint.isDown !== wasDown || endpoint.isProbing !== wasProbing) this.#cancelReceive?.()
     const isAssumedDelivered = NARU_INJECT_BUGS && isBugInjected('ack-unanswered-push') && result.kind === 'no-response'
+    let isCounted = false
     if (outcome === 'delivered' || isAssumedDelivered) {
       this.#failed.noteDelivered(receipt)
       this.#settler.acknowledge(receipt)
+      isCounted = true
     } else if (endpoint !== this.#endpoint) void this.#settler.settle([receipt], RELEASE)
-    else this.#settleFailure(leased, result, startedWhileDown || endpoint.isDown)
+    else isCounted = this.#settleFailure(leased, result, startedWhileDown || endpoint.isDown)
+    const { attemptsMax } = this.#record.settings
+    const isDead = outcome !== 'delivered' && isCounted && attemptsMax > 0 && attempt >= attemptsMax
+    const owner = { topicId: record.topicId, name: record.queue, createdAt: record.createdAt }
+    attempts.record(outcome === 'delivered' && attempt === 1 ? 'successes' : 'attempts', owner, () => ({
+      ...describePushAttempt(request, result, elapsedMs, clock.now()),
+      lossEpoch: lossEpoch || undefined,
+      attempt,
+      isDead: isDead || undefined,
+      isUncounted: !isCounted || undefined,
+    }))
     this.#sendWaiting(topic)
     if (this.#isStopped || this.#wantedRecords() > 0) this.#resume?.()
   }
@@ -407,15 +404,21 @@ export class QueuePusher {
     this.#probeCount = 0
   }
 
-  #settleFailure({ receipt, attempt }: LeasedPushRecord, result: PushResult, isOutage: boolean): void {
+  /** Fails or releases a record. Returns true if the request counts as an attempt. */
+  #settleFailure({ receipt, attempt }: LeasedPushRecord, result: PushResult, isOutage: boolean): boolean {
     const { settings } = this.#record
-    if (settings.push!.pauseOnGone && result.kind === 'response' && result.status === 410)
-      return void this.#pauseQueue(receipt)
+    if (settings.push!.pauseOnGone && result.kind === 'response' && result.status === 410) {
+      void this.#pauseQueue(receipt)
+      return false
+    }
     const outcome = classifyPushResult(result)
     this.#failed.noteFailed(receipt, outcome === 'rejected')
     const isAttempt =
       outcome === 'rejected' || !isOutage || (outcome === 'failed' && this.#endpoint.chargesAttempt(attempt))
-    if (!isAttempt) return void this.#settler.settle([receipt], RELEASE)
+    if (!isAttempt) {
+      void this.#settler.settle([receipt], RELEASE)
+      return false
+    }
     if (attempt === settings.attemptsMax) this.#failed.noteDead(receipt)
     // If `Retry-After` stops the whole queue, it does not also delay the record, so that a resume ends both waits.
     const delayMs = Math.max(
@@ -423,6 +426,7 @@ export class QueuePusher {
       outcome === 'unavailable' ? 0 : requestedDelayMs(result),
     )
     void this.#settler.settle([receipt], { kind: 'nack', delayMs, isDead: false, reason: describePushFailure(result) })
+    return true
   }
 
   /** Pauses the queue because its endpoint is gone. If the pause fails, the next response with status 410 repeats it. */
@@ -436,13 +440,4 @@ export class QueuePusher {
     const jitter = 1 + (JITTER_RATIO * this.#context.random.u32()) / 2 ** 32
     return Math.min(Math.round(redeliveryBackoffMs(settings, attempt) * jitter), limits.QUEUE_DELAY_MS_MAX)
   }
-}
-
-/**
- * Returns the message id prefix that identifies the queue. If two queues push the same record, their message ids
- * differ, so that an endpoint does not discard one of the requests as a duplicate.
- */
-function buildMessageIdPrefix({ topicId, queue, createdAt }: QueueSettingsRecord, codec: Codec): string {
-  const digest = codec.sha256(encoder.encode(`${topicId}/${queue}/${createdAt}`))
-  return `msg_${digest.subarray(0, 10).toHex()}`
 }

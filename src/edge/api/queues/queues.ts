@@ -22,6 +22,7 @@ import { buildQueueView } from './queue-view.ts'
 import { queueRefusalToProblem } from './queue-problems.ts'
 import { createTopicOfQueue } from './topic-creation.ts'
 import { queueJobOperations } from './queue-jobs.ts'
+import { attemptOperations } from './attempts.ts'
 import { queueListOperation } from './queue-list.ts'
 import {
   DiscardRequestSchema,
@@ -30,6 +31,7 @@ import {
   ExtendLeaseRequestSchema,
   QueueListSchema,
   QueueNackRequestSchema,
+  PostponeRequestSchema,
   QueuePutRequestSchema,
   QueuePutOpenApiSchema,
   RedriveRequestSchema,
@@ -232,11 +234,12 @@ export const queueOperations: readonly ControlOperation[] = [
     tag: 'queues',
     summary: 'Report that records failed',
     body: { shape: QueueNackRequestSchema, isOptional: false },
+    level7Fields: ['detail'],
     responses: settleResponses,
     problems: SETTLE_PROBLEMS,
     run: (path, call) =>
-      settle(path, call, QueueNackRequestSchema, ({ delayMs = null, dead: isDead = false, reason = null }) => {
-        return { kind: 'nack', delayMs, isDead, reason }
+      settle(path, call, QueueNackRequestSchema, ({ delayMs = null, dead: isDead = false, reason = null, detail }) => {
+        return { kind: 'nack', delayMs, isDead, reason, detail }
       }),
   },
   {
@@ -252,6 +255,20 @@ export const queueOperations: readonly ControlOperation[] = [
     responses: settleResponses,
     problems: SETTLE_PROBLEMS,
     run: (path, call) => settle(path, call, QueueAckRequestSchema, () => ({ kind: 'release' })),
+  },
+  {
+    id: 'postponeRecords',
+    method: 'POST',
+    path: `${QUEUE_PATH}/postpone`,
+    leader: 'queue',
+    needs: CONSUME_PERMISSIONS,
+    label: 'settle',
+    tag: 'queues',
+    summary: 'Return records to the queue after a delay without counting an attempt',
+    body: { shape: PostponeRequestSchema, isOptional: false },
+    responses: settleResponses,
+    problems: [...SETTLE_PROBLEMS, 'unsupported'],
+    run: (path, call) => settle(path, call, PostponeRequestSchema, ({ delayMs }) => ({ kind: 'postpone', delayMs })),
   },
   {
     id: 'extendLeases',
@@ -321,6 +338,7 @@ export const queueOperations: readonly ControlOperation[] = [
     problems: DEAD_RECORD_PROBLEMS,
     run: (path, { address }) => settleDead(path, address, 'discard-dead', Infinity),
   },
+  ...attemptOperations,
 ]
 
 function queueErrorResponse(refusal: QueueServiceRefusal, topic: string): Response {
@@ -477,6 +495,7 @@ async function deleteQueue({ broker }: ControlPathDeps, { address }: ControlRequ
 type SettleRequestSchema =
   | typeof QueueAckRequestSchema
   | typeof QueueNackRequestSchema
+  | typeof PostponeRequestSchema
   | typeof ExtendLeaseRequestSchema
   | typeof SetVisibilityRequestSchema
 

@@ -93,8 +93,18 @@ export const QueueNackRequestSchema = z
         'Reason for the failure. It is shown when the record is inspected, truncated to ' +
           `${limits.QUEUE_REASON_CHARS_MAX} characters.`,
       ),
+    detail: z
+      .string()
+      .optional()
+      .describe(
+        'Further text about the failure, such as a stack trace. It is kept in the attempt history, truncated to ' +
+          `${limits.QUEUE_DETAIL_BYTES_MAX} bytes.`,
+      ),
   })
   .openapi('QueueNack')
+export const PostponeRequestSchema = z
+  .strictObject({ receipts, delayMs: Delay.describe('Delay before redelivery in milliseconds.') })
+  .openapi('QueuePostpone')
 const NewLease = Lease.describe('New lease duration in milliseconds, counted from now.')
 export const ExtendLeaseRequestSchema = z
   .strictObject({
@@ -189,6 +199,7 @@ export function queueSocketMessageSchemas<Id extends z.ZodType<string>>(id: Id) 
     }),
     ack: z.strictObject({ op: z.literal('ack'), ...settling, ...QueueAckRequestSchema.shape }),
     nack: z.strictObject({ op: z.literal('nack'), ...settling, ...QueueNackRequestSchema.shape }),
+    postpone: z.strictObject({ op: z.literal('postpone'), ...settling, ...PostponeRequestSchema.shape }),
     visibility: z.strictObject({ op: z.literal('visibility'), ...settling, ...SetVisibilityRequestSchema.shape }),
     extend: z.strictObject({ op: z.literal('extend'), ...settling, receipts, leaseMs: NewLease }),
   }

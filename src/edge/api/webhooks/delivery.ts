@@ -21,6 +21,7 @@ import { bodyErrorToProblem, hashIdempotencyKey, Problem, refusalToProblem } fro
 import { answerCloudEventsHandshake } from './cloud-events-handshake.ts'
 import { type WebhookDelivery, WebhookDeliveryReader, type WebhookWarning } from './delivery-record.ts'
 import { admitWebhookDelivery } from './rate-limit.ts'
+import { recordRejection } from './rejections.ts'
 import { SIGNATURE_VERIFIERS, type VerifiedWebhookDelivery } from './signatures.ts'
 import { hashUrlSecret, WEBHOOK_PATH_PREFIX } from './url-secret.ts'
 
@@ -47,6 +48,7 @@ export async function receiveWebhookDelivery(
   const hash = hashUrlSecret(urlSecret)
   const reject = (webhook: Webhook | null, problem: Problem): Problem => {
     monitor.record(webhook, classifyProblem(problem), problem.code)
+    if (webhook !== null) recordRejection(broker, webhook, problem, headers)
     return problem
   }
   // Another broker may have just created the URL.

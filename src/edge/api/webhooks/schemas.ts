@@ -127,6 +127,26 @@ export const WebhookListSchema = z
   .object({ webhooks: z.array(WebhookSchema).describe('The webhooks of the topic, ordered by name.') })
   .openapi('WebhookList')
 
+export const WebhookRejectionListSchema = z
+  .object({
+    rejections: z
+      .array(
+        z.object({
+          at: z.string().describe('Time when the delivery was rejected, in RFC 3339 format.'),
+          status: z.int().describe('HTTP status of the response to the sender.'),
+          code: z.string().describe('Error code of the response, such as `signature-invalid`.'),
+          reason: z.string().describe('Why the delivery was rejected.'),
+          userAgent: z.string().nullable().describe('The `User-Agent` header of the request, as the sender gave it.'),
+          deliveryId: z
+            .string()
+            .nullable()
+            .describe('The `X-GitHub-Delivery`, `Webhook-Id` or `Svix-Id` header of the request, as the sender gave it.'),
+        }),
+      )
+      .describe('The recent rejections, newest first.'),
+  })
+  .openapi('WebhookRejectionList')
+
 export const WebhookDeletedSchema = z.object({ topic: Topic, name: Name }).openapi('WebhookDeleted')
 
 export const WebhookDeliverySchema = z

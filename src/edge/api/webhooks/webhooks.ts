@@ -231,7 +231,7 @@ async function submit({ broker }: ControlPathDeps, command: WebhookCommand): Pro
     : problemResponse(refusalToProblem(reply))
 }
 
-function refusalResponse(why: WebhookRefusalReason, topic: string): Response {
+export function refusalResponse(why: WebhookRefusalReason, topic: string): Response {
   switch (why) {
     case 'level-too-low':
       return problemResponse(accessRefusalToProblem({ kind: 'access-refused', why }))

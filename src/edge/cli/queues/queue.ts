@@ -1,7 +1,7 @@
 // `naru queue`: creates, lists, describes, pauses, purges and deletes queues, receives records manually, and redrives or
 // discards dead records.
 
-import { type Command, InvalidArgumentError, Option } from 'commander'
+import { type Command, Option } from 'commander'
 import type { HeldRecords, QueueList, QueuePage, Settled } from '../../../../openapi/client/types.gen.ts'
 import { QUEUE_SETTINGS } from '../../../core/queues/index.ts'
 import type { QueueView } from '../../api/queues/index.ts'
@@ -14,7 +14,9 @@ import { formatCount } from '../estimated-count.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 import { parseDurationOption } from '../duration.ts'
 import { addJobCommands } from './jobs.ts'
+import { addAttemptCommands } from './attempts.ts'
 import { addPushCommands, formatPushSummary } from './push.ts'
+import { parseRecordLocation, type RecordLocation } from './record-location.ts'
 import { addSettingOptions, formatNewerSettings, settingsFromOptions } from './setting-options.ts'
 
 interface QueueCommandOptions {
@@ -28,11 +30,6 @@ type QueueActivity = Partial<Pick<QueueView, 'jobs' | 'receivers' | 'receiverCou
 interface PauseOptions extends QueueCommandOptions {
   until?: string
   for?: number
-}
-
-interface RecordLocation {
-  partition: number
-  offset: number
 }
 
 interface RedriveOptions extends QueueCommandOptions {
@@ -191,6 +188,7 @@ export function addQueueCommand(program: Command): void {
     )
 
   addPushCommands(sub, queuePath)
+  addAttemptCommands(sub, queuePath)
 
   sub('purge <topic> <queue>', 'drop all records of a queue, including leased and dead ones; they remain in the topic')
     .option(...SKIP_CONFIRMATION_OPTION)
@@ -318,7 +316,5 @@ function printQueues(queues: QueueList['queues'], hasTopic: boolean): Promise<vo
 }
 
 function addRecordLocation(text: string, earlier: readonly RecordLocation[] = []): RecordLocation[] {
-  const parts = /^(\d{1,5}):(\d{1,15})$/.exec(text)
-  if (parts === null) throw new InvalidArgumentError('Expected a partition and an offset, such as 0:17.')
-  return [...earlier, { partition: Number(parts[1]), offset: Number(parts[2]) }]
+  return [...earlier, parseRecordLocation(text)]
 }

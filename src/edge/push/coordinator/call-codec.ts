@@ -129,7 +129,8 @@ const CALLS = {
       settlement: unionByKind({
         ack: {},
         release: {},
-        nack: { delayMs: nullable(isCount), isDead: isBoolean, reason: nullable(isString) },
+        nack: { delayMs: nullable(isCount), isDead: isBoolean, reason: nullable(isString), detail: optional(isString) },
+        postpone: { delayMs: isCount },
         'set-visibility': { leaseMs: isCount },
         extend: { leaseMs: nullable(isCount) },
       }),

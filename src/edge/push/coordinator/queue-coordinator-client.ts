@@ -60,9 +60,12 @@ export class QueueCoordinatorClient {
   }
 
   settle(request: QueueSettleRequest): Promise<SettleResult> {
-    // An older coordinator cannot decode this settlement, so let the local service reject it.
-    if (request.settlement.kind === 'set-visibility' && this.#broker.image.featureLevel < V0_3_FEATURE_LEVEL)
-      return this.#broker.queues.settle(request)
+    if (this.#broker.image.featureLevel < V0_3_FEATURE_LEVEL) {
+      const { settlement } = request
+      // An older coordinator cannot decode these settlements, so let the local service reject them.
+      if (settlement.kind === 'set-visibility' || settlement.kind === 'postpone') return this.#broker.queues.settle(request)
+      if (settlement.kind === 'nack') request = { ...request, settlement: { ...settlement, detail: undefined } }
+    }
     return this.#router.callWithRetries<SettleResult>({ kind: 'settle', request })
   }
 }

@@ -246,7 +246,7 @@ function toSettlement(op: QueueSettleOp): QueueSettlement {
     case 'ack':
       return { kind: 'ack' }
     case 'nack':
-      return { kind: 'nack', delayMs: op.delayMs ?? null, isDead: op.dead ?? false, reason: op.reason ?? null }
+      return { kind: 'nack', delayMs: op.delayMs ?? null, isDead: op.dead ?? false, reason: op.reason ?? null, detail: op.detail }
     case 'visibility':
       return { kind: 'set-visibility', leaseMs: op.leaseMs }
     case 'extend':

@@ -5,6 +5,7 @@
 // is forwarded at most once: a broker that receives a forwarded request and is not the leader returns an error.
 
 import type { Broker } from '../../../core/broker/index.ts'
+import { V0_3_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { Problem, refusalToProblem } from '../../wire/index.ts'
 import {
@@ -27,6 +28,7 @@ import {
   createCronCoordinatorLookup,
 } from './coordinator-lookup.ts'
 import { ForwardedRequest, type ForwardedRequestDeps } from './forwarded-request.ts'
+import { sendWithoutFields } from './older-request.ts'
 
 /**
  * The kinds of routes that are not forwarded. The receiving broker handles them itself and contacts the partition
@@ -160,7 +162,7 @@ export class RequestForwarder {
    * original call if this broker must handle it. If the internal topic does not exist yet, a PUT request creates it.
    */
   async #forwardToCoordinator<Refusal>(
-    { method }: Route,
+    { method, operation }: Route,
     { topics, ensureTopic, findRemote, toProblem }: CoordinatorLookup<Refusal>,
     call: HttpRequestContext,
   ): Promise<Response | HttpRequestContext> {
@@ -174,7 +176,12 @@ export class RequestForwarder {
     if (remote === null) return call
     const { leader } = remote
     if (leader === null || call.headers[FORWARDED_HEADER] !== undefined) return problemResponse(toProblem(remote))
-    return this.#send(call, leader.address, () => findRemote()?.leader?.address === leader.address)
+    const send = (sent: HttpRequestContext): Promise<Response> =>
+      this.#send(sent, leader.address, () => findRemote()?.leader?.address === leader.address)
+    const isOlder = this.#broker.image.featureLevel < V0_3_FEATURE_LEVEL
+    return isOlder && operation !== null && 'level7Fields' in operation
+      ? sendWithoutFields(this.#context, call, operation.level7Fields, send)
+      : send(call)
   }
 
   /**
