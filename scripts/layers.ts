@@ -320,7 +320,16 @@ const LAYERS: readonly Layer[] = [
     },
     'core/attempts': {
       summary: 'The history of failed deliveries, push requests and rejected webhook deliveries',
-      imports: ['core/base', 'core/ports', 'core/timers', 'core/machine', 'core/cluster', 'core/contracts', 'core/replicas', 'core/coordinator'],
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/timers',
+        'core/machine',
+        'core/cluster',
+        'core/contracts',
+        'core/replicas',
+        'core/coordinator',
+      ],
     },
     'core/redelivery': {
       summary: 'Copies records for consumer group retries and dead-letter topics',
@@ -593,7 +602,16 @@ const LAYERS: readonly Layer[] = [
     },
     'edge/api/queues': {
       summary: 'Routes for queues',
-      imports: ['core/base', 'core/attempts', 'core/queues', 'edge/wire', 'edge/auth', 'edge/outbound', 'edge/http', 'edge/api/records'],
+      imports: [
+        'core/base',
+        'core/attempts',
+        'core/queues',
+        'edge/wire',
+        'edge/auth',
+        'edge/outbound',
+        'edge/http',
+        'edge/api/records',
+      ],
       packages: ['@hono/zod-openapi'],
     },
     'edge/api/groups': {

@@ -1952,6 +1952,21 @@ export type QueueNack = {
      * Reason for the failure. It is shown when the record is inspected, truncated to 200 characters.
      */
     reason?: string;
+    /**
+     * Further text about the failure, such as a stack trace. It is kept in the attempt history, truncated to 8192 bytes.
+     */
+    detail?: string;
+};
+
+export type QueuePostpone = {
+    /**
+     * Receipts of the records, as returned when they were received.
+     */
+    receipts: Array<string>;
+    /**
+     * Delay before redelivery in milliseconds.
+     */
+    delayMs: number;
 };
 
 export type QueueExtend = {
@@ -2029,6 +2044,92 @@ export type QueueDiscard = {
      * Discard only the dead records with exactly this reason. An empty string selects the records without a reason.
      */
     reason?: string;
+};
+
+export type AttemptPage = {
+    /**
+     * The attempts on this page, newest first.
+     */
+    attempts: Array<Attempt>;
+    /**
+     * Pagination token to pass as `after` for the next page. Null on the last page.
+     */
+    after: string | null;
+};
+
+export type Attempt = {
+    /**
+     * Time when the attempt ended, in RFC 3339 format.
+     */
+    at: string;
+    /**
+     * Partition of the record. Null for a test event.
+     */
+    partition: number | null;
+    /**
+     * Offset of the record. Null for a test event.
+     */
+    offset: number | null;
+    /**
+     * Number of the attempt, starting at 1. Null for a test event or a resend.
+     */
+    attempt: number | null;
+    /**
+     * How the attempt ended: `failed` (a `nack` or a failed push request), `lease-expired`, `connection-lost` (the WebSocket of the receiver ended) or `delivered` (a successful push request).
+     */
+    outcome: 'failed' | 'lease-expired' | 'connection-lost' | 'delivered';
+    /**
+     * False if the record used none of its attempts, for example because the endpoint was down.
+     */
+    counted: boolean;
+    /**
+     * Whether this attempt made the record dead.
+     */
+    dead: boolean;
+    /**
+     * Time from the delivery to its end, in milliseconds. Null if the coordinator changed in between.
+     */
+    durationMs: number | null;
+    /**
+     * Name of the receiver, or origin of the push URL. Null if the coordinator changed during the attempt.
+     */
+    receiver: string | null;
+    /**
+     * Reason for the failure, if there is one.
+     */
+    reason: string | null;
+    /**
+     * The `detail` of the `nack`, such as a stack trace.
+     */
+    detail: string | null;
+    /**
+     * Present if the attempt was a push request.
+     */
+    push?: {
+        /**
+         * What caused the request: a delivery of the `queue`, a `test` event or a `resend`.
+         */
+        trigger: 'queue' | 'test' | 'resend';
+        /**
+         * HTTP status of the response. Null if no response arrived.
+         */
+        status: number | null;
+        /**
+         * The first 1024 bytes of the response body, without the secrets and header values of the queue. Present only if the caller has the `push` permission.
+         */
+        response?: string;
+    };
+};
+
+export type PushResend = {
+    /**
+     * Partition number, starting at 0.
+     */
+    partition: number;
+    /**
+     * Offset of the record.
+     */
+    offset: number;
 };
 
 export type Stats = {
@@ -2561,6 +2662,38 @@ export type WebhookDeleted = {
      * Name of the webhook.
      */
     name: string;
+};
+
+export type WebhookRejectionList = {
+    /**
+     * The recent rejections, newest first.
+     */
+    rejections: Array<{
+        /**
+         * Time when the delivery was rejected, in RFC 3339 format.
+         */
+        at: string;
+        /**
+         * HTTP status of the response to the sender.
+         */
+        status: number;
+        /**
+         * Error code of the response, such as `signature-invalid`.
+         */
+        code: string;
+        /**
+         * Why the delivery was rejected.
+         */
+        reason: string;
+        /**
+         * The `User-Agent` header of the request, as the sender gave it.
+         */
+        userAgent: string | null;
+        /**
+         * The `X-GitHub-Delivery`, `Webhook-Id` or `Svix-Id` header of the request, as the sender gave it.
+         */
+        deliveryId: string | null;
+    }>;
 };
 
 export type TransactionBegun = {
@@ -8130,6 +8263,88 @@ export type ReleaseRecordsResponses = {
 
 export type ReleaseRecordsResponse = ReleaseRecordsResponses[keyof ReleaseRecordsResponses];
 
+export type PostponeRecordsData = {
+    body: QueuePostpone;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/queues/{queue}/postpone';
+};
+
+export type PostponeRecordsErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `lease-lost`: Lease is no longer valid.
+     */
+    409: Problem;
+    /**
+     * `body-too-large`: Request body too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type PostponeRecordsError = PostponeRecordsErrors[keyof PostponeRecordsErrors];
+
+export type PostponeRecordsResponses = {
+    /**
+     * The number of records affected.
+     */
+    200: Settled;
+};
+
+export type PostponeRecordsResponse = PostponeRecordsResponses[keyof PostponeRecordsResponses];
+
 export type ExtendLeasesData = {
     body: QueueExtend;
     path: {
@@ -8515,6 +8730,245 @@ export type DiscardDeadResponses = {
 };
 
 export type DiscardDeadResponse = DiscardDeadResponses[keyof DiscardDeadResponses];
+
+export type ListAttemptsData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: {
+        /**
+         * Partition number, starting at 0.
+         */
+        partition?: number;
+        /**
+         * Return only attempts of the record at this offset. Requires `partition`.
+         */
+        offset?: number;
+        /**
+         * Return only successful push requests (`delivered`), or only the other attempts (`failed`).
+         */
+        outcome?: 'failed' | 'delivered';
+        /**
+         * Pagination token: the `after` value of the previous page.
+         */
+        after?: string;
+        /**
+         * Maximum number of attempts to return. A page with long details can have fewer.
+         */
+        limit?: number;
+    };
+    url: '/v1/topics/{topic}/queues/{queue}/attempts';
+};
+
+export type ListAttemptsErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type ListAttemptsError = ListAttemptsErrors[keyof ListAttemptsErrors];
+
+export type ListAttemptsResponses = {
+    /**
+     * One page of attempts.
+     */
+    200: AttemptPage;
+};
+
+export type ListAttemptsResponse = ListAttemptsResponses[keyof ListAttemptsResponses];
+
+export type TestPushData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/queues/{queue}/push/test';
+};
+
+export type TestPushErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `queue-differs`: Queue settings conflict.
+     */
+    409: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type TestPushError = TestPushErrors[keyof TestPushErrors];
+
+export type TestPushResponses = {
+    /**
+     * The result of the request, even if the request failed.
+     */
+    200: Attempt;
+};
+
+export type TestPushResponse = TestPushResponses[keyof TestPushResponses];
+
+export type ResendRecordData = {
+    body: PushResend;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/queues/{queue}/push/resend';
+};
+
+export type ResendRecordErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `not-found`: Path not found. `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `queue-differs`: Queue settings conflict.
+     */
+    409: Problem;
+    /**
+     * `body-too-large`: Request body too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type ResendRecordError = ResendRecordErrors[keyof ResendRecordErrors];
+
+export type ResendRecordResponses = {
+    /**
+     * The result of the request, even if the request failed.
+     */
+    200: Attempt;
+};
+
+export type ResendRecordResponse = ResendRecordResponses[keyof ResendRecordResponses];
 
 export type GetQueueStatsData = {
     body?: never;
@@ -9669,6 +10123,77 @@ export type RotateWebhookResponses = {
 };
 
 export type RotateWebhookResponse = RotateWebhookResponses[keyof RotateWebhookResponses];
+
+export type ListWebhookRejectionsData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the inbound webhook.
+         */
+        webhook: string;
+    };
+    query?: {
+        /**
+         * Maximum number of rejections to return.
+         */
+        limit?: number;
+    };
+    url: '/v1/topics/{topic}/webhooks/{webhook}/rejections';
+};
+
+export type ListWebhookRejectionsErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-webhook`: Webhook not found.
+     */
+    404: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type ListWebhookRejectionsError = ListWebhookRejectionsErrors[keyof ListWebhookRejectionsErrors];
+
+export type ListWebhookRejectionsResponses = {
+    /**
+     * The rejections.
+     */
+    200: WebhookRejectionList;
+};
+
+export type ListWebhookRejectionsResponse = ListWebhookRejectionsResponses[keyof ListWebhookRejectionsResponses];
 
 export type ListTransactionsData = {
     body?: never;

@@ -157,6 +157,19 @@ export function clientMessageDocs(): MessageDocsByName {
         reason: 'SMTP server timed out',
       },
     },
+    postpone: {
+      summary: 'Postpone queue records',
+      description:
+        'Returns the records to the queue without counting an attempt. They are redelivered after `delayMs`. The ' +
+        'broker responds with `ok`.',
+      example: {
+        op: 'postpone',
+        id: '14',
+        sub: 'jobs',
+        receipts: ['0.0.2xcav3wpwgov2n4e4axadg.iil4fxuq'],
+        delayMs: 600000,
+      },
+    },
     visibility: {
       summary: 'Set when queue records become visible again',
       description:

@@ -211,6 +211,30 @@ export class Admin {
     return this.#once((request) => api.purgeQueue({ ...request, path: { topic, queue } }))
   }
 
+  /**
+   * Returns one page of a queue's failed attempts and push requests, newest first. Pass `partition` and `offset` to
+   * select one job, and the `after` of a page to get the next one.
+   */
+  listAttempts(
+    topic: string,
+    queue: string,
+    query: NonNullable<api.ListAttemptsData['query']> = {},
+  ): Promise<api.AttemptPage> {
+    return this.#idempotent((request) => api.listAttempts({ ...request, path: { topic, queue }, query }))
+  }
+
+  /** Sends a test event to the URL of a push queue. Resolves to the result, even if the endpoint rejects the event. */
+  testPush(topic: string, queue: string): Promise<api.Attempt> {
+    return this.#once((request) => api.testPush({ ...request, path: { topic, queue } }))
+  }
+
+  /** Sends a record to the URL of a push queue again, without changing its state. Resolves like {@link testPush}. */
+  resendRecord(topic: string, queue: string, { partition, offset }: RecordPosition): Promise<api.Attempt> {
+    return this.#once((request) =>
+      api.resendRecord({ ...request, path: { topic, queue }, body: { partition, offset } }),
+    )
+  }
+
   /** Deletes a queue. Its records stay in the topic. */
   async deleteQueue(topic: string, queue: string): Promise<void> {
     await this.#once((request) => api.deleteQueue({ ...request, path: { topic, queue } }))
@@ -295,6 +319,16 @@ export class Admin {
   /** Returns the webhooks of a topic, ordered by name. */
   async listWebhooks(topic: string): Promise<api.Webhook[]> {
     return (await this.#idempotent((request) => api.listWebhooks({ ...request, path: { topic } }))).webhooks
+  }
+
+  /** Returns the deliveries that a webhook has recently rejected, newest first. */
+  async listWebhookRejections(
+    topic: string,
+    webhook: string,
+    query: NonNullable<api.ListWebhookRejectionsData['query']> = {},
+  ): Promise<api.WebhookRejectionList['rejections']> {
+    const path = { topic, webhook }
+    return (await this.#idempotent((request) => api.listWebhookRejections({ ...request, path, query }))).rejections
   }
 
   /** Replaces the URL of a webhook. The previous URL stays valid for `overlapMs`, which defaults to 0. */

@@ -8,6 +8,7 @@ export {
   type TopicSummary,
 } from './admin.ts'
 export type {
+  Attempt,
   Queue,
   QueuePut,
   Schedule,
@@ -29,7 +30,7 @@ export type { ConsumedRecord } from './consumer/consumed-record.ts'
 export type { StandardSchema } from './schema.ts'
 export { Worker } from './worker/worker.ts'
 export type { Job, MultiQueueWorkerOptions, QueueAddress, Work, WorkerOptions } from './worker/options.ts'
-export { NonRetryableError, RetryAfterError, StopWorkerError } from './worker/job-errors.ts'
+export { NonRetryableError, PostponeError, RetryAfterError, StopWorkerError } from './worker/job-errors.ts'
 
 // Lets the client's types compile in projects whose `lib` setting does not include `esnext.disposable`.
 declare global {

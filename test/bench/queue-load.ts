@@ -18,7 +18,13 @@ export class QueueReceivers {
   #fail: (error: Error) => void = () => {}
 
   /** If `failure` is given, the receivers fail their records with these fields instead of acknowledging them. */
-  static async open(port: number, path: string, receivers: number, limit: number, failure?: object): Promise<QueueReceivers> {
+  static async open(
+    port: number,
+    path: string,
+    receivers: number,
+    limit: number,
+    failure?: object,
+  ): Promise<QueueReceivers> {
     const all = new QueueReceivers()
     for (let i = 0; i < receivers; i++) {
       all.#lanes.push(
@@ -150,7 +156,14 @@ class ReceiverConnection {
     this.#pieces = []
     if (receipts.length === 0) return this.#onFailed(new Error('nothing was received: the queue is empty'))
     this.#acking = receipts.length
-    this.#send(encodeHttpRequest('POST', `${this.#path}/${this.#operation}`, `${this.#bodyStart}"receipts":["${receipts.join('","')}"]}`, JSON_TYPE))
+    this.#send(
+      encodeHttpRequest(
+        'POST',
+        `${this.#path}/${this.#operation}`,
+        `${this.#bodyStart}"receipts":["${receipts.join('","')}"]}`,
+        JSON_TYPE,
+      ),
+    )
   }
 }
 

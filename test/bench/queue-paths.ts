@@ -67,7 +67,10 @@ export async function benchQueues(world: BenchContext): Promise<BenchResultRow[]
 /** Measures jobs that fail with a stack trace, one per request as a worker sends them, and in batches. */
 export async function benchFailingJobs(world: BenchContext): Promise<BenchResultRow[]> {
   const rows: BenchResultRow[] = []
-  for (const [receivers, limit] of [[32, 1], [RECEIVERS, RECEIVE_LIMIT]]) {
+  for (const [receivers, limit] of [
+    [32, 1],
+    [RECEIVERS, RECEIVE_LIMIT],
+  ]) {
     const measured = await measureReceiveAndAck(world, receivers, limit, true)
     rows.push({
       path: `queue: receive and nack, synced, ${receivers} receivers × ${limit}`,
@@ -85,11 +88,22 @@ export async function benchFailingJobs(world: BenchContext): Promise<BenchResult
 /** Returns the fields of a nack, with a stack of about 1 KiB unless the broker is too old to accept one. */
 function failureFor(broker: BrokerProcess, path: string): Promise<object> {
   const reason = 'the mail server timed out'
-  const failure = { reason, detail: `Error: ${reason}${'\n    at sendMail (/srv/app/src/mail/send.ts:120:17)'.repeat(20)}` }
-  return broker.call('POST', `${path}/nack`, { receipts: [], ...failure }).then(() => failure, () => ({ reason }))
+  const failure = {
+    reason,
+    detail: `Error: ${reason}${'\n    at sendMail (/srv/app/src/mail/send.ts:120:17)'.repeat(20)}`,
+  }
+  return broker.call('POST', `${path}/nack`, { receipts: [], ...failure }).then(
+    () => failure,
+    () => ({ reason }),
+  )
 }
 
-async function measureReceiveAndAck(world: BenchContext, receivers: number, limit: number, fails = false): Promise<BenchMeasurement> {
+async function measureReceiveAndAck(
+  world: BenchContext,
+  receivers: number,
+  limit: number,
+  fails = false,
+): Promise<BenchMeasurement> {
   const topic = await createBenchTopic(world)
   const path = `/v1/topics/${topic}/queues/q`
   const { warmSeconds, seconds, rounds } = world.pace

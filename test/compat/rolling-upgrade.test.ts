@@ -88,7 +88,9 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
       // An upgraded broker accepts `detail`, even if it forwards the request to an older coordinator.
       const nack = { receipts: ['0.0.stale'], detail: 'a stack' }
       await pollUntilTrue(Date.now() + WITHIN_MS, async () =>
-        String(await cluster.broker(id).call('POST', '/v1/topics/jobs/queues/work/nack', nack).catch(String)).includes('lease-lost'),
+        String(await cluster.broker(id).call('POST', '/v1/topics/jobs/queues/work/nack', nack).catch(String)).includes(
+          'lease-lost',
+        ),
       )
     }
     for (const { level, method, path, body } of GATED_REQUESTS) {

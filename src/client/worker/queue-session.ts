@@ -139,7 +139,10 @@ export class QueueSession {
   /** Postpones a job. Resolves to null on success. Otherwise the attempt has failed, and it resolves to the error. */
   async postpone(leased: LeasedJob, postponement: PostponeError): Promise<unknown> {
     const body = { receipts: [leased.lease.receipt], ...delayOf(postponement) }
-    const error = await this.#calls.settle('postpone', body, this.#giveUpPredicate()).then(() => null, (refusal: unknown) => refusal)
+    const error = await this.#calls.settle('postpone', body, this.#giveUpPredicate()).then(
+      () => null,
+      (refusal: unknown) => refusal,
+    )
     if (error instanceof NaruError && UNKNOWN_OPERATION_CODES.includes(error.code)) {
       await this.nack(leased, postponement, false)
       return postponement

@@ -132,7 +132,9 @@ export class AttemptBuffer implements TimerListener {
     while (unsent.length > 0) {
       let count = 0
       for (let bytes = 0; count < unsent.length && bytes < COMMAND_BYTES; count++) bytes += unsent[count].builder.bytes
-      const batches = unsent.slice(0, count).map(({ stream, builder }) => ({ stream: stream.name, ...builder.finish() }))
+      const batches = unsent
+        .slice(0, count)
+        .map(({ stream, builder }) => ({ stream: stream.name, ...builder.finish() }))
       const reply = await this.#context.send({ kind: 'add-attempts', batches })
       if (TEMPORARY_REFUSALS.has(reply.kind)) break
       // A command with an unknown outcome is not repeated, because its entries could then appear twice.

@@ -57,7 +57,9 @@ export class AttemptHistory implements CoordinatorServiceLifecycle {
     const { codec, clock, meter, timers } = options
     this.#options = options
     const batchEncoder = new StateBatchEncoder(codec, clock)
-    this.#coordinators = new CoordinatorRegistry(options, ATTEMPTS_TOPIC, (replica) => this.#open(replica, batchEncoder))
+    this.#coordinators = new CoordinatorRegistry(options, ATTEMPTS_TOPIC, (replica) =>
+      this.#open(replica, batchEncoder),
+    )
     const counter = (kind: StreamKind): Counter => meter.counter('naru_attempt_history_dropped_total', { kind })
     this.#buffer = new AttemptBuffer({
       timers,
@@ -75,7 +77,10 @@ export class AttemptHistory implements CoordinatorServiceLifecycle {
     })
   }
 
-  #open(replica: Replica, batchEncoder: StateBatchEncoder): Coordinator<AttemptCommand, AttemptRecord, AttemptReply, null> {
+  #open(
+    replica: Replica,
+    batchEncoder: StateBatchEncoder,
+  ): Coordinator<AttemptCommand, AttemptRecord, AttemptReply, null> {
     const { clock, timers, events, hasLease, isDiskLow, routes } = this.#options
     let machine: AttemptMachine
     const coordinator: Coordinator<AttemptCommand, AttemptRecord, AttemptReply, null> = new Coordinator({
@@ -158,9 +163,13 @@ export class AttemptHistory implements CoordinatorServiceLifecycle {
 
   async #call<Command extends AttemptPeerCommand>(command: Command): Promise<AttemptPeerReplies[Command['kind']]> {
     const remote = this.#coordinators.remoteCoordinator(routingKeyOf(command))
-    const reply = await (remote === null ? this.handlePeerCommand(command) : this.#options.callRemoteCoordinator(remote, command))
+    const reply = await (remote === null
+      ? this.handlePeerCommand(command)
+      : this.#options.callRemoteCoordinator(remote, command))
     // An HTTP client must not be redirected to this coordinator, which serves none of its requests.
-    return (reply.kind === 'not-coordinator' ? { kind: 'coordinator-loading' } : reply) as AttemptPeerReplies[Command['kind']]
+    return (
+      reply.kind === 'not-coordinator' ? { kind: 'coordinator-loading' } : reply
+    ) as AttemptPeerReplies[Command['kind']]
   }
 
   /** Runs a command at a local coordinator. */

@@ -9,4 +9,11 @@ export const TRANSACTIONS_TOPIC = '__transactions'
 export type InternalTopic = (typeof INTERNAL_TOPICS)[number]
 
 /** All internal topic names, in sorted order. */
-export const INTERNAL_TOPICS = [ARCHIVE_TOPIC, ATTEMPTS_TOPIC, GROUPS_TOPIC, QUEUES_TOPIC, SCHEDULES_TOPIC, TRANSACTIONS_TOPIC] as const
+export const INTERNAL_TOPICS = [
+  ARCHIVE_TOPIC,
+  ATTEMPTS_TOPIC,
+  GROUPS_TOPIC,
+  QUEUES_TOPIC,
+  SCHEDULES_TOPIC,
+  TRANSACTIONS_TOPIC,
+] as const

@@ -39,7 +39,12 @@ export type PushResult =
    * `retryAfterMs` is the delay in the `Retry-After` header, or null if there is no valid one. `body` is the start of
    * the response body, and is absent if none has arrived. It can contain the request's credentials.
    */
-  | { readonly kind: 'response'; readonly status: number; readonly retryAfterMs: number | null; readonly body?: Uint8Array }
+  | {
+      readonly kind: 'response'
+      readonly status: number
+      readonly retryAfterMs: number | null
+      readonly body?: Uint8Array
+    }
   /** The endpoint may have received the request, but no valid response arrived in time. */
   | { readonly kind: 'no-response'; readonly reason: string }
   /** The request was not sent, because name resolution, the connection or the TLS handshake failed. */

@@ -43,7 +43,8 @@ import { readRecordsAtOffsets } from '../redelivery/index.ts'
 import { type QueueOperationsForDispatcher, QueueDispatcher, type QueueDispatcherContext } from './queue-dispatcher.ts'
 
 /** Dependencies shared by all queue coordinators of a broker. */
-export interface QueueCoordinatorContext extends QueueDispatcherContext, DeadLetterWriterContext, FailureRecordingContext, QueueMachineOptions {
+export interface QueueCoordinatorContext
+  extends QueueDispatcherContext, DeadLetterWriterContext, FailureRecordingContext, QueueMachineOptions {
   readonly events: EventLogger
   readonly pen: StateBatchEncoder
   readonly push: QueuePushService

@@ -127,7 +127,11 @@ export class QueueService implements CoordinatorServiceLifecycle {
       },
     })
     this.push = new QueuePushService(options)
-    this.attempts = new QueueAttemptService({ ...options, manualPush: this.push.manual, stateOf: (address) => this.#stateOf(address) })
+    this.attempts = new QueueAttemptService({
+      ...options,
+      manualPush: this.push.manual,
+      stateOf: (address) => this.#stateOf(address),
+    })
     const context = {
       ...options,
       push: this.push,

@@ -86,7 +86,11 @@ test('every example succeeds with null in each absent field, and an empty list o
       if (id === 'receive') await session.send('pauseQueue', STANDALONE_REQUESTS['pauseQueue'])
       const { response } = await session.send(id, {
         parameters,
-        body: { [list]: [], ...(id === 'setVisibility' && { leaseMs: 0 }), ...(id === 'postponeRecords' && { delayMs: 0 }) },
+        body: {
+          [list]: [],
+          ...(id === 'setVisibility' && { leaseMs: 0 }),
+          ...(id === 'postponeRecords' && { delayMs: 0 }),
+        },
       })
       expect([id, response]).toMatchObject([id, 'count' in (response as object) ? { count: 0 } : { records: [] }])
       if (id === 'receive') {

@@ -213,6 +213,8 @@ async function exerciseQueueMessages(
   await socket.next('ok', ({ id }) => id === 'e')
   socket.send({ op: 'visibility', id: 'v', sub: 'q', receipts: [], leaseMs: 0 })
   await socket.next('ok', ({ id }) => id === 'v')
+  socket.send({ op: 'postpone', id: 'pp', sub: 'q', receipts: [], delayMs: 0 })
+  await socket.next('ok', ({ id }) => id === 'pp')
   socket.send({ op: 'nack', id: 'n', sub: 'q', receipts: [first], delayMs: 0, dead: false, reason: 'no' })
   await socket.next('ok', ({ id }) => id === 'n')
   expect(await next()).toMatchObject([{ attempt: 2 }])

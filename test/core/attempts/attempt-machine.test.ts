@@ -49,7 +49,8 @@ class MachineRig {
   times(streams: string[], machine = this.machine, limit = 300): number[] {
     const times: number[] = []
     for (let before: readonly number[] = []; ;) {
-      const page = machine.decide({ kind: 'list-attempts', streams, before, limit }, this.now, 0).reply as AttemptsListed
+      const page = machine.decide({ kind: 'list-attempts', streams, before, limit }, this.now, 0)
+        .reply as AttemptsListed
       times.push(...page.entries.map(({ at }) => at))
       if (!page.isMore) return times
       before = page.before

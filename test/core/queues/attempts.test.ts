@@ -24,7 +24,10 @@ function attemptsOf(rig: QueueRig, query: Partial<AttemptQuery> = {}): readonly 
 
 function queueWith(jobs: number, settings: Parameters<QueueRig['put']>[0] = {}): QueueRig {
   const rig = new QueueRig().start().create('jobs')
-  rig.produce('jobs', Array.from({ length: jobs }, (_, i) => `v${i}`))
+  rig.produce(
+    'jobs',
+    Array.from({ length: jobs }, (_, i) => `v${i}`),
+  )
   return rig.put({ backoffMs: [0], leaseMs: 10_000, ...settings })
 }
 
@@ -39,7 +42,9 @@ describe('the history of a queue with receivers', () => {
     rig.settle(rig.receive(1, AS_WORKER), nack({ reason: CONNECTION_LOST_REASON }))
     rig.settle(rig.receive(1, AS_WORKER), { kind: 'set-visibility', leaseMs: 0 })
     const attempts = attemptsOf(rig)
-    expect(attempts.map(({ attempt, outcome, reason, detail, isDead }) => [attempt, outcome, reason, detail, isDead])).toEqual([
+    expect(
+      attempts.map(({ attempt, outcome, reason, detail, isDead }) => [attempt, outcome, reason, detail, isDead]),
+    ).toEqual([
       [4, 'failed', 'the receiver ended the lease', undefined, true],
       [3, 'connection-lost', CONNECTION_LOST_REASON, undefined, undefined],
       [2, 'lease-expired', 'the lease expired', undefined, undefined],
@@ -79,9 +84,9 @@ describe('the history of a queue with receivers', () => {
     rig.pass(1)
     if (what === 'queue') rig.run(rig.broker.queues.delete(JOBS_QUEUE))
     else {
- rig.submit({ kind: 'delete-topic', name: 'jobs' })
- rig.create('jobs')
- }
+      rig.submit({ kind: 'delete-topic', name: 'jobs' })
+      rig.create('jobs')
+    }
     expect(attemptsOf(rig.put())).toEqual([])
   })
 
@@ -115,7 +120,10 @@ describe('the history of a queue with receivers', () => {
 describe('postponing', () => {
   test('uses no attempt, keeps its due time across a restart, and holds back the later records of the key', () => {
     const rig = new QueueRig().start().create('jobs').put({ attemptsMax: 1, order: 'key' })
-    rig.produce('jobs', [{ key: 'k', value: 'a' }, { key: 'k', value: 'b' }])
+    rig.produce('jobs', [
+      { key: 'k', value: 'a' },
+      { key: 'k', value: 'b' },
+    ])
     for (let i = 0; i < 3; i++) {
       const received = rig.receive()
       expect(received).toMatchObject([{ value: 'a', attempt: 1 }])
@@ -137,16 +145,29 @@ describe('postponing', () => {
 describe('the history of a push queue', () => {
   test('has each request once, with its status and response', () => {
     const push = new PushRig()
-    push.respond = ({ offset, attempt }) => ({ ...response(offset === 0 || attempt < 2 ? 400 : 200), body: encoder.encode('why') })
+    push.respond = ({ offset, attempt }) => ({
+      ...response(offset === 0 || attempt < 2 ? 400 : 200),
+      body: encoder.encode('why'),
+    })
     push.put({}, { attemptsMax: 2, backoffMs: [100] })
     push.produce(2, 1_000)
     const story = (offset: number): unknown[] =>
       attemptsOf(push.rig, { partition: 0, offset }).map((one) => [one.attempt, one.status, one.response, one.isDead])
     expect([story(0), story(1)]).toEqual([
-      [[2, 400, 'why', true], [1, 400, 'why', undefined]],
-      [[2, 200, 'why', undefined], [1, 400, 'why', undefined]],
+      [
+        [2, 400, 'why', true],
+        [1, 400, 'why', undefined],
+      ],
+      [
+        [2, 200, 'why', undefined],
+        [1, 400, 'why', undefined],
+      ],
     ])
-    expect(attemptsOf(push.rig)[0]).toMatchObject({ trigger: 'queue', durationMs: 5, receiver: 'https://endpoint.example' })
+    expect(attemptsOf(push.rig)[0]).toMatchObject({
+      trigger: 'queue',
+      durationMs: 5,
+      receiver: 'https://endpoint.example',
+    })
   })
 
   test('keeps a failure among thousands of successes', () => {
@@ -175,7 +196,8 @@ describe('the history of a push queue', () => {
     rig.pass(1_000)
     const states = rig.states()
     push.respond = () => response(410)
-    const resend = (offset: number, partition = 0) => rig.run(rig.broker.queues.attempts.push(JOBS_QUEUE, { partition, offset }))
+    const resend = (offset: number, partition = 0) =>
+      rig.run(rig.broker.queues.attempts.push(JOBS_QUEUE, { partition, offset }))
     expect(resend(0)).toMatchObject({ trigger: 'resend', status: 410, offset: 0 })
     expect([resend(1), resend(2), resend(0, 1)]).toEqual(Array(3).fill({ kind: 'no-record' }))
     expect(push.sent.map(({ messageId }) => messageId)).toEqual(Array(2).fill(push.sent[0].messageId))

@@ -166,7 +166,9 @@ class DeliveryChecker {
 
   /** Returns the `detail` for a `nack` of these records. */
   detailOfNack(records: readonly ReceivedQueueRecord[]): string {
-    return String(this.#nacks.push(records.map(({ partition, offset, attempt }) => `${partition}/${offset}/${attempt}`)) - 1)
+    return String(
+      this.#nacks.push(records.map(({ partition, offset, attempt }) => `${partition}/${offset}/${attempt}`)) - 1,
+    )
   }
 
   checkHistory(entries: readonly AttemptEntry[]): void {
@@ -175,7 +177,10 @@ class DeliveryChecker {
       if (detail === undefined) continue
       const delivery = `${partition}/${offset}/${attempt}`
       const shown = `nack ${detail} for ${delivery}`
-      assertGuarantee(this.#nacks[Number(detail)].includes(delivery) && !seen.has(shown), `Q8: the history shows ${shown}`)
+      assertGuarantee(
+        this.#nacks[Number(detail)].includes(delivery) && !seen.has(shown),
+        `Q8: the history shows ${shown}`,
+      )
       seen.add(shown)
     }
   }

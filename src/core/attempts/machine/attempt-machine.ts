@@ -65,7 +65,8 @@ export class AttemptMachine implements StateMachine<AttemptCommand, AttemptRecor
     const logBytes = this.#options.logBytes()
     const drafts = new Map<string, StreamDraft>()
     const draftOf = (name: string): StreamDraft =>
-      drafts.get(name) ?? drafts.set(name, { batches: [], bytes: 0, ...this.#streams.get(name), evictedCount: 0 }).get(name)!
+      drafts.get(name) ??
+      drafts.set(name, { batches: [], bytes: 0, ...this.#streams.get(name), evictedCount: 0 }).get(name)!
     const freedSlots: number[] = []
     let totalBytes = this.#bytes
     const evictOldest = (draft: StreamDraft): void => {
@@ -150,7 +151,10 @@ export class AttemptMachine implements StateMachine<AttemptCommand, AttemptRecor
   }
 
   snapshot(): Iterable<AttemptRecord> {
-    return Array.from(this.#slots.values(), ({ slot, id, stream, texts, entries }) => ({ slot, batch: { id, stream, texts, entries } }))
+    return Array.from(this.#slots.values(), ({ slot, id, stream, texts, entries }) => ({
+      slot,
+      batch: { id, stream, texts, entries },
+    }))
   }
 }
 

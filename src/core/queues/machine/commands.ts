@@ -129,7 +129,13 @@ export type QueueSettlement =
    * Fails the delivery. The record is retried after `delayMs`, or after the queue's backoff if that is null. With
    * `isDead`, it becomes dead immediately. Only the attempt history keeps `detail`.
    */
-  | { readonly kind: 'nack'; readonly delayMs: number | null; readonly isDead: boolean; readonly reason: string | null; readonly detail?: string | undefined }
+  | {
+      readonly kind: 'nack'
+      readonly delayMs: number | null
+      readonly isDead: boolean
+      readonly reason: string | null
+      readonly detail?: string | undefined
+    }
   /** Makes the record wait for `delayMs`, without counting the delivery as an attempt. */
   | { readonly kind: 'postpone'; readonly delayMs: number }
   /** Makes the record ready again immediately, without counting the delivery as an attempt. */
@@ -299,7 +305,12 @@ export type QueueReply =
    * The first `count` receipts were processed, and the rest must be resubmitted. `lost` lists the indexes of the
    * receipts that are no longer valid because their lease has ended.
    */
-  | { readonly kind: 'settled'; readonly count: number; readonly lost: readonly number[]; readonly failed?: FailedDeliveries }
+  | {
+      readonly kind: 'settled'
+      readonly count: number
+      readonly lost: readonly number[]
+      readonly failed?: FailedDeliveries
+    }
   /**
    * `count` dead records were redriven or discarded. Another `uncopied` records must first be copied to the dead-letter
    * topic. `isMore` is set if more dead records remain.

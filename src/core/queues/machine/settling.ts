@@ -121,7 +121,13 @@ function applySettlement(
       const released = ready(unacknowledged, unacknowledged.attempts - 1, unacknowledged.reason)
       const { delayMs: timerMs } = settlement
       if (timerMs === 0) return released
-      return { ...released, state: 'waiting', timer: `${timer}.${timerMs}`, timerMs, dueAt: Math.ceil(context.now) + timerMs }
+      return {
+        ...released,
+        state: 'waiting',
+        timer: `${timer}.${timerMs}`,
+        timerMs,
+        dueAt: Math.ceil(context.now) + timerMs,
+      }
     }
     case 'extend':
       if (settlement.leaseMs !== null) return { ...unacknowledged, timer, timerMs: settlement.leaseMs }

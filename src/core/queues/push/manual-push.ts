@@ -54,7 +54,11 @@ export class ManualPushSender {
     const batch = resent?.batch ?? buildTestEvent(topic, record.queue, clock.now(), codec)
     const suffix = resent === null ? `test_${generateLeaseId(random)}` : `${partition}_${offset}`
     const messageId = `${buildMessageIdPrefix(record, codec)}_${suffix}`
-    const usual = buildPushRequest(record, { brokerUrls, messageId, topic, partition, offset, attempt: 1, batch }, clock.now())
+    const usual = buildPushRequest(
+      record,
+      { brokerUrls, messageId, topic, partition, offset, attempt: 1, batch },
+      clock.now(),
+    )
     const trigger = resent === null ? 'test' : 'resend'
     const request = { ...usual, trigger, timeoutMs: Math.min(usual.timeoutMs, TIMEOUT_MS_MAX) } as const
     const startedAtMs = clock.monotonic()
@@ -64,7 +68,11 @@ export class ManualPushSender {
     requestCounters[classifyPushResult(result)].add(1)
     const described = describePushAttempt(request, result, clock.monotonic() - startedAtMs, clock.now())
     const entry = { ...described, lossEpoch: lossEpoch || undefined, isUncounted: true } as const
-    attempts.record('attempts', { topicId: record.topicId, name: record.queue, createdAt: record.createdAt }, () => entry)
+    attempts.record(
+      'attempts',
+      { topicId: record.topicId, name: record.queue, createdAt: record.createdAt },
+      () => entry,
+    )
     return entry
   }
 }

@@ -7,7 +7,10 @@ import type { QueueSettingsRecord } from '../machine/records.ts'
 import { classifyPushResult, describePushFailure } from './endpoint-monitor.ts'
 import { buildResponseExcerpt } from './response-excerpt.ts'
 
-type PushedRecord = Pick<PushRequest, 'brokerUrls' | 'messageId' | 'topic' | 'partition' | 'offset' | 'attempt' | 'batch'>
+type PushedRecord = Pick<
+  PushRequest,
+  'brokerUrls' | 'messageId' | 'topic' | 'partition' | 'offset' | 'attempt' | 'batch'
+>
 
 const encoder = new TextEncoder()
 

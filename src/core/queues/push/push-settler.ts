@@ -75,7 +75,14 @@ export class PushSettler {
     this.#runningCount++
     for (let left = receipts, failures = 0; left.length > 0;) {
       const timer = generateLeaseId(random)
-      const reply = await this.#coordinator.submit({ kind: 'settle', ...this.#name, timer, receipts: left, settlement, isInHistory: true })
+      const reply = await this.#coordinator.submit({
+        kind: 'settle',
+        ...this.#name,
+        timer,
+        receipts: left,
+        settlement,
+        isInHistory: true,
+      })
       if (reply.kind === 'settled') left = left.slice(reply.count)
       else if (++failures === SUBMIT_ATTEMPTS_MAX || this.#coordinator.queue(this.#name) === null) break
       else await timers.sleep(RETRY_INTERVAL_MS)

@@ -345,7 +345,11 @@ export class QueuePusher {
     const { partition, offset } = receipt
     const record = this.#record
     const messageId = `${this.#messageIdPrefix}_${partition}_${offset}`
-    const request = buildPushRequest(record, { brokerUrls, messageId, topic, partition, offset, attempt, batch }, clock.now())
+    const request = buildPushRequest(
+      record,
+      { brokerUrls, messageId, topic, partition, offset, attempt, batch },
+      clock.now(),
+    )
     const endpoint = this.#endpoint
     const startedWhileDown = endpoint.isDown
     const startedAtMs = clock.monotonic()

@@ -32,7 +32,8 @@ export function buildResponseExcerpt(body: Uint8Array, request: Pick<PushRequest
       startsOfPiece.delete(piece)
     }
     if (form.length >= PIECE_CHARS || form === '') continue
-    for (let at = folded.indexOf(form); at >= 0; at = folded.indexOf(form, at + 1)) isHidden.fill(1, at, at + form.length)
+    for (let at = folded.indexOf(form); at >= 0; at = folded.indexOf(form, at + 1))
+      isHidden.fill(1, at, at + form.length)
   }
   let excerpt = ''
   for (let at = 0; at < text.length; at++) {

@@ -12,7 +12,11 @@ export const AttemptSchema = z
     at: z.string().describe('Time when the attempt ended, in RFC 3339 format.'),
     partition: z.int().min(0).nullable().describe('Partition of the record. Null for a test event.'),
     offset: AttemptOffsetSchema.nullable().describe('Offset of the record. Null for a test event.'),
-    attempt: z.int().min(1).nullable().describe('Number of the attempt, starting at 1. Null for a test event or a resend.'),
+    attempt: z
+      .int()
+      .min(1)
+      .nullable()
+      .describe('Number of the attempt, starting at 1. Null for a test event or a resend.'),
     outcome: z
       .enum(ATTEMPT_OUTCOMES)
       .describe(

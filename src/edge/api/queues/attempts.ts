@@ -27,7 +27,10 @@ const QUEUE_PROBLEMS = [
 
 const LIST_ATTEMPTS_QUERY = {
   partition: integerParameter('Return only attempts of records in this partition.', PartitionNumberSchema),
-  offset: integerParameter('Return only attempts of the record at this offset. Requires `partition`.', AttemptOffsetSchema),
+  offset: integerParameter(
+    'Return only attempts of the record at this offset. Requires `partition`.',
+    AttemptOffsetSchema,
+  ),
   outcome: enumParameter('Return only successful push requests (`delivered`), or only the other attempts (`failed`).', [
     'failed',
     'delivered',
@@ -95,7 +98,9 @@ async function listAttempts(
   if (offset !== undefined && partition === undefined)
     return problemResponse(new Problem('malformed', 'offset requires the partition parameter', { parameter: 'offset' }))
   if (after !== undefined && !PAGE_TOKEN.test(after))
-    return problemResponse(new Problem('malformed', 'after is not a token from a previous page', { parameter: 'after' }))
+    return problemResponse(
+      new Problem('malformed', 'after is not a token from a previous page', { parameter: 'after' }),
+    )
   const before = after?.split('.').map((position) => Math.min(Number(position), Number.MAX_SAFE_INTEGER)) ?? []
   const isDelivered = outcome === undefined ? undefined : outcome === 'delivered'
   const page = await broker.queues.attempts.list(address, { partition, offset, isDelivered, before, limit })

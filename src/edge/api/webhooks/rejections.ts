@@ -49,7 +49,15 @@ export const webhookRejectionOperation: ControlOperation = {
   tag: 'webhooks',
   summary: 'List the recently rejected deliveries of an inbound webhook',
   responses: { 200: { about: 'The rejections.', shape: WebhookRejectionListSchema } },
-  problems: ['malformed', 'unknown-parameter', 'unknown-topic', 'unknown-webhook', 'loading', 'partition-offline', 'shutting-down'],
+  problems: [
+    'malformed',
+    'unknown-parameter',
+    'unknown-topic',
+    'unknown-webhook',
+    'loading',
+    'partition-offline',
+    'shutting-down',
+  ],
   ...defineQueryParamHandler(LIST_REJECTIONS_QUERY, async ({ broker }, { address, query: { limit } }) => {
     const topic = broker.image.topicNamed(address.topic)
     if (topic === null) return refusalResponse('unknown-topic', address.topic)

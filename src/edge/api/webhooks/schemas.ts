@@ -140,7 +140,9 @@ export const WebhookRejectionListSchema = z
           deliveryId: z
             .string()
             .nullable()
-            .describe('The `X-GitHub-Delivery`, `Webhook-Id` or `Svix-Id` header of the request, as the sender gave it.'),
+            .describe(
+              'The `X-GitHub-Delivery`, `Webhook-Id` or `Svix-Id` header of the request, as the sender gave it.',
+            ),
         }),
       )
       .describe('The recent rejections, newest first.'),

@@ -30,7 +30,9 @@ export function addAttemptCommands(
 ): void {
   sub('attempts <topic> <queue>', 'list the latest failed attempts and push requests of a queue')
     .option('--record <partition:offset>', 'show the attempts of one record, with their details', parseRecordLocation)
-    .addOption(new Option('--outcome <outcome>', 'list only failures or only successes').choices(['failed', 'delivered']))
+    .addOption(
+      new Option('--outcome <outcome>', 'list only failures or only successes').choices(['failed', 'delivered']),
+    )
     .option('--limit <number>', 'maximum number of attempts', parseNonNegativeIntegerOption, 20)
     .option('--details', 'also show stack traces and response bodies')
     .action(async (topic: string, queue: string, options: AttemptsOptions) => {
@@ -40,7 +42,15 @@ export function addAttemptCommands(
       if (hasDetails) return print(attempts.map(formatAttempt).join('\n'))
       return printTable(
         ['TIME', 'RECORD', 'ATTEMPT', 'OUTCOME', 'MS', 'RECEIVER', 'REASON'],
-        attempts.map((one) => [one.at, formatRecord(one), one.attempt, formatOutcome(one), one.durationMs, one.receiver, reasonOf(one)]),
+        attempts.map((one) => [
+          one.at,
+          formatRecord(one),
+          one.attempt,
+          formatOutcome(one),
+          one.durationMs,
+          one.receiver,
+          reasonOf(one),
+        ]),
       )
     })
 
@@ -100,7 +110,14 @@ function reasonOf({ reason, push }: Attempt): string | null {
 
 function formatAttempt(one: Attempt): string {
   const { at, attempt, durationMs, receiver, detail, push } = one
-  const facts = [at, formatRecord(one), attempt && `attempt ${attempt}`, formatOutcome(one), durationMs !== null && `${durationMs} ms`, receiver]
+  const facts = [
+    at,
+    formatRecord(one),
+    attempt && `attempt ${attempt}`,
+    formatOutcome(one),
+    durationMs !== null && `${durationMs} ms`,
+    receiver,
+  ]
   const text = [reasonOf(one), detail, push?.response].filter(Boolean).join('\n').trimEnd()
   const body = text === '' ? '' : `${escapeControlCharsPerLine(text.replaceAll('\r\n', '\n')).replace(/^/gm, '  ')}\n`
   return `${escapeControlChars(facts.filter(Boolean).join('  '))}\n${body}`

@@ -2,7 +2,8 @@
 // errors, such as a missing program, would affect every job. They stop the worker and do not count as a failed attempt
 // of the job.
 
-import { type Job, NonRetryableError, RetryAfterError, StopWorkerError } from '../../../client/index.ts'
+import { type Job, NonRetryableError, PostponeError, RetryAfterError, StopWorkerError } from '../../../client/index.ts'
+import { limits } from '../../../core/base/index.ts'
 import { inspectOutputPipe } from '../../host/index.ts'
 import { exitCodeForSignal } from '../output.ts'
 
@@ -14,6 +15,8 @@ export interface JobCommand {
   readonly stopOn: readonly number[]
   /** Retry delays in milliseconds, by exit code. */
   readonly retryAfter: ReadonlyMap<number, number>
+  /** The delays in milliseconds for which jobs are postponed, by exit code. */
+  readonly postponeOn: ReadonlyMap<number, number>
   /** Resolves when the worker receives SIGINT or SIGTERM. */
   readonly shutdownStarted: Promise<void>
 }
@@ -24,8 +27,6 @@ export interface JobCommand {
 export class ShutdownError extends StopWorkerError {}
 
 const STANDARD_OUTPUT = 1
-/** Number of trailing characters of standard error that are buffered to find its last line. */
-const STDERR_TAIL_CHARS = 4_096
 /**
  * How long to wait for standard error to close after a command fails. A background process started by the command may
  * keep it open indefinitely.
@@ -47,12 +48,25 @@ export async function runJobCommand(command: JobCommand, job: Job, signal: Abort
   const running = spawnJobProcess(command.argv, job)
   const stderrTail = { latest: '' }
   const stderrEnded = forwardStderr(running.stderr, stderrTail).catch(() => {})
+  // A timeout is reported with the signal's reason, not with the error that this function throws.
+  signal.addEventListener('abort', () => attachStderr(signal.reason, stderrTail.latest))
   const code = await waitForExit(running, signal)
   signal.throwIfAborted()
   if (code === 0) return
+  const postponeMs = command.postponeOn.get(code)
+  if (postponeMs !== undefined) throw new PostponeError(postponeMs)
   await Promise.race([stderrEnded, Bun.sleep(STDERR_DRAIN_TIMEOUT_MS)])
   const lastLine = stderrTail.latest.trimEnd().split('\n').at(-1)!.trim()
-  throw await failureForExitCode(command, code, lastLine === '' ? `exit code ${code}` : lastLine)
+  const failure = await failureForExitCode(command, code, lastLine === '' ? `exit code ${code}` : lastLine)
+  throw attachStderr(failure, stderrTail.latest)
+}
+
+/** Makes the end of standard error the detail of the attempt, in place of the error's stack. */
+function attachStderr(error: object, stderr: string): object {
+  const bytes = Buffer.from(stderr.trimEnd())
+  let start = Math.max(0, bytes.length - limits.QUEUE_DETAIL_BYTES_MAX)
+  while ((bytes[start] & 0xc0) === 0x80) start++
+  return Object.assign(error, { attemptDetail: bytes.toString('utf8', start) })
 }
 
 function spawnJobProcess(argv: readonly string[], job: Job): JobProcess {
@@ -143,6 +157,8 @@ async function forwardStderr(stream: ReadableStream<Uint8Array>, stderrTail: { l
   const decoder = new TextDecoder()
   for await (const bytes of stream) {
     process.stderr.write(bytes)
-    stderrTail.latest = (stderrTail.latest + decoder.decode(bytes, { stream: true })).slice(-STDERR_TAIL_CHARS)
+    stderrTail.latest = (stderrTail.latest + decoder.decode(bytes, { stream: true })).slice(
+      -limits.QUEUE_DETAIL_BYTES_MAX,
+    )
   }
 }

@@ -26,6 +26,7 @@ interface WorkOptions extends ApiClientOptions {
   deadOn?: number[]
   stopOn: number[]
   retryAfter?: [code: number, delayMs: number][]
+  postponeOn?: [code: number, delayMs: number][]
   verbose?: true
 }
 
@@ -72,7 +73,12 @@ export function addWorkCommand(program: Command): void {
     .option(
       '--retry-after <code=duration>',
       'retry delay for an exit code, such as 75=10m; repeatable',
-      parseRetryAfter,
+      parseDelayOfCode,
+    )
+    .option(
+      '--postpone-on <code=duration>',
+      'exit code that postpones the record without counting an attempt, such as 69=10m; repeatable',
+      parseDelayOfCode,
     )
     .addOption(
       new Option('--stop-on <codes>', 'exit codes that stop the worker and return the record to the queue, or "none"')
@@ -91,9 +97,9 @@ byte, NARU_KEY and NARU_KEY_BASE64 both contain it in Base64. For other keys,
 NARU_KEY_BASE64 is empty.
 
 Exit code 0 acknowledges the record. By default, other exit codes count as a
-failed attempt, with the last line of standard error as the reason. If the
-command cannot be started, the worker releases the record without counting an
-attempt and exits with code 1.
+failed attempt, with the last line of standard error as the reason and its last
+8 KiB as the detail (see naru queue attempts). If the command cannot be started,
+the worker releases the record without counting an attempt and exits with code 1.
 
 After SIGINT (Ctrl-C) or SIGTERM, running commands finish. A second signal kills
 them and releases their records. SIGHUP and SIGQUIT do so immediately.
@@ -134,6 +140,7 @@ async function work(topic: string, argv: string[], options: WorkOptions): Promis
     deadOn: options.deadOn ?? [],
     stopOn: options.stopOn,
     retryAfter: new Map(options.retryAfter),
+    postponeOn: new Map(options.postponeOn),
     shutdownStarted: closeOnSignals(worker, options.shutdownTimeout ?? Infinity, () => runningCount > 0),
   }
   try {
@@ -220,7 +227,7 @@ function parseExitCode(text: string): number {
   return code
 }
 
-function parseRetryAfter(text: string, earlier: [number, number][] = []): [number, number][] {
+function parseDelayOfCode(text: string, earlier: [number, number][] = []): [number, number][] {
   const parts = text.split('=')
   if (parts.length !== 2) throw new InvalidArgumentError('Expected an exit code and a duration, such as 75=10m.')
   return [...earlier, [parseExitCode(parts[0]), parseDurationBetween(parts[1], 0, limits.QUEUE_DELAY_MS_MAX)]]

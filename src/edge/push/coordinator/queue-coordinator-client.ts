@@ -63,7 +63,8 @@ export class QueueCoordinatorClient {
     if (this.#broker.image.featureLevel < V0_3_FEATURE_LEVEL) {
       const { settlement } = request
       // An older coordinator cannot decode these settlements, so let the local service reject them.
-      if (settlement.kind === 'set-visibility' || settlement.kind === 'postpone') return this.#broker.queues.settle(request)
+      if (settlement.kind === 'set-visibility' || settlement.kind === 'postpone')
+        return this.#broker.queues.settle(request)
       if (settlement.kind === 'nack') request = { ...request, settlement: { ...settlement, detail: undefined } }
     }
     return this.#router.callWithRetries<SettleResult>({ kind: 'settle', request })

@@ -246,7 +246,15 @@ function toSettlement(op: QueueSettleOp): QueueSettlement {
     case 'ack':
       return { kind: 'ack' }
     case 'nack':
-      return { kind: 'nack', delayMs: op.delayMs ?? null, isDead: op.dead ?? false, reason: op.reason ?? null, detail: op.detail }
+      return {
+        kind: 'nack',
+        delayMs: op.delayMs ?? null,
+        isDead: op.dead ?? false,
+        reason: op.reason ?? null,
+        detail: op.detail,
+      }
+    case 'postpone':
+      return { kind: 'postpone', delayMs: op.delayMs }
     case 'visibility':
       return { kind: 'set-visibility', leaseMs: op.leaseMs }
     case 'extend':

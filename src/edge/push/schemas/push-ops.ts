@@ -163,6 +163,7 @@ const {
   nack: NackOp,
   extend: ExtendOp,
   visibility: VisibilityOp,
+  postpone: PostponeOp,
 } = queueSocketMessageSchemas(Id)
 const PingOp = z.strictObject({ op: z.literal('ping'), id: Id })
 
@@ -268,6 +269,7 @@ export const clientOpSchemas = {
   receive: ReceiveOp,
   ack: AckOp,
   nack: NackOp,
+  postpone: PostponeOp,
   extend: ExtendOp,
   visibility: VisibilityOp,
   ping: PingOp,
@@ -279,7 +281,9 @@ export type ProduceOp = Omit<z.output<typeof ProduceOpWithoutRecords>, 'records'
 /** An operation that starts receiving from a queue. */
 export type ReceiveOp = z.output<typeof ReceiveOp>
 /** An operation that acknowledges received records, rejects them or extends their lease. */
-export type QueueSettleOp = z.output<typeof AckOp | typeof NackOp | typeof ExtendOp | typeof VisibilityOp>
+export type QueueSettleOp = z.output<
+  typeof AckOp | typeof NackOp | typeof PostponeOp | typeof ExtendOp | typeof VisibilityOp
+>
 export type ClientOp =
   | ReceiveOp
   | QueueSettleOp
@@ -307,6 +311,7 @@ const opSchemas = {
   receive: ReceiveOp,
   ack: AckOp,
   nack: NackOp,
+  postpone: PostponeOp,
   extend: ExtendOp,
   visibility: VisibilityOp,
   ping: PingOp,

@@ -40,6 +40,7 @@ const authorizers: { readonly [Name in ClientOp['op']]: OpAuthorizer<Name> } = {
   receive: (caller, { topic, queue }) => caller.topicsRefusal('read', [topic]) ?? caller.groupRefusal('consume', queue),
   ack: alwaysAllow,
   nack: alwaysAllow,
+  postpone: alwaysAllow,
   extend: alwaysAllow,
   visibility: alwaysAllow,
   produce: (caller, { topic }) => caller.topicsRefusal('write', [topic]),

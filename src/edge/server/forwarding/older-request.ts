@@ -22,12 +22,19 @@ export async function sendWithoutFields(
     const given = schema.parseJson(transcodeToUtf8ByBom(content))
     const hasField = schema.isObject(given) && fields.some((field) => field in given)
     const body = hasField
-      ? Buffer.from(JSON.stringify(Object.fromEntries(Object.entries(given).filter(([name]) => !fields.includes(name)))))
+      ? Buffer.from(
+          JSON.stringify(Object.fromEntries(Object.entries(given).filter(([name]) => !fields.includes(name)))),
+        )
       : Buffer.from(content)
     const { 'content-encoding': _, 'transfer-encoding': __, ...kept } = call.headers
     const headers = { ...kept, 'content-length': String(body.length) }
     const { method, url, signal } = request
-    return await send({ ...call, headers, request: new Request(url, { method, headers, body, signal }), connection: null })
+    return await send({
+      ...call,
+      headers,
+      request: new Request(url, { method, headers, body, signal }),
+      connection: null,
+    })
   } finally {
     share.end()
   }
