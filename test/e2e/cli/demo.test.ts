@@ -31,11 +31,11 @@ test('demo --chaos shows a failing job and push, kills a broker and loses no rec
     expect([page.status, page.headers.get('content-type')]).toEqual([200, expect.stringContaining('text/html')])
     const queues = `${page.url}v1/topics/orders/queues`
     for (const [queue, failure] of [
-      ['emails', /the mailbox does not exist/],
-      ['shipping', /HTTP 422/],
+      ['emails', /"detail":"Error: the mailbox does not exist\\n +at /],
+      ['shipping', /"status":422.*has no shipping address/],
     ] as const) {
       await pollUntilTrue(Date.now() + 60_000, async () =>
-        failure.test(await (await fetch(`${queues}/${queue}/jobs?state=dead`)).text()),
+        failure.test(await (await fetch(`${queues}/${queue}/attempts?outcome=failed`)).text()),
       )
     }
   } finally {

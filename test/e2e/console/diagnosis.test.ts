@@ -17,6 +17,7 @@ const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 const WAIT_TIMEOUT_MS = 30_000
 const MAIL_QUEUE = '/v1/topics/mail/queues/send'
 const REASON = 'no <b>such</b> user'
+const STACK = 'Error: <b>550</b> mailbox unavailable\n    at deliver (/srv/mailer/smtp.ts:41:11)'
 const RESPONSE = '<h1><b>Missing</b> shipping address</h1>'
 const LONG_NAME = 'payments.settlement.europe-west.reconciliation-events.v2'
 
@@ -44,7 +45,7 @@ beforeAll(async () => {
     ['joe', 'timeout'],
   ]) {
     await broker.call('POST', '/v1/topics/mail/records', { key: to, value: { to, user: { plan: `${to}'s plan` } } })
-    for (let attempt = 0; attempt < 2; attempt++) await failNextJob(reason)
+    for (const detail of ['first attempt', STACK]) await failNextJob(reason, detail)
   }
   await broker.call('PUT', '/v1/topics/orders/queues/shipping', { attemptsMax: 1, push: { url: endpoint.url } })
   await broker.call('POST', '/v1/topics/orders/records', { value: { id: 1 } })
@@ -63,13 +64,14 @@ afterAll(async () => {
   data.remove()
 })
 
-async function failNextJob(reason: string): Promise<void> {
+async function failNextJob(reason: string, detail: string): Promise<void> {
   const { records } = await broker.call<{ records: { receipt: string }[] }>('POST', `${MAIL_QUEUE}/receive?wait=20s`)
-  await broker.call('POST', `${MAIL_QUEUE}/nack`, { receipts: [records[0].receipt], reason })
+  await broker.call('POST', `${MAIL_QUEUE}/nack`, { receipts: [records[0].receipt], reason, detail })
 }
 
 const open = (route: string): Promise<unknown> => page.goto(`${broker.url}/#/${route}`)
 const rows = () => page.locator('tbody tr[data-key]')
+const jobPanel = () => page.getByRole('complementary', { name: 'Job' })
 const click = (name: string): Promise<void> => page.getByRole('button', { name, exact: true }).click()
 
 async function openFromOverview(queue: string): Promise<void> {
@@ -96,6 +98,34 @@ test('the overview combines similar findings, and one click shows that a queue h
   await page.getByRole('link', { name: 'Receivers 1' }).click()
   await rows().getByText('<b>worker</b>').waitFor()
   expect(await page.getByText('No worker').count()).toBe(0)
+})
+
+test('two clicks from the overview show the stack of a dead job as text, with its earlier attempt', async () => {
+  await openFromOverview('send')
+  await rows().filter({ hasText: 'ann' }).getByRole('link').click()
+  expect(await jobPanel().locator('pre', { hasText: 'smtp.ts' }).innerText()).toBe(STACK)
+  expect(await jobPanel().locator('.timeline > li strong').allInnerTexts()).toEqual(['Attempt 2', 'Attempt 1'])
+  expect(await jobPanel().locator('.failure').allInnerTexts()).toEqual([REASON, REASON])
+  await jobPanel().getByText('"ann\'s plan"').waitFor()
+  expect(await page.locator('main b').count()).toBe(0)
+  await expectAccessibleLayout(page, 'stack')
+})
+
+test('one click from the overview shows the response of a failing endpoint as text, and a record can be sent again', async () => {
+  await openFromOverview('shipping')
+  await rows().filter({ hasText: 'HTTP 422' }).getByText(RESPONSE).waitFor()
+  await expectAccessibleLayout(page, 'deliveries')
+  await click('Send a test event')
+  expect(await page.getByRole('dialog').locator('pre').innerText()).toBe(RESPONSE)
+  await page.keyboard.press('Escape')
+  await rows().getByRole('link', { name: '0 · 0' }).click()
+  expect(await jobPanel().locator('.timeline pre').innerText()).toBe(RESPONSE)
+  expect(await page.locator('main b').count()).toBe(0)
+  endpoint.respond = () => new Response('thanks')
+  await click('Send this record again')
+  await page.getByRole('heading', { name: 'The endpoint accepted the request' }).waitFor()
+  expect(endpoint.requests.at(-1)!.body.toString()).toBe('{"id":1}')
+  await page.keyboard.press('Escape')
 })
 
 test('a user searches the dead jobs, discards a selection and retries the jobs with one reason', async () => {
@@ -126,6 +156,23 @@ test("a queue's chart shows the history that the broker has recorded", async () 
   await open('queues/mail/send')
   await stats
   await page.locator('figure', { hasText: 'Jobs/s' }).locator('canvas').waitFor()
+})
+
+test('the Webhooks tab shows why the chosen webhook rejected a request', async () => {
+  await broker.call('PUT', '/v1/topics/orders/webhooks/another', {})
+  const verify = { scheme: 'github', secret: 'a secret of the sender' }
+  const { url } = await broker.call<{ url: string }>('PUT', '/v1/topics/orders/webhooks/shop', { verify })
+  const response = await fetch(broker.url + url, {
+    method: 'POST',
+    body: '{}',
+    headers: { 'user-agent': '<b>shop</b>' },
+  })
+  await open('topics/orders/webhooks')
+  await page.getByText('The webhook has rejected no request recently.').waitFor()
+  await page.getByRole('link', { name: 'Rejections of shop' }).click()
+  expect(await rows().filter({ hasText: '<b>shop</b>' }).innerText()).toMatch(
+    new RegExp(`${response.status} [^]*signature`, 'i'),
+  )
 })
 
 test('the record browser shows the chosen JSON fields as columns, and a reload keeps them', async () => {
@@ -195,6 +242,8 @@ test('a key that may only read one topic sees its queue without errors, controls
     expect(await page.getByRole('alert').count()).toBe(0)
     expect(await page.getByRole('button', { name: /Pause|Retry|Discard|Send/ }).count()).toBe(0)
   }
+  await open('queues/orders/shipping/attempts?at=0.0')
+  await jobPanel().getByText('Reading the response body requires the push permission.').first().waitFor()
   expect(await page.content()).not.toContain('shipping address')
   expect({ denied, pageErrors }).toEqual({ denied: [], pageErrors: [] })
 })

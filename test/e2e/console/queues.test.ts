@@ -302,7 +302,7 @@ test('signing out discards the key, a read-only key gets no queue controls, and 
   await open('queues/mail/send?at=0.0')
   await click('Sign out')
   await signIn(reader.key)
-  await page.getByRole('heading', { name: 'Failure reason' }).waitFor()
+  await page.getByRole('heading', { name: 'Attempts' }).waitFor()
   await page.getByRole('button', { name: 'Sign out' }).waitFor()
   expect(await page.getByRole('button', { name: /Pause|Retry|Discard/ }).count()).toBe(0)
   await call('DELETE', `/v1/keys/${reader.id}`)

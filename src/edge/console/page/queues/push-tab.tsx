@@ -13,7 +13,8 @@ import { EmptyState } from '../parts/notice.tsx'
 import { RotateSecretDialog, SecretDialog } from '../parts/secret-dialog.tsx'
 import { SettingList } from '../parts/setting-list.tsx'
 import { RelativeTime } from '../parts/time.tsx'
-import { mayChangePush, queuePath } from './queue-paths.ts'
+import { SendNowButton } from './attempts/send-now.tsx'
+import { linkToQueue, mayChangePush, queuePath } from './queue-paths.ts'
 import { PUSH_FIELDS } from './setting-fields.ts'
 
 const EXPLANATIONS = {
@@ -53,7 +54,7 @@ export function PushTab({ queue, onChange }: { queue: Queue; onChange: () => voi
         </EmptyState>
       ) : (
         <>
-          <EndpointStatus push={push} />
+          <EndpointStatus push={push} logLink={linkToQueue(queue, 'attempts', { outcome: 'failed' })} />
           {push.status.retryAfterUntil !== undefined && !queue.paused && isAllowedOnTopic('alter', queue.topic) && (
             <p>
               <button type="button" onClick={() => setDialog('resume')}>
@@ -64,6 +65,7 @@ export function PushTab({ queue, onChange }: { queue: Queue; onChange: () => voi
           <PushSettings push={push} />
           {mayChange && (
             <div class="tools after">
+              <SendNowButton queue={queue} onSent={onChange} />
               <button type="button" onClick={() => setDialog('edit')}>
                 Edit…
               </button>
@@ -120,7 +122,7 @@ export function PushTab({ queue, onChange }: { queue: Queue; onChange: () => voi
   )
 }
 
-function EndpointStatus({ push: { status, pauseReason } }: { push: QueuePush }) {
+function EndpointStatus({ push: { status, pauseReason }, logLink }: { push: QueuePush; logLink: string }) {
   const { inFlight, lastSuccessAt, lastFailureAt, lastFailure, downSince, nextProbeAt, retryAfterUntil } = status
   const state = pauseReason !== undefined ? 'gone' : retryAfterUntil !== undefined ? 'asked to wait' : status.state
   const timeOrNone = (at: string | null) => (at === null ? 'none' : <RelativeTime at={at} />)
@@ -145,6 +147,9 @@ function EndpointStatus({ push: { status, pauseReason } }: { push: QueuePush }) 
       {lastFailure !== null && (
         <div class={state === 'down' ? 'notice bad' : 'notice warn'}>
           <p>Last failure: {escapeBidiControls(lastFailure)}</p>
+          <a class="button" href={logLink}>
+            View failed deliveries
+          </a>
         </div>
       )}
     </>

@@ -1,4 +1,4 @@
-// The screen for one queue: its summary, and tabs for the jobs in each state, the receivers, push delivery
+// The screen for one queue: its summary, and tabs for the jobs in each state, the attempts, the receivers, push delivery
 // and the settings.
 
 import { useLayoutEffect } from 'preact/hooks'
@@ -10,6 +10,7 @@ import { ErrorNotice, LoadingIndicator } from '../parts/notice.tsx'
 import { Tabs } from '../parts/tabs.tsx'
 import { buildRouteLink, currentRoute, replaceRoute } from '../router.ts'
 import { ScheduledRecordsTab } from '../records/scheduled.tsx'
+import { AttemptsTab } from './attempts/attempts-tab.tsx'
 import { JobPanel } from './jobs/job-panel.tsx'
 import { JobsTab } from './jobs/jobs-tab.tsx'
 import { PauseControls } from './pause-controls.tsx'
@@ -22,7 +23,7 @@ import { ReceiversTab } from './receivers-tab.tsx'
 
 const POLL_INTERVAL_MS = 2_000
 const STATES = Object.keys(JOB_STATES) as JobState[]
-const TABS = [...STATES, 'receivers', 'push', 'settings'] as const
+const TABS = [...STATES, 'attempts', 'receivers', 'push', 'settings'] as const
 
 type QueueTab = (typeof TABS)[number]
 
@@ -69,17 +70,19 @@ export function QueueScreen({ name, tab: wanted }: { name: QueueName; tab: strin
 /** Returns the tab that is most likely to answer why the user has opened the queue. */
 function chooseTab(queue: Queue): QueueTab {
   const { waiting, delayed, inFlight, retrying, dead } = jobCounts(queue)
-  if (isPushFailing(queue)) return 'push'
+  if (isPushFailing(queue)) return 'attempts'
   if (dead > 0) return 'dead'
   if (hasNoWorker(queue)) return 'waiting'
   if (retrying > 0) return 'retrying'
-  if (queue.push !== undefined) return 'push'
+  if (queue.push !== undefined) return 'attempts'
   if (inFlight > 0) return 'in-flight'
   return waiting === 0 && (delayed ?? 0) > 0 ? 'delayed' : 'waiting'
 }
 
 function describeTab(queue: Queue, tab: QueueTab): { title: string; count?: string; isAlarming?: boolean } {
   switch (tab) {
+    case 'attempts':
+      return { title: queue.push === undefined ? 'Failed attempts' : 'Deliveries' }
     case 'receivers':
       return { title: 'Receivers', count: formatCount(queue.receiverCount ?? 0), isAlarming: hasNoWorker(queue) }
     case 'push':
@@ -104,7 +107,7 @@ function TabContent({ queue, tab, onChange }: { queue: Queue; tab: QueueTab; onC
   return (
     <div class={opened === null ? 'records jobs' : 'records jobs beside'}>
       <div class="list record-rows">
-        <JobsTab queue={queue} state={tab} onChange={onChange} />
+        {tab === 'attempts' ? <AttemptsTab queue={queue} /> : <JobsTab queue={queue} state={tab} onChange={onChange} />}
       </div>
       {opened !== null && <JobPanel key={opened} queue={queue} at={opened} onChange={onChange} />}
     </div>

@@ -1,4 +1,5 @@
-// The Webhooks tab of a topic. It lists and creates inbound webhooks, and rotates or revokes their URLs.
+// The Webhooks tab of a topic. It lists and creates inbound webhooks, rotates or revokes their URLs, and
+// shows their recent rejections.
 
 import { useState } from 'preact/hooks'
 import type { Webhook, WebhookList } from '../../../../../openapi/client/types.gen.ts'
@@ -12,6 +13,8 @@ import { escapeBidiControls, formatDateTime, timeZoneLabel } from '../parts/form
 import { EmptyState, ErrorNotice, LoadingIndicator } from '../parts/notice.tsx'
 import { RotateSecretDialog, SecretDialog } from '../parts/secret-dialog.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
+import { currentRoute, linkWithQuery } from '../router.ts'
+import { RecentRejections } from './rejections.tsx'
 import { CreateWebhookDialog, SIGNATURE_SCHEMES } from './webhook-dialog.tsx'
 
 type OpenDialog =
@@ -25,6 +28,9 @@ export function WebhooksTab({ topic }: { topic: string }) {
   if (answer === null) return problem === null ? <LoadingIndicator /> : <ErrorNotice error={problem} onRetry={reload} />
   const mayRevoke = isAllowedOnTopic('alter', topic)
   const mayCreate = mayRevoke && isAllowedOnTopic('write', topic)
+  // Only one webhook's rejections are polled, because the broker scans its history for each request.
+  const names = answer.webhooks.map(({ name }) => name)
+  const inspected = names.find((name) => name === currentRoute.value.query.get('rejections')) ?? names.at(0)
   const close = (): void => setDialog(null)
   const pathOf = (name: string): string => apiPath`v1/topics/${topic}/webhooks/${name}`
   const showUrl = ({ url }: Webhook): void => {
@@ -39,6 +45,11 @@ export function WebhooksTab({ topic }: { topic: string }) {
       title: <span class="unseen">Actions</span>,
       cell: ({ name }) => (
         <span class="actions">
+          {names.length > 1 && (
+            <a href={linkWithQuery({ rejections: name })} aria-current={name === inspected}>
+              Rejections<span class="unseen"> of {name}</span>
+            </a>
+          )}
           {mayCreate && (
             <button type="button" class="link" onClick={() => setDialog({ kind: 'rotate', name })}>
               Rotate…<span class="unseen"> {name}</span>
@@ -74,6 +85,7 @@ export function WebhooksTab({ topic }: { topic: string }) {
           </button>
         </p>
       )}
+      {inspected !== undefined && <RecentRejections name={inspected} path={pathOf(inspected)} />}
       {dialog?.kind === 'create' && <CreateWebhookDialog topic={topic} onCreated={showUrl} onClose={close} />}
       {dialog?.kind === 'rotate' && (
         <RotateSecretDialog

@@ -1,11 +1,12 @@
-// The detail panel for one job, with its state, failure reason and payload. A dead job can be retried or discarded.
+// The detail panel for one job, with its state, attempts and payload. A dead job can be retried or discarded.
 
 import { useState } from 'preact/hooks'
-import type { Queue, Settled } from '../../../../../../openapi/client/types.gen.ts'
+import type { AttemptPage, Queue, Settled } from '../../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../../api/access.ts'
 import { buildJsonCurlCommand } from '../../api/curl.ts'
+import { usePolledResource } from '../../api/polling.ts'
 import { sendJson } from '../../api/request.ts'
-import { apiPath } from '../../api/urls.ts'
+import { apiPath, withQueryParams } from '../../api/urls.ts'
 import { useAsyncAction } from '../../parts/action.ts'
 import { FormDialog } from '../../parts/form-dialog.tsx'
 import { escapeBidiControls, formatTimeUntil } from '../../parts/format.ts'
@@ -14,9 +15,11 @@ import { ErrorNotice, LoadingIndicator } from '../../parts/notice.tsx'
 import { RecordMetadataList } from '../../records/record-panel.tsx'
 import { RecordValueViewer } from '../../records/record-value.tsx'
 import { buildRouteLink, linkWithQuery } from '../../router.ts'
+import { AttemptTimeline } from '../attempts/attempt-timeline.tsx'
+import { SendNowButton } from '../attempts/send-now.tsx'
 import { queuePath } from '../queue-paths.ts'
 import { JOB_STATES } from '../queue-state.tsx'
-import { type FollowedJob, useJob } from './use-job.ts'
+import { type FollowedJob, JOB_POLL_INTERVAL_MS, useJob } from './use-job.ts'
 
 interface JobPanelProps {
   readonly queue: Queue
@@ -29,12 +32,21 @@ export function JobPanel({ queue, at, onChange }: JobPanelProps) {
   const [partition, offset] = at.split('.').map(Number)
   const path = queuePath(queue)
   const { status, record, problem, reload } = useJob(queue, partition, offset)
-  const [outcome, setOutcome] = useState('')
+  const history = usePolledResource<AttemptPage>(
+    withQueryParams(`${path}/attempts`, { partition, offset }),
+    JOB_POLL_INTERVAL_MS,
+  )
+  const attempts = history.answer?.attempts ?? []
+  // The confirmation of a retry no longer applies once the job has had another attempt.
+  const [{ outcome, attemptAt }, setOutcome] = useState({ outcome: '', attemptAt: attempts[0]?.at })
   const [isDiscarding, setDiscarding] = useState(false)
   const body = { records: [{ partition, offset }] }
   const settle = async (action: 'redrive' | 'discard', message: string): Promise<void> => {
     const { count } = await sendJson<Settled>('POST', `${path}/${action}`, body)
-    setOutcome(count === 0 ? 'The job was not changed, because it is no longer dead.' : message)
+    setOutcome({
+      outcome: count === 0 ? 'The job was not changed, because it is no longer dead.' : message,
+      attemptAt: attempts[0]?.at,
+    })
     setDiscarding(false)
     reload()
     onChange()
@@ -64,15 +76,24 @@ export function JobPanel({ queue, at, onChange }: JobPanelProps) {
             </button>
           </>
         )}
+        {record !== undefined && record !== null && (
+          <SendNowButton queue={queue} record={{ partition, offset }} onSent={history.reload} />
+        )}
       </div>
       <p role="status" class="good">
-        {outcome}
+        {attemptAt === attempts[0]?.at && outcome}
       </p>
-      {reason !== undefined && (
-        <section>
-          <h3>Failure reason</h3>
-          <p class="notice bad failure">{escapeBidiControls(reason)}</p>
-        </section>
+      {attempts.length > 0 ? (
+        <AttemptTimeline attempts={attempts} isTruncated={history.answer!.after !== null} />
+      ) : (
+        reason !== undefined &&
+        (history.answer ?? history.problem) !== null && (
+          <section>
+            <h3>Failure reason</h3>
+            <p class="notice bad failure">{escapeBidiControls(reason)}</p>
+            <p class="hint">The attempt history has no entries for this job.</p>
+          </section>
+        )
       )}
       {record === undefined && problem === null && <LoadingIndicator />}
       {record === null && <p>The topic has no record at this offset. Retention or compaction may have deleted it.</p>}

@@ -10,7 +10,7 @@ import { queuePath } from '../queue-paths.ts'
 import type { JobState } from '../queue-state.tsx'
 import type { Job } from './use-jobs.ts'
 
-const JOB_POLL_INTERVAL_MS = 3_000
+export const JOB_POLL_INTERVAL_MS = 3_000
 
 /** The states of the jobs that a queue holds, by their names in the `records` route, which can select one job. */
 const HELD_STATES = [

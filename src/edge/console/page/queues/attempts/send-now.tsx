@@ -1,0 +1,51 @@
+// The button that sends a test event or a stored record to the endpoint of a push queue, and shows the response.
+
+import { useState } from 'preact/hooks'
+import type { Attempt, Queue } from '../../../../../../openapi/client/types.gen.ts'
+import { sendJson } from '../../api/request.ts'
+import { useAsyncAction } from '../../parts/action.ts'
+import { Dialog } from '../../parts/dialog.tsx'
+import { ErrorNotice } from '../../parts/notice.tsx'
+import { mayChangePush, queuePath } from '../queue-paths.ts'
+import { AttemptDetails } from './attempt-timeline.tsx'
+
+interface SendNowProps {
+  readonly queue: Queue
+  /** The record to send again. If omitted, the button sends a test event. */
+  readonly record?: { readonly partition: number; readonly offset: number }
+  readonly onSent: () => void
+}
+
+export function SendNowButton({ queue, record, onSent }: SendNowProps) {
+  const [attempt, setAttempt] = useState<Attempt | null>(null)
+  const { run, isBusy, error } = useAsyncAction(async () => {
+    setAttempt(
+      await sendJson<Attempt>('POST', `${queuePath(queue)}/push/${record === undefined ? 'test' : 'resend'}`, record),
+    )
+    onSent()
+  })
+  if (queue.push === undefined || !mayChangePush(queue)) return null
+  return (
+    <>
+      <button type="button" disabled={isBusy} onClick={run}>
+        {isBusy ? 'Sending…' : record === undefined ? 'Send a test event' : 'Send this record again'}
+      </button>
+      <ErrorNotice error={error} />
+      {attempt !== null && <AttemptDialog attempt={attempt} onClose={() => setAttempt(null)} />}
+    </>
+  )
+}
+
+export function AttemptDialog({ attempt, onClose }: { attempt: Attempt; onClose: () => void }) {
+  return (
+    <Dialog
+      title={attempt.outcome === 'delivered' ? 'The endpoint accepted the request' : 'The request failed'}
+      onClose={onClose}
+    >
+      <AttemptDetails attempt={attempt} isOpen />
+      {attempt.push?.trigger === 'resend' && (
+        <p class="hint">Sending a record again does not change the state of its job.</p>
+      )}
+    </Dialog>
+  )
+}
