@@ -4,7 +4,7 @@ import { ReceiverNameSchema } from '../../src/edge/api/queues/index.ts'
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../src/core/base/index.ts'
 import type { QueryParameter } from '../../src/edge/http/index.ts'
-import { CursorTextSchema } from '../../src/edge/wire/index.ts'
+import { ReadCursorSchema } from '../../src/edge/wire/index.ts'
 
 const UINT32_MAX = 0xffff_ffff
 
@@ -53,7 +53,7 @@ export const eventStreamHeaders: readonly QueryParameter[] = [
   {
     name: 'Last-Event-ID',
     about: 'Id of the last event received. Browsers send it when they reconnect. It overrides `cursor` and `from`.',
-    shape: CursorTextSchema,
+    shape: ReadCursorSchema,
   },
 ]
 

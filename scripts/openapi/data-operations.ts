@@ -9,6 +9,7 @@ import {
   StreamingProduceResponseLineSchema,
   ProduceResponseSchema,
   SearchResponseLineSchema,
+  PartitionReadStartSchema,
   PartitionStartPositionSchema,
 } from '../../src/edge/wire/index.ts'
 import { ServerSentEventSchema } from '../../src/edge/push/index.ts'
@@ -76,7 +77,8 @@ const CloudEvents = z.array(z.record(z.string(), z.unknown())).openapi({
   description: 'The records as CloudEvents in the JSON batch format. The cursor is in the `Naru-Cursor` header.',
 })
 /** On a single-partition route, `from` can also be a plain offset. */
-const partitionStart = { ...FETCH_QUERY.from, shape: PartitionStartPositionSchema.default('earliest') }
+const partitionReadStart = { ...FETCH_QUERY.from, shape: PartitionReadStartSchema.default('earliest') }
+const partitionStart = { ...BATCH_FETCH_QUERY.from, shape: PartitionStartPositionSchema.default('earliest') }
 const produceBodies = {
   'application/json': ProduceBodySchema,
   'application/x-ndjson': Lines,
@@ -168,6 +170,7 @@ const fetchProblems: readonly ProblemCode[] = [
   'not-acceptable',
   'below-log-start',
   'topic-recreated',
+  'key-index-off',
   'diverged',
   'beyond-end',
   'invalid',
@@ -285,7 +288,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
   fetchPartition: {
     tag: 'records',
     summary: 'Fetch records from a partition',
-    query: listQueryParameters({ ...FETCH_QUERY, from: partitionStart }),
+    query: listQueryParameters({ ...FETCH_QUERY, from: partitionReadStart }),
     headers: [],
     answers: fetchResponses,
     problems: fetchProblems,

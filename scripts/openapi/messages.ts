@@ -324,6 +324,13 @@ export function brokerMessageDocs(): MessageDocsByName {
         },
       },
     },
+    'state-complete': {
+      summary: 'Report that the state is complete',
+      description:
+        'Sent once after `from` was `state`. The earlier records give the newest value of each key, and all later ' +
+        'records are changes.',
+      example: { op: 'state-complete', sub: 'orders', cursor: 'jpkru3pbj3ui6pwjbggi_0.2.4' },
+    },
     reset: {
       summary: 'Report that a subscription skipped records',
       description:
@@ -386,6 +393,13 @@ export function streamEventDocs(): MessageDocsByName {
         cursor: 'jpkru3pbj3ui6pwjbggi_0.2.4',
         caughtUp: true,
       },
+    },
+    'state-complete': {
+      summary: 'Report that the state is complete',
+      description:
+        'Sent once after `from` was `state`. The earlier records give the newest value of each key, and all later ' +
+        'records are changes.',
+      example: { type: 'state-complete', cursor: 'jpkru3pbj3ui6pwjbggi_0.2.4' },
     },
     reset: {
       summary: 'Report that the stream skipped records',

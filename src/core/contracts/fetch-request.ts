@@ -41,7 +41,16 @@ export type FetchStart =
   | { kind: 'offset'; offset: number }
   | { kind: 'last'; count: number }
   | { kind: 'time'; ms: number }
-  | { kind: 'cursor'; entries: readonly CursorEntry[] }
+  /** `state` is set while the client is reading the state of an indexed topic. */
+  | { kind: 'cursor'; entries: readonly CursorEntry[]; state?: StateProgress }
+
+/** How far a client has read the state of a topic. The cursor entries hold the offsets. */
+export interface StateProgress {
+  /** The partition that is being read. Lower partitions are complete, and higher ones have not been started. */
+  readonly partition: number
+  /** The log end offset of that partition when its first page was read, or null before that page. */
+  readonly since: number | null
+}
 
 export type FetchEndBound =
   | { kind: 'latest' }

@@ -4,7 +4,7 @@ export {
   lastReadEpoch,
   type FetchPosition,
   type FetchRequest,
-  type FetchStart,
+  type FetchStart, type StateProgress,
   type FetchEndBound,
   type OutOfRangeOffsetReset,
   resolveReadMode,

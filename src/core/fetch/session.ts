@@ -72,7 +72,7 @@ export class FetchSession {
   readonly positions: FetchPosition[]
   /** If true, expired records are returned, and the caller handles them itself. */
   includesExpired = false
-  readonly #host: FetchSessionDependencies
+  readonly host: FetchSessionDependencies
   readonly #picksUpNew: boolean
   /** The routes from which `positions` were built. */
   readonly #routes: TopicRoutingTable[]
@@ -93,7 +93,7 @@ export class FetchSession {
     picksUpNew: boolean,
     extraWaitList: FetchWaitList | null = null,
   ) {
-    this.#host = host
+    this.host = host
     this.positions = positions
     this.#picksUpNew = picksUpNew
     this.#routes = [...routes]
@@ -118,7 +118,7 @@ export class FetchSession {
    */
   get isAtEnd(): boolean {
     if (!this.isCaughtUp || this.positions.some(isBlockedByTransaction)) return false
-    return this.#host.hasLease() || this.positions.every(({ isNearest }) => isNearest)
+    return this.host.hasLease() || this.positions.every(({ isNearest }) => isNearest)
   }
 
   /** Whether data for a readable position may be in flight from another broker. */
@@ -206,7 +206,7 @@ export class FetchSession {
 
   /** Yields to the event loop. Called by a reader that has used up its time slice. */
   yieldToEventLoop(): Promise<void> {
-    return this.#host.waiting.readerScheduler.next()
+    return this.host.waiting.readerScheduler.next()
   }
 
   /**
@@ -221,8 +221,8 @@ export class FetchSession {
     this.rotatePartition()
     const useVisible: BorrowedBytesCallback<Uint8Array> = (bytes, nextOffset): undefined => {
       if (position.untilMs !== Infinity) applyFetchEndTimestamp(position, bytes)
-      const { codec } = this.#host
-      const live = this.includesExpired ? bytes : hideExpiredBatches(bytes, position.reader, this.#host.nowMs(), codec)
+      const { codec } = this.host
+      const live = this.includesExpired ? bytes : hideExpiredBatches(bytes, position.reader, this.host.nowMs(), codec)
       const visible = position.topic.name === QUEUES_TOPIC ? hidePushCredentials(live, codec) : live
       use(visible as typeof bytes, nextOffset)
     }
@@ -310,7 +310,7 @@ export class FetchSession {
       const offset = offsets[i] ?? 0
       return { ...position, reader: position.reader.fork(position.topic, offset), offset, jump: null }
     })
-    const session = new FetchSession(this.#host, positions, this.#routes, this.#picksUpNew, this.#extraWaitList)
+    const session = new FetchSession(this.host, positions, this.#routes, this.#picksUpNew, this.#extraWaitList)
     session.#wakesSeen = this.#wakesSeen
     session.includesExpired = this.includesExpired
     return session
@@ -325,7 +325,7 @@ export class FetchSession {
     const canAdvance = waitLists.length > 0 || (this.positions.length === 0 && this.#extraWaitList !== null)
     if (this.#totalWakeCount() !== this.#wakesSeen || !canAdvance) return Promise.resolve('advanced')
     if (this.#extraWaitList !== null) waitLists.push(this.#extraWaitList)
-    return this.#host.waiting.wait(waitLists, deadlineMs, (cancel) => {
+    return this.host.waiting.wait(waitLists, deadlineMs, (cancel) => {
       this.#cancelWait = cancel
     })
   }
@@ -335,7 +335,7 @@ export class FetchSession {
    * each position that is still pending gets an error.
    */
   async waitForInFlight(deadlineMs: number): Promise<boolean> {
-    const wake = this.#host.monotonicMs() < deadlineMs ? await this.wait(deadlineMs) : 'deadline'
+    const wake = this.host.monotonicMs() < deadlineMs ? await this.wait(deadlineMs) : 'deadline'
     if (wake === 'deadline') {
       for (const p of this.positions)
         if (this.#canRead(p) && p.reader.isPending(p.offset)) p.problem = p.reader.timeoutRefusal()
@@ -382,7 +382,7 @@ export class FetchSession {
       position.problem ??= position.reader.problemAt(position.offset)
       return false
     }
-    const next = removal.kind === 'not-leader' && position.problem === null ? this.#host.reopenReader(position) : null
+    const next = removal.kind === 'not-leader' && position.problem === null ? this.host.reopenReader(position) : null
     if (next !== null) {
       position.readBefore = { offset: position.offset, epoch: lastReadEpoch(position) }
       position.reader.leave()
@@ -409,7 +409,7 @@ export class FetchSession {
     const { untilMs, ...mode } = this.positions[0] ?? { untilMs: Infinity }
     const bounds = { untilMs, ...resolveReadMode(mode) }
     for (const [i, known] of this.#routes.entries()) {
-      const route = this.#host.route(known.topic.id)
+      const route = this.host.route(known.topic.id)
       if (route === known || route === null) continue
       this.#routes[i] = route
       const last = known.topic.partitions.at(-1)?.partition ?? -1
@@ -419,7 +419,7 @@ export class FetchSession {
         const reader = route.replica(partition)
         this.positions.push(
           reader === null
-            ? this.#host.newPosition(topic, partition, bounds)
+            ? this.host.newPosition(topic, partition, bounds)
             : createStartPosition(topic, reader, bounds),
         )
       }

@@ -12,6 +12,7 @@ import {
   encodeProblemEvent,
   encodeResetEvent,
   encodeRetryEvent,
+  encodeStateCompleteEvent,
 } from './messages.ts'
 import { PushQuotaThrottle } from './quota-throttle.ts'
 import type { SlowConsumerConnection } from './slow-consumer-tracker.ts'
@@ -100,6 +101,10 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
 
   sendPosition(_subscription: Subscription, cursor: string): void {
     this.#write(encodePositionEvent(cursor))
+  }
+
+  sendStateComplete(_subscription: Subscription, cursor: string): void {
+    this.#write(encodeStateCompleteEvent(cursor))
   }
 
   sendReset(_subscription: Subscription, reset: SubscriptionOffsetReset): void {

@@ -66,6 +66,10 @@ export function encodeDeliveryMessage(sub: string, records: string, full: readon
   return `{"op":"delivery","sub":${JSON.stringify(sub)},"records":${records}${fullField}}`
 }
 
+export function encodeStateCompleteMessage(sub: string, cursor: string): string {
+  return JSON.stringify({ op: 'state-complete', sub, cursor })
+}
+
 export function encodeResetMessage(sub: string, reset: SubscriptionOffsetReset): string {
   return JSON.stringify({ op: 'reset', sub, ...resetFields(reset) })
 }
@@ -101,6 +105,10 @@ export function encodeErrorStream(problem: Problem, retryAfterMs: number): Uint8
 
 export function encodePositionEvent(cursor: string): Uint8Array {
   return encodeEvent('position', { cursor }, cursor)
+}
+
+export function encodeStateCompleteEvent(cursor: string): Uint8Array {
+  return encodeEvent('state-complete', { cursor }, cursor)
 }
 
 export function encodeResetEvent(reset: SubscriptionOffsetReset): Uint8Array {

@@ -5,9 +5,9 @@
 import { limits } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import type { FetchRequest, FetchStart, ReadMode } from '../../core/contracts/index.ts'
-import { FetchSession } from '../../core/fetch/index.ts'
+import { FetchSession, openFetchOrState } from '../../core/fetch/index.ts'
 import type { RecordFilter } from '../auth/index.ts'
-import { RecordMatcher, fetchSessionCursor, Problem, refusalToProblem, toOffsetResetView } from '../wire/index.ts'
+import { checkStateStart, readStartCursor, RecordMatcher, fetchSessionCursor, Problem, refusalToProblem, toOffsetResetView } from '../wire/index.ts'
 import type { PushContext } from './context.ts'
 import type { SubscriptionCredit } from './feed/credit.ts'
 import { type SubscriptionSink, Subscription } from './subscription.ts'
@@ -32,7 +32,9 @@ export async function openPushSession(
   request: PushSubscriptionRequest,
 ): Promise<OpenedPushSession | Problem> {
   const { start } = request
-  const opened = await broker.openFetch(toFetchRequest(request, start))
+  const unsupported = checkStateStart(request)
+  if (unsupported !== null) return unsupported
+  const opened = await openFetchOrState(broker, toFetchRequest(request, start), request.keys)
   if (!(opened instanceof FetchSession)) return refusalToProblem(opened)
   const partitions = opened.positions.length
   if (partitions > limits.FETCH_PARTITIONS_MAX) {
@@ -54,13 +56,17 @@ export function createSubscription(
   opened: OpenedPushSession,
 ): Subscription {
   const { acceptsBatches = false } = outlet
-  const reader = new ChunkReader(context.drafts, opened.session, request.tags, {
-    key: readKey(request, opened, acceptsBatches),
-    acceptsBatches,
-    sub: name,
-    match: RecordMatcher.ofKeys(request.keys),
+  const key = readKey(request, opened, acceptsBatches)
+  const options = { key, acceptsBatches, sub: name, match: RecordMatcher.ofKeys(request.keys) }
+  const reader = new ChunkReader(context.drafts, opened.session, request.tags, options)
+  return new Subscription(name, credit, reader, outlet, context, async (cursor) => {
+    const start = readStartCursor(cursor)
+    const changes = start instanceof Problem ? start : await openPushSession(context.broker, { ...request, start })
+    if (changes instanceof Problem) return changes
+    const changeOptions = { ...options, key: readKey(request, changes, acceptsBatches) }
+    const changeReader = new ChunkReader(context.drafts, changes.session, request.tags, changeOptions)
+    return { reader: changeReader, resets: changes.resets }
   })
-  return new Subscription(name, credit, reader, outlet, context)
 }
 
 /**

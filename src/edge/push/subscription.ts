@@ -3,7 +3,7 @@
 // and without gaps, and always tracks its cursor.
 
 import type { DeliveryMode } from '../../core/replicas/index.ts'
-import type { Problem } from '../wire/index.ts'
+import { changesCursor, Problem } from '../wire/index.ts'
 import type { PushContext } from './context.ts'
 import type { SubscriptionCredit } from './feed/credit.ts'
 import type { SharedFeed, SharedFeedSubscriber } from './feed/feed.ts'
@@ -45,12 +45,19 @@ export interface SubscriptionSink {
    */
   sendChunk(to: ActiveSubscription, chunk: RecordChunk): number
   sendPosition(to: ActiveSubscription, cursor: string): void
+  /** Sends the marker between the state of a topic and its changes. */
+  sendStateComplete(to: ActiveSubscription, cursor: string): void
   sendReset(to: ActiveSubscription, reset: SubscriptionOffsetReset): void
   /** Sends an error that ends the subscription. */
   sendEnd(to: ActiveSubscription, problem: Problem): void
   /** Reports an unexpected failure, and ends the subscription. */
   failed(to: ActiveSubscription, error: unknown): void
 }
+
+/** Opens the reader for the changes that follow a complete state. */
+type ChangesOpener = (
+  cursor: string,
+) => Promise<{ reader: ChunkReader; resets: readonly SubscriptionOffsetReset[] } | Problem>
 
 export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
   readonly name: string
@@ -67,6 +74,9 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
   /** The state is `paused` if the next record does not fit in a frame. */
   #state: 'open' | 'paused' | 'closed' = 'open'
   #owesPosition = false
+  readonly #openChanges: ChangesOpener
+  /** A chunk of the state that could not be sent yet, and the cursor before it. */
+  #unsent: { readonly step: ChunkReadResult; readonly cursor: string } | null = null
 
   /** If `credit` is null, chunks are sent whenever the connection is writable. */
   constructor(
@@ -75,7 +85,9 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
     reader: ChunkReader,
     outlet: SubscriptionSink,
     context: PushContext,
+    openChanges: ChangesOpener,
   ) {
+    this.#openChanges = openChanges
     this.name = name
     this.#credit = credit
     this.#reader = reader
@@ -155,13 +167,15 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
   /** The current cursor, or null while a read is in progress. */
   get #idleCursor(): string | null {
     if (this.#isRunning) return null
+    if (this.#unsent !== null) return this.#unsent.cursor
     return this.#feed === null ? this.#reader!.cursor : this.#feed.cursor
   }
 
   async #run(): Promise<void> {
     this.#isRunning = true
     try {
-      while (this.#canSend && this.#reader !== null) await this.#readNextStep(this.#reader)
+      while (this.#canSend && this.#reader !== null)
+ await (this.#reader.state === null ? this.#readNextStep(this.#reader) : this.#readState(this.#reader))
     } catch (error) {
       this.#outlet.failed(this, error)
     } finally {
@@ -192,6 +206,24 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
       this.#bytesSinceYield = 0
       await reader.yieldToEventLoop()
     }
+  }
+
+  /** Sends the next chunk of the state. After the last one, sends the marker and switches to the changes. */
+  async #readState(reader: ChunkReader): Promise<void> {
+    const { cursor, step } = this.#unsent ?? { cursor: reader.cursor, step: await reader.next() }
+    if (this.#reader !== reader) return
+    if (step !== null) {
+      this.#unsent = this.offer(step) ? null : { step, cursor }
+      return reader.yieldToEventLoop()
+    }
+    const completeAt = changesCursor(reader.state!)
+    const changes = await this.#openChanges(completeAt)
+    if (this.#reader !== reader) return changes instanceof Problem ? undefined : changes.reader.close()
+    if (changes instanceof Problem) return this.#outlet.sendEnd(this, changes)
+    reader.close()
+    this.#reader = changes.reader
+    this.#outlet.sendStateComplete(this, completeAt)
+    for (const reset of changes.resets) this.#outlet.sendReset(this, reset)
   }
 
   #send(chunk: RecordChunk): boolean {

@@ -79,7 +79,7 @@ export { Problem } from './problems/problem.ts'
 export { refusalToProblem, bodyErrorToProblem } from './refusal.ts'
 export { hashIdempotencyKey } from './request-key.ts'
 export { toOffsetResetView, type OffsetResetView } from './reset.ts'
-export { fetchSessionCursor, servingBrokerIds } from './session-cursor.ts'
+export { changesCursor, fetchSessionCursor, servingBrokerIds } from './session-cursor.ts'
 export {
   AccessCheckRequestSchema,
   SetAccessPolicyRequestSchema,
@@ -144,6 +144,9 @@ export {
   sizeTextSchema,
   PartitionStartPositionSchema,
   StartPositionTextSchema,
+  PartitionReadStartSchema,
+  ReadCursorSchema,
+  ReadStartSchema,
   TagListTextSchema,
   AbsoluteTimeTextSchema,
   TimeTextSchema,
@@ -176,3 +179,4 @@ export {
   parseTransactionId,
   formatShortTransactionId,
 } from './transaction-handle.ts'
+export { checkStateStart, parseFromOrState, readStartCursor } from './state-start.ts'

@@ -1,7 +1,8 @@
 // Encodes the position of a fetch session as a cursor for its client.
 
 import { lastReadEpoch } from '../../core/contracts/index.ts'
-import type { FetchSession } from '../../core/fetch/index.ts'
+import { type FetchSession, StateSession } from '../../core/fetch/index.ts'
+import { writeStateSuffix } from './state-start.ts'
 import { type CursorPosition, PLAIN_CURSOR_BYTES_MAX, writeCursor } from './cursor.ts'
 
 /**
@@ -16,12 +17,21 @@ const PLAIN_CURSOR_PARTITIONS_MAX = 400
  * nothing to commit.
  */
 export function fetchSessionCursor(session: FetchSession, startOffsets: readonly number[] | null = null): string {
+  if (session instanceof StateSession) return changesCursor(session) + writeStateSuffix(session.progress)
   const cursor = writeCursor(
     cursorPositions(session, startOffsets),
     session.positions.length > PLAIN_CURSOR_PARTITIONS_MAX,
   )
   if (startOffsets === null || cursor.length <= PLAIN_CURSOR_BYTES_MAX) return cursor
   return writeCursor([...cursorPositions(session, startOffsets)].filter(({ read }) => read !== 0))
+}
+
+/** Returns the ordinary cursor at the positions of a state. Once the state is complete, its changes start there. */
+export function changesCursor({ positions }: StateSession): string {
+  const entries = positions.map(({ topic, reader: { partition }, offset, readBefore }): CursorPosition => {
+    return { topicId: topic.id, partition, offset, epoch: readBefore!.epoch }
+  })
+  return writeCursor(entries, entries.length > PLAIN_CURSOR_PARTITIONS_MAX)
 }
 
 function* cursorPositions(session: FetchSession, startOffsets: readonly number[] | null): Iterable<CursorPosition> {

@@ -12,7 +12,7 @@ import type {
   PartitionReader,
   WakeReason,
 } from '../../../core/contracts/index.ts'
-import type { FetchSession, FetchReadOutcome } from '../../../core/fetch/index.ts'
+import { type FetchSession, type FetchReadOutcome, StateSession } from '../../../core/fetch/index.ts'
 import { hasTtl } from '../../../core/record/index.ts'
 import {
   ByteWriter,
@@ -207,6 +207,11 @@ export class ChunkReader {
   get cursor(): string {
     this.#cursor ??= fetchSessionCursor(this.#session)
     return this.#cursor
+  }
+
+  /** The session if it reads the state of a topic, and otherwise null. Such a reader cannot be forked or shared. */
+  get state(): StateSession | null {
+    return this.#session instanceof StateSession ? this.#session : null
   }
 
   /** True if all committed records have been read. */
@@ -407,7 +412,7 @@ export class ChunkReader {
       isCaughtUp,
     })
     this.#drafts.release(draft)
-    if (recordCount > 0 && !draft.hasTtl)
+    if (recordCount > 0 && !draft.hasTtl && this.state === null)
       this.#drafts.chunkCache.put(this.key, this.#cacheKey, { chunk, moves: this.#listAdvances() })
     return chunk
   }
@@ -437,7 +442,8 @@ export class ChunkReader {
     for (const { problem } of this.#session.positions) {
       if (problem !== null) return { kind: 'gone', problem: refusalToProblem(problem) }
     }
-    return null
+    const refusal = this.state?.refusal ?? null
+    return refusal && { kind: 'gone', problem: refusalToProblem(refusal) }
   }
 }
 

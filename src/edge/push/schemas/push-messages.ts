@@ -138,6 +138,7 @@ export const ServerMessageSchema = z
       ),
       problem: ProblemSchema,
     }),
+    z.strictObject({ op: z.literal('state-complete'), sub: Sub, cursor: Cursor }),
     z.strictObject({ op: z.literal('reset'), sub: Sub, ...reset }),
     z.strictObject({ op: z.literal('drain'), ...drain }),
     z.strictObject({
@@ -157,6 +158,7 @@ export const ServerSentEventSchema = z
   .discriminatedUnion('type', [
     z.strictObject({ type: eventType('position'), cursor: Cursor }),
     z.strictObject({ type: eventType('records'), ...records }),
+    z.strictObject({ type: eventType('state-complete'), cursor: Cursor }),
     z.strictObject({ type: eventType('reset'), ...reset }),
     z.strictObject({ type: eventType('problem'), problem: ProblemSchema }),
     z.strictObject({ type: eventType('drain'), ...drain }),

@@ -20,10 +20,10 @@ import {
   Problem,
   ProduceRecordSchema,
   validateWithSchema,
-  CursorTextSchema,
+  ReadCursorSchema,
   ResponseCursorSchema,
-  PartitionStartPositionSchema,
-  StartPositionTextSchema,
+  PartitionReadStartSchema,
+  ReadStartSchema,
   TopicNameSchema,
 } from '../../wire/index.ts'
 import {
@@ -196,17 +196,17 @@ export const clientOpSchemas = {
   subscribe: z.strictObject({
     ...readFields,
     topics: Topics,
-    from: StartPositionTextSchema.optional().describe(
+    from: ReadStartSchema.optional().describe(
       'Start position. The default is `earliest`. `latest` reads only new records. A negative number such as ' +
         '`-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts ' +
-        'at that time.',
+        'at that time. `state` reads the newest record of each key of one indexed topic, and then the changes.',
     ),
   }),
   subscribePartition: z.strictObject({
     ...readFields,
     topics: OneTopic,
     partition: Partition,
-    from: PartitionStartPositionSchema.optional().describe(
+    from: PartitionReadStartSchema.optional().describe(
       'Start position. The default is `earliest`. `latest` reads only new records. A negative number such as ' +
         '`-10` starts at the last 10 records. A time such as `@2026-12-24T08:00:00Z` starts at that time. If ' +
         '`partition` is set, an offset such as `42` is also allowed.',
@@ -221,7 +221,7 @@ export const clientOpSchemas = {
     ...readFields,
     topics: OneTopic,
     partition: Partition.optional(),
-    cursor: CursorTextSchema.describe(
+    cursor: ReadCursorSchema.describe(
       'Position to resume from: a cursor that the broker sent, or partition.offset pairs joined by ' +
         'underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1.',
     ),

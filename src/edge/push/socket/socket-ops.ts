@@ -3,7 +3,7 @@
 import { limits } from '../../../core/base/index.ts'
 import type { FetchStart } from '../../../core/contracts/index.ts'
 import type { AuthenticatedCaller, RecordFilter } from '../../auth/index.ts'
-import { Problem, readCursor, parseStartParameter } from '../../wire/index.ts'
+import { Problem, readStartCursor, parseFromOrState } from '../../wire/index.ts'
 import type { ReceiveOp, SubscribeOp } from '../schemas/push-ops.ts'
 import { SubscriptionCredit } from '../feed/credit.ts'
 import type { PushSubscriptionRequest } from '../open-subscription.ts'
@@ -72,18 +72,18 @@ export function toPushSubscriptionRequest(
 /** Parses the start position of a subscription. Returns an error if it is invalid or ambiguous. */
 function parseStartPosition({ topics, partition, cursor, from }: SubscribeOp, nowMs: number): FetchStart | Problem {
   if (cursor === undefined)
-    return from === undefined ? EARLIEST : parseStartParameter(from, nowMs, partition !== undefined)
+    return from === undefined ? EARLIEST : parseFromOrState(from, nowMs, partition !== undefined)
   if (from !== undefined) return Problem.at('/from', 'the fields "cursor" and "from" cannot be used together')
-  const entries = readCursor(cursor)
-  if (entries instanceof Problem) return entries
-  if (topics.length > 1 && entries.some(({ topicId }) => topicId === null)) {
+  const start = readStartCursor(cursor)
+  if (start instanceof Problem) return start
+  if (topics.length > 1 && start.entries.some(({ topicId }) => topicId === null)) {
     return Problem.at(
       '/cursor',
       'a cursor of the form partition.offset applies to a single topic (0.42 means partition 0, offset 42). ' +
         'To read several topics, use the "cursor" field of a message that the broker sent',
     )
   }
-  return { kind: 'cursor', entries }
+  return start
 }
 
 export function unknownMemberSubscriptionError(sub: string): Problem {

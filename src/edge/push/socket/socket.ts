@@ -33,6 +33,7 @@ import {
   encodeJoinedMessage,
   encodePositionMessage,
   encodeResetMessage,
+  encodeStateCompleteMessage,
   encodeRevokedMessage,
   encodeSubscribedMessage,
 } from '../messages.ts'
@@ -228,6 +229,10 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
 
   sendPosition({ name }: ActiveSubscription, cursor: string): void {
     this.#send(encodePositionMessage(name, cursor))
+  }
+
+  sendStateComplete({ name }: ActiveSubscription, cursor: string): void {
+    this.#send(encodeStateCompleteMessage(name, cursor))
   }
 
   sendDelivery({ name }: ActiveSubscription, records: string, full: readonly number[]): void {

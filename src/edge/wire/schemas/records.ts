@@ -324,6 +324,13 @@ export const FetchResponseSchema = z
           'parameter. It can be true while an open transaction blocks further records in a partition. In that case, ' +
           'the `heldBy` field of that partition is set.',
       ),
+    stateComplete: z
+      .boolean()
+      .optional()
+      .describe(
+        'Present while a fetch that began with `from=state` reads the state. If true, this response completes the ' +
+          'state, and `cursor` leads to the changes.',
+      ),
     partitions: z
       .array(
         z.object({

@@ -4,7 +4,7 @@
 import { limits } from '../../../../core/base/index.ts'
 import type { FetchRequest, FetchStart, FetchEndBound, ReadMode } from '../../../../core/contracts/index.ts'
 import type { AuthenticatedCaller, RecordFilter } from '../../../auth/index.ts'
-import { Problem, RecordMatcher, readCursor, parseStartParameter, parseUntilPosition } from '../../../wire/index.ts'
+import { checkStateStart, Problem, RecordMatcher, readStartCursor, parseFromOrState, parseUntilPosition } from '../../../wire/index.ts'
 import {
   type HttpRequestContext,
   type RequestHeaderMap,
@@ -33,6 +33,8 @@ export interface ParsedFetchRequest {
   readonly previewBytes: number
   /** Key or search filter for records, or null to return all records. */
   readonly match: RecordMatcher | null
+  /** The keys of a key filter. */
+  readonly keys?: ReadonlySet<string> | null
 }
 
 const BATCH_FETCH_PARAMETERS = Object.keys(BATCH_FETCH_QUERY)
@@ -60,17 +62,20 @@ export function parseFetchRequest(
   if (request instanceof Problem) return request
   const follow = FETCH_QUERY.follow.parse(query, 'follow')
   if (follow instanceof Problem) return follow
+  const conflict = what === 'batches' ? 'stored batches' : follow ? 'follow=true' : request.until && 'until'
+  const unsupported = checkStateStart(request, conflict)
+  if (unsupported !== null) return unsupported
   const form = what === 'batches' ? 'json' : negotiateFetchFormat(query, headers, follow, TOPIC_FETCH_FORMATS)
   if (form instanceof Problem) return form
   const amounts = parseFetchLimits(query, follow)
   if (amounts instanceof Problem) return amounts
   const filter = parseRecordFilter(query, caller)
   if (filter instanceof Problem) return filter
-  const { tags } = filter
-  const match = RecordMatcher.ofKeys(filter.keys)
+  const { tags, keys } = filter
+  const match = RecordMatcher.ofKeys(keys)
   const previewBytes = parsePreviewParam(query, form)
   if (previewBytes instanceof Problem) return previewBytes
-  return { request, ...amounts, follow, tags, isMultiTopic: isManyTopics, form, previewBytes, match }
+  return { request, ...amounts, follow, tags, isMultiTopic: isManyTopics, form, previewBytes, match, keys }
 }
 
 /** Parses the `preview` parameter. Returns Infinity if values are to be returned in full. */
@@ -147,22 +152,22 @@ export function parseFetchStart(
 ): FetchStart | Problem {
   const cursor = query.get('cursor')
   const from = query.get('from')
-  if (cursor === undefined) return from === undefined ? EARLIEST : parseStartParameter(from, nowMs, onePartition)
+  if (cursor === undefined) return from === undefined ? EARLIEST : parseFromOrState(from, nowMs, onePartition)
   if (from !== undefined) return new Problem('malformed', 'The "cursor" and "from" parameters cannot be used together')
   return parseCursorStart(cursor, 'cursor', oneTopic)
 }
 
 export function parseCursorStart(cursor: string, parameter: string, oneTopic: boolean): FetchStart | Problem {
-  const entries = readCursor(cursor, parameter)
-  if (entries instanceof Problem) return entries
-  if (!oneTopic && entries.some((entry) => entry.topicId === null)) {
+  const start = readStartCursor(cursor, parameter)
+  if (start instanceof Problem) return start
+  if (!oneTopic && start.entries.some((entry) => entry.topicId === null)) {
     return new Problem(
       'malformed',
       'A cursor of the form partition.offset, such as 0.42, applies to a single topic. To read several topics, ' +
         'use the cursor returned by a previous fetch.',
     )
   }
-  return { kind: 'cursor', entries }
+  return start
 }
 
 export function parseFetchLimits(

@@ -15,6 +15,8 @@ import {
 } from '../../../http/index.ts'
 import {
   CursorTextSchema,
+  ReadCursorSchema,
+  ReadStartSchema,
   StartPositionTextSchema,
   TagListTextSchema,
   TopicNameListSchema,
@@ -23,6 +25,11 @@ import {
 
 const PREVIEW_BYTES_MAX = 64 * 1024
 const SEARCH_RECORDS_MAX = 10_000
+const START_DESCRIPTION =
+    'Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A ' +
+      'negative number such as `-10` starts at the last 10 records of each partition. A time such as ' +
+      '`@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is ' +
+      'also allowed.'
 
 /** The additional parameter of the routes that read several topics. */
 export const TOPICS_QUERY = {
@@ -37,10 +44,7 @@ export const BATCH_FETCH_QUERY = {
     CursorTextSchema,
   ),
   from: textParameter(
-    'Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A ' +
-      'negative number such as `-10` starts at the last 10 records of each partition. A time such as ' +
-      '`@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is ' +
-      'also allowed.',
+START_DESCRIPTION,
     StartPositionTextSchema.default('earliest'),
   ),
   until: textParameter(
@@ -90,6 +94,11 @@ export const BATCH_FETCH_QUERY = {
 
 export const FETCH_QUERY = {
   ...BATCH_FETCH_QUERY,
+  cursor: { ...BATCH_FETCH_QUERY.cursor, shape: ReadCursorSchema },
+  from: textParameter(
+    `${START_DESCRIPTION} On a topic with a key index, \`state\` returns the newest record of each key and then the changes.`,
+    ReadStartSchema.default('earliest'),
+  ),
   limit: integerParameter(
     'Maximum number of records to return.',
     z.int().min(1).max(limits.FETCH_RECORDS_MAX),
@@ -135,7 +144,8 @@ export const SEARCH_QUERY = {
       'quotes, such as `alice`. Write any other value as JSON, such as `42` or `true`.',
   ),
   limit: integerParameter('Maximum number of matching records to return.', z.int().min(1).max(SEARCH_RECORDS_MAX), 100),
-  ...pickParameters(FETCH_QUERY, 'cursor', 'from', 'until', 'isolation', 'tags', 'tag', 'preview'),
+  ...pickParameters(BATCH_FETCH_QUERY, 'cursor', 'from'),
+  ...pickParameters(FETCH_QUERY, 'until', 'isolation', 'tags', 'tag', 'preview'),
 }
 
 export const STREAM_QUERY = {
@@ -143,7 +153,7 @@ export const STREAM_QUERY = {
   lastEventId: textParameter(
     'Alternative to the `Last-Event-ID` header for EventSource polyfills that cannot set headers. An empty value ' +
       'is ignored.',
-    z.union([CursorTextSchema, z.literal('')]),
+    z.union([ReadCursorSchema, z.literal('')]),
   ),
   _: textParameter('Ignored. EventSource polyfills add this parameter to bypass caches.'),
   ...pickParameters(FETCH_QUERY, 'key', 'tags', 'tag'),

@@ -1,8 +1,8 @@
 // Serializes the position that a fetch has reached, either as the end of a JSON response or as response headers.
 
 import type { FetchPosition, FetchRefusal } from '../../../../core/contracts/index.ts'
-import type { FetchSession } from '../../../../core/fetch/index.ts'
-import { fetchSessionCursor, refusalToProblem, toOffsetResetView, servingBrokerIds } from '../../../wire/index.ts'
+import { type FetchSession, StateSession } from '../../../../core/fetch/index.ts'
+import { changesCursor, fetchSessionCursor, refusalToProblem, toOffsetResetView, servingBrokerIds } from '../../../wire/index.ts'
 
 /**
  * Returns the closing JSON of a response that starts with `{"records":[`. Pass `coversAllPartitions: false` if this
@@ -12,7 +12,7 @@ export function formatFetchPositionJson(
   session: FetchSession,
   isManyTopics: boolean,
   coversAllPartitions = true,
-  cursor = fetchSessionCursor(session),
+  cursor = responseCursor(session),
 ): string {
   let partitions = ''
   for (const position of session.positions) {
@@ -21,7 +21,8 @@ export function formatFetchPositionJson(
   }
   const resets = formatResetsJson(session)
   const optionalField = resets === null ? '' : `,"resets":${resets}`
-  return `],"cursor":"${cursor}","caughtUp":${coversAllPartitions && isAtEnd(session)},"partitions":[${partitions}]${optionalField}}`
+  const stateField = session instanceof StateSession ? `,"stateComplete":${session.isComplete}` : ''
+  return `],"cursor":"${cursor}","caughtUp":${coversAllPartitions && isAtEnd(session)}${stateField},"partitions":[${partitions}]${optionalField}}`
 }
 
 /**
@@ -31,12 +32,13 @@ export function formatFetchPositionJson(
 export function fetchPositionHeaders(
   session: FetchSession,
   coversAllPartitions = true,
-  cursor = fetchSessionCursor(session),
+  cursor = responseCursor(session),
 ): Record<string, string> {
   const headers: Record<string, string> = {
     'naru-cursor': cursor,
     'naru-caught-up': String(coversAllPartitions && isAtEnd(session)),
   }
+  if (session instanceof StateSession) headers['naru-state-complete'] = String(session.isComplete)
   const only = session.positions.length === 1 ? session.positions[0] : null
   if (only !== null) {
     headers['naru-next-offset'] = String(only.offset)
@@ -49,6 +51,11 @@ export function fetchPositionHeaders(
   const resets = formatResetsJson(session)
   if (resets !== null) headers['naru-resets'] = resets
   return headers
+}
+
+/** The response that completes a state has an ordinary cursor, so that the next fetch returns the changes. */
+function responseCursor(session: FetchSession): string {
+  return session instanceof StateSession && session.isComplete ? changesCursor(session) : fetchSessionCursor(session)
 }
 
 /**

@@ -7,7 +7,7 @@
 
 import { limits } from '../../../../core/base/index.ts'
 import { FetchSession } from '../../../../core/fetch/index.ts'
-import { fetchSessionCursor, Problem, refusalToProblem, RecordMatcher } from '../../../wire/index.ts'
+import { checkStateStart, fetchSessionCursor, Problem, refusalToProblem, RecordMatcher } from '../../../wire/index.ts'
 import {
   bodyResponse,
   problemResponse,
@@ -91,6 +91,8 @@ function parseSearchRequest({ topic }: RouteParams, queryText: string, nowMs: nu
   }
   const start = parseFetchStart(query, true, false, nowMs)
   if (start instanceof Problem) return start
+  const unsupported = checkStateStart({ start, topics: [] }, 'a search')
+  if (unsupported !== null) return unsupported
   const until = parseUntilParam(query, nowMs)
   if (until instanceof Problem) return until
   const isUncommitted = parseReadUncommitted(query)

@@ -2,7 +2,7 @@
 // A long-polling request holds no buffer while it waits for records, and ends as soon as its client disconnects.
 
 import { limits } from '../../../../core/base/index.ts'
-import { FetchSession } from '../../../../core/fetch/index.ts'
+import { FetchSession, openFetchOrState, StateSession } from '../../../../core/fetch/index.ts'
 import { baseOffsetOf, batchBytesOf } from '../../../../core/record/index.ts'
 import { CLOUD_EVENT_BATCH_MEDIA_TYPE, Problem, refusalToProblem } from '../../../wire/index.ts'
 import {
@@ -55,7 +55,8 @@ export async function fetchRecords(
 }
 
 async function openSession(path: DataPathDeps, fetchCall: ParsedFetchRequest): Promise<FetchSession | Problem> {
-  const session = await path.broker.openFetch({ ...fetchCall.request, isStanding: fetchCall.follow })
+  const request = { ...fetchCall.request, isStanding: fetchCall.follow }
+  const session = await openFetchOrState(path.broker, request, fetchCall.keys ?? null)
   if (!(session instanceof FetchSession)) return refusalToProblem(session)
   const partitions = session.positions.length
   if (partitions <= limits.FETCH_PARTITIONS_MAX) return session
@@ -99,7 +100,7 @@ async function tryBuildFetchResponse(
   if (session.isPending)
     await gathering.fillFromRemoteLeaders(fetchCall, path.broker.monotonicMs() + REMOTE_FETCH_TIMEOUT_MS)
   if (gathering.recordCount === 0) {
-    const refusal = refusalIfAllPartitionsFailed(session)
+    const refusal = session instanceof StateSession ? session.refusal : refusalIfAllPartitionsFailed(session)
     if (refusal !== null) return problemResponse(refusalToProblem(refusal))
     const canKeepWaiting = !waiter.hasEnded && !gathering.isScanLimitReached && !session.isComplete
     // Wait and read again only if this read scanned some data or reached the end of the log. Otherwise the next read

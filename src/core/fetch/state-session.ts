@@ -1,0 +1,195 @@
+// A fetch session that reads the state of an indexed topic instead of its log. It reads one partition after another, in
+// pages from their leaders. When it is complete, an ordinary fetch from its positions returns all later changes.
+
+import { type BorrowedBytesCallback, limits } from '../base/index.ts'
+import {
+  type FetchPosition,
+  type FetchRefusal,
+  type FetchRequest,
+  type KeyStatePage,
+  type KeyStateRange,
+  lastReadEpoch,
+  type ProduceRefusal,
+  type StateProgress,
+} from '../contracts/index.ts'
+import { type BatchReadProgress, type FetchReadOutcome, FetchSession } from './session.ts'
+import { baseOffsetOf, batchBytesOf, leaderEpochOf } from '../record/index.ts'
+import type { TopicRoutingTable } from '../replicas/index.ts'
+
+const PAGE_RECORDS_MAX = 1_000
+const PAGE_BYTES_MAX = 256 * 1024
+
+/** The broker's key service and fetch path. */
+interface SessionSource {
+  readonly keys: {
+    routeOf(topic: string): Promise<TopicRoutingTable | ProduceRefusal>
+    readState(request: KeyStateRange & { topic: string; partition: number }): Promise<KeyStatePage | ProduceRefusal>
+  }
+  openFetch(request: FetchRequest): Promise<FetchSession | FetchRefusal>
+}
+
+/** Opens a `StateSession` if the request starts in the state of its topic, and an ordinary session otherwise. */
+export function openFetchOrState(
+  source: SessionSource,
+  request: FetchRequest,
+  keys: ReadonlySet<string> | null,
+): Promise<FetchSession | FetchRefusal | ProduceRefusal> {
+  const { start } = request
+  if (start.kind !== 'cursor' || start.state === undefined) return source.openFetch(request)
+  return openState(source, request, start, start.state, keys)
+}
+
+async function openState(
+  source: SessionSource,
+  request: FetchRequest,
+  start: Extract<FetchRequest['start'], { kind: 'cursor' }>,
+  progress: StateProgress,
+  keys: ReadonlySet<string> | null,
+): Promise<FetchSession | FetchRefusal | ProduceRefusal> {
+  const route = await source.keys.routeOf(request.topics[0])
+  if ('kind' in route) return route
+  const isRecreated = start.entries.some(({ topicId }) => topicId !== null && topicId !== route.topic.id)
+  // An ordinary fetch validates the cursor. Offset 0 means that nothing was read, which is never out of range.
+  const entries = start.entries.filter(({ offset }) => isRecreated || offset > 0)
+  const validation = { start: { kind: 'cursor', entries }, isStanding: false, isNearest: false } as const
+  const opened = await source.openFetch({ ...request, ...validation })
+  if (!(opened instanceof FetchSession)) return opened
+  const positions = opened.positions.map((position): FetchPosition => {
+    const isStarted = !isRecreated && entries.some(({ partition }) => partition === position.reader.partition)
+    const offset = isStarted ? position.offset : 0
+    return { ...position, offset, readBefore: { offset, epoch: isStarted ? lastReadEpoch(position) : null } }
+  })
+  opened.close()
+  for (const { problem } of positions) if (problem !== null) return problem
+  const from = isRecreated ? { partition: 0, since: null } : progress
+  return new StateSession(opened, positions, source.keys, from, keys && [...keys])
+}
+
+/** The `readBefore` of each position is always at its offset, and holds the epoch for the cursor. */
+export class StateSession extends FetchSession {
+  /** The error that ended the session, or null. */
+  refusal: FetchRefusal | ProduceRefusal | null = null
+  readonly #service: SessionSource['keys']
+  readonly #keys: readonly string[] | null
+  /** The index of the position that is being read. All earlier positions are complete. */
+  #index: number
+  #since: number | null
+  #page: KeyStatePage | null = null
+  /** The byte position of the first batch in the page that has not been consumed. */
+  #pageAt = 0
+  #isClosed = false
+
+  constructor(
+    { host }: FetchSession,
+    positions: FetchPosition[],
+    service: SessionSource['keys'],
+    { partition, since }: StateProgress,
+    keys: readonly string[] | null,
+  ) {
+    super(host, positions, [], false)
+    this.#service = service
+    this.#keys = keys
+    this.#index = positions.filter(({ reader }) => reader.partition < partition).length
+    const current = positions.at(this.#index)
+    const isResumed = since !== null && current?.reader.partition === partition
+    // After a reset, any tombstone from the new offset on can be for a key that the client has.
+    this.#since = !isResumed ? null : current.jump === null ? since : Math.min(since, current.offset)
+  }
+
+  get progress(): StateProgress {
+    const partition = this.positions.at(this.#index)?.reader.partition ?? limits.PARTITIONS_PER_TOPIC_MAX
+    return { partition, since: this.#since }
+  }
+
+  override get isComplete(): boolean {
+    return this.#index === this.positions.length
+  }
+
+  /** Always false, because the partitions that were read first may have changed since. */
+  override get isCaughtUp(): boolean {
+    return false
+  }
+
+  override get isPending(): boolean {
+    return false
+  }
+
+  override refreshPartitions(): void {}
+
+  /** A read of the state never waits for new records. */
+  override availableBytes(): number {
+    return Infinity
+  }
+
+  override estimateBytes(): number {
+    return 0
+  }
+
+  override ready(): FetchPosition | null {
+    return this.refusal === null && !this.#isClosed ? (this.positions.at(this.#index) ?? null) : null
+  }
+
+  override read(
+    position: FetchPosition,
+    bytesMax: number,
+    use: BorrowedBytesCallback<Uint8Array>,
+  ): FetchReadOutcome | Promise<FetchReadOutcome> {
+    if (this.#page === null) return this.#readPage(position, bytesMax, use)
+    use(this.#page.batches.subarray(this.#pageAt) as Parameters<typeof use>[0], this.#page.nextOffset)
+    return 'batches'
+  }
+
+  /** Moves past the consumed records and, after the last record of a page, to the end of the page. */
+  override advance(position: FetchPosition, { nextOffset }: Pick<BatchReadProgress, 'nextOffset'>): void {
+    if (this.#page === null) return
+    const { batches, ...page } = this.#page
+    const moveTo = (offset: number, epoch: number | null): void => {
+      position.offset = offset
+      position.readBefore = { offset, epoch }
+    }
+    while (this.#pageAt < batches.length && baseOffsetOf(batches, this.#pageAt) < nextOffset) {
+      moveTo(baseOffsetOf(batches, this.#pageAt) + 1, leaderEpochOf(batches, this.#pageAt))
+      this.#pageAt += batchBytesOf(batches, this.#pageAt)
+    }
+    if (this.#pageAt < batches.length) return
+    moveTo(page.nextOffset, page.epoch)
+    this.#page = null
+    if (!page.isComplete) return
+    this.#index++
+    this.#since = null
+  }
+
+  override close(): void {
+    this.#isClosed = true
+  }
+
+  async #readPage(
+    position: FetchPosition,
+    bytesMax: number,
+    use: BorrowedBytesCallback<Uint8Array>,
+  ): Promise<FetchReadOutcome> {
+    const { topic, reader, offset } = position
+    const page = await this.#service.readState({
+      topic: topic.name,
+      partition: reader.partition,
+      from: offset,
+      since: this.#since,
+      keys: this.#keys,
+      recordsMax: PAGE_RECORDS_MAX,
+      bytesMax: Math.min(bytesMax, PAGE_BYTES_MAX),
+      withValues: true,
+    })
+    // The page was requested by name, which may now belong to another topic.
+    const isDeleted = this.host.route(topic.id) === null
+    if (page.kind !== 'state' || isDeleted) {
+      this.refusal = page.kind === 'state' ? { kind: 'topic-recreated', topic: topic.name } : page
+      return 'problem'
+    }
+    this.#page = page
+    this.#pageAt = 0
+    this.#since = page.since
+    if (page.batches.length > 0) return this.read(position, bytesMax, use)
+    this.advance(position, page)
+    return 'batches'
+  }
+}
