@@ -1,12 +1,10 @@
 // Creates and configures topics, queues, schedules and webhooks. Each method wraps one call of the generated API client, and adds
 // authentication, failover and retries.
 
-import type { Client } from '../../openapi/client/client/index.ts'
 import * as api from '../../openapi/client/index.ts'
-import { Backoff, sleep } from './backoff.ts'
 import { type ApiKeySource, BrokerSelector } from './brokers.ts'
-import { NaruError } from './naru-error.ts'
 import { checkOptions, CONNECTION_RULES, type OptionRules, rule } from './option-rules.ts'
+import { requestWithRetries, type Send } from './request-retries.ts'
 import { StopController } from './stop.ts'
 import { ClientWarnings, type WarningOptions } from './warnings.ts'
 
@@ -36,16 +34,6 @@ export type QueueRecord = api.HeldRecords['records'][number]
 export type QueueJob = api.JobList['jobs'][number]
 export type TopicSummary = api.TopicList['topics'][number]
 export type QueueSummary = api.QueuePage['queues'][number]
-
-/** The arguments that every generated call receives. */
-interface RequestArguments {
-  readonly client: Client
-  readonly signal: AbortSignal
-}
-
-type Send<Data> = (
-  request: RequestArguments,
-) => Promise<{ data?: Data | undefined; error?: unknown; response?: Response }>
 
 /**
  * Manages topics, queues, schedules and webhooks, and creates tickets. Methods reject with a {@link NaruError}.
@@ -372,32 +360,8 @@ export class Admin {
     return this.#request(send, true, Date.now() + this.#timeoutMs)
   }
 
-  async #request<Data>(send: Send<Data>, isIdempotent: boolean, deadlineMs: number): Promise<Data> {
-    const brokers = this.#brokers
-    const backoff = new Backoff(50, 2_000)
-    let isUncertain = false
-    while (!this.#stopping.aborted) {
-      const { url } = brokers
-      const response = await brokers.request(deadlineMs - Date.now(), this.#stopping, (client, signal) =>
-        send({ client, signal }),
-      )
-      if (response.kind === 'done') return response.data
-      // A rejected retry does not prove that an earlier attempt was not applied.
-      const error: NaruError =
-        response.kind === 'lost'
-          ? brokers.unreachableError(response.error)
-          : NaruError.of(response.problem, isUncertain ? 'unknown' : response.problem.outcome)
-      isUncertain ||= error.outcome !== 'none'
-      if (this.#stopping.aborted) break
-      const waitMs = backoff.next(response.kind === 'refused' ? response.retryAfterMs : 0)
-      if (!error.retryable || (isUncertain && !isIdempotent) || Date.now() + waitMs >= deadlineMs) throw error
-      if (response.kind === 'refused') brokers.markFailed(url)
-      await sleep(waitMs, this.#stopping)
-    }
-    throw new NaruError('closed', 'The admin client is closed', {
-      outcome: isUncertain ? 'unknown' : 'none',
-      retryable: false,
-    })
+  #request<Data>(send: Send<Data>, isIdempotent: boolean, deadlineMs: number): Promise<Data> {
+    return requestWithRetries(this.#brokers, this.#stopping, send, { isIdempotent, deadlineMs, owner: 'admin client' })
   }
 }
 

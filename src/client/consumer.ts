@@ -214,6 +214,9 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
         if (item.kind === 'reset') {
           await this.#options.onReset?.(item.reset)
           this.#advanceCursor(item.reset.cursor)
+        } else if (item.kind === 'state-complete') {
+          await this.#options.onStateComplete?.()
+          this.#advanceCursor(item.cursor)
         } else {
           const { stamp } = item
           const received = this.#filterAssigned(item.batch, stamp)

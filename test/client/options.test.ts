@@ -105,6 +105,7 @@ const READER = {
   prefetchRecords: COUNT,
   prefetchBytes: COUNT,
   onReset: CALLBACK,
+  onStateComplete: CALLBACK,
   onInterrupted: CALLBACK,
 } satisfies Partial<Cases<ConsumerOptions>>
 

@@ -34,7 +34,8 @@ export interface ConsumerOptions<T = unknown> extends GroupOptions, ValueOptions
   partition?: number | undefined
   /**
    * The start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@time` such as `@-24h`,
-   * or an offset (with `partition`). Default: `earliest`.
+   * or an offset (with `partition`). Default: `earliest`. On a single topic with a key index, `state` delivers the
+   * newest record of each key, calls `onStateComplete`, and then delivers the changes.
    *
    * With `group`, it applies only to partitions that have no committed offset, and must be `earliest`, `latest` or
    * `none`. With `none`, such a partition causes an error.
@@ -71,6 +72,8 @@ export interface ConsumerOptions<T = unknown> extends GroupOptions, ValueOptions
   prefetchBytes?: number | undefined
   /** Called when the consumer skips records that no longer exist, for example because retention deleted them. */
   onReset?: ((reset: Reset) => void | Promise<void>) | undefined
+  /** With `from: 'state'`, called after the last record of the state has been processed and before the first change. */
+  onStateComplete?: (() => void | Promise<void>) | undefined
   /**
    * Called when the connection fails, before the consumer reconnects. If it throws, the consumer stops with that error.
    */
@@ -98,8 +101,8 @@ const READER_RULES: OptionRules<Omit<ConsumerOptions, keyof GroupOptions>> = {
   topics: rule.required(rule.listOf(rule.name, { max: limits.FETCH_TOPICS_MAX, allowsOne: true })),
   partition: rule.integer(0),
   from: {
-    expected: "'earliest', 'latest', '-N', '@time' or an offset",
-    read: (from) => (/^(earliest|latest|none|-?\d+|@.+)$/.test(String(from)) ? String(from) : undefined),
+    expected: "'earliest', 'latest', 'state', '-N', '@time' or an offset",
+    read: (from) => (/^(earliest|latest|state|none|-?\d+|@.+)$/.test(String(from)) ? String(from) : undefined),
   },
   cursor: rule.where('a string', (cursor) => typeof cursor === 'string'),
   tags: rule.listOf(
@@ -114,6 +117,7 @@ const READER_RULES: OptionRules<Omit<ConsumerOptions, keyof GroupOptions>> = {
   prefetchRecords: rule.integer(1),
   prefetchBytes: rule.integer(1),
   onReset: rule.callback,
+  onStateComplete: rule.callback,
   onInterrupted: rule.callback,
 }
 

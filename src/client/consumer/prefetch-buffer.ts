@@ -48,6 +48,7 @@ export type PrefetchItem =
    */
   | { kind: 'batch'; batch: RecordBatch; bytes: number; stamp: number }
   | { kind: 'reset'; reset: Reset }
+  | { kind: 'state-complete'; cursor: string }
   | { kind: 'interlude'; run: BetweenRecordsCallback }
 
 /** Maximum number of records and bytes to prefetch. */
@@ -116,6 +117,8 @@ export class PrefetchBuffer {
       this.#advanceCursor(item.batch.cursor)
     } else if (item.kind === 'reset') {
       this.#advanceCursor(item.reset.cursor)
+    } else if (item.kind === 'state-complete') {
+      this.#advanceCursor(item.cursor)
     }
     this.#items.push(item)
     this.#wakeTaker?.()

@@ -83,6 +83,8 @@ function handleEvent(context: ConsumerTransportContext, event: Event, bytes: num
       const { topic, partition, from, to, reason, cursor } = event
       return context.inbox.push({ kind: 'reset', reset: { topic, partition, from, to, reason, cursor } })
     }
+    case 'state-complete':
+      return context.inbox.push({ kind: 'state-complete', cursor: event.cursor })
     case 'problem':
       throw NaruError.of(event.problem)
     case 'drain':

@@ -68,6 +68,7 @@ function bufferResponse(context: ConsumerTransportContext, response: Fetched, by
   bufferOffsetResets(context, resets, before)
   // A consumer that stops partway reads the response again.
   bufferResponseRecords(context, response, bytes, before)
+  if (response.stateComplete === true) context.inbox.push({ kind: 'state-complete', cursor })
   context.onCursorAdvanced(cursor)
   const problem = partitions.find((partition) => partition.problem !== undefined)?.problem
   if (problem !== undefined && records.length === 0) throw NaruError.of(problem)

@@ -46,6 +46,7 @@ type Message =
   | ({ op: 'records' } & ReceivedRecords)
   | { op: 'position'; cursor: string }
   | ({ op: 'reset' } & Reset)
+  | { op: 'state-complete'; cursor: string }
   | { op: 'error'; id?: string; problem: unknown }
   | { op: 'pong' | 'ok'; id: string }
   | { op: 'drain' }
@@ -203,6 +204,8 @@ class WebSocketSession {
         return this.#context.onCursorAdvanced(message.cursor)
       case 'reset':
         return inbox.push({ kind: 'reset', reset: resetOf(message) })
+      case 'state-complete':
+        return inbox.push({ kind: 'state-complete', cursor: message.cursor })
       case 'error':
         return this.end(this.#failureOf(message.id, message.problem))
       case 'drain':

@@ -21,6 +21,7 @@ const COMMAND_MODULES: readonly CommandModule[] = [
   { names: ['backup'], load: async () => (await import('./backup/backup.ts')).addBackupCommand },
   { names: ['produce'], load: async () => (await import('./records/produce.ts')).addProduceCommand },
   { names: ['consume'], load: async () => (await import('./records/consume.ts')).addConsumeCommand },
+  { names: ['value'], load: async () => (await import('./records/value.ts')).addValueCommand },
   { names: ['group'], load: async () => (await import('./groups/group.ts')).addGroupCommand },
   { names: ['queue'], load: async () => (await import('./queues/queue.ts')).addQueueCommand },
   { names: ['work'], load: async () => (await import('./queues/work.ts')).addWorkCommand },

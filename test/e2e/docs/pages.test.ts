@@ -19,7 +19,7 @@ const exampleWithBrokerAddress = (name: string): string =>
 const site = Bun.serve({
   hostname: '127.0.0.1',
   port: 0,
-  fetch: () => new Response(exampleWithBrokerAddress('chat-page'), { headers: { 'content-type': 'text/html' } }),
+  fetch: ({ url }) => new Response(exampleWithBrokerAddress(new URL(url).searchParams.get('page') ?? 'chat-page'), { headers: { 'content-type': 'text/html' } }),
 })
 
 beforeAll(async () => {
@@ -47,6 +47,20 @@ test('the example chat page and the WebSocket example exchange messages when the
   await received
   await page.locator('li').nth(1).waitFor()
   expect(await page.locator('li').allTextContents()).toEqual(['joined', '<b>hello</b>'])
+})
+
+test('the order status page shows the current state and then follows changes and deletions', async () => {
+  const setStatus = (key: string, status: string) => broker.call('PUT', `/v1/topics/orders/keys/${key}`, { status })
+  await broker.call('PUT', '/v1/topics/orders', { partitions: 1, config: { keyIndex: 'on' } })
+  for (const [key, status] of [['a', 'placed'], ['b', 'placed'], ['a', 'paid']]) await setStatus(key, status)
+  const page = await browser.newPage()
+  await page.goto(`${site.url.href}?page=order-status-page`)
+  await page.getByText('Live').waitFor()
+  expect(await page.locator('li').allTextContents()).toEqual(['b: placed', 'a: paid'])
+  await broker.call('DELETE', '/v1/topics/orders/keys/b')
+  await setStatus('a', '<b>shipped</b>')
+  await page.getByText('shipped').waitFor()
+  expect(await page.locator('li').allTextContents()).toEqual(['a: <b>shipped</b>'])
 })
 
 test('the manual is searchable, accessible, and loads nothing from other hosts', async () => {

@@ -42,7 +42,7 @@ export function addConsumeCommand(program: Command): void {
     .description('print the records of a topic, one per line')
     .option(
       '--from <position>',
-      'where to start reading: earliest, latest, an offset (requires --partition), -N (the last N records) ' +
+      'where to start reading: earliest, latest, state (the newest record of each key), an offset (requires --partition), -N (the last N records) ' +
         'or @time (such as @-24h for 24 hours ago). With --group, this option applies only to partitions without a ' +
         'committed offset, and must be earliest, latest or none (fail if no offset is committed)',
       'earliest',
@@ -137,7 +137,7 @@ async function consume(topic: string, options: ConsumeOptions): Promise<void> {
     const response = await remote.send(`${path}?${query}`, NDJSON_REQUEST)
     left -= await printLines(response)
     const cursor = response.headers.get('naru-cursor')
-    if (left <= 0 || cursor === null) return
+    if (left <= 0 || cursor === null || response.headers.get('naru-state-complete') === 'true') return
     if (response.headers.get('naru-caught-up') === 'true') return warnIfBlockedByTransaction(response.headers)
     // The cursor did not advance, but the broker has not confirmed the end of the topic. Retry with a short wait.
     const isStalled = cursor === position['cursor']

@@ -1,0 +1,203 @@
+// Reads and writes single keys of a topic that has a key index.
+
+import type { Client } from '../../openapi/client/client/index.ts'
+import type { Problem, RecordKeyList } from '../../openapi/client/index.ts'
+import { limits } from '../core/base/index.ts'
+import { type ApiKeySource, BrokerSelector } from './brokers.ts'
+import { checkOptions, CONNECTION_RULES, type OptionRules, rule } from './option-rules.ts'
+import { generateRandomId } from './random-name.ts'
+import { requestWithRetries, type Send } from './request-retries.ts'
+import { StopController } from './stop.ts'
+import { ClientWarnings, type WarningOptions } from './warnings.ts'
+
+/** Options for {@link KeyStore}. */
+export interface KeyStoreOptions extends WarningOptions {
+  /** One or more broker URLs. The client fails over between them. */
+  brokers: string | readonly string[]
+  /**
+   * API key or JWT, if the cluster requires authentication. A function, which may be async, is called for each request.
+   */
+  key?: ApiKeySource | undefined
+  /** A topic with the setting `keyIndex: 'on'`. */
+  topic: string
+  /** Total time for one call, including retries but not `waitMs`. Default: 30 seconds. */
+  timeoutMs?: number | undefined
+}
+
+/** The newest record of a key. */
+export interface KeyEntry<T = unknown> {
+  /** The parsed JSON value. Any other value is a string if it is valid UTF-8, and otherwise a `Uint8Array`. */
+  readonly value: T
+  /** Identifies this version of the key. Pass it as `ifMatch`. */
+  readonly etag: string
+  readonly partition: number
+  readonly offset: number
+}
+
+/** The condition of a write. If it is not met, the write throws a {@link NaruError} with the code `precondition-failed`. */
+export interface KeyWriteOptions {
+  /** Writes only if the key has this ETag. */
+  ifMatch?: string | undefined
+  /** Writes only if the key does not exist. */
+  ifAbsent?: boolean | undefined
+}
+
+export type ListedKey = RecordKeyList['keys'][number]
+
+const RULES: OptionRules<KeyStoreOptions> = {
+  ...CONNECTION_RULES,
+  topic: rule.required(rule.name),
+  timeoutMs: rule.duration(),
+}
+const NOT_MODIFIED = 304
+
+/**
+ * Reads and writes the keys of an indexed topic. Methods reject with a {@link NaruError}. Writes are retried with an
+ * idempotency key, so that each is applied once. `T` is the type of the values, and is not checked at run time.
+ *
+ * @example
+ * const store = new KeyStore<number>({ brokers, topic: 'counters' })
+ * const entry = await store.get('visits')
+ * await store.put('visits', (entry?.value ?? 0) + 1, entry ? { ifMatch: entry.etag } : { ifAbsent: true })
+ */
+export class KeyStore<T = unknown> {
+  readonly #brokers: BrokerSelector
+  readonly #url: string
+  readonly #timeoutMs: number
+  readonly #stopping = new StopController()
+
+  /** @throws {TypeError} If an option is invalid. */
+  constructor(options: KeyStoreOptions) {
+    const warnings = new ClientWarnings(options)
+    const { brokers, key, topic, timeoutMs = 30_000 } = checkOptions(options, RULES, warnings)
+    this.#brokers = new BrokerSelector(brokers, key, warnings)
+    this.#url = `/v1/topics/${encodeURIComponent(topic)}/keys`
+    this.#timeoutMs = timeoutMs
+  }
+
+  /**
+   * Returns the newest record of a key, or null if the key does not exist. With `waitMs`, which is at most 60 seconds,
+   * it waits until the key exists or, with `changedFrom`, until the key has changed. If the key has not changed, it
+   * returns `changedFrom`.
+   */
+  async get(
+    key: string | Uint8Array,
+    { waitMs = 0, changedFrom = null }: { waitMs?: number | undefined; changedFrom?: KeyEntry<T> | null | undefined } = {},
+  ): Promise<KeyEntry<T> | null> {
+    if (!(waitMs >= 0 && waitMs <= limits.FETCH_WAIT_MS_MAX))
+      throw new TypeError(`"waitMs" must be from 0 to ${limits.FETCH_WAIT_MS_MAX}, got ${waitMs}`)
+    const { url, query } = this.#address(key)
+    const headers = changedFrom === null ? {} : { 'if-none-match': changedFrom.etag }
+    const waitEndMs = Date.now() + waitMs
+    return this.#request<KeyEntry<T> | null>(async ({ client, signal }) => {
+      const wait = `${Math.max(0, Math.ceil(waitEndMs - Date.now()))}ms`
+      const result = await client.get<{ 200: ArrayBuffer }>({
+        url,
+        query: waitMs === 0 ? query : { ...query, wait },
+        headers,
+        parseAs: 'arrayBuffer',
+        signal,
+      })
+      const { data, error, response } = result
+      if (response?.status === NOT_MODIFIED) return { data: changedFrom, response: new Response() }
+      if ((error as Problem | undefined)?.code === 'key-not-found') return { data: null, response: new Response() }
+      if (response?.ok !== true || data === undefined) return { ...result, data: undefined }
+      return { data: toEntry<T>(new Uint8Array(data), response.headers), response }
+    }, waitMs)
+  }
+
+  /** Sets the value of a key, and returns its new ETag. A `Uint8Array` is stored as bytes, and any other value as JSON. */
+  async put(key: string | Uint8Array, value: T, options: KeyWriteOptions = {}): Promise<string> {
+    return this.#write('PUT', key, '', value instanceof Uint8Array ? value : toJson(value), options)
+  }
+
+  /** Deletes a key by appending a tombstone. */
+  async delete(key: string | Uint8Array, options: KeyWriteOptions = {}): Promise<void> {
+    await this.#write('DELETE', key, '', undefined, options)
+  }
+
+  /** Appends JSON values to a key atomically, and returns its new ETag. The last one becomes the value of the key. */
+  async append(key: string | Uint8Array, values: readonly T[], options: KeyWriteOptions = {}): Promise<string> {
+    const records = values.map((value) => {
+      if (value instanceof Uint8Array) throw new TypeError('append() takes JSON values. Use put() to store bytes.')
+      return `{"value":${toJson(value)}}`
+    })
+    return this.#write('POST', key, '/records', `{"records":[${records.join()}]}`, options)
+  }
+
+  /** Iterates over all keys. A key that is written in the meantime can be listed twice. */
+  async *list(): AsyncGenerator<ListedKey, void, undefined> {
+    let query: { cursor?: string } = {}
+    for (;;) {
+      const { keys, cursor }: RecordKeyList = await this.#request<RecordKeyList>(({ client, signal }) =>
+        client.get<{ 200: RecordKeyList }>({ url: this.#url, query, signal }),
+      )
+      yield* keys
+      if (cursor === null) return
+      query = { cursor }
+    }
+  }
+
+  /** Aborts the calls in progress, which then reject with the code `closed`. */
+  close(): void {
+    this.#stopping.abort(null)
+  }
+
+  #write(
+    method: Parameters<Client['request']>[0]['method'],
+    key: string | Uint8Array,
+    suffix: string,
+    body: string | Uint8Array | undefined,
+    options: KeyWriteOptions,
+  ): Promise<string> {
+    const { ifMatch, ifAbsent, ...others } = options
+    // Ignoring a misspelled condition would make the write unconditional.
+    for (const name of Object.keys(others)) throw new TypeError(`Unknown option "${name}". Use "ifMatch" or "ifAbsent".`)
+    if (ifMatch !== undefined && !/^[ -~]+$/.test(ifMatch ?? '')) throw new TypeError('"ifMatch" must be an ETag')
+    const { url, query } = this.#address(key)
+    const headers = {
+      'idempotency-key': generateRandomId(),
+      'content-type': typeof body === 'string' ? 'application/json' : 'application/octet-stream',
+      ...(ifMatch !== undefined && { 'if-match': ifMatch }),
+      ...(ifAbsent === true && { 'if-none-match': '*' }),
+    }
+    return this.#request<string>(async ({ client, signal }) => {
+      const request = { method, url: url + suffix, query, headers, body, bodySerializer: null, signal }
+      const result = await client.request(request)
+      return { ...result, data: result.response?.headers.get('etag') ?? undefined }
+    })
+  }
+
+  /** Encodes every key as base64url, because a URL cannot hold all keys as text. */
+  #address(key: string | Uint8Array): { url: string; query: { keyEncoding: string } } {
+    const bytes = typeof key === 'string' ? new TextEncoder().encode(key) : key
+    if (!(bytes instanceof Uint8Array) || bytes.length === 0)
+      throw new TypeError('A key must be a non-empty string or Uint8Array')
+    const base64 = btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''))
+    const segment = base64.replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')
+    return { url: `${this.#url}/${segment}`, query: { keyEncoding: 'base64url' } }
+  }
+
+  #request<Data>(send: Send<Data>, waitMs = 0): Promise<Data> {
+    const deadlineMs = Date.now() + waitMs + this.#timeoutMs
+    return requestWithRetries(this.#brokers, this.#stopping, send, { isIdempotent: true, deadlineMs, owner: 'key store' })
+  }
+}
+
+function toJson(value: unknown): string {
+  const json = JSON.stringify(value) as string | undefined
+  if (json === undefined) throw new TypeError('The value cannot be serialized as JSON. To remove a key, call delete().')
+  return json
+}
+
+function toEntry<T>(bytes: Uint8Array, headers: Headers): KeyEntry<T> {
+  let value: unknown = bytes
+  try {
+    value = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes)
+    if (/^[^;]*[/+]json(;|$)/.test(headers.get('content-type') ?? '')) value = JSON.parse(value as string)
+  } catch {
+    // The value stays bytes or text.
+  }
+  const [partition, offset] = [Number(headers.get('naru-partition')), Number(headers.get('naru-offset'))]
+  return { value: value as T, etag: headers.get('etag')!, partition, offset }
+}

@@ -1,0 +1,166 @@
+// Tests `from=state`, `KeyStore` and `naru value` on two brokers, so that some partitions are remote.
+
+import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
+import { Consumer, type ConsumerOptions, KeyStore, type Transport } from '../../src/client/index.ts'
+import type { BrokerProcess } from '../support/broker-process.ts'
+import { ClusterProcesses } from '../support/cluster.ts'
+
+let cluster: ClusterProcesses
+let brokers: BrokerProcess[]
+let topicCount = 0
+
+beforeAll(async () => {
+  cluster = new ClusterProcesses()
+  brokers = [await cluster.startBroker(1), await cluster.startBroker(2)]
+  await cluster.settled(1)
+})
+
+afterAll(() => cluster.end())
+
+async function newStore(partitions = 3) {
+  const topic = `state-${topicCount++}`
+  await brokers[0].call('PUT', `/v1/topics/${topic}`, { partitions, config: { keyIndex: 'on' } })
+  const store = new KeyStore({ brokers: brokers[1].url, topic })
+  // Waits until the second broker serves every partition.
+  await Array.fromAsync(store.list())
+  return { topic, store }
+}
+
+/** Returns the keys and values up to the marker. */
+async function readState(options: Omit<ConsumerOptions, 'brokers'>): Promise<unknown[]> {
+  const onStateComplete = () => void consumer.close()
+  const consumer: Consumer = new Consumer({ brokers: brokers[0].url, from: 'state', onStateComplete, ...options })
+  return (await Array.fromAsync(consumer)).map(({ key, value }) => `${key as string}=${value as string}`).sort()
+}
+
+describe.each<Transport>(['websocket', 'events', 'poll'])('over %s', (transport) => {
+  const transports = [transport]
+
+  test('applying the records gives the state, despite concurrent writes and a new connection for each batch', async () => {
+    const { topic } = await newStore()
+    const model = new Map<unknown, unknown>()
+    const log = new Map<number, number[]>()
+    let seed = 1
+    const random = (below: number) => (seed = (seed * 48_271) % 2_147_483_647) % below
+    const write = async (count: number) => {
+      const records = Array.from({ length: count }, () => {
+        const key = `k${random(900)}`
+        if (random(4) === 0) return (model.delete(key), { key, tombstone: true })
+        const value = `${seed}`.padEnd(1_500)
+        return (model.set(key, value), { key, value })
+      })
+      await brokers[0].call('POST', `/v1/topics/${topic}/records`, { records })
+    }
+    await write(1_500)
+
+    const view = new Map<unknown, unknown>()
+    const changes = new Map<number, number[]>()
+    const resumedInState: string[] = []
+    let markers = 0
+    let position: { from: string } | { cursor: string } = { from: 'state' }
+    let atMarker = new Map<unknown, unknown>()
+    let completeAt = ''
+    const connect = (broker: BrokerProcess): Consumer => {
+      const onStateComplete = () => void (markers++, (atMarker = new Map(view)))
+      const options = { topics: topic, transports, prefetchRecords: 150, onStateComplete }
+      return new Consumer({ brokers: broker.url, ...options, ...position })
+    }
+    const apply = ({ key, value, tombstone }: { key?: unknown; value?: unknown; tombstone?: boolean }) =>
+      tombstone === true ? view.delete(key) : view.set(key, value)
+    for (let turn = 0; completeAt === ''; turn++) {
+      for await (const { records, cursor } of connect(brokers[turn % 2]).batches()) {
+        records.forEach(apply)
+        position = { cursor }
+        if (cursor.includes('_s.')) resumedInState.push(cursor)
+        else completeAt = cursor
+        // A poll has its marker in the same response as the last records.
+        if (completeAt === '' || markers > 0) break
+        await write(30)
+      }
+      await write(30)
+    }
+    expect([markers, resumedInState.length > 2, atMarker.size > 400]).toEqual([1, true, true])
+
+    await write(30)
+    const rest = await brokers[0].call<{ records: { partition: number; offset: number }[] }>(
+      'GET',
+      `/v1/topics/${topic}/records?until=latest&cursor=${(position as { cursor: string }).cursor}`,
+    )
+    const add = (to: typeof log, { partition, offset }: (typeof rest.records)[0]) =>
+      to.set(partition, [...(to.get(partition) ?? []), offset])
+    for (const record of rest.records) add(log, record)
+    let left = rest.records.length
+    for await (const record of connect(brokers[1])) {
+      apply(record)
+      add(changes, record)
+      if (--left === 0) break
+    }
+    expect([markers, changes]).toEqual([1, log])
+    expect(Object.fromEntries(view as Map<string, unknown>)).toEqual(Object.fromEntries(model as Map<string, unknown>))
+  })
+
+  test('sends the marker on an empty topic, omits old and deleted values, and applies key filters and tickets', async () => {
+    const { topic, store } = await newStore()
+    expect(await readState({ topics: topic, transports })).toEqual([])
+    for (const [key, value] of ['a1', 'b1', 'c1', 'a2']) await store.put(key, value)
+    await store.delete('c')
+    expect(await readState({ topics: topic, transports })).toEqual(['a=2', 'b=1'])
+    expect(await readState({ topics: topic, transports, recordKeys: ['a', 'c'] })).toEqual(['a=2'])
+    const { ticket } = await brokers[0].call<{ ticket: string }>('POST', '/v1/tickets', { topics: [topic], keys: ['b'] })
+    expect(await readState({ topics: topic, transports, ticket })).toEqual(['b=1'])
+  })
+
+  test('skips a trimmed start of the log without reporting a reset', async () => {
+    const { topic, store } = await newStore(1)
+    for (const [key, value] of ['a1', 'b1']) await store.put(key, value)
+    await brokers[0].call('POST', `/v1/topics/${topic}/trim`, { partition: 0, beforeOffset: 1 })
+    const onReset = () => expect.unreachable()
+    expect(await readState({ topics: topic, transports, onReset })).toEqual(['b=1'])
+  })
+
+  test('fails on a topic without the index and on several topics', async () => {
+    await brokers[0].call('PUT', '/v1/topics/plain', {})
+    const failure = (topics: string[]) => readState({ topics, transports }).catch((error: unknown) => error)
+    expect(await failure(['plain'])).toMatchObject({ code: 'key-index-off' })
+    expect(await failure(['plain', 'other'])).toMatchObject({ code: 'invalid' })
+  })
+})
+
+test('rejects from=state where no marker can be sent', async () => {
+  const { topic } = await newStore(1)
+  for (const path of ['records?until=latest&', 'records?follow=true&', 'partitions/0/batches?', 'search?key=a&']) {
+    const response = await fetch(`${brokers[0].url}/v1/topics/${topic}/${path}from=state`)
+    expect([path, response.status, await response.text()]).toEqual([path, 422, expect.stringContaining('from=state')])
+  }
+  expect(() => new Consumer({ brokers: brokers[0].url, topics: topic, group: 'g', from: 'state' })).toThrow('"group"')
+})
+
+test('a key store writes on a condition, waits for changes and lists keys', async () => {
+  const { store } = await newStore()
+  const failure = (write: Promise<unknown>) => write.catch(({ code }: { code: string }) => code)
+  expect(await store.get('..', { waitMs: 10 })).toBeNull()
+  const etag = await store.put('..', { n: 1 }, { ifAbsent: true })
+  const entry = (await store.get('..'))!
+  expect(entry).toMatchObject({ value: { n: 1 }, etag, offset: 0 })
+  expect(await failure(store.put('..', 2, { ifAbsent: true }))).toBe('precondition-failed')
+  expect(await store.get('..', { changedFrom: entry, waitMs: 10 })).toBe(entry)
+  const changed = store.get('..', { changedFrom: entry, waitMs: 60_000 })
+  const appended = await store.append('..', [2, 'three'], { ifMatch: etag })
+  expect(await changed).toMatchObject({ value: 'three', etag: appended, offset: 2 })
+  expect(await failure(store.delete('..', { ifMatch: etag }))).toBe('precondition-failed')
+  await store.put('bytes', Uint8Array.of(255, 0))
+  expect((await store.get('bytes'))?.value).toEqual(Uint8Array.of(255, 0))
+  await store.delete('..', { ifMatch: appended })
+  expect((await Array.fromAsync(store.list())).map(({ key }) => key)).toEqual(['bytes'])
+})
+
+test('naru value writes on a condition, and reads and lists keys', async () => {
+  const { topic } = await newStore(1)
+  const value = (command: string, ...args: string[]) => brokers[0].cli('value', command, topic, ...args)
+  const etag = (await value('put', 'a/b', 'one')).out.trim()
+  expect(await value('put', 'a/b', 'two', '--if-absent')).toMatchObject({ code: 1, err: expect.stringContaining(etag) })
+  expect((await value('get', 'a/b', '--etag')).out).toBe(`${etag}\none`)
+  expect(JSON.parse((await value('list', '--json')).out)).toMatchObject([{ key: 'a/b', etag }])
+  expect((await value('delete', 'a/b', '--if-match', etag.slice(1, -1))).code).toBe(0)
+  expect((await value('get', 'a/b')).code).toBe(1)
+})
