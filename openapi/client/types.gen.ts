@@ -5080,6 +5080,10 @@ export type Fetched = {
      */
     caughtUp: boolean;
     /**
+     * Present while a fetch that began with `from=state` reads the state. If true, this response completes the state, and `cursor` leads to the changes.
+     */
+    stateComplete?: boolean;
+    /**
      * Position in each partition that was read.
      */
     partitions: Array<{
@@ -5173,6 +5177,15 @@ export type Event = {
      * True if the subscription has reached the high watermark of every partition.
      */
     caughtUp: boolean;
+} | {
+    /**
+     * Type of the event. It equals the name in the `event:` line of the server-sent event.
+     */
+    type: 'state-complete';
+    /**
+     * Current position of the subscription. Store it to resume after a disconnect.
+     */
+    cursor: string;
 } | {
     /**
      * Type of the event. It equals the name in the `event:` line of the server-sent event.
@@ -13588,7 +13601,7 @@ export type FetchData = {
          */
         cursor?: string;
         /**
-         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. On a topic with a key index, `state` returns the newest record of each key and then the changes.
          */
         from?: string;
         /**
@@ -13672,6 +13685,10 @@ export type FetchErrors = {
      * `not-acceptable`: Requested media type not available.
      */
     406: Problem;
+    /**
+     * `key-index-off`: Topic has no key index.
+     */
+    409: Problem;
     /**
      * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor.
      */
@@ -13912,7 +13929,7 @@ export type FetchPartitionData = {
          */
         cursor?: string;
         /**
-         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. On a topic with a key index, `state` returns the newest record of each key and then the changes.
          */
         from?: string;
         /**
@@ -13996,6 +14013,10 @@ export type FetchPartitionErrors = {
      * `not-acceptable`: Requested media type not available.
      */
     406: Problem;
+    /**
+     * `key-index-off`: Topic has no key index.
+     */
+    409: Problem;
     /**
      * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor.
      */
@@ -14313,6 +14334,10 @@ export type FetchBatchesErrors = {
      */
     406: Problem;
     /**
+     * `key-index-off`: Topic has no key index.
+     */
+    409: Problem;
+    /**
      * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor.
      */
     410: Problem;
@@ -14573,7 +14598,7 @@ export type FetchTopicsData = {
          */
         cursor?: string;
         /**
-         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. On a topic with a key index, `state` returns the newest record of each key and then the changes.
          */
         from?: string;
         /**
@@ -14657,6 +14682,10 @@ export type FetchTopicsErrors = {
      * `not-acceptable`: Requested media type not available.
      */
     406: Problem;
+    /**
+     * `key-index-off`: Topic has no key index.
+     */
+    409: Problem;
     /**
      * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor.
      */
@@ -14810,7 +14839,7 @@ export type StreamData = {
          */
         cursor?: string;
         /**
-         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. On a topic with a key index, `state` returns the newest record of each key and then the changes.
          */
         from?: string;
         /**
@@ -14914,7 +14943,7 @@ export type StreamTopicsData = {
          */
         cursor?: string;
         /**
-         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. On a topic with a key index, `state` returns the newest record of each key and then the changes.
          */
         from?: string;
         /**
@@ -15081,6 +15110,10 @@ export type SearchErrors = {
      * `not-acceptable`: Requested media type not available.
      */
     406: Problem;
+    /**
+     * `key-index-off`: Topic has no key index.
+     */
+    409: Problem;
     /**
      * `below-log-start`: Offset is below the log start offset. `topic-recreated`: Cursor belongs to a deleted topic. `diverged`: Log has diverged from the cursor.
      */
