@@ -82,7 +82,10 @@ export class KeyStore<T = unknown> {
    */
   async get(
     key: string | Uint8Array,
-    { waitMs = 0, changedFrom = null }: { waitMs?: number | undefined; changedFrom?: KeyEntry<T> | null | undefined } = {},
+    {
+      waitMs = 0,
+      changedFrom = null,
+    }: { waitMs?: number | undefined; changedFrom?: KeyEntry<T> | null | undefined } = {},
   ): Promise<KeyEntry<T> | null> {
     if (!(waitMs >= 0 && waitMs <= limits.FETCH_WAIT_MS_MAX))
       throw new TypeError(`"waitMs" must be from 0 to ${limits.FETCH_WAIT_MS_MAX}, got ${waitMs}`)
@@ -152,7 +155,8 @@ export class KeyStore<T = unknown> {
   ): Promise<string> {
     const { ifMatch, ifAbsent, ...others } = options
     // Ignoring a misspelled condition would make the write unconditional.
-    for (const name of Object.keys(others)) throw new TypeError(`Unknown option "${name}". Use "ifMatch" or "ifAbsent".`)
+    for (const name of Object.keys(others))
+      throw new TypeError(`Unknown option "${name}". Use "ifMatch" or "ifAbsent".`)
     if (ifMatch !== undefined && !/^[ -~]+$/.test(ifMatch ?? '')) throw new TypeError('"ifMatch" must be an ETag')
     const { url, query } = this.#address(key)
     const headers = {
@@ -180,7 +184,11 @@ export class KeyStore<T = unknown> {
 
   #request<Data>(send: Send<Data>, waitMs = 0): Promise<Data> {
     const deadlineMs = Date.now() + waitMs + this.#timeoutMs
-    return requestWithRetries(this.#brokers, this.#stopping, send, { isIdempotent: true, deadlineMs, owner: 'key store' })
+    return requestWithRetries(this.#brokers, this.#stopping, send, {
+      isIdempotent: true,
+      deadlineMs,
+      owner: 'key store',
+    })
   }
 }
 

@@ -106,7 +106,10 @@ describe.each<Transport>(['websocket', 'events', 'poll'])('over %s', (transport)
     await store.delete('c')
     expect(await readState({ topics: topic, transports })).toEqual(['a=2', 'b=1'])
     expect(await readState({ topics: topic, transports, recordKeys: ['a', 'c'] })).toEqual(['a=2'])
-    const { ticket } = await brokers[0].call<{ ticket: string }>('POST', '/v1/tickets', { topics: [topic], keys: ['b'] })
+    const { ticket } = await brokers[0].call<{ ticket: string }>('POST', '/v1/tickets', {
+      topics: [topic],
+      keys: ['b'],
+    })
     expect(await readState({ topics: topic, transports, ticket })).toEqual(['b=1'])
   })
 

@@ -7,7 +7,15 @@ import type { Broker } from '../../core/broker/index.ts'
 import type { FetchRequest, FetchStart, ReadMode } from '../../core/contracts/index.ts'
 import { FetchSession, openFetchOrState } from '../../core/fetch/index.ts'
 import type { RecordFilter } from '../auth/index.ts'
-import { checkStateStart, readStartCursor, RecordMatcher, fetchSessionCursor, Problem, refusalToProblem, toOffsetResetView } from '../wire/index.ts'
+import {
+  checkStateStart,
+  readStartCursor,
+  RecordMatcher,
+  fetchSessionCursor,
+  Problem,
+  refusalToProblem,
+  toOffsetResetView,
+} from '../wire/index.ts'
 import type { PushContext } from './context.ts'
 import type { SubscriptionCredit } from './feed/credit.ts'
 import { type SubscriptionSink, Subscription } from './subscription.ts'

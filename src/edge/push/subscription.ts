@@ -175,7 +175,7 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
     this.#isRunning = true
     try {
       while (this.#canSend && this.#reader !== null)
- await (this.#reader.state === null ? this.#readNextStep(this.#reader) : this.#readState(this.#reader))
+        await (this.#reader.state === null ? this.#readNextStep(this.#reader) : this.#readState(this.#reader))
     } catch (error) {
       this.#outlet.failed(this, error)
     } finally {

@@ -19,7 +19,10 @@ const exampleWithBrokerAddress = (name: string): string =>
 const site = Bun.serve({
   hostname: '127.0.0.1',
   port: 0,
-  fetch: ({ url }) => new Response(exampleWithBrokerAddress(new URL(url).searchParams.get('page') ?? 'chat-page'), { headers: { 'content-type': 'text/html' } }),
+  fetch: ({ url }) =>
+    new Response(exampleWithBrokerAddress(new URL(url).searchParams.get('page') ?? 'chat-page'), {
+      headers: { 'content-type': 'text/html' },
+    }),
 })
 
 beforeAll(async () => {
@@ -52,7 +55,12 @@ test('the example chat page and the WebSocket example exchange messages when the
 test('the order status page shows the current state and then follows changes and deletions', async () => {
   const setStatus = (key: string, status: string) => broker.call('PUT', `/v1/topics/orders/keys/${key}`, { status })
   await broker.call('PUT', '/v1/topics/orders', { partitions: 1, config: { keyIndex: 'on' } })
-  for (const [key, status] of [['a', 'placed'], ['b', 'placed'], ['a', 'paid']]) await setStatus(key, status)
+  for (const [key, status] of [
+    ['a', 'placed'],
+    ['b', 'placed'],
+    ['a', 'paid'],
+  ])
+    await setStatus(key, status)
   const page = await browser.newPage()
   await page.goto(`${site.url.href}?page=order-status-page`)
   await page.getByText('Live').waitFor()

@@ -56,7 +56,7 @@ export function addValueCommand(program: Command): void {
 async function list(topic: string, options: ValueOptions): Promise<void> {
   const remote = new ApiClient(options)
   const keys: RecordKeyList['keys'] = []
-  for (let query: string | null = ''; query !== null; ) {
+  for (let query: string | null = ''; query !== null;) {
     const page: RecordKeyList = await remote.call('GET', `/v1/topics/${encodeURIComponent(topic)}/keys${query}`)
     keys.push(...page.keys)
     query = page.cursor === null ? null : `?cursor=${page.cursor}`

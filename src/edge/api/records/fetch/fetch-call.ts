@@ -4,7 +4,14 @@
 import { limits } from '../../../../core/base/index.ts'
 import type { FetchRequest, FetchStart, FetchEndBound, ReadMode } from '../../../../core/contracts/index.ts'
 import type { AuthenticatedCaller, RecordFilter } from '../../../auth/index.ts'
-import { checkStateStart, Problem, RecordMatcher, readStartCursor, parseFromOrState, parseUntilPosition } from '../../../wire/index.ts'
+import {
+  checkStateStart,
+  Problem,
+  RecordMatcher,
+  readStartCursor,
+  parseFromOrState,
+  parseUntilPosition,
+} from '../../../wire/index.ts'
 import {
   type HttpRequestContext,
   type RequestHeaderMap,

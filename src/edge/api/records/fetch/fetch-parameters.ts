@@ -26,10 +26,10 @@ import {
 const PREVIEW_BYTES_MAX = 64 * 1024
 const SEARCH_RECORDS_MAX = 10_000
 const START_DESCRIPTION =
-    'Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A ' +
-      'negative number such as `-10` starts at the last 10 records of each partition. A time such as ' +
-      '`@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is ' +
-      'also allowed.'
+  'Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A ' +
+  'negative number such as `-10` starts at the last 10 records of each partition. A time such as ' +
+  '`@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is ' +
+  'also allowed.'
 
 /** The additional parameter of the routes that read several topics. */
 export const TOPICS_QUERY = {
@@ -43,10 +43,7 @@ export const BATCH_FETCH_QUERY = {
       'Cannot be combined with `from`.',
     CursorTextSchema,
   ),
-  from: textParameter(
-START_DESCRIPTION,
-    StartPositionTextSchema.default('earliest'),
-  ),
+  from: textParameter(START_DESCRIPTION, StartPositionTextSchema.default('earliest')),
   until: textParameter(
     'Position at which reading stops: `latest` for the current end of each partition, a time such as ' +
       '`@2026-12-24T08:00:00Z`, or a cursor from an earlier response.',

@@ -2,7 +2,13 @@
 
 import type { FetchPosition, FetchRefusal } from '../../../../core/contracts/index.ts'
 import { type FetchSession, StateSession } from '../../../../core/fetch/index.ts'
-import { changesCursor, fetchSessionCursor, refusalToProblem, toOffsetResetView, servingBrokerIds } from '../../../wire/index.ts'
+import {
+  changesCursor,
+  fetchSessionCursor,
+  refusalToProblem,
+  toOffsetResetView,
+  servingBrokerIds,
+} from '../../../wire/index.ts'
 
 /**
  * Returns the closing JSON of a response that starts with `{"records":[`. Pass `coversAllPartitions: false` if this
