@@ -28,7 +28,8 @@ export function formatFetchPositionJson(
   const resets = formatResetsJson(session)
   const optionalField = resets === null ? '' : `,"resets":${resets}`
   const stateField = session instanceof StateSession ? `,"stateComplete":${session.isComplete}` : ''
-  return `],"cursor":"${cursor}","caughtUp":${coversAllPartitions && isAtEnd(session)}${stateField},"partitions":[${partitions}]${optionalField}}`
+  const isCaughtUp = coversAllPartitions && isAtEnd(session)
+  return `],"cursor":"${cursor}","caughtUp":${isCaughtUp}${stateField},"partitions":[${partitions}]${optionalField}}`
 }
 
 /**
