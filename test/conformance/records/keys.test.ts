@@ -2,8 +2,10 @@
 
 import { expect, test } from 'bun:test'
 import {
+  createChunkedBody,
   expectProblem,
   JSON_CONTENT_TYPE,
+  NDJSON_CONTENT_TYPE,
   sendGet,
   sendJson,
   sendPost,
@@ -154,6 +156,32 @@ forEachTarget((target) => {
     expectProblem(await put(`${topic}/keys/a`, '1'), 409, 'key-index-off')
     expect((await sendJson(target(), 'PATCH', topic, { config: { keyIndex: 'on' } })).status).toBe(200)
     expect((await get(`${topic}/keys/a`)).text).toBe('old')
+  })
+
+  test('indexes only committed transactions when the setting is enabled, also if one is still open', async () => {
+    const topic = `/v1/topics/${uniqueTopicName()}`
+    await sendPost(target(), `${topic}/records?key=aborted`, 'plain')
+    const ends: string[] = []
+    for (const [key, end] of [['committed', 'commit'], ['aborted', 'abort'], ['open', 'commit']]) {
+      const { transaction } = (await sendJson(target(), 'POST', '/v1/transactions', {})).json as { transaction: string }
+      expect((await sendPost(target(), `${topic}/records?key=${key}&transaction=${transaction}`, key)).status).toBe(200)
+      ends.push(`/v1/transactions/${transaction}/${end}`)
+    }
+    await sendRequest(target(), 'POST', ends[0])
+    await sendJson(target(), 'PATCH', topic, { config: { keyIndex: 'on' } })
+    for (const end of ends.slice(1)) expect((await sendRequest(target(), 'POST', end)).status).toBe(200)
+    const values = await Promise.all(['committed', 'aborted', 'open'].map((key) => get(`${topic}/keys/${key}?wait=60s`)))
+    expect(values.map(({ text }) => text)).toEqual(['committed', 'plain', 'open'])
+  })
+
+  test('indexes records that are streamed, sent with relaxed acks or delivered to a webhook', async () => {
+    const topic = await createIndexedTopic()
+    const lines = createChunkedBody(['{"id":"streamed"}\n'])
+    await sendPost(target(), `${topic}/records?keyPointer=/id`, lines, NDJSON_CONTENT_TYPE)
+    for (const acks of ['0', '1']) await sendPost(target(), `${topic}/records?key=acks${acks}&acks=${acks}`, 'x')
+    const { json } = await sendJson(target(), 'PUT', `${topic}/webhooks/hook`, { keyPointer: '/id' })
+    await sendJson(target(), 'POST', /\/hooks\/.*/.exec(json['url'] as string)![0], { id: 'hooked' })
+    for (const key of ['streamed', 'acks0', 'acks1', 'hooked']) etagOf(await get(`${topic}/keys/${key}?wait=20s`))
   })
 
   test('does not match an ETag of a deleted topic that had the same name', async () => {

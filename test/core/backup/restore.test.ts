@@ -57,6 +57,19 @@ function connect(rig: BrokerRig) {
   return connectTool((_, run) => run(rig.broker), rig.clock)
 }
 
+test('a restored topic has its key index, and the ETags from before the backup stay valid', () => {
+  const source = new BrokerRig().start().create('t', 2, { keyIndex: 'on' })
+  source.produce('t', [{ key: 'a', value: 'old' }, { key: 'a', value: 'new' }, { key: 'b', value: 'gone' }])
+  source.produce('t', [{ key: 'b', value: '', isTombstone: true }])
+  const location = new Location()
+  location.backUp(source)
+  const { target } = location.restore()
+  const read = (rig: BrokerRig) =>
+    ['a', 'b'].map((key) => rig.run(rig.broker.keys.read({ topic: 't', key: new TextEncoder().encode(key) })))
+  expect(read(target)).toEqual(read(source))
+  expect(read(target).map(({ kind }) => kind)).toEqual(['found', 'absent'])
+})
+
 function produceInTransaction(rig: BrokerRig, value: string): void {
   const { transactions } = rig.broker
   const begun = rig.run(

@@ -40,9 +40,15 @@ export function findUnexplainedOperation(history: readonly KeyOperation[], mayEx
     if (visited.has(id)) return false
     visited.add(id)
     if (count > longest.count) longest = { count, next: operations.find(({ end }) => end === firstEnd)! }
-    return left.some((i) => {
-      const { start, end, needs, writes, isLoss } = operations[i]
-      if (start > firstEnd) return false
+    const ready = left.filter((i) => operations[i].start <= firstEnd)
+    // A read of the current state changes nothing, so no order is lost by taking it now.
+    const read = ready.find((i) => operations[i].writes === undefined && operations[i].needs?.includes(state))
+    const isNeeded = (value: KeyState): boolean =>
+      value !== state && !(mayExpire && value === null) && ready.some((i) => operations[i].needs?.includes(value))
+    return (read === undefined ? ready : [read]).some((i) => {
+      const { end, needs, writes, isLoss } = operations[i]
+      // A write with an unknown outcome matters only directly before an operation that depends on it.
+      if (end === Infinity && !isNeeded(writes!)) return false
       const next = (after: KeyState): boolean => search(done | (1n << BigInt(i)), count + Number(end < Infinity), after)
       if (isLoss) return next(LOST)
       const possible = state === LOST ? statesBefore(firstEnd) : mayExpire ? [state, null] : [state]

@@ -33,10 +33,12 @@ const TOPICS = {
 } as const
 type Topic = keyof typeof TOPICS
 const TOPIC_NAMES = Object.keys(TOPICS) as Topic[]
-const CLIENTS = 3
+const CLIENTS = 4
+const PATIENCE_MS = 100
+const ACTIVE_KEYS = 3
 /** The clients move on to a new key after this many operations, which keeps each search short. */
 const OPERATIONS_PER_KEY = 40
-const PADDING_BYTES_MAX = 12_000
+const PADDING_BYTES_MAX = 6_000
 const FINAL_READS_MAX = 5
 const UNKNOWN_OUTCOMES = ['leader-lost', 'commit-unknown', 'ack-timeout']
 const encoder = new TextEncoder()
@@ -84,6 +86,9 @@ export class KeyIndexClients {
   readonly #replication: { replicationFactor?: number; minInSyncReplicas?: number }
   readonly #keys: Record<Topic, TrackedKey[]> = { 'keys-compacted': [], 'keys-expiring': [] }
   readonly #losses: { start: number; end: number; places: ReadonlySet<string> }[] = []
+  readonly #running = new Set<SimClientContext>()
+  /** The writes that have an Idempotency-Key and an unknown outcome. */
+  readonly #doubtful: PendingWrite[] = []
   #lossStart: number | null = null
   /** A logical clock, which orders the starts and ends of operations. */
   #time = 0
@@ -92,10 +97,22 @@ export class KeyIndexClients {
     this.#cluster = cluster
     this.#random = random
     this.#replication = replication
-    this.clients = Array.from({ length: CLIENTS }, () => {
-      const doubt: { write: PendingWrite | null } = { write: null }
-      return { step: (site) => this.#step(site, doubt) }
-    })
+    const client = { step: (site: SimClientContext) => this.#startOperation(site) }
+    this.clients = [...Array<SimBrokerClient>(CLIENTS).fill(client), { step: () => this.#awaitOperations() }]
+  }
+
+  /** Starts an operation, and leaves it running if it is slow. A broker that is cut off thus holds up no client. */
+  async #startOperation(site: SimClientContext): Promise<void> {
+    this.#running.add(site)
+    const running = this.#step(site)
+      .catch((error: unknown) => void (site.isDead || this.#cluster.fail(String(error))))
+      .finally(() => this.#running.delete(site))
+    await Promise.race([running, site.sleep(PATIENCE_MS)])
+  }
+
+  /** Keeps the run from converging until every operation has ended. */
+  async #awaitOperations(): Promise<void> {
+    while (!this.#cluster.isCalm || this.#running.values().some(({ isDead }) => !isDead)) await this.#cluster.sleep(100)
   }
 
   /** Called before a disaster. */
@@ -109,7 +126,7 @@ export class KeyIndexClients {
     this.#lossStart = null
   }
 
-  async #step(site: SimClientContext, doubt: { write: PendingWrite | null }): Promise<void> {
+  async #step(site: SimClientContext): Promise<void> {
     const random = this.#random
     const topic = random.pick(TOPIC_NAMES)
     site.ledger.checkedElsewhere.add(topic)
@@ -123,21 +140,21 @@ export class KeyIndexClients {
       }
       return void (await site.broker.submit({ kind: 'create-topic', name: topic, ...settings }))
     }
-    if (doubt.write !== null) return this.#send(site, doubt, doubt.write)
+    if (this.#doubtful.length > 0 && random.chance(0.3)) return this.#send(site, this.#doubtful.shift()!, true)
     const key = this.#pickKey(topic)
     const roll = random.between(0, 1)
-    if (roll < 0.3) await this.#read(site, key)
-    else if (roll < 0.75) await this.#send(site, doubt, this.#newWrite(key))
-    else if (roll < 0.85) await this.#produce(site, key)
-    else if (roll < 0.92) await this.#readState(site, key)
+    if (roll < 0.45) await this.#read(site, key)
+    else if (roll < 0.8) await this.#send(site, this.#newWrite(key), false)
+    else if (roll < 0.88) await this.#produce(site, key)
+    else if (roll < 0.94) await this.#readState(site, key)
     else await this.#clean(site, topic)
   }
 
   #pickKey(topic: Topic): TrackedKey {
     const keys = this.#keys[topic]
-    if (keys.length === 0 || keys.at(-1)!.operations.length >= OPERATIONS_PER_KEY)
+    if (keys.length < ACTIVE_KEYS || keys.at(-ACTIVE_KEYS)!.operations.length >= OPERATIONS_PER_KEY)
       keys.push(new TrackedKey(topic, `${topic}-${keys.length}`))
-    return this.#random.chance(0.15) ? this.#random.pick(keys) : keys.at(-1)!
+    return this.#random.pick(this.#random.chance(0.15) ? keys : keys.slice(-ACTIVE_KEYS))
   }
 
   async #read(site: ReadContext, key: TrackedKey): Promise<void> {
@@ -205,27 +222,27 @@ export class KeyIndexClients {
     }
   }
 
-  /** Sends a write. If its outcome is unknown and it has an Idempotency-Key, the client's next step sends it again. */
-  async #send(site: SimClientContext, doubt: { write: PendingWrite | null }, write: PendingWrite): Promise<void> {
+  /** Sends a write. If its outcome is unknown and it has an Idempotency-Key, a later step sends it again. */
+  async #send(site: SimClientContext, write: PendingWrite, isRetry: boolean): Promise<void> {
     const { key, operation, request } = write
-    const isRetry = doubt.write === write
     const start = isRetry ? ++this.#time : operation.start
     ;(isRetry ? key.retried : key.operations).push(operation)
-    doubt.write = request.idempotency === null ? null : write
+    const sendAgain = (): void => void (request.idempotency !== null && this.#doubtful.push(write))
     const result = await site.broker.keys.put(request)
     if (site.isDead) return
     const end = ++this.#time
     site.note(`${key.name} ${JSON.stringify([operation, request.condition])}: ${JSON.stringify(result)} (${end})`)
-    if (UNKNOWN_OUTCOMES.includes(result.kind)) return
+    if (UNKNOWN_OUTCOMES.includes(result.kind)) return sendAgain()
+    // Sometimes lose the response, so that the client retries a write that has succeeded.
+    if (this.#random.chance(0.1)) return sendAgain()
     if (result.kind === 'written') {
       operation.end = end
       if (operation.writes !== null) key.learn(result.etag, operation.writes!)
     } else if (!isRetry) {
       key.operations.splice(key.operations.indexOf(operation), 1)
     } else if (result.kind !== 'precondition-failed') {
-      return
+      return sendAgain()
     }
-    doubt.write = null
     if (result.kind === 'written' || result.kind === 'precondition-failed') this.completed++
     if (result.kind !== 'precondition-failed') return
     if (result.etag === null) key.operations.push({ start, end, needs: [null] })

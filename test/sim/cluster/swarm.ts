@@ -131,7 +131,7 @@ export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkload
     hasSchedules: needs.schedules === true || new SimRandom(seed, 'schedules').chance(0.3),
     hasDebounce: needs.debounce === true,
     hasKeys: needs.keys === true || new SimRandom(seed, 'keys').chance(0.3),
-    hasKeyIndex: needs.keyIndex === true,
+    hasKeyIndex: needs.keyIndex ?? (needs.cuts !== true && new SimRandom(seed, 'record keys').chance(0.25)),
     hasBursts: new SimRandom(seed, 'bursts').chance(0.3),
     thinkMsMean: random.pick([30, 100, 300]),
     faults: new Map<ClusterFaultKind, number>([
