@@ -23,7 +23,11 @@ const keyOf = (i: number): string => `customer-${i}`
 /** Builds the body of a request with the keys from `first`. */
 function batchesFrom(first: number, recordsPerBatch: number): Uint8Array {
   const builder = new BatchBuilder(bunCodec)
-  const record = Object.assign(new RecordFieldSpans(), { value: rawRecordValue, valueEnd: RAW_RECORD_BYTES, keyStart: 0 })
+  const record = Object.assign(new RecordFieldSpans(), {
+    value: rawRecordValue,
+    valueEnd: RAW_RECORD_BYTES,
+    keyStart: 0,
+  })
   const batches: Uint8Array[] = []
   for (let i = first; i < first + RECORDS_PER_REQUEST; i++) {
     record.key = encoder.encode(keyOf(i))
@@ -36,7 +40,9 @@ function batchesFrom(first: number, recordsPerBatch: number): Uint8Array {
 
 function jsonFrom(first: number): string {
   const value = 'a'.repeat(RAW_RECORD_BYTES - 2)
-  return JSON.stringify({ records: Array.from({ length: RECORDS_PER_REQUEST }, (_, i) => ({ key: keyOf(first + i), value })) })
+  return JSON.stringify({
+    records: Array.from({ length: RECORDS_PER_REQUEST }, (_, i) => ({ key: keyOf(first + i), value })),
+  })
 }
 
 async function writeAllKeys({ url }: BrokerProcess, topic: string, recordsPerBatch: number): Promise<void> {

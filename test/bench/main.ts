@@ -20,6 +20,7 @@ import { benchStalledClients } from './crowd.ts'
 import { touchMemory } from './disk-floor.ts'
 import { benchJsonFetch, benchBatchFetch } from './fetch-paths.ts'
 import { benchGroupRestart, benchConsumerGroups, benchIdleGroups } from './group-paths.ts'
+import { benchKeyIndex, benchKeyIndexRestart } from './key-paths.ts'
 import { benchLoadGeneratorLimit } from './load-ceiling.ts'
 import { benchOpenConsole, benchMetricsScrape } from './monitoring.ts'
 import { benchBatchProduce, benchJsonProduce, benchManyPartitions, benchSingleRecordProduce } from './produce-paths.ts'
@@ -62,6 +63,7 @@ const BASELINE_BENCHMARKS: Record<string, (world: BenchContext) => Promise<Bench
   sqs: benchSqs,
   schedules: benchDelayedProduce,
   transactions: benchTransactions,
+  keys: benchKeyIndex,
   access: benchAuthentication,
 }
 /** Benchmarks without a baseline. They start their own brokers and are slow, so `--short` skips them. */
@@ -70,6 +72,7 @@ const ABSOLUTE_BENCHMARKS: Record<string, (short: boolean, startup: StartupBench
   'many-partitions': benchManyPartitionsRestart,
   'many-segments': benchStartupWithManySegments,
   recovery: benchCrashRecovery,
+  'key-restart': benchKeyIndexRestart,
   memory: benchPartitionMemory,
   polls: benchLongPolls,
   subscribers: benchIdleSubscribers,

@@ -120,6 +120,12 @@ export const METRIC_CATALOGUE = {
     'pool',
   ),
   naru_budget_limit_bytes: gauge('Capacity of each memory pool in bytes.', 'pool'),
+  naru_indexed_keys: gauge('Keys in the key indexes of all local replicas.'),
+  naru_indexed_keys_limit: gauge('Number of indexed keys at which the broker rejects records with new keys.'),
+  naru_key_index_bytes: gauge('Memory of the key indexes of all local replicas, in bytes.'),
+  naru_key_index_scanned_records_total: counter(
+    'Records that the broker has read from its logs to load key indexes, because no snapshot covered them.',
+  ),
   naru_fetch_records_total: counter('Records delivered to consumers.'),
   naru_fetch_bytes_total: counter('Bytes delivered to consumers, as encoded in the response, by transport.', 'via'),
   naru_fetch_waiting: gauge('Fetches that are waiting for new records.'),

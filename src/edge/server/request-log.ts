@@ -9,6 +9,9 @@ import type { Config } from '../config.ts'
 import type { HttpRequestContext } from '../http/index.ts'
 import type { RouteMatch } from './route.ts'
 
+/** Log events never contain record keys. */
+const RECORD_KEY_IN_PATH = /^(\/v1\/topics\/[^/]+\/keys\/)[^/]+/
+
 export const REQUEST_ID_HEADER = 'naru-request-id'
 const CLIENT_REQUEST_ID_PATTERN = /^[A-Za-z0-9._-]{1,64}$/
 /** Maximum number of rejected origins that are logged. Each origin is logged once. */
@@ -63,7 +66,7 @@ export class RequestLog {
     this.#events.info('request', {
       requestId,
       operation: found?.route.operation?.id ?? call.request.method,
-      path: redactWebhookUrl(call.path).slice(0, 256),
+      path: redactWebhookUrl(call.path).replace(RECORD_KEY_IN_PATH, '$1{recordKey}').slice(0, 256),
       status,
       code,
       ms: Number.isNaN(seconds) ? null : Math.round(seconds * 1e6) / 1_000,

@@ -162,7 +162,11 @@ forEachTarget((target) => {
     const topic = `/v1/topics/${uniqueTopicName()}`
     await sendPost(target(), `${topic}/records?key=aborted`, 'plain')
     const ends: string[] = []
-    for (const [key, end] of [['committed', 'commit'], ['aborted', 'abort'], ['open', 'commit']]) {
+    for (const [key, end] of [
+      ['committed', 'commit'],
+      ['aborted', 'abort'],
+      ['open', 'commit'],
+    ]) {
       const { transaction } = (await sendJson(target(), 'POST', '/v1/transactions', {})).json as { transaction: string }
       expect((await sendPost(target(), `${topic}/records?key=${key}&transaction=${transaction}`, key)).status).toBe(200)
       ends.push(`/v1/transactions/${transaction}/${end}`)
@@ -170,7 +174,9 @@ forEachTarget((target) => {
     await sendRequest(target(), 'POST', ends[0])
     await sendJson(target(), 'PATCH', topic, { config: { keyIndex: 'on' } })
     for (const end of ends.slice(1)) expect((await sendRequest(target(), 'POST', end)).status).toBe(200)
-    const values = await Promise.all(['committed', 'aborted', 'open'].map((key) => get(`${topic}/keys/${key}?wait=60s`)))
+    const values = await Promise.all(
+      ['committed', 'aborted', 'open'].map((key) => get(`${topic}/keys/${key}?wait=60s`)),
+    )
     expect(values.map(({ text }) => text)).toEqual(['committed', 'plain', 'open'])
   })
 

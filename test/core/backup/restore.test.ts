@@ -59,7 +59,11 @@ function connect(rig: BrokerRig) {
 
 test('a restored topic has its key index, and the ETags from before the backup stay valid', () => {
   const source = new BrokerRig().start().create('t', 2, { keyIndex: 'on' })
-  source.produce('t', [{ key: 'a', value: 'old' }, { key: 'a', value: 'new' }, { key: 'b', value: 'gone' }])
+  source.produce('t', [
+    { key: 'a', value: 'old' },
+    { key: 'a', value: 'new' },
+    { key: 'b', value: 'gone' },
+  ])
   source.produce('t', [{ key: 'b', value: '', isTombstone: true }])
   const location = new Location()
   location.backUp(source)
