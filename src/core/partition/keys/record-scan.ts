@@ -5,7 +5,7 @@ import type { Codec } from '../../ports/index.ts'
 import { batchBytesOf, inflateRecordsAsync, needsAsyncInflate, recordCountOf } from '../../record/index.ts'
 
 /** A read stops after this many records, because compressed batches can hold many records in few bytes. */
-const RECORDS_PER_READ_MAX = 8_000
+const RECORDS_PER_READ_MAX = 1_000
 
 /**
  * Visits the batch at `at`, and returns false to end the read. `records` holds its records if they have already been
