@@ -71,7 +71,7 @@ describe.each(DEPLOYMENTS.slice(0, process.env['NARU_CONTRACT'] === undefined ? 
       'retries a failed job, and stores the last line of standard error when the job is dead',
       async () => {
         const { work, untilSettled, listDead } = await prepare(1, { attemptsMax: 2 })
-        const { stop } = work('echo first >&2; echo attempt $NARU_ATTEMPT >&2; exit 1')
+        const { stop } = work('echo first >&2; printf "\\033[31mattempt $NARU_ATTEMPT\\033[0m\\n" >&2; exit 1')
         await untilSettled()
         expect(await listDead()).toMatchObject([{ attempts: 2, reason: 'attempt 2' }])
         expect((await stop()).code).toBe(0)

@@ -6,6 +6,7 @@ import { type Job, NonRetryableError, PostponeError, RetryAfterError, StopWorker
 import { limits } from '../../../core/base/index.ts'
 import { inspectOutputPipe } from '../../host/index.ts'
 import { exitCodeForSignal } from '../output.ts'
+import { failureReasonOf } from './failure-reason.ts'
 
 export interface JobCommand {
   readonly argv: readonly string[]
@@ -56,14 +57,14 @@ export async function runJobCommand(command: JobCommand, job: Job, signal: Abort
   const postponeMs = command.postponeOn.get(code)
   if (postponeMs !== undefined) throw new PostponeError(postponeMs)
   await Promise.race([stderrEnded, Bun.sleep(STDERR_DRAIN_TIMEOUT_MS)])
-  const lastLine = stderrTail.latest.trimEnd().split('\n').at(-1)!.trim()
-  const failure = await failureForExitCode(command, code, lastLine === '' ? `exit code ${code}` : lastLine)
+  const reason = failureReasonOf(Bun.stripANSI(stderrTail.latest))
+  const failure = await failureForExitCode(command, code, reason === '' ? `exit code ${code}` : reason)
   throw attachStderr(failure, stderrTail.latest)
 }
 
 /** Makes the end of standard error the detail of the attempt, in place of the error's stack. */
 function attachStderr(error: object, stderr: string): object {
-  const bytes = Buffer.from(stderr.trimEnd())
+  const bytes = Buffer.from(Bun.stripANSI(stderr).trimEnd())
   let start = Math.max(0, bytes.length - limits.QUEUE_DETAIL_BYTES_MAX)
   while ((bytes[start] & 0xc0) === 0x80) start++
   return Object.assign(error, { attemptDetail: bytes.toString('utf8', start) })
