@@ -70,7 +70,8 @@ export function QueueScreen({ name, tab: wanted }: { name: QueueName; tab: strin
 /** Returns the tab that is most likely to answer why the user has opened the queue. */
 function chooseTab(queue: Queue): QueueTab {
   const { waiting, delayed, inFlight, retrying, dead } = jobCounts(queue)
-  if (isPushFailing(queue)) return 'attempts'
+  // A new coordinator does not know that pushes fail until the next attempt.
+  if (isPushFailing(queue) || (queue.push !== undefined && retrying > 0)) return 'attempts'
   if (dead > 0) return 'dead'
   if (hasNoWorker(queue)) return 'waiting'
   if (retrying > 0) return 'retrying'
