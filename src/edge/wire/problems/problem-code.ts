@@ -602,7 +602,7 @@ export const problemCodes = {
     explanation: 'Stored records failed their checksum and cannot be read.',
     remedy:
       'To skip the corrupt records, fetch from the offset in the `nextReadableOffset` field of the error. Run ' +
-      '`naru health`, and check the disk of the broker.',
+      '`naru cluster health`, and check the disk of the broker.',
   },
   internal: {
     status: 500,
@@ -667,7 +667,7 @@ export const problemCodes = {
       'A partition of an internal topic (such as `__groups`) contains a record that the broker could not process, ' +
       'so the broker took the partition offline.',
     remedy:
-      'Run `naru health` and check the broker log. If a newer version of Naru wrote the record, upgrade the ' +
+      'Run `naru cluster health` and check the broker log. If a newer version of Naru wrote the record, upgrade the ' +
       'broker.',
   },
   'no-leader': {
@@ -677,7 +677,7 @@ export const problemCodes = {
     explanation:
       'The partition has no reachable leader, or the cluster has no active controller. This is normal for a few ' +
       'seconds during a failover.',
-    remedy: 'Retry with backoff. If the error persists, run `naru health` and restart the stopped brokers.',
+    remedy: 'Retry with backoff. If the error persists, run `naru cluster health` and restart the stopped brokers.',
   },
   'offsets-pending': {
     status: 503,
