@@ -77,6 +77,7 @@ test('if a retiring partition rejects a scheduled record, the record goes to ano
   topic.due.add(clock.now(), 0)
   const route = {
     active: [0, 1],
+    config: { keyIndex: 'off' },
     replica: () => ({ end() {} }),
     // Partition 0 responds with a sequence number which shows that it already has the batch.
     acksRefusal: (_: string, partition: number) =>

@@ -122,7 +122,7 @@ test(
   'if a new leader reports an unconfirmed log end, the simulation detects that a read is wrongly marked as caught up',
   () => {
     // Start at a seed that is known to detect the bug.
-    const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => i + 14)
+    const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => i + 31)
     expect(seeds.some((seed) => runClusterSim(seed, { bug: 'report-unknown-end' }).failure?.includes('P12'))).toBe(true)
   },
   TIMEOUT_MS,
