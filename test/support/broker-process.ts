@@ -180,14 +180,24 @@ export class BrokerProcess {
     return (text === '' ? null : JSON.parse(text)) as Answer
   }
 
-  /** Appends records to a topic, or to one of its partitions, in one request. `query` holds further parameters. */
-  produce(
+  /**
+   * Appends records to a topic, or to one of its partitions, in one request. `query` holds further parameters. Waits for
+   * a leader, because a broker that stalls on a busy host loses its lease.
+   */
+  async produce(
     topic: string,
     records: readonly object[],
     { partition, query }: { partition?: number; query?: string } = {},
   ): Promise<unknown> {
     const target = partition === undefined ? topic : `${topic}/partitions/${partition}`
-    return this.call('POST', `/v1/topics/${target}/records${query === undefined ? '' : `?${query}`}`, { records })
+    const path = `/v1/topics/${target}/records${query === undefined ? '' : `?${query}`}`
+    for (const deadline = Date.now() + READY_TIMEOUT_MS; ; await Bun.sleep(100)) {
+      try {
+        return await this.call('POST', path, { records })
+      } catch (error) {
+        if (!String(error).includes('"code":"no-leader","outcome":"none"') || Date.now() > deadline) throw error
+      }
+    }
   }
 
   /** Appends one text record to a topic. Returns the response, whatever its status. */
