@@ -447,6 +447,9 @@ BEYOND_OPENAPI = [
     "the ticket would be too long for a URL",
     "must not start or end with whitespace",
     "is reserved or may carry a credential",
+    "offset requires the partition parameter",
+    # Schemathesis sends "If-None-Match: 0" as a valid case, although the documented pattern excludes it.
+    "ETags, each in double quotes",
     # Reported for a cursor that lists a partition or a topic twice.
     "is truncated or malformed",
 ]

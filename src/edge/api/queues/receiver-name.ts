@@ -14,7 +14,7 @@ export const ReceiverNameSchema = z.string().regex(NAME_PATTERN, NAME_RULE).open
 
 /** Returns the `Naru-Receiver` header, or else the first word of the user agent. */
 export function parseReceiverName(headers: RequestHeaderMap): string | Problem {
-  const name = headers['naru-receiver'] ?? ''
-  if (name === '') return FIRST_WORD_PATTERN.exec(headers['user-agent'] ?? '')?.[0] ?? UNNAMED_RECEIVER
+  const name = headers['naru-receiver']
+  if (name === undefined) return FIRST_WORD_PATTERN.exec(headers['user-agent'] ?? '')?.[0] ?? UNNAMED_RECEIVER
   return NAME_PATTERN.test(name) ? name : new Problem('malformed', `The Naru-Receiver header ${NAME_RULE}`)
 }
