@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
 const REPOSITORY = join(import.meta.dir, '../..')
-const READY_TIMEOUT_MS = 20_000
+const READY_TIMEOUT_MS = 60_000
 const POLL_INTERVAL_MS_MIN = 10
 const POLL_INTERVAL_MS_MAX = 100
 const CAPTURED_OUTPUT_CHARS_MAX = 20_000

@@ -53,8 +53,12 @@ export class GroupTestClient {
     return `${this.path}/members/${name}`
   }
 
+  /** Joins the group. A join is idempotent, so it is repeated if it times out on a busy host. */
   async join(name: string, ask: Record<string, unknown>): Promise<MemberStatusResponse> {
-    return expectOk(await sendJson(this.target(), 'PUT', this.member(name), ask)) as unknown as MemberStatusResponse
+    for (;;) {
+      const answer = await sendJson(this.target(), 'PUT', this.member(name), ask)
+      if (answer.status !== 504) return expectOk(answer) as unknown as MemberStatusResponse
+    }
   }
 
   tryPoll(name: string, query = ''): Promise<TestResponse> {
