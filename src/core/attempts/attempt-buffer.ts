@@ -61,19 +61,22 @@ export class AttemptBuffer implements TimerListener {
     this.#context = context
   }
 
-  /** Adds an entry to a stream. `build` is not called if the entry is dropped. */
-  add(name: string, build: () => AttemptEntry): void {
+  /** Adds `count` entries to a stream. `build` is not called for the entries that are dropped. */
+  add(name: string, build: (index: number) => AttemptEntry, count = 1): void {
     if (this.#isClosed) return
     const { timers, droppedCounters } = this.#context
     const stream = this.#streams.get(name) ?? this.#open(name)
-    const unsentBytesMax = stream.unsentBytes < SMALL_BACKLOG_BYTES ? UNSENT_BYTES_MAX : UNSENT_BYTES_MAX / 2
-    if (stream.allowanceBytes <= 0 || this.#unsentBytes >= unsentBytesMax) return droppedCounters[stream.kind].add(1)
-    if (stream.batches.at(-1)?.builder.isFull ?? true)
-      stream.batches.push({ stream, builder: new EntryBatchBuilder(), startedAtMs: timers.nowMs() })
-    const bytes = stream.batches.at(-1)!.builder.add(build())
-    stream.allowanceBytes -= bytes
-    stream.unsentBytes += bytes
-    this.#unsentBytes += bytes
+    for (let index = 0; index < count; index++) {
+      const unsentBytesMax = stream.unsentBytes < SMALL_BACKLOG_BYTES ? UNSENT_BYTES_MAX : UNSENT_BYTES_MAX / 2
+      if (stream.allowanceBytes <= 0 || this.#unsentBytes >= unsentBytesMax)
+        return droppedCounters[stream.kind].add(count - index)
+      if (stream.batches.at(-1)?.builder.isFull ?? true)
+        stream.batches.push({ stream, builder: new EntryBatchBuilder(), startedAtMs: timers.nowMs() })
+      const bytes = stream.batches.at(-1)!.builder.add(build(index))
+      stream.allowanceBytes -= bytes
+      stream.unsentBytes += bytes
+      this.#unsentBytes += bytes
+    }
   }
 
   #open(name: string): BufferedStream {

@@ -128,9 +128,9 @@ export class AttemptHistory implements CoordinatorServiceLifecycle {
     return this.#options.routes.image.featureLevel >= V0_3_FEATURE_LEVEL
   }
 
-  /** Records an entry in the background. `build` is called at once, unless the entry is dropped. */
-  record(kind: StreamKind, owner: StreamOwner, build: () => AttemptEntry): void {
-    if (this.#isEnabled) this.#buffer.add(streamName(kind, owner), build)
+  /** Records `count` entries in the background. `build` is called at once for each entry that is not dropped. */
+  record(kind: StreamKind, owner: StreamOwner, build: (index: number) => AttemptEntry, count = 1): void {
+    if (this.#isEnabled) this.#buffer.add(streamName(kind, owner), build, count)
   }
 
   /** Reads a page from the owner's streams of the given kinds. It includes the entries that this broker has recorded. */

@@ -29,22 +29,22 @@ export function recordFailedDeliveries(
 ): void {
   const owner = { topicId, name: queue, createdAt: queueCreatedAt }
   let cause: FailureCause | undefined
-  for (const { partition, offset, lease, lossEpoch, attempt, isDead } of deliveries) {
-    attempts.record('attempts', owner, () => {
-      const leasedAtMs = receivers?.leasedAtMs(lease) ?? null
-      return {
-        at: Math.floor(clock.now()),
-        ...(cause ??= causeOf(settlement)),
-        partition,
-        offset,
-        lossEpoch: lossEpoch || undefined,
-        attempt,
-        isDead: isDead || undefined,
-        durationMs: leasedAtMs === null ? undefined : Math.max(0, Math.round(clock.monotonic() - leasedAtMs)),
-        receiver: receivers?.holderOf(lease)?.name,
-      }
-    })
+  const build = (index: number): AttemptEntry => {
+    const { partition, offset, lease, lossEpoch, attempt, isDead } = deliveries[index]
+    const leasedAtMs = receivers?.leasedAtMs(lease) ?? null
+    return {
+      at: Math.floor(clock.now()),
+      ...(cause ??= causeOf(settlement)),
+      partition,
+      offset,
+      lossEpoch: lossEpoch || undefined,
+      attempt,
+      isDead: isDead || undefined,
+      durationMs: leasedAtMs === null ? undefined : Math.max(0, Math.round(clock.monotonic() - leasedAtMs)),
+      receiver: receivers?.holderOf(lease)?.name,
+    }
   }
+  attempts.record('attempts', owner, build, deliveries.length)
 }
 
 function causeOf(settlement: QueueSettlement | null): FailureCause {
