@@ -67,12 +67,12 @@ test('a worker postpones a job without using an attempt, and then reports the st
 
 test('naru work postpones on an exit code and reports the end of standard error, also after a timeout', async () => {
   await createQueue('work', { attemptsMax: 1 })
-  const script = `[ -e ran ] || { touch ran; exit 69; }; seq 5000 >&2; printf "\\033[2Jboom\\n" >&2; kill $PPID; exit 1`
+  const script = `[ -e ran ] || { touch ran; exit 69; }; seq 5000 >&2; printf "\\001boom\\n" >&2; kill $PPID; exit 1`
   await runShell(`naru work work --queue q --postpone-on 69=10ms -- sh -c '${script}' 2> /dev/null`)
   const [{ attempt, detail }] = await waitForAttempts('work', 1)
-  expect([attempt, detail!.length, detail!.endsWith('5000\n\x1b[2Jboom')]).toEqual([1, 8_191, true])
+  expect([attempt, detail!.length, detail!.endsWith('5000\n\x01boom')]).toEqual([1, 8_191, true])
   const shown = await runShell('naru queue attempts work q --record 0:0')
-  expect(shown).toMatch(/^\S+Z {2}0:0 {2}attempt 1 {2}failed \(dead\) {2}\d+ ms .*\n {2}5000\n {2}\\u001b\[2Jboom\n$/s)
+  expect(shown).toMatch(/^\S+Z {2}0:0 {2}attempt 1 {2}failed \(dead\) {2}\d+ ms .*\n {2}5000\n {2}\\u0001boom\n$/s)
 
   await createQueue('slow', { attemptsMax: 0, backoffMs: [0] })
   await runShell(`naru work slow --queue q --job-timeout 300ms -- sh -c 'echo stuck >&2; sleep 600' 2> /dev/null &
