@@ -61,10 +61,11 @@ def seed() -> None:
 
 
 def pushing_queue() -> dict:
-    """Creates a queue that pushes. Its topic is empty, so the broker sends only test events, which time out."""
-    requests.put(f"{URL}/v1/topics/silent", json={})
+    """Creates a queue that pushes. It starts after the topic's only record, so it sends only manual requests."""
+    if requests.put(f"{URL}/v1/topics/silent", json={"partitions": 1}).status_code == 201:
+        requests.post(f"{URL}/v1/topics/silent/records", json={"value": 1})
     push = {"url": f"http://localhost:{RESERVED_SOCKET.getsockname()[1]}/", "timeoutMs": 100}
-    requests.put(f"{URL}/v1/topics/silent/queues/hooks", json={"push": push})
+    requests.put(f"{URL}/v1/topics/silent/queues/hooks", json={"push": push, "from": "latest"})
     return {"topic": "silent", "queue": "hooks"}
 
 
@@ -448,6 +449,8 @@ BEYOND_OPENAPI = [
     "must not start or end with whitespace",
     "is reserved or may carry a credential",
     "offset requires the partition parameter",
+    "The key in the path is not valid base64url",
+    "A write to a key cannot be delayed",
     # Schemathesis sends "If-None-Match: 0" as a valid case, although the documented pattern excludes it.
     "ETags, each in double quotes",
     # Reported for a cursor that lists a partition or a topic twice.
