@@ -94,3 +94,4 @@ export {
 } from './record/record.ts'
 export { hashOfKey, hashSlotOfKey, HashSlotToPartitionTable } from './slots.ts'
 export { RecordKeySet } from './record-key-set.ts'
+export { KEY_GROUP_RECORDS_MAX, RecordKeyGroup } from './record/record-key-group.ts'

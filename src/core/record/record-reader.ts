@@ -20,6 +20,7 @@ import { inflateRecords } from './batch/decompression.ts'
 import { findMetaEntry, readMetaEntry, MetaEntryType } from './meta/meta.ts'
 import { SharedHeaderMerger } from './meta/shared-headers.ts'
 import { TagReader } from './meta/tag-reader.ts'
+import { KEY_GROUP_RECORDS_MAX, type RecordKeyGroup } from './record/record-key-group.ts'
 import { readRecord, RecordFieldSpans } from './record/record.ts'
 
 const NO_BYTES = new Uint8Array(0)
@@ -81,6 +82,16 @@ export class RecordReader {
     this.ordinal++
     if (this.#shared !== null) this.#sharing.add(record, this.#shared)
     return record
+  }
+
+  /** Reads the keys of the next records into `keys`. Returns false after the last record. */
+  nextKeys(keys: RecordKeyGroup): boolean {
+    const recordCount = Math.min(this.#recordCount - this.ordinal - 1, KEY_GROUP_RECORDS_MAX)
+    if (recordCount <= 0) return false
+    this.#at = keys.read(this.#records, this.#at, this.#end, recordCount)
+    this.ordinal += recordCount
+    if (this.#at < 0) this.#stop()
+    return true
   }
 
   /** Skips to the first record at or above `offset`, without decoding the records before it. */

@@ -11,7 +11,8 @@ const scratch = new Uint8Array(4)
 
 function fingerprintOf(id: number) {
   writeU32(scratch, 0, id)
-  return hasher.hash(scratch, 0, 4)
+  const { a, b, c } = hasher.hash(scratch, 0, 4)
+  return [a, b, c] as const
 }
 
 test.each([
@@ -23,7 +24,8 @@ test.each([
   [17, 0x048da968, 0x4e25d096, 0x2d6cf897],
 ])('hashes a key of %d bytes as the Chaskey reference implementation does', (length, a, b, c) => {
   const message = Uint8Array.from({ length: 40 }, (_, i) => i - 3)
-  expect(hasher.hash(message, 3, 3 + length)).toMatchObject({ a: a | 0, b: b | 0, c: c | 1 })
+  for (const bytes of [message, message.subarray(0, 3 + length)])
+    expect(hasher.hash(bytes, 3, 3 + length)).toMatchObject({ a: a | 0, b: b | 0, c: c | 1 })
 })
 
 test('agrees with a Map under random writes, deletions and sweeps', () => {
@@ -35,18 +37,18 @@ test('agrees with a Map under random writes, deletions and sweeps', () => {
     for (let i = 0; i < 50_000; i++, offset++) {
       const id = random.int(0, ids - 1)
       if (random.chance(round % 2 === 0 ? 0.1 : 0.7)) {
-        table.delete(fingerprintOf(id))
+        table.delete(...fingerprintOf(id))
         model.delete(id)
       } else {
         const expiresAt = id % 2 === 0 ? 0 : 2 ** 47 + id
-        table.set(fingerprintOf(id), offset, expiresAt)
+        table.set(...fingerprintOf(id), offset, expiresAt)
         model.set(id, { offset, expiresAt })
       }
     }
     for (const [shard, first] of table.shards()) table.removeWhere(shard, first, (at) => at % 5 === 0)
     for (const [id, entry] of model) if (entry.offset % 5 === 0) model.delete(id)
     const wrong = Array.from({ length: ids }, (_, id) => id).filter(
-      (id) => !Bun.deepEquals(table.get(fingerprintOf(id)), model.get(id) ?? null),
+      (id) => !Bun.deepEquals(table.get(...fingerprintOf(id)), model.get(id) ?? null),
     )
     expect([table.count, wrong]).toEqual([model.size, []])
   }
@@ -56,11 +58,11 @@ test('takes at most 48 bytes per key after every insertion and deletion', () => 
   const table = new KeyTable(hasher)
   let worst = 0
   for (let id = 0; id < 300_000; id++) {
-    table.set(fingerprintOf(id), id, 0)
+    table.set(...fingerprintOf(id), id, 0)
     if (table.count >= 4) worst = Math.max(worst, table.bytes / table.count)
   }
   for (let id = 0; table.count > 1_000; id++) {
-    table.delete(fingerprintOf(id))
+    table.delete(...fingerprintOf(id))
     worst = Math.max(worst, table.bytes / table.count)
   }
   expect(worst).toBeLessThanOrEqual(48)

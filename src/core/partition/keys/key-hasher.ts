@@ -4,10 +4,24 @@
 // snapshots, so the function must not change.
 
 import { readU32 } from '../../base/index.ts'
+import { KEY_GROUP_RECORDS_MAX, type RecordKeyGroup } from '../../record/index.ts'
 
 export const KEY_SECRET_BYTES = 16
 const BLOCK_BYTES = 16
 const ROUNDS = 8
+export const WORDS_PER_FINGERPRINT = 3
+
+/** For each length of a last block, four words that mask its bytes and four that pad it with a byte 1. */
+const PADDING = Int32Array.from({ length: (BLOCK_BYTES + 1) * 8 }, (_, i) => {
+  const left = (i >> 3) - (i & 3) * 4
+  if ((i & 4) === 0) return left >= 4 ? -1 : (1 << (Math.max(left, 0) * 8)) - 1
+  return left >= 0 && left < 4 ? 1 << (left * 8) : 0
+})
+
+const fingerprints = new Int32Array(KEY_GROUP_RECORDS_MAX * WORDS_PER_FINGERPRINT)
+const lastBlock = new DataView(new ArrayBuffer(BLOCK_BYTES))
+let viewed: Uint8Array | null = null
+let view: DataView = lastBlock
 
 /** The first 96 bits of a key's tag, as signed words. The lowest bit of `c` is always set. */
 export interface KeyFingerprint {
@@ -22,6 +36,7 @@ export class KeyHasher implements KeyFingerprint {
   c = 0
   /** The secret, followed by the subkeys for a complete and for a padded last block. */
   readonly #keys = new Int32Array(12)
+  readonly #single = new Int32Array(WORDS_PER_FINGERPRINT)
 
   constructor(readonly secret: Uint8Array) {
     const keys = this.#keys
@@ -34,25 +49,46 @@ export class KeyHasher implements KeyFingerprint {
 
   /** Returns the fingerprint of `key[start, end)`. The result is valid until the next call. */
   hash(key: Uint8Array, start: number, end: number): KeyFingerprint {
+    const words = this.#single
+    this.#hashInto(words, 0, viewOf(key), start, end)
+    this.a = words[0]
+    this.b = words[1]
+    this.c = words[2]
+    return this
+  }
+
+  /** Returns the words of the keys' fingerprints. They are valid until the next call on any hasher. */
+  hashGroup({ bytes, starts, ends, count }: RecordKeyGroup): Int32Array {
+    const message = viewOf(bytes)
+    for (let i = 0; i < count; i++) this.#hashInto(fingerprints, i * WORDS_PER_FINGERPRINT, message, starts[i], ends[i])
+    return fingerprints
+  }
+
+  #hashInto(into: Int32Array, intoAt: number, message: DataView, start: number, end: number): void {
     const keys = this.#keys
-    const subkey = end > start && (end - start) % BLOCK_BYTES === 0 ? 4 : 8
+    const subkey = end > start && ((end - start) & (BLOCK_BYTES - 1)) === 0 ? 4 : 8
     let v0 = keys[0]
     let v1 = keys[1]
     let v2 = keys[2]
     let v3 = keys[3]
     let at = start
     do {
-      v0 ^= paddedWord(key, at, end)
-      v1 ^= paddedWord(key, at + 4, end)
-      v2 ^= paddedWord(key, at + 8, end)
-      v3 ^= paddedWord(key, at + 12, end)
-      at += BLOCK_BYTES
-      if (at >= end) {
-        v0 ^= keys[subkey]
-        v1 ^= keys[subkey + 1]
-        v2 ^= keys[subkey + 2]
-        v3 ^= keys[subkey + 3]
+      if (end - at > BLOCK_BYTES) {
+        v0 ^= message.getInt32(at, true)
+        v1 ^= message.getInt32(at + 4, true)
+        v2 ^= message.getInt32(at + 8, true)
+        v3 ^= message.getInt32(at + 12, true)
+      } else {
+        const pad = (end - at) << 3
+        const isInside = at + BLOCK_BYTES <= message.byteLength
+        const block = isInside ? message : copyLastBlock(message, at, end)
+        const from = isInside ? at : 0
+        v0 ^= (block.getInt32(from, true) & PADDING[pad]) ^ PADDING[pad + 4] ^ keys[subkey]
+        v1 ^= (block.getInt32(from + 4, true) & PADDING[pad + 1]) ^ PADDING[pad + 5] ^ keys[subkey + 1]
+        v2 ^= (block.getInt32(from + 8, true) & PADDING[pad + 2]) ^ PADDING[pad + 6] ^ keys[subkey + 2]
+        v3 ^= (block.getInt32(from + 12, true) & PADDING[pad + 3]) ^ PADDING[pad + 7] ^ keys[subkey + 3]
       }
+      at += BLOCK_BYTES
       for (let round = 0; round < ROUNDS; round++) {
         v0 = (v0 + v1) | 0
         v1 = ((v1 << 5) | (v1 >>> 27)) ^ v0
@@ -66,19 +102,20 @@ export class KeyHasher implements KeyFingerprint {
         v2 = (v2 << 16) | (v2 >>> 16)
       }
     } while (at < end)
-    this.a = v0 ^ keys[subkey]
-    this.b = v1 ^ keys[subkey + 1]
-    this.c = (v2 ^ keys[subkey + 2]) | 1
-    return this
+    into[intoAt] = v0 ^ keys[subkey]
+    into[intoAt + 1] = v1 ^ keys[subkey + 1]
+    into[intoAt + 2] = (v2 ^ keys[subkey + 2]) | 1
   }
 }
 
-/** Reads a little-endian word of the message, which is padded with a byte 1 at `end` and with zeros after it. */
-function paddedWord(bytes: Uint8Array, at: number, end: number): number {
-  const left = end - at
-  if (left >= 4) return bytes[at] | (bytes[at + 1] << 8) | (bytes[at + 2] << 16) | (bytes[at + 3] << 24)
-  if (left < 0) return 0
-  let word = 1
-  for (let i = end - 1; i >= at; i--) word = (word << 8) | bytes[i]
-  return word
+/** Returns a view that reads whole words. Consecutive keys are usually in the same array, so the last view is kept. */
+function viewOf(bytes: Uint8Array): DataView {
+  if (bytes !== viewed) view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
+  viewed = bytes
+  return view
+}
+
+function copyLastBlock(message: DataView, start: number, end: number): DataView {
+  for (let at = start; at < end; at++) lastBlock.setUint8(at - start, message.getUint8(at))
+  return lastBlock
 }

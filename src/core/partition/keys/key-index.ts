@@ -11,6 +11,7 @@ import { SerialExecutor, TimeSlicer, writeU32 } from '../../base/index.ts'
 import type { Log, LogContext, LogCorruption } from '../../log/index.ts'
 import {
   appendedAtOf,
+  baseOffsetOf,
   hashSlotOfKey,
   type HashSlotToPartitionTable,
   isControlBatch,
@@ -19,12 +20,13 @@ import {
   RecordAttribute,
   recordCountOf,
   type RecordFieldSpans,
+  RecordKeyGroup,
   RecordReader,
   ttlMsOf,
 } from '../../record/index.ts'
 import type { AppendRefusal } from '../append-outcome.ts'
 import type { PartitionTransactions } from '../transactions/transactions.ts'
-import { KEY_SECRET_BYTES, KeyHasher } from './key-hasher.ts'
+import { KEY_SECRET_BYTES, KeyHasher, WORDS_PER_FINGERPRINT } from './key-hasher.ts'
 import type { KeyIndexBudget } from './key-index-budget.ts'
 import { WORDS_PER_SLOT } from './key-shard.ts'
 import { KeySnapshotFile, type KeySnapshotHeader } from './key-snapshot-file.ts'
@@ -42,6 +44,12 @@ const OVERFLOW_FACTOR = 2
 const OVERFLOW_RETRY_MS = 10 * 60_000
 /** A snapshot is saved after this many records, or after as many records as the index has keys if that is more. */
 const SNAPSHOT_RECORDS_MIN = 100_000
+/** A busy partition reaches that count several times a second, and each snapshot copies the entire table. */
+const SNAPSHOT_INTERVAL_MIN_MS = 10_000
+
+// All indexes share these objects, so that at most one batch stays referenced.
+const reader = new RecordReader()
+const keys = new RecordKeyGroup()
 
 /** Determines which keys belong to a partition. */
 export interface KeyPlacement {
@@ -68,7 +76,6 @@ export class KeyIndex {
   readonly #source: KeyIndexSource
   readonly #snapshot: KeySnapshotFile
   readonly #placementChecksum: number
-  readonly #reader = new RecordReader()
   /** Serializes loads, saves and sweeps. */
   readonly #jobs = new SerialExecutor()
   /** The callbacks that wait for a change, by the first word of the key's fingerprint. */
@@ -83,6 +90,7 @@ export class KeyIndex {
   /** The last corrupt range that the load skipped. */
   #skipped: LogCorruption | null = null
   #saved: Pick<KeySnapshotHeader, 'fromOffset' | 'endOffset'> | null = null
+  #savedMs = -Infinity
   #sweptStart = 0
   /** No key expires before this append timestamp. */
   #earliestExpiry = 0
@@ -135,7 +143,9 @@ export class KeyIndex {
   /** Returns the entry of a key. Its record may have expired or be below the log start offset. */
   find(key: Uint8Array, start = 0, end = key.length): KeyEntry | null {
     const table = this.#table
-    return table === null ? null : table.get(table.hasher.hash(key, start, end))
+    if (table === null) return null
+    const { a, b, c } = table.hasher.hash(key, start, end)
+    return table.get(a, b, c)
   }
 
   /** Returns the lowest offset of a key that is at least `from`, or infinity. */
@@ -153,13 +163,13 @@ export class KeyIndex {
   }
 
   /** Whether the record's key belongs to this partition. */
-  owns(record: RecordFieldSpans): boolean {
-    return this.#ownerOf(record) === this.placement.partition
+  owns({ key, keyStart, keyEnd }: RecordFieldSpans): boolean {
+    return this.#ownerOf(key, keyStart, keyEnd) === this.placement.partition
   }
 
   /**
-   * Calls `wake` when the key may have changed or the state of the index changes. Returns a function that cancels the
-   * calls.
+   * Calls `wake` when the key may have changed or the state of the index changes. `wake` runs during an append and must
+   * not append. Returns a function that cancels the calls.
    */
   watch(key: Uint8Array, wake: () => void): () => void {
     const word = this.#table?.hasher.hash(key, 0, key.length).a ?? 0
@@ -187,16 +197,18 @@ export class KeyIndex {
     if (isTransactional(batch, 0)) return { kind: 'indexed-transaction' }
     const table = this.hasRoomFor(recordCountOf(batch, 0)) ? null : this.#table
     if (table === null && this.placement.partitions.length === 1) return null
-    const reader = this.#reader
+    const { partition } = this.placement
     const added = new Set<number>()
     reader.open(batch, 0, this.#source.context.codec)
-    for (let record = reader.next(); record !== null; record = reader.next()) {
-      if (record.keyStart < 0) continue
-      if (!this.owns(record))
-        return { kind: 'misplaced-key', partition: this.placement.partition, keyPartition: this.#ownerOf(record) }
-      if (table === null || (record.attributes & RecordAttribute.tombstone) !== 0) continue
-      const key = table.hasher.hash(record.key, record.keyStart, record.keyEnd)
-      if (table.get(key) === null) added.add(key.a * 2 ** 21 + (key.b >>> 11))
+    while (reader.nextKeys(keys)) {
+      const words = table?.hashAndPrefetch(keys)
+      for (let i = 0, at = 0; i < keys.count; i++, at += WORDS_PER_FINGERPRINT) {
+        const keyPartition = this.#ownerOf(keys.bytes, keys.starts[i], keys.ends[i])
+        if (keyPartition !== partition) return { kind: 'misplaced-key', partition, keyPartition }
+        if (words === undefined || (keys.attributes[i] & RecordAttribute.tombstone) !== 0) continue
+        if (table!.get(words[at], words[at + 1], words[at + 2]) === null)
+          added.add(words[at] * 2 ** 21 + (words[at + 1] >>> 11))
+      }
     }
     return added.size === 0 ? null : this.#limitRefusal(added.size)
   }
@@ -213,41 +225,37 @@ export class KeyIndex {
   }
 
   #limitRefusal(count: number): AppendRefusal | null {
-    const { keys, keysMax, partitionKeysMax } = this.#source.budget
+    const { keys: brokerKeys, keysMax, partitionKeysMax } = this.#source.budget
     if (this.count + count > partitionKeysMax)
       return { kind: 'too-many-keys', scope: 'partition', keysMax: partitionKeysMax }
-    return keys + count > keysMax ? { kind: 'too-many-keys', scope: 'broker', keysMax } : null
+    return brokerKeys + count > keysMax ? { kind: 'too-many-keys', scope: 'broker', keysMax } : null
   }
 
-  #ownerOf({ key, keyStart, keyEnd }: RecordFieldSpans): number {
+  #ownerOf(key: Uint8Array, start: number, end: number): number {
     const { partitions, slots } = this.placement
-    return partitions.length === 1 ? partitions[0] : slots.partitionOf(hashSlotOfKey(key, keyStart, keyEnd))
+    return partitions.length === 1 ? partitions[0] : slots.partitionOf(hashSlotOfKey(key, start, end))
+  }
+
+  #omitMisplacedKeys(): void {
+    const { bytes, starts, ends, count } = keys
+    keys.filter((i) => this.#ownerOf(bytes, starts[i], ends[i]) === this.placement.partition)
+    this.misplacedRecords += count - keys.count
   }
 
   #applyBatch(bytes: Uint8Array, at: number, records: Uint8Array | null, isValidated: boolean): void {
     this.#nextOffset = lastOffsetOf(bytes, at) + 1
     if (isControlBatch(bytes, at) || this.#source.transactions().isAborted(bytes, at)) return
     const table = this.#table!
-    const reader = this.#reader
     const ttlMs = ttlMsOf(bytes, at)
     const expiresAt = ttlMs === 0 ? 0 : appendedAtOf(bytes, at) + ttlMs
     if (ttlMs > 0) this.#earliestExpiry = Math.min(this.#earliestExpiry, expiresAt)
-    const watchers = this.#watchers.size === 0 ? null : this.#watchers
     reader.open(bytes, at, this.#source.context.codec, records)
-    for (let record = reader.next(); record !== null; record = reader.next()) {
-      if (record.keyStart < 0) continue
-      if (!isValidated && !this.owns(record)) {
-        this.misplacedRecords++
-        continue
-      }
-      const key = table.hasher.hash(record.key, record.keyStart, record.keyEnd)
-      if ((record.attributes & RecordAttribute.tombstone) === 0) {
-        table.set(key, record.offset, expiresAt)
-      } else {
-        table.delete(key)
-        this.deletionsEnd = Math.max(this.deletionsEnd, record.offset + 1)
-      }
-      if (watchers !== null) for (const wake of watchers.get(key.a) ?? []) wake()
+    while (reader.nextKeys(keys)) {
+      if (!isValidated) this.#omitMisplacedKeys()
+      const words = table.hashAndPrefetch(keys)
+      this.deletionsEnd = Math.max(this.deletionsEnd, table.update(keys, words, baseOffsetOf(bytes, at), expiresAt))
+      for (let i = 0; this.#watchers.size > 0 && i < keys.count; i++)
+        for (const wake of this.#watchers.get(words[i * WORDS_PER_FINGERPRINT]) ?? []) wake()
     }
     this.#updateBudget()
     const { budget, context } = this.#source
@@ -368,7 +376,9 @@ export class KeyIndex {
     this.#run(async (isCurrent) => {
       if (log.startOffset > this.#sweptStart || this.#earliestExpiry <= this.nowStamp) await this.#sweep(isCurrent)
       const savedFrom = this.#saved?.fromOffset ?? 0
-      const isOld = this.#nextOffset - savedFrom >= Math.max(SNAPSHOT_RECORDS_MIN, this.count)
+      const isOld =
+        this.#nextOffset - savedFrom >= Math.max(SNAPSHOT_RECORDS_MIN, this.count) &&
+        context.clock.monotonic() >= this.#savedMs + SNAPSHOT_INTERVAL_MIN_MS
       if (isCurrent() && (isOld || log.compactor.cleanEnd > savedFrom)) await this.#save(isCurrent)
     })
     void this.#jobs.idle().then(() => (this.#isMaintaining = false))
@@ -401,6 +411,7 @@ export class KeyIndex {
     const { log, misplacedRecords } = this
     const fromOffset = this.#nextOffset
     if (this.#state !== 'ready' || this.skipped !== null || fromOffset <= log.startOffset) return
+    this.#savedMs = this.#source.context.clock.monotonic()
     let endOffset = fromOffset
     const finish = async (): Promise<KeySnapshotHeader> => {
       endOffset = this.#nextOffset

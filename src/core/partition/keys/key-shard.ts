@@ -5,12 +5,11 @@
 //   4    bits 32-47 of the offset, then bits 32-47 of the expiry time
 //   5    bits 0-31 of the expiry time, which is 0 for a record without a TTL
 
-import type { KeyFingerprint } from './key-hasher.ts'
-
 export const WORDS_PER_SLOT = 6
 /** Keeps the product in `#homeOf` below 2^31, and a resize well below a millisecond. */
 export const SHARD_SLOTS_MAX = 16_383
 export const SHARD_SLOTS_MIN = 8
+const WORDS_PER_CACHE_LINE = 16
 const TWO_32 = 0x1_0000_0000
 
 export class KeyShard {
@@ -22,7 +21,7 @@ export class KeyShard {
     readonly depth: number,
     readonly words: Int32Array,
   ) {
-    this.slotCount = words.length / WORDS_PER_SLOT
+    this.slotCount = (words.length / WORDS_PER_SLOT) | 0
   }
 
   /** Returns the word index of the key's slot, or of the empty slot where it would be inserted. */
@@ -34,6 +33,13 @@ export class KeyShard {
       at += WORDS_PER_SLOT
       if (at === words.length) at = 0
     }
+  }
+
+  /** Reads the first two cache lines that `find` would search. */
+  touch(b: number): number {
+    const { words } = this
+    const at = this.#homeOf(b)
+    return words[at] ^ words[Math.min(at + WORDS_PER_CACHE_LINE, words.length - 1)]
   }
 
   isUsed(at: number): boolean {
@@ -48,7 +54,7 @@ export class KeyShard {
     return (this.words[at + 5] >>> 0) + (this.words[at + 4] >>> 16) * TWO_32
   }
 
-  set(at: number, { a, b, c }: KeyFingerprint, offset: number, expiresAt: number): void {
+  set(at: number, a: number, b: number, c: number, offset: number, expiresAt: number): void {
     const { words } = this
     if (words[at + 2] === 0) this.count++
     words[at] = a

@@ -83,6 +83,8 @@ export class KeySnapshotFile {
       const header = await finish()
       if (!isCurrent()) return false
       file.write(this.#encodeHeader(header, table.hasher.secret), 0)
+      // Replacing a file would make ext4 write out the new one and free the old one on the event loop.
+      disk.remove(this.#path)
       disk.rename(this.#unfinishedPath, this.#path)
       return true
     } catch (error) {

@@ -4,7 +4,8 @@
 // maximum size splits in two. Every resize is therefore short, and a small table has a single shard. A slot takes 24
 // bytes, and every shard above the minimum size is at least half full, so a key takes at most 48 bytes.
 
-import type { KeyFingerprint, KeyHasher } from './key-hasher.ts'
+import { RecordAttribute, type RecordKeyGroup } from '../../record/index.ts'
+import { type KeyHasher, WORDS_PER_FINGERPRINT } from './key-hasher.ts'
 import { KeyShard, SHARD_SLOTS_MAX, SHARD_SLOTS_MIN, WORDS_PER_SLOT } from './key-shard.ts'
 
 const LOAD_MAX = 0.8
@@ -31,6 +32,8 @@ export class KeyTable {
   /** The shards by the leading `#depth` bits of a fingerprint. A shard with a lower depth has several entries. */
   #directory: KeyShard[] = []
   #depth = 0
+  /** Keeps the compiler from removing the reads of `hashAndPrefetch`. */
+  #touched = 0
 
   /** `shards` must cover the range of fingerprints in ascending order. */
   constructor(
@@ -45,21 +48,55 @@ export class KeyTable {
     }
   }
 
-  get({ a, b, c }: KeyFingerprint): KeyEntry | null {
+  get(a: number, b: number, c: number): KeyEntry | null {
     const shard = this.#shardOf(a)
     const at = shard.find(a, b, c)
     return shard.isUsed(at) ? { offset: shard.offsetAt(at), expiresAt: shard.expiryAt(at) } : null
   }
 
-  set(key: KeyFingerprint, offset: number, expiresAt: number): void {
-    const shard = this.#shardOf(key.a)
-    const at = shard.find(key.a, key.b, key.c)
-    if (!shard.isUsed(at)) this.count++
-    shard.set(at, key, offset, expiresAt)
-    if (shard.count > shard.slotCount * LOAD_MAX) this.#grow(shard, key)
+  /**
+   * Returns the fingerprints of `keys` and loads their slots into the processor's cache. In a large table, almost every
+   * key misses the cache. This loop has no branch that depends on a slot, so the processor waits for many misses at once.
+   */
+  hashAndPrefetch(keys: RecordKeyGroup): Int32Array {
+    const words = this.hasher.hashGroup(keys)
+    let touched = this.#touched
+    for (let at = 0, end = keys.count * WORDS_PER_FINGERPRINT; at < end; at += WORDS_PER_FINGERPRINT)
+      touched ^= this.#shardOf(words[at]).touch(words[at + 1])
+    this.#touched = touched
+    return words
   }
 
-  delete({ a, b, c }: KeyFingerprint): void {
+  /**
+   * Sets or deletes each key in order. `words` holds their fingerprints. Returns the offset after the last tombstone, or
+   * 0 if there is none.
+   */
+  update(keys: RecordKeyGroup, words: Int32Array, baseOffset: number, expiresAt: number): number {
+    const { count, attributes, offsetDeltas } = keys
+    let deletionsEnd = 0
+    for (let i = 0, at = 0; i < count; i++, at += WORDS_PER_FINGERPRINT) {
+      const offset = baseOffset + offsetDeltas[i]
+      if ((attributes[i] & RecordAttribute.tombstone) === 0) {
+        this.set(words[at], words[at + 1], words[at + 2], offset, expiresAt)
+      } else {
+        this.delete(words[at], words[at + 1], words[at + 2])
+        deletionsEnd = offset + 1
+      }
+    }
+    return deletionsEnd
+  }
+
+  set(a: number, b: number, c: number, offset: number, expiresAt: number): void {
+    const shard = this.#shardOf(a)
+    const at = shard.find(a, b, c)
+    const isNew = !shard.isUsed(at)
+    shard.set(at, a, b, c, offset, expiresAt)
+    if (!isNew) return
+    this.count++
+    if (shard.count > shard.slotCount * LOAD_MAX) this.#grow(shard, a, b)
+  }
+
+  delete(a: number, b: number, c: number): void {
     const shard = this.#shardOf(a)
     const at = shard.find(a, b, c)
     if (!shard.isUsed(at)) return
@@ -100,7 +137,7 @@ export class KeyTable {
     return this.#directory[this.#indexOf(a)]
   }
 
-  #grow(shard: KeyShard, { a, b }: KeyFingerprint): void {
+  #grow(shard: KeyShard, a: number, b: number): void {
     const load = GROWN_LOAD_MIN + (GROWN_LOAD_RANGE * (b & 0xff)) / 0xff
     if (shard.count / load <= SHARD_SLOTS_MAX) return this.#resize(shard, a, load)
     if (shard.depth === this.#depth) {
