@@ -11,6 +11,7 @@ export {
   type ReplicaLagLimits,
   type IsrProposalOutcome,
 } from './in-sync-replica-tracker.ts'
+export { exceedsIndexStep, indexWorkOf } from './keys/index-work.ts'
 export { KeyIndex, type KeyPlacement } from './keys/key-index.ts'
 export { KeyIndexBudget } from './keys/key-index-budget.ts'
 export { readRecordBatches } from './keys/record-scan.ts'

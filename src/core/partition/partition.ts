@@ -534,6 +534,8 @@ export class Partition extends ReadablePartition implements LogListener {
 
   get isCompactionDue(): boolean {
     if (this.#isClosed || this.backupOffset !== Number.POSITIVE_INFINITY) return false
+    // Compaction could remove a tombstone that the index has yet to read.
+    if (this.#keyIndex?.state === 'loading') return false
     return this.log.compactor.isDue(this.lastStableOffset, this.stableEnd)
   }
 

@@ -1,11 +1,11 @@
 // Appends the finished batches of one produce request in order, stops at the first error, and tracks the commit of each
 // batch. Appends to a local replica are synchronous unless a batch must wait for its predecessor in the producer's
-// sequence. Some errors contain information about the state of the log. The request returns such an error only after
-// that state is durable.
+// sequence, or the request has too many records for a key index to apply in one step. Some errors contain information
+// about the state of the log. The request returns such an error only after that state is durable.
 
 import { limits } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
-import type { CommitOutcome, CommitWaiter } from '../partition/index.ts'
+import { type CommitOutcome, type CommitWaiter, exceedsIndexStep, indexWorkOf } from '../partition/index.ts'
 import { type BatchBuilder, type BatchCompression, batchBytesOf } from '../record/index.ts'
 import {
   type PartitionAppendResult,
@@ -40,6 +40,8 @@ export class AppendQueue {
   /** Number of records that this request has stored. */
   storedCount = 0
   hasAppended = false
+  /** Set if a key index has postponed some batches. Resolves when they are appended. */
+  postponed: Promise<void> | null = null
   readonly #host: ProduceSessionDependencies
   readonly #request: ProduceRequest
   readonly #topic: TopicImage
@@ -146,7 +148,9 @@ export class AppendQueue {
 
   /** Appends the finished batches of all partition buffers. */
   start(): void {
+    let indexWork = 0
     for (const buffer of this.#buffers) {
+      const index = buffer.writer instanceof Replica ? buffer.writer.keyIndex : null
       while (buffer.batches !== null && buffer.batches.length > 0) {
         if (this.#isAppending) return
         const refusal = this.refusal ?? this.#host.appendRefusal(buffer.writer)
@@ -157,18 +161,18 @@ export class AppendQueue {
           break
         }
         const batch = buffer.batches[0]
+        if (index !== null && exceedsIndexStep(indexWork, batch, 0)) {
+          this.postponed = this.#continueAfter(index.nextStep())
+          return
+        }
+        if (index !== null) indexWork += indexWorkOf(batch, 0)
         const appended = buffer.writer.append(batch, this.#expectOffset)
         if (appended instanceof Promise) {
           if (this.#forward(buffer, batch, appended)) continue
           return
         }
         if (appended.kind === 'sequence-gap' && appended.isAhead) {
-          this.#isAppending = true
-          this.#appended = this.#appendAfterGap(buffer, batch).then(() => {
-            this.#isAppending = false
-            this.start()
-            return this.#isAppending ? this.#appended! : undefined
-          })
+          void this.#continueAfter(this.#appendAfterGap(buffer, batch))
           return
         }
         this.#handleLocalResult(buffer, batch, appended)
@@ -223,13 +227,18 @@ export class AppendQueue {
       this.#removePending(unsettled)
     })
     if (this.#expectOffset === null) return true
+    void this.#continueAfter(offered)
+    return false
+  }
+
+  /** Appends the remaining batches after `step`, and resolves when all are appended. */
+  #continueAfter(step: Promise<void>): Promise<void> {
     this.#isAppending = true
-    this.#appended = offered.then(() => {
+    return (this.#appended = step.then(() => {
       this.#isAppending = false
       this.start()
       return this.#isAppending ? this.#appended! : undefined
-    })
-    return false
+    }))
   }
 
   #handleRemoteResult(buffer: PartitionBuffer, firstRecord: number, offered: PartitionAppendResult): void {

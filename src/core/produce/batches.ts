@@ -3,7 +3,7 @@
 // committed.
 
 import { limits } from '../base/index.ts'
-import type { CommitOutcome, CommitWaiter } from '../partition/index.ts'
+import { type CommitOutcome, type CommitWaiter, exceedsIndexStep, indexWorkOf } from '../partition/index.ts'
 import {
   validateClientBatchAsync,
   batchBytesOf,
@@ -12,6 +12,7 @@ import {
   isTransactionMarker,
   lastOffsetDeltaOf,
   validateBatchFrame,
+  needsAsyncInflate,
   NO_PRODUCER,
   producerIdOf,
   recordCountOf,
@@ -29,7 +30,7 @@ import {
   type ProduceRefusal,
   toProduceRefusal,
 } from '../contracts/index.ts'
-import type { TopicRoutingTable } from '../replicas/index.ts'
+import { Replica, type TopicRoutingTable } from '../replicas/index.ts'
 import { validateTtlSupport } from './record-refusal.ts'
 import type { ProduceSessionDependencies, ProduceOutcome, ProduceRequest } from './request.ts'
 
@@ -105,9 +106,16 @@ export async function appendBatches(
   let refused: ProduceRefusal | null = null
   let expectOffset = request.expectOffset
   let recordCount = 0
-  for (let at = 0; at < bytes.length && refused === null;) {
+  const index = writer instanceof Replica ? writer.keyIndex : null
+  for (let at = 0, indexWork = 0; at < bytes.length && refused === null;) {
+    if (index !== null && exceedsIndexStep(indexWork, bytes, at)) {
+      indexWork = 0
+      await index.nextStep()
+    }
+    if (index !== null) indexWork += indexWorkOf(bytes, at)
     const batch = bytes.subarray(at, at + batchBytesOf(bytes, at))
     at += batch.length
+    if (index !== null && needsAsyncInflate(batch, 0)) await index.inflate(batch)
     const appended = await appendInSequence(host, writer, batch, expectOffset)
     if (appended.kind !== 'appended' && appended.kind !== 'duplicate' && appended.kind !== 'kept') {
       refused = appendResultToRefusal(appended, route.topic, writer.partition)

@@ -104,6 +104,11 @@ export class ProduceSession {
     return bytes
   }
 
+  /** After `finish` was called, a later request must wait for this promise to append after this request. */
+  get postponed(): Promise<void> | null {
+    return this.#queue.postponed
+  }
+
   drained(): Promise<void> {
     return this.#queue.drained()
   }

@@ -44,7 +44,7 @@ export {
   recordsBytesOf,
   writeLeaderAssignedFields,
 } from './batch/batch.ts'
-export { inflateRecordsAsync, needsAsyncInflate } from './batch/decompression.ts'
+export { inflateRecords, inflateRecordsAsync, needsAsyncInflate } from './batch/decompression.ts'
 export { isCommitMarker, isTransactionMarker, createTransactionMarker } from './batch/marker.ts'
 export { markBatchTransactional, hasProducerSequence } from './batch/transactional.ts'
 export {

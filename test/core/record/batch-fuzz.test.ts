@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { writeU16, writeU32 } from '../../../src/core/base/index.ts'
-import { validateClientBatch, RecordReader, validateStoredBatch } from '../../../src/core/record/index.ts'
+import { baseOffsetOf, validateClientBatch, RecordKeyGroup, RecordReader, validateStoredBatch } from '../../../src/core/record/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { buildBatchFromRecords, encodeRawMetaEntry, recomputeBatchChecksums, truncateRawBatch } from './batch-draft.ts'
 import { type PlainRecord, createPlainRecord, plainRecordsArbitrary } from './plain-record.ts'
@@ -46,6 +46,24 @@ function mutateBatch(batch: Uint8Array, below: (bound: number) => number): Uint8
     : recomputeBatchChecksums(bytes)
 }
 
+function readKeys(bytes: Uint8Array): Pick<PlainRecord, 'offset' | 'attributes' | 'key'>[] {
+  const reader = new RecordReader()
+  const group = new RecordKeyGroup()
+  const keys = []
+  reader.open(bytes, 0, bunCodec)
+  while (reader.nextKeys(group)) {
+    for (let i = 0; i < group.count; i++) {
+      const key = group.bytes.slice(group.starts[i], group.ends[i])
+      keys.push({ offset: baseOffsetOf(bytes, 0) + group.offsetDeltas[i], attributes: group.attributes[i], key })
+    }
+  }
+  return keys
+}
+
+function keysOf(records: readonly PlainRecord[]): ReturnType<typeof readKeys> {
+  return records.flatMap(({ offset, attributes, key }) => (key === null ? [] : { offset, attributes, key }))
+}
+
 function withSize(bytes: Uint8Array): Uint8Array {
   writeU32(bytes, 28, bytes.length)
   return bytes
@@ -74,7 +92,9 @@ test('validateClientBatch and the reference decoder agree on randomly mutated ba
           const fault = validateClientBatch(bytes, 0, bytes.length, bunCodec)
           const twin = tryReferenceDecode(bytes)
           if ((fault === null) !== (twin !== null)) throw new Error(`mutant ${i}: ${fault?.detail ?? 'admitted'}`)
+          const keys = readKeys(bytes)
           if (twin === null) continue
+          expect(keys).toEqual(keysOf(twin))
           expect(readPlainRecords(bytes)).toEqual(twin)
           admitted++
         }
@@ -83,6 +103,19 @@ test('validateClientBatch and the reference decoder agree on randomly mutated ba
     { numRuns: 300 },
   )
   expect(admitted).toBeGreaterThan(100)
+})
+
+test('the reader returns the keys of a batch with several groups and with lengths of up to three bytes', () => {
+  const sizes = [0, 1, 126, 127, 128, 16_370, 16_384]
+  const records = Array.from({ length: 300 }, (_, i) =>
+    createPlainRecord({
+      ...(i % 11 > 0 && { key: 'k'.repeat(sizes[i % 5]) }),
+      value: 'v'.repeat(sizes[i % 7]),
+      timestamp: i ** 5,
+    }),
+  )
+  const batch = buildBatchFromRecords(records)
+  expect(readKeys(batch)).toEqual(keysOf(decodeWithReferenceDecoder(batch)))
 })
 
 test('validateClientBatch rejects a zstd frame that declares a checksum but omits it', () => {

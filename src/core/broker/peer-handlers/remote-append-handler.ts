@@ -12,7 +12,7 @@ import { WeightedSemaphore, limits } from '../../base/index.ts'
 import type { CommitOutcome, CommitWaiter } from '../../partition/index.ts'
 import type { TimerHandle, Timers } from '../../timers/index.ts'
 import { InvalidPeerMessageError } from '../../ports/index.ts'
-import { isControlBatch } from '../../record/index.ts'
+import { isControlBatch, recordsBytesOf } from '../../record/index.ts'
 import type { PartitionAppendResult, ProduceRefusal } from '../../contracts/index.ts'
 import {
   appendInSequence,
@@ -150,8 +150,8 @@ class ForwardedAppend implements CommitWaiter {
   }
 
   /**
-   * Appends the batch. Returns a promise if it must first wait for its predecessor in the producer's sequence. Later
-   * batches of the pipe wait for that promise.
+   * Appends the batch. Returns a promise if it must first wait for its predecessor in the producer's sequence, or be
+   * decompressed for the key index. Later batches of the pipe wait for that promise.
    */
   start(): Promise<void> | null {
     try {
@@ -170,7 +170,7 @@ class ForwardedAppend implements CommitWaiter {
     this.#refuse({ kind: 'leader-lost', topic: route.topic.name, partition: replica.partition })
   }
 
-  #start(): Promise<void> | null {
+  #start(isInflated = false): Promise<void> | null {
     const { host } = this.#context
     const { item, bytes, route, replica, pipe } = this.#request
     const refusal = pipe.isBroken
@@ -182,6 +182,10 @@ class ForwardedAppend implements CommitWaiter {
       this.#refuse(refusal)
       return null
     }
+    // Only a client's own batch can expand this much. Other batches must not wait, because a WebSocket relies on the order
+    // of its requests.
+    if (!isInflated && replica.keyIndex !== null && recordsBytesOf(bytes, 0) > limits.BATCH_BYTES_MAX)
+      return replica.keyIndex.inflate(bytes).then(() => this.#start(true) ?? undefined)
     const appended = replica.append(bytes, item.expectOffset)
     if (appended.kind !== 'sequence-gap' || !appended.isAhead) {
       this.#appended(appended)

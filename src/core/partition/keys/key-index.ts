@@ -4,16 +4,22 @@
 //      ▲                                              │
 //      └──────────── the log is truncated ────────────┘
 //
-// Loading runs in the background and never delays appends. The index omits records without a key, aborted records, and
-// records whose key belongs to another partition.
+// Loading runs in the background and never delays appends. A follower also returns to it, with its table, if it receives
+// more than it can apply in one step. The index omits records without a key, aborted records, and records whose key
+// belongs to another partition.
 
-import { SerialExecutor, TimeSlicer, writeU32 } from '../../base/index.ts'
+import { SerialExecutor, TimeSlicer, writeU32, yieldToEventLoop } from '../../base/index.ts'
 import type { Log, LogContext, LogCorruption } from '../../log/index.ts'
 import {
   appendedAtOf,
   baseOffsetOf,
+  batchBytesOf,
+  CompressionCodecId,
+  compressionCodecIdOf,
   hashSlotOfKey,
   type HashSlotToPartitionTable,
+  inflateRecords,
+  inflateRecordsAsync,
   isControlBatch,
   isTransactional,
   lastOffsetOf,
@@ -26,6 +32,7 @@ import {
 } from '../../record/index.ts'
 import type { AppendRefusal } from '../append-outcome.ts'
 import type { PartitionTransactions } from '../transactions/transactions.ts'
+import { indexWorkOf } from './index-work.ts'
 import { KEY_SECRET_BYTES, KeyHasher, WORDS_PER_FINGERPRINT } from './key-hasher.ts'
 import type { KeyIndexBudget } from './key-index-budget.ts'
 import { WORDS_PER_SLOT } from './key-shard.ts'
@@ -34,6 +41,8 @@ import { type KeyEntry, KeyTable } from './key-table.ts'
 import { readRecordBatches } from './record-scan.ts'
 
 const LOAD_READ_BYTES = 256 * 1024
+/** A load pauses within a batch that takes more work than this. See `indexWorkOf`. */
+const LOAD_WORK_MAX = 2_000
 /** How often a load checks whether an open transaction has ended or a failed write has been rolled back. */
 const LOAD_RETRY_MS = 100
 /**
@@ -50,6 +59,8 @@ const SNAPSHOT_INTERVAL_MIN_MS = 10_000
 // All indexes share these objects, so that at most one batch stays referenced.
 const reader = new RecordReader()
 const keys = new RecordKeyGroup()
+/** The decompressed records of the batches that a leader is about to append. */
+const inflated = new WeakMap<Uint8Array, Uint8Array>()
 
 /** Determines which keys belong to a partition. */
 export interface KeyPlacement {
@@ -57,6 +68,11 @@ export interface KeyPlacement {
   /** The topic's partitions that accept records. */
   readonly partitions: readonly number[]
   readonly slots: HashSlotToPartitionTable
+}
+
+interface CopiedBatch {
+  readonly batch: Uint8Array
+  readonly records: Uint8Array | null
 }
 
 export interface KeyIndexSource {
@@ -191,6 +207,17 @@ export class KeyIndex {
     return this.#limitRefusal(count) === null
   }
 
+  /** Resolves in the next event-loop step. See `exceedsIndexStep`. */
+  nextStep(): Promise<void> {
+    return yieldToEventLoop(this.#source.context.clock)
+  }
+
+  /** Decompresses a batch off the event loop, so that its append does not have to. */
+  async inflate(batch: Uint8Array): Promise<void> {
+    const records = await inflateRecordsAsync(batch, 0, this.#source.context.codec)
+    if (records instanceof Uint8Array) inflated.set(batch, records)
+  }
+
   /** Checks a new batch on the leader. Returns null if it may be appended. */
   validate(batch: Uint8Array): AppendRefusal | null {
     if (isControlBatch(batch, 0)) return null
@@ -199,7 +226,12 @@ export class KeyIndex {
     if (table === null && this.placement.partitions.length === 1) return null
     const { partition } = this.placement
     const added = new Set<number>()
-    reader.open(batch, 0, this.#source.context.codec)
+    const { codec } = this.#source.context
+    if (compressionCodecIdOf(batch, 0) !== CompressionCodecId.none && !inflated.has(batch)) {
+      const records = inflateRecords(batch, 0, codec)
+      if (records instanceof Uint8Array) inflated.set(batch, records)
+    }
+    reader.open(batch, 0, codec, inflated.get(batch))
     while (reader.nextKeys(keys)) {
       const words = table?.hashAndPrefetch(keys)
       for (let i = 0, at = 0; i < keys.count; i++, at += WORDS_PER_FINGERPRINT) {
@@ -215,13 +247,17 @@ export class KeyIndex {
 
   /** Applies a batch that has just been appended. `isValidated` is true if it has passed `validate`. */
   apply(bytes: Uint8Array, at: number, isValidated: boolean): void {
+    const records = inflated.get(bytes) ?? null
+    if (records !== null) inflated.delete(bytes)
     if (this.#state !== 'ready') return
+    const { budget, context } = this.#source
     // A follower can learn of the setting before its leader does, and then still receives transactional batches.
-    if (isTransactional(bytes, at) && !isControlBatch(bytes, at)) {
+    const isUndecided = isTransactional(bytes, at) && !isControlBatch(bytes, at)
+    if (isUndecided || !(isValidated || budget.tryReserveStep(bytes, at, context.clock))) {
       this.#state = 'loading'
       return this.#run((isCurrent) => this.#catchUp(isCurrent))
     }
-    this.#applyBatch(bytes, at, null, isValidated)
+    this.#applyBatch(bytes, at, records, isValidated)
   }
 
   #limitRefusal(count: number): AppendRefusal | null {
@@ -243,20 +279,45 @@ export class KeyIndex {
   }
 
   #applyBatch(bytes: Uint8Array, at: number, records: Uint8Array | null, isValidated: boolean): void {
-    this.#nextOffset = lastOffsetOf(bytes, at) + 1
-    if (isControlBatch(bytes, at) || this.#source.transactions().isAborted(bytes, at)) return
+    if (this.#isIndexed(bytes, at)) {
+      reader.open(bytes, at, this.#source.context.codec, records)
+      while (reader.nextKeys(keys)) this.#applyKeys(bytes, at, isValidated)
+    }
+    this.#finishBatch(bytes, at)
+  }
+
+  /** Like `applyBatch`, but pauses between groups of keys. */
+  async #applyBatchInSlices({ batch, records }: CopiedBatch, slices: TimeSlicer, isCurrent: () => boolean): Promise<void> {
+    const ownReader = new RecordReader()
+    ownReader.open(batch, 0, this.#source.context.codec, records)
+    while (ownReader.nextKeys(keys)) {
+      this.#applyKeys(batch, 0, false)
+      await slices.pause()
+      if (!isCurrent()) return
+    }
+    this.#finishBatch(batch, 0)
+  }
+
+  #isIndexed(bytes: Uint8Array, at: number): boolean {
+    return !isControlBatch(bytes, at) && !this.#source.transactions().isAborted(bytes, at)
+  }
+
+  /** Applies `keys`, which were read from the batch at `at`. */
+  #applyKeys(bytes: Uint8Array, at: number, isValidated: boolean): void {
     const table = this.#table!
     const ttlMs = ttlMsOf(bytes, at)
     const expiresAt = ttlMs === 0 ? 0 : appendedAtOf(bytes, at) + ttlMs
     if (ttlMs > 0) this.#earliestExpiry = Math.min(this.#earliestExpiry, expiresAt)
-    reader.open(bytes, at, this.#source.context.codec, records)
-    while (reader.nextKeys(keys)) {
-      if (!isValidated) this.#omitMisplacedKeys()
-      const words = table.hashAndPrefetch(keys)
-      this.deletionsEnd = Math.max(this.deletionsEnd, table.update(keys, words, baseOffsetOf(bytes, at), expiresAt))
-      for (let i = 0; this.#watchers.size > 0 && i < keys.count; i++)
-        for (const wake of this.#watchers.get(words[i * WORDS_PER_FINGERPRINT]) ?? []) wake()
-    }
+    if (!isValidated) this.#omitMisplacedKeys()
+    const words = table.hashAndPrefetch(keys)
+    this.deletionsEnd = Math.max(this.deletionsEnd, table.update(keys, words, baseOffsetOf(bytes, at), expiresAt))
+    for (let i = 0; this.#watchers.size > 0 && i < keys.count; i++)
+      for (const wake of this.#watchers.get(words[i * WORDS_PER_FINGERPRINT]) ?? []) wake()
+  }
+
+  #finishBatch(bytes: Uint8Array, at: number): void {
+    const table = this.#table!
+    this.#nextOffset = lastOffsetOf(bytes, at) + 1
     this.#updateBudget()
     const { budget, context } = this.#source
     if (table.count <= budget.partitionKeysMax * OVERFLOW_FACTOR && budget.keys <= budget.keysMax * OVERFLOW_FACTOR)
@@ -334,12 +395,15 @@ export class KeyIndex {
       const stableEnd = this.#source.lastStableOffset()
       const upTo = stableEnd < this.#source.transactions().end ? stableEnd : log.endOffset
       const range = { from, upTo, bytesMax: LOAD_READ_BYTES }
+      let large = null as CopiedBatch | null
       const read = await readRecordBatches(log, context.codec, range, (bytes, at, records) => {
         if (!isCurrent()) return false
         budget.scannedRecords += recordCountOf(bytes, at)
-        this.#applyBatch(bytes, at, records, false)
-        return true
+        if (indexWorkOf(bytes, at) <= LOAD_WORK_MAX || !this.#isIndexed(bytes, at)) this.#applyBatch(bytes, at, records, false)
+        else large = { batch: new Uint8Array(bytes.subarray(at, at + batchBytesOf(bytes, at))), records }
+        return large === null
       })
+      if (large !== null && isCurrent()) await this.#applyBatchInSlices(large, slices, isCurrent)
       if (!isCurrent()) return
       if (read.kind === 'damaged') {
         this.#skipped = log.damages.findLast(({ offset }) => offset <= from) ?? log.damage
@@ -371,7 +435,7 @@ export class KeyIndex {
   maintain(): void {
     const { log, context } = this.#source
     if (this.#state === 'overflowed' && context.clock.monotonic() > this.#overflowedMs + OVERFLOW_RETRY_MS) this.load()
-    if (this.#state !== 'ready' || this.#isMaintaining) return
+    if (this.#table === null || this.#isMaintaining) return
     this.#isMaintaining = true
     this.#run(async (isCurrent) => {
       if (log.startOffset > this.#sweptStart || this.#earliestExpiry <= this.nowStamp) await this.#sweep(isCurrent)

@@ -65,12 +65,23 @@ export class KeyShard {
     words[at + 5] = expiresAt
   }
 
-  /** Inserts the entry at word index `from` of another shard. */
-  copyEntry({ words: source }: KeyShard, from: number): void {
+  /** Inserts the entries of another shard whose first word, masked with `mask`, equals `wanted`. */
+  copyEntries({ words: source }: KeyShard, mask: number, wanted: number): void {
     const { words } = this
-    const at = this.find(source[from], source[from + 1], source[from + 2])
-    for (let i = 0; i < WORDS_PER_SLOT; i++) words[at + i] = source[from + i]
-    this.count++
+    let { count } = this
+    for (let from = 0; from < source.length; from += WORDS_PER_SLOT) {
+      if (source[from + 2] === 0 || (source[from] & mask) !== wanted) continue
+      let at = this.#homeOf(source[from + 1])
+      while (words[at + 2] !== 0) at = at + WORDS_PER_SLOT === words.length ? 0 : at + WORDS_PER_SLOT
+      words[at] = source[from]
+      words[at + 1] = source[from + 1]
+      words[at + 2] = source[from + 2]
+      words[at + 3] = source[from + 3]
+      words[at + 4] = source[from + 4]
+      words[at + 5] = source[from + 5]
+      count++
+    }
+    this.count = count
   }
 
   /** Empties a slot, and moves later entries back so that no probe sequence is interrupted. */

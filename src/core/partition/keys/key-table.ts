@@ -150,9 +150,8 @@ export class KeyTable {
     for (let at = 0; at < words.length; at += WORDS_PER_SLOT) if (shard.isUsed(at) && words[at] & bit) highCount++
     const low = createShard(depth + 1, shard.count - highCount, load)
     const high = createShard(depth + 1, highCount, 2 * GROWN_LOAD_MIN + GROWN_LOAD_RANGE - load)
-    for (let at = 0; at < words.length; at += WORDS_PER_SLOT) {
-      if (shard.isUsed(at)) (words[at] & bit ? high : low).copyEntry(shard, at)
-    }
+    low.copyEntries(shard, bit, 0)
+    high.copyEntries(shard, bit, bit)
     this.bytes -= words.byteLength
     this.#install(low, a & ~bit)
     this.#install(high, a | bit)
@@ -165,7 +164,7 @@ export class KeyTable {
 
   #resize(shard: KeyShard, a: number, load: number): void {
     const resized = createShard(shard.depth, shard.count, load)
-    for (let at = 0; at < shard.words.length; at += WORDS_PER_SLOT) if (shard.isUsed(at)) resized.copyEntry(shard, at)
+    resized.copyEntries(shard, 0, 0)
     this.bytes -= shard.words.byteLength
     this.#install(resized, a)
   }

@@ -2,14 +2,15 @@
 
 import type { BorrowedLogReadResult, Log } from '../../log/index.ts'
 import type { Codec } from '../../ports/index.ts'
-import { batchBytesOf, inflateRecordsAsync, needsAsyncInflate, recordCountOf } from '../../record/index.ts'
+import { batchBytesOf, inflateRecordsAsync, needsAsyncInflate } from '../../record/index.ts'
+import { indexWorkOf } from './index-work.ts'
 
-/** A read stops after this many records, because compressed batches can hold many records in few bytes. */
-const RECORDS_PER_READ_MAX = 1_000
+/** A read stops after this much work, because compressed batches can hold much data in few bytes. */
+const WORK_PER_READ_MAX = 2_000
 
 /**
  * Visits the batch at `at`, and returns false to end the read. `records` holds its records if they have already been
- * decompressed. Neither array may be retained.
+ * decompressed. `bytes` must not be retained.
  */
 export type RecordBatchVisitor = (bytes: Uint8Array, at: number, records: Uint8Array | null) => boolean
 
@@ -25,14 +26,14 @@ export function readRecordBatches(
 ): BorrowedLogReadResult | Promise<BorrowedLogReadResult> {
   let large: Uint8Array | null = null
   const reading = log.readBorrowed(from, upTo, bytesMax, (bytes): undefined => {
-    let recordCount = 0
-    for (let at = 0; at < bytes.length && recordCount < RECORDS_PER_READ_MAX; at += batchBytesOf(bytes, at)) {
+    let work = 0
+    for (let at = 0; at < bytes.length && work < WORK_PER_READ_MAX; at += batchBytesOf(bytes, at)) {
       if (needsAsyncInflate(bytes, at)) {
         if (at === 0) large = new Uint8Array(bytes.subarray(0, batchBytesOf(bytes, 0)))
         return
       }
       if (!visit(bytes, at, null)) return
-      recordCount += recordCountOf(bytes, at)
+      work += indexWorkOf(bytes, at)
     }
   })
   const finish = (read: BorrowedLogReadResult): BorrowedLogReadResult | Promise<BorrowedLogReadResult> => {

@@ -107,12 +107,14 @@ class SocketProduce {
     return produceDelayed(this.#context.broker, this.#intake, this.#op, this.#request).then(this.#respond.bind(this))
   }
 
-  #commit(session: ProduceSession): void {
+  #commit(session: ProduceSession): void | Promise<void> {
     const taken = this.#op.acks === '0' ? session.recordCount : null
     session.finish().then(
       (outcome) => this.#respond(encodeProduceOutcome(this.#context.broker, this.#op.id, outcome, taken)),
       (error: unknown) => this.#fail(error),
     )
+    // `finish` reports a failure.
+    return session.postponed?.catch(() => {})
   }
 
   #fail(error: unknown): void {
