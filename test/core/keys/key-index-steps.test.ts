@@ -15,21 +15,21 @@ import { assignLeadership, createLeaderAssignment, openThreeReplicas } from '../
 const STEP_KEYS_MAX = 12_000
 const STEP_INFLATED_BYTES_MAX = 4 * 1024 * 1024
 const encoder = new TextEncoder()
-const { inflate } = bunCodec
+const inflate = bunCodec.inflate.bind(bunCodec)
 const most = { keys: 0, inflatedBytes: 0 }
 
 beforeEach(() => {
   const step = { keys: 0, inflatedBytes: 0 }
   Object.assign(most, step)
   const add = (name: keyof typeof step, count: number) => (most[name] = Math.max(most[name], (step[name] += count)))
-  const { turn } = SimClock.prototype
+  const turn = Reflect.get(SimClock.prototype, 'turn')
   spyOn(SimClock.prototype, 'turn').mockImplementation(function (this: SimClock, run) {
     Object.assign(step, { keys: 0, inflatedBytes: 0 })
     turn.call(this, run)
   })
   // Virtual time stands still within a step, so a time slice would never end.
   spyOn(TimeSlicer.prototype, 'pause').mockImplementation(() => void Object.assign(step, { keys: 0, inflatedBytes: 0 }))
-  const { update } = KeyTable.prototype
+  const update = Reflect.get(KeyTable.prototype, 'update')
   spyOn(KeyTable.prototype, 'update').mockImplementation(function (this: KeyTable, ...given) {
     add('keys', given[0].count)
     return update.apply(this, given)

@@ -4,7 +4,13 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { writeU16, writeU32 } from '../../../src/core/base/index.ts'
-import { baseOffsetOf, validateClientBatch, RecordKeyGroup, RecordReader, validateStoredBatch } from '../../../src/core/record/index.ts'
+import {
+  baseOffsetOf,
+  validateClientBatch,
+  RecordKeyGroup,
+  RecordReader,
+  validateStoredBatch,
+} from '../../../src/core/record/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { buildBatchFromRecords, encodeRawMetaEntry, recomputeBatchChecksums, truncateRawBatch } from './batch-draft.ts'
 import { type PlainRecord, createPlainRecord, plainRecordsArbitrary } from './plain-record.ts'

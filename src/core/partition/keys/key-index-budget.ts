@@ -28,8 +28,7 @@ export class KeyIndexBudget {
   /** Reserves time in this event-loop step for a batch that cannot be delayed. Returns false if there is too little. */
   tryReserveStep(bytes: Uint8Array, at: number, clock: Pick<Clock, 'yieldToEventLoop'>): boolean {
     const before = this.#stepWork
-    if (needsAsyncInflate(bytes, at) || (before > CARRIED_WORK_MAX && exceedsIndexStep(before, bytes, at)))
-      return false
+    if (needsAsyncInflate(bytes, at) || (before > CARRIED_WORK_MAX && exceedsIndexStep(before, bytes, at))) return false
     this.#stepWork += indexWorkOf(bytes, at)
     if (before <= CARRIED_WORK_MAX && this.#stepWork > CARRIED_WORK_MAX)
       clock.yieldToEventLoop(() => (this.#stepWork = 0))

@@ -8,7 +8,7 @@
 // more than it can apply in one step. The index omits records without a key, aborted records, and records whose key
 // belongs to another partition.
 
-import { SerialExecutor, TimeSlicer, writeU32, yieldToEventLoop } from '../../base/index.ts'
+import { limits, SerialExecutor, TimeSlicer, writeU32, yieldToEventLoop } from '../../base/index.ts'
 import type { Log, LogContext, LogCorruption } from '../../log/index.ts'
 import {
   appendedAtOf,
@@ -55,6 +55,8 @@ const OVERFLOW_RETRY_MS = 10 * 60_000
 const SNAPSHOT_RECORDS_MIN = 100_000
 /** A busy partition reaches that count several times a second, and each snapshot copies the entire table. */
 const SNAPSHOT_INTERVAL_MIN_MS = 10_000
+/** A sweep visits every slot, so the pause after it grows with the table. */
+const SWEEP_INTERVAL_MS_PER_KEY = 0.01
 
 // All indexes share these objects, so that at most one batch stays referenced.
 const reader = new RecordReader()
@@ -107,6 +109,7 @@ export class KeyIndex {
   #skipped: LogCorruption | null = null
   #saved: Pick<KeySnapshotHeader, 'fromOffset' | 'endOffset'> | null = null
   #savedMs = -Infinity
+  #sweptMs = -Infinity
   #sweptStart = 0
   /** No key expires before this append timestamp. */
   #earliestExpiry = 0
@@ -287,7 +290,11 @@ export class KeyIndex {
   }
 
   /** Like `applyBatch`, but pauses between groups of keys. */
-  async #applyBatchInSlices({ batch, records }: CopiedBatch, slices: TimeSlicer, isCurrent: () => boolean): Promise<void> {
+  async #applyBatchInSlices(
+    { batch, records }: CopiedBatch,
+    slices: TimeSlicer,
+    isCurrent: () => boolean,
+  ): Promise<void> {
     const ownReader = new RecordReader()
     ownReader.open(batch, 0, this.#source.context.codec, records)
     while (ownReader.nextKeys(keys)) {
@@ -399,7 +406,8 @@ export class KeyIndex {
       const read = await readRecordBatches(log, context.codec, range, (bytes, at, records) => {
         if (!isCurrent()) return false
         budget.scannedRecords += recordCountOf(bytes, at)
-        if (indexWorkOf(bytes, at) <= LOAD_WORK_MAX || !this.#isIndexed(bytes, at)) this.#applyBatch(bytes, at, records, false)
+        if (indexWorkOf(bytes, at) <= LOAD_WORK_MAX || !this.#isIndexed(bytes, at))
+          this.#applyBatch(bytes, at, records, false)
         else large = { batch: new Uint8Array(bytes.subarray(at, at + batchBytesOf(bytes, at))), records }
         return large === null
       })
@@ -438,7 +446,7 @@ export class KeyIndex {
     if (this.#table === null || this.#isMaintaining) return
     this.#isMaintaining = true
     this.#run(async (isCurrent) => {
-      if (log.startOffset > this.#sweptStart || this.#earliestExpiry <= this.nowStamp) await this.#sweep(isCurrent)
+      if (this.#isSweepDue()) await this.#sweep(isCurrent)
       const savedFrom = this.#saved?.fromOffset ?? 0
       const isOld =
         this.#nextOffset - savedFrom >= Math.max(SNAPSHOT_RECORDS_MIN, this.count) &&
@@ -448,6 +456,14 @@ export class KeyIndex {
     void this.#jobs.idle().then(() => (this.#isMaintaining = false))
   }
 
+  #isSweepDue(): boolean {
+    const isTrimmed = this.log.startOffset > this.#sweptStart
+    if (!isTrimmed && this.#earliestExpiry > this.nowStamp) return false
+    // Reads ignore dead keys. Only the key limits and the requests that wait for a deletion depend on a sweep.
+    if (!this.hasRoomFor(limits.BATCH_RECORDS_MAX) || (isTrimmed && this.#watchers.size > 0)) return true
+    return this.#source.context.clock.monotonic() >= this.#sweptMs + this.count * SWEEP_INTERVAL_MS_PER_KEY
+  }
+
   async #sweep(isCurrent: () => boolean): Promise<void> {
     const table = this.#table!
     const slices = new TimeSlicer(this.#source.context.clock)
@@ -455,6 +471,7 @@ export class KeyIndex {
     const { nowStamp } = this
     const committedEnd = this.#source.lastStableOffset()
     const { count } = table
+    this.#sweptMs = this.#source.context.clock.monotonic()
     this.#sweptStart = startOffset
     this.#earliestExpiry = Infinity
     const isDead = (offset: number, expiresAt: number): boolean => {
