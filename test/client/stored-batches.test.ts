@@ -193,6 +193,25 @@ test.each<[string, readonly (string | number[])[]]>([
   expect(records.map(({ value }) => value)).toStrictEqual(values)
 })
 
+test('text values keep their tags and the JSON values between them, in batches of any size', async () => {
+  await fixture.broker.call('PUT', '/v1/topics/runs', { partitions: 1 })
+  const producer = new Producer({ brokers: fixture.url })
+  const expected: object[] = []
+  for (const count of [1, 3, 400, 2, 100, 100, 1, 700, 5, 90, 90, 1_000]) {
+    for (let i = 0; i < count; i++) {
+      const n = expected.length
+      const value = n % 450 === 7 ? { n } : ''.padEnd(100, `${n} `)
+      const tags = [`tag-${n % 5}`]
+      expected.push({ value, tags })
+      await producer.add('runs', { tags, value: typeof value === 'string' ? new TextEncoder().encode(value) : value })
+    }
+    await producer.flush()
+  }
+  await producer.close()
+  const { records } = await expectSameResult({ topics: 'runs' }, true)
+  expect(records).toMatchObject(expected)
+})
+
 test('consumers that share cached frames all receive every record', async () => {
   const json = await readToEnd({ topics: 'mixed', transports: ['events'] })
   const reads = await Promise.all([1, 2, 3].map(() => readToEnd({ topics: 'mixed', transports: ['websocket'] })))

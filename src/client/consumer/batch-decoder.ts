@@ -8,6 +8,7 @@ import {
   type BatchFrameSection,
   batchBytesOf,
   RecordAttribute,
+  recordCountOf,
   type RecordFieldSpans,
   RecordReader,
   skipJsonSpace,
@@ -55,24 +56,39 @@ export function decodeBatchFrame(frame: Uint8Array, format: ValueFormat, read: (
   if (parts === null) throw new Error('the message is truncated')
   const message = read(decoder.decode(parts.message)) as Omit<RecordBatch, 'records'> & { records: WireRecord[] }
   const { topic, cursor, caughtUp } = message
-  const builder = new RecordListBuilder(frame, topic, format)
+  let recordCount = message.records.length
+  for (const section of parts.sections) recordCount += validateSection(frame, section)
+  const builder = new RecordListBuilder(frame, topic, format, recordCount)
   let taken = 0
   const takeJsonRecords = (until: number): void => {
-    while (taken < until) builder.records.push(toConsumedRecord(message.records[taken++], topic))
+    while (taken < until) builder.add(toConsumedRecord(message.records[taken++], topic))
   }
   for (const section of parts.sections) {
     takeJsonRecords(section.recordsBefore)
     builder.addSection(section)
   }
   takeJsonRecords(message.records.length)
-  builder.decodeRawValues()
+  builder.decodeRun()
   builder.parseJsonValues()
   return { topic, records: builder.records, cursor, caughtUp }
 }
 
-/** Builds the records of one frame. Values are decoded last, many in one call. */
+/** Throws if a batch of the section is corrupt. Returns the number of records in the section. */
+function validateSection(frame: Uint8Array, { partition, start, end }: BatchFrameSection): number {
+  checksums ??= { crc32: nativeCrc32() ?? createTableCrc32() }
+  let recordCount = 0
+  for (let at = start; at < end; at += batchBytesOf(frame, at)) {
+    const error = validateStoredBatch(frame, at, end, checksums)
+    if (error !== null) throw new Error(`partition ${partition}: ${error.detail}`)
+    recordCount += recordCountOf(frame, at)
+  }
+  return recordCount
+}
+
+/** Builds the records of one frame. Values are decoded after their records, many in one call. */
 class RecordListBuilder {
-  readonly records: ConsumedRecord[] = []
+  readonly records: ConsumedRecord[]
+  #addedCount = 0
   readonly #frame: Uint8Array
   readonly #topic: string
   readonly #reader = new RecordReader()
@@ -80,52 +96,74 @@ class RecordListBuilder {
   readonly #unparsed: DraftRecord[] = []
   /** The start and end position of each unparsed value. */
   readonly #spans: number[] = []
-  /** The records whose text or binary values are not decoded yet, and the start and end position of each value. */
-  readonly #undecoded: DraftRecord[] = []
-  readonly #rawSpans: number[] = []
+  /**
+   * The current run: adjacent records whose text or binary values are not decoded yet, and the start and end position
+   * of each value. Only the first `#runCount` records belong to it.
+   */
+  readonly #run: DraftRecord[] = []
+  readonly #runSpans: number[] = []
+  #runCount = 0
+  /** False once a run was not ASCII text. Later values are then decoded one by one. */
+  #isAscii = true
   readonly #isBytes: boolean
 
-  constructor(frame: Uint8Array, topic: string, format: ValueFormat) {
+  constructor(frame: Uint8Array, topic: string, format: ValueFormat, recordCount: number) {
+    this.records = new Array<ConsumedRecord>(recordCount)
     this.#isBytes = format === 'bytes'
     this.#frame = frame
     this.#topic = topic
   }
 
+  add(record: ConsumedRecord): void {
+    this.records[this.#addedCount++] = record
+  }
+
   addSection({ partition, start, end }: BatchFrameSection): void {
-    checksums ??= { crc32: nativeCrc32() ?? createTableCrc32() }
-    for (let at = start; at < end; at += batchBytesOf(this.#frame, at)) {
-      const error = validateStoredBatch(this.#frame, at, end, checksums)
-      if (error !== null) throw new Error(`partition ${partition}: ${error.detail}`)
+    for (let at = start; at < end;) {
+      const next = at + batchBytesOf(this.#frame, at)
+      // A run that ends within a batch must also start there, or it would overwrite the batch's tags and headers.
+      if (this.#wouldRunOverflow(next)) this.decodeRun()
       this.#addBatch(at, partition)
+      at = next
     }
   }
 
-  /** Decodes the values that are not JSON: in runs for as long as they are ASCII text, and then one by one. */
-  decodeRawValues(): void {
-    const spans = this.#rawSpans
-    const records = this.#undecoded
-    let next = 0
-    // A run overwrites the bytes between its values, which could include JSON values.
-    for (let count = this.#unparsed.length === 0 ? 1 : 0; count > 0 && next < records.length; next += count)
-      count = this.#decodeAsciiRun(next)
-    for (; next < records.length; next++)
-      records[next].value = decodeTextOrBytes(this.#frame, spans[2 * next], spans[2 * next + 1])
+  /** Decodes the values of the current run in one call, after it has overwritten the bytes between them. */
+  decodeRun(): void {
+    const frame = this.#frame
+    const spans = this.#runSpans
+    const run = this.#run
+    const count = this.#runCount
+    if (count === 0 || !this.#isAscii) return this.#decodeRunSeparately()
+    for (let i = 1; i < count; i++) fillWithSpaces(frame, spans[2 * i - 1], spans[2 * i])
+    const start = spans[0]
+    const end = spans[2 * count - 1]
+    const text = decodeUtf8OrNull(frame, start, end)
+    if (text?.length !== end - start) {
+      this.#isAscii = false
+      return this.#decodeRunSeparately()
+    }
+    for (let i = 0; i < count; i++) run[i].value = text.slice(spans[2 * i] - start, spans[2 * i + 1] - start)
+    this.#runCount = 0
   }
 
-  /** Decodes adjacent values, starting with the one at `first`. Returns their number, or 0 if they are not ASCII. */
-  #decodeAsciiRun(first: number): number {
-    const frame = this.#frame
-    const spans = this.#rawSpans
-    const start = spans[2 * first]
-    let after = 2 * first + 2
-    for (; after < spans.length && spans[after + 1] - start <= TEXT_RUN_BYTES_MAX; after += 2)
-      fillWithSpaces(frame, spans[after - 1], spans[after])
-    const end = spans[after - 1]
-    const text = decodeUtf8OrNull(frame, start, end)
-    if (text?.length !== end - start) return 0
-    for (let i = 2 * first; i < after; i += 2)
-      this.#undecoded[i >> 1].value = text.slice(spans[i] - start, spans[i + 1] - start)
-    return (after >> 1) - first
+  #decodeRunSeparately(): void {
+    const spans = this.#runSpans
+    for (let i = 0; i < this.#runCount; i++)
+      this.#run[i].value = decodeTextOrBytes(this.#frame, spans[2 * i], spans[2 * i + 1])
+    this.#runCount = 0
+  }
+
+  #wouldRunOverflow(end: number): boolean {
+    return this.#runCount > 0 && end - this.#runSpans[0] > TEXT_RUN_BYTES_MAX
+  }
+
+  #addToRun(record: DraftRecord, start: number, end: number): void {
+    if (this.#wouldRunOverflow(end)) this.decodeRun()
+    const index = this.#runCount++
+    this.#run[index] = record
+    this.#runSpans[2 * index] = start
+    this.#runSpans[2 * index + 1] = end
   }
 
   /**
@@ -176,18 +214,19 @@ class RecordListBuilder {
             ? { partition, offset, timestamp, appendedAt, value, topic }
             : { partition, offset, timestamp, appendedAt, key, value, topic }
         if (value === null && isJson) {
+          // The run must not overwrite this value.
+          this.#decodeRunSeparately()
           this.#unparsed.push(record)
           this.#spans.push(valueStart, valueEnd)
         } else if (value === null) {
-          this.#undecoded.push(record)
-          this.#rawSpans.push(valueStart, valueEnd)
+          this.#addToRun(record, valueStart, valueEnd)
         }
       }
       if (fields.headerCount > 0) record.headers = decodeHeaders(fields)
       const recordTags = tags?.tagsOf(reader.ordinal)
       if (recordTags !== undefined && recordTags.length > 0) record.tags = recordTags
       if (ttlMs > 0) record.ttlMs = ttlMs
-      this.records.push(record)
+      this.add(record)
     }
     if (reader.isDamaged) throw new Error(`partition ${partition}: a record is malformed`)
   }

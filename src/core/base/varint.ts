@@ -49,6 +49,11 @@ export function readVarint(bytes: Uint8Array, at: number, end: number): number {
     varintEnd = at + 1
     return first
   }
+  const second = at + 1 < end ? bytes[at + 1] : 0
+  if (second > 0 && second < 0x80) {
+    varintEnd = at + 2
+    return (second << 7) | (first & 0x7f)
+  }
   return readLongVarint(bytes, at + 1, end, first & 0x7f)
 }
 
