@@ -12,7 +12,7 @@
 import { RetainedBuffers, totalByteLength } from '../base/index.ts'
 import type { TimerHandle, Timers } from '../timers/index.ts'
 import type { ProducerSnapshotStream } from '../partition/index.ts'
-import { baseOffsetOf } from '../record/index.ts'
+import { baseOffsetOf, batchBytesOf } from '../record/index.ts'
 import type { LocalPartition } from '../replicas/index.ts'
 import type { CatchUpThrottle } from './catch-up-throttle.ts'
 import {
@@ -57,6 +57,13 @@ export interface FollowerFetchSessionContext {
 export const REPLICA_FETCH_WAIT_MS = 500
 /** Maximum size of one response. A larger batch is sent in a response of its own. */
 const RESPONSE_BYTES_MAX = 1 << 20
+/**
+ * A response to an in-sync replica may have this many more bytes if it starts with a batch of at least
+ * `LARGE_BATCH_BYTES_MIN`. Such batches take little time to append, so much of their cost is the response and its sync.
+ * The response still fits in one peer frame.
+ */
+const LARGE_BATCHES_EXTRA_BYTES = 960 << 10
+const LARGE_BATCH_BYTES_MIN = 128 << 10
 /**
  * Maximum bytes per response for out-of-sync replicas, if an in-sync replica was served within the last
  * `BUSY_WINDOW_MS`.
@@ -382,7 +389,7 @@ export class FollowerFetchSession {
       if (refused !== null) put({ entry, position, response: refused, end: next })
       else if (!isFollowerInSync(entry, this.#follower)) lagging.add(entry)
       else if (entry.unsynced.length < RESPONSES_IN_FLIGHT_MAX)
-        left -= put(await this.#read(entry, left, includesOffsets))
+        left -= put(await this.#read(entry, left, includesOffsets, left === RESPONSE_BYTES_MAX))
     }
     // Limit the catch-up data while in-sync replicas are active, so that it does not delay their responses.
     if (left < RESPONSE_BYTES_MAX) this.#busyUntilMs = timers.nowMs() + BUSY_WINDOW_MS
@@ -401,7 +408,7 @@ export class FollowerFetchSession {
         ready.add(entry)
         continue
       }
-      const bytes = put(await this.#read(entry, Math.min(left, pace.bytesMax), includesOffsets))
+      const bytes = put(await this.#read(entry, Math.min(left, pace.bytesMax), includesOffsets, false))
       pace.recordSent(bytes, timers.nowMs())
       left -= bytes
     }
@@ -447,11 +454,15 @@ export class FollowerFetchSession {
       this.#context.onBehind(localPartition)
   }
 
-  /** Reads the next batches for one partition. Returns null if there is nothing to send. */
+  /**
+   * Reads the next batches for one partition. Returns null if there is nothing to send. If `mayGrow` is true, large
+   * batches may exceed `bytesMax` by `LARGE_BATCHES_EXTRA_BYTES`.
+   */
   async #read(
     entry: FollowerPartitionState,
     bytesMax: number,
     includesOffsets: boolean,
+    mayGrow: boolean,
   ): Promise<PreparedPartitionResponse | null> {
     const { live } = entry.localPartition!
     const { position, next } = entry
@@ -468,6 +479,9 @@ export class FollowerFetchSession {
       }
       // A batch that exceeds the limit is sent only if it is the first one.
       if (read.bytes.length === 0 || (pieces.length > 0 && read.bytes.length > left)) break
+      const startsLarge = pieces.length === 0 && batchBytesOf(read.bytes, 0) >= LARGE_BATCH_BYTES_MIN
+      // The follower would have to index every record of an indexed topic in one step.
+      if (mayGrow && startsLarge && live.keyIndex === null) left += LARGE_BATCHES_EXTRA_BYTES
       pieces.push(read.bytes)
       left -= read.bytes.length
       end = read.nextOffset

@@ -2,14 +2,17 @@
 // discards batches that were sent for an earlier position.
 
 import { expect, test } from 'bun:test'
+import { totalByteLength } from '../../../src/core/base/index.ts'
 import { CatchUpThrottle } from '../../../src/core/replication/catch-up-throttle.ts'
-import type {
-  ReplicaResponseEntry,
-  ReplicaFetchEntry,
-  ReplicaMessage,
+import {
+  encodeReplicaMessage,
+  type ReplicaResponseEntry,
+  type ReplicaFetchEntry,
+  type ReplicaMessage,
 } from '../../../src/core/replication/fetch-codec.ts'
 import { FollowerFetchSession } from '../../../src/core/replication/follower-fetch-session.ts'
 import { ReplicaFetcher } from '../../../src/core/replication/replica-fetcher.ts'
+import { PEER_FRAME_BYTES_MAX } from '../../../src/edge/peer/peer-message-assembler.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { SimWorld } from '../../sim/world.ts'
 import { ReplicaHost, ReplicationRig } from './replication-rig.ts'
@@ -75,6 +78,24 @@ test('a lagging follower receives at most a few megabytes beyond the offset that
   release()
   rig.pass(1_000)
   expect(copy.syncedEnd).toBe(12)
+})
+
+test.each([
+  [10_000, 1_000_000, 1 << 20],
+  [250_000, 1_750_000, PEER_FRAME_BYTES_MAX],
+  [1_000_000, 2_000_000, PEER_FRAME_BYTES_MAX],
+])('fills a response to an in-sync follower with batches of %i bytes up to its limit', (valueBytes, min, max) => {
+  const rig = new ReplicationRig()
+  rig.lead([1, 2], [1, 2])
+  const { bench } = rig.leader
+  const { partition: copy } = rig.follow(2).bench
+  rig.pass(100)
+  const count = 5_000_000 / valueBytes
+  for (let i = 0; i < count; i++) bench.append(['x'.repeat(valueBytes)])
+  rig.pass(1_000)
+  const largest = Math.max(...rig.answers.map((answer) => totalByteLength(encodeReplicaMessage(answer))))
+  expect(largest).toBeWithin(min, max)
+  expect([copy.syncedEnd, rig.faults]).toEqual([count, []])
 })
 
 test('a follower converges with its leader despite lost messages and random truncations', () => {
