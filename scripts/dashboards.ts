@@ -124,6 +124,8 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       panel('Push request duration (p99)', 'naru_queue_push_seconds', 'instance'),
       panel('Push requests in flight', 'naru_queue_push_in_flight', 'instance'),
       panel('Push endpoints that are down', 'naru_queue_push_down', 'topic', 'queue'),
+      panel('Job results', 'naru_job_results_total', 'kind'),
+      panel('Queues that cannot store results', 'naru_queue_results_blocked', 'topic', 'queue'),
       panel('Size of the attempt history', 'naru_attempt_history_bytes', 'instance'),
       panel('Entries dropped from the attempt history', 'naru_attempt_history_dropped_total', 'kind'),
       panel('Pending scheduled records', 'naru_schedule_pending', 'instance'),

@@ -370,6 +370,7 @@ const LAYERS: readonly Layer[] = [
         'core/schedules',
         'core/redelivery',
         'core/attempts',
+        'core/keys',
       ],
     },
   },
@@ -605,6 +606,8 @@ const LAYERS: readonly Layer[] = [
       imports: [
         'core/base',
         'core/attempts',
+        'core/record',
+        'core/cluster',
         'core/queues',
         'edge/wire',
         'edge/auth',

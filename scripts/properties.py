@@ -451,6 +451,9 @@ BEYOND_OPENAPI = [
     "offset requires the partition parameter",
     "The key in the path is not valid base64url",
     "A write to a key cannot be delayed",
+    "must have one value per receipt",
+    "has no key index",
+    "must differ from the dead-letter topic",
     # Schemathesis sends "If-None-Match: 0" as a valid case, although the documented pattern excludes it.
     "ETags, each in double quotes",
     # Reported for a cursor that lists a partition or a topic twice.

@@ -111,6 +111,10 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
   'queue-dead': { for: '0m', expr: `${perCluster('sum', 'naru_queue_records{state="dead"}', 'topic', 'queue')} > 0` },
   'queue-unattended': { for: '5m', expr: `${perCluster('max', 'naru_queue_unattended', 'topic', 'queue')} > 0` },
   'push-endpoint-down': { for: '1m', expr: `${perCluster('max', 'naru_queue_push_down', 'topic', 'queue')} > 0` },
+  'queue-results-blocked': {
+    for: '1m',
+    expr: `${perCluster('max', 'naru_queue_results_blocked', 'topic', 'queue')} > 0`,
+  },
   'webhook-rejecting': { for: '1m', expr: 'naru_webhooks_rejecting > 0' },
   'transaction-hangs': { for: '1m', expr: `${perCluster('max', 'naru_transactions_oldest_seconds')} > 300` },
   'schedule-late': { for: '5m', expr: `${p99('naru_schedule_lateness_seconds')} > 10` },

@@ -103,7 +103,7 @@ export type Problem = {
     /**
      * Stable, machine-readable error code. Clients should branch on this field. See /docs/manual/errors.
      */
-    code: 'malformed' | 'unknown-parameter' | 'token-missing' | 'token-invalid' | 'signature-invalid' | 'token-expired' | 'not-allowed' | 'forbidden-host' | 'forbidden-origin' | 'internal-topic' | 'not-found' | 'unknown-topic' | 'unknown-partition' | 'unknown-group' | 'unknown-queue' | 'key-not-found' | 'unknown-schedule' | 'unknown-scheduled' | 'unknown-transaction' | 'unknown-key' | 'unknown-webhook' | 'unknown-broker' | 'method-not-allowed' | 'not-acceptable' | 'upload-stalled' | 'key-index-off' | 'voters-conflict' | 'upgrade-conflict' | 'backup-conflict' | 'backup-expired' | 'archive-conflict' | 'operation-conflict' | 'access-would-lock-out' | 'topic-exists' | 'partition-retiring' | 'last-partition' | 'fenced' | 'not-held' | 'no-position' | 'lease-lost' | 'queue-differs' | 'group-differs' | 'group-not-empty' | 'not-leader-member' | 'stale-plan' | 'transaction-ended' | 'already-delivered' | 'already-cancelled' | 'gap' | 'unknown-producer' | 'below-log-start' | 'transaction-expired' | 'topic-recreated' | 'diverged' | 'precondition-failed' | 'offset-mismatch' | 'body-too-large' | 'record-too-large' | 'unsupported-media-type' | 'beyond-end' | 'invalid' | 'unsupported' | 'foreign-topic' | 'invalid-plan' | 'key-required' | 'bad-batch' | 'delivery-replayed' | 'key-conflict' | 'limit-reached' | 'quota' | 'damaged' | 'internal' | 'archive-unavailable' | 'issuer-unreachable' | 'busy' | 'not-enough-replicas' | 'not-leader' | 'not-coordinator' | 'partition-offline' | 'no-leader' | 'offsets-pending' | 'transaction-pending' | 'copies-pending' | 'not-in-time' | 'disk-low' | 'loading' | 'shutting-down' | 'outcome-unknown';
+    code: 'malformed' | 'unknown-parameter' | 'token-missing' | 'token-invalid' | 'signature-invalid' | 'token-expired' | 'not-allowed' | 'forbidden-host' | 'forbidden-origin' | 'internal-topic' | 'not-found' | 'unknown-topic' | 'unknown-partition' | 'unknown-group' | 'unknown-queue' | 'key-not-found' | 'unknown-schedule' | 'unknown-scheduled' | 'unknown-transaction' | 'unknown-key' | 'unknown-webhook' | 'unknown-broker' | 'method-not-allowed' | 'not-acceptable' | 'upload-stalled' | 'key-index-off' | 'voters-conflict' | 'upgrade-conflict' | 'backup-conflict' | 'backup-expired' | 'archive-conflict' | 'operation-conflict' | 'access-would-lock-out' | 'topic-exists' | 'partition-retiring' | 'last-partition' | 'fenced' | 'not-held' | 'no-position' | 'lease-lost' | 'queue-differs' | 'group-differs' | 'group-not-empty' | 'not-leader-member' | 'stale-plan' | 'transaction-ended' | 'already-delivered' | 'already-cancelled' | 'gap' | 'unknown-producer' | 'below-log-start' | 'transaction-expired' | 'topic-recreated' | 'diverged' | 'precondition-failed' | 'offset-mismatch' | 'body-too-large' | 'record-too-large' | 'unsupported-media-type' | 'beyond-end' | 'invalid' | 'unsupported' | 'foreign-topic' | 'invalid-plan' | 'key-required' | 'bad-batch' | 'delivery-replayed' | 'key-conflict' | 'limit-reached' | 'quota' | 'damaged' | 'internal' | 'archive-unavailable' | 'issuer-unreachable' | 'busy' | 'not-enough-replicas' | 'not-leader' | 'not-coordinator' | 'partition-offline' | 'no-leader' | 'offsets-pending' | 'transaction-pending' | 'results-unavailable' | 'copies-pending' | 'not-in-time' | 'disk-low' | 'loading' | 'shutting-down' | 'outcome-unknown';
     /**
      * Effect of the failed request. `none`: it had no effect. `partial`: part of it was applied, as the other fields describe. `unknown`: it may have been applied, so check the state or retry idempotently.
      */
@@ -1438,6 +1438,10 @@ export type Queue = {
      * Dead-letter topic, or null if there is none. Omitted if the caller is not allowed to describe that topic.
      */
     deadLetter?: string | null;
+    /**
+     * Topic that stores the results of jobs, or null if there is none. Omitted if the caller is not allowed to describe that topic.
+     */
+    results?: string | null;
     push?: QueuePush;
     /**
      * Time when the queue was created, in RFC 3339 format.
@@ -1860,6 +1864,10 @@ export type QueuePut = {
      */
     keepDead?: boolean;
     /**
+     * Topic with a key index in which the queue stores the result of each acknowledged or dead job. It is created if it does not exist. Null (the default) stores no results.
+     */
+    results?: string | null;
+    /**
      * Makes the broker send each record to a URL. Null stops pushing and deletes the signing secret. Requires the `push` permission on the topic. If the queue has the default retry settings, enabling push changes them to 9 attempts over about 24 hours.
      */
     push?: {
@@ -1933,6 +1941,10 @@ export type QueueAck = {
      * Receipts of the records, as returned when they were received.
      */
     receipts: Array<string>;
+    /**
+     * The result of each job, in the order of `receipts`. Requires the queue setting `results`. A release ignores it.
+     */
+    values?: Array<unknown>;
 };
 
 export type QueueNack = {
@@ -2928,7 +2940,7 @@ export type Finding = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'queue-results-blocked' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
     /**
      * `critical` if client requests are failing or data is at risk, otherwise `warning`.
      */
@@ -2992,7 +3004,7 @@ export type HealthCause = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'queue-results-blocked' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
     /**
      * Highest severity of this root cause and of the health findings grouped under it.
      */
@@ -5445,6 +5457,10 @@ export type Received = {
      */
     alone?: true;
     /**
+     * Present if acknowledgements can have `values`.
+     */
+    storesResults?: true;
+    /**
      * Partitions that deliver no new records because they have reached the limit of unacknowledged and dead records.
      */
     full?: Array<number>;
@@ -5455,6 +5471,10 @@ export type QueueReceive = {
      * Receipts of the records, as returned when they were received.
      */
     receipts?: Array<string>;
+    /**
+     * The result of each job, in the order of `receipts`. Requires the queue setting `results`. A release ignores it.
+     */
+    values?: Array<unknown>;
 };
 
 export type HeldRecords = {
@@ -7994,11 +8014,11 @@ export type AckRecordsErrors = {
      */
     408: Problem;
     /**
-     * `lease-lost`: Lease is no longer valid.
+     * `lease-lost`: Lease is no longer valid. `queue-differs`: Queue settings conflict.
      */
     409: Problem;
     /**
-     * `body-too-large`: Request body too large.
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large.
      */
     413: Problem;
     /**
@@ -8018,7 +8038,7 @@ export type AckRecordsErrors = {
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `results-unavailable`: Job results cannot be stored. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
@@ -8092,7 +8112,7 @@ export type AckRecordErrors = {
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `results-unavailable`: Job results cannot be stored. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
@@ -15954,7 +15974,11 @@ export type ReceiveErrors = {
      */
     408: Problem;
     /**
-     * `body-too-large`: Request body too large.
+     * `queue-differs`: Queue settings conflict.
+     */
+    409: Problem;
+    /**
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large.
      */
     413: Problem;
     /**
@@ -15974,7 +15998,7 @@ export type ReceiveErrors = {
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `results-unavailable`: Job results cannot be stored. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**

@@ -21,7 +21,15 @@ export { Consumer } from './consumer.ts'
 export type { ConsumerOptions, Transport } from './consumer/options.ts'
 export type { RecordBatch, Reset } from './consumer/prefetch-buffer.ts'
 export type { GroupOptions, GroupPartition } from './consumer/membership.ts'
-export { type KeyEntry, KeyStore, type KeyStoreOptions, type KeyWriteOptions, type ListedKey } from './key-store.ts'
+export {
+  type JobReference,
+  type JobResult,
+  type KeyEntry,
+  KeyStore,
+  type KeyStoreOptions,
+  type KeyWriteOptions,
+  type ListedKey,
+} from './key-store.ts'
 export { NaruError, type ClientCode, type Outcome } from './naru-error.ts'
 export { Producer, type ProducerMetrics, type ProducerOptions, type Sent } from './producer/producer.ts'
 export type { DelayedRecord, LaterRecord, ScheduledRecord } from './producer/delayed-records.ts'

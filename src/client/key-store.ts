@@ -2,7 +2,7 @@
 
 import type { Client } from '../../openapi/client/client/index.ts'
 import type { Problem, RecordKeyList } from '../../openapi/client/index.ts'
-import { limits } from '../core/base/index.ts'
+import { isValidJobId, type JobPosition, jobResultKey, limits } from '../core/base/index.ts'
 import { type ApiKeySource, BrokerSelector } from './brokers.ts'
 import { checkOptions, CONNECTION_RULES, type OptionRules, rule } from './option-rules.ts'
 import { generateRandomId } from './random-name.ts'
@@ -42,6 +42,14 @@ export interface KeyWriteOptions {
   ifAbsent?: boolean | undefined
 }
 
+/** A job in a queue: the value of its `job-id` header or, if it has none, the position that `send` has returned. */
+export type JobReference = { readonly topic: string; readonly queue: string } & ({ readonly id: string } | JobPosition)
+
+/** The stored result of a job. `value` is null if the job was acknowledged without one. */
+export type JobResult<T = unknown> =
+  | { readonly status: 'completed'; readonly value: T }
+  | { readonly status: 'failed'; readonly reason: string | null; readonly attempts: number }
+
 export type ListedKey = RecordKeyList['keys'][number]
 
 const RULES: OptionRules<KeyStoreOptions> = {
@@ -50,6 +58,8 @@ const RULES: OptionRules<KeyStoreOptions> = {
   timeoutMs: rule.duration(),
 }
 const NOT_MODIFIED = 304
+/** The length of each long poll for a job result. It is below the idle timeout of common proxies. */
+const RESULT_POLL_MS = 25_000
 
 /**
  * Reads and writes the keys of an indexed topic. Methods reject with a {@link NaruError}. Writes are retried with an
@@ -107,6 +117,33 @@ export class KeyStore<T = unknown> {
       if (response?.ok !== true || data === undefined) return { ...result, data: undefined }
       return { data: toEntry<T>(new Uint8Array(data), response.headers), response }
     }, waitMs)
+  }
+
+  /**
+   * Waits for the result of a job whose queue stores its results in this topic. Returns null if there is none after
+   * `waitMs` (default: 60 seconds), which has no maximum.
+   */
+  async waitForResult(
+    job: JobReference,
+    { waitMs = 60_000 }: { waitMs?: number | undefined } = {},
+  ): Promise<JobResult<T> | null> {
+    const isNamed = 'id' in job
+    if (rule.name.read(job.topic) === undefined || rule.name.read(job.queue) === undefined)
+      throw new TypeError('"topic" and "queue" must name the queue of the job')
+    if (
+      isNamed
+        ? typeof job.id !== 'string' || !isValidJobId(job.id)
+        : !(job.partition >= 0 && job.offset >= 0 && job.appendedAt >= 0)
+    )
+      throw new TypeError(`A job needs an "id" of 1 to ${limits.JOB_ID_CHARS_MAX} characters, or the result of send()`)
+    if (!(waitMs >= 0)) throw new TypeError(`"waitMs" must be 0 or greater, got ${waitMs}`)
+    const key = jobResultKey(job.topic, job.queue, isNamed ? job.id : job)
+    const endMs = Date.now() + waitMs
+    do {
+      const entry = await this.get(key, { waitMs: Math.max(0, Math.min(endMs - Date.now(), RESULT_POLL_MS)) })
+      if (entry !== null) return entry.value as JobResult<T>
+    } while (Date.now() < endMs)
+    return null
   }
 
   /** Sets the value of a key, and returns its new ETag. A `Uint8Array` is stored as bytes, and any other value as JSON. */

@@ -20,6 +20,8 @@ const GATED_REQUESTS = [
   { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/visibility', body: { receipts: [], leaseMs: 0 } },
   { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/postpone', body: { receipts: [], delayMs: 0 } },
   { level: 7, method: 'PUT', path: '/v1/topics/jobs/queues/work', body: { keepDead: false } },
+  { level: 7, method: 'PUT', path: '/v1/topics/jobs/queues/work', body: { results: 'results' } },
+  { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/ack', body: { receipts: [], values: [] } },
   { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/pause?until=2999-01-01T00:00:00Z' },
   { level: 7, method: 'PATCH', path: '/v1/topics/jobs', body: { config: { keyIndex: 'on' } } },
   { level: 6, method: 'POST', path: '/v1/topics/jobs/queues/work/pause' },

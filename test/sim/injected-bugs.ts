@@ -52,6 +52,8 @@ const SIMULATION_BY_BUG = {
   'copy-without-key': 'cluster',
   'ignore-key-order': 'cluster',
   'ack-unanswered-push': 'cluster',
+  'settle-before-result': 'cluster',
+  'overwrite-result': 'cluster',
   'repeat-blindly': 'cluster',
   'serve-first-open': 'cluster',
   'mark-undecided': 'cluster',

@@ -291,6 +291,14 @@ groups:
           summary: 'A queue could not deliver several records in a row to its HTTP endpoint. The broker now tests the endpoint at intervals of up to a minute, until a request succeeds. The endpoint can also have stopped the queue with a long Retry-After or with status 410. The records wait in the topic without using up delivery attempts, but topic retention can still delete them.'
           action: 'Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see the URL and the last failure. Repair the endpoint or correct the URL. If the address is denied, add it to --push-allow on every broker. Delivery resumes automatically. To end a Retry-After, or a pause after status 410, run `naru queue resume {{ $labels.topic }} {{ $labels.queue }}`.'
           runbook: /docs/runbooks/push-endpoint-down
+      - alert: NaruQueueResultsBlocked
+        expr: 'max by (cluster_id, topic, queue) (naru_queue_results_blocked * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A queue cannot store the results of its jobs. It therefore acknowledges none, and holds back deliveries. The jobs wait in the topic, but topic retention can still delete them.'
+          action: 'Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see the results topic. Create it with `keyIndex=on`, restore its replicas, or shorten its retention if it has too many keys. The queue then continues automatically. To continue without results, run `naru queue create {{ $labels.topic }} {{ $labels.queue }} --no-results`.'
+          runbook: /docs/runbooks/queue-results-blocked
       - alert: NaruWebhookRejecting
         expr: 'naru_webhooks_rejecting > 0'
         for: 1m

@@ -4,6 +4,7 @@ import { UnreadableValue } from '../consumer/value-parser.ts'
 import { NaruError } from '../naru-error.ts'
 import { SchemaThrewError, type StandardSchema, validateValue } from '../schema.ts'
 import { NonRetryableError, PostponeError, StopWorkerError } from './job-errors.ts'
+import { type EncodedResult, encodeResult } from './job-result.ts'
 import type { Job, Work } from './options.ts'
 import type { LeasedJob } from './queue-session.ts'
 
@@ -11,7 +12,12 @@ import type { LeasedJob } from './queue-session.ts'
 export const JOB_INTERRUPT_GRACE_MS = 2_000
 
 export type JobOutcome =
-  | { readonly kind: 'completed'; readonly result: unknown; readonly job: Job }
+  | {
+      readonly kind: 'completed'
+      readonly result: unknown
+      readonly job: Job
+      readonly encoded?: EncodedResult | undefined
+    }
   | { readonly kind: 'failed'; readonly error: unknown; readonly isDead: boolean }
   /** The job returns to the queue, and the attempt is not counted. */
   | { readonly kind: 'released'; readonly error: Error }
@@ -74,7 +80,11 @@ export class JobRun {
         if (this.#interruption !== null) return this.#interruption
         job = { ...job, value: validation.value }
       }
-      return { kind: 'completed', result: await work(job, this.#leased.lease.signal), job }
+      const { storesResults } = job
+      const result = await work(job, this.#leased.lease.signal)
+      const encoded = storesResults ? encodeResult(result) : undefined
+      if (encoded instanceof NonRetryableError) throw encoded
+      return { kind: 'completed', result, job, encoded }
     } catch (error) {
       if (error instanceof StopWorkerError) return { kind: 'released', error }
       if (error instanceof PostponeError) return { kind: 'postponed', error }

@@ -14,6 +14,8 @@ export interface Job<T = unknown> extends ConsumedRecord<T> {
   readonly attempt: number
   /** The queue that delivered the job. A `Worker` always sets it. */
   readonly queue?: string
+  /** Present if the queue has a results topic, which stores the return value of the handler as JSON. */
+  readonly storesResults?: true
 }
 
 /**

@@ -19,8 +19,8 @@ export interface ReceiveRequest {
   readonly limit: number
   readonly leaseMs: number
   readonly waitMs: number
-  /** Receipts to acknowledge in the same request. */
-  readonly receipts?: readonly string[]
+  /** The body of an acknowledgement to include in the request. */
+  readonly ack?: string | { receipts: string[] }
 }
 
 /** A failed request, and the retry delay that the broker requested. */
@@ -61,12 +61,12 @@ export class QueueApiClient {
     return response instanceof FailedRequest ? response : (JSON.parse(response) as Queue)
   }
 
-  async receive({ limit, leaseMs, waitMs, receipts }: ReceiveRequest): Promise<Received | FailedRequest> {
+  async receive({ limit, leaseMs, waitMs, ack }: ReceiveRequest): Promise<Received | FailedRequest> {
     const query = { limit, lease: `${leaseMs}ms`, wait: `${waitMs}ms` }
     const init =
-      receipts === undefined
+      ack === undefined
         ? { query, headers: this.#nameHeader }
-        : { query, body: { receipts }, headers: { ...JSON_HEADERS, ...this.#nameHeader } }
+        : { query, ...bodyOf(ack), headers: { ...JSON_HEADERS, ...this.#nameHeader } }
     const response = await this.#request('post', '/receive', init, this.#stopping)
     return response instanceof FailedRequest ? response : (this.#readDelivery(response) as Received)
   }
@@ -77,12 +77,17 @@ export class QueueApiClient {
    */
   async settle(
     operation: 'ack' | 'nack' | 'postpone' | 'release' | 'extend',
-    body: QueueNack | { receipts: string[]; leaseMs: number },
+    body: string | QueueNack | { receipts: string[]; leaseMs: number },
     shouldGiveUp: () => boolean,
   ): Promise<readonly string[]> {
     const backoff = createQueueBackoff()
     for (;;) {
-      const response = await this.#request('post', `/${operation}`, { body, headers: JSON_HEADERS }, this.#stopping)
+      const response = await this.#request(
+        'post',
+        `/${operation}`,
+        { ...bodyOf(body), headers: JSON_HEADERS },
+        this.#stopping,
+      )
       if (!(response instanceof FailedRequest)) return []
       const { error, retryAfterMs } = response
       if (error.code === 'lease-lost') return error.problem!['lost'] as string[]
@@ -114,6 +119,11 @@ export class QueueApiClient {
     if (error.retryable) this.#brokers.markFailed(url)
     return new FailedRequest(error, response.retryAfterMs)
   }
+}
+
+/** A string is already JSON. */
+function bodyOf(body: string | object): object {
+  return typeof body === 'string' ? { body, bodySerializer: null } : { body }
 }
 
 /** Returns the backoff for retries of queue requests. */

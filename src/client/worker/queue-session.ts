@@ -11,6 +11,7 @@ import type { StopSignal } from '../stop.ts'
 import type { ClientWarnings } from '../warnings.ts'
 import { failureDetailOf } from './failure-detail.ts'
 import { PostponeError, RetryAfterError } from './job-errors.ts'
+import { buildAckBody, type EncodedResult, RESULT_BYTES_MAX, unstorableResultError } from './job-result.ts'
 import { WorkerLease } from './lease.ts'
 import type { CommonWorkerOptions, Job, QueueAddress } from './options.ts'
 import { FailedRequest, QueueApiClient } from './queue-api-client.ts'
@@ -26,6 +27,10 @@ const SETTLE_RETRY_MS = 30_000
 const DETAIL_PAUSE_MS = 60_000
 /** The errors with which a cluster rejects an operation that it does not have. */
 const UNKNOWN_OPERATION_CODES: readonly string[] = ['not-found', 'unsupported']
+/** The errors with which a broker rejects the value of an acknowledgement. */
+const REJECTED_RESULT_CODES: readonly string[] = ['record-too-large', 'invalid', 'malformed']
+/** An upper bound on the bytes that a job adds to an acknowledgement, apart from its result. */
+const ACK_ENTRY_BYTES = 200
 
 /** A job that is leased to this worker. */
 export interface LeasedJob {
@@ -57,6 +62,9 @@ export interface QueueSessionOwner {
 interface PendingAck {
   readonly leased: LeasedJob
   readonly resolve: (error: unknown) => void
+  readonly result: EncodedResult | undefined
+  /** Set if the broker has rejected one of the results in the job's batch. */
+  readonly isAlone?: true
 }
 
 export class QueueSession {
@@ -106,11 +114,12 @@ export class QueueSession {
 
   /**
    * Acknowledges a job. Resolves to null on success, and otherwise to the error. Acknowledgements are combined into one
-   * request if they are made in the same event-loop tick, or while an earlier request is in flight.
+   * request if they are made in the same event-loop tick, or while an earlier request is in flight. If the broker
+   * rejects the result, the job is marked as dead.
    */
-  ack(leased: LeasedJob): Promise<unknown> {
+  ack(leased: LeasedJob, result?: EncodedResult): Promise<unknown> {
     return new Promise((resolve) => {
-      this.#acks.push({ leased, resolve })
+      this.#acks.push({ leased, resolve, result })
       if (!this.#isAcking) void this.#sendAcks()
     })
   }
@@ -196,13 +205,13 @@ export class QueueSession {
     return null
   }
 
-  #deliver({ records, alone }: Received, limit: number, leaseMs: number): void {
+  #deliver({ records, alone, storesResults }: Received, limit: number, leaseMs: number): void {
     this.#hasBacklog = records.length === limit
     const { topic, queue } = this.#address
     const jobs = records.map((record): LeasedJob => {
       const lease = new WorkerLease(record.receipt!, leaseMs)
       this.#leases.add(lease)
-      const job = Object.assign(toConsumedRecord(record, topic), { queue }) as Job
+      const job = Object.assign(toConsumedRecord(record, topic), { queue }, storesResults && { storesResults }) as Job
       return { job, lease, session: this, isExclusive: alone === true }
     })
     // The queue's `leaseMs` setting changed while the request was in flight. Extend the new leases now, because the
@@ -223,19 +232,24 @@ export class QueueSession {
     this.#isAcking = true
     while (this.#acks.length > 0) {
       await yieldToEventLoop()
-      const acks = this.#acks.splice(0, limits.QUEUE_RECORDS_MAX)
+      const acks = this.#takeAcks()
       const receipts = acks.map(({ leased }) => leased.lease.receipt)
+      const body = buildAckBody(
+        receipts,
+        acks.map(({ result }) => result),
+      )
       const shouldGiveUp = this.#giveUpPredicate()
       const leaseMs = this.#leaseMs!
       try {
-        const delivery = await this.#ackAndReceive(receipts, leaseMs)
-        const lost = new Set(delivery?.lost ?? (await this.#calls.settle('ack', { receipts }, shouldGiveUp)))
+        const delivery = await this.#ackAndReceive(body, acks.length, leaseMs)
+        const lost = new Set(delivery?.lost ?? (await this.#calls.settle('ack', body, shouldGiveUp)))
         for (const { leased, resolve } of acks) {
           this.#forget(leased)
           resolve(lost.has(leased.lease.receipt) ? leaseLostError() : null)
         }
         if (delivery !== null) this.#deliver(delivery, acks.length, leaseMs)
       } catch (error) {
+        if (typeof body === 'string' && (await this.#handleRejectedResults(acks, error))) continue
         for (const { leased, resolve } of acks) {
           this.#forget(leased)
           resolve(error)
@@ -245,13 +259,40 @@ export class QueueSession {
     this.#isAcking = false
   }
 
+  /** Removes the pending acknowledgements that fit in one request. */
+  #takeAcks(): PendingAck[] {
+    let count = 0
+    let bytes = 0
+    for (const { result, isAlone } of this.#acks) {
+      bytes += isAlone ? Infinity : ACK_ENTRY_BYTES + (result?.bytes ?? 0)
+      if (count === limits.QUEUE_RECORDS_MAX || (count > 0 && bytes > RESULT_BYTES_MAX)) break
+      count++
+    }
+    return this.#acks.splice(0, count)
+  }
+
+  /** Sends the jobs of a failed acknowledgement again, or marks a job as dead. Returns false if the results were not the cause. */
+  async #handleRejectedResults(acks: readonly PendingAck[], error: unknown): Promise<boolean> {
+    if (!(error instanceof NaruError)) return false
+    // The queue no longer stores results.
+    if (error.code === 'queue-differs') this.#acks.unshift(...acks.map((ack) => ({ ...ack, result: undefined })))
+    else if (!REJECTED_RESULT_CODES.includes(error.code)) return false
+    else if (acks.length > 1) this.#acks.unshift(...acks.map((ack) => ({ ...ack, isAlone: true as const })))
+    else {
+      const failure = unstorableResultError(error)
+      await this.nack(acks[0].leased, failure, true)
+      acks[0].resolve(failure)
+    }
+    return true
+  }
+
   /**
    * Acknowledges jobs and receives the same number of new jobs in one request. Returns null if no new jobs are expected
    * or wanted, or if the request failed. The caller must then send a plain acknowledgement.
    */
-  async #ackAndReceive(receipts: readonly string[], leaseMs: number): Promise<Received | null> {
+  async #ackAndReceive(ack: ReturnType<typeof buildAckBody>, limit: number, leaseMs: number): Promise<Received | null> {
     if (!this.#hasBacklog || !this.#canAckInReceive || !this.#owner.mayRefill(this)) return null
-    const delivery = await this.#calls.receive({ limit: receipts.length, leaseMs, waitMs: 0, receipts })
+    const delivery = await this.#calls.receive({ limit, leaseMs, waitMs: 0, ack })
     if (!(delivery instanceof FailedRequest)) return delivery
     if (delivery.error.code === 'malformed') this.#canAckInReceive = false
     return null

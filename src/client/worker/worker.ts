@@ -290,7 +290,7 @@ export class Worker<T = unknown> {
     run.start(this.#work, schema, timeoutMs)
     const outcome = await run.outcome
     if (outcome.kind === 'completed') {
-      const error = await session.ack(leased)
+      const error = await session.ack(leased, outcome.encoded)
       if (error !== null) await this.#reportFailure(error, leased)
       else if (onCompleted !== undefined) await this.#callApplication(() => onCompleted(outcome.result, outcome.job))
     } else if (outcome.kind === 'failed') {

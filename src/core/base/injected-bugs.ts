@@ -47,6 +47,10 @@ type GroupBug =
   | 'older-position-while-pending'
 
 type BrokerBug =
+  /** A queue settles a job without waiting for the commit of its result. */
+  | 'settle-before-result'
+  /** A job that runs again replaces its first result. */
+  | 'overwrite-result'
   /** A queue acknowledges a pushed record although the endpoint did not respond. */
   | 'ack-unanswered-push'
   /** A follower reports a log end offset that it has not synced. */

@@ -263,6 +263,8 @@ export const QUEUE_RECORDS_PER_KEY_MAX = 100
 export const QUEUE_DEFERRED_KEYS_MAX = 64
 /** Maximum stored length of the `reason` of a nack. A longer reason is truncated. */
 export const QUEUE_REASON_CHARS_MAX = 200
+/** Maximum length of the `job-id` header that names the result of a job. A longer one is ignored. */
+export const JOB_ID_CHARS_MAX = 256
 /** Maximum stored size of the `detail` of a nack. A longer detail is truncated. */
 export const QUEUE_DETAIL_BYTES_MAX = 8 << 10
 /** How long the attempt history keeps an entry. */

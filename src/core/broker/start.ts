@@ -507,6 +507,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     topicCommands.submit({ kind: 'create-topic', name, config: { cleanup: 'delete' } })
   const queues: QueueService = new QueueService({
     attempts,
+    keys,
     hasRunningBackup: () => backups.hasRunningBackup,
     pushSender: options.pushSender ?? NO_PUSH_SENDER,
     meter,

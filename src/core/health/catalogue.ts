@@ -333,6 +333,18 @@ export const HEALTH_FINDING_CATALOGUE = {
       'To end a Retry-After, or a pause after status 410, run `naru queue resume TOPIC QUEUE`.',
     prevent: 'Run several instances of the endpoint, and set the topic retention high enough to outlast an outage.',
   },
+  'queue-results-blocked': {
+    severity: 'warning',
+    scope: 'queue',
+    means:
+      'A queue cannot store the results of its jobs. It therefore acknowledges none, and holds back deliveries. The ' +
+      'jobs wait in the topic, but topic retention can still delete them.',
+    doNext:
+      'Run `naru queue describe TOPIC QUEUE` to see the results topic. Create it with `keyIndex=on`, restore its ' +
+      'replicas, or shorten its retention if it has too many keys. The queue then continues automatically. To ' +
+      'continue without results, run `naru queue create TOPIC QUEUE --no-results`.',
+    prevent: 'Give the results topic a short retention, and as many replicas as the topic of the queue.',
+  },
   'webhook-rejecting': {
     severity: 'warning',
     scope: 'topic',

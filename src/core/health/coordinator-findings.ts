@@ -155,6 +155,11 @@ async function queueFindings(broker: Broker): Promise<HealthFinding[]> {
         ...(isAccepted && { doNext: ACCEPTED_LOSS_ADVICE }),
       })
     }
+    const obstacle = settings.results === null ? null : queues.resultsObstacleOf({ topicId, queue })
+    if (obstacle !== null) {
+      const what = `Queue ${queue} of topic ${topic} cannot store job results, because ${obstacle}`
+      findings.push({ code: 'queue-results-blocked', subject: { topic, queue }, what })
+    }
     const dead = places.reduce((sum, { held }) => sum + held.dead, 0)
     if (dead === 0) continue
     const letters = settings.deadLetter === null ? null : image.topicNamed(settings.deadLetter)

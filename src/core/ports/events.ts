@@ -523,6 +523,11 @@ export const LOG_EVENT_CATALOGUE = {
       'The record stays in the queue, marked as dead.',
     'topic partition offset why',
   ),
+  'job-results-gone': warn(
+    'Dead jobs were deleted from their topic before their failures could be stored, so they have no result. ' +
+      'Increase the retention of the topic.',
+    'topic queue partition count',
+  ),
   'dead-letter-gone': warn(
     'Records were deleted from their source topic before they could be copied to the dead-letter topic. ' +
       'Increase the retention of the source topic.',

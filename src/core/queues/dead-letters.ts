@@ -1,12 +1,13 @@
 // Copies dead records to their queue's dead-letter topic exactly once. The idempotency key consists of the queue, the
 // record's position and the lease under which it failed. Records that failed together are copied together, and the
-// queue then stores that they were copied.
+// queue then stores that they were copied. If the queue has a results topic, their failures are stored there first.
 
 import { Backoff, isBugInjected } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, EventLogger } from '../ports/index.ts'
 import type { DeadLetterRecordSet, QueueState } from './machine/queue.ts'
 import type { QueueId } from './machine/commands.ts'
+import type { JobResultWriter } from './job-result-writer.ts'
 import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
 import { SQS_ID_HEADER, sqsMessageIdOf } from './sqs-message-id.ts'
 import { type RecordCopyHeaders, RecordCopier, type RecordCopierContext } from '../redelivery/index.ts'
@@ -30,12 +31,14 @@ export class DeadLetterWriter {
   readonly #coordinator: QueueOperationsForDispatcher
   readonly #context: DeadLetterWriterContext
   readonly #copier: RecordCopier
+  readonly #results: JobResultWriter
   /**
    * Queues whose dead records are being copied. The value is true if more records became dead after the copy started.
    */
   readonly #copying = new Map<string, boolean>()
 
-  constructor(coordinator: QueueOperationsForDispatcher, context: DeadLetterWriterContext) {
+  constructor(coordinator: QueueOperationsForDispatcher, context: DeadLetterWriterContext, results: JobResultWriter) {
+    this.#results = results
     this.#coordinator = coordinator
     this.#context = context
     this.#copier = new RecordCopier(context)
@@ -60,7 +63,7 @@ export class DeadLetterWriter {
     for (;;) {
       const queue = this.#coordinator.queue(name)
       const topic = queue?.record?.settings.deadLetter ?? null
-      if (queue === null || topic === null) return
+      if (queue === null || (topic ?? queue.record?.settings.results ?? null) === null) return
       const deaths = queue.deaths(CONCURRENT_COPIES_MAX)
       if (deaths.length === 0) return
       if (await this.#copySome(queue, topic, deaths)) backoff.reset()
@@ -69,14 +72,19 @@ export class DeadLetterWriter {
   }
 
   /** Copies the given dead records. Resolves to false if some must be retried later. */
-  async #copySome(queue: QueueState, topic: string, deaths: readonly DeadLetterRecordSet[]): Promise<boolean> {
+  async #copySome(queue: QueueState, topic: string | null, deaths: readonly DeadLetterRecordSet[]): Promise<boolean> {
     const { name } = queue
     // Use `describe` as a read barrier, because the change that marked the records as dead may be uncommitted and could
     // be rolled back. If the command fails, retry later: a briefly disconnected broker rejects it but may remain the
     // coordinator.
     const barrier = await this.#coordinator.submit({ kind: 'describe', ...name })
     if (barrier.kind !== 'described') return false
-    const copied = await Promise.all(deaths.map((death) => this.#copyOne(queue, topic, death)))
+    const results = queue.record?.settings.results ?? null
+    if (results !== null && !(await this.#results.storeFailures(queue, results, deaths))) return false
+    const copied =
+      topic === null
+        ? deaths.map(({ records }): CopyOutcome => ({ copied: [], refused: [...records.keys()] }))
+        : await Promise.all(deaths.map((death) => this.#copyOne(queue, topic, death)))
     for (const kind of ['copied', 'refused'] as const) {
       const receipts = deaths.flatMap(({ partition, lease }, i) =>
         copied[i][kind].map((offset) => ({ partition, offset, lease })),

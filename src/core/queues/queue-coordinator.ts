@@ -33,6 +33,7 @@ import type {
 } from './requests.ts'
 import { DeliveryRateLimiter } from './delivery-rate-limiter.ts'
 import { JobLister } from './job-lister.ts'
+import { JobResultWriter, type JobResultWriterContext } from './job-result-writer.ts'
 import { type ReceiverId, ReceiverTracker } from './receiver-tracker.ts'
 import { type FailureRecordingContext, recordFailedDeliveries } from './failed-deliveries.ts'
 import { DeadLetterWriter, type DeadLetterWriterContext } from './dead-letters.ts'
@@ -44,7 +45,12 @@ import { type QueueOperationsForDispatcher, QueueDispatcher, type QueueDispatche
 
 /** Dependencies shared by all queue coordinators of a broker. */
 export interface QueueCoordinatorContext
-  extends QueueDispatcherContext, DeadLetterWriterContext, FailureRecordingContext, QueueMachineOptions {
+  extends
+    QueueDispatcherContext,
+    DeadLetterWriterContext,
+    FailureRecordingContext,
+    JobResultWriterContext,
+    QueueMachineOptions {
   readonly events: EventLogger
   readonly pen: StateBatchEncoder
   readonly push: QueuePushService
@@ -74,6 +80,7 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
   readonly #rateLimiters = new Map<string, DeliveryRateLimiter>()
   /** A recreated or reloaded queue has a new state object, and therefore a new tracker. */
   readonly #trackers = new WeakMap<QueueState, ReceiverTracker>()
+  readonly #results: JobResultWriter
   readonly #deadLetters: DeadLetterWriter
   readonly #trimmedRecordSweeper: TrimmedRecordSweeper
   #idleTimer: TimerHandle | null = null
@@ -83,7 +90,8 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
 
   constructor(replica: Replica, context: QueueCoordinatorContext) {
     this.#context = context
-    this.#deadLetters = new DeadLetterWriter(this, context)
+    this.#results = new JobResultWriter(this, context)
+    this.#deadLetters = new DeadLetterWriter(this, context, this.#results)
     this.#trimmedRecordSweeper = new TrimmedRecordSweeper(this, context, () => this.views())
     const { clock, timers, events, pen, notCoordinator, hasLease } = context
     this.#coordinator = new Coordinator({
@@ -124,6 +132,10 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
     const submitted = this.#coordinator.submit(command)
     if (command.kind === 'settle' && command.settlement.kind !== 'ack')
       return submitted.then((reply) => this.#recordFailures(command, reply))
+    if (command.kind === 'settle')
+      return submitted.then((reply) =>
+        reply.kind === 'results-due' ? this.#results.acknowledge(command, reply.topic) : reply,
+      )
     const mayFindLoss =
       command.kind === 'resume-key' ||
       (command.kind === 'take' &&

@@ -19,11 +19,13 @@ import {
   QueueRecordPrefetcher,
   type QueueRecordPrefetcherContext,
 } from './queue-record-prefetcher.ts'
+import type { ResultsMonitor } from './results-monitor.ts'
 
 export interface QueueDispatcherContext extends QueueRecordPrefetcherContext {
   readonly timers: Timers
   readonly clock: Clock
   readonly random: Random
+  readonly results: ResultsMonitor
 }
 
 /** The coordinator operations that a queue feed depends on. */
@@ -149,6 +151,13 @@ export class QueueDispatcher {
     const resumed = queue.record?.settings.order === 'key' ? await this.#resumeKeys(queue) : 'none'
     if (queue.record === null || this.#coordinator.queue(this.#name) !== queue) return null
     const { settings } = queue.record
+    if (settings.results !== null) {
+      for (const receiver of this.#receivers)
+        if (receiver.ask.isDone) this.#respond(receiver, { kind: 'results-need-ack', queue: this.#name.queue })
+      this.#receivers = this.#receivers.filter(({ ask }) => !ask.isDone)
+      if (this.#context.results.holdsDeliveries(queue))
+        return this.#parkUntilAllowed(this.#context.timers.nowMs() + READ_RETRY_INTERVAL_MS)
+    }
     const { ratePerS } = settings
     const tokens = ratePerS === null ? Infinity : this.#rateLimiter().available(ratePerS, this.#context.timers.nowMs())
     let allowance = Math.min(queue.leasableCount, tokens)
@@ -335,6 +344,8 @@ export class QueueDispatcher {
       ready += unacknowledgedCounts.ready
       waiting += unacknowledgedCounts.waiting
     }
-    return { kind: 'delivery', parts, full: [...(source?.full ?? [])], ready, waiting, isAlone }
+    const storesResults = (queue?.record?.settings.results ?? null) !== null
+    const full = [...(source?.full ?? [])]
+    return { kind: 'delivery', parts, full, ready, waiting, isAlone, ...(storesResults && { storesResults }) }
   }
 }

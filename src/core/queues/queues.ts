@@ -34,6 +34,7 @@ import {
   StateBatchEncoder,
 } from '../coordinator/index.ts'
 import type { FetchService, FetchSessionDependencies } from '../fetch/index.ts'
+import type { KeyService } from '../keys/index.ts'
 import { TopicRoutingTable, type TopicRouter } from '../replicas/index.ts'
 import type { ProduceService } from '../produce/index.ts'
 import type { ScheduleService } from '../schedules/index.ts'
@@ -54,6 +55,7 @@ import {
   type QueueServiceRefusal,
   type QueueReceiveRequest,
   type QueueSettleRequest,
+  isLevel7Settlement,
   queueUpgradeRefusal,
 } from './requests.ts'
 import { type MinRequiredOffsetProviders, AcknowledgedRecordTrimmer } from './acknowledged-record-trimmer.ts'
@@ -63,6 +65,7 @@ import { QueueAttemptService } from './queue-attempts.ts'
 import { type DeadRecordRange, QueueCoordinator } from './queue-coordinator.ts'
 import { lacksReceivers, QueueDescriber } from './queue-describer.ts'
 import type { ReceiverTracker } from './receiver-tracker.ts'
+import { ResultsMonitor } from './results-monitor.ts'
 import { QueuePushService, type QueuePushServiceOptions } from './push/push-service.ts'
 import { createQueueTopicLookup } from './queue-topics.ts'
 import type { QueueCommandSender } from './peer-commands.ts'
@@ -71,6 +74,7 @@ import type { QueueCommandSender } from './peer-commands.ts'
 export interface QueueServiceOptions
   extends CoordinatorRegistryContext, Pick<QueuePushServiceOptions, 'attempts' | 'pushSender' | 'meter'> {
   readonly producePath: ProduceService
+  readonly keys: KeyService
   readonly transactions: TransactionService
   readonly schedules: ScheduleService
   readonly createTopic: (name: string) => Promise<unknown>
@@ -96,6 +100,7 @@ type ReplyOf<Kind extends QueueReply['kind']> = Extract<QueueReply, { kind: Kind
 export class QueueService implements CoordinatorServiceLifecycle {
   readonly push: QueuePushService
   readonly attempts: QueueAttemptService
+  readonly results: ResultsMonitor
   readonly #routes: TopicRouter
   readonly #fetchPath: FetchSessionDependencies
   readonly #random: Random
@@ -132,8 +137,10 @@ export class QueueService implements CoordinatorServiceLifecycle {
       manualPush: this.push.manual,
       stateOf: (address) => this.#stateOf(address),
     })
+    this.results = new ResultsMonitor(routes, options.timers)
     const context = {
       ...options,
+      results: this.results,
       push: this.push,
       trimmer: this.#trimmer,
       pen: new StateBatchEncoder(codec, clock),
@@ -400,6 +407,12 @@ export class QueueService implements CoordinatorServiceLifecycle {
     return queue !== null && lacksReceivers(queue.view, this.#receiversOf(name)!.silentMs(this.#timers.nowMs()))
   }
 
+  /** Returns why a local queue cannot store the results of its jobs, or null if nothing prevents it. */
+  resultsObstacleOf(name: QueueId): string | null {
+    const queue = this.#coordinators.localCoordinator(queueKey(name))?.queue(name) ?? null
+    return queue === null ? null : this.results.obstacleOf(queue)
+  }
+
   #receiversOf(name: QueueId): ReceiverTracker | null {
     return this.#coordinators.localCoordinator(queueKey(name))?.receiversOf(name) ?? null
   }
@@ -495,7 +508,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
   async settle(request: QueueSettleRequest): Promise<{ readonly lost: readonly number[] } | QueueServiceRefusal> {
     const { receipts, settlement } = request
     const { featureLevel } = this.#routes.image
-    if ((settlement.kind === 'set-visibility' || settlement.kind === 'postpone') && featureLevel < V0_3_FEATURE_LEVEL)
+    if (featureLevel < V0_3_FEATURE_LEVEL && isLevel7Settlement(settlement))
       return queueUpgradeRefusal(featureLevel, V0_3_FEATURE_LEVEL)
     const known = this.#nameOf(request)
     if (!('kind' in known) && receipts.length > 0)

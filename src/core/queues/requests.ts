@@ -28,6 +28,11 @@ export function queueUpgradeRefusal(featureLevel: number, needed: number): Queue
   return { kind: 'queues-need-upgrade', featureLevel, needed }
 }
 
+export function isLevel7Settlement(settlement: QueueSettlement): boolean {
+  if (settlement.kind === 'ack') return settlement.values !== undefined
+  return settlement.kind === 'set-visibility' || settlement.kind === 'postpone'
+}
+
 /** Identifies a queue by topic name and queue name. */
 export interface QualifiedQueueName {
   readonly topic: string
@@ -140,6 +145,8 @@ export interface QueueDelivery {
    * should process no other record at the same time.
    */
   readonly isAlone: boolean
+  /** Present if the queue has a results topic. */
+  readonly storesResults?: true
 }
 
 export interface QueuePeekRequest extends QualifiedQueueName {

@@ -293,6 +293,15 @@ export const METRIC_CATALOGUE = {
     'topic',
     'queue',
   ),
+  naru_queue_results_blocked: gauge(
+    '1 if a queue cannot store job results in its results topic, and otherwise 0.',
+    'topic',
+    'queue',
+  ),
+  naru_job_results_total: counter(
+    'Job results by kind: completed, failed, or repeated (discarded because the job already had a result).',
+    'kind',
+  ),
   naru_queue_paused: gauge('1 if the queue is paused, otherwise 0.', 'topic', 'queue'),
   naru_queue_receivers: gauge(
     'Receivers of each queue that have jobs in flight or were active within the last minute.',

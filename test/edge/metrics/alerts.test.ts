@@ -117,6 +117,10 @@ const FIRING_SCENARIOS: Readonly<Record<keyof typeof ALERT_RULES, AlertScenario>
   'queue-unattended': singleSeriesScenario('naru_queue_unattended{instance="a", topic="t", queue="q"}', '1x60'),
   'queue-dead': singleSeriesScenario('naru_queue_records{instance="a", topic="t", queue="q", state="dead"}', '1x60'),
   'push-endpoint-down': singleSeriesScenario('naru_queue_push_down{instance="a", topic="t", queue="q"}', '1x60'),
+  'queue-results-blocked': singleSeriesScenario(
+    'naru_queue_results_blocked{instance="a", topic="t", queue="q"}',
+    '1x60',
+  ),
   'webhook-rejecting': singleSeriesScenario('naru_webhooks_rejecting{instance="a"}', '1x60'),
   'transaction-hangs': singleSeriesScenario('naru_transactions_oldest_seconds{instance="a"}', '0+60x60'),
   'schedule-late': slowHistogramScenario('naru_schedule_lateness_seconds', '', '60'),

@@ -124,7 +124,8 @@ export interface ResumeKeyCommand extends QueueId {
 
 /** The action that a receiver takes on leased records. */
 export type QueueSettlement =
-  | { readonly kind: 'ack' }
+  /** `values` has the JSON text of each receipt's result. */
+  | { readonly kind: 'ack'; readonly values?: readonly string[] | undefined }
   /**
    * Fails the delivery. The record is retried after `delayMs`, or after the queue's backoff if that is null. With
    * `isDead`, it becomes dead immediately. Only the attempt history keeps `detail`.
@@ -156,6 +157,8 @@ export interface SettleReceiptsCommand extends QueueId {
   readonly settlement: QueueSettlement
   /** Set if the receiver has already added the failure to the attempt history. */
   readonly isInHistory?: true
+  /** Set if the results of the acknowledged jobs are committed. A queue with a results topic requires it. */
+  readonly areResultsStored?: true
 }
 
 export interface FailedDelivery extends DeliveryReceipt {
@@ -267,6 +270,14 @@ export type QueueRefusal =
   | { readonly kind: 'not-pushing'; readonly queue: string }
   /** The caller is not allowed to change a queue that pushes. */
   | { readonly kind: 'push-queue-protected' }
+  /** An acknowledgement has values, but the queue has no results topic. */
+  | { readonly kind: 'results-off'; readonly queue: string }
+  /** A queue with a results topic cannot acknowledge a job on delivery, because the job has no result yet. */
+  | { readonly kind: 'results-need-ack'; readonly queue: string }
+  /** No job was acknowledged, although some of the results may have been stored. */
+  | { readonly kind: 'results-unavailable'; readonly queue: string; readonly why: string }
+  /** No job was acknowledged, because the result for the receipt at `index` is too large. */
+  | { readonly kind: 'result-too-large'; readonly index: number; readonly bytes: number; readonly bytesMax: number }
   | { readonly kind: 'too-many-queues'; readonly queuesMax: number }
   /**
    * Some dead records were skipped because they are not yet copied to the dead-letter topic. `uncopied` is the number
@@ -311,6 +322,8 @@ export type QueueReply =
       readonly lost: readonly number[]
       readonly failed?: FailedDeliveries
     }
+  /** Nothing was settled, because the results must first be stored in this topic. */
+  | { readonly kind: 'results-due'; readonly topic: string }
   /**
    * `count` dead records were redriven or discarded. Another `uncopied` records must first be copied to the dead-letter
    * topic. `isMore` is set if more dead records remain.

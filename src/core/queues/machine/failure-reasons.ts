@@ -7,6 +7,7 @@ import type { QueueSettings } from './settings.ts'
 
 export const LEASE_EXPIRED_REASON = 'the lease expired'
 export const LEASE_ENDED_REASON = 'the receiver ended the lease'
+export const TTL_EXPIRED_REASON = 'the ttl of the record expired'
 export const CONNECTION_LOST_REASON = 'the connection of the receiver ended'
 
 /** Whether a delivery failed without a response from its receiver, which the record may have crashed. */

@@ -9,7 +9,7 @@
 import { isBugInjected, limits } from '../../base/index.ts'
 import type { NextDeliverableRecords, LeaseRecordsCommand, LeasedRecord, ResumeKeyCommand } from './commands.ts'
 import type { QueueDecision } from './decision.ts'
-import { isUnexplainedFailure } from './failure-reasons.ts'
+import { isUnexplainedFailure, TTL_EXPIRED_REASON } from './failure-reasons.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
 import { deadLetterGroupLeaseId, isAwaitingDeadLetterCopy, type QueueState } from './queue.ts'
 import { type DeferredKey, queuePositionRecord, type UnacknowledgedRecord } from './records.ts'
@@ -22,6 +22,7 @@ export function decideLeaseRecords(queue: QueueState, take: LeaseRecordsCommand,
   const known = queue.partitions.get(take.partition)
   const from = known?.nextOffset ?? 0
   if ((take.next !== null && take.next.from !== from) || queue.record!.isPurging === true) return MOVED
+  if (take.isDone && queue.record!.settings.results !== null) return MOVED
   const recordsMax = Math.min(take.recordsMax, queue.leasableCount)
   if (recordsMax === 0 && take.recordsMax > 0) return MOVED
   const taking = new LeaseBuilder(queue, { ...take, recordsMax }, mayDefer)
@@ -72,8 +73,6 @@ export function decideResumeKey(queue: QueueState, resume: ResumeKeyCommand): Qu
   }
 }
 
-const TTL_EXPIRED_REASON = 'the ttl of the record expired'
-
 function readyState(keyHash: number | undefined): UnacknowledgedRecord {
   const unacknowledged: UnacknowledgedRecord = {
     state: 'ready',
@@ -111,7 +110,7 @@ class LeaseBuilder {
   readonly #expired: ReadonlySet<number> | null
   /**
    * Number of additional expired records that the partition may keep as dead records. There is no limit if the queue
-   * has a dead-letter topic.
+   * has a dead-letter topic or a results topic.
    */
   #expiredMax = Infinity
 
@@ -123,7 +122,8 @@ class LeaseBuilder {
     this.#queue = queue
     this.#take = take
     const dead = queue.partitions.get(take.partition)?.unacknowledgedCounts.dead ?? 0
-    if (queue.record!.settings.deadLetter === null) this.#expiredMax = DEAD_RECORDS_RETAINED_MAX - dead
+    const { deadLetter, results } = queue.record!.settings
+    if (deadLetter === null && results === null) this.#expiredMax = DEAD_RECORDS_RETAINED_MAX - dead
   }
 
   leaseRedeliveries(): void {

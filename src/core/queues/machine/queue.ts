@@ -232,12 +232,12 @@ export function deadLetterGroupLeaseId(name: string): string {
   return name + SHARED_LEASE_SUFFIX
 }
 
-/** Whether a dead record must be retained until it has been copied to the dead-letter topic. */
+/** Whether a dead record must be retained until its result and its dead-letter copy are stored. */
 export function isAwaitingDeadLetterCopy(
   { state, lease }: UnacknowledgedRecord,
-  { deadLetter }: QueueSettings,
+  { deadLetter, results }: QueueSettings,
 ): boolean {
-  return state === 'dead' && lease !== null && deadLetter !== null
+  return state === 'dead' && lease !== null && (deadLetter !== null || results !== null)
 }
 
 function firstLiveIn(runs: readonly UnacknowledgedOffsetRange[]): number {

@@ -156,6 +156,17 @@ export const QUEUE_SETTINGS = {
     help: 'keep dead records in the queue, so that they can be redriven',
     negatedHelp: 'remove a dead record from the queue once its copy is in the dead-letter topic',
   },
+  results: {
+    kind: 'topic',
+    default: null,
+    featureLevel: 7,
+    about:
+      'Topic with a key index in which the queue stores the result of each acknowledged or dead job. It is created ' +
+      'if it does not exist. Null (the default) stores no results.',
+    summary: 'Topic that stores the results of jobs, or null if there is none.',
+    help: 'topic with a key index that stores the result of each job; created if it does not exist',
+    negatedHelp: 'stop storing the results of jobs',
+  },
 } as const satisfies SettingTable
 
 export interface QueueSettings extends SettingValues<typeof QUEUE_SETTINGS> {

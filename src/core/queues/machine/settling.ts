@@ -13,8 +13,14 @@ import type {
   SettleDeadRecordsCommand,
   QueueSettlement,
 } from './commands.ts'
-import type { QueueDecision } from './decision.ts'
-import { isUnexplainedFailure, LEASE_ENDED_REASON, LEASE_EXPIRED_REASON, truncateReason } from './failure-reasons.ts'
+import { type QueueDecision, rejectQueueCommand } from './decision.ts'
+import {
+  isUnexplainedFailure,
+  LEASE_ENDED_REASON,
+  LEASE_EXPIRED_REASON,
+  truncateReason,
+  TTL_EXPIRED_REASON,
+} from './failure-reasons.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
 import { isLeaseForPartition } from './lease-name.ts'
 import { isAwaitingDeadLetterCopy, deadLetterGroupLeaseId, type QueueState } from './queue.ts'
@@ -30,10 +36,14 @@ export interface FailureContext {
 
 export function decideSettleReceipts(
   queue: QueueState,
-  { receipts, settlement, timer, isInHistory }: SettleReceiptsCommand,
+  { receipts, settlement, timer, isInHistory, areResultsStored }: SettleReceiptsCommand,
   context: FailureContext,
 ): QueueDecision {
   const { settings } = queue.record!
+  if (settlement.kind === 'ack' && areResultsStored !== true) {
+    if (settings.results !== null) return { records: [], reply: { kind: 'results-due', topic: settings.results } }
+    if (settlement.values !== undefined) return rejectQueueCommand({ kind: 'results-off', queue: queue.name.queue })
+  }
   const draft = new UnacknowledgedRecordChangeSet(queue)
   const lost: number[] = []
   const { kind } = settlement
@@ -46,7 +56,7 @@ export function decideSettleReceipts(
     const { partition, offset, lease } = receipts[count]
     const unacknowledged = draft.get(partition, offset)
     const isTaken = NARU_INJECT_BUGS && isBugInjected('ack-lapsed-lease') && settlement.kind === 'ack'
-    const isHeld = unacknowledged?.lease === lease && unacknowledged.state !== 'dead'
+    const isHeld = unacknowledged !== null && isHeldUnder(unacknowledged, lease)
     if (isHeld && settlement.kind === 'set-visibility' && unacknowledged.state !== 'leased') {
       if (settlement.leaseMs === 0) continue
       // In a key-ordered queue, another record of the key may have been leased since this lease expired.
@@ -69,6 +79,11 @@ export function decideSettleReceipts(
   return { records: draft.records(), reply, isLazy: kind === 'extend', counts }
 }
 
+/** Whether a receipt with this lease can acknowledge the record. */
+export function isHeldUnder(record: UnacknowledgedRecord | undefined, lease: string): boolean {
+  return record?.lease === lease && record.state !== 'dead'
+}
+
 function describeFailure(
   queue: QueueState,
   partition: number,
@@ -88,7 +103,7 @@ function failedField(queue: QueueState, deliveries: readonly FailedDelivery[]): 
  * Whether the receipt refers to a record that this queue delivered. Acknowledging it again is allowed, because the
  * first response may have been lost.
  */
-function wasDelivered(queue: QueueState, { partition, offset, lease }: DeliveryReceipt): boolean {
+export function wasDelivered(queue: QueueState, { partition, offset, lease }: DeliveryReceipt): boolean {
   return offset < (queue.partitions.get(partition)?.nextOffset ?? 0) && isLeaseForPartition(queue, partition, lease)
 }
 
@@ -250,7 +265,11 @@ export function decideDeadLetterCopied(
     const unacknowledged = draft.get(partition, offset)
     if (unacknowledged?.state !== 'dead' || unacknowledged.lease !== lease || draft.isFull) continue
     const left = dead.get(partition) ?? queue.partitions.get(partition)?.unacknowledgedCounts.dead ?? 0
-    const isRetained = !wereCopied || (queue.record!.settings.keepDead && left <= DEAD_RECORDS_RETAINED_MAX)
+    const { keepDead, deadLetter } = queue.record!.settings
+    const hasRoom = left <= DEAD_RECORDS_RETAINED_MAX
+    // Without a dead-letter topic, a surplus expired record was kept only until its result was stored.
+    const isSurplus = !hasRoom && deadLetter === null && unacknowledged.reason === TTL_EXPIRED_REASON
+    const isRetained = wereCopied ? keepDead && hasRoom : !isSurplus
     if (!isRetained) dead.set(partition, left - 1)
     draft.set(partition, offset, isRetained ? { ...unacknowledged, lease: null } : null)
   }

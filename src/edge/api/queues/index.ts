@@ -1,3 +1,4 @@
+export { splitAckValues, toAckSettlement, VALUES_FIELD } from './ack-values.ts'
 export { toQueueOutputBatches, writeQueueRecords } from './queue-record-writer.ts'
 export { peekQueue, receiveFromQueue } from './queue-records.ts'
 export { queueRefusalToProblem } from './queue-problems.ts'

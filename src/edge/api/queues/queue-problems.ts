@@ -46,6 +46,28 @@ export function queueRefusalToProblem(refusal: QueueServiceRefusal, topic: strin
       const detail = `The queue pushes to a URL, so changing its settings requires the push permission on topic ${topic}`
       return new Problem('not-allowed', detail, { action: 'push', resource: { topic } })
     }
+    case 'results-off': {
+      const { queue } = refusal
+      const detail = `Queue "${queue}" does not store results. Set "results" on the queue, or omit "values".`
+      return new Problem('queue-differs', detail, { queue, setting: 'results' })
+    }
+    case 'results-need-ack': {
+      const { queue } = refusal
+      const detail = `Queue "${queue}" stores results, so it does not allow ack=now. Acknowledge each job after it has run.`
+      return new Problem('queue-differs', detail, { queue, setting: 'results' })
+    }
+    case 'results-unavailable': {
+      const { queue, why } = refusal
+      const detail = `Queue "${queue}" cannot store results, because ${why}. The jobs were not acknowledged.`
+      return new Problem('results-unavailable', detail, { queue }, 'unknown')
+    }
+    case 'result-too-large': {
+      const { index, bytes, bytesMax } = refusal
+      const detail =
+        `The result at /values/${index} takes ${bytes} bytes with its key, but the results topic allows ${bytesMax}. ` +
+        'The jobs were not acknowledged.'
+      return new Problem('record-too-large', detail, { record: index, bytes, bytesMax })
+    }
     case 'too-many-queues': {
       const { queuesMax } = refusal
       return new Problem('limit-reached', `The limit of ${queuesMax} queues has been reached. Delete unused queues.`, {
@@ -56,7 +78,8 @@ export function queueRefusalToProblem(refusal: QueueServiceRefusal, topic: strin
       const { queue, uncopied, count } = refusal
       const detail =
         `${uncopied} dead records of queue "${queue}" have not been copied to its dead-letter topic yet. Retry ` +
-        'the request, or set "deadLetter": null on the queue to skip the copies.'
+        'the request, or set "deadLetter": null on the queue to skip the copies. If the queue stores results, their ' +
+        'failures must be stored too, unless you set "results": null.'
       return new Problem('copies-pending', detail, { queue, uncopied, count }, count === 0 ? 'none' : 'partial')
     }
     case 'queues-need-upgrade': {

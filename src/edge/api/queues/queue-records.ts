@@ -6,11 +6,12 @@ import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 import type { QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from '../../../core/queues/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
+import { parseAckBody } from './ack-values.ts'
 import { toQueueOutputBatches, writeQueueRecords } from './queue-record-writer.ts'
 import { parseReceipts } from './receipt.ts'
 import { parseReceiverName } from './receiver-name.ts'
 import { QueueReceiveRequestSchema, UNACKNOWLEDGED_STATES } from './schemas.ts'
-import { parseJsonWithSchema, PartitionNumberSchema, Problem } from '../../wire/index.ts'
+import { PartitionNumberSchema, Problem } from '../../wire/index.ts'
 import { queueRefusalToProblem } from './queue-problems.ts'
 import {
   type RouteParams,
@@ -149,13 +150,13 @@ async function acknowledgeBody(
     const body = await bodies.readAll(request, declared, limits.CONTROL_REQUEST_BYTES_MAX, share)
     if (body instanceof Problem) return await bodies.refuse(request, declared, body)
     if (body.length === 0) return null
-    const given = parseJsonWithSchema(QueueReceiveRequestSchema, body)
+    const given = parseAckBody(QueueReceiveRequestSchema, body)
     if (given instanceof Problem) return problemResponse(given)
-    const { receipts: texts = [] } = given
+    const { receipts: texts, settlement } = given
     if (texts.length === 0) return { count: 0, lost: [] }
     const receipts = parseReceipts(texts, caller)
     if (receipts instanceof Problem) return problemResponse(receipts)
-    const done = await broker.queues.settle({ ...address, receipts, settlement: { kind: 'ack' } })
+    const done = await broker.queues.settle({ ...address, receipts, settlement })
     if ('kind' in done) return queueErrorResponse(done, address.topic)
     return { count: receipts.length - done.lost.length, lost: done.lost.map((i) => texts[i]) }
   } finally {
@@ -206,7 +207,7 @@ function readReceiveCall({ request, queryText, headers }: HttpRequestContext): R
 function deliveryResponse(
   path: DataPathDeps,
   topic: string,
-  { parts, full, ready, waiting, isAlone }: QueueDelivery,
+  { parts, full, ready, waiting, isAlone, storesResults }: QueueDelivery,
   receiveCall: ReceiveCall,
   share: ResponseMemoryReservation,
   caller: AuthenticatedCaller,
@@ -220,7 +221,8 @@ function deliveryResponse(
   if (receiveCall.isLines) return share.lines(full.length === 0 ? {} : { 'naru-full': full.join(', ') })
   const isFull = full.length === 0 ? '' : `,"full":${JSON.stringify(full)}`
   const lost = acknowledged === null ? '' : `,"lost":${JSON.stringify(acknowledged.lost)}`
-  out.text(`],"ready":${ready},"waiting":${waiting}${isFull}${lost}${isAlone ? ',"alone":true' : ''}}`)
+  const flags = (isAlone ? ',"alone":true' : '') + (storesResults ? ',"storesResults":true' : '')
+  out.text(`],"ready":${ready},"waiting":${waiting}${isFull}${lost}${flags}}`)
   return share.json()
 }
 

@@ -16,6 +16,8 @@ import {
   parseStartParameter,
   type ProblemCode,
 } from '../../wire/index.ts'
+import { parseAckBody } from './ack-values.ts'
+import { prepareResultsTopic } from './results-topic.ts'
 import { parsePushUpdate, rotatePushSecret } from './push.ts'
 import { RotatedPushSecretSchema, RotatePushSecretRequestSchema } from './push-schemas.ts'
 import { buildQueueView } from './queue-view.ts'
@@ -79,6 +81,7 @@ const QUEUE_WRITE_PROBLEMS: readonly ProblemCode[] = [...QUEUE_READ_PROBLEMS, 'd
  */
 const DEAD_RECORD_PROBLEMS: readonly ProblemCode[] = [...QUEUE_WRITE_PROBLEMS, 'copies-pending']
 const SETTLE_PROBLEMS: readonly ProblemCode[] = ['malformed', 'invalid', 'lease-lost', ...QUEUE_WRITE_PROBLEMS]
+const ACK_PROBLEMS: readonly ProblemCode[] = [...SETTLE_PROBLEMS, 'results-unavailable']
 const settleResponses = { 200: { about: 'The number of records affected.', shape: QueueSettlementResponseSchema } }
 
 const PAUSE_QUERY = {
@@ -208,8 +211,8 @@ export const queueOperations: readonly ControlOperation[] = [
     summary: 'Acknowledge records',
     body: { shape: QueueAckRequestSchema, isOptional: false },
     responses: settleResponses,
-    problems: SETTLE_PROBLEMS,
-    run: (path, call) => settle(path, call, QueueAckRequestSchema, () => ({ kind: 'ack' })),
+    problems: [...ACK_PROBLEMS, 'queue-differs', 'record-too-large', 'unsupported'],
+    run: acknowledge,
   },
   {
     id: 'ackRecord',
@@ -221,7 +224,7 @@ export const queueOperations: readonly ControlOperation[] = [
     tag: 'queues',
     summary: 'Acknowledge one record',
     responses: settleResponses,
-    problems: SETTLE_PROBLEMS,
+    problems: ACK_PROBLEMS,
     run: (path, call) => settleReceipts(path, call, [call.address.receipt], { kind: 'ack' }),
   },
   {
@@ -426,7 +429,11 @@ async function putQueue(path: ControlPathDeps, call: ControlRequestContext): Pro
     const isNew = broker.image.topicNamed(topic) === null || ('kind' in known && known.kind === 'unknown-queue')
     if (isNew) return problemResponse(unfit)
   }
-  const handled = await createTopicOfQueue(path, call)
+  const { results = null } = settings
+  if (results !== null && results === (settings.deadLetter === undefined ? own : deadLetter))
+    return problemResponse(Problem.at('/results', 'must differ from the dead-letter topic'))
+  const handled =
+    (await createTopicOfQueue(path, call)) ?? (results === null ? null : await prepareResultsTopic(path, results))
   if (handled !== null) return handled
   const deadLetterIfNew = unfit === null ? own : null
   const mayChangePushQueue = caller.mayOnTopic('push', topic)
@@ -509,6 +516,13 @@ async function settle<Schema extends SettleRequestSchema>(
   return given instanceof Problem
     ? problemResponse(given)
     : settleReceipts(path, call, given.receipts, settlementOf(given))
+}
+
+function acknowledge(path: ControlPathDeps, call: ControlRequestContext): Response | Promise<Response> {
+  const given = parseAckBody(QueueAckRequestSchema, call.body)
+  return given instanceof Problem
+    ? problemResponse(given)
+    : settleReceipts(path, call, given.receipts, given.settlement)
 }
 
 async function settleReceipts(

@@ -77,8 +77,18 @@ const receipts = z
   .max(limits.QUEUE_RECORDS_MAX)
   .describe('Receipts of the records, as returned when they were received.')
 
-export const QueueAckRequestSchema = z.strictObject({ receipts }).openapi('QueueAck')
-export const QueueReceiveRequestSchema = z.strictObject({ receipts: receipts.optional() }).openapi('QueueReceive')
+const values = z
+  .array(z.unknown())
+  .max(limits.QUEUE_RECORDS_MAX)
+  .optional()
+  .describe(
+    'The result of each job, in the order of `receipts`. Requires the queue setting `results`. A release ignores it.',
+  )
+
+export const QueueAckRequestSchema = z.strictObject({ receipts, values }).openapi('QueueAck')
+export const QueueReceiveRequestSchema = z
+  .strictObject({ receipts: receipts.optional(), values })
+  .openapi('QueueReceive')
 export const QueueNackRequestSchema = z
   .strictObject({
     receipts,
@@ -371,6 +381,7 @@ export const QueueReceiveResponseSchema = z
         'Present if the record is delivered on its own because it may have crashed its previous receivers. Do ' +
           'not process other records at the same time. If you release the record, it is delivered on its own again.',
       ),
+    storesResults: z.literal(true).optional().describe('Present if acknowledgements can have `values`.'),
     full: z
       .array(PartitionNumberSchema)
       .optional()

@@ -7,6 +7,7 @@ import { limits } from '../../../core/base/index.ts'
 import { inspectOutputPipe } from '../../host/index.ts'
 import { exitCodeForSignal } from '../output.ts'
 import { failureReasonOf } from './failure-reason.ts'
+import { JobOutput } from './job-output.ts'
 
 export interface JobCommand {
   readonly argv: readonly string[]
@@ -29,10 +30,10 @@ export class ShutdownError extends StopWorkerError {}
 
 const STANDARD_OUTPUT = 1
 /**
- * How long to wait for standard error to close after a command fails. A background process started by the command may
+ * How long to wait for standard error or output to close after a command exits. A background process started by the command may
  * keep it open indefinitely.
  */
-const STDERR_DRAIN_TIMEOUT_MS = 1_000
+const DRAIN_TIMEOUT_MS = 1_000
 /**
  * Time between SIGTERM and SIGKILL for an aborted command. It is shorter than the time that the worker waits for an
  * aborted handler.
@@ -42,21 +43,30 @@ const KILL_AFTER_MS = 1_500
 const SHUTDOWN_SIGNAL_WAIT_MS = 500
 const SHUTDOWN_EXIT_CODES: readonly number[] = [exitCodeForSignal('SIGINT'), exitCodeForSignal('SIGTERM')]
 
-type JobProcess = Bun.Subprocess<Uint8Array, 'inherit', 'pipe'>
+type JobProcess = Bun.Subprocess<Uint8Array, 'inherit' | 'pipe', 'pipe'>
 
-/** Runs the command for one job and rejects if it fails. If `signal` aborts, the command and its children are killed. */
-export async function runJobCommand(command: JobCommand, job: Job, signal: AbortSignal): Promise<void> {
+/**
+ * Runs the command for one job and rejects if it fails. If the queue stores results, resolves to the command's output. If
+ * `signal` aborts, the command and its children are killed.
+ */
+export async function runJobCommand(command: JobCommand, job: Job, signal: AbortSignal): Promise<unknown> {
   const running = spawnJobProcess(command.argv, job)
+  const output = new JobOutput()
+  const outputEnded = running.stdout instanceof ReadableStream ? output.forward(running.stdout).catch(() => {}) : null
   const stderrTail = { latest: '' }
   const stderrEnded = forwardStderr(running.stderr, stderrTail).catch(() => {})
   // A timeout is reported with the signal's reason, not with the error that this function throws.
   signal.addEventListener('abort', () => attachStderr(signal.reason, stderrTail.latest))
   const code = await waitForExit(running, signal)
   signal.throwIfAborted()
-  if (code === 0) return
+  if (code === 0) {
+    if (outputEnded !== null) await Promise.race([outputEnded, Bun.sleep(DRAIN_TIMEOUT_MS)])
+    await output.printed
+    return output.toResult()
+  }
   const postponeMs = command.postponeOn.get(code)
   if (postponeMs !== undefined) throw new PostponeError(postponeMs)
-  await Promise.race([stderrEnded, Bun.sleep(STDERR_DRAIN_TIMEOUT_MS)])
+  await Promise.race([stderrEnded, Bun.sleep(DRAIN_TIMEOUT_MS)])
   const reason = failureReasonOf(Bun.stripANSI(stderrTail.latest))
   const failure = await failureForExitCode(command, code, reason === '' ? `exit code ${code}` : reason)
   throw attachStderr(failure, stderrTail.latest)
@@ -78,7 +88,7 @@ function spawnJobProcess(argv: readonly string[], job: Job): JobProcess {
   try {
     return Bun.spawn([...argv], {
       stdin: value instanceof Uint8Array ? value : new TextEncoder().encode(typeof value === 'string' ? value : ''),
-      stdout: 'inherit',
+      stdout: job.storesResults ? 'pipe' : 'inherit',
       stderr: 'pipe',
       // A terminal sends Ctrl-C to its foreground process group. Start the command in a separate process group, so that
       // it can finish its job.

@@ -13,6 +13,7 @@ import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 import { formatCount } from '../estimated-count.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 import { parseDurationOption } from '../duration.ts'
+import { addResultCommand } from './job-result.ts'
 import { addJobCommands } from './jobs.ts'
 import { addAttemptCommands } from './attempts.ts'
 import { addPushCommands, formatPushSummary } from './push.ts'
@@ -134,6 +135,7 @@ export function addQueueCommand(program: Command): void {
     )
 
   addJobCommands(sub, queuePath)
+  addResultCommand(sub, queuePath)
 
   sub('records <topic> <queue>', 'list delivered but unacknowledged records by their internal state (see also jobs)')
     .addOption(

@@ -101,6 +101,9 @@ failed attempt, with the last line of standard error as the reason and its last
 8 KiB as the detail (see naru queue attempts). If the command cannot be started,
 the worker releases the record without counting an attempt and exits with code 1.
 
+If the queue has a results topic, standard output is also stored as the result:
+as JSON if it is valid JSON, and otherwise as text (see naru queue result).
+
 After SIGINT (Ctrl-C) or SIGTERM, running commands finish. A second signal kills
 them and releases their records. SIGHUP and SIGQUIT do so immediately.
 

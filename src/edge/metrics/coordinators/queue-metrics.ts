@@ -57,6 +57,19 @@ export function registerQueueMetrics(registry: MetricsRegistry, broker: Broker, 
       .sort(([, a], [, b]) => b - a)
       .slice(0, namesMax),
   )
+  registry.gauges('naru_queue_results_blocked', () =>
+    [...queues.localQueues()]
+      .flatMap((view): Sample[] => {
+        const topic = view.settings.results === null ? null : broker.image.topicById(view.topicId)
+        if (topic === null) return []
+        return [[{ topic: topic.name, queue: view.queue }, queues.resultsObstacleOf(view) === null ? 0 : 1]]
+      })
+      .sort(([, a], [, b]) => b - a)
+      .slice(0, namesMax),
+  )
+  registry.totals('naru_job_results_total', () =>
+    Object.entries(queues.results.counts).map(([kind, count]): Sample => [{ kind }, count]),
+  )
   registry.gauges('naru_queue_oldest_seconds', () => ages)
   registry.gauge('naru_metrics_untracked', () => queues.count - samples.length / (STATES.length + 1), {
     kind: 'queues',

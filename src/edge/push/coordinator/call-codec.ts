@@ -127,7 +127,7 @@ const CALLS = {
       ...QUEUE_FIELDS,
       receipts: listOf(strictObject({ partition: isCount, offset: isCount, lease: isString })),
       settlement: unionByKind({
-        ack: {},
+        ack: { values: optional(listOf(isString)) },
         release: {},
         nack: { delayMs: nullable(isCount), isDead: isBoolean, reason: nullable(isString), detail: optional(isString) },
         postpone: { delayMs: isCount },

@@ -3,11 +3,12 @@
 import type { Broker } from '../../../core/broker/index.ts'
 import { V0_3_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
 import type { NotCoordinatorRefusal } from '../../../core/contracts/index.ts'
-import type {
-  QueueDelivery,
-  QueueReceiveRequest,
-  QueueService,
-  QueueServiceRefusal,
+import {
+  isLevel7Settlement,
+  type QueueDelivery,
+  type QueueReceiveRequest,
+  type QueueService,
+  type QueueServiceRefusal,
 } from '../../../core/queues/index.ts'
 import type { QueueAddress, QueueSettleRequest } from './call-codec.ts'
 import type { CoordinatorRouter } from './coordinator-router.ts'
@@ -63,8 +64,7 @@ export class QueueCoordinatorClient {
     if (this.#broker.image.featureLevel < V0_3_FEATURE_LEVEL) {
       const { settlement } = request
       // An older coordinator cannot decode these settlements, so let the local service reject them.
-      if (settlement.kind === 'set-visibility' || settlement.kind === 'postpone')
-        return this.#broker.queues.settle(request)
+      if (isLevel7Settlement(settlement)) return this.#broker.queues.settle(request)
       if (settlement.kind === 'nack') request = { ...request, settlement: { ...settlement, detail: undefined } }
     }
     return this.#router.callWithRetries<SettleResult>({ kind: 'settle', request })

@@ -21,6 +21,7 @@ import {
   formatLeaseToken,
   parseReceipts,
   formatReceipt,
+  toAckSettlement,
   UNNAMED_RECEIVER,
   writeQueueRecords,
 } from '../../api/queues/index.ts'
@@ -155,7 +156,9 @@ export class PushQueueReceiver implements ActiveSubscription {
   async settle(op: QueueSettleOp): Promise<Problem | null> {
     const receipts = parseReceipts(op.receipts, this.#holder)
     if (receipts instanceof Problem) return receipts
-    const done = await this.#applySettlement(receipts, toSettlement(op))
+    const settlement = toSettlement(op)
+    if (settlement instanceof Problem) return settlement
+    const done = await this.#applySettlement(receipts, settlement)
     if ('kind' in done) return queueRefusalToProblem(done, this.#op.topic)
     const lost = done.lost.map((i) => op.receipts[i])
     // A record whose visibility was set is left to its lease. It uses no credit and survives the end of the connection.
@@ -241,10 +244,10 @@ export class PushQueueReceiver implements ActiveSubscription {
   }
 }
 
-function toSettlement(op: QueueSettleOp): QueueSettlement {
+function toSettlement(op: QueueSettleOp): QueueSettlement | Problem {
   switch (op.op) {
     case 'ack':
-      return { kind: 'ack' }
+      return toAckSettlement(op, op.valueTexts)
     case 'nack':
       return {
         kind: 'nack',

@@ -34,7 +34,7 @@ import {
   documentedGroupSubscribeFields,
   validateSubscribeOp,
 } from './push-group-ops.ts'
-import { queueSocketMessageSchemas } from '../../api/queues/index.ts'
+import { queueSocketMessageSchemas, splitAckValues, VALUES_FIELD } from '../../api/queues/index.ts'
 import { TransactionIdSchema } from '../../api/transactions/index.ts'
 
 /**
@@ -281,9 +281,9 @@ export type ProduceOp = Omit<z.output<typeof ProduceOpWithoutRecords>, 'records'
 /** An operation that starts receiving from a queue. */
 export type ReceiveOp = z.output<typeof ReceiveOp>
 /** An operation that acknowledges received records, rejects them or extends their lease. */
-export type QueueSettleOp = z.output<
-  typeof AckOp | typeof NackOp | typeof PostponeOp | typeof ExtendOp | typeof VisibilityOp
->
+export type QueueSettleOp =
+  | (z.output<typeof AckOp> & { valueTexts?: readonly string[] })
+  | z.output<typeof NackOp | typeof PostponeOp | typeof ExtendOp | typeof VisibilityOp>
 export type ClientOp =
   | ReceiveOp
   | QueueSettleOp
@@ -381,14 +381,16 @@ export function parseWithSchemas(text: string): ClientOp | InvalidClientOp | nul
   // This is a cheap test for a possible `produce` operation. A false positive, such as `"produce"` inside a value,
   // costs only an unnecessary scan.
   const split = text.includes('"produce"') ? splitRecordsFromFrame(text) : null
-  const head = split?.head ?? text
+  const ack = split === null && text.includes(VALUES_FIELD) ? splitAckValues(encoder.encode(text)) : null
+  const head = ack === null ? (split?.head ?? text) : decoder.decode(ack.head)
   const tooLarge = checkJsonSize(head)
   // The id is unknown, because the message was not parsed.
   if (tooLarge !== null) return { op: 'refused', id: null, sub: null, problem: tooLarge }
   const value = parseJsonObject(head)
   if (value === null) return null
   const op = validateOp(value, split)
-  return op instanceof Problem ? { op: 'refused', id: idOf(value['id']), sub: idOf(value['sub']), problem: op } : op
+  if (op instanceof Problem) return { op: 'refused', id: idOf(value['id']), sub: idOf(value['sub']), problem: op }
+  return op.op === 'ack' && ack !== null ? { ...op, valueTexts: ack.values } : op
 }
 
 function parseJsonObject(text: string): Record<string, unknown> | null {

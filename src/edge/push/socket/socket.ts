@@ -303,7 +303,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
         this.#beginOperation(bytes)
         return handleSocketProduce(this.#context, this.#caller.current, op, bytes, this)
       default:
-        return this.#settle(op)
+        return this.#settle(op, bytes)
     }
   }
 
@@ -391,11 +391,11 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     this.#send(encodeErrorMessage(target, Problem.at('/records', onMessage)))
   }
 
-  #settle(op: QueueSettleOp): void {
+  #settle(op: QueueSettleOp, bytes: number): void {
     const receiving = this.#subscriptions.get(op.sub)
     if (!(receiving instanceof PushQueueReceiver))
       return this.#send(encodeErrorMessage(op, unknownSubscriptionError(op.sub)))
-    this.#respondWhenDone(op, receiving.settle(op))
+    this.#respondWhenDone(op, receiving.settle(op), 'valueTexts' in op ? bytes : 0)
   }
 
   #commit(op: Extract<ClientOp, { op: 'commit' }>): void {
@@ -409,11 +409,11 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
    * Sends the response when `done` settles. The operation's position in the execution order is already fixed, so later
    * operations do not wait for it.
    */
-  #respondWhenDone(op: { readonly id: string; readonly sub: string }, done: Promise<Problem | null>): void {
-    this.#beginOperation(0)
+  #respondWhenDone(op: { readonly id: string; readonly sub: string }, done: Promise<Problem | null>, bytes = 0): void {
+    this.#beginOperation(bytes)
     const response = (problem: Problem | null): void => {
       this.#send(problem === null ? encodeReplyMessage('ok', op.id) : encodeErrorMessage(op, problem))
-      this.#endOperation(0)
+      this.#endOperation(bytes)
     }
     done.then(response, (error: unknown) => {
       this.#context.onFailure(error)

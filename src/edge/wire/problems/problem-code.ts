@@ -697,6 +697,13 @@ export const problemCodes = {
     explanation: 'A transaction with the same name or `Idempotency-Key` has not ended yet.',
     remedy: 'Retry shortly. `GET /v1/transactions/{transaction}` shows the state of the earlier transaction.',
   },
+  'results-unavailable': {
+    status: 503,
+    title: 'Job results cannot be stored',
+    retryable: true,
+    explanation: 'The queue could not store the results of the jobs, so it did not acknowledge them.',
+    remedy: 'Retry, and extend the leases meanwhile. If the error persists, check the results topic of the queue.',
+  },
   'copies-pending': {
     status: 503,
     title: 'Dead-letter copies are pending',

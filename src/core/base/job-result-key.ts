@@ -1,0 +1,22 @@
+// The key under which a queue stores the result of a job. Brokers and clients derive it in the same way.
+
+import * as limits from './limits.ts'
+
+/** The record header with which a producer names a job. */
+export const JOB_ID_HEADER = 'job-id'
+
+/** The position of a job. The append time tells it from a later job that reuses the offset. */
+export interface JobPosition {
+  readonly partition: number
+  readonly offset: number
+  readonly appendedAt: number
+}
+
+export function isValidJobId(id: string): boolean {
+  return id.length > 0 && id.length <= limits.JOB_ID_CHARS_MAX
+}
+
+/** Topic and queue names cannot contain a colon, so a job can never choose a key of another queue. */
+export function jobResultKey(topic: string, queue: string, job: string | JobPosition): string {
+  return `${topic}:${queue}:${typeof job === 'string' ? job : `${job.partition}-${job.offset}-${job.appendedAt}`}`
+}

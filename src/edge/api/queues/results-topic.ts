@@ -1,0 +1,23 @@
+// Checks the results topic of a queue when it is set, and creates it if it is missing.
+
+import { V0_3_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
+import { type ControlPathDeps, problemResponse, topicCommandReplyToResponse } from '../../http/index.ts'
+import { Problem } from '../../wire/index.ts'
+
+/**
+ * Resolves to an error response, or to null if the request can proceed. The caller must have been authorized to write to
+ * the topic and, if it is missing, to create it.
+ */
+export async function prepareResultsTopic(path: ControlPathDeps, name: string): Promise<Response | null> {
+  const { broker } = path
+  // The queue service rejects the setting.
+  if (broker.image.featureLevel < V0_3_FEATURE_LEVEL) return null
+  if (broker.image.topicNamed(name)?.config.keyIndex !== 'on') await broker.member.catchUp()
+  const topic = broker.image.topicNamed(name)
+  if (topic === null) {
+    const reply = await broker.submit({ kind: 'create-topic', name, config: { keyIndex: 'on' } })
+    return reply.kind === 'created' || reply.kind === 'exists' ? null : topicCommandReplyToResponse(path, reply)
+  }
+  if (topic.config.keyIndex === 'on') return null
+  return problemResponse(Problem.at('/results', `topic "${name}" has no key index. Set its "keyIndex" to "on" first.`))
+}

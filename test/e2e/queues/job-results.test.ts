@@ -1,0 +1,226 @@
+// Tests job results with the executable: every way to acknowledge and to wait, narrow keys, and a failover.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { type Job, KeyStore, NonRetryableError, Producer, Worker } from '../../../src/client/index.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue, runCli } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
+
+const { folder, remove } = createScratchFolder('job-results')
+const keyFile = join(folder, 'admin.key')
+let broker: BrokerProcess
+let adminKey: string
+
+beforeAll(async () => {
+  adminKey = (await runCli(['key', 'new'])).out.trim()
+  writeFileSync(keyFile, adminKey, { mode: 0o600 })
+  broker = await BrokerProcess.start({ data: join(folder, 'data'), flags: ['--admin-key-file', keyFile] })
+})
+afterAll(async () => {
+  await broker.kill()
+  remove()
+})
+
+const waitUntil = (isTrue: () => boolean | Promise<boolean>): Promise<void> =>
+  pollUntilTrue(Date.now() + 90_000, async () => isTrue())
+
+async function call(method: string, path: string, body?: unknown, key: string | null = adminKey) {
+  const headers = { 'content-type': 'application/json', ...(key !== null && { authorization: `Bearer ${key}` }) }
+  const sent = body === undefined ? null : typeof body === 'string' ? body : JSON.stringify(body)
+  const response = await fetch(`${broker.url}/v1${path}`, { method, headers, body: sent })
+  const text = await response.text()
+  return { status: response.status, text, json: JSON.parse(text) }
+}
+
+/** Creates the queue `q`, whose results topic is `TOPIC.out`, and adds a job for each id. */
+async function createQueue(topic: string, ids: readonly string[], settings: object = {}): Promise<string> {
+  const path = `/topics/${topic}/queues/q`
+  await call('PUT', `/topics/${topic}`, { partitions: 1 })
+  expect((await call('PUT', path, { leaseMs: 600_000, results: `${topic}.out`, ...settings })).status).toBe(201)
+  const records = ids.map((id) => ({ value: id, headers: { 'job-id': id }, tags: [`for-${id}`] }))
+  if (ids.length > 0) await call('POST', `/topics/${topic}/records`, { records })
+  return path
+}
+
+const receive = async (path: string, key = adminKey): Promise<string[]> =>
+  (await call('POST', `${path}/receive?limit=100&wait=30s`, undefined, key)).json.records.map(
+    ({ receipt }: { receipt: string }) => receipt,
+  )
+const resultOf = async (topic: string, id: string): Promise<string> =>
+  (await call('GET', `/topics/${topic}.out/keys/${topic}:q:${id}?wait=30s`)).text
+const completed = (json: string): string => `{"status":"completed","value":${json}}`
+
+test('every HTTP acknowledgement stores a result, with the exact text of its value', async () => {
+  const path = await createQueue('http', ['a', 'b', 'c', 'd', 'e'])
+  const waiting = resultOf('http', 'a')
+  const [a, b, c, d, e] = await receive(path)
+  const exact = '{"id": 12345678901234567890, "__proto__": null, "values": [1]}'
+  const ack = `{"values":[${exact}, null],"receipts":["${a}","${b}"]}`
+  expect((await call('POST', `${path}/ack`, ack)).json).toEqual({ count: 2 })
+  expect((await call('POST', `${path}/ack`, { receipts: [a], values: ['again'] })).json).toEqual({ count: 1 })
+  await call('DELETE', `${path}/leases/${c}`)
+  const received = await call('POST', `${path}/receive`, { receipts: [d], values: ['text'] })
+  expect(received.json).toMatchObject({ lost: [], storesResults: true })
+  await call('POST', `${path}/nack`, { receipts: [e], dead: true, reason: 'no "luck"' })
+  expect(await waiting).toBe(completed(exact))
+  expect(await Promise.all(['a', 'b', 'c', 'd', 'e'].map((id) => resultOf('http', id)))).toEqual([
+    ...[exact, 'null', 'null', '"text"'].map(completed),
+    '{"status":"failed","reason":"no \\"luck\\"","attempts":1}',
+  ])
+  const metrics = await fetch(`${broker.url}/metrics`, { headers: { authorization: `Bearer ${adminKey}` } })
+  expect(await metrics.text()).toMatch(/naru_job_results_total\{kind="failed"\} [1-9]/)
+})
+
+test('invalid values and settings are rejected, and leave the job leased', async () => {
+  await call('PUT', '/topics/bad.out', { config: { keyIndex: 'on', recordBytesMax: 1_024 } })
+  const path = await createQueue('bad', ['a'])
+  const receipts = await receive(path)
+  const codeOf = async (...request: Parameters<typeof call>) => (await call(...request)).json.code
+  const deep = `{"receipts":["${receipts[0]}"],"values":[${'['.repeat(256)}${']'.repeat(256)}]}`
+  for (const body of [{ receipts, values: [] }, { receipts, values: [1, 2] }, { receipts, values: 1 }, deep])
+    expect(await codeOf('POST', `${path}/ack`, body)).toBe('invalid')
+  expect(await codeOf('POST', `${path}/ack`, { receipts, values: ['x'.repeat(1_024)] })).toBe('record-too-large')
+  expect(await codeOf('POST', `${path}/receive?ack=now`)).toBe('queue-differs')
+  for (const results of ['bad', 'http', 'bad.q.dead']) expect(await codeOf('PUT', path, { results })).toBe('invalid')
+  await call('PUT', path, { results: null })
+  expect(await codeOf('POST', `${path}/ack`, { receipts, values: [1] })).toBe('queue-differs')
+  expect((await call('GET', path)).json).toMatchObject({ leased: 1, completed: 0 })
+})
+
+test('a worker needs no access to the results topic, and a ticket reads only its own results', async () => {
+  const path = await createQueue('narrow', ['ann', 'bob'])
+  const grants = [
+    { actions: ['read'], topics: ['narrow'] },
+    { actions: ['consume'], groups: ['q'] },
+  ]
+  const { key } = (await call('POST', '/keys', { name: 'worker', grants })).json
+  const receipts = await receive(path, key)
+  expect((await call('POST', `${path}/ack`, { receipts, values: [1, 2] }, key)).status).toBe(200)
+  expect((await call('GET', '/topics/narrow.out/keys/narrow:q:ann', undefined, key)).status).toBe(403)
+  for (const results of ['http.out', 'missing']) expect((await call('PUT', path, { results }, key)).status).toBe(403)
+  expect((await call('GET', path, undefined, key)).json).not.toHaveProperty('results')
+  for (const scope of [{ keys: ['narrow:q:ann'] }, { tags: ['for-ann'] }]) {
+    const { ticket } = (await call('POST', '/tickets', { topics: ['narrow.out'], ...scope })).json
+    const feed = await call('GET', `/topics/narrow.out/records?from=state&ticket=${ticket}`, undefined, null)
+    expect(feed.json.records).toMatchObject([{ key: 'narrow:q:ann', value: { status: 'completed', value: 1 } }])
+    const other = await call('GET', `/topics/narrow.out/keys/narrow:q:bob?ticket=${ticket}`, undefined, null)
+    expect(other.status).toBe(403)
+  }
+})
+
+test('a queue without its results topic acknowledges nothing, is reported, and continues once it is back', async () => {
+  const path = await createQueue('gone', ['a'])
+  const ack = { receipts: await receive(path), values: [1] }
+  await call('DELETE', '/topics/gone.out')
+  expect((await call('POST', `${path}/ack`, ack)).json).toMatchObject({ code: 'results-unavailable', retryable: true })
+  await waitUntil(async () => (await call('GET', '/health')).text.includes('queue-results-blocked'))
+  await call('PUT', path, { results: 'gone.out' })
+  expect((await call('POST', `${path}/ack`, ack)).status).toBe(200)
+  expect(await resultOf('gone', 'a')).toBe(completed('1'))
+})
+
+test('a Worker stores return values, and marks a job as dead only if its own value cannot be stored', async () => {
+  const cyclic: Record<string, unknown> = {}
+  cyclic['self'] = cyclic
+  const large = 'x'.repeat(400_000)
+  const values: Record<string, unknown> = {
+    ...{ object: { n: 1 }, nothing: undefined, surrogate: '\ud800', a: large, b: large, c: large },
+    ...{ cyclic, bigint: 1n, huge: 'x'.repeat(2 << 20), overTopicLimit: 'x'.repeat(600_000) },
+    deep: JSON.parse('['.repeat(300) + ']'.repeat(300)),
+  }
+  const ids = [...Object.keys(values), 'throws']
+  await call('PUT', '/topics/work.out', { config: { keyIndex: 'on', recordBytesMax: 500_000 } })
+  await createQueue('work', ids)
+  await call('PUT', '/topics/work/queues/plain', {})
+  const connection = { brokers: broker.url, key: adminKey }
+  const workers = ['q', 'plain'].map((queue) => new Worker({ ...connection, topic: 'work', queue, concurrency: 20 }))
+  const handle = ({ value }: Job): unknown => {
+    if (value === 'throws') throw new NonRetryableError('on purpose')
+    return values[value as string]
+  }
+  const running = workers.map((worker) => worker.run(handle))
+  const store = new KeyStore({ ...connection, topic: 'work.out' })
+  const results = await Promise.all(ids.map((id) => store.waitForResult({ topic: 'work', queue: 'q', id })))
+  const unstorable = { status: 'failed', reason: expect.stringContaining('the result cannot be stored'), attempts: 1 }
+  expect(results as unknown).toEqual([
+    ...[{ n: 1 }, null, '\ud800', large, large, large].map((value) => ({ status: 'completed', value })),
+    ...Array(5).fill(unstorable),
+    { status: 'failed', reason: 'on purpose', attempts: 1 },
+  ])
+  await waitUntil(async () => (await call('GET', '/topics/work/queues/plain')).json.completed === ids.length - 1)
+  const producer = new Producer(connection)
+  const sent = await producer.send('work', { value: 'object' })
+  expect(await store.waitForResult({ ...sent, queue: 'q' })).toEqual({ status: 'completed', value: { n: 1 } })
+  expect(await store.waitForResult({ topic: 'work', queue: 'q', id: 'unknown' }, { waitMs: 0 })).toBeNull()
+  await Promise.all([producer.close(), ...workers.map((worker) => worker.close()), ...running])
+})
+
+test('naru work stores the output of its command, and naru queue result prints it', async () => {
+  await createQueue('cli', ['json', 'text', 'fails'], { attemptsMax: 1 })
+  const script = `case $(cat) in json) echo '{"n": 12345678901234567890}';; text) echo hi;; *) echo oops >&2; exit 3;; esac`
+  const connection = ['--server', broker.url, '--key-file', keyFile]
+  const worker = Bun.spawn([binaryPath(), 'work', 'cli', '--queue', 'q', ...connection, '--', 'sh', '-c', script], {
+    stderr: 'ignore',
+  })
+  try {
+    const result = (id: string, wait = '90s') =>
+      runCli(['queue', 'result', 'cli', 'q', id, '--wait', wait, ...connection])
+    expect(await result('json')).toMatchObject({ code: 0, out: '{"n":12345678901234567890}\n' })
+    expect(await result('text')).toMatchObject({ code: 0, out: 'hi\n' })
+    expect(await result('fails')).toMatchObject({ code: 1, err: expect.stringContaining('the job is dead: oops') })
+    expect((await result('unknown', '10ms')).err).toContain('no result yet')
+  } finally {
+    worker.kill()
+  }
+  expect(await new Response(worker.stdout).text()).toBe('{"n": 12345678901234567890}\nhi\n')
+})
+
+/** Receives one job on a WebSocket, acknowledges it with its own value, and returns the reply's op. */
+function acknowledgeOnSocket(url: string, topic: string): Promise<string> {
+  const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/ws`)
+  socket.onopen = () => socket.send(JSON.stringify({ op: 'receive', id: 's', topic, queue: 'q' }))
+  return new Promise((resolve) => {
+    socket.onmessage = ({ data }) => {
+      const { op, id, records: [job] = [] } = JSON.parse(data)
+      if (job)
+        socket.send(JSON.stringify({ op: 'ack', id: 'a', sub: 's', receipts: [job.receipt], values: [job.value] }))
+      if (id !== 'a' && op !== 'error') return
+      socket.close()
+      resolve(op === 'ok' ? op : data)
+    }
+  })
+}
+
+test('every job has one result when its coordinator is killed, and any broker takes values from a WebSocket', async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    const brokers = cluster.up.map((id) => cluster.urlOf(id))
+    const store = new KeyStore({ brokers, topic: 'out', timeoutMs: 90_000 })
+    for (const topic of ['socket', 'jobs'])
+      await cluster.broker(1).call('PUT', `/v1/topics/${topic}/queues/q`, { results: 'out', attemptsMax: 0 })
+    for (const url of brokers) {
+      await cluster.broker(1).call('POST', '/v1/topics/socket/records', { value: [url], headers: { 'job-id': url } })
+      expect(await acknowledgeOnSocket(url, 'socket')).toBe('ok')
+      const result = await store.waitForResult({ topic: 'socket', queue: 'q', id: url })
+      expect(result).toEqual({ status: 'completed', value: [url] })
+    }
+    const ids = Array.from({ length: 600 }, (_, i) => String(i))
+    const records = ids.map((id) => ({ value: id, headers: { 'job-id': id } }))
+    await cluster.broker(1).call('POST', '/v1/topics/jobs/records', { records })
+    const asked = await fetch(`${cluster.urlOf(2)}/v1/topics/jobs/queues/q`)
+    const coordinator = cluster.up.find((id) => cluster.urlOf(id) === asked.headers.get('naru-leader')) ?? 2
+    let runs = 0
+    let killed: Promise<void> | undefined
+    const worker = new Worker({ brokers, topic: 'jobs', queue: 'q', concurrency: 30, leaseMs: 3_000 })
+    const running = worker.run(({ value }) => {
+      if (++runs === 200) killed = cluster.kill(coordinator)
+      return { of: value, run: runs }
+    })
+    const results = []
+    for (const id of ids) results.push(await store.waitForResult({ topic: 'jobs', queue: 'q', id }, { waitMs: 90_000 }))
+    await Promise.all([killed, worker.close(), running])
+    expect(results).toMatchObject(ids.map((id) => ({ status: 'completed', value: { of: id } })))
+    const stored = await cluster.broker(cluster.up[0]).readAll('out')
+    expect(stored).toHaveLength(ids.length + brokers.length)
+  })
+})
