@@ -3914,6 +3914,10 @@ export type RestoreStep = {
      */
     backup: string;
     /**
+     * Feature level of the backup. A cluster below it rejects the step.
+     */
+    featureLevel?: number;
+    /**
      * Topics to create. Each is an entry of `topics` from the response to `POST /v1/backup/cut`, with three more fields. `begins` lists the first offset of each partition. `defaults` and `nextEpoch` are copied from the `topicDefaults` and `nextEpoch` fields of that response. If any partition has `losses`, a fourth field, `losses`, lists them for each partition.
      */
     topics?: Array<{

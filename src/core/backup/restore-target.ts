@@ -70,6 +70,8 @@ export interface RestoreTargetContext {
 /** One step of a restore. A step with no content only checks that the cluster can receive the backup. */
 export interface RestoreStep {
   readonly backup: string
+  /** The feature level that the formats in the backup require. */
+  readonly featureLevel?: number | undefined
   /** The topics to create. Each must be a valid `RestoredTopic`. */
   readonly topics: readonly unknown[]
   readonly metadata: readonly string[]
@@ -101,8 +103,16 @@ export class RestoreTarget {
   }
 
   /** Runs one step. The local metadata must be up to date. */
-  async run({ backup, topics, metadata, finish }: RestoreStep): Promise<RestoreStepResult | BackupRefusal> {
+  async run(step: RestoreStep): Promise<RestoreStepResult | BackupRefusal> {
+    const { backup, featureLevel = 0, topics, metadata, finish } = step
     const { image } = this.#context.routes
+    if (image.featureLevel < featureLevel) {
+      return backupConflictRefusal(
+        'level-too-low',
+        `the backup requires feature level ${featureLevel}, but this cluster is at level ${image.featureLevel}. ` +
+          'Run naru cluster upgrade',
+      )
+    }
     const isOnlyFinishing = finish.length > 0 && topics.length === 0 && metadata.length === 0
     const isRepeated = isOnlyFinishing && finish.every((id) => isOpen(image, id))
     if (isRepeated) return { kind: 'restored', warnings: [] }

@@ -2,7 +2,7 @@
 // idempotent, so a second run continues an interrupted one. `../restore-target.ts` describes the steps.
 
 import { isInternalName, limits, type TopicId } from '../../base/index.ts'
-import { GROUPS_TOPIC, NEWEST_FEATURE_LEVEL, resolveTopicConfig } from '../../cluster/index.ts'
+import { GROUPS_TOPIC, NEWEST_FEATURE_LEVEL, resolveTopicConfig, V0_3_FEATURE_LEVEL } from '../../cluster/index.ts'
 import { appendedAtOf, batchBytesOf } from '../../record/index.ts'
 import type { TopicDefinition } from '../cut.ts'
 import { GroupLogRepair } from '../group-log-repair.ts'
@@ -57,7 +57,8 @@ export class RestoreRun {
       throw new BackupError(`the backup has feature level ${featureLevel}. Upgrade Naru to restore it`)
     }
     // Send a restore step without content, to check that the cluster can receive the backup.
-    await this.#step({})
+    // Version 0.2.0 rejects the field `featureLevel`, and every cluster that can restore has the older levels.
+    await this.#step(featureLevel < V0_3_FEATURE_LEVEL ? {} : { featureLevel })
     const oldest = new Map<TopicId, number>()
     const { damaged, records } = await verifyBackup(this.#context, this.#manifest, ({ topicId }, bytes) => {
       oldest.set(topicId, Math.min(oldest.get(topicId) ?? Infinity, appendedAtOf(bytes, 0)))

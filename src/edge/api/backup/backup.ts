@@ -171,8 +171,8 @@ async function readBatches(
 async function restoreMetadata({ broker }: ControlPathDeps, { body }: ControlRequestContext): Promise<Response> {
   const given = parseJsonWithSchema(RestoreStepSchema, body)
   if (given instanceof Problem) return problemResponse(given)
-  const { backup, topics = [], metadata = [], finish = [] } = given
-  const result = await broker.backups.restore({ backup, topics, metadata, finish: finish as TopicId[] })
+  const { topics = [], metadata = [], finish = [] } = given
+  const result = await broker.backups.restore({ ...given, topics, metadata, finish: finish as TopicId[] })
   if (result.kind !== 'restored') return refusalResponse('Cannot restore', result)
   return jsonResponse({ warnings: [...result.warnings] } satisfies RestoreStepResultView)
 }

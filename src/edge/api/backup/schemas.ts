@@ -93,6 +93,11 @@ export const BackupLeaseRequestSchema = z
 export const RestoreStepSchema = z
   .strictObject({
     backup: BackupIdSchema.describe('The id of the backup. To resume an interrupted restore, send the same id.'),
+    featureLevel: z
+      .int()
+      .min(0)
+      .optional()
+      .describe('Feature level of the backup. A cluster below it rejects the step.'),
     topics: z
       .array(z.record(z.string(), z.unknown()))
       .max(100)
