@@ -241,7 +241,7 @@ export class ChaosCluster {
         method,
         signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
         ...(body !== undefined && { body: JSON.stringify(body) }),
-        headers: { ...headers, ...(body !== undefined && { 'content-type': 'application/json' }) },
+        headers: { ...(body !== undefined && { 'content-type': 'application/json' }), ...headers },
       })
       const text = await response.text()
       return { status: response.status, body: text === '' ? null : JSON.parse(text) }

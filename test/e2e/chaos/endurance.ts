@@ -20,7 +20,7 @@ const BACKUP_TIMES = [0.25, 0.6]
 const UNAVAILABLE_EXIT_CODE = 5
 const BACKUP_ATTEMPTS_MAX = 20
 /** The allowed growth of each median from the second third of the run to the last, as a factor and a constant. */
-const GROWTH_MAX = { residentMib: [1.1, 8], descriptors: [1.1, 8] } as const
+const GROWTH_MAX = { residentMib: [1.05, 0], descriptors: [1, 8] } as const
 
 type Usage = Record<keyof typeof GROWTH_MAX, number>
 
@@ -89,7 +89,7 @@ export class Endurance {
     await this.#backups
     if (this.#failure !== null) throw this.#failure
     const count = await this.#features.verify()
-    this.#report(`${count} acknowledged records of queues, schedules, transactions and webhooks; none is lost`)
+    this.#report(`${count} acknowledged records of the feature workload; none is lost`)
   }
 
   /** Reports the median usage in each third of the run, and returns the resources that have grown in the last. */
