@@ -120,7 +120,8 @@ forEachTarget((target) => {
     expect(await queue.receive()).toEqual([])
     const pause = async (until: string): Promise<object> =>
       (await sendRequest(target(), 'POST', `${queue.path}/pause?until=${until}`)).json
-    expect(await pause('@-1s')).toMatchObject({ code: 'invalid' })
+    expect(await pause('2020-01-01T00:00:00Z')).toMatchObject({ code: 'invalid' })
+    expect(await pause('tomorrow')).toMatchObject({ code: 'malformed', detail: expect.not.stringContaining('-24h') })
     expect(await pause('2999-01-01T00:00:00Z')).toMatchObject({ paused: true, pausedUntil: '2999-01-01T00:00:00.000Z' })
     await sendRequest(target(), 'POST', `${queue.path}/resume`)
     const declared = await sendJson(target(), 'PUT', queue.path, { paused: true })

@@ -167,14 +167,17 @@ export function sizeParameter<Default extends number | undefined = undefined>(
   }
 }
 
-/** Defines an optional time parameter such as `@2026-12-24T08:00:00Z`, whose parsed value is in Unix milliseconds. */
-export function timeParameter(about: string): ParameterDefinition<number | undefined> {
+/**
+ * Defines an optional time parameter such as `@2026-12-24T08:00:00Z`, whose parsed value is in Unix milliseconds. With
+ * `isFuture`, relative times such as `-24h` are neither accepted nor suggested.
+ */
+export function timeParameter(about: string, { isFuture = false } = {}): ParameterDefinition<number | undefined> {
   return {
     about,
     shape: TimeTextSchema.openapi({ example: '@2026-12-24T08:00:00Z' }),
     parse: (query, name, { broker }) => {
       const text = query.get(name)
-      return text === undefined ? undefined : parseTimeParam(text.replace(/^@/, ''), broker.nowMs(), name)
+      return text === undefined ? undefined : parseTimeParam(text.replace(/^@/, ''), isFuture ? null : broker.nowMs(), name)
     },
   }
 }
