@@ -88,7 +88,12 @@ export class FeatureLoad {
         this.#send('POST', webhookPath, { id: hooked }),
         this.#send('POST', '/v1/records', { records }, { 'idempotency-key': atomic }),
         this.#send('PUT', `${COMPACTED}/keys/${key}`, { id: keyed, PADDING }, { 'idempotency-key': keyed }),
-        this.#send('POST', `${JOBS}/records?debounce=d&delay=2s&delayMax=5s`, { value: { id: debounced } }, { 'idempotency-key': debounced }),
+        this.#send(
+          'POST',
+          `${JOBS}/records?debounce=d&delay=2s&delayMax=5s`,
+          { value: { id: debounced } },
+          { 'idempotency-key': debounced },
+        ),
         this.#callSqs('SendMessage', { MessageBody: message }),
       ])
       this.#jobs.push(delayed, hooked, atomic)
@@ -102,7 +107,7 @@ export class FeatureLoad {
 
   async #receive(): Promise<void> {
     const queue = `${JOBS}/queues/pulled`
-    for (let deliveries = 0; this.#isReceiving; ) {
+    for (let deliveries = 0; this.#isReceiving;) {
       type Delivery = { records: { value: Value; receipt: string }[] }
       const { records } = await this.#send<Delivery>('POST', `${queue}/receive?limit=100&wait=1s`)
       const receipts = records.map(({ receipt }) => receipt)
@@ -182,7 +187,8 @@ export class FeatureLoad {
     for (const deadline = Date.now() + REQUEST_RETRY_MS; ; await Bun.sleep(100)) {
       const { status, body: answer } = await this.#stage.ask(this.#nextBroker(), method, path, body, headers)
       if (status >= 200 && status < 300) return answer as Answer
-      const isRetryable = path === SQS_PATH ? status >= 500 : (answer as { retryable?: boolean } | null)?.retryable === true
+      const isRetryable =
+        path === SQS_PATH ? status >= 500 : (answer as { retryable?: boolean } | null)?.retryable === true
       if ((status !== 0 && !isRetryable) || Date.now() > deadline)
         throw new Error(`${method} ${path}: ${status} ${JSON.stringify(answer)}`)
     }

@@ -85,7 +85,9 @@ const ACK_PROBLEMS: readonly ProblemCode[] = [...SETTLE_PROBLEMS, 'results-unava
 const settleResponses = { 200: { about: 'The number of records affected.', shape: QueueSettlementResponseSchema } }
 
 const PAUSE_QUERY = {
-  until: timeParameter('Time when the queue resumes by itself. By default, it stays paused until it is resumed.', { isFuture: true }),
+  until: timeParameter('Time when the queue resumes by itself. By default, it stays paused until it is resumed.', {
+    isFuture: true,
+  }),
 }
 
 export const queueOperations: readonly ControlOperation[] = [

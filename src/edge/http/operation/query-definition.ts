@@ -177,7 +177,9 @@ export function timeParameter(about: string, { isFuture = false } = {}): Paramet
     shape: TimeTextSchema.openapi({ example: '@2026-12-24T08:00:00Z' }),
     parse: (query, name, { broker }) => {
       const text = query.get(name)
-      return text === undefined ? undefined : parseTimeParam(text.replace(/^@/, ''), isFuture ? null : broker.nowMs(), name)
+      return text === undefined
+        ? undefined
+        : parseTimeParam(text.replace(/^@/, ''), isFuture ? null : broker.nowMs(), name)
     },
   }
 }
