@@ -48,8 +48,18 @@ export type FetchStart =
 export interface StateProgress {
   /** The partition that is being read. Lower partitions are complete, and higher ones have not been started. */
   readonly partition: number
-  /** The log end offset of that partition when its first page was read, or null before that page. */
-  readonly since: number | null
+  /** Null before the first page of that partition. */
+  readonly since: StateBasis | null
+}
+
+/** The part of a partition's log on which the pages of its state depend so far. */
+export interface StateBasis {
+  /** The log end offset when the first page was read. Later pages include the tombstones from this offset on. */
+  readonly offset: number
+  /** The log end offset when the latest page was read. Any record below it may have superseded an omitted one. */
+  readonly endOffset: number
+  /** The leader epoch of the record before `endOffset`, or null if there is none. */
+  readonly epoch: number | null
 }
 
 export type FetchEndBound =

@@ -5,6 +5,7 @@ export {
   type FetchPosition,
   type FetchRequest,
   type FetchStart,
+  type StateBasis,
   type StateProgress,
   type FetchEndBound,
   type OutOfRangeOffsetReset,

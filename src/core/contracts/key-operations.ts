@@ -1,5 +1,6 @@
 // The arguments and results of the operations on a topic's key index.
 
+import type { StateBasis } from './fetch-request.ts'
 import type { PartitionProduceResult } from './refusal.ts'
 
 /** Entity tags without quotes. `*` matches any key that exists. */
@@ -31,8 +32,8 @@ export interface KeyWriteResult extends PartitionProduceResult {
 export interface KeyStateRange {
   /** 0 for the first page, and then the `nextOffset` of the previous page. */
   readonly from: number
-  /** Tombstones from this offset on are included. Null for the first page, and then the `since` of the previous page. */
-  readonly since: number | null
+  /** Null for the first page, and then the `since` of the previous page. */
+  readonly since: StateBasis | null
   /** The keys to return, or null for all keys. */
   readonly keys: readonly string[] | null
   readonly recordsMax: number
@@ -47,7 +48,9 @@ export interface KeyStatePage {
   /** Committed records in offset order, each in a stored batch of its own. A page can be empty but not complete. */
   readonly batches: Uint8Array
   readonly nextOffset: number
-  readonly since: number
+  readonly since: StateBasis
+  /** True if the log has lost records on which the earlier pages depend. This page is then a new first page. */
+  readonly isRestarted: boolean
   /** The leader epoch of the record before `nextOffset`, or null if there is none. */
   readonly epoch: number | null
   /** True if the pages so far give the state at `nextOffset`, from which a fetch can continue. */

@@ -10,6 +10,7 @@ import {
   type KeyStateRange,
   lastReadEpoch,
   type ProduceRefusal,
+  type StateBasis,
   type StateProgress,
 } from '../contracts/index.ts'
 import { type BatchReadProgress, type FetchReadOutcome, FetchSession } from './session.ts'
@@ -67,13 +68,12 @@ async function openState(
 
 /** The `readBefore` of each position is always at its offset, and holds the epoch for the cursor. */
 export class StateSession extends FetchSession {
-  /** The error that ended the session, or null. */
-  refusal: FetchRefusal | ProduceRefusal | null = null
   readonly #service: SessionSource['keys']
   readonly #keys: readonly string[] | null
   /** The index of the position that is being read. All earlier positions are complete. */
   #index: number
-  #since: number | null
+  #since: StateBasis | null
+  #refusal: FetchRefusal | ProduceRefusal | null = null
   #page: KeyStatePage | null = null
   /** The byte position of the first batch in the page that has not been consumed. */
   #pageAt = 0
@@ -92,8 +92,14 @@ export class StateSession extends FetchSession {
     this.#index = positions.filter(({ reader }) => reader.partition < partition).length
     const current = positions.at(this.#index)
     const isResumed = since !== null && current?.reader.partition === partition
+    this.#since = isResumed ? since : null
     // After a reset, any tombstone from the new offset on can be for a key that the client has.
-    this.#since = !isResumed ? null : current.jump === null ? since : Math.min(since, current.offset)
+    if (isResumed && current.jump !== null) this.#since = { ...since, offset: Math.min(since.offset, current.offset) }
+  }
+
+  /** The error that ended the session, or null. */
+  get refusal(): FetchRefusal | ProduceRefusal | null {
+    return this.#refusal ?? this.positions.at(this.#index)?.problem ?? null
   }
 
   get progress(): StateProgress {
@@ -159,6 +165,14 @@ export class StateSession extends FetchSession {
     this.#since = null
   }
 
+  /** Starts the state of a partition again after its log has diverged. */
+  override skipUnreadable(): boolean {
+    if (!super.skipUnreadable()) return false
+    this.positions[this.#index].readBefore = { offset: 0, epoch: null }
+    this.#since = null
+    return true
+  }
+
   override close(): void {
     this.#isClosed = true
   }
@@ -182,7 +196,11 @@ export class StateSession extends FetchSession {
     // The page was requested by name, which may now belong to another topic.
     const isDeleted = this.host.route(topic.id) === null
     if (page.kind !== 'state' || isDeleted) {
-      this.refusal = page.kind === 'state' ? { kind: 'topic-recreated', topic: topic.name } : page
+      this.#refusal = page.kind === 'state' ? { kind: 'topic-recreated', topic: topic.name } : page
+      return 'problem'
+    }
+    if (page.isRestarted) {
+      position.problem = { kind: 'diverged', topic: topic.name, partition: reader.partition, offset, nearestOffset: 0 }
       return 'problem'
     }
     this.#page = page

@@ -4,8 +4,9 @@
 // a later page returns it again. A key that is deleted leaves the index, so pages also return the tombstones that were
 // appended since the first page. Applying all pages in order therefore gives the state at the end of the last one.
 
-import { concatBytes } from '../base/index.ts'
-import type { KeyStatePage, KeyStateRange, ProduceRefusal } from '../contracts/index.ts'
+import { concatBytes, firstReusedOffset } from '../base/index.ts'
+import { findPartition } from '../cluster/index.ts'
+import type { KeyStatePage, KeyStateRange, ProduceRefusal, StateBasis } from '../contracts/index.ts'
 import { KeyIndex, readRecordBatches } from '../partition/index.ts'
 import {
   isControlBatch,
@@ -38,12 +39,21 @@ export async function readStatePage(
   }
 }
 
+/** Whether a recovery or a restore has removed records that were committed when the previous page was read. */
+function hasLostBasis({ deps, replica }: KeyRequestContext, { endOffset, epoch }: StateBasis): boolean {
+  if (epoch === null) return false
+  const { losses } = findPartition(deps.routes.image.topicById(replica.topicId), replica.partition) ?? {}
+  const epochEnd = replica.endOffsetOfEpoch(epoch)?.endOffset ?? replica.endOffset
+  return Math.min(epochEnd, firstReusedOffset(losses, epoch)) < endOffset
+}
+
 class StatePageReader {
   readonly #context: KeyRequestContext
   readonly #index: KeyIndex
   readonly #range: KeyStateRange
   readonly #filter: RecordKeySet | null
   readonly #since: number
+  readonly #isRestarted: boolean
   readonly #batches: Uint8Array[] = []
   #bytes = 0
   #scannedBytes = 0
@@ -57,8 +67,9 @@ class StatePageReader {
     this.#index = index
     this.#range = range
     this.#filter = range.keys === null ? null : new RecordKeySet(range.keys)
-    this.#since = range.since ?? index.log.endOffset
-    this.#nextOffset = range.from
+    this.#isRestarted = range.since !== null && hasLostBasis(context, range.since)
+    this.#since = range.since === null || this.#isRestarted ? index.log.endOffset : range.since.offset
+    this.#nextOffset = this.#isRestarted ? 0 : range.from
   }
 
   async read(): Promise<KeyStatePage | ProduceRefusal> {
@@ -90,13 +101,17 @@ class StatePageReader {
     const nextOffset = Math.min(this.#nextOffset, endOffset)
     const refusal = await context.confirm(endOffset, startOffset)
     if (refusal !== null) return refusal
-    const epoch = context.replica.epochAt(nextOffset - 1)
+    const epochBefore = (offset: number): number | null => {
+      const epoch = context.replica.epochAt(offset - 1)
+      return epoch < 0 ? null : epoch
+    }
     return {
       kind: 'state',
       batches: concatBytes(this.#batches),
       nextOffset,
-      since: this.#since,
-      epoch: epoch < 0 ? null : epoch,
+      since: { offset: this.#since, endOffset, epoch: epochBefore(endOffset) },
+      isRestarted: this.#isRestarted,
+      epoch: epochBefore(nextOffset),
       isComplete: nextOffset === endOffset,
       misplacedRecords: index.misplacedRecords,
     }

@@ -119,12 +119,13 @@ const isEtag = stringUpTo(limits.ETAG_CHARS_MAX)
 const isEtagList = listOf(isEtag, limits.CONDITION_ETAGS_MAX)
 const isEtagSet = nullable((value): value is '*' | readonly string[] => value === '*' || isEtagList(value))
 /** The fields are those of the types in contracts/key-operations.ts. */
+const isStateBasis = objectWith({ offset: isCount, endOffset: isCount, epoch: nullable(isCount) })
 const isKeyOperation = unionByKind({
   read: { wait: nullable(objectWith({ ms: integerBetween(0, limits.FETCH_WAIT_MS_MAX), ifNoneMatch: isEtagSet })) },
   write: { condition: objectWith({ ifMatch: isEtagSet, ifNoneMatch: isEtagSet }) },
   state: {
     from: isCount,
-    since: nullable(isCount),
+    since: nullable(isStateBasis),
     isFiltered: isBoolean,
     recordsMax: integerBetween(1, limits.BATCH_RECORDS_MAX),
     bytesMax: integerBetween(1, limits.BATCH_BYTES_MAX),
@@ -145,7 +146,8 @@ const isKeyResult = unionByKind({
   },
   state: {
     nextOffset: isCount,
-    since: isCount,
+    since: isStateBasis,
+    isRestarted: isBoolean,
     epoch: nullable(isCount),
     isComplete: isBoolean,
     misplacedRecords: isCount,

@@ -1,15 +1,17 @@
 // Parses the start of a fetch or subscription, which can be in the state of an indexed topic. Until the state is
-// complete, its cursor is an ordinary cursor followed by `_s.<partition>` or `_s.<partition>.<since>`.
+// complete, its cursor is an ordinary cursor followed by `_s.<partition>`. After the partition's first page, the
+// fields of its `StateBasis` follow: `.<offset>.<endOffset>`, and `.<epoch>` if it is known.
 
 import type { FetchRequest, FetchStart, StateProgress } from '../../core/contracts/index.ts'
 import { readCursor } from './cursor.ts'
 import { parseStartParameter } from './position.ts'
 import { Problem } from './problems/problem.ts'
 
-const STATE_SUFFIX = /_s\.(0|[1-9][0-9]{0,5})(?:\.(0|[1-9][0-9]{0,14}))?$/
+const STATE_SUFFIX = /_s\.(0|[1-9][0-9]{0,5})(?:\.([0-9]{1,15})\.([0-9]{1,15})(?:\.([0-9]{1,10}))?)?$/
 
 export function writeStateSuffix({ partition, since }: StateProgress): string {
-  return since === null ? `_s.${partition}` : `_s.${partition}.${since}`
+  if (since === null) return `_s.${partition}`
+  return `_s.${partition}.${since.offset}.${since.endOffset}${since.epoch === null ? '' : `.${since.epoch}`}`
 }
 
 /** Like `parseStartParameter`, but also accepts `state`. */
@@ -24,8 +26,9 @@ export function readStartCursor(text: string, parameter?: string): Extract<Fetch
   const entries = readCursor(suffix === null ? text : text.slice(0, suffix.index), parameter)
   if (entries instanceof Problem) return entries
   if (suffix === null) return { kind: 'cursor', entries }
-  const since = suffix[2] === undefined ? null : Number(suffix[2])
-  return { kind: 'cursor', entries, state: { partition: Number(suffix[1]), since } }
+  const [partition, offset, endOffset, epoch] = suffix.slice(1).map(Number)
+  const since = Number.isNaN(offset) ? null : { offset, endOffset, epoch: Number.isNaN(epoch) ? null : epoch }
+  return { kind: 'cursor', entries, state: { partition, since } }
 }
 
 /**
