@@ -10,6 +10,7 @@
 //   … --push                       does the same for a queue that pushes to a URL
 //   … --queues                     does the same for queue receivers and queue limits
 //   … --keys                       does the same for creating and revoking API keys; the four flags can be combined
+//   … --key-index                  does the same for key operations and from=state, also in `backup` and `disaster`
 //   … --cuts                       begins with a partial, one-way or large-packet cut, and checks that writes resume
 //   … --bug ack-before-sync        injects a bug and stops at the first seed that detects it
 //   … --search                     injects each bug in turn and prints how many seeds it takes to detect it
@@ -90,6 +91,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       debounce: schedules,
       push,
       keys,
+      ...keyIndexOption(),
       cuts: values.cuts || options.bug === 'keep-cut-off-leader',
     })
   },
@@ -102,14 +104,14 @@ const BACKUP: World<BackupSimResult, BugDetectedBy<'backup'>> = {
   bugs: bugsDetectedBy('backup'),
   run: (seed, options) => {
     const { transactions, schedules, queues, push, keys } = values
-    return runBackupSim(seed, { ...options, transactions, schedules, queues, push, keys })
+    return runBackupSim(seed, { ...options, transactions, schedules, queues, push, keys, ...keyIndexOption() })
   },
   counts: (sum) => `backups ${sum((it) => it.backups)}  restores ${sum((it) => it.restores)}`,
 }
 
 const DISASTER: World<disaster.DisasterSimResult, BugDetectedBy<'disaster'>> = {
   bugs: bugsDetectedBy('disaster'),
-  run: disaster.runDisasterSim,
+  run: (seed, options) => disaster.runDisasterSim(seed, { ...options, ...keyIndexOption() }),
   counts: (sum) =>
     `events ${sum((it) => it.events)}  records acknowledged ${sum((it) => it.acknowledged)}, ` +
     `lost with consent ${sum((it) => it.lost)}`,
@@ -139,6 +141,11 @@ function runScaleShapes(): never {
   process.exit(failures === 0 ? 0 : 1)
 }
 
+/** Without the flag, the seed decides. */
+function keyIndexOption(): { keyIndex?: true } {
+  return values['key-index'] ? { keyIndex: true } : {}
+}
+
 function exitWithUsageError(why: string): never {
   console.error(why)
   process.exit(2)
@@ -154,6 +161,7 @@ const { values } = parseArgs({
     queues: { type: 'boolean', default: false },
     push: { type: 'boolean', default: false },
     keys: { type: 'boolean', default: false },
+    'key-index': { type: 'boolean', default: false },
     cuts: { type: 'boolean', default: false },
     brokers: { type: 'string' },
     bug: { type: 'string' },

@@ -4,6 +4,8 @@
 //   K1  The reads, writes and failed conditions of each key are linearizable.
 //   K2  A retry with the same Idempotency-Key does not fail against its own write.
 //   K3  An ETag never stands for two values of a key.
+//
+// `state-followers.ts` checks `from=state` on the same topics.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { IF_ABSENT } from '../../../src/core/keys/index.ts'
@@ -25,20 +27,25 @@ import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
 import type { ClusterSimulation } from './cluster.ts'
 import { findUnexplainedOperation, type KeyOperation, type KeyState } from './key-history.ts'
+import { CommittedRecords, StateFollower } from './state-followers.ts'
 
 const INDEXED = { keyIndex: 'on', segmentBytes: 64 * 1024 } as const
 const TOPICS = {
-  'keys-compacted': { partitions: 2, config: { ...INDEXED, cleanup: 'compact', deleteRetentionMs: 0 } },
+  'keys-compacted': { partitions: 2, config: { ...INDEXED, cleanup: 'compact' } },
   'keys-expiring': { partitions: 1, config: { ...INDEXED, retentionBytes: 0 } },
 } as const
 type Topic = keyof typeof TOPICS
 const TOPIC_NAMES = Object.keys(TOPICS) as Topic[]
 const CLIENTS = 4
+/** The topic of each client that follows a state. */
+const FOLLOWED_TOPICS = ['keys-compacted', 'keys-compacted', 'keys-expiring'] as const
 const PATIENCE_MS = 100
 const ACTIVE_KEYS = 3
 /** The clients move on to a new key after this many operations, which keeps each search short. */
 const OPERATIONS_PER_KEY = 40
 const PADDING_BYTES_MAX = 6_000
+/** A short run has bursts of operations and larger values, so that its logs fill segments to compact and delete. */
+const SHORT_RUN = { operationIntervalMs: 30, paddingBytesMax: 24_000 }
 const FINAL_READS_MAX = 5
 const UNKNOWN_OUTCOMES = ['leader-lost', 'commit-unknown', 'ack-timeout']
 const encoder = new TextEncoder()
@@ -85,6 +92,11 @@ export class KeyIndexClients {
   readonly #random: SimRandom
   readonly #replication: { replicationFactor?: number; minInSyncReplicas?: number }
   readonly #keys: Record<Topic, TrackedKey[]> = { 'keys-compacted': [], 'keys-expiring': [] }
+  readonly #committed: Record<Topic, CommittedRecords>
+  readonly #followers: StateFollower[]
+  /** On half of the seeds, compaction removes tombstones as soon as it can. */
+  readonly #tombstoneConfig: { deleteRetentionMs?: number }
+  readonly #paddingBytesMax: number
   readonly #losses: { start: number; end: number; places: ReadonlySet<string> }[] = []
   readonly #running = new Set<SimClientContext>()
   /** The writes that have an Idempotency-Key and an unknown outcome. */
@@ -93,12 +105,36 @@ export class KeyIndexClients {
   /** A logical clock, which orders the starts and ends of operations. */
   #time = 0
 
-  constructor(cluster: ClusterSimulation, random: SimRandom, replication = {}) {
+  constructor(cluster: ClusterSimulation, random: SimRandom, replication = {}, isShortRun = false) {
     this.#cluster = cluster
     this.#random = random
     this.#replication = replication
-    const client = { step: (site: SimClientContext) => this.#startOperation(site) }
-    this.clients = [...Array<SimBrokerClient>(CLIENTS).fill(client), { step: () => this.#awaitOperations() }]
+    this.#paddingBytesMax = isShortRun ? SHORT_RUN.paddingBytesMax : PADDING_BYTES_MAX
+    const burst = isShortRun ? Math.ceil(cluster.swarm.thinkMsMean / SHORT_RUN.operationIntervalMs) : 1
+    const client = {
+      step: async (site: SimClientContext): Promise<void> => {
+        for (let i = 0; i < burst && !cluster.isCalm; i++) await this.#startOperation(site)
+      },
+    }
+    this.#tombstoneConfig = random.chance(0.5) ? { deleteRetentionMs: 0 } : {}
+    this.#committed = {
+      'keys-compacted': new CommittedRecords(cluster, 'keys-compacted'),
+      'keys-expiring': new CommittedRecords(cluster, 'keys-expiring'),
+    }
+    this.#followers = FOLLOWED_TOPICS.map((topic) => new StateFollower(cluster, random, this.#committed[topic]))
+    const followers = FOLLOWED_TOPICS.map((topic, i) => ({
+      step: (site: SimClientContext) => this.#followers[i].step(site, this.#keys[topic].map(({ name }) => name)),
+    }))
+    this.clients = [
+      ...Array<SimBrokerClient>(CLIENTS).fill(client),
+      ...followers,
+      { step: () => this.#awaitOperations() },
+    ]
+  }
+
+  /** Number of times that a client's view of a state was checked. */
+  get stateChecks(): number {
+    return this.#followers.reduce((sum, { checks }) => sum + checks, 0)
   }
 
   /** Starts an operation, and leaves it running if it is slow. A broker that is cut off thus holds up no client. */
@@ -118,12 +154,14 @@ export class KeyIndexClients {
   /** Called before a disaster. */
   beginLoss(): void {
     this.#lossStart = ++this.#time
+    for (const committed of Object.values(this.#committed)) committed.isLosing = true
   }
 
   /** Called after the recovery, with the `topic/partition` of each partition that has reported a loss. */
   endLoss(places: Iterable<string>): void {
     this.#losses.push({ start: this.#lossStart!, end: ++this.#time, places: new Set(places) })
     this.#lossStart = null
+    for (const committed of Object.values(this.#committed)) committed.isLosing = false
   }
 
   async #step(site: SimClientContext): Promise<void> {
@@ -136,7 +174,7 @@ export class KeyIndexClients {
       const settings = {
         partitions,
         ...replication,
-        config: { ...config, ...(minInSyncReplicas && { minInSyncReplicas }) },
+        config: { ...config, ...this.#tombstoneConfig, ...(minInSyncReplicas && { minInSyncReplicas }) },
       }
       return void (await site.broker.submit({ kind: 'create-topic', name: topic, ...settings }))
     }
@@ -167,7 +205,10 @@ export class KeyIndexClients {
     })
     if (site.isDead || (read.kind !== 'found' && read.kind !== 'absent')) return
     const value = read.kind === 'found' ? decodeBatchRecords(read.batch)[0].value.trimEnd() : null
-    if (read.kind === 'found') key.learn(read.etag, value!)
+    if (read.kind === 'found') {
+      key.learn(read.etag, value!)
+      this.#noteCommitted(key, read.etag, value)
+    }
     this.#observe(site, key, start, value)
   }
 
@@ -175,7 +216,7 @@ export class KeyIndexClients {
     const { topic, partition, name } = key
     const start = ++this.#time
     const keys = this.#random.chance(0.3) ? [name] : null
-    const range = { from: 0, since: null as number | null, keys, recordsMax: 2, bytesMax: 1 << 20, withValues: true }
+    const range = { from: 0, since: null, keys, recordsMax: 2, bytesMax: 1 << 20, withValues: true }
     let value: KeyState = null
     for (let isComplete = false; !isComplete;) {
       const page = await site.broker.keys.readState({ topic, partition, ...range })
@@ -189,6 +230,11 @@ export class KeyIndexClients {
     this.#observe(site, key, start, value)
   }
 
+  #noteCommitted({ topic, partition, name }: TrackedKey, etag: string, value: KeyState): void {
+    const [offset, epoch] = etag.split('-')
+    this.#committed[topic].add({ partition, offset: Number(offset), epoch: parseInt(epoch, 36), key: name, value })
+  }
+
   #observe(site: ReadContext, key: TrackedKey, start: number, value: KeyState): void {
     key.operations.push({ start, end: ++this.#time, needs: [value] })
     site.note(`${key.name} is ${value} (${start}-${this.#time})`)
@@ -196,7 +242,7 @@ export class KeyIndexClients {
   }
 
   #padded(value: string): string {
-    return value.padEnd(this.#random.int(0, PADDING_BYTES_MAX))
+    return value.padEnd(this.#random.int(0, this.#paddingBytesMax))
   }
 
   #newWrite(key: TrackedKey): PendingWrite {
@@ -228,8 +274,13 @@ export class KeyIndexClients {
     const start = isRetry ? ++this.#time : operation.start
     ;(isRetry ? key.retried : key.operations).push(operation)
     const sendAgain = (): void => void (request.idempotency !== null && this.#doubtful.push(write))
+    const { doubtfulDeletions } = this.#committed[key.topic]
+    const attempt = {}
+    if (operation.writes === null) doubtfulDeletions.set(attempt, key.name)
     const result = await site.broker.keys.put(request)
     if (site.isDead) return
+    if (!UNKNOWN_OUTCOMES.includes(result.kind)) doubtfulDeletions.delete(attempt)
+    if (result.kind === 'written') this.#noteCommitted(key, result.etag, operation.writes as KeyState)
     const end = ++this.#time
     site.note(`${key.name} ${JSON.stringify([operation, request.condition])}: ${JSON.stringify(result)} (${end})`)
     if (UNKNOWN_OUTCOMES.includes(result.kind)) return sendAgain()

@@ -105,6 +105,11 @@ export class ReplicationInvariantChecker {
     for (const held of life.parts.replicas.localPartitions()) this.#noteSynced(nodeId, held, this.#seenOf(held))
   }
 
+  /** Returns the highest high watermark that the partition has had since its last loss. */
+  committedEnd(topicId: TopicId, partition: number): number {
+    return this.#committed.get(`${topicId}/${partition}`) ?? 0
+  }
+
   /** Checks P11 for a client that has read the partition up to `endOffset`. */
   read(topicId: TopicId, partition: number, endOffset: number): void {
     const place = `${topicId}/${partition}`

@@ -60,7 +60,7 @@ class BackupSimulation {
     this.#isShort = options.isShort === true
     const swarm = {
       ...generateClusterSwarmConfig(seed, options),
-      hasKeyIndex: false,
+      hasKeyIndex: options.keyIndex === true,
       ...(this.#isShort && { troubleMs: 0, faults: new Map() }),
     }
     this.source = new ClusterSimulation(swarm, {
