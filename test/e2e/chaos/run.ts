@@ -115,7 +115,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosRunStats> {
 }
 
 /** Injects one or two faults. The broker `survivor` is not killed. */
-async function injectRoundFaults(
+export async function injectRoundFaults(
   stage: ChaosCluster,
   random: SeededRandom,
   kinds: readonly string[],
