@@ -7,7 +7,7 @@
 // The log with the higher last leader epoch wins, and the end offset breaks a tie. Followers report both values in
 // their fetch requests.
 
-import { isBugInjected } from '../base/index.ts'
+import { firstReusedOffset, isBugInjected } from '../base/index.ts'
 import { type ClusterImage, isEligibleReplica, type PartitionImage, RECOVERY_FEATURE_LEVEL } from '../cluster/index.ts'
 import type { ReplicaLogEnd } from '../partition/index.ts'
 import type { LocalPartition } from '../replicas/index.ts'
@@ -78,6 +78,9 @@ export function compareLogs(
       !(isLive(nodeId) || (live.wasTruncatedByRecovery ? mayHaveTail.includes(nodeId) : isEligible && needsWitness))
     )
       continue
+    // Records that an operator has given up must not return. The controller admits no replica until the log has resumed.
+    const resumedAt = end.lastEpoch < 0 ? Infinity : firstReusedOffset(partition.losses, end.lastEpoch)
+    if (!isEligible && (localPartition.isResuming || resumedAt <= own.endOffset)) continue
     // A replica outside the ISR and ELR may store uncommitted records from a later epoch at the offsets of committed
     // records. It is therefore safe to choose its log only if that log extends the local log. However, if the local log
     // may be incomplete, any longer log is still the best choice.

@@ -10,6 +10,8 @@ interface ComparisonScenario {
   /** For each follower, its log end offset and, if its log is not a prefix of the leader's, its last epoch. */
   readonly reported: Readonly<Record<number, readonly [endOffset: number, divergentEpoch?: number]>>
   readonly elr?: readonly number[]
+  /** The offset at which the log resumed after a data loss in epoch 8, or null if it has yet to resume. */
+  readonly resumedAt?: number | null
   readonly hasWaited?: boolean
   readonly featureLevel?: number
 }
@@ -18,6 +20,7 @@ interface ComparisonScenario {
 function compare({
   reported,
   elr = [2],
+  resumedAt,
   hasWaited = false,
   featureLevel = RECOVERY_FEATURE_LEVEL,
 }: ComparisonScenario): LogComparisonResult {
@@ -27,9 +30,10 @@ function compare({
     inSync.recordFetch(Number(nodeId), 1, { syncedEnd, startOffset: 0, divergentEpoch }, 50, 0)
   }
   const live = { inSync, wasTruncatedByRecovery: false, startOffset: 0, endOffset: 50, epochAt: () => 3 }
-  const held = { live, isUnverified: true, isRolledBack: false, mayLackTail: false } as unknown as LocalPartition
+  const held = { live, isUnverified: true, isRolledBack: false, mayLackTail: false, isResuming: resumedAt === null } as unknown as LocalPartition
   const cluster = { featureLevel, broker: (nodeId: number) => ({ isFenced: !(nodeId in reported) }) }
-  const partition = { ...assignment, leader: 1, adding: [], elr } as unknown as PartitionImage
+  const losses = resumedAt === undefined ? [] : [{ epoch: 8, offset: resumedAt }]
+  const partition = { ...assignment, leader: 1, adding: [], elr, losses } as unknown as PartitionImage
   return compareLogs(held, partition, cluster as unknown as ClusterImage, hasWaited)
 }
 
@@ -70,6 +74,21 @@ test.each<[string, ComparisonScenario, LogComparisonResult]>([
   [
     'transfers leadership to a replica whose empty log starts beyond its own log end',
     { reported: { 2: [80, -1] } },
+    { kind: 'hand-over', nodeId: 2 },
+  ],
+  [
+    'keeps leadership against a longer log while it resumes after a data loss',
+    { reported: { 2: [100, 3], 3: [50] }, elr: [], resumedAt: null },
+    LEAD,
+  ],
+  [
+    'keeps leadership against a log that is longer only by lost records',
+    { reported: { 2: [100, 3], 3: [50] }, elr: [], resumedAt: 50 },
+    LEAD,
+  ],
+  [
+    'transfers leadership to a replica with records that it had when it resumed',
+    { reported: { 2: [70, 3], 3: [50] }, elr: [], resumedAt: 70 },
     { kind: 'hand-over', nodeId: 2 },
   ],
 ])('an unverified leader %s', (_, situation, expected) => {
