@@ -47,6 +47,7 @@ const PRODUCE_ROUTES: ReadonlySet<RouteLabel> = new Set([
   'produceToPartition',
   'produceBatches',
   'produceTopics',
+  'writeKey',
 ])
 const LONG_RUNNING_QUERY_PATTERN = /(?:^|&)(?:wait|follow|split)=/
 const RESOURCE_FIELDS = ['topic', 'partition', 'group', 'member', 'queue', 'broker', 'key', 'webhook'] as const
