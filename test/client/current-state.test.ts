@@ -113,6 +113,19 @@ describe.each<Transport>(['websocket', 'events', 'poll'])('over %s', (transport)
     expect(await readState({ topics: topic, transports, ticket })).toEqual(['b=1'])
   })
 
+  test('returns the keys whose newest record has a tag, for a tag filter and for a ticket', async () => {
+    const { topic } = await newStore()
+    for (const [key, value, tag] of ['a1x', 'b1x', 'c1y', 'd1y', 'b2y', 'c2x'])
+      await brokers[0].call('PUT', `/v1/topics/${topic}/keys/${key}?tag=${tag}`, value)
+    expect(await readState({ topics: topic, transports, tags: ['x'] })).toEqual(['a=1', 'c=2'])
+    expect(await readState({ topics: topic, transports, tags: ['none'] })).toEqual([])
+    const { ticket } = await brokers[0].call<{ ticket: string }>('POST', '/v1/tickets', {
+      topics: [topic],
+      tags: ['y'],
+    })
+    expect(await readState({ topics: topic, transports, ticket })).toEqual(['b=2', 'd=1'])
+  })
+
   test('skips a trimmed start of the log without reporting a reset', async () => {
     const { topic, store } = await newStore(1)
     for (const [key, value] of ['a1', 'b1']) await store.put(key, value)

@@ -30,7 +30,13 @@ function compare({
     inSync.recordFetch(Number(nodeId), 1, { syncedEnd, startOffset: 0, divergentEpoch }, 50, 0)
   }
   const live = { inSync, wasTruncatedByRecovery: false, startOffset: 0, endOffset: 50, epochAt: () => 3 }
-  const held = { live, isUnverified: true, isRolledBack: false, mayLackTail: false, isResuming: resumedAt === null } as unknown as LocalPartition
+  const held = {
+    live,
+    isUnverified: true,
+    isRolledBack: false,
+    mayLackTail: false,
+    isResuming: resumedAt === null,
+  } as unknown as LocalPartition
   const cluster = { featureLevel, broker: (nodeId: number) => ({ isFenced: !(nodeId in reported) }) }
   const losses = resumedAt === undefined ? [] : [{ epoch: 8, offset: resumedAt }]
   const partition = { ...assignment, leader: 1, adding: [], elr, losses } as unknown as PartitionImage

@@ -34,7 +34,11 @@ function overHttp(brokers: string[]): Increment {
     expect(read.status).toBeOneOf([200, 404])
     const condition = read.status === 200 ? { 'if-match': read.etag } : { 'if-none-match': '*' }
     const headers = { ...condition, 'content-type': 'application/json', 'idempotency-key': crypto.randomUUID() }
-    const { status } = await send({ method: 'PUT', headers, body: `${read.status === 200 ? Number(read.text) + 1 : 1}` })
+    const { status } = await send({
+      method: 'PUT',
+      headers,
+      body: `${read.status === 200 ? Number(read.text) + 1 : 1}`,
+    })
     expect(status).toBeOneOf([200, 412])
     return status === 200
   }

@@ -160,7 +160,9 @@ export class ClusterSimulation {
       ? new ApiKeyClients(new SimRandom(swarm.seed, 'key holders'), () => this.world.now)
       : null
     this.#clients.push(...(this.#keys?.clients ?? []))
-    this.#keyIndex = swarm.hasKeyIndex ? new KeyIndexClients(this, new SimRandom(swarm.seed, 'key writers'), {}, true) : null
+    this.#keyIndex = swarm.hasKeyIndex
+      ? new KeyIndexClients(this, new SimRandom(swarm.seed, 'key writers'), {}, true)
+      : null
     this.#clients.push(...(this.#keyIndex?.clients ?? []))
     for (let i = 0; i < swarm.brokers; i++) this.add(i > 0)
   }

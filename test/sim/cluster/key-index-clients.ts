@@ -123,7 +123,11 @@ export class KeyIndexClients {
     }
     this.#followers = FOLLOWED_TOPICS.map((topic) => new StateFollower(cluster, random, this.#committed[topic]))
     const followers = FOLLOWED_TOPICS.map((topic, i) => ({
-      step: (site: SimClientContext) => this.#followers[i].step(site, this.#keys[topic].map(({ name }) => name)),
+      step: (site: SimClientContext) =>
+        this.#followers[i].step(
+          site,
+          this.#keys[topic].map(({ name }) => name),
+        ),
     }))
     this.clients = [
       ...Array<SimBrokerClient>(CLIENTS).fill(client),

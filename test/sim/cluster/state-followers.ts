@@ -102,7 +102,9 @@ export class StateFollower {
       this.#view.clear()
       this.#keys = random.chance(0.2) ? new Set(keys.filter(() => random.chance(0.5))) : null
     }
-    const start = (this.#cursor === null ? parseFromOrState('state', 0, false) : readStartCursor(this.#cursor)) as FetchStart
+    const start = (
+      this.#cursor === null ? parseFromOrState('state', 0, false) : readStartCursor(this.#cursor)
+    ) as FetchStart
     const session = await openFetchOrState(site.broker, buildFetchRequest(topic, { start }), this.#keys)
     if (site.isDead) return
     if (!(session instanceof FetchSession)) return this.#refused(site, session.kind)
