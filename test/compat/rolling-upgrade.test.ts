@@ -24,6 +24,7 @@ const GATED_REQUESTS = [
   { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/ack', body: { receipts: [], values: [] } },
   { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/pause?until=2999-01-01T00:00:00Z' },
   { level: 7, method: 'PATCH', path: '/v1/topics/jobs', body: { config: { keyIndex: 'on' } } },
+  { level: 7, method: 'POST', path: '/v1/topics/jobs/records?debounce=u&delay=1h', body: { value: 1 } },
   { level: 6, method: 'POST', path: '/v1/topics/jobs/queues/work/pause' },
   { level: 6, method: 'PUT', path: '/v1/topics/jobs/queues/work', body: { ratePerS: 1 } },
   { level: 7, method: 'PUT', path: '/v1/topics/jobs/webhooks/limited', body: { ratePerS: 1 } },
@@ -87,6 +88,12 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
       await runRounds()
       expect(await levelAt(id)).toBe(featureLevel)
       if (binary !== undefined) continue
+      // An older coordinator or follower could not read a debounced record.
+      const debounce = (): Promise<unknown> =>
+        cluster.broker(id).call('POST', '/v1/topics/jobs/records', { value: 1, debounce: 'u', delayMs: 1 })
+      await pollUntilTrue(Date.now() + WITHIN_MS, async () =>
+        String(await debounce().catch(String)).includes('requires feature level 7'),
+      )
       // An upgraded broker accepts `detail`, even if it forwards the request to an older coordinator.
       const nack = { receipts: ['0.0.stale'], detail: 'a stack' }
       await pollUntilTrue(Date.now() + WITHIN_MS, async () =>
