@@ -365,6 +365,9 @@ def has_null_field(value) -> bool:
 @schemathesis.check
 def rejects_what_it_forbids(context, response, case):
     """Checks that a request that the OpenAPI document forbids is rejected. A null field may count as absent."""
+    # Schemathesis does not count 413 as a rejection. The broker returns it for a list above its limit, such as the tags.
+    if response.status_code == 413:
+        return None
     return None if has_null_field(case.body) else negative_data_rejection(context, response, case)
 
 
