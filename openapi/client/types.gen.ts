@@ -9222,7 +9222,7 @@ export type CancelScheduledData = {
          */
         topic: string;
         /**
-         * Id of the delayed record, from the produce response.
+         * Id of the delayed record, from the produce response, or `~debounce-ID` for the pending record with that debounce id.
          */
         scheduled: string;
     };
@@ -9292,7 +9292,7 @@ export type GetScheduledData = {
          */
         topic: string;
         /**
-         * Id of the delayed record, from the produce response.
+         * Id of the delayed record, from the produce response, or `~debounce-ID` for the pending record with that debounce id.
          */
         scheduled: string;
     };

@@ -10,7 +10,8 @@ export function pathParameterDescriptions(): Readonly<Record<string, string | un
     member: 'Name of the group member. The client chooses it, and it must be unique within the group.',
     queue: 'Name of the queue.',
     receipt: 'Receipt that was returned when the record was received.',
-    scheduled: 'Id of the delayed record, from the produce response, or `~debounce-ID` for the pending record with that debounce id.',
+    scheduled:
+      'Id of the delayed record, from the produce response, or `~debounce-ID` for the pending record with that debounce id.',
     schedule: 'Name of the recurring schedule.',
     transaction: 'Id of the transaction, from `POST /v1/transactions`.',
     broker: 'Node id of the broker.',
