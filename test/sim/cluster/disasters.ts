@@ -11,6 +11,7 @@
 //       that were acknowledged before the cut and not lost, and D1 to D5 hold there too.
 //
 // Some seeds also run the workload of `key-index-clients.ts`, in which only a reported loss may turn a key back.
+// Some run that of `job-result-clients.ts`, which continues in the restored cluster.
 
 import { isResuming } from '../../../src/core/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
@@ -30,6 +31,7 @@ import { type ClusterSimOptions, type ClusterSimResult, ClusterSimulation } from
 import { ConvergenceChecker } from './convergence.ts'
 import { DisasterBackups } from './disaster-backups.ts'
 import { type AcknowledgedRecord, DISASTER_TOPICS, DisasterClients } from './disaster-clients.ts'
+import { JobResultClients } from './job-result-clients.ts'
 import { KeyIndexClients } from './key-index-clients.ts'
 import { ClusterNemesis } from './nemesis.ts'
 import { ClusterInvariantError } from './replication-checker.ts'
@@ -46,6 +48,8 @@ export interface DisasterSimOptions extends Pick<ClusterSimOptions, 'bug' | 'pri
   readonly isOperatorSlow?: boolean
   /** Whether to take and restore backups. By default the seed decides. */
   readonly hasBackups?: boolean
+  /** Whether to run the workload for job results. By default the seed decides. */
+  readonly hasResults?: boolean
 }
 
 export interface DisasterSimResult extends Omit<ClusterSimResult, 'faults'> {
@@ -92,13 +96,14 @@ class DisasterRun {
   readonly #losses: ReadonlyMap<string, number>[] = []
   readonly #backups: DisasterBackups | null
   readonly #keyIndex: KeyIndexClients | null
+  readonly #results: JobResultClients | null
   readonly #isOperatorSlow: boolean
   #lost = 0
 
   /** `brokers` overrides the size of the cluster. */
   constructor(
     seed: number,
-    { disasters, isOperatorSlow, hasBackups, keyIndex, print }: DisasterSimOptions,
+    { disasters, isOperatorSlow, hasBackups, hasResults, keyIndex, print }: DisasterSimOptions,
     brokers?: number,
   ) {
     const random = (this.#random = new SimRandom(seed, 'disasters'))
@@ -123,6 +128,9 @@ class DisasterRun {
     const replication = { replicationFactor: keyRandom.int(1, 3), minInSyncReplicas: 1 }
     const hasKeyIndex = keyIndex ?? (disasters === undefined && drawn.hasKeyIndex && !this.#isOperatorSlow)
     this.#keyIndex = hasKeyIndex ? new KeyIndexClients(this.cluster, keyRandom, replication) : null
+    const resultRandom = new SimRandom(seed, 'disaster results')
+    const storesResults = hasResults ?? (disasters === undefined && !this.#isOperatorSlow && resultRandom.chance(0.3))
+    this.#results = storesResults ? new JobResultClients(this.cluster, resultRandom, resultRandom.int(1, 3)) : null
     const backupRandom = new SimRandom(seed, 'disaster backups')
     const isBackedUp = backupRandom.chance(0.4)
     this.#backups = (hasBackups ?? isBackedUp) ? new DisasterBackups(this.cluster, this.#clients, backupRandom) : null
@@ -141,6 +149,7 @@ class DisasterRun {
     this.#createTopics()
     clients.start()
     for (const client of this.#keyIndex?.clients ?? []) void cluster.work(client)
+    for (const client of this.#results?.clients ?? []) void cluster.work(client)
     this.#troubleFor(3_000)
     if (this.#random.chance(0.5)) {
       const retire = { kind: 'retire-partition', name: 'jobs', partition: 1, afterMs: 3_600_000 } as const
@@ -150,6 +159,7 @@ class DisasterRun {
     cluster.isCalm = true
     const readable = this.#checkWorkload()
     this.#keyIndex?.check()
+    if (this.#results !== null) this.#count('job result', this.#results.check())
     const rest = new ConvergenceChecker(cluster)
     cluster.until(
       'the cluster converges',
@@ -352,7 +362,7 @@ class DisasterRun {
   #checkRestore(backups: DisasterBackups, readable: readonly string[]): void {
     const print = (line: string): void => this.cluster.say(`restored: ${line}`)
     const seed = this.#random.int(1, 2 ** 30)
-    const restored = new DisasterRun(seed, { hasBackups: false, keyIndex: false, print }, this.#random.int(1, 2))
+    const restored = new DisasterRun(seed, { hasBackups: false, hasResults: this.#results !== null, keyIndex: false, print }, this.#random.int(1, 2))
     this.#count('backup', backups.count)
     this.#count('restore', 1)
     try {
@@ -360,8 +370,12 @@ class DisasterRun {
       restored.#losses.push(...this.#losses)
       restored.#clients.continueFrom(this.#clients, acknowledged.intersection(new Set(readable)), received)
       restored.#clients.start()
+      restored.#results?.continueFrom(this.#results!)
+      for (const client of restored.#results?.clients ?? []) void restored.cluster.work(client)
       restored.cluster.pass(3_000)
+      restored.cluster.isCalm = true
       restored.#checkWorkload()
+      restored.#results?.check()
     } catch (error) {
       const { message, stack } = error as Error
       throw new ClusterInvariantError(

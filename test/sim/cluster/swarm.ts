@@ -49,6 +49,7 @@ export interface ClusterSwarmConfig {
   readonly hasPush: boolean
   readonly hasQueueControls: boolean
   readonly hasQueueBatches: boolean
+  readonly hasResults: boolean
   readonly hasTransactions: boolean
   readonly hasSchedules: boolean
   readonly hasDebounce: boolean
@@ -71,6 +72,7 @@ export interface RequiredWorkloads {
   readonly queues?: boolean
   readonly queueControls?: boolean
   readonly queueBatches?: boolean
+  readonly results?: boolean
   readonly push?: boolean
   readonly keys?: boolean
   readonly keyIndex?: boolean
@@ -126,6 +128,7 @@ export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkload
     hasExpired: new SimRandom(seed, 'expired').chance(needs.queues === true ? 0.5 : 0.1),
     hasQueueControls: needs.queueControls === true || new SimRandom(seed, 'queue controls').chance(0.15),
     hasQueueBatches: needs.queueBatches === true,
+    hasResults: needs.results === true,
     hasPush: needs.push === true || new SimRandom(seed, 'push').chance(0.2),
     hasTransactions: needs.transactions === true || new SimRandom(seed, 'transactions').chance(0.4),
     hasSchedules: needs.schedules === true || new SimRandom(seed, 'schedules').chance(0.3),
