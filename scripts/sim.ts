@@ -88,6 +88,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       queues,
       queueControls: queues,
       queueBatches: queues,
+      results: queues || options.bug === 'settle-before-result' || options.bug === 'overwrite-result',
       debounce: schedules,
       push,
       keys,

@@ -101,7 +101,10 @@ test('a debounced job has the id of its last change, and an unusable id gives wa
   rig.pass(2_000)
   add(rig, jobOf('x'.repeat(limits.JOB_ID_CHARS_MAX + 1)))
   rig.settle(rig.receive())
-  expect(rig.records('out')[0].map(({ key }) => key)).toEqual(['jobs:q:last', expect.stringMatching(/^jobs:q:0-1-\d+$/)])
+  expect(rig.records('out')[0].map(({ key }) => key)).toEqual([
+    'jobs:q:last',
+    expect.stringMatching(/^jobs:q:0-1-\d+$/),
+  ])
 })
 
 test('while the results topic has no index, the queue delivers nothing and keeps its dead job, even over a restart', () => {

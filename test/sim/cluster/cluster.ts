@@ -11,6 +11,7 @@ import { SimRandom } from '../random.ts'
 import { SimWorld } from '../world.ts'
 import { ClusterLedger } from './cluster-ledger.ts'
 import { ApiKeyClients } from './api-key-clients.ts'
+import { JobResultClients } from './job-result-clients.ts'
 import { KeyIndexClients } from './key-index-clients.ts'
 import { LastingCutScenario } from './lasting-cuts.ts'
 import { SimPeerNetwork } from './links.ts'
@@ -95,6 +96,7 @@ export class ClusterSimulation {
   readonly #schedules: (ScheduleClients | DebounceClients)[] = []
   readonly #keys: ApiKeyClients | null
   readonly #keyIndex: KeyIndexClients | null
+  readonly #results: JobResultClients | null
   #nodes = 0
   #clusterId: string | null = null
   #nemesis: ClusterNemesis | null = null
@@ -164,6 +166,8 @@ export class ClusterSimulation {
       ? new KeyIndexClients(this, new SimRandom(swarm.seed, 'key writers'), {}, true)
       : null
     this.#clients.push(...(this.#keyIndex?.clients ?? []))
+    this.#results = swarm.hasResults ? new JobResultClients(this, new SimRandom(swarm.seed, 'job results')) : null
+    this.#clients.push(...(this.#results?.clients ?? []))
     for (let i = 0; i < swarm.brokers; i++) this.add(i > 0)
   }
 
@@ -241,6 +245,7 @@ export class ClusterSimulation {
     for (const schedules of this.#schedules) this.#checkSchedules(schedules)
     for (const queue of [this.#queue, this.#expirers, this.#queueControls, this.#queueBatches, this.#push])
       if (queue !== null) this.#workOff(queue)
+    this.#results?.check()
     for (const { life } of brokers) {
       if (life === null) continue
       this.#keys?.check(life.broker!)

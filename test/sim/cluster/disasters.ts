@@ -362,7 +362,11 @@ class DisasterRun {
   #checkRestore(backups: DisasterBackups, readable: readonly string[]): void {
     const print = (line: string): void => this.cluster.say(`restored: ${line}`)
     const seed = this.#random.int(1, 2 ** 30)
-    const restored = new DisasterRun(seed, { hasBackups: false, hasResults: this.#results !== null, keyIndex: false, print }, this.#random.int(1, 2))
+    const restored = new DisasterRun(
+      seed,
+      { hasBackups: false, hasResults: this.#results !== null, keyIndex: false, print },
+      this.#random.int(1, 2),
+    )
     this.#count('backup', backups.count)
     this.#count('restore', 1)
     try {

@@ -83,8 +83,16 @@ export class JobResultClients {
     const missing = [RESULTS, JOBS].find((name) => broker.image.topicNamed(name) === null)
     if (missing !== undefined) {
       const replicationFactor = this.#replicationFactor
-      const config = { keyIndex: missing === RESULTS ? 'on' : 'off', ...(replicationFactor && { minInSyncReplicas: 1 }) }
-      const topic = { name: missing, partitions: PARTITIONS.length, config, ...(replicationFactor && { replicationFactor }) }
+      const config = {
+        keyIndex: missing === RESULTS ? 'on' : 'off',
+        ...(replicationFactor && { minInSyncReplicas: 1 }),
+      }
+      const topic = {
+        name: missing,
+        partitions: PARTITIONS.length,
+        config,
+        ...(replicationFactor && { replicationFactor }),
+      }
       return void (await broker.submit({ kind: 'create-topic', ...topic }))
     }
     const random = this.#random
@@ -96,7 +104,9 @@ export class JobResultClients {
       if (isNamed) setRecordHeaders(record, [[JOB_ID_HEADER, name]])
       // A producer that retries without an idempotency key can add a named job twice.
       for (let copies = isNamed && random.chance(0.2) ? 2 : 1; copies > 0; copies--) {
-        const session = await broker.openProduce(buildProduceRequest(JOBS, { timeoutMs: 2_000, mayCreate: () => false }))
+        const session = await broker.openProduce(
+          buildProduceRequest(JOBS, { timeoutMs: 2_000, mayCreate: () => false }),
+        )
         if (!(session instanceof ProduceSession)) return
         session.add(record, value, 0, value.length)
         const { refusal, partitions } = await session.finish()
@@ -117,7 +127,9 @@ export class JobResultClients {
       await queues.put({ ...address, settings: QUEUES[queue], deadLetterIfNew: null, from: { kind: 'earliest' } })
     if (delivery.kind !== 'delivery' || delivery.parts.length === 0 || site.isDead) return
     const receipts = decodeDelivery(delivery)
-    const fate = this.#cluster.isCalm ? 'ack' : this.#random.pick(['ack', 'ack', 'ack', 'late', 'nack', 'dead', 'crash'])
+    const fate = this.#cluster.isCalm
+      ? 'ack'
+      : this.#random.pick(['ack', 'ack', 'ack', 'late', 'nack', 'dead', 'crash'])
     if (fate === 'crash') return
     if (fate === 'nack' || fate === 'dead') {
       const settlement = { kind: 'nack', delayMs: null, isDead: fate === 'dead', reason: `queue ${queue}` } as const
@@ -158,7 +170,10 @@ export class JobResultClients {
   #observe(name: string, queue: Queue, text: string, lossEpochs: readonly number[]): void {
     const key = jobResultKey(JOBS, queue, this.#jobs.get(name)!.id)
     const { status, value, reason } = JSON.parse(text)
-    const isOwn = status === 'completed' ? value.job === name && value.queue === queue : !reason.startsWith('queue ') || reason === `queue ${queue}`
+    const isOwn =
+      status === 'completed'
+        ? value.job === name && value.queue === queue
+        : !reason.startsWith('queue ') || reason === `queue ${queue}`
     assertGuarantee(isOwn, `J4: ${key} of ${name} has the result ${text}`)
     const known = this.#answers.get(key)
     if (known?.text === text) return
