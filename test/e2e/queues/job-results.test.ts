@@ -125,8 +125,16 @@ test('a Worker stores return values, and marks a job as dead only if its own val
   cyclic['self'] = cyclic
   const large = 'x'.repeat(400_000)
   const values: Record<string, unknown> = {
-    ...{ object: { n: 1 }, nothing: undefined, surrogate: '\ud800', a: large, b: large, c: large },
-    ...{ cyclic, bigint: 1n, huge: 'x'.repeat(2 << 20), overTopicLimit: 'x'.repeat(600_000) },
+    object: { n: 1 },
+    nothing: undefined,
+    surrogate: '\ud800',
+    a: large,
+    b: large,
+    c: large,
+    cyclic,
+    bigint: 1n,
+    huge: 'x'.repeat(2 << 20),
+    overTopicLimit: 'x'.repeat(600_000),
     deep: JSON.parse('['.repeat(300) + ']'.repeat(300)),
   }
   const ids = [...Object.keys(values), 'throws']
