@@ -312,7 +312,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: 'A transaction has been open for more than 5 minutes. Consumers that read only committed records are blocked in every partition that the transaction wrote to.'
+          summary: 'A transaction has been open for more than a minute. Consumers that read only committed records are blocked in every partition that the transaction wrote to.'
           action: 'Restart the producer that owns the transaction, or abort the transaction with `naru transaction abort TRANSACTION`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/transaction-hangs
       - alert: NaruScheduleLate

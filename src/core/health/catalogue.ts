@@ -262,7 +262,7 @@ export const HEALTH_FINDING_CATALOGUE = {
     severity: 'warning',
     scope: 'transaction',
     means:
-      'A transaction has been open for more than 5 minutes. Consumers that read only committed records are blocked ' +
+      'A transaction has been open for more than a minute. Consumers that read only committed records are blocked ' +
       'in every partition that the transaction wrote to.',
     doNext:
       'Restart the producer that owns the transaction, or abort the transaction with `naru transaction abort ' +

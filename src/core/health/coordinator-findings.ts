@@ -7,6 +7,8 @@ import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDIN
 
 /** An open transaction is reported once it reaches this age. Most transactions end within their one-minute timeout. */
 const TRANSACTION_HANG_MS = 5 * 60_000
+/** A transaction that has written records or offsets blocks their consumers, so it is reported after this shorter time. */
+const TRANSACTION_BLOCKING_MS = 60_000
 /** A group is reported as stuck if it has unread records and has not committed for this long. */
 const GROUP_STUCK_MS = 10 * 60_000
 const MINUTE_MS = 60_000
@@ -192,9 +194,10 @@ function pushFindings({ queues }: Broker): HealthFinding[] {
 function transactionFindings(broker: Broker): HealthFinding[] {
   const findings: HealthFinding[] = []
   for (const transaction of broker.transactions.all()) {
-    const { state, startedAt, producerId, name } = transaction
+    const { state, startedAt, producerId, name, partitions, groups } = transaction
     const forMs = broker.nowMs() - startedAt
-    if (state === 'committed' || state === 'aborted' || forMs < TRANSACTION_HANG_MS) continue
+    const hangMs = partitions.length + groups.length > 0 ? TRANSACTION_BLOCKING_MS : TRANSACTION_HANG_MS
+    if (state === 'committed' || state === 'aborted' || forMs < hangMs) continue
     if (findings.length === FINDINGS_PER_CODE_MAX) break
     const what = `Transaction ${name ?? `of producer ${producerId}`} has been ${state} for ${formatMinutes(forMs)}`
     findings.push({ code: 'transaction-hangs', subject: { transaction }, what, sinceMs: startedAt })

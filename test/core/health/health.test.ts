@@ -215,6 +215,23 @@ test('computes topic rates between two samples and drops the counters when the t
   expect(broker.throughput.topic('orders')).not.toBe(before)
 })
 
+test('the health check reports transaction-hangs once a transaction has blocked readers for a minute', () => {
+  const { rig, found } = rigWithHealth()
+  const { transactions } = rig.create('blocked').broker
+  const ask = { name: 'copy', timeoutMs: 10 * MINUTE_MS, waitMs: 0, partitions: [], request: null }
+  const begun = rig.run(transactions.begin(ask))
+  if (begun.kind !== 'begun') throw new Error(begun.kind)
+  rig.produce('blocked', ['open'], { transaction: begun.handle })
+  rig.pass(55_000)
+  expect(found()).toEqual([])
+  rig.pass(10_000)
+  expect(found()).toEqual(['transaction-hangs: Transaction copy has been open for 1 minute'])
+  const { coordinator, ...id } = begun.handle
+  rig.run(transactions.end(coordinator, { id, by: 'holder', isCommitted: false, result: null, waitMs: 5_000 }))
+  rig.pass(5_000)
+  expect(found()).toEqual([])
+})
+
 test('the health check reports transaction-hangs for a transaction that has been open for 6 minutes, and disk-refusing for a full disk', () => {
   const { rig, found } = rigWithHealth()
   const begun = rig.run(

@@ -20,7 +20,7 @@ export const FINDING_KINDS: Readonly<Partial<Record<Finding['code'], FindingKind
   'webhook-rejecting': { plural: 'webhooks are rejecting deliveries', tab: ['webhooks', 'View rejections'] },
   'group-stuck': { plural: 'consumer groups are stuck' },
   'partition-hot': { plural: 'topics send most of their records to one partition' },
-  'transaction-hangs': { plural: 'transactions have been open for more than 5 minutes' },
+  'transaction-hangs': { plural: 'transactions have been open for more than a minute' },
   'broker-down': { plural: 'brokers are down' },
   'disk-low': { plural: 'brokers are low on disk space' },
   'disk-refusing': { plural: 'brokers reject writes because their disks are almost full' },
