@@ -111,30 +111,37 @@ async function trimOldRecords(broker: BrokerProcess, topic: string): Promise<voi
   await broker.call('POST', `/v1/topics/${topic}/trim`, { partition: 0, beforeOffset })
 }
 
-/** Measures the size of an index, and the time until it is usable after it is enabled and after a clean restart. */
+/**
+ * Measures the size of an index, and the time until it is usable after it is enabled and after a clean restart. Fails if
+ * the restart reads the log or loses a key.
+ */
 export async function benchKeyIndexRestart(): Promise<string[]> {
   const scratch = createScratchFolder('bench-keys')
   let broker = await startBroker(scratch.folder)
-  const describe = async (what: string): Promise<string> => {
+  const describe = async (what: string, expectedScanned: number): Promise<string> => {
     const startMs = performance.now()
     const response = await fetch(`${broker.url}/v1/topics/keys/keys/${keyOf(KEY_COUNT - 1)}`)
     if (!response.ok) throw new Error(await response.text())
     const ms = performance.now() - startMs
     const metrics = await MetricsSnapshot.scrape(broker)
-    const bytesPerKey = metrics.value('naru_key_index_bytes') / metrics.value('naru_indexed_keys')
+    const keys = metrics.value('naru_indexed_keys')
+    const scanned = metrics.value('naru_key_index_scanned_records_total')
+    if (keys !== KEY_COUNT || scanned !== expectedScanned)
+      throw new Error(`${what}: ${keys} keys and ${scanned} records read; expected ${KEY_COUNT} and ${expectedScanned}`)
+    const bytesPerKey = metrics.value('naru_key_index_bytes') / keys
     return (
       `1 M keys, ${what}: first read after ${ms.toFixed(0)} ms, ${bytesPerKey.toFixed(1)} bytes per key, ` +
-      `${metrics.value('naru_key_index_scanned_records_total')} records read from the log`
+      `${scanned} records read from the log`
     )
   }
   try {
     await broker.call('PUT', '/v1/topics/keys', { partitions: 1 })
     await writeAllKeys(broker, 'keys', RECORDS_PER_REQUEST)
     await broker.call('PATCH', '/v1/topics/keys', { config: INDEXED })
-    const built = await describe('index enabled')
+    const built = await describe('index enabled', KEY_COUNT)
     await broker.stop()
     broker = await startBroker(scratch.folder)
-    return [built, await describe('clean restart')]
+    return [built, await describe('clean restart', 0)]
   } finally {
     await broker.kill()
     scratch.remove()
