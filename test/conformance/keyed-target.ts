@@ -3,7 +3,7 @@
 import { expect } from 'bun:test'
 import { randomFillSync } from 'node:crypto'
 import type { Grant } from '../../src/core/access/index.ts'
-import { parseApiKey, generateApiKey } from '../../src/edge/auth/index.ts'
+import { parseApiKey, generateApiKey, type QuotaRegistry } from '../../src/edge/auth/index.ts'
 import { type TestResponse, sendRequest } from './client.ts'
 import { startInProcessTarget } from './target.ts'
 
@@ -16,8 +16,8 @@ export class AuthenticatedTarget {
     this.target = target
   }
 
-  static async start(): Promise<AuthenticatedTarget> {
-    const keyed = new AuthenticatedTarget(await startInProcessTarget(parseApiKey(ADMIN_API_KEY)))
+  static async start(quotas?: QuotaRegistry): Promise<AuthenticatedTarget> {
+    const keyed = new AuthenticatedTarget(await startInProcessTarget(parseApiKey(ADMIN_API_KEY), undefined, { quotas }))
     const closed = await keyed.as(ADMIN_API_KEY, 'PUT', '/v1/access', { mode: 'required' })
     expect(closed.json).toEqual({ mode: 'required', anonymous: { grants: [] } })
     return keyed

@@ -15,7 +15,7 @@ import {
   FileSystemDisk,
   cryptoRandom,
 } from '../../src/edge/host/index.ts'
-import { RequestAuthenticator, type ParsedApiKey } from '../../src/edge/auth/index.ts'
+import { RequestAuthenticator, type ParsedApiKey, type QuotaRegistry } from '../../src/edge/auth/index.ts'
 import {
   createHttpApp,
   HostOriginGuard,
@@ -125,7 +125,7 @@ const fail = (error: unknown): never => {
 export async function startInProcessTarget(
   adminKey: ParsedApiKey | null = null,
   uploadIdleMs = UPLOAD_IDLE_MS,
-  { data, settings }: { data?: string; settings?: Partial<BrokerSettings> } = {},
+  { data, settings, quotas }: { data?: string; settings?: Partial<BrokerSettings>; quotas?: QuotaRegistry | undefined } = {},
 ): Promise<InProcessTarget> {
   const scratch = createScratchFolder('conformance')
   const broker = await startBroker(data ?? scratch.folder, settings)
@@ -147,6 +147,7 @@ export async function startInProcessTarget(
       scheme: 'http',
     }),
     gate,
+    ...(quotas && { quotas }),
     uploads: { requestBytesMax, bodyMs, bodyBytesPerS: 64 * 1024, uploadIdleMs },
     lingerMs: 200,
     heartbeatMs: 15_000,

@@ -74,9 +74,12 @@ export class AuthenticatedCaller implements ResourceOwner {
   readonly ticket: RecordFilter | null
   readonly #authenticated: AuthenticatedIdentity
   readonly #currentPermissions: () => CallerPermissions
+  /** The quota for `chargeWrite`. Unlike `allowance`, it is also set for a forwarded request. */
+  #writeAllowance: PrincipalQuota | null
 
   constructor(who: AuthenticatedIdentity, now: () => CallerPermissions, allowance: PrincipalQuota | null = null) {
     this.allowance = allowance
+    this.#writeAllowance = allowance
     const { ticketScope = null } = who
     this.ticket = ticketScope && {
       keys: ticketScope.keys && new Set(ticketScope.keys),
@@ -95,6 +98,20 @@ export class AuthenticatedCaller implements ResourceOwner {
   /** Returns a copy of this caller whose usage counts against `allowance`. */
   withQuota(allowance: PrincipalQuota | null): AuthenticatedCaller {
     return new AuthenticatedCaller(this.#authenticated, this.#currentPermissions, allowance)
+  }
+
+  /** Returns a copy of this caller for which only `chargeWrite` counts against `allowance`. */
+  withWriteQuota(allowance: PrincipalQuota): AuthenticatedCaller {
+    const caller = this.withQuota(null)
+    caller.#writeAllowance = allowance
+    return caller
+  }
+
+  /** Charges the produce quota for records that a coordinator writes. Returns an error if the quota is used up. */
+  chargeWrite(bytes: number): Problem | null {
+    const refusal = this.#writeAllowance?.refusal('produceBytes') ?? null
+    if (refusal === null) this.#writeAllowance?.take('produceBytes', bytes)
+    return refusal
   }
 
   get principal(): string {

@@ -164,6 +164,42 @@ test('a Worker stores return values, and marks a job as dead only if its own val
   await Promise.all([producer.close(), ...workers.map((worker) => worker.close()), ...running])
 })
 
+test('a Worker whose slow handler has lost its lease does not replace the result of the next attempt', async () => {
+  const path = await createQueue('slow', ['a'], { backoffMs: [0], attemptsMax: 0 })
+  const connection = { brokers: broker.url, key: adminKey }
+  const worker = new Worker({ ...connection, topic: 'slow', queue: 'q', concurrency: 1, leaseMs: 1_000 })
+  let isAborted = false
+  const running = worker.run(async (_, signal) => {
+    // The worker cannot extend the lease while the event loop is blocked. Meanwhile, another process does the job.
+    const post = (operation: string, body: object): string => {
+      const curl = ['curl', '-fsS', '-H', `authorization: Bearer ${adminKey}`, '--json', JSON.stringify(body)]
+      return Bun.spawnSync([...curl, `${broker.url}/v1${path}/${operation}`]).stdout.toString()
+    }
+    const [{ receipt }] = JSON.parse(post('receive?wait=30s', {})).records
+    post('ack', { receipts: [receipt], values: ['next'] })
+    await waitUntil(() => signal.aborted)
+    isAborted = true
+    return 'slow'
+  })
+  await waitUntil(() => isAborted)
+  await Promise.all([worker.close(), running])
+  expect(await resultOf('slow', 'a')).toBe(completed('"next"'))
+  expect((await call('GET', path)).json).toMatchObject({ completed: 1, leased: 0 })
+  expect((await call('GET', '/topics/slow.out/partitions/0')).json.highWatermark).toBe(1)
+})
+
+test('a Worker waits for its produce quota, and then stores every result at the first attempt', async () => {
+  const ids = ['a', 'b', 'c']
+  await createQueue('metered', ids)
+  const grants = [{ actions: ['read', 'consume'], topics: ['metered'], groups: ['q'] }]
+  const { key } = (await call('POST', '/keys', { name: 'metered', grants, quota: { produceBytesPerS: 1_000 } })).json
+  const worker = new Worker({ brokers: broker.url, key, topic: 'metered', queue: 'q', concurrency: 1, onWarning() {} })
+  const padding = 'x'.repeat(1_200)
+  const running = worker.run(({ attempt }) => [attempt, padding])
+  for (const id of ids) expect(await resultOf('metered', id)).toBe(completed(JSON.stringify([1, padding])))
+  await Promise.all([worker.close(), running])
+})
+
 test('naru work stores the output of its command, and naru queue result prints it', async () => {
   await createQueue('cli', ['json', 'text', 'fails'], { attemptsMax: 1 })
   const script = `case $(cat) in json) echo '{"n": 12345678901234567890}';; text) echo hi;; *) echo oops >&2; exit 3;; esac`
@@ -184,10 +220,11 @@ test('naru work stores the output of its command, and naru queue result prints i
   expect(await new Response(worker.stdout).text()).toBe('{"n": 12345678901234567890}\nhi\n')
 })
 
-/** Receives one job on a WebSocket, acknowledges it with its own value, and returns the reply's op. */
-function acknowledgeOnSocket(url: string, topic: string): Promise<string> {
-  const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/ws`)
-  socket.onopen = () => socket.send(JSON.stringify({ op: 'receive', id: 's', topic, queue: 'q' }))
+/** Receives one job on a WebSocket, acknowledges it with its own value, and returns `ok` or the error. */
+function acknowledgeOnSocket(url: string, topic: string, key?: string): Promise<string> {
+  const protocols = key === undefined ? [] : ['naru.v1.json', `bearer.${Buffer.from(key).toString('base64url')}`]
+  const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/ws`, protocols)
+  socket.onopen = () => socket.send(JSON.stringify({ op: 'receive', id: 's', topic, queue: 'q', credit: 1 }))
   return new Promise((resolve) => {
     socket.onmessage = ({ data }) => {
       const { op, id, records: [job] = [] } = JSON.parse(data)
@@ -199,6 +236,39 @@ function acknowledgeOnSocket(url: string, topic: string): Promise<string> {
     }
   })
 }
+
+test('a result counts against the produce quota on a WebSocket, and when its request is forwarded', async () => {
+  const limit = async (cluster: ClusterProcesses): Promise<void> => {
+    const admin = async (method: string, path: string, body: unknown): Promise<unknown> => {
+      const headers = { authorization: `Bearer ${adminKey}`, 'content-type': 'application/json' }
+      const response = await fetch(`${cluster.urlOf(1)}/v1${path}`, { method, headers, body: JSON.stringify(body) })
+      expect(response.ok).toBe(true)
+      return response.json()
+    }
+    await admin('PUT', '/topics/t/queues/q', { results: 'out', leaseMs: 600_000 })
+    const value = 'x'.repeat(1_000)
+    await admin('POST', '/topics/t/records', { records: Array(20).fill({ value }) })
+    const grants = [{ actions: ['read', 'consume'], topics: ['t'], groups: ['q'] }]
+    const createKey = async (): Promise<string> =>
+      ((await admin('POST', '/keys', { name: 'k', grants, quota: { produceBytesPerS: 1 } })) as { key: string }).key
+    for (const url of cluster.up.map((id) => cluster.urlOf(id))) {
+      let key = await createKey()
+      const post = (path: string, body: object): Promise<Response> => {
+        const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json' }
+        return fetch(`${url}/v1/topics/t/queues/q/${path}`, { method: 'POST', headers, body: JSON.stringify(body) })
+      }
+      const { records } = (await (await post('receive?limit=2&wait=30s', {})).json()) as { records: Job[] }
+      const ack = async ({ receipt }: Job, more = {}) => (await post('ack', { receipts: [receipt], ...more })).status
+      const values = { values: [value] }
+      expect([await ack(records[0], values), await ack(records[1], values), await ack(records[1])]).toEqual([200, 429, 200])
+      key = await createKey()
+      await waitUntil(async () => (await post('receive?limit=1', {})).ok)
+      expect(await acknowledgeOnSocket(url, 't', key)).toBe('ok')
+      expect(await acknowledgeOnSocket(url, 't', key)).toContain('"quota":"produceBytes"')
+    }
+  }
+  await ClusterProcesses.run(2, limit, ['--access', 'open', '--admin-key-file', keyFile])
+})
 
 test('every job has one result when its coordinator is killed, and any broker takes values from a WebSocket', async () => {
   await ClusterProcesses.run(3, async (cluster) => {

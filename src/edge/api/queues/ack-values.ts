@@ -4,6 +4,7 @@
 import { limits } from '../../../core/base/index.ts'
 import type { QueueSettlement } from '../../../core/queues/index.ts'
 import { skipJsonName, skipJsonSpace, skipJsonString, skipJsonValue } from '../../../core/record/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { iterateJsonArray, jsonStringEquals, parseJsonWithSchema, Problem } from '../../wire/index.ts'
 import type { QueueAckRequestSchema, QueueReceiveRequestSchema } from './schemas.ts'
 
@@ -49,13 +50,17 @@ export function toAckSettlement(
   return Problem.at('/values', `must have one value per receipt, nested less than ${limits.JSON_DEPTH_MAX} levels deep`)
 }
 
+/** Parses an acknowledgement. One with values is charged to the caller's produce quota. */
 export function parseAckBody(
   schema: typeof QueueAckRequestSchema | typeof QueueReceiveRequestSchema,
   body: Uint8Array,
+  caller: AuthenticatedCaller,
 ): { readonly receipts: readonly string[]; readonly settlement: QueueSettlement } | Problem {
   const split = splitAckValues(body)
   const head = parseJsonWithSchema(schema, split?.head ?? body)
   if (head instanceof Problem) return head
   const settlement = toAckSettlement(head, split?.values)
-  return settlement instanceof Problem ? settlement : { receipts: head.receipts ?? [], settlement }
+  if (settlement instanceof Problem) return settlement
+  const refusal = split !== null && split.values.length > 0 ? caller.chargeWrite(body.length) : null
+  return refusal ?? { receipts: head.receipts ?? [], settlement }
 }

@@ -150,7 +150,7 @@ async function acknowledgeBody(
     const body = await bodies.readAll(request, declared, limits.CONTROL_REQUEST_BYTES_MAX, share)
     if (body instanceof Problem) return await bodies.refuse(request, declared, body)
     if (body.length === 0) return null
-    const given = parseAckBody(QueueReceiveRequestSchema, body)
+    const given = parseAckBody(QueueReceiveRequestSchema, body, caller)
     if (given instanceof Problem) return problemResponse(given)
     const { receipts: texts, settlement } = given
     if (texts.length === 0) return { count: 0, lost: [] }

@@ -521,7 +521,7 @@ async function settle<Schema extends SettleRequestSchema>(
 }
 
 function acknowledge(path: ControlPathDeps, call: ControlRequestContext): Response | Promise<Response> {
-  const given = parseAckBody(QueueAckRequestSchema, call.body)
+  const given = parseAckBody(QueueAckRequestSchema, call.body, call.caller)
   return given instanceof Problem
     ? problemResponse(given)
     : settleReceipts(path, call, given.receipts, given.settlement)

@@ -127,7 +127,7 @@ export const cronOperations: readonly ControlOperation[] = [
     responses: scheduleResponses,
     problems: ['unknown-topic', ...SCHEDULE_PROBLEMS],
     run: (path, call) =>
-      withAuthorizedSchedule(path, call, 'write', ({ name }) => path.broker.schedules.crons.run(name)),
+      withAuthorizedSchedule(path, call, 'write', ({ name, batch }) => call.caller.chargeWrite(batch.length) ?? path.broker.schedules.crons.run(name)),
   },
 ]
 
@@ -175,13 +175,14 @@ async function withAuthorizedSchedule(
   action: 'read' | 'write',
   run: (
     cron: CronScheduleView,
-  ) => { cron: CronScheduleView } | Promise<{ cron: CronScheduleView } | CronScheduleRefusal>,
+  ) => Problem | { cron: CronScheduleView } | Promise<{ cron: CronScheduleView } | CronScheduleRefusal>,
 ): Promise<Response> {
   const found = await findVisibleSchedule(path, caller, address.schedule)
   if (!('cron' in found)) return scheduleErrorResponse(found)
   const denied = caller.topicsRefusal(action, [found.cron.topic])
   if (denied !== null) return problemResponse(denied)
   const done = await run(found.cron)
+  if (done instanceof Problem) return problemResponse(done)
   return 'cron' in done ? scheduleResponse(path, done.cron) : scheduleErrorResponse(done)
 }
 

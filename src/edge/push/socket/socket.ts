@@ -395,7 +395,10 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     const receiving = this.#subscriptions.get(op.sub)
     if (!(receiving instanceof PushQueueReceiver))
       return this.#send(encodeErrorMessage(op, unknownSubscriptionError(op.sub)))
-    this.#respondWhenDone(op, receiving.settle(op), 'valueTexts' in op ? bytes : 0)
+    const hasValues = 'valueTexts' in op
+    const refusal = hasValues ? this.#caller.current.chargeWrite(bytes) : null
+    if (refusal !== null) return this.#send(encodeErrorMessage(op, refusal))
+    this.#respondWhenDone(op, receiving.settle(op), hasValues ? bytes : 0)
   }
 
   #commit(op: Extract<ClientOp, { op: 'commit' }>): void {

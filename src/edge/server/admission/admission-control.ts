@@ -6,6 +6,8 @@ import { ADMIN_PRINCIPAL } from '../../../core/cluster/index.ts'
 import type {
   AuditLog,
   RequestAuthenticator,
+  AuthenticatedCaller,
+  PrincipalQuota,
   QuotaRegistry,
   AuthFailureThrottle,
   TrustedProxies,
@@ -135,11 +137,14 @@ export class AdmissionController {
   }
 
   /**
-   * Applies the caller's quotas. Forwarded requests were already counted by the first broker. The admin key is exempt,
-   * so that an operator can always regain access.
+   * Applies the caller's quotas. Forwarded requests were already counted by the first broker, except for the records
+   * that they make a coordinator write.
    */
   #applyQuotas(admission: AdmissionResult, found: RouteMatch | null, requestInfo: AuthRequestInfo): AdmissionResult {
-    if (requestInfo.headers[FORWARDED_HEADER] !== undefined) return admission
+    if (requestInfo.headers[FORWARDED_HEADER] !== undefined) {
+      const allowance = this.#allowanceOf(admission.caller, requestInfo)
+      return allowance === null ? admission : { ...admission, caller: admission.caller.withWriteQuota(allowance) }
+    }
     const sends = PRODUCE_ROUTES.has(found?.route.label ?? 'control')
     return this.#charge(admission, requestInfo, sends, isLongRunningRequest(found, requestInfo.queryText))
   }
@@ -150,21 +155,26 @@ export class AdmissionController {
     sends: boolean,
     mayWait: boolean,
   ): AdmissionResult {
-    const { quotas, gate } = this.#deps
-    const isUncounted = caller === gate.unauthorizedCaller || caller.principal === ADMIN_PRINCIPAL
-    if (quotas === null || isUncounted) return { caller, denied }
-    const { quota, isFree } = caller.permissions
-    // Check whether any quota applies before looking up the client address, because the lookup requires a system call.
-    if (!quotas.needsTracking(quota, isFree)) return { caller, denied }
-    const who = caller.isAnonymous ? `${caller.principal} ${this.#clientAddressOf(client)}` : caller.principal
-    const allowance = quotas.of(who, quota)
+    const allowance = this.#allowanceOf(caller, client)
+    if (allowance === null) return { caller, denied }
     const over =
       denied ??
       allowance.refusal('requests') ??
       (sends ? allowance.refusal('produceBytes') : null) ??
-      (!isFree && mayWait ? allowance.waitingRefusal() : null)
+      (mayWait && !caller.permissions.isFree ? allowance.waitingRefusal() : null)
     if (over === null) allowance.take('requests', 1)
     return { caller: caller.withQuota(allowance), denied: over }
+  }
+
+  /** Returns null if no quota applies. The admin key is exempt, so that an operator can always regain access. */
+  #allowanceOf(caller: AuthenticatedCaller, client: ClientConnection): PrincipalQuota | null {
+    const { quotas, gate } = this.#deps
+    if (quotas === null || caller === gate.unauthorizedCaller || caller.principal === ADMIN_PRINCIPAL) return null
+    const { quota, isFree } = caller.permissions
+    // Check whether any quota applies before looking up the client address, because the lookup requires a system call.
+    if (!quotas.needsTracking(quota, isFree)) return null
+    const who = caller.isAnonymous ? `${caller.principal} ${this.#clientAddressOf(client)}` : caller.principal
+    return quotas.of(who, quota)
   }
 
   #clientAddressOf({ request, connection }: ClientConnection): string {
