@@ -125,7 +125,11 @@ const fail = (error: unknown): never => {
 export async function startInProcessTarget(
   adminKey: ParsedApiKey | null = null,
   uploadIdleMs = UPLOAD_IDLE_MS,
-  { data, settings, quotas }: { data?: string; settings?: Partial<BrokerSettings>; quotas?: QuotaRegistry | undefined } = {},
+  {
+    data,
+    settings,
+    quotas,
+  }: { data?: string; settings?: Partial<BrokerSettings>; quotas?: QuotaRegistry | undefined } = {},
 ): Promise<InProcessTarget> {
   const scratch = createScratchFolder('conformance')
   const broker = await startBroker(data ?? scratch.folder, settings)

@@ -49,7 +49,9 @@ async function admin(method: string, path: string, body?: unknown): Promise<Test
 
 /** Returns a key whose first write uses up its quota. */
 async function createKey(grants: unknown = GRANTS): Promise<string> {
-  return (await admin('POST', '/v1/keys', { name: 'test', grants, sqs: true, quota: { produceBytesPerS: 1 } }))['key'] as string
+  return (await admin('POST', '/v1/keys', { name: 'test', grants, sqs: true, quota: { produceBytesPerS: 1 } }))[
+    'key'
+  ] as string
 }
 
 let resultsEnd = 0

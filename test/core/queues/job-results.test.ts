@@ -80,6 +80,23 @@ test('a stale receipt stores nothing, and the acknowledgement of a purged job is
   expect(resultsOf(rig)).toEqual([])
 })
 
+test.each([
+  ['before its job is delivered again', {}, false, [], completed('a', 'slow')],
+  ['after its job is delivered again', {}, true, [0], completed('a', 'second')],
+  ['after the last attempt', { attemptsMax: 1 }, false, [0], failed('a', 'the lease expired')],
+])('a job has one result if a slow worker acknowledges an expired lease %s', (_, more, isTaken, lost, result) => {
+  const rig = start({ leaseMs: 1_000, backoffMs: [0], deadLetter: null, ...more })
+  add(rig, jobOf('a'))
+  const slow = rig.receive()
+  rig.pass(5_000)
+  const second = isTaken ? rig.receive() : []
+  expect(rig.settle(slow, { kind: 'ack', values: ['"slow"'] })).toEqual(lost)
+  if (isTaken) expect(rig.settle(second, { kind: 'ack', values: ['"second"'] })).toEqual([])
+  rig.settle(slow, { kind: 'ack', values: ['"retry"'] })
+  rig.pass(5_000)
+  expect([resultsOf(rig), rig.receive()]).toEqual([[result], []])
+})
+
 test('an acknowledgement can be repeated after deleteDone has deleted its job', () => {
   const rig = start({ deleteDone: true })
   add(rig, jobOf('a'))

@@ -260,7 +260,9 @@ test('a result counts against the produce quota on a WebSocket, and when its req
       const { records } = (await (await post('receive?limit=2&wait=30s', {})).json()) as { records: Job[] }
       const ack = async ({ receipt }: Job, more = {}) => (await post('ack', { receipts: [receipt], ...more })).status
       const values = { values: [value] }
-      expect([await ack(records[0], values), await ack(records[1], values), await ack(records[1])]).toEqual([200, 429, 200])
+      expect([await ack(records[0], values), await ack(records[1], values), await ack(records[1])]).toEqual([
+        200, 429, 200,
+      ])
       key = await createKey()
       await waitUntil(async () => (await post('receive?limit=1', {})).ok)
       expect(await acknowledgeOnSocket(url, 't', key)).toBe('ok')

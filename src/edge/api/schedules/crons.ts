@@ -127,7 +127,12 @@ export const cronOperations: readonly ControlOperation[] = [
     responses: scheduleResponses,
     problems: ['unknown-topic', ...SCHEDULE_PROBLEMS],
     run: (path, call) =>
-      withAuthorizedSchedule(path, call, 'write', ({ name, batch }) => call.caller.chargeWrite(batch.length) ?? path.broker.schedules.crons.run(name)),
+      withAuthorizedSchedule(
+        path,
+        call,
+        'write',
+        ({ name, batch }) => call.caller.chargeWrite(batch.length) ?? path.broker.schedules.crons.run(name),
+      ),
   },
 ]
 
