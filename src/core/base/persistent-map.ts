@@ -101,7 +101,8 @@ function lookUp<Value>(from: Node<Value>, hash: number, key: string, fromShift: 
     node = node.nodes[indexOf(node.bitmap, bit)]
   }
   if (node.kind === 'leaf') return node.key === key ? node.value : undefined
-  return node.leaves.find((leaf) => leaf.key === key)?.value
+  for (const leaf of node.leaves) if (leaf.key === key) return leaf.value
+  return undefined
 }
 
 function withLeaf<Value>(

@@ -14,6 +14,7 @@ import {
   type ProduceRefusal,
 } from '../contracts/index.ts'
 import { Replica } from '../replicas/index.ts'
+import type { JoinedRequest } from './batch-joiner.ts'
 import { appendInSequence, appendResultToRefusal } from './batches.ts'
 import type { PartitionBuffer } from './partition-buffers.ts'
 import type { AppendedBatch, ProduceSessionDependencies, ProduceRequest } from './request.ts'
@@ -125,7 +126,7 @@ export class AppendQueue {
   tryJoin(compression: BatchCompression): boolean {
     if (this.#buffers.length !== 1) return false
     const buffer = this.#buffers[0]
-    const { writer, builder, firstRecord } = buffer
+    const { writer, builder } = buffer
     if (buffer.batches !== null || !(writer instanceof Replica) || !isJoinable(this.#request, builder)) return false
     // One record that the key index rejects would fail all requests of the shared batch.
     if (
@@ -133,17 +134,16 @@ export class AppendQueue {
       (this.#request.partition !== null || !writer.keyIndex.hasRoomFor(limits.BATCH_RECORDS_MAX))
     )
       return false
-    const { recordCount, batchBytes } = builder
-    const unsettled: PendingCommit = { firstRecord, at: 0, forget: doNothing }
-    this.#addPending(unsettled)
-    this.#host.joiner.join(writer, builder, compression, {
-      recordCount,
-      onAppended: (appended) => {
-        this.#trackAppend(buffer, firstRecord, batchBytes, appended)
-        this.#removePending(unsettled)
-      },
-    })
+    const wait = new JoinWait(this, buffer)
+    this.#addPending(wait)
+    this.#host.joiner.join(writer, builder, compression, wait)
     return true
+  }
+
+  /** Called once the shared batch is appended or rejected. */
+  onJoinOutcome(wait: JoinWait, appended: PartitionAppendResult): void {
+    this.#trackAppend(wait.buffer, wait.firstRecord, wait.bytes, appended)
+    this.#removePending(wait)
   }
 
   /** Appends the finished batches of all partition buffers. */
@@ -269,10 +269,7 @@ export class AppendQueue {
   #trackAppend(buffer: PartitionBuffer, firstRecord: number, bytes: number, appended: PartitionAppendResult): void {
     if (appended.kind !== 'appended' && appended.kind !== 'duplicate') {
       this.refuse(appendResultToRefusal(appended, this.#topic, buffer.writer.partition), firstRecord)
-      const unsettled: PendingCommit = { firstRecord, at: 0, forget: doNothing }
-      this.#addPending(unsettled)
-      void buffer.writer.settled().then(() => this.#removePending(unsettled))
-      return
+      return this.#waitUntilDurable(buffer, firstRecord)
     }
     this.hasAppended = true
     const { baseOffset, lastOffset, count, appendedAt } = appended
@@ -288,6 +285,13 @@ export class AppendQueue {
     this.#backlogBytes += wait.bytes
     this.#addPending(wait)
     buffer.writer.notifyWhenAcknowledged(wait, acks)
+  }
+
+  /** Delays the outcome until the partition's current state is durable. */
+  #waitUntilDurable({ writer }: PartitionBuffer, firstRecord: number): void {
+    const unsettled: PendingCommit = { firstRecord, at: 0, forget: doNothing }
+    this.#addPending(unsettled)
+    void writer.settled().then(() => this.#removePending(unsettled))
   }
 
   get acks(): ProduceRequest['acks'] {
@@ -325,10 +329,34 @@ export class AppendQueue {
 
   #whenSettled(): Promise<void> {
     if (this.#pendingCommits.length === 0) return Promise.resolve()
-    return new Promise((resolve) => {
-      this.#onSettled = resolve
-    })
+    const { promise, resolve } = Promise.withResolvers<void>()
+    this.#onSettled = resolve
+    return promise
   }
+}
+
+/** The records of a request, while they wait for their shared batch to be appended. */
+class JoinWait implements JoinedRequest, PendingCommit {
+  readonly buffer: PartitionBuffer
+  readonly firstRecord: number
+  readonly recordCount: number
+  readonly bytes: number
+  at = 0
+  readonly #queue: AppendQueue
+
+  constructor(queue: AppendQueue, buffer: PartitionBuffer) {
+    this.#queue = queue
+    this.buffer = buffer
+    this.firstRecord = buffer.firstRecord
+    this.recordCount = buffer.builder.recordCount
+    this.bytes = buffer.builder.batchBytes
+  }
+
+  onAppended(appended: PartitionAppendResult): void {
+    this.#queue.onJoinOutcome(this, appended)
+  }
+
+  forget(): void {}
 }
 
 /** An appended batch that is waiting for its commit. Every request allocates one, so it avoids closures. */

@@ -15,7 +15,7 @@ import type { BatchBuilderPool } from './builder-pool.ts'
 const JOINED_BATCH_BYTES_MAX = 16 * 1024
 
 /** A request whose records are part of a joined batch. */
-interface JoinedRequest {
+export interface JoinedRequest {
   readonly recordCount: number
   /** Receives the offsets of this request's records, or the error that rejected the batch. */
   onAppended(appended: PartitionAppendResult): void
@@ -33,9 +33,13 @@ export class BatchJoiner {
   /** Copies `records` into the replica's open batch. If they do not fit, appends that batch and opens another. */
   join(replica: Replica, records: BatchBuilder, compression: BatchCompression, request: JoinedRequest): void {
     const { openBatch } = replica
-    if (openBatch instanceof JoinedBatch && openBatch.accepts(records, compression))
-      return openBatch.add(records, request)
-    openBatch?.append()
+    const fits = openBatch instanceof JoinedBatch && openBatch.accepts(records, compression)
+    if (fits) openBatch.add(records, request)
+    else this.#openWith(replica, records, compression, request)
+  }
+
+  #openWith(replica: Replica, records: BatchBuilder, compression: BatchCompression, request: JoinedRequest): void {
+    replica.openBatch?.append()
     const batch = new JoinedBatch(replica, this.#builders, compression)
     batch.add(records, request)
     replica.openBatch = batch

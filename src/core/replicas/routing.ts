@@ -83,22 +83,16 @@ export class TopicRoutingTable {
 
   /** Returns the partition's latest leader epoch, or undefined if the topic has no such partition. */
   leaderEpoch(partition: number): number | undefined {
-    const replica = this.replica(partition)
-    if (replica !== null) return replica.leaderEpoch
-    return this.topic.partitions.find((one) => one.partition === partition)?.leaderEpoch
+    return (this.replica(partition) ?? findPartition(this.topic.partitions, partition))?.leaderEpoch
   }
 
   has(partition: number): boolean {
-    const { partitions } = this.topic
-    return partitions[partition]?.partition === partition || partitions.some((one) => one.partition === partition)
+    return findPartition(this.topic.partitions, partition) !== null
   }
 
   /** Returns the local leader replica, or null if this broker does not lead the partition. */
   replica(partition: number): Replica | null {
-    const replica = this.replicas[partition]
-    if (replica?.partition === partition) return replica
-    // The index differs from the partition number if earlier partitions are missing from the list.
-    return this.replicas.find((other) => other.partition === partition) ?? null
+    return findPartition(this.replicas, partition)
   }
 
   /** Returns the error for a partition without a local replica: it either does not exist or is not open yet. */
@@ -120,4 +114,14 @@ export class TopicRoutingTable {
 
 function activePartitions({ partitions }: TopicImage): number[] {
   return partitions.filter(({ state }) => state === 'active').map(({ partition }) => partition)
+}
+
+function findPartition<Item extends { readonly partition: number }>(
+  items: readonly Item[],
+  partition: number,
+): Item | null {
+  if (items[partition]?.partition === partition) return items[partition]
+  // The index differs from the partition number if earlier partitions are missing from the list.
+  for (const item of items) if (item.partition === partition) return item
+  return null
 }

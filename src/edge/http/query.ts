@@ -117,8 +117,8 @@ export class QueryParams {
   ): Choice | Fallback | Problem {
     const text = this.#values.get(name)
     if (text === undefined) return fallback
-    const choice = choices.find((candidate) => candidate === text)
-    return choice ?? new Problem('malformed', `${name} must be one of ${choices.join(', ')}`, { parameter: name })
+    if (choices.includes(text as Choice)) return text as Choice
+    return new Problem('malformed', `${name} must be one of ${choices.join(', ')}`, { parameter: name })
   }
 }
 

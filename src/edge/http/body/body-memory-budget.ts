@@ -68,7 +68,10 @@ export class BodyMemoryBudget {
   acquire(budget: WeightedSemaphore, acquired: number, bytes: number): boolean | Promise<boolean> {
     if (acquired > 0 ? budget.tryGrow(acquired, bytes) : budget.tryTake(bytes)) return true
     const waiter = acquired > 0 ? budget.waitToGrow(acquired, bytes) : budget.wait(bytes)
-    if (waiter === null) return false
+    return waiter === null ? false : this.#waitUntilDeadline(waiter)
+  }
+
+  #waitUntilDeadline(waiter: ReturnType<WeightedSemaphore['wait']>): Promise<boolean> {
     const deadline = new WaitDeadline(waiter)
     this.#deadlines.add(deadline)
     void waiter.taken.then(() => this.#deadlines.delete(deadline))

@@ -4,7 +4,10 @@ import { type ChunkDecoder, CONTENT_CODINGS, createDecompressor, Problem } from 
 
 /** Returns the decompressor for the header's value, or null if the body is not compressed. */
 export function parseContentEncoding(header: string | undefined): ChunkDecoder | null | Problem {
-  if (header === undefined) return null
+  return header === undefined ? null : decompressorFor(header)
+}
+
+function decompressorFor(header: string): ChunkDecoder | null | Problem {
   const names = header
     .split(',')
     .map((name) =>
