@@ -10,7 +10,7 @@
 // A crash before the last step leaves the storage unchanged. No local data is deleted while another cluster owns the
 // storage.
 
-import { isInternalName, limits, schema, type TopicId } from '../base/index.ts'
+import { isInternalName, limits, schema, type TopicId, RESTORE_EPOCH_MARGIN } from '../base/index.ts'
 import {
   archivedPartitionKey,
   type ArchivedPartitionId,
@@ -55,11 +55,6 @@ const { isCount, isString } = schema
  * updates that object every minute.
  */
 const CLUSTER_LIVENESS_TIMEOUT_MS = 3 * 60_000
-/**
- * Safety margin added to the highest epoch in the backup, because the lost cluster may have used higher epochs after
- * the backup was written.
- */
-const EPOCH_SAFETY_MARGIN = 10_000
 const PARTS_PER_ADOPTION_MAX = 100
 const COMMAND_ATTEMPTS_MAX = 60
 const COMMAND_RETRY_INTERVAL_MS = 500
@@ -231,7 +226,7 @@ export class ArchiveRestoreJob {
       if (isInternalName(name) || (topic !== undefined && (topic.id === id || !keepsId(topic)))) continue
       throw topicExistsError(name)
     }
-    this.#epoch = lost.nextEpoch + EPOCH_SAFETY_MARGIN
+    this.#epoch = lost.nextEpoch + RESTORE_EPOCH_MARGIN
     return lost
   }
 
@@ -326,7 +321,7 @@ export class ArchiveRestoreJob {
     for (const { bytes, lastAppendedAt, epoch } of parts) {
       progress.bytes += bytes
       progress.lastRecordAt = Math.max(progress.lastRecordAt ?? 0, lastAppendedAt)
-      this.#epoch = Math.max(this.#epoch, epoch + EPOCH_SAFETY_MARGIN)
+      this.#epoch = Math.max(this.#epoch, epoch + RESTORE_EPOCH_MARGIN)
     }
     this.#ends.set(archivedPartitionKey(name), parts.at(-1)?.nextOffset ?? 0)
     this.#partitionCounts.set(name.topicId, Math.max(this.#partitionCounts.get(name.topicId) ?? 0, name.partition + 1))

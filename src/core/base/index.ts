@@ -31,11 +31,14 @@ export {
   firstReusedOffset,
   isResumedLossList,
   isResuming,
+  latestLossEpoch,
   lossEpochField,
   lossEpochOf,
   LOSSES_MAX,
+  mayBeLost,
   NO_LOSSES,
   type PartitionLoss,
+  RESTORE_EPOCH_MARGIN,
 } from './losses.ts'
 export * as limits from './limits.ts'
 export { type PersistentMapOperationStats, PersistentMap } from './persistent-map.ts'

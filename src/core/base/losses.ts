@@ -20,6 +20,11 @@ export interface PartitionLoss {
 export const NO_LOSSES: readonly PartitionLoss[] = []
 /** Maximum length of a partition's loss history. The oldest loss is dropped first. */
 export const LOSSES_MAX = 16
+/**
+ * The amount by which a restore raises the epochs of the original cluster. That cluster may have kept running after the
+ * copy was made, so clients may have seen higher epochs.
+ */
+export const RESTORE_EPOCH_MARGIN = 10_000
 
 /** Accepts the history of a partition that has resumed after each loss, as a backup stores it. */
 export const isResumedLossList = listOf(objectWith({ epoch: isPositiveInteger, offset: isCount }), LOSSES_MAX)
@@ -38,6 +43,16 @@ export function lossEpochOf(losses: readonly PartitionLoss[] = NO_LOSSES, offset
 export function firstReusedOffset(losses: readonly PartitionLoss[] = NO_LOSSES, epoch: number): number {
   if (NARU_INJECT_BUGS && isBugInjected('keep-lost-positions')) return Infinity
   return losses.find((loss) => loss.epoch > epoch)?.offset ?? Infinity
+}
+
+/** Returns the epoch of the latest loss in any of these histories, even if its partition has not resumed yet. */
+export function latestLossEpoch(histories: readonly (readonly PartitionLoss[] | undefined)[]): number {
+  return histories.reduce((latest, losses) => Math.max(latest, losses?.at(-1)?.epoch ?? 0), 0)
+}
+
+/** Whether a loss after `lossEpoch` may have discarded the record that was then at `offset`. */
+export function mayBeLost(losses: readonly PartitionLoss[], lossEpoch: number, offset: number): boolean {
+  return losses.some((loss) => loss.epoch > lossEpoch && offset >= (loss.lostFrom ?? loss.offset ?? 0))
 }
 
 /** Returns the `lossEpoch` field of a stored record. The field is omitted if there has been no loss. */

@@ -1,7 +1,7 @@
 // An immutable view of the cluster metadata at one offset of the metadata log. Images share unchanged topics, so
 // computing the delta between two images skips those topics.
 
-import { isInternalName, NO_LOSSES, type PartitionLoss, PersistentMap, type TopicId } from '../base/index.ts'
+import { isInternalName, latestLossEpoch, NO_LOSSES, type PartitionLoss, PersistentMap, type TopicId } from '../base/index.ts'
 import { type AccessImage, OPEN_ACCESS_IMAGE } from './access/access-image.ts'
 import { prefixOfProducerId } from './producer-id-prefix.ts'
 import { INTERNAL_TOPICS } from './internal-names.ts'
@@ -260,6 +260,13 @@ export class ClusterImage {
   /** Returns the data losses that an operator has accepted in a partition, oldest first. */
   losses(topicId: TopicId, partition: number): readonly PartitionLoss[] {
     return findPartition(this.topicById(topicId), partition)?.losses ?? NO_LOSSES
+  }
+
+  /** Returns a suffix for an idempotency key that changes with each data loss in these topics. It is empty at first. */
+  lossSuffix(topics: readonly string[]): string {
+    const partitions = topics.flatMap((name) => this.topicNamed(name)?.partitions ?? [])
+    const epoch = latestLossEpoch(partitions.map(({ losses }) => losses))
+    return epoch === 0 ? '' : `>${epoch}`
   }
 
   isDeleted(id: TopicId): boolean {

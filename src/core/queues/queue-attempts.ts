@@ -2,7 +2,7 @@
 // for. This broker must be the queue's coordinator.
 
 import type { AttemptEntry, AttemptHistory, AttemptPage, AttemptQuery } from '../attempts/index.ts'
-import { lossEpochOf, type PartitionLoss } from '../base/index.ts'
+import { lossEpochOf, mayBeLost } from '../base/index.ts'
 import type { FetchSessionDependencies } from '../fetch/index.ts'
 import { readRecordsFrom } from '../redelivery/index.ts'
 import { type TopicRouter, TopicRoutingTable } from '../replicas/index.ts'
@@ -43,8 +43,8 @@ export class QueueAttemptService {
     const { topicId, queue: name, createdAt } = record
     const page = await attempts.list(['attempts', 'successes'], { topicId, name, createdAt }, query)
     if ('kind' in page) return page
-    const isCurrent = (entry: AttemptEntry): boolean =>
-      entry.partition === undefined || !isAboutLostRecord(entry, routes.image.losses(topicId, entry.partition))
+    const isCurrent = ({ partition, offset = 0, lossEpoch = 0 }: AttemptEntry): boolean =>
+      partition === undefined || !mayBeLost(routes.image.losses(topicId, partition), lossEpoch, offset)
     return { ...page, entries: page.entries.filter(isCurrent) }
   }
 
@@ -84,9 +84,4 @@ export class QueueAttemptService {
     if (found === null) return UNREADABLE
     return found.offsets.length === 0 ? NO_RECORD : { partition, offset, lossEpoch, batch: found.batches[0] }
   }
-}
-
-/** Whether a data loss after the attempt has given the entry's offset to another record. */
-function isAboutLostRecord({ offset = 0, lossEpoch = 0 }: AttemptEntry, losses: readonly PartitionLoss[]): boolean {
-  return losses.some((loss) => loss.epoch > lossEpoch && offset >= (loss.lostFrom ?? loss.offset ?? 0))
 }

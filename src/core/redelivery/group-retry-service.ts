@@ -154,7 +154,9 @@ export class GroupRetryService {
     // After a data loss, another record can have the offset of one that was already retried.
     const lossEpoch = lossEpochOf(this.#context.routes.image.losses(topicId, partition), offset)
     const source = `${topicId}/${partition}/${offset}${lossEpoch === 0 ? '' : `@${lossEpoch}`}`
-    const key = `retry/${group}${begunAt === null ? '' : `@${begunAt}`}/${source}${this.#copyLossSuffix(request)}`
+    // The stored result can outlive a delayed copy, which is not part of the transaction.
+    const suffix = this.#context.routes.image.lossSuffix([...Object.values(retryTopicsOf(group)), SCHEDULES_TOPIC])
+    const key = `retry/${group}${begunAt === null ? '' : `@${begunAt}`}/${source}${suffix}`
     const resultOf = (): string => JSON.stringify(to)
     const copy = { topicId, partition, offsets: [offset], key, isKept: false, copyOf, resultOf }
     for (;;) {
@@ -170,18 +172,6 @@ export class GroupRetryService {
       if (timers.nowMs() >= deadlineMs) return { kind: 'not-copied', topic: to.topic, refusal: null, hasOthers }
       await timers.sleep(COPY_RETRY_INTERVAL_MS)
     }
-  }
-
-  /**
-   * Returns the part of the idempotency key that changes with each data loss in a topic that holds copies. The result
-   * of an earlier request can outlive its copy, so the record must then be copied again.
-   */
-  #copyLossSuffix({ group }: GroupRetryRequest): string {
-    const { image } = this.#context.routes
-    const topics = [...Object.values(retryTopicsOf(group)), SCHEDULES_TOPIC]
-    const partitions = topics.flatMap((name) => image.topicNamed(name)?.partitions ?? [])
-    const epoch = partitions.reduce((newest, { losses }) => Math.max(newest, lossEpochOf(losses)), 0)
-    return epoch === 0 ? '' : `>${epoch}`
   }
 }
 

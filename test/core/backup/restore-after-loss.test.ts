@@ -3,43 +3,29 @@
 import { expect, test } from 'bun:test'
 import { BackupRun, openBackup, RestoreRun } from '../../../src/core/backup/index.ts'
 import { firstReusedOffset, lossEpochOf } from '../../../src/core/base/index.ts'
-import { recoverQuorum } from '../../../src/core/control/index.ts'
 import type { MemberPoll } from '../../../src/core/groups/index.ts'
-import { GroupCommit } from '../../../src/core/volume/index.ts'
-import { bunCodec } from '../../../src/edge/host/index.ts'
 import { connectTool, createToolContext, MemoryBackupFiles } from '../../sim/cluster/backup/tool.ts'
 import { SimRandom } from '../../sim/random.ts'
+import { recoverWithLoss, saveTopicFiles } from '../../support/accepted-loss.ts'
 import { BrokerRig, decodeBatchRecords } from '../../support/broker-rig.ts'
 import { ARCHIVE_COPY_CONFIG, ArchiveRig } from '../archive/archive-rig.ts'
 
 const RESUMED_OFFSET = 1
-const SILENT = { info: () => {}, warn: () => {}, error: () => {} }
-const NO_METER = { counter: () => ({ add: () => {} }), gauge: () => {}, histogram: () => ({ observe: () => {} }) }
 
 /** Returns a broker whose group `g` has read two lost records. New records have reused their offsets. */
 function createRecoveredBroker(): ArchiveRig {
   const rig = new ArchiveRig().start().create('t', 1, ARCHIVE_COPY_CONFIG)
   const topicId = rig.broker.image.topicNamed('t')!.id
   rig.produce('t', ['kept'])
-  rig.run(rig.stopping())
-  const paths = rig.disk.paths().filter((path) => path.includes(topicId))
-  const earlier = paths.map((path) => [path, rig.disk.contentOf(path).slice()] as const)
-  rig.disk = rig.disk.kill()
-  rig.start().produce('t', ['lost', 'lost'])
+  const earlier = saveTopicFiles(rig, 't')
+  rig.produce('t', ['lost', 'lost'])
   const { leaderEpoch } = rig.broker.route(topicId)!.replica(0)!
   const offsets = [{ topicId, partition: 0, nextOffset: 3, leaderEpoch }]
   const { kind } = rig.run(rig.broker.groups.commit({ group: 'g', member: null, generation: null, offsets }))
   expect(kind).toBe('committed')
   rig.pass(60_000)
   rig.run(rig.stopping())
-  const disk = (rig.disk = rig.disk.kill())
-  for (const path of disk.paths()) if (path.includes(topicId) && !paths.includes(path)) disk.remove(path)
-  for (const [path, bytes] of earlier) disk.replace(path, bytes)
-  const commits = new GroupCommit(disk, disk.clock, NO_METER, (why) => expect.unreachable(why))
-  const context = { disk, codec: bunCodec, clock: disk.clock, events: SILENT, commits }
-  rig.run(recoverQuorum({ context, random: new SimRandom(1, 'recovery'), isDryRun: false, peerFiles: [] }))
-  rig.disk = disk.kill()
-  rig.start().fillSegments('t', 3)
+  recoverWithLoss(rig, earlier).fillSegments('t', 3)
   expect(firstReusedOffset(rig.broker.image.losses(topicId, 0), leaderEpoch)).toBe(RESUMED_OFFSET)
   return rig
 }
