@@ -112,14 +112,14 @@ export class DeadLetterWriter {
       offsets,
       isKept: true,
       key: `dead/${topicId}/${name}/${partition}/${death.name}${keySuffix}`,
-      copyOf: (record) => {
+      copyOf: (record, appendedAt) => {
         const { offset } = record
         const { attempts, reason } = records.get(offset)!
         const position = { topic: route.topic.name, partition, offset, queue: name }
         const headers = headersOf(position, attempts, reason, nowMs)
         if (route.topic.sqs === undefined) return { topic, headers }
         // The copy has another position, so store the id if it is derived from the position.
-        const id = sqsMessageIdOf(this.#context.codec, topicId, partition, record)
+        const id = sqsMessageIdOf(this.#context.codec, topicId, partition, record, appendedAt)
         return { topic, headers: [...headers, [SQS_ID_HEADER, id]] }
       },
     })

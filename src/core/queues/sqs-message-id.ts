@@ -14,17 +14,20 @@ export function sqsMessageIdOf(
   topicId: TopicId,
   partition: number,
   record: RecordFieldSpans,
+  appendedAt: number,
 ): string {
   const id = readRecordHeader(record, SQS_ID_HEADER)
-  return id !== null && UUID.test(id) ? id : deriveSqsMessageId(codec, topicId, partition, record.offset)
+  return id !== null && UUID.test(id) ? id : deriveSqsMessageId(codec, topicId, partition, record.offset, appendedAt)
 }
 
+/** Includes the append time, because new records reuse offsets after a data loss or a restore. */
 export function deriveSqsMessageId(
   codec: Pick<Codec, 'sha256'>,
   topicId: TopicId,
   partition: number,
   offset: number,
+  appendedAt: number,
 ): string {
-  const hex = codec.sha256(encoder.encode(`${topicId}/${partition}/${offset}`)).toHex()
+  const hex = codec.sha256(encoder.encode(`${topicId}/${partition}/${offset}/${appendedAt}`)).toHex()
   return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-4${hex.slice(12, 15)}-8${hex.slice(15, 18)}-${hex.slice(18, 30)}`
 }

@@ -47,7 +47,10 @@ export interface RecordCopyRequest {
   readonly partition: number
   /** Ascending offsets of the records to copy atomically. Records that the topic no longer contains are omitted. */
   readonly offsets: readonly number[]
-  /** The idempotency key. Repeating a copy with the same key has no effect, even with different parameters. */
+  /**
+   * The idempotency key. Repeating a copy with the same key has no effect, even with different parameters, unless an
+   * accepted data loss may have discarded an undelayed copy.
+   */
   readonly key: string
   /**
    * If true, expired records are copied too, and the copies have no TTL. Otherwise each copy gets the remaining TTL of
@@ -55,7 +58,7 @@ export interface RecordCopyRequest {
    */
   readonly isKept: boolean
   /** Returns the destination topic, which must be the same for all records, and the headers to add to the copy. */
-  readonly copyOf: (record: RecordFieldSpans) => {
+  readonly copyOf: (record: RecordFieldSpans, appendedAt: number) => {
     readonly topic: string
     readonly headers: RecordCopyHeaders
     /**
@@ -109,7 +112,7 @@ export class RecordCopier {
     if (batches === null) return RETRY_LATER
     const [first] = recordsIn(batches, codec)
     if (first === undefined) return { kind: 'gone' }
-    const { topic, delayMs = 0 } = request.copyOf(first)
+    const { topic, delayMs = 0 } = request.copyOf(...first)
     const transaction = new DeferredTransactionHandle()
     const session = await this.#open(topic, transaction)
     if (session === null) return RETRY_LATER
@@ -123,8 +126,8 @@ export class RecordCopier {
     const refused: RejectedRecordCopy[] = []
     const writer = new ScheduledRecordWriter(codec, { scheduledAt: nowMs, topicId: session.topic.id, partition: null })
     const delayed = writer.written
-    for (const record of recordsIn(batches, codec, copiedAtMs)) {
-      setRecordHeaders(record, request.copyOf(record).headers)
+    for (const [record, appendedAt] of recordsIn(batches, codec, copiedAtMs)) {
+      setRecordHeaders(record, request.copyOf(record, appendedAt).headers)
       const refusal = session.refusalOf(record)
       if (refusal !== null) refused.push({ offset: record.offset, topic, refusal })
       // Clients cannot use an id with this prefix, so they cannot cancel or replace the copy.
@@ -145,7 +148,9 @@ export class RecordCopier {
       resultOf: request.resultOf ?? (() => ''),
       additionalStep: () => this.#schedule(session.topic.id, delayed),
     })
-    return outcome.kind === 'committed' ? { kind: 'copied', result: outcome.result, refused, gone } : RETRY_LATER
+    if (outcome.kind === 'committed') return { kind: 'copied', result: outcome.result, refused, gone }
+    if (outcome.refusal.kind !== 'request-lost') return RETRY_LATER
+    return this.copy({ ...request, key: `${request.key}>${outcome.refusal.lossEpoch}` })
   }
 
   /** Reads batches that contain only the requested records. Returns null if they are currently unreadable. */
@@ -199,14 +204,14 @@ export class RecordCopier {
 }
 
 /**
- * Yields the records of the batches, reusing one object. Each record gets the TTL that remains at `copiedAtMs`. If
- * `copiedAtMs` is null, the records have no TTL.
+ * Yields the records of the batches with their append times, reusing one object. Each record gets the TTL that remains
+ * at `copiedAtMs`. If `copiedAtMs` is null, the records have no TTL.
  */
 function* recordsIn(
   batches: readonly Uint8Array[],
   codec: Codec,
   copiedAtMs: number | null = null,
-): Iterable<RecordFieldSpans> {
+): Iterable<[RecordFieldSpans, number]> {
   const reader = new RecordReader()
   for (const batch of batches) {
     reader.open(batch, 0, codec)
@@ -214,7 +219,7 @@ function* recordsIn(
     for (let record = reader.next(); record !== null; record = reader.next()) {
       record.tags = reader.tags?.tagsOf(reader.ordinal) ?? []
       record.ttlMs = ttlMs
-      yield record
+      yield [record, appendedAtOf(batch, 0)]
     }
   }
 }

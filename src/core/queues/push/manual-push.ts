@@ -9,7 +9,7 @@ import { queueKey } from '../machine/queue-machine.ts'
 import type { QueueSettingsRecord } from '../machine/records.ts'
 import type { RecordLocation } from '../requests.ts'
 import { classifyPushResult } from './endpoint-monitor.ts'
-import { buildMessageIdPrefix, buildPushRequest, describePushAttempt } from './push-request.ts'
+import { buildMessageIdPrefix, buildMessageIdSuffix, buildPushRequest, describePushAttempt } from './push-request.ts'
 import type { QueuePusherContext } from './queue-pusher.ts'
 
 export interface ResentRecord extends RecordLocation {
@@ -52,7 +52,8 @@ export class ManualPushSender {
       return { kind: 'too-many-manual-pushes' }
     const { partition = 0, offset = TEST_EVENT_OFFSET, lossEpoch = 0 } = resent ?? {}
     const batch = resent?.batch ?? buildTestEvent(topic, record.queue, clock.now(), codec)
-    const suffix = resent === null ? `test_${generateLeaseId(random)}` : `${partition}_${offset}`
+    const losses = this.#context.lossesOf(record.topicId, partition)
+    const suffix = resent === null ? `test_${generateLeaseId(random)}` : buildMessageIdSuffix(resent, losses)
     const messageId = `${buildMessageIdPrefix(record, codec)}_${suffix}`
     const usual = buildPushRequest(
       record,

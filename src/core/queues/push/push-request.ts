@@ -1,7 +1,9 @@
 // Builds a queue's push request, and the entry that the attempt history keeps about it.
 
 import type { AttemptEntry } from '../../attempts/index.ts'
+import { lossEpochOf, type PartitionLoss, RESTORE_EPOCH_MARGIN } from '../../base/index.ts'
 import type { Codec, PushRequest, PushResult } from '../../ports/index.ts'
+import { appendedAtOf, leaderEpochOf } from '../../record/index.ts'
 import { pushOrigin, rotatedSecrets } from '../machine/push-settings.ts'
 import type { QueueSettingsRecord } from '../machine/records.ts'
 import { classifyPushResult, describePushFailure } from './endpoint-monitor.ts'
@@ -30,6 +32,18 @@ export function buildPushRequest(record: QueueSettingsRecord, pushed: PushedReco
 export function buildMessageIdPrefix({ topicId, queue, createdAt }: QueueSettingsRecord, codec: Codec): string {
   const digest = codec.sha256(encoder.encode(`${topicId}/${queue}/${createdAt}`))
   return `msg_${digest.subarray(0, 10).toHex()}`
+}
+
+/**
+ * Returns the part of a message id that identifies the record. After a data loss or a restore, the endpoint may know
+ * the offset from another record, so the append time is added. Other records keep the ids of earlier versions.
+ */
+export function buildMessageIdSuffix(
+  { partition, offset, batch }: Pick<PushedRecord, 'partition' | 'offset' | 'batch'>,
+  losses: readonly PartitionLoss[],
+): string {
+  const mayReuseOffset = lossEpochOf(losses, offset) > 0 || leaderEpochOf(batch, 0) >= RESTORE_EPOCH_MARGIN
+  return `${partition}_${offset}${mayReuseOffset ? `_${appendedAtOf(batch, 0)}` : ''}`
 }
 
 export function describePushAttempt(

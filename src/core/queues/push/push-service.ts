@@ -68,6 +68,7 @@ export class QueuePushService {
       requestSeconds: meter.histogram('naru_queue_push_seconds'),
       brokerUrls: () => Array.from(routes.image.brokers(), ({ address }) => address),
       topicName: ({ topicId }) => routes.image.topicById(topicId)?.name ?? null,
+      lossesOf: (topicId, partition) => routes.image.losses(topicId, partition),
     }
     this.manual = new ManualPushSender(this.#context)
   }

@@ -4,7 +4,7 @@
 // wait for a lease to be committed.
 
 import type { AttemptHistory } from '../../attempts/index.ts'
-import { isBugInjected, limits, yieldToEventLoop } from '../../base/index.ts'
+import { isBugInjected, limits, type PartitionLoss, type TopicId, yieldToEventLoop } from '../../base/index.ts'
 import type { Clock, Codec, Counter, EventLogger, Histogram, PushResult, PushSender } from '../../ports/index.ts'
 import { RecordReader } from '../../record/index.ts'
 import type { TimerHandle } from '../../timers/index.ts'
@@ -24,7 +24,7 @@ import {
   requestedDelayMs,
 } from './endpoint-monitor.ts'
 import { FailedPushRecords } from './failed-records.ts'
-import { buildMessageIdPrefix, buildPushRequest, describePushAttempt } from './push-request.ts'
+import { buildMessageIdPrefix, buildMessageIdSuffix, buildPushRequest, describePushAttempt } from './push-request.ts'
 import { PushSettler, type PushSettlerContext } from './push-settler.ts'
 
 /** The coordinator operations that a pusher depends on. */
@@ -50,6 +50,7 @@ export interface QueuePusherContext extends PushSettlerContext {
   readonly requestSeconds: Histogram
   readonly brokerUrls: () => readonly string[]
   readonly topicName: (name: QueueId) => string | null
+  readonly lossesOf: (topicId: TopicId, partition: number) => readonly PartitionLoss[]
 }
 
 export interface QueuePushStatus extends PushEndpointStatus {
@@ -344,7 +345,8 @@ export class QueuePusher {
     const { receipt, attempt, lossEpoch, batch, bytes } = leased
     const { partition, offset } = receipt
     const record = this.#record
-    const messageId = `${this.#messageIdPrefix}_${partition}_${offset}`
+    const losses = this.#context.lossesOf(record.topicId, partition)
+    const messageId = `${this.#messageIdPrefix}_${buildMessageIdSuffix({ partition, offset, batch }, losses)}`
     const request = buildPushRequest(
       record,
       { brokerUrls, messageId, topic, partition, offset, attempt, batch },

@@ -7,6 +7,7 @@ import type { Broker } from '../../../core/broker/index.ts'
 import type { TopicImage } from '../../../core/cluster/index.ts'
 import { type QueueDelivery, SQS_ID_HEADER, sqsMessageIdOf } from '../../../core/queues/index.ts'
 import {
+  appendedAtOf,
   batchBytesOf,
   readRecordHeader,
   RecordAttribute,
@@ -32,6 +33,7 @@ export interface DeliveredRecord {
   /** Valid only until the next record is read. */
   readonly record: RecordFieldSpans
   readonly partition: number
+  readonly appendedAt: number
   readonly lease: string
   readonly attempt: number
 }
@@ -74,10 +76,10 @@ export function encodeMessage({ id, body, attributes, groupId, deduplicationId, 
   return record
 }
 
-export function decodeMessage({ codec }: Broker, topic: TopicImage, { record, partition }: DeliveredRecord): Message {
+export function decodeMessage({ codec }: Broker, topic: TopicImage, { record, partition, appendedAt }: DeliveredRecord): Message {
   const key = record.keyStart < 0 ? undefined : decoder.decode(record.key.subarray(record.keyStart, record.keyEnd))
   return {
-    id: sqsMessageIdOf(codec, topic.id, partition, record),
+    id: sqsMessageIdOf(codec, topic.id, partition, record, appendedAt),
     ...decodeContent(record),
     groupId: key,
     deduplicationId: readRecordHeader(record, DEDUPLICATION_HEADER) ?? undefined,
@@ -115,7 +117,7 @@ export function* readDelivery({ codec }: Broker, { parts }: QueueDelivery): Iter
       for (let at = 0; at < bytes.length && reader.open(bytes, at, codec); at += batchBytesOf(bytes, at)) {
         for (let record = reader.next(); record !== null; record = reader.next()) {
           const attempt = attempts.get(record.offset)
-          if (attempt !== undefined) yield { record, partition, lease, attempt }
+          if (attempt !== undefined) yield { record, partition, appendedAt: appendedAtOf(bytes, at), lease, attempt }
         }
       }
     }

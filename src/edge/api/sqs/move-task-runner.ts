@@ -139,7 +139,7 @@ async function moveOne(
   call: SqsCall,
   source: SqsQueue,
   move: SqsMoveTask,
-  { record, partition }: DeliveredRecord,
+  { record, partition, appendedAt }: DeliveredRecord,
 ): Promise<void> {
   const name = move.destination ?? deadLetterSourceOf(record)
   if (name === null)
@@ -148,8 +148,8 @@ async function moveOne(
   if (destination === null) throw new SqsError('QueueDoesNotExist')
   if (isFifoName(name) !== isFifoName(source.name))
     throw new SqsError('InvalidParameterValue', `The queue ${name} is of another type.`)
-  // The key has two spaces, so it differs from every key of a client.
-  const key = `move ${source.id} ${partition}/${record.offset}`
+  // The key has two spaces, so it differs from every key of a client. The time distinguishes a reused offset.
+  const key = `move ${source.id} ${partition}/${record.offset}@${appendedAt}`
   const moved = Object.assign(copyOf(record), { timestamp: call.broker.nowMs() })
   setRecordHeaders(moved, REMOVED_HEADERS)
   await call.retry(true, () => append(call, destination, [moved], key))

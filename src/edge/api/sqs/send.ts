@@ -106,8 +106,8 @@ async function sendInOrder(
   const failures = new Map<unknown, SqsError>()
   const store = async ({ record, groupId, deduplicationId, digests }: OutgoingMessage): Promise<object> => {
     const key = isPerGroup ? `${groupId} ${deduplicationId}` : deduplicationId!
-    const { partition, baseOffset } = await call.retry(true, () => append(call, queue, [record], key))
-    const MessageId = deriveSqsMessageId(call.broker.codec, queue.id, partition, baseOffset)
+    const { partition, baseOffset, appendedAt } = await call.retry(true, () => append(call, queue, [record], key))
+    const MessageId = deriveSqsMessageId(call.broker.codec, queue.id, partition, baseOffset, appendedAt)
     return { MessageId, ...digests, SequenceNumber: formatSequenceNumber(baseOffset) }
   }
   const results: (object | SqsError)[] = []
