@@ -275,6 +275,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
       ...(['unsupported', 'transaction-pending', 'transaction-ended', 'not-coordinator', 'partition-offline'] as const),
       ...(['unknown-group', 'beyond-end', 'foreign-topic', 'not-held', 'group-not-empty', 'offsets-pending'] as const),
       'not-in-time',
+      'result-lost',
     ],
   },
   fetch: {

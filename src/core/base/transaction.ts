@@ -30,3 +30,5 @@ export type TransactionRefusal =
   | { readonly kind: 'transaction-too-large'; readonly what: 'partitions' | 'groups'; readonly max: number }
   /** The Idempotency-Key was already used with different records. */
   | { readonly kind: 'request-conflict' }
+  /** The request with this Idempotency-Key committed, but the data loss at `lossEpoch` may have discarded its records. */
+  | { readonly kind: 'request-lost'; readonly lossEpoch: number }

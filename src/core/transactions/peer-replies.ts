@@ -60,4 +60,5 @@ export const TRANSACTION_REPLY_SCHEMAS: ReplySchemasByKind<
   'transaction-too-large': { what: oneOf('partitions', 'groups'), max: isCount },
   'too-many-transactions': { transactionsMax: isCount },
   'request-conflict': {},
+  'request-lost': { lossEpoch: isCount },
 }

@@ -17,6 +17,7 @@ import { includesPartition } from './machine/joining.ts'
 import {
   isTransactionComplete,
   TransactionMachine,
+  type TransactionMachineOptions,
   type TransactionsByProducerId,
 } from './machine/transaction-machine.ts'
 import {
@@ -61,7 +62,7 @@ export interface TransactionCoordinatorContext {
   readonly hasLease: () => boolean
   /** Whether a broker was fenced or restarted after it began a transaction. */
   readonly isBrokerGone: (runner: TransactionOwnerBroker) => boolean
-  readonly countsRows: () => boolean
+  readonly machine: Omit<TransactionMachineOptions, 'tokenOf' | 'lossEpoch'>
 }
 
 /** Tracks whether all participants of a decided transaction have been notified. */
@@ -112,7 +113,7 @@ export class TransactionCoordinator {
       create: () =>
         new TransactionMachine({
           tokenOf: (...of) => this.#tokenOf(...of),
-          countsRows: context.countsRows,
+          ...context.machine,
           lossEpoch: replica.lossEpoch,
         }),
       records: transactionRecordCodec,

@@ -7,6 +7,7 @@ import {
   BROKER_OWNED_TRANSACTIONS_FEATURE_LEVEL,
   TRANSACTIONS_FEATURE_LEVEL,
   TRANSACTIONS_TOPIC,
+  V0_3_FEATURE_LEVEL,
 } from '../cluster/index.ts'
 import { isTransactionComplete } from './machine/transaction-machine.ts'
 import type { TransactionPartition } from './machine/commands.ts'
@@ -36,7 +37,7 @@ import type { TransactionCommandSender, TransactionPeerCommand, TransactionPeerR
 export interface TransactionServiceOptions
   extends
     CoordinatorRegistryContext,
-    Omit<TransactionCoordinatorContext, 'pen' | 'notCoordinator' | 'traffic' | 'isBrokerGone' | 'countsRows'> {
+    Omit<TransactionCoordinatorContext, 'pen' | 'notCoordinator' | 'traffic' | 'isBrokerGone' | 'machine'> {
   readonly nodeId: number
   readonly groups: Pick<GroupService, 'commitPendingOffsets'>
   /** Sends a command to a coordinator on another broker. */
@@ -66,7 +67,11 @@ export class TransactionService implements CoordinatorServiceLifecycle {
       pen: new StateBatchEncoder(codec, clock),
       notCoordinator: (partition) => this.#coordinators.notCoordinator(partition),
       isBrokerGone: (runner) => this.#isBrokerGone(runner),
-      countsRows: () => options.routes.image.featureLevel >= TRANSACTION_OUTCOME_COUNT_FEATURE_LEVEL,
+      machine: {
+        countsRows: () => options.routes.image.featureLevel >= TRANSACTION_OUTCOME_COUNT_FEATURE_LEVEL,
+        storesResultPartitions: () => options.routes.image.featureLevel >= V0_3_FEATURE_LEVEL,
+        lossesOf: (topicId, partition) => options.routes.image.losses(topicId, partition),
+      },
     }
     const open = (replica: ConstructorParameters<typeof TransactionCoordinator>[0]): TransactionCoordinator =>
       new TransactionCoordinator(replica, context)
@@ -242,14 +247,14 @@ export class TransactionService implements CoordinatorServiceLifecycle {
     const isIdempotent =
       command.kind !== 'begin-transaction' || command.request === null || command.runner !== undefined
     for (const untilMs = timers.nowMs() + COORDINATOR_WAIT_MS; ;) {
-      const localResult = await this.handleLocally(command)
+      const localResult = await this.#dispatchLocally(command)
       const reply =
         localResult.kind === 'not-coordinator' ? await this.#callRemoteCoordinator(localResult, command) : localResult
       const isTransient =
         (reply.kind === 'unknown-outcome' && isIdempotent) ||
         reply.kind === 'not-coordinator' ||
         reply.kind === 'coordinator-loading'
-      if (!isTransient || timers.nowMs() >= untilMs) return reply
+      if (!isTransient || timers.nowMs() >= untilMs) return reply as TransactionPeerReply<Command>
       await timers.sleep(COORDINATOR_RETRY_INTERVAL_MS)
     }
   }
@@ -258,10 +263,10 @@ export class TransactionService implements CoordinatorServiceLifecycle {
    * Calls a remote coordinator, and gives up once leadership moves, because a hung broker keeps its connection open
    * without responding.
    */
-  async #callRemoteCoordinator<Command extends TransactionPeerCommand>(
+  async #callRemoteCoordinator(
     refusal: NotCoordinatorRefusal,
-    command: Command,
-  ): Promise<TransactionPeerReply<Command> | { kind: 'unknown-outcome' }> {
+    command: TransactionPeerCommand,
+  ): Promise<TransactionPeerReply<TransactionPeerCommand>> {
     let checkLeader!: () => void
     const hasMoved = new Promise<{ kind: 'unknown-outcome' }>((resolve) => {
       checkLeader = () => {

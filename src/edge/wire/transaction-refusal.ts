@@ -14,6 +14,7 @@ type Kinds =
   | 'transactions-need-upgrade'
   | 'too-many-transactions'
   | 'request-conflict'
+  | 'request-lost'
   | 'coordinator-loading'
   | 'coordinator-offline'
   | 'not-coordinator'
@@ -69,6 +70,12 @@ export const transactionProblemBuilders: Rows = {
     ),
   'request-conflict': () =>
     new Problem('key-conflict', 'This Idempotency-Key was already used with different records. Use a new key.'),
+  'request-lost': () => {
+    const detail =
+      'The request with this Idempotency-Key was committed, but an operator has since accepted data loss in one of ' +
+      'its partitions. Check which of its records exist, and send the others with a new key.'
+    return new Problem('result-lost', detail, {}, 'unknown')
+  },
   'coordinator-loading': () =>
     new Problem('loading', 'The coordinator is loading its state. The request had no effect. Retry shortly.'),
   'not-coordinator': ({ leader }) => {

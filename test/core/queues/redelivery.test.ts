@@ -2,6 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import type { QueueDelivery, QueueSettings } from '../../../src/core/queues/index.ts'
+import { recoverWithLoss, saveTopicFiles } from '../../support/accepted-loss.ts'
 import { decodeDelivery, QueueRig } from './queue-rig.ts'
 
 const LEASE_MS = 1_000
@@ -115,4 +116,32 @@ test('a repeated retry of a consumer group copies the record again only if the r
   expect([retry(), retry()]).toEqual([1, 1])
   Object.assign(rig.broker.image.topicNamed('g.retry')!.partitions[0], { losses: [{ epoch: 1, offset: 0 }] })
   expect([retry(), retry()]).toEqual([2, 2])
+})
+
+/** Lets a record die, and stops the queue from learning that its dead-letter copy has committed. */
+function copyWithoutReply(rig: QueueRig): void {
+  const { transactions } = rig.broker
+  const end = transactions.end.bind(transactions)
+  transactions.end = (...args) => end(...args).then(() => new Promise(() => {}))
+  rig.settle(rig.receive(), { ...NACK, isDead: true })
+  rig.pass(1_000)
+  expect(rig.values('jobs.q.dead')).toEqual(['0'])
+}
+
+test('a dead record is copied again if its copy is lost before the queue has stored that it was copied', () => {
+  const rig = createRig(1).create('jobs.q.dead')
+  const earlier = saveTopicFiles(rig, 'jobs.q.dead')
+  copyWithoutReply(rig)
+  recoverWithLoss(rig, earlier).pass(30_000)
+  expect(rig.values('jobs.q.dead')).toEqual(['0'])
+})
+
+test('a new record at the offset of a lost dead record is delivered and not copied', () => {
+  const rig = createRig(0).create('jobs.q.dead')
+  const earlier = saveTopicFiles(rig, 'jobs')
+  rig.produce('jobs', ['0'])
+  copyWithoutReply(rig)
+  recoverWithLoss(rig, earlier).produce('jobs', ['new'])
+  rig.pass(30_000)
+  expect([rig.receive().map(({ value }) => value), rig.values('jobs.q.dead')]).toEqual([['new'], ['0']])
 })

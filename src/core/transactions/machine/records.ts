@@ -41,6 +41,8 @@ export interface TopicPartitions {
   readonly partitions: readonly number[]
 }
 
+const arePartitions = listOf(strictObject({ topicId: isTopicIdField, partitions: listOf(isCount) }))
+
 const TRANSACTION_SCHEMA = {
   producerEpoch: isCount,
   /** The secret from which the transaction tokens are derived. */
@@ -53,12 +55,9 @@ const TRANSACTION_SCHEMA = {
   state: oneOf('open', 'committing', 'aborting', 'committed', 'aborted'),
   /** The actor or event that ended the transaction, or null while it is open. */
   by: nullable(oneOf('holder', 'successor', 'time-out', 'operator', 'broker-gone')),
-  partitions: listOf(
-    strictObject({
-      topicId: isTopicIdField,
-      partitions: listOf(isCount),
-    }),
-  ),
+  partitions: arePartitions,
+  /** The epoch of the latest data loss in `partitions` before they were added, if there was one (feature level 7). */
+  partitionsLossEpoch: optional(isCount),
   groups: listOf(isResourceName),
   startedAt: isCount,
   timeoutMs: isCount,
@@ -85,6 +84,9 @@ const REQUEST_SCHEMA = {
   producerEpoch: isCount,
   /** The result to return for retries, or null if the transaction has not committed. */
   result: nullable(isString),
+  /** The partitions that hold the records of `result`, as in the transaction's record (feature level 7). */
+  partitions: optional(arePartitions),
+  partitionsLossEpoch: optional(isCount),
 }
 
 /** The stored state of a one-shot transaction with an Idempotency-Key. */

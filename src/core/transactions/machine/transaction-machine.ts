@@ -11,9 +11,12 @@
 
 import {
   isBugInjected,
+  latestLossEpoch,
   limits,
   lossEpochField,
+  type PartitionLoss,
   PersistentMap,
+  type TopicId,
   unreachable,
   type TransactionRefusal,
   type TransactionEndCause,
@@ -25,11 +28,12 @@ import type {
   JoinTransactionCommand,
   IdempotentRequestDigest,
   TransactionCommand,
+  TransactionPartition,
   TransactionReply,
 } from './commands.ts'
 import { addTransactionParticipants } from './joining.ts'
 import { lookUpPastTransactionOutcome, prependTransactionOutcome } from './outcomes.ts'
-import type { IdempotentRequestRecord, TransactionStateRecord, TransactionLogRecord } from './records.ts'
+import type { IdempotentRequestRecord, TopicPartitions, TransactionStateRecord, TransactionLogRecord } from './records.ts'
 
 /** The latest transaction of each producer id, keyed by the id in decimal. */
 export type TransactionsByProducerId = PersistentMap<TransactionStateRecord>
@@ -42,6 +46,10 @@ export interface TransactionMachineOptions {
   readonly tokenOf: (secret: string, producerId: number, producerEpoch: number) => string
   /** Whether all brokers can read run-length encoded outcomes. See `outcomes.ts`. */
   readonly countsRows: () => boolean
+  /** Whether all brokers can read the partitions of a stored result. */
+  readonly storesResultPartitions: () => boolean
+  /** Returns the accepted data losses of a partition to which transactions write. */
+  readonly lossesOf: (topicId: TopicId, partition: number) => readonly PartitionLoss[]
   /** The epoch of the latest accepted data loss in this partition of `__transactions`, if there has been one. */
   readonly lossEpoch?: number
 }
@@ -69,6 +77,8 @@ export class TransactionMachine implements StateMachine<
 > {
   readonly #tokenOf: TransactionMachineOptions['tokenOf']
   readonly #countsRows: TransactionMachineOptions['countsRows']
+  readonly #storesResultPartitions: TransactionMachineOptions['storesResultPartitions']
+  readonly #lossesOf: TransactionMachineOptions['lossesOf']
   readonly #lossEpoch: number
   #transactions: TransactionsByProducerId = PersistentMap.empty()
   /** Producer ids by name and owner. See `nameKey`. */
@@ -84,7 +94,9 @@ export class TransactionMachine implements StateMachine<
   /** Number of transactions that are not complete. */
   #incompleteCount = 0
 
-  constructor({ tokenOf, countsRows, lossEpoch = 0 }: TransactionMachineOptions) {
+  constructor({ tokenOf, countsRows, storesResultPartitions, lossesOf, lossEpoch = 0 }: TransactionMachineOptions) {
+    this.#storesResultPartitions = storesResultPartitions
+    this.#lossesOf = lossesOf
     this.#lossEpoch = lossEpoch
     this.#tokenOf = tokenOf
     this.#countsRows = countsRows
@@ -190,6 +202,20 @@ export class TransactionMachine implements StateMachine<
     return lossEpoch >= this.#lossEpoch
   }
 
+  #latestLossIn(partitions: readonly TopicPartitions[]): number {
+    return latestLossEpoch(
+      partitions.flatMap(({ topicId, partitions: list }) => list.map((one) => this.#lossesOf(topicId, one))),
+    )
+  }
+
+  /** Whether an operator has accepted a data loss in one of the partitions since it was added to the transaction. */
+  #mayHaveLostRecords({
+    partitions = [],
+    partitionsLossEpoch = 0,
+  }: TransactionStateRecord | IdempotentRequestRecord): boolean {
+    return this.#latestLossIn(partitions) > partitionsLossEpoch
+  }
+
   /** Removes a producer id from all indexes before its next record is applied. */
   #unindex(producerId: number): void {
     const before = this.#transactions.get(String(producerId))
@@ -223,7 +249,7 @@ export class TransactionMachine implements StateMachine<
         ? firstTransaction(command, now, this.#lossEpoch)
         : nextTransaction(before, command, now, this.#countsRows())
     if (begun === null) return replyOnly({ kind: 'needs-producer-id' })
-    const transaction = addTransactionParticipants(begun, command.partitions, [])
+    const transaction = this.#addParticipants(begun, command.partitions, [])
     if ('max' in transaction) return replyOnly(transaction)
     return {
       records: request === null ? [transaction] : [transaction, ...this.#requestRecords(request, transaction)],
@@ -248,7 +274,9 @@ export class TransactionMachine implements StateMachine<
     if (attempt !== undefined && transaction?.state === 'open' && transaction.runner?.attempt === attempt) {
       return this.#begun(transaction)
     }
-    return result === null ? { kind: 'wait-for', producerId, producerEpoch } : { kind: 'request-kept', result }
+    if (result === null) return { kind: 'wait-for', producerId, producerEpoch }
+    if (!this.#mayHaveLostRecords(known)) return { kind: 'request-kept', result }
+    return { kind: 'request-lost', lossEpoch: this.#latestLossIn(known.partitions!) }
   }
 
   /**
@@ -292,6 +320,18 @@ export class TransactionMachine implements StateMachine<
 
   // --- join and end --------------------------------------------------------------------------------------------------
 
+  #addParticipants(
+    transaction: TransactionStateRecord,
+    partitions: readonly TransactionPartition[],
+    groups: readonly string[],
+  ): ReturnType<typeof addTransactionParticipants> {
+    const joined = addTransactionParticipants(transaction, partitions, groups)
+    // A new partition must not hide a loss in an earlier one.
+    if (joined === transaction || 'max' in joined || this.#mayHaveLostRecords(transaction)) return joined
+    const partitionsLossEpoch = this.#latestLossIn(joined.partitions)
+    return partitionsLossEpoch === 0 ? joined : { ...joined, partitionsLossEpoch }
+  }
+
   #decideJoin({ id, partitions, groups }: JoinTransactionCommand): TransactionDecision {
     const found = this.#lookUp(id)
     if (!('secret' in found)) {
@@ -301,7 +341,7 @@ export class TransactionMachine implements StateMachine<
       return replyOnly({ kind: 'transaction-ended', isCommitted, by: null })
     }
     if (found.state !== 'open') return replyOnly(refusalOf(found))
-    const joined = addTransactionParticipants(found, partitions, groups)
+    const joined = this.#addParticipants(found, partitions, groups)
     if ('max' in joined) return replyOnly(joined)
     return { records: joined === found ? [] : [joined], reply: { kind: 'joined' } }
   }
@@ -319,10 +359,17 @@ export class TransactionMachine implements StateMachine<
       if (wasCommitted(found) !== isCommitted) return replyOnly(refusalOf(found))
       return replyOnly({ kind: 'ended', isCommitted, isComplete: isTransactionComplete(found) })
     }
+    if (isCommitted && this.#mayHaveLostRecords(found)) {
+      const aborted = ended(found, false, 'operator')
+      return { records: [aborted], reply: refusalOf(aborted) }
+    }
     const decided = ended(found, isCommitted, by)
     const records: TransactionLogRecord[] = [decided]
     const request = found.request === null ? undefined : this.#requests.get(found.request)
-    if (isCommitted && result !== null && request !== undefined) records.push({ ...request, result })
+    if (isCommitted && result !== null && request !== undefined) {
+      const { partitions, partitionsLossEpoch } = found
+      records.push({ ...request, result, ...(this.#storesResultPartitions() && { partitions, partitionsLossEpoch }) })
+    }
     return { records, reply: { kind: 'ended', isCommitted, isComplete: isTransactionComplete(decided) } }
   }
 
@@ -457,6 +504,7 @@ function nextTransaction(
     state: 'open',
     by: null,
     partitions: [],
+    partitionsLossEpoch: undefined,
     groups: [],
     startedAt: now,
     timeoutMs,

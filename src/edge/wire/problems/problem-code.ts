@@ -388,6 +388,15 @@ export const problemCodes = {
       'The `state` field of the error gives the outcome, and `endedBy` says what ended the transaction. If the ' +
       'transaction was aborted, repeat the work in a new one.',
   },
+  'result-lost': {
+    status: 409,
+    title: 'Records of the original request may be lost',
+    retryable: false,
+    explanation:
+      'A transaction with the same `Idempotency-Key` was committed, and a recovery with accepted data loss may then ' +
+      'have discarded some or all of its records.',
+    remedy: 'Check which records exist, and send the others with a new key.',
+  },
   'already-delivered': {
     status: 409,
     title: 'Scheduled record was already delivered',

@@ -301,3 +301,50 @@ test.each([null, 'worker'])(
     expect(rig.ask({ kind: 'describe', id: before })).toMatchObject({ transaction: { state: 'committed' } })
   },
 )
+
+describe('a data loss in a partition', () => {
+  const request = { keyHash: 'a'.repeat(32), digest: 'd' }
+
+  // `a` and `b` add partition 0 and 1 to the transaction. `A` and `B` lose data in them.
+  test.each([
+    ['ABab', true],
+    ['aBb', true],
+    ['aB', true],
+    ['aA', false],
+    ['AaA', false],
+    ['aABb', false],
+    ['aAa', false],
+    ['AabB', false],
+  ])('in the order %s allows the commit: %p', (steps, isCommitted) => {
+    const rig = new TransactionMachineRig()
+    const id = rig.begun({ name: 'worker' })
+    for (const [i, step] of [...steps].entries()) {
+      const partition = 'ab'.indexOf(step.toLowerCase())
+      if (/[ab]/.test(step)) rig.ask({ kind: 'join', id, partitions: [ordersPartition(partition)], groups: [] })
+      else rig.losses.set(partition, [{ epoch: i + 1, offset: null }])
+      rig.reload()
+    }
+    expect(rig.end(id, true)).toMatchObject({ kind: isCommitted ? 'ended' : 'transaction-ended', isCommitted })
+    rig.complete(id)
+    const next = rig.begun({ name: 'worker', partitions: [ordersPartition(0)] })
+    expect(rig.end(next, true)).toMatchObject({ kind: 'ended', isCommitted: true })
+  })
+
+  test('voids only the stored results of earlier transactions in that partition', () => {
+    const rig = new TransactionMachineRig()
+    rig.losses.set(0, [{ epoch: 1, offset: 0 }])
+    rig.end(rig.begun({ request, partitions: [ordersPartition(0)] }), true, 'done')
+    rig.losses.set(1, [{ epoch: 2, offset: 0 }])
+    rig.reload()
+    expect(rig.begin({ request })).toEqual({ kind: 'request-kept', result: 'done' })
+    rig.losses.set(0, [{ epoch: 3, offset: 0 }])
+    expect(rig.begin({ request })).toEqual({ kind: 'request-lost', lossEpoch: 3 })
+  })
+
+  test('adds no field to a record that an earlier version must read', () => {
+    const rig = Object.assign(new TransactionMachineRig(), { storesResultPartitions: false })
+    rig.end(rig.begun({ request, partitions: [ordersPartition(0)] }), true, 'done')
+    expect(rig.log.get(`key/${request.keyHash}`)).not.toHaveProperty('partitions')
+    expect(JSON.stringify([...rig.log.values()])).not.toContain('LossEpoch')
+  })
+})

@@ -1,7 +1,7 @@
 // Runs the transaction state machine with a virtual clock. Timers fire when `wait` advances past them. `reload`
 // rebuilds the machine from the compacted log, which has the latest record of each key in any order.
 
-import type { TransactionId } from '../../../../src/core/base/index.ts'
+import type { PartitionLoss, TransactionId } from '../../../../src/core/base/index.ts'
 import {
   type TransactionCommand,
   TransactionMachine,
@@ -21,7 +21,10 @@ export class TransactionMachineRig {
   now = 1_000_000
   /** The latest stored record of each key. */
   readonly log = new Map<string, TransactionLogRecord>()
-  #machine = newMachine()
+  /** The accepted data losses of the partitions to which transactions write, by partition number. */
+  readonly losses = new Map<number, PartitionLoss[]>()
+  storesResultPartitions = true
+  #machine = newMachine(this)
   readonly #timers = new Map<string, PendingTimer>()
   #nextId = 100
 
@@ -82,7 +85,7 @@ export class TransactionMachineRig {
   }
 
   reload(isReversed = false, lossEpoch = 0): void {
-    this.#machine = newMachine(lossEpoch)
+    this.#machine = newMachine(this, lossEpoch)
     this.#timers.clear()
     const records = [...this.log.values()]
     for (const record of isReversed ? records.reverse() : records) this.#change(this.#machine.apply(record))
@@ -96,10 +99,12 @@ export class TransactionMachineRig {
   }
 }
 
-function newMachine(lossEpoch = 0): TransactionMachine {
+function newMachine(rig: TransactionMachineRig, lossEpoch = 0): TransactionMachine {
   return new TransactionMachine({
     tokenOf: (secret, id, epoch) => `${secret}.${id}.${epoch}`,
     countsRows: () => true,
+    storesResultPartitions: () => rig.storesResultPartitions,
+    lossesOf: (_, partition) => rig.losses.get(partition) ?? [],
     lossEpoch,
   })
 }
