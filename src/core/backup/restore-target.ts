@@ -8,7 +8,7 @@
 //
 // The topics with a `restoreId` are the only state of a restore, so it can continue after any interruption.
 
-import { type Infer, isInternalName, isResumedLossList, limits, schema, type TopicId } from '../base/index.ts'
+import { type Infer, isInternalName, isResumedLossList, limits, RESTORE_EPOCH_MARGIN, schema, type TopicId } from '../base/index.ts'
 import {
   type ClusterImage,
   isStoredTopicConfig,
@@ -36,11 +36,6 @@ import { type BackupRefusal, backupConflictRefusal, describePartition, backupUna
 
 const { integerBetween, isCount, listOf, objectWith, optional } = schema
 
-/**
- * Safety margin added to the epochs in the backup. The original cluster may have kept running after the backup, so
- * clients may have seen higher epochs.
- */
-const EPOCH_SAFETY_MARGIN = 10_000
 const COMMIT_TIMEOUT_MS = 10_000
 
 const RESTORED_TOPIC_SCHEMA = {
@@ -51,7 +46,7 @@ const RESTORED_TOPIC_SCHEMA = {
   losses: optional(listOf(isResumedLossList, schema.PARTITION_NUMBER_MAX)),
   /** The original cluster's `--topic-defaults`. */
   defaults: isStoredTopicConfig,
-  nextEpoch: integerBetween(1, 0x7fff_ffff - EPOCH_SAFETY_MARGIN),
+  nextEpoch: integerBetween(1, 0x7fff_ffff - RESTORE_EPOCH_MARGIN),
 }
 
 export type RestoredTopic = Infer<typeof RESTORED_TOPIC_SCHEMA>
@@ -174,7 +169,7 @@ export class RestoreTarget {
       ...(given.sqs && { sqs: given.sqs }),
     }
     const config = this.#adaptConfig(given, warnings)
-    const epochAtLeast = given.nextEpoch + EPOCH_SAFETY_MARGIN
+    const epochAtLeast = given.nextEpoch + RESTORE_EPOCH_MARGIN
     const refusal = await this.#submit({ kind: 'restore-topic', ...topic, config, epochAtLeast, restoreId: backup })
     // A client may have created a topic with this name since the restore began.
     return refusal ?? (routes.image.topicNamed(name)?.id === id ? null : notEmpty(name))
