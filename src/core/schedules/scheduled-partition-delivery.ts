@@ -9,7 +9,7 @@
 // The partition detects duplicates by sequence number, so any broker can safely resend a batch at any time. See
 // README.md.
 
-import { Backoff, Deque, isBugInjected, limits, yieldToEventLoop } from '../base/index.ts'
+import { Backoff, Deque, isBugInjected, limits, lossEpochOf, yieldToEventLoop } from '../base/index.ts'
 import { RecordFieldSpans } from '../record/index.ts'
 import {
   decodeScheduledRecord,
@@ -121,11 +121,12 @@ export class ScheduledPartitionDelivery {
         await this.#backOff()
         continue
       }
+      const lossEpoch = lossEpochOf(host.routes.image.losses(this.#name.topicId, this.#name.partition))
       const outcomes = await this.#append(batches)
       // If a later batch failed, its records stay assigned to this partition and form the first batch of the next
       // attempt.
       const [outcome] = outcomes
-      if (outcome.kind === 'kept') this.#mark(target, deliveredOffsets(batches, outcomes))
+      if (outcome.kind === 'kept') this.#mark(target, deliveredOffsets(batches, outcomes), lossEpoch)
       else if (outcome.kind === 'forgotten') await this.#renumber()
       else if (outcome.kind === 'retired') await this.#retire(target)
       else if (outcome.kind === 'gone') return
@@ -322,7 +323,7 @@ export class ScheduledPartitionDelivery {
    * batch is resent and the partition discards it as a duplicate. The command for the next batch follows this one in
    * the log.
    */
-  #mark(target: DeliveryPartitionRecord, offsets: readonly (number | null)[]): void {
+  #mark(target: DeliveryPartitionRecord, offsets: readonly (number | null)[], lossEpoch: number): void {
     const { places, producerEpoch, sequence } = target
     const { clock, traffic } = this.#host
     const nowMs = clock.now()
@@ -335,7 +336,7 @@ export class ScheduledPartitionDelivery {
     })
     this.#backoff.reset()
     this.#marked = target
-    void this.#host.submit({ kind: 'handed-over', ...this.#name, producerEpoch, sequence, ids, offsets })
+    void this.#host.submit({ kind: 'handed-over', ...this.#name, producerEpoch, sequence, ids, offsets, lossEpoch })
   }
 
   #isMarked({ producerEpoch, sequence }: DeliveryPartitionRecord): boolean {

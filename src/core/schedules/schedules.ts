@@ -250,7 +250,7 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
     if (settled.kind !== 'done') return settled as ScheduleServiceRefusal
     const { machine } = coordinator
     const position = 'id' in name ? machine.positionOfId(topicId, name.id) : name.place
-    if (position === undefined) return { kind: 'unknown-scheduled' }
+    if (position === undefined || machine.isLost(position)) return { kind: 'unknown-scheduled' }
     const id = 'id' in name ? name.id : null
     const isBoundToo = NARU_INJECT_BUGS && isBugInjected('cancel-bound') && machine.isBound(position)
     const isWaiting = machine.isWaiting(position) || isBoundToo

@@ -63,6 +63,8 @@ export interface ConfirmDeliveryCommand
   readonly ids: readonly (string | null)[]
   /** The offset of each delivered record, or null if it is no longer known. */
   readonly offsets: readonly (number | null)[]
+  /** The epoch of the latest data loss in the target partition before the batch was sent. Defaults to 0. */
+  readonly lossEpoch?: number
 }
 
 /** Fires one or more due occurrences of a recurring schedule. */

@@ -64,6 +64,8 @@ const OUTCOME_SCHEMA = {
    */
   partition: nullable(isCount),
   offset: nullable(isCount),
+  /** The epoch of the latest data loss in `partition` before the delivery, if there was one (feature level 7). */
+  lossEpoch: optional(isCount),
 }
 
 /** The outcome of a scheduled record. It is retained for a day if the record had an id or was cancelled. */

@@ -8,7 +8,7 @@
 // Record data stays in the log. In memory, a record takes one bit and a few bytes in a timing wheel. Taking a record
 // from the wheel is not persisted, so after a load every pending record is on the wheel again.
 
-import { assert, isBugInjected, limits, lossEpochField, type TopicId, unreachable } from '../../base/index.ts'
+import { assert, isBugInjected, limits, lossEpochField, mayBeLost, NO_LOSSES, type PartitionLoss, type TopicId, unreachable } from '../../base/index.ts'
 import { type StateMachineDecision, type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
 import type {
   CancelScheduledRecordCommand,
@@ -35,6 +35,7 @@ import type {
 import { TopicScheduledRecords } from './topic-schedule.ts'
 
 type ScheduleDecision = StateMachineDecision<ScheduleRecord, ScheduleReply, ScheduleCommand>
+type LossLookup = (topicId: TopicId, partition: number) => readonly PartitionLoss[]
 
 const SEQUENCE_MODULUS = 0x1_0000_0000
 /** The initial producer epoch and sequence. Epoch 0 is reserved for client producers. */
@@ -50,6 +51,7 @@ const DEBOUNCED_MAX = 200_000
 export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRecord, ScheduleReply, null> {
   readonly #nowMs: number
   readonly #lossEpoch: number
+  readonly #lossesOf: LossLookup
   readonly #topics = new Map<TopicId, TopicScheduledRecords>()
   readonly #waiting = new LogPositionBitset()
   /** Log positions of the records that are assigned to a target partition but not yet confirmed as delivered. */
@@ -65,9 +67,10 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
 
   /**
    * `nowMs` is the wall-clock time. It is used only to optimize the timing wheels. `lossEpoch` is the epoch of the
-   * latest accepted data loss in this partition of `__schedules`.
+   * latest accepted data loss in this partition of `__schedules`, and `lossesOf` returns those of a target partition.
    */
-  constructor(nowMs: number, lossEpoch = 0) {
+  constructor(nowMs: number, lossEpoch = 0, lossesOf: LossLookup = () => NO_LOSSES) {
+    this.#lossesOf = lossesOf
     this.#lossEpoch = lossEpoch
     this.#nowMs = nowMs
   }
@@ -102,6 +105,13 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   /** Returns the outcome of the record at this position, or null if it has none yet or the outcome has expired. */
   outcomeAt(position: number): ScheduledOutcomeRecord | null {
     return this.#ended.get(position) ?? null
+  }
+
+  /** Whether the record was delivered, but an accepted data loss may have discarded it since. Its id is then free. */
+  isLost(position: number): boolean {
+    const ended = this.#ended.get(position)
+    if (ended === undefined || ended.partition === null) return false
+    return mayBeLost(this.#lossesOf(ended.topicId, ended.partition), ended.lossEpoch ?? 0, ended.offset ?? Infinity)
   }
 
   /**
@@ -277,7 +287,8 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
    * steady stream of changes could otherwise replace it each time before its delivery starts.
    */
   #isReplaceable(position: number, now: number): boolean {
-    return this.isWaiting(position) && now < (this.#debounced.get(position)?.debounce.deadline ?? Infinity)
+    if (!this.isWaiting(position)) return this.isLost(position)
+    return now < (this.#debounced.get(position)?.debounce.deadline ?? Infinity)
   }
 
   #decideSchedule(
@@ -352,7 +363,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
 
   #decideCancel({ topicId, id, place: given }: CancelScheduledRecordCommand, endedAt: number): ScheduleDecision {
     const position = id === null ? given : this.positionOfId(topicId, id)
-    if (position === undefined) return replyOnly({ kind: 'unknown-scheduled' })
+    if (position === undefined || this.isLost(position)) return replyOnly({ kind: 'unknown-scheduled' })
     const ended = this.outcomeAt(position)
     if (ended?.isCancelled === true) return replyOnly({ kind: 'cancelled' })
     const isBoundToo = NARU_INJECT_BUGS && isBugInjected('cancel-bound') && this.#waiting.has(position)
@@ -407,7 +418,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   }
 
   #decideConfirmDelivery(command: ConfirmDeliveryCommand, endedAt: number): ScheduleDecision {
-    const { topicId, partition, ids, offsets } = command
+    const { topicId, partition, ids, offsets, lossEpoch = 0 } = command
     const target = this.#boundTo(command)
     const isThis = target?.producerEpoch === command.producerEpoch && target.sequence === command.sequence
     if (target === null || !isThis) return replyOnly({ kind: 'nothing' })
@@ -424,6 +435,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
         isCancelled: false,
         partition,
         offset,
+        ...lossEpochField(lossEpoch),
       }
       records.push(id === null ? { kind: 'removed', place: position } : ended)
     }

@@ -3,6 +3,7 @@
 
 import { limits } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
+import { SCHEDULES_TOPIC } from '../../../core/cluster/index.ts'
 import { DeferredTransactionHandle, runSingleRequestTransaction } from '../../../core/transactions/index.ts'
 import type { ProduceRefusal } from '../../../core/contracts/index.ts'
 import type { ProduceRequest } from '../../../core/produce/index.ts'
@@ -136,7 +137,7 @@ function parseDeliveryTimes(text: string): DeliveryTimes {
  * delays are measured from that time.
  */
 async function scheduleIdempotently(
-  { codec, transactions }: Pick<Broker, 'transactions' | 'codec'>,
+  { codec, transactions, image }: Pick<Broker, 'transactions' | 'codec' | 'image'>,
   { idempotency, timeoutMs }: ProduceRequest,
   { topic }: DelayedProduceSession,
   meaning: readonly unknown[],
@@ -145,7 +146,9 @@ async function scheduleIdempotently(
 ): Promise<DeliveryTimes | DelayedProduceRefusal> {
   const { keyHash, bodySeed } = idempotency!
   // Scope the key to the topic id, so that a recreated topic with the same name has its own keys.
-  const ofTopic = codec.sha256(encoder.encode(`${topic.id}/${keyHash.toHex()}`)).subarray(0, 16)
+  // After a data loss, the stored result may have outlived the records. `store` then finds the others by their ids.
+  const suffix = image.lossSuffix([topic.name, SCHEDULES_TOPIC])
+  const ofTopic = codec.sha256(encoder.encode(`${topic.id}/${keyHash.toHex()}${suffix}`)).subarray(0, 16)
   const seed = codec.xxHash64(encoder.encode(JSON.stringify(meaning)), bodySeed)
   let stored = null as DeliveryTimes | null
   const outcome = await runSingleRequestTransaction(transactions, {

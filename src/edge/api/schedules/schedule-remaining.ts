@@ -4,6 +4,7 @@
 // interrupted the first request between two batches. Batches are appended in order, so all records up to the last
 // finished one were stored. The records after it are scheduled again and replace any pending copies.
 
+import type { TopicId } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
 import {
   type DelayedProduceSession,
@@ -12,6 +13,8 @@ import {
 } from '../../../core/schedules/index.ts'
 
 type ScheduleResult = Awaited<ReturnType<DelayedProduceSession['finish']>>
+
+const CONCURRENT_RECORDS_MAX = 100
 
 interface PartRecord {
   readonly part: ScheduledRecordChunk
@@ -34,6 +37,7 @@ export async function scheduleRemainingRecords(
     result.kind === 'scheduled-ended' && result.id?.startsWith(`${key}.`) === true ? result.id : null
   if (endedIn(first) === null) return first
   let rest = records.parts.flatMap((part) => part.ids.map((_, i): PartRecord => ({ part, i })))
+  if (topic.partitions.some(({ losses }) => losses !== undefined)) return scheduleEach(schedules, topic.id, rest)
   for (;;) {
     // A rejected request stores nothing, and its error identifies the first record that was already delivered or
     // cancelled. Submit the records in reverse order to find the last such record.
@@ -45,6 +49,21 @@ export async function scheduleRemainingRecords(
     const result = await schedules.schedule(topic.id, copyRecords(rest))
     if (endedIn(result) === null) return withoutMoved(result)
   }
+}
+
+/** Schedules each unfinished record separately, because a data loss can discard a record before a finished one. */
+async function scheduleEach(
+  schedules: Broker['schedules'],
+  topicId: TopicId,
+  records: readonly PartRecord[],
+): Promise<ScheduleResult> {
+  for (let at = 0; at < records.length; at += CONCURRENT_RECORDS_MAX) {
+    const some = records.slice(at, at + CONCURRENT_RECORDS_MAX)
+    const results = await Promise.all(some.map((one) => schedules.schedule(topicId, copyRecords([one]))))
+    if (results.some(({ kind }) => kind !== 'kept-scheduled' && kind !== 'scheduled-ended'))
+      return { kind: 'unknown-outcome' }
+  }
+  return { kind: 'kept-scheduled', places: [] }
 }
 
 /** Removes the changed delivery times, whose indexes refer to a copy of the records and not to the request. */

@@ -119,6 +119,24 @@ test('stores a scheduled record unchanged and adds a naru-scheduled-at header', 
   expect([read.tags, read.timestamp, read.headerCount]).toEqual([['a', 'ß'], NOW - 5, 1])
 })
 
+test('a data loss frees only the ids of the delivered records that it may have discarded', () => {
+  const rig = new ScheduleMachineRig()
+  const losses = [{ epoch: 5, offset: 0, lostFrom: 0 }]
+  rig.machine = new ScheduleMachine(NOW, 0, () => losses)
+  const ids = ['kept', 'doubtful', 'lost', 'unknown']
+  rig.schedule([...ids, 'cancelled'])
+  rig.ask({ kind: 'cancel', topicId: TOPIC, id: 'cancelled', place: 0 })
+  rig.handOver([0, 1, 2, 3])
+  const batch = { topicId: TOPIC, partition: 0, producerEpoch: 1, sequence: 0, lossEpoch: 5 }
+  rig.ask({ kind: 'handed-over', ...batch, ids, offsets: [40, 41, 42, null] })
+  const freeIds = () => [...ids, 'cancelled'].filter((id) => rig.schedule([id]).kind === 'scheduled')
+  expect(freeIds()).toEqual([])
+  losses.push({ epoch: 6, offset: 42, lostFrom: 41 })
+  expect(freeIds()).toEqual(['doubtful', 'lost', 'unknown'])
+  for (const loaded of [rig.reload(), rig.restore(rig.machine.snapshot(), rig.log.length)])
+    expect(rig.stateOf(loaded)).toEqual(rig.stateOf(rig.machine))
+})
+
 test('scheduling a record with an existing id replaces the waiting record, but is rejected if that record is being delivered, delivered or cancelled', () => {
   const rig = new ScheduleMachineRig()
   expect(rig.schedule(['a', 'b', 'c', 'a'])).toEqual({ kind: 'scheduled', firstPlace: 0, hasReplaced: false })
