@@ -96,6 +96,7 @@ export const RestoreStepSchema = z
     featureLevel: z
       .int()
       .min(0)
+      .max(Number.MAX_SAFE_INTEGER)
       .optional()
       .describe('Feature level of the backup. A cluster below it rejects the step.'),
     topics: z
