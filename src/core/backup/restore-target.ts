@@ -8,7 +8,15 @@
 //
 // The topics with a `restoreId` are the only state of a restore, so it can continue after any interruption.
 
-import { type Infer, isInternalName, isResumedLossList, limits, RESTORE_EPOCH_MARGIN, schema, type TopicId } from '../base/index.ts'
+import {
+  type Infer,
+  isInternalName,
+  isResumedLossList,
+  limits,
+  RESTORE_EPOCH_MARGIN,
+  schema,
+  type TopicId,
+} from '../base/index.ts'
 import {
   type ClusterImage,
   isStoredTopicConfig,

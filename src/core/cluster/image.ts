@@ -1,7 +1,14 @@
 // An immutable view of the cluster metadata at one offset of the metadata log. Images share unchanged topics, so
 // computing the delta between two images skips those topics.
 
-import { isInternalName, latestLossEpoch, NO_LOSSES, type PartitionLoss, PersistentMap, type TopicId } from '../base/index.ts'
+import {
+  isInternalName,
+  latestLossEpoch,
+  NO_LOSSES,
+  type PartitionLoss,
+  PersistentMap,
+  type TopicId,
+} from '../base/index.ts'
 import { type AccessImage, OPEN_ACCESS_IMAGE } from './access/access-image.ts'
 import { prefixOfProducerId } from './producer-id-prefix.ts'
 import { INTERNAL_TOPICS } from './internal-names.ts'

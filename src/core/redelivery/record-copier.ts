@@ -58,7 +58,10 @@ export interface RecordCopyRequest {
    */
   readonly isKept: boolean
   /** Returns the destination topic, which must be the same for all records, and the headers to add to the copy. */
-  readonly copyOf: (record: RecordFieldSpans, appendedAt: number) => {
+  readonly copyOf: (
+    record: RecordFieldSpans,
+    appendedAt: number,
+  ) => {
     readonly topic: string
     readonly headers: RecordCopyHeaders
     /**

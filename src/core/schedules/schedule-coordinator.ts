@@ -53,7 +53,10 @@ export class ScheduleCoordinator {
       events,
       batchEncoder,
       hasLease,
-      create: () => (this.#machine = new ScheduleMachine(clock.now(), replica.lossEpoch, (...of) => context.routes.image.losses(...of))),
+      create: () =>
+        (this.#machine = new ScheduleMachine(clock.now(), replica.lossEpoch, (...of) =>
+          context.routes.image.losses(...of),
+        )),
       records: scheduleRecordCodec,
       snapshots: { disk, everyBytes: snapshotBytes },
       onView: () => this.#wake(),

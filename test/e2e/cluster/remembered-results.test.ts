@@ -231,7 +231,9 @@ const CASES: Record<string, (topic: string) => Promise<Steps>> = {
     const move = async (value: string): Promise<void> => {
       await send(value)
       await sqs.call('StartMessageMoveTask', { SourceArn, DestinationArn: SourceArn.replace(dead, source) })
-      await waitUntil(async () => (await sqs.call('ListMessageMoveTasks', { SourceArn }))['Results'][0].Status !== 'RUNNING')
+      await waitUntil(
+        async () => (await sqs.call('ListMessageMoveTasks', { SourceArn }))['Results'][0].Status !== 'RUNNING',
+      )
       expect(await readSorted(source)).toContain(value)
     }
     return { before: () => move('first'), after: () => move('second') }

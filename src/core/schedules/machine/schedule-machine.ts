@@ -8,7 +8,17 @@
 // Record data stays in the log. In memory, a record takes one bit and a few bytes in a timing wheel. Taking a record
 // from the wheel is not persisted, so after a load every pending record is on the wheel again.
 
-import { assert, isBugInjected, limits, lossEpochField, mayBeLost, NO_LOSSES, type PartitionLoss, type TopicId, unreachable } from '../../base/index.ts'
+import {
+  assert,
+  isBugInjected,
+  limits,
+  lossEpochField,
+  mayBeLost,
+  NO_LOSSES,
+  type PartitionLoss,
+  type TopicId,
+  unreachable,
+} from '../../base/index.ts'
 import { type StateMachineDecision, type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
 import type {
   CancelScheduledRecordCommand,

@@ -33,7 +33,12 @@ import type {
 } from './commands.ts'
 import { addTransactionParticipants } from './joining.ts'
 import { lookUpPastTransactionOutcome, prependTransactionOutcome } from './outcomes.ts'
-import type { IdempotentRequestRecord, TopicPartitions, TransactionStateRecord, TransactionLogRecord } from './records.ts'
+import type {
+  IdempotentRequestRecord,
+  TopicPartitions,
+  TransactionStateRecord,
+  TransactionLogRecord,
+} from './records.ts'
 
 /** The latest transaction of each producer id, keyed by the id in decimal. */
 export type TransactionsByProducerId = PersistentMap<TransactionStateRecord>

@@ -76,7 +76,11 @@ export function encodeMessage({ id, body, attributes, groupId, deduplicationId, 
   return record
 }
 
-export function decodeMessage({ codec }: Broker, topic: TopicImage, { record, partition, appendedAt }: DeliveredRecord): Message {
+export function decodeMessage(
+  { codec }: Broker,
+  topic: TopicImage,
+  { record, partition, appendedAt }: DeliveredRecord,
+): Message {
   const key = record.keyStart < 0 ? undefined : decoder.decode(record.key.subarray(record.keyStart, record.keyEnd))
   return {
     id: sqsMessageIdOf(codec, topic.id, partition, record, appendedAt),

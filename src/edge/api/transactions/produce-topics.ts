@@ -267,7 +267,8 @@ function outcomeResponse(broker: Broker, outcome: SingleRequestTransactionOutcom
     return jsonTextResponse(outcome.result, 200, outcome.isRepeat ? IDEMPOTENCY_REPLAYED_HEADERS : undefined)
   const { refusal, isUndecided } = outcome
   if (refusal instanceof Problem) return problemResponse(refusal)
-  if (isUndecided || refusal.kind === 'request-lost') return problemResponse(refusalToProblem(refusal as ProduceRefusal))
+  if (isUndecided || refusal.kind === 'request-lost')
+    return problemResponse(refusalToProblem(refusal as ProduceRefusal))
   if (isTimeoutRefusal(refusal)) {
     const detail = 'The request timed out and was aborted. None of its records were committed. Retry it.'
     return problemResponse(new Problem('not-in-time', detail))
