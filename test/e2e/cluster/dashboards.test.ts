@@ -77,7 +77,7 @@ async function runWorkload(round: number): Promise<void> {
   await call('PUT', `/v1/groups/billing/members/m`, { topics: ['orders'] })
   const { cursor } = await call<{ cursor: string }>('POST', '/v1/groups/billing/members/m/poll')
   await call('POST', `/v1/groups/billing/members/m/poll?commit=${encodeURIComponent(cursor)}`)
-  await call('PUT', '/v1/topics/orders/queues/mail', {})
+  await call('PUT', '/v1/topics/orders/queues/mail', { results: 'sent' })
   await call('POST', '/v1/topics/orders/queues/mail/receive')
   await call('PUT', '/v1/topics/orders/queues/pushed', { push: { url: `${endpoint.url.origin}/jobs` } })
   await call('POST', '/v1/topics/orders/records?delay=100ms', { value: round })
