@@ -190,7 +190,7 @@ async function run({
   if (slowest.length > 0) console.log(`      slowest: ${slowest.join(', ')}`)
   const skipped = listSkippedTests(report, out + err)
   for (const line of skipped) console.log(`skip  ${line}`)
-  if (!ok) console.log(tailOf(`${out}${err}`))
+  if (!ok) console.log(summarizeFailure(`${out}${err}`))
   if (counted === null) return ok ? { passed: 1, failed: 0 } : { passed: 0, failed: 1 }
   return { passed: counted.passed, failed: Math.max(counted.failed, ok ? 0 : 1), skipped: skipped.length }
 }
@@ -225,8 +225,10 @@ function parseFileDurations(report: string): [file: string, ms: number][] {
     .toSorted((a, b) => b[1] - a[1])
 }
 
-function tailOf(output: string): string {
-  return output.length <= SHOWN_CHARS_MAX ? output.trimEnd() : `…${output.slice(-SHOWN_CHARS_MAX).trimEnd()}`
+/** Returns the end of the output, and then the name of every failed test, since the end may omit some of them. */
+function summarizeFailure(output: string): string {
+  const tail = output.length <= SHOWN_CHARS_MAX ? output : `…${output.slice(-SHOWN_CHARS_MAX)}`
+  return [tail.trimEnd(), ...new Set(Bun.stripANSI(output).match(/^\(fail\) .*/gm))].join('\n')
 }
 
 /** Parses Bun's summary lines, such as ` 12 pass` and ` 0 fail`. */
