@@ -38,7 +38,8 @@ const post = (path: string, body: object, headers: Record<string, string> = {}):
   })
 const produce = (topic: string, value: string, query = '', headers = {}): Promise<TestResponse> =>
   post(`/v1/topics/${topic}/records${query}`, { value }, headers)
-const readSorted = async (topic: string): Promise<string[]> => (await broker.readValues(topic)).map(String).sort()
+const readSorted = async (topic: string): Promise<unknown[]> =>
+  (await broker.readValues(topic)).sort((a, b) => JSON.stringify(a).localeCompare(JSON.stringify(b)))
 
 /** Expects the topic to have these values once its delayed records are delivered. */
 async function expectDelivered(topic: string, values: readonly unknown[]): Promise<void> {
