@@ -510,6 +510,7 @@ const LAYERS: readonly Layer[] = [
         'core/base',
         'core/ports',
         'core/record',
+        'core/cluster',
         'core/contracts',
         'core/produce',
         'core/transactions',
