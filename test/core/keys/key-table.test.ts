@@ -2,6 +2,7 @@ import { expect, test } from 'bun:test'
 import { writeU32 } from '../../../src/core/base/index.ts'
 import { KeyHasher } from '../../../src/core/partition/keys/key-hasher.ts'
 import { KeyTable } from '../../../src/core/partition/keys/key-table.ts'
+import { KEY_GROUP_RECORDS_MAX, RecordKeyGroup } from '../../../src/core/record/index.ts'
 import { SimRandom } from '../../sim/random.ts'
 
 /** The key of the test vectors in the Chaskey reference implementation. */
@@ -51,6 +52,24 @@ test('agrees with a Map under random writes, deletions and sweeps', () => {
       (id) => !Bun.deepEquals(table.get(...fingerprintOf(id)), model.get(id) ?? null),
     )
     expect([table.count, wrong]).toEqual([model.size, []])
+  }
+})
+
+test('stores the exact offsets of groups of existing keys around every 32-bit boundary', () => {
+  const table = new KeyTable(hasher)
+  const keys = new RecordKeyGroup()
+  const ids = Array.from({ length: KEY_GROUP_RECORDS_MAX }, (_, id) => id)
+  keys.count = ids.length
+  keys.bytes = new Uint8Array(Uint32Array.from(ids).buffer)
+  for (const id of ids) [keys.starts[id], keys.ends[id], keys.offsetDeltas[id]] = [4 * id, 4 * id + 4, id]
+  for (const boundary of [2 ** 31, 2 ** 32, 2 ** 47]) {
+    for (const baseOffset of [boundary - 200, boundary - 50, boundary + 100]) {
+      for (const expiresAt of [2 ** 47 + 2 ** 31 + 1, 0]) {
+        table.update(keys, table.hashAndPrefetch(keys), baseOffset, expiresAt)
+        const entries = ids.map((id) => table.get(...fingerprintOf(id)))
+        expect(entries).toEqual(ids.map((id) => ({ offset: baseOffset + id, expiresAt })))
+      }
+    }
   }
 })
 

@@ -18,7 +18,11 @@ const PADDING = Int32Array.from({ length: (BLOCK_BYTES + 1) * 8 }, (_, i) => {
   return left >= 0 && left < 4 ? 1 << (left * 8) : 0
 })
 
+type KeySpans = Pick<RecordKeyGroup, 'bytes' | 'starts' | 'ends' | 'count'>
+
 const fingerprints = new Int32Array(KEY_GROUP_RECORDS_MAX * WORDS_PER_FINGERPRINT)
+const singleFingerprint = new Int32Array(WORDS_PER_FINGERPRINT)
+const single: KeySpans = { bytes: new Uint8Array(0), starts: new Int32Array(1), ends: new Int32Array(1), count: 1 }
 const lastBlock = new DataView(new ArrayBuffer(BLOCK_BYTES))
 let viewed: Uint8Array | null = null
 let view: DataView = lastBlock
@@ -36,7 +40,6 @@ export class KeyHasher implements KeyFingerprint {
   c = 0
   /** The secret, followed by the subkeys for a complete and for a padded last block. */
   readonly #keys = new Int32Array(12)
-  readonly #single = new Int32Array(WORDS_PER_FINGERPRINT)
 
   constructor(readonly secret: Uint8Array) {
     const keys = this.#keys
@@ -49,8 +52,10 @@ export class KeyHasher implements KeyFingerprint {
 
   /** Returns the fingerprint of `key[start, end)`. The result is valid until the next call. */
   hash(key: Uint8Array, start: number, end: number): KeyFingerprint {
-    const words = this.#single
-    this.#hashInto(words, 0, viewOf(key), start, end)
+    single.bytes = key
+    single.starts[0] = start
+    single.ends[0] = end
+    const words = this.hashGroup(single, singleFingerprint)
     this.a = words[0]
     this.b = words[1]
     this.c = words[2]
@@ -58,53 +63,53 @@ export class KeyHasher implements KeyFingerprint {
   }
 
   /** Returns the words of the keys' fingerprints. They are valid until the next call on any hasher. */
-  hashGroup({ bytes, starts, ends, count }: RecordKeyGroup): Int32Array {
+  hashGroup({ bytes, starts, ends, count }: KeySpans, into = fingerprints): Int32Array {
     const message = viewOf(bytes)
-    for (let i = 0; i < count; i++) this.#hashInto(fingerprints, i * WORDS_PER_FINGERPRINT, message, starts[i], ends[i])
-    return fingerprints
-  }
-
-  #hashInto(into: Int32Array, intoAt: number, message: DataView, start: number, end: number): void {
     const keys = this.#keys
-    const subkey = end > start && ((end - start) & (BLOCK_BYTES - 1)) === 0 ? 4 : 8
-    let v0 = keys[0]
-    let v1 = keys[1]
-    let v2 = keys[2]
-    let v3 = keys[3]
-    let at = start
-    do {
-      if (end - at > BLOCK_BYTES) {
-        v0 ^= message.getInt32(at, true)
-        v1 ^= message.getInt32(at + 4, true)
-        v2 ^= message.getInt32(at + 8, true)
-        v3 ^= message.getInt32(at + 12, true)
-      } else {
-        const pad = (end - at) << 3
-        const isInside = at + BLOCK_BYTES <= message.byteLength
-        const block = isInside ? message : copyLastBlock(message, at, end)
-        const from = isInside ? at : 0
-        v0 ^= (block.getInt32(from, true) & PADDING[pad]) ^ PADDING[pad + 4] ^ keys[subkey]
-        v1 ^= (block.getInt32(from + 4, true) & PADDING[pad + 1]) ^ PADDING[pad + 5] ^ keys[subkey + 1]
-        v2 ^= (block.getInt32(from + 8, true) & PADDING[pad + 2]) ^ PADDING[pad + 6] ^ keys[subkey + 2]
-        v3 ^= (block.getInt32(from + 12, true) & PADDING[pad + 3]) ^ PADDING[pad + 7] ^ keys[subkey + 3]
-      }
-      at += BLOCK_BYTES
-      for (let round = 0; round < ROUNDS; round++) {
-        v0 = (v0 + v1) | 0
-        v1 = ((v1 << 5) | (v1 >>> 27)) ^ v0
-        v0 = (v0 << 16) | (v0 >>> 16)
-        v2 = (v2 + v3) | 0
-        v3 = ((v3 << 8) | (v3 >>> 24)) ^ v2
-        v0 = (v0 + v3) | 0
-        v3 = ((v3 << 13) | (v3 >>> 19)) ^ v0
-        v2 = (v2 + v1) | 0
-        v1 = ((v1 << 7) | (v1 >>> 25)) ^ v2
-        v2 = (v2 << 16) | (v2 >>> 16)
-      }
-    } while (at < end)
-    into[intoAt] = v0 ^ keys[subkey]
-    into[intoAt + 1] = v1 ^ keys[subkey + 1]
-    into[intoAt + 2] = (v2 ^ keys[subkey + 2]) | 1
+    for (let i = 0, intoAt = 0; i < count; i++, intoAt += WORDS_PER_FINGERPRINT) {
+      const start = starts[i]
+      const end = ends[i]
+      const subkey = end > start && ((end - start) & (BLOCK_BYTES - 1)) === 0 ? 4 : 8
+      let v0 = keys[0]
+      let v1 = keys[1]
+      let v2 = keys[2]
+      let v3 = keys[3]
+      let at = start
+      do {
+        if (end - at > BLOCK_BYTES) {
+          v0 ^= message.getInt32(at, true)
+          v1 ^= message.getInt32(at + 4, true)
+          v2 ^= message.getInt32(at + 8, true)
+          v3 ^= message.getInt32(at + 12, true)
+        } else {
+          const pad = (end - at) << 3
+          const isInside = at + BLOCK_BYTES <= bytes.length
+          const block = isInside ? message : copyLastBlock(message, at, end)
+          const from = isInside ? at : 0
+          v0 ^= (block.getInt32(from, true) & PADDING[pad]) ^ PADDING[pad + 4] ^ keys[subkey]
+          v1 ^= (block.getInt32(from + 4, true) & PADDING[pad + 1]) ^ PADDING[pad + 5] ^ keys[subkey + 1]
+          v2 ^= (block.getInt32(from + 8, true) & PADDING[pad + 2]) ^ PADDING[pad + 6] ^ keys[subkey + 2]
+          v3 ^= (block.getInt32(from + 12, true) & PADDING[pad + 3]) ^ PADDING[pad + 7] ^ keys[subkey + 3]
+        }
+        at += BLOCK_BYTES
+        for (let round = 0; round < ROUNDS; round++) {
+          v0 = (v0 + v1) | 0
+          v1 = ((v1 << 5) | (v1 >>> 27)) ^ v0
+          v0 = (v0 << 16) | (v0 >>> 16)
+          v2 = (v2 + v3) | 0
+          v3 = ((v3 << 8) | (v3 >>> 24)) ^ v2
+          v0 = (v0 + v3) | 0
+          v3 = ((v3 << 13) | (v3 >>> 19)) ^ v0
+          v2 = (v2 + v1) | 0
+          v1 = ((v1 << 7) | (v1 >>> 25)) ^ v2
+          v2 = (v2 << 16) | (v2 >>> 16)
+        }
+      } while (at < end)
+      into[intoAt] = v0 ^ keys[subkey]
+      into[intoAt + 1] = v1 ^ keys[subkey + 1]
+      into[intoAt + 2] = (v2 ^ keys[subkey + 2]) | 1
+    }
+    return into
   }
 }
 

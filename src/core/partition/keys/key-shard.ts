@@ -6,11 +6,14 @@
 //   5    bits 0-31 of the expiry time, which is 0 for a record without a TTL
 
 export const WORDS_PER_SLOT = 6
-/** Keeps the product in `#homeOf` below 2^31, and a resize well below a millisecond. */
+/** Keeps the product in `homeOf` below 2^31, and a resize well below a millisecond. */
 export const SHARD_SLOTS_MAX = 16_383
 export const SHARD_SLOTS_MIN = 8
-const WORDS_PER_CACHE_LINE = 16
 const TWO_32 = 0x1_0000_0000
+
+export function highWordOf(offset: number, expiresAt: number): number {
+  return (offset / TWO_32) | ((expiresAt / TWO_32) << 16)
+}
 
 export class KeyShard {
   count = 0
@@ -27,19 +30,12 @@ export class KeyShard {
   /** Returns the word index of the key's slot, or of the empty slot where it would be inserted. */
   find(a: number, b: number, c: number): number {
     const { words } = this
-    for (let at = this.#homeOf(b); ;) {
+    for (let at = this.homeOf(b); ;) {
       const stored = words[at + 2]
       if (stored === 0 || (stored === c && words[at] === a && words[at + 1] === b)) return at
       at += WORDS_PER_SLOT
       if (at === words.length) at = 0
     }
-  }
-
-  /** Reads the first two cache lines that `find` would search. */
-  touch(b: number): number {
-    const { words } = this
-    const at = this.#homeOf(b)
-    return words[at] ^ words[Math.min(at + WORDS_PER_CACHE_LINE, words.length - 1)]
   }
 
   isUsed(at: number): boolean {
@@ -60,9 +56,15 @@ export class KeyShard {
     words[at] = a
     words[at + 1] = b
     words[at + 2] = c
-    words[at + 3] = offset
-    words[at + 4] = (offset / TWO_32) | ((expiresAt / TWO_32) << 16)
-    words[at + 5] = expiresAt
+    this.setPosition(at, offset, highWordOf(offset, expiresAt), expiresAt)
+  }
+
+  /** Sets the offset and expiry time of a slot from their low 32 bits and their `highWordOf`. */
+  setPosition(at: number, offsetLow: number, highWord: number, expiryLow: number): void {
+    const { words } = this
+    words[at + 3] = offsetLow
+    words[at + 4] = highWord
+    words[at + 5] = expiryLow
   }
 
   /** Inserts the entries of another shard whose first word, masked with `mask`, equals `wanted`. */
@@ -71,7 +73,7 @@ export class KeyShard {
     let { count } = this
     for (let from = 0; from < source.length; from += WORDS_PER_SLOT) {
       if (source[from + 2] === 0 || (source[from] & mask) !== wanted) continue
-      let at = this.#homeOf(source[from + 1])
+      let at = this.homeOf(source[from + 1])
       while (words[at + 2] !== 0) at = at + WORDS_PER_SLOT === words.length ? 0 : at + WORDS_PER_SLOT
       words[at] = source[from]
       words[at + 1] = source[from + 1]
@@ -90,7 +92,7 @@ export class KeyShard {
     const { length } = words
     let hole = at
     for (let next = (at + WORDS_PER_SLOT) % length; words[next + 2] !== 0; next = (next + WORDS_PER_SLOT) % length) {
-      if ((next - this.#homeOf(words[next + 1]) + length) % length < (next - hole + length) % length) continue
+      if ((next - this.homeOf(words[next + 1]) + length) % length < (next - hole + length) % length) continue
       for (let i = 0; i < WORDS_PER_SLOT; i++) words[hole + i] = words[next + i]
       hole = next
     }
@@ -98,7 +100,8 @@ export class KeyShard {
     this.count--
   }
 
-  #homeOf(b: number): number {
+  /** Returns the word index at which the search for a key starts. */
+  homeOf(b: number): number {
     return (Math.imul(b >>> 15, this.slotCount) >>> 17) * WORDS_PER_SLOT
   }
 }

@@ -4,9 +4,9 @@
 // maximum size splits in two. Every resize is therefore short, and a small table has a single shard. A slot takes 24
 // bytes, and every shard above the minimum size is at least half full, so a key takes at most 48 bytes.
 
-import { RecordAttribute, type RecordKeyGroup } from '../../record/index.ts'
+import { KEY_GROUP_RECORDS_MAX, RecordAttribute, type RecordKeyGroup } from '../../record/index.ts'
 import { type KeyHasher, WORDS_PER_FINGERPRINT } from './key-hasher.ts'
-import { KeyShard, SHARD_SLOTS_MAX, SHARD_SLOTS_MIN, WORDS_PER_SLOT } from './key-shard.ts'
+import { highWordOf, KeyShard, SHARD_SLOTS_MAX, SHARD_SLOTS_MIN, WORDS_PER_SLOT } from './key-shard.ts'
 
 const LOAD_MAX = 0.8
 const LOAD_MIN = 0.5
@@ -18,6 +18,13 @@ const SHRUNK_LOAD = 0.65
 const GROWN_LOAD_MIN = 0.52
 const GROWN_LOAD_RANGE = 0.08
 const HASH_RANGE = 2 ** 32
+const WORDS_PER_CACHE_LINE = 16
+const NO_WORDS = new Int32Array(0)
+
+// The shard words and the two positions in them that `hashAndPrefetch` reads for each key.
+const prefetchedWords = Array.from({ length: KEY_GROUP_RECORDS_MAX }, (): Int32Array => NO_WORDS)
+const firstLines = new Int32Array(KEY_GROUP_RECORDS_MAX)
+const secondLines = new Int32Array(KEY_GROUP_RECORDS_MAX)
 
 export interface KeyEntry {
   readonly offset: number
@@ -56,13 +63,22 @@ export class KeyTable {
 
   /**
    * Returns the fingerprints of `keys` and loads their slots into the processor's cache. In a large table, almost every
-   * key misses the cache. This loop has no branch that depends on a slot, so the processor waits for many misses at once.
+   * key misses the cache. The loops that read the slots do nothing else, so the processor waits for many misses at once.
    */
   hashAndPrefetch(keys: RecordKeyGroup): Int32Array {
     const words = this.hasher.hashGroup(keys)
+    const { count } = keys
+    for (let i = 0, at = 0; i < count; i++, at += WORDS_PER_FINGERPRINT) {
+      const shard = this.#shardOf(words[at])
+      const home = shard.homeOf(words[at + 1])
+      prefetchedWords[i] = shard.words
+      firstLines[i] = home
+      secondLines[i] = Math.min(home + WORDS_PER_CACHE_LINE, shard.words.length - 1)
+    }
     let touched = this.#touched
-    for (let at = 0, end = keys.count * WORDS_PER_FINGERPRINT; at < end; at += WORDS_PER_FINGERPRINT)
-      touched ^= this.#shardOf(words[at]).touch(words[at + 1])
+    for (let i = 0; i < count; i++) touched ^= prefetchedWords[i][firstLines[i]]
+    for (let i = 0; i < count; i++) touched ^= prefetchedWords[i][secondLines[i]]
+    prefetchedWords.fill(NO_WORDS, 0, count)
     this.#touched = touched
     return words
   }
@@ -74,14 +90,25 @@ export class KeyTable {
   update(keys: RecordKeyGroup, words: Int32Array, baseOffset: number, expiresAt: number): number {
     const { count, attributes, offsetDeltas } = keys
     let deletionsEnd = 0
+    // An existing key is updated with 32-bit arithmetic, unless the offsets differ in their higher bits.
+    const highWord = highWordOf(baseOffset, expiresAt)
+    const hasOneHighWord = count > 0 && highWord === highWordOf(baseOffset + offsetDeltas[count - 1], expiresAt)
+    const baseLow = baseOffset | 0
+    const expiryLow = expiresAt | 0
     for (let i = 0, at = 0; i < count; i++, at += WORDS_PER_FINGERPRINT) {
-      const offset = baseOffset + offsetDeltas[i]
-      if ((attributes[i] & RecordAttribute.tombstone) === 0) {
-        this.set(words[at], words[at + 1], words[at + 2], offset, expiresAt)
-      } else {
-        this.delete(words[at], words[at + 1], words[at + 2])
-        deletionsEnd = offset + 1
+      const a = words[at]
+      const b = words[at + 1]
+      const c = words[at + 2]
+      if ((attributes[i] & RecordAttribute.tombstone) !== 0) {
+        this.delete(a, b, c)
+        deletionsEnd = baseOffset + offsetDeltas[i] + 1
+        continue
       }
+      const shard = this.#shardOf(a)
+      const slot = shard.find(a, b, c)
+      if (hasOneHighWord && shard.isUsed(slot))
+        shard.setPosition(slot, (baseLow + offsetDeltas[i]) | 0, highWord, expiryLow)
+      else this.set(a, b, c, baseOffset + offsetDeltas[i], expiresAt)
     }
     return deletionsEnd
   }
