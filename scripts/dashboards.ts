@@ -129,6 +129,7 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       panel('Size of the attempt history', 'naru_attempt_history_bytes', 'instance'),
       panel('Entries dropped from the attempt history', 'naru_attempt_history_dropped_total', 'kind'),
       panel('Pending scheduled records', 'naru_schedule_pending', 'instance'),
+      panel('Pending debounced records', 'naru_schedule_debounced', 'instance'),
       panel('Overdue scheduled records', 'naru_schedule_overdue', 'instance'),
       panel('Delivered scheduled records', 'naru_schedule_delivered_total', 'instance'),
       panel('Scheduled records dropped (topic deleted)', 'naru_schedule_dropped_total', 'instance'),

@@ -460,6 +460,13 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
     for (const { machine } of this.#coordinators.all()) count += machine.count
     return count
   }
+
+  /** Number of these records that have a debounce id. */
+  get debouncedCount(): number {
+    let count = 0
+    for (const { machine } of this.#coordinators.all()) count += machine.debouncedCount
+    return count
+  }
 }
 
 function compareByDueTime(a: ScheduledRecordListCursor, b: ScheduledRecordListCursor): number {

@@ -351,6 +351,7 @@ export const METRIC_CATALOGUE = {
 
   // --- Delayed record metrics, reported by the schedule coordinator ---
   naru_schedule_pending: gauge('Delayed records waiting for delivery.'),
+  naru_schedule_debounced: gauge('Delayed records waiting for delivery that have a debounce id.'),
   naru_schedule_overdue: gauge(
     'Delayed records that are due but undelivered because their partition is not accepting writes.',
   ),

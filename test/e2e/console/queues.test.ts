@@ -282,8 +282,10 @@ test('discards the delayed records of a topic and purges its queue after the use
     `${topic}/records?delay=1h`,
     Array.from({ length: 501 }, (_, value) => ({ value })),
   )
+  await call('POST', `${topic}/records?delay=30m&debounce=user-17`, { value: 1 })
   await open('topics/stale/scheduled')
-  await page.getByText('Showing the first 500 of 501 records.').waitFor()
+  await page.getByText('Showing the first 500 of 502 records.').waitFor()
+  await page.getByRole('cell', { name: 'user-17' }).waitFor()
   await click('Discard all')
   await page.getByLabel(/^Type/).fill('stale')
   await click('Discard records')

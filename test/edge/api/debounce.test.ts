@@ -35,6 +35,7 @@ test('a change replaces the pending record and restarts the delay, and the id is
   change(rig, 8, { debounce: null, delayMaxMs: null, scheduleId: 'user', delayMs: 11_000 })
   rig.pass(8_000)
   change(rig, 2)
+  expect(rig.broker.schedules).toMatchObject({ count: 3, debouncedCount: 2 })
   rig.pass(8_000)
   expect(rig.values('t')).toEqual(['7', '8'])
   rig.pass(3_000)
@@ -42,6 +43,7 @@ test('a change replaces the pending record and restarts the delay, and the id is
   expect(change(rig, 3).moved).toEqual([])
   rig.pass(11_000)
   expect([rig.values('t'), rig.broker.schedules.count]).toEqual([['7', '8', '2', '3'], 0])
+  expect(rig.broker.schedules.debouncedCount).toBe(0)
 })
 
 /** Restores a backup of all topics into a new broker whose clock shows the same time. */

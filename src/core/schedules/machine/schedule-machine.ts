@@ -90,6 +90,11 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     return this.#waiting.size
   }
 
+  /** Number of pending records that have a debounce id. */
+  get debouncedCount(): number {
+    return this.#debounced.size
+  }
+
   get topics(): Iterable<TopicScheduledRecords> {
     return this.#topics.values()
   }

@@ -22,7 +22,7 @@ import { EmptyState, LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { ValuePreview } from './record-table.tsx'
 
-type DelayedRecord = ConsoleRecord & Pick<ScheduledRecord, 'id' | 'deliverAt'>
+type DelayedRecord = ConsoleRecord & Pick<ScheduledRecord, 'id' | 'deliverAt' | 'debounce'>
 
 const ROWS_MAX = 500
 /** The count is polled rarely, because the broker scans all delayed records of the topic for it. */
@@ -42,6 +42,9 @@ export function ScheduledRecordsTab({ topic, noun = 'record' }: { topic: string;
   const columns: readonly TableColumn<DelayedRecord>[] = [
     { title: `Delivery time (${timeZoneLabel()})`, cell: ({ deliverAt }) => formatDateTime(deliverAt).slice(0, -4) },
     { title: 'Due in', kind: 'number', cell: ({ deliverAt }) => formatDuration(Math.max(deliverAt - Date.now(), 0)) },
+    ...(answer.scheduled.some(({ debounce }) => debounce !== undefined)
+      ? [{ title: 'Debounce id', kind: 'code clipped' as const, cell: ({ debounce }: DelayedRecord) => debounce ?? null }]
+      : []),
     { title: 'Key', kind: 'code clipped', cell: (record) => escapeBidiControls(recordKeyText(record) ?? '') || null },
     { title: 'Value', kind: 'code rest', cell: (record) => <ValuePreview record={record} /> },
     ...(isAllowedOnTopic('write', topic)
