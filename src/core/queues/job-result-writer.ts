@@ -24,6 +24,7 @@ import { hasReadLostRecords } from './machine/rewinding.ts'
 import { isHeldUnder, wasDelivered } from './machine/settling.ts'
 import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
 import { describeResultsRefusal, type ResultsMonitor } from './results-monitor.ts'
+import { isSqsMessage, sqsMessageIdOf } from './sqs-message-id.ts'
 
 export interface JobResultWriterContext {
   readonly keys: Pick<KeyService, 'put' | 'read' | 'routeOf'>
@@ -152,8 +153,12 @@ export class JobResultWriter {
           reader.open(batch, 0, codec)
           for (let record = reader.next(); record !== null; record = reader.next()) {
             const { offset } = record
-            const id = readRecordHeader(record, JOB_ID_HEADER) ?? ''
-            const job = isValidJobId(id) ? id : { partition, offset, appendedAt: appendedAtOf(batch, 0) }
+            const appendedAt = appendedAtOf(batch, 0)
+            // The sender of an SQS message can set no header and learns no position.
+            const id =
+              readRecordHeader(record, JOB_ID_HEADER) ??
+              (isSqsMessage(record) ? sqsMessageIdOf(codec, topicId, partition, record, appendedAt) : '')
+            const job = isValidJobId(id) ? id : { partition, offset, appendedAt }
             const key = encoder.encode(jobResultKey(route.topic.name, queue.name.queue, job))
             jobs.set(`${partition}/${offset}`, { key, tags: reader.tags?.tagsOf(reader.ordinal) ?? [] })
           }

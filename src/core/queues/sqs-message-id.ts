@@ -5,8 +5,14 @@ import type { Codec } from '../ports/index.ts'
 import { readRecordHeader, type RecordFieldSpans } from '../record/index.ts'
 
 export const SQS_ID_HEADER = 'sqs-id'
+export const SQS_DEDUPLICATION_HEADER = 'sqs-deduplication-id'
 const UUID = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/
 const encoder = new TextEncoder()
+
+/** Whether the record was sent through the SQS API. A FIFO message has a deduplication id instead of an id header. */
+export function isSqsMessage(record: RecordFieldSpans): boolean {
+  return (readRecordHeader(record, SQS_ID_HEADER) ?? readRecordHeader(record, SQS_DEDUPLICATION_HEADER)) !== null
+}
 
 /** Returns the id in the record's header. If it has none, derives the id from the record's position. */
 export function sqsMessageIdOf(

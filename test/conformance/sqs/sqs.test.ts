@@ -52,6 +52,27 @@ forEachTarget((target) => {
     expect(await queue.call('ReceiveMessage')).toEqual({})
   })
 
+  test.each([
+    ['a standard', {}, {}],
+    ['a delayed', {}, { DelaySeconds: 1 }],
+    ['a FIFO', FIFO, { MessageGroupId: 'g' }],
+  ])('the result of %s message is stored under its MessageId', async (_, attributes, parameters) => {
+    const [queue, letters] = [await sqs.createQueue(attributes), await sqs.createQueue(attributes)]
+    const results = `${queue.name}.results`
+    expect((await native('PUT', `${queue.name}/queues/${queue.name}`, { results })).status).toBe(200)
+    await queue.call('SetQueueAttributes', { Attributes: { ...redrive(letters.arn), VisibilityTimeout: '600' } })
+    const finish = async (MessageBody: string, action: string, more = {}) => {
+      const { MessageId } = await queue.call('SendMessage', { MessageBody, ...parameters })
+      const [{ ReceiptHandle }] = await queue.receive(WAIT)
+      await queue.call(action, { ReceiptHandle, ...more })
+      const key = `${queue.name}:${queue.name}:${MessageId}`
+      return (await sendRequest(target(), 'GET', `/v1/topics/${results}/keys/${key}?wait=30s`)).json
+    }
+    expect(await finish('works', 'DeleteMessage')).toEqual({ status: 'completed', value: null })
+    expect(await finish('fails', 'ChangeMessageVisibility', { VisibilityTimeout: 0 })).toMatchObject({ status: 'failed' })
+    expect(bodiesOf(await letters.receive(WAIT))).toEqual(['fails'])
+  })
+
   test('a batch reports each entry, and a purge removes visible, leased and delayed messages', async () => {
     const queue = await sqs.createQueue()
     const entries = [

@@ -5,7 +5,7 @@ import { isUtf8 } from 'node:buffer'
 import { limits, schema } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
 import type { TopicImage } from '../../../core/cluster/index.ts'
-import { type QueueDelivery, SQS_ID_HEADER, sqsMessageIdOf } from '../../../core/queues/index.ts'
+import { type QueueDelivery, SQS_DEDUPLICATION_HEADER, SQS_ID_HEADER, sqsMessageIdOf } from '../../../core/queues/index.ts'
 import {
   appendedAtOf,
   batchBytesOf,
@@ -38,7 +38,6 @@ export interface DeliveredRecord {
   readonly attempt: number
 }
 
-const DEDUPLICATION_HEADER = 'sqs-deduplication-id'
 const TRACE_HEADER = 'sqs-trace'
 const ATTRIBUTES_HEADER = 'sqs-attributes'
 /** Marks a record whose value is a JSON object with the body and the attributes, which were too large for a header. */
@@ -63,7 +62,7 @@ export function encodeMessage({ id, body, attributes, groupId, deduplicationId, 
   }
   setRecordHeaders(record, [
     [SQS_ID_HEADER, id],
-    [DEDUPLICATION_HEADER, deduplicationId ?? null],
+    [SQS_DEDUPLICATION_HEADER, deduplicationId ?? null],
     [TRACE_HEADER, trace ?? null],
     isEnvelope ? [ENVELOPE_HEADER, 'true'] : [ATTRIBUTES_HEADER, json],
   ])
@@ -86,7 +85,7 @@ export function decodeMessage(
     id: sqsMessageIdOf(codec, topic.id, partition, record, appendedAt),
     ...decodeContent(record),
     groupId: key,
-    deduplicationId: readRecordHeader(record, DEDUPLICATION_HEADER) ?? undefined,
+    deduplicationId: readRecordHeader(record, SQS_DEDUPLICATION_HEADER) ?? undefined,
     trace: readRecordHeader(record, TRACE_HEADER) ?? undefined,
   }
 }
