@@ -69,7 +69,9 @@ forEachTarget((target) => {
       return (await sendRequest(target(), 'GET', `/v1/topics/${results}/keys/${key}?wait=30s`)).json
     }
     expect(await finish('works', 'DeleteMessage')).toEqual({ status: 'completed', value: null })
-    expect(await finish('fails', 'ChangeMessageVisibility', { VisibilityTimeout: 0 })).toMatchObject({ status: 'failed' })
+    expect(await finish('fails', 'ChangeMessageVisibility', { VisibilityTimeout: 0 })).toMatchObject({
+      status: 'failed',
+    })
     expect(bodiesOf(await letters.receive(WAIT))).toEqual(['fails'])
   })
 

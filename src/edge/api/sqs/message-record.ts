@@ -5,7 +5,12 @@ import { isUtf8 } from 'node:buffer'
 import { limits, schema } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
 import type { TopicImage } from '../../../core/cluster/index.ts'
-import { type QueueDelivery, SQS_DEDUPLICATION_HEADER, SQS_ID_HEADER, sqsMessageIdOf } from '../../../core/queues/index.ts'
+import {
+  type QueueDelivery,
+  SQS_DEDUPLICATION_HEADER,
+  SQS_ID_HEADER,
+  sqsMessageIdOf,
+} from '../../../core/queues/index.ts'
 import {
   appendedAtOf,
   batchBytesOf,

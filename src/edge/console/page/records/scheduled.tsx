@@ -43,7 +43,13 @@ export function ScheduledRecordsTab({ topic, noun = 'record' }: { topic: string;
     { title: `Delivery time (${timeZoneLabel()})`, cell: ({ deliverAt }) => formatDateTime(deliverAt).slice(0, -4) },
     { title: 'Due in', kind: 'number', cell: ({ deliverAt }) => formatDuration(Math.max(deliverAt - Date.now(), 0)) },
     ...(answer.scheduled.some(({ debounce }) => debounce !== undefined)
-      ? [{ title: 'Debounce id', kind: 'code clipped' as const, cell: ({ debounce }: DelayedRecord) => debounce ?? null }]
+      ? [
+          {
+            title: 'Debounce id',
+            kind: 'code clipped' as const,
+            cell: ({ debounce }: DelayedRecord) => debounce ?? null,
+          },
+        ]
       : []),
     { title: 'Key', kind: 'code clipped', cell: (record) => escapeBidiControls(recordKeyText(record) ?? '') || null },
     { title: 'Value', kind: 'code rest', cell: (record) => <ValuePreview record={record} /> },
