@@ -4,6 +4,7 @@
 
 import {
   effectiveMinInSyncReplicas,
+  findPartition,
   type ResolvedTopicConfig,
   resolveTopicConfig,
   type TopicConfig,
@@ -83,16 +84,20 @@ export class TopicRoutingTable {
 
   /** Returns the partition's latest leader epoch, or undefined if the topic has no such partition. */
   leaderEpoch(partition: number): number | undefined {
-    return (this.replica(partition) ?? findPartition(this.topic.partitions, partition))?.leaderEpoch
+    return (this.replica(partition) ?? findPartition(this.topic, partition))?.leaderEpoch
   }
 
   has(partition: number): boolean {
-    return findPartition(this.topic.partitions, partition) !== null
+    return findPartition(this.topic, partition) !== undefined
   }
 
   /** Returns the local leader replica, or null if this broker does not lead the partition. */
   replica(partition: number): Replica | null {
-    return findPartition(this.replicas, partition)
+    const replica = this.replicas[partition]
+    if (replica?.partition === partition) return replica
+    // The index differs from the partition number if earlier partitions are missing from the list.
+    for (const other of this.replicas) if (other.partition === partition) return other
+    return null
   }
 
   /** Returns the error for a partition without a local replica: it either does not exist or is not open yet. */
@@ -114,14 +119,4 @@ export class TopicRoutingTable {
 
 function activePartitions({ partitions }: TopicImage): number[] {
   return partitions.filter(({ state }) => state === 'active').map(({ partition }) => partition)
-}
-
-function findPartition<Item extends { readonly partition: number }>(
-  items: readonly Item[],
-  partition: number,
-): Item | null {
-  if (items[partition]?.partition === partition) return items[partition]
-  // The index differs from the partition number if earlier partitions are missing from the list.
-  for (const item of items) if (item.partition === partition) return item
-  return null
 }
