@@ -23,6 +23,7 @@ const SIMULATION_BY_BUG = {
   'trust-compaction-checkpoint': 'backup',
   'expire-restored-archive': 'backup',
   'resume-below-archive': 'disaster',
+  'keep-archived-mark': 'disaster',
   'keep-lost-positions': 'disaster',
   'count-unsynced': 'cluster',
   'truncate-to-watermark': 'cluster',

@@ -49,6 +49,7 @@ export class ArchiveRetentionTask {
     const isOurs = await this.#isOurs()
     for (const { replica, config } of all) {
       const archive = archivedLogOf(replica)!
+      if (!archive.isKnown) continue
       // If the storage was emptied or belongs to another cluster, local segments must not be deleted.
       replica.markArchived(isOurs ? archive.endOffset : 0)
       if (!isOurs || this.#task.isClosed || replica.isRemoved) continue

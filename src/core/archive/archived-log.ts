@@ -6,7 +6,7 @@
 // is contiguous with the local log: if archiving was disabled and retention has passed the end of the archive, the
 // older records are unreachable.
 
-import type { Borrowed, BorrowedBytesCallback } from '../base/index.ts'
+import { type Borrowed, type BorrowedBytesCallback, isBugInjected } from '../base/index.ts'
 import type { ArchivedLogCommand, ArchivedLogReply } from './machine/commands.ts'
 import type { ArchivedPartitionId } from './machine/names.ts'
 import type { ArchivedObjectMetadata } from './machine/records.ts'
@@ -20,6 +20,7 @@ import type { ArchiveTier, Replica } from '../replicas/index.ts'
 export interface LocalLogState {
   readonly localStartOffset: number
   readonly leaderEpoch: number
+  markArchived(endOffset: number): void
 }
 
 /** The archive retention settings of a topic. A value of -1 means unlimited. */
@@ -61,6 +62,8 @@ export class ArchivedLog implements ArchiveTier {
   readonly #local: LocalLogState
   #isLoaded = false
   #isEnded = false
+  #reloads = 0
+  #localStartAtLoad = 0
   #startOffset = 0
   /** The archived parts, contiguous and in offset order. */
   #parts: ArchivedObjectMetadata[] = []
@@ -76,6 +79,11 @@ export class ArchivedLog implements ArchiveTier {
   /** Whether the archive metadata has been loaded. */
   get isKnown(): boolean {
     return this.#isLoaded
+  }
+
+  /** The number of reloads. An upload that has seen another number rests on metadata that may have been lost. */
+  get reloads(): number {
+    return this.#reloads
   }
 
   get parts(): readonly ArchivedObjectMetadata[] {
@@ -119,6 +127,7 @@ export class ArchivedLog implements ArchiveTier {
   reload(): void {
     if (!this.#isLoaded) return
     this.#isLoaded = false
+    this.#reloads++
     this.#loading = this.#load()
   }
 
@@ -135,6 +144,20 @@ export class ArchivedLog implements ArchiveTier {
   async raiseStart(startOffset: number): Promise<boolean> {
     if (!(await this.known())) return false
     return startOffset <= this.#startOffset || this.#commitStartOffset(startOffset)
+  }
+
+  /**
+   * Discards the archive if it is no longer contiguous with the local log, because archiving was disabled for a while.
+   * A gap that is newer than the metadata is checked by a reload first, since the storage may have objects that fill it.
+   * Resolves to false if the caller must try again.
+   */
+  async closeGap(): Promise<boolean> {
+    const { localStartOffset } = this.#local
+    if (this.endOffset >= localStartOffset) return true
+    const isChecked = localStartOffset <= Math.max(this.#startOffset, this.#localStartAtLoad)
+    if (isChecked || (NARU_INJECT_BUGS && isBugInjected('keep-archived-mark'))) return this.raiseStart(localStartOffset)
+    this.reload()
+    return false
   }
 
   /**
@@ -288,9 +311,12 @@ export class ArchivedLog implements ArchiveTier {
     try {
       const index = await readArchiveIndex(this.#context, this.name)
       if (index === null) return false
+      // After a data loss, the index may lack objects. The local log must then keep their records for a new upload.
+      if (!(NARU_INJECT_BUGS && isBugInjected('keep-archived-mark'))) this.#local.markArchived(0)
       const { localStartOffset, leaderEpoch } = this.#local
       const hasGap = Math.max(index.startOffset, index.parts.at(-1)?.nextOffset ?? 0) < localStartOffset
       if (hasGap && (await this.#context.reindex(this.name, leaderEpoch, index)) !== 0) return false
+      this.#localStartAtLoad = localStartOffset
       this.#parts = index.parts
       this.#startOffset = index.startOffset
       this.#isLoaded = true

@@ -159,9 +159,10 @@ export class ArchiveUploader {
   /** Uploads the next object of a partition. Returns false if the upload must be retried after a backoff. */
   async #uploadNext(replica: Replica, archive: ArchivedLog): Promise<boolean> {
     const { store, callCoordinator, random, timers } = this.#context
-    const { leaderEpoch, localStartOffset } = replica
-    // Archiving was disabled for a while, so the archive is no longer contiguous with the local log. Discard it.
-    if (archive.endOffset < localStartOffset && !(await archive.raiseStart(localStartOffset))) return false
+    if (!isDue(replica, archive)) return true
+    const { leaderEpoch } = replica
+    const { reloads } = archive
+    if (!(await archive.closeGap())) return false
     const builder = await this.#buildObject(replica, nextOffsetOf(replica, archive))
     if (builder === null) return false
     const letterBytes = new Uint8Array(8)
@@ -174,22 +175,23 @@ export class ArchiveUploader {
     const { baseOffset, attempt } = part
     const begun = await callCoordinator({ kind: 'begin-upload', ...archive.name, leaderEpoch, baseOffset, attempt })
     if (begun.kind === 'not-next') archive.reload()
-    if (begun.kind !== 'upload-begun') return false
+    if (begun.kind !== 'upload-begun' || archive.reloads !== reloads) return false
     const object = formatArchivedObjectName(archive.name, baseOffset, attempt)
     await store.put(object, bytes)
     // If the archive disk was unmounted, the object may have been written to the empty mount point, so check ownership
     // again.
     if (!(await this.#verifyUpload(object, bytes)) || !(await this.#context.isStillOurs())) return false
-    return (await archive.preserveStartOffset(baseOffset)) && this.#add(replica, archive, part)
+    return (await archive.preserveStartOffset(baseOffset)) && this.#add(replica, archive, part, reloads)
   }
 
   /**
-   * Reads local batches into a new object. Returns null if the log is unreadable at `from` or this broker is no longer
-   * the leader.
+   * Reads local batches into a new object. Returns null if the log has no readable sealed batch at `from` or this
+   * broker is no longer the leader.
    */
   async #buildObject(replica: Replica, from: number): Promise<ArchivedObjectBuilder | null> {
     const { codec, clock } = this.#context
     const { archivableEnd } = replica
+    if (from >= archivableEnd) return null
     const builder = new ArchivedObjectBuilder(codec, from, replica.localBytesBetween(from, archivableEnd))
     const slices = new TimeSlicer(clock)
     const add = (bytes: Uint8Array): undefined => {
@@ -231,10 +233,11 @@ export class ArchiveUploader {
   }
 
   /** Commits `add-part`. Retries until the outcome is known, because the reply may be lost. */
-  async #add(replica: Replica, archive: ArchivedLog, part: ArchivedObjectMetadata): Promise<boolean> {
+  async #add(replica: Replica, archive: ArchivedLog, part: ArchivedObjectMetadata, reloads: number): Promise<boolean> {
     const { leaderEpoch } = replica
     while (!replica.isRemoved && !this.#task.isClosed) {
       const added = await this.#context.callCoordinator({ kind: 'add-part', ...archive.name, leaderEpoch, part })
+      if (archive.reloads !== reloads) return false
       if (added.kind === 'part-added') {
         archive.added(part)
         replica.markArchived(archive.endOffset)

@@ -7,6 +7,8 @@ export type InjectedBug = RaftBug | GroupBug | BrokerBug | RecoveryBug
 type RecoveryBug =
   /** After an accepted data loss, a partition resumes at the end of its log although its archive is longer. */
   | 'resume-below-archive'
+  /** Retention deletes local records that were archived, although the archive's index has lost them since. */
+  | 'keep-archived-mark'
   /** After an accepted data loss, queues and groups keep positions at offsets that new records reuse. */
   | 'keep-lost-positions'
 

@@ -41,6 +41,11 @@ test.each([
   },
 )
 
+test('archived records stay readable if the index of the archive is lost while the local log still has them', () => {
+  expect(runDisasterSim(72).failure).toBeNull()
+  expect(runDisasterSim(72, { bug: 'keep-archived-mark' }).failure).toContain('D1')
+})
+
 test('while the operator hesitates for a minute, the health report names the broker that blocks writes', () => {
   const { failure, faults } = runDisasterSim(2, { disasters: ['recover'], isOperatorSlow: true, hasBackups: false })
   expect(failure).toBeNull()
