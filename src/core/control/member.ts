@@ -60,6 +60,8 @@ export interface ClusterMemberDeps {
 }
 
 const REGISTER_RETRY_INTERVAL_MS = 200
+const LEVEL_RETRY_INTERVAL_MS = 20
+const LEVEL_ATTEMPTS_MAX = 100
 /** Maximum time that a shutdown waits for leadership transfers. */
 const RESIGN_TIMEOUT_MS = 3_000
 
@@ -189,11 +191,15 @@ export class ClusterMember {
   }
 
   async #raiseLevelAtStartup(): Promise<void> {
-    const { identity, metadata, forms } = this.#deps
+    const { identity, metadata, forms, timers } = this.#deps
     if (!this.#levels.shouldRaiseAtStartup(metadata.image, identity.nodeId, forms)) return
-    // This fails if another broker is registering or the disk is full. The level is then raised later, by an operator
-    // or during another startup.
-    await this.upgrade({ kind: 'upgrade-cluster', isDryRun: false })
+    // This fails if another broker is older or the disk is full. The level is then raised later, by an operator or
+    // during another startup. A broker that is just registering has not reported its level yet.
+    for (let attempt = 1; attempt <= LEVEL_ATTEMPTS_MAX; attempt++) {
+      const reply = await this.upgrade({ kind: 'upgrade-cluster', isDryRun: false })
+      if (reply.kind !== 'level-refused' || reply.unable.some(({ level }) => level !== null)) return
+      await timers.sleep(LEVEL_RETRY_INTERVAL_MS)
+    }
   }
 
   /** Starts sending heartbeats, unless the broker is standalone. */

@@ -2,6 +2,7 @@
 // one cluster.
 
 import { expect, test } from 'bun:test'
+import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
 import { CLUSTER_DISCOVERY_WAIT_MS } from '../../../src/core/control/index.ts'
 import { randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
@@ -9,6 +10,7 @@ import { ClusterSimulation } from './cluster.ts'
 import { generateClusterSwarmConfig } from './swarm.ts'
 
 const SEEDS = 30
+const SLOW_SYNC_MS = 100
 
 function emptyCluster(seed: number): ClusterSimulation {
   const cluster = new ClusterSimulation(generateClusterSwarmConfig(seed), {})
@@ -42,6 +44,21 @@ test('brokers with the same seed list form exactly one cluster despite crashes a
     cluster.until(`exactly one cluster forms (seed ${seed})`, 60_000, () => isComplete(cluster))
     expect(new Set(brokers.map(({ life }) => life!.broker!.identity.clusterId)).size).toBe(1)
   }
+}, 120_000)
+
+test('a new cluster reaches the newest feature level, although other brokers register while its founder raises it', () => {
+  const levels = Array.from({ length: SEEDS }, (_, i) => {
+    const cluster = emptyCluster(i + 1)
+    const { brokers } = cluster
+    for (const broker of brokers) {
+      // Slow syncs make the registrations overlap.
+      broker.slowness = SLOW_SYNC_MS / cluster.swarm.shape.syncMsMean
+      broker.start()
+    }
+    cluster.until('all brokers are ready', 60_000, () => brokers.every(({ isReady }) => isReady))
+    return brokers[0].life!.broker!.image.featureLevel
+  })
+  expect(levels).toEqual(levels.map(() => NEWEST_FEATURE_LEVEL))
 }, 120_000)
 
 test('a founding broker with a wiped disk does not form a new cluster if it cannot reach the other seed brokers', () => {
