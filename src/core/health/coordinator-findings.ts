@@ -2,6 +2,7 @@
 
 import { limits } from '../base/index.ts'
 import type { Broker } from '../broker/index.ts'
+import type { TopicConfig } from '../cluster/index.ts'
 import type { UnreadOffsetWithAppendTime } from '../fetch/index.ts'
 import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
 
@@ -165,14 +166,18 @@ async function queueFindings(broker: Broker): Promise<HealthFinding[]> {
     const dead = places.reduce((sum, { held }) => sum + held.dead, 0)
     if (dead === 0) continue
     const letters = settings.deadLetter === null ? null : image.topicNamed(settings.deadLetter)
-    const isCompacted = letters !== null && broker.metadataRouteOf(letters).config.cleanup !== 'delete'
-    const why = isCompacted
-      ? `. Records without a key cannot be copied to the dead-letter topic ${letters.name}, because it is compacted`
-      : ''
+    const why = letters === null ? '' : describeUnfitDeadLetterTopic(letters.name, broker.metadataRouteOf(letters).config)
     const what = `Queue ${queue} of topic ${topic} has ${dead} dead record${dead === 1 ? '' : 's'}${why}`
     findings.push({ code: 'queue-dead', subject: { topic, queue }, what })
   }
   return findings
+}
+
+/** Explains which dead records the topic rejects because of settings that were changed after it was chosen. */
+function describeUnfitDeadLetterTopic(name: string, { cleanup, keyIndex }: TopicConfig): string {
+  const target = `cannot be copied to the dead-letter topic ${name}`
+  if (keyIndex === 'on') return `. They ${target}, because it has a key index`
+  return cleanup === 'delete' ? '' : `. Records without a key ${target}, because it is compacted`
 }
 
 function pushFindings({ queues }: Broker): HealthFinding[] {

@@ -244,12 +244,15 @@ forEachTarget((target) => {
     expect(many).toMatchObject({ value: 2, headers: { ...headers, 'naru-dead-offset': '1' } })
   })
 
-  test('rejects a queue whose dead-letter topic is compacted or has too long a name', async () => {
+  test('rejects a queue whose dead-letter topic is compacted, is indexed or has too long a name', async () => {
     const queue = await new QueueCaller().put()
     const compacted = uniqueTopicName()
     const config = { cleanup: 'compact' }
     expect((await sendJson(target(), 'PUT', `/v1/topics/${compacted}`, { config })).status).toBe(201)
     expectProblem(await sendJson(target(), 'PUT', queue.path, { deadLetter: compacted }), 422, 'invalid')
+    const indexed = uniqueTopicName()
+    expect((await sendJson(target(), 'PUT', `/v1/topics/${indexed}`, { config: { keyIndex: 'on' } })).status).toBe(201)
+    expectProblem(await sendJson(target(), 'PUT', queue.path, { deadLetter: indexed }), 422, 'invalid')
     expect((await sendJson(target(), 'PUT', `/v1/topics/${queue.topic}.r.dead`, { config })).status).toBe(201)
     expectProblem(await sendJson(target(), 'PUT', `/v1/topics/${queue.topic}/queues/r`, {}), 422, 'invalid')
     const long = `/v1/topics/${queue.topic}/queues/${'q'.repeat(249)}`

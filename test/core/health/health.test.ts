@@ -280,6 +280,14 @@ test('queue-unattended appears when old jobs have no receiver, and ends when a r
   expect(found()).toEqual([])
 })
 
+test('the queue-dead health finding says why a dead-letter topic with a key index has no copies', () => {
+  const rig = new QueueRig().start().create('jobs').create('letters', 1, { keyIndex: 'on' }).put({ deadLetter: 'letters' })
+  rig.produce('jobs', ['a'])
+  rig.settle(rig.receive(), { kind: 'nack', delayMs: null, isDead: true, reason: null })
+  const [{ what }] = rig.run(new HealthMonitor(rig.broker, () => HEALTHY_HOST).evaluate()).own
+  expect(what).toEndWith('They cannot be copied to the dead-letter topic letters, because it has a key index')
+})
+
 test('the queue-dead health finding counts dead records until they are trimmed, and warns if the dead-letter topic is compacted', () => {
   const rig = new QueueRig()
     .start()

@@ -488,11 +488,12 @@ async function validateDeadLetterTopic(
     )
   const denied = await authorizeRecordCopyToTopics(path, caller, [name])
   const topic = denied === null ? path.broker.image.topicNamed(name) : null
-  if (topic === null || path.broker.metadataRouteOf(topic).config.cleanup === 'delete') return denied
-  return Problem.at(
-    '/deadLetter',
-    `topic "${name}" is compacted and could discard dead records. Set "deadLetter" to another topic or to null.`,
-  )
+  if (topic === null) return denied
+  const { cleanup, keyIndex } = path.broker.metadataRouteOf(topic).config
+  if (cleanup === 'delete' && keyIndex === 'off') return null
+  const why =
+    cleanup === 'delete' ? 'has a key index and cannot take dead records' : 'is compacted and could discard dead records'
+  return Problem.at('/deadLetter', `topic "${name}" ${why}. Set "deadLetter" to another topic or to null.`)
 }
 
 async function deleteQueue({ broker }: ControlPathDeps, { address }: ControlRequestContext): Promise<Response> {
