@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander'
 import type { RecordKeyList } from '../../../../openapi/client/index.ts'
-import { isTerminal, print, printJson, printRecords, printTable, UsageError } from '../output.ts'
+import { isTerminal, print, printJson, printRecords, printTable, UsageError, warn } from '../output.ts'
 import { ApiClient, type ApiClientOptions } from '../api-client.ts'
 import { createRemoteSubcommandFactory } from '../remote-command.ts'
 
@@ -59,6 +59,8 @@ async function list(topic: string, options: ValueOptions): Promise<void> {
   for (let query: string | null = ''; query !== null;) {
     const page: RecordKeyList = await remote.call('GET', `/v1/topics/${encodeURIComponent(topic)}/keys${query}`)
     keys.push(...page.keys)
+    if (page.misplacedRecords !== undefined)
+      warn(`records that are not in the partition of their key are not indexed (${page.misplacedRecords} found)`)
     query = page.cursor === null ? null : `?cursor=${page.cursor}`
   }
   if (options.json === true) return printJson(keys)
