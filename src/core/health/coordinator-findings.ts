@@ -166,7 +166,8 @@ async function queueFindings(broker: Broker): Promise<HealthFinding[]> {
     const dead = places.reduce((sum, { held }) => sum + held.dead, 0)
     if (dead === 0) continue
     const letters = settings.deadLetter === null ? null : image.topicNamed(settings.deadLetter)
-    const why = letters === null ? '' : describeUnfitDeadLetterTopic(letters.name, broker.metadataRouteOf(letters).config)
+    const why =
+      letters === null ? '' : describeUnfitDeadLetterTopic(letters.name, broker.metadataRouteOf(letters).config)
     const what = `Queue ${queue} of topic ${topic} has ${dead} dead record${dead === 1 ? '' : 's'}${why}`
     findings.push({ code: 'queue-dead', subject: { topic, queue }, what })
   }

@@ -281,7 +281,11 @@ test('queue-unattended appears when old jobs have no receiver, and ends when a r
 })
 
 test('the queue-dead health finding says why a dead-letter topic with a key index has no copies', () => {
-  const rig = new QueueRig().start().create('jobs').create('letters', 1, { keyIndex: 'on' }).put({ deadLetter: 'letters' })
+  const rig = new QueueRig()
+    .start()
+    .create('jobs')
+    .create('letters', 1, { keyIndex: 'on' })
+    .put({ deadLetter: 'letters' })
   rig.produce('jobs', ['a'])
   rig.settle(rig.receive(), { kind: 'nack', delayMs: null, isDead: true, reason: null })
   const [{ what }] = rig.run(new HealthMonitor(rig.broker, () => HEALTHY_HOST).evaluate()).own

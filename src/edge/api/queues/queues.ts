@@ -492,7 +492,9 @@ async function validateDeadLetterTopic(
   const { cleanup, keyIndex } = path.broker.metadataRouteOf(topic).config
   if (cleanup === 'delete' && keyIndex === 'off') return null
   const why =
-    cleanup === 'delete' ? 'has a key index and cannot take dead records' : 'is compacted and could discard dead records'
+    cleanup === 'delete'
+      ? 'has a key index and cannot take dead records'
+      : 'is compacted and could discard dead records'
   return Problem.at('/deadLetter', `topic "${name}" ${why}. Set "deadLetter" to another topic or to null.`)
 }
 
