@@ -54,6 +54,7 @@ export interface FollowerStateDeps {
   /** The leader epoch at which an operator last accepted data loss, or -1. */
   readonly lossAcceptedEpoch: number
   highWatermark(): number
+  mayBeCompacted(): boolean
   /**
    * Copies the part of the log that starts at offset `from` to a file. Resolves to the file's path, or to null if the
    * copy failed.
@@ -196,11 +197,16 @@ export class FollowerState {
     if (offset >= highWatermark && offset >= log.startOffset)
       await this.#runTruncation(() => log.truncateTo(offset), offset)
     else if (lossAcceptedEpoch <= Math.max(0, log.epochAt(highWatermark - 1))) this.#stop(offset, highWatermark)
-    else await this.#runTruncation(() => this.#discardCommitted(offset, highWatermark), offset)
+    else {
+      // Fetch the entire log again if the logs diverge below its start. Do the same if it is compacted, because the
+      // discarded records may have replaced earlier ones or ended their transaction.
+      const keptEnd = offset < log.startOffset || this.#context.mayBeCompacted() ? null : offset
+      await this.#runTruncation(() => this.#discardCommitted(offset, highWatermark, keptEnd), keptEnd ?? 0)
+    }
   }
 
   /** Truncates committed records whose loss an operator has accepted, after copying them to a file. */
-  async #discardCommitted(offset: number, highWatermark: number): Promise<void> {
+  async #discardCommitted(offset: number, highWatermark: number, keptEnd: number | null): Promise<void> {
     const { log, events } = this.#context
     const from = Math.max(offset, log.startOffset)
     if (from < log.endOffset) {
@@ -208,9 +214,7 @@ export class FollowerState {
       if (path === null) return this.#stop(offset, highWatermark)
       events.warn('committed-records-set-aside', { folder: log.folder, from, highWatermark, path })
     }
-    // If the logs diverge below the local log start offset, discard the entire local log and fetch it again from the
-    // leader.
-    await (offset < log.startOffset ? log.resetTo(0) : log.truncateTo(offset))
+    await (keptEnd === null ? log.resetTo(0) : log.truncateTo(keptEnd))
     this.#context.onCommittedLost()
   }
 

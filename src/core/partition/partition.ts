@@ -206,6 +206,7 @@ export class Partition extends ReadablePartition implements LogListener {
       events: this.context.events,
       truncations: this.#truncations,
       highWatermark: () => this.highWatermark,
+      mayBeCompacted: () => this.config.cleanup !== 'delete' || this.compactedEnd > 0,
       lossAcceptedEpoch,
       setAside: (from) => backUpDivergentLogTail(this.context, this.log, from, leaderEpoch),
       onBegun: () => this.#onLogReset(),
