@@ -95,9 +95,12 @@ export class ArchivedLog implements ArchiveTier {
     return this.#parts.at(-1)?.nextOffset ?? 0
   }
 
-  /** The start offset of the partition, including its archived records. */
+  /**
+   * The start offset of the partition, including its archived records. It is a lower bound while the metadata is not
+   * loaded, because a queue skips the records below it.
+   */
   get startOffset(): number {
-    return this.#isContiguous ? this.#startOffset : this.#local.localStartOffset
+    return this.mayAdjoin ? this.#startOffset : this.#local.localStartOffset
   }
 
   /** Whether the archive is contiguous with the local log. Also true while the metadata is not loaded. */

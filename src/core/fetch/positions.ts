@@ -287,12 +287,12 @@ function hasOffsetFor(topic: TopicImage, partition: number, until: FetchEndBound
 /** Whether the request depends on the log start offset, which may have to be loaded from the archive. */
 function needsStart(
   topic: TopicImage,
-  { partition, startOffset }: ReadableReplica,
+  { partition, localStartOffset }: ReadableReplica,
   { start, until }: FetchRequest,
 ): boolean {
   if (until?.kind === 'time' || start.kind === 'earliest' || start.kind === 'last' || start.kind === 'time') return true
-  if (start.kind === 'offset') return start.offset < startOffset
-  return start.kind === 'cursor' && (entryFor(topic, partition, start.entries)?.offset ?? 0) < startOffset
+  if (start.kind === 'offset') return start.offset < localStartOffset
+  return start.kind === 'cursor' && (entryFor(topic, partition, start.entries)?.offset ?? 0) < localStartOffset
 }
 
 /** The start offset that the request specifies for one partition, and an error if that offset cannot be read. */

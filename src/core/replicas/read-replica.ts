@@ -53,8 +53,8 @@ export abstract class ReadableReplica implements PartitionReader {
   }
 
   /**
-   * Null if `startOffset` is already accurate. Otherwise a promise that resolves to whether the start offset could be
-   * loaded.
+   * Null if `startOffset` is already accurate. Otherwise it is a lower bound, and this promise resolves to whether
+   * the start offset could be loaded.
    */
   get startOffsetLoad(): Promise<boolean> | null {
     return null
@@ -94,6 +94,10 @@ export abstract class ReadableReplica implements PartitionReader {
   // --- Offsets and status ---
 
   get startOffset(): number {
+    return this.live.startOffset
+  }
+
+  get localStartOffset(): number {
     return this.live.startOffset
   }
 

@@ -218,10 +218,6 @@ export class Replica extends ReadableReplica implements PartitionWriter {
 
   // --- Archive source ---
 
-  get localStartOffset(): number {
-    return this.live.startOffset
-  }
-
   override get sealedEnd(): number {
     return this.archive?.endOffset ?? 0
   }

@@ -46,6 +46,13 @@ test('archived records stay readable if the index of the archive is lost while t
   expect(runDisasterSim(72, { bug: 'keep-archived-mark' }).failure).toContain('D1')
 })
 
+test.each([
+  ['replicas agree after one that has compacted its log discards committed records', 191],
+  ['a queue skips no archived records while their index cannot be loaded', 210],
+])('%s', (_, seed) => {
+  expect(runDisasterSim(seed).failure).toBeNull()
+})
+
 test('while the operator hesitates for a minute, the health report names the broker that blocks writes', () => {
   const { failure, faults } = runDisasterSim(2, { disasters: ['recover'], isOperatorSlow: true, hasBackups: false })
   expect(failure).toBeNull()
