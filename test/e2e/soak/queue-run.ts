@@ -103,7 +103,12 @@ export async function runQueueSoak(run: QueueSoakOptions): Promise<QueueSoakResu
     ledger.finish(deaths)
     // Dead jobs are retained for redrive. Once they are purged, the topic must become empty.
     await cluster.broker(1).call('DELETE', `${QUEUE}/dead`)
-    await pollUntilTrue(Date.now() + COMPLETION_TIMEOUT_MS, async () => (await countIn(url(), TOPIC)) === 0)
+    const isEmpty = async (): Promise<boolean> => (await countIn(url(), TOPIC)) === 0
+    await pollUntilTrue(Date.now() + COMPLETION_TIMEOUT_MS, isEmpty).catch(async () => {
+      const paths = [QUEUE, `/v1/topics/${TOPIC}`, `/v1/topics/${TOPIC}/records?limit=3`]
+      const states = await Promise.all(paths.map((path) => cluster.broker(1).call('GET', path)))
+      throw new Error(`the topic still has records: ${JSON.stringify(states)}`)
+    })
   })
   const seconds = Math.round((performance.now() - startedAt) / 1_000)
   return { deliveries: ledger.deliveries, dead, ...figures, seconds }
