@@ -55,7 +55,10 @@ export async function runQueueSoak(run: QueueSoakOptions): Promise<QueueSoakResu
   await ClusterProcesses.run(NODES.length, async (cluster) => {
     const settings = { attemptsMax: ATTEMPTS_MAX, backoffMs: [100, 500], deleteDone: true }
     await cluster.broker(1).call('PUT', `/v1/topics/${TOPIC}`, { partitions: PARTITIONS })
-    await cluster.broker(1).call('PUT', QUEUE, settings)
+    // A request fails with a retryable error while the queue's coordinator moves.
+    const insist = (method: string, path: string, body?: object): Promise<void> =>
+      pollUntilTrue(Date.now() + COMPLETION_TIMEOUT_MS, () => cluster.broker(1).call(method, path, body).then(Boolean))
+    await insist('PUT', QUEUE, settings)
     for (let from = 0; from < jobs; from += BODY_RECORDS) {
       const some = Array.from({ length: Math.min(BODY_RECORDS, jobs - from) }, (_, i) => ({ value: from + i }))
       await cluster.broker(1).call('POST', `/v1/topics/${TOPIC}/records`, { records: some })
@@ -102,7 +105,7 @@ export async function runQueueSoak(run: QueueSoakOptions): Promise<QueueSoakResu
     dead = deaths.length
     ledger.finish(deaths)
     // Dead jobs are retained for redrive. Once they are purged, the topic must become empty.
-    await cluster.broker(1).call('DELETE', `${QUEUE}/dead`)
+    await insist('DELETE', `${QUEUE}/dead`)
     const isEmpty = async (): Promise<boolean> => (await countIn(url(), TOPIC)) === 0
     await pollUntilTrue(Date.now() + COMPLETION_TIMEOUT_MS, isEmpty).catch(async () => {
       const paths = [QUEUE, `/v1/topics/${TOPIC}`, `/v1/topics/${TOPIC}/records?limit=3`]
