@@ -26,6 +26,7 @@ export interface RecordTrimmerContext {
   readonly queues: MinRequiredOffsetProviders
   readonly callRemoteCoordinator: QueueCommandSender
   readonly timers: Timers
+  readonly isDeleted: (topicId: TopicId) => boolean
   /** Trims a partition below `beforeOffset`. Resolves to false if that is currently not possible. */
   readonly trim: (topicId: TopicId, partition: number, beforeOffset: number) => Promise<boolean>
 }
@@ -104,6 +105,7 @@ export class AcknowledgedRecordTrimmer implements TimerListener {
 
   /** Trims one topic. Returns false if it must be rechecked even without further acknowledgements. */
   async #trimTopic(topicId: TopicId): Promise<boolean> {
+    if (this.#context.isDeleted(topicId)) return true
     const queues = await this.#collectRequiredOffsets(topicId, 'queues')
     const groups = await this.#collectRequiredOffsets(topicId, 'groups')
     if (queues.kind !== 'needed' || groups.kind !== 'needed') return false

@@ -125,6 +125,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
       groups: options.groups,
       callRemoteCoordinator: options.callRemoteCoordinator,
       timers: options.timers,
+      isDeleted: (topicId) => routes.image.isDeleted(topicId),
       trim: async (topicId, partition, beforeOffset) => {
         if (options.hasRunningBackup()) return false
         const topic = routes.image.topicById(topicId)

@@ -411,6 +411,32 @@ describe('topic whose queues have deleteDone set', () => {
     expect(startOf(rig)).toBe(8)
   })
 
+  test('trims the records that only a deleted queue still needed', () => {
+    const rig = startRigWithJobs()
+    for (const queue of ['q', 'r']) put(rig, queue, true)
+    rig.produce('jobs', ['a', 'b'])
+    rig.settle(rig.receive(1))
+    rig.pass(6_000)
+    expect(startOf(rig)).toBe(0)
+    rig.run(rig.broker.queues.delete({ topic: 'jobs', queue: 'r' }))
+    rig.pass(6_000)
+    expect(startOf(rig)).toBe(1)
+    // Without a queue, nothing counts as finished.
+    rig.run(rig.broker.queues.delete(JOBS_QUEUE))
+    rig.pass(40_000)
+    expect(startOf(rig)).toBe(1)
+  })
+
+  test('is no longer checked after it is deleted while a trim is pending', () => {
+    const rig = startRigWithJobs()
+    put(rig, 'q', true)
+    rig.submit({ kind: 'delete-topic', name: 'jobs' })
+    rig.pass(40_000)
+    const query = spyOn(rig.broker.queues, 'localMinRequiredOffsets')
+    rig.pass(120_000)
+    expect(query).not.toHaveBeenCalled()
+  })
+
   test('does not trim a dead record until it is redriven and acknowledged', () => {
     const rig = startRigWithJobs()
     put(rig, 'q', true)

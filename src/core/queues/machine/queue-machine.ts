@@ -220,9 +220,11 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     const key = queueKey(record)
     let queue = this.#queues.get(key)
     if (queue === undefined) this.#queues.set(key, (queue = new QueueState(record)))
+    // The removal of a queue is progress too, because the queue may be the last one that needs some records.
+    const previous = queue.record
     const changes = this.#applyTo(queue, record)
     if (record.kind === 'queue' || record.kind === 'queue-removed') this.#reconfigured.set(key, queue.name)
-    if (queue.record?.settings.deleteDone === true) this.#progressed.set(key, queue.name)
+    if ((queue.record ?? previous)?.settings.deleteDone === true) this.#progressed.set(key, queue.name)
     if (queue.hasNoState) this.#queues.delete(key)
     return changes
   }
