@@ -8,7 +8,7 @@
 //   … --transactions               adds transactional clients to every cluster, instead of only to some
 //   … --schedules                  does the same for delayed records
 //   … --push                       does the same for a queue that pushes to a URL
-//   … --queues                     does the same for queue receivers and queue limits
+//   … --queues                     does the same for queue receivers, queue limits and `deleteDone`
 //   … --keys                       does the same for creating and revoking API keys; the four flags can be combined
 //   … --key-index                  does the same for key operations and from=state, also in `backup` and `disaster`
 //   … --cuts                       begins with a partial, one-way or large-packet cut, and checks that writes resume
@@ -89,6 +89,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       queueControls: queues,
       queueBatches: queues,
       results: queues || options.bug === 'settle-before-result' || options.bug === 'overwrite-result',
+      deleteDone: queues,
       debounce: schedules,
       push,
       keys,

@@ -24,6 +24,7 @@ import { PushClients } from './push-clients.ts'
 import { QueueClients } from './queue-clients.ts'
 import { ConvergenceChecker } from './convergence.ts'
 import { DebounceClients } from './debounce-clients.ts'
+import { DeleteDoneClients } from './delete-done-clients.ts'
 import { ScheduleClients } from './schedule-clients.ts'
 import { type SimBrokerEnvironment, type SimBrokerProcess, SimBroker } from './sim-broker.ts'
 import {
@@ -97,6 +98,7 @@ export class ClusterSimulation {
   readonly #keys: ApiKeyClients | null
   readonly #keyIndex: KeyIndexClients | null
   readonly #results: JobResultClients | null
+  readonly #deleteDone: DeleteDoneClients | null
   #nodes = 0
   #clusterId: string | null = null
   #nemesis: ClusterNemesis | null = null
@@ -168,6 +170,8 @@ export class ClusterSimulation {
     this.#clients.push(...(this.#keyIndex?.clients ?? []))
     this.#results = swarm.hasResults ? new JobResultClients(this, new SimRandom(swarm.seed, 'job results')) : null
     this.#clients.push(...(this.#results?.clients ?? []))
+    this.#deleteDone = swarm.hasDeleteDone ? new DeleteDoneClients(this, new SimRandom(swarm.seed, 'chores')) : null
+    this.#clients.push(...(this.#deleteDone?.clients ?? []))
     for (let i = 0; i < swarm.brokers; i++) this.add(i > 0)
   }
 
@@ -246,6 +250,7 @@ export class ClusterSimulation {
     for (const queue of [this.#queue, this.#expirers, this.#queueControls, this.#queueBatches, this.#push])
       if (queue !== null) this.#workOff(queue)
     this.#results?.check()
+    this.#deleteDone?.check()
     for (const { life } of brokers) {
       if (life === null) continue
       this.#keys?.check(life.broker!)

@@ -105,7 +105,9 @@ export class ConvergenceChecker {
     let isFound = false
     for (const topic of this.#cluster.image!.topics()) {
       for (const one of topic.partitions) {
-        for (const live of this.#livesOf(topic, one) as Partition[]) {
+        for (const live of this.#livesOf(topic, one)) {
+          // A dead-letter topic can be created during the check. The caller then waits for convergence again.
+          if (live === undefined) continue
           for (let offset: number | null = 0; offset !== null;) {
             offset = this.#cluster.finish(live.verify(offset)).nextOffset
           }

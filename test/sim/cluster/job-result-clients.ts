@@ -233,7 +233,7 @@ function lossEpochsOf(image: ClusterImage, topic = RESULTS): number[] {
   return PARTITIONS.map((partition) => lossEpochOf(image.topicNamed(topic)?.partitions[partition].losses))
 }
 
-async function readTopic(broker: Broker, topic: string): Promise<ReturnType<typeof decodeBatchRecords> | null> {
+export async function readTopic(broker: Broker, topic: string): Promise<ReturnType<typeof decodeBatchRecords> | null> {
   const session = await broker.openFetch(buildFetchRequest(topic))
   if (!(session instanceof FetchSession)) return null
   const read = await drainFetchSession(session).catch(() => null)

@@ -50,6 +50,7 @@ export interface ClusterSwarmConfig {
   readonly hasQueueControls: boolean
   readonly hasQueueBatches: boolean
   readonly hasResults: boolean
+  readonly hasDeleteDone: boolean
   readonly hasTransactions: boolean
   readonly hasSchedules: boolean
   readonly hasDebounce: boolean
@@ -73,6 +74,7 @@ export interface RequiredWorkloads {
   readonly queueControls?: boolean
   readonly queueBatches?: boolean
   readonly results?: boolean
+  readonly deleteDone?: boolean
   readonly push?: boolean
   readonly keys?: boolean
   readonly keyIndex?: boolean
@@ -129,6 +131,7 @@ export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkload
     hasQueueControls: needs.queueControls === true || new SimRandom(seed, 'queue controls').chance(0.15),
     hasQueueBatches: needs.queueBatches === true,
     hasResults: needs.results === true,
+    hasDeleteDone: needs.deleteDone === true,
     hasPush: needs.push === true || new SimRandom(seed, 'push').chance(0.2),
     hasTransactions: needs.transactions === true || new SimRandom(seed, 'transactions').chance(0.4),
     hasSchedules: needs.schedules === true || new SimRandom(seed, 'schedules').chance(0.3),
