@@ -13,6 +13,7 @@ import {
   decodeCoordinatorCallReply,
   encodeCoordinatorCall,
   encodeCoordinatorCallReply,
+  type QueueAddress,
 } from './call-codec.ts'
 import { configureQueue, countRecords, purgeQueue } from './sqs-queue-calls.ts'
 
@@ -95,21 +96,8 @@ export class CoordinatorRouter {
 
   #findRemote(call: CoordinatorCall): NotCoordinatorRefusal | null {
     const { groups, queues } = this.#broker
-    switch (call.kind) {
-      case 'receive':
-      case 'purge':
-      case 'count':
-        return queues.remoteCoordinator(call.address)
-      case 'settle':
-      case 'configure':
-        return queues.remoteCoordinator(call.request)
-      case 'watch':
-        return groups.remoteCoordinator(call.membership.group)
-      case 'leave':
-        return groups.remoteCoordinator(call.group)
-      default:
-        return groups.remoteCoordinator(call.request.group)
-    }
+    const target = targetOf(call)
+    return typeof target === 'string' ? groups.remoteCoordinator(target) : queues.remoteCoordinator(target)
   }
 
   async #send(
@@ -141,6 +129,7 @@ export class CoordinatorRouter {
     if (this.#servedCount >= SERVED_CALLS_MAX) return { kind: 'coordinator-loading' }
     this.#servedCount++
     try {
+      if (this.#mayBeBehind(call) && (await this.#broker.member.catchUp()) !== null) return NO_COORDINATOR
       const reply = await this.#runLocally(call, onPark)
       // This broker is shutting down, but the calling broker is not. Report a missing coordinator, so that the caller
       // continues at the next coordinator.
@@ -151,6 +140,13 @@ export class CoordinatorRouter {
     } finally {
       this.#servedCount--
     }
+  }
+
+  /** Returns true if the call's topic may have been created, or created again, without this broker knowing it yet. */
+  #mayBeBehind(call: CoordinatorCall): boolean {
+    const target = targetOf(call)
+    if (typeof target === 'string') return false
+    return call.kind === 'configure' || this.#broker.image.topicNamed(target.topic) === null
   }
 
   #runLocally(call: CoordinatorCall, onPark: CancelCallbackRegistrar): Promise<object> {
@@ -183,5 +179,24 @@ export class CoordinatorRouter {
       case 'count':
         return countRecords(queues, call.address)
     }
+  }
+}
+
+/** Returns the queue that a call is for, or the name of its group. */
+function targetOf(call: CoordinatorCall): QueueAddress | string {
+  switch (call.kind) {
+    case 'receive':
+    case 'purge':
+    case 'count':
+      return call.address
+    case 'settle':
+    case 'configure':
+      return call.request
+    case 'watch':
+      return call.membership.group
+    case 'leave':
+      return call.group
+    default:
+      return call.request.group
   }
 }

@@ -162,7 +162,7 @@ export class RequestForwarder {
    * original call if this broker must handle it. If the internal topic does not exist yet, a PUT request creates it.
    */
   async #forwardToCoordinator<Refusal>(
-    { method, operation }: Route,
+    { method, operation, leader: target }: Route,
     { topics, ensureTopic, findRemote, toProblem }: CoordinatorLookup<Refusal>,
     call: HttpRequestContext,
   ): Promise<Response | HttpRequestContext> {
@@ -171,6 +171,10 @@ export class RequestForwarder {
       if (refusal !== null) return problemResponse(refusalToProblem(refusal))
       const createError = method === 'PUT' && ensureTopic !== undefined ? await ensureTopic() : null
       if (createError !== null) return problemResponse(toProblem(createError))
+    } else if (method === 'PUT' && target === 'queue') {
+      // The name may still resolve to a deleted topic, and a queue that is created on it would vanish. Without a
+      // controller, the request continues with the local metadata.
+      await this.#broker.member.catchUp()
     }
     const remote = findRemote()
     if (remote === null) return call
