@@ -1,5 +1,5 @@
-import { expect, test } from 'bun:test'
-import { batchBytesOf } from '../../../src/core/record/index.ts'
+import { expect, spyOn, test } from 'bun:test'
+import { baseOffsetOf, batchBytesOf } from '../../../src/core/record/index.ts'
 import { TEST_LOG_CONFIG, LogRig, decodeBatchValues } from './log-rig.ts'
 
 test('appended records are acknowledged after a sync and can be read back', () => {
@@ -357,4 +357,25 @@ test('an uncached read that races with a trim or truncation returns batches or a
       expect(rig.log.damage).toBeNull()
     }
   }
+})
+
+test('a scan with a slow visitor yields within its time slice, and visits every batch once', () => {
+  const rig = LogRig.fresh()
+  const offsets = Array.from({ length: 100 }, (_, i) => 2 * i)
+  for (const offset of offsets) rig.append(`${offset}`, `${offset + 1}`)
+  rig.settle()
+  const visited = []
+  const monotonic = rig.clock.monotonic.bind(rig.clock)
+  const yieldToEventLoop = rig.clock.yieldToEventLoop.bind(rig.clock)
+  const visitsAtYields = [0]
+  // Each visit takes one millisecond.
+  spyOn(rig.clock, 'monotonic').mockImplementation(() => monotonic() + visited.length)
+  spyOn(rig.clock, 'yieldToEventLoop').mockImplementation((run) => {
+    visitsAtYields.push(visited.length)
+    yieldToEventLoop(run)
+  })
+  rig.clock.run(rig.log.scan(0, 200, (bytes, at) => void visited.push(baseOffsetOf(bytes, at))))
+  expect(visited).toEqual(offsets)
+  const stepsMs = [...visitsAtYields.slice(1), visited.length].map((visits, i) => visits - visitsAtYields[i])
+  expect(Math.max(...stepsMs)).toBeLessThanOrEqual(10)
 })

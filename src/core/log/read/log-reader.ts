@@ -192,8 +192,15 @@ export class LogReader {
     let sliceEndMs = this.#context.clock.monotonic() + SCAN_SLICE_MS
     let next = from
     const use = (bytes: Borrowed<Uint8Array>, nextOffset: number): undefined => {
-      for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) visit(bytes, at)
       next = nextOffset
+      for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
+        visit(bytes, at)
+        const isLast = at + batchBytesOf(bytes, at) === bytes.length
+        if (isLast || this.#context.clock.monotonic() < sliceEndMs) continue
+        // One read can hold thousands of small batches. The rest of them are read again in the next slice.
+        next = lastOffsetOf(bytes, at) + 1
+        return
+      }
     }
     while (from < upTo) {
       const readResult = this.readBorrowed(from, upTo, SCAN_BYTES, use)
