@@ -1,24 +1,51 @@
-// Keeps garbage from accumulating under a light load. Bun treats a process that allocates little as idle, and may then
-// not collect for up to 30 seconds. The heap grows during each such gap, and the few objects that survive keep its new
-// blocks in use, so resident memory would rise step by step although nothing leaks.
+// Keeps garbage from enlarging the heap. The few objects that survive a collection keep the heap's new blocks in use, so
+// resident memory rises step by step although nothing leaks. Garbage piles up in two situations:
+//
+// - Bun treats a process that allocates little as idle, and may then not collect for up to 30 seconds.
+// - The runtime lets the heap triple before it collects. A burst of work, such as loading coordinators after a
+//   failover, can use all of that room within a second.
 
-const CHECK_INTERVAL_MS = 2_000
+/** The longest time without a collection. */
+const INTERVAL_MS = 2_000
+/** A process that uses more than this share of a core between two checks is busy. */
+const BUSY_CPU_SHARE = 0.5
+/** Each busy check requests a collection, up to this many in a burst and at this rate under sustained load. */
+const BURST_COLLECTIONS_MAX = 20
+const SUSTAINED_COLLECTIONS_PER_MS = 1 / 1_000
 
-/**
- * Returns a function that calls `collect` if no collection has run since the function's previous call. A busy broker
- * collects often by itself, and so gets no additional pauses.
- */
-export function createCollectionCheck(collect: () => void): () => void {
-  let witness = new WeakRef({})
-  return () => {
-    if (witness.deref() !== undefined) collect()
-    witness = new WeakRef({})
-  }
+export interface CollectedRuntime {
+  collect(): void
+  /** The CPU time that the process has used so far. */
+  cpuMs(): number
 }
 
-export function startRegularCollections(): void {
-  setInterval(
-    createCollectionCheck(() => Bun.gc(false)),
-    CHECK_INTERVAL_MS,
-  ).unref()
+const BUN_RUNTIME: CollectedRuntime = {
+  collect: () => void Bun.gc(false),
+  cpuMs() {
+    const { user, system } = process.cpuUsage()
+    return (user + system) / 1_000
+  },
+}
+
+/** Returns a function that requests a collection if one is due. Call it about ten times per second. */
+export function createCollectionCheck(runtime = BUN_RUNTIME): (nowMs: number) => void {
+  /** Any collection clears this reference. */
+  let witness = new WeakRef({})
+  let previous = { atMs: 0, cpuMs: 0 }
+  let collectedAtMs = 0
+  let allowance = 0
+  return (nowMs) => {
+    const cpuMs = runtime.cpuMs()
+    const elapsedMs = nowMs - previous.atMs
+    const isBusy = cpuMs - previous.cpuMs > BUSY_CPU_SHARE * elapsedMs
+    previous = { atMs: nowMs, cpuMs }
+    allowance = Math.min(allowance + elapsedMs * SUSTAINED_COLLECTIONS_PER_MS, BURST_COLLECTIONS_MAX)
+    if (witness.deref() !== undefined) {
+      if (isBusy && allowance >= 1) allowance--
+      else if (nowMs - collectedAtMs < INTERVAL_MS) return
+      runtime.collect()
+    }
+    witness = new WeakRef({})
+    collectedAtMs = nowMs
+  }
 }

@@ -15,7 +15,7 @@ export { bunCodec } from './codec.ts'
 export { cachingCronEvaluator } from './cron/cron-times.ts'
 export { FileSystemDisk } from './disk.ts'
 export { createLogLineEventSink } from './events.ts'
-export { startRegularCollections } from './garbage-collection.ts'
+export { createCollectionCheck } from './garbage-collection.ts'
 export { LOCK_FILES, lockFolder } from './lock.ts'
 export { checkFolderAccess, restrictFolderPermissions } from './file-permissions.ts'
 export {

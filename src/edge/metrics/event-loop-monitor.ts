@@ -27,8 +27,11 @@ export class EventLoopMonitor {
     this.#meter = meter
   }
 
-  /** Starts the measurement timer and returns a function that stops it. */
-  start(): () => void {
+  /**
+   * Starts the measurement timer and returns a function that stops it. `onTick` runs with each measurement, which
+   * spares an idle broker a second timer.
+   */
+  start(onTick?: (nowMs: number) => void): () => void {
     const lag = this.#meter.histogram('naru_loop_lag_seconds')
     const stalls = this.#meter.counter('naru_loop_stalls_total')
     this.#histogramFor(UNLABELLED_TASK_KIND)
@@ -42,6 +45,7 @@ export class EventLoopMonitor {
       if (this.#longestMs > 0) this.#histogramFor(this.#longestKind).observe(this.#longestMs / 1000)
       this.#longestMs = 0
       this.#dueMs = nowMs + TIMER_INTERVAL_MS
+      onTick?.(nowMs)
     }, TIMER_INTERVAL_MS)
     timer.unref()
     return () => clearInterval(timer)

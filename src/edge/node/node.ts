@@ -33,7 +33,7 @@ import {
   maxPartitionsForOpenFiles,
   preferNewestListener,
   restrictFolderPermissions,
-  startRegularCollections,
+  createCollectionCheck,
 } from '../host/index.ts'
 import { RequestAuthenticator, TrustedProxies } from '../auth/index.ts'
 import { type HttpServer, startHttpServer, resolveOtlpSettings, SpanExporter, Tracer } from '../server/index.ts'
@@ -261,8 +261,7 @@ export async function serve(config: Config): Promise<void> {
     () => audit?.reopen(),
   )
   if (certificates !== null) metrics.gauge('naru_tls_not_after_seconds', () => certificates.notAfterMs / 1_000)
-  const unwatch = loop.start()
-  startRegularCollections()
+  const unwatch = loop.start(createCollectionCheck())
   events.info('listening', { url: server.url, port: server.port })
   void restrictPartitionFiles(systemClock)
   events.info('stopping', { signal: await signals.next() })

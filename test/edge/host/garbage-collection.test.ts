@@ -1,19 +1,50 @@
-// Tests that the broker requests a garbage collection only if the runtime has not run one by itself.
+// Tests when the broker requests garbage collections in addition to those of the runtime.
 
 import { expect, test } from 'bun:test'
 import { createCollectionCheck } from '../../../src/edge/host/garbage-collection.ts'
 
-test('a check requests a collection only if none has run since the previous check', async () => {
+const TICK_MS = 100
+
+function createRig() {
+  let [nowMs, cpuMs, requests] = [0, 0, 0]
+  const check = createCollectionCheck({ collect: () => requests++, cpuMs: () => cpuMs })
+  /**
+   * Runs the checks of a period, and returns the number of requested collections. A weak reference holds its target
+   * until the current task ends, so the checks see no collection by the runtime.
+   */
+  return (ms, cpuShare) => {
+    const before = requests
+    for (let tick = 0; tick < ms / TICK_MS; tick++) {
+      cpuMs += TICK_MS * cpuShare
+      check((nowMs += TICK_MS))
+    }
+    return requests - before
+  }
+}
+
+test('a lightly loaded process collects every two seconds', () => {
+  expect(createRig()(60_000, 0.1)).toBe(30)
+})
+
+test('a burst collects at every check, and sustained load once per second', () => {
+  const run = createRig()
+  run(60_000, 0.1)
+  expect(run(1_000, 1)).toBe(10)
+  run(5_000, 1)
+  expect(run(60_000, 1)).toBeWithin(59, 62)
+  run(30_000, 0.1)
+  expect(run(1_000, 1)).toBe(10)
+})
+
+test('no collection is requested while the runtime collects by itself', async () => {
+  const run = createRig()
+  run(60_000, 0.1)
   let requests = 0
-  const check = createCollectionCheck(() => requests++)
-  // A weak reference holds its target until the current task ends, so no collection can be seen yet.
-  check()
-  expect(requests).toBe(1)
   // A stale pointer on the stack can keep one witness alive, but not all of them.
   for (let round = 0; round < 10; round++) {
     await Bun.sleep(1)
     Bun.gc(true)
-    check()
+    requests += run(TICK_MS, 1)
   }
-  expect(requests).toBeLessThan(6)
+  expect(requests).toBeLessThan(5)
 })
