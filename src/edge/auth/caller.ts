@@ -74,12 +74,12 @@ export class AuthenticatedCaller implements ResourceOwner {
   readonly ticket: RecordFilter | null
   readonly #authenticated: AuthenticatedIdentity
   readonly #currentPermissions: () => CallerPermissions
-  /** The quota for `chargeWrite`. Unlike `allowance`, it is also set for a forwarded request. */
-  #writeAllowance: PrincipalQuota | null
+  /** The quota for `chargeWrite` and `fetchAllowance`. Unlike `allowance`, it is also set for a forwarded request. */
+  #byteAllowance: PrincipalQuota | null
 
   constructor(who: AuthenticatedIdentity, now: () => CallerPermissions, allowance: PrincipalQuota | null = null) {
     this.allowance = allowance
-    this.#writeAllowance = allowance
+    this.#byteAllowance = allowance
     const { ticketScope = null } = who
     this.ticket = ticketScope && {
       keys: ticketScope.keys && new Set(ticketScope.keys),
@@ -100,17 +100,25 @@ export class AuthenticatedCaller implements ResourceOwner {
     return new AuthenticatedCaller(this.#authenticated, this.#currentPermissions, allowance)
   }
 
-  /** Returns a copy of this caller for which only `chargeWrite` counts against `allowance`. */
-  withWriteQuota(allowance: PrincipalQuota): AuthenticatedCaller {
+  /** Returns a copy of this caller for which only written and fetched bytes count against `allowance`. */
+  withByteQuota(allowance: PrincipalQuota): AuthenticatedCaller {
     const caller = this.withQuota(null)
-    caller.#writeAllowance = allowance
+    caller.#byteAllowance = allowance
     return caller
+  }
+
+  /**
+   * The quota that the records in a response count against. A coordinator cannot tell the anonymous clients of another
+   * broker apart, so it does not charge them.
+   */
+  get fetchAllowance(): PrincipalQuota | null {
+    return this.isAnonymous ? this.allowance : this.#byteAllowance
   }
 
   /** Charges the produce quota for records that a coordinator writes. Returns an error if the quota is used up. */
   chargeWrite(bytes: number): Problem | null {
-    const refusal = this.#writeAllowance?.refusal('produceBytes') ?? null
-    if (refusal === null) this.#writeAllowance?.take('produceBytes', bytes)
+    const refusal = this.#byteAllowance?.refusal('produceBytes') ?? null
+    if (refusal === null) this.#byteAllowance?.take('produceBytes', bytes)
     return refusal
   }
 

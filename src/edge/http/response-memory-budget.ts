@@ -112,7 +112,7 @@ export class ResponseMemoryBudget {
 
   reserve({ request, connection, caller }: TrackedRequest): ResponseMemoryReservation {
     if (connection !== null) this.#connection = connection
-    return new ResponseMemoryReservation(this, request, connection, caller.allowance)
+    return new ResponseMemoryReservation(this, request, connection, caller.fetchAllowance)
   }
 
   isFullFor(key: string | null): boolean {

@@ -138,12 +138,12 @@ export class AdmissionController {
 
   /**
    * Applies the caller's quotas. Forwarded requests were already counted by the first broker, except for the records
-   * that they make a coordinator write.
+   * that they make a coordinator write or return.
    */
   #applyQuotas(admission: AdmissionResult, found: RouteMatch | null, requestInfo: AuthRequestInfo): AdmissionResult {
     if (requestInfo.headers[FORWARDED_HEADER] !== undefined) {
       const allowance = this.#allowanceOf(admission.caller, requestInfo)
-      return allowance === null ? admission : { ...admission, caller: admission.caller.withWriteQuota(allowance) }
+      return allowance === null ? admission : { ...admission, caller: admission.caller.withByteQuota(allowance) }
     }
     const sends = PRODUCE_ROUTES.has(found?.route.label ?? 'control')
     return this.#charge(admission, requestInfo, sends, isLongRunningRequest(found, requestInfo.queryText))
