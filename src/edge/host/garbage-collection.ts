@@ -20,7 +20,7 @@ export interface CollectedRuntime {
 }
 
 const BUN_RUNTIME: CollectedRuntime = {
-  collect: () => void Bun.gc(false),
+  collect: () => Bun.gc(false),
   cpuMs() {
     const { user, system } = process.cpuUsage()
     return (user + system) / 1_000
