@@ -14,6 +14,12 @@ export const ENDURANCE_FAULT_KINDS = ['kill', 'pause', 'trim', ...networkFaults.
 export const SURVIVOR = 1
 
 const SAMPLE_INTERVAL_MS = 1_000
+/**
+ * The share of the run with a high load. At the light load, the cache of recent writes and the segments of the internal
+ * topics would take most of an hour to fill, and that would look like a leak. The rest of the first third lets memory
+ * settle.
+ */
+const WARM_UP_SHARE = 1 / 6
 /** The times of the backups, as fractions of the run. */
 const BACKUP_TIMES = [0.25, 0.6]
 /** A fault can interrupt a backup, which then exits with this code and is run again. */
@@ -52,7 +58,7 @@ export class Endurance {
   }
 
   async start(): Promise<void> {
-    await this.#features.start()
+    await this.#features.start(WARM_UP_SHARE * this.#runMs)
     const startMs = Date.now()
     this.#sampler = setInterval(() => {
       const { process } = this.#stage.stand(SURVIVOR)

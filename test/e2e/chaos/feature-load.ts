@@ -13,6 +13,7 @@ const SQS_PATH = '/'
 /** One of this many deliveries fails, which adds to the attempt history. */
 const FAILURE_PERIOD = 10
 const STEP_INTERVAL_MS = 500
+const WARM_UP_STEP_INTERVAL_MS = 10
 const KEY_COUNT = 10
 /** Makes the segments of the archived and the compacted topic roll about twice a minute. */
 const PADDING = 'x'.repeat(1_000)
@@ -42,6 +43,7 @@ export class FeatureLoad {
   #receiving: Promise<unknown> = Promise.resolve()
   #queueUrl = ''
   #turn = 0
+  #warmAtMs = 0
 
   constructor(stage: ChaosCluster) {
     this.#stage = stage
@@ -53,8 +55,10 @@ export class FeatureLoad {
     this.#endpoint.unref()
   }
 
-  async start(): Promise<void> {
+  /** Starts the workload, which runs at a much higher rate for the first `warmUpMs`. */
+  async start(warmUpMs: number): Promise<void> {
     const stage = this.#stage
+    this.#warmAtMs = Date.now() + warmUpMs
     await stage.call('PUT', JOBS, { partitions: 3 })
     await stage.call('PUT', `${JOBS}/queues/pulled`, { leaseMs: 5_000, attemptsMax: 100, results: 'results' })
     await stage.call('PUT', `${JOBS}/queues/pushed`, { attemptsMax: 100, push: { url: this.#endpoint.url.href } })
@@ -101,7 +105,7 @@ export class FeatureLoad {
       this.#messages.push(message)
       this.#lastDebounced = debounced
       this.#latestByKey.set(key, keyed)
-      await Bun.sleep(STEP_INTERVAL_MS)
+      await this.#pause()
     }
   }
 
@@ -117,7 +121,7 @@ export class FeatureLoad {
       // A failed request only causes a redelivery.
       if (receipts.length > 0)
         await this.#stage.ask(this.#nextBroker(), 'POST', `${queue}/${action}`, { receipts, ...fields })
-      await Bun.sleep(STEP_INTERVAL_MS)
+      await this.#pause()
     }
   }
 
@@ -129,7 +133,7 @@ export class FeatureLoad {
       for (const { Body } of Messages) this.#received.add(Body)
       const Entries = Messages.map(({ ReceiptHandle }, i) => ({ Id: String(i), ReceiptHandle }))
       if (Entries.length > 0) await this.#callSqs('DeleteMessageBatch', { Entries })
-      await Bun.sleep(STEP_INTERVAL_MS)
+      await this.#pause()
     }
   }
 
@@ -192,6 +196,10 @@ export class FeatureLoad {
       if ((status !== 0 && !isRetryable) || Date.now() > deadline)
         throw new Error(`${method} ${path}: ${status} ${JSON.stringify(answer)}`)
     }
+  }
+
+  #pause(): Promise<void> {
+    return Bun.sleep(Date.now() < this.#warmAtMs ? WARM_UP_STEP_INTERVAL_MS : STEP_INTERVAL_MS)
   }
 
   #nextBroker(): number {
