@@ -20,6 +20,8 @@ const PADDING = 'x'.repeat(1_000)
 const SEGMENT_BYTES = 1 << 16
 const REQUEST_RETRY_MS = 120_000
 const DELIVERY_TIMEOUT_MS = 120_000
+/** With the default backoff, a job that has failed a few times would wait longer than `DELIVERY_TIMEOUT_MS`. */
+const RETRIES = { attemptsMax: 100, backoffMs: [1_000, 5_000] }
 
 interface Value {
   readonly id: string
@@ -60,8 +62,8 @@ export class FeatureLoad {
     const stage = this.#stage
     this.#warmAtMs = Date.now() + warmUpMs
     await stage.call('PUT', JOBS, { partitions: 3 })
-    await stage.call('PUT', `${JOBS}/queues/pulled`, { leaseMs: 5_000, attemptsMax: 100, results: 'results' })
-    await stage.call('PUT', `${JOBS}/queues/pushed`, { attemptsMax: 100, push: { url: this.#endpoint.url.href } })
+    await stage.call('PUT', `${JOBS}/queues/pulled`, { ...RETRIES, leaseMs: 5_000, results: 'results' })
+    await stage.call('PUT', `${JOBS}/queues/pushed`, { ...RETRIES, push: { url: this.#endpoint.url.href } })
     await stage.call('PUT', ARCHIVED, { config: { archive: 'copy', retentionMs: 10_000, segmentBytes: SEGMENT_BYTES } })
     await stage.call('PUT', COMPACTED, { config: { cleanup: 'compact', keyIndex: 'on', segmentBytes: SEGMENT_BYTES } })
     await stage.call('PUT', '/v1/schedules/tick', {
