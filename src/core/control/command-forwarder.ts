@@ -47,6 +47,8 @@ export interface CommandForwarderDeps {
   readonly quorum: Pick<VoterManager, 'decide' | 'voters'>
   readonly levels: Pick<FeatureLevelManager, 'decide' | 'recordBrokerLevel'>
   readonly failures: Pick<BrokerFailureDetector, 'checkBroker' | 'defersRegistration'>
+  /** Whether this broker, as the controller, accepts the registration of a broker now. */
+  admits(nodeId: number): boolean
 }
 
 /** Maximum time that a command waits for a controller to be elected. */
@@ -224,8 +226,10 @@ export class CommandForwarder implements PeerListener {
 
   async #decide(command: ControllerCommand): Promise<ControllerResponse> {
     const { metadata, quorum, levels, failures } = this.#deps
-    if (command.kind === 'register-broker' && failures.defersRegistration(command, this.#connected))
-      return NOT_CONTROLLER
+    if (command.kind === 'register-broker') {
+      if (!this.#deps.admits(command.nodeId) || failures.defersRegistration(command, this.#connected))
+        return NOT_CONTROLLER
+    }
     if (command.kind === 'add-voter' || command.kind === 'remove-voter') return quorum.decide(command)
     if (command.kind === 'upgrade-cluster') return levels.decide(command)
     if (command.kind === 'forget-broker' && quorum.voters.includes(command.nodeId)) return voterRefusal(command.nodeId)

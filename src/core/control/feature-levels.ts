@@ -95,7 +95,7 @@ export class FeatureLevelManager {
 
   /**
    * Whether a broker that has just registered should raise the feature level. True if it is the only registered broker.
-   * Also true if it formed the cluster, even if other brokers have joined since.
+   * Also true if it forms the cluster.
    */
   shouldRaiseAtStartup(image: ClusterImage, nodeId: number, forms: boolean): boolean {
     if (this.#policy === 'hold' || image.featureLevel >= NEWEST_FEATURE_LEVEL) return false

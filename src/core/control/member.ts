@@ -60,8 +60,6 @@ export interface ClusterMemberDeps {
 }
 
 const REGISTER_RETRY_INTERVAL_MS = 200
-const LEVEL_RETRY_INTERVAL_MS = 20
-const LEVEL_ATTEMPTS_MAX = 100
 /** Maximum time that a shutdown waits for leadership transfers. */
 const RESIGN_TIMEOUT_MS = 3_000
 
@@ -71,6 +69,7 @@ export class ClusterMember {
   readonly #levels: FeatureLevelManager
   readonly #deps: ClusterMemberDeps
   readonly #registration: BrokerRegistration
+  #isStarting = true
 
   constructor(deps: ClusterMemberDeps) {
     const { identity, cluster, peers, metadata, timers, random, events, raisePolicy, damaged, uncleanFlush } = deps
@@ -81,7 +80,10 @@ export class ClusterMember {
     const deciders = { quorum: this.#quorum, levels: this.#levels }
     const failures = new BrokerFailureDetector({ nodeId, peers, metadata, timers, events })
     metadata.onDeciding = () => failures.checkAllBrokers()
-    this.forwarding = new CommandForwarder({ nodeId, peers, timers, random, metadata, failures, ...deciders })
+    // Other brokers wait until the level is raised. One that registered earlier and then crashed would block the
+    // upgrade, and leave a new cluster at level 0.
+    const admits = (id: number): boolean => id === nodeId || !this.#mustRaiseLevel
+    this.forwarding = new CommandForwarder({ nodeId, peers, timers, random, metadata, failures, admits, ...deciders })
     this.#registration = new BrokerRegistration({
       nodeId,
       directoryId,
@@ -190,16 +192,15 @@ export class ClusterMember {
     }
   }
 
+  get #mustRaiseLevel(): boolean {
+    const { identity, metadata, forms } = this.#deps
+    return this.#isStarting && this.#levels.shouldRaiseAtStartup(metadata.image, identity.nodeId, forms)
+  }
+
   async #raiseLevelAtStartup(): Promise<void> {
-    const { identity, metadata, forms, timers } = this.#deps
-    if (!this.#levels.shouldRaiseAtStartup(metadata.image, identity.nodeId, forms)) return
-    // This fails if another broker is older or the disk is full. The level is then raised later, by an operator or
-    // during another startup. A broker that is just registering has not reported its level yet.
-    for (let attempt = 1; attempt <= LEVEL_ATTEMPTS_MAX; attempt++) {
-      const reply = await this.upgrade({ kind: 'upgrade-cluster', isDryRun: false })
-      if (reply.kind !== 'level-refused' || reply.unable.some(({ level }) => level !== null)) return
-      await timers.sleep(LEVEL_RETRY_INTERVAL_MS)
-    }
+    // This fails if the disk is full. The level is then raised later, by an operator or during another startup.
+    if (this.#mustRaiseLevel) await this.upgrade({ kind: 'upgrade-cluster', isDryRun: false })
+    this.#isStarting = false
   }
 
   /** Starts sending heartbeats, unless the broker is standalone. */

@@ -54,6 +54,7 @@ class StubBroker implements PeerNetwork {
     this.#brokers = brokers
     this.#nodeId = nodeId
     this.forwarding = new CommandForwarder({
+      admits: () => true,
       nodeId,
       peers: this,
       timers: new Timers(brokers.clock),

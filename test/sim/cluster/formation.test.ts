@@ -11,6 +11,7 @@ import { generateClusterSwarmConfig } from './swarm.ts'
 
 const SEEDS = 30
 const SLOW_SYNC_MS = 100
+const DOWNTIME_MS = 5_000
 
 function emptyCluster(seed: number): ClusterSimulation {
   const cluster = new ClusterSimulation(generateClusterSwarmConfig(seed), {})
@@ -43,23 +44,40 @@ test('brokers with the same seed list form exactly one cluster despite crashes a
     }
     cluster.until(`exactly one cluster forms (seed ${seed})`, 60_000, () => isComplete(cluster))
     expect(new Set(brokers.map(({ life }) => life!.broker!.identity.clusterId)).size).toBe(1)
+    expect([seed, brokers[0].life!.broker!.image.featureLevel]).toEqual([seed, NEWEST_FEATURE_LEVEL])
   }
 }, 120_000)
 
-test('a new cluster reaches the newest feature level, although other brokers register while its founder raises it', () => {
-  const levels = Array.from({ length: SEEDS }, (_, i) => {
-    const cluster = emptyCluster(i + 1)
-    const { brokers } = cluster
-    for (const broker of brokers) {
-      // Slow syncs make the registrations overlap.
-      broker.slowness = SLOW_SYNC_MS / cluster.swarm.shape.syncMsMean
-      broker.start()
-    }
-    cluster.until('all brokers are ready', 60_000, () => brokers.every(({ isReady }) => isReady))
-    return brokers[0].life!.broker!.image.featureLevel
-  })
-  expect(levels).toEqual(levels.map(() => NEWEST_FEATURE_LEVEL))
-}, 120_000)
+test.each([
+  ['no broker', (brokers) => []],
+  ['the founder', (brokers) => brokers.slice(0, 1)],
+  ['the other brokers', (brokers) => brokers.slice(1)],
+  ['all brokers', (brokers) => brokers],
+])(
+  'a new cluster reaches the newest feature level, if a crash during its formation hits %s',
+  (_, chooseVictims) => {
+    const levels = Array.from({ length: SEEDS }, (_, i) => {
+      const cluster = emptyCluster(i + 1)
+      const { brokers } = cluster
+      const [founder] = brokers
+      for (const broker of brokers) {
+        // Slow syncs make the registrations overlap.
+        if (broker === founder || i % 2 === 0) broker.slowness = SLOW_SYNC_MS / cluster.swarm.shape.syncMsMean
+        broker.start()
+      }
+      cluster.until('a broker is ready', 60_000, () => brokers.some(({ isReady }) => isReady))
+      for (const victim of chooseVictims(brokers)) victim.end(null)
+      for (const victim of chooseVictims(brokers)) {
+        cluster.pass(DOWNTIME_MS)
+        victim.start()
+      }
+      cluster.until('all brokers are ready', 60_000, () => brokers.every(({ isReady }) => isReady))
+      return founder.life!.broker!.image.featureLevel
+    })
+    expect(levels).toEqual(levels.map(() => NEWEST_FEATURE_LEVEL))
+  },
+  120_000,
+)
 
 test('a founding broker with a wiped disk does not form a new cluster if it cannot reach the other seed brokers', () => {
   const cluster = emptyCluster(1)
