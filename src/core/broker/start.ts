@@ -380,7 +380,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     producePath,
     ...remoteDeps,
     isReady,
-    catchUp: isStandalone ? null : isUpToDate,
+    barrier: isStandalone ? null : member.barrier,
     yieldToEventLoop: () => yieldToEventLoop(clock),
     onFailure: (error) => events.error('place-failed', { error: String(error) }),
   })

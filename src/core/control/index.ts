@@ -1,4 +1,5 @@
 export { CleanShutdownMarker } from './clean-shutdown-marker.ts'
+export type { MetadataBarrier } from './metadata-barrier.ts'
 export type { QuorumReply, FeatureLevelUpgradeReply, VoterChangeRefusalReason } from './commands.ts'
 export type { FeatureUpgradePolicy } from './feature-levels.ts'
 export {

@@ -18,6 +18,7 @@ import { FeatureLevelManager, type FeatureUpgradePolicy } from './feature-levels
 import type { QuorumCommand, QuorumReply, UpgradeFeatureLevelCommand, FeatureLevelUpgradeReply } from './commands.ts'
 import { CommandForwarder } from './command-forwarder.ts'
 import type { MetadataService, MetadataRefusal } from './metadata.ts'
+import { MetadataBarrier } from './metadata-barrier.ts'
 import { BrokerRegistration } from './registration.ts'
 import type { Timers } from '../timers/index.ts'
 import { FAULT_TOLERANT_VOTERS_MIN, VoterManager } from './voters.ts'
@@ -65,6 +66,8 @@ const RESIGN_TIMEOUT_MS = 3_000
 
 export class ClusterMember {
   readonly forwarding: CommandForwarder
+  /** Like `catchUp`, for callers that may be numerous. */
+  readonly barrier = new MetadataBarrier(async () => (await this.catchUp()) === null)
   readonly #quorum: VoterManager
   readonly #levels: FeatureLevelManager
   readonly #deps: ClusterMemberDeps

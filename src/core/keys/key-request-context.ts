@@ -6,7 +6,7 @@ import { FetchWaitList, type FetchWaitManager, type ProduceRefusal, type WakeRea
 import type { CommitOutcome, CommitWaiter, KeyIndex } from '../partition/index.ts'
 import type { Replica, TopicRouter, TopicRoutingTable } from '../replicas/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { MetadataBarrier } from './metadata-barrier.ts'
+import type { MetadataBarrier } from '../control/index.ts'
 import type { RecordCopier } from './record-copier.ts'
 
 const NO_KEY = new Uint8Array(0)

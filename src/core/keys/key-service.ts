@@ -19,7 +19,6 @@ import { forwardKeyRequest, type KeyForwarderContext } from './key-forwarder.ts'
 import { KeyLeader, type KeyLeaderContext, type KeyRequest } from './key-leader.ts'
 import { Cancellation } from './key-request-context.ts'
 import { KeyWrite } from './key-write.ts'
-import { MetadataBarrier } from './metadata-barrier.ts'
 import { RecordCopier } from './record-copier.ts'
 
 /** How long a request waits for a leader and its index, and a read for a commit. */
@@ -32,11 +31,9 @@ const RETRIED_KINDS: ReadonlySet<string> = new Set(['not-leader', 'loading', 'cl
 const NO_BYTES = new Uint8Array(0)
 const encoder = new TextEncoder()
 
-export interface KeyServiceContext extends KeyForwarderContext, Omit<KeyLeaderContext, 'copier' | 'barrier' | 'host'> {
+export interface KeyServiceContext extends KeyForwarderContext, Omit<KeyLeaderContext, 'copier' | 'host'> {
   readonly nodeId: number
   readonly producePath: ProduceService
-  /** Resolves to true once the local metadata is up to date. Null on a standalone broker. */
-  readonly catchUp: (() => Promise<boolean>) | null
 }
 
 export interface KeyReadRequest {
@@ -51,15 +48,11 @@ export interface KeyReadRequest {
 export class KeyService {
   readonly leader: KeyLeader
   readonly #context: KeyServiceContext
-  readonly #barrier: MetadataBarrier | null
 
   constructor(context: KeyServiceContext) {
     this.#context = context
-    const barrier = context.catchUp === null ? null : new MetadataBarrier(context.catchUp)
-    this.#barrier = barrier
     this.leader = new KeyLeader({
       ...context,
-      barrier,
       host: context.producePath,
       copier: new RecordCopier(context.codec),
     })
@@ -135,7 +128,7 @@ export class KeyService {
     const known = this.#routeOf(topic)
     if (known !== null) return known
     if (!this.#context.isReady()) return { kind: 'closing' }
-    if ((await this.#barrier?.pass()) === false) return { kind: 'loading' }
+    if ((await this.#context.barrier?.pass()) === false) return { kind: 'loading' }
     const route = await this.#context.routes.openedRouteOf(topic)
     if (!(route instanceof TopicRoutingTable)) return route
     return (
