@@ -49,7 +49,7 @@ test('brokers with the same seed list form exactly one cluster despite crashes a
 }, 120_000)
 
 test.each([
-  ['no broker', (brokers) => []],
+  ['no broker', () => []],
   ['the founder', (brokers) => brokers.slice(0, 1)],
   ['the other brokers', (brokers) => brokers.slice(1)],
   ['all brokers', (brokers) => brokers],
