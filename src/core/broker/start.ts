@@ -338,7 +338,9 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   const locator = new LeaderLocator(nodeId, () => metadata.image)
   const remoteDeps = { peers: peerTransport, locator, timers, waiting, windows: new AppendSendWindows() }
   const reads = new RemoteFetchManager(remoteDeps)
+  const barrier = isStandalone ? null : member.barrier
   const fetchPath = new FetchService({
+    barrier,
     waiting,
     codec,
     clock,
@@ -380,7 +382,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     producePath,
     ...remoteDeps,
     isReady,
-    barrier: isStandalone ? null : member.barrier,
+    barrier,
     yieldToEventLoop: () => yieldToEventLoop(clock),
     onFailure: (error) => events.error('place-failed', { error: String(error) }),
   })

@@ -2,10 +2,12 @@
 
 import { isInternalName, type TopicId } from '../base/index.ts'
 import { ATTEMPTS_TOPIC, type TopicImage } from '../cluster/index.ts'
+import type { MetadataBarrier } from '../control/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { CommitOutcome, PartitionStatus } from '../partition/index.ts'
 import type { Clock, Codec } from '../ports/index.ts'
 import {
+  type CursorEntry,
   type FetchRefusal,
   type PartitionReader,
   lastReadEpoch,
@@ -40,6 +42,8 @@ interface FetchPathContext {
   readonly reads: RemoteFetchManager
   readonly trims: RemotePartitionAdmin
   readonly timers: Timers
+  /** Null on a standalone broker. */
+  readonly barrier: MetadataBarrier | null
   hasLease(): boolean
   /** Returns true between the end of startup and the start of shutdown. */
   isReady(): boolean
@@ -101,6 +105,8 @@ export class FetchService implements FetchSessionDependencies {
 
   async open(request: FetchRequest): Promise<FetchSession | FetchRefusal> {
     if (!this.#context.isReady()) return { kind: 'closing' }
+    const { barrier } = this.#context
+    if (barrier !== null && this.#hasUnknownCursorEntry(request) && !(await barrier.pass())) return { kind: 'loading' }
     const routes: TopicRoutingTable[] = []
     for (const topic of request.topics) {
       // Its records contain the responses of push endpoints, which require the `push` permission.
@@ -113,6 +119,17 @@ export class FetchService implements FetchSessionDependencies {
     if ('kind' in positions) return positions
     const picksUpNew = request.partition === null && request.until === null
     return new FetchSession(this, positions, routes, picksUpNew)
+  }
+
+  /**
+   * Whether a cursor names a topic or a partition that this broker does not know. It may come from a broker with newer
+   * metadata. Ignoring the entry would lose the position.
+   */
+  #hasUnknownCursorEntry({ topics, start, until }: FetchRequest): boolean {
+    const { image } = this.#context.routes
+    const isUnknown = ({ topicId, partition }: CursorEntry): boolean =>
+      partition >= ((topicId === null ? image.topicNamed(topics[0]) : image.topicById(topicId))?.nextPartition ?? 0)
+    return [start, until].some((bound) => bound?.kind === 'cursor' && bound.entries.some(isUnknown))
   }
 
   /** Advances the log start offset of one partition. Resolves when the new offset is durable. */

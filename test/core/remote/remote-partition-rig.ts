@@ -210,6 +210,7 @@ export class RemotePartitionRig {
       dataRoute: (id: TopicImage['id']) => spanning(this.#image.topicById(id)!),
     }
     this.fetchPath = new FetchService({
+      barrier: null,
       waiting: this.waiting,
       reads: this.reads,
       timers: timersThere,
