@@ -10,6 +10,7 @@ import {
   GROUPS_TOPIC,
   TRANSACTIONS_FEATURE_LEVEL,
   LossObserver,
+  findPartition,
 } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Assignment, GroupView } from './machine/view.ts'
@@ -108,6 +109,7 @@ interface OpenPollOptions {
 
 export class GroupService implements CoordinatorServiceLifecycle {
   readonly #routes: TopicRouter
+  readonly #isUpToDate: () => Promise<boolean>
   readonly #losses = new LossObserver()
   readonly #hasLease: () => boolean
   readonly #fetchPath: FetchSessionDependencies
@@ -124,6 +126,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
   constructor(options: GroupServiceOptions) {
     const { nodeId, routes, fetchPath, clock, codec, events, timers, offsetsRetentionMs } = options
     this.#routes = routes
+    this.#isUpToDate = () => options.isUpToDate()
     this.#hasLease = options.hasLease
     this.#fetchPath = fetchPath
     this.#timers = timers
@@ -469,6 +472,12 @@ export class GroupService implements CoordinatorServiceLifecycle {
     request: TransactionalOffsetCommitRequest,
   ): Promise<{ kind: 'held' } | GroupServiceRefusal> {
     if (!this.#supportsTransactions) return { kind: 'coordinator-loading' }
+    // The broker that sent the request may have newer metadata.
+    const { image } = this.#routes
+    const isKnown = request.offsets.every(({ topicId, partition }) =>
+      findPartition(image.topicById(topicId), partition),
+    )
+    if (!isKnown && !(await this.#isUpToDate())) return { kind: 'coordinator-loading' }
     return this.#request({ ...request, kind: 'commit' }, 'held', request.member === null)
   }
 

@@ -77,6 +77,7 @@ export {
 } from './fan-out.ts'
 export { FORWARDED_HEADER, FORWARDED_HEADER_VALUE_TOPIC_CREATED } from './forwarded-header.ts'
 export { takeAuditedSettings, withAuditedSettings } from './audited-settings.ts'
+export { confirmTopicError, isTopicError, TOPIC_CHANGED } from './stale-metadata.ts'
 export { QueryParams } from './query.ts'
 export { RequestSpan } from './span.ts'
 export {

@@ -7,6 +7,7 @@ import type { Broker } from '../../core/broker/index.ts'
 import type { FetchRequest, FetchStart, ReadMode } from '../../core/contracts/index.ts'
 import { FetchSession, openFetchOrState } from '../../core/fetch/index.ts'
 import type { RecordFilter } from '../auth/index.ts'
+import { confirmTopicError, isTopicError, TOPIC_CHANGED } from '../http/index.ts'
 import {
   checkStateStart,
   readStartCursor,
@@ -42,8 +43,13 @@ export async function openPushSession(
   const { start } = request
   const unsupported = checkStateStart(request)
   if (unsupported !== null) return unsupported
+  const { image } = broker
   const opened = await openFetchOrState(broker, toFetchRequest(request, start), request.keys)
-  if (!(opened instanceof FetchSession)) return refusalToProblem(opened)
+  if (!(opened instanceof FetchSession)) {
+    const problem = refusalToProblem(opened)
+    const confirmed = isTopicError(broker, problem) ? await confirmTopicError(broker, image, problem) : problem
+    return confirmed === TOPIC_CHANGED ? openPushSession(broker, request) : confirmed
+  }
   const partitions = opened.positions.length
   if (partitions > limits.FETCH_PARTITIONS_MAX) {
     opened.close()

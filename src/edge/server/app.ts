@@ -358,10 +358,12 @@ class HttpApp implements HttpApplication {
     const forwarded = this.#forwarder.forwardIfRemote(route, address, call)
     const response = forwarded instanceof Promise ? await forwarded : forwarded
     if (response instanceof Response) return response
+    const { image } = this.#broker
     return this.#forwarder.finalizeLocalResponse(
       route,
       address,
       call,
+      image,
       await route.handle(this.#context, address, response),
     )
   }

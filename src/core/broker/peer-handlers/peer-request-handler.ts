@@ -126,7 +126,7 @@ export class PeerRequestHandler implements PeerRequestServer {
     const { peers, fetchPath, routes } = this.#context
     const route = this.#context.isReady() ? routes.route(topicId) : null
     const trimmed: FetchRefusal | { logStartOffset: number } =
-      route === null || isInternalName(route.topic.name)
+      route === null || !route.has(partition) || isInternalName(route.topic.name)
         ? { kind: 'not-leader', topic: '', leader: null }
         : await fetchPath.trimLocal(route, partition, beforeOffset)
     if ('kind' in trimmed) return peers.send(from, { kind: 'stopped', id, turn: 0, offset: null, refusal: trimmed })

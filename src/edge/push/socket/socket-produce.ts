@@ -2,6 +2,7 @@
 // records are stored.
 
 import type { Broker } from '../../../core/broker/index.ts'
+import type { ClusterImage } from '../../../core/cluster/index.ts'
 import type { ProduceOutcome, ProduceRequest, ProduceSession } from '../../../core/produce/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import {
@@ -16,7 +17,7 @@ import {
   hashIdempotencyKey,
 } from '../../wire/index.ts'
 import { scheduleDelayedRecords, writeScheduledResponse } from '../../api/schedules/index.ts'
-import { Intake, type IntakeResult } from '../../http/index.ts'
+import { confirmTopicError, Intake, type IntakeResult, isTopicError } from '../../http/index.ts'
 import type { PushContext } from '../context.ts'
 import type { ProduceOp } from '../schemas/push-ops.ts'
 import { encodeErrorMessage } from '../messages.ts'
@@ -58,6 +59,8 @@ class SocketProduce {
   readonly #intake: Intake
   readonly #frameBytes: number
   readonly #socket: ProduceResponder
+  /** The metadata at the start of the operation. */
+  readonly #image: ClusterImage
 
   constructor(
     context: PushContext,
@@ -73,6 +76,7 @@ class SocketProduce {
     this.#intake = intake
     this.#frameBytes = frameBytes
     this.#socket = socket
+    this.#image = context.broker.image
   }
 
   start(): void | Promise<void> {
@@ -89,7 +93,7 @@ class SocketProduce {
 
   #read(isReserved: boolean): void | Promise<void> {
     const { broker, bodyMemory } = this.#context
-    if (!isReserved) return this.#refuse(bodyMemory.refusal())
+    if (!isReserved) return this.#respond(bodyMemory.refusal())
     const { records } = this.#op
     const filled = this.#intake.fill(
       broker,
@@ -100,10 +104,10 @@ class SocketProduce {
   }
 
   #append(filled: IntakeResult<'records'>): void | Promise<void> {
-    if (filled instanceof Problem) return this.#refuse(filled)
+    if (filled instanceof Problem) return this.#respond(filled)
     if (!('code' in filled)) return this.#commit(filled.session)
     if (filled.code !== 'later')
-      return this.#refuse(bodyErrorToProblem({ ...filled, pointer: `/records${filled.pointer}` }))
+      return this.#respond(bodyErrorToProblem({ ...filled, pointer: `/records${filled.pointer}` }))
     return produceDelayed(this.#context.broker, this.#intake, this.#op, this.#request).then(this.#respond.bind(this))
   }
 
@@ -119,16 +123,18 @@ class SocketProduce {
 
   #fail(error: unknown): void {
     this.#context.onFailure(error)
-    this.#refuse(
+    this.#respond(
       new Problem('internal', 'An unexpected error occurred. See the broker log for details.', {}, 'unknown'),
     )
   }
 
-  #refuse(problem: Problem): void {
-    this.#respond(encodeErrorMessage({ id: this.#op.id }, problem))
+  #respond(result: string | Problem): void {
+    if (typeof result === 'string' || !isTopicError(this.#context.broker, result)) return this.#send(result)
+    confirmTopicError(this.#context.broker, this.#image, result).then(this.#send.bind(this), this.#fail.bind(this))
   }
 
-  #respond(text: string): void {
+  #send(result: string | Problem): void {
+    const text = typeof result === 'string' ? result : encodeErrorMessage({ id: this.#op.id }, result)
     this.#intake.end()
     this.#socket.respondToProduce(text, this.#frameBytes)
   }
@@ -168,13 +174,13 @@ function toProduceRequest(
   }
 }
 
-/** Schedules records that specify their own delivery time, and returns the response message. */
+/** Schedules records that specify their own delivery time, and returns the response message or an error. */
 async function produceDelayed(
   broker: Broker,
   intake: Intake,
   { id, topic, records }: ProduceOp,
   request: ProduceRequest,
-): Promise<string> {
+): Promise<string | Problem> {
   const stored = await scheduleDelayedRecords(
     broker,
     intake,
@@ -183,7 +189,7 @@ async function produceDelayed(
     records,
     (sink) => readJsonBody(records, sink, broker.codec) ?? 'records',
   )
-  if (stored instanceof Problem) return encodeErrorMessage({ id }, stored)
+  if (stored instanceof Problem) return stored
   const created = stored.created ? ',"created":true' : ''
   const head = `{"op":"produced","id":${JSON.stringify(id)},"topic":"${topic}"${created}`
   const out = new ByteWriter()
@@ -191,12 +197,17 @@ async function produceDelayed(
   return new TextDecoder().decode(out.view())
 }
 
-function encodeProduceOutcome(broker: Broker, id: string, outcome: ProduceOutcome, taken: number | null): string {
+function encodeProduceOutcome(
+  broker: Broker,
+  id: string,
+  outcome: ProduceOutcome,
+  taken: number | null,
+): string | Problem {
   const { refusal, topic, created, replayed } = outcome
   if (refusal !== null) {
     const stored = refusal.kind === 'key-conflict' ? 0 : outcome.count
     const first = { record: outcome.firstUnaccepted, line: null }
-    return encodeErrorMessage({ id }, partialProduceProblem(broker, refusalToProblem(refusal), outcome, stored, first))
+    return partialProduceProblem(broker, refusalToProblem(refusal), outcome, stored, first)
   }
   const head = `{"op":"produced","id":${JSON.stringify(id)},"topic":"${topic.name}"${created ? ',"created":true' : ''}`
   if (taken !== null) return `${head},"count":${taken}}`

@@ -5,12 +5,14 @@
 // is forwarded at most once: a broker that receives a forwarded request and is not the leader returns an error.
 
 import type { Broker } from '../../../core/broker/index.ts'
-import { V0_3_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
+import { type ClusterImage, V0_3_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
-import { Problem, refusalToProblem } from '../../wire/index.ts'
+import { refusalToProblem } from '../../wire/index.ts'
 import {
   type RouteParams,
   type RouteTarget,
+  confirmTopicError,
+  isTopicError,
   problemResponse,
   problemOfResponse,
   type HttpRequestContext,
@@ -113,37 +115,28 @@ export class RequestForwarder {
   }
 
   /**
-   * Post-processes a local response. An `unknown-topic` error is checked against the latest metadata. Any other
-   * response gets a `Naru-Leader` header if all requested partitions are led by the same remote broker.
+   * Post-processes a local response. An error about a topic is checked against the latest metadata, which may be newer
+   * than `used`. Any other response gets a `Naru-Leader` header if all requested partitions are led by the same remote
+   * broker.
    */
   finalizeLocalResponse(
     route: Route,
     address: RouteParams,
     call: HttpRequestContext,
+    used: ClusterImage,
     response: Response,
   ): Response | Promise<Response> {
+    const problem = problemOfResponse(response)
+    if (problem !== null && isTopicError(this.#broker, problem) && !isMetadataRoute(route)) {
+      return confirmTopicError(this.#broker, used, problem).then((confirmed) =>
+        confirmed === problem ? response : problemResponse(confirmed),
+      )
+    }
     const topics = this.#usesRemotePartitions(route) ? topicsOf(route.leader, address, call) : null
     if (topics === null) return response
-    const problem = problemOfResponse(response)
-    if (problem?.code === 'unknown-topic' && problem.outcome === 'none')
-      return this.#confirmUnknownTopic(topics, response)
     const other = this.#broker.checkLocalLeadership(topics, address.partition)
     if (other?.kind === 'not-leader' && other.leader !== null) response.headers.set('naru-leader', other.leader.address)
     return response
-  }
-
-  /**
-   * Confirms an `unknown-topic` error against the latest metadata, because clients do not retry it. A lagging broker
-   * may have resolved the name to a topic that has since been deleted and recreated.
-   */
-  async #confirmUnknownTopic(topics: readonly string[], response: Response): Promise<Response> {
-    const broker = this.#broker
-    const refusal = await broker.member.catchUp()
-    if (refusal !== null) return problemResponse(refusalToProblem(refusal))
-    if (!this.#hasTopics(topics)) return response
-    return problemResponse(
-      new Problem('no-leader', 'The topic was just recreated. The request had no effect. Retry shortly.'),
-    )
   }
 
   #hasTopics(topics: readonly string[]): boolean {
