@@ -51,13 +51,11 @@ export function writeCursor(positions: Iterable<CursorPosition>, prefersPacked =
 }
 
 function writePlainTopic(positions: readonly CursorPosition[]): string {
-  let text: string = positions[0].topicId
-  for (const position of positions) {
-    text += `_${position.partition}.${position.offset}`
-    if (position.read !== undefined && position.read > 0) text += `-${position.read}`
-    if (position.epoch !== null) text += `.${position.epoch}`
-  }
-  return text
+  // A join returns a flat string. A cursor that is built by appending keeps all its pieces for as long as it is cached.
+  const parts: string[] = [positions[0].topicId]
+  for (const { partition, offset, read = 0, epoch } of positions)
+    parts.push(`${partition}.${offset}${read > 0 ? `-${read}` : ''}${epoch === null ? '' : `.${epoch}`}`)
+  return parts.join('_')
 }
 
 /** Encodes a topic in the shorter of the two forms. The packed form cannot store the `read` count of a poll. */

@@ -6,9 +6,10 @@
 import type { PartitionReader } from '../../../core/contracts/index.ts'
 import type { RecordChunk } from './chunk.ts'
 
-const CACHE_BYTES_MAX = 8 * 1024 * 1024
+export const CACHE_BYTES_MAX = 8 * 1024 * 1024
 /** Maximum size of a cached chunk. A larger one would evict many others. */
 const CACHED_CHUNK_BYTES_MAX = 1024 * 1024
+const RANGE_BYTES = 64
 
 /**
  * The offset range that a cached chunk of records covers in one partition. `index` is the partition's index in the
@@ -49,16 +50,21 @@ export class ChunkCache {
 
   /** Caches a chunk for other subscriptions that reach the same position. */
   put(key: string, positionKey: string, cached: CachedChunk): void {
-    const { memoryBytes } = cached.chunk
+    const memoryBytes = entryBytes(positionKey, cached)
     const isOnlyReader = (this.#readerCounts.get(key) ?? 0) < 2
     if (isOnlyReader || memoryBytes > CACHED_CHUNK_BYTES_MAX || this.#chunks.has(positionKey)) return
     cached.chunk.isCached = true
     this.#chunks.set(positionKey, cached)
     this.#bytes += memoryBytes
-    for (const [oldest, { chunk }] of this.#chunks) {
+    for (const [oldest, entry] of this.#chunks) {
       if (this.#bytes <= CACHE_BYTES_MAX) break
       this.#chunks.delete(oldest)
-      this.#bytes -= chunk.memoryBytes
+      this.#bytes -= entryBytes(oldest, entry)
     }
   }
+}
+
+/** Estimates the memory of an entry. Its key contains a filter and a cursor, which can be larger than the records. */
+function entryBytes(positionKey: string, { chunk, moves }: CachedChunk): number {
+  return positionKey.length + chunk.memoryBytes + RANGE_BYTES * moves.length
 }

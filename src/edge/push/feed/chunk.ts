@@ -8,6 +8,10 @@ import { freeUnsharedBytes } from '../../host/index.ts'
 
 const encoder = new TextEncoder()
 const CACHED_FRAMES_MAX = 16
+/** A chunk holds its cursor by itself, in its frames and twice in its event. */
+const CURSOR_COPIES = 5
+/** The objects of a cached chunk, and the text around its records. */
+const CHUNK_OVERHEAD_BYTES = 1_536
 /** A binary frame of at least this size is freed after it is sent, so that the next frame reuses its pages. */
 export const FREED_FRAME_BYTES_MIN = 64 * 1024
 
@@ -69,7 +73,8 @@ export class RecordChunk {
 
   /** Estimated memory use of the chunk with one frame. */
   get memoryBytes(): number {
-    return 2 * this.#content.recordsBytes + (this.#binaryFrame?.length ?? 0) + 512
+    const { recordsBytes, cursor } = this.#content
+    return 2 * recordsBytes + CURSOR_COPIES * cursor.length + (this.#binaryFrame?.length ?? 0) + CHUNK_OVERHEAD_BYTES
   }
 
   /** Returns a version of this chunk with the given `caughtUp` flag. */
