@@ -42,8 +42,10 @@ test.each([
 )
 
 test('archived records stay readable if the index of the archive is lost while the local log still has them', () => {
-  expect(runDisasterSim(72).failure).toBeNull()
-  expect(runDisasterSim(72, { bug: 'keep-archived-mark' }).failure).toContain('D1')
+  // The bug depends on timing, and about one seed in fifty detects it.
+  const options = { disasters: ['replace'], hasBackups: false, losesArchiveIndex: true }
+  expect(runDisasterSim(164, options).failure).toBeNull()
+  expect(runDisasterSim(164, { ...options, bug: 'keep-archived-mark' }).failure).toContain('D1')
 })
 
 test.each([

@@ -50,6 +50,8 @@ export interface DisasterSimOptions extends Pick<ClusterSimOptions, 'bug' | 'pri
   readonly hasBackups?: boolean
   /** Whether to run the workload for job results. By default the seed decides. */
   readonly hasResults?: boolean
+  /** Makes `replace` destroy the index of the archive, and spare the archived topic. */
+  readonly losesArchiveIndex?: boolean
 }
 
 export interface DisasterSimResult extends Omit<ClusterSimResult, 'faults'> {
@@ -98,12 +100,21 @@ class DisasterRun {
   readonly #keyIndex: KeyIndexClients | null
   readonly #results: JobResultClients | null
   readonly #isOperatorSlow: boolean
+  readonly #losesArchiveIndex: boolean
   #lost = 0
 
   /** `brokers` overrides the size of the cluster. */
   constructor(
     seed: number,
-    { disasters, isOperatorSlow, hasBackups, hasResults, keyIndex, print }: DisasterSimOptions,
+    {
+      disasters,
+      isOperatorSlow,
+      hasBackups,
+      hasResults,
+      losesArchiveIndex = false,
+      keyIndex,
+      print,
+    }: DisasterSimOptions,
     brokers?: number,
   ) {
     const random = (this.#random = new SimRandom(seed, 'disasters'))
@@ -124,6 +135,7 @@ class DisasterRun {
     this.#clients = new DisasterClients(this.cluster, new SimRandom(seed, 'disaster clients'))
     this.#isOperatorSlow = isOperatorSlow ?? (disasters === undefined && seed % 10 === 0)
     this.#disasters = disasters ?? Array.from({ length: random.pick([1, 1, 2]) }, () => random.pick(DISASTERS))
+    this.#losesArchiveIndex = losesArchiveIndex
     const keyRandom = new SimRandom(seed, 'disaster keys')
     const replication = { replicationFactor: keyRandom.int(1, 3), minInSyncReplicas: 1 }
     const hasKeyIndex = keyIndex ?? (disasters === undefined && drawn.hasKeyIndex && !this.#isOperatorSlow)
@@ -202,6 +214,10 @@ class DisasterRun {
     const before = cluster.image!
     const topic = before.topicNamed(this.#random.pick(DISASTER_TOPICS))!
     const replicas = this.#random.shuffled([...topic.partitions[0].replicas]).map((nodeId) => cluster.brokerOf(nodeId)!)
+    if (this.#losesArchiveIndex) {
+      const spared = before.topicNamed('archived')!.partitions[0].replicas
+      replicas[0] = cluster.brokers.find(({ nodeId }) => !spared.includes(nodeId))!
+    }
     cluster.say(`disaster ${disaster} at ${replicas[0].nodeId}`)
     this.#count(disaster, 1)
     this.#keyIndex?.beginLoss()
@@ -227,7 +243,8 @@ class DisasterRun {
   #replace(victim: SimBroker): Set<string> {
     const { cluster } = this
     const { nodeId } = victim
-    if (this.#random.chance(0.5)) this.#moveOnlyTo(victim, this.#random.pick(INTERNAL_TOPICS))
+    if (this.#losesArchiveIndex) this.#moveOnlyTo(victim, '__archive')
+    else if (this.#random.chance(0.5)) this.#moveOnlyTo(victim, this.#random.pick(INTERNAL_TOPICS))
     victim.wipe()
     this.#clients.era++
     cluster.until('the broker is fenced', WAIT_MS, () => cluster.image!.broker(nodeId)!.isFenced)
