@@ -13,6 +13,7 @@ import type { ArchivedLogCommand, ArchivedLogReply } from './machine/commands.ts
 import type { ArchiveTopicLookup } from './machine/archive-machine.ts'
 import {
   ARCHIVE_FEATURE_LEVEL,
+  V0_3_FEATURE_LEVEL,
   ARCHIVE_TOPIC,
   type ClusterImage,
   isArchived,
@@ -419,7 +420,12 @@ export class ArchiveService implements CoordinatorServiceLifecycle {
   }
 
   async #callCoordinator(command: ArchivedLogCommand): Promise<ArchivedLogReply | CoordinatorRefusal> {
-    if (this.#options.routes.image.featureLevel < ARCHIVE_FEATURE_LEVEL) return EMPTY_ARCHIVE_REPLY
+    const { featureLevel } = this.#options.routes.image
+    if (featureLevel < ARCHIVE_FEATURE_LEVEL) return EMPTY_ARCHIVE_REPLY
+    if (command.kind === 'begin-upload' && featureLevel < V0_3_FEATURE_LEVEL) {
+      const { followsPart: _, ...older } = command
+      command = older
+    }
     const localResult = await this.handleLocally(command)
     return localResult.kind === 'not-coordinator'
       ? this.#options.callRemoteCoordinator(localResult, command)

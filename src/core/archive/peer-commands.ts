@@ -8,7 +8,7 @@ import { isUploadAttemptId, isArchivedObjectName } from './machine/names.ts'
 import { isArchivedObjectMetadata } from './machine/records.ts'
 import { ARCHIVE_REPLY_SCHEMAS } from './peer-replies.ts'
 
-const { isCount, isTopicIdField, listOf } = schema
+const { isBoolean, isCount, isTopicIdField, listOf, optional } = schema
 
 type Replies = Record<ArchivedLogCommand['kind'], ArchivedLogReply | CoordinatorRefusal>
 
@@ -19,7 +19,13 @@ const ofPartition = { topicId: isTopicIdField, partition: isCount }
 export const ARCHIVE_PROTOCOL: PeerProtocol<ArchivedLogCommand> = {
   commands: {
     'read-archive': { ...ofPartition, from: isCount },
-    'begin-upload': { ...ofPartition, leaderEpoch: isCount, baseOffset: isCount, attempt: isUploadAttemptId },
+    'begin-upload': {
+      ...ofPartition,
+      leaderEpoch: isCount,
+      baseOffset: isCount,
+      attempt: isUploadAttemptId,
+      followsPart: optional(isBoolean),
+    },
     'add-part': { ...ofPartition, leaderEpoch: isCount, part: isArchivedObjectMetadata },
     'raise-archive': { ...ofPartition, leaderEpoch: isCount, startOffset: isCount },
     'adopt-parts': { ...ofPartition, parts: listOf(isArchivedObjectMetadata), dead: listOf(isArchivedObjectName) },

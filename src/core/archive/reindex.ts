@@ -45,8 +45,9 @@ export async function reindexArchivedObjects(
   if (endOffset !== null && parts[0].baseOffset > endOffset && !(await raiseStart(parts[0].baseOffset))) return null
   for (const part of parts) {
     const { baseOffset, attempt } = part
-    if ((await callCoordinator({ kind: 'begin-upload', ...leader, baseOffset, attempt })).kind !== 'upload-begun')
-      return null
+    const followsPart = part !== parts[0] || baseOffset === endOffset
+    const begun = await callCoordinator({ kind: 'begin-upload', ...leader, baseOffset, attempt, followsPart })
+    if (begun.kind !== 'upload-begun') return null
     if (baseOffset < startOffset && !(await raiseStart(startOffset))) return null
     if ((await callCoordinator({ kind: 'add-part', ...leader, part })).kind !== 'part-added') return null
   }

@@ -173,7 +173,10 @@ export class ArchiveUploader {
     const fromMs = Math.max(this.#isBusy ? this.#pacedMs : 0, timers.nowMs())
     this.#pacedMs = fromMs + (bytes.length / BUSY_UPLOAD_BYTES) * 1_000
     const { baseOffset, attempt } = part
-    const begun = await callCoordinator({ kind: 'begin-upload', ...archive.name, leaderEpoch, baseOffset, attempt })
+    // A reload during the steps above may have emptied `parts`, and `baseOffset` would then be wrong.
+    if (archive.reloads !== reloads) return false
+    const upload = { ...archive.name, leaderEpoch, baseOffset, attempt, followsPart: archive.parts.length > 0 }
+    const begun = await callCoordinator({ kind: 'begin-upload', ...upload })
     if (begun.kind === 'not-next') archive.reload()
     if (begun.kind !== 'upload-begun' || archive.reloads !== reloads) return false
     const object = formatArchivedObjectName(archive.name, baseOffset, attempt)

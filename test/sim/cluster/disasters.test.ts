@@ -41,11 +41,16 @@ test.each([
   },
 )
 
+/** The faults that this disaster finds depend on timing, so only some seeds detect them. */
+const INDEX_LOSS = { disasters: ['replace'], hasBackups: false, losesArchiveIndex: true }
+
 test('archived records stay readable if the index of the archive is lost while the local log still has them', () => {
-  // The bug depends on timing, and about one seed in fifty detects it.
-  const options = { disasters: ['replace'], hasBackups: false, losesArchiveIndex: true }
-  expect(runDisasterSim(164, options).failure).toBeNull()
-  expect(runDisasterSim(164, { ...options, bug: 'keep-archived-mark' }).failure).toContain('D1')
+  expect(runDisasterSim(136, INDEX_LOSS).failure).toBeNull()
+  expect(runDisasterSim(136, { ...INDEX_LOSS, bug: 'keep-archived-mark' }).failure).toContain('D1')
+})
+
+test('archived records stay readable if an upload begins just as the index of the archive is lost', () => {
+  expect(runDisasterSim(164, INDEX_LOSS).failure).toBeNull()
 })
 
 test.each([

@@ -50,7 +50,7 @@ export interface DisasterSimOptions extends Pick<ClusterSimOptions, 'bug' | 'pri
   readonly hasBackups?: boolean
   /** Whether to run the workload for job results. By default the seed decides. */
   readonly hasResults?: boolean
-  /** Makes `replace` destroy the index of the archive, and spare the archived topic. */
+  /** Makes `replace` destroy the index of the archive, and spare the archived topic. By default the seed decides. */
   readonly losesArchiveIndex?: boolean
 }
 
@@ -106,15 +106,7 @@ class DisasterRun {
   /** `brokers` overrides the size of the cluster. */
   constructor(
     seed: number,
-    {
-      disasters,
-      isOperatorSlow,
-      hasBackups,
-      hasResults,
-      losesArchiveIndex = false,
-      keyIndex,
-      print,
-    }: DisasterSimOptions,
+    { disasters, isOperatorSlow, hasBackups, hasResults, losesArchiveIndex, keyIndex, print }: DisasterSimOptions,
     brokers?: number,
   ) {
     const random = (this.#random = new SimRandom(seed, 'disasters'))
@@ -135,7 +127,8 @@ class DisasterRun {
     this.#clients = new DisasterClients(this.cluster, new SimRandom(seed, 'disaster clients'))
     this.#isOperatorSlow = isOperatorSlow ?? (disasters === undefined && seed % 10 === 0)
     this.#disasters = disasters ?? Array.from({ length: random.pick([1, 1, 2]) }, () => random.pick(DISASTERS))
-    this.#losesArchiveIndex = losesArchiveIndex
+    this.#losesArchiveIndex =
+      losesArchiveIndex ?? (disasters === undefined && this.#disasters[0] === 'replace' && seed % 4 === 1)
     const keyRandom = new SimRandom(seed, 'disaster keys')
     const replication = { replicationFactor: keyRandom.int(1, 3), minInSyncReplicas: 1 }
     const hasKeyIndex = keyIndex ?? (disasters === undefined && drawn.hasKeyIndex && !this.#isOperatorSlow)
@@ -214,7 +207,7 @@ class DisasterRun {
     const before = cluster.image!
     const topic = before.topicNamed(this.#random.pick(DISASTER_TOPICS))!
     const replicas = this.#random.shuffled([...topic.partitions[0].replicas]).map((nodeId) => cluster.brokerOf(nodeId)!)
-    if (this.#losesArchiveIndex) {
+    if (this.#losesArchiveIndex && disaster === 'replace') {
       const spared = before.topicNamed('archived')!.partitions[0].replicas
       replicas[0] = cluster.brokers.find(({ nodeId }) => !spared.includes(nodeId))!
     }

@@ -99,12 +99,12 @@ export class ArchiveMachine implements StateMachine<ArchiveCommand, ArchiveRecor
   }
 
   #decideUpload(command: Extract<ArchiveCommand, { kind: 'begin-upload' }>, now: number): ArchiveDecision {
-    const { topicId, partition, leaderEpoch, baseOffset, attempt } = command
+    const { topicId, partition, leaderEpoch, baseOffset, attempt, followsPart = false } = command
     const { record, parts } = this.#logOf(command)
     const stale = rejectIfStaleLeader(record, leaderEpoch)
     if (stale !== null) return stale
     if (record?.upload?.attempt === attempt) return replyOnly({ kind: 'upload-begun' })
-    const nextOffset = parts.at(-1)?.nextOffset ?? baseOffset
+    const nextOffset = parts.at(-1)?.nextOffset ?? (followsPart ? 0 : baseOffset)
     if (nextOffset !== baseOffset) return replyOnly({ kind: 'not-next', nextOffset })
     const upload = { baseOffset, attempt, startedAt: now }
     const startOffset = parts.length === 0 ? baseOffset : record!.startOffset

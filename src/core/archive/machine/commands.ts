@@ -14,9 +14,16 @@ export type ArchivedLogCommand =
   | (ArchivedPartitionId & { readonly kind: 'read-archive'; readonly from: number })
   /**
    * Registers an object before it is written, so that it is tracked even if the upload fails. Abandons the partition's
-   * previous upload, if any.
+   * previous upload, if any. The first object of an archive sets its start offset. `followsPart` states that the object
+   * is not the first, so that an index that was emptied by a data loss does not mark the earlier records as deleted. It
+   * requires feature level 7.
    */
-  | (LeaderCommandFields & { readonly kind: 'begin-upload'; readonly baseOffset: number; readonly attempt: string })
+  | (LeaderCommandFields & {
+      readonly kind: 'begin-upload'
+      readonly baseOffset: number
+      readonly attempt: string
+      readonly followsPart?: boolean
+    })
   /** Publishes an object that has been written and verified. */
   | (LeaderCommandFields & { readonly kind: 'add-part'; readonly part: ArchivedObjectMetadata })
   /**
