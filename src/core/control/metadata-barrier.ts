@@ -1,4 +1,4 @@
-// Brings the local metadata up to date before a leader responds to a read.
+// Brings the local metadata up to date before a broker responds to a key read or reports something as missing.
 //
 // A lease cannot make reads linearizable. It depends on clocks, and the controller replaces a leader before its lease
 // has expired if an operator moves the partition or the leader's port refuses connections. A read therefore waits for a

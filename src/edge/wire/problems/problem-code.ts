@@ -685,7 +685,7 @@ export const problemCodes = {
     retryable: true,
     explanation:
       'The partition has no reachable leader, or the cluster has no active controller. This is normal for a few ' +
-      'seconds during a failover.',
+      'seconds during a failover. A broker that has only just learned of a change to the topic also returns it.',
     remedy: 'Retry with backoff. If the error persists, run `naru cluster health` and restart the stopped brokers.',
   },
   'offsets-pending': {
