@@ -11,6 +11,7 @@ import { isTopicId, SerialExecutor, type TopicId, yieldToEventLoop } from '../ba
 import type { ClusterImage, TopicImage } from '../cluster/index.ts'
 import type { LogContext } from '../log/index.ts'
 import { DiskError } from '../ports/index.ts'
+import { PathMap } from '../volume/index.ts'
 
 export const TOPICS_FOLDER = 'topics'
 const STRAY_FOLDER = 'stray'
@@ -30,12 +31,12 @@ export class PartitionFolders {
    * The numeric suffix of each partition's current folder. The key is the path of the partition's original folder.
    * There is no entry if the original folder is still in use.
    */
-  readonly #latest = new Map<string, number>()
+  readonly #latest = new PathMap<number>()
   /**
    * The folder of each corrupt replica, keyed by the path of the partition's original folder. A corrupt folder is
    * retained until the replica that replaces it is complete.
    */
-  readonly #corruptFolders = new Map<string, string>()
+  readonly #corruptFolders = new PathMap<string>()
 
   constructor(context: LogContext) {
     this.#context = context
@@ -152,6 +153,7 @@ export class PartitionFolders {
   /** Deletes all folders of a topic whose deletion is committed. */
   sweepTopic(topicId: TopicId): void {
     const folder = `${TOPICS_FOLDER}/${topicId}`
+    for (const paths of [this.#latest, this.#corruptFolders]) for (const path of paths.below(folder)) paths.delete(path)
     const partitions = this.#context.disk.list(folder)
     this.sweep([...partitions.map((partition) => `${folder}/${partition}`), folder])
   }

@@ -4,5 +4,6 @@ export { type GroupCommitMember, GroupCommit, type GroupCommitRound } from './gr
 export { JOURNAL_PATH } from './journal/journal.ts'
 export { JournaledDisk } from './journal/journaled-disk.ts'
 export { clearJournalLosses, JOURNAL_LOSSES_FILE, type JournalDataLoss, readJournalLosses } from './losses.ts'
+export { PathMap } from './path-map.ts'
 export type { ReadBuffer } from './read-buffer.ts'
 export { StorageRefusal, UNUSABLE_FOLDER_ADVICE } from './storage-refusal.ts'
