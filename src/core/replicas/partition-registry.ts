@@ -4,8 +4,8 @@
 //   partitions    one line per partition: "<topic id> <partition> <CRC-32 of both in hex>"
 //
 // A partition is recorded durably after its folder is created and before it accepts records, so a crash in between just
-// recreates it. Corrupt lines are ignored. At startup, entries that are no longer in the metadata are removed from the
-// file.
+// recreates it. Corrupt lines are ignored. The entries of deleted topics are removed from the file at startup, and
+// when they outnumber the others.
 
 import type { TopicId } from '../base/index.ts'
 import type { LogContext } from '../log/index.ts'
@@ -14,13 +14,18 @@ import { DiskError } from '../ports/index.ts'
 const PATH = 'partitions'
 const TEMPORARY_PATH = 'partitions.new'
 const ROOT = ''
+const OBSOLETE_LINES_MIN = 1_000
 
 const encoder = new TextEncoder()
 
 export class CreatedPartitionRegistry {
   readonly #context: LogContext
-  readonly #known = new Set<string>()
+  /** The partitions by topic id. */
+  readonly #known = new Map<string, Set<number>>()
   #bytes = 0
+  /** Number of lines in the file, and how many of them belong to deleted topics. */
+  #lineCount = 0
+  #obsoleteCount = 0
 
   constructor(context: LogContext) {
     this.#context = context
@@ -36,28 +41,26 @@ export class CreatedPartitionRegistry {
   ): Promise<void> {
     const bytes = this.#readFile()
     const isClean = bytes !== null && this.#parse(bytes, isWanted)
-    if (bytes === null)
-      for (const [topicId, partition] of existingFolders()) this.#known.add(nameOf(topicId, partition))
+    if (bytes === null) for (const [topicId, partition] of existingFolders()) this.#add(topicId, partition)
     if (!isClean) await this.#rewriteUnlessDiskFull()
   }
 
   has(topicId: TopicId, partition: number): boolean {
-    return this.#known.has(nameOf(topicId, partition))
+    return this.#known.get(topicId)?.has(partition) === true
   }
 
   /** Records newly created partitions. The entries are durable when this resolves. */
   async record(created: readonly (readonly [TopicId, number])[]): Promise<void> {
-    const fresh = created
-      .map(([topicId, partition]) => nameOf(topicId, partition))
-      .filter((name) => !this.#known.has(name))
+    const fresh = created.filter(([topicId, partition]) => !this.has(topicId, partition))
     if (fresh.length === 0) return
     const file = this.#context.disk.open(PATH, 'create')
-    const text = encoder.encode(fresh.map((name) => this.#line(name)).join(''))
+    const text = encoder.encode(fresh.map(([topicId, partition]) => this.#line(topicId, partition)).join(''))
     file.write(text, this.#bytes)
     await this.#context.commits.syncNow([file], [])
     file.close()
     this.#bytes += text.length
-    for (const name of fresh) this.#known.add(name)
+    this.#lineCount += fresh.length
+    for (const [topicId, partition] of fresh) this.#add(topicId, partition)
   }
 
   /**
@@ -66,7 +69,18 @@ export class CreatedPartitionRegistry {
    * is recreated, the folder is treated as lost.
    */
   async forget(topicId: TopicId, partition: number): Promise<void> {
-    if (this.#known.delete(nameOf(topicId, partition))) await this.#rewriteUnlessDiskFull()
+    if (this.#known.get(topicId)?.delete(partition) === true) await this.#rewriteUnlessDiskFull()
+  }
+
+  /** Removes the entries of a topic whose deletion is committed. */
+  async forgetTopic(topicId: TopicId): Promise<void> {
+    this.#obsoleteCount += this.#known.get(topicId)?.size ?? 0
+    this.#known.delete(topicId)
+    if (this.#obsoleteCount > Math.max(this.#lineCount / 2, OBSOLETE_LINES_MIN)) await this.#rewriteUnlessDiskFull()
+  }
+
+  #add(topicId: string, partition: number): void {
+    this.#known.getOrInsertComputed(topicId, () => new Set()).add(partition)
   }
 
   /** Reads the file. Returns null if it is missing or the read fails. */
@@ -90,10 +104,11 @@ export class CreatedPartitionRegistry {
     this.#bytes = bytes.length
     const lines = new TextDecoder().decode(bytes).split('\n')
     let isClean = lines.pop() === ''
+    this.#lineCount = lines.length
     for (const line of lines) {
       const [topicId = '', partition = ''] = line.split(' ')
-      const name = `${topicId} ${partition}`
-      if (`${line}\n` === this.#line(name) && isWanted(topicId)) this.#known.add(name)
+      if (`${line}\n` === this.#line(topicId, Number(partition)) && isWanted(topicId))
+        this.#add(topicId, Number(partition))
       else isClean = false
     }
     return isClean
@@ -110,7 +125,10 @@ export class CreatedPartitionRegistry {
 
   async #rewrite(): Promise<void> {
     const { disk, commits } = this.#context
-    const text = encoder.encode([...this.#known].map((name) => this.#line(name)).join(''))
+    const lines = [...this.#known].flatMap(([topicId, partitions]) =>
+      Array.from(partitions, (partition) => this.#line(topicId, partition)),
+    )
+    const text = encoder.encode(lines.join(''))
     const file = disk.open(TEMPORARY_PATH, 'create')
     try {
       file.truncate(0)
@@ -122,13 +140,12 @@ export class CreatedPartitionRegistry {
     disk.rename(TEMPORARY_PATH, PATH)
     await commits.syncNow([], [ROOT])
     this.#bytes = text.length
+    this.#lineCount = lines.length
+    this.#obsoleteCount = 0
   }
 
-  #line(name: string): string {
+  #line(topicId: string, partition: number): string {
+    const name = `${topicId} ${partition}`
     return `${name} ${this.#context.codec.crc32(encoder.encode(name)).toString(16)}\n`
   }
-}
-
-function nameOf(topicId: TopicId, partition: number): string {
-  return `${topicId} ${partition}`
 }

@@ -479,6 +479,7 @@ export class ReplicaManager {
     this.#options.onRemoved()
     await this.#closeAll(localPartitions)
     this.#folders.sweepTopic(topicId)
+    await this.#opened.forgetTopic(topicId)
   }
 
   /** Closes all replicas. Requests that still use one receive `closing`. */

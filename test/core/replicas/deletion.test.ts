@@ -234,6 +234,27 @@ describe('after topic deletion', () => {
     expect(rig.values('t')).toEqual([])
   })
 
+  test('the list of created partitions drops deleted topics and keeps the others', () => {
+    const rig = new BrokerRig().start().create('stays', 2)
+    const listed = () => new TextDecoder().decode(rig.disk.contentOf('partitions')).trimEnd().split('\n')
+    const kept = listed()
+    let longest = 0
+    for (let i = 0; i < 11; i++) {
+      rig.create('t', 100)
+      longest = Math.max(longest, listed().length)
+      expect(rig.submit({ kind: 'delete-topic', name: 't' })).toBe('deleted')
+      rig.pass(1_000)
+    }
+    expect(longest).toBeGreaterThan(1_000)
+    expect(listed()).toEqual(kept)
+
+    rig.create('later')
+    const all = [...kept, expect.stringContaining(`${rig.broker.image.topicNamed('later')!.id} 0 `)]
+    expect(listed()).toEqual(all)
+    rig.crash(loseAllUnsynced)
+    expect(listed()).toEqual(all)
+  })
+
   test('a topic recreated under the same name has a new id and none of the old records', () => {
     const rig = new BrokerRig().start().create('t')
     rig.produce('t', ['old'])
