@@ -84,8 +84,12 @@ export class ScheduledDeliveries {
   #deliveryOf(topicId: TopicId): ScheduledTopicDelivery | null {
     const topic = this.machine.topic(topicId)
     if (topic === null) return null
-    let delivery = this.#topics.get(topicId)
-    if (delivery === undefined) this.#topics.set(topicId, (delivery = new ScheduledTopicDelivery(this.#host, topic)))
-    return delivery
+    const remove = (): void => {
+      // A late request may have given the deleted topic a new state, which has its own delivery.
+      if (this.machine.topic(topicId) !== topic) return
+      this.machine.removeTopic(topic)
+      this.#topics.delete(topicId)
+    }
+    return this.#topics.getOrInsertComputed(topicId, () => new ScheduledTopicDelivery(this.#host, topic, remove))
   }
 }

@@ -26,6 +26,7 @@ const CLOCK_CHECK_INTERVAL_MS = 10_000
 export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryListener {
   readonly #host: ScheduledDeliveryDependencies
   readonly #topic: TopicScheduledRecords
+  readonly #onDropped: () => void
   /** For each target partition, the object that delivers records to it. */
   readonly #targets = new Map<number, ScheduledPartitionDelivery>()
   /** Log positions of due records that could not be routed to a partition because the topic was deleted. */
@@ -37,7 +38,9 @@ export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryL
   /** Round-robin counter that spreads batches of records without a key over the partitions. */
   #roundRobin = 0
 
-  constructor(host: ScheduledDeliveryDependencies, topic: TopicScheduledRecords) {
+  /** `onDropped` is called when the topic has been deleted and all its records are discarded. */
+  constructor(host: ScheduledDeliveryDependencies, topic: TopicScheduledRecords, onDropped: () => void) {
+    this.#onDropped = onDropped
     this.#host = host
     this.#topic = topic
     for (const { partition, places } of topic.targets.values()) if (places.length > 0) this.#target(partition).run()
@@ -212,12 +215,11 @@ export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryL
     }
     await drop([...bound, ...this.#unrouted])
     for (const target of this.#targets.values()) await drop(target.takeAll())
-    for (let isMore = true; isMore && !host.isOver;) {
-      const due = topic.due.take(Number.MAX_SAFE_INTEGER, DUE_RECORDS_PER_STEP)
-      await drop(due.places)
-      isMore = due.isMore
-    }
-    if (!host.isOver) host.machine.removeTopic(topic)
+    // A request that began before the deletion can add records while others are being dropped.
+    while (topic.due.nextMs !== Number.POSITIVE_INFINITY && !host.isOver)
+      await drop(topic.due.take(Number.MAX_SAFE_INTEGER, DUE_RECORDS_PER_STEP).places)
+    this.end()
+    if (!host.isOver) this.#onDropped()
   }
 
   async #untilDone(command: Parameters<ScheduledDeliveryDependencies['submit']>[0]): Promise<void> {

@@ -103,7 +103,7 @@ test('if a retiring partition rejects a scheduled record, the record goes to ano
     routes: { image: { isDeleted: () => false, losses: () => [] }, dataRoute: () => route },
     producePath: { builders: { take: () => new BatchBuilder(bunCodec), release() {} } },
   }
-  new ScheduledTopicDelivery(host as unknown as ScheduledDeliveryDependencies, topic).wake()
+  new ScheduledTopicDelivery(host as unknown as ScheduledDeliveryDependencies, topic, () => {}).wake()
   clock.pass(1_000)
   expect(takenBack).toBeWithin(1, 10)
   route.active = [0]
