@@ -59,7 +59,8 @@ export class SimInode {
   }
 
   synced(operations: ReadonlySet<FileOperation>): void {
-    for (const operation of operations) apply(this.durable, operation)
+    // An overlapping sync may have persisted some of the operations, and repeating them would undo later ones.
+    for (const operation of this.unsynced) if (operations.has(operation)) apply(this.durable, operation)
     this.unsynced = this.unsynced.filter((operation) => !operations.has(operation))
   }
 

@@ -193,7 +193,8 @@ export class SimDisk implements Disk {
     await this.#wait(this.#options.syncMs?.() ?? SYNC_LATENCY_MS)
     // The file system journals directory changes, so a failed folder sync leaves them pending instead of dropping them.
     if (this.#isSyncFailing()) throw new DiskError('io', 'sync: input/output error')
-    for (const change of taken) applyDirectoryChange(this.#durableNames, change)
+    // An overlapping sync may have persisted some of the changes, and repeating them would undo later ones.
+    for (const change of this.#unsyncedNames) if (taken.has(change)) applyDirectoryChange(this.#durableNames, change)
     this.#unsyncedNames = this.#unsyncedNames.filter((change) => !taken.has(change))
   }
 
