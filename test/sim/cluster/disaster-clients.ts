@@ -45,6 +45,8 @@ export class DisasterClients {
   readonly abandoned = new Set<string>()
   /** The names of the records that each consumer has processed. */
   readonly received = { queue: new Set<string>(), cursors: new Set<string>(), offsets: new Set<string>() }
+  /** The names of the records that the queues have delivered since the writes ended, including repeated deliveries. */
+  readonly drained = new Set<string>()
   /** The era in which each record was last handed to the retry topic. */
   readonly retried = new Map<string, number>()
   era = 0
@@ -227,6 +229,7 @@ export class DisasterClients {
         .filter(({ offset }) => attempts.has(offset))
         .map(({ offset, value }) => {
           this.received.queue.add(value.trimEnd())
+          if (!this.isWriting) this.drained.add(value.trimEnd())
           values[`${partition}/${offset}`] = value.trimEnd()
           return { partition, offset, lease }
         }),

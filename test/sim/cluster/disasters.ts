@@ -487,12 +487,17 @@ class DisasterRun {
     }, 'read').records
   }
 
-  /** Checks D3. A key-ordered queue delivers a backlog slowly, so this waits for as long as records keep arriving. */
+  /**
+   * Checks D3. A key-ordered queue delivers a backlog slowly, so this waits for as long as records keep arriving. A
+   * queue whose state was lost starts again with records that it has delivered before. Each of them counts only once, so
+   * endless redeliveries still fail the check.
+   */
   #checkDeliveries(readable: readonly string[]): void {
     const { cluster } = this
     let progress = { count: 0, atMs: cluster.world.now }
     for (let why = this.#undelivered(readable); why !== null; why = this.#undelivered(readable)) {
-      const count = Object.values(this.#clients.received).reduce((sum, { size }) => sum + size, 0)
+      const { received, drained } = this.#clients
+      const count = Object.values(received).reduce((sum, { size }) => sum + size, drained.size)
       if (count > progress.count) progress = { count, atMs: cluster.world.now }
       if (cluster.world.now > progress.atMs + STALLED_MS) throw new ClusterInvariantError(why)
       cluster.pass(250)
