@@ -37,6 +37,8 @@ test('after the only replica is replaced, an archived topic resumes at its archi
 
     await cluster.kill(3)
     rmSync(join(cluster.folder, '3'), { recursive: true })
+    // The other brokers need a moment to detect the failure.
+    await pollUntilTrue(Date.now() + 30_000, async () => /Broker 3/.test((await naru('cluster health')).output))
     const waited = await naru('cluster health --cluster-only --wait 8s')
     expect(waited.output).toMatch(/waiting: .*Broker 3/)
     expect((await naru('cluster replace 3 --accept-data-loss')).code).toBe(0)
