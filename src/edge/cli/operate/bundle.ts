@@ -14,7 +14,7 @@ import { parseDurationOption } from '../duration.ts'
 import { NameHasher } from './name-hasher.ts'
 
 interface BundleOptions extends ApiClientOptions {
-  output: string
+  output?: string
   /** How far back to collect statistics and log events, in milliseconds. */
   since?: number
   logFile?: string
@@ -63,7 +63,7 @@ export function addDebugCommand(program: Command): void {
       'write the health, metrics and recent log events of the cluster to a .tar.gz file; excludes records and ' +
         'secrets',
     )
-    .option('-o, --output <file>', 'output file', `naru-debug-${new Date().toISOString().slice(0, 10)}.tar.gz`)
+    .option('-o, --output <file>', 'output file (default: naru-debug-<date>.tar.gz)')
     .option(
       '--since <duration>',
       'include only statistics and log events from this recent period, such as 1h (at most 7d)',
@@ -82,7 +82,8 @@ export function addDebugCommand(program: Command): void {
   addConnectionOptions(command, CLUSTER_SERVER_OPTION_HELP).action(bundle)
 }
 
-async function bundle({ output, since, logFile, hashNames, ...options }: BundleOptions): Promise<void> {
+async function bundle({ output: given, since, logFile, hashNames, ...options }: BundleOptions): Promise<void> {
+  const output = given ?? `naru-debug-${new Date().toISOString().slice(0, 10)}.tar.gz`
   if (since !== undefined && since > SINCE_MS_MAX) throw new UsageError('--since must be at most 7d')
   const remote = new ApiClient(options)
   checkWritable(output)
