@@ -72,6 +72,14 @@ async function send(url, method, path, body, headers, expected) {
   }
 }
 
+/** Waits for a lifecycle. If it does not end, the error names it and includes the end of the broker's log. */
+async function failIfStuck(what, running, cluster) {
+  const { promise: stuck, reject } = Promise.withResolvers()
+  const fail = () => reject(new Error(`the lifecycle "${what}" is stuck:\n${cluster.broker(1).output.slice(-4_000)}`))
+  const timer = setTimeout(fail, 2 * TIMEOUT_MS)
+  await Promise.race([running, stuck]).finally(() => clearTimeout(timer))
+}
+
 /** Returns the number of entries in each collection of a broker. */
 async function takeCensus(pid, folder) {
   const file = join(folder, String(pid))
@@ -108,7 +116,9 @@ testRequiring('faketime')(
       const runRound = async () => {
         await fillLastingTopic(site)
         for (let cycle = 0; cycle < CYCLES_PER_ROUND; cycle++)
-          await Promise.all(Object.values(LIFECYCLES).map((live) => live(site, `n${names++}`)))
+          await Promise.all(
+            Object.entries(LIFECYCLES).map(([what, live]) => failIfStuck(what, live(site, `n${names++}`), cluster)),
+          )
         for (let i = 0; i < LEAPS_PER_ROUND; i++) await leap()
         return takeCensus(pid, folder)
       }

@@ -78,9 +78,16 @@ async function useTransaction({ call }: LifecycleSite, fields: object) {
   return `/v1/transactions/${transaction}`
 }
 
-/** Sends the operations on a new WebSocket, and resolves to the socket when each has succeeded. */
+/** Sends the operations on a new WebSocket, and resolves to it when each has succeeded. Reconnects if it closes. */
 async function useSocket({ url }: LifecycleSite, ops: object[]) {
-  const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/ws`, 'naru.v1.json')
+  for (; ; await Bun.sleep(50)) {
+    const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/ws`, 'naru.v1.json')
+    const closed = new Promise<null>((resolve) => (socket.onclose = () => resolve(null)))
+    if ((await Promise.race([sendOperations(socket, ops), closed])) !== null) return socket
+  }
+}
+
+async function sendOperations(socket: WebSocket, ops: object[]) {
   await new Promise((resolve) => (socket.onmessage = resolve))
   for (const [i, op] of ops.entries()) {
     for (let reply; reply?.op === undefined || reply.op === 'error';) {
@@ -91,7 +98,6 @@ async function useSocket({ url }: LifecycleSite, ops: object[]) {
       })
     }
   }
-  return socket
 }
 
 export const LIFECYCLES: Record<string, (site: LifecycleSite, name: string) => Promise<unknown>> = {
