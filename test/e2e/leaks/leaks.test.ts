@@ -42,6 +42,8 @@ const LIMITED = new Set([
   // A timing wheel allocates its levels on first use.
   'TimingWheel.#wheels',
   'Wheel.heads',
+  // Ended leases are swept after `LEASES_PER_SWEEP_MIN` new ones.
+  'ReceiverTracker.#holders',
   // The partitions that the current maintenance round has not visited yet.
   'ReplicaMaintenance.#round',
 ])
