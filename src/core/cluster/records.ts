@@ -33,7 +33,10 @@ const {
 } = schema
 
 /** The highest feature level that this version supports. See feature-level.ts. */
-export const NEWEST_FEATURE_LEVEL = 7
+export const NEWEST_FEATURE_LEVEL = 8
+
+/** The feature level that enables every stored format and peer message that version 0.4.0 introduces. */
+export const V0_4_FEATURE_LEVEL = 8
 
 /** The feature level that enables every stored format and peer message that version 0.3.0 introduces. */
 export const V0_3_FEATURE_LEVEL = 7
