@@ -87,7 +87,7 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
       await cluster.settled(3)
       await runRounds()
       expect(await levelAt(id)).toBe(featureLevel)
-      if (binary !== undefined) continue
+      if (binary !== undefined || featureLevel >= 7) continue
       // An older coordinator or follower could not read a debounced record.
       const debounce = (): Promise<unknown> =>
         cluster.broker(id).call('POST', '/v1/topics/jobs/records', { value: 1, debounce: 'u', delayMs: 1 })

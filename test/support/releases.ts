@@ -14,6 +14,7 @@ export const RELEASES: readonly Release[] = [
   { version: 'fcada91', commit: 'fcada91', featureLevel: 0 },
   { version: '0.1.0', commit: '0bb7eb0c', featureLevel: 5 },
   { version: '0.2.0', commit: '9235546e', featureLevel: 6 },
+  { version: '0.3.0', commit: '9edb2536', featureLevel: 7 },
 ]
 
 /** The release that predates feature levels, replication and queues. */
