@@ -7,7 +7,7 @@ import type { CommitOutcome, CommitWaiter, KeyIndex } from '../partition/index.t
 import type { Replica, TopicRouter, TopicRoutingTable } from '../replicas/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { MetadataBarrier } from '../control/index.ts'
-import type { RecordCopier } from './record-copier.ts'
+import type { RecordExtractor } from './record-extractor.ts'
 
 const NO_KEY = new Uint8Array(0)
 /** How often a long poll checks that this broker is still the leader, in case it has been cut off. */
@@ -17,7 +17,7 @@ export interface KeyLeaderDependencies {
   readonly routes: TopicRouter
   readonly timers: Timers
   readonly waiting: FetchWaitManager
-  readonly copier: RecordCopier
+  readonly extractor: RecordExtractor
   /** Null on a standalone broker. */
   readonly barrier: MetadataBarrier | null
   yieldToEventLoop(): Promise<void>

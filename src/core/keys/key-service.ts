@@ -19,7 +19,7 @@ import { forwardKeyRequest, type KeyForwarderContext } from './key-forwarder.ts'
 import { KeyLeader, type KeyLeaderContext, type KeyRequest } from './key-leader.ts'
 import { Cancellation } from './key-request-context.ts'
 import { KeyWrite } from './key-write.ts'
-import { RecordCopier } from './record-copier.ts'
+import { RecordExtractor } from './record-extractor.ts'
 
 /** How long a request waits for a leader and its index, and a read for a commit. */
 const READ_TIMEOUT_MS = 5_000
@@ -31,7 +31,7 @@ const RETRIED_KINDS: ReadonlySet<string> = new Set(['not-leader', 'loading', 'cl
 const NO_BYTES = new Uint8Array(0)
 const encoder = new TextEncoder()
 
-export interface KeyServiceContext extends KeyForwarderContext, Omit<KeyLeaderContext, 'copier' | 'host'> {
+export interface KeyServiceContext extends KeyForwarderContext, Omit<KeyLeaderContext, 'extractor' | 'host'> {
   readonly nodeId: number
   readonly producePath: ProduceService
 }
@@ -54,7 +54,7 @@ export class KeyService {
     this.leader = new KeyLeader({
       ...context,
       host: context.producePath,
-      copier: new RecordCopier(context.codec),
+      extractor: new RecordExtractor(context.codec),
     })
   }
 

@@ -15,7 +15,7 @@ import { appendResultToRefusal } from '../produce/index.ts'
 import { BATCH_HEADER_BYTES, findMetaEntry, metaBytesOf, MetaEntryType, readIdempotencyEntry } from '../record/index.ts'
 import { etagOf, formatEtag, isConditionMet } from './condition.ts'
 import type { KeyRequestContext } from './key-request-context.ts'
-import { hasKey } from './record-copier.ts'
+import { hasKey } from './record-extractor.ts'
 
 /** The state of a key at the log end. */
 interface KeyVersion {
@@ -120,7 +120,7 @@ async function findVersion(
   key: Uint8Array,
   withValue: boolean,
 ): Promise<KeyVersion | ProduceRefusal> {
-  const { copier } = context.deps
+  const { extractor } = context.deps
   for (;;) {
     const index = context.index()
     if (index === null) {
@@ -138,12 +138,12 @@ async function findVersion(
     if (isLive) {
       // A read beyond the written end would force pending batches to be written early.
       const range = { from: offset, upTo: offset < log.writtenEnd ? log.writtenEnd : log.endOffset, bytesMax: 1 }
-      const reading = readRecordBatches(log, copier.codec, range, (bytes, at, records) => {
-        copier.reader.open(bytes, at, copier.codec, records)
-        copier.reader.skipTo(offset)
-        const record = copier.reader.next()
+      const reading = readRecordBatches(log, extractor.codec, range, (bytes, at, records) => {
+        extractor.reader.open(bytes, at, extractor.codec, records)
+        extractor.reader.skipTo(offset)
+        const record = extractor.reader.next()
         // Comparing the key itself rules out a collision of fingerprints.
-        if (record?.offset === offset && hasKey(record, key)) batch = copier.copy(bytes, at, record, withValue)
+        if (record?.offset === offset && hasKey(record, key)) batch = extractor.copy(bytes, at, record, withValue)
         return false
       })
       const read: BorrowedLogReadResult = reading instanceof Promise ? await reading : reading

@@ -76,7 +76,7 @@ class StatePageReader {
     const context = this.#context
     const index = this.#index
     const { log, generation } = index
-    const { codec } = context.deps.copier
+    const { codec } = context.deps.extractor
     const isCurrent = (): boolean => context.index() === index && index.generation === generation
     while (!this.#isFull && this.#scannedBytes < SCANNED_BYTES_MAX) {
       const from = Math.max(await this.#nextCandidate(), log.startOffset)
@@ -138,17 +138,17 @@ class StatePageReader {
   }
 
   #visit(bytes: Uint8Array, at: number, records: Uint8Array | null): boolean {
-    const { copier } = this.#context.deps
-    const { reader } = copier
+    const { extractor } = this.#context.deps
+    const { reader } = extractor
     const { nowStamp } = this.#index
     this.#scannedBytes += recordsBytesOf(bytes, at)
     if (!isControlBatch(bytes, at) && !this.#context.replica.backupAccess.isAborted(bytes, at)) {
-      reader.open(bytes, at, copier.codec, records)
+      reader.open(bytes, at, extractor.codec, records)
       reader.skipTo(this.#nextOffset)
       for (let record = reader.next(); record !== null; record = reader.next()) {
         this.#skippedCount++
         if (!this.#isInState(record, nowStamp)) continue
-        const batch = copier.copy(bytes, at, record, this.#range.withValues)
+        const batch = extractor.copy(bytes, at, record, this.#range.withValues)
         this.#batches.push(batch)
         this.#bytes += batch.length
         this.#skippedCount = 0

@@ -12,7 +12,7 @@ import {
   writeLeaderAssignedFields,
 } from '../record/index.ts'
 
-export class RecordCopier {
+export class RecordExtractor {
   readonly reader = new RecordReader()
   readonly #builder: BatchBuilder
   readonly #copy = new RecordFieldSpans()
