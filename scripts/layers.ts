@@ -419,7 +419,7 @@ const LAYERS: readonly Layer[] = [
   {
     'edge/config': {
       summary: 'The settings of `naru serve`',
-      imports: [],
+      imports: ['core/cluster'],
       packages: ['zod'],
     },
     'edge/host': {

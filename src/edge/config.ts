@@ -5,6 +5,7 @@
 // frozen, and no other code reads the environment. `naru serve --help` prints this table.
 
 import { z } from 'zod'
+import { BROKER_SESSION_TIMEOUT_MS, BROKER_SESSION_TIMEOUT_MS_MAX } from '../core/cluster/index.ts'
 
 const SECOND_MS = 1_000
 const HOUR_MS = 3_600 * SECOND_MS
@@ -263,6 +264,13 @@ export const SETTINGS = {
     about:
       'Rack or availability zone of this broker. The replicas of each partition are spread across as many racks ' +
       'as possible.',
+  },
+  brokerSessionMs: {
+    ...numericSetting('ms', BROKER_SESSION_TIMEOUT_MS, BROKER_SESSION_TIMEOUT_MS_MAX),
+    default: BROKER_SESSION_TIMEOUT_MS,
+    about:
+      'Time without a heartbeat after which the cluster fences this broker and moves its leaderships. Raise it on ' +
+      'hosts that stall, at the cost of a slower failover. Brokers may use different values. Requires feature level 8.',
   },
   featureLevel: {
     schema: z.enum(['lone', 'auto', 'hold']),

@@ -225,6 +225,14 @@ export class ClusterState {
     return broker
   }
 
+  setSessionTimeout(nodeId: number, sessionTimeoutMs: number): BrokerImage {
+    const known = this.#brokers.get(nodeId)
+    if (known === undefined) throw new InapplicableRecordError(`broker ${nodeId} does not exist`)
+    const broker = { ...known, sessionTimeoutMs }
+    this.#putBroker(broker)
+    return broker
+  }
+
   drainBroker({ nodeId, drains, epoch }: BrokerDrainingRecord): BrokerImage {
     const known = this.#brokers.get(nodeId)
     if (known === undefined) throw new InapplicableRecordError(`broker ${nodeId} does not exist`)

@@ -89,6 +89,8 @@ export interface BrokerImage {
   readonly brokerEpoch: number
   /** A fenced broker leads no partitions. It is unresponsive, stopping or lagging in metadata. */
   readonly isFenced: boolean
+  /** The session timeout of this registration. Absent if it is the default. */
+  readonly sessionTimeoutMs?: number
   /**
    * Set while an operator drains the broker. `leaders` moves only leadership to other brokers, and `replicas` also
    * moves the replicas.

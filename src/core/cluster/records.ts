@@ -10,6 +10,7 @@ import { type InferByKind, schema, type TopicId } from '../base/index.ts'
 import { UnreadableRecordError } from '../machine/index.ts'
 import { isStoredTopicConfig } from './topic-config-check.ts'
 import { isSqsQueueMetadata } from './sqs-metadata.ts'
+import { isSessionTimeout } from './session-timeout.ts'
 import { ACCESS_RECORD_SCHEMAS } from './access/access-records.ts'
 import { WEBHOOK_RECORD_SCHEMAS } from './webhooks/webhook-records.ts'
 
@@ -249,6 +250,8 @@ const RECORD_SCHEMAS = {
     drains: oneOf('none', 'leaders', 'replicas'),
     epoch: isPositiveInteger,
   },
+  /** Sets the session timeout of a broker until it registers again (level 8). */
+  'broker-session-set': { nodeId: isPositiveInteger, sessionTimeoutMs: isSessionTimeout },
   /** Removes a broker that no partition refers to any more (level 2). */
   'broker-forgotten': { nodeId: isPositiveInteger },
   'partition-retiring': {

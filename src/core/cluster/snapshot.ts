@@ -17,8 +17,9 @@ export function* clusterSnapshotRecords(image: ClusterImage): Iterable<ClusterRe
   yield* accessSnapshotRecords(image.access)
   for (const nextProducerId of image.producerIdEnds.values()) yield { kind: 'producer-ids-allocated', nextProducerId }
   yield { kind: 'epochs-drawn', nextEpoch: image.nextEpoch }
-  for (const { extra, drains, ...broker } of image.brokers()) {
+  for (const { extra, drains, sessionTimeoutMs, ...broker } of image.brokers()) {
     yield { kind: 'broker-registered', ...broker, ...extra }
+    if (sessionTimeoutMs !== undefined) yield { kind: 'broker-session-set', nodeId: broker.nodeId, sessionTimeoutMs }
     if (drains !== undefined)
       yield { kind: 'broker-draining', nodeId: broker.nodeId, drains, epoch: image.nextEpoch - 1 }
   }

@@ -117,6 +117,8 @@ const NEEDS_READ_YOUR_WRITES: Partial<Record<ControllerCommand['kind'], true>> =
   'put-webhook': true,
   'rotate-webhook': true,
   'remove-webhook': true,
+  // A broker whose metadata lags must not renew its lease.
+  'broker-heartbeat': true,
   look: true,
 }
 

@@ -14,4 +14,3 @@ export { type ProducerIdStatus, type ProducerIdResult, ProducerIdAllocator } fro
 export { type QuorumRecoveryReport, recoverQuorum } from './quorum-recovery.ts'
 export { replaceBroker } from './replacement.ts'
 export { targetVoterCount } from './voter-placement.ts'
-export { LEADER_LEASE_MS } from './registration.ts'

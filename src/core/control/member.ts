@@ -1,14 +1,16 @@
 // The local broker's membership in the cluster: command forwarding, registration, heartbeats and voter changes. A
 // standalone broker is its own controller.
 
-import type {
-  AccessCommand,
-  AccessReply,
-  OperatorCommand,
-  OperatorReply,
-  TopicPartitionId,
-  WebhookCommand,
-  WebhookReply,
+import {
+  type AccessCommand,
+  type AccessReply,
+  BROKER_SESSION_TIMEOUT_MS,
+  type OperatorCommand,
+  type OperatorReply,
+  type TopicPartitionId,
+  V0_4_FEATURE_LEVEL,
+  type WebhookCommand,
+  type WebhookReply,
 } from '../cluster/index.ts'
 import type { EventLogger, PeerNetwork, Random } from '../ports/index.ts'
 import { StartupRefusedError } from '../quorum/index.ts'
@@ -32,6 +34,8 @@ export interface BrokerClusterOptions {
   /** The URL at which other brokers and clients reach this broker. */
   address: string
   rack: string | null
+  /** How long the controller waits for a heartbeat of this broker. Defaults to `BROKER_SESSION_TIMEOUT_MS`. */
+  sessionTimeoutMs?: number
   /** The host's boot id. Absent or null if the host does not provide one. */
   bootId?: string | null
   /** If the data folder was empty at this start, the number of brokers that responded at the seed addresses. */
@@ -91,6 +95,7 @@ export class ClusterMember {
       nodeId,
       directoryId,
       site: { address: cluster?.address ?? '', rack: cluster?.rack ?? null },
+      sessionTimeoutMs: cluster?.sessionTimeoutMs ?? BROKER_SESSION_TIMEOUT_MS,
       metadata,
       forwarding: this.forwarding,
       ...deciders,
@@ -208,7 +213,12 @@ export class ClusterMember {
 
   /** Starts sending heartbeats, unless the broker is standalone. */
   start(): void {
-    if (this.#deps.cluster !== null) this.#registration.start()
+    const { cluster, metadata, events } = this.#deps
+    if (cluster === null) return
+    const { sessionTimeoutMs = BROKER_SESSION_TIMEOUT_MS } = cluster
+    if (sessionTimeoutMs !== BROKER_SESSION_TIMEOUT_MS && metadata.image.featureLevel < V0_4_FEATURE_LEVEL)
+      events.warn('session-timeout-deferred', { sessionTimeoutMs })
+    this.#registration.start()
   }
 
   /**

@@ -13,6 +13,8 @@ import {
   type TopicPartitionId,
   REPLICATION_FEATURE_LEVEL,
   BROKER_SESSION_TIMEOUT_MS,
+  leaderLeaseMs,
+  V0_4_FEATURE_LEVEL,
 } from '../cluster/index.ts'
 import type { Random } from '../ports/index.ts'
 import type { FeatureLevelManager } from './feature-levels.ts'
@@ -25,6 +27,7 @@ export interface BrokerRegistrationDeps {
   readonly nodeId: number
   readonly directoryId: string
   readonly site: { readonly address: string; readonly rack: string | null }
+  readonly sessionTimeoutMs: number
   readonly metadata: MetadataService
   readonly forwarding: CommandForwarder
   readonly quorum: VoterManager
@@ -43,9 +46,6 @@ export interface BrokerRegistrationDeps {
 const LEGACY_HEARTBEAT_INTERVAL_MS = 1_000
 /** Several heartbeats fit in `BROKER_SESSION_TIMEOUT_MS`, so losing one is harmless. */
 const HEARTBEAT_INTERVAL_MS = 500
-/** Maximum time to wait for a heartbeat response before scheduling the next heartbeat. */
-const HEARTBEAT_TIMEOUT_MS = 1_000
-export const LEADER_LEASE_MS = BROKER_SESSION_TIMEOUT_MS - 1_000
 /**
  * The shorter heartbeat interval that applies while the broker is fenced or after a heartbeat has failed. It lets the
  * broker become a leader again sooner.
@@ -86,6 +86,12 @@ export class BrokerRegistration {
     return metadata.image.featureLevel < REPLICATION_FEATURE_LEVEL || timers.nowMs() < this.#leaseEndMs
   }
 
+  /** The session timeout that a heartbeat requests. Controllers of older versions always apply the default. */
+  get #sessionTimeoutMs(): number {
+    const { metadata, sessionTimeoutMs } = this.#deps
+    return metadata.image.featureLevel < V0_4_FEATURE_LEVEL ? BROKER_SESSION_TIMEOUT_MS : sessionTimeoutMs
+  }
+
   async register(): Promise<BrokerReply | MetadataRefusal> {
     const { nodeId, directoryId, site, metadata, forwarding, uncleanFlush } = this.#deps
     const reply = await forwarding.submit({
@@ -113,13 +119,15 @@ export class BrokerRegistration {
     if (this.#isClosed) return
     const { timers, quorum, levels, metadata } = this.#deps
     const sentMs = timers.nowMs()
+    const leaseMs = leaderLeaseMs(this.#sessionTimeoutMs)
     const responded = this.#heartbeat(false)
     this.#lastResponse = responded
-    const reply = await timers.within(HEARTBEAT_TIMEOUT_MS, responded)
+    // If the response is lost, there is time for another heartbeat before the lease ends.
+    const reply = await timers.within(leaseMs / 2, responded)
     if (this.#isClosed) return
     if (reply?.kind === 'stale-broker') await this.register()
     const isWell = reply?.kind === 'heard' && !reply.isFenced
-    if (isWell) this.#leaseEndMs = sentMs + LEADER_LEASE_MS
+    if (isWell) this.#leaseEndMs = sentMs + leaseMs
     void quorum.grow()
     void levels.maybeAutoUpgrade()
     const replicates = metadata.image.featureLevel >= REPLICATION_FEATURE_LEVEL
@@ -132,6 +140,7 @@ export class BrokerRegistration {
   #heartbeat(isStopping: boolean): Promise<BrokerReply | MetadataRefusal> {
     const { nodeId, forwarding } = this.#deps
     const { isCaughtUp } = this
+    const sessionTimeoutMs = this.#sessionTimeoutMs
     const damaged = this.#corruptReplicas()
     return forwarding.submit({
       kind: 'broker-heartbeat',
@@ -140,6 +149,7 @@ export class BrokerRegistration {
       isCaughtUp,
       isStopping,
       featureLevel: NEWEST_FEATURE_LEVEL,
+      ...(sessionTimeoutMs !== BROKER_SESSION_TIMEOUT_MS && { sessionTimeoutMs }),
       ...(damaged.length > 0 && { damaged }),
     })
   }

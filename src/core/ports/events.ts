@@ -207,6 +207,10 @@ export const LOG_EVENT_CATALOGUE = {
       'down.',
     'why',
   ),
+  'session-timeout-deferred': warn(
+    '`--broker-session-ms` has no effect below feature level 8. Run `naru cluster upgrade` to apply it.',
+    'sessionTimeoutMs',
+  ),
   'metadata-rolled-back': warn(
     'The data directory was copied or restored from a backup, so its cluster metadata may be outdated. This ' +
       'broker does not vote in Raft elections until it has caught up with a controller or can reach all other ' +

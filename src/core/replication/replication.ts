@@ -2,8 +2,8 @@
 // per leader. As a leader, it has one `FollowerFetchSession` per follower and proposes ISR changes to the controller.
 
 import { forEachTimeSliced } from '../base/index.ts'
-import { type ClusterImage, V0_3_FEATURE_LEVEL } from '../cluster/index.ts'
-import { type ClusterMember, LEADER_LEASE_MS } from '../control/index.ts'
+import { type ClusterImage, leaderLeaseMs, V0_3_FEATURE_LEVEL } from '../cluster/index.ts'
+import type { ClusterMember } from '../control/index.ts'
 import { PeriodicTask, type Timers } from '../timers/index.ts'
 import type { IsrChangeProposal, IsrProposalOutcome } from '../partition/index.ts'
 import {
@@ -66,11 +66,8 @@ const COMPARISON_CHECKS_MAX = 10
  * election takes much less time. Requests that are waiting for a commit then fail with an unknown outcome.
  */
 const LEASE_LOSS_TIMEOUT_MS = 10_000
-/**
- * How long after a change of leader the previous leader may still serve reads, if it has not learned of the change. The
- * margin allows for clocks that run at different speeds.
- */
-const PREVIOUS_LEASE_MS = LEADER_LEASE_MS + 100
+/** Extends the wait for the lease of a previous leader, to allow for clocks that run at different speeds. */
+const LEASE_DRIFT_FACTOR = 1.05
 
 export class ReplicationManager implements ReplicationListener, PeerListener {
   readonly reachability: PeerReachability
@@ -323,9 +320,14 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
     const image = this.#context.image()
     // A previous leader that has not heard of this one must not miss a commit while its lease lasts. It may be any live
     // replica in the ISR or ELR that has not fetched yet.
-    const isNew = this.#epochMs(localPartition) < PREVIOUS_LEASE_MS && image.featureLevel >= V0_3_FEATURE_LEVEL
-    const mayStillLead = (nodeId: number): boolean =>
-      isNew && image.broker(nodeId)?.isFenced === false && inSync.brokerEpochOf(nodeId) === null
+    const epochMs = this.#epochMs(localPartition)
+    const mayStillLead = (nodeId: number): boolean => {
+      const broker = image.broker(nodeId)
+      if (broker === null || broker.isFenced || image.featureLevel < V0_3_FEATURE_LEVEL) return false
+      return (
+        epochMs < leaderLeaseMs(broker.sessionTimeoutMs) * LEASE_DRIFT_FACTOR && inSync.brokerEpochOf(nodeId) === null
+      )
+    }
     if (localPartition.image?.elr.some(mayStillLead) === true) return
     const mustLeave = (nodeId: number): boolean => this.reachability.isCutOff(nodeId) && !mayStillLead(nodeId)
     // Progress that a follower reported before a restart may not match its current log.

@@ -135,7 +135,15 @@ export async function connectToCluster(
   hooks.acceptPeers(transport)
   const rack = config.rack === '' ? null : config.rack
   return {
-    cluster: { peers: transport, joins, address, rack, bootId: readBootId(), brokersMet },
+    cluster: {
+      peers: transport,
+      joins,
+      address,
+      rack,
+      bootId: readBootId(),
+      brokersMet,
+      sessionTimeoutMs: config.brokerSessionMs,
+    },
     transport,
     marks: new ForwardingSigner(() => secrets.current),
     requests: new ForwardedRequestChannel(transport),

@@ -44,6 +44,7 @@ const STORED_RECORDS: [string, string][] = [
   ['replicas-lost', `{"kind":"replicas-lost","nodeId":2,"epoch":9,"partitions":[{"topicId":"${ID}","partition":0}]}`],
   ['broker-draining', `{"kind":"broker-draining","nodeId":2,"drains":"replicas","epoch":9}`],
   ['replication-factor-changed', `{"kind":"replication-factor-changed","id":"${ID}","replicationFactor":2}`],
+  ['broker-session-set', `{"kind":"broker-session-set","nodeId":2,"sessionTimeoutMs":9000}`],
   ['broker-forgotten', `{"kind":"broker-forgotten","nodeId":2}`],
   ['feature-level-raised', `{"kind":"feature-level-raised","level":1,"raisedAt":1790000000000}`],
   [

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { REPLICATION_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
+import { REPLICATION_FEATURE_LEVEL, V0_4_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import { BrokerRegistration, type BrokerRegistrationDeps } from '../../../src/core/control/registration.ts'
 import { SimClock } from '../../sim/clock.ts'
@@ -14,14 +14,16 @@ const UNFENCED_REPLY = { kind: 'heard', isFenced: false } as const
 function startRegistration(
   clock: SimClock,
   answer: () => Promise<unknown>,
+  featureLevel = REPLICATION_FEATURE_LEVEL,
 ): { registration: BrokerRegistration; sent: boolean[] } {
   const sent: boolean[] = []
   const registration = new BrokerRegistration({
     nodeId: 1,
     directoryId: 'one',
     site: { address: 'http://1', rack: null },
+    sessionTimeoutMs: 30_000,
     uncleanFlush: null,
-    metadata: { image: { featureLevel: REPLICATION_FEATURE_LEVEL, broker: () => null } },
+    metadata: { image: { featureLevel, broker: () => null } },
     forwarding: {
       submit: ({ isStopping }: { isStopping: boolean }) => {
         sent.push(isStopping)
@@ -37,6 +39,20 @@ function startRegistration(
   registration.start()
   return { registration, sent }
 }
+
+test.each([
+  [V0_4_FEATURE_LEVEL - 1, 2_000],
+  [V0_4_FEATURE_LEVEL, 20_000],
+])('at feature level %d, a session timeout of 30 s gives a lease of %d ms', (level, leaseMs) => {
+  const clock = new SimClock()
+  const replies = [Promise.resolve(UNFENCED_REPLY)]
+  const { registration } = startRegistration(clock, () => replies.pop() ?? new Promise(() => {}), level)
+  clock.run(Promise.resolve())
+  clock.pass(leaseMs - 1)
+  expect(registration.hasLease).toBe(true)
+  clock.pass(1)
+  expect(registration.hasLease).toBe(false)
+})
 
 test('a stopping broker gives up its leadership lease immediately, even if the controller is unreachable', async () => {
   const clock = new SimClock()

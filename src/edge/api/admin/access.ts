@@ -16,7 +16,6 @@ import { limits } from '../../../core/base/index.ts'
 import {
   type AccessCommand,
   type ApiKeyImage,
-  BROKER_SESSION_TIMEOUT_MS,
   isKeyId,
   PRIVATE_FEEDS_FEATURE_LEVEL,
   RECOVERY_FEATURE_LEVEL,
@@ -68,7 +67,6 @@ const REQUIRED_PERMISSIONS = [['access', 'cluster']] as const
  * is about to.
  */
 const PROPAGATION_TIMEOUT_MS = 3_000
-const LEASE_S = BROKER_SESSION_TIMEOUT_MS / 1_000
 const ACCESS_CHANGE_PROBLEMS = [
   'malformed',
   'invalid',
@@ -445,7 +443,7 @@ export async function awaitAccessPropagation(
   const brokers = [...late]
   const detail =
     `The change was committed, but these brokers have not confirmed it: ${brokers.join(', ')}. If a broker ` +
-    `is disconnected, it stops accepting all API keys within ${LEASE_S} s, so that it does not apply ` +
+    'is disconnected, it stops accepting all API keys within its session timeout, so that it does not apply ' +
     'outdated permissions. That broker accepts keys again once it has caught up with the cluster metadata.'
   return problemResponse(new Problem('outcome-unknown', detail, { brokers }, 'partial'))
 }
