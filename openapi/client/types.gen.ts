@@ -2923,6 +2923,10 @@ export type HealthReport = {
      */
     causes?: Array<HealthCause>;
     /**
+     * Early warnings about a system that works. They affect neither `status` nor `clusterStatus`. Absent if there are none.
+     */
+    notices?: Array<HealthNotice>;
+    /**
      * ID of the broker that produced this report.
      */
     broker: number;
@@ -3066,6 +3070,66 @@ export type HealthCause = {
      * Findings grouped under this cause, such as the topics affected by a stopped broker.
      */
     related: Array<Finding>;
+};
+
+export type HealthNotice = {
+    /**
+     * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
+     */
+    code: 'upgrade-unfinished';
+    /**
+     * Always `notice`.
+     */
+    severity: 'notice';
+    /**
+     * The affected resource. Empty if the finding concerns the entire cluster.
+     */
+    subject: {
+        /**
+         * ID of the affected broker.
+         */
+        broker?: number;
+        /**
+         * Name of the affected topic.
+         */
+        topic?: string;
+        /**
+         * Affected partitions of the topic. At most 100 are listed.
+         */
+        partitions?: Array<number>;
+        /**
+         * First readable offset after the corrupt records, if the finding reports corruption. The offset belongs to the first partition listed in `partitions`.
+         */
+        offset?: number;
+        /**
+         * Name of the affected consumer group.
+         */
+        group?: string;
+        /**
+         * Name of the affected queue on the topic.
+         */
+        queue?: string;
+        /**
+         * ID of the affected transaction, for use in `GET /v1/transactions/{transaction}`.
+         */
+        transaction?: string;
+    };
+    /**
+     * Time when the condition began or was first detected. Absent for conditions that are checked only on request.
+     */
+    since?: string;
+    /**
+     * Human-readable description of the condition, with the measured values.
+     */
+    what: string;
+    /**
+     * Recommended remedy. Commands are enclosed in backticks.
+     */
+    doNext: string;
+    /**
+     * URL path of the runbook page for this code. Every broker serves it.
+     */
+    runbook: string;
 };
 
 export type Broker = {

@@ -107,6 +107,14 @@ groups:
           summary: 'A broker cannot connect to another broker that is still registered as live. Requests that involve both brokers fail or are slow.'
           action: 'Check that broker BROKER is running. Then look up its address with `naru cluster status`, and try to connect to that address with curl from the other broker hosts. Look for firewall, DNS and TLS certificate errors. If only large messages do not arrive, compare the MTU of the hosts and of the network between them. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/peer-down
+      - alert: NaruUpgradeUnfinished
+        expr: 'max by (cluster_id) (naru_feature_level{level="in_force"} * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) < max by (cluster_id) (naru_feature_level{level="known"} * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info))'
+        for: 2h
+        labels: { severity: notice }
+        annotations:
+          summary: 'The cluster still uses the formats of an earlier version. You can return to that version, but the features and fixes that need the new formats are unavailable.'
+          action: 'When every broker runs the new version and you are sure that you will not roll back, run `naru cluster upgrade`.'
+          runbook: /docs/runbooks/upgrade-unfinished
       - alert: NaruMixedVersions
         expr: 'count by (cluster_id) (count by (cluster_id, version) (naru_build_info * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info))) > 1'
         for: 2h

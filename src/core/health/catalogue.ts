@@ -1,8 +1,11 @@
 // The catalogue of health findings. The health report, the console, the alert rules and the runbook pages all use these
 // codes and texts. Write each text for an on-call engineer who reads it in isolation.
 
-/** `critical`: client requests are failing, or data is at risk. `warning`: needs attention, but not urgently. */
-export type HealthFindingSeverity = 'critical' | 'warning'
+/**
+ * `critical`: client requests are failing, or data is at risk. `warning`: needs attention, but not urgently. `notice`:
+ * an early warning about a system that works. A notice changes neither the health status nor an exit code.
+ */
+export type HealthFindingSeverity = 'critical' | 'warning' | 'notice'
 
 export interface HealthFindingDefinition {
   readonly severity: HealthFindingSeverity
@@ -149,6 +152,15 @@ export const HEALTH_FINDING_CATALOGUE = {
       'Run `timedatectl` on each host to find the wrong clock, then enable time synchronization on that host with ' +
       '`timedatectl set-ntp true`.',
     prevent: 'Run chrony or systemd-timesyncd on every host.',
+  },
+  'upgrade-unfinished': {
+    severity: 'notice',
+    means:
+      'The cluster still uses the formats of an earlier version. You can return to that version, but the features and ' +
+      'fixes that need the new formats are unavailable.',
+    doNext:
+      'When every broker runs the new version and you are sure that you will not roll back, run `naru cluster upgrade`.',
+    prevent: 'Start the brokers with `--feature-level auto`, so that the cluster raises its feature level itself.',
   },
   'mixed-versions': {
     severity: 'warning',

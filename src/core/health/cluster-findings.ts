@@ -1,7 +1,13 @@
 // Cluster-wide health findings, which any broker can derive from its metadata image.
 
 import { isResuming } from '../base/index.ts'
-import { type ClusterImage, partitionHealth, type PartitionHealth, type PartitionImage } from '../cluster/index.ts'
+import {
+  type ClusterImage,
+  partitionHealth,
+  type PartitionHealth,
+  type PartitionImage,
+  NEWEST_FEATURE_LEVEL,
+} from '../cluster/index.ts'
 import type { Broker } from '../broker/index.ts'
 import type { HealthFindingCode } from './catalogue.ts'
 import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
@@ -23,8 +29,8 @@ const RESUMING_NOTE =
   'archive storage and the topic __archive to find the end of the archive'
 
 /**
- * Reports a missing controller, fenced brokers and unhealthy partitions. `controller` is null if this broker knows of
- * none.
+ * Reports a missing controller, fenced brokers, unhealthy partitions and an unfinished upgrade. `controller` is null if
+ * this broker knows of none.
  */
 export async function collectClusterFindings(
   broker: Broker,
@@ -39,6 +45,10 @@ export async function collectClusterFindings(
     if (!isFenced) continue
     const where = address === '' ? '' : ` (${address})`
     findings.push({ code: 'broker-down', subject: { broker: nodeId }, what: `Broker ${nodeId}${where} is down` })
+  }
+  if (controller !== null && image.featureLevel < NEWEST_FEATURE_LEVEL) {
+    const what = `The cluster is at feature level ${image.featureLevel}, and this version supports level ${NEWEST_FEATURE_LEVEL}`
+    findings.push({ code: 'upgrade-unfinished', subject: {}, what })
   }
   return [...(await partitionFindings(broker, image)), ...findings]
 }

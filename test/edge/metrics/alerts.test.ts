@@ -55,6 +55,13 @@ const FIRING_SCENARIOS: Readonly<Record<keyof typeof ALERT_RULES, AlertScenario>
     at: '15m',
   },
   'peer-down': singleSeriesScenario('naru_peer_up{instance="a", peer="2"}', '0x60'),
+  'upgrade-unfinished': {
+    series: {
+      'naru_feature_level{instance="a", level="known"}': '8x150',
+      'naru_feature_level{instance="a", level="in_force"}': '7x150',
+    },
+    at: '150m',
+  },
   'mixed-versions': {
     series: {
       'naru_build_info{instance="a", version="1"}': '1x150',

@@ -1,7 +1,7 @@
 // Tests the grouping of health findings by root cause.
 
 import { expect, test } from 'bun:test'
-import type { HealthFinding } from '../../../src/core/health/index.ts'
+import { HEALTH_FINDING_CATALOGUE, type HealthFinding } from '../../../src/core/health/index.ts'
 import { findingView, healthReport, type HealthReportView } from '../../../src/edge/wire/index.ts'
 
 const SOURCE = { broker: 1, version: '1', now: '2026-01-01T00:00:00Z' }
@@ -103,4 +103,15 @@ test('mixed versions leave the cluster status "ok", so that a rolling upgrade ca
     findings: [{ code: 'mixed-versions' }],
   })
   expect(report(mixed, topicFinding('under-replicated', 'a', 2)).clusterStatus).toBe('degraded')
+})
+
+const NOTICE_CODES = Object.keys(HEALTH_FINDING_CATALOGUE).filter(
+  (code) => HEALTH_FINDING_CATALOGUE[code].severity === 'notice',
+)
+
+test.each(NOTICE_CODES)('the notice %s changes no other part of the report, and is hidden like a finding', (code) => {
+  const notice = topicFinding(code, 'secret')
+  for (const others of [[], [brokerFinding('broker-down', 2)]])
+    expect(report(notice, ...others)).toEqual({ ...report(...others), notices: [findingView(notice)] })
+  expect(healthReport([findingView(notice)], SOURCE, () => false)).toEqual(report())
 })

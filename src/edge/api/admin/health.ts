@@ -4,7 +4,7 @@
 import type { HealthFinding } from '../../../core/health/index.ts'
 import {
   findingView,
-  type HealthFindingView,
+  type HealthEntryView,
   healthReport,
   HealthReportSchema,
   type HealthReportView,
@@ -56,7 +56,7 @@ async function getHealth(path: ControlPathDeps, call: ControlRequestContext): Pr
   const reportHeader = { broker: nodeId, version, now: new Date(requestedAtMs).toISOString() }
   // The request comes from another broker, which evaluates the metadata itself and needs only the local findings.
   if (isForwardedRequest(call)) return jsonResponse(healthReport(own.map(findingView), reportHeader))
-  const findings: HealthFindingView[] = []
+  const findings: HealthEntryView[] = []
   const found: HealthFinding[] = []
   const versions = new Map([[nodeId, version]])
   const responses = await fanOutToBrokers<HealthReportView>(path, call)
@@ -66,7 +66,7 @@ async function getHealth(path: ControlPathDeps, call: ControlRequestContext): Pr
     if (view !== null) {
       versions.set(broker, view.version)
       const aheadMs = clockAheadMs({ requestedAtMs, respondedAtMs }, view.now)
-      findings.push(...view.findings.map((one) => toLocalClock(one, aheadMs)))
+      findings.push(...[...view.findings, ...(view.notices ?? [])].map((one) => toLocalClock(one, aheadMs)))
       if (aheadMs !== 0) found.push(clockFinding(nodeId, broker, aheadMs))
     } else if (status === 0 && !own.some(({ code, subject }) => code === 'peer-down' && subject.broker === broker)) {
       const isConnected = !health.host().peersDown.includes(broker) && path.broker.peerUnreachableMs(broker) === 0
@@ -125,13 +125,13 @@ function clockFinding(nodeId: number, broker: number, aheadMs: number): HealthFi
 }
 
 /** Converts the start time of a finding from the reporting broker's clock to the local clock. */
-function toLocalClock(finding: HealthFindingView, aheadMs: number): HealthFindingView {
+function toLocalClock(finding: HealthEntryView, aheadMs: number): HealthEntryView {
   const { since } = finding
   if (since === undefined || aheadMs === 0) return finding
   return { ...finding, since: new Date(Date.parse(since) - aheadMs).toISOString() }
 }
 
-function isVisibleToCaller({ caller }: ControlRequestContext, { topic, group }: HealthFindingView['subject']): boolean {
+function isVisibleToCaller({ caller }: ControlRequestContext, { topic, group }: HealthEntryView['subject']): boolean {
   if (topic !== undefined && !caller.mayOnTopic('describe', topic)) return false
   return group === undefined || caller.mayOnGroup('describe', group)
 }

@@ -1,8 +1,8 @@
 // `naru cluster health`: prints the report of `GET /v1/health`, grouped by cause. Exits with code 3 if there are
 // findings, so that a script can continue only when the cluster is healthy.
 
-import { escapeControlChars } from '../../../core/base/index.ts'
-import type { HealthFindingView, HealthReportView } from '../../wire/index.ts'
+import { escapeControlChars, escapeControlCharsPerLine } from '../../../core/base/index.ts'
+import type { HealthEntryView, HealthFindingView, HealthReportView } from '../../wire/index.ts'
 import { CommandError, EXIT_CODES, print, printJson, warn } from '../output.ts'
 import { ApiClient, type ApiClientOptions } from '../api-client.ts'
 import type { AddRemoteSubcommand } from '../remote-command.ts'
@@ -54,6 +54,7 @@ async function health(options: HealthOptions): Promise<void> {
   if (report instanceof CommandError) throw report
   if (options.json === true) await printJson(report)
   else await print(formatHealthReport(report))
+  if (options.json !== true) printNotices(report)
   if (report.status !== 'ok') process.exitCode = EXIT_CODES.unhealthy
 }
 
@@ -86,18 +87,31 @@ async function fetchHealthReport(remote: ApiClient, options: HealthOptions): Pro
  * within a finding change.
  */
 async function watch(remote: ApiClient, options: HealthOptions): Promise<never> {
+  let shownNotices: ReadonlySet<string> = new Set()
   for (let before = ''; ; await Bun.sleep(POLL_INTERVAL_MS)) {
     const report = await fetchHealthReport(remote, options)
     const isUnavailable = report instanceof CommandError
     const now = isUnavailable
       ? 'away'
       : JSON.stringify([report.status, report.findings.map(({ code, subject }) => [code, subject])])
+    if (!isUnavailable) shownNotices = printNotices(report, shownNotices)
     if (now === before) continue
     before = now
     if (isUnavailable) warn(escapeControlChars(report.message))
     else if (options.json === true) await printJson(report)
     else await print(`${new Date().toISOString().slice(0, 19)}Z ${formatHealthReport(report)}`)
   }
+}
+
+/**
+ * Prints the notices that are not in `shown`, and returns the identities of all of them. They go to standard error,
+ * because scripts compare the standard output of a healthy cluster.
+ */
+function printNotices({ notices = [] }: HealthReportView, shown: ReadonlySet<string> = new Set()): Set<string> {
+  const byIdentity = new Map(notices.map((notice) => [JSON.stringify([notice.code, notice.subject]), notice]))
+  for (const [identity, notice] of byIdentity)
+    if (!shown.has(identity)) process.stderr.write(escapeControlCharsPerLine(formatCause(notice)))
+  return new Set(byIdentity.keys())
 }
 
 /** Drops application findings, such as dead records in a queue. The report of an older broker is returned unchanged. */
@@ -115,7 +129,7 @@ export function formatHealthReport({ status, findings, causes }: HealthReportVie
   return `${status}\n${(causes ?? findings).map(formatCause).join('')}`
 }
 
-function formatCause(cause: HealthFindingView & { readonly related?: readonly HealthFindingView[] }): string {
+function formatCause(cause: HealthEntryView & { readonly related?: readonly HealthFindingView[] }): string {
   const { severity, what, since, doNext, code, related = [] } = cause
   const from = since === undefined ? '' : `since ${since.slice(0, 19)}Z `
   const effects = related.map((finding) => `  - ${finding.what}\n`).join('')

@@ -3,15 +3,14 @@
 import { z } from '@hono/zod-openapi'
 import { type HealthFindingCode, HEALTH_FINDING_CATALOGUE } from '../../../core/health/index.ts'
 
-const codes = Object.keys(HEALTH_FINDING_CATALOGUE) as [HealthFindingCode, ...HealthFindingCode[]]
+const codes = Object.keys(HEALTH_FINDING_CATALOGUE) as HealthFindingCode[]
+const isNoticeCode = (code: HealthFindingCode): boolean => HEALTH_FINDING_CATALOGUE[code].severity === 'notice'
+const CODE_DESCRIPTION =
+  'Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.'
 const statuses = ['ok', 'degraded', 'failing'] as const
 
 const findingFields = {
-  code: z
-    .enum(codes)
-    .describe(
-      'Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.',
-    ),
+  code: z.enum(codes.filter((code) => !isNoticeCode(code))).describe(CODE_DESCRIPTION),
   severity: z
     .enum(['critical', 'warning'])
     .describe('`critical` if client requests are failing or data is at risk, otherwise `warning`.'),
@@ -59,6 +58,14 @@ const FindingSchema = z
   })
   .openapi('Finding')
 
+const NoticeSchema = z
+  .object({
+    ...findingFields,
+    code: z.enum(codes.filter(isNoticeCode)).describe(CODE_DESCRIPTION),
+    severity: z.enum(['notice']).describe('Always `notice`.'),
+  })
+  .openapi('HealthNotice')
+
 const CauseSchema = z
   .object({
     ...findingFields,
@@ -102,6 +109,12 @@ export const HealthReportSchema = z
       .array(CauseSchema)
       .optional()
       .describe('The entries of `findings`, grouped by root cause, for display. Older brokers omit this field.'),
+    notices: z
+      .array(NoticeSchema)
+      .optional()
+      .describe(
+        'Early warnings about a system that works. They affect neither `status` nor `clusterStatus`. Absent if there are none.',
+      ),
     broker: z.int().describe('ID of the broker that produced this report.'),
     version: z.string().describe('Naru version of the broker that produced this report.'),
     now: z.iso.datetime().describe('Current time on the broker that produced this report.'),
@@ -109,5 +122,6 @@ export const HealthReportSchema = z
   .openapi('HealthReport')
 
 export type HealthFindingView = z.output<typeof FindingSchema>
+export type HealthEntryView = HealthFindingView | z.output<typeof NoticeSchema>
 export type HealthRootCauseView = z.output<typeof CauseSchema>
 export type HealthReportView = z.output<typeof HealthReportSchema>

@@ -3,9 +3,14 @@
 import { type HealthFinding, HEALTH_FINDING_CATALOGUE } from '../../../core/health/index.ts'
 import { formatShortTransactionId } from '../transaction-handle.ts'
 import { groupFindingsByRootCause, findingScope } from './causes.ts'
-import type { HealthFindingView, HealthReportView } from './health-schema.ts'
+import type { HealthEntryView, HealthFindingView, HealthReportView } from './health-schema.ts'
 
-export { type HealthFindingView, HealthReportSchema, type HealthReportView } from './health-schema.ts'
+export {
+  type HealthEntryView,
+  type HealthFindingView,
+  HealthReportSchema,
+  type HealthReportView,
+} from './health-schema.ts'
 
 export function findingView({
   code,
@@ -14,7 +19,7 @@ export function findingView({
   doNext,
   sinceMs,
   waitingForBrokers,
-}: HealthFinding): HealthFindingView {
+}: HealthFinding): HealthEntryView {
   const { partitions, transaction, ...plain } = subject
   const about = {
     ...plain,
@@ -55,13 +60,15 @@ function fillRemedyPlaceholders(subject: HealthFindingView['subject'], doNext: s
 
 /**
  * Sorts the findings, groups them by cause and derives the status. If `isVisible` returns false for a finding, it is
- * omitted from the lists but still affects the status.
+ * omitted from the lists but still affects the status. Notices are listed separately and never affect it.
  */
 export function healthReport(
-  findings: readonly HealthFindingView[],
+  entries: readonly HealthEntryView[],
   reporter: Pick<HealthReportView, 'broker' | 'version' | 'now'>,
-  isVisible: (finding: HealthFindingView) => boolean = () => true,
+  isVisible: (entry: HealthEntryView) => boolean = () => true,
 ): HealthReportView {
+  const findings = entries.filter((entry) => entry.severity !== 'notice')
+  const notices = entries.filter((entry) => entry.severity === 'notice').filter(isVisible)
   const rank = (one: HealthFindingView): number =>
     one.code === 'broker-down' ? 0 : one.severity === 'critical' ? 1 : 2
   const sinceMs = ({ since }: HealthFindingView): number => (since === undefined ? Number.MAX_VALUE : Date.parse(since))
@@ -71,6 +78,7 @@ export function healthReport(
     clusterStatus: statusOf(findings.filter(affectsClusterStatus)),
     findings: visible,
     causes: groupFindingsByRootCause(visible),
+    ...(notices.length === 0 ? null : { notices }),
     ...reporter,
   }
 }

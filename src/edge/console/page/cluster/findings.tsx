@@ -3,7 +3,7 @@
 
 import { Fragment } from 'preact'
 import { useState } from 'preact/hooks'
-import type { Finding, HealthCause, HealthReport } from '../../../../../openapi/client/types.gen.ts'
+import type { Finding, HealthCause, HealthNotice, HealthReport } from '../../../../../openapi/client/types.gen.ts'
 import { formatDuration } from '../parts/format.ts'
 import { buildRouteLink } from '../router.ts'
 import { FINDING_KINDS, findingTarget } from './finding-targets.ts'
@@ -43,7 +43,30 @@ export function HealthFindings({ report, isClusterOnly = false }: { report: Heal
           <SimilarCauses key={code} causes={similar} />
         ),
       )}
+      {Array.from(
+        Map.groupBy(report.notices ?? [], ({ code }) => code),
+        ([code, similar]) => (
+          <SimilarNotices key={code} notices={similar} />
+        ),
+      )}
     </ul>
+  )
+}
+
+function SimilarNotices({ notices }: { notices: readonly HealthNotice[] }) {
+  const [{ what, runbook }] = notices
+  return (
+    <li class="notice">
+      <div>
+        <p>
+          Notice: {notices.length === 1 ? what : `${what} (and ${notices.length - 1} similar)`}{' '}
+          <small class="muted">
+            <a href={`.${runbook}`}>Runbook</a>
+          </small>
+        </p>
+        <Remedies causes={notices} />
+      </div>
+    </li>
   )
 }
 
@@ -74,7 +97,7 @@ function SimilarCauses({ causes }: { causes: readonly HealthCause[] }) {
 }
 
 /** Shows the remedies of cluster problems, which need commands because the console cannot start or repair a broker. */
-function Remedies({ causes }: { causes: readonly HealthCause[] }) {
+function Remedies({ causes }: { causes: readonly (HealthCause | HealthNotice)[] }) {
   return (
     <details>
       <summary>What to do</summary>
