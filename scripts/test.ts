@@ -4,7 +4,7 @@
 import { Glob } from 'bun'
 import { Command, Option } from 'commander'
 import { readFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { availableParallelism, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { isAvailable, MISSING_REQUIREMENT_PREFIX } from '../test/support/host.ts'
 import { TEST_TIMEOUT_MS } from '../test/support/test-timeout.ts'
@@ -15,6 +15,11 @@ const BINARY = join(ROOT, 'dist/naru')
 const CLIENT = join(ROOT, 'dist/client')
 const TIMINGS = join(ROOT, 'test/timings.json')
 const PAGE_FOLDER = 'src/edge/console/page'
+
+/** The number of steps or test files that run at once if each uses a whole core. The cap bounds their memory. */
+const BUSY_LANES = Math.min(availableParallelism(), 8)
+/** The number of files that each set of tests of the executable runs at once. These tests wait most of the time. */
+const WAITING_LANES = BUSY_LANES + 1
 
 const SHOWN_CHARS_MAX = 20_000
 const SLOWEST_SHOWN = 8
@@ -93,7 +98,7 @@ const fileDurations = new Map<string, number>()
 
 const UNIT: Step = {
   name: tier === 'quick' ? 'unit tests' : 'unit tests and simulations',
-  command: [...TEST, '--parallel=2'],
+  command: [...TEST, `--parallel=${BUSY_LANES}`],
   files: FILES.filter((file) => !needsExecutable(file)),
 }
 const BUILDS: readonly Step[] = [
@@ -129,13 +134,13 @@ const EXECUTABLE_ENV = { NARU_BINARY: BINARY, NARU_CLIENT: CLIENT, ...LATE_JIT_E
 /** These tests mostly wait for elections and timeouts, so they run beside the others. */
 const CLUSTER_TESTS: Step = {
   name: 'cluster, group and soak tests',
-  command: [...TEST, '--parallel=3'],
+  command: [...TEST, `--parallel=${WAITING_LANES}`],
   files: EXECUTABLE_FILES.filter(dependsOnHeartbeats),
   env: EXECUTABLE_ENV,
 }
 const OTHER_TESTS: Step = {
   name: 'client, conformance and other end-to-end tests',
-  command: [...TEST, '--parallel=3'],
+  command: [...TEST, `--parallel=${WAITING_LANES}`],
   files: EXECUTABLE_FILES.filter((file) => !dependsOnHeartbeats(file)),
   env: EXECUTABLE_ENV,
   isLowPriority: true,
@@ -239,8 +244,8 @@ function countOf(output: string): Outcome | null {
   return passed === null || failed === null ? null : { passed: Number(passed[1]), failed: Number(failed[1]) }
 }
 
-/** Runs `lanes` steps at a time. The default is two, because most steps use at least one core. */
-async function runAll(steps: readonly Step[], lanes = 2): Promise<Outcome[]> {
+/** Runs `lanes` steps at a time. */
+async function runAll(steps: readonly Step[], lanes = BUSY_LANES): Promise<Outcome[]> {
   const outcomes: Outcome[] = []
   const left = [...steps]
   const lane = async () => {
@@ -282,7 +287,7 @@ outcomes.push(...(await runAll(select('unit', UNIT))))
 if (executableSteps.length > 0) {
   const built = await runAll(BUILDS)
   outcomes.push(...built)
-  if (built.every(({ failed }) => failed === 0)) outcomes.push(...(await runAll(executableSteps, 3)))
+  if (built.every(({ failed }) => failed === 0)) outcomes.push(...(await runAll(executableSteps, WAITING_LANES)))
 }
 if (outcomes.length === 0) {
   console.error(`the ${tier} tier has no steps in the selected parts: pass --full`)
