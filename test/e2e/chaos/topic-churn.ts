@@ -4,6 +4,7 @@
 
 import type { SeededRandom } from '../soak/seeded-random.ts'
 import type { ChaosCluster } from './chaos-cluster.ts'
+import { startRetries } from '../../support/retry-deadline.ts'
 
 const TOPIC_NAMES = ['brief-a', 'brief-b']
 const RECORDS_MAX = 20
@@ -86,6 +87,7 @@ export class TopicChurn {
     body?: object,
     headers: Readonly<Record<string, string>> = {},
   ): Promise<unknown> {
+    const backOff = startRetries(`${method} ${path}`)
     for (let attempt = 0; ; attempt++) {
       const running = this.#stage.ids.filter((id) => this.#stage.stand(id).process !== null)
       if (running.length > 0) {
@@ -98,7 +100,7 @@ export class TopicChurn {
           throw new Error(`broker ${id}, ${method} ${path}: ${status} ${JSON.stringify(answer)}`)
         }
       }
-      await Bun.sleep(20)
+      await backOff(20)
     }
   }
 }

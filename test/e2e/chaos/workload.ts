@@ -21,6 +21,7 @@ import type { BrokerUrlProvider } from '../soak/restartable-broker.ts'
 import { SsePushReader, WebSocketPushReader } from './push-readers.ts'
 import { type ChaosCluster, CHAOS_TOPIC } from './chaos-cluster.ts'
 import { TopicChurn } from './topic-churn.ts'
+import { startRetries } from '../../support/retry-deadline.ts'
 
 export const CHAOS_GROUP = 'g'
 const MEMBER_COUNT = 3
@@ -61,10 +62,11 @@ class RandomBrokerPicker implements BrokerUrlProvider {
   }
 
   async urlToWrite(): Promise<string> {
+    const backOff = startRetries('finding a running broker')
     for (;;) {
       const running = this.#stage.ids.filter((id) => this.#stage.stand(id).process !== null)
       if (running.length > 0) return this.#stage.urlOf(this.#random.pick(running))
-      await Bun.sleep(20)
+      await backOff(20)
     }
   }
 

@@ -6,6 +6,7 @@
 // commit.
 
 import { RetryingHttpClient } from './retrying-client.ts'
+import { startRetries } from '../../support/retry-deadline.ts'
 
 export interface HttpCopyWorkerOptions {
   readonly member: string
@@ -146,11 +147,12 @@ export class HttpCopyWorker {
     body: object | null,
     headers: Record<string, string> = {},
   ): Promise<Record<string, unknown>> {
+    const backOff = startRetries(`${method} ${path}`)
     for (;;) {
       const { status, json } = await this.#attempts.answered(method, path, body, { ...JSON_TYPE, ...headers })
       if (status < 300) return json
       if (json['retryable'] !== true) throw new NonRetryableError(`${path}: ${JSON.stringify(json)}`)
-      await Bun.sleep(20)
+      await backOff(20)
     }
   }
 }

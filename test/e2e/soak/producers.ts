@@ -8,6 +8,7 @@ import type { AckedOffsetRange, ProducerLedger } from './ledger.ts'
 import { buildSoakJsonValue, soakRecordKeyOf, buildSoakTextValue } from './record-value.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import type { BrokerUrlProvider } from './restartable-broker.ts'
+import { startRetries } from '../../support/retry-deadline.ts'
 
 export interface SoakProducerDeps {
   site: BrokerUrlProvider
@@ -86,11 +87,12 @@ export abstract class SoakProducer {
 
   /** Retries a request, across broker crashes, until it is acknowledged. `path` is relative to the topic's URL. */
   protected async sendUntilAcked(path: string, init: RequestInit, first: number, count: number): Promise<void> {
+    const backOff = startRetries(`producing to ${path}`)
     for (;;) {
       const url = await this.world.site.urlToWrite()
       const result = await this.#attempt(this.pathOf(url, path), init, count)
       if (result.kind === 'acked') return this.world.ledger.acked(first, count, result.ranges)
-      await Bun.sleep(this.world.random.between(1, 10))
+      await backOff(this.world.random.between(1, 10))
     }
   }
 
@@ -275,6 +277,7 @@ export class SequenceNumberProducer extends SoakProducer {
   }
 
   async #allocate(): Promise<{ producerId: number; producerEpoch: number }> {
+    const backOff = startRetries('POST /v1/producers')
     for (;;) {
       const url = await this.world.site.urlToWrite()
       try {
@@ -285,7 +288,7 @@ export class SequenceNumberProducer extends SoakProducer {
       } catch (error) {
         if (error instanceof Error && error.message.startsWith('POST')) throw error
       }
-      await Bun.sleep(10)
+      await backOff(10)
     }
   }
 

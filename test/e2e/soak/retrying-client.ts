@@ -1,6 +1,8 @@
 // An HTTP client for a cluster under fault injection. It retries a failed or timed-out request on any broker, until the
 // client is closed.
 
+import { startRetries } from '../../support/retry-deadline.ts'
+
 export interface JsonHttpResponse {
   readonly status: number
   readonly json: Record<string, unknown>
@@ -33,6 +35,7 @@ export class RetryingHttpClient {
     body: object | null,
     headers: Record<string, string> = { 'content-type': 'application/json' },
   ): Promise<JsonHttpResponse> {
+    const backOff = startRetries(`${method} ${path}`)
     for (;;) {
       this.#over.signal.throwIfAborted()
       try {
@@ -41,13 +44,14 @@ export class RetryingHttpClient {
         const response = await fetch(`${this.#url()}${path}`, { method, signal, ...sent })
         return { status: response.status, json: (await response.json()) as JsonHttpResponse['json'] }
       } catch {
-        await Bun.sleep(RETRY_DELAY_MS)
+        await backOff(RETRY_DELAY_MS)
       }
     }
   }
 
   /** Retries the request until the response has the given status. */
   async until(status: number, method: string, path: string, body: object): Promise<void> {
-    while ((await this.answered(method, path, body)).status !== status) await Bun.sleep(RETRY_DELAY_MS)
+    const backOff = startRetries(`${method} ${path}`)
+    while ((await this.answered(method, path, body)).status !== status) await backOff(RETRY_DELAY_MS)
   }
 }

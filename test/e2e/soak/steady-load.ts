@@ -3,6 +3,7 @@
 // wait during a failover.
 
 import type { ClusterProcesses } from '../../support/cluster.ts'
+import { startRetries } from '../../support/retry-deadline.ts'
 
 const ATTEMPT_TIMEOUT_MS = 10_000
 const RETRY_DELAY_MS = 5
@@ -43,10 +44,11 @@ export class SteadyProduceLoad {
     for (let n = 0; !this.#isOver; n++) {
       const value = `${this.#name}: ${partition}-${n}`
       const fromMs = performance.now()
+      const backOff = startRetries(`producing ${value}`)
       while (!(await tryProduceRecord(this.#cluster.urlOf((turn % 3) + 1), this.#topic, partition, value))) {
         // If the broker rejects the request or is down, try the next one.
         turn++
-        await Bun.sleep(RETRY_DELAY_MS)
+        await backOff(RETRY_DELAY_MS)
       }
       this.acknowledged.push(value)
       this.#longestMs = Math.max(this.#longestMs, performance.now() - fromMs)

@@ -2,6 +2,7 @@
 // deletes or abandons it.
 
 import { pollUntilTrue } from '../../support/broker-process.ts'
+import { startRetries } from '../../support/retry-deadline.ts'
 
 type Body = ReturnType<typeof JSON.parse>
 
@@ -80,7 +81,8 @@ async function useTransaction({ call }: LifecycleSite, fields: object) {
 
 /** Sends the operations on a new WebSocket, and resolves to it when each has succeeded. Reconnects if it closes. */
 async function useSocket({ url }: LifecycleSite, ops: object[]) {
-  for (; ; await Bun.sleep(50)) {
+  const backOff = startRetries('using a WebSocket')
+  for (; ; await backOff(50)) {
     const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/ws`, 'naru.v1.json')
     const closed = new Promise<null>((resolve) => (socket.onclose = () => resolve(null)))
     if ((await Promise.race([sendOperations(socket, ops), closed])) !== null) return socket
