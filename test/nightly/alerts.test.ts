@@ -11,7 +11,8 @@ import { ALERT_RULES } from '../../scripts/rules.ts'
 import { createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 import { TestCertificateAuthority } from '../e2e/http/certificate-authority.ts'
-import { buildBinaryWithVersion } from '../support/released.ts'
+import { buildBinaryWithVersion, releasedBinary } from '../support/released.ts'
+import { RELEASES } from '../support/releases.ts'
 import { fakeClockEnvironment, AdvanceableProcessClock } from '../support/fake-time.ts'
 import { SmallVolume } from '../support/small-volume.ts'
 import { PrometheusProcess } from '../e2e/cluster/prometheus.ts'
@@ -387,6 +388,20 @@ test(
       strace.kill('SIGKILL')
       await strace.exited
     }
+  },
+  TEST_TIMEOUT_MS,
+)
+
+test(
+  'the upgrade-unfinished alert fires while a new broker runs at the feature level of the latest release',
+  async () => {
+    await prometheus.end()
+    await cluster.end()
+    cluster = new ClusterProcesses()
+    await cluster.startBroker(1, [], await releasedBinary(RELEASES.at(-1)!.commit))
+    for (const id of [2, 3]) await cluster.startBroker(id)
+    await startScraping()
+    await expectAlertsTriggered(['upgrade-unfinished'])
   },
   TEST_TIMEOUT_MS,
 )
