@@ -133,7 +133,12 @@ const MEMBER = '/v1/groups/TOPIC/members/m'
 /** Requests with a JSON body. Each is sent with each of its fields set to each of `SETTING_VALUES`. */
 const CONTROL_REQUESTS = [
   { method: 'PATCH', path: TOPIC, base: {}, fields: 'retentionMs retentionBytes recordBytesMax other' },
-  { method: 'PUT', path: QUEUE, base: {}, fields: 'leaseMs attemptsMax backoffMs tags deadLetter ratePerS from' },
+  {
+    method: 'PUT',
+    path: QUEUE,
+    base: {},
+    fields: 'leaseMs attemptsMax backoffMs tags deadLetter ratePerS from keepDead redeliverAlone',
+  },
   { method: 'PUT', path: MEMBER, base: { topics: ['TOPIC'] }, fields: 'from pollMs tags static takeOver' },
 ]
 const SETTING_VALUES = [null, 0, 60_000, 'latest', true, [], [1_000]]
@@ -230,6 +235,17 @@ function* controlCases(): Iterable<Case> {
   yield { name: 'group', steps: [SEED, join, poll, commit({}), commit({ member: 'm' }), poll, leave, poll] }
 }
 
+function* keyCases(): Iterable<Case> {
+  const index = json('PATCH', TOPIC, { config: { keyIndex: 'on' } })
+  const path = `${TOPIC}/keys/k`
+  const get = { method: 'GET', path }
+  for (const condition of [{}, { 'if-none-match': '*' }, { 'if-match': '*' }, { 'if-match': '"stale"' }]) {
+    const put = { method: 'PUT', path, headers: { ...JSON_TYPE, ...condition }, body: '{"n":1}' }
+    const steps = [index, get, put, put, get, { method: 'DELETE', path }, get]
+    yield { name: `key with ${JSON.stringify(condition)}`, steps }
+  }
+}
+
 function* cliCases(): Iterable<Case> {
   const inputs: Record<string, Bytes> = { ...BODIES, csv: TITLES.spaced + TABLES.numbers }
   for (const script of CLI_SCRIPTS) {
@@ -241,6 +257,6 @@ function* cliCases(): Iterable<Case> {
   }
 }
 
-export const CORPUS: readonly Case[] = [produceCases, csvCases, readCases, controlCases, cliCases].flatMap((cases) => [
-  ...cases(),
-])
+export const CORPUS: readonly Case[] = [produceCases, csvCases, readCases, controlCases, keyCases, cliCases].flatMap(
+  (cases) => [...cases()],
+)
