@@ -3,7 +3,7 @@
 
 import { type InjectedBug, injectBug } from '../../src/core/base/index.ts'
 
-type Simulation = 'raft' | 'group' | 'cluster' | 'disaster' | 'backup'
+type Simulation = 'raft' | 'group' | 'queue' | 'cluster' | 'disaster' | 'backup'
 
 /** The simulation that must detect each bug. */
 const SIMULATION_BY_BUG = {
@@ -20,6 +20,7 @@ const SIMULATION_BY_BUG = {
   'session-reset-by-stale-commit': 'group',
   'offsets-applied-on-abort': 'group',
   'older-position-while-pending': 'group',
+  'index-before-removal': 'queue',
   'trust-compaction-checkpoint': 'backup',
   'expire-restored-archive': 'backup',
   'resume-below-archive': 'disaster',

@@ -113,6 +113,8 @@ type BrokerBug =
   | 'copy-without-key'
   /** A key-ordered queue does not check whether another record with the same key is leased. */
   | 'ignore-key-order'
+  /** A key-ordered queue indexes the new offsets of a block before it removes the old ones, which misorders them. */
+  | 'index-before-removal'
   /** A forwarded batch is retried although the leader cannot detect the duplicate. */
   | 'repeat-blindly'
   /** The last stable offset is too high, so consumers can read the first record of an open transaction. */

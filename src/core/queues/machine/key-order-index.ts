@@ -2,6 +2,7 @@
 // dead, and how many of them are leased. Records are ordered by offset within a partition. After partitions are added,
 // a key can have records in two partitions. Even then, only one lease holds records of the key at a time.
 
+import { isBugInjected } from '../../base/index.ts'
 import type { UnacknowledgedOffsetRange } from './records.ts'
 
 interface KeyBacklog {
@@ -13,7 +14,22 @@ interface KeyBacklog {
 export class KeyOrderIndex {
   readonly #lines = new Map<number, KeyBacklog>()
 
-  add(partition: number, runs: readonly UnacknowledgedOffsetRange[]): void {
+  /** Replaces the ranges of one block. */
+  replace(
+    partition: number,
+    before: readonly UnacknowledgedOffsetRange[],
+    after: readonly UnacknowledgedOffsetRange[],
+  ): void {
+    if (NARU_INJECT_BUGS && isBugInjected('index-before-removal')) {
+      this.#add(partition, after)
+      return this.#remove(partition, before)
+    }
+    this.#remove(partition, before)
+    this.#add(partition, after)
+  }
+
+  /** Inserts each range in one piece, so a range must not overlap the tracked offsets. */
+  #add(partition: number, runs: readonly UnacknowledgedOffsetRange[]): void {
     for (const { keyHash, state, offset, count } of runs) {
       if (keyHash === undefined || state === 'dead') continue
       let line = this.#lines.get(keyHash)
@@ -28,7 +44,7 @@ export class KeyOrderIndex {
     }
   }
 
-  remove(partition: number, runs: readonly UnacknowledgedOffsetRange[]): void {
+  #remove(partition: number, runs: readonly UnacknowledgedOffsetRange[]): void {
     for (const { keyHash, state, offset, count } of runs) {
       if (keyHash === undefined || state === 'dead') continue
       const line = this.#lines.get(keyHash)!

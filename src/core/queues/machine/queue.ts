@@ -76,8 +76,7 @@ export class QueueState {
     const partition = this.partition(number)
     const before = partition.blocks.get(at)
     if (this.keyOrder === null && runs.some(({ keyHash }) => keyHash !== undefined)) this.keyOrder = new KeyOrderIndex()
-    this.keyOrder?.add(number, runs)
-    if (before !== undefined) this.keyOrder?.remove(number, before.runs)
+    this.keyOrder?.replace(number, before?.runs ?? NO_RUNS, runs)
     const changes: Change[] = []
     if (runs.length > 0) {
       const block = { partition: number, block: at, runs }
