@@ -1,7 +1,7 @@
 // Runs deterministic simulations. The same seed always produces the same history, byte for byte. `--world` selects the
 // system: `raft` (the default) for Raft alone, `quorum` for the brokers' metadata quorum, `cluster` for complete
 // brokers, `backup` for such clusters with backups and restores, `disaster` for clusters that lose data and are
-// recovered, or `group` for consumer groups.
+// recovered, `group` for consumer groups, or `queue` for one queue that is compared with a model.
 //
 //   scripts/sim --seed 17          prints the trace of one seed, then its result
 //   scripts/sim --seeds 1..2000    prints each failing seed, then totals, injected faults and events per second
@@ -28,6 +28,7 @@ import * as cluster from '../test/sim/cluster/cluster.ts'
 import * as disaster from '../test/sim/cluster/disasters.ts'
 import * as group from '../test/sim/group/run.ts'
 import { type BugDetectedBy, bugsDetectedBy } from '../test/sim/injected-bugs.ts'
+import { type QueueSimResult, runQueueSim } from '../test/sim/queue/run.ts'
 import * as quorum from '../test/sim/quorum/quorum.ts'
 import * as raft from '../test/sim/raft/run.ts'
 import { RAFT_INJECTED_BUGS, type RaftSimInjectedBug } from '../test/sim/raft/swarm.ts'
@@ -66,6 +67,12 @@ const GROUP: World<group.GroupSimResult, BugDetectedBy<'group'>> = {
   counts: (sum) =>
     `events ${sum((it) => it.events)}  records ${sum((it) => it.records)}  ` +
     `commits acknowledged ${sum((it) => it.commits)}  rejections ${sum((it) => it.refusals)}`,
+}
+
+const QUEUE: World<QueueSimResult, BugDetectedBy<'queue'>> = {
+  bugs: bugsDetectedBy('queue'),
+  run: runQueueSim,
+  counts: (sum) => `events ${sum((it) => it.events)}  jobs ${sum((it) => it.jobs)}`,
 }
 
 const QUORUM: World<quorum.QuorumSimResult, quorum.QuorumInjectedBug> = {
@@ -267,7 +274,7 @@ function runFromArguments<Of extends SimulationOutcome>(world: World<Of>): Promi
   if (values.seed !== undefined && /^\d+$/.test(values.seed)) return runSingleSeed(world, Number(values.seed))
   if (range === null)
     exitWithUsageError(
-      'usage: scripts/sim [--world raft|quorum|cluster|backup|disaster|group] --seed N | --seeds A..B ' +
+      'usage: scripts/sim [--world raft|quorum|cluster|backup|disaster|group|queue] --seed N | --seeds A..B ' +
         '[--transactions] [--bug NAME | --search]',
     )
   const [from, to] = [Number(range[1]), Number(range[2])]
@@ -280,7 +287,8 @@ if (values.transactions && values.world !== 'cluster') exitWithUsageError('--tra
 if (values.world === 'cluster') await runFromArguments(CLUSTER)
 if (values.world === 'disaster') await runFromArguments(DISASTER)
 if (values.world === 'group') await runFromArguments(GROUP)
+if (values.world === 'queue') await runFromArguments(QUEUE)
 if (values.world === 'quorum') await runFromArguments(QUORUM)
 if (values.world !== 'raft')
-  exitWithUsageError('--world must be one of: raft quorum cluster backup disaster group scale')
+  exitWithUsageError('--world must be one of: raft quorum cluster backup disaster group queue scale')
 await runFromArguments(RAFT)

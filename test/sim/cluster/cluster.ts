@@ -8,6 +8,8 @@ import { type ClusterImage, NEWEST_FEATURE_LEVEL } from '../../../src/core/clust
 import { BurstSender, createSimClients, type SimBrokerClient, type SimClientContext } from '../broker/clients.ts'
 import { withInjectedBug } from '../injected-bugs.ts'
 import { SimRandom } from '../random.ts'
+import { drawLimits, withLimits } from '../small-limits.ts'
+import { drawWorkloadShape } from '../workload-shapes.ts'
 import { SimWorld } from '../world.ts'
 import { ClusterLedger } from './cluster-ledger.ts'
 import { ApiKeyClients } from './api-key-clients.ts'
@@ -69,8 +71,10 @@ const FORBIDDEN_EVENTS = [
 
 export function runClusterSim(seed: number, options: ClusterSimOptions = {}): ClusterSimResult {
   const cluster = new ClusterSimulation(generateClusterSwarmConfig(seed, options), options)
+  // The queue workloads list all their dead records, and this limit also bounds how many a queue retains.
+  const { QUEUE_HELD_MAX: _, ...drawn } = drawLimits(seed)
   try {
-    withInjectedBug(options.bug, () => cluster.run())
+    withLimits(drawn, () => withInjectedBug(options.bug, () => cluster.run()))
   } catch (error) {
     const { message, stack = '', name } = error as Error
     cluster.fail(error instanceof ClusterInvariantError || name === 'PromiseBroken' ? message : `${message}\n${stack}`)
@@ -130,7 +134,11 @@ export class ClusterSimulation {
       : null
     this.#clients.push(...(this.#queueControls?.clients ?? []))
     this.#queueBatches = swarm.hasQueueBatches
-      ? new QueueBatchClients(new SimRandom(swarm.seed, 'batch workers'), () => this.world.now)
+      ? new QueueBatchClients(
+          new SimRandom(swarm.seed, 'batch workers'),
+          drawWorkloadShape(swarm.seed),
+          () => this.world.now,
+        )
       : null
     this.#clients.push(...(this.#queueBatches?.clients ?? []))
     this.#expirers = swarm.hasExpired ? new QueueExpiryClients(new SimRandom(swarm.seed, 'expirers')) : null

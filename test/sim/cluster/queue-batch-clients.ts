@@ -24,13 +24,13 @@ import {
 import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
+import type { WorkloadShape } from '../workload-shapes.ts'
 
 const TOPIC = 'batched'
 const DEAD_LETTER_TOPIC = 'batched.dead'
 const QUEUE = { topic: TOPIC, queue: 'q' }
 const LEASE_MS = 2_000
 const SETTINGS = { order: 'key', leaseMs: LEASE_MS, attemptsMax: 0, backoffMs: [0], keepDead: false } as const
-const KEY_COUNT = 4
 /** Long enough that no delayed record becomes due, even after a clock jump. */
 const DELAY_MS = 300 * 24 * 3_600_000
 /** The share of a lease that is certain to last, given the fastest broker clock. */
@@ -48,6 +48,7 @@ const SETTLEMENTS: readonly QueueSettlement[] = [
 interface Job {
   readonly value: string
   readonly key: string
+  readonly alwaysFails: boolean
   readonly sentAt: number
   storedAt: number
   /** The lease under which the record is certain to be hidden until `until`. */
@@ -59,6 +60,7 @@ interface Job {
 export class QueueBatchClients {
   readonly clients: readonly SimBrokerClient[]
   readonly #random: SimRandom
+  readonly #shape: WorkloadShape
   readonly #nowMs: () => number
   readonly #jobs = new Map<string, Job>()
   /** Every purge request. `endedAt` stays infinite if the purge may still take effect. */
@@ -67,10 +69,13 @@ export class QueueBatchClients {
   readonly #delayed: { storedAt: number }[] = []
   #isCreated = false
 
-  constructor(random: SimRandom, nowMs: () => number) {
+  constructor(random: SimRandom, shape: WorkloadShape, nowMs: () => number) {
+    this.#shape = shape
     this.#random = random
     this.#nowMs = nowMs
-    const workers = [1, 2, 3].map((): SimBrokerClient => ({ step: (site) => this.#work(site) }))
+    const workers = Array.from({ length: 3 + shape.idlePollers }, (): SimBrokerClient => ({
+      step: (site) => this.#work(site),
+    }))
     this.clients = [{ step: (site) => this.#produce(site) }, { step: (site) => this.#operate(site) }, ...workers]
   }
 
@@ -84,10 +89,10 @@ export class QueueBatchClients {
     if (this.#random.chance(0.2)) return this.#delay(site)
     const session = await broker.openProduce(buildProduceRequest(TOPIC))
     if (!(session instanceof ProduceSession)) return
-    const jobs = Array.from({ length: this.#random.int(1, 6) }, () => {
-      const [value, key] = [`batched.${this.#jobs.size}`, `k${this.#random.int(1, KEY_COUNT)}`]
+    const jobs = Array.from({ length: this.#random.int(1, this.#shape.burstMax) }, () => {
+      const value = `batched.${this.#jobs.size}`
       const unknown = { storedAt: Infinity, hidden: null, mayBeFinished: false, isDead: false }
-      const job: Job = { value, key, sentAt: this.#nowMs(), ...unknown }
+      const job: Job = { value, ...this.#shape.nextJob(), sentAt: this.#nowMs(), ...unknown }
       this.#jobs.set(value, job)
       return job
     })
@@ -162,7 +167,8 @@ export class QueueBatchClients {
     while (held.length > 0 && !site.isDead) {
       await site.sleep(this.#random.pick([0, 0, 0, 100, 1.5 * LEASE_MS]))
       const receipts = held.slice(0, this.#random.int(1, held.length))
-      const settlement = this.#random.pick(SETTLEMENTS)
+      const fails = receipts.some(({ value }) => this.#jobs.get(value)!.alwaysFails)
+      const settlement = this.#random.pick(SETTLEMENTS.filter(({ kind }) => !fails || kind !== 'ack'))
       const leaseMs = settlement.kind === 'set-visibility' ? settlement.leaseMs : null
       for (const { value, lease } of receipts) {
         const job = this.#jobs.get(value)!

@@ -13,7 +13,7 @@ import { isUnexplainedFailure, TTL_EXPIRED_REASON } from './failure-reasons.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
 import { deadLetterGroupLeaseId, isAwaitingDeadLetterCopy, type QueueState } from './queue.ts'
 import { type DeferredKey, queuePositionRecord, type UnacknowledgedRecord } from './records.ts'
-import { DEAD_RECORDS_RETAINED_MAX } from './settings.ts'
+import { retainedDeadRecordsMax } from './settings.ts'
 
 const MOVED: QueueDecision = { records: [], reply: { kind: 'moved' } }
 
@@ -123,7 +123,7 @@ class LeaseBuilder {
     this.#take = take
     const dead = queue.partitions.get(take.partition)?.unacknowledgedCounts.dead ?? 0
     const { deadLetter, results } = queue.record!.settings
-    if (deadLetter === null && results === null) this.#expiredMax = DEAD_RECORDS_RETAINED_MAX - dead
+    if (deadLetter === null && results === null) this.#expiredMax = retainedDeadRecordsMax() - dead
   }
 
   leaseRedeliveries(): void {

@@ -180,7 +180,9 @@ export const DEFAULT_QUEUE_SETTINGS: QueueSettings = { ...withDefaults(QUEUE_SET
  * Maximum number of dead records that each partition retains for a redrive. Dead records beyond this limit exist only
  * in the dead-letter topic.
  */
-export const DEAD_RECORDS_RETAINED_MAX = limits.QUEUE_HELD_MAX / 2
+export function retainedDeadRecordsMax(): number {
+  return limits.QUEUE_HELD_MAX / 2
+}
 
 /** Returns the retry delay after the given number of failed deliveries. */
 export function redeliveryBackoffMs({ backoffMs }: QueueSettings, attempts: number): number {

@@ -25,7 +25,7 @@ import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-se
 import { isLeaseForPartition } from './lease-name.ts'
 import { isAwaitingDeadLetterCopy, deadLetterGroupLeaseId, type QueueState } from './queue.ts'
 import type { UnacknowledgedRecord } from './records.ts'
-import { redeliveryBackoffMs, DEAD_RECORDS_RETAINED_MAX, type QueueSettings } from './settings.ts'
+import { redeliveryBackoffMs, retainedDeadRecordsMax, type QueueSettings } from './settings.ts'
 
 /** The circumstances under which a delivery fails. */
 export interface FailureContext {
@@ -266,7 +266,7 @@ export function decideDeadLetterCopied(
     if (unacknowledged?.state !== 'dead' || unacknowledged.lease !== lease || draft.isFull) continue
     const left = dead.get(partition) ?? queue.partitions.get(partition)?.unacknowledgedCounts.dead ?? 0
     const { keepDead, deadLetter } = queue.record!.settings
-    const hasRoom = left <= DEAD_RECORDS_RETAINED_MAX
+    const hasRoom = left <= retainedDeadRecordsMax()
     // Without a dead-letter topic, a surplus expired record was kept only until its result was stored.
     const isSurplus = !hasRoom && deadLetter === null && unacknowledged.reason === TTL_EXPIRED_REASON
     const isRetained = wereCopied ? keepDead && hasRoom : !isSurplus

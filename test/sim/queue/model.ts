@@ -1,0 +1,92 @@
+// A reference model of a queue. It sees only requests and responses, and checks these invariants:
+//
+//   M1  A job is not delivered while it is leased or waiting for a retry, or after it is acknowledged or dead.
+//   M2  With key order, a response holds the oldest unfinished jobs of a key, in order, and no other job of the key is leased.
+//   M3  The attempt number is one more than the number of failed attempts.
+//   M4  A response respects `recordsMax` and `perKeyMax`.
+
+import type { QueueReceiveRequest, QueueSettlement } from '../../../src/core/queues/index.ts'
+import type { ReceivedQueueRecord } from '../../core/queues/queue-rig.ts'
+import { assertGuarantee } from '../broker/ledger.ts'
+
+export const ATTEMPTS_MAX = 3
+export const BACKOFF_MS = [0, 100]
+
+export interface Job {
+  /** The index of the job in `QueueModel.jobs`. */
+  readonly value: string
+  readonly key: string
+  readonly alwaysFails: boolean
+  state: 'pending' | 'leased' | 'done' | 'dead'
+  failures: number
+  /** The job must not be delivered before this time. */
+  dueAtMs: number
+}
+
+export type ReceiveOptions = Pick<QueueReceiveRequest, 'recordsMax' | 'perKeyMax' | 'isDone'>
+
+export class QueueModel {
+  readonly jobs: Job[] = []
+
+  constructor(readonly isOrdered: boolean) {}
+
+  add(fields: Pick<Job, 'key' | 'alwaysFails'>): Job {
+    const job: Job = { ...fields, value: `${this.jobs.length}`, state: 'pending', failures: 0, dueAtMs: 0 }
+    this.jobs.push(job)
+    return job
+  }
+
+  jobOf({ value }: ReceivedQueueRecord): Job {
+    return this.jobs[Number(value)]
+  }
+
+  inState(state: Job['state']): Job[] {
+    return this.jobs.filter((job) => job.state === state)
+  }
+
+  /** Returns a job that can be delivered once all retries are due. */
+  findDeliverable(): Job | undefined {
+    const busyKeys = this.#busyKeys()
+    return this.inState('pending').find(({ key }) => !busyKeys.has(key))
+  }
+
+  #busyKeys(): Set<string> {
+    return new Set(this.isOrdered ? this.inState('leased').map(({ key }) => key) : [])
+  }
+
+  deliver(records: readonly ReceivedQueueRecord[], options: ReceiveOptions, nowMs: number): void {
+    const { recordsMax, perKeyMax = 1, isDone } = options
+    assertGuarantee(records.length <= recordsMax, `M4: a response has ${records.length} of at most ${recordsMax} jobs`)
+    const busyKeys = this.#busyKeys()
+    for (const record of records) {
+      const job = this.jobOf(record)
+      const event = `job ${job.value} was delivered`
+      assertGuarantee(job.state === 'pending', `M1: ${event}, but is ${job.state}`)
+      assertGuarantee(job.dueAtMs <= nowMs, `M1: ${event} ${job.dueAtMs - nowMs} ms early`)
+      assertGuarantee(
+        record.attempt === job.failures + 1,
+        `M3: ${event} as attempt ${record.attempt} after ${job.failures} failures`,
+      )
+      if (this.isOrdered) {
+        const oldest = this.jobs.find(({ key, state }) => key === job.key && state === 'pending')!
+        assertGuarantee(oldest === job, `M2: ${event} before job ${oldest.value}`)
+        assertGuarantee(!busyKeys.has(job.key), `M2: ${event} while its key is leased`)
+        // A job that is acknowledged on delivery does not block its key.
+        const count = records.filter((other) => this.jobOf(other).key === job.key).length
+        assertGuarantee(isDone || count <= perKeyMax, `M4: a response has ${count} jobs with the key ${job.key}`)
+      }
+      job.state = isDone ? 'done' : 'leased'
+    }
+  }
+
+  /** Applies a settlement before it is sent. A lease that is shortened by `set-visibility` is left to expire. */
+  settle(job: Job, settlement: QueueSettlement, nowMs: number): void {
+    if (settlement.kind === 'extend') return
+    job.state = settlement.kind === 'ack' ? 'done' : 'pending'
+    if (settlement.kind === 'postpone') job.dueAtMs = nowMs + settlement.delayMs
+    if (settlement.kind !== 'nack' && settlement.kind !== 'set-visibility') return
+    job.failures++
+    if (job.failures === ATTEMPTS_MAX || (settlement.kind === 'nack' && settlement.isDead)) job.state = 'dead'
+    else job.dueAtMs = nowMs + (settlement.kind === 'nack' ? 0 : settlement.leaseMs) + BACKOFF_MS[job.failures - 1]
+  }
+}

@@ -1,0 +1,39 @@
+// Lowers the broker's limits for one seed, so that a short simulation reaches them.
+
+import { mock } from 'bun:test'
+import { limits } from '../../src/core/base/index.ts'
+import { SimRandom } from './random.ts'
+
+type LimitValues = { [Name in keyof typeof limits]?: number }
+
+const REAL_LIMITS = { ...limits }
+const LIMITS_MODULE = Bun.resolveSync('../../src/core/base/limits.ts', import.meta.dir)
+
+/** The broker must read these limits where it uses them. A copy that is made at import time keeps the real value. */
+const SMALL_VALUES = {
+  QUEUE_HELD_MAX: [8, 30, 100],
+  QUEUE_RECORDS_PER_KEY_MAX: [2, 5, 20],
+  QUEUE_DEFERRED_KEYS_MAX: [1, 2, 4],
+  QUEUE_AHEAD_BYTES_MAX: [500, 10_000],
+  QUEUE_RECEIVERS_MAX: [1, 3],
+}
+
+/** Draws a small value or the real value for each limit. */
+export function drawLimits(seed: number): LimitValues {
+  return Object.fromEntries(
+    Object.entries(SMALL_VALUES).map(([name, values]) => [
+      name,
+      new SimRandom(seed, name).pick([...values, REAL_LIMITS[name as keyof typeof SMALL_VALUES]]),
+    ]),
+  )
+}
+
+/** Calls `run` with `values` in force for every broker in this process. */
+export function withLimits<T>(values: LimitValues, run: () => T): T {
+  void mock.module(LIMITS_MODULE, () => ({ ...REAL_LIMITS, ...values }))
+  try {
+    return run()
+  } finally {
+    void mock.module(LIMITS_MODULE, () => REAL_LIMITS)
+  }
+}
