@@ -4,7 +4,6 @@
 
 import { isBugInjected, isValidJobId, JOB_ID_HEADER, jobResultKey, limits } from '../base/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
-import type { CoordinatorRefusal } from '../coordinator/index.ts'
 import type { FetchSessionDependencies } from '../fetch/index.ts'
 import { IF_ABSENT, type KeyService } from '../keys/index.ts'
 import type { Codec, EventLogger } from '../ports/index.ts'
@@ -18,11 +17,12 @@ import {
 } from '../record/index.ts'
 import { readRecordsAtOffsets } from '../redelivery/index.ts'
 import { type TopicRouter, TopicRoutingTable } from '../replicas/index.ts'
-import type { DeliveryReceipt, QueueRefusal, QueueReply, SettleReceiptsCommand } from './machine/commands.ts'
+import type { DeliveryReceipt, QueueRefusal, SettleReceiptsCommand } from './machine/commands.ts'
 import type { DeadLetterRecordSet, QueueState } from './machine/queue.ts'
 import { hasReadLostRecords } from './machine/rewinding.ts'
 import { isHeldUnder, wasDelivered } from './machine/settling.ts'
 import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
+import type { QueueCoordinatorReply } from './requests.ts'
 import { describeResultsRefusal, type ResultsMonitor } from './results-monitor.ts'
 import { isSqsMessage, sqsMessageIdOf } from './sqs-message-id.ts'
 
@@ -61,7 +61,7 @@ export class JobResultWriter {
   }
 
   /** Stores the results of an acknowledgement in `topic`, and then settles the jobs that have a result. */
-  async acknowledge(command: SettleReceiptsCommand, topic: string): Promise<QueueReply | CoordinatorRefusal> {
+  async acknowledge(command: SettleReceiptsCommand, topic: string): Promise<QueueCoordinatorReply<'settle'>> {
     const { receipts, settlement } = command
     const queue = this.#coordinator.queue(command)
     if (queue === null) return { kind: 'coordinator-loading' }

@@ -23,6 +23,7 @@ import type {
   JobListRequest,
   JobPage,
   JobStatus,
+  QueueCoordinatorReply,
   QueueDelivery,
   UnacknowledgedPartitionRecords,
   UnacknowledgedRecordStatus,
@@ -128,6 +129,7 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
   }
 
   /** Submits a command and resolves to its reply once the result is committed. */
+  submit<Command extends QueueCommand>(command: Command): Promise<QueueCoordinatorReply<Command['kind']>>
   submit(command: QueueCommand): Promise<QueueReply | CoordinatorRefusal> {
     const submitted = this.#coordinator.submit(command)
     if (command.kind === 'settle' && command.settlement.kind !== 'ack')
@@ -172,7 +174,7 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
    */
   async needed({ id, partitions }: TopicImage): Promise<MinRequiredOffsets | CoordinatorRefusal> {
     const listed = await this.submit({ kind: 'list', topicId: id })
-    if (listed.kind !== 'listed') return listed as CoordinatorRefusal
+    if (listed.kind !== 'listed') return listed
     const lowest = new MinOffsetTracker()
     for (const { places } of listed.views) {
       const begun = new Map(places.map((position) => [position.partition, position.firstHeld ?? position.nextOffset]))
@@ -191,7 +193,7 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
     if (this.queue(name) === null) {
       // The queue may still be loading, and its tracker exists only afterwards.
       const known = await this.submit({ kind: 'describe', ...name })
-      if (known.kind !== 'described') return known as QueueServiceRefusal
+      if (known.kind !== 'described') return known
     }
     const { timers } = this.#context
     const tracker = this.receiversOf(name)

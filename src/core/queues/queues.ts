@@ -16,7 +16,13 @@ import {
 } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec, EventLogger, Random } from '../ports/index.ts'
-import type { QueueCommand, QueueId, QueueReply, QueueView, SettleDeadRecordsCommand } from './machine/commands.ts'
+import type {
+  QueueCommand,
+  QueueCommandKind,
+  QueueId,
+  QueueView,
+  SettleDeadRecordsCommand,
+} from './machine/commands.ts'
 import type { QueueState } from './machine/queue.ts'
 import { PUSH_SETTINGS, pushOrigin } from './machine/push-settings.ts'
 import { queueKey } from './machine/queue-machine.ts'
@@ -44,6 +50,7 @@ import {
   type JobListRequest,
   type JobPage,
   type RecordLocation,
+  type QueueCoordinatorReply,
   type QueueDelivery,
   type DescribedQueue,
   type UnacknowledgedPartitionRecords,
@@ -95,7 +102,7 @@ export interface QueueServiceOptions
   readonly hasLease: () => boolean
 }
 
-type ReplyOf<Kind extends QueueReply['kind']> = Extract<QueueReply, { kind: Kind }>
+type ReplyTo<Kind extends QueueCommandKind> = QueueCoordinatorReply<Kind> | QueueServiceRefusal
 
 export class QueueService implements CoordinatorServiceLifecycle {
   readonly push: QueuePushService
@@ -272,7 +279,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
           await this.#submit(name, { ...put, settings: { deleteDone: previousDeleteDone } })
         return differing
       }
-      if (reply.kind !== 'deleting' && reply.kind !== 'deleted') return reply as QueueServiceRefusal
+      if (reply.kind !== 'deleting' && reply.kind !== 'deleted') return reply
     }
   }
 
@@ -294,10 +301,10 @@ export class QueueService implements CoordinatorServiceLifecycle {
     address: QualifiedQueueName,
     secret: string,
     graceMs: number,
-  ): Promise<ReplyOf<'push-secret-rotated'> | QueueServiceRefusal> {
+  ): Promise<ReplyTo<'rotate-push-secret'>> {
     const keepsEarlier = this.#routes.image.featureLevel >= V0_3_FEATURE_LEVEL
     const rotation = { kind: 'rotate-push-secret', secret, graceMs, keepsEarlier } as const
-    return this.#request(address, (name) => ({ ...rotation, ...name }), 'push-secret-rotated')
+    return this.#request(address, (name) => ({ ...rotation, ...name }))
   }
 
   /**
@@ -312,13 +319,13 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const { featureLevel } = this.#routes.image
     const required = requiredFeatureLevel(QUEUE_SETTINGS, { paused, pausedUntil: until })
     if (featureLevel < required) return queueUpgradeRefusal(featureLevel, required)
-    const reply = await this.#request(address, (name) => ({ kind: 'set-paused', ...name, paused, until }), 'described')
+    const reply = await this.#request(address, (name) => ({ kind: 'set-paused', ...name, paused, until }))
     if (reply.kind === 'described' && !paused) this.push.resume(reply.view)
     return reply.kind === 'described' ? this.#describer.describe(reply.view) : reply
   }
 
   async describe(address: QualifiedQueueName): Promise<DescribedQueue | QueueServiceRefusal> {
-    const reply = await this.#request(address, (name) => ({ kind: 'describe', ...name }), 'described')
+    const reply = await this.#request(address, (name) => ({ kind: 'describe', ...name }))
     return reply.kind === 'described' ? this.#describer.describe(reply.view) : reply
   }
 
@@ -367,7 +374,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const views: QueueView[] = []
     for (const coordinator of this.#coordinators.all()) {
       const reply = await coordinator.submit({ kind: 'list', topicId })
-      if (reply.kind !== 'listed') return reply as QueueServiceRefusal
+      if (reply.kind !== 'listed') return reply
       views.push(...reply.views)
     }
     return views
@@ -422,7 +429,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
   async delete(address: QualifiedQueueName): Promise<{ kind: 'deleted' } | QueueServiceRefusal> {
     const deadlineMs = this.#timers.nowMs() + DEAD_LETTER_WAIT_MS
     for (;;) {
-      const reply = await this.#request(address, (name) => ({ kind: 'delete-queue', ...name }), 'deleted', 'deleting')
+      const reply = await this.#request(address, (name) => ({ kind: 'delete-queue', ...name }))
       if (reply.kind === 'uncopied' && (await this.#waitForCopies(deadlineMs))) continue
       if (reply.kind !== 'deleting') return reply
     }
@@ -438,12 +445,12 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const ends = await this.#offsetsAt(address, { kind: 'latest' })
     if ('kind' in ends) return ends
     const deadlineMs = this.#timers.nowMs() + DEAD_LETTER_WAIT_MS
-    let reply: ReplyOf<'purged' | 'moved'> | QueueServiceRefusal
-    do reply = await this.#request(address, (name) => ({ kind: 'purge', ...name, ends }), 'purged', 'moved')
+    let reply: ReplyTo<'purge'>
+    do reply = await this.#request(address, (name) => ({ kind: 'purge', ...name, ends }))
     while (reply.kind === 'moved' || (reply.kind === 'uncopied' && (await this.#waitForCopies(deadlineMs))))
     if (reply.kind !== 'purged') return reply
     while (reply.kind === 'purged' && reply.isMore)
-      reply = await this.#request(address, (name) => ({ kind: 'continue-purge', ...name }), 'purged')
+      reply = await this.#request(address, (name) => ({ kind: 'continue-purge', ...name }))
     const described = reply.kind === 'purged' ? await this.describe(address) : reply
     // Other errors would tell the caller that nothing was changed.
     return 'kind' in described ? { kind: 'unknown-outcome' } : described
@@ -492,7 +499,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
   async #locate(
     address: QualifiedQueueName,
   ): Promise<{ view: QueueView; coordinator: QueueCoordinator; route: TopicRoutingTable } | QueueServiceRefusal> {
-    const described = await this.#request(address, (name) => ({ kind: 'describe', ...name }), 'described')
+    const described = await this.#request(address, (name) => ({ kind: 'describe', ...name }))
     if (described.kind !== 'described') return described
     const { view } = described
     const coordinator = this.#coordinators.localCoordinator(queueKey(view))
@@ -519,7 +526,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
     let at = 0
     do {
       const settling = { timer: generateLeaseId(this.#random), receipts: receipts.slice(at), settlement }
-      const reply = await this.#request(request, (name) => ({ kind: 'settle', ...name, ...settling }), 'settled')
+      const reply = await this.#request(request, (name) => ({ kind: 'settle', ...name, ...settling }))
       if (reply.kind !== 'settled') return reply
       for (const i of reply.lost) lost.push(at + i)
       at += reply.count
@@ -553,11 +560,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
     for (;;) {
       const left = { limit: countMax - count, from, until, only }
       const missingOffsets = kind === 'redrive' ? await this.#findUndeliverable(address, left) : NO_MISSING_OFFSETS
-      const reply = await this.#request(
-        address,
-        (name) => ({ kind, ...name, ...left, gone: missingOffsets }),
-        'dead-settled',
-      )
+      const reply = await this.#request(address, (name) => ({ kind, ...name, ...left, gone: missingOffsets }))
       if (reply.kind !== 'dead-settled') return reply
       count += reply.count
       const { isMore, uncopied } = reply
@@ -610,17 +613,16 @@ export class QueueService implements CoordinatorServiceLifecycle {
     return { kind: 'unreadable', refusal: { kind: 'unknown-topic', topic, recentlyDeleted: false } }
   }
 
-  /** Submits a command and narrows the result to the expected reply kinds or an error. */
-  async #request<Kind extends QueueReply['kind']>(
+  /** Resolves the name of a queue and submits a command for it. */
+  async #request<Command extends QueueCommand>(
     address: QualifiedQueueName,
-    commandFor: (name: QueueId) => QueueCommand,
-    ..._kinds: readonly Kind[]
-  ): Promise<ReplyOf<Kind> | QueueServiceRefusal> {
+    commandFor: (name: QueueId) => Command,
+  ): Promise<ReplyTo<Command['kind']>> {
     const name = this.#nameOf(address)
-    return 'kind' in name ? name : ((await this.#submit(name, commandFor(name))) as ReplyOf<Kind> | QueueServiceRefusal)
+    return 'kind' in name ? name : await this.#submit(name, commandFor(name))
   }
 
-  async #submit(name: QueueId, command: QueueCommand): Promise<QueueReply | QueueServiceRefusal> {
+  async #submit<Command extends QueueCommand>(name: QueueId, command: Command): Promise<ReplyTo<Command['kind']>> {
     const coordinator = await this.#coordinators.of(queueKey(name), command.kind === 'put-queue')
     if (coordinator === null) return { kind: 'unknown-queue', ...name }
     return coordinator instanceof QueueCoordinator ? coordinator.submit(command) : coordinator

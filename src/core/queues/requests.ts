@@ -6,7 +6,9 @@ import type {
   UnacknowledgedState,
   PutQueueCommand,
   QueuePartitionPosition,
+  QueueCommandKind,
   QueueRefusal,
+  QueueReplyTo,
   QueueView,
   DeliveryReceipt,
   QueueSettlement,
@@ -23,6 +25,10 @@ export type QueueServiceRefusal =
   | { readonly kind: 'unreadable'; readonly refusal: FetchRefusal }
   /** The cluster's feature level is too low for queues or for the requested queue feature. */
   | { readonly kind: 'queues-need-upgrade'; readonly featureLevel: number; readonly needed: number }
+
+/** The coordinator's reply to a command. The coordinator handles `results-due` itself. */
+export type QueueCoordinatorReply<Kind extends QueueCommandKind> =
+  Exclude<QueueReplyTo<Kind>, { kind: 'results-due' }> | CoordinatorRefusal
 
 export function queueUpgradeRefusal(featureLevel: number, needed: number): QueueServiceRefusal {
   return { kind: 'queues-need-upgrade', featureLevel, needed }

@@ -340,3 +340,30 @@ export type QueueReply =
   | { readonly kind: 'refreshed'; readonly isMore: boolean }
   | { readonly kind: 'time-taken'; readonly failed?: FailedDeliveries }
   | { readonly kind: 'copies-kept' }
+
+/** The kinds of reply that each command can get, apart from errors. */
+interface ReplyKindByCommand {
+  'put-queue': 'put' | 'deleting' | 'deleted'
+  'delete-queue': 'deleting' | 'deleted'
+  'set-paused': 'described'
+  'end-pause': 'described' | 'time-taken'
+  'rotate-push-secret': 'push-secret-rotated'
+  take: 'taken' | 'moved'
+  'resume-key': 'taken' | 'moved'
+  settle: 'settled' | 'results-due'
+  'time-up': 'time-taken'
+  'dead-copied': 'copies-kept'
+  redrive: 'dead-settled'
+  'discard-dead': 'dead-settled'
+  purge: 'purged' | 'moved'
+  'continue-purge': 'purged'
+  describe: 'described'
+  list: 'listed'
+  refresh: 'refreshed'
+}
+
+export type QueueCommandKind = QueueCommand['kind']
+
+/** The state machine's reply to a command. Only a command that names a queue can be rejected. */
+export type QueueReplyTo<Kind extends QueueCommandKind> =
+  Extract<QueueReply, { kind: ReplyKindByCommand[Kind] }> | (Kind extends 'list' | 'refresh' ? never : QueueRefusal)

@@ -15,10 +15,14 @@ import { deadLetterGroupLeaseId, isAwaitingDeadLetterCopy, type QueueState } fro
 import { type DeferredKey, queuePositionRecord, type UnacknowledgedRecord } from './records.ts'
 import { retainedDeadRecordsMax } from './settings.ts'
 
-const MOVED: QueueDecision = { records: [], reply: { kind: 'moved' } }
+const MOVED: QueueDecision<'take' | 'resume-key'> = { records: [], reply: { kind: 'moved' } }
 
 /** Decides a `take` command. `mayDefer` is false if the cluster's feature level does not allow deferred keys. */
-export function decideLeaseRecords(queue: QueueState, take: LeaseRecordsCommand, mayDefer: boolean): QueueDecision {
+export function decideLeaseRecords(
+  queue: QueueState,
+  take: LeaseRecordsCommand,
+  mayDefer: boolean,
+): QueueDecision<'take'> {
   const known = queue.partitions.get(take.partition)
   const from = known?.nextOffset ?? 0
   if ((take.next !== null && take.next.from !== from) || queue.record!.isPurging === true) return MOVED
@@ -52,7 +56,7 @@ export function decideLeaseRecords(queue: QueueState, take: LeaseRecordsCommand,
  * Marks the next records of a deferred key as ready for delivery. A key is deferred when its backlog is too long to
  * track. The deferral ends once the key's records have been read up to the queue's position.
  */
-export function decideResumeKey(queue: QueueState, resume: ResumeKeyCommand): QueueDecision {
+export function decideResumeKey(queue: QueueState, resume: ResumeKeyCommand): QueueDecision<'resume-key'> {
   const { partition, keyHash, from, nextOffset, offsets, logStartOffset } = resume
   const known = queue.partitions.get(partition)
   const key = known?.deferred.find((one) => one.keyHash === keyHash)

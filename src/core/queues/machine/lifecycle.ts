@@ -21,7 +21,7 @@ export function decidePutQueue(
   now: number,
   queueCount: () => number,
   hasTotals: boolean,
-): QueueDecision {
+): QueueDecision<'put-queue'> {
   const { topicId, queue: name, settings, starts, deadLetterIfNew: deadLetter } = put
   const { record } = queue
   const isPushNew = (put.push ?? null) !== null && record?.pushCredentials === undefined
@@ -77,7 +77,10 @@ export function decidePutQueue(
   return { records, reply: { kind: 'put', isNew: true, isPushNew, isPushChanged: false, view } }
 }
 
-export function decideSetPaused(queue: QueueState, { paused, until, reason }: SetPausedCommand): QueueDecision {
+export function decideSetPaused(
+  queue: QueueState,
+  { paused, until, reason }: SetPausedCommand,
+): QueueDecision<'set-paused'> {
   const record = queue.record!
   let { push } = record.settings
   if (push !== null && paused !== record.settings.paused) {
@@ -95,7 +98,7 @@ export function decideSetPaused(queue: QueueState, { paused, until, reason }: Se
 }
 
 /** Resumes a queue whose pause has ended, or otherwise restarts the timer for the end of its pause. */
-export function decideEndPause(queue: QueueState, now: number): QueueDecision {
+export function decideEndPause(queue: QueueState, now: number): QueueDecision<'end-pause'> {
   const { pausedUntil } = queue.record!.settings
   if (pausedUntil !== null && pausedUntil <= now)
     return decideSetPaused(queue, { kind: 'set-paused', ...queue.name, paused: false })
@@ -134,7 +137,7 @@ export function decideRotatePushSecret(
   record: QueueSettingsRecord,
   { secret, graceMs, keepsEarlier }: RotatePushSecretCommand,
   now: number,
-): QueueDecision {
+): QueueDecision<'rotate-push-secret'> {
   const { pushCredentials } = record
   if (pushCredentials === undefined) return rejectQueueCommand({ kind: 'not-pushing', queue: record.queue })
   const replaced = graceMs === 0 ? null : { secret: pushCredentials.secret, expiresAt: now + graceMs }
@@ -150,7 +153,7 @@ export function decideRotatePushSecret(
 }
 
 /** Deletes a queue. The settings are removed first, so that a partly deleted queue delivers nothing. */
-export function decideDeleteQueue(queue: QueueState): QueueDecision {
+export function decideDeleteQueue(queue: QueueState): QueueDecision<'delete-queue'> {
   const records = queuePartitionTombstones(queue, () => true, REMOVED_PER_DECISION)
   if (queue.totals !== null) records.unshift({ kind: 'totals-removed', ...queue.name })
   if (queue.record !== null) records.unshift({ kind: 'queue-removed', ...queue.name })

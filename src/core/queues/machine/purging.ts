@@ -11,7 +11,7 @@ const BLOCKS_PER_DECISION = 1_000
 /** The delay after which a purge continues by itself, in case its request has ended. */
 const CONTINUE_AFTER_MS = 100
 
-export function decidePurge(queue: QueueState, { ends }: PurgeQueueCommand): QueueDecision {
+export function decidePurge(queue: QueueState, { ends }: PurgeQueueCommand): QueueDecision<'purge'> {
   const { uncopied } = queue
   if (uncopied > 0) return rejectQueueCommand({ kind: 'uncopied', queue: queue.name.queue, uncopied, count: 0 })
   const positions: QueueRecord[] = []
@@ -23,7 +23,7 @@ export function decidePurge(queue: QueueState, { ends }: PurgeQueueCommand): Que
   return removeBlocks(queue, positions)
 }
 
-export function decideContinuePurge(queue: QueueState): QueueDecision {
+export function decideContinuePurge(queue: QueueState): QueueDecision<'continue-purge'> {
   if (queue.record!.isPurging === true) return removeBlocks(queue, [])
   return { records: [], reply: { kind: 'purged', isMore: false } }
 }
@@ -34,7 +34,7 @@ export function continuePurgeTimer(queue: QueueState): TimerChange<QueueCommand>
 }
 
 /** Builds a decision that consists of `records` and the removal of the next blocks. */
-function removeBlocks(queue: QueueState, records: QueueRecord[]): QueueDecision {
+function removeBlocks(queue: QueueState, records: QueueRecord[]): QueueDecision<'continue-purge'> {
   const { isPurging = false, ...settled } = queue.record!
   let left = BLOCKS_PER_DECISION
   for (const { partition, blocks } of queue.partitions.values()) {

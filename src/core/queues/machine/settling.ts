@@ -38,7 +38,7 @@ export function decideSettleReceipts(
   queue: QueueState,
   { receipts, settlement, timer, isInHistory, areResultsStored }: SettleReceiptsCommand,
   context: FailureContext,
-): QueueDecision {
+): QueueDecision<'settle'> {
   const { settings } = queue.record!
   if (settlement.kind === 'ack' && areResultsStored !== true) {
     if (settings.results !== null) return { records: [], reply: { kind: 'results-due', topic: settings.results } }
@@ -227,11 +227,15 @@ function redriven(before: UnacknowledgedRecord): UnacknowledgedRecord {
  * Handles an expired timer. If it is a lease timer, the leased records count as failed deliveries. If it is a backoff
  * timer, the waiting records become ready.
  */
-export function decideQueueTimerExpiry(queue: QueueState, timer: string, context: FailureContext): QueueDecision {
+export function decideQueueTimerExpiry(
+  queue: QueueState,
+  timer: string,
+  context: FailureContext,
+): QueueDecision<'time-up'> {
   const { settings } = queue.record!
   const draft = new UnacknowledgedRecordChangeSet(queue)
   const failures: FailedDelivery[] = []
-  const decision = (): QueueDecision => ({
+  const decision = (): QueueDecision<'time-up'> => ({
     records: draft.records(),
     reply: { kind: 'time-taken', ...failedField(queue, failures) },
     counts: { failed: failures.length },
@@ -257,7 +261,7 @@ export function decideQueueTimerExpiry(queue: QueueState, timer: string, context
 export function decideDeadLetterCopied(
   queue: QueueState,
   { receipts, wereCopied }: DeadLetterCopiedCommand,
-): QueueDecision {
+): QueueDecision<'dead-copied'> {
   const draft = new UnacknowledgedRecordChangeSet(queue)
   /** Number of dead records that remain in each partition. */
   const dead = new Map<number, number>()
@@ -283,7 +287,7 @@ export function decideDeadLetterCopied(
 export function decideSettleDeadRecords(
   queue: QueueState,
   { kind, limit, from, until, only, gone }: SettleDeadRecordsCommand,
-): QueueDecision {
+): QueueDecision<'redrive' | 'discard-dead'> {
   const draft = new UnacknowledgedRecordChangeSet(queue)
   const { settings } = queue.record!
   let count = 0
