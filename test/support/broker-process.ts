@@ -4,6 +4,9 @@
 import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import type { BrokerHost } from './broker-host.ts'
+import type { DelayingProxy } from './delaying-proxy.ts'
+import { findFreePort } from './free-port.ts'
 
 const REPOSITORY = join(import.meta.dir, '../..')
 const READY_TIMEOUT_MS = 60_000
@@ -25,6 +28,8 @@ export interface BrokerProcessOptions {
   outputFile?: string
   /** The CA certificate file used to verify the broker, if `flags` enable TLS. */
   caFile?: string | undefined
+  /** The disk, clock and network conditions of the broker. The caller ends the host. */
+  host?: BrokerHost | undefined
 }
 
 export interface StoredRecord<Value = unknown> {
@@ -55,6 +60,7 @@ export class BrokerProcess {
   readonly #trust: { tls: { ca: string } } | null
   /** Resolves when stdout and stderr have both been read to the end. */
   readonly #heard: Promise<unknown>
+  readonly #proxy: DelayingProxy | null
   #output = ''
   #port = 0
   #portKnown: () => void = () => {}
@@ -64,7 +70,9 @@ export class BrokerProcess {
     environment: Readonly<Record<string, string>>,
     outputFile: string | null,
     caFile: string | null,
+    proxy: DelayingProxy | null,
   ) {
+    this.#proxy = proxy
     this.#trust = caFile === null ? null : { tls: { ca: readFileSync(caFile, 'utf8') } }
     this.#outputFile = outputFile
     const env = { ...process.env, ...environment }
@@ -96,13 +104,21 @@ export class BrokerProcess {
     environment = {},
     outputFile,
     caFile,
+    host,
   }: BrokerProcessOptions): BrokerProcess {
     const pinned = core !== undefined && Bun.which('taskset') !== null ? ['taskset', '-c', String(core)] : []
+    const proxy = host?.proxy ?? null
+    // A joining broker must be reachable before it logs its port.
+    if (proxy !== null)
+      proxy.target = flags.includes('--port') ? Number(flags[flags.lastIndexOf('--port') + 1]) : findFreePort()
+    const scheme = caFile === undefined ? 'http' : 'https'
+    const advertise = proxy === null ? [] : ['--advertise', `${scheme}://127.0.0.1:${proxy.port}`]
     return new BrokerProcess(
-      [...pinned, binary, 'serve', '--data', data, '--port', '0', ...flags],
-      environment,
+      [...pinned, binary, 'serve', '--data', data, '--port', String(proxy?.target ?? 0), ...advertise, ...flags],
+      { ...host?.environment, ...environment },
       outputFile ?? null,
       caFile ?? null,
+      proxy,
     )
   }
 
@@ -114,8 +130,9 @@ export class BrokerProcess {
     return this.#port
   }
 
+  /** The URL for clients. Unlike `port`, it includes the round-trip time of the host. */
   get url(): string {
-    return `${this.#trust === null ? 'http' : 'https'}://127.0.0.1:${this.#port}`
+    return `${this.#trust === null ? 'http' : 'https'}://127.0.0.1:${this.#proxy?.port ?? this.#port}`
   }
 
   /** The most recent output on stdout and stderr. */

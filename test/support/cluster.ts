@@ -3,6 +3,7 @@
 
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { BrokerHost, type HostConditions } from './broker-host.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from './broker-process.ts'
 
 interface ClusterStatus {
@@ -23,9 +24,20 @@ export class ClusterProcesses {
   readonly #secretFile: string
   readonly #up = new Map<number, BrokerProcess>()
   readonly #ports = new Map<number, number>()
+  readonly #conditions: HostConditions | undefined
+  readonly #hosts = new Map<number, BrokerHost>()
 
-  /** `caFile` is the CA certificate file used to verify the brokers if `flags` enable TLS. */
-  constructor(flags: readonly string[] = [], environment: Readonly<Record<string, string>> = {}, caFile?: string) {
+  /**
+   * `caFile` is the CA certificate file used to verify the brokers if `flags` enable TLS. With `conditions`, each broker
+   * has its own `host`, which starts with them.
+   */
+  constructor(
+    flags: readonly string[] = [],
+    environment: Readonly<Record<string, string>> = {},
+    caFile?: string,
+    conditions?: HostConditions,
+  ) {
+    this.#conditions = conditions
     this.#caFile = caFile
     this.#flags = flags
     this.#environment = environment
@@ -45,8 +57,9 @@ export class ClusterProcesses {
     flags: readonly string[] = [],
     environment: Readonly<Record<string, string>> = {},
     caFile?: string,
+    conditions?: HostConditions,
   ): Promise<ClusterProcesses> {
-    const cluster = new ClusterProcesses(flags, environment, caFile)
+    const cluster = new ClusterProcesses(flags, environment, caFile, conditions)
     try {
       await cluster.startBroker(1)
       await Promise.all(Array.from({ length: count - 1 }, (_, i) => cluster.startBroker(i + 2)))
@@ -56,6 +69,15 @@ export class ClusterProcesses {
       await cluster.end()
       throw error
     }
+  }
+
+  /** Like `start`, with every broker under `conditions`. */
+  static startUnder(
+    conditions: HostConditions,
+    count: number,
+    flags: readonly string[] = [],
+  ): Promise<ClusterProcesses> {
+    return ClusterProcesses.start(count, flags, {}, undefined, conditions)
   }
 
   static async run(
@@ -94,11 +116,12 @@ export class ClusterProcesses {
     environment: Readonly<Record<string, string>> = {},
   ): BrokerProcess {
     const port = this.#ports.get(id)
-    const first = this.#ports.get(1)
+    const first = this.#advertisedPort(1)
     return BrokerProcess.spawn({
       environment: { ...this.#environment, ...environment },
       data: join(this.folder, String(id)),
       caFile: this.#caFile,
+      host: this.#conditions && this.host(id),
       flags: [
         '--node-id',
         String(id),
@@ -117,12 +140,22 @@ export class ClusterProcesses {
     return this.#up.get(id)!
   }
 
+  /** Returns the host of a broker, which need not be running. */
+  host(id: number): BrokerHost {
+    if (this.#conditions === undefined) throw new Error('this cluster has no conditions: start it with startUnder')
+    return this.#hosts.getOrInsertComputed(id, () => new BrokerHost(this.#conditions))
+  }
+
+  #advertisedPort(id: number): number | undefined {
+    return this.#hosts.get(id)?.proxy?.port ?? this.#ports.get(id)
+  }
+
   get up(): number[] {
     return [...this.#up.keys()]
   }
 
   urlOf(id: number): string {
-    return `${this.#caFile === undefined ? 'http' : 'https'}://127.0.0.1:${this.#ports.get(id)!}`
+    return `${this.#caFile === undefined ? 'http' : 'https'}://127.0.0.1:${this.#advertisedPort(id)!}`
   }
 
   async kill(id: number): Promise<void> {
@@ -166,6 +199,7 @@ export class ClusterProcesses {
 
   async end(): Promise<void> {
     await Promise.all([...this.#up.values()].map((broker) => broker.kill()))
+    for (const host of this.#hosts.values()) host.end()
     this.#remove()
   }
 }

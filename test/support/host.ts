@@ -17,6 +17,8 @@ const CAPABILITIES: Readonly<Record<string, () => boolean>> = {
   // Some hosts forbid user namespaces, or a new /proc inside one.
   bubblewrap: () =>
     succeeds('bwrap', '--unshare-user', '--unshare-pid', '--ro-bind', '/', '/', '--proc', '/proc', 'true'),
+  // The library of `broker-host.ts` needs Linux and the headers of the C library.
+  'C compiler': () => process.platform === 'linux' && succeeds('cc', '-E', '-include', 'dlfcn.h', '-xc', '/dev/null'),
   chromium: () => findChromium() !== null,
   faketime: () => CAN_SET_CLOCK,
   'git history': () =>
@@ -30,6 +32,7 @@ const CAPABILITIES: Readonly<Record<string, () => boolean>> = {
   // Debian ships the `venv` module with Python, but `ensurepip`, which it needs, in a separate package.
   'python venv': () => succeeds('python3', '-c', 'import ensurepip, venv'),
   root: () => process.getuid?.() === 0,
+  seccomp: () => succeeds('grep', '-q', 'user_notif', '/proc/sys/kernel/seccomp/actions_avail'),
 }
 
 /** Returns true if `requirement`, a key of `CAPABILITIES` or the name of a program, is available. */
