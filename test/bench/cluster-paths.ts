@@ -2,7 +2,7 @@
 // broker.
 
 import { pollUntilTrue } from '../support/broker-process.ts'
-import { ClusterProcesses } from '../support/cluster.ts'
+import { FailoverCluster } from '../support/cluster.ts'
 import { findFreePort } from '../support/free-port.ts'
 import { type BenchBrokers, type BenchResultRow, trimTopic } from './bench-world.ts'
 import type { ClusterBenchContext, PartitionReplicaStatus } from './cluster-world.ts'
@@ -145,7 +145,7 @@ async function benchReplicationCpu(world: ClusterBenchContext): Promise<BenchRes
  * addresses.
  */
 async function benchEncryptedChannels(world: ClusterBenchContext): Promise<BenchResultRow[]> {
-  const cluster = new ClusterProcesses()
+  const cluster = new FailoverCluster()
   try {
     for (const id of [1, 2, 3]) {
       const port = findFreePort()

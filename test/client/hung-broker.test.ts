@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import { Consumer, type ConsumerOptions, Producer, Worker } from '../../src/client/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
-import { ClusterProcesses } from '../support/cluster.ts'
+import { FailoverCluster } from '../support/cluster.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
 /**
@@ -18,7 +18,7 @@ interface Topic {
 }
 
 /** Waits until every broker is an in-sync replica of every partition of the topics. */
-async function waitForReplication(cluster: ClusterProcesses, ...topics: string[]): Promise<void> {
+async function waitForReplication(cluster: FailoverCluster, ...topics: string[]): Promise<void> {
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     const found = await Promise.all(topics.map((topic) => cluster.broker(1).call<Topic>('GET', `/v1/topics/${topic}`)))
     return found.every(({ partitions }) =>
@@ -28,13 +28,13 @@ async function waitForReplication(cluster: ClusterProcesses, ...topics: string[]
 }
 
 /** Returns the id of the broker that coordinates the queue or group at `path`. */
-async function findCoordinator(cluster: ClusterProcesses, path: string): Promise<number> {
+async function findCoordinator(cluster: FailoverCluster, path: string): Promise<number> {
   const { headers } = await fetch(cluster.urlOf(1) + path)
   const leader = headers.get('naru-leader')
   return cluster.up.find((id) => cluster.urlOf(id) === leader) ?? 1
 }
 
-async function whileHanging(cluster: ClusterProcesses, id: number, run: () => Promise<void>): Promise<void> {
+async function whileHanging(cluster: FailoverCluster, id: number, run: () => Promise<void>): Promise<void> {
   const { pid } = cluster.broker(id)
   process.kill(pid, 'SIGSTOP')
   try {
@@ -45,7 +45,7 @@ async function whileHanging(cluster: ClusterProcesses, id: number, run: () => Pr
 }
 
 /** Creates topic `t` with a queue `q` that dead-letters a record after one failed attempt. */
-async function createQueue(cluster: ClusterProcesses): Promise<{ queue: string; coordinator: number; other: number }> {
+async function createQueue(cluster: FailoverCluster): Promise<{ queue: string; coordinator: number; other: number }> {
   const queue = '/v1/topics/t/queues/q'
   await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1 })
   await cluster.broker(1).call('PUT', queue, { attemptsMax: 1 })
@@ -55,7 +55,7 @@ async function createQueue(cluster: ClusterProcesses): Promise<{ queue: string; 
 }
 
 test('a waiting worker receives records from another broker if the coordinator hangs', () =>
-  ClusterProcesses.run(3, async (cluster) => {
+  FailoverCluster.run(3, async (cluster) => {
     const { coordinator, other } = await createQueue(cluster)
     const brokers = cluster.up.map((id) => cluster.urlOf(id))
     const done: unknown[] = []
@@ -74,7 +74,7 @@ test('a waiting worker receives records from another broker if the coordinator h
   }))
 
 test('a worker acknowledges a finished record through another broker if the coordinator hangs', () =>
-  ClusterProcesses.run(3, async (cluster) => {
+  FailoverCluster.run(3, async (cluster) => {
     const { queue, coordinator, other } = await createQueue(cluster)
     const brokers = cluster.up.map((id) => cluster.urlOf(id))
     const begun = Promise.withResolvers<void>()
@@ -111,7 +111,7 @@ const READERS: Readonly<Record<string, Partial<ConsumerOptions>>> = {
 }
 
 test('consumers on every transport, group members and producers fail over if their broker hangs', () =>
-  ClusterProcesses.run(3, async (cluster) => {
+  FailoverCluster.run(3, async (cluster) => {
     await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1 })
     const brokers = cluster.up.map((id) => cluster.urlOf(id))
     const seen: string[] = []

@@ -9,7 +9,7 @@ import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { ALERT_RULES } from '../../scripts/rules.ts'
 import { createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
-import { ClusterProcesses } from '../support/cluster.ts'
+import { FailoverCluster } from '../support/cluster.ts'
 import { TestCertificateAuthority } from '../e2e/http/certificate-authority.ts'
 import { buildBinaryWithVersion, releasedBinary } from '../support/released.ts'
 import { RELEASES } from '../support/releases.ts'
@@ -34,7 +34,7 @@ const LOAD_SENSITIVE_ALERTS: readonly Alert[] = ['sync-slow', 'produce-slow', 'l
 
 const volume = new SmallVolume(256 << 20)
 const scratch = createScratchFolder('alerts')
-let cluster = new ClusterProcesses()
+let cluster = new FailoverCluster()
 const seen = new Set<Alert>()
 let prometheus: PrometheusProcess
 
@@ -92,7 +92,7 @@ async function startScraping(caFile?: string): Promise<void> {
 async function replaceCluster(flags: readonly string[], environment = {}, caFile?: string): Promise<void> {
   await prometheus.end()
   await cluster.end()
-  cluster = await ClusterProcesses.start(3, flags, environment, caFile)
+  cluster = await FailoverCluster.start(3, flags, environment, caFile)
   await startScraping(caFile)
 }
 
@@ -397,7 +397,7 @@ test(
   async () => {
     await prometheus.end()
     await cluster.end()
-    cluster = new ClusterProcesses()
+    cluster = new FailoverCluster()
     await cluster.startBroker(1, [], await releasedBinary(RELEASES.at(-1)!.commit))
     for (const id of [2, 3]) await cluster.startBroker(id)
     await startScraping()

@@ -16,6 +16,11 @@ const SETTLE_TIMEOUT_MS = 30_000
 
 export class ClusterProcesses {
   readonly folder: string
+  /**
+   * A long session timeout, so that a busy machine causes no failover. A killed broker is still replaced at once. It is
+   * set by a variable, because released executables reject the flag.
+   */
+  protected readonly sessionEnvironment: Readonly<Record<string, string>> = { NARU_BROKER_SESSION_MS: '15000' }
   /** The flags passed to every broker. */
   readonly #flags: readonly string[]
   readonly #environment: Readonly<Record<string, string>>
@@ -59,7 +64,7 @@ export class ClusterProcesses {
     caFile?: string,
     conditions?: HostConditions,
   ): Promise<ClusterProcesses> {
-    const cluster = new ClusterProcesses(flags, environment, caFile, conditions)
+    const cluster = new this(flags, environment, caFile, conditions)
     try {
       await cluster.startBroker(1)
       await Promise.all(Array.from({ length: count - 1 }, (_, i) => cluster.startBroker(i + 2)))
@@ -77,7 +82,7 @@ export class ClusterProcesses {
     count: number,
     flags: readonly string[] = [],
   ): Promise<ClusterProcesses> {
-    return ClusterProcesses.start(count, flags, {}, undefined, conditions)
+    return this.start(count, flags, {}, undefined, conditions)
   }
 
   static async run(
@@ -86,7 +91,7 @@ export class ClusterProcesses {
     flags: readonly string[] = [],
     environment: Readonly<Record<string, string>> = {},
   ): Promise<void> {
-    const cluster = await ClusterProcesses.start(count, flags, environment)
+    const cluster = await this.start(count, flags, environment)
     try {
       await use(cluster)
     } finally {
@@ -118,7 +123,7 @@ export class ClusterProcesses {
     const port = this.#ports.get(id)
     const first = this.#advertisedPort(1)
     return BrokerProcess.spawn({
-      environment: { ...this.#environment, ...environment },
+      environment: { ...this.sessionEnvironment, ...this.#environment, ...environment },
       data: join(this.folder, String(id)),
       caFile: this.#caFile,
       host: this.#conditions && this.host(id),
@@ -202,4 +207,9 @@ export class ClusterProcesses {
     for (const host of this.#hosts.values()) host.end()
     this.#remove()
   }
+}
+
+/** A cluster with the default session timeout, for tests that pause a broker or cut it off. */
+export class FailoverCluster extends ClusterProcesses {
+  protected override readonly sessionEnvironment = {}
 }

@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { generateApiKey } from '../../../src/edge/auth/index.ts'
 import { cryptoRandom } from '../../../src/edge/host/index.ts'
 import { pollUntilTrue } from '../../support/broker-process.ts'
-import { ClusterProcesses } from '../../support/cluster.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
 
 const WAIT_TIMEOUT_MS = 10_000
 const IDS = [1, 2, 3]
@@ -18,7 +18,7 @@ test('every broker enforces API keys and rejects a key after it is revoked', asy
   const file = join(folder, 'admin.key')
   const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
   writeFileSync(file, admin, { mode: 0o600 })
-  const cluster = await ClusterProcesses.start(3, ['--access', 'open', '--admin-key-file', file])
+  const cluster = await FailoverCluster.start(3, ['--access', 'open', '--admin-key-file', file])
   const ask = async (id: number, key: string | null, method: string, path: string, body?: unknown) => {
     const headers = { ...(key && { authorization: `Bearer ${key}` }), 'content-type': 'application/json' }
     const response = await fetch(cluster.urlOf(id) + path, {

@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { cpSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { ClusterProcesses } from '../../support/cluster.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
 
 const WAIT_TIMEOUT_MS = 15_000
 
@@ -75,7 +75,7 @@ test('a broker closes and counts peer sockets that never send a handshake', asyn
 })
 
 test("a broker is rejected if it starts from a copy of a running broker's directory, and it reports a missing cluster secret", () =>
-  ClusterProcesses.run(3, async (cluster) => {
+  FailoverCluster.run(3, async (cluster) => {
     const copy = join(cluster.folder, 'copy')
     cpSync(join(cluster.folder, '3'), copy, { recursive: true })
     for (const name of ['lock', 'lock-wal', 'lock-shm']) rmSync(join(copy, name), { force: true })
@@ -95,7 +95,7 @@ test("a broker is rejected if it starts from a copy of a running broker's direct
   }))
 
 test('a broker that restarts while its old connections are still open is not rejected as a duplicate', () =>
-  ClusterProcesses.run(3, async (cluster) => {
+  FailoverCluster.run(3, async (cluster) => {
     // A paused process leaves its connections open, as a host does when it loses power.
     const before = cluster.broker(3)
     process.kill(before.pid, 'SIGSTOP')

@@ -3,7 +3,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
-import { ClusterProcesses } from '../../support/cluster.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
 const PARTITIONS = 6
@@ -14,10 +14,10 @@ interface PartitionView {
   isr: number[]
 }
 
-let cluster: ClusterProcesses
+let cluster: FailoverCluster
 
 beforeAll(async () => {
-  cluster = await ClusterProcesses.start(3)
+  cluster = await FailoverCluster.start(3)
 })
 afterAll(() => cluster.end())
 

@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { NetworkFaultProxy } from '../chaos/network-proxy.ts'
-import { ClusterProcesses } from '../../support/cluster.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
 import { findFreePort } from '../../support/free-port.ts'
 import { fakeClockEnvironment } from '../../support/fake-time.ts'
 import { testRequiring } from '../../support/requirements.ts'
@@ -24,13 +24,13 @@ interface Report {
   }[]
 }
 
-const fetchHealth = (cluster: ClusterProcesses, at: number): Promise<Report> =>
+const fetchHealth = (cluster: FailoverCluster, at: number): Promise<Report> =>
   cluster.broker(at).call<Report>('GET', '/v1/health')
 
 const findingCodes = ({ findings }: Report): string[] => findings.map(({ code }) => code).sort()
 
 test('health reports a killed broker and its affected partitions, and returns to ok after the broker restarts', async () => {
-  await ClusterProcesses.run(3, async (cluster) => {
+  await FailoverCluster.run(3, async (cluster) => {
     // On a loaded host the metadata change can time out, so retry it.
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
       await cluster.broker(1).call('PUT', '/v1/topics/orders', { partitions: 1, replicationFactor: 3 })
@@ -69,7 +69,7 @@ test('health reports a killed broker and its affected partitions, and returns to
 })
 
 test('health and metrics report a broken link between two running brokers', async () => {
-  const cluster = new ClusterProcesses()
+  const cluster = new FailoverCluster()
   const wires = new NetworkFaultProxy()
   try {
     for (const id of [1, 2, 3]) {
@@ -109,7 +109,7 @@ test('health and metrics report a broken link between two running brokers', asyn
 testRequiring('faketime')(
   'two brokers each report a clock skew warning if their clocks differ by three hours',
   async () => {
-    const cluster = new ClusterProcesses()
+    const cluster = new FailoverCluster()
     try {
       await cluster.startBroker(1)
       await cluster.startBroker(2, [], undefined, fakeClockEnvironment(Date.now() + 3 * 3_600_000))

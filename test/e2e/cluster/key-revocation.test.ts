@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { generateApiKey } from '../../../src/edge/auth/index.ts'
 import { cryptoRandom } from '../../../src/edge/host/index.ts'
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { ClusterProcesses } from '../../support/cluster.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
 
 const WAIT_TIMEOUT_MS = 15_000
 const IDS = [1, 2, 3]
@@ -17,7 +17,7 @@ test('revoking an API key ends its WebSockets, streams and long polls on every b
   const file = join(folder, 'admin.key')
   const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
   writeFileSync(file, admin, { mode: 0o600 })
-  const cluster = await ClusterProcesses.start(3, ['--access', 'open', '--admin-key-file', file])
+  const cluster = await FailoverCluster.start(3, ['--access', 'open', '--admin-key-file', file])
   const ask = async (id: number, key: string, method: string, path: string, body?: unknown): Promise<Response> => {
     const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json' }
     return fetch(cluster.urlOf(id) + path, { method, headers, ...(body ? { body: JSON.stringify(body) } : {}) })
@@ -98,7 +98,7 @@ test('revoking an API key ends requests that are still waiting for a partition l
   const file = join(folder, 'admin.key')
   const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
   writeFileSync(file, admin, { mode: 0o600 })
-  const cluster = await ClusterProcesses.start(3, ['--access', 'open', '--admin-key-file', file])
+  const cluster = await FailoverCluster.start(3, ['--access', 'open', '--admin-key-file', file])
   try {
     const controller = await cluster.controller()
     const send = (key: string, method: string, path: string, body?: unknown, accept = '*/*'): Promise<Response> =>

@@ -3,7 +3,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
-import { ClusterProcesses } from '../../support/cluster.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
 const NEAREST_QUERY = 'replica=nearest'
@@ -19,10 +19,10 @@ interface Topic {
   partitions: { leader: number; leaderEpoch: number; highWatermark: number; replicas: number[]; isr: number[] }[]
 }
 
-let cluster: ClusterProcesses
+let cluster: FailoverCluster
 
 beforeAll(async () => {
-  cluster = new ClusterProcesses()
+  cluster = new FailoverCluster()
   await cluster.startBroker(1, ['--rack', 'a'])
   await Promise.all([2, 3].map((id) => cluster.startBroker(id, ['--rack', 'b'])))
   await cluster.settled(3)

@@ -3,7 +3,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
-import { ClusterProcesses } from '../../support/cluster.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
@@ -19,11 +19,11 @@ interface PartitionView {
   highWatermark: number | null
 }
 
-let cluster: ClusterProcesses
+let cluster: FailoverCluster
 let topics = 0
 
 beforeAll(async () => {
-  cluster = await ClusterProcesses.start(3)
+  cluster = await FailoverCluster.start(3)
 })
 afterAll(() => cluster.end())
 

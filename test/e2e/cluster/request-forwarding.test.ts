@@ -4,7 +4,7 @@
 import { connect, type Socket } from 'node:net'
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
-import { ClusterProcesses } from '../../support/cluster.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
 const WAIT_TIMEOUT_MS = 15_000
@@ -17,7 +17,7 @@ interface ProblemBody {
 }
 
 /** Creates topics until broker 1 reports broker 2 as the leader of one, and returns that topic. */
-async function createTopicLedByBroker2(cluster: ClusterProcesses): Promise<string> {
+async function createTopicLedByBroker2(cluster: FailoverCluster): Promise<string> {
   for (let i = 0; ; i++) {
     const topic = `t${i}`
     await cluster.broker(1).call('PUT', `/v1/topics/${topic}`)
@@ -28,7 +28,7 @@ async function createTopicLedByBroker2(cluster: ClusterProcesses): Promise<strin
   }
 }
 
-async function fetchInFlightCount(cluster: ClusterProcesses): Promise<number> {
+async function fetchInFlightCount(cluster: FailoverCluster): Promise<number> {
   const text = await (await fetch(`${cluster.urlOf(1)}/metrics`)).text()
   return Number(/^naru_http_in_flight\S* (\d+)$/m.exec(text)?.[1] ?? 'NaN')
 }
@@ -40,7 +40,7 @@ async function timeResponse(asked: Promise<Response>): Promise<{ status: number;
 }
 
 test("requests forwarded to a paused leader fail at their timeout and do not delay the forwarding broker's shutdown", async () => {
-  await ClusterProcesses.run(
+  await FailoverCluster.run(
     2,
     async (cluster) => {
       const records = `${cluster.urlOf(1)}/v1/topics/${await createTopicLedByBroker2(cluster)}/records`
@@ -84,7 +84,7 @@ test("requests forwarded to a paused leader fail at their timeout and do not del
 })
 
 test('forwarded request bodies share a memory limit, and stalled uploads time out', async () => {
-  await ClusterProcesses.run(
+  await FailoverCluster.run(
     2,
     async (cluster) => {
       const topic = await createTopicLedByBroker2(cluster)
@@ -135,7 +135,7 @@ test('forwarded request bodies share a memory limit, and stalled uploads time ou
 
 test('every broker accepts a write from an allowed origin, whichever broker coordinates it', async () => {
   const origin = 'https://app.example'
-  const cluster = new ClusterProcesses(['--allow-origins', origin])
+  const cluster = new FailoverCluster(['--allow-origins', origin])
   try {
     for (const id of [1, 2]) await cluster.startBroker(id)
     await cluster.broker(1).call('PUT', '/v1/topics/jobs')

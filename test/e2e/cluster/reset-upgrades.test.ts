@@ -3,7 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import { connect } from 'node:net'
-import { ClusterProcesses } from '../../support/cluster.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
 
 const SOCKET_COUNT = 20
 
@@ -30,7 +30,7 @@ function sendUpgradeAndReset(port: number, path: string, protocol: string): Prom
 }
 
 test('the broker keeps running if a client resets its connection before the WebSocket upgrade completes', async () => {
-  await ClusterProcesses.run(1, async (cluster) => {
+  await FailoverCluster.run(1, async (cluster) => {
     const broker = cluster.broker(1)
     const { pid, port } = broker
     process.kill(pid, 'SIGSTOP')

@@ -5,7 +5,7 @@
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
-import { ClusterProcesses } from '../../support/cluster.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
 
 const RESPONSE_TIMEOUT_MS = 20_000
 const ROUNDS = 5
@@ -21,28 +21,28 @@ interface JsonResponse {
   }
 }
 
-async function sendRequest(cluster: ClusterProcesses, id: number, method: string, path: string): Promise<JsonResponse> {
+async function sendRequest(cluster: FailoverCluster, id: number, method: string, path: string): Promise<JsonResponse> {
   const init = { method, proxy: '', signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) }
   const answer = await fetch(cluster.urlOf(id) + path, init)
   return { status: answer.status, body: (await answer.json()) as JsonResponse['body'] }
 }
 
-function otherBrokerIds(cluster: ClusterProcesses, id: number): number[] {
+function otherBrokerIds(cluster: FailoverCluster, id: number): number[] {
   return cluster.up.filter((other) => other !== id)
 }
 
-function signal(cluster: ClusterProcesses, ids: readonly number[], name: NodeJS.Signals): void {
+function signal(cluster: FailoverCluster, ids: readonly number[], name: NodeJS.Signals): void {
   for (const id of ids) process.kill(cluster.broker(id).pid, name)
 }
 
 /** Returns the id of a broker that is not the controller. */
-async function findNonController(cluster: ClusterProcesses): Promise<number> {
+async function findNonController(cluster: FailoverCluster): Promise<number> {
   const controller = await cluster.controller()
   return cluster.up.find((id) => id !== controller)!
 }
 
 test('a broker isolated from the quorum responds with 503 or 504 instead of reporting a topic as missing', async () => {
-  await ClusterProcesses.run(3, async (cluster) => {
+  await FailoverCluster.run(3, async (cluster) => {
     await cluster.broker(1).call('PUT', '/v1/topics/before')
     const alone = await findNonController(cluster)
     expect((await sendRequest(cluster, alone, 'GET', '/v1/topics')).body.topics).toMatchObject([{ topic: 'before' }])
@@ -88,7 +88,7 @@ test('a broker isolated from the quorum responds with 503 or 504 instead of repo
 })
 
 test('a broker that was paused during topic changes never returns a stale topic list after it resumes', async () => {
-  await ClusterProcesses.run(3, async (cluster) => {
+  await FailoverCluster.run(3, async (cluster) => {
     const late = await findNonController(cluster)
     const [maker] = otherBrokerIds(cluster, late)
     for (let round = 0; round < ROUNDS; round++) {
@@ -123,7 +123,7 @@ test('a broker that was paused during topic changes never returns a stale topic 
 })
 
 test('a broker that was paused while a topic was deleted and recreated does not report the topic as missing', async () => {
-  await ClusterProcesses.run(3, async (cluster) => {
+  await FailoverCluster.run(3, async (cluster) => {
     const late = await findNonController(cluster)
     const maker = cluster.broker(otherBrokerIds(cluster, late)[0])
     const records = '/v1/topics/again/records'
@@ -211,7 +211,7 @@ function parseFrameLength(bytes: Buffer): number {
 }
 
 test('a broker reports an unknown outcome if the controller confirms a topic change but its metadata never arrives', async () => {
-  const cluster = new ClusterProcesses()
+  const cluster = new FailoverCluster()
   const proxy = new FrameDroppingProxy()
   try {
     // The broker with the lower id opens the connection, so the frames of broker 3 are unmasked. Broker 3 starts first

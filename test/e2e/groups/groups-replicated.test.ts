@@ -4,7 +4,7 @@
 
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
-import { ClusterProcesses } from '../../support/cluster.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
@@ -30,7 +30,7 @@ async function sendRequest(url: string, method: string, path: string, body?: unk
  * Sends a request to broker `id`, retries on 503 and 504, and returns the body. Throws if the final status is not 200.
  */
 async function requestWithRetry(
-  cluster: ClusterProcesses,
+  cluster: FailoverCluster,
   id: number,
   method: string,
   path: string,
@@ -49,7 +49,7 @@ async function requestWithRetry(
   return last.body
 }
 
-async function waitForFullIsr(cluster: ClusterProcesses, topic: string): Promise<void> {
+async function waitForFullIsr(cluster: FailoverCluster, topic: string): Promise<void> {
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     const { body } = await sendRequest(cluster.urlOf(cluster.up[0]), 'GET', `/v1/topics/${topic}`)
     const partitions = body['partitions'] as { leader: number | null; isr: number[] }[]
@@ -57,13 +57,13 @@ async function waitForFullIsr(cluster: ClusterProcesses, topic: string): Promise
   })
 }
 
-async function withThreeBrokers(use: (cluster: ClusterProcesses) => Promise<void>): Promise<void> {
-  await ClusterProcesses.run(3, async (cluster) => {
+async function withThreeBrokers(use: (cluster: FailoverCluster) => Promise<void>): Promise<void> {
+  await FailoverCluster.run(3, async (cluster) => {
     await use(cluster)
   })
 }
 
-const fetchCommittedOffsets = async (cluster: ClusterProcesses, id: number, group: string): Promise<unknown> => {
+const fetchCommittedOffsets = async (cluster: FailoverCluster, id: number, group: string): Promise<unknown> => {
   const { offsets } = await requestWithRetry(cluster, id, 'GET', `/v1/groups/${group}/offsets`)
   return (offsets as { nextOffset: number }[]).map(({ nextOffset }) => nextOffset)
 }
@@ -244,7 +244,7 @@ test('a coordinator that was paused during a failover does not respond from stal
  * responses.
  */
 async function findGroupWithRemoteCoordinator(
-  cluster: ClusterProcesses,
+  cluster: FailoverCluster,
   nodeId: number,
 ): Promise<{ group: string; paused: number }> {
   for (let i = 0; ; i++) {

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
-import { ClusterProcesses } from '../../support/cluster.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
 const WAIT_TIMEOUT_MS = 20_000
@@ -19,7 +19,7 @@ interface PartitionView {
   health: string
 }
 
-async function partitionsOf(cluster: ClusterProcesses, id: number): Promise<PartitionView[]> {
+async function partitionsOf(cluster: FailoverCluster, id: number): Promise<PartitionView[]> {
   return (await cluster.broker(id).call<{ partitions: PartitionView[] }>('GET', '/v1/topics/t')).partitions
 }
 
@@ -28,9 +28,9 @@ async function partitionsOf(cluster: ClusterProcesses, id: number): Promise<Part
  * different leaders.
  */
 async function withReplicatedTopic(
-  use: (cluster: ClusterProcesses, controller: number) => Promise<void>,
+  use: (cluster: FailoverCluster, controller: number) => Promise<void>,
 ): Promise<void> {
-  await ClusterProcesses.run(3, async (cluster) => {
+  await FailoverCluster.run(3, async (cluster) => {
     await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 3, replicationFactor: 3 })
     const partitions = await partitionsOf(cluster, 1)
     for (const { isr, elr, health } of partitions) {
@@ -45,7 +45,7 @@ async function withReplicatedTopic(
  * Waits until every partition has a leader and broker `gone` is neither a leader nor in an ISR. Resolves to the elapsed
  * milliseconds.
  */
-async function measureFailoverMs(cluster: ClusterProcesses, gone: number, asked: number): Promise<number> {
+async function measureFailoverMs(cluster: FailoverCluster, gone: number, asked: number): Promise<number> {
   const fromMs = performance.now()
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     const partitions = await partitionsOf(cluster, asked)

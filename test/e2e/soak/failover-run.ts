@@ -6,7 +6,7 @@
 // the stop.
 
 import { pollUntilTrue } from '../../support/broker-process.ts'
-import { ClusterProcesses } from '../../support/cluster.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
 import { stopReleasedBroker } from '../../support/released.ts'
 import { tryProduceRecord, SteadyProduceLoad } from './steady-load.ts'
 
@@ -51,7 +51,7 @@ export async function runFailoverSoak(options: FailoverOptions): Promise<Map<Fai
   const { rounds, older, report = () => {} } = options
   const faults = options.faults ?? (Object.keys(FAILOVER_LATENCY_TARGETS) as FailoverScenario[])
   const figures = new Map<FailoverScenario, FailoverLatencies>()
-  await ClusterProcesses.run(NODES.length, async (cluster) => {
+  await FailoverCluster.run(NODES.length, async (cluster) => {
     await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: PARTITIONS })
     await waitUntilHealthy(cluster)
     const acknowledged: string[] = []
@@ -94,7 +94,7 @@ function summarizeLatencies(tookMs: readonly number[]): FailoverLatencies {
 
 /** Runs one round: injects the fault, waits for the cluster to recover, and returns how long clients waited. */
 async function runFailoverRound(
-  cluster: ClusterProcesses,
+  cluster: FailoverCluster,
   fault: Exclude<FailoverScenario, 'rolling upgrade'>,
   name: string,
   acknowledged: string[],
@@ -122,7 +122,7 @@ async function runFailoverRound(
  * latency. Below feature level 2 a partition has one replica, so it is unavailable while its broker is replaced.
  */
 async function measureRollingUpgrade(older: string, name: string): Promise<number> {
-  const cluster = new ClusterProcesses()
+  const cluster = new FailoverCluster()
   const acknowledged: string[] = []
   try {
     for (const id of NODES) await cluster.startBroker(id, [], older)
@@ -150,7 +150,7 @@ async function measureRollingUpgrade(older: string, name: string): Promise<numbe
  * through another broker is acknowledged.
  */
 async function measureLeaderLoss(
-  cluster: ClusterProcesses,
+  cluster: FailoverCluster,
   gone: number,
   isPaused: boolean,
   value: string,
@@ -175,7 +175,7 @@ async function measureLeaderLoss(
 
 /** Calls `run` under a steady produce load, and returns the highest produce latency. */
 async function measureUnderLoad(
-  cluster: ClusterProcesses,
+  cluster: FailoverCluster,
   acknowledged: string[],
   name: string,
   run: () => Promise<void>,
@@ -189,14 +189,14 @@ async function measureUnderLoad(
   return load.takeLongestMs()
 }
 
-async function restart(cluster: ClusterProcesses, id: number): Promise<void> {
+async function restart(cluster: FailoverCluster, id: number): Promise<void> {
   await cluster.stop(id)
   await cluster.startBroker(id)
   await waitUntilHealthy(cluster)
 }
 
 /** Waits until every broker is a live voter and every partition has a leader and `inSync` in-sync replicas. */
-async function waitUntilHealthy(cluster: ClusterProcesses, inSync = NODES.length): Promise<void> {
+async function waitUntilHealthy(cluster: FailoverCluster, inSync = NODES.length): Promise<void> {
   await cluster.settled(NODES.length)
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     const { partitions } = await cluster
@@ -206,13 +206,13 @@ async function waitUntilHealthy(cluster: ClusterProcesses, inSync = NODES.length
   })
 }
 
-async function verifyAcknowledgedRecords(cluster: ClusterProcesses, acknowledged: readonly string[]): Promise<void> {
+async function verifyAcknowledgedRecords(cluster: FailoverCluster, acknowledged: readonly string[]): Promise<void> {
   const read = await fetchAllValues(cluster)
   const lost = acknowledged.filter((value) => !read.has(value))
   if (lost.length > 0) throw new Error(`${lost.length} of ${acknowledged.length} records are lost: ${lost.slice(0, 9)}`)
 }
 
-async function fetchAllValues(cluster: ClusterProcesses): Promise<Set<string>> {
+async function fetchAllValues(cluster: FailoverCluster): Promise<Set<string>> {
   const values = new Set<string>()
   for (let place = 'from=earliest'; ;) {
     const path = `/v1/topics/t/records?${place}&limit=5000`

@@ -4,7 +4,7 @@
 // that it deletes none that are still needed.
 
 import { pollUntilTrue } from '../../support/broker-process.ts'
-import { ClusterProcesses } from '../../support/cluster.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
 import { killAndRestartBroker, pauseAndResumeBroker } from './broker-faults.ts'
 import { JobLedger } from './job-ledger.ts'
 import { UnreliableQueueReceiver } from './job-receiver.ts'
@@ -52,7 +52,7 @@ export async function runQueueSoak(run: QueueSoakOptions): Promise<QueueSoakResu
   const startedAt = performance.now()
   const ledger = new JobLedger(jobs, ATTEMPTS_MAX)
   let dead = 0
-  await ClusterProcesses.run(NODES.length, async (cluster) => {
+  await FailoverCluster.run(NODES.length, async (cluster) => {
     const settings = { attemptsMax: ATTEMPTS_MAX, backoffMs: [100, 500], deleteDone: true }
     await cluster.broker(1).call('PUT', `/v1/topics/${TOPIC}`, { partitions: PARTITIONS })
     // A request fails with a retryable error while the queue's coordinator moves.

@@ -3,7 +3,7 @@
 // reported only for records that were due while the cluster was healthy.
 
 import { pollUntilTrue } from '../../support/broker-process.ts'
-import { ClusterProcesses } from '../../support/cluster.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
 import { killAndRestartBroker, pauseAndResumeBroker } from './broker-faults.ts'
 import { SeededRandom } from './seeded-random.ts'
 
@@ -54,7 +54,7 @@ export async function runScheduleSoak(run: ScheduleSoakOptions): Promise<Schedul
   const dueAt = new Map<number, number>()
   const cancelled = new Set<number>()
   let delivered: readonly DeliveredRecord[] = []
-  await ClusterProcesses.run(NODES.length, async (cluster) => {
+  await FailoverCluster.run(NODES.length, async (cluster) => {
     const url = (): string => cluster.urlOf(random.pick(NODES))
     await cluster.broker(1).call('PUT', PATH, { partitions: 4 })
     const startAt = Date.now() + SCHEDULING_LEAD_MS

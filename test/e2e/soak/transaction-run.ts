@@ -3,7 +3,7 @@
 // be partly visible.
 
 import { pollUntilTrue } from '../../support/broker-process.ts'
-import { ClusterProcesses } from '../../support/cluster.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
 import { killAndRestartBroker, pauseAndResumeBroker } from './broker-faults.ts'
 import { ClientCopyWorker } from './client-copier.ts'
 import { HttpCopyWorker, type CopiedRecordValue, COPY_WORKER_SESSION_MS } from './copier.ts'
@@ -55,7 +55,7 @@ export async function runTransactionSoak(run: TransactionSoakOptions): Promise<T
   const startedAt = performance.now()
   let transactions = 0
   const seen = new OutputChecker(records)
-  await ClusterProcesses.run(NODES.length, async (cluster) => {
+  await FailoverCluster.run(NODES.length, async (cluster) => {
     for (const topic of [INPUT, OUTPUT])
       await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS })
     await produceInputs(cluster, records)
@@ -116,7 +116,7 @@ export async function runTransactionSoak(run: TransactionSoakOptions): Promise<T
   return { outputs: seen.count, transactions, ...figures, seconds: Math.round((performance.now() - startedAt) / 1_000) }
 }
 
-async function produceInputs(cluster: ClusterProcesses, records: number): Promise<void> {
+async function produceInputs(cluster: FailoverCluster, records: number): Promise<void> {
   for (let from = 0; from < records; from += BODY_RECORDS) {
     const some = Array.from({ length: Math.min(BODY_RECORDS, records - from) }, (_, i) => from + i)
     const body = { records: some.map((n) => ({ key: `k${n % KEYS}`, value: { n } })) }

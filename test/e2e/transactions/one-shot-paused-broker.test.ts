@@ -1,12 +1,12 @@
 // Tests single-request transactions that need a broker which is paused but keeps its connections open.
 
 import { expect, test } from 'bun:test'
-import { ClusterProcesses } from '../../support/cluster.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
 
 const CONCURRENT_TRANSACTIONS = 8
 
 test('single-request transactions fail promptly and expose no records while a required broker is paused', async () => {
-  await ClusterProcesses.run(2, async (cluster) => {
+  await FailoverCluster.run(2, async (cluster) => {
     const broker = cluster.broker(1)
     const send = async (value: number | string, time = '5s'): Promise<{ status: number; outcome?: string }> => {
       const body = JSON.stringify({ records: [{ topic: 'bills', value }] })
