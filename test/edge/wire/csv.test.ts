@@ -100,7 +100,6 @@ test.each<[string, string | Uint8Array]>([
   ['line 1: this line starts a Markdown code block', '```csv\nname\nAnn\n```\n'],
   ['line 1: the header row has two columns named "column2"', 'column2,,a\n1,2,3\n'],
   ['or a title above a header row on line 2', 'place\nRome, Lazio, Italy\nOslo, Oslo, Norway\n'],
-  ['or a title above a header row on line 2', 'name,,\nAnn,x,y\nBob,y,z\n'],
   ['line 1: the text contains a NUL character', Buffer.from('a,b\n1,2\n', 'utf16le')],
 ])('an ambiguous or invalid CSV file fails with: %s', async (message, input) => {
   for (const chunkBytes of [1, 100_000]) await expect(convert(input, chunkBytes)).rejects.toThrow(message)
@@ -128,6 +127,30 @@ test.each<[string, object, unknown[]]>([
 })
 
 const DELIMITERS = { comma: ',', semicolon: ';', tab: '\t', pipe: '|' }
+
+test.each(Object.values(DELIMITERS))(
+  'skips and reports a title padded with %j above three text columns',
+  async (delimiter) => {
+    const report = new BodyReport()
+    const file = 'Staff list,,\nname,city,team\nAnn,Rome,red\n'.replaceAll(',', delimiter)
+    expect(await readRows(file, 3, {}, report)).toEqual([{ name: 'Ann', city: 'Rome', team: 'red' }])
+    expect(report.csv).toMatchObject({ headerLine: 2, skippedLines: [1] })
+  },
+)
+
+test.each([
+  ['n/a', [0, 1, 2, 3, 4, 5, 6, 7]],
+  ['withheld', [0, 7]],
+])('skips blank lines between rows if a column of numbers contains %j', async (text, blankLineMasks) => {
+  for (const mask of blankLineMasks) {
+    for (let at = 0; at < 3; at++) {
+      const rows = ['Ann', 'Bob', 'Cy'].map((name, i) => ({ name, age: i === at ? text : '30' }))
+      const lines = rows.map(({ name, age }, i) => `${'\n'.repeat((mask >> i) & 1)}${name},${age}\n`)
+      expect(await readRows(`name,age\n${lines.join('')}`, 3)).toEqual(rows)
+    }
+  }
+})
+
 const CELLS = [
   'Ann',
   'José',

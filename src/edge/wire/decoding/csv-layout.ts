@@ -60,6 +60,8 @@ const DELIMITER_DECLARATION = /^"?sep=([,;\t|])"?\n/i
 
 /** Matches numbers, amounts, dates and times, which are rarely the names of columns. */
 const NUMERIC = /^[-+(]?\p{Sc}? ?\.?\d[\d\s.,:'/TZ+-]*[%)\p{Sc}]?$/u
+/** Matches the usual placeholders for a missing number. */
+const MISSING_VALUE = /^\s*(#?n\/?a|n\.a\.|nan|null|none|[-–—?]+)\s*$/i
 /** The number of rows after the header row that are checked for being the real header row. */
 const RIVAL_HEADER_ROWS = 10
 
@@ -186,7 +188,10 @@ function doubtTitles(reading: Reading, at: number, readings: readonly Reading[])
  */
 function startsWideTable(reading: Reading, at: number): boolean {
   const { fields } = reading.rows[at]
-  if (fields.length < 3 || reading.name === 'pipe' || isTable(reading)) return false
+  if (fields.length < 3) return false
+  // The header of a single column would not be padded to the width of the table.
+  if (isTable(reading)) return true
+  if (reading.name === 'pipe') return false
   const isEven = reading.rows.slice(at).every((row) => row.fields.length === fields.length)
   return isEven && !fields.some((field) => field.startsWith(' '))
 }
@@ -205,11 +210,13 @@ function doubtHeader(rows: readonly CsvRow[]): Doubt | null {
   const isNumberSign = fields.length > 1 && fields[0].trim() === '#'
   if (isComment(header) && mayBeComment && !precedesData && !isNumberSign)
     return { line, reason: 'this line starts with #, so it may be a comment or the header row' }
+  const isDoubleSpaced = rows.slice(1).every((row, i) => isFollowedByBlankLine(rows[i], row))
   for (let at = 1; at < Math.min(rows.length, RIVAL_HEADER_ROWS); at++) {
     const rival = rows[at]
     const isWider = rival.fields.findLastIndex(hasText) > fields.findLastIndex(hasText)
-    const standsOut = isWider || isFollowedByBlankLine(rows[at - 1], rival)
-    if (standsOut && !rival.fields.some(isNumeric) && namesNumericColumn(rows.slice(at)))
+    const standsOut = isWider || (!isDoubleSpaced && isFollowedByBlankLine(rows[at - 1], rival))
+    const isData = rival.fields.some((field) => isNumeric(field) || MISSING_VALUE.test(field))
+    if (standsOut && !isData && namesNumericColumn(rows.slice(at)))
       return { line, reason: `this line may be the header row, or a title above a header row on line ${rival.line}` }
   }
   return null
