@@ -160,3 +160,19 @@ test.each([
   const sendOnce = () => queue.errorOf(action, parameters)
   expect([await sendOnce(), await sendOnce()]).toEqual([null, 'RequestThrottled'])
 })
+
+test.each([
+  ['its body', '', 40],
+  ['its body if it has a short key', '?key=sensor-17', 40],
+  ['its body if it is delayed', '?delay=1d', 40],
+  ['its stored size if a long key expands it', `?key=${'k'.repeat(1_000)}`, 1],
+])('a tiny record is charged for %s', async (_, query, expected) => {
+  await admin('PUT', '/v1/topics/own-tiny', { partitions: 1 })
+  const { key } = await admin('POST', '/v1/keys', { name: 'test', grants: GRANTS, quota: { produceBytesPerS: 200 } })
+  const request = { headers: { authorization: `Bearer ${key as string}`, 'content-type': 'text/plain' }, body: '21.5' }
+  let accepted = 0
+  for (let i = 0; i < 40; i++)
+    if ((await sendRequest(keyed.target, 'POST', `/v1/topics/own-tiny/records${query}`, request)).status < 300)
+      accepted++
+  expect(accepted).toBe(expected)
+})
