@@ -18,27 +18,32 @@ export class WriterHeaderPolicy {
   readonly #writerName: string | null
   readonly #keys: RecordKeySet | null
   readonly #tags: ReadonlySet<string> | null
+  /** True if the ticket is limited only to tags, and a record would replace its key's value, whatever tags that has. */
+  readonly #forbidsKeys: boolean
   readonly #stamped = new RecordFieldSpans()
 
-  private constructor(writerName: string | null, ticket: RecordAuthor['ticket']) {
+  private constructor(writerName: string | null, ticket: RecordAuthor['ticket'], keysReplace: boolean) {
     this.#writerName = writerName
     this.#keys = ticket?.keys ? new RecordKeySet(ticket.keys) : null
     this.#tags = ticket?.tags ?? null
+    this.#forbidsKeys = keysReplace && this.#tags !== null && this.#keys === null
   }
 
   /**
    * Returns the policy for a request. Returns null if the topic has `writerHeader` disabled and the request has no
    * ticket.
    */
-  static of(request: ProduceRequest, { writerHeader }: TopicConfig): WriterHeaderPolicy | null {
+  static of(request: ProduceRequest, { writerHeader, keyIndex, cleanup }: TopicConfig): WriterHeaderPolicy | null {
     const ticket = request.author?.ticket ?? null
     if (writerHeader === 'off' && ticket === null) return null
-    return new WriterHeaderPolicy(writerHeader === 'on' ? writerNameOf(request) : null, ticket)
+    const keysReplace = keyIndex === 'on' || cleanup !== 'delete'
+    return new WriterHeaderPolicy(writerHeader === 'on' ? writerNameOf(request) : null, ticket, keysReplace)
   }
 
   /** Returns an error if the ticket does not allow the key or the tags of the record at `index`. */
   validate(record: RecordFieldSpans, index: number): Extract<ProduceRefusal, { kind: 'outside-ticket' }> | null {
-    if (this.#keys?.hasKeyOf(record) === false) return { kind: 'outside-ticket', field: 'key', record: index }
+    if (this.#keys?.hasKeyOf(record) === false || (this.#forbidsKeys && record.keyStart >= 0))
+      return { kind: 'outside-ticket', field: 'key', record: index }
     const allowed = this.#tags
     if (allowed === null || (record.tags.length > 0 && record.tags.every((tag) => allowed.has(tag)))) return null
     return { kind: 'outside-ticket', field: 'tags', record: index }

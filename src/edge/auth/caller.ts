@@ -20,7 +20,7 @@ import { deriveProducerEpoch, deriveOwnershipProof } from './proof.ts'
 import { isSameHash } from './key-text.ts'
 import { type ResourceOwner, Problem } from '../wire/index.ts'
 import type { PrincipalQuota } from './quotas.ts'
-import { parseUnverifiedTicket, type TicketScope } from './ticket.ts'
+import { isTicket, type TicketScope } from './ticket.ts'
 
 /**
  * Maximum amount by which a producer may raise its epoch. The initial epoch is derived from the caller's secret and
@@ -138,6 +138,11 @@ export class AuthenticatedCaller implements ResourceOwner {
   get writerName(): string {
     const subject = this.#authenticated.ticketScope?.subject ?? null
     return subject === null ? this.principal : `${this.principal}#${subject}`
+  }
+
+  /** Whether the credential is a plain or a scoped ticket, also if another broker has forwarded the request. */
+  get isTicket(): boolean {
+    return isTicket(this.identity)
   }
 
   get isAnonymous(): boolean {
@@ -279,7 +284,7 @@ export class AuthenticatedCaller implements ResourceOwner {
     const { principal } = this
     const [[kind, name]] = Object.entries(resource)
     const where = name === true ? 'the cluster' : `${kind} ${name}`
-    const credential = parseUnverifiedTicket(this.identity) === null ? principal : `The ticket created by ${principal}`
+    const credential = this.isTicket ? `The ticket created by ${principal}` : principal
     return new Problem('not-allowed', `${credential} does not have the ${action} permission on ${where}`, {
       principal,
       action,

@@ -46,6 +46,11 @@ export function encodeTicket({ identity, topics, expiresAt, scope }: Ticket, has
   return `${signed}.${signature(signed, hash)}`
 }
 
+/** Whether the text has the format of a plain or a scoped ticket. It may still be invalid. */
+export function isTicket(text: string): boolean {
+  return text.startsWith(`${PLAIN_VERSION}.`) || isScopedTicket(text)
+}
+
 /** Whether the text has the format of a scoped ticket. It may still be invalid. */
 export function isScopedTicket(text: string): boolean {
   return text.startsWith(`${SCOPED_VERSION}.`)

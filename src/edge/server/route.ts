@@ -43,10 +43,10 @@ export interface Route {
   /** True if this GET route also serves HEAD. Routes that read records or open a stream do not. */
   readonly servesHead?: boolean
   /**
-   * True if the handler enforces the key and tag restrictions of a scoped ticket. All other routes reject such a
-   * ticket.
+   * The tickets that the route accepts, which are none by default. `all` requires a handler that enforces the key and
+   * tag restrictions of a scoped ticket.
    */
-  readonly acceptsScopedTicket?: true
+  readonly tickets?: 'plain' | 'all' | undefined
   /** True if the route creates a missing topic when automatic topic creation is enabled. */
   readonly createsTopic?: true
   handle(edge: RouteContext, address: RouteParams, call: HttpRequestContext): Response | Promise<Response>

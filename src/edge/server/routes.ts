@@ -70,19 +70,25 @@ const READS_TOPICS = [['read', 'topics']] as const
 const WRITES = [['write', 'topic']] as const
 const WRITES_SEVERAL = [['write', 'any-topic']] as const
 
-const SCOPED_TICKET_OPERATIONS = new Set<DataOperationId>([
-  'produce',
-  'produceToPartition',
-  'fetch',
-  'fetchPartition',
-  'fetchTopics',
-  'stream',
-  'streamTopics',
-  'getKeyValue',
-  'putKeyValue',
-  'deleteKeyValue',
-  'produceToKey',
-])
+/** The operations that accept tickets. A web page may see a topic's records, but not its queues or schedules. */
+const ACCEPTED_TICKETS: Readonly<Record<string, Route['tickets']>> = {
+  produce: 'all',
+  produceToPartition: 'all',
+  fetch: 'all',
+  fetchPartition: 'all',
+  fetchTopics: 'all',
+  stream: 'all',
+  streamTopics: 'all',
+  getKeyValue: 'all',
+  putKeyValue: 'all',
+  deleteKeyValue: 'all',
+  produceToKey: 'all',
+  fetchBatches: 'plain',
+  getRecordValue: 'plain',
+  listRecordKeys: 'plain',
+  search: 'plain',
+  whoAmI: 'plain',
+}
 
 /** The routing rules, permissions and handler of each documented record operation. */
 const dataRouteBindings: Readonly<Record<DataOperationId, RouteBinding>> = {
@@ -175,14 +181,13 @@ export const routes: readonly Route[] = [
   ...controlOperations.map(controlRoute),
   ...dataEndpoints.map((operation) => {
     const { id, method, path } = operation
-    const ticket = SCOPED_TICKET_OPERATIONS.has(id) ? ({ acceptsScopedTicket: true } as const) : null
-    return { method, path, operation, ...dataRouteBindings[id], ...ticket }
+    return { method, path, operation, ...dataRouteBindings[id], tickets: ACCEPTED_TICKETS[id] }
   }),
   {
     ...openRoute('/v1/ws', handleWebSocket),
     needs: 'admitted',
     isStream: true,
-    acceptsScopedTicket: true,
+    tickets: 'all',
     servesHead: false,
   },
   openRoute('/openapi.json', openApiHandler()),
@@ -211,6 +216,7 @@ function controlRoute(operation: ControlOperation): Route {
     label,
     operation,
     servesHead: method === 'GET',
+    tickets: ACCEPTED_TICKETS[operation.id],
     handle: createControlHandler(operation),
   }
 }

@@ -116,7 +116,8 @@ const rows: Rows = {
   'outside-ticket': ({ field, record }) => {
     const detail =
       field === 'key'
-        ? `Record ${record} must have one of the record keys that the ticket allows`
+        ? `Record ${record} must have one of the record keys that the ticket allows. On an indexed or compacted ` +
+          'topic, a ticket that is limited to tags allows only the keys in its "keys" field.'
         : `Record ${record} must have at least one tag, and each of its tags must be allowed by the ticket`
     return new Problem('not-allowed', detail, { action: 'write', record })
   },

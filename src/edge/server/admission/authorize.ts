@@ -41,16 +41,18 @@ export function authorizeRequest(
   if (needs === 'open') return { caller: gate.unauthorizedCaller, denied: null }
   const caller = authenticate(gate, requestInfo)
   if (caller instanceof Problem) return { caller: gate.unauthorizedCaller, denied: caller }
-  if (caller.ticket !== null && found !== null && found.route.acceptsScopedTicket !== true)
+  if (caller.ticket !== null && found !== null && found.route.tickets !== 'all')
     return { caller, denied: scopedTicketProblem() }
   const { isFree, grants, allowed } = caller.permissions
   if (isFree || (found !== null && requestInfo.queryText === '' && allowed.has(found))) return { caller, denied: null }
   // Do not reveal which routes exist to an anonymous caller that has no grants.
   if (caller.isAnonymous && grants.length === 0) return { caller, denied: caller.refusal('describe', CLUSTER) }
+  if (found !== null && found.route.tickets === undefined && caller.isTicket) {
+    const isRead = needs === 'admitted' || needs.every(([action]) => action === 'read')
+    return { caller, denied: isRead ? plainTicketProblem() : readOnlyTicketProblem() }
+  }
   // An unparsable path identifies no resource. The routing step reports that error.
   if (needs === 'admitted' || found === null || found.address instanceof Problem) return { caller, denied: null }
-  if (requestInfo.ticket !== null && caller.ticket === null && needs.some(([action]) => action !== 'read'))
-    return { caller, denied: readOnlyTicketProblem() }
   const { address } = found
   for (const need of needs) {
     const denied = checkPermission(caller, need, address, requestInfo.queryText)
@@ -129,6 +131,13 @@ function readOnlyTicketProblem(): Problem {
     'malformed',
     'The credential in the ticket query parameter can only be used to read records with GET. To produce, create a ' +
       'ticket with the write action.',
+  )
+}
+
+function plainTicketProblem(): Problem {
+  return new Problem(
+    'not-allowed',
+    'This ticket can be used only to read the records and keys of its topics. Use an API key for this request.',
   )
 }
 
