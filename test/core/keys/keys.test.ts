@@ -1,11 +1,13 @@
 // Tests the key index of a standalone broker on a simulated disk.
 
+import { drainMicrotasks } from 'bun:jsc'
 import { expect, spyOn, test } from 'bun:test'
 import type { KeyCondition } from '../../../src/core/contracts/index.ts'
 import { IF_ABSENT } from '../../../src/core/keys/index.ts'
 import { RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
-import { BrokerRig, type BrokerRigOptions, decodeBatchRecords } from '../../support/broker-rig.ts'
+import { loseAllUnsynced } from '../../sim/disk.ts'
+import { addRecordsToSession, BrokerRig, type BrokerRigOptions, decodeBatchRecords } from '../../support/broker-rig.ts'
 
 const encoder = new TextEncoder()
 const ALWAYS = { ifMatch: null, ifNoneMatch: null }
@@ -59,6 +61,19 @@ class KeysRig extends BrokerRig {
       Object.assign(range, { from: page.nextOffset, since: page.since })
       between()
     }
+  }
+
+  /** Replaces the snapshot with `bytes` while the broker is stopped. */
+  restartWithSnapshot(bytes: Uint8Array): void {
+    this.run(this.stopping())
+    this.disk.replace(this.snapshotPaths[0], bytes)
+    this.crash()
+  }
+
+  /** Restarts the broker and returns the snapshot that it has saved. */
+  takeSnapshot(): Uint8Array {
+    this.restart()
+    return this.disk.contentOf(this.snapshotPaths[0]).slice()
   }
 
   get snapshotPaths(): string[] {
@@ -209,6 +224,50 @@ test('keeps values and ETags through compaction, and a deleted key stays deleted
   rig.crash()
   expect([rig.get('k1'), rig.get('k2'), rig.totals.keys]).toEqual(['absent', 'v', 3])
   expect(rig.put('kept', 'new', { ifMatch: [(written as { etag: string }).etag], ifNoneMatch: null })).toBe('written')
+})
+
+test('ignores a snapshot from before a compaction that has removed a tombstone', () => {
+  const rig = KeysRig.indexed({ ...SMALL_SEGMENTS, cleanup: 'compact', deleteRetentionMs: 0, segmentMs: 1_000 })
+  rig.fillKeys(3)
+  const snapshot = rig.takeSnapshot()
+  rig.remove('k1')
+  for (let i = 0; i < 4; i++) {
+    rig.put('k2', 'x'.repeat(70_000))
+    rig.pass(30_000)
+  }
+  expect(rig.records('t')[0].map(({ key }) => key)).not.toContain('k1')
+  rig.restartWithSnapshot(snapshot)
+  expect([rig.get('k1'), rig.totals.keys, rig.complaints]).toEqual(['absent', 2, []])
+})
+
+test('ignores a snapshot of the same offsets in another leader epoch', () => {
+  const diverged = KeysRig.indexed()
+  diverged.put('lost', 'v')
+  const rig = KeysRig.indexed().restart()
+  rig.put('kept', 'v')
+  rig.restartWithSnapshot(diverged.takeSnapshot())
+  expect([rig.get('kept'), rig.get('lost'), rig.complaints]).toEqual(['v', 'absent', []])
+})
+
+test('compares a conditional write with a record that is still in the open shared batch', () => {
+  const rig = KeysRig.indexed()
+  expect(rig.get('k')).toBe('absent')
+  const session = rig.open('t')
+  addRecordsToSession(session, [{ key: 'k', value: 'first' }])
+  const [, second] = rig.run(Promise.all([session.finish(), rig.putting('k', 'second', IF_ABSENT)]))
+  expect([second.kind, rig.values('t')]).toEqual(['precondition-failed', ['first']])
+})
+
+test('reports a key as absent only once its deletion is durable', () => {
+  const rig = KeysRig.indexed()
+  rig.put('k', 'v')
+  // A request with a timeout does not share a batch, so it is appended at once.
+  const session = rig.open('t', { timeoutMs: 60_000 })
+  addRecordsToSession(session, [{ key: 'k', value: '', isTombstone: true }])
+  void session.finish()
+  drainMicrotasks()
+  expect(rig.get('k')).toBe('absent')
+  expect(rig.crash(loseAllUnsynced).get('k')).toBe('absent')
 })
 
 test('does not index a write that a full disk has rolled back', () => {

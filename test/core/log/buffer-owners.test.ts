@@ -1,11 +1,14 @@
 // Tests the early freeing of received buffers. A buffer must be freed after its last use, and never before it.
 
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
 import { BufferOwners, concatBytes, InvariantViolationError, RetainedBuffers } from '../../../src/core/base/index.ts'
+import { ProduceService } from '../../../src/core/produce/produce-service.ts'
+import { TopicRoutingTable } from '../../../src/core/replicas/index.ts'
 import { isPoisoned, POISONING } from '../../sim/buffer-poisoning.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimDisk } from '../../sim/disk.ts'
 import { BrokerRig, buildProduceRequest } from '../../support/broker-rig.ts'
+import { RemotePartitionRig } from '../remote/remote-partition-rig.ts'
 import { buildLogBatch, decodeBatchValues, LogRig, TEST_LOG_CONFIG } from './log-rig.ts'
 
 const LARGE = 30_000
@@ -115,4 +118,20 @@ test.each(['all', '1', '0'] as const)('a produced body is stored whole and then 
   rig.pass(100)
   expect(isPoisoned(body)).toBe(true)
   expect(rig.restart().values('t')).toEqual(['a', 'b', 'c'])
+})
+
+test('a forwarded batch stays valid in the send queue after its request has timed out', () => {
+  const rig = new BrokerRig().start().create('t')
+  const writer = new RemotePartitionRig().create('t').pipe('t')
+  const refusal = { kind: 'ack-timeout', timeoutMs: 1 } as const
+  using append = spyOn(writer, 'append').mockImplementation(async () => ({ kind: 'refused', refusal }))
+  using _replica = spyOn(TopicRoutingTable.prototype, 'replica').mockReturnValue(null)
+  using _writer = spyOn(ProduceService.prototype, 'openRemoteWriter').mockReturnValue(writer)
+  const request = { ...buildProduceRequest('t'), partition: 0 }
+  expect(rig.run(rig.broker.produceBatches(request, buildLogBatch(['a'], 0, 0, 0).slice(), true))).toMatchObject({
+    refusal,
+  })
+  rig.pass(100)
+  const [queued] = append.mock.calls[0]
+  expect(isPoisoned(queued)).toBe(false)
 })
