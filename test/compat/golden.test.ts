@@ -13,6 +13,12 @@ import { testRequiring } from '../support/requirements.ts'
 import { SHAPES, spawnBrokers, tarballPath } from './golden/brokers.ts'
 import { expectContents, expectGroups, expectWorkContinues, type Manifest } from './golden/contents.ts'
 import { expectLevel6ShortLivedState, expectLevel6WorkContinues } from './golden/level-6-contents.ts'
+import {
+  expectAttemptHistory,
+  expectLevel7Contents,
+  expectLevel7ShortLivedState,
+  expectLevel7WorkContinues,
+} from './golden/level-7-contents.ts'
 
 const HOUR_MS = 3_600_000
 /** An age at which tickets, idempotency keys and group offsets have not expired. */
@@ -54,6 +60,12 @@ async function openAndCheck(release: Release, { size, end, ageMs, isRestored = f
     if (manifest.level6 !== undefined) {
       await expectLevel6WorkContinues(brokers.at(-1)!, manifest.level6)
       if (isRecent) await expectLevel6ShortLivedState(brokers.at(-1)!, manifest.level6)
+    }
+    if (release.featureLevel >= 7) {
+      await Promise.all(brokers.map(expectLevel7Contents))
+      await expectLevel7WorkContinues(brokers.at(-1)!)
+      if (isRecent) await expectLevel7ShortLivedState(brokers.at(-1)!)
+      if (isRecent && !isRestored) await expectAttemptHistory(brokers.at(-1)!)
     }
   } finally {
     await Promise.all(brokers.map((broker) => broker.kill()))

@@ -6,6 +6,7 @@ import { expect } from 'bun:test'
 import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from '../../e2e/archive/archived-topic.ts'
 import { type BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
 import { expectLevel6Contents, type Level6Manifest, writeLevel6Contents } from './level-6-contents.ts'
+import { writeLevel7Contents } from './level-7-contents.ts'
 import { expectEventually, readValues, type Records, WITHIN_MS } from './reading.ts'
 
 /** Values that the broker chose while the contents were written. */
@@ -61,6 +62,7 @@ export async function writeContents(broker: BrokerProcess, featureLevel: number)
   await broker.call('DELETE', `/v1/keys/${revoked.id}`)
 
   const level6 = featureLevel >= 6 ? await writeLevel6Contents(broker) : undefined
+  if (featureLevel >= 7) await writeLevel7Contents(broker)
 
   const { cursor } = await broker.call<{ cursor: string }>('GET', '/v1/topics/orders/records?limit=1')
   for (const end of ['commit', 'abort', 'open']) {
