@@ -193,6 +193,7 @@ export async function serve(config: Config): Promise<void> {
   const link = await wrapStartupErrors(() =>
     connectToCluster(config, disk, server.url, FOREIGN_FILES, events, metrics, hooks, tls),
   )
+  link?.requests.open((request, isOverLimit) => server.handleRequest(request, isOverLimit))
   link?.transport.start()
   const pushSender = createNetworkPushSender({ allowlist, ownPort: server.port, clock: systemClock, codec: bunCodec })
   broker = await startBroker(
@@ -250,11 +251,9 @@ export async function serve(config: Config): Promise<void> {
     counts: new HttpRequestMetrics(metrics, loop),
     meter: metrics,
     metrics: (accept) => metrics.scrape(accept),
-    certificates,
     sendPeerRequest: link === null ? undefined : (url, init) => link.requests.fetch(url, init),
     tracer: spans && new Tracer(spans, config.traceRatio),
   })
-  link?.requests.open((request) => server.handleRequest(request))
   reloads.add(
     ...(tokens === null ? [] : [createJwtIssuerReloader(tokens, gate, events)]),
     ...(adminKey === null ? [] : [createAdminKeyReloader(config.adminKeyFile, adminKey, gate, events)]),
@@ -434,7 +433,9 @@ async function shutDown(
   await broker.transferLeaderships()
   broker.stopTakingWork()
   connections.drain()
+  const deadlineMs = performance.now() + config.drainMs
   const close = async (): Promise<void> => {
+    await link?.requests.drain(deadlineMs)
     await broker.close()
     link?.transport.close()
   }

@@ -102,10 +102,17 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
     return this.#links.get(nodeId)?.isUp === true
   }
 
-  /** Returns the node id of the broker with this URL origin, or null if none is known. */
-  nodeAt(origin: string): number | null {
-    for (const [nodeId, address] of this.#options.book.entries()) if (new URL(address).origin === origin) return nodeId
+  /** Returns the live link to the broker with this URL origin, or null. Removed brokers may have had the same origin. */
+  linkAt(origin: string): PeerLink | null {
+    for (const [nodeId, address] of this.#options.book.entries()) {
+      if (this.isUp(nodeId) && new URL(address).origin === origin) return this.#links.get(nodeId)!
+    }
     return null
+  }
+
+  /** The TLS options for connections to other brokers. */
+  get tls(): Bun.TLSOptions | undefined {
+    return this.#options.tls?.()
   }
 
   get resolver(): PeerResolver {

@@ -42,8 +42,6 @@ export interface HttpServerDeps extends AdmissionDeps {
   readonly push: HttpAppOptions['push']
   /** Limits derived from the resources that the operating system grants this process. */
   readonly limits: LimitsView
-  /** Null if TLS is disabled. */
-  readonly certificates: ActiveTlsCertificates | null
   readonly sendPeerRequest?: PeerRequestSender | undefined
   readonly tracer?: Tracer | null
 }
@@ -51,8 +49,6 @@ export interface HttpServerDeps extends AdmissionDeps {
 /** The current TLS certificates, as Bun TLS options. */
 export interface ActiveTlsCertificates {
   readonly serverTls: Bun.TLSOptions
-  /** TLS options for outgoing connections to other brokers. */
-  readonly clientTls: Bun.TLSOptions
 }
 
 export interface HttpServer {
@@ -62,8 +58,8 @@ export interface HttpServer {
   renewTls(): void
   /** Starts routing client requests to `broker`. */
   open(broker: Broker, deps: HttpServerDeps): void
-  /** Handles a request that did not arrive through the HTTP listener. */
-  handleRequest(request: Request): Response | Promise<Response>
+  /** Handles a request that another broker forwarded, or rejects it if `isOverLimit` is true. */
+  handleRequest(request: Request, isOverLimit: boolean): Response | Promise<Response>
   /**
    * Stops accepting connections, waits for in-flight requests and then calls `afterDrain`. Closes any remaining
    * connections after `drainMs`.
@@ -74,6 +70,10 @@ export interface HttpServer {
 const BODY_BYTES_PER_S = 64 * 1024
 const LINGER_MS = 200
 const HEARTBEAT_MS = 15_000
+const TOO_MANY_FORWARDED = new Problem(
+  'busy',
+  'The leader has too many forwarded requests in flight. The request had no effect. Retry shortly.',
+)
 
 function buildApp(broker: Broker, config: Config, guard: HostOriginGuard, deps: HttpServerDeps): HttpApplication {
   return createHttpApp(broker, {
@@ -100,7 +100,6 @@ function buildApp(broker: Broker, config: Config, guard: HostOriginGuard, deps: 
     meter: deps.meter,
     monitor: deps.monitor,
     metrics: (accept) => deps.metrics(accept),
-    tlsOfClient: () => deps.certificates?.clientTls,
     sendPeerRequest: deps.sendPeerRequest,
     log: new RequestLog(broker.identity.nodeId, deps.events, config),
     tracer: deps.tracer,
@@ -183,7 +182,10 @@ export function startHttpServer(config: Config, listening: HttpListenOptions): H
       gate = deps.gate
       app = buildApp(broker, config, guard, deps)
     },
-    handleRequest: (request) => (app === null ? respondWhileStarting(request, guard, listening) : app.fetch(request)),
+    handleRequest(request, isOverLimit) {
+      if (isOverLimit) return problemResponse(TOO_MANY_FORWARDED)
+      return app === null ? respondWhileStarting(request, guard, listening) : app.fetch(request)
+    },
     stop(drainMs, afterDrain) {
       app?.stop(drainMs)
       return listeners.stop(drainMs, afterDrain)

@@ -14,21 +14,14 @@ async function withRequestChannels(
   await withPeerNodes(async (make) => {
     const two = make(2).start()
     const one = make(1).start()
-    // This address reaches the local host but is not a loopback address, so requests use the peer channel instead of
-    // HTTP.
-    const address = two.address.replace('127.0.0.1', '0.0.0.0')
+    const { address } = two
     const lanes = [new ForwardedRequestChannel(one.transport), new ForwardedRequestChannel(two.transport)]
     lanes[1].open(handler)
+    // A removed broker had the same address.
+    one.transport.know(3, address)
     one.transport.know(2, address)
     await waitForCondition(() => one.transport.upCount === 1 && two.transport.upCount === 1)
-    // A loopback address uses HTTP. The node's HTTP server rejects everything except WebSocket upgrades.
-    expect((await lanes[0].fetch(new URL('/x', two.address), {})).status).toBe(400)
-    const ask = (path: string, init: RequestInit = {}): Promise<Response> => {
-      // Register the address again, because the peer advertises the address that it listens on.
-      one.transport.know(2, address)
-      return lanes[0].fetch(new URL(path, address), init)
-    }
-    await run(ask, two)
+    await run((path, init = {}) => lanes[0].fetch(new URL(path, address), init), two)
   })
 }
 
@@ -122,5 +115,56 @@ test('a forwarded request reports a handler failure, a cancellation and a lost c
     two.transport.close()
     expect(await lost).toContain('the connection to node 2 was lost')
     await expect(ask('/x')).rejects.toMatchObject({ code: 'ConnectionRefused' })
+  })
+})
+
+test('answers a request while 5,000 others wait', async () => {
+  const { promise: released, resolve: release } = Promise.withResolvers<void>()
+  const handler: Handler = async ({ url }) => {
+    if (url.endsWith('/poll')) await released
+    return new Response(null, { status: 204 })
+  }
+  await withRequestChannels(handler, async (ask) => {
+    const polls = Array.from({ length: 5_000 }, () => ask('/poll'))
+    expect((await ask('/ack')).status).toBe(204)
+    release()
+    expect((await Promise.all(polls)).every(({ ok }) => ok)).toBe(true)
+  })
+})
+
+test('sends a response unchanged if its stream reuses the buffer', async () => {
+  const buffer = new Uint8Array(1)
+  const body = new ReadableStream(
+    { pull: (controller) => (++buffer[0] > 3 ? controller.close() : controller.enqueue(buffer)) },
+    { highWaterMark: 0 },
+  )
+  await withRequestChannels(
+    () => new Response(body),
+    async (ask) => expect([...(await (await ask('/')).bytes())]).toEqual([1, 2, 3]),
+  )
+})
+
+test('sends the headers of a stream before its first chunk', async () => {
+  const { readable, writable } = new TransformStream<Uint8Array>()
+  await withRequestChannels(
+    () => new Response(readable),
+    async (ask) => {
+      const text = (await ask('/')).text()
+      await new Response('late').body!.pipeTo(writable)
+      expect(await text).toBe('late')
+    },
+  )
+})
+
+test('cancels a response that the handler returns after the upload has failed', async () => {
+  let isCancelled = false
+  const handler: Handler = async (request) => {
+    await request.bytes().catch(() => {})
+    return new Response(new ReadableStream({ cancel: () => void (isCancelled = true) }))
+  }
+  await withRequestChannels(handler, async (ask) => {
+    const body = new ReadableStream({ pull: (controller) => controller.error(new Error('cut off')) })
+    expect(await ask('/', { method: 'POST', body }).catch(String)).toContain('cut off')
+    await waitForCondition(() => isCancelled)
   })
 })

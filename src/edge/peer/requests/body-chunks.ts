@@ -28,7 +28,8 @@ export class OutgoingBodyChunks {
     while (this.#rest.length === 0) {
       const read = await this.#reader?.read()
       if (read?.value === undefined) return null
-      this.#rest = read.value
+      // The stream may reuse its buffer after the next read, which can happen before this chunk is sent.
+      this.#rest = new Uint8Array(read.value)
     }
     const piece = this.#rest.subarray(0, BODY_CHUNK_BYTES_MAX)
     this.#rest = this.#rest.subarray(BODY_CHUNK_BYTES_MAX)

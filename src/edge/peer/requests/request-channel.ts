@@ -1,11 +1,10 @@
-// Forwards client requests between brokers. It uses the encrypted peer link if plain HTTP would send the request
-// unencrypted over the network. For loopback and TLS addresses it uses ordinary HTTP, which is simpler.
+// Forwards client requests between brokers over the peer link. `fetch` is unsuitable, because Bun runs at most 256
+// requests at a time in a process, and long polls would use them all.
 
 import type { Peer, PeerListener } from '../../../core/ports/index.ts'
-import { isTlsOrLoopback } from '../trust/hello.ts'
 import type { PeerTransport } from '../peer-transport.ts'
 import { PeerHttpClient } from './http-client.ts'
-import { ForwardedRequestServer } from './request-server.ts'
+import { type ForwardedRequestHandler, ForwardedRequestServer } from './request-server.ts'
 import { ForwardedRequestClient } from './request-client.ts'
 import {
   type ForwardingHeader,
@@ -15,6 +14,7 @@ import {
 } from './request-message.ts'
 
 const SEND_RETRY_INTERVAL_MS = 5
+const DRAIN_POLL_INTERVAL_MS = 5
 
 export class ForwardedRequestChannel implements PeerListener, ForwardingMessageSender {
   readonly #transport: PeerTransport
@@ -29,14 +29,25 @@ export class ForwardedRequestChannel implements PeerListener, ForwardingMessageS
   }
 
   /** Starts serving the requests that other brokers forward. */
-  open(handler: (request: Request) => Response | Promise<Response>): void {
+  open(handler: ForwardedRequestHandler): void {
     this.#server.handler = handler
   }
 
-  /** Forwards a request over HTTP if the address is loopback or uses TLS, and otherwise over the peer link. */
+  /** Forwards a request to the broker at the origin of `url`. */
   fetch(url: URL, init: RequestInit): Promise<Response> {
-    if (isTlsOrLoopback(url.href)) return this.#http.fetch(url, init)
-    return this.#client.fetch(this.#transport.nodeAt(url.origin) ?? 0, url.pathname + url.search, init)
+    const link = this.#transport.linkAt(url.origin)
+    // Only the first release sends no process id. It closes a link that carries a request.
+    if (link?.processId === null) {
+      const { tls } = this.#transport
+      const options = { redirect: 'manual', decompress: false, timeout: false } as const
+      return this.#http.fetch(url, { ...init, ...options, ...(tls && { tls }) })
+    }
+    return this.#client.fetch(link?.peer.nodeId ?? 0, url.pathname + url.search, init)
+  }
+
+  /** Waits until the requests of other brokers are answered, or until `performance.now()` reaches `deadlineMs`. */
+  async drain(deadlineMs: number): Promise<void> {
+    while (!this.#server.isIdle && performance.now() < deadlineMs) await Bun.sleep(DRAIN_POLL_INTERVAL_MS)
   }
 
   isUp(nodeId: number): boolean {

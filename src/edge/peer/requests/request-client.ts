@@ -3,11 +3,12 @@
 import { PendingRequests } from '../../../core/base/index.ts'
 import type { Peer } from '../../../core/ports/index.ts'
 import { type ForwardedBody, BODY_CHUNK_BYTES_MAX, IncomingBodyChunks, OutgoingBodyChunks } from './body-chunks.ts'
-import type {
-  ForwardedMethod,
-  ForwardingHeader,
-  ForwardingHeaderOfKind,
-  ForwardingMessageSender,
+import {
+  FORWARDED_HEADERS_MAX,
+  type ForwardedMethod,
+  type ForwardingHeader,
+  type ForwardingHeaderOfKind,
+  type ForwardingMessageSender,
 } from './request-message.ts'
 
 /** Indicates that the request was not sent at all. It has the same `code` as a refused connection in `fetch`. */
@@ -37,6 +38,12 @@ export class ForwardedRequestClient {
   /** Sends a request to broker `to`, like `fetch`. Rejects if the connection is lost before the response arrives. */
   fetch(to: number, target: string, { method = 'GET', headers, body, signal }: RequestInit): Promise<Response> {
     if (!this.#channel.isUp(to)) return Promise.reject(new PeerUnreachableError(`there is no connection to node ${to}`))
+    const sentHeaders = new Headers(headers)
+    if (body instanceof Uint8Array) sentHeaders.set('content-length', String(body.length))
+    else if (!body && method !== 'GET' && method !== 'HEAD') sentHeaders.set('content-length', '0')
+    // The other broker would treat the message as malformed and close the link.
+    if (sentHeaders.count > FORWARDED_HEADERS_MAX) return Promise.reject(new PeerUnreachableError('too many headers'))
+    if (signal?.aborted === true) return Promise.reject(new PeerUnreachableError('the request was cancelled'))
     const id = this.#pending.allocateId()
     return new Promise<Response>((resolve, reject) => {
       const pieces = new IncomingBodyChunks(
@@ -59,9 +66,9 @@ export class ForwardedRequestClient {
       })
       signal?.addEventListener('abort', () => this.#cancel(id))
       const requestHeader = { kind: 'ask', id, method: method as ForwardedMethod, target } as const
-      const given = [...new Headers(headers)] as [string, string][]
+      const given = [...sentHeaders] as [string, string][]
       this.#send(to, { ...requestHeader, headers: given, more: false }, (body ?? null) as ForwardedBody | null).catch(
-        (error: Error) => this.#finish(id, error),
+        (error: Error) => this.#cancel(id, error),
       )
     })
   }
@@ -107,11 +114,11 @@ export class ForwardedRequestClient {
     await this.#channel.send(to, { kind: 'body', id, more: false }, EMPTY_BODY)
   }
 
-  #cancel(id: number): void {
+  #cancel(id: number, error?: Error): void {
     const pending = this.#pending.get(id)
     if (pending === undefined) return
     this.#channel.sendHeader(pending.to, { kind: 'gone', id })
-    this.#finish(id, new Error('the request was cancelled'))
+    this.#finish(id, error ?? new Error('the request was cancelled'))
   }
 
   /** Removes a pending request. `error` is null if the response was received completely. */

@@ -4,8 +4,10 @@
 import { z } from 'zod'
 import { InvalidPeerMessageError } from '../../../core/ports/index.ts'
 
+export const FORWARDED_HEADERS_MAX = 256
+
 const Id = z.int().min(0)
-const Headers = z.array(z.tuple([z.string(), z.string()])).max(256)
+const Headers = z.array(z.tuple([z.string(), z.string()])).max(FORWARDED_HEADERS_MAX)
 const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'] as const
 
 /**

@@ -4,8 +4,12 @@ import type { Peer } from '../../../core/ports/index.ts'
 import { IncomingBodyChunks, OutgoingBodyChunks } from './body-chunks.ts'
 import type { ForwardingHeader, ForwardingHeaderOfKind, ForwardingMessageSender } from './request-message.ts'
 
-const IN_FLIGHT_REQUESTS_MAX = 10_000
+/** Idle long polls count too, so the limit is far above the number of requests that a broker works on at once. */
+const IN_FLIGHT_REQUESTS_MAX = 100_000
 const EMPTY_BODY = new Uint8Array(0)
+
+/** Handles a forwarded request. If `isOverLimit` is true, too many are in flight and it must reject this one. */
+export type ForwardedRequestHandler = (request: Request, isOverLimit: boolean) => Response | Promise<Response>
 
 interface InFlightRequest {
   readonly from: number
@@ -21,10 +25,14 @@ export class ForwardedRequestServer {
   /** In-flight requests, keyed by the forwarding broker's node id and its request id. */
   readonly #inFlight = new Map<string, InFlightRequest>()
   /** The local HTTP handler. Null while this broker is starting. */
-  handler: ((request: Request) => Response | Promise<Response>) | null = null
+  handler: ForwardedRequestHandler | null = null
 
   constructor(sender: ForwardingMessageSender) {
     this.#channel = sender
+  }
+
+  get isIdle(): boolean {
+    return this.#inFlight.size === 0
   }
 
   onMessage({ nodeId }: Peer, head: ForwardingHeader, bytes: Uint8Array): void {
@@ -54,7 +62,7 @@ export class ForwardedRequestServer {
   ): Promise<void> {
     const { id, method, target, headers, more } = requestHeader
     const { handler } = this
-    if (handler === null || this.#inFlight.size >= IN_FLIGHT_REQUESTS_MAX || this.#inFlight.has(key)) {
+    if (handler === null || this.#inFlight.has(key)) {
       return this.#channel.sendHeader(from, { kind: 'broke', id })
     }
     const pieces = new IncomingBodyChunks(
@@ -71,7 +79,10 @@ export class ForwardedRequestServer {
         from,
         id,
         inFlight,
-        await handler(new Request(`http://broker${target}`, init as RequestInit)),
+        await handler(
+          new Request(`http://broker${target}`, init as RequestInit),
+          this.#inFlight.size > IN_FLIGHT_REQUESTS_MAX,
+        ),
       )
     } catch {
       this.#channel.sendHeader(from, { kind: 'broke', id })
@@ -88,14 +99,23 @@ export class ForwardedRequestServer {
   ): Promise<void> {
     const { signal } = inFlight.abort
     const source = new OutgoingBodyChunks(body ?? EMPTY_BODY)
+    if (signal.aborted) return source.cancel()
     signal.addEventListener('abort', () => {
       source.cancel()
       inFlight.next()
     })
-    let piece = await source.next()
-    let following = source.next()
-    // Most responses have a single chunk. If the stream has already ended, send the entire response in one message.
-    const isComplete = piece === null || (await Promise.race([following, Bun.sleep(0)])) === null
+    const readAhead = (): Promise<Uint8Array | null> => {
+      const read = source.next()
+      // A failure is handled when the forwarding broker requests this chunk.
+      read.catch(() => {})
+      return read
+    }
+    // Most responses have a single chunk and fit in one message. The headers of a stream do not wait for its data.
+    const nextTick = new Promise<undefined>((resolve) => setImmediate(() => resolve(undefined)))
+    let following = readAhead()
+    let piece = await Promise.race([following, nextTick])
+    if (piece !== undefined) following = readAhead()
+    const isComplete = (await Promise.race([following, nextTick])) === null
     const responseHeader = {
       kind: 'answer',
       id,
@@ -104,12 +124,12 @@ export class ForwardedRequestServer {
       more: !isComplete,
     } as const
     await this.#channel.send(to, responseHeader, piece ?? EMPTY_BODY)
-    for (let more = responseHeader.more; more;) {
+    for (let more = responseHeader.more; more && !signal.aborted;) {
       await new Promise<void>((next) => (inFlight.next = next))
       if (signal.aborted) return
       piece = await following
       more = piece !== null
-      if (more) following = source.next()
+      if (more) following = readAhead()
       await this.#channel.send(to, { kind: 'piece', id, more }, piece ?? EMPTY_BODY)
     }
   }

@@ -5,6 +5,7 @@
 // A request is never sent twice. If it fails before it is sent, it had no effect. If it fails later, its outcome is
 // unknown.
 
+import { assert } from '../../../core/base/index.ts'
 import type { RequestAuthenticator } from '../../auth/index.ts'
 import { parseDurationMs, Problem } from '../../wire/index.ts'
 import {
@@ -24,7 +25,7 @@ import {
 } from '../../http/index.ts'
 import { ResponseRelay } from './relay.ts'
 
-/** Sends a request to another broker, over HTTP or the peer channel. */
+/** Sends a request to another broker. */
 export type PeerRequestSender = (url: URL, init: RequestInit) => Promise<Response>
 
 export interface ForwardedRequestDeps {
@@ -32,11 +33,7 @@ export interface ForwardedRequestDeps {
   readonly bodyMemory: BodyMemoryBudget
   readonly deadlines: DeadlineList
   readonly gate: RequestAuthenticator
-  /**
-   * Returns the TLS options for connections to other brokers: the client certificate, and the settings for verifying
-   * their certificates.
-   */
-  readonly tlsOfClient: (() => Bun.TLSOptions | undefined) | undefined
+  /** Absent on a standalone broker, which forwards nothing. */
   readonly sendPeerRequest: PeerRequestSender | undefined
 }
 
@@ -214,24 +211,14 @@ export class ForwardedRequest extends Deadline {
       headers.set('traceparent', formatTraceparent(span))
       span.forwardedTo = this.#address
     }
-    const tls = this.#context.tlsOfClient?.()
     // From here on, the leader's response timeout replaces the idle timeout of the client connection.
     disableIdleTimeout(this.#call)
     if (!(body instanceof ReadableStream)) this.#arm(this.#responseTimeoutMs())
     request.signal.addEventListener('abort', () => this.#abort.abort())
     this.#isSent = true
-    const init = {
-      method: request.method,
-      headers,
-      body,
-      signal: this.#abort.signal,
-      redirect: 'manual',
-      decompress: false,
-      timeout: false,
-      proxy: false,
-      ...(tls && { tls }),
-    }
-    return this.#context.sendPeerRequest?.(url, init as RequestInit) ?? fetch(url, init as RequestInit)
+    const { sendPeerRequest } = this.#context
+    assert(sendPeerRequest !== undefined, 'a broker that forwards requests has peer links')
+    return sendPeerRequest(url, { method: request.method, headers, body, signal: this.#abort.signal } as RequestInit)
   }
 
   #relayResponse(response: Response, onEnd: () => void): Response {
