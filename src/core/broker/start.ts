@@ -259,7 +259,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   await folder.markUsed()
 
   const { forwarding } = member
-  const producerIds = new ProducerIdAllocator({ forwarding, metadata, isAlone: isStandalone })
+  const producerIds = new ProducerIdAllocator({ forwarding, barrier: member.barrier, metadata, isAlone: isStandalone })
   const replication = new ReplicationManager({
     nodeId,
     peers,

@@ -70,8 +70,7 @@ const RESIGN_TIMEOUT_MS = 3_000
 
 export class ClusterMember {
   readonly forwarding: CommandForwarder
-  /** Like `catchUp`, for callers that may be numerous. */
-  readonly barrier = new MetadataBarrier(async () => (await this.catchUp()) === null)
+  readonly barrier: MetadataBarrier
   readonly #quorum: VoterManager
   readonly #levels: FeatureLevelManager
   readonly #deps: ClusterMemberDeps
@@ -82,6 +81,7 @@ export class ClusterMember {
     const { identity, cluster, peers, metadata, timers, random, events, raisePolicy, damaged, uncleanFlush } = deps
     const { nodeId, directoryId } = identity
     this.#deps = deps
+    this.barrier = new MetadataBarrier(timers, () => this.#readMetadata())
     this.#quorum = new VoterManager(metadata, timers, events)
     this.#levels = new FeatureLevelManager(metadata, timers, events, raisePolicy)
     const deciders = { quorum: this.#quorum, levels: this.#levels }
@@ -138,8 +138,11 @@ export class ClusterMember {
    * Read barrier. Resolves to null once the local image includes every command that completed on any broker before this
    * call. Otherwise resolves to the refusal.
    */
-  async catchUp(): Promise<MetadataRefusal | null> {
-    if (this.#deps.cluster === null) return null
+  catchUp(): Promise<MetadataRefusal | null> {
+    return this.#deps.cluster === null ? Promise.resolve(null) : this.barrier.pass()
+  }
+
+  async #readMetadata(): Promise<MetadataRefusal | null> {
     const reply = await this.forwarding.submit({ kind: 'look' })
     if (reply.kind === 'no-controller' || reply.kind === 'closing') return reply
     return reply.kind === 'done' ? null : { kind: 'no-controller' }

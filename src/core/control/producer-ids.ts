@@ -3,6 +3,7 @@
 
 import type { ClusterImage } from '../cluster/index.ts'
 import type { CommandForwarder } from './command-forwarder.ts'
+import type { MetadataBarrier } from './metadata-barrier.ts'
 import type { MetadataReply } from './metadata.ts'
 
 const IDS_PER_BLOCK = 1_000
@@ -19,6 +20,7 @@ export type ProducerIdStatus = 'granted' | 'not-granted' | 'not-known'
 
 interface ProducerIdsContext {
   readonly forwarding: Pick<CommandForwarder, 'submit'>
+  readonly barrier: Pick<MetadataBarrier, 'pass'>
   readonly metadata: { readonly image: ClusterImage }
   /** True for a standalone broker, whose image always contains every allocation. */
   readonly isAlone: boolean
@@ -67,9 +69,9 @@ export class ProducerIdAllocator {
   }
 
   async #checkAfterCatchUp(producerId: number): Promise<ProducerIdStatus> {
-    const { forwarding, metadata } = this.#context
-    const barrierResult = await forwarding.submit({ kind: 'look' })
+    const { barrier, metadata } = this.#context
+    const refusal = await barrier.pass()
     if (metadata.image.isProducerId(producerId)) return 'granted'
-    return barrierResult.kind === 'done' ? 'not-granted' : 'not-known'
+    return refusal === null ? 'not-granted' : 'not-known'
   }
 }

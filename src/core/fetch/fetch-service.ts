@@ -106,7 +106,8 @@ export class FetchService implements FetchSessionDependencies {
   async open(request: FetchRequest): Promise<FetchSession | FetchRefusal> {
     if (!this.#context.isReady()) return { kind: 'closing' }
     const { barrier } = this.#context
-    if (barrier !== null && this.#hasUnknownCursorEntry(request) && !(await barrier.pass())) return { kind: 'loading' }
+    if (barrier !== null && this.#hasUnknownCursorEntry(request) && (await barrier.pass()) !== null)
+      return { kind: 'loading' }
     const routes: TopicRoutingTable[] = []
     for (const topic of request.topics) {
       // Its records contain the responses of push endpoints, which require the `push` permission.

@@ -115,7 +115,12 @@ export class KeyRequestContext {
     const { barrier, routes, timers } = this.deps
     const isChecked = barrier !== null && !(NARU_INJECT_BUGS && isBugInjected('read-key-unconfirmed'))
     const { leaderEpoch } = replica
-    const passing = isChecked ? timers.within(this.deadlineMs - timers.nowMs(), barrier.pass()) : null
+    const passing = isChecked
+      ? timers.within(
+          this.deadlineMs - timers.nowMs(),
+          barrier.pass().then((refusal) => refusal === null),
+        )
+      : null
     const isAwaited = !(NARU_INJECT_BUGS && isBugInjected('read-key-uncommitted'))
     const committing = isAwaited ? this.committed(end - 1) : 'committed'
     let outcome = committing === 'committed' ? committing : await committing

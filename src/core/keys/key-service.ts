@@ -128,7 +128,7 @@ export class KeyService {
     const known = this.#routeOf(topic)
     if (known !== null) return known
     if (!this.#context.isReady()) return { kind: 'closing' }
-    if ((await this.#context.barrier?.pass()) === false) return { kind: 'loading' }
+    if (await this.#context.barrier?.pass()) return { kind: 'loading' }
     const route = await this.#context.routes.openedRouteOf(topic)
     if (!(route instanceof TopicRoutingTable)) return route
     return (

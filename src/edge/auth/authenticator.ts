@@ -23,11 +23,13 @@ import { Problem } from '../wire/index.ts'
 import { AuthenticatedCaller, type CallerPermissions, credentialProblem } from './caller.ts'
 import type { ForwardingSigner, SignedRequestTarget } from './forwarding-signer.ts'
 import { isSameHash, type ParsedApiKey, parseApiKey } from './key-text.ts'
-import { AccessMetadataRefresher } from './access-metadata-refresher.ts'
 import { serializeTokenIdentity, type TokenIdentity, parseTokenIdentity } from './identity.ts'
 import { derivePrincipalSecret } from './proof.ts'
 import type { JwtVerifier } from './jwt-verifier.ts'
 import { parseUnverifiedTicket, isTicketSignatureValid, type Ticket, type TicketScope, encodeTicket } from './ticket.ts'
+
+/** If the controller does not respond within this time, the request is authorized against the local metadata. */
+const CATCH_UP_TIMEOUT_MS = 1_000
 
 /** The parts of a broker that the authenticator depends on. */
 export interface AuthenticatorDeps {
@@ -63,7 +65,6 @@ export class RequestAuthenticator {
   readonly #callerCache = new Map<string, AuthenticatedCaller>()
   readonly #watchers = new Set<() => void>()
   #isMonitoringLease = false
-  readonly #latest: AccessMetadataRefresher
   readonly #tokens: JwtVerifier | null
   /** The key that signs tickets for JWT callers. It is used on a standalone broker that has no admin key file. */
   readonly #ticketKey = randomBytes(32).toString('hex')
@@ -91,7 +92,7 @@ export class RequestAuthenticator {
     this.#anonymous = this.#caller(ANONYMOUS_PRINCIPAL, ({ mode, anonymous }) =>
       validPermissions(mode, anonymous, null),
     )
-    this.#latest = new AccessMetadataRefresher(clock, () => source.member.catchUp())
+
     if (tokens !== null) tokens.onKeysChanged = () => this.trustChanged()
     source.onAccess = () => this.#notifyWatchers([...this.#watchers], 0)
   }
@@ -101,7 +102,13 @@ export class RequestAuthenticator {
    * granted the permission.
    */
   awaitLatestAccess(): Promise<void> {
-    return this.#latest.refresh()
+    return new Promise((resolve, reject) => {
+      const cancel = this.#clock.wakeAt(this.#clock.monotonic() + CATCH_UP_TIMEOUT_MS, resolve)
+      this.#source.member
+        .catchUp()
+        .finally(cancel)
+        .then(() => resolve(), reject)
+    })
   }
 
   /**

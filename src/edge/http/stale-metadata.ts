@@ -23,7 +23,7 @@ export function isTopicError(broker: Broker, problem: Problem): boolean {
  * `problem` if it holds, and otherwise to a retryable error.
  */
 export async function confirmTopicError(broker: Broker, used: ClusterImage, problem: Problem): Promise<Problem> {
-  if (!(await broker.member.barrier.pass())) return refusalToProblem({ kind: 'no-controller' })
+  if ((await broker.member.catchUp()) !== null) return refusalToProblem({ kind: 'no-controller' })
   const { topic } = problem.numbers
   if (typeof topic !== 'string') return problem
   const [old, latest] = [used.topicNamed(topic), broker.image.topicNamed(topic)]

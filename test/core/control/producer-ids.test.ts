@@ -15,11 +15,11 @@ function createProducerIds(
 ): ProducerIdAllocator {
   const known = new Set(granted)
   const image = { isProducerId: (id: number) => known.has(id) } as unknown as ClusterImage
-  const submit = async (): Promise<RefreshReply> => {
+  const pass = async () => {
     for (const id of news) known.add(id)
-    return reply
+    return reply.kind === 'done' ? null : reply
   }
-  return new ProducerIdAllocator({ metadata: { image }, forwarding: { submit } as never, isAlone: false })
+  return new ProducerIdAllocator({ metadata: { image }, forwarding: {} as never, barrier: { pass }, isAlone: false })
 }
 
 test('a broker refreshes its metadata from the controller before it rejects a producer id as never allocated', async () => {
