@@ -368,6 +368,8 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
       return this.#introduce(address, `node ${nodeId}`)
     }
     if ([...this.#dialing.values()].includes(nodeId)) return
+    // Another broker has taken over the address. It would treat the dial as a reconnection and close its link.
+    if (this.linkAt(new URL(address).origin) !== null) return this.#scheduleReconnect(nodeId)
     for (const channel of CHANNELS) {
       if (link?.channel(channel) !== undefined) continue
       const socket = dialPeer(this.#options, this.#self, address, channel, this)

@@ -17,10 +17,10 @@ async function withRequestChannels(
     const { address } = two
     const lanes = [new ForwardedRequestChannel(one.transport), new ForwardedRequestChannel(two.transport)]
     lanes[1].open(handler)
-    // A removed broker had the same address.
-    one.transport.know(3, address)
     one.transport.know(2, address)
     await waitForCondition(() => one.transport.upCount === 1 && two.transport.upCount === 1)
+    // A removed broker had the same address.
+    one.transport.know(3, address)
     await run((path, init = {}) => lanes[0].fetch(new URL(path, address), init), two)
   })
 }
