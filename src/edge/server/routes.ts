@@ -70,7 +70,7 @@ const READS_TOPICS = [['read', 'topics']] as const
 const WRITES = [['write', 'topic']] as const
 const WRITES_SEVERAL = [['write', 'any-topic']] as const
 
-/** The operations that accept tickets. A web page may see a topic's records, but not its queues or schedules. */
+/** The operations that accept tickets. A web page may see a topic's records and job counts, but no job or schedule. */
 const ACCEPTED_TICKETS: Readonly<Record<string, Route['tickets']>> = {
   produce: 'all',
   produceToPartition: 'all',
@@ -88,6 +88,10 @@ const ACCEPTED_TICKETS: Readonly<Record<string, Route['tickets']>> = {
   listRecordKeys: 'plain',
   search: 'plain',
   whoAmI: 'plain',
+  getQueue: 'plain',
+  getQueueStats: 'plain',
+  listQueues: 'plain',
+  listAllQueues: 'plain',
 }
 
 /** The routing rules, permissions and handler of each documented record operation. */

@@ -6,6 +6,7 @@ import { ADMIN_API_KEY, AuthenticatedTarget } from '../keyed-target.ts'
 
 const FILTERED_READS = ['fetch', 'fetchPartition', 'fetchTopics', 'stream', 'streamTopics', 'getKeyValue', '/v1/ws']
 const UNFILTERED_READS = ['search', 'fetchBatches', 'getRecordValue', 'listRecordKeys', 'whoAmI']
+const JOB_COUNTS = ['getQueue', 'getQueueStats', 'listQueues', 'listAllQueues']
 const PRODUCES = ['produce', 'produceToPartition']
 const KEY_WRITES = ['putKeyValue', 'deleteKeyValue', 'produceToKey']
 const TOPICS = { plain: {}, indexed: { keyIndex: 'on' }, compacted: { cleanup: 'compact' } }
@@ -45,10 +46,10 @@ async function tryEveryRoute(topic: string, scope: object, record: object = RECO
 }
 
 test.each([
-  [{}, [...FILTERED_READS, ...UNFILTERED_READS]],
+  [{}, [...FILTERED_READS, ...UNFILTERED_READS, ...JOB_COUNTS]],
   [{ subject: 'ann' }, FILTERED_READS],
   [{ actions: ['read', 'write'] }, [...FILTERED_READS, ...PRODUCES, ...KEY_WRITES]],
-])('a ticket with %j is admitted only to the routes for records', async (scope, expected) => {
+])('a ticket with %j is admitted only to the routes that a page needs', async (scope, expected) => {
   expect((await tryEveryRoute('indexed', scope)).admitted).toEqual(new Set(expected))
 })
 
