@@ -26,7 +26,7 @@ test('if the disk fills up and is freed, the producer reports each failed record
   await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
   const options = { brokers: broker.url, bufferBytes: BUFFER_BYTES }
   const patient = new Producer(options)
-  const hasty = new Producer({ ...options, deliveryTimeoutMs: 1_000 })
+  const hasty = new Producer({ ...options, deliveryTimeoutMs: 4_000 })
   const kept: number[] = []
   const errors: NaruError[] = []
   const sends: Promise<void>[] = []

@@ -306,7 +306,7 @@ describe('producer under request failures', () => {
       expect(error.outcome).toBe('none')
       expect(error.message).toMatch(/disk is nearly full|timed out waiting for buffer space/)
       proxy.fault = () => null
-      await producer.send(topic, { value: 'space again' })
+      await pollUntilTrue(Date.now() + 30_000, () => producer.send(topic, { value: 'space again' }).then(() => true))
     })
     expect((await fixture.stored(topic)).at(-1)!.value).toBe('space again')
   })

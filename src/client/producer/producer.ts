@@ -262,7 +262,7 @@ export class Producer<T = unknown> {
   async flush(): Promise<void> {
     const topics = [...this.#topics.values()]
     for (const waiting of topics.map(({ lastWaiting }) => lastWaiting)) await waiting?.settled
-    for (const topic of topics) topic.finish()
+    for (const topic of topics) topic.endLinger()
     const batches = topics.flatMap((topic) => topic.batches)
     await Promise.all(batches.map(({ settled }) => settled))
     const failure = this.#failure

@@ -15,6 +15,13 @@ export interface RetriedRequestContext {
 
 const RETRY_FIRST_MS = 50
 const RETRY_LONGEST_MS = 2_000
+/** Aborting a request makes its outcome unknown, so one that starts just before the deadline still gets this long. */
+const ATTEMPT_TIMEOUT_MS_MIN = 2_000
+
+/** Returns the timeout of a request that starts now and must be delivered by `deadlineMs`. */
+export function attemptTimeoutMs(requestTimeoutMs: number, deadlineMs: number): number {
+  return Math.min(requestTimeoutMs, Math.max(deadlineMs - Date.now(), ATTEMPT_TIMEOUT_MS_MIN))
+}
 
 /**
  * Sends an idempotent request with retries. Rejects on a non-retryable error or after `deliveryTimeoutMs`. `operation`
@@ -35,7 +42,7 @@ export async function sendWithRetries<Data>(
     // A retry gets the full timeout, because the network may just be slow.
     const watched = isUncertain ? null : brokers.urlToMonitor(url)
     const response = await withRequestTimeout(
-      settings.requestTimeoutMs,
+      attemptTimeoutMs(settings.requestTimeoutMs, deadlineMs),
       stopping,
       (signal) => toBrokerResponse(send(signal)),
       watched,

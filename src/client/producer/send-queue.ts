@@ -1,6 +1,6 @@
 // The ordered send queue of one partition. Up to `inFlightMax` batches are in flight at once. The broker uses sequence
 // numbers to preserve order and detect duplicates, so a batch whose response is lost is retried until its outcome is
-// known.
+// known. While the send window is full, the open batch keeps filling, so a slow link gets fewer and larger batches.
 //
 // If a batch fails permanently, later batches cannot be appended under the same producer id, because of the sequence
 // gap. The queue then waits for all in-flight outcomes, obtains a new producer id and renumbers the remaining batches.
@@ -20,6 +20,7 @@ import { withRequestTimeout } from '../request-timeout.ts'
 import type { BatchBufferPool } from './batch-buffer-pool.ts'
 import { gzipBatch } from './codec.ts'
 import { PendingBatch } from './pending-batch.ts'
+import { attemptTimeoutMs } from './retried-request.ts'
 
 /** The producer id and epoch, by which the broker detects duplicate batches. */
 export interface ClientProducerIdentity {
@@ -59,6 +60,9 @@ const SEQUENCE_MODULUS = 0x1_0000_0000
 const UNKNOWN_POSITION = { baseOffset: -1, appendedAt: -1 }
 const RETRY_FIRST_MS = 50
 const RETRY_LONGEST_MS = 2_000
+/** The records of a batch time out together, so their ages may differ by only this share of the delivery timeout. */
+const BATCH_AGE_SPREAD = 0.05
+const EXPIRY_INTERVAL_MS = 100
 
 /**
  * The result of a send attempt. `gone` means that the batch has a final outcome. `aside` means that it was not appended
@@ -72,6 +76,7 @@ export class PartitionSendQueue {
   readonly #context: SendQueueContext
   readonly #builder: BatchBuilder
   #openBatch: PendingBatch | null = null
+  /** Null once the open batch is due, and waits only for room in the send window. */
   #linger: ReturnType<typeof setTimeout> | null = null
   /** Complete batches that have not been sent yet, oldest first. */
   #queue: PendingBatch[] = []
@@ -88,6 +93,8 @@ export class PartitionSendQueue {
    */
   #isIdentityConfirmed: boolean
   #needsNewIdentity = false
+  /** The reason for the latest retry. Null if a batch has been acknowledged since. */
+  #lastError: NaruError | null = null
   /** The URL of the partition leader, from topic metadata or a leader hint. Null if unknown. */
   #leaderUrl: string | null = null
 
@@ -107,14 +114,19 @@ export class PartitionSendQueue {
     this.#builder = new BatchBuilder(context.codec, context.settings.batchBytes)
   }
 
-  /** Appends a record and returns its batch. The record is the last one in that batch. */
-  add(record: RecordFieldSpans, nowMs: number): PendingBatch {
-    if (this.#openBatch !== null && !this.#builder.add(record, nowMs)) this.finish()
+  /**
+   * Appends a record and returns its batch. The record is the last one in that batch. Its delivery timeout ends at
+   * `deadlineMs`, to which the linger time is added.
+   */
+  add(record: RecordFieldSpans, nowMs: number, deadlineMs: number): PendingBatch {
+    const { lingerMs, deliveryTimeoutMs } = this.#context.settings
+    if (this.#openBatch !== null && deadlineMs - this.#openBatch.deadlineMs > deliveryTimeoutMs * BATCH_AGE_SPREAD)
+      this.#finish()
+    if (this.#openBatch !== null && !this.#builder.add(record, nowMs)) this.#finish()
     if (this.#openBatch === null) {
       this.#builder.add(record, nowMs)
-      const deadlineMs = nowMs + this.#context.settings.deliveryTimeoutMs
-      this.#openBatch = new PendingBatch(this.topic, this.partition, deadlineMs, this.#queue.length > 0)
-      this.#linger = setTimeout(() => this.finish(), this.#context.settings.lingerMs)
+      this.#openBatch = new PendingBatch(this.topic, this.partition, deadlineMs + lingerMs, this.#queue.length > 0)
+      this.#linger = setTimeout(() => this.endLinger(), lingerMs)
     }
     this.#openBatch.recordCount++
     return this.#openBatch
@@ -125,13 +137,25 @@ export class PartitionSendQueue {
     this.#leaderUrl = this.#context.brokers.usableLeaderUrl(leaderUrl)
   }
 
-  /** Whether a batch is open for more records. */
-  get hasOpenBatch(): boolean {
-    return this.#openBatch !== null
+  /** Whether a batch is open and not yet due. */
+  get isLingering(): boolean {
+    return this.#linger !== null
+  }
+
+  /** Sends the open batch as soon as the send window has room. */
+  endLinger(): void {
+    clearTimeout(this.#linger!)
+    this.#linger = null
+    this.#pump()
   }
 
   /** Closes the open batch and queues it for sending. */
-  finish(): void {
+  #finish(): void {
+    this.#closeBatch()
+    this.#pump()
+  }
+
+  #closeBatch(): void {
     const batch = this.#openBatch
     if (batch === null) return
     this.#openBatch = null
@@ -144,11 +168,15 @@ export class PartitionSendQueue {
       this.#context.buffers,
     )
     this.#queue.push(batch)
-    this.#pump()
   }
 
   get batches(): readonly PendingBatch[] {
-    return [...this.#inFlight, ...this.#toRenumber, ...this.#queue]
+    return [
+      ...this.#inFlight,
+      ...this.#toRenumber,
+      ...this.#queue,
+      ...(this.#openBatch === null ? [] : [this.#openBatch]),
+    ]
   }
 
   /**
@@ -157,8 +185,9 @@ export class PartitionSendQueue {
    */
   #pump(): void {
     const inFlightMax = this.#isIdentityConfirmed && this.#identity !== null ? this.#context.settings.inFlightMax : 1
-    while (!this.#needsNewIdentity && this.#queue.length > 0) {
+    while (!this.#needsNewIdentity && (this.#queue.length > 0 || (this.#openBatch !== null && !this.isLingering))) {
       if (this.#inFlight.length > 0 && this.#sentCount - this.#inFlight[0].ordinal >= inFlightMax) return
+      if (this.#queue.length === 0) this.#closeBatch()
       const batch = this.#queue.shift()!
       batch.ordinal = this.#sentCount++
       this.#inFlight.push(batch)
@@ -178,7 +207,11 @@ export class PartitionSendQueue {
     let result: AttemptResult = 'again'
     for (let attempts = 0; result === 'again'; attempts++) {
       if (this.#needsNewIdentity && !batch.isUncertain) result = 'aside'
-      else {
+      else if (attempts === 0 && Date.now() > batch.deadlineMs) {
+        // Failing calls the application, which must not happen inside its own call to `add`.
+        await Promise.resolve()
+        result = this.#expire(batch)
+      } else {
         this.#context.sent(batch, attempts > 0)
         result = await this.#handleResponse(batch, await this.#attempt(batch), backoff)
       }
@@ -218,7 +251,8 @@ export class PartitionSendQueue {
                 },
         }),
       )
-    const response = await withRequestTimeout(settings.requestTimeoutMs, stopping, send, watched)
+    const timeoutMs = attemptTimeoutMs(settings.requestTimeoutMs, batch.deadlineMs)
+    const response = await withRequestTimeout(timeoutMs, stopping, send, watched)
     if (!stopping.aborted) brokers.observe(response)
     if (response.kind !== 'done') {
       this.#leaderUrl = response.kind === 'lost' ? null : brokers.usableLeaderUrl(response.leaderUrl)
@@ -242,6 +276,7 @@ export class PartitionSendQueue {
     switch (response.kind) {
       case 'done':
         this.#isIdentityConfirmed = true
+        this.#lastError = null
         batch.succeed(response.data)
         if (!batch.isCompressed) this.#context.buffers.release(batch.bytes)
         this.#context.settled(batch, null)
@@ -307,11 +342,22 @@ export class PartitionSendQueue {
 
   /** Waits before a retry, or fails the batch if its deadline would pass first. */
   async #waitForRetry(batch: PendingBatch, reason: NaruError, waitMs: number): Promise<AttemptResult> {
+    this.#lastError = reason
     const leftMs = batch.deadlineMs - Date.now()
     if (leftMs > waitMs) await sleep(waitMs, this.#context.stopping)
-    if (leftMs <= waitMs || this.#context.stopping.aborted)
-      return this.#failBatch(batch, deliveryTimeoutError(batch, reason, this.#context))
+    if (leftMs <= waitMs || this.#context.stopping.aborted) return this.#expire(batch, reason)
     return 'again'
+  }
+
+  #expire(batch: PendingBatch, reason = this.#lastError): AttemptResult {
+    return this.#failBatch(batch, deliveryTimeoutError(batch, reason, this.#context))
+  }
+
+  /** Fails the unsent batches whose deadline has passed. The remaining ones must be renumbered afterwards. */
+  #expireUnsent(): void {
+    const nowMs = Date.now()
+    if (this.#openBatch !== null && this.#openBatch.deadlineMs < nowMs) this.#closeBatch()
+    while (this.#queue.length > 0 && this.#queue[0].deadlineMs < nowMs) this.#expire(this.#queue.shift()!)
   }
 
   /** Fails a batch. Later batches would leave a sequence gap, so the queue must switch to a new producer id. */
@@ -327,13 +373,18 @@ export class PartitionSendQueue {
     const aside = this.#toRenumber.sort((a, b) => (isSequenceBefore(a.sequence, b.sequence) ? -1 : 1))
     this.#toRenumber = []
     this.#queue.unshift(...aside)
+    // At other times, an unsent batch waits only for batches in flight, which have earlier deadlines.
+    const expiry = setInterval(() => this.#expireUnsent(), EXPIRY_INTERVAL_MS)
     try {
       this.#identity = await this.#context.freshIdentity()
     } catch (error) {
       const failure = error instanceof NaruError ? error : this.#context.brokers.unreachableError(error)
       const reason = new NaruError(failure.code, failure.message, { outcome: 'none', retryable: true, cause: error })
+      if (!this.isLingering) this.#closeBatch()
       for (const batch of this.#queue.splice(0)) this.#failBatch(batch, reason)
     }
+    clearInterval(expiry)
+    this.#expireUnsent()
     this.#nextSequence = 0
     this.#isIdentityConfirmed = false
     this.#needsNewIdentity = false
@@ -347,7 +398,7 @@ export class PartitionSendQueue {
 
 function deliveryTimeoutError(
   batch: PendingBatch,
-  reason: NaruError,
+  reason: NaruError | null,
   { settings, stopping }: SendQueueContext,
 ): NaruError {
   const records = `${batch.recordCount} records for partition ${batch.partition} of topic "${batch.topic}"`
@@ -355,16 +406,19 @@ function deliveryTimeoutError(
     ? `The producer was closed before the broker acknowledged ${records}.`
     : `Timed out after ${settings.deliveryTimeoutMs} ms waiting for the broker to acknowledge ${records}.`
   const outcome = batch.isUncertain ? 'unknown' : 'none'
-  const lastError = errorMessageOf(reason)
+  const why =
+    reason === null
+      ? 'They were waiting for earlier requests. Produce more slowly or increase deliveryTimeoutMs.'
+      : `Last error: ${errorMessageOf(reason)}`
   const advice =
     outcome === 'none'
-      ? `The records were not stored, so it is safe to send them again. Last error: ${lastError}`
-      : `The records may have been stored, so sending them again could create duplicates. Last error: ${lastError}`
+      ? `The records were not stored, so it is safe to send them again. ${why}`
+      : `The records may have been stored, so sending them again could create duplicates. ${why}`
   return new NaruError(stopping.aborted ? 'closed' : 'delivery-timeout', `${failure} ${advice}`, {
     outcome,
     retryable: true,
-    problem: reason.problem,
-    cause: reason,
+    problem: reason?.problem ?? null,
+    cause: reason ?? undefined,
   })
 }
 

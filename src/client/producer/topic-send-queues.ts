@@ -86,7 +86,7 @@ export class TopicSendQueues {
   /** Why the latest metadata request failed. Null if it succeeded or has not ended. */
   #metadataFailure: NaruError | null = null
   #wasDeleted = false
-  /** The send queue that receives keyless records until its batch is closed. */
+  /** The send queue that receives keyless records until its batch is due. */
   #sticky: PartitionSendQueue | null = null
 
   constructor(name: string, context: TopicProducerContext) {
@@ -128,7 +128,7 @@ export class TopicSendQueues {
     while (this.#route !== null && this.#waiting.count > 0 && this.#budget.hasCapacity) {
       const waiting = this.#waiting.shift()!
       try {
-        waiting.placed(this.#addToBatch(waiting.record, this.#route))
+        waiting.placed(this.#addToBatch(waiting.record, this.#route, waiting.deadlineMs))
       } catch (error) {
         if (!(error instanceof NaruError)) throw error
         waiting.refuse(error)
@@ -140,9 +140,9 @@ export class TopicSendQueues {
     }
   }
 
-  /** Closes the open batches of all partitions, for a flush. */
-  finish(): void {
-    for (const queue of this.#queues.values()) queue.finish()
+  /** Makes the open batches of all partitions due, for a flush. */
+  endLinger(): void {
+    for (const queue of this.#queues.values()) queue.endLinger()
   }
 
   /** Invalidates the partition metadata, so that it is reloaded before the next record is sent. */
@@ -152,7 +152,7 @@ export class TopicSendQueues {
 
   /** Discards all state after the topic was deleted. A new topic with the same name is treated as a different topic. */
   forget(): void {
-    this.finish()
+    this.endLinger()
     this.#route = null
     this.#wasDeleted = true
     this.#retiredQueues = [...this.#queues.values(), ...this.#retiredQueues].filter((queue) => queue.batches.length > 0)
@@ -167,7 +167,7 @@ export class TopicSendQueues {
   }
 
   /** Selects a partition and adds the record to its open batch. Throws if the record is invalid. */
-  #addToBatch(record: ProducerRecord, route: TopicMetadata): PendingBatch {
+  #addToBatch(record: ProducerRecord, route: TopicMetadata, deadlineMs?: number): PendingBatch {
     const spans = this.#encoder.encode(record)
     const nowMs = Date.now()
     const { partition } = record
@@ -181,7 +181,7 @@ export class TopicSendQueues {
       queue = this.#stickyQueue(route)
     }
     const costBytes = spans.payloadBytes + RECORD_OVERHEAD_BYTES
-    const batch = queue.add(spans, nowMs)
+    const batch = queue.add(spans, nowMs, deadlineMs ?? nowMs + this.#context.settings.deliveryTimeoutMs)
     batch.costBytes += costBytes
     this.#budget.usedBytes += costBytes
     if (nowMs - route.loadedAtMs > this.#context.metadataMs && !this.#isLoading) void this.#load()
@@ -198,13 +198,13 @@ export class TopicSendQueues {
   }
 
   /**
-   * Sticky partitioning: keyless records go to one partition until its batch is closed, and then to the next, so that
+   * Sticky partitioning: keyless records go to one partition until its batch is due, and then to the next, so that
    * batches fill up.
    */
   #stickyQueue(route: TopicMetadata): PartitionSendQueue {
     const { partitions } = route
     const isActive = this.#sticky !== null && partitions.includes(this.#sticky.partition)
-    if (this.#sticky !== null && isActive && this.#sticky.hasOpenBatch) return this.#sticky
+    if (this.#sticky !== null && isActive && this.#sticky.isLingering) return this.#sticky
     const at =
       this.#sticky === null
         ? Math.floor(Math.random() * partitions.length)
