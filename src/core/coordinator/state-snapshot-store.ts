@@ -14,7 +14,7 @@
 
 import { limits, TimeSlicer } from '../base/index.ts'
 import { SnapshotDirectory } from '../log/index.ts'
-import type { StoredRecord } from '../machine/index.ts'
+import { SnapshotDiscardedError, type StoredRecord } from '../machine/index.ts'
 import { type Clock, type Disk, DiskError, type DiskFile, type EventLogger } from '../ports/index.ts'
 import {
   appendedAtOf,
@@ -72,7 +72,12 @@ export class StateSnapshotStore {
       try {
         if (await this.#isValid(file, nextOffset)) {
           if (this.#isOutdated(nextOffset, savedAtOf(file))) return null
-          await this.#readRecords(file, visit)
+          await this.#readRecords(file, visit).catch((cause: unknown) => {
+            if (this.#replica.hasEnded) throw cause
+            events.warn('machine-snapshot-unreadable', { path })
+            disk.remove(path)
+            throw new SnapshotDiscardedError(`could not load ${path}`, { cause })
+          })
           return nextOffset
         }
         events.warn('machine-snapshot-unreadable', { path })

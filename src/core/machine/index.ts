@@ -1,4 +1,5 @@
 export type { StateLog, StateLogAppendResult, StateLogListener, StateLogRefusal } from './state-log.ts'
+export { SnapshotDiscardedError } from './state-log.ts'
 export {
   type StateMachineDecision,
   InapplicableRecordError,

@@ -14,7 +14,7 @@
 
 import { assert, Deque } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'
-import type { StateLog, StateLogListener, StateLogRefusal } from './state-log.ts'
+import { SnapshotDiscardedError, type StateLog, type StateLogListener, type StateLogRefusal } from './state-log.ts'
 import { totalRecordBytes, countRecordOffsets, fitsInOneBatch, StateLogWriter } from './state-log-writer.ts'
 import { MachineTimers } from './machine-timers.ts'
 import {
@@ -278,6 +278,7 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
       this.#writer.writtenBytes = 0
       await this.#applyThrough(load)
     } catch (error) {
+      if (error instanceof SnapshotDiscardedError && load === this.#loadGeneration) return this.#loadState()
       this.#fail(load, error)
     }
     // A standalone broker commits its log by syncing it. Wait for that, so that the view is available when `open`

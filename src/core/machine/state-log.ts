@@ -62,3 +62,6 @@ export interface StateLogListener {
    */
   onLost(from: number, outcome: 'none' | 'unknown'): void
 }
+
+/** Thrown by `readSnapshot` after it has deleted a snapshot that failed to load. The load must start again. */
+export class SnapshotDiscardedError extends Error {}

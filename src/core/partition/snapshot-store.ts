@@ -13,6 +13,7 @@ import { baseOffsetOf } from '../record/index.ts'
 import type { IdempotencyKeyBudget } from './idempotency-keys.ts'
 import {
   encodeSnapshot,
+  isSnapshotRestorable,
   readSnapshotHeader,
   type SnapshotHeader,
   restoreSnapshot,
@@ -233,6 +234,10 @@ export class ProducerSnapshotStore {
     // reset together with this snapshot, so the snapshot is valid.
     const isBegun = log.latestEpoch < 0 && offset === log.startOffset
     if (!isBegun && (end === null || end.endOffset < offset)) return null
+    if (!isSnapshotRestorable(bytes, log.startOffset === 0)) {
+      this.#context.events.warn('producer-snapshot-unreadable', { path: this.#files.pathOf(offset) })
+      return null
+    }
     this.newestBytes = bytes.length
     const steps = restoreSnapshot(bytes, budget)
     let sliceEndMs = clock.monotonic() + RESTORE_SLICE_MS

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'bun:test'
 import { DiskError } from '../../../src/core/ports/index.ts'
+import { bunCodec } from '../../../src/edge/host/codec.ts'
 import { loseAllUnsynced } from '../../sim/disk.ts'
 import { PARTITION_DIRECTORY, createIdempotencyEntry, PartitionRig } from './partition-bench.ts'
 
@@ -193,6 +194,28 @@ describe('a partition on a full disk', () => {
 })
 
 describe('producer snapshots', () => {
+  test.each([
+    ['a producer without batches', 44, 0, 48],
+    ['a wrong producer count', 24, 9, 72],
+    ['a wrong range count', 28, 9, 72],
+    ['a wrong batch count', 44, 9, 72],
+    ['missing transactions', 4, 2, 72],
+  ])('rebuilds the producer state if a snapshot has a valid checksum but %s', (_, at, word, end) => {
+    const bench = new PartitionRig().open()
+    bench.append(['a'], { producerId: 9, producerEpoch: 0, baseSequence: 0 })
+    bench.settle()
+    bench.reopen()
+    const path = `${PARTITION_DIRECTORY}/${bench.snapshots()[0]}`
+    const bytes = Buffer.from(bench.disk.contentOf(path).slice(0, end + 4))
+    bytes.writeUInt32LE(word, at)
+    bytes.writeUInt32LE(bunCodec.crc32(bytes.subarray(0, end)), end)
+    bench.disk.remove(path)
+    bench.disk.open(path, 'create').write(bytes, 0)
+    bench.crash()
+    expect(bench.complaints).toEqual(['producer-snapshot-unreadable'])
+    expect(bench.append(['b'], { producerId: 9, producerEpoch: 0, baseSequence: 1 })).toMatchObject({ baseOffset: 1 })
+  })
+
   test('a clean stop writes a producer snapshot, so that the next start reads no log segment', () => {
     const bench = new PartitionRig().open()
     bench.append(['a'], { producerId: 9, producerEpoch: 0, baseSequence: 0 })

@@ -53,6 +53,19 @@ describe('producer sequence validation', () => {
     expect(story.endOffset).toBe(16)
   })
 
+  test('captures the newest batch, whatever time an earlier expiry used', () => {
+    fc.assert(
+      fc.property(fc.array(fc.integer({ min: -100, max: 100 })), (clockHours) => {
+        const story = new ProducerRig()
+        for (const [id, hours] of clockHours.entries()) {
+          story.producers.expire(hours * HOUR_MS - EXPIRY_MS)
+          story.send(id, 0, 0)
+          for (const { batches } of story.producers.capture()) expect(batches).toHaveLength(1)
+        }
+      }),
+    )
+  })
+
   test('detects duplicates of the last five batches and rejects an older one as out of sequence', () => {
     const story = new ProducerRig()
     for (let i = 0; i < 6; i++) story.send(7, 0, i)

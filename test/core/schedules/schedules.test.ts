@@ -1,7 +1,8 @@
 // Tests delayed records and recurring schedules on one broker in virtual time, across crashes, clock changes and
 // changes to their topic.
 
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
+import { StateSnapshotStore } from '../../../src/core/coordinator/state-snapshot-store.ts'
 import { DelayedProduceSession } from '../../../src/core/schedules/index.ts'
 import { RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { loseAllUnsynced } from '../../sim/disk.ts'
@@ -98,6 +99,27 @@ test('restores scheduled records from a snapshot, and replays the full log if th
   rig.pass(HOUR_MS / 2)
   expect(rig.values('t').toSorted()).toEqual(values.filter((value) => value !== '7').toSorted())
   expect(rig.broker.schedules.count).toBe(0)
+})
+
+test('replays the full log if a snapshot passes validation and then fails to load', () => {
+  const rig = new BrokerRig({ scheduleSnapshotBytes: 4_000 }).start().create('t')
+  for (let n = 0; n < 300; n++) schedule(rig, [{ value: String(n), delayMs: HOUR_MS, id: `id${n}` }])
+  rig.pass(61_000)
+  const read = spyOn(StateSnapshotStore.prototype, 'read').mockImplementation(function (
+    this: StateSnapshotStore,
+    visit,
+  ) {
+    if (this.newest === null) return Promise.resolve(null)
+    read.mockRestore()
+    return this.read((record) => {
+      visit(record)
+      throw new Error('the record cannot be applied')
+    })
+  })
+  rig.crash()
+  rig.pass(1_000)
+  expect(rig.complaints).toEqual(['machine-snapshot-unreadable'])
+  expect(rig.broker.schedules.count).toBe(300)
 })
 
 test('a deleted schedule stays deleted after a restart from an old snapshot, even if compaction has removed its tombstone', () => {

@@ -26,6 +26,7 @@ import {
   encodedTransactionStateBytes,
   encodeTransactionState,
   transactionsBelowOffset,
+  transactionStateEnd,
 } from '../transactions/transaction-rows.ts'
 import type { PartitionTransactionsSnapshot } from '../transactions/transactions.ts'
 import { ProducerState } from './producer-state.ts'
@@ -171,6 +172,23 @@ export function readSnapshotHeader(bytes: Uint8Array, codec: Codec): SnapshotHea
   return { nextOffset: readU64(bytes, 8), epoch: readI64(bytes, 16) }
 }
 
+/**
+ * Returns true if the counts in a snapshot match its size. After a clock correction, versions before 0.4.0 could write
+ * a producer without batches. Such a snapshot lacks state, so it passes only if the state cannot be rebuilt.
+ */
+export function isSnapshotRestorable(bytes: Uint8Array, canRebuild: boolean): boolean {
+  const end = bytes.length - CRC_BYTES
+  let at = HEADER_BYTES
+  for (let i = readU32(bytes, 24); i > 0; i--) {
+    if (at + PRODUCER_BYTES > end) return false
+    const batchCount = readU32(bytes, at + 12)
+    if (batchCount === 0 && canRebuild) return false
+    at += PRODUCER_BYTES + batchCount * PRODUCER_BATCH_BYTES
+  }
+  at += readU32(bytes, 28) * RANGE_BYTES
+  return (readU32(bytes, 4) > 1 ? transactionStateEnd(bytes, at) : at) === end
+}
+
 /** Restores a verified snapshot in steps and returns the resulting state. */
 export function* restoreSnapshot(bytes: Uint8Array, budget: IdempotencyKeyBudget): Generator<void, ProducerState> {
   const state = new ProducerState(readU64(bytes, 8), budget)
@@ -228,6 +246,6 @@ function restoreProducer(bytes: Uint8Array, at: number, state: ProducerState): n
     })
     at += PRODUCER_BATCH_BYTES
   }
-  state.producers.restore({ producerId, epoch, batches })
+  if (count > 0) state.producers.restore({ producerId, epoch, batches })
   return at
 }

@@ -90,6 +90,8 @@ export class ProducerTable {
 
   /** Records a batch that has been appended to the log. */
   apply(producerId: number, epoch: number, batch: ProducerBatch, expiryMs: number): void {
+    // The clock has been set back by more than the expiry. A new batch must not count as expired.
+    if (batch.appendedAt < this.#sinceMs) this.#sinceMs = batch.appendedAt - expiryMs
     this.expire(batch.appendedAt - expiryMs)
     const node = this.#byId.get(producerId)
     const known = node?.producer

@@ -97,3 +97,8 @@ export function transactionsBelowOffset(
     aborted: [],
   }
 }
+
+/** Returns the position after the encoded transaction state that starts at `at`. */
+export function transactionStateEnd(bytes: Uint8Array, at: number): number {
+  return at + HEAD_BYTES + readU32(bytes, at + 16) * ROW_BYTES
+}
