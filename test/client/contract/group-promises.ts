@@ -99,6 +99,7 @@ const PROMISES: readonly ClientPromise[] = [
   },
   {
     title: 'a batch is committed when the next one is requested',
+    isInCloudSlice: true,
     async run(stage) {
       await stage.createTopic()
       await stage.admin('POST', `/v1/topics/${stage.topic}/records`, {

@@ -8,6 +8,7 @@ import { afterAll, describe } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Browser } from 'playwright-core'
+import { PROFILES } from '../../support/broker-host.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue, runCli } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { testRequiring } from '../../support/requirements.ts'
@@ -20,6 +21,7 @@ const CI_CELLS: readonly Cell[] = [
   { runtime: 'node', transport: 'poll', pace: 'slow', deployment: 'standalone' },
   { runtime: 'node', transport: 'events', pace: 'fast', deployment: 'standalone' },
   { runtime: 'bun', transport: 'poll', pace: 'fast', deployment: 'cluster' },
+  { runtime: 'bun', transport: 'websocket', pace: 'fast', deployment: 'cloud' },
 ]
 /** The tests mostly wait, so several cells run at a time. */
 const CONCURRENT_CELLS_MAX = 4
@@ -34,11 +36,12 @@ export async function describeContract(modulePath: string, keeps: (cell: Cell) =
   let bundle: Promise<string> | undefined
   for (const cell of listCells().filter(keeps)) {
     const indexes = [...PROMISES.keys()].filter((index) => {
-      const { title, when, isNightly } = PROMISES[index]
-      return titles.test(title) && when?.(cell) !== false && (!isNightly || SELECTED_CELLS !== undefined)
+      const { title, when, isNightly, isInCloudSlice } = PROMISES[index]
+      const isInCi = cell.deployment === 'cloud' ? isInCloudSlice === true : !isNightly
+      return titles.test(title) && when?.(cell) !== false && (isInCi || SELECTED_CELLS !== undefined)
     })
     if (indexes.length === 0) continue
-    const test = testRequiring(cell.runtime, 'openssl')
+    const test = testRequiring(cell.runtime, 'openssl', ...(cell.deployment === 'cloud' ? ['C compiler'] : []))
     const at = runs.push(new CellRun(cell, indexes, () => (bundle ??= bundlePromises(modulePath)))) - 1
     describe(nameOf(cell), () => {
       for (const index of indexes) {
@@ -66,7 +69,7 @@ function listCells(): readonly Cell[] {
     const hasWebSocket = runtime === 'chromium' || Bun.spawnSync([runtime, '-e', 'WebSocket']).success
     for (const transport of ['websocket', 'events', 'poll'] as const)
       for (const pace of ['fast', 'slow'] as const)
-        for (const deployment of ['standalone', 'cluster'] as const)
+        for (const deployment of ['standalone', 'cluster', 'cloud'] as const)
           if (hasWebSocket || transport !== 'websocket') cells.push({ runtime, transport, pace, deployment })
   }
   return cells.filter((cell) => pattern.test(nameOf(cell)))
@@ -99,7 +102,8 @@ export class SecuredBrokers {
     this.adminKey = adminKey
     this.#data = join(folder, 'data')
     this.#flags = ['--admin-key-file', keyFile, ...flags]
-    this.#cluster = deployment === 'cluster' ? new ClusterProcesses(this.#flags) : null
+    const conditions = deployment === 'cloud' ? PROFILES.cloud : undefined
+    this.#cluster = deployment === 'standalone' ? null : new ClusterProcesses(this.#flags, {}, undefined, conditions)
   }
 
   static async start(deployment: Cell['deployment'], folder: string, flags: string[] = []): Promise<SecuredBrokers> {

@@ -1,7 +1,7 @@
 // The promises of the guides for the producer.
 
 import { type NaruError, Producer } from '../../../src/client/index.ts'
-import { assertEqual, assertMatch, type ClientPromise, failureOf, range, sorted, until } from './stage.ts'
+import { assertEqual, assertMatch, type ClientPromise, failureOf, range, sleep, sorted, until } from './stage.ts'
 
 export const PRODUCER_PROMISES: readonly ClientPromise[] = [
   {
@@ -17,6 +17,29 @@ export const PRODUCER_PROMISES: readonly ClientPromise[] = [
         sent.map((at) => valueAt(at)?.value),
         range(0, 20),
       )
+    },
+  },
+  {
+    title: 'a steady rate of sends that are not awaited builds no backlog of batches',
+    when: ({ deployment }) => deployment === 'cloud',
+    isInCloudSlice: true,
+    async run(stage) {
+      await stage.createTopic()
+      const producer = await stage.producer({ deliveryTimeoutMs: 3_600_000 })
+      await producer.send(stage.topic, { value: 0 })
+      const sends = []
+      for (const value of range(1, 500)) {
+        sends.push(producer.send(stage.topic, { value }))
+        await sleep(3)
+      }
+      const batchesSent = () => producer.metrics.requests - producer.metrics.retries
+      const sentBefore = batchesSent()
+      assertEqual(
+        (await Promise.all(sends)).map(({ offset }) => offset),
+        range(1, 500),
+      )
+      // Only the open batch was still unsent.
+      assertMatch(batchesSent() - sentBefore, /^[01]$/)
     },
   },
   {
@@ -47,6 +70,7 @@ export const PRODUCER_PROMISES: readonly ClientPromise[] = [
   },
   {
     title: 'a delayed record is delivered unless it is cancelled',
+    isInCloudSlice: true,
     async run(stage) {
       await stage.createTopic()
       const producer = await stage.producer()
@@ -62,6 +86,7 @@ export const PRODUCER_PROMISES: readonly ClientPromise[] = [
   },
   {
     title: 'a transaction stores all of its records, or none if its function throws',
+    isInCloudSlice: true,
     async run(stage) {
       await Promise.all([stage.createTopic(), stage.createTopic(1, 0, stage.output)])
       const producer = await stage.producer()

@@ -31,6 +31,7 @@ async function createTicket(stage: Stage, key: string, fields: object = {}): Pro
 export const READER_PROMISES: readonly ClientPromise[] = [
   {
     title: 'a consumer delivers existing and new records as they were sent',
+    isInCloudSlice: true,
     async run(stage) {
       await stage.createTopic()
       const producer = await stage.producer()

@@ -10,7 +10,8 @@ export interface Cell {
   readonly runtime: string
   readonly transport: Transport
   readonly pace: 'fast' | 'slow'
-  readonly deployment: 'standalone' | 'cluster'
+  /** `cloud` is a cluster under the profile of that name. */
+  readonly deployment: 'standalone' | 'cluster' | 'cloud'
 }
 
 /** A promise that the guides make, and its test. */
@@ -27,6 +28,8 @@ export interface ClientPromise {
   readonly hasShortTimeout?: true
   /** Set if the test takes too long for CI. */
   readonly isNightly?: true
+  /** Set if CI also runs the test in its `cloud` cell. */
+  readonly isInCloudSlice?: true
   run(stage: Stage): Promise<void>
   /** The program that `stage.spawn` runs in another process or page. It has the same topic and group. */
   child?(stage: Stage): Promise<void>

@@ -86,6 +86,7 @@ function untilAborted(signal: AbortSignal): Promise<Error> {
 const PROMISES: readonly ClientPromise[] = [
   {
     title: 'workers share a queue, run each job once and stay within their concurrency',
+    isInCloudSlice: true,
     async run(stage) {
       await createQueue(stage, 60, {}, 3)
       let [running, runningMax] = [0, 0]
