@@ -155,9 +155,11 @@ export class GroupCommit {
       for (const folder of folders) await this.#disk.syncFolder(folder)
     } catch (error) {
       this.fail('an fsync failed', error)
-      throw error
     }
-    if (this.#failure !== null) throw this.#failure.error
+    if (this.#failure === null) return
+    // A halted process has no next tick, so the caller does not resume even if `halt` returns, as in a simulation.
+    await new Promise<void>((resolve) => this.#clock.yieldToEventLoop(resolve))
+    throw this.#failure.error
   }
 
   /** Writes a member's pending batches without waiting for the next tick, for example to serve a read. */

@@ -110,3 +110,12 @@ test('after a failed sync, the group commit performs no further writes or syncs 
   expect(story.filter((line) => line.includes('synced'))).toEqual([])
   expect(() => clock.run(commits.syncNow([a.file], []))).toThrow('input/output error')
 })
+
+test('the caller of a failed sync does not resume in a process that has halted', () => {
+  const { clock, disk, story, a } = rig()
+  const commits = new GroupCommit(disk, clock, noopMeter, () => disk.die())
+  disk.syncsUntilFailure = 1
+  const synced = commits.syncNow([a.file], []).finally(() => story.push('resumed'))
+  expect(() => clock.run(synced)).toThrow()
+  expect([disk.isDead, story]).toEqual([true, ['sync a']])
+})
