@@ -6,6 +6,10 @@ import type { ForwardingHeader, ForwardingHeaderOfKind, ForwardingMessageSender 
 
 /** Idle long polls count too, so the limit is far above the number of requests that a broker works on at once. */
 const IN_FLIGHT_REQUESTS_MAX = 100_000
+/** A response is aborted if its next chunk is not requested for this long. */
+const UNREAD_TIMEOUT_MS = 120_000
+/** A shutdown does not wait for a response whose next chunk has not been requested for this long. */
+const STALLED_AFTER_MS = 1_000
 const EMPTY_BODY = new Uint8Array(0)
 
 /** Handles a forwarded request. If `isOverLimit` is true, too many are in flight and it must reject this one. */
@@ -16,6 +20,8 @@ interface InFlightRequest {
   /** The request body, which arrives in chunks. */
   readonly pieces: IncomingBodyChunks
   readonly abort: AbortController
+  /** The time since which the response has waited for its reader, or infinity if it is not waiting. */
+  unreadSinceMs: number
   /** Called when the forwarding broker requests the next chunk of the response. */
   next(): void
 }
@@ -31,8 +37,10 @@ export class ForwardedRequestServer {
     this.#channel = sender
   }
 
+  /** Whether all requests are answered, apart from responses whose readers have stalled. */
   get isIdle(): boolean {
-    return this.#inFlight.size === 0
+    const stalledBeforeMs = performance.now() - STALLED_AFTER_MS
+    return this.#inFlight.values().every(({ unreadSinceMs }) => unreadSinceMs <= stalledBeforeMs)
   }
 
   onMessage({ nodeId }: Peer, head: ForwardingHeader, bytes: Uint8Array): void {
@@ -69,7 +77,13 @@ export class ForwardedRequestServer {
       () => this.#channel.sendHeader(from, { kind: 'took', id }),
       () => {},
     )
-    const inFlight: InFlightRequest = { from, pieces, abort: new AbortController(), next: () => {} }
+    const inFlight: InFlightRequest = {
+      from,
+      pieces,
+      abort: new AbortController(),
+      unreadSinceMs: Infinity,
+      next: () => {},
+    }
     this.#inFlight.set(key, inFlight)
     const body = more ? pieces.readable : first.length === 0 ? null : (first as Uint8Array<ArrayBuffer>)
     const { signal } = inFlight.abort
@@ -85,6 +99,7 @@ export class ForwardedRequestServer {
         ),
       )
     } catch {
+      this.#abortRequest(key)
       this.#channel.sendHeader(from, { kind: 'broke', id })
     } finally {
       this.#inFlight.delete(key)
@@ -125,7 +140,7 @@ export class ForwardedRequestServer {
     } as const
     await this.#channel.send(to, responseHeader, piece ?? EMPTY_BODY)
     for (let more = responseHeader.more; more && !signal.aborted;) {
-      await new Promise<void>((next) => (inFlight.next = next))
+      await waitForReader(inFlight)
       if (signal.aborted) return
       piece = await following
       more = piece !== null
@@ -140,4 +155,17 @@ export class ForwardedRequestServer {
     inFlight?.abort.abort()
     inFlight?.pieces.fail(new Error('the forwarding broker disconnected'))
   }
+}
+
+/** Resolves when the next chunk is requested or the request is aborted. Rejects after `UNREAD_TIMEOUT_MS`. */
+function waitForReader(inFlight: InFlightRequest): Promise<void> {
+  inFlight.unreadSinceMs = performance.now()
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(() => reject(new Error('the response was not read')), UNREAD_TIMEOUT_MS).unref()
+    inFlight.next = () => {
+      clearTimeout(timer)
+      inFlight.unreadSinceMs = Infinity
+      resolve()
+    }
+  })
 }

@@ -1,0 +1,37 @@
+// Tests forwarded responses that the client stops reading.
+
+import { afterEach, expect, jest, test } from 'bun:test'
+import type { Peer } from '../../../src/core/ports/index.ts'
+import type { AuthenticatedCaller } from '../../../src/edge/auth/index.ts'
+import { ResponseBufferPool, ResponseMemoryBudget } from '../../../src/edge/http/index.ts'
+import { ForwardedRequestServer } from '../../../src/edge/peer/requests/request-server.ts'
+
+const BODY = new Uint8Array(4 << 20)
+const nextTick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
+
+afterEach(() => void jest.useRealTimers())
+
+test('an unread response counts against the budget, does not delay a shutdown, and is finally aborted', async () => {
+  jest.useFakeTimers()
+  const budget = new ResponseMemoryBudget(new ResponseBufferPool(), () => 0, 64 << 20)
+  const caller = { fetchAllowance: null } as AuthenticatedCaller
+  const sent: string[] = []
+  const server = new ForwardedRequestServer({
+    isUp: () => true,
+    send: async (_, { kind }) => void sent.push(kind),
+    sendHeader: (_, { kind }) => void sent.push(kind),
+  })
+  server.handler = (request) => budget.reserve({ request, connection: null, caller }).send(BODY, 'text/plain', {})
+  server.onMessage(
+    { nodeId: 1 } as Peer,
+    { kind: 'ask', id: 1, method: 'GET', target: '/', headers: [], more: false },
+    new Uint8Array(0),
+  )
+  await nextTick()
+  expect([budget.usedBytes, server.isIdle]).toEqual([BODY.length, false])
+  jest.advanceTimersByTime(2_000)
+  expect([budget.usedBytes, server.isIdle]).toEqual([BODY.length, true])
+  jest.advanceTimersByTime(120_000)
+  await nextTick()
+  expect([budget.usedBytes, sent]).toEqual([0, ['answer', 'broke']])
+})
