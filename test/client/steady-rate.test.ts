@@ -4,7 +4,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from 'bun:test'
 import { Producer, type ProducerOptions } from '../../src/client/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
 import { BrokerFixture } from './broker-fixture.ts'
-import { FaultyProxy } from './faulty-proxy.ts'
+import { badGatewayResponse, FaultyProxy, isBatchesRequest } from './faulty-proxy.ts'
 
 const HOUR_MS = 3_600_000
 let fixture: BrokerFixture
@@ -71,7 +71,7 @@ test('every call fails after the delivery timeout if no response arrives, and th
   ])
   const errors = results.map((result) => (result.status === 'rejected' ? result.reason : null))
   for (const error of errors) expect(error.code).toBeOneOf(['delivery-timeout', 'buffer-full'])
-  // This record waits for a new producer id.
+  // This record waits for the requests in flight.
   const late = await producer.send(topic, { value: -1 }).catch((error: unknown) => error)
   expect(late).toMatchObject({ code: 'delivery-timeout', outcome: 'none' })
   expect(producer.metrics.bufferedBytes).toBe(0)
@@ -79,4 +79,33 @@ test('every call fails after the delivery timeout if no response arrives, and th
   await pollUntilTrue(Date.now() + 60_000, () => producer.send(topic, { value: -1 }).then(() => true))
   for (const value of await fixture.broker.readValues<number>(topic))
     if (value >= 0) expect(errors[value].outcome).toBe('unknown')
+})
+
+test('no record overtakes a timed-out request, and unsent records time out behind it', async () => {
+  const topic = await connectAndStall({ deliveryTimeoutMs: 500 })
+  const until = new Promise<void>((resolve) => (release = resolve))
+  let requests = 0
+  proxy.fault = (request) => (isBatchesRequest(request) && requests++ === 0 ? { kind: 'hold-request', until } : null)
+  const send = (value: number): Promise<unknown> => producer.send(topic, { value }).catch((error: unknown) => error)
+  while (requests === 0) expect(await send(0)).toMatchObject({ code: 'delivery-timeout' })
+  expect(await send(1)).toMatchObject({ code: 'delivery-timeout', outcome: 'none' })
+  await producer.flush()
+  release()
+  await pollUntilTrue(Date.now() + 60_000, () => producer.send(topic, { value: 2 }).then(() => true))
+  expect([...new Set(await fixture.broker.readValues(topic))]).toEqual([-1, 0, 2])
+  expect(producer.metrics.bufferedBytes).toBe(0)
+})
+
+test('a batch that timed out with an unknown outcome is resolved before later records are sent', async () => {
+  const topic = await connectAndStall({ deliveryTimeoutMs: 500 })
+  proxy.fault = (request) => (isBatchesRequest(request) ? { kind: 'refuse', response: badGatewayResponse() } : null)
+  await pollUntilTrue(Date.now() + 60_000, () =>
+    producer.send(topic, { value: 0 }).then(
+      () => false,
+      ({ outcome }) => outcome === 'unknown',
+    ),
+  )
+  proxy.fault = () => null
+  await pollUntilTrue(Date.now() + 60_000, () => producer.send(topic, { value: 1 }).then(() => true))
+  expect([...new Set(await fixture.broker.readValues(topic))]).toEqual([-1, 0, 1])
 })

@@ -28,6 +28,7 @@ export class PendingBatch {
   isCompressed = false
   /** True if an attempt had an unknown outcome, so the batch may have been appended. */
   isUncertain = false
+  isTimedOut = false
   /**
    * True if the batch contains a record that was passed to `add`. If such a batch fails, `flush` must report the
    * failure.

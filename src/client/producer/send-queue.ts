@@ -4,6 +4,7 @@
 //
 // If a batch fails permanently, later batches cannot be appended under the same producer id, because of the sequence
 // gap. The queue then waits for all in-flight outcomes, obtains a new producer id and renumbers the remaining batches.
+// A batch that times out with an unknown outcome stays in flight for a while, so that no later batch overtakes it.
 
 import { produceBatches, type Problem } from '../../../openapi/client/index.ts'
 import {
@@ -83,6 +84,10 @@ export class PartitionSendQueue {
   #inFlight: PendingBatch[] = []
   /** For each batch in flight, resolves when it has an outcome or has been set aside for renumbering. */
   readonly #departures = new Map<PendingBatch, Promise<void>>()
+  /** For each batch that waits for a response, the time at which it fails. The entry is removed if it does. */
+  readonly #responseDeadlines = new Map<PendingBatch, number>()
+  /** Runs while batches are in flight or a new producer id is requested. */
+  #expiry: ReturnType<typeof setInterval> | null = null
   #toRenumber: PendingBatch[] = []
   #identity: ClientProducerIdentity | null
   #nextSequence = 0
@@ -197,6 +202,7 @@ export class PartitionSendQueue {
 
   /** Sends a batch, and retries until its outcome is known or its deadline passes. */
   async #deliver(batch: PendingBatch): Promise<void> {
+    this.#expiry ??= setInterval(() => this.#expireOverdue(), EXPIRY_INTERVAL_MS)
     let depart!: () => void
     this.#departures.set(batch, new Promise((resolve) => (depart = resolve)))
     if (this.#context.settings.isCompressed && !batch.isCompressed) {
@@ -213,15 +219,38 @@ export class PartitionSendQueue {
         result = this.#expire(batch)
       } else {
         this.#context.sent(batch, attempts > 0)
-        result = await this.#handleResponse(batch, await this.#attempt(batch), backoff)
+        this.#responseDeadlines.set(batch, Date.now() + attemptTimeoutMs(Infinity, batch.deadlineMs))
+        const response = await this.#attempt(batch)
+        result = this.#responseDeadlines.delete(batch) ? await this.#handleResponse(batch, response, backoff) : 'gone'
       }
     }
+    if (batch.isTimedOut && batch.isUncertain && this.#identity !== null) await this.#resolveTimedOut(batch, backoff)
     this.#inFlight.splice(this.#inFlight.indexOf(batch), 1)
     this.#departures.delete(batch)
     depart()
     if (result === 'aside') this.#toRenumber.push(batch)
     if (this.#needsNewIdentity && this.#inFlight.length === 0) await this.#resetIdentity()
     this.#pump()
+    if (this.#inFlight.length > 0) return
+    clearInterval(this.#expiry!)
+    this.#expiry = null
+  }
+
+  /**
+   * Retries a timed-out batch until the leader accepts or rejects it, or one more request timeout has passed. An aborted
+   * request can still reach the leader, which would otherwise append it after the batches of the next producer id.
+   */
+  async #resolveTimedOut(batch: PendingBatch, backoff: Backoff): Promise<void> {
+    const { settings, stopping } = this.#context
+    // A sequence gap is final only when no earlier batch can fill it.
+    for (const before of this.#inFlight.slice(0, this.#inFlight.indexOf(batch))) await this.#departures.get(before)
+    while (!stopping.aborted && Date.now() < batch.deadlineMs + settings.requestTimeoutMs) {
+      this.#context.sent(batch, true)
+      const response = await this.#attempt(batch)
+      if (response.kind === 'done') return
+      if (response.kind === 'refused' && (response.problem.code === 'gap' || !response.problem.retryable)) return
+      await sleep(backoff.next(), stopping)
+    }
   }
 
   /** Sends the batch once, directly to the leader if it is known. */
@@ -251,8 +280,7 @@ export class PartitionSendQueue {
                 },
         }),
       )
-    const timeoutMs = attemptTimeoutMs(settings.requestTimeoutMs, batch.deadlineMs)
-    const response = await withRequestTimeout(timeoutMs, stopping, send, watched)
+    const response = await withRequestTimeout(settings.requestTimeoutMs, stopping, send, watched)
     if (!stopping.aborted) brokers.observe(response)
     if (response.kind !== 'done') {
       this.#leaderUrl = response.kind === 'lost' ? null : brokers.usableLeaderUrl(response.leaderUrl)
@@ -324,7 +352,10 @@ export class PartitionSendQueue {
     }
     if (before !== undefined) {
       // Do not wait for its outcome: if it is set aside, it is resent only after this batch has been set aside too.
+      this.#responseDeadlines.set(batch, batch.deadlineMs)
       await this.#departures.get(before)
+      if (!this.#responseDeadlines.delete(batch)) return 'gone'
+      if (batch.deadlineMs < Date.now()) return this.#expire(batch)
       return this.#needsNewIdentity && problem.code === 'gap' ? this.#setAside(batch) : 'again'
     }
     if (isProducerIdInvalid(problem) && batch.isUncertain) {
@@ -350,12 +381,22 @@ export class PartitionSendQueue {
   }
 
   #expire(batch: PendingBatch, reason = this.#lastError): AttemptResult {
+    batch.isTimedOut = true
     return this.#failBatch(batch, deliveryTimeoutError(batch, reason, this.#context))
   }
 
-  /** Fails the unsent batches whose deadline has passed. The remaining ones must be renumbered afterwards. */
-  #expireUnsent(): void {
+  /** Fails the batches whose deadline has passed. The remaining ones must be renumbered afterwards. */
+  #expireOverdue(): void {
     const nowMs = Date.now()
+    for (const [batch, deadlineMs] of this.#responseDeadlines) {
+      if (deadlineMs >= nowMs) continue
+      this.#responseDeadlines.delete(batch)
+      batch.isUncertain = true
+      this.#expire(batch, this.#context.brokers.unreachableError(new Error('no response arrived')))
+    }
+    const overdue = this.#toRenumber.filter((batch) => batch.deadlineMs < nowMs)
+    this.#toRenumber = this.#toRenumber.filter((batch) => batch.deadlineMs >= nowMs)
+    for (const batch of overdue) this.#expire(batch)
     if (this.#openBatch !== null && this.#openBatch.deadlineMs < nowMs) this.#closeBatch()
     while (this.#queue.length > 0 && this.#queue[0].deadlineMs < nowMs) this.#expire(this.#queue.shift()!)
   }
@@ -373,8 +414,6 @@ export class PartitionSendQueue {
     const aside = this.#toRenumber.sort((a, b) => (isSequenceBefore(a.sequence, b.sequence) ? -1 : 1))
     this.#toRenumber = []
     this.#queue.unshift(...aside)
-    // At other times, an unsent batch waits only for batches in flight, which have earlier deadlines.
-    const expiry = setInterval(() => this.#expireUnsent(), EXPIRY_INTERVAL_MS)
     try {
       this.#identity = await this.#context.freshIdentity()
     } catch (error) {
@@ -383,8 +422,7 @@ export class PartitionSendQueue {
       if (!this.isLingering) this.#closeBatch()
       for (const batch of this.#queue.splice(0)) this.#failBatch(batch, reason)
     }
-    clearInterval(expiry)
-    this.#expireUnsent()
+    this.#expireOverdue()
     this.#nextSequence = 0
     this.#isIdentityConfirmed = false
     this.#needsNewIdentity = false
