@@ -162,7 +162,7 @@ test('a cluster at feature level 6 rejects a backup with debounced records until
   try {
     const target = await cluster.startBroker(1)
     await target.call('POST', '/v1/cluster/upgrade', { level: 6 })
-    const err = expect.stringContaining('requires feature level 7')
+    const err = expect.stringMatching(/requires feature level \d+, but this cluster is at level 6/)
     expect(await target.cli('backup', 'restore', folder)).toMatchObject({ code: 1, err })
     expect(await target.call('GET', '/v1/topics')).toMatchObject({ topics: [] })
     await target.call('POST', '/v1/cluster/upgrade', {})

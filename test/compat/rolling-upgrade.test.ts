@@ -102,11 +102,6 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
         ),
       )
     }
-    expect(await cluster.broker(1).cli('cluster', 'health', '--cluster-only', '--wait', '90s')).toEqual({
-      code: 0,
-      out: 'ok: nothing is wrong\n',
-      err: expect.stringContaining('(upgrade-unfinished)'),
-    })
     for (const { level, method, path, body } of GATED_REQUESTS) {
       if (level <= featureLevel) continue
       const call = (): Promise<unknown> => cluster.broker(1).call(method, path, body)

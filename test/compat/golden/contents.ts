@@ -138,11 +138,13 @@ export async function expectGroups(broker: BrokerProcess): Promise<void> {
 
 /** Checks that the broker redelivers the unfinished jobs and accepts an append to an existing topic. */
 export async function expectWorkContinues(broker: BrokerProcess): Promise<void> {
-  const received: unknown[] = []
+  const queue = '/v1/topics/jobs/queues/send'
+  const received = new Set<unknown>()
   await expectEventually(async () => {
-    const { records } = await broker.call<Records>('POST', '/v1/topics/jobs/queues/send/receive?limit=10&lease=10m')
-    received.push(...records.map(({ value }) => value))
-    return received.toSorted((a, b) => String(a).localeCompare(String(b)))
+    // The lease is short, because a leader change can fail a receive request that has leased a job.
+    const { records } = await broker.call<Records>('POST', `${queue}/receive?limit=10&lease=10s`)
+    for (const { value } of records) received.add(value)
+    return [...received].toSorted((a, b) => String(a).localeCompare(String(b)))
   }, ['leased', 'ready'])
   const request = { method: 'POST', body: 'd', headers: { 'content-type': 'text/plain', 'idempotency-key': 'd' } }
   await pollUntilTrue(

@@ -95,7 +95,7 @@ export async function expectLevel7ShortLivedState(broker: BrokerProcess): Promis
     jobs: [{ offset: 2, reason: 'timeout' }, { offset: 3 }],
   })
   await expectEventually(() => broker.call('GET', '/v1/topics/digests/scheduled'), { scheduled: [{ value: 'newest' }] })
-  await expectEventually(() => callSqs(broker, 'ReceiveMessage', { MaxNumberOfMessages: 10 }), {
+  await expectEventually(() => callSqs(broker, 'ReceiveMessage', { MaxNumberOfMessages: 10, VisibilityTimeout: 10 }), {
     Messages: [{ Body: 'first' }, { Body: 'second' }],
   })
 }

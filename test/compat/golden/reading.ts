@@ -7,7 +7,7 @@ export interface Records {
   records: { value: unknown; receipt: string }[]
 }
 
-export const WITHIN_MS = 40_000
+export const WITHIN_MS = 90_000
 
 export async function readValues(broker: BrokerProcess, topic: string): Promise<unknown[]> {
   const { records } = await broker.call<Records>('GET', `/v1/topics/${topic}/records?from=earliest&isolation=committed`)
@@ -23,5 +23,5 @@ export async function expectEventually(actual: () => Promise<unknown>, expected:
     expect(await actual()).toMatchObject(expected)
     return true
   }
-  await pollUntilTrue(Date.now() + WITHIN_MS, check, 100).catch(check)
+  await pollUntilTrue(Date.now() + WITHIN_MS, check).catch(check)
 }

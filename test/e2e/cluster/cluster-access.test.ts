@@ -69,17 +69,15 @@ test('every broker enforces API keys and rejects a key after it is revoked', asy
       expect((await Promise.all(refused)).map(({ status }) => status)).toEqual(refused.map(() => 403))
       expect((await ask(id, null, 'GET', '/v1/topics/orders')).status).toBe(401)
     }
-    // A ticket for one topic does not reveal the schedules of another topic, regardless of which broker coordinates
-    // them.
+    // A ticket reveals no schedule, which holds a record that is not due, regardless of which broker coordinates it.
     await ask(1, admin, 'PUT', '/v1/topics/secret', {})
     const schedule = (topic: string) => ({ every: '1h', topic, record: { value: 'later' } })
     for (const topic of ['secret', 'orders']) await ask(1, admin, 'PUT', `/v1/schedules/${topic}`, schedule(topic))
     const { ticket } = (await ask(1, admin, 'POST', '/v1/tickets', { topics: ['orders'] })).json
     for (const id of IDS) {
       const shown = (path: string) => ask(id, null, 'GET', `${path}?ticket=${String(ticket)}`)
-      expect([id, (await shown('/v1/schedules/secret')).status]).toEqual([id, 404])
-      expect([id, (await shown('/v1/schedules/orders')).status]).toEqual([id, 200])
-      expect((await shown('/v1/schedules')).json).toMatchObject({ schedules: [{ name: 'orders' }] })
+      for (const path of ['/v1/schedules/secret', '/v1/schedules/orders', '/v1/schedules'])
+        expect([id, path, (await shown(path)).status]).toEqual([id, path, 403])
       expect((await shown('/v1/topics/orders/queues')).json).toEqual({ queues: [] })
     }
     // A name in place of the key's id is reported as unknown, also by brokers that forward to the controller.

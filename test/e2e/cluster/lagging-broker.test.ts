@@ -20,7 +20,7 @@ const SKIPPED =
   /^(deleteTopic|(retire|reassign|recover)Partition|movePartitionLeader|putAccess|stream.*)$|Backup|Archive/
 
 const scratch = createScratchFolder('lagging-broker')
-const cluster = new ChaosCluster(scratch.folder, ['--auto-create-topics', 'false'])
+const cluster = new ChaosCluster(scratch.folder, ['--auto-create-topics', 'false', '--broker-session-ms', '15000'])
 let controller: number
 let lagging: number
 /** A broker with current metadata, whose link to the lagging broker is fast. */

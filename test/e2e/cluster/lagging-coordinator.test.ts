@@ -4,6 +4,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { SqsTestClient } from '../../conformance/sqs/sqs-client.ts'
 import { createScratchFolder } from '../../support/broker-process.ts'
+import { startRetries } from '../../support/retry-deadline.ts'
 import { ChaosCluster } from '../chaos/chaos-cluster.ts'
 import { HEALTHY_LINK } from '../chaos/network-proxy.ts'
 
@@ -11,7 +12,7 @@ const QUEUE_COUNT = 16
 const LAG_MS = 200
 
 const scratch = createScratchFolder('lagging')
-const cluster = new ChaosCluster(scratch.folder)
+const cluster = new ChaosCluster(scratch.folder, ['--broker-session-ms', '15000'])
 /** The broker that receives the requests. It is neither the controller nor the lagging broker. */
 let entry: number
 const sqs = new SqsTestClient(() => ({
@@ -41,7 +42,11 @@ const APIS = {
     async use(QueueName) {
       const { QueueUrl } = await sqs.call('CreateQueue', { QueueName })
       await sqs.call('SendMessage', { QueueUrl, MessageBody: 'job' })
-      return (await sqs.call('ReceiveMessage', { QueueUrl, WaitTimeSeconds: 20 })).Messages[0].Body
+      // A change of coordinator ends a long poll early.
+      for (const backOff = startRetries('ReceiveMessage'); ; await backOff(50)) {
+        const { Messages } = await sqs.call('ReceiveMessage', { QueueUrl, WaitTimeSeconds: 20 })
+        if (Messages !== undefined) return Messages[0].Body
+      }
     },
     remove: (name) => sqs.call('DeleteQueue', { QueueUrl: `/000000000000/${name}` }),
   },
@@ -50,7 +55,7 @@ const APIS = {
       await ask('PUT', name, {})
       await ask('PUT', `${name}/queues/q`, {})
       await ask('POST', `${name}/records`, { value: 'job' })
-      for (;;) {
+      for (const backOff = startRetries('receive'); ; await backOff(0)) {
         const { records } = await ask('POST', `${name}/queues/q/receive?wait=1s`)
         if (records.length > 0) return records[0].value
       }
@@ -61,7 +66,7 @@ const APIS = {
 
 /** Sends a request, and repeats it after a retryable error. */
 async function ask(method, path, body) {
-  for (; ; await Bun.sleep(50)) {
+  for (const backOff = startRetries(`${method} ${path}`); ; await backOff(50)) {
     const response = await cluster.ask(entry, method, `/v1/topics/${path}`, body)
     if (response.status === 0 || response.body?.retryable === true) continue
     expect([method, path, response.body?.code]).toEqual([method, path, undefined])

@@ -11,7 +11,7 @@ import { suiteRequiring } from '../../support/requirements.ts'
 const { afterEach, beforeEach, test } = suiteRequiring('mount')
 
 const VOLUME_BYTES = 48 << 20
-const VALUE = 'f'.repeat(30_000)
+const VALUE = 'f'.repeat(150_000)
 const RECOVERY_TIMEOUT_MS = 20_000
 /** Free space to leave on the volume. It is less than the broker requires to accept a produce request. */
 const REMAINING_FREE_BYTES = 2 << 20
@@ -69,7 +69,7 @@ for (const [name, mend] of Object.entries(REMEDIES))
   })
 
 test('a broker deletes the active segment on a full volume once all of its records have expired', async () => {
-  const count = 500
+  const count = 100
   for (let i = 0; i < count; i++) expect(await produce('large')).toBe(200)
   // Leave a little space, so that the broker rejects writes before one fails with a full disk. A failed write would
   // close the active segment.
