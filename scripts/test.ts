@@ -102,6 +102,7 @@ const UNIT: Step = {
   files: FILES.filter((file) => !needsExecutable(file)),
 }
 const BUILDS: readonly Step[] = [
+  ...(tier === 'full' ? [{ name: 'earlier releases and the S3 server', command: script('prepare-tests.ts') }] : []),
   { name: 'build', command: script('build.ts') },
   { name: 'client build', command: script('build.ts', '--client') },
 ]

@@ -8,7 +8,7 @@ import { runBackup } from '../e2e/backup/support.ts'
 import { createScratchFolder } from '../support/broker-process.ts'
 import { findFreePort } from '../support/free-port.ts'
 import { CAN_SET_CLOCK, fakeClockEnvironment } from '../support/fake-time.ts'
-import { LATER_RELEASES, type Release } from '../support/releases.ts'
+import { CLUSTER_RELEASES, LATER_RELEASES, type Release } from '../support/releases.ts'
 import { testRequiring } from '../support/requirements.ts'
 import { SHAPES, spawnBrokers, tarballPath } from './golden/brokers.ts'
 import { expectContents, expectGroups, expectWorkContinues, type Manifest } from './golden/contents.ts'
@@ -74,8 +74,9 @@ async function openAndCheck(release: Release, { size, end, ageMs, isRestored = f
 }
 
 describe.each(LATER_RELEASES)('release $version', (release) => {
+  const sizes = CLUSTER_RELEASES.includes(release) ? ['one', 'three'] : ['one']
   // These tests run concurrently, because each one mostly waits for the open transaction to time out.
-  test.concurrent.each(SHAPES)(
+  test.concurrent.each(SHAPES.filter(([size]) => sizes.includes(size)))(
     'opens the data folders with all contents intact (brokers: %s, shutdown: %s)',
     (size, end) => openAndCheck(release, { size, end, ageMs: RECENT_MS }),
   )
@@ -86,7 +87,7 @@ describe.each(LATER_RELEASES)('release $version', (release) => {
     )
   }
 
-  testRequiring('faketime').each(['one', 'three'])(
+  testRequiring('faketime').each(sizes)(
     'opens the data folders two years after they were written (brokers: %s)',
     (size) => openAndCheck(release, { size, end: 'killed', ageMs: TWO_YEARS_MS }),
   )

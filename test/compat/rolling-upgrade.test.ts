@@ -5,7 +5,7 @@ import { NEWEST_FEATURE_LEVEL } from '../../src/core/cluster/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 import { releasedBinary } from '../support/released.ts'
-import { LATER_RELEASES, type Release } from '../support/releases.ts'
+import { CLUSTER_RELEASES, type Release } from '../support/releases.ts'
 import { testRequiring } from '../support/requirements.ts'
 import { expectNothingLost, MixedLoad, PARTITIONS, TOPICS } from './mixed-load.ts'
 
@@ -131,7 +131,7 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
   }
 }
 
-test.each(LATER_RELEASES)(
+test.each(CLUSTER_RELEASES)(
   'loses no acknowledged record under load during a rolling upgrade from $version, a rollback of one broker and a feature level upgrade',
   upgradeFrom,
   280_000,

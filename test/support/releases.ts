@@ -20,3 +20,5 @@ export const RELEASES: readonly Release[] = [
 /** The release that predates feature levels, replication and queues. */
 export const FIRST_RELEASE = RELEASES[0]
 export const LATER_RELEASES = RELEASES.slice(1)
+/** The releases from which whole clusters are upgraded. The nightly suite `upgrades` selects all of them. */
+export const CLUSTER_RELEASES = process.env['NARU_RELEASES'] === 'all' ? LATER_RELEASES : RELEASES.slice(-1)

@@ -103,14 +103,19 @@ export class S3Server {
     this.client = new Bun.S3Client({ ...S3_TEST_CREDENTIALS, bucket: S3_TEST_BUCKET, region: 'us-east-1', endpoint })
   }
 
-  static async start(): Promise<S3Server> {
+  /** Installs the server unless it is already installed. */
+  static async install(): Promise<void> {
     const program = PROGRAMS[S3_SERVER_NAME]!
     for (const command of existsSync(program.path) ? [] : program.installs) {
       if ((await Bun.spawn([...command], { stdout: 'ignore', stderr: 'inherit' }).exited) !== 0) {
         throw new Error(`${command.join(' ')} failed`)
       }
     }
-    const server = new S3Server(program)
+  }
+
+  static async start(): Promise<S3Server> {
+    await S3Server.install()
+    const server = new S3Server(PROGRAMS[S3_SERVER_NAME]!)
     await new Promise<void>((resolve) => server.#proxy.listen(0, '127.0.0.1', resolve))
     await pollUntilTrue(Date.now() + STARTUP_TIMEOUT_MS, async () => {
       if (!S3_VALIDATES_CREDENTIALS)
