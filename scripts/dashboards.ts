@@ -179,6 +179,7 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       panel('Event loop task duration (p99)', 'naru_loop_step_seconds', 'kind'),
       panel('Event loop stalls over 50 ms', 'naru_loop_stalls_total', 'instance'),
       usagePanel('Memory pool usage', 'naru_budget_used_bytes', 'naru_budget_limit_bytes', 'instance', 'pool'),
+      usagePanel('Limit usage', 'naru_limit_used', 'naru_limit_max', 'instance', 'limit'),
       usagePanel('Indexed keys', 'naru_indexed_keys', 'naru_indexed_keys_limit', 'instance'),
       panel('Key index memory', 'naru_key_index_bytes', 'instance'),
       panel('Records read to load key indexes', 'naru_key_index_scanned_records_total', 'instance'),

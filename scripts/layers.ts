@@ -413,7 +413,15 @@ const LAYERS: readonly Layer[] = [
   {
     'core/health': {
       summary: 'Health findings and their catalogue',
-      imports: ['core/base', 'core/cluster', 'core/control', 'core/fetch', 'core/transactions', 'core/broker'],
+      imports: [
+        'core/base',
+        'core/cluster',
+        'core/partition',
+        'core/control',
+        'core/fetch',
+        'core/transactions',
+        'core/broker',
+      ],
     },
   },
   {

@@ -6,6 +6,7 @@
 
 import { join } from 'node:path'
 import {
+  CAPACITY_NOTICE_SHARE,
   type HealthFindingCode,
   HEALTH_FINDING_CATALOGUE,
   type HealthFindingDefinition,
@@ -85,6 +86,7 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
     for: '5m',
     expr: 'naru_budget_used_bytes{pool!~"recent-writes|archive"} / naru_budget_limit_bytes{pool!~"recent-writes|archive"} > 0.9',
   },
+  'limit-near': { for: '5m', expr: `naru_limit_used / naru_limit_max >= ${CAPACITY_NOTICE_SHARE}` },
   'jit-off': { for: '0m', expr: 'naru_jit_enabled == 0' },
   'certificate-expires': { for: '0m', expr: '0 < naru_tls_not_after_seconds - time() < 14 * 86400' },
   'certificate-expired': { for: '0m', expr: 'naru_tls_not_after_seconds < time()' },

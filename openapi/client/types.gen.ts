@@ -78,6 +78,10 @@ export type TopicStats = {
      * Health of the least healthy partition of the topic.
      */
     health: 'offline' | 'damaged' | 'under-min-isr' | 'under-replicated' | 'ok';
+    /**
+     * How long an `Idempotency-Key` is remembered. Present only if a limit makes that less than `idempotencyMs`.
+     */
+    effectiveIdempotencyMs?: number;
 };
 
 /**
@@ -2187,6 +2191,10 @@ export type ScheduledList = {
      * Number of all delayed records of the topic. Present only with `count=true`.
      */
     count?: number;
+    /**
+     * How long the `scheduleId` of a delivered record is remembered. Present only if a limit makes that less than a day.
+     */
+    effectiveIdWindowMs?: number;
 };
 
 export type Scheduled = {
@@ -3076,7 +3084,7 @@ export type HealthNotice = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'upgrade-unfinished';
+    code: 'upgrade-unfinished' | 'limit-near';
     /**
      * Always `notice`.
      */

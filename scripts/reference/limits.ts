@@ -2,6 +2,8 @@
 
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { STATE_BUDGETS } from '../../src/core/base/index.ts'
+import { CAPACITIES, CAPACITY_NOTICE_SHARE } from '../../src/core/health/index.ts'
 import { limitsView } from '../../src/edge/wire/index.ts'
 import { formatWithUnit, joinMarkdownBlocks, inlineCode, markdownTable } from './markdown.ts'
 
@@ -20,6 +22,19 @@ export function renderLimitsPage(): string {
     '# Limits',
     'These limits are fixed. `GET /v1/limits` returns them together with the limits that depend on ' +
       '[server settings](server-settings.md) and on the machine.',
+    `A broker with [little memory](../operations/sizing.md) lowers ${new Intl.ListFormat('en-GB').format(Object.keys(STATE_BUDGETS).map((name) => inlineCode(name)))}.`,
+    '## Limits that fill up',
+    `At ${CAPACITY_NOTICE_SHARE * 100}% of one of these limits, the health report has the notice \`limit-near\`. ` +
+      'The metrics `naru_limit_used` and `naru_limit_max` have its name in the label `limit`.',
+    markdownTable(
+      ['Limit', 'Counts', 'At the limit', 'Remedy'],
+      Object.entries(CAPACITIES).map(([name, { counts, per, atLimit, remedy }]) => [
+        inlineCode(name),
+        `${counts} per ${per}`,
+        atLimit,
+        remedy,
+      ]),
+    ),
     ...sections,
   )
 }

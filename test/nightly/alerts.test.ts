@@ -145,6 +145,17 @@ test(
 )
 
 test(
+  'the limit-near alert fires if a topic has 80 of its 100 webhooks',
+  async () => {
+    await call('PUT', '/v1/topics/hooked', {})
+    for (let i = 0; i < 80; i++) await call('PUT', `/v1/topics/hooked/webhooks/w${i}`, {})
+    await expectAlertsTriggered(['limit-near'])
+    await call('DELETE', '/v1/topics/hooked')
+  },
+  TEST_TIMEOUT_MS,
+)
+
+test(
   'the stall, latency and resource alerts fire if a broker is paused or runs low on memory budget or file descriptors',
   async () => {
     await expectAlertsTriggered(['loop-stalls'], async () => {

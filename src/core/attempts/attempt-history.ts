@@ -31,6 +31,7 @@ export interface AttemptHistoryOptions extends CoordinatorRegistryContext {
   readonly timers: Timers
   readonly hasLease: () => boolean
   readonly isDiskLow: () => boolean
+  readonly partitionBytesMax: number
 }
 
 export type AttemptQuery = Omit<ListAttemptsCommand, 'kind' | 'streams'>
@@ -94,6 +95,7 @@ export class AttemptHistory implements CoordinatorServiceLifecycle {
       hasLease,
       create: () =>
         (machine = new AttemptMachine({
+          bytesMax: this.#options.partitionBytesMax,
           isTopicDeleted: (topicId) => routes.image.isDeleted(topicId),
           logBytes: () => (isDiskLow() ? Infinity : replica.bytes),
         })),

@@ -48,6 +48,7 @@ export type { Infer, InferByKind, Schema, SchemasByKind, Validator } from './sch
 export { PendingRequests } from './pending-requests.ts'
 export { retainRotatedSecrets } from './secret-rotation.ts'
 export { SerialExecutor } from './serial-executor.ts'
+export { RESERVED_MEMORY_BYTES, STATE_BUDGETS, type StateBudgets, stateBudgetsFor } from './state-budgets.ts'
 export { TimingWheel, type TimingWheelHandle } from './timing-wheel.ts'
 export type { TransactionEndCause, TransactionId, TransactionRefusal } from './transaction.ts'
 export { readVarint, unzigzag, varintBytes, varintEnd, writeVarint, zigzag } from './varint.ts'

@@ -167,7 +167,7 @@ export const PUSH_BUFFERED_BYTES_MAX = 256 * MIB
 
 // --- Consumer groups ---
 
-/** Maximum number of consumer groups in each of the 16 group coordinators. */
+/** Maximum number of consumer groups that one broker coordinates. */
 export const GROUPS_MAX = 5_000
 /** Maximum number of members in a group. */
 export const GROUP_MEMBERS_MAX = 1_000
@@ -222,7 +222,7 @@ export const COUNT_SCAN_BYTES_MAX = 8 << 20
 
 // --- Queues ---
 
-/** Maximum number of queues in each of the 16 queue coordinators. */
+/** Maximum number of queues that one broker coordinates. */
 export const QUEUES_MAX = 5_000
 /** Shortest lease duration. With a shorter lease, one slow response could count as a failed delivery. */
 export const QUEUE_LEASE_MS_MIN = 1_000
@@ -342,6 +342,8 @@ export const WEBHOOKS_PER_TOPIC_MAX = 100
 export const WEBHOOK_KEPT_HEADERS_MAX = 16
 /** Largest `ratePerS` of an inbound webhook, in deliveries per second. */
 export const WEBHOOK_RATE_PER_S_MAX = 1_000_000
+/** Maximum number of API keys in a cluster. */
+export const API_KEYS_MAX = 10_000
 /** Maximum number of replaced secrets of one API key, webhook or push queue that are valid at the same time. */
 export const ROTATED_SECRETS_MAX = 16
 
@@ -358,6 +360,8 @@ export const SCHEDULED_MAX = 20_000_000
  * 250 bytes.
  */
 export const SCHEDULED_ENDED_MAX = 50_000
+/** Maximum number of pending records with a debounce id in each schedule coordinator. */
+export const DEBOUNCED_MAX = 200_000
 /** Maximum number of recurring schedules in each schedule coordinator. */
 export const CRONS_MAX = 5_000
 /** Maximum size of the record that a recurring schedule produces. All schedules are held in memory. */
@@ -440,6 +444,10 @@ export const PLACE_KEY_RANGES_MAX = 4_000
  * rejected.
  */
 export const COMMANDS_SERVED_BYTES_MAX = 16 * MIB
+/** Maximum number of client requests that other brokers have forwarded to this broker. Idle long polls count too. */
+export const FORWARDED_REQUESTS_MAX = 100_000
+/** Maximum number of calls that this broker's coordinators serve for WebSocket and SQS clients of other brokers. */
+export const FORWARDED_CALLS_MAX = 100_000
 
 // --- Backups ---
 

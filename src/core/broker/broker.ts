@@ -125,6 +125,16 @@ export class Broker {
     return this.#parts.keyIndexBudget
   }
 
+  /** The number of batches with an `Idempotency-Key` that the local replicas track. */
+  get idempotencyRanges(): number {
+    return this.#parts.idempotencyKeys.ranges
+  }
+
+  /** The limits that follow this broker's memory. */
+  get budgets(): BrokerComponents['budgets'] {
+    return this.#parts.budgets
+  }
+
   get status(): BrokerStatus {
     return collectBrokerStatus(this.#parts)
   }

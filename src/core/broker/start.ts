@@ -4,7 +4,14 @@
 // leader epoch of this run. The broker then registers, so that the controller knows about the restart, and only then
 // opens the replicas listed in the metadata. `Broker.start` is the only caller.
 
-import { type BufferFreeing, BufferOwners, limits, yieldToEventLoop } from '../base/index.ts'
+import {
+  type BufferFreeing,
+  BufferOwners,
+  limits,
+  type StateBudgets,
+  stateBudgetsFor,
+  yieldToEventLoop,
+} from '../base/index.ts'
 import { type ClusterImage, type InternalTopic, RECOVERY_FEATURE_LEVEL, type TopicDefaults } from '../cluster/index.ts'
 import {
   type BrokerClusterOptions,
@@ -46,7 +53,7 @@ import {
 } from '../remote/index.ts'
 import { PeerRequestHandler } from './peer-handlers/peer-request-handler.ts'
 import { KeyService } from '../keys/index.ts'
-import { KeyIndexBudget } from '../partition/index.ts'
+import { IdempotencyKeyPool, KeyIndexBudget } from '../partition/index.ts'
 import { ProduceService } from '../produce/index.ts'
 import { ReplicaRepairManager, Scrubber, type ScrubSettings } from '../repair/index.ts'
 import {
@@ -128,8 +135,12 @@ export interface BrokerSettings {
    * The total rate limit for all replicas that are catching up or being moved. There is no limit if it is 0 or absent.
    */
   replicationBytesPerS?: number
-  /** Maximum numbers of indexed keys on this broker and in one partition. Default to the values in `limits`. */
-  indexedKeysMax?: { readonly broker: number; readonly partition: number }
+  /** The memory of the host or container, which the budgets follow. Unlimited by default. */
+  memoryBytes?: number
+  /** Overrides single budgets, for tests. */
+  budgets?: Partial<StateBudgets>
+  /** Overrides the maximum number of indexed keys in one partition, for tests. */
+  indexedKeysPerPartitionMax?: number
   /** Settings for the background verification of log checksums. If absent, that verification is disabled. */
   scrub?: ScrubSettings
   /** The object storage to which closed segments are copied. If absent, archiving is disabled. */
@@ -166,6 +177,8 @@ export interface BrokerComponents {
   readonly fetchPath: FetchService
   readonly keys: KeyService
   readonly keyIndexBudget: KeyIndexBudget
+  readonly idempotencyKeys: IdempotencyKeyPool
+  readonly budgets: StateBudgets
   readonly groups: GroupService
   readonly queues: QueueService
   readonly attempts: AttemptHistory
@@ -194,6 +207,7 @@ const SCHEDULE_SNAPSHOT_BYTES = 32 << 20
 export async function startBrokerComponents(options: BrokerOptions): Promise<BrokerComponents> {
   const { disk, codec, events, random, settings, cluster, halt } = options
   const { topicDefaults } = settings
+  const budgets = { ...stateBudgetsFor(settings.memoryBytes ?? Infinity), ...settings.budgets }
   const clock = new JumpResistantClock(options.clock, events)
   const timers = new Timers(options.clock)
   const space = new DiskSpaceMonitor(disk, events)
@@ -292,7 +306,8 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     image: () => metadata.image,
     findLocalPartition: (topicId, partition) => replicas.localPartition(topicId, partition),
   })
-  const keyIndexBudget = new KeyIndexBudget(random, settings.indexedKeysMax?.broker, settings.indexedKeysMax?.partition)
+  const keyIndexBudget = new KeyIndexBudget(random, budgets.indexedKeysMax, settings.indexedKeysPerPartitionMax)
+  const idempotencyKeys = new IdempotencyKeyPool(budgets.idempotencyRangesMax)
   const replicas: ReplicaManager = new ReplicaManager({
     onDamaged: (localPartition) => repairs.onDamaged(localPartition),
     nodeId,
@@ -300,6 +315,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     world: logContext,
     space,
     keyIndexBudget,
+    idempotencyKeys,
     topicDefaults: topicDefaults.config,
     onAdvance: (replica) => waiting.wake(replica.waitList),
     hasLease: () => member.hasLease,
@@ -490,6 +506,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   })
 
   const attempts: AttemptHistory = new AttemptHistory({
+    partitionBytesMax: budgets.attemptHistoryBytesMax,
     routes,
     callRemoteCoordinator: commands.register(ATTEMPT_PROTOCOL, (command) => attempts.handlePeerCommand(command)),
     clock,
@@ -648,6 +665,8 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     fetchPath,
     keys,
     keyIndexBudget,
+    idempotencyKeys,
+    budgets,
     repairs,
     scrubber,
     groups,

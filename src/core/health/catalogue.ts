@@ -233,6 +233,14 @@ export const HEALTH_FINDING_CATALOGUE = {
       'restart the broker.',
     prevent: 'Allow one file descriptor per connection and three per active partition.',
   },
+  'limit-near': {
+    severity: 'notice',
+    means:
+      'Something that accumulates, such as topics, keys or delayed records, has reached 80% of its limit. At the ' +
+      'limit, the broker either rejects new entries or forgets the oldest ones.',
+    doNext: 'Run `naru cluster health`, which names the limit, what happens when it is reached, and the remedy.',
+    prevent: 'Compare the metrics `naru_limit_used` and `naru_limit_max` as the load grows.',
+  },
   'budget-full': {
     severity: 'warning',
     means:

@@ -20,6 +20,8 @@ export interface HealthFindingSubject {
 export interface HealthFinding {
   readonly code: HealthFindingCode
   readonly subject: HealthFindingSubject
+  /** For `limit-near`: the name of the limit. */
+  readonly limit?: string
   /** A description of the problem, including the measured values. */
   readonly what: string
   /**

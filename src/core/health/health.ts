@@ -6,6 +6,8 @@
 import type { ClusterImage } from '../cluster/index.ts'
 import type { Broker } from '../broker/index.ts'
 import { collectBrokerFindings, type HostMeasurements } from './broker-findings.ts'
+import type { ForwardedCounts } from './capacities.ts'
+import { CapacityMonitor } from './capacity-monitor.ts'
 import { collectCoordinatorFindings, type UnattendedQueue, unattendedQueueFindings } from './coordinator-findings.ts'
 import { collectClusterFindings } from './cluster-findings.ts'
 import type { HealthFinding } from './finding.ts'
@@ -39,13 +41,19 @@ export class HealthMonitor {
   /** Returns the current measurements of the process and host. */
   readonly host: () => HostMeasurements
   readonly webhooks: WebhookMonitor
+  readonly capacities: CapacityMonitor
   readonly #known = new Map<string, { readonly sinceMs: number; seenMs: number }>()
   #cluster: ClusterFindingsCache | null = null
   #unattended: readonly UnattendedQueue[] = []
   readonly #hot: HotPartitionDetector
   readonly #stalled: StalledReplicaDetector
 
-  constructor(broker: Broker, host: () => HostMeasurements) {
+  constructor(
+    broker: Broker,
+    host: () => HostMeasurements,
+    forwarded = (): ForwardedCounts => ({ requests: 0, calls: 0 }),
+  ) {
+    this.capacities = new CapacityMonitor(broker, forwarded)
     this.#broker = broker
     this.#hot = new HotPartitionDetector(broker)
     this.#stalled = new StalledReplicaDetector(broker)
@@ -81,6 +89,7 @@ export class HealthMonitor {
     readonly cluster: readonly TrackedHealthFinding[]
   }> {
     await this.#hot.check()
+    await this.capacities.measure()
     const ofBroker = await collectBrokerFindings(this.#broker, this.host())
     const cluster = this.#track(await this.#clusterFindings())
     const own = this.#track([
@@ -90,6 +99,7 @@ export class HealthMonitor {
       ...unattendedQueueFindings(this.#broker, this.#unattended),
       ...this.#hot.findings,
       ...this.webhooks.findings(),
+      ...this.capacities.findings,
     ])
     const nowMs = this.#broker.monotonicMs()
     for (const [key, { seenMs }] of this.#known) if (nowMs - seenMs > RESOLVED_AFTER_MS) this.#known.delete(key)
@@ -125,7 +135,7 @@ export class HealthMonitor {
 }
 
 /** Returns the identity of a finding. It excludes the partitions, which can change while the finding persists. */
-function keyOf({ code, subject }: HealthFinding): string {
+function keyOf({ code, limit, subject }: HealthFinding): string {
   const { broker, topic, group, queue, transaction } = subject
-  return [code, broker, topic, group, queue, transaction?.producerId, transaction?.producerEpoch].join('\n')
+  return [code, limit, broker, topic, group, queue, transaction?.producerId, transaction?.producerEpoch].join('\n')
 }

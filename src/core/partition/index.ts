@@ -2,6 +2,7 @@ export type { AppendSuccess, AppendRefusal } from './append-outcome.ts'
 export type { FetchPosition, FollowerState, LeaderLogOffsets } from './follower-state.ts'
 export type { CommitOutcome, CommitWaiter } from './high-watermark.ts'
 export type { PartitionConfig } from './partition-maintenance.ts'
+export { IdempotencyKeyPool } from './idempotency-key-pool.ts'
 export { type IdempotencyKeyState, IdempotencyKeyBudget } from './idempotency-keys.ts'
 export {
   singleReplicaAssignment,

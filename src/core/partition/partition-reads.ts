@@ -188,12 +188,16 @@ export abstract class ReadablePartition {
     return this.keeper.state?.keys.count ?? 0
   }
 
-  /**
-   * The number of idempotency key ranges that were evicted before they expired. The count starts when the state is
-   * loaded.
-   */
-  get keyRangesForgottenEarly(): number {
-    return this.keeper.state?.keys.forgottenEarly ?? 0
+  /** How far back idempotency keys are recognized. Null unless a size limit has made that less than `idempotencyMs`. */
+  get shortenedIdempotencyMs(): number | null {
+    const evictedUpTo = this.keeper.state?.keys.evictedUpTo ?? null
+    if (evictedUpTo === null) return null
+    const windowMs = Math.max(0, Math.floor(this.context.clock.now() - this.wallMsOf(evictedUpTo)))
+    return windowMs < this.config.idempotencyMs ? windowMs : null
+  }
+
+  get transactionCounts(): Pick<PartitionTransactions, 'trackedCount' | 'abortedCount'> {
+    return this.keeper.transactions
   }
 
   /**

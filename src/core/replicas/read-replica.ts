@@ -132,6 +132,10 @@ export abstract class ReadableReplica implements PartitionReader {
     return this.live.lastAppendedAt
   }
 
+  get shortenedIdempotencyMs(): number | null {
+    return this.live.shortenedIdempotencyMs
+  }
+
   /** The size of the log on disk. */
   get bytes(): number {
     return this.live.bytes

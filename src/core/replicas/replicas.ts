@@ -15,7 +15,7 @@ import {
   type TopicImage,
 } from '../cluster/index.ts'
 import type { LogContext } from '../log/index.ts'
-import { IdempotencyKeyBudget, type KeyIndexBudget, Partition } from '../partition/index.ts'
+import { IdempotencyKeyBudget, type IdempotencyKeyPool, type KeyIndexBudget, Partition } from '../partition/index.ts'
 import { DiskError } from '../ports/index.ts'
 import { HashSlotToPartitionTable } from '../record/index.ts'
 import { LocalPartition, isAssignedToBroker, type ReplicationListener } from './local-partition.ts'
@@ -38,6 +38,7 @@ const DEFERRED_OPENS_PER_STEP = 64
 export interface ReplicaManagerOptions extends ReplicaContext {
   world: LogContext
   keyIndexBudget: KeyIndexBudget
+  idempotencyKeys: IdempotencyKeyPool
   topicDefaults: TopicConfigPatch
   /** Returns the cluster's current feature level. */
   featureLevel: () => number
@@ -69,7 +70,6 @@ export class ReplicaManager {
   readonly #partitions = new Map<TopicId, Map<number, LocalPartition>>()
   /** The routes of the topics in which this broker leads partitions. */
   readonly #routes = new Map<TopicId, TopicRoutingTable>()
-  readonly #keyBudget = new IdempotencyKeyBudget()
   /** Topics with partitions that could not be opened because the disk was full. */
   readonly #unopened = new Map<TopicId, TopicImage>()
   /** The topics that `load` has left closed and that are not completely open yet. */
@@ -511,7 +511,7 @@ export class ReplicaManager {
         beginOffset: topic.begins?.[partition],
         mustExist,
         committed: this.#checkpoint.take(topic.id, partition),
-        keyBudget: this.#keyBudget,
+        keyBudget: new IdempotencyKeyBudget(this.#options.idempotencyKeys, topic.id),
         onChange: (change) => {
           if (opened === null) return
           if (change !== 'damaged') return opened.onChange(change)

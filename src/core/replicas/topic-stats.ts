@@ -11,6 +11,8 @@ export interface TopicStats {
   /** The wall-clock time of the latest append, or null if there has been none. */
   readonly lastAppendedAt: number | null
   readonly isDamaged: boolean
+  /** The shortest deduplication window of a partition, or infinity if no limit has shortened one. */
+  readonly effectiveIdempotencyMs: number
   /** The produce and fetch rates per second. */
   readonly rates: TopicThroughputCounters
 }
@@ -25,6 +27,7 @@ export function computeTopicStats(
   let bytes = 0
   let lastAppendedAt = -1
   let isDamaged = false
+  let effectiveIdempotencyMs = Infinity
   for (const replica of route?.replicas ?? []) {
     // A new leader's high watermark may be far too low at first. Until it is accurate, the log end offset is a better
     // estimate.
@@ -32,7 +35,15 @@ export function computeTopicStats(
     bytes += replica.bytes
     lastAppendedAt = Math.max(lastAppendedAt, replica.lastAppendedAt ?? -1)
     isDamaged ||= replica.damage !== null
+    effectiveIdempotencyMs = Math.min(effectiveIdempotencyMs, replica.shortenedIdempotencyMs ?? Infinity)
   }
   const { rates } = throughput.topic(name)
-  return { records, bytes, lastAppendedAt: lastAppendedAt < 0 ? null : lastAppendedAt, isDamaged, rates }
+  return {
+    records,
+    bytes,
+    lastAppendedAt: lastAppendedAt < 0 ? null : lastAppendedAt,
+    isDamaged,
+    effectiveIdempotencyMs,
+    rates,
+  }
 }

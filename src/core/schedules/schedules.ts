@@ -454,6 +454,17 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
     return count
   }
 
+  /** The state machines of the `__schedules` partitions that this broker leads. */
+  get machines(): readonly ScheduleMachine[] {
+    return Array.from(this.#coordinators.all(), ({ machine }) => machine)
+  }
+
+  /** Returns how far back a local topic's ids are recognized, or null if the limit on outcomes has not shortened that. */
+  shortenedIdWindowMs(topicId: TopicId): number | null {
+    const outcomes = this.#coordinators.localCoordinator(topicId)?.machine.outcomes
+    return outcomes?.shortenedWindowMs(topicId, this.#options.clock.now()) ?? null
+  }
+
   /** Number of pending records in the `__schedules` partitions that this broker leads. */
   get count(): number {
     let count = 0

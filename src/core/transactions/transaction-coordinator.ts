@@ -95,6 +95,7 @@ export class TransactionCoordinator {
   readonly #notifications = new Map<number, NotificationProgress>()
   readonly #waiters = new Map<number, Set<Waiter>>()
   readonly #commitGate = new BackupCommandBarrier()
+  #machine: TransactionMachine | null = null
 
   constructor(replica: Replica, context: TransactionCoordinatorContext) {
     this.#context = context
@@ -111,17 +112,21 @@ export class TransactionCoordinator {
       batchEncoder: pen,
       hasLease,
       create: () =>
-        new TransactionMachine({
+        (this.#machine = new TransactionMachine({
           tokenOf: (...of) => this.#tokenOf(...of),
           ...context.machine,
           lossEpoch: replica.lossEpoch,
-        }),
+        })),
       records: transactionRecordCodec,
       onView: (view) => this.#onCommitted(view),
       onLoaded: () => {},
       onEnded: () => this.#failWaiters(),
       notCoordinator: () => notCoordinator(replica.partition),
     })
+  }
+
+  get counts(): TransactionMachine['counts'] | null {
+    return this.#machine?.counts ?? null
   }
 
   /** Whether enough replicas are in sync to begin a transaction on this coordinator. */

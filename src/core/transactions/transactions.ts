@@ -208,6 +208,11 @@ export class TransactionService implements CoordinatorServiceLifecycle {
     return this.#coordinators.remoteAddresses()
   }
 
+  /** The table sizes of each local coordinator. */
+  get counts(): NonNullable<TransactionCoordinator['counts']>[] {
+    return [...this.#coordinators.all()].flatMap(({ counts }) => counts ?? [])
+  }
+
   /** Yields the latest transaction of each producer id that this broker coordinates. */
   *all(): Iterable<DescribedTransaction> {
     for (const coordinator of this.#coordinators.all()) yield* coordinator.described()

@@ -120,6 +120,11 @@ export const METRIC_CATALOGUE = {
     'pool',
   ),
   naru_budget_limit_bytes: gauge('Capacity of each memory pool in bytes.', 'pool'),
+  naru_limit_used: gauge(
+    'Use of each limit that state accumulates toward, where it is fullest on this broker.',
+    'limit',
+  ),
+  naru_limit_max: gauge('The value of each limit in `naru_limit_used`.', 'limit'),
   naru_indexed_keys: gauge('Keys in the key indexes of all local replicas.'),
   naru_indexed_keys_limit: gauge('Number of indexed keys at which the broker rejects records with new keys.'),
   naru_key_index_bytes: gauge('Memory of the key indexes of all local replicas, in bytes.'),

@@ -1,10 +1,8 @@
 // Sizes the broker's largest memory pools so that they fit the memory of its host or container.
 
-import { limits } from '../../core/base/index.ts'
+import { limits, RESERVED_MEMORY_BYTES } from '../../core/base/index.ts'
 
 const MIB = 1024 * 1024
-/** Memory for the runtime, the metadata and the caches, which the pools cannot use. */
-const RESERVED_BYTES = 128 * MIB
 /**
  * The fraction of the unreserved memory that the pools may use. The rest is headroom for objects that await garbage
  * collection.
@@ -23,7 +21,7 @@ export type MemoryBudgets = Readonly<Record<'answerBytesMax' | 'produceBytesMax'
 /** Returns the default pool sizes, reduced in proportion if they do not fit in `memoryBytes`. */
 export function memoryBudgetsFor(memoryBytes: number, requestBytesMax: number): MemoryBudgets {
   const defaultBytes = limits.ANSWER_BYTES_MAX + limits.PRODUCE_BYTES_MAX + limits.PUSH_BUFFERED_BYTES_MAX
-  const scale = Math.min(1, Math.max(SCALE_MIN, ((memoryBytes - RESERVED_BYTES) * POOL_SHARE) / defaultBytes))
+  const scale = Math.min(1, Math.max(SCALE_MIN, ((memoryBytes - RESERVED_MEMORY_BYTES) * POOL_SHARE) / defaultBytes))
   const toWholeMib = (bytes: number): number => Math.ceil(bytes / MIB) * MIB
   const bodyBytesMin = Math.min(limits.PRODUCE_BYTES_MAX, requestBytesMax * BODY_POOL_PER_REQUEST)
   return {

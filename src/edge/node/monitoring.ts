@@ -2,7 +2,12 @@
 // settings.
 
 import type { Broker } from '../../core/broker/index.ts'
-import { HealthMonitor, WEBHOOK_OUTCOMES, WEBHOOK_WARNING_CODES } from '../../core/health/index.ts'
+import {
+  type ForwardedCounts,
+  HealthMonitor,
+  WEBHOOK_OUTCOMES,
+  WEBHOOK_WARNING_CODES,
+} from '../../core/health/index.ts'
 import { targetVoterCount } from '../../core/control/index.ts'
 import type { Config } from '../config.ts'
 import type { ProcessMonitor } from '../http/index.ts'
@@ -24,9 +29,14 @@ export function startMonitoring(
   metrics: MetricsRegistry,
   events: EventLog,
   config: Config,
+  forwarded: () => ForwardedCounts,
 ): MonitoringHandle {
   const stats = new StatsHistory(metrics, broker)
-  const health = new HealthMonitor(broker, () => collectHostMeasurements(metrics, stats))
+  const health = new HealthMonitor(broker, () => collectHostMeasurements(metrics, stats), forwarded)
+  const { capacities } = health
+  metrics.beforeScrape(() => capacities.measure())
+  metrics.gauges('naru_limit_used', () => Array.from(capacities.fullest, ([limit, { used }]) => [{ limit }, used]))
+  metrics.gauges('naru_limit_max', () => Array.from(capacities.fullest, ([limit, { max }]) => [{ limit }, max]))
   metrics.gauge('naru_partitions_hot', () => health.hotPartitions)
   metrics.gauge('naru_raft_voters_target', () => targetVoterCount([...broker.image.brokers()]))
   metrics.gauge('naru_rack_loss_risks', () => health.countClusterFindings('rack-loss-stops-writes'))

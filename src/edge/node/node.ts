@@ -232,7 +232,10 @@ export async function serve(config: Config): Promise<void> {
   metrics.gauge('naru_log_open_files', () => files.openFiles.count)
   metrics.gauge('naru_log_open_files_limit', () => filesMax)
   metrics.gauge('naru_partitions_limit', () => maxPartitionsForOpenFiles(filesMax))
-  const monitor = startMonitoring(broker, metrics, log, config)
+  const monitor = startMonitoring(broker, metrics, log, config, () => ({
+    requests: link?.requests.servedCount ?? 0,
+    calls: push.servedCallCount,
+  }))
   const spans = createSpanExporter(config, broker, events, metrics)
   server.open(broker, {
     monitor,
@@ -244,6 +247,7 @@ export async function serve(config: Config): Promise<void> {
     push,
     limits: {
       ...budgets,
+      ...broker.budgets,
       openFilesMax: filesMax,
       connectionsMax: connections.connectionsMax,
       ...describeQuotaSettings(config),
@@ -388,6 +392,7 @@ async function startBroker(
         foreignFiles: FOREIGN_FILES,
         raisePolicy: config.featureLevel,
         partitionsMax,
+        memoryBytes: availableMemoryBytes(),
         trackedGroupsMax: config.metricsTop,
         replicationBytesPerS: config.replicationBytesPerS,
         scrub: { intervalMs: config.scrubIntervalMs, bytesPerS: config.scrubBytesPerS },

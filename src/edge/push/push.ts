@@ -140,6 +140,11 @@ export class PushServer {
     meter.gauge('naru_push_subscriptions', () => this.#subscriptionCount())
   }
 
+  /** The number of coordinator calls in flight for the clients of other brokers. */
+  get servedCallCount(): number {
+    return this.#context.router.servedCount
+  }
+
   /**
    * Upgrades a request to a client WebSocket. Returns the error if that fails, and null on success. After a successful
    * upgrade, Bun ignores any response.

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
+import { IdempotencyKeyPool } from '../../../src/core/partition/index.ts'
 import { IdempotencyKeys, IdempotencyKeyBudget } from '../../../src/core/partition/idempotency-keys.ts'
 
 const EXPIRY_MS = 1_000
@@ -66,23 +67,33 @@ describe('a single idempotency key', () => {
   })
 })
 
-test('the idempotency key table evicts old entries at the per-partition and per-broker limits, but the broker limit spares the latest 1,000 of each partition', () => {
+test('a full idempotency key table evicts its oldest entries and reports up to when', () => {
   const own = new IdempotencyKeys(new IdempotencyKeyBudget(), 10)
-  for (let key = 0; key < 15; key++) own.apply(entryOf(key, 0), 1, key, 0, EXPIRY_MS)
-  expect(own.count).toBe(10)
-  expect(own.forgottenEarly).toBe(5)
+  for (let key = 0; key < 15; key++) own.apply(entryOf(key, 0), 1, key, key, EXPIRY_MS)
+  expect([own.count, own.evictedUpTo]).toEqual([10, 5])
   expect(own.lookup(hashOf(4))).toBeNull()
   expect(own.lookup(hashOf(5))).not.toBeNull()
+})
 
-  const budget = new IdempotencyKeyBudget(3_000)
-  const [a, b] = [new IdempotencyKeys(budget), new IdempotencyKeys(budget)]
-  for (let key = 0; key < 2_500; key++) a.apply(entryOf(key, 0), 1, key, 0, EXPIRY_MS)
-  for (let key = 0; key < 2_500; key++) b.apply(entryOf(key, 0), 1, key, 0, EXPIRY_MS)
-  expect([a.count, b.count, budget.ranges]).toEqual([2_500, 1_000, 3_500])
-  a.apply(entryOf(9_000, 0), 1, 9_000, 0, EXPIRY_MS)
-  expect([a.count, b.count, budget.ranges]).toEqual([2_000, 1_000, 3_000])
-  b.close()
-  expect(budget.ranges).toBe(2_000)
+function filledTable(pool: IdempotencyKeyPool, topic: string, count: number): IdempotencyKeys {
+  const table = new IdempotencyKeys(new IdempotencyKeyBudget(pool, topic))
+  for (let key = 0; key < count; key++) table.apply(entryOf(key, 0), 1, key, 0, EXPIRY_MS)
+  return table
+}
+
+test.each([1, 8])('in a full pool, a topic with %p partitions gives way to a smaller topic', (partitions) => {
+  const pool = new IdempotencyKeyPool(16_000)
+  const busy = Array.from({ length: partitions }, () => filledTable(pool, 'busy', 16_000 / partitions))
+  const payments = filledTable(pool, 'payments', 5_000)
+  expect([payments.count, payments.evictedUpTo, busy[0].evictedUpTo, pool.ranges]).toEqual([5_000, null, 0, 16_000])
+  for (const table of busy) table.close()
+  expect(filledTable(pool, 'next', 20_000).count).toBe(11_000)
+})
+
+test('a full pool spares the latest 1,000 entries of each partition', () => {
+  const pool = new IdempotencyKeyPool(1_500)
+  const tables = ['a', 'b', 'c'].map((topic) => filledTable(pool, topic, 2_000))
+  expect(tables.map(({ count }) => count)).toEqual([1_000, 1_000, 1_000])
 })
 
 test('the idempotency key table matches a plain list model for any sequence of appends', () => {

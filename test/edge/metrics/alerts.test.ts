@@ -96,6 +96,13 @@ const FIRING_SCENARIOS: Readonly<Record<keyof typeof ALERT_RULES, AlertScenario>
     },
     at: '15m',
   },
+  'limit-near': {
+    series: {
+      'naru_limit_used{instance="a", limit="topicsMax"}': '80x60',
+      'naru_limit_max{instance="a", limit="topicsMax"}': '100x60',
+    },
+    at: '15m',
+  },
   'jit-off': singleSeriesScenario('naru_jit_enabled{instance="a"}', '0x60'),
   'certificate-expires': singleSeriesScenario('naru_tls_not_after_seconds{instance="a"}', '86400x60'),
   'certificate-expired': singleSeriesScenario('naru_tls_not_after_seconds{instance="a"}', '60x60'),

@@ -11,6 +11,8 @@ import type { AttemptRecord, StoredBatch } from './records.ts'
 import { kindOfStream, STREAM_KINDS, topicIdOfStream } from './stream.ts'
 
 export interface AttemptMachineOptions {
+  /** The maximum total size of the batches. Defaults to `ATTEMPT_HISTORY_BYTES_MAX`. */
+  readonly bytesMax?: number
   readonly isTopicDeleted: (topicId: TopicId) => boolean
   /** Returns the size of the partition's log, or infinity if the disk is too full to let it grow. */
   readonly logBytes: () => number
@@ -88,8 +90,9 @@ export class AttemptMachine implements StateMachine<AttemptCommand, AttemptRecor
       while (draft.bytes > bytesMax && canEvict(draft)) evictOldest(draft)
       return true
     })
-    const all = totalBytes > limits.ATTEMPT_HISTORY_BYTES_MAX ? Array.from(this.#streams.keys(), draftOf) : []
-    while (totalBytes > limits.ATTEMPT_HISTORY_BYTES_MAX) {
+    const totalBytesMax = this.#options.bytesMax ?? limits.ATTEMPT_HISTORY_BYTES_MAX
+    const all = totalBytes > totalBytesMax ? Array.from(this.#streams.keys(), draftOf) : []
+    while (totalBytes > totalBytesMax) {
       let largest: StreamDraft | null = null
       for (const draft of all) if (draft.bytes > (largest?.bytes ?? 0) && canEvict(draft)) largest = draft
       if (largest === null) break

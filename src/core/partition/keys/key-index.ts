@@ -327,7 +327,11 @@ export class KeyIndex {
     this.#nextOffset = lastOffsetOf(bytes, at) + 1
     this.#updateBudget()
     const { budget, context } = this.#source
-    if (table.count <= budget.partitionKeysMax * OVERFLOW_FACTOR && budget.keys <= budget.keysMax * OVERFLOW_FACTOR)
+    // Stored keys must still load on a broker whose memory has lowered `keysMax`.
+    if (
+      table.count <= budget.partitionKeysMax * OVERFLOW_FACTOR &&
+      budget.keys <= limits.INDEXED_KEYS_MAX * OVERFLOW_FACTOR
+    )
       return
     context.events.error('key-index-too-large', { folder: this.log.folder, keys: table.count })
     this.#discardTable('overflowed')

@@ -74,6 +74,11 @@ export class PartitionTransactions {
     return this.#open.values()
   }
 
+  /** The number of open and recently ended transactions. */
+  get trackedCount(): number {
+    return this.#open.size + this.#ended.size
+  }
+
   get abortedCount(): number {
     return this.#aborted.count
   }

@@ -34,6 +34,7 @@ import { CronScheduleState } from './crons.ts'
 import { type DebouncedRecord, debounceIndexId, debounceRecords } from './debounce.ts'
 import type { DueTimeWheelChunk } from './due-wheel.ts'
 import type { ScheduledIdEntry } from './scheduled-id-index.ts'
+import { ScheduledOutcomes } from './outcomes.ts'
 import { type PositionBitsetPage, LogPositionBitset } from './position-set.ts'
 import type {
   ScheduledOutcomeRecord,
@@ -55,8 +56,6 @@ const OUTCOME_RETENTION_MS = 24 * 60 * 60_000
 const OUTCOMES_EXPIRED_PER_DECISION = 1_000
 const NAMES_PER_RECORD = 1_000
 const DEBOUNCED_PER_RECORD = 400
-/** Maximum number of pending debounced records in one partition of `__schedules`. */
-const DEBOUNCED_MAX = 200_000
 
 export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRecord, ScheduleReply, null> {
   readonly #nowMs: number
@@ -66,8 +65,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   readonly #waiting = new LogPositionBitset()
   /** Log positions of the records that are assigned to a target partition but not yet confirmed as delivered. */
   readonly #bound = new Set<number>()
-  /** The outcomes of delivered and cancelled records, keyed by the record's log position, oldest first. */
-  readonly #ended = new Map<number, ScheduledOutcomeRecord>()
+  readonly outcomes = new ScheduledOutcomes()
   /** The pending records that have a debounce id, keyed by log position. */
   readonly #debounced = new Map<number, DebouncedRecord>()
   /** Topics that received new records since the last call to `takeWoken`. */
@@ -119,12 +117,12 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
 
   /** Returns the outcome of the record at this position, or null if it has none yet or the outcome has expired. */
   outcomeAt(position: number): ScheduledOutcomeRecord | null {
-    return this.#ended.get(position) ?? null
+    return this.outcomes.get(position) ?? null
   }
 
   /** Whether the record was delivered, but an accepted data loss may have discarded it since. Its id is then free. */
   isLost(position: number): boolean {
-    const ended = this.#ended.get(position)
+    const ended = this.outcomes.get(position)
     if (ended === undefined || ended.partition === null) return false
     return mayBeLost(this.#lossesOf(ended.topicId, ended.partition), ended.lossEpoch ?? 0, ended.offset ?? Infinity)
   }
@@ -136,7 +134,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   positionOfId(topicId: TopicId, id: string): number | undefined {
     const position = this.#topics.get(topicId)?.ids.get(id)
     // If a failed request was rolled back, the ids of its records remain in the index. Ignore such stale entries.
-    return position === undefined || this.#waiting.has(position) || this.#ended.has(position) ? position : undefined
+    return position === undefined || this.#waiting.has(position) || this.outcomes.has(position) ? position : undefined
   }
 
   takeWoken(): readonly TopicScheduledRecords[] {
@@ -200,11 +198,11 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
         this.#removePending(place)
         if (isCancelled) this.#topicOf(topicId).staleCount++
         if (id !== null) this.#topicOf(topicId).ids.set(id, place)
-        this.#ended.set(place, record)
-        return this.#ended.size === 1 ? [forgetAfter(OUTCOME_RETENTION_MS)] : NO_TIMERS
+        this.outcomes.add(record)
+        return this.outcomes.size === 1 ? [forgetAfter(OUTCOME_RETENTION_MS)] : NO_TIMERS
       }
       case 'removed': {
-        const ended = this.#ended.get(record.place)
+        const ended = this.outcomes.get(record.place)
         this.#removePending(record.place)
         if (ended !== undefined) this.#forget(ended)
         return NO_TIMERS
@@ -255,7 +253,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
       this.#waiting.pages(),
       topics,
       [...this.#debounced.values()],
-      [...this.#ended.values(), ...this.crons.byName.values()],
+      [...this.outcomes.values(), ...this.crons.byName.values()],
     )
   }
 
@@ -344,8 +342,8 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
         position++
       }
     }
-    if (this.#debounced.size + debounced.addedCount > DEBOUNCED_MAX)
-      return replyOnly({ kind: 'too-many-scheduled', scheduledMax: DEBOUNCED_MAX, isDebounced: true })
+    if (this.#debounced.size + debounced.addedCount > limits.DEBOUNCED_MAX)
+      return replyOnly({ kind: 'too-many-scheduled', scheduledMax: limits.DEBOUNCED_MAX, isDebounced: true })
     for (const place of replaced) records.push({ kind: 'removed', place })
     // A replaced change that has its own id keeps an outcome, so that its retry cannot overwrite the later change.
     let endedCount = 0
@@ -498,26 +496,24 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
 
   /** If storing `added` more outcomes would exceed the limit, returns tombstones that evict the oldest outcomes. */
   #evictOldestOutcomes(added: number): ScheduleRecord[] {
-    const count = this.#ended.size + added - limits.SCHEDULED_ENDED_MAX
-    if (count <= 0) return []
-    return Array.from(this.#ended.keys().take(count), (position) => ({ kind: 'removed', place: position }))
+    return this.outcomes.selectEvicted(added).map((position) => ({ kind: 'removed', place: position }))
   }
 
   #decideForget(now: number): ScheduleDecision {
     const records: ScheduleRecord[] = []
-    for (const { place, endedAt } of this.#ended.values()) {
+    for (const { place, endedAt } of this.outcomes.values()) {
       if (endedAt > now - OUTCOME_RETENTION_MS && endedAt <= now) {
         return { records, reply: { kind: 'done' }, timers: [forgetAfter(endedAt + OUTCOME_RETENTION_MS - now)] }
       }
       records.push({ kind: 'removed', place })
       if (records.length === OUTCOMES_EXPIRED_PER_DECISION) break
     }
-    const isMore = this.#ended.size > records.length
+    const isMore = this.outcomes.size > records.length
     return { records, reply: { kind: 'done' }, timers: isMore ? [forgetAfter(0)] : NO_TIMERS }
   }
 
   #forget({ place: position, topicId, id }: ScheduledOutcomeRecord): void {
-    this.#ended.delete(position)
+    this.outcomes.delete(topicId, position)
     const ids = this.#topics.get(topicId)?.ids
     if (id !== null && ids?.get(id) === position) ids.delete(id)
   }

@@ -107,6 +107,11 @@ export class TransactionMachine implements StateMachine<
     this.#countsRows = countsRows
   }
 
+  /** The sizes of the tables that have limits. */
+  get counts(): Readonly<Record<'open' | 'ids' | 'requests', number>> {
+    return { open: this.#incompleteCount, ids: this.#transactions.size, requests: this.#requests.size }
+  }
+
   decide(command: TransactionCommand, now: number): TransactionDecision {
     switch (command.kind) {
       case 'begin':

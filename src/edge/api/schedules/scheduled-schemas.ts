@@ -33,6 +33,12 @@ export const ScheduledRecordListSchema = z
       .min(0)
       .optional()
       .describe('Number of all delayed records of the topic. Present only with `count=true`.'),
+    effectiveIdWindowMs: z
+      .int()
+      .optional()
+      .describe(
+        'How long the `scheduleId` of a delivered record is remembered. Present only if a limit makes that less than a day.',
+      ),
   })
   .openapi('ScheduledList')
 

@@ -136,7 +136,9 @@ async function listScheduled(
   if (counted !== null && counted.kind !== 'scheduled-count')
     return problemResponse(scheduleRefusalToProblem(counted, topic))
   const count = counted === null ? '' : `,"count":${counted.count}`
-  return jsonTextResponse(`{"scheduled":[${scheduled}],"after":${JSON.stringify(next)}${count}}`)
+  const windowMs = broker.schedules.shortenedIdWindowMs(image.id)
+  const window = windowMs === null ? '' : `,"effectiveIdWindowMs":${windowMs}`
+  return jsonTextResponse(`{"scheduled":[${scheduled}],"after":${JSON.stringify(next)}${count}${window}}`)
 }
 
 async function cancelAllScheduled(

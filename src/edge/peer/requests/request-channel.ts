@@ -28,6 +28,11 @@ export class ForwardedRequestChannel implements PeerListener, ForwardingMessageS
     transport.listen('request', this)
   }
 
+  /** The number of in-flight requests that other brokers have forwarded. */
+  get servedCount(): number {
+    return this.#server.count
+  }
+
   /** Starts serving the requests that other brokers forward. */
   open(handler: ForwardedRequestHandler): void {
     this.#server.handler = handler

@@ -1,11 +1,10 @@
 // Serves client requests that other brokers forward over the peer link, by passing them to the local HTTP handler.
 
+import { limits } from '../../../core/base/index.ts'
 import type { Peer } from '../../../core/ports/index.ts'
 import { IncomingBodyChunks, OutgoingBodyChunks } from './body-chunks.ts'
 import type { ForwardingHeader, ForwardingHeaderOfKind, ForwardingMessageSender } from './request-message.ts'
 
-/** Idle long polls count too, so the limit is far above the number of requests that a broker works on at once. */
-const IN_FLIGHT_REQUESTS_MAX = 100_000
 /** A response is aborted if its next chunk is not requested for this long. */
 const UNREAD_TIMEOUT_MS = 120_000
 /** A shutdown does not wait for a response whose next chunk has not been requested for this long. */
@@ -35,6 +34,10 @@ export class ForwardedRequestServer {
 
   constructor(sender: ForwardingMessageSender) {
     this.#channel = sender
+  }
+
+  get count(): number {
+    return this.#inFlight.size
   }
 
   /** Whether all requests are answered, apart from responses whose readers have stalled. */
@@ -95,7 +98,7 @@ export class ForwardedRequestServer {
         inFlight,
         await handler(
           new Request(`http://broker${target}`, init as RequestInit),
-          this.#inFlight.size > IN_FLIGHT_REQUESTS_MAX,
+          this.#inFlight.size > limits.FORWARDED_REQUESTS_MAX,
         ),
       )
     } catch {

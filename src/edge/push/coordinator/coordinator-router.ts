@@ -2,6 +2,7 @@
 // another one. The state of a subscription stays on the broker that holds its socket, so the subscription continues if
 // the coordinator changes.
 
+import { limits } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
 import { SUBSCRIBER_ROUTING_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../../../core/contracts/index.ts'
@@ -26,7 +27,6 @@ const FAILOVER_RETRY_INTERVAL_MS = 100
  * Maximum number of concurrent calls from other brokers. A group member has two calls in progress, and a queue receiver
  * has one.
  */
-const SERVED_CALLS_MAX = 100_000
 const NO_COORDINATOR: NotCoordinatorRefusal = { kind: 'not-coordinator', leader: null }
 
 export class CoordinatorRouter {
@@ -52,6 +52,10 @@ export class CoordinatorRouter {
    */
   get isEnabled(): boolean {
     return this.#broker.image.featureLevel >= SUBSCRIBER_ROUTING_FEATURE_LEVEL
+  }
+
+  get servedCount(): number {
+    return this.#servedCount
   }
 
   /** Returns true if `reply` means that a call had no effect because its coordinator is changing. */
@@ -126,7 +130,7 @@ export class CoordinatorRouter {
 
   /** Runs a call from another broker. The call is never forwarded again. */
   async #serve(call: CoordinatorCall, onPark: CancelCallbackRegistrar): Promise<object> {
-    if (this.#servedCount >= SERVED_CALLS_MAX) return { kind: 'coordinator-loading' }
+    if (this.#servedCount >= limits.FORWARDED_CALLS_MAX) return { kind: 'coordinator-loading' }
     this.#servedCount++
     try {
       if (this.#mayBeBehind(call) && (await this.#broker.member.catchUp()) !== null) return NO_COORDINATOR

@@ -27,6 +27,12 @@ const TopicStatsSchema = z
       .nullable()
       .describe('Time when the last record was appended. Null if there has been none.'),
     health: z.enum(HEALTH).describe('Health of the least healthy partition of the topic.'),
+    effectiveIdempotencyMs: z
+      .int()
+      .optional()
+      .describe(
+        'How long an `Idempotency-Key` is remembered. Present only if a limit makes that less than `idempotencyMs`.',
+      ),
   })
   .openapi('TopicStats')
   .describe('Size, throughput and health of a topic. Included with `stats=true`.')
@@ -74,6 +80,7 @@ export function topicStatsView(topic: TopicImage, stats: TopicStats): TopicStats
     outBytesPerS: rounded(rates.fetchedBytes),
     lastAppendedAt: lastAppendedAt === null ? null : new Date(lastAppendedAt).toISOString(),
     health: HEALTH.find((health) => found.has(health)) ?? 'ok',
+    ...shortestWindow(stats.effectiveIdempotencyMs),
   }
 }
 
@@ -94,7 +101,13 @@ export function mergeTopicStats(a: TopicStatsView, b: TopicStatsView): TopicStat
     // ISO timestamps in the same format can be compared as strings.
     lastAppendedAt: (a.lastAppendedAt ?? '') > (b.lastAppendedAt ?? '') ? a.lastAppendedAt : b.lastAppendedAt,
     health: HEALTH.find((health) => health === a.health || health === b.health) ?? 'ok',
+    ...shortestWindow(a.effectiveIdempotencyMs, b.effectiveIdempotencyMs),
   }
+}
+
+function shortestWindow(aMs = Infinity, bMs = Infinity): Pick<TopicStatsView, 'effectiveIdempotencyMs'> {
+  const effectiveIdempotencyMs = Math.min(aMs, bMs)
+  return effectiveIdempotencyMs === Infinity ? {} : { effectiveIdempotencyMs }
 }
 
 function rounded(rate: number): number {

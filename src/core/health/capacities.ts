@@ -1,0 +1,247 @@
+// The limits that state accumulates toward. The notice `limit-near`, its alert, the metrics `naru_limit_*` and the
+// limits reference are derived from this table. Memory pools for requests in flight are reported as `budget-full`.
+
+import { limits } from '../base/index.ts'
+import type { Broker } from '../broker/index.ts'
+import type { Partition } from '../partition/index.ts'
+import type { HealthFindingSubject } from './finding.ts'
+
+/** The fraction of a limit from which its use is reported. */
+export const CAPACITY_NOTICE_SHARE = 0.8
+
+export interface CapacityUse {
+  readonly used: number
+  readonly max: number
+  readonly subject?: HealthFindingSubject
+  /** The age at which entries are evicted, if the limit has shortened their lifetime. */
+  readonly windowMs?: number | null
+}
+
+/** The work in flight for the clients of other brokers, which only the edge can count. */
+export type ForwardedCounts = Readonly<Record<'requests' | 'calls', number>>
+
+export type Capacity = {
+  /** What the limit counts, as a plural noun. */
+  readonly counts: string
+  readonly per: 'cluster' | 'broker' | 'coordinator' | 'topic' | 'partition' | 'group' | 'queue'
+  readonly atLimit: string
+  readonly remedy: string
+} & (
+  | { measure(broker: Broker, forwarded: ForwardedCounts): Iterable<CapacityUse> }
+  | { measurePartition(partition: Partition, broker: Broker): CapacityUse }
+)
+
+/** The limits by their names in `GET /v1/limits`. */
+export const CAPACITIES: Readonly<Record<string, Capacity>> = {
+  topicsMax: {
+    counts: 'topics',
+    per: 'cluster',
+    atLimit: 'New topics are rejected.',
+    remedy: 'Delete unused topics.',
+    measure: ({ image }) => [{ used: image.topicCount, max: limits.TOPICS_MAX }],
+  },
+  partitionsMax: {
+    counts: 'partition replicas',
+    per: 'broker',
+    atLimit: 'New topics and partitions are rejected.',
+    remedy: 'Raise the limit on file descriptors, add brokers, or delete unused topics.',
+    measure: (broker) => [{ used: [...broker.localPartitions()].length, max: broker.partitionsMax }],
+  },
+  apiKeysMax: {
+    counts: 'API keys',
+    per: 'cluster',
+    atLimit: 'New API keys are rejected.',
+    remedy: 'Delete unused keys, and give tickets to browsers.',
+    measure: ({ image }) => [{ used: image.access.keys.size, max: limits.API_KEYS_MAX }],
+  },
+  webhooksMax: {
+    counts: 'webhooks',
+    per: 'cluster',
+    atLimit: 'New webhooks are rejected.',
+    remedy: 'Delete unused webhooks.',
+    measure: ({ image }) => [{ used: image.webhooks.count, max: limits.WEBHOOKS_MAX }],
+  },
+  webhooksPerTopicMax: {
+    counts: 'webhooks',
+    per: 'topic',
+    atLimit: 'New webhooks are rejected.',
+    remedy: 'Delete unused webhooks.',
+    *measure({ image }) {
+      if (image.webhooks.count === 0) return
+      for (const { id, name } of image.topics())
+        yield { used: image.webhooks.ofTopic(id).length, max: limits.WEBHOOKS_PER_TOPIC_MAX, subject: { topic: name } }
+    },
+  },
+  idempotencyRangesPerPartitionMax: {
+    counts: 'idempotency keys',
+    per: 'partition',
+    atLimit: 'The oldest keys are forgotten before `idempotencyMs` has passed.',
+    remedy: 'Lower `idempotencyMs` to the time for which producers retry, or add partitions.',
+    measurePartition: (partition) => ({
+      used: partition.keyRangeCount,
+      max: limits.IDEMPOTENCY_RANGES_PER_PARTITION_MAX,
+      windowMs: partition.shortenedIdempotencyMs,
+    }),
+  },
+  idempotencyRangesMax: {
+    counts: 'idempotency keys',
+    per: 'broker',
+    atLimit: 'The topic with the most keys forgets its oldest.',
+    remedy: 'Lower `idempotencyMs` of the busiest topics. `GET /v1/topics?stats=true` shows shortened windows.',
+    measure: ({ idempotencyRanges, budgets }) => [{ used: idempotencyRanges, max: budgets.idempotencyRangesMax }],
+  },
+  producersPerPartitionMax: {
+    counts: 'producer ids',
+    per: 'partition',
+    atLimit: 'The producer that has been idle longest is forgotten.',
+    remedy: 'Reuse producers, or lower `idempotencyMs`.',
+    measurePartition: (partition) => ({ used: partition.producerCount, max: limits.PRODUCERS_PER_PARTITION_MAX }),
+  },
+  indexedKeysPerPartitionMax: {
+    counts: 'indexed keys',
+    per: 'partition',
+    atLimit: 'New keys are rejected.',
+    remedy: 'Delete keys, lower `retentionMs`, or move to a topic with more partitions.',
+    measurePartition: ({ keyIndex }, { keyIndexTotals }) => ({
+      used: keyIndex?.count ?? 0,
+      max: keyIndexTotals.partitionKeysMax,
+    }),
+  },
+  indexedKeysMax: {
+    counts: 'indexed keys',
+    per: 'broker',
+    atLimit: 'New keys are rejected.',
+    remedy: 'Delete keys, lower `retentionMs`, add brokers, or give each broker 2 GiB of memory.',
+    measure: ({ keyIndexTotals }) => [{ used: keyIndexTotals.keys, max: keyIndexTotals.keysMax }],
+  },
+  groupsMax: {
+    counts: 'consumer groups',
+    per: 'broker',
+    atLimit: 'New groups are rejected.',
+    remedy: 'Delete unused groups. A reader that needs no stored position needs no group.',
+    measure: ({ groups }) => [
+      {
+        used: [...groups.coordinators.all()].reduce((sum, { groupCount }) => sum + groupCount, 0),
+        max: limits.GROUPS_MAX,
+      },
+    ],
+  },
+  groupMembersMax: {
+    counts: 'members',
+    per: 'group',
+    atLimit: 'New members are rejected.',
+    remedy: 'Run fewer consumers, or use a queue.',
+    *measure({ groups }) {
+      for (const { name, members } of groups.localGroups())
+        yield { used: members.size, max: limits.GROUP_MEMBERS_MAX, subject: { group: name } }
+    },
+  },
+  queuesMax: {
+    counts: 'queues',
+    per: 'broker',
+    atLimit: 'New queues are rejected.',
+    remedy: 'Delete unused queues, or add brokers.',
+    measure: ({ queues }) => [{ used: queues.count, max: limits.QUEUES_MAX }],
+  },
+  scheduledMax: {
+    counts: 'delayed records',
+    per: 'coordinator',
+    atLimit: 'New delayed records are rejected.',
+    remedy: 'Spread the delayed records over more topics.',
+    measure: ({ schedules }) =>
+      schedules.machines.map((machine) => ({ used: machine.count, max: limits.SCHEDULED_MAX })),
+  },
+  debouncedMax: {
+    counts: 'debounce ids',
+    per: 'coordinator',
+    atLimit: 'Records with a new debounce id are rejected.',
+    remedy: 'Shorten the delays, or spread the records over more topics.',
+    measure: ({ schedules }) =>
+      schedules.machines.map((machine) => ({ used: machine.debouncedCount, max: limits.DEBOUNCED_MAX })),
+  },
+  scheduledEndedMax: {
+    counts: 'ids of delivered or cancelled records',
+    per: 'coordinator',
+    atLimit: 'The topic with the most ids forgets its oldest before a day has passed.',
+    remedy: 'If producers retry for longer than the ids last, spread the records over more topics.',
+    *measure({ schedules, image }) {
+      for (const { outcomes } of schedules.machines) {
+        const use = { used: outcomes.size, max: limits.SCHEDULED_ENDED_MAX }
+        const { largestTopic } = outcomes
+        const topic = largestTopic === null ? null : image.topicById(largestTopic)
+        yield topic === null
+          ? use
+          : { ...use, subject: { topic: topic.name }, windowMs: schedules.shortenedIdWindowMs(topic.id) }
+      }
+    },
+  },
+  cronsMax: {
+    counts: 'recurring schedules',
+    per: 'coordinator',
+    atLimit: 'New schedules are rejected.',
+    remedy: 'Delete unused schedules.',
+    measure: ({ schedules }) =>
+      schedules.machines.map((machine) => ({ used: machine.crons.byName.size, max: limits.CRONS_MAX })),
+  },
+  transactionsPerCoordinatorMax: {
+    counts: 'open transactions',
+    per: 'coordinator',
+    atLimit: 'New transactions are rejected.',
+    remedy: 'End transactions sooner, or lower their timeout.',
+    measure: ({ transactions }) =>
+      transactions.counts.map(({ open }) => ({ used: open, max: limits.TRANSACTIONS_PER_COORDINATOR_MAX })),
+  },
+  transactionIdsPerCoordinatorMax: {
+    counts: 'transaction producer ids',
+    per: 'coordinator',
+    atLimit: 'Transactions that need a new id are rejected.',
+    remedy: 'Reuse transaction names or omit them, because each name keeps an id for a week.',
+    measure: ({ transactions }) =>
+      transactions.counts.map(({ ids }) => ({ used: ids, max: limits.TRANSACTION_IDS_PER_COORDINATOR_MAX })),
+  },
+  transactionRequestsPerCoordinatorMax: {
+    counts: 'idempotency keys of transactions',
+    per: 'coordinator',
+    atLimit: 'The oldest keys are forgotten before a day has passed.',
+    remedy: 'Retry promptly, or put more records in each request.',
+    measure: ({ transactions }) =>
+      transactions.counts.map(({ requests }) => ({
+        used: requests,
+        max: limits.TRANSACTION_REQUESTS_PER_COORDINATOR_MAX,
+      })),
+  },
+  transactionsPerPartitionMax: {
+    counts: 'open or recently ended transactions',
+    per: 'partition',
+    atLimit: 'New transactions are rejected until the oldest has been over for 15 minutes.',
+    remedy: 'Reuse transaction names or omit them.',
+    measurePartition: (partition) => ({
+      used: partition.transactionCounts.trackedCount,
+      max: limits.TRANSACTIONS_PER_PARTITION_MAX,
+    }),
+  },
+  abortedPerPartitionMax: {
+    counts: 'aborted transactions',
+    per: 'partition',
+    atLimit: 'New transactions are rejected.',
+    remedy: 'Lower `retentionMs` or trim the topic, and find out why transactions abort.',
+    measurePartition: (partition) => ({
+      used: partition.transactionCounts.abortedCount,
+      max: limits.ABORTED_PER_PARTITION_MAX,
+    }),
+  },
+  forwardedRequestsMax: {
+    counts: 'forwarded requests in flight',
+    per: 'broker',
+    atLimit: 'Further forwarded requests are rejected.',
+    remedy: 'Send long polls to the broker in the `Naru-Leader` header.',
+    measure: (_, { requests }) => [{ used: requests, max: limits.FORWARDED_REQUESTS_MAX }],
+  },
+  forwardedCallsMax: {
+    counts: 'forwarded coordinator calls in flight',
+    per: 'broker',
+    atLimit: 'Further calls fail with a retryable error.',
+    remedy: 'Run fewer idle workers, or add brokers.',
+    measure: (_, { calls }) => [{ used: calls, max: limits.FORWARDED_CALLS_MAX }],
+  },
+}

@@ -1,0 +1,86 @@
+// Measures the limits in `CAPACITIES` on this broker, and reports those that are nearly reached.
+
+import type { Broker } from '../broker/index.ts'
+import { CAPACITIES, CAPACITY_NOTICE_SHARE, type CapacityUse, type ForwardedCounts } from './capacities.ts'
+import { FINDINGS_PER_CODE_MAX, type HealthFinding } from './finding.ts'
+
+export class CapacityMonitor {
+  /** The highest use of each limit in the last measurement. A limit is absent if it applies to nothing here. */
+  fullest: ReadonlyMap<string, CapacityUse> = new Map()
+  /** The notices of the last measurement. For each limit, they cover the fullest subjects. */
+  findings: readonly HealthFinding[] = []
+  readonly #broker: Broker
+  readonly #forwarded: () => ForwardedCounts
+
+  constructor(broker: Broker, forwarded: () => ForwardedCounts) {
+    this.#broker = broker
+    this.#forwarded = forwarded
+  }
+
+  async measure(): Promise<void> {
+    const broker = this.#broker
+    const fullest = new Map<string, CapacityUse>()
+    const near = new Map<string, CapacityUse[]>()
+    await broker.inSlices(this.#uses(), ([limit, use]) => {
+      const known = fullest.get(limit)
+      if (known === undefined || shareOf(use) > shareOf(known)) fullest.set(limit, use)
+      if (shareOf(use) >= CAPACITY_NOTICE_SHARE) near.getOrInsertComputed(limit, () => []).push(use)
+    })
+    this.fullest = fullest
+    this.findings = [...near].flatMap(([limit, uses]) => {
+      uses.sort((a, b) => shareOf(b) - shareOf(a))
+      const subjects = Map.groupBy(uses, ({ subject }) => [subject?.topic, subject?.group, subject?.queue].join())
+      return Array.from(subjects.values().take(FINDINGS_PER_CODE_MAX), ([use]) =>
+        toNotice(broker.identity.nodeId, limit, use),
+      )
+    })
+  }
+
+  *#uses(): Iterable<readonly [limit: string, use: CapacityUse]> {
+    const broker = this.#broker
+    const isController = broker.member.controller === broker.identity.nodeId
+    for (const [limit, capacity] of Object.entries(CAPACITIES)) {
+      if ('measure' in capacity) {
+        // Every broker has the metadata, so only one reports on it.
+        if (!isController && (capacity.per === 'cluster' || capacity.per === 'topic')) continue
+        for (const use of capacity.measure(broker, this.#forwarded())) yield [limit, use]
+        continue
+      }
+      for (const { live, replica, topic, partition } of broker.localPartitions()) {
+        if (replica === null) continue
+        const use = capacity.measurePartition(live, broker)
+        yield [limit, use.used === 0 ? use : { ...use, subject: { topic: topic.name, partitions: [partition] } }]
+      }
+    }
+  }
+}
+
+function shareOf({ used, max }: CapacityUse): number {
+  return used / max
+}
+
+function toNotice(
+  nodeId: number,
+  limit: string,
+  { used, max, subject = {}, windowMs = null }: CapacityUse,
+): HealthFinding {
+  const { counts, per, atLimit, remedy } = CAPACITIES[limit]
+  const { topic, partitions, group, queue } = subject
+  const holder = {
+    cluster: 'The cluster',
+    broker: `Broker ${nodeId}`,
+    coordinator: topic === undefined ? `A coordinator on broker ${nodeId}` : `The coordinator of topic ${topic}`,
+    topic: `Topic ${topic}`,
+    partition: `Partition ${partitions?.[0]} of topic ${topic}`,
+    group: `Consumer group ${group}`,
+    queue: `Queue ${queue} of topic ${topic}`,
+  }[per]
+  const window = windowMs === null ? '' : `. They now last ${Math.floor(windowMs / 1_000)} seconds`
+  return {
+    code: 'limit-near',
+    limit,
+    subject: per === 'cluster' ? subject : { broker: nodeId, ...subject },
+    what: `${holder} has ${used} of at most ${max} ${counts} (${limit})${window}`,
+    doNext: `At the limit, ${atLimit[0].toLowerCase()}${atLimit.slice(1)} ${remedy}`,
+  }
+}
