@@ -7,10 +7,12 @@ const { isBoolean, isCount, isObject, isResourceName, listOf, nullable, objectWi
 
 const ATTRIBUTES_MAX = 64
 const isText = stringUpTo(1_024)
+/** Only `RedriveAllowPolicy`, which requires feature level 8, can have more than 1,024 characters. */
+const isAttributeValue = stringUpTo(4_096)
 
 /** Attributes by their SQS names. The SQS API validates and interprets them. */
 export const isSqsAttributes = (value: unknown): value is Readonly<Record<string, string>> =>
-  isObject(value) && Object.keys(value).length <= ATTRIBUTES_MAX && Object.values(value).every(isText)
+  isObject(value) && Object.keys(value).length <= ATTRIBUTES_MAX && Object.values(value).every(isAttributeValue)
 
 const isTag = ((value) => listOf(isText, 2)(value) && value.length === 2) as Validator<readonly [string, string]>
 export const isSqsTags = listOf(isTag, limits.SQS_TAGS_MAX)

@@ -8,6 +8,7 @@
 import { InvariantViolationError } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import type { EventLogger, Meter } from '../../core/ports/index.ts'
+import { convertUnavailableResponse, isSqsRequest } from '../api/sqs/index.ts'
 import type { Config } from '../config.ts'
 import { type LimitsView, Problem } from '../wire/index.ts'
 import { urlPathStartIndex } from './router.ts'
@@ -169,8 +170,10 @@ export function startHttpServer(config: Config, listening: HttpListenOptions): H
     fetch: (request, connection) => {
       if (hasPath(listening.peerPath, request.url)) return peer(request, connection)
       const refusal = listening.checkConnection(request, connection)
-      if (refusal !== null) return respondOverConnectionLimit(request, guard, refusal)
-      return app === null ? respondWhileStarting(request, guard, listening) : app.fetch(request, connection)
+      if (refusal !== null) return convertIfSqs(request, respondOverConnectionLimit(request, guard, refusal))
+      return app === null
+        ? convertIfSqs(request, respondWhileStarting(request, guard, listening))
+        : app.fetch(request, connection)
     },
   })
   const { port, url } = listeners
@@ -232,6 +235,13 @@ function respondUnavailable(request: Request, guard: HostOriginGuard, unavailabl
     ? jsonResponse({ status: 'ok' })
     : keepEventSourceOpen(method, headers, problemResponse(unavailable))
   return origin !== undefined && guard.isTrustedOrigin(origin, host) ? addCorsHeaders(response, origin) : response
+}
+
+function convertIfSqs(request: Request, response: Response): Response | Promise<Response> {
+  const { method, url } = request
+  const headers = headersOf(request)
+  const [path] = url.slice(urlPathStartIndex(url)).split('?', 1)
+  return isSqsRequest(method, path, headers) ? convertUnavailableResponse(request, headers, response) : response
 }
 
 function isLivenessProbe({ method, url }: Request): boolean {

@@ -1,6 +1,7 @@
 // Signatures and permissions of the SQS API.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { QuotaRegistry } from '../../../src/edge/auth/index.ts'
 import { sendRequest } from '../client.ts'
 import { ADMIN_API_KEY, AuthenticatedTarget } from '../keyed-target.ts'
 import { signHeaders, SqsTestClient } from './sqs-client.ts'
@@ -8,17 +9,20 @@ import { signHeaders, SqsTestClient } from './sqs-client.ts'
 const ACTIONS = ['describe', 'read', 'write', 'create', 'alter', 'delete', 'consume']
 
 let keyed: AuthenticatedTarget
-beforeAll(async () => void (keyed = await AuthenticatedTarget.start()))
+// The clock of the quotas stands still, so an exhausted quota stays exhausted.
+const quotas = new QuotaRegistry({ requestsPerS: 0, produceBytesPerS: 0, fetchBytesPerS: 0, waiting: 0 }, () => 0)
+beforeAll(async () => void (keyed = await AuthenticatedTarget.start(quotas)))
 afterAll(() => keyed.target.stop())
 
 const admin = (method: string, path: string, body?: object) => keyed.as(ADMIN_API_KEY, method, path, body)
 const clientOf = (key: string | null) => new SqsTestClient(() => keyed.target, key)
 
-async function createKey(actions = ACTIONS, names = ['*'], sqs = true) {
+async function createKey(actions = ACTIONS, names = ['*'], sqs = true, quota?: object) {
   const { json, text } = await admin('POST', '/v1/keys', {
     name: 'k',
     grants: [{ actions, topics: names, groups: names }],
     sqs,
+    quota,
   })
   expect(text).not.toMatch(/[0-9a-f]{64}/)
   return { key: json['key'] as string, path: `/v1/keys/${json['id'] as string}`, sqs: clientOf(json['key'] as string) }
@@ -141,4 +145,55 @@ test('revoking a key ends its long poll', async () => {
   const polling = (await sqs.createQueue()).errorOf('ReceiveMessage', { WaitTimeSeconds: 20 })
   await admin('DELETE', path)
   expect(await polling).toBe('InvalidClientTokenId')
+})
+
+test.each([{ requestsPerS: 1 }, { fetchBytesPerS: 1 }])('a receive is empty beyond the quota %j', async (quota) => {
+  const queue = await (await createKey()).sqs.createQueue()
+  await queue.call('SendMessageBatch', { Entries: ['a', 'b', 'c'].map((Id) => ({ Id, MessageBody: Id })) })
+  const { sqs } = await createKey(ACTIONS, ['*'], true, quota)
+  const receive = () => sqs.call('ReceiveMessage', { QueueUrl: queue.url, WaitTimeSeconds: 20 })
+  expect(await receive()).toHaveProperty('Messages')
+  await receive()
+  expect(await receive()).toEqual({})
+})
+
+test('a long poll is empty beyond the quota of waiting requests', async () => {
+  const queue = await (await createKey(ACTIONS, ['*'], true, { waiting: 1 })).sqs.createQueue()
+  const polls = [queue.receive({ WaitTimeSeconds: 20 }), queue.receive({ WaitTimeSeconds: 20 })]
+  expect(await Promise.race(polls)).toEqual([])
+  await queue.call('SendMessage', { MessageBody: 'm' })
+  expect((await Promise.all(polls)).flat()).toHaveLength(1)
+})
+
+test.each([
+  ['/', '/', { 'x-forwarded-proto': 'https, http' }, 'https://localhost'],
+  ['/', '/', { forwarded: 'for=192.0.2.1;proto=https' }, 'https://localhost'],
+  ['/naru', '/naru', {}, 'http://localhost/naru'],
+  ['/naru/', '/', { 'x-forwarded-prefix': '/naru' }, 'http://localhost/naru'],
+  ['/naru', '/', { 'x-forwarded-prefix': '/naru/' }, 'http://localhost/naru'],
+  ['/naru/1/paths', '/1/paths', { 'x-forwarded-prefix': '/naru' }, 'http://localhost/naru'],
+  ['/queue/paths', '/queue/paths', {}, 'http://localhost'],
+  ['/123456789012/paths', '/123456789012/paths', {}, 'http://localhost'],
+  ['/account/paths', '/account/paths', {}, 'http://localhost/account/paths'],
+])(
+  'a request for %s that arrives at %s with %j gets a queue URL under %s',
+  async (signedPath, path, added, endpoint) => {
+    const { key } = await createKey()
+    for (const [plain, body] of [
+      [{ 'x-amz-target': 'AmazonSQS.CreateQueue' }, '{"QueueName":"paths"}'],
+      [{ 'content-type': 'application/x-www-form-urlencoded' }, 'Action=CreateQueue&QueueName=paths'],
+    ] as const) {
+      const headers = { ...signHeaders(key, plain, body, Date.now(), signedPath), ...added }
+      expect((await sendRequest(keyed.target, 'POST', path, { headers, body })).text).toContain(
+        `${endpoint}/000000000000/paths`,
+      )
+    }
+  },
+)
+
+test('a request for another AWS service is told that only SQS is served', async () => {
+  const body = 'Action=ListTopics'
+  const headers = signHeaders((await createKey()).key, { 'content-type': 'application/x-www-form-urlencoded' }, body)
+  headers.authorization = headers.authorization.replace('/sqs/', '/sns/')
+  expect((await sendRequest(keyed.target, 'POST', '/', { headers, body })).text).toMatch(/InvalidAction.*only SQS/)
 })

@@ -7,13 +7,21 @@ import type { ConformanceTarget } from '../target.ts'
 
 type Result = Record<string, ReturnType<typeof JSON.parse>>
 
-export function signHeaders(key: string, headers: Record<string, string>, body: string, nowMs = Date.now()) {
+export function signHeaders(
+  key: string,
+  headers: Record<string, string>,
+  body: string,
+  nowMs = Date.now(),
+  path = '/',
+) {
   const time = new Date(nowMs).toISOString().replace(/[-:]|\.\d+/g, '')
   const signed = Object.entries({ ...headers, host: 'localhost', 'x-amz-date': time }).sort(([a], [b]) =>
     a < b ? -1 : 1,
   )
   const names = signed.map(([name]) => name).join(';')
-  const request = ['POST', '/', '', ...signed.map((pair) => pair.join(':')), '', names, hash('sha256', body)].join('\n')
+  const request = ['POST', path, '', ...signed.map((pair) => pair.join(':')), '', names, hash('sha256', body)].join(
+    '\n',
+  )
   const scope = `${time.slice(0, 8)}/eu-west-1/sqs/aws4_request`
   const signature = [...scope.split('/'), ['AWS4-HMAC-SHA256', time, scope, hash('sha256', request)].join('\n')]
     .reduce((secret, text) => createHmac('sha256', secret).update(text).digest(), Buffer.from(`AWS4${key}`))

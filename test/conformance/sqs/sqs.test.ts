@@ -15,6 +15,9 @@ const entriesOf = (entries: readonly object[]) => ({ Entries: entries.map((entry
 const redrive = (deadLetterTargetArn: string) => ({
   RedrivePolicy: JSON.stringify({ deadLetterTargetArn, maxReceiveCount: 1 }),
 })
+const allow = (redrivePermission: string, sourceQueueArns?: string[]) => ({
+  RedriveAllowPolicy: JSON.stringify({ redrivePermission, sourceQueueArns }),
+})
 
 forEachTarget((target) => {
   const sqs = new SqsTestClient(target)
@@ -27,7 +30,7 @@ forEachTarget((target) => {
   test('a message keeps its body and attributes, and its receipt works until it is received again', async () => {
     const queue = await sqs.createQueue()
     const MessageBody = '\uFEFF<a>&\r\n😀'
-    const MessageAttributes = { big: text('x'.repeat(9_000)), 'a.b': { DataType: 'Binary.png', BinaryValue: 'AP8=' } }
+    const MessageAttributes = { größe: text('x'.repeat(9_000)), 'a.b': { DataType: 'Binary.png', BinaryValue: 'AP8=' } }
     const sent = await queue.call('SendMessage', { MessageBody, MessageAttributes })
     expect(sent['MD5OfMessageBody']).toBe(hash('md5', MessageBody))
     const [first] = await queue.receive({ ...WAIT, VisibilityTimeout: 0 })
@@ -162,6 +165,84 @@ forEachTarget((target) => {
     expect(await dead.receive()).toEqual([])
   })
 
+  test('only SendMessageBatch omits an empty Failed field', async () => {
+    const queue = await sqs.createQueue()
+    const fieldsOf = async (action: string, entry: object) => Object.keys(await queue.call(action, entriesOf([entry])))
+    expect(await fieldsOf('SendMessageBatch', { MessageBody: 'm' })).toEqual(['Successful'])
+    const [{ ReceiptHandle }] = await queue.receive(WAIT)
+    for (const action of ['ChangeMessageVisibilityBatch', 'DeleteMessageBatch'])
+      expect(await fieldsOf(action, { ReceiptHandle, VisibilityTimeout: 60 })).toEqual(['Successful', 'Failed'])
+  })
+
+  test.each([
+    ['becomes AWSTraceHeader', 'Root=1', {}, 'Root=1'],
+    ['yields to the attribute', 'Root=1', { MessageSystemAttributes: { AWSTraceHeader: text('Root=2') } }, 'Root=2'],
+    ['is dropped if it is too long', 'x'.repeat(1_025), {}, undefined],
+    ['is dropped if the message is full', 'x'.repeat(1_000), { MessageBody: 'x'.repeat(2 ** 20 - 500) }, undefined],
+  ])('X-Amzn-Trace-Id %s', async (_, trace, more, expected) => {
+    const queue = await sqs.createQueue()
+    const { json } = await sqs.request(
+      'SendMessage',
+      { QueueUrl: queue.url, MessageBody: 'm', ...more },
+      { 'x-amzn-trace-id': trace },
+    )
+    expect('MD5OfMessageSystemAttributes' in json).toBe('MessageSystemAttributes' in more)
+    expect((await queue.receive(WAIT))[0]['Attributes'].AWSTraceHeader).toBe(expected)
+  })
+
+  test('a FIFO queue delivers delayed messages in order, once each and not early', async () => {
+    const queue = await sqs.createQueue({ ...FIFO, DelaySeconds: '1' })
+    await queue.call(
+      'SendMessageBatch',
+      entriesOf(['1', '2', '2', '3'].map((MessageBody) => ({ MessageBody, MessageGroupId: 'g' }))),
+    )
+    for (const Body of ['1', '2', '3']) {
+      const [message] = await queue.receive({ ...WAIT, MaxNumberOfMessages: 1 })
+      expect(message).toMatchObject({ Body, Attributes: { ApproximateReceiveCount: '1' } })
+      expect(Date.now() - message['Attributes'].SentTimestamp).toBeGreaterThanOrEqual(1_000)
+      await queue.call('DeleteMessage', { ReceiptHandle: message['ReceiptHandle'] })
+    }
+  })
+
+  test('a changed delay applies to the messages that a FIFO queue already has', async () => {
+    const queue = await sqs.createQueue(FIFO)
+    await queue.call(
+      'SendMessageBatch',
+      entriesOf(['1', '2'].map((MessageBody) => ({ MessageBody, MessageGroupId: 'g' }))),
+    )
+    await queue.call('SetQueueAttributes', { Attributes: { DelaySeconds: '900' } })
+    const counts = {
+      ApproximateNumberOfMessages: '0',
+      ApproximateNumberOfMessagesNotVisible: '0',
+      ApproximateNumberOfMessagesDelayed: '2',
+    }
+    // On a cluster, this brings each broker's metadata up to date.
+    for (let i = 0; i < 3; i++) expect(await queue.attributes()).toMatchObject(counts)
+    expect(await queue.receive({ MaxNumberOfMessages: 1 })).toEqual([])
+    expect(await queue.attributes()).toMatchObject(counts)
+  })
+
+  test('RedriveAllowPolicy decides which queues can start to use a dead-letter queue', async () => {
+    const [dead, one, other] = [
+      await sqs.createQueue(allow('denyAll')),
+      await sqs.createQueue(),
+      await sqs.createQueue(),
+    ]
+    const Attributes = redrive(dead.arn)
+    const attach = () => Promise.all([one, other].map((queue) => queue.errorOf('SetQueueAttributes', { Attributes })))
+    expect(await sqs.errorOf('CreateQueue', { QueueName: 'denied', Attributes })).toBe('InvalidParameterValue')
+    const longArns = Array<string>(9).fill(`arn:aws:sqs:us-east-1:000000000000:${'x'.repeat(80)}`)
+    for (const [policy, errors] of [
+      [allow('byQueue', [...longArns, one.arn]), [null, 'InvalidParameterValue']],
+      [allow('denyAll'), [null, 'InvalidParameterValue']],
+      [allow('allowAll'), [null, null]],
+    ] as const) {
+      await dead.call('SetQueueAttributes', { Attributes: policy })
+      expect(await dead.attributes()).toMatchObject(policy)
+      expect(await attach()).toEqual([...errors])
+    }
+  })
+
   test('only one move task runs at a time, and a cancelled or failed task loses no message', async () => {
     const dead = await sqs.createQueue()
     const queue = await sqs.createQueue(redrive(dead.arn))
@@ -243,7 +324,12 @@ forEachTarget((target) => {
       [queue, set({ constructor: '1' }), 'InvalidAttributeName'],
       [queue, set(redrive(fifo.arn)), 'InvalidParameterValue'],
       [queue, set(redrive(`${queue.arn}-missing`)), 'InvalidParameterValue'],
-      [fifo, set({ DelaySeconds: '1' }), 'InvalidAttributeValue'],
+      [queue, set(allow('byQueue')), 'InvalidAttributeValue'],
+      [queue, set(allow('byQueue', ['name'])), 'InvalidAttributeValue'],
+      [queue, set(allow('byQueue', Array(11).fill(queue.arn))), 'InvalidAttributeValue'],
+      [queue, set(allow('denyAll', [queue.arn])), 'InvalidAttributeValue'],
+      [fifo, send({ MessageGroupId: 'g', MessageDeduplicationId: 'd', DelaySeconds: 1 }), 'InvalidParameterValue'],
+      [queue, send({ MessageAttributes: { 'a§': text('y') } }), 'InvalidParameterValue'],
       [queue, send({ MessageBody: 'm'.repeat(1_025) }), 'InvalidParameterValue'],
       [queue, send({ MessageBody: '\uD800' }), 'InvalidMessageContents'],
       [queue, send({ MessageBody: 1 }), 'InvalidParameterValue'],

@@ -45,7 +45,8 @@ export async function runBatch(action: string, parameters: Parameters, run: Entr
       Failed.push({ Id: ids[i], SenderFault: result.fault === 'Sender', Code: result.code, Message: result.message })
     else Successful.push({ Id: ids[i], ...result })
   }
-  return { Successful, Failed }
+  // SQS omits an empty list only for sends. The Java SDK's `hasFailed()` reports whether the list is present.
+  return Failed.length === 0 && action === 'SendMessage' ? { Successful } : { Successful, Failed }
 }
 
 /** Parses each entry, and returns its error in place of an invalid one. */

@@ -52,6 +52,8 @@ const TYPE_OF_PROBLEM: Partial<Record<ProblemCode, SqsErrorType>> = {
   'token-invalid': 'InvalidClientTokenId',
   'token-expired': 'InvalidClientTokenId',
   'not-allowed': 'AccessDenied',
+  'forbidden-host': 'AccessDenied',
+  'forbidden-origin': 'AccessDenied',
   quota: 'RequestThrottled',
   'limit-reached': 'OverLimit',
   unsupported: 'UnsupportedOperation',

@@ -1,2 +1,4 @@
+export { isSqsRequest } from './endpoint.ts'
+export { convertUnavailableResponse, SqsResponder } from './responses.ts'
+export { SqsApi } from './sqs-api.ts'
 export type { SqsQueueCalls } from './sqs-call.ts'
-export { SqsApi, isSqsRequest } from './sqs-api.ts'

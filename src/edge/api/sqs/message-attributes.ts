@@ -15,7 +15,9 @@ interface AttributeValue {
 export type MessageAttributes = readonly (readonly [string, AttributeValue])[]
 
 const ATTRIBUTES_MAX = 10
-const NAME = /^(?!aws\.|amazon\.|\.|.*\.\.|.*\.$)[\w.-]{1,256}$/i
+const NAME = /^(?!aws\.|amazon\.|\.|.*\.\.|.*\.$).{1,256}$/i
+/** SQS also accepts accented Latin letters, although its documentation and its error message omit them. */
+const FORBIDDEN_NAME_CHAR = /[^\w.À-ÖØ-öø-ſ-]/
 const DATA_TYPE = /^(String|Number|Binary)(?:\.[^]{1,249})?$/
 const NUMBER = /^[+-]?(?:\d{1,200}(?:\.\d{0,200})?|\.\d{1,200})(?:e[+-]?\d{1,3})?$/i
 const FORBIDDEN_CHAR = /[^\t\n\r -\uFFFD]/
@@ -36,7 +38,7 @@ export function parseMessageAttributes(given: readonly (readonly [string, unknow
 function parseValue(name: string, given: unknown): AttributeValue {
   const invalid = (reason: string): SqsError =>
     new SqsError('InvalidParameterValue', `The message attribute '${shorten(name)}' ${reason}.`)
-  if (/[^\w.-]/.test(name)) {
+  if (FORBIDDEN_NAME_CHAR.test(name)) {
     const allowed = 'A-Z, a-z, 0-9, underscore (_), hyphen (-), and period (.) characters'
     throw new SqsError(
       'InvalidParameterValue',
@@ -74,7 +76,7 @@ export function measureAttributes(attributes: MessageAttributes): number {
   let bytes = 0
   for (const [name, { DataType, StringValue = '', BinaryValue = '' }] of attributes)
     bytes +=
-      name.length +
+      Buffer.byteLength(name) +
       Buffer.byteLength(DataType) +
       Buffer.byteLength(StringValue) +
       Buffer.byteLength(BinaryValue, 'base64')

@@ -1,13 +1,20 @@
 // The actions that create, list, configure, tag, purge and delete queues.
 
 import { isInternalName, limits } from '../../../core/base/index.ts'
-import { type TopicCommand, type TopicImage, V0_3_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
+import {
+  type TopicCommand,
+  type TopicImage,
+  V0_3_FEATURE_LEVEL,
+  V0_4_FEATURE_LEVEL,
+} from '../../../core/cluster/index.ts'
 import { refusalToProblem } from '../../wire/index.ts'
 import { scheduleRefusalToProblem } from '../schedules/index.ts'
 import { invalidParameter, missingParameter, SqsError } from './errors.ts'
+import { fifoDelayMsOf, separateDelayed } from './fifo-delay.ts'
 import { isSqsText } from './message-attributes.ts'
 import type { Parameters } from './parameters.ts'
 import {
+  allowsRedriveFrom,
   attributeOf,
   parseQueueAttributes,
   type QueueAttributes,
@@ -16,7 +23,15 @@ import {
   SETTABLE_ATTRIBUTE_NAMES,
   unknownAttribute,
 } from './queue-attributes.ts'
-import { addressOf, expectReply, isFifoName, isSqsQueue, type SqsCall, type SqsQueue } from './sqs-call.ts'
+import {
+  addressOf,
+  expectReply,
+  isFifoName,
+  isSqsQueue,
+  type MessageCounts,
+  type SqsCall,
+  type SqsQueue,
+} from './sqs-call.ts'
 
 type QueueChange = Omit<Extract<TopicCommand, { kind: 'alter-sqs-queue' }>, 'kind' | 'id' | 'name'>
 
@@ -55,13 +70,8 @@ export async function createQueue(call: SqsCall, parameters: Parameters): Promis
   const attributes = parseQueueAttributes(name, given)
   const tags = parseTags([...parameters.stringMap('tags'), ...parameters.stringMap('Tags')])
   await call.findQueue(name, 'create', true)
-  const { featureLevel } = call.broker.image
-  if (featureLevel < V0_3_FEATURE_LEVEL) {
-    const message =
-      `The SQS API requires feature level ${V0_3_FEATURE_LEVEL}, but the cluster is at level ${featureLevel}. ` +
-      `Run \`naru cluster upgrade\`.`
-    throw new SqsError('UnsupportedOperation', message)
-  }
+  call.requireFeatureLevel(V0_3_FEATURE_LEVEL, 'The SQS API')
+  checkFeatureLevel(call, name, attributes)
   await checkDeadLetterQueue(call, name, attributes)
   const topic = call.broker.image.topicNamed(name) ?? (await createTopic(call, name, attributes, tags))
   if (topic.sqs === undefined)
@@ -135,14 +145,25 @@ function configure(call: SqsCall, queue: SqsQueue, policy: ReturnType<typeof red
   return call.retry(true, async () => expectReply(await call.deps.queues.configure(request), 'done', queue))
 }
 
+/** Rejects the attributes that an older broker would not enforce. */
+function checkFeatureLevel(call: SqsCall, name: string, { RedriveAllowPolicy, DelaySeconds }: QueueAttributes): void {
+  if (RedriveAllowPolicy) call.requireFeatureLevel(V0_4_FEATURE_LEVEL, 'RedriveAllowPolicy')
+  if (isFifoName(name) && Number(DelaySeconds) > 0)
+    call.requireFeatureLevel(V0_4_FEATURE_LEVEL, 'DelaySeconds on a FIFO queue')
+}
+
 async function checkDeadLetterQueue(call: SqsCall, name: string, attributes: QueueAttributes): Promise<void> {
   const { target } = redrivePolicyOf(attributes) ?? {}
   if (target === undefined) return
   const invalid = (reason: string): SqsError => invalidParameter('RedrivePolicy', attributes['RedrivePolicy'], reason)
   if (target === name) throw invalid('A queue cannot be its own dead-letter queue.')
-  if ((await call.findQueue(target, 'write')) === null) throw invalid('Dead letter target does not exist.')
+  const deadLetterQueue = await call.findQueue(target, 'write')
+  if (deadLetterQueue === null) throw invalid('Dead letter target does not exist.')
   if (isFifoName(target) !== isFifoName(name))
     throw invalid('Dead-letter queue must be same type of queue as the source.')
+  // Applications repeat `CreateQueue` when they start, so a queue that already has this target keeps it.
+  if (!allowsRedriveFrom(deadLetterQueue, name) && !sourcesOf(call, target).some((source) => source.name === name))
+    throw invalid(`The RedriveAllowPolicy of ${target} does not allow this queue as a source.`)
 }
 
 /** Returns the queues whose redrive policy names this queue. */
@@ -222,19 +243,21 @@ export async function getQueueAttributes(call: SqsCall, parameters: Parameters):
     CreatedTimestamp: Math.floor(queue.createdAt / 1_000),
     LastModifiedTimestamp: Math.floor(Math.max(queue.createdAt, queue.sqs.modifiedAt) / 1_000),
   }
-  if ([VISIBLE, IN_FLIGHT, DELAYED].some((name) => names.includes(name))) await call.authorize('read', queue.name)
-  if (names.includes(VISIBLE) || names.includes(IN_FLIGHT)) {
-    const { visible, inFlight } = await countMessages(call, queue)
-    Object.assign(values, { [VISIBLE]: visible, [IN_FLIGHT]: inFlight })
+  const hasCounts = [VISIBLE, IN_FLIGHT, DELAYED].some((name) => names.includes(name))
+  if (hasCounts) await call.authorize('read', queue.name)
+  if (names.includes(VISIBLE) || names.includes(IN_FLIGHT) || (hasCounts && fifoDelayMsOf(queue) > 0)) {
+    const { visible, inFlight, delayed } = await separateDelayed(call, queue, await countMessages(call, queue))
+    Object.assign(values, { [VISIBLE]: visible, [IN_FLIGHT]: inFlight, [DELAYED]: delayed })
   }
-  if (names.includes(DELAYED)) values[DELAYED] = await scanDelayed(call, queue, 'countPending')
+  if (names.includes(DELAYED))
+    values[DELAYED] = Number(values[DELAYED] ?? 0) + (await scanDelayed(call, queue, 'countPending'))
   const entries = names
     .map((name) => [name, String(values[name] ?? attributeOf(queue, name))])
     .filter(([, value]) => value !== '')
   return entries.length === 0 ? {} : { Attributes: Object.fromEntries(entries) }
 }
 
-export function countMessages(call: SqsCall, queue: SqsQueue): Promise<{ visible: number; inFlight: number }> {
+export function countMessages(call: SqsCall, queue: SqsQueue): Promise<MessageCounts> {
   return call.retry(true, async () => {
     const reply = await call.deps.queues.count(addressOf(queue))
     expectReply(reply, 'counted', queue)
@@ -255,6 +278,7 @@ export async function setQueueAttributes(call: SqsCall, parameters: Parameters):
   const given = parameters.stringMap('Attributes')
   if (given.length === 0) throw missingParameter('Attribute.Name')
   const attributes = parseQueueAttributes(queue.name, given)
+  checkFeatureLevel(call, queue.name, attributes)
   await checkDeadLetterQueue(call, queue.name, attributes)
   if ('RedrivePolicy' in attributes) await configure(call, queue, redrivePolicyOf(attributes))
   const { MessageRetentionPeriod: seconds } = attributes

@@ -21,7 +21,7 @@ export const VISIBILITY_S_MAX = 43_200
 export const DELAY_S_MAX = 900
 export const WAIT_S_MAX = 20
 export const MESSAGE_BYTES_MAX = 1_048_576
-const FIFO_DELAY_MESSAGE = 'Naru does not delay the messages of a FIFO queue.'
+const SOURCE_QUEUES_MAX = 10
 const RECEIVE_COUNT_MAX = 1_000
 const DAY_MS = 86_400_000
 
@@ -63,7 +63,13 @@ const ATTRIBUTES: ReadonlyMap<string, AttributeDefinition> = new Map(
     KmsMasterKeyId: unenforced(NO_ENCRYPTION),
     KmsDataKeyReusePeriodSeconds: unenforced(NO_ENCRYPTION),
     Policy: unenforced(NO_POLICIES),
-    RedriveAllowPolicy: unenforced(NO_POLICIES),
+    RedriveAllowPolicy: {
+      default: '',
+      parse: normalizeRedriveAllowPolicy,
+      expected:
+        'It must be a JSON object whose redrivePermission is allowAll, denyAll or byQueue. ' +
+        `Only byQueue has sourceQueueArns, with 1 to ${SOURCE_QUEUES_MAX} queue ARNs.`,
+    },
   }),
 )
 
@@ -85,11 +91,8 @@ export function parseQueueAttributes(
     const definition = ATTRIBUTES.get(name)
     if (definition === undefined || (definition.isFifoOnly === true && !isFifo)) throw unknownAttribute(name)
     const value = definition.parse(text)
-    const isFifoDelay = isFifo && name === 'DelaySeconds' && value !== '0'
-    if (value === null || isFifoDelay) {
-      const reason = isFifoDelay ? FIFO_DELAY_MESSAGE : definition.expected
-      throw new SqsError('InvalidAttributeValue', `Invalid value for the parameter ${name}. ${reason}`)
-    }
+    if (value === null)
+      throw new SqsError('InvalidAttributeValue', `Invalid value for the parameter ${name}. ${definition.expected}`)
     attributes[name] = value
   }
   return attributes
@@ -105,6 +108,29 @@ function normalizeRedrivePolicy(text: string): string | null {
   return isValid && schema.integerBetween(1, RECEIVE_COUNT_MAX)(maxReceiveCount)
     ? JSON.stringify({ deadLetterTargetArn, maxReceiveCount })
     : null
+}
+
+function normalizeRedriveAllowPolicy(text: string): string | null {
+  const policy = text === '' ? {} : schema.parseJson(Buffer.from(text))
+  if (!schema.isObject(policy)) return null
+  if (Object.keys(policy).length === 0) return ''
+  const { redrivePermission, sourceQueueArns } = policy
+  const arns = sourceQueueArns ?? []
+  if (!schema.listOf(schema.isString, SOURCE_QUEUES_MAX)(arns) || arns.some((arn) => parseQueueArn(arn) === null))
+    return null
+  const isPermission = arns.length > 0 ? schema.oneOf('byQueue') : schema.oneOf('allowAll', 'denyAll')
+  return isPermission(redrivePermission) ? JSON.stringify({ redrivePermission, sourceQueueArns }) : null
+}
+
+/** Whether the queue named `source` may use `target` as its dead-letter queue. */
+export function allowsRedriveFrom(target: SqsQueue, source: string): boolean {
+  const text = attributeOf(target, 'RedriveAllowPolicy')
+  if (text === '') return true
+  const policy = JSON.parse(text) as { redrivePermission: string; sourceQueueArns?: string[] | null }
+  return (
+    policy.redrivePermission === 'allowAll' ||
+    (policy.sourceQueueArns ?? []).some((arn) => parseQueueArn(arn) === source)
+  )
 }
 
 export function redrivePolicyOf({

@@ -6,7 +6,8 @@ import type { DeliveryReceipt, QueueDelivery } from '../../../core/queues/index.
 import { readRecordHeader } from '../../../core/record/index.ts'
 import { formatLeaseToken, formatReceipt } from '../queues/index.ts'
 import { BATCH_ENTRIES_MAX } from './batch.ts'
-import { asSqsError, throwIfProblem } from './errors.ts'
+import { throwIfProblem } from './errors.ts'
+import { postponeDelayed } from './fifo-delay.ts'
 import { digestAttributes, selectAttributes } from './message-attributes.ts'
 import {
   deadLetterSourceOf,
@@ -18,23 +19,7 @@ import {
 } from './message-record.ts'
 import type { Parameters } from './parameters.ts'
 import { attributeOf, VISIBILITY_S_MAX, WAIT_S_MAX } from './queue-attributes.ts'
-import { addressOf, expectReply, isFifoName, RETRY_INTERVAL_MS, type SqsCall, type SqsQueue } from './sqs-call.ts'
-
-/** Returns no messages after a transient error, because some workers exit if a receive fails. */
-export async function hideTransientFailure(
-  call: SqsCall,
-  receive: () => Promise<object | null>,
-): Promise<object | null> {
-  try {
-    return await receive()
-  } catch (error) {
-    if (!asSqsError(error).isTransient) throw error
-    call.deps.countHiddenFailure()
-    // Keep a client without a wait time from polling in a tight loop.
-    await Bun.sleep(RETRY_INTERVAL_MS)
-    return {}
-  }
-}
+import { addressOf, expectReply, isFifoName, type SqsCall, type SqsQueue } from './sqs-call.ts'
 
 export async function receiveMessage(call: SqsCall, parameters: Parameters): Promise<object> {
   const queue = await call.openQueue(parameters, 'consume')
@@ -46,7 +31,7 @@ export async function receiveMessage(call: SqsCall, parameters: Parameters): Pro
   const systemNames = [...parameters.strings('AttributeNames'), ...parameters.strings('MessageSystemAttributeNames')]
   const patterns = parameters.strings('MessageAttributeNames')
   if (waitS > 0 && !call.caller.permissions.isFree) throwIfProblem(call.caller.allowance?.waitingRefusal() ?? null)
-  const delivery = await lease(
+  const delivery = await leaseDue(
     call,
     queue,
     recordsMax,
@@ -79,6 +64,23 @@ export async function receiveMessage(call: SqsCall, parameters: Parameters): Pro
   if (visibilityS === 0)
     await call.deps.queues.settle({ ...addressOf(queue), receipts, settlement: { kind: 'set-visibility', leaseMs: 0 } })
   return { Messages }
+}
+
+/** Leases records, and continues to wait if all of them are still delayed. */
+async function leaseDue(
+  call: SqsCall,
+  queue: SqsQueue,
+  recordsMax: number,
+  leaseMs: number,
+  waitMs: number,
+): Promise<QueueDelivery> {
+  const deadlineMs = call.broker.monotonicMs() + waitMs
+  for (let leftMs = waitMs; ;) {
+    const leased = await lease(call, queue, recordsMax, leaseMs, leftMs)
+    const due = await postponeDelayed(call, queue, leased)
+    leftMs = deadlineMs - call.broker.monotonicMs()
+    if (due.parts.length > 0 || leased.parts.length === 0 || leftMs <= 0 || call.isEnded) return due
+  }
 }
 
 /** Leases records. The wait ends early if the client disconnects or loses its permission. */

@@ -1,6 +1,7 @@
 // SendMessage and SendMessageBatch.
 
 import { hash } from 'node:crypto'
+import { V0_4_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
 import type { PartitionProduceResult } from '../../../core/contracts/index.ts'
 import type { ProduceRequest } from '../../../core/produce/index.ts'
 import { deriveSqsMessageId } from '../../../core/queues/index.ts'
@@ -66,7 +67,7 @@ function checkBatchBytes(sizes: readonly number[]): void {
 }
 
 async function send(call: SqsCall, queue: SqsQueue, entries: readonly Parameters[]): Promise<(object | SqsError)[]> {
-  const parsed = parseEntries(entries, (entry) => parseMessage(queue, entry))
+  const parsed = parseEntries(entries, (entry) => parseMessage(call, queue, entry))
   const messages = parsed.filter((one): one is OutgoingMessage => !(one instanceof SqsError))
   checkBatchBytes(messages.map(({ bytes }) => bytes))
   if (isFifoName(queue.name)) return sendInOrder(call, queue, entries, parsed)
@@ -127,7 +128,7 @@ async function sendInOrder(
   return results
 }
 
-function parseMessage(queue: SqsQueue, entry: Parameters): OutgoingMessage {
+function parseMessage(call: SqsCall, queue: SqsQueue, entry: Parameters): OutgoingMessage {
   const isFifo = isFifoName(queue.name)
   const body = entry.requiredString('MessageBody')
   if (!isSqsText(body)) {
@@ -136,6 +137,8 @@ function parseMessage(queue: SqsQueue, entry: Parameters): OutgoingMessage {
     throw new SqsError('InvalidMessageContents', message)
   }
   const attributes = parseMessageAttributes(entry.map('MessageAttributes'))
+  if (attributes.some(([name]) => Buffer.byteLength(name) > name.length))
+    call.requireFeatureLevel(V0_4_FEATURE_LEVEL, 'A message attribute name that is not ASCII')
   const bytes = Buffer.byteLength(body) + measureAttributes(attributes)
   const bytesMax = Number(attributeOf(queue, 'MaximumMessageSize'))
   if (bytes > bytesMax)
@@ -144,7 +147,9 @@ function parseMessage(queue: SqsQueue, entry: Parameters): OutgoingMessage {
       `One or more parameters are invalid. Reason: Message must be shorter than ${bytesMax} bytes.`,
     )
   const system = parseSystemAttributes(entry)
-  const delayS = entry.integer('DelaySeconds', 0, DELAY_S_MAX) ?? Number(attributeOf(queue, 'DelaySeconds'))
+  // The delay of a FIFO queue applies when its messages are received.
+  const delayS =
+    entry.integer('DelaySeconds', 0, DELAY_S_MAX) ?? (isFifo ? 0 : Number(attributeOf(queue, 'DelaySeconds')))
   if (isFifo && delayS > 0) throw invalidParameter('DelaySeconds', delayS, WRONG_QUEUE_TYPE)
   const groupId = parseFifoId(entry, 'MessageGroupId')
   if (isFifo && groupId === undefined) entry.requiredString('MessageGroupId')
@@ -161,7 +166,19 @@ function parseMessage(queue: SqsQueue, entry: Parameters): OutgoingMessage {
     MD5OfMessageAttributes: digestAttributes(attributes),
     MD5OfMessageSystemAttributes: digestAttributes(system),
   }
-  return { ...message, record: encodeMessage(message), delayMs: delayS * 1_000, bytes, digests }
+  return { ...message, record: encodeWithTrace(message, call.traceHeader), delayMs: delayS * 1_000, bytes, digests }
+}
+
+/** Uses the request's trace header if the message has none. A proxy may have added it, so it never causes an error. */
+function encodeWithTrace(message: Message, trace: string | undefined): RecordFieldSpans {
+  if (message.trace === undefined && trace && trace.length <= TRACE_CHARS_MAX && isSqsText(trace)) {
+    try {
+      return encodeMessage({ ...message, trace })
+    } catch (error) {
+      asSqsError(error)
+    }
+  }
+  return encodeMessage(message)
 }
 
 function parseSystemAttributes(entry: Parameters): Message['attributes'] {

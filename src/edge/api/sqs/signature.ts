@@ -39,7 +39,7 @@ export function parseSignature(headers: RequestHeaderMap, nowMs: number): Reques
   if (keyId === undefined)
     throw new SqsError('IncompleteSignature', 'The Authorization header must contain an AWS Signature Version 4.')
   if (service !== 'sqs')
-    throw new SqsError('SignatureDoesNotMatch', 'The credential must be scoped to the service sqs.')
+    throw new SqsError('InvalidAction', `The request is signed for the service ${service}. Naru serves only SQS.`)
   const signedHeaders = names.split(';')
   const isUnsigned = (name: string): boolean => !signedHeaders.includes(name)
   if (isUnsigned('host') || (headers['x-amz-target'] !== undefined && isUnsigned('x-amz-target')))

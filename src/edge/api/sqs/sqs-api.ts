@@ -10,26 +10,25 @@ import {
   type DataPathDeps,
   disableIdleTimeout,
   type HttpRequestContext,
-  mediaTypeOf,
   parseContentLength,
   problemOfResponse,
-  type RequestHeaderMap,
   restoreIdleTimeout,
   withAuditedSettings,
-  withProblem,
 } from '../../http/index.ts'
-import { COMMON_RESPONSE_HEADERS, Problem } from '../../wire/index.ts'
+import { Problem } from '../../wire/index.ts'
+import { clientPathsOf, endpointOf } from './endpoint.ts'
 import { asSqsError, shorten, SqsError, throwIfProblem } from './errors.ts'
 import { MoveTaskRunner } from './move-task-runner.ts'
 import { cancelMessageMoveTask, listMessageMoveTasks, startMessageMoveTask } from './move-tasks.ts'
 import { Parameters } from './parameters.ts'
-import { decodeQueryRequest, encodeQueryError, encodeQueryResponse } from './query-protocol.ts'
+import { decodeQueryRequest } from './query-protocol.ts'
 import * as queues from './queue-actions.ts'
-import { hideTransientFailure, receiveMessage } from './receive.ts'
+import { receiveMessage } from './receive.ts'
+import { REQUEST_ID_HEADER, SqsResponder } from './responses.ts'
 import { sendMessage, sendMessageBatch } from './send.ts'
 import { changeMessageVisibility, changeMessageVisibilityBatch, deleteMessage, deleteMessageBatch } from './settle.ts'
 import { isSignedBy, parseSignature, regionOf, type RequestSignature } from './signature.ts'
-import { type SqsAction, SqsCall, type SqsDeps, type SqsQueueCalls } from './sqs-call.ts'
+import { RETRY_INTERVAL_MS, type SqsAction, SqsCall, type SqsDeps, type SqsQueueCalls } from './sqs-call.ts'
 
 /** The parts of the server's admission control that run once the caller is known. */
 export interface SqsAdmission {
@@ -80,27 +79,14 @@ const ACTIONS: ReadonlyMap<string, ActionDefinition> = new Map(
   }),
 )
 
-const TARGET_PREFIX = 'AmazonSQS.'
-/** Matches the root and the path of a queue URL. */
-const PATH = /^\/(?:\d{1,32}\/[\w.-]{1,80}\/?)?$/
-const JSON_TYPE = 'application/x-amz-json-1.0'
-const XML_TYPE = 'text/xml; charset=utf-8'
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
-
-export function isSqsRequest(method: string, path: string, headers: RequestHeaderMap): boolean {
-  if (method !== 'POST' || !PATH.test(path)) return false
-  return (
-    headers['x-amz-target']?.startsWith(TARGET_PREFIX) ??
-    mediaTypeOf(headers['content-type'] ?? '') === 'application/x-www-form-urlencoded'
-  )
-}
 
 /** What is known about a request so far. */
 interface Exchange {
   readonly http: HttpRequestContext
-  readonly isJson: boolean
-  readonly requestId: string
+  readonly responder: SqsResponder
+  /** Empty until the request has been authenticated and decoded. */
   action: string
   call: SqsCall | null
 }
@@ -109,17 +95,13 @@ export class SqsApi {
   readonly #deps: SqsDeps
   readonly #admission: SqsAdmission
   readonly #requests: ReadonlyMap<string, Counter>
+  readonly #hiddenFailures: Counter
   readonly #moves: MoveTaskRunner
   #isStopping = false
 
   constructor(data: DataPathDeps, queueCalls: SqsQueueCalls, admission: SqsAdmission, meter: Meter) {
-    const hidden = meter.counter('naru_sqs_hidden_failures_total')
-    this.#deps = {
-      data,
-      queues: queueCalls,
-      isStopping: () => this.#isStopping,
-      countHiddenFailure: () => hidden.add(1),
-    }
+    this.#hiddenFailures = meter.counter('naru_sqs_hidden_failures_total')
+    this.#deps = { data, queues: queueCalls, isStopping: () => this.#isStopping }
     this.#admission = admission
     this.#requests = new Map(
       Array.from(ACTIONS.keys(), (action) => [action, meter.counter('naru_sqs_requests_total', { action })]),
@@ -135,13 +117,8 @@ export class SqsApi {
   async handle(http: HttpRequestContext): Promise<Response> {
     const { bodies, bodyMemory } = this.#deps.data
     const { request, headers } = http
-    const exchange: Exchange = {
-      http,
-      isJson: headers['x-amz-target'] !== undefined,
-      requestId: crypto.randomUUID(),
-      action: '',
-      call: null,
-    }
+    const responder = new SqsResponder(headers)
+    const exchange: Exchange = { http, responder, action: '', call: null }
     const declared = parseContentLength(headers['content-length'])
     const share = bodyMemory.reserve()
     let response: Response
@@ -160,7 +137,12 @@ export class SqsApi {
       const error = asSqsError(thrown)
       // Drain an unread body, and close the connection if that fails.
       const { headers: drained } = await bodies.refuse(request, declared, error.problem)
-      response = errorResponse(exchange, error)
+      if (responder.hides(error)) {
+        this.#hiddenFailures.add(1)
+        // Keep the client from polling in a tight loop.
+        await Bun.sleep(RETRY_INTERVAL_MS)
+      }
+      response = responder.fail(error)
       if (drained.has('connection')) response.headers.set('connection', 'close')
     } finally {
       share.end()
@@ -199,13 +181,16 @@ export class SqsApi {
     const bodyHash = hash('sha256', body)
     const secret = authenticator
       .signingSecretsOf(signature.keyId)
-      .find(({ signingHash }) => isSignedBy(signingHash, signature, http, bodyHash))
+      .find(({ signingHash }) =>
+        clientPathsOf(http).some((path) => isSignedBy(signingHash, signature, { ...http, path }, bodyHash)),
+      )
     if (secret === undefined) {
       // Every request has another signature, so count by key id. A client with an old secret then counts only once.
       throwIfProblem(this.#admission.throttleFailure(http, signature.keyId))
       throw new SqsError(
         'SignatureDoesNotMatch',
-        'The signature does not match. Use the entire API key as the secret access key. A reverse proxy must preserve the Host header.',
+        'The signature does not match. Use the entire API key as the secret access key. A reverse proxy must ' +
+          'preserve the Host header, and send any path prefix that it removes in X-Forwarded-Prefix.',
       )
     }
     const caller = authenticator.callerForKey({ id: signature.keyId, hash: secret.hash })
@@ -216,7 +201,7 @@ export class SqsApi {
   }
 
   async #run(exchange: Exchange, parameters: Parameters): Promise<Response> {
-    const { http, isJson, action, requestId } = exchange
+    const { http, action, responder } = exchange
     const { run, kind } = ACTIONS.get(action)!
     const { caller, denied } = this.#admission.chargeRequest(http, kind === 'send')
     http.caller = caller
@@ -225,7 +210,7 @@ export class SqsApi {
       this.#deps,
       caller,
       http.request.signal,
-      originOf(http),
+      endpointOf(http),
       regionOf(http.headers),
     ))
     if (kind === 'receive') {
@@ -233,24 +218,19 @@ export class SqsApi {
       if (name instanceof Problem) throwIfProblem(name)
       else call.receiverName = name
     }
-    const encode = (result: object | null): string =>
-      isJson ? JSON.stringify(result ?? {}) : encodeQueryResponse(action, result, requestId)
+    call.traceHeader = http.headers['x-amzn-trace-id']
     if (kind !== 'receive') {
       const result = await run(call, parameters)
       if (action === 'StartMessageMoveTask') this.#moves.check()
-      return new Response(encode(result), { headers: headersOf(exchange) })
+      return responder.succeed(result)
     }
     const share = this.#deps.data.responseMemory.reserve(http)
     disableIdleTimeout(http)
     try {
       // Check first, because the broker could otherwise lease messages and then be unable to send them.
-      const refusal = share.admits(limits.FETCH_BYTES_DEFAULT) ? null : SqsError.of(share.refusal())
-      const result = await hideTransientFailure(call, () =>
-        refusal === null ? run(call, parameters) : Promise.reject(refusal),
-      )
-      return share.send(encoder.encode(encode(result)), isJson ? JSON_TYPE : XML_TYPE, {
-        'x-amzn-requestid': requestId,
-      })
+      if (!share.admits(limits.FETCH_BYTES_DEFAULT)) throw SqsError.of(share.refusal())
+      const body = encoder.encode(responder.encode(await run(call, parameters)))
+      return share.send(body, responder.contentType, { [REQUEST_ID_HEADER]: responder.requestId })
     } finally {
       share.end()
       restoreIdleTimeout(http)
@@ -260,16 +240,20 @@ export class SqsApi {
 
 /** Decodes the parameters, and sets the action of the exchange. */
 function decodeRequest(exchange: Exchange, body: Uint8Array): Parameters {
-  const { headers, path } = exchange.http
+  const { responder } = exchange
+  const { path } = exchange.http
   let values: unknown
-  if (exchange.isJson) values = body.length === 0 ? {} : schema.parseJson(body)
+  if (responder.isJson) values = body.length === 0 ? {} : schema.parseJson(body)
   else values = { ...(path !== '/' && { QueueUrl: path }), ...decodeQueryRequest(decodeText(body)) }
   if (!schema.isObject(values)) throw new SqsError('MalformedInput', 'The request body must be a JSON object.')
   const parameters = new Parameters(values)
-  const action = headers['x-amz-target']?.slice(TARGET_PREFIX.length) ?? parameters.requiredString('Action')
+  const action = responder.isJson ? responder.action : parameters.requiredString('Action')
   if (!ACTIONS.has(action))
-    throw new SqsError('InvalidAction', `The action ${shorten(action)} is not valid for this endpoint.`)
-  exchange.action = action
+    throw new SqsError(
+      'InvalidAction',
+      `The action ${shorten(action)} is not valid for this endpoint. Naru serves only SQS.`,
+    )
+  exchange.action = responder.action = action
   return parameters
 }
 
@@ -279,23 +263,4 @@ function decodeText(body: Uint8Array): string {
   } catch {
     throw new SqsError('MalformedInput', 'The request body is not valid UTF-8.')
   }
-}
-
-/** Returns the origin that the client used. A forged header can affect only the queue URLs that its sender receives. */
-function originOf({ request, headers }: HttpRequestContext): string {
-  const isTls = request.url.startsWith('https:') || headers['x-forwarded-proto'] === 'https'
-  return `${isTls ? 'https' : 'http'}://${headers['host'] ?? 'localhost'}`
-}
-
-function headersOf({ isJson, requestId }: Exchange): Record<string, string> {
-  return { ...COMMON_RESPONSE_HEADERS, 'content-type': isJson ? JSON_TYPE : XML_TYPE, 'x-amzn-requestid': requestId }
-}
-
-function errorResponse(exchange: Exchange, error: SqsError): Response {
-  const { type, code, fault, message, status, problem } = error
-  const body = exchange.isJson
-    ? JSON.stringify({ __type: `com.amazonaws.sqs#${type}`, message })
-    : encodeQueryError(error, exchange.requestId)
-  const headers = { ...headersOf(exchange), 'x-amzn-query-error': `${code};${fault}` }
-  return withProblem(new Response(body, { status, headers }), problem)
 }

@@ -19,6 +19,13 @@ import type { Parameters as RequestParameters } from './parameters.ts'
 type QueueAddress = Parameters<QueueService['receive']>[0]
 type Result<Reply> = Promise<Reply | QueueServiceRefusal>
 
+export interface MessageCounts {
+  readonly visible: number
+  readonly inFlight: number
+  /** How many of the messages in flight are postponed instead of leased. An older coordinator omits it. */
+  readonly waiting?: number
+}
+
 /** The queue operations, each of which runs once on the queue's coordinator. */
 export interface SqsQueueCalls {
   receive(address: QueueAddress, request: QueueReceiveRequest): Result<QueueDelivery>
@@ -32,9 +39,7 @@ export interface SqsQueueCalls {
     },
   ): Result<{ readonly kind: 'done' }>
   purge(address: QueueAddress): Result<{ readonly kind: 'done' }>
-  count(
-    address: QueueAddress,
-  ): Result<{ readonly kind: 'counted'; readonly visible: number; readonly inFlight: number }>
+  count(address: QueueAddress): Result<{ readonly kind: 'counted' } & MessageCounts>
 }
 
 export interface SqsDeps {
@@ -42,8 +47,6 @@ export interface SqsDeps {
   readonly queues: SqsQueueCalls
   /** Whether the broker is shutting down. */
   isStopping(): boolean
-  /** Counts a receive that returned no messages because of a transient error. */
-  countHiddenFailure(): void
 }
 
 export type SqsQueue = TopicImage & { readonly sqs: SqsQueueMetadata }
@@ -92,16 +95,18 @@ export class SqsCall {
   queueName = ''
   /** The caller's name among the receivers of a queue. The default applies to the broker's own move tasks. */
   receiverName = 'message move task'
-  readonly #origin: string
+  /** The request's `X-Amzn-Trace-Id` header. */
+  traceHeader: string | undefined
+  readonly #endpoint: string
   readonly #region: string
   readonly #retryUntilMs: number
 
-  constructor(deps: SqsDeps, caller: AuthenticatedCaller, signal: AbortSignal, origin: string, region: string) {
+  constructor(deps: SqsDeps, caller: AuthenticatedCaller, signal: AbortSignal, endpoint: string, region: string) {
     this.deps = deps
     this.broker = deps.data.broker
     this.caller = caller
     this.signal = signal
-    this.#origin = origin
+    this.#endpoint = endpoint
     this.#region = region
     this.#retryUntilMs = this.broker.monotonicMs() + RETRY_TIMEOUT_MS
   }
@@ -110,8 +115,18 @@ export class SqsCall {
     return this.signal.aborted || this.deps.isStopping()
   }
 
+  /** Throws if the cluster may have brokers that do not implement `feature`. */
+  requireFeatureLevel(level: number, feature: string): void {
+    const { featureLevel } = this.broker.image
+    if (featureLevel >= level) return
+    throw new SqsError(
+      'UnsupportedOperation',
+      `${feature} requires feature level ${level}, but the cluster is at level ${featureLevel}. Run \`naru cluster upgrade\`.`,
+    )
+  }
+
   urlOf(name: string): string {
-    return `${this.#origin}/${ACCOUNT_ID}/${name}`
+    return `${this.#endpoint}/${ACCOUNT_ID}/${name}`
   }
 
   arnOf(name: string): string {

@@ -162,7 +162,7 @@ const isEncodedDelivery = objectWith({
  */
 const REPLY_VALIDATORS: ReadonlyMap<unknown, Validator> = new Map<unknown, Validator>([
   [undefined, objectWith({ lost: listOf(isCount) })],
-  ['counted', objectWith({ visible: isCount, inFlight: isCount })],
+  ['counted', objectWith({ visible: isCount, inFlight: isCount, waiting: optional(isCount) })],
   ['joined', objectWith(MEMBERSHIP_FIELDS)],
   ['alive', objectWith(MEMBERSHIP_FIELDS)],
   [

@@ -6,7 +6,8 @@ import type { CoordinatorCall, QueueAddress } from './call-codec.ts'
 export type ConfigureQueueRequest = Extract<CoordinatorCall, { kind: 'configure' }>['request']
 export type QueueCallResult = { readonly kind: 'done' } | QueueServiceRefusal
 export type QueueCountResult =
-  { readonly kind: 'counted'; readonly visible: number; readonly inFlight: number } | QueueServiceRefusal
+  | { readonly kind: 'counted'; readonly visible: number; readonly inFlight: number; readonly waiting?: number }
+  | QueueServiceRefusal
 
 /** Creates or updates a queue with the settings that make it behave like an SQS queue. */
 export async function configureQueue(
@@ -40,10 +41,12 @@ export async function countRecords(queues: QueueService, address: QueueAddress):
   if ('kind' in described) return described
   let visible = 0
   let inFlight = 0
+  let waiting = 0
   for (const { backlog, held } of described.places) {
     if (backlog === null) return { kind: 'unreadable', refusal: { kind: 'loading' } }
     visible += backlog + held.ready
     inFlight += held.leased + held.waiting
+    waiting += held.waiting
   }
-  return { kind: 'counted', visible, inFlight }
+  return { kind: 'counted', visible, inFlight, waiting }
 }
