@@ -3,7 +3,8 @@
 //
 // It calls libc on file descriptors and is available only on Linux.
 
-import { dlopen, ptr } from 'bun:ffi'
+import { ptr } from 'bun:ffi'
+import { loadLibc } from './libc.ts'
 
 export interface AcceptedSocketInspector {
   /**
@@ -15,7 +16,6 @@ export interface AcceptedSocketInspector {
   shutDown(descriptor: number): void
 }
 
-const LIBC_NAMES = ['libc.so.6', `libc.musl-${process.arch === 'arm64' ? 'aarch64' : 'x86_64'}.so.1`]
 const FUNCTIONS = {
   getpeername: { args: ['i32', 'ptr', 'ptr'], returns: 'i32' },
   getsockname: { args: ['i32', 'ptr', 'ptr'], returns: 'i32' },
@@ -37,7 +37,7 @@ const BPF_RETURN = 6
 
 /** Creates an inspector for the connections accepted on `port`. Returns null on unsupported platforms. */
 export function inspectAcceptedSockets(port: number): AcceptedSocketInspector | null {
-  const libc = process.platform === 'linux' ? loadLibc() : null
+  const libc = process.platform === 'linux' ? loadLibc(FUNCTIONS) : null
   if (libc === null) return null
   const address = new Uint8Array(ADDRESS_BYTES)
   const length = new Uint32Array(1)
@@ -64,7 +64,7 @@ export function inspectAcceptedSockets(port: number): AcceptedSocketInspector | 
  * closes. Does nothing on other platforms. `descriptors` is the process's descriptor limit.
  */
 export function preferNewestListener(port: number, listeners: number, descriptors: number): void {
-  const libc = process.platform === 'linux' ? loadLibc() : null
+  const libc = process.platform === 'linux' ? loadLibc(FUNCTIONS) : null
   if (libc === null) return
   // A one-instruction BPF filter that returns the index of the newest listener in the port's reuse group.
   const instruction = new Uint32Array([BPF_RETURN, listeners - 1])
@@ -77,15 +77,4 @@ export function preferNewestListener(port: number, listeners: number, descriptor
     // The call fails for sockets that are not listeners.
     if (libc.setsockopt(descriptor, SOL_SOCKET, SO_ATTACH_REUSEPORT_CBPF, program, program.byteLength) === 0) return
   }
-}
-
-function loadLibc() {
-  for (const name of LIBC_NAMES) {
-    try {
-      return dlopen(name, FUNCTIONS).symbols
-    } catch {
-      // Try the next libc name.
-    }
-  }
-  return null
 }

@@ -3,8 +3,8 @@
 //
 // This calls libc and is available only on Linux. On other platforms, callers treat written bytes as read.
 
-import { dlopen } from 'bun:ffi'
 import { fstatSync } from 'node:fs'
+import { loadLibc } from './libc.ts'
 
 export interface OutputPipeStatus {
   /** Bytes that were written and not read yet. */
@@ -12,7 +12,6 @@ export interface OutputPipeStatus {
   readonly isReaderGone: boolean
 }
 
-const LIBC_NAMES = ['libc.so.6', `libc.musl-${process.arch === 'arm64' ? 'aarch64' : 'x86_64'}.so.1`]
 const FUNCTIONS = {
   ioctl: { args: ['i32', 'u64', 'ptr'], returns: 'i32' },
   poll: { args: ['ptr', 'u64', 'i32'], returns: 'i32' },
@@ -29,7 +28,7 @@ const POLLHUP = 0x10
 export function inspectOutputPipe(fd: number): OutputPipeStatus | null {
   const kind = fstatSync(fd)
   if (process.platform !== 'linux' || !(kind.isFIFO() || kind.isSocket())) return null
-  const libc = loadLibc()
+  const libc = loadLibc(FUNCTIONS)
   if (libc === null) return null
   const request = kind.isFIFO() ? FIONREAD : TIOCOUTQ
   const count = new Int32Array(1)
@@ -46,15 +45,4 @@ export function inspectOutputPipe(fd: number): OutputPipeStatus | null {
       return ((polled[1] >> 16) & (POLLERR | POLLHUP)) !== 0
     },
   }
-}
-
-function loadLibc() {
-  for (const name of LIBC_NAMES) {
-    try {
-      return dlopen(name, FUNCTIONS).symbols
-    } catch {
-      // Try the next libc name.
-    }
-  }
-  return null
 }
