@@ -27,7 +27,7 @@
 
 // The fields are in the order in which `BrokerHost.set` writes them.
 static volatile struct {
-  double sync_ms, read_ms, is_disk_hung, free_bytes, clock_offset_ms;
+  double sync_ms, read_ms, is_disk_hung, free_bytes, clock_offset_ms, cold_read_ms;
 } normal = {.free_bytes = -1}, *conditions = &normal;
 
 __attribute__((constructor)) static void map_conditions(void) {
@@ -73,7 +73,7 @@ static void start_thread(void *(*run)(void *), void *argument) {
 }
 
 static void *delay_read(void *id) {
-  sleep_ms(conditions->read_ms);
+  sleep_ms(conditions->read_ms ?: conditions->cold_read_ms);
   resume_call((uint64_t)id, 0);
   return NULL;
 }
@@ -88,7 +88,8 @@ static void *handle_calls(void *unused) {
     struct seccomp_notif call = {0};
     if (ioctl(listener, SECCOMP_IOCTL_NOTIF_RECV, &call) != 0) continue;
     int is_read = call.data.nr == SYS_pread64;
-    if (is_read && conditions->read_ms > 0) start_thread(delay_read, (void *)call.id);
+    int is_slow = conditions->read_ms > 0 || (conditions->cold_read_ms > 0 && call.pid != getpid());
+    if (is_read && is_slow) start_thread(delay_read, (void *)call.id);
     else resume_call(call.id, !is_read && conditions->free_bytes == 0 && is_append(&call.data) ? ENOSPC : 0);
   }
 }

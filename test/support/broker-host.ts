@@ -11,6 +11,8 @@ export interface HostConditions {
   readonly syncMs?: number
   /** The delay added to each file read, even from the page cache. */
   readonly readMs?: number
+  /** If `readMs` is 0, the delay added to each file read outside the main thread. */
+  readonly coldReadMs?: number
   /** While true, no sync returns. */
   readonly isDiskHung?: boolean
   /** The free space that the volume reports, or null for the real value. At 0, appending to a file fails. */
@@ -62,8 +64,15 @@ export class BrokerHost {
     if (!this.#interceptsFileCalls && affectsFileCalls(changes))
       throw new Error('this host does not intercept reads and writes: create it with readMs: 0 or freeBytes: null')
     this.#conditions = { ...this.#conditions, ...changes }
-    const { syncMs = 0, readMs = 0, isDiskHung = false, freeBytes, clockOffsetMs = 0 } = this.#conditions
-    const fields = Float64Array.of(syncMs, readMs, Number(isDiskHung), freeBytes ?? -1, clockOffsetMs)
+    const {
+      syncMs = 0,
+      readMs = 0,
+      isDiskHung = false,
+      freeBytes,
+      clockOffsetMs = 0,
+      coldReadMs = 0,
+    } = this.#conditions
+    const fields = Float64Array.of(syncMs, readMs, Number(isDiskHung), freeBytes ?? -1, clockOffsetMs, coldReadMs)
     // The broker has mapped the file, so it must not be truncated.
     writeFileSync(this.environment.HOST_CONDITIONS_FILE, fields, { flag: 'r+' })
   }
@@ -78,8 +87,8 @@ function hasRoundTrip({ peerRoundTripMs, clientRoundTripMs }: HostConditions): b
   return peerRoundTripMs !== undefined || clientRoundTripMs !== undefined
 }
 
-function affectsFileCalls({ readMs, freeBytes }: HostConditions): boolean {
-  return readMs !== undefined || freeBytes !== undefined
+function affectsFileCalls({ readMs, coldReadMs, freeBytes }: HostConditions): boolean {
+  return readMs !== undefined || coldReadMs !== undefined || freeBytes !== undefined
 }
 
 function compileLibrary(path: string, interceptsFileCalls: boolean): void {

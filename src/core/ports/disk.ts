@@ -23,16 +23,18 @@ export interface Disk {
   rename(from: string, to: string): void
   /** Deletes a file, or a folder recursively. Succeeds if the path does not exist. */
   remove(path: string): void
-  /** Makes all earlier writes to `files` durable, in one operation. */
-  sync(files: readonly DiskFile[]): Promise<void>
+  /** Makes all earlier writes to `files` durable, in one operation. Background syncs never delay the others. */
+  sync(files: readonly DiskFile[], isBackground?: boolean): Promise<void>
   /** Makes the directory entries of `folder` durable. */
-  syncFolder(folder: string): Promise<void>
+  syncFolder(folder: string, isBackground?: boolean): Promise<void>
   /** Returns the free and total bytes of the volume, as reported by the operating system. */
   space(): { freeBytes: number; totalBytes: number }
 }
 
 export interface DiskFile {
   readonly path: string
+  /** True if the disk usually syncs many such files at the cost of one, but must sync this one separately. */
+  readonly needsOwnSync?: boolean
   size(): number
   /**
    * Writes all of `bytes` at `position`. If the disk is full, throws `DiskError('no-space')`, possibly after a partial

@@ -11,9 +11,9 @@ import { isTopicId, SerialExecutor, type TopicId, yieldToEventLoop } from '../ba
 import type { ClusterImage, TopicImage } from '../cluster/index.ts'
 import type { LogContext } from '../log/index.ts'
 import { DiskError } from '../ports/index.ts'
-import { PathMap } from '../volume/index.ts'
+import { PathMap, TOPICS_FOLDER } from '../volume/index.ts'
 
-export const TOPICS_FOLDER = 'topics'
+export { TOPICS_FOLDER }
 const STRAY_FOLDER = 'stray'
 
 function folderOf(topicId: TopicId, partition: number): string {

@@ -32,6 +32,7 @@ export interface DataFolderDependencies {
 const FORMAT = 1
 const FILES = ['identity', 'identity.copy'] as const
 const ROOT = ''
+export const TOPICS_FOLDER = 'topics'
 const FILE_BYTES_MAX = 4096
 
 const encoder = new TextEncoder()

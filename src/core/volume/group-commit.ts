@@ -7,6 +7,9 @@
 // collects. A batch is acknowledged after the round has synced its files and all folders with new entries. A failed
 // sync is never retried, because unwritten pages may be marked clean afterwards. Instead, acknowledgements stop and
 // `halt` is called.
+//
+// The journal syncs any number of segments at once, but new files and folders each cost a sync. A round therefore takes
+// only a few logs that have them, from each topic in turn, and the others wait for later rounds.
 
 import { BufferOwners } from '../base/index.ts'
 import {
@@ -18,9 +21,15 @@ import {
   type Histogram,
   type Meter,
 } from '../ports/index.ts'
+import { TOPICS_FOLDER } from './data-folder.ts'
+import { folderOf } from './path-map.ts'
 import { ReadBuffer } from './read-buffer.ts'
 
 export interface GroupCommitMember {
+  /** The members in one parent folder, such as the partitions of a topic, share a turn. */
+  readonly folder: string
+  /** Whether `beginSync` would add a file or folder that the disk must sync separately. */
+  readonly needsOwnSync: boolean
   /** Writes pending batches to the page cache. `gather` is a scratch buffer for coalescing small batches. */
   write(gather: Uint8Array): void
   /** Adds the files and folders with unsynced writes to `round`. Returns false if there is nothing to sync. */
@@ -42,6 +51,8 @@ export interface GroupCommitRound {
 }
 
 const ROUND_TICKS_MAX = 4
+/** Maximum number of members in a round that need their own syncs. */
+const OWN_SYNC_MEMBERS_MAX = 16
 const GATHER_BYTES = 256 * 1024
 
 export class GroupCommit {
@@ -62,6 +73,8 @@ export class GroupCommit {
   #spare = new Set<GroupCommitMember>()
   /** Members whose batches are written to the page cache and are waiting for the next sync. */
   #written = new Set<GroupCommitMember>()
+  /** Written members that need their own syncs, by parent folder and in the order of their turns. */
+  readonly #queued = new Map<string, Set<GroupCommitMember>>()
   #syncing: GroupCommitMember[] = []
   #isSyncing = false
   #syncEndedMs = -Infinity
@@ -148,11 +161,15 @@ export class GroupCommit {
     return new Promise((resolve, reject) => this.#idle.push({ resolve, reject }))
   }
 
-  /** Syncs files and folders outside a round. As in a round, a failure halts the broker, and the promise rejects. */
+  /**
+   * Syncs files and folders outside a round. As in a round, a failure halts the broker, and the promise rejects. Thousands
+   * of partitions may do this at once, so their syncs run in the background.
+   */
   async syncNow(files: readonly DiskFile[], folders: readonly string[]): Promise<void> {
+    const isBackground = (files[0]?.path ?? folders[0] ?? '').startsWith(TOPICS_FOLDER)
     try {
-      if (files.length > 0) await this.#disk.sync(files)
-      for (const folder of folders) await this.#disk.syncFolder(folder)
+      if (files.length > 0) await this.#disk.sync(files, isBackground)
+      for (const folder of folders) await this.#disk.syncFolder(folder, isBackground)
     } catch (error) {
       this.fail('an fsync failed', error)
     }
@@ -178,6 +195,8 @@ export class GroupCommit {
     if (this.#failure !== null) return
     this.#failure = { error }
     const members = new Set([...this.#dirty, ...this.#written, ...this.#syncing, ...this.#acknowledged])
+    for (const queue of this.#queued.values()) for (const member of queue) members.add(member)
+    this.#queued.clear()
     this.#dirty.clear()
     this.#written.clear()
     this.#syncing = []
@@ -222,7 +241,25 @@ export class GroupCommit {
     return true
   }
 
+  /** Queues the written members that need their own syncs, and returns those whose turn has come to `#written`. */
+  #limitOwnSyncs(): void {
+    for (const member of this.#written) {
+      if (!member.needsOwnSync) continue
+      this.#written.delete(member)
+      this.#queued.getOrInsertComputed(folderOf(member.folder), () => new Set()).add(member)
+    }
+    for (let count = 0; count < OWN_SYNC_MEMBERS_MAX && this.#queued.size > 0; count++) {
+      const [[parent, queue]] = this.#queued
+      const [member] = queue
+      queue.delete(member)
+      this.#written.add(member)
+      this.#queued.delete(parent)
+      if (queue.size > 0) this.#queued.set(parent, queue)
+    }
+  }
+
   #startSync(): void {
+    if (this.#written.size > OWN_SYNC_MEMBERS_MAX || this.#queued.size > 0) this.#limitOwnSyncs()
     this.#ticks = 0
     const round: GroupCommitRound = { files: [], folders: new Set() }
     const idle: GroupCommitMember[] = []
@@ -259,12 +296,12 @@ export class GroupCommit {
   }
 
   #continueOrIdle(): void {
-    if (this.#dirty.size > 0 || this.#written.size > 0) this.#scheduleTick()
+    if (this.#dirty.size > 0 || this.#written.size > 0 || this.#queued.size > 0) this.#scheduleTick()
     else if (this.#idle.length > 0) for (const waiter of this.#idle.splice(0)) waiter.resolve()
   }
 
   #isQuiet(): boolean {
     const isAnyLeft = this.#dirty.size > 0 || this.#written.size > 0 || this.#acknowledged.length > 0
-    return !isAnyLeft && !this.#isSyncing && this.#lateAppends.length === 0
+    return !isAnyLeft && this.#queued.size === 0 && !this.#isSyncing && this.#lateAppends.length === 0
   }
 }

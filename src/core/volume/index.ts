@@ -1,4 +1,4 @@
-export { DataFolder, type DataFolderIdentity } from './data-folder.ts'
+export { DataFolder, type DataFolderIdentity, TOPICS_FOLDER } from './data-folder.ts'
 export { DISK_SPACE_DEFAULTS, DiskSpaceMonitor } from './disk-space.ts'
 export { type GroupCommitMember, GroupCommit, type GroupCommitRound } from './group-commit.ts'
 export { JOURNAL_PATH } from './journal/journal.ts'

@@ -3,6 +3,7 @@
 import type { Command } from 'commander'
 import { type Config, settingFlagName, resolveConfig, SETTINGS, settingEnvVarName } from '../config.ts'
 import { findClosestKnownName, parseJsonFile } from '../wire/index.ts'
+import { enlargeThreadPool } from '../host/index.ts'
 import { withLazyLoadedBrokerModule } from './broker-code.ts'
 import { formatBytes, CommandError, EXIT_CODES } from './output.ts'
 
@@ -34,6 +35,7 @@ Examples:
   }
   command.action(async (flags: Record<string, unknown>) => {
     if (flags['color'] === false) process.env['NO_COLOR'] = '1'
+    enlargeThreadPool()
     const config = await loadBrokerConfig(flags)
     await withLazyLoadedBrokerModule(({ serve }) => serve(config))
   })

@@ -18,8 +18,7 @@ import { measureVolume, VOLUME_SYSTEM_ENTRIES, type VolumeSpace } from './volume
 
 /**
  * Maximum number of concurrent file syncs. With a pool of two threads, syncing 256 files took 43 ms sequentially, 24 ms
- * at a concurrency of 2, and 22 ms at a concurrency of 8. More concurrency would only delay reads that miss the page
- * cache.
+ * at a concurrency of 2, and 22 ms at a concurrency of 8.
  */
 const SYNC_CONCURRENCY = 4
 const LARGE_FILE_BYTES = 16 * 1024 * 1024
@@ -27,7 +26,10 @@ const LARGE_FILE_BYTES = 16 * 1024 * 1024
  * Maximum number of concurrent directory syncs. Each sync needs a file descriptor, and a single flush may create
  * thousands of files.
  */
-const FOLDER_SYNC_CONCURRENCY = 16
+const FOLDER_SYNC_CONCURRENCY = 8
+/** Maximum numbers of pool threads for background syncs and for cold reads, so that appends always find a thread. */
+const BACKGROUND_SYNC_CONCURRENCY = 8
+const COLD_READ_CONCURRENCY = 8
 
 /** Rejects symbolic links, which could point to any file on the host. The flag does not exist on Windows. */
 const NO_LINK = fs.constants.O_NOFOLLOW ?? 0
@@ -49,6 +51,8 @@ export class FileSystemDisk implements Disk {
   /** For each folder that is being synced: that sync, and the one that follows it for the callers that came later. */
   readonly #syncsByFolder = new Map<string, { readonly running: Promise<void>; next?: Promise<void> }>()
   readonly #folderSyncs = new WeightedSemaphore('folder syncs', FOLDER_SYNC_CONCURRENCY)
+  readonly backgroundSyncs = new WeightedSemaphore('background syncs', BACKGROUND_SYNC_CONCURRENCY)
+  readonly coldReads = new WeightedSemaphore('cold reads', COLD_READ_CONCURRENCY)
   /** All unclosed files by path, including those whose descriptor has been evicted. */
   readonly #files = new Map<string, Set<HostFile>>()
 
@@ -160,12 +164,12 @@ export class FileSystemDisk implements Disk {
    * Syncs the files. If a sync fails, the promise rejects only after all started syncs have finished. This ensures that
    * no sync is still running when the broker stops.
    */
-  async sync(files: readonly DiskFile[]): Promise<void> {
+  async sync(files: readonly DiskFile[], isBackground = false): Promise<void> {
     // Fast path for a single file, which is the most common case.
-    if (files.length === 1) return syncOne(files[0])
+    if (files.length === 1) return syncOne(files[0], isBackground)
     let next = 0
     const syncRest = async () => {
-      for (let file = files[next++]; file !== undefined; file = files[next++]) await syncOne(file)
+      for (let file = files[next++]; file !== undefined; file = files[next++]) await syncOne(file, isBackground)
     }
     const workers = Array.from({ length: Math.min(SYNC_CONCURRENCY, files.length) }, syncRest)
     for (const result of await Promise.allSettled(workers)) if (result.status === 'rejected') throw result.reason
@@ -175,26 +179,21 @@ export class FileSystemDisk implements Disk {
    * Concurrent calls for one folder share a sync, as when the partitions of a topic are created. A sync that is already
    * running may have missed the caller's change, so the caller waits for the next one.
    */
-  syncFolder(folder: string): Promise<void> {
-    const syncs = this.#syncsByFolder.get(folder)
+  syncFolder(folder: string, isBackground = false): Promise<void> {
+    const key = `${isBackground} ${folder}`
+    const syncs = this.#syncsByFolder.get(key)
     if (syncs !== undefined)
-      return (syncs.next ??= syncs.running.then(() => (this.exists(folder) ? this.syncFolder(folder) : undefined)))
-    const running = this.#syncFolderInTurn(folder).finally(() => this.#syncsByFolder.delete(folder))
-    this.#syncsByFolder.set(folder, { running })
-    return running
-  }
-
-  async #syncFolderInTurn(folder: string): Promise<void> {
-    // Windows cannot open a directory, and persists directory entries together with the files.
-    if (process.platform === 'win32') return
-    const hasWaited = !this.#folderSyncs.tryTake(1)
-    if (hasWaited) await this.#folderSyncs.wait(1).taken
-    try {
+      return (syncs.next ??= syncs.running.then(() =>
+        this.exists(folder) ? this.syncFolder(folder, isBackground) : undefined,
+      ))
+    const running = inTurn(isBackground ? this.backgroundSyncs : this.#folderSyncs, async (hasWaited) => {
+      // Windows cannot open a directory, and persists directory entries together with the files.
+      if (process.platform === 'win32') return
       // Skip a directory that was removed while this call waited.
       if (!hasWaited || this.exists(folder)) await this.#syncFolder(folder)
-    } finally {
-      this.#folderSyncs.release(1)
-    }
+    }).finally(() => this.#syncsByFolder.delete(key))
+    this.#syncsByFolder.set(key, { running })
+    return running
   }
 
   async #syncFolder(folder: string): Promise<void> {
@@ -276,13 +275,15 @@ class HostFile implements DiskFile, EvictableFile {
     assert(!this.#closed, 'read of a closed file')
     const number = withDiskErrors('open', this.path, () => this.#open())
     this.#operationsInFlight++
-    return new Promise((resolve, reject) =>
-      fs.read(number, into, 0, into.length, position, (error, count) => {
-        this.#endOperation()
-        if (error) reject(diskError('read', this.path, error))
-        else resolve(count)
-      }),
-    )
+    const read = (): Promise<number> =>
+      new Promise((resolve, reject) =>
+        fs.read(number, into, 0, into.length, position, (error, count) => {
+          this.#endOperation()
+          if (error) reject(diskError('read', this.path, error))
+          else resolve(count)
+        }),
+      )
+    return inTurn(this.#disk.coldReads, read)
   }
 
   truncate(size: number): void {
@@ -291,17 +292,19 @@ class HostFile implements DiskFile, EvictableFile {
     this.#size = size
   }
 
-  sync(): Promise<void> {
+  sync(isBackground: boolean): Promise<void> {
     assert(!this.#closed, 'sync of a closed file')
     const number = withDiskErrors('open', this.path, () => this.#open())
     this.#operationsInFlight++
-    return new Promise((resolve, reject) =>
-      fs.fdatasync(number, (error) => {
-        this.#endOperation()
-        if (error) reject(diskError('sync', this.path, error))
-        else resolve()
-      }),
-    )
+    const sync = (): Promise<void> =>
+      new Promise((resolve, reject) =>
+        fs.fdatasync(number, (error) => {
+          this.#endOperation()
+          if (error) reject(diskError('sync', this.path, error))
+          else resolve()
+        }),
+      )
+    return isBackground ? inTurn(this.#disk.backgroundSyncs, sync) : sync()
   }
 
   close(): void {
@@ -364,9 +367,23 @@ class HostFile implements DiskFile, EvictableFile {
   }
 }
 
-function syncOne(file: DiskFile): Promise<void> {
+/** Runs `work` as soon as it has one of the `slots`. */
+async function inTurn<Result>(
+  slots: WeightedSemaphore,
+  work: (hasWaited: boolean) => Promise<Result>,
+): Promise<Result> {
+  const hasWaited = !slots.tryTake(1)
+  if (hasWaited) await slots.wait(1).taken
+  try {
+    return await work(hasWaited)
+  } finally {
+    slots.release(1)
+  }
+}
+
+function syncOne(file: DiskFile, isBackground: boolean): Promise<void> {
   assert(file instanceof HostFile, 'a file of another disk')
-  return file.sync()
+  return file.sync(isBackground)
 }
 
 /**

@@ -7,6 +7,7 @@ import { noopMeter } from '../log/log-rig.ts'
 
 class RecordingCommitMember implements GroupCommitMember {
   readonly file: DiskFile
+  folder = ''
   hasFolder = false
 
   constructor(
@@ -15,6 +16,10 @@ class RecordingCommitMember implements GroupCommitMember {
     readonly story: string[],
   ) {
     this.file = disk.open(name, 'create')
+  }
+
+  get needsOwnSync(): boolean {
+    return this.hasFolder
   }
 
   write(): void {
@@ -93,6 +98,36 @@ test('a group commit syncs the directory of a new file in the same round', () =>
   commits.add(a)
   clock.run(commits.idle())
   expect(story).toEqual(['a writes', 'sync-folder ', 'sync a', 'a synced', 'a settles'])
+})
+
+/** Adds the partitions of one topic, each with a new file. */
+function addNewPartitions({ commits, disk, story }: ReturnType<typeof rig>, count: number): void {
+  for (let i = 0; i < count; i++)
+    commits.add(
+      Object.assign(new RecordingCommitMember(`p${i}`, disk, story), { folder: `wide/${i}`, hasFolder: true }),
+    )
+}
+
+test('the new files of 200 partitions delay other topics by at most two short rounds', () => {
+  const parts = rig()
+  const { clock, commits, story, a, b } = parts
+  addNewPartitions(parts, 200)
+  clock.pass(0.1)
+  commits.add(a)
+  commits.add(Object.assign(b, { folder: 'other/0', hasFolder: true }))
+  clock.run(commits.idle())
+  const rounds = story.filter((line) => line.startsWith('sync ')).map((line) => line.split(' ').slice(1))
+  expect(rounds[1]).toContainValues(['a', 'b'])
+  expect(Math.max(...rounds.map(({ length }) => length))).toBe(17)
+  expect(story.filter((line) => line.endsWith('synced'))).toHaveLength(202)
+})
+
+test('a failed sync also abandons the logs that wait for a later round', () => {
+  const parts = rig()
+  parts.disk.syncsUntilFailure = 1
+  addNewPartitions(parts, 40)
+  expect(() => parts.clock.run(parts.commits.idle())).toThrow('input/output error')
+  expect(parts.story.filter((line) => line.endsWith('abandoned'))).toHaveLength(40)
 })
 
 test('after a failed sync, the group commit performs no further writes or syncs and acknowledges nothing', () => {

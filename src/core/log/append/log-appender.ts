@@ -35,8 +35,8 @@ interface TailOwner {
 
 export class LogAppender implements GroupCommitMember {
   readonly writer: SegmentWriter
+  readonly folder: string
   readonly #owner: TailOwner
-  readonly #folder: string
   readonly #context: LogContext
   readonly #listener: LogListener
   readonly #epochs: LeaderEpochCache
@@ -63,7 +63,7 @@ export class LogAppender implements GroupCommitMember {
   ) {
     const { folder, end } = recovered
     this.#owner = owner
-    this.#folder = folder
+    this.folder = folder
     this.#context = context
     this.#listener = listener
     this.#epochs = recovered.epochs
@@ -175,10 +175,18 @@ export class LogAppender implements GroupCommitMember {
     if (config.flush === 'os') this.#acknowledge(this.writer.written.end)
   }
 
+  get needsOwnSync(): boolean {
+    return !this.#skipsSync && this.writer.needsOwnSync
+  }
+
+  get #skipsSync(): boolean {
+    const isLazy = this.#owner.config.flush === 'os' && this.#refusal !== 'due' && this.#waiters.isEmpty
+    return isLazy && !this.writer.hasUnsyncedSealed
+  }
+
   beginSync(round: GroupCommitRound): boolean {
     const isTruncated = this.#refusal === 'due'
-    const isLazy = this.#owner.config.flush === 'os' && !isTruncated && this.#waiters.isEmpty
-    if (isLazy && !this.writer.hasUnsyncedSealed) return false
+    if (this.#skipsSync) return false
     if (this.writer.isClean && !isTruncated) return false
     this.writer.addUnsynced(round)
     if (this.#owner.config.syncsCheckpoint === true) round.files.push(this.#owner.checkpointFile())
@@ -209,7 +217,7 @@ export class LogAppender implements GroupCommitMember {
 
   /** Truncates the active segment to its last complete batch and suspends writes until the truncation is durable. */
   #truncatePartialBatch(): void {
-    this.#context.events.warn('log-no-space', { folder: this.#folder, endOffset: this.writer.written.end })
+    this.#context.events.warn('log-no-space', { folder: this.folder, endOffset: this.writer.written.end })
     this.#context.space?.noteNoSpace()
     this.#refusal = 'due'
     // Rewrite the recovery checkpoint before truncating. If it still had the state `closed` (clean shutdown), recovery

@@ -77,6 +77,13 @@ export class SegmentWriter {
     return this.#unsynced.size === 0 && !this.#isFolderUnsynced && !this.#isEpochsUnsynced
   }
 
+  /** Whether `addUnsynced` would add a file or folder that the disk must sync separately. */
+  get needsOwnSync(): boolean {
+    if (this.#isFolderUnsynced || this.#isEpochsUnsynced) return true
+    for (const segment of this.#unsynced) if (segment.file().needsOwnSync === true) return true
+    return false
+  }
+
   get hasUnsyncedSealed(): boolean {
     for (const segment of this.#unsynced) if (segment !== this.#active) return true
     return false

@@ -171,7 +171,7 @@ export class JournaledDisk implements Disk {
     void this.#journalDeletions()
   }
 
-  async sync(files: readonly DiskFile[]): Promise<void> {
+  async sync(files: readonly DiskFile[], isBackground = false): Promise<void> {
     const plain: DiskFile[] = []
     const states = new Set<JournaledFileState>()
     for (const file of files) {
@@ -180,13 +180,13 @@ export class JournaledDisk implements Disk {
     }
     const journaled = states.size > 0 ? this.#exclusively(() => this.#syncStates(states)) : null
     // In most calls, either all files are journaled or none are.
-    if (plain.length > 0) await Promise.all([this.#disk.sync(plain), journaled])
+    if (plain.length > 0) await Promise.all([this.#disk.sync(plain, isBackground), journaled])
     else await journaled
   }
 
-  async syncFolder(folder: string): Promise<void> {
+  async syncFolder(folder: string, isBackground = false): Promise<void> {
     if (this.#removed.has(folder)) await this.#exclusively(() => this.#syncFolderAndForget(folder))
-    else await this.#settle(folder)
+    else await this.#settle(folder, isBackground)
   }
 
   /**
@@ -385,8 +385,8 @@ export class JournaledDisk implements Disk {
     return left
   }
 
-  async #settle(folder: string): Promise<void> {
-    const settle = await this.#syncFolder(folder)
+  async #settle(folder: string, isBackground = false): Promise<void> {
+    const settle = await this.#syncFolder(folder, isBackground)
     settle()
   }
 
@@ -394,9 +394,9 @@ export class JournaledDisk implements Disk {
    * Syncs a folder. Returns a function that adds the folder to `#settled`. That function does nothing if any file was
    * deleted or renamed since the sync began.
    */
-  async #syncFolder(folder: string): Promise<() => void> {
+  async #syncFolder(folder: string, isBackground = false): Promise<() => void> {
     const unlinkCountBefore = this.#unlinkCount
-    await this.#disk.syncFolder(folder)
+    await this.#disk.syncFolder(folder, isBackground)
     return () => {
       if (this.#unlinkCount === unlinkCountBefore) this.#settled.set(folder, true)
     }

@@ -99,6 +99,10 @@ export class JournaledFile implements DiskFile {
     return this.state.path
   }
 
+  get needsOwnSync(): boolean {
+    return !this.state.isJournalable
+  }
+
   size(): number {
     return this.#file.size()
   }
