@@ -219,6 +219,7 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
   },
   Cluster: {
     Membership: [
+      panel('Impaired brokers', 'naru_brokers_impaired', 'instance'),
       panel('Brokers', 'naru_cluster_brokers', 'instance', 'state'),
       panel('Versions', 'naru_build_info', 'version', 'bun'),
       panel('Broker IDs and racks', 'naru_broker_info', 'instance', 'broker', 'rack'),

@@ -35,6 +35,7 @@ function perCluster(operator: 'sum' | 'max' | 'count', series: string, ...labels
 
 export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, AlertRule>> = {
   'broker-down': { for: '1m', expr: 'up{job="naru"} == 0' },
+  'broker-impaired': { for: '1m', expr: `${perCluster('max', 'naru_brokers_impaired')} > 0` },
   'no-controller': { for: '30s', expr: `${perCluster('max', 'naru_raft_has_controller')} == 0` },
   'two-controllers': { for: '1m', expr: `${perCluster('sum', 'naru_raft_is_controller')} > 1` },
   'controller-changes': { for: '0m', expr: `${perCluster('max', 'changes(naru_raft_term[1h])')} > 5` },

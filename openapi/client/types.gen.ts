@@ -2952,7 +2952,7 @@ export type Finding = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'queue-results-blocked' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-impaired' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'queue-results-blocked' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
     /**
      * `critical` if client requests are failing or data is at risk, otherwise `warning`.
      */
@@ -3016,7 +3016,7 @@ export type HealthCause = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'queue-results-blocked' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-impaired' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'queue-results-blocked' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
     /**
      * Highest severity of this root cause and of the health findings grouped under it.
      */
@@ -11206,6 +11206,10 @@ export type ListEventsData = {
          * Maximum number of events to return. If more match, the most recent are returned.
          */
         limit?: number;
+        /**
+         * If true, returns only the cluster timeline: which brokers were fenced, impaired or elected, and why.
+         */
+        timeline?: boolean;
     };
     url: '/v1/events';
 };

@@ -272,6 +272,13 @@ export const SETTINGS = {
       'Time without a heartbeat after which the cluster fences this broker and moves its leaderships. Raise it on ' +
       'hosts that stall, at the cost of a slower failover. Brokers may use different values. Requires feature level 8.',
   },
+  rebuildAfterMs: {
+    ...numericSetting('ms', 0, 7 * 86_400_000),
+    default: 0,
+    about:
+      'Time for which a broker may be down before the controller rebuilds its replicas on the other brokers. 0 disables ' +
+      "this. The controller's value applies, so give all brokers the same one.",
+  },
   featureLevel: {
     schema: z.enum(['lone', 'auto', 'hold']),
     argument: 'lone|auto|hold',

@@ -404,6 +404,15 @@ test(
 )
 
 test(
+  'the broker-impaired alert fires when a broker is paused repeatedly',
+  async () => {
+    await replaceCluster([])
+    await expectAlertsTriggered(['broker-impaired'], () => pauseBroker(3, 4_500).then(() => Bun.sleep(2_000)))
+  },
+  TEST_TIMEOUT_MS,
+)
+
+test(
   'the upgrade-unfinished alert fires while a new broker runs at the feature level of the latest release',
   async () => {
     await prometheus.end()

@@ -20,6 +20,8 @@ import {
   MetadataService,
   ProducerIdAllocator,
   type FeatureUpgradePolicy,
+  ClusterTimeline,
+  VitalsMeter,
 } from '../control/index.ts'
 import { Timers } from '../timers/index.ts'
 import { type LogContext, RecentWritesCache } from '../log/index.ts'
@@ -205,13 +207,21 @@ const METADATA_SNAPSHOT_BYTES = 16 << 20
 const SCHEDULE_SNAPSHOT_BYTES = 32 << 20
 
 export async function startBrokerComponents(options: BrokerOptions): Promise<BrokerComponents> {
-  const { disk, codec, events, random, settings, cluster, halt } = options
+  const { codec, events, random, settings, cluster, halt } = options
   const { topicDefaults } = settings
   const budgets = { ...stateBudgetsFor(settings.memoryBytes ?? Infinity), ...settings.budgets }
   const clock = new JumpResistantClock(options.clock, events)
   const timers = new Timers(options.clock)
-  const space = new DiskSpaceMonitor(disk, events)
-  const commits = new GroupCommit(disk, options.clock, options.meter, halt, new BufferOwners(options.freeing))
+  const space = new DiskSpaceMonitor(options.disk, events)
+  const vitals = cluster && new VitalsMeter(options.disk, options.clock, space, (...given) => commits.syncNow(...given))
+  const disk = vitals?.disk ?? options.disk
+  const commits: GroupCommit = new GroupCommit(
+    disk,
+    options.clock,
+    options.meter,
+    halt,
+    new BufferOwners(options.freeing),
+  )
   const waiting = new FetchWaitManager(options.clock, timers, commits)
   const traffic = new BrokerThroughputMetrics()
   const lifecycle = new BrokerLifecycle()
@@ -245,6 +255,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     isUsed,
     peers,
     defaults: topicDefaults,
+    rebuildAfterMs: cluster?.rebuildAfterMs,
     snapshotBytes: options.metadataSnapshotBytes ?? METADATA_SNAPSHOT_BYTES,
     halt,
   })
@@ -259,6 +270,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     timers,
     raisePolicy,
     damaged: () => replicas.ineligibleReplicas(),
+    vitals,
     uncleanFlush,
   })
   const starts = isStandalone ? null : new BrokerStartHistory(logContext, member.incarnationId)
@@ -291,6 +303,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
         .activateLeader(localPartition)
         .catch((error: unknown) => halt('a partition that this broker leads is unusable', error))
     },
+    isDiskHung: () => member.impairment === 'disk-hung',
     catchUpBytesPerS: settings.replicationBytesPerS ?? 0,
     hasLease: () => member.hasLease,
   })
@@ -603,6 +616,11 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   peerTransport.serveWith(peerRequestHandler)
   registerPeerMetrics(options.meter, peerTransport, reads, peerRequestHandler)
 
+  if (!isStandalone) {
+    const timeline = new ClusterTimeline(options.clock, events, metadata.controller)
+    metadata.onImage = (before, after) => timeline.record(before, after)
+    metadata.onController((controller) => timeline.recordController(controller))
+  }
   metadata.onBrokers = () => transactions.brokersChanged()
   metadata.startFollowing(async (delta) => {
     await replicas.follow(delta)

@@ -8,6 +8,7 @@ import { Deque, type PersistentMapOperationStats, PersistentMap, type TopicId } 
 import { InapplicableRecordError } from '../machine/index.ts'
 import { type AccessImage, applyAccessRecord, OPEN_ACCESS_IMAGE } from './access/access-image.ts'
 import type { AccessRecord } from './access/access-records.ts'
+import { isDispensable, isImpaired } from './broker-condition.ts'
 import { prefixOfProducerId } from './producer-id-prefix.ts'
 import {
   type BrokerImage,
@@ -26,6 +27,8 @@ import {
   removeFromIsr,
   transferLeadershipFrom,
   markReplicaLost,
+  avoidsLeading,
+  transferLeadershipToFitter,
 } from './placement/in-sync.ts'
 import { reinstateLeader, clearFencedLeader } from './placement/partitions.ts'
 import {
@@ -36,6 +39,8 @@ import {
   type ReplicasLostRecord,
   type TopicDeletedRecord,
   unknownRecordFields,
+  type BrokerConditionRecord,
+  type FenceReason,
 } from './records.ts'
 import { ReplicaIndex } from './replica-index.ts'
 import type { TopicConfigPatch } from './topic-config.ts'
@@ -209,11 +214,12 @@ export class ClusterState {
     return this.setFenced(nodeId, record.isFenced, brokerEpoch)
   }
 
-  setFenced(nodeId: number, isFenced: boolean, epoch: number): BrokerImage {
+  setFenced(nodeId: number, isFenced: boolean, epoch: number, fenceReason?: FenceReason): BrokerImage {
     const known = this.#brokers.get(nodeId)
     if (known === undefined) throw new InapplicableRecordError(`broker ${nodeId} does not exist`)
     this.markEpochUsed(epoch)
-    const broker = { ...known, isFenced }
+    const { fenceReason: _, ...rest } = known
+    const broker = { ...rest, isFenced, ...(fenceReason && { fenceReason }) }
     this.#putBroker(broker)
     // The broker can be elected only where it has a replica, and all other partitions already have a leader if they can.
     this.#changePartitionsOn(nodeId, epoch, (partition, election) => {
@@ -230,6 +236,25 @@ export class ClusterState {
     if (known === undefined) throw new InapplicableRecordError(`broker ${nodeId} does not exist`)
     const broker = { ...known, sessionTimeoutMs }
     this.#putBroker(broker)
+    return broker
+  }
+
+  setCondition({ nodeId, condition, epoch }: BrokerConditionRecord): BrokerImage {
+    const known = this.#brokers.get(nodeId)
+    if (known === undefined) throw new InapplicableRecordError(`broker ${nodeId} does not exist`)
+    this.markEpochUsed(epoch)
+    const { condition: _, ...rest } = known
+    const broker = { ...rest, ...(condition.incidents > 0 && { condition }) }
+    this.#putBroker(broker)
+    if (isImpaired(known) || !isImpaired(broker)) return broker
+    // The broker gave up its lease before it reported the cause, so its successors may commit without it at once.
+    const brokerOf = (id: number): BrokerImage | undefined => this.#brokers.get(id)
+    this.#changePartitionsOn(nodeId, epoch, (one, election) => {
+      const moved = transferLeadershipToFitter(one, nodeId, epoch, brokerOf)
+      return isDispensable(nodeId, one.isr, election.minInSync, brokerOf)
+        ? removeFromIsr(moved, nodeId, election)
+        : moved
+    })
     return broker
   }
 
@@ -342,7 +367,7 @@ export class ClusterState {
 
   #changePartitionsAt(topic: TopicImage, positions: Iterable<number>, epoch: number, change: LeadershipChange): void {
     const isLive = (nodeId: number): boolean => this.#brokers.get(nodeId)?.isFenced === false
-    const isDraining = (nodeId: number): boolean => this.#brokers.get(nodeId)?.drains !== undefined
+    const isDraining = (nodeId: number): boolean => avoidsLeading(this.#brokers.get(nodeId))
     let writable: PartitionImage[] | null = null
     for (const at of positions) {
       const before = (writable ?? topic.partitions)[at]

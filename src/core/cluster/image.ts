@@ -12,7 +12,8 @@ import {
 import { type AccessImage, OPEN_ACCESS_IMAGE } from './access/access-image.ts'
 import { prefixOfProducerId } from './producer-id-prefix.ts'
 import { INTERNAL_TOPICS } from './internal-names.ts'
-import type { UnknownRecordFields } from './records.ts'
+import type { BrokerCondition } from './broker-condition.ts'
+import type { FenceReason, UnknownRecordFields } from './records.ts'
 import { ReplicaIndex } from './replica-index.ts'
 import type { TopicConfigPatch } from './topic-config.ts'
 import type { SqsQueueMetadata } from './sqs-metadata.ts'
@@ -89,6 +90,10 @@ export interface BrokerImage {
   readonly brokerEpoch: number
   /** A fenced broker leads no partitions. It is unresponsive, stopping or lagging in metadata. */
   readonly isFenced: boolean
+  /** Why the broker is fenced. Absent while it starts, and below feature level 8. */
+  readonly fenceReason?: FenceReason
+  /** Absent unless this process is impaired or has had recent incidents. */
+  readonly condition?: BrokerCondition
   /** The session timeout of this registration. Absent if it is the default. */
   readonly sessionTimeoutMs?: number
   /**

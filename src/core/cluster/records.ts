@@ -8,6 +8,7 @@
 
 import { type InferByKind, schema, type TopicId } from '../base/index.ts'
 import { UnreadableRecordError } from '../machine/index.ts'
+import { BROKER_CONDITION_SCHEMA, isFenceReason } from './broker-condition.ts'
 import { isStoredTopicConfig } from './topic-config-check.ts'
 import { isSqsQueueMetadata } from './sqs-metadata.ts'
 import { isSessionTimeout } from './session-timeout.ts'
@@ -252,6 +253,15 @@ const RECORD_SCHEMAS = {
   },
   /** Sets the session timeout of a broker until it registers again (level 8). */
   'broker-session-set': { nodeId: isPositiveInteger, sessionTimeoutMs: isSessionTimeout },
+  /**
+   * Sets the condition of a broker until it registers again (level 8). If the broker becomes impaired, its leaderships
+   * move to fitter in-sync replicas, and it leaves every ISR that meets its minimum without it.
+   */
+  'broker-condition-set': {
+    nodeId: isPositiveInteger,
+    condition: objectWith(BROKER_CONDITION_SCHEMA),
+    epoch: isPositiveInteger,
+  },
   /** Removes a broker that no partition refers to any more (level 2). */
   'broker-forgotten': { nodeId: isPositiveInteger },
   'partition-retiring': {
@@ -284,9 +294,9 @@ const RECORD_SCHEMAS = {
   /**
    * Fences a broker. Below feature level 2, its partitions go offline. From level 2 on, it leaves every ISR, and each
    * partition that it led elects the next in-sync replica with leader epoch `epoch`. One record covers all of its
-   * partitions.
+   * partitions. `why` requires level 8.
    */
-  'broker-fenced': { nodeId: isPositiveInteger, epoch: isPositiveInteger },
+  'broker-fenced': { nodeId: isPositiveInteger, epoch: isPositiveInteger, why: optional(isFenceReason) },
   /** Unfences a broker. The broker becomes the leader of each offline partition that it is eligible to lead. */
   'broker-unfenced': { nodeId: isPositiveInteger, epoch: isPositiveInteger },
   'epochs-drawn': {
@@ -308,6 +318,8 @@ export type LegacyPartitionChangedRecord = InferByKind<typeof RECORD_SCHEMAS, 'p
 export type ReplicasChangedRecord = InferByKind<typeof RECORD_SCHEMAS, 'replicas-changed'>
 export type ReplicasLostRecord = InferByKind<typeof RECORD_SCHEMAS, 'replicas-lost'>
 export type BrokerDrainingRecord = InferByKind<typeof RECORD_SCHEMAS, 'broker-draining'>
+export type BrokerConditionRecord = InferByKind<typeof RECORD_SCHEMAS, 'broker-condition-set'>
+export type FenceReason = NonNullable<InferByKind<typeof RECORD_SCHEMAS, 'broker-fenced'>['why']>
 export type PartitionRetiringRecord = InferByKind<typeof RECORD_SCHEMAS, 'partition-retiring'>
 export type BrokerRegisteredRecord = InferByKind<typeof RECORD_SCHEMAS, 'broker-registered'>
 

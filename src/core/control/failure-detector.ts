@@ -122,7 +122,8 @@ export class BrokerFailureDetector {
     this.#deadController = metadata.controller === nodeId ? broker : null
     if (metadata.controller === nodeId) return metadata.onControllerExited(nodeId)
     // Use the broker epoch from before the probes, so that a restarted process is not fenced.
-    if (broker !== null) await metadata.decide({ kind: 'fence-broker', nodeId, brokerEpoch: broker.brokerEpoch })
+    if (broker !== null)
+      await metadata.decide({ kind: 'fence-broker', nodeId, brokerEpoch: broker.brokerEpoch, hasExited: true })
   }
 
   /** Probes the broker and returns true after `CONSECUTIVE_REFUSALS` refused connections in a row. */

@@ -14,3 +14,5 @@ export { type ProducerIdStatus, type ProducerIdResult, ProducerIdAllocator } fro
 export { type QuorumRecoveryReport, recoverQuorum } from './quorum-recovery.ts'
 export { replaceBroker } from './replacement.ts'
 export { targetVoterCount } from './voter-placement.ts'
+export { ClusterTimeline } from './timeline.ts'
+export { VitalsMeter } from './vitals.ts'

@@ -11,6 +11,7 @@ import {
   V0_4_FEATURE_LEVEL,
   type WebhookCommand,
   type WebhookReply,
+  type ImpairmentCause,
 } from '../cluster/index.ts'
 import type { EventLogger, PeerNetwork, Random } from '../ports/index.ts'
 import { StartupRefusedError } from '../quorum/index.ts'
@@ -19,6 +20,8 @@ import { BrokerFailureDetector } from './failure-detector.ts'
 import { FeatureLevelManager, type FeatureUpgradePolicy } from './feature-levels.ts'
 import type { QuorumCommand, QuorumReply, UpgradeFeatureLevelCommand, FeatureLevelUpgradeReply } from './commands.ts'
 import { CommandForwarder } from './command-forwarder.ts'
+import { ImpairmentMonitor } from './impairment-monitor.ts'
+import type { VitalsMeter } from './vitals.ts'
 import type { MetadataService, MetadataRefusal } from './metadata.ts'
 import { MetadataBarrier } from './metadata-barrier.ts'
 import { BrokerRegistration } from './registration.ts'
@@ -36,6 +39,8 @@ export interface BrokerClusterOptions {
   rack: string | null
   /** How long the controller waits for a heartbeat of this broker. Defaults to `BROKER_SESSION_TIMEOUT_MS`. */
   sessionTimeoutMs?: number
+  /** How long a broker may be down before this one, as the controller, rebuilds its replicas. 0 means never. */
+  rebuildAfterMs?: number
   /** The host's boot id. Absent or null if the host does not provide one. */
   bootId?: string | null
   /** If the data folder was empty at this start, the number of brokers that responded at the seed addresses. */
@@ -60,6 +65,8 @@ export interface ClusterMemberDeps {
   readonly raisePolicy: FeatureUpgradePolicy
   /** Lists the partitions whose local replica is unusable, so that the controller elects other leaders. */
   readonly damaged: () => Iterable<TopicPartitionId>
+  /** If absent, the broker never reports an impairment. */
+  readonly vitals?: VitalsMeter | undefined
   /** See `RegisterBrokerCommand`. */
   readonly uncleanFlush: 'group' | 'os' | null
 }
@@ -75,6 +82,7 @@ export class ClusterMember {
   readonly #levels: FeatureLevelManager
   readonly #deps: ClusterMemberDeps
   readonly #registration: BrokerRegistration
+  readonly #monitor: ImpairmentMonitor | undefined
   #isStarting = true
 
   constructor(deps: ClusterMemberDeps) {
@@ -91,11 +99,16 @@ export class ClusterMember {
     // upgrade, and leave a new cluster at level 0.
     const admits = (id: number): boolean => id === nodeId || !this.#mustRaiseLevel
     this.forwarding = new CommandForwarder({ nodeId, peers, timers, random, metadata, failures, admits, ...deciders })
+    const { vitals } = deps
+    const sessionTimeoutMs = cluster?.sessionTimeoutMs ?? BROKER_SESSION_TIMEOUT_MS
+    this.#monitor =
+      vitals && new ImpairmentMonitor({ nodeId, sessionTimeoutMs, vitals, peers, metadata, timers, events })
     this.#registration = new BrokerRegistration({
       nodeId,
       directoryId,
       site: { address: cluster?.address ?? '', rack: cluster?.rack ?? null },
-      sessionTimeoutMs: cluster?.sessionTimeoutMs ?? BROKER_SESSION_TIMEOUT_MS,
+      sessionTimeoutMs,
+      impairment: () => this.impairment,
       metadata,
       forwarding: this.forwarding,
       ...deciders,
@@ -114,6 +127,11 @@ export class ClusterMember {
   /** Whether this broker may currently serve requests as a partition leader. Always true for a standalone broker. */
   get hasLease(): boolean {
     return this.#deps.cluster === null || this.#registration.hasLease
+  }
+
+  /** Why this broker finds itself impaired, or null. With a hung or full disk, its own metadata cannot show that. */
+  get impairment(): ImpairmentCause | null {
+    return this.#monitor?.cause ?? null
   }
 
   /** The node id of the last known controller, or null if none is known. */
@@ -222,6 +240,7 @@ export class ClusterMember {
     if (sessionTimeoutMs !== BROKER_SESSION_TIMEOUT_MS && metadata.image.featureLevel < V0_4_FEATURE_LEVEL)
       events.warn('session-timeout-deferred', { sessionTimeoutMs })
     this.#registration.start()
+    this.#monitor?.start()
   }
 
   /**
@@ -247,6 +266,7 @@ export class ClusterMember {
   }
 
   async close(): Promise<void> {
+    this.#monitor?.close()
     if (this.#deps.cluster !== null) await this.#registration.close()
     this.forwarding.close()
   }

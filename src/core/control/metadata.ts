@@ -53,6 +53,8 @@ export interface MetadataServiceOptions {
   readonly isUsed: boolean
   readonly peers: PeerNetwork
   readonly defaults: TopicDefaults
+  /** See `ClusterMachineOptions`. */
+  readonly rebuildAfterMs?: number | undefined
   readonly snapshotBytes: number
   readonly halt: (why: string, error: unknown) => void
   /** Overrides the Raft options in tests. */
@@ -90,6 +92,8 @@ export class MetadataService {
   #unreadable: StartupRefusedError | null = null
   #wasController = false
   readonly #balances = new SerialExecutor()
+  /** Called with the previous and the new image after each change. */
+  onImage: ((before: ClusterImage, after: ClusterImage) => void) | null = null
   /** Called when the access control state changes. */
   onAccess: (() => void) | null = null
   /** Called when a broker's registration, fencing or drain state changes. */
@@ -108,7 +112,7 @@ export class MetadataService {
    * be committed. Rejects with `StartupRefusedError` if a stored record cannot be applied.
    */
   static async open(setup: MetadataServiceOptions): Promise<MetadataService> {
-    const { world, random, nodeId, defaults, snapshotBytes, halt, ...quorum } = setup
+    const { world, random, nodeId, defaults, rebuildAfterMs, snapshotBytes, halt, ...quorum } = setup
     const journal = await RaftStateLog.open({ folder: METADATA_FOLDER, context: world, random, halt, ...quorum })
     const metadata = new MetadataService(journal, world.clock, halt)
     const idBytes = new Uint8Array(20)
@@ -118,6 +122,7 @@ export class MetadataService {
         new ClusterMachine({
           nodeId,
           defaults,
+          rebuildAfterMs,
           producerIdPrefix,
           newTopicId: () => {
             random.fill(idBytes)
@@ -187,9 +192,13 @@ export class MetadataService {
     this.#followedImage = this.#image
   }
 
-  /** Sets the listener that is called when the controller changes. */
+  /** Adds a listener that is called when the controller changes. */
   onController(listener: (nodeId: number) => void): void {
-    this.#journal.onLeader = (leader) => listener(nodeIdOf(leader))
+    const earlier = this.#journal.onLeader
+    this.#journal.onLeader = (leader) => {
+      earlier?.(leader)
+      listener(nodeIdOf(leader))
+    }
   }
 
   /** The node id of the last known controller, or null if none is known. */
@@ -341,6 +350,7 @@ export class MetadataService {
     if (image.featureLevel >= RECOVERY_FEATURE_LEVEL) this.quorum.reportToWitnesses()
     if (image.access !== before.access) this.onAccess?.()
     if (image.haveBrokersChangedSince(before)) this.onBrokers?.()
+    this.onImage?.(before, image)
     if (this.#follow === null || this.#isFollowDue) return
     this.#isFollowDue = true
     this.#followed = this.#followed

@@ -15,6 +15,9 @@ import {
   BROKER_SESSION_TIMEOUT_MS,
   leaderLeaseMs,
   V0_4_FEATURE_LEVEL,
+  type ImpairmentCause,
+  isImpaired,
+  mayBecomeImpaired,
 } from '../cluster/index.ts'
 import type { Random } from '../ports/index.ts'
 import type { FeatureLevelManager } from './feature-levels.ts'
@@ -36,6 +39,7 @@ export interface BrokerRegistrationDeps {
   readonly random: Random
   /** Lists the partitions whose local replica is unusable. */
   readonly damaged: () => Iterable<TopicPartitionId>
+  readonly impairment: () => ImpairmentCause | null
   readonly uncleanFlush: 'group' | 'os' | null
 }
 
@@ -63,6 +67,8 @@ export class BrokerRegistration {
   #brokerEpoch = 0
   #isClosed = false
   #leaseEndMs = 0
+  /** The number of heartbeats in flight that ask the controller to declare this broker impaired. */
+  #pendingResignations = 0
   /** The response to the most recent heartbeat. */
   #lastResponse: Promise<unknown> = Promise.resolve()
 
@@ -127,7 +133,7 @@ export class BrokerRegistration {
     if (this.#isClosed) return
     if (reply?.kind === 'stale-broker') await this.register()
     const isWell = reply?.kind === 'heard' && !reply.isFenced
-    if (isWell) this.#leaseEndMs = sentMs + leaseMs
+    if (isWell && this.#pendingResignations === 0) this.#leaseEndMs = sentMs + leaseMs
     void quorum.grow()
     void levels.maybeAutoUpgrade()
     const replicates = metadata.image.featureLevel >= REPLICATION_FEATURE_LEVEL
@@ -138,11 +144,12 @@ export class BrokerRegistration {
   }
 
   #heartbeat(isStopping: boolean): Promise<BrokerReply | MetadataRefusal> {
-    const { nodeId, forwarding } = this.#deps
+    const { nodeId, forwarding, metadata } = this.#deps
     const { isCaughtUp } = this
     const sessionTimeoutMs = this.#sessionTimeoutMs
     const damaged = this.#corruptReplicas()
-    return forwarding.submit({
+    const impairment = this.#impairmentToReport()
+    const response = forwarding.submit({
       kind: 'broker-heartbeat',
       nodeId,
       brokerEpoch: this.#brokerEpoch,
@@ -151,7 +158,21 @@ export class BrokerRegistration {
       featureLevel: NEWEST_FEATURE_LEVEL,
       ...(sessionTimeoutMs !== BROKER_SESSION_TIMEOUT_MS && { sessionTimeoutMs }),
       ...(damaged.length > 0 && { damaged }),
+      ...(impairment !== null && { impairment }),
     })
+    if (impairment === null || isImpaired(metadata.image.broker(nodeId))) return response
+    // The controller will replace this leader at once, and a broker with a hung disk cannot learn of that.
+    this.#leaseEndMs = 0
+    this.#pendingResignations++
+    return response.finally(() => this.#pendingResignations--)
+  }
+
+  #impairmentToReport(): ImpairmentCause | null {
+    const { nodeId, metadata, impairment } = this.#deps
+    const cause = impairment()
+    // A controller with a hung disk could not apply the record, and all later heartbeats would wait for it.
+    if (cause === null || (cause === 'disk-hung' && metadata.isController)) return null
+    return mayBecomeImpaired(metadata.image, nodeId) ? cause : null
   }
 
   /** Returns the unusable local replicas that the metadata still lists as leader, in sync or eligible. */

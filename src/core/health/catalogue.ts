@@ -81,6 +81,16 @@ export const HEALTH_FINDING_CATALOGUE = {
       'a reassignment is using the bandwidth.',
     prevent: 'Give all brokers similar disks and network links, with spare capacity.',
   },
+  'broker-impaired': {
+    severity: 'warning',
+    means:
+      'A broker is running, but its disk is hung, full or slow, or its process keeps stalling. Other brokers have taken ' +
+      'its roles where they can, so its partitions have one in-sync replica fewer.',
+    doNext:
+      'Check the host of broker BROKER with `iostat -x 1`, `df`, `vmstat 1` and `dmesg`. The broker takes its roles back ' +
+      'after a quiet period, or when you restart it. Do not stop another broker until then.',
+    prevent: 'Give all brokers similar disks and dedicated CPUs. On hosts that stall, raise `--broker-session-ms`.',
+  },
   'broker-down': {
     severity: 'warning',
     means:

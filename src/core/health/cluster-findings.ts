@@ -7,6 +7,9 @@ import {
   type PartitionHealth,
   type PartitionImage,
   NEWEST_FEATURE_LEVEL,
+  IMPAIRMENT_DESCRIPTIONS,
+  type ImpairmentCause,
+  quietPeriodMs,
 } from '../cluster/index.ts'
 import type { Broker } from '../broker/index.ts'
 import type { HealthFindingCode } from './catalogue.ts'
@@ -41,7 +44,11 @@ export async function collectClusterFindings(
   if (controller === null) {
     findings.push({ code: 'no-controller', subject: {}, what: 'The cluster has no controller' })
   }
-  for (const { nodeId, isFenced, address } of image.brokers()) {
+  for (const { nodeId, isFenced, address, condition } of image.brokers()) {
+    if (condition?.cause !== undefined) {
+      const note = `. It returns after ${quietPeriodMs(condition) / 1000} s without a symptom`
+      findings.push(impairmentFinding(nodeId, condition.cause, note))
+    }
     if (!isFenced) continue
     const where = address === '' ? '' : ` (${address})`
     findings.push({ code: 'broker-down', subject: { broker: nodeId }, what: `Broker ${nodeId}${where} is down` })
@@ -51,6 +58,11 @@ export async function collectClusterFindings(
     findings.push({ code: 'upgrade-unfinished', subject: {}, what })
   }
   return [...(await partitionFindings(broker, image)), ...findings]
+}
+
+export function impairmentFinding(nodeId: number, cause: ImpairmentCause, note = ''): HealthFinding {
+  const what = `Broker ${nodeId} is impaired: ${IMPAIRMENT_DESCRIPTIONS[cause]}${note}`
+  return { code: 'broker-impaired', subject: { broker: nodeId }, what }
 }
 
 /**

@@ -3,13 +3,13 @@
 //
 // Health is evaluated on request and also every few seconds, so that each finding has a start time.
 
-import type { ClusterImage } from '../cluster/index.ts'
+import { type ClusterImage, isImpaired } from '../cluster/index.ts'
 import type { Broker } from '../broker/index.ts'
 import { collectBrokerFindings, type HostMeasurements } from './broker-findings.ts'
 import type { ForwardedCounts } from './capacities.ts'
 import { CapacityMonitor } from './capacity-monitor.ts'
 import { collectCoordinatorFindings, type UnattendedQueue, unattendedQueueFindings } from './coordinator-findings.ts'
-import { collectClusterFindings } from './cluster-findings.ts'
+import { collectClusterFindings, impairmentFinding } from './cluster-findings.ts'
 import type { HealthFinding } from './finding.ts'
 import { HotPartitionDetector } from './hot-partitions.ts'
 import { collectQuorumFindings } from './quorum-findings.ts'
@@ -91,7 +91,7 @@ export class HealthMonitor {
     await this.#hot.check()
     await this.capacities.measure()
     const ofBroker = await collectBrokerFindings(this.#broker, this.host())
-    const cluster = this.#track(await this.#clusterFindings())
+    const cluster = this.#track([...(await this.#clusterFindings()), ...this.#unrecordedImpairment()])
     const own = this.#track([
       ...ofBroker,
       ...(await this.#stalled.check()),
@@ -117,6 +117,13 @@ export class HealthMonitor {
       return { ...finding, sinceMs: known.sinceMs }
     })
     return seen.filter(({ sinceMs, reportAfterMs = 0 }) => this.#broker.nowMs() - sinceMs >= reportAfterMs)
+  }
+
+  /** Reports an impairment of this broker that its metadata does not show, because its disk cannot store the change. */
+  #unrecordedImpairment(): HealthFinding[] {
+    const { image, member, identity } = this.#broker
+    if (member.impairment === null || isImpaired(image.broker(identity.nodeId))) return []
+    return [impairmentFinding(identity.nodeId, member.impairment)]
   }
 
   async #clusterFindings(): Promise<readonly HealthFinding[]> {

@@ -22,6 +22,23 @@ const info = kindsOf('info')
 const warn = kindsOf('warn')
 const error = kindsOf('error')
 
+/** The events that make up the timeline of a cluster. Every broker logs them. */
+export const TIMELINE_EVENTS = {
+  'controller-elected': info('A broker became the controller.', 'nodeId why'),
+  'broker-fenced': info('A broker counts as down. It leads no partitions and is in no ISR.', 'nodeId why'),
+  'broker-unfenced': info('A broker counts as live.', 'nodeId why'),
+  'broker-impaired': warn(
+    'A broker was relieved of its roles, because it would hold up the others.',
+    'nodeId cause why',
+  ),
+  'broker-recovered': info('A broker is no longer impaired, and takes its roles back.', 'nodeId why'),
+  'leaders-elected': info('A broker became the leader of some partitions.', 'nodeId partitions why'),
+  'leaders-lost': info('Some partitions that a broker led have no leader now.', 'nodeId partitions why'),
+  'isr-left': info('A broker left the in-sync replicas of some partitions.', 'nodeId partitions why'),
+  'isr-joined': info('A broker joined the in-sync replicas of some partitions.', 'nodeId partitions why'),
+  'replicas-moving': info('Some replicas of a broker began to move to other brokers.', 'nodeId partitions why'),
+}
+
 export const LOG_EVENT_CATALOGUE = {
   // --- Startup and shutdown ---
   starting: info(
@@ -200,6 +217,14 @@ export const LOG_EVENT_CATALOGUE = {
     'Another broker refuses connections and is considered dead. Its partitions fail over immediately.',
     'nodeId why',
   ),
+  'impairment-detected': warn(
+    'This broker found itself much less fit than its peers, and asks to be relieved of its roles. `syncMs` is the ' +
+      'latency of its disk, and `lagMs` the delay of its event loop.',
+    'why syncMs lagMs',
+  ),
+
+  // --- The cluster timeline ---
+  ...TIMELINE_EVENTS,
 
   // --- Metadata ---
   'waiting-for-controller': warn(

@@ -5,6 +5,7 @@ export { type CronEvaluator, NO_CRON_EVALUATOR } from './cron-times.ts'
 export { type Disk, DiskError, type DiskFile } from './disk.ts'
 export {
   LOG_EVENT_CATALOGUE,
+  TIMELINE_EVENTS,
   type EventFields,
   type EventLevel,
   type EventLogger,

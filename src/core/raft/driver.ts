@@ -83,6 +83,8 @@ export class RaftDriver implements RaftStoreListener {
   #reportsToWitnesses = false
   #isRollbackLogged = false
   #wasRolledBack = false
+  /** Whether a broker is unfit to receive the leadership in a transfer. */
+  isUnfit: (nodeId: number) => boolean = () => false
 
   constructor(dependencies: RaftDriverDeps) {
     this.#dependencies = dependencies
@@ -200,12 +202,23 @@ export class RaftDriver implements RaftStoreListener {
     const raft = this.#raft
     if (raft?.role !== 'leader') return false
     let best: ReplicaId | null = null
-    for (const voter of raft.voters) {
-      if (!this.#connected.has(voter) || raft.progressOf(voter)?.abstaining === true) continue
+    for (const voter of this.#successors(raft)) {
       const match = raft.progressOf(voter)?.match ?? 0
       if (best === null || match > (raft.progressOf(best)?.match ?? 0)) best = voter
     }
     return best !== null && this.transfer(best).kind === 'started'
+  }
+
+  /** Whether the fit voters could elect one of themselves without the vote, and thus the disk, of this replica. */
+  get isReplaceable(): boolean {
+    return this.#raft !== null && 2 * this.#successors(this.#raft).length > this.#raft.voters.length
+  }
+
+  #successors(raft: Raft): ReplicaId[] {
+    return raft.voters.filter(
+      (voter) =>
+        this.#connected.has(voter) && raft.progressOf(voter)?.abstaining !== true && !this.isUnfit(nodeIdOf(voter)),
+    )
   }
 
   /**

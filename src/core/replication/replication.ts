@@ -2,7 +2,7 @@
 // per leader. As a leader, it has one `FollowerFetchSession` per follower and proposes ISR changes to the controller.
 
 import { forEachTimeSliced } from '../base/index.ts'
-import { type ClusterImage, leaderLeaseMs, V0_3_FEATURE_LEVEL } from '../cluster/index.ts'
+import { type ClusterImage, leaderLeaseMs, V0_3_FEATURE_LEVEL, isDispensable } from '../cluster/index.ts'
 import type { ClusterMember } from '../control/index.ts'
 import { PeriodicTask, type Timers } from '../timers/index.ts'
 import type { IsrChangeProposal, IsrProposalOutcome } from '../partition/index.ts'
@@ -49,6 +49,8 @@ export interface ReplicationContext {
   onLogConfirmed(partition: LocalPartition): void
   /** Whether this broker has a valid lease and may act as a leader. */
   hasLease(): boolean
+  /** Whether this broker's disk hangs while those of its peers work. */
+  isDiskHung?(): boolean
   image(): ClusterImage
   localPartitions(): Iterable<LocalPartition>
   localPartition(topicId: LocalPartition['topicId'], partition: number): LocalPartition | null
@@ -243,7 +245,7 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
   // --- ISR management ---
 
   async #check(): Promise<void> {
-    const isAbandoned = this.#hasLeaseTimedOut()
+    const isAbandoned = this.#hasLeaseTimedOut() || this.#context.isDiskHung?.() === true
     await forEachTimeSliced(this.#context.clock, this.#followed, (localPartition) => {
       if (this.#isClosed || !localPartition.live.isLeading) return
       if (localPartition.isComparingLogs) this.#checkLogComparison(localPartition)
@@ -329,12 +331,15 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
       )
     }
     if (localPartition.image?.elr.some(mayStillLead) === true) return
-    const mustLeave = (nodeId: number): boolean => this.reachability.isCutOff(nodeId) && !mayStillLead(nodeId)
+    const isSpared = (nodeId: number): boolean =>
+      nodeId !== successor && isDispensable(nodeId, inSync.isr, inSync.assignment.minInSync, (id) => image.broker(id))
+    const isUnwanted = (nodeId: number): boolean => this.reachability.isCutOff(nodeId) || isSpared(nodeId)
+    const mustLeave = (nodeId: number): boolean => isUnwanted(nodeId) && !mayStillLead(nodeId)
     // Progress that a follower reported before a restart may not match its current log.
     const mayJoin = (nodeId: number, brokerEpoch: number): boolean => {
       const broker = image.broker(nodeId)
       const isSame = broker !== null && !broker.isFenced && broker.brokerEpoch === brokerEpoch
-      return isSame && !this.reachability.isCutOff(nodeId) && (successor === null || nodeId === successor)
+      return isSame && !isUnwanted(nodeId) && (successor === null || nodeId === successor)
     }
     const proposal = inSync.propose(live, localPartition.lagBounds, this.#context.clock.monotonic(), mayJoin, mustLeave)
     if (proposal !== null) void this.#submit(localPartition, proposal)

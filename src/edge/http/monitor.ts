@@ -26,7 +26,10 @@ export interface StatsSource {
 
 /** Provides the most recent log events. */
 export interface RecentEventSource {
-  after(id: string): Iterable<{
+  after(
+    id: string,
+    isTimelineOnly?: boolean,
+  ): Iterable<{
     readonly id: string
     readonly atMs: number
     readonly level: 'info' | 'warn' | 'error'

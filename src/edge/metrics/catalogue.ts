@@ -26,7 +26,9 @@ const histogram = (help: string, buckets: readonly number[], ...labels: string[]
 })
 
 const REQUEST_BUCKETS_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 2.5, 10]
-const SYNC_BUCKETS_SECONDS = [0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 1]
+const SYNC_BUCKETS_SECONDS = [
+  0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1, 2, 3, 5, 10, 30,
+]
 const LATENESS_BUCKETS_SECONDS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5, 60, 3600]
 const LAG_BUCKETS_SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5]
 
@@ -368,6 +370,7 @@ export const METRIC_CATALOGUE = {
   ),
 
   // --- Cluster metrics ---
+  naru_brokers_impaired: gauge('Brokers that were relieved of their roles because they would hold up the others.'),
   naru_cluster_brokers: gauge('Registered brokers by state, according to the metadata on this broker.', 'state'),
   naru_raft_has_controller: gauge(
     '1 if this broker can identify the current controller (the Raft leader), otherwise 0.',

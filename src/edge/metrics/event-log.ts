@@ -9,6 +9,7 @@ import {
   type EventSink,
   createEventLogger,
   type Meter,
+  TIMELINE_EVENTS,
 } from '../../core/ports/index.ts'
 
 export interface RetainedLogEvent {
@@ -28,6 +29,8 @@ export class EventLog {
   /** The logger that other components use to emit events. */
   readonly events: EventLogger
   readonly #retained: RetainedLogEvent[] = []
+  /** The events of the cluster timeline are also retained here, so that a flood of others does not displace them. */
+  readonly #timeline: RetainedLogEvent[] = []
   readonly #processId = Date.now().toString(36)
   #count = 0
 
@@ -45,22 +48,25 @@ export class EventLog {
     const short = Object.entries(fields).map(([name, value]) => {
       return [name, typeof value === 'string' ? value.slice(0, FIELD_CHARS_MAX) : value] as const
     })
-    this.#retained[this.#count % RETAINED_EVENTS_MAX] = {
-      id: `${this.#processId}-${this.#count++}`,
+    const retained = {
+      id: `${this.#processId}-${this.#count}`,
       atMs: Date.now(),
       level,
       event,
       fields: Object.fromEntries(short),
     }
+    this.#retained[this.#count++ % RETAINED_EVENTS_MAX] = retained
+    if (event in TIMELINE_EVENTS && this.#timeline.push(retained) > RETAINED_EVENTS_MAX) this.#timeline.shift()
   }
 
   /**
    * Yields the retained events after `id`, oldest first. Yields all of them if `id` is empty or belongs to an earlier
    * process.
    */
-  *after(id: string): Iterable<RetainedLogEvent> {
+  *after(id: string, isTimelineOnly = false): Iterable<RetainedLogEvent> {
     const [began, number] = id.split('-')
     const first = began === this.#processId ? Number(number) + 1 : 0
+    if (isTimelineOnly) return yield* this.#timeline.filter((one) => Number(one.id.split('-')[1]) >= first)
     for (let next = Math.max(first, this.#count - RETAINED_EVENTS_MAX); next < this.#count; next++) {
       yield this.#retained[next % RETAINED_EVENTS_MAX]
     }

@@ -143,6 +143,7 @@ export async function connectToCluster(
       bootId: readBootId(),
       brokersMet,
       sessionTimeoutMs: config.brokerSessionMs,
+      rebuildAfterMs: config.rebuildAfterMs,
     },
     transport,
     marks: new ForwardingSigner(() => secrets.current),

@@ -39,6 +39,7 @@ export function startMonitoring(
   metrics.gauges('naru_limit_max', () => Array.from(capacities.fullest, ([limit, { max }]) => [{ limit }, max]))
   metrics.gauge('naru_partitions_hot', () => health.hotPartitions)
   metrics.gauge('naru_raft_voters_target', () => targetVoterCount([...broker.image.brokers()]))
+  metrics.gauge('naru_brokers_impaired', () => health.countClusterFindings('broker-impaired'))
   metrics.gauge('naru_rack_loss_risks', () => health.countClusterFindings('rack-loss-stops-writes'))
   metrics.gauge('naru_host_loss_risks', () => health.countClusterFindings('host-loss-stops-writes'))
   metrics.gauge('naru_webhooks_rejecting', () => health.webhooks.rejectingCount)

@@ -32,6 +32,7 @@ function startRegistration(
     },
     quorum: { grow: () => {} },
     levels: { maybeAutoUpgrade: () => {} },
+    impairment: () => null,
     damaged: () => [],
     timers: new Timers(clock),
     random: new SimRandom(1, 'registration'),

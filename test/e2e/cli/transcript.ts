@@ -27,6 +27,7 @@ const READ_ONLY_COMMANDS = [
   'naru transaction describe 1-2-3',
   'naru cluster status',
   'naru cluster health',
+  'naru cluster events',
   'naru cluster moves',
   'naru cluster balance --dry-run',
   'naru cluster upgrade --dry-run',

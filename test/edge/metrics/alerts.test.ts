@@ -54,6 +54,7 @@ const FIRING_SCENARIOS: Readonly<Record<keyof typeof ALERT_RULES, AlertScenario>
     },
     at: '15m',
   },
+  'broker-impaired': singleSeriesScenario('naru_brokers_impaired{instance="a"}', '1x60'),
   'peer-down': singleSeriesScenario('naru_peer_up{instance="a", peer="2"}', '0x60'),
   'upgrade-unfinished': {
     series: {

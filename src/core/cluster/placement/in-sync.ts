@@ -6,7 +6,8 @@
 // replica (KIP-966). Every function here is pure and idempotent, as records are.
 
 import { isBugInjected, isResuming } from '../../base/index.ts'
-import { NO_NODES, type PartitionImage, type TopicImage } from '../image.ts'
+import { impairmentRank, isImpaired } from '../broker-condition.ts'
+import { type BrokerImage, NO_NODES, type PartitionImage, type TopicImage } from '../image.ts'
 import { TOPIC_SETTINGS } from '../topic-config.ts'
 
 /** The feature level from which all assigned replicas replicate data and can be elected leader. */
@@ -25,8 +26,13 @@ export interface ElectionContext {
    */
   readonly minInSync: number
   readonly isLive: (nodeId: number) => boolean
-  /** A draining broker is elected only if no other broker can be. */
+  /** See `avoidsLeading`. */
   readonly isDraining: (nodeId: number) => boolean
+}
+
+/** Whether the broker is draining or impaired, and is therefore elected only if no other broker can be. */
+export function avoidsLeading(broker: BrokerImage | null | undefined): boolean {
+  return broker?.drains !== undefined || isImpaired(broker)
 }
 
 /**
@@ -146,6 +152,20 @@ export function transferLeadershipFrom(
   const next = replicas.find((id) => id !== nodeId && mayLead(id))
   if (next === undefined) return partition
   return { ...partition, leader: next, leaderEpoch: election.epoch, partitionEpoch: election.epoch }
+}
+
+/** Transfers leadership from an impaired broker to a fitter ISR member, if there is one, even if that is draining. */
+export function transferLeadershipToFitter(
+  partition: PartitionImage,
+  nodeId: number,
+  epoch: number,
+  brokerOf: (nodeId: number) => BrokerImage | null | undefined,
+): PartitionImage {
+  if (partition.leader !== nodeId) return partition
+  const fitter = partition.isr.filter((id) => impairmentRank(brokerOf(id)) < impairmentRank(brokerOf(nodeId)))
+  if (fitter.length === 0) return partition
+  const leader = fitter.find((id) => !avoidsLeading(brokerOf(id))) ?? fitter[0]
+  return { ...partition, leader, leaderEpoch: epoch, partitionEpoch: epoch }
 }
 
 /**

@@ -71,6 +71,9 @@ const TERM_JUMP_MAX = 1_000_000
  */
 const LEADER_EXIT_JITTER_TICKS = 2
 
+/** Maximum number of messages that wait for a vote to be saved. On a hung disk, they would accumulate forever. */
+const HELD_MESSAGES_MAX = 1_000
+
 const FOLLOWER: State = { role: 'follower' }
 
 export class Raft {
@@ -761,6 +764,7 @@ export class Raft {
   }
 
   #send(to: ReplicaId, body: RaftMessageBody, term = this.term): void {
+    if (this.#vote !== this.#savedVote && this.#outbox.length >= HELD_MESSAGES_MAX) return
     this.#outbox.push({ from: this.id, to, term, ...body })
   }
 

@@ -23,6 +23,7 @@ import {
   brokerNotLiveProblem,
   durationParameter,
   enumParameter,
+  flagParameter,
   integerParameter,
   textParameter,
   type QueryValues,
@@ -66,6 +67,9 @@ const EVENTS_QUERY = {
     'Maximum number of events to return. If more match, the most recent are returned.',
     z.int().min(1).max(EVENTS_MAX),
     EVENTS_DEFAULT,
+  ),
+  timeline: flagParameter(
+    'If true, returns only the cluster timeline: which brokers were fenced, impaired or elected, and why.',
   ),
 }
 
@@ -139,10 +143,12 @@ async function listEvents(
   path: ControlPathDeps,
   call: ControlRequestContext<QueryValues<typeof EVENTS_QUERY>>,
 ): Promise<Response> {
-  const { broker: only = path.nodeId, after = '', level, limit } = call.query
+  const { broker: only = path.nodeId, after = '', level, limit, timeline } = call.query
   if (only !== path.nodeId) return relayToBroker(path, call, only)
   const minSeverity = EVENT_LEVELS.indexOf(level)
-  const found = [...path.monitor.events.after(after)].filter((one) => EVENT_LEVELS.indexOf(one.level) >= minSeverity)
+  const found = [...path.monitor.events.after(after, timeline)].filter(
+    (one) => EVENT_LEVELS.indexOf(one.level) >= minSeverity,
+  )
   const events = found.slice(-limit).map(({ id, atMs, level: of, event, fields }) => {
     return { id, time: new Date(atMs).toISOString(), level: of, event, fields: { ...fields } }
   })

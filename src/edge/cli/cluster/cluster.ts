@@ -5,6 +5,7 @@ import { type Command, InvalidArgumentError } from 'commander'
 import type {
   BrokerListView,
   ClusterView,
+  EventListView,
   HealthReportView,
   FeatureLevelUpgradeView,
   VotersView,
@@ -53,6 +54,8 @@ tolerates the failure of one broker.`,
     .argument('<broker>', 'broker ID', parseBrokerId)
     .action((broker: number, options: ClusterOptions) => changeVoter('DELETE', broker, options))
 
+  sub('events', 'show which brokers were recently fenced, impaired or elected, and why').action(listEvents)
+
   addHealthCommand(sub)
   addReplicaCommands(sub)
   addRecoverQuorumCommand(cluster)
@@ -95,6 +98,15 @@ async function status(options: ClusterOptions): Promise<void> {
       one.rack,
       one.address,
     ]),
+  )
+}
+
+async function listEvents(options: ClusterOptions): Promise<void> {
+  const list = await new ApiClient(options).call<EventListView>('GET', '/v1/events?timeline=true&limit=1000')
+  if (options.json === true) return printJson(list)
+  await printTable(
+    ['TIME', 'EVENT', 'BROKER', 'PARTITIONS', 'WHY'],
+    list.events.map(({ time, event, fields }) => [time, event, fields['nodeId'], fields['partitions'], fields['why']]),
   )
 }
 

@@ -69,7 +69,8 @@ function directCauses(finding: HealthFindingView, findings: readonly HealthFindi
 }
 
 function stopsReplication({ code, subject }: HealthFindingView, topic: string | undefined): boolean {
-  return code === 'broker-down' || code === 'disk-refusing' || (code === 'damaged' && subject.topic === topic)
+  if (code === 'damaged') return subject.topic === topic
+  return code === 'broker-down' || code === 'broker-impaired' || code === 'disk-refusing'
 }
 
 function toCause(finding: HealthFindingView, related: HealthFindingView[]): HealthRootCauseView {

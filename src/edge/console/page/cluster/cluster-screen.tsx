@@ -12,12 +12,14 @@ import { HealthFindings } from './findings.tsx'
 import { ArchiveStatusTable } from './archive.tsx'
 import { BrokerTable } from './brokers.tsx'
 import { RebalanceButton, FeatureLevelUpgradeNotice } from './cluster-actions.tsx'
+import { LogEventTable } from './events.tsx'
 import { LimitsTable } from './limits.tsx'
 import { ReassignmentTable } from './reassignments.tsx'
 import { BrokerSettingsView } from './settings.tsx'
 
 export function ClusterScreen({ part }: { part: string | undefined }) {
   const settings = { title: 'Settings', link: buildRouteLink(['cluster', 'settings']), isCurrent: part === 'settings' }
+  const timeline = { title: 'Timeline', link: buildRouteLink(['cluster', 'timeline']), isCurrent: part === 'timeline' }
   return (
     <section class="screen">
       <header class="head">
@@ -29,12 +31,17 @@ export function ClusterScreen({ part }: { part: string | undefined }) {
         tabs={[
           { title: 'Brokers', link: buildRouteLink(['cluster']), isCurrent: part === undefined },
           { title: 'Limits', link: buildRouteLink(['cluster', 'limits']), isCurrent: part === 'limits' },
-          ...(isAllowedOnCluster('operate') ? [settings] : []),
+          ...(isAllowedOnCluster('operate') ? [settings, timeline] : []),
         ]}
       />
-      {part === 'limits' ? <LimitsTable /> : part === 'settings' ? <BrokerSettingsView /> : <ClusterStatus />}
+      <ClusterSection part={part} />
     </section>
   )
+}
+
+function ClusterSection({ part }: { part: string | undefined }) {
+  if (part === 'timeline') return <LogEventTable broker={null} limit={200} timeline />
+  return part === 'limits' ? <LimitsTable /> : part === 'settings' ? <BrokerSettingsView /> : <ClusterStatus />
 }
 
 function ClusterStatus() {

@@ -17,21 +17,37 @@ const COLUMNS: readonly TableColumn<Event>[] = [
   { title: 'Details', kind: 'code rest', cell: ({ fields }) => formatFields(fields) },
 ]
 
+const TIMELINE_COLUMNS: readonly TableColumn<Event>[] = [
+  ...COLUMNS.slice(0, 2),
+  { title: 'Broker', cell: ({ fields }) => fields['nodeId'] },
+  { title: 'Partitions', cell: ({ fields }) => fields['partitions'] },
+  { title: 'Why', kind: 'rest', cell: ({ fields }) => fields['why'] },
+]
+
 interface LogEventTableProps {
   /** The broker whose events to show, or null for the broker that handles the request. */
   readonly broker: number | null
   readonly level?: Event['level']
   readonly limit: number
+  /** Shows only which brokers were fenced, impaired or elected. */
+  readonly timeline?: true
 }
 
-export function LogEventTable({ broker, level, limit }: LogEventTableProps) {
+export function LogEventTable({ broker, level, limit, timeline }: LogEventTableProps) {
   const { answer, problem, reload } = usePolledResource<EventList>(
-    withQueryParams('v1/events', { broker: broker ?? undefined, level, limit }),
+    withQueryParams('v1/events', { broker: broker ?? undefined, level, limit, timeline }),
   )
   if (answer === null) return problem === null ? <LoadingIndicator /> : <ErrorNotice error={problem} onRetry={reload} />
   if (answer.events.length === 0)
     return <p class="muted">No {level === 'warn' ? 'warnings' : 'events'} since the broker started.</p>
-  return <DataTable label="Events" columns={COLUMNS} rows={answer.events.toReversed()} keyOf={({ id }) => id} />
+  return (
+    <DataTable
+      label="Events"
+      columns={timeline ? TIMELINE_COLUMNS : COLUMNS}
+      rows={answer.events.toReversed()}
+      keyOf={({ id }) => id}
+    />
+  )
 }
 
 function formatFields(fields: Event['fields']): string {
