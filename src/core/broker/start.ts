@@ -622,10 +622,17 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     metadata.onController((controller) => timeline.recordController(controller))
   }
   metadata.onBrokers = () => transactions.brokersChanged()
-  metadata.startFollowing(async (delta) => {
-    await replicas.follow(delta)
-    locator.follow(delta)
-  })
+  metadata.startFollowing(
+    async (delta) => {
+      await replicas.follow(delta)
+      locator.follow(delta)
+    },
+    async (changed) => {
+      const isDone = await replicas.followAhead(changed)
+      locator.follow({ changed, removed: [] })
+      return isDone
+    },
+  )
   repairs.start()
   const { deferredPartitionsMin = DEFERRED_PARTITIONS_MIN } = settings
   const mayDefer = isStandalone && settings.archive === undefined

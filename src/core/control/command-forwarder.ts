@@ -33,6 +33,7 @@ import type { MetadataService, MetadataRefusal } from './metadata.ts'
 import type { Timers } from '../timers/index.ts'
 import type { BrokerFailureDetector } from './failure-detector.ts'
 import type { FeatureLevelManager } from './feature-levels.ts'
+import type { FollowedChanges } from './image-follower.ts'
 import type { VoterManager } from './voters.ts'
 
 export interface CommandForwarderDeps {
@@ -117,9 +118,14 @@ const NEEDS_READ_YOUR_WRITES: Partial<Record<ControllerCommand['kind'], true>> =
   'put-webhook': true,
   'rotate-webhook': true,
   'remove-webhook': true,
-  // A broker whose metadata lags must not renew its lease.
-  'broker-heartbeat': true,
   look: true,
+}
+
+/** The commands whose reply does not wait until the local replicas have applied all changes. */
+const AWAITED_CHANGES: Partial<Record<ControllerCommand['kind'], FollowedChanges>> = {
+  'broker-heartbeat': 'demotions',
+  'allocate-producer-ids': 'demotions',
+  look: 'routine',
 }
 
 interface PendingRequest {
@@ -210,8 +216,10 @@ export class CommandForwarder implements PeerListener {
    * client could not read its own write.
    */
   async #waitForLocalImage(command: ControllerCommand, end: number): Promise<boolean> {
-    const reached = this.#deps.metadata.reached(end).then(() => true)
+    const reached = this.#deps.metadata.reached(end, AWAITED_CHANGES[command.kind]).then(() => true)
     const isApplied = (await this.#withTimeout(LOCAL_APPLY_TIMEOUT_MS, reached)) === true
+    // A broker must not renew its lease while it still leads a partition that it has lost.
+    if (command.kind === 'broker-heartbeat') return isApplied || this.#isClosed
     // Succeed as soon as the metadata image is updated, even if the local replicas are still opening. Opening many
     // partitions is slow, and requests to those partitions wait until they are open.
     if (isApplied || this.#deps.metadata.includesRecordsBelow(end)) return true

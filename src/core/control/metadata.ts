@@ -1,13 +1,10 @@
 // The local copy of the cluster metadata. It is the cluster state machine running on a Raft log. The Raft leader is the
-// controller and decides commands. Every broker has an image of the committed state. Local replicas are reconciled with
-// the latest image, one change at a time. The `followed` promise resolves when the replicas match the current image or
-// a newer one.
+// controller and decides commands. Every broker has an image of the committed state.
 
 import { SerialExecutor, TimeSlicer, topicIdFromRandomBytes } from '../base/index.ts'
 import {
   type ClusterCommand,
   type ClusterCommandOf,
-  type ClusterDelta,
   type ClusterImage,
   ClusterMachine,
   type ClusterRecord,
@@ -26,6 +23,7 @@ import type { Clock, PeerNetwork, Random } from '../ports/index.ts'
 import { RaftStateLog, StartupRefusedError } from '../quorum/index.ts'
 import { nodeIdOf, type RaftDriver, type RaftOptions, type ReplicaId } from '../raft/index.ts'
 import { UNUSABLE_FOLDER_ADVICE } from '../volume/index.ts'
+import { type FollowedChanges, ImageFollower, type ImageFollowerDeps } from './image-follower.ts'
 
 export const METADATA_FOLDER = 'metadata'
 
@@ -78,12 +76,8 @@ export class MetadataService {
   readonly #journal: RaftStateLog
   #runtime!: StateMachineRuntime<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage>
   #image: ClusterImage = EMPTY_CLUSTER_IMAGE
-  #follow: ((delta: ClusterDelta) => Promise<void>) | null = null
-  #followed: Promise<void> = Promise.resolve()
-  /** The last image that the local replicas were reconciled with. */
-  #followedImage: ClusterImage = EMPTY_CLUSTER_IMAGE
-  /** Whether a reconciliation with the latest image is already queued. */
-  #isFollowDue = false
+  readonly #nodeId: number
+  #follower: ImageFollower | null = null
   /** The image includes all metadata log records below this offset. */
   #end = 0
   #waiting: { readonly end: number; readonly resolve: () => void }[] = []
@@ -101,7 +95,13 @@ export class MetadataService {
   /** Called each time this broker becomes the controller, after it has applied all committed records. */
   onDeciding: (() => void) | null = null
 
-  private constructor(journal: RaftStateLog, clock: Clock, halt: (why: string, error: unknown) => void) {
+  private constructor(
+    nodeId: number,
+    journal: RaftStateLog,
+    clock: Clock,
+    halt: (why: string, error: unknown) => void,
+  ) {
+    this.#nodeId = nodeId
     this.#journal = journal
     this.#clock = clock
     this.#halt = halt
@@ -114,7 +114,7 @@ export class MetadataService {
   static async open(setup: MetadataServiceOptions): Promise<MetadataService> {
     const { world, random, nodeId, defaults, rebuildAfterMs, snapshotBytes, halt, ...quorum } = setup
     const journal = await RaftStateLog.open({ folder: METADATA_FOLDER, context: world, random, halt, ...quorum })
-    const metadata = new MetadataService(journal, world.clock, halt)
+    const metadata = new MetadataService(nodeId, journal, world.clock, halt)
     const idBytes = new Uint8Array(20)
     const producerIdPrefix = new ProducerIdPrefixAllocator(() => random.u32())
     const opening = StateMachineRuntime.open<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage>({
@@ -157,7 +157,7 @@ export class MetadataService {
   #onFailed(error: unknown): void {
     this.#unreadable = toStartupError(error)
     if (this.#unreadable === null) this.#halt('failed to reload the metadata', error)
-    else if (this.#follow !== null) this.#halt('failed to apply the metadata log', this.#unreadable.message)
+    else if (this.#follower !== null) this.#halt('failed to apply the metadata log', this.#unreadable.message)
   }
 
   /** The current Raft term. On a standalone broker, it is higher than the epoch of any previous run. */
@@ -180,16 +180,20 @@ export class MetadataService {
 
   /** Resolves when the local replicas have been reconciled with the latest image. */
   get followed(): Promise<void> {
-    return this.#followed
+    return this.#follower?.applied('all') ?? Promise.resolve()
   }
 
   /**
    * Calls `follow` with each subsequent change to the metadata image. Changes that arrive while `follow` is running are
    * combined and passed to the next call.
    */
-  startFollowing(follow: (delta: ClusterDelta) => Promise<void>): void {
-    this.#follow = follow
-    this.#followedImage = this.#image
+  startFollowing(
+    follow: ImageFollowerDeps['follow'],
+    followAhead: ImageFollowerDeps['followAhead'] = () => Promise.resolve(false),
+  ): void {
+    const onFailed = (error: unknown): void =>
+      this.#halt('failed to apply a metadata change to the local replicas', error)
+    this.#follower = new ImageFollower(this.#image, { nodeId: this.#nodeId, follow, followAhead, onFailed })
   }
 
   /** Adds a listener that is called when the controller changes. */
@@ -305,10 +309,10 @@ export class MetadataService {
     return this.#end >= end
   }
 
-  /** Resolves when the local image includes all records below `end` and the replicas have been reconciled with it. */
-  async reached(end: number): Promise<void> {
+  /** Resolves when the local image includes all records below `end` and the replicas have applied `changes`. */
+  async reached(end: number, changes: FollowedChanges = 'all'): Promise<void> {
     if (this.#end < end) await new Promise<void>((resolve) => this.#waiting.push({ end, resolve }))
-    await this.#followed
+    await this.#follower?.applied(changes)
   }
 
   /** Waits for in-flight commands, up to a timeout, then transfers the controller role and closes the log. */
@@ -317,7 +321,7 @@ export class MetadataService {
     const cancel = this.#clock.wakeAt(this.#clock.monotonic() + CLOSE_TIMEOUT_MS, () => this.#journal.giveUp())
     await closed
     cancel()
-    await this.#followed
+    await this.followed
     await this.#journal.transferLeadership()
     await this.#journal.close()
     for (const { resolve } of this.#waiting.splice(0)) resolve()
@@ -351,18 +355,7 @@ export class MetadataService {
     if (image.access !== before.access) this.onAccess?.()
     if (image.haveBrokersChangedSince(before)) this.onBrokers?.()
     this.onImage?.(before, image)
-    if (this.#follow === null || this.#isFollowDue) return
-    this.#isFollowDue = true
-    this.#followed = this.#followed
-      .then(() => this.#followLatest())
-      .catch((error: unknown) => this.#halt('failed to apply a metadata change to the local replicas', error))
-  }
-
-  async #followLatest(): Promise<void> {
-    this.#isFollowDue = false
-    const delta = this.#image.deltaSince(this.#followedImage)
-    this.#followedImage = this.#image
-    if (delta.changed.length > 0 || delta.removed.length > 0) await this.#follow?.(delta)
+    this.#follower?.advance(image)
   }
 }
 

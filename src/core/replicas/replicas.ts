@@ -82,6 +82,9 @@ export class ReplicaManager {
    */
   readonly #suspects = new Set<LocalPartition>()
   readonly #changes = new SerialExecutor()
+  /** The topics whose partitions the running `follow` opens or closes. Null if nothing may overtake it. */
+  #busyTopics: ReadonlySet<TopicId> | null = null
+  readonly #changesAhead = new SerialExecutor()
   readonly #checkpoint: WatermarkCheckpoint
   /**
    * The partitions that have not been opened since startup. `folderState` still applies to them. Each entry has the
@@ -225,14 +228,37 @@ export class ReplicaManager {
   /** Applies a metadata change to the local replicas. */
   follow(delta: ClusterDelta): Promise<void> {
     return this.#changes.run(async () => {
+      this.#busyTopics = new Set([...delta.changed.map(({ id }) => id), ...delta.removed])
       await this.#reconcile(delta.changed)
       for (const topicId of delta.removed) await this.#remove(topicId)
+      this.#busyTopics = null
+      await this.#changesAhead.idle()
       for (const { id } of delta.changed) {
         for (const one of this.#partitions.get(id)?.values() ?? []) {
           if (one.canBeRebuilt(this.#options.nodeId)) await this.#rebuild(one)
         }
       }
     })
+  }
+
+  /**
+   * Applies newer roles and settings while `follow` is busy with other topics, so that a failover does not wait for
+   * them. Resolves to false if it skipped a topic. The changes must still be passed to `follow`.
+   */
+  async followAhead(topics: readonly TopicImage[]): Promise<boolean> {
+    const updates = topics
+      .filter(({ id }) => this.#busyTopics?.has(id) === false && this.#partitions.has(id) && !this.#deferred.has(id))
+      .map((topic) => this.#planUpdate(topic))
+      .filter(({ wanted, held }) => held.size === wanted.length && wanted.every(({ partition }) => held.has(partition)))
+    await this.#changesAhead.run(async () => {
+      const slices = new TimeSlicer(this.#options.world.clock)
+      for (const update of updates) {
+        await this.#applyRoles(update, slices)
+        this.#publishRoute(update)
+        await slices.pause()
+      }
+    })
+    return updates.length === topics.length
   }
 
   /** Makes a leader replica available to requests after its log has been confirmed as complete. */
