@@ -28,6 +28,7 @@ export {
 } from './disk-outcome.ts'
 
 const SYNC_LATENCY_MS = 0.2
+const HUNG_POLL_MS = 100
 const READ_LATENCY_MS = 0.1
 
 export type DiskCallKind =
@@ -75,6 +76,8 @@ export interface SimDiskOptions {
   /** Latency of a sync. `readMs` is the latency of an uncached read. */
   syncMs?: () => number
   readMs?: () => number
+  /** While this returns true, no sync completes. */
+  isHung?: () => boolean
 }
 
 export class SimDisk implements Disk {
@@ -174,6 +177,7 @@ export class SimDisk implements Disk {
     })
     this.called('sync', files.map((file) => file.path).join(' '))
     await this.#wait(this.#options.syncMs?.() ?? SYNC_LATENCY_MS)
+    while (this.#options.isHung?.() === true) await this.#wait(HUNG_POLL_MS)
     const isFailing = this.#isSyncFailing()
     for (const { inode, operations } of taken) {
       if (isFailing) inode.unsynced = inode.unsynced.filter((operation) => !operations.has(operation))
@@ -191,6 +195,7 @@ export class SimDisk implements Disk {
     const taken = new Set(this.lies === 'sync-folder' ? [] : this.#unsyncedNames.filter(isTaken))
     this.called('sync-folder', folder)
     await this.#wait(this.#options.syncMs?.() ?? SYNC_LATENCY_MS)
+    while (this.#options.isHung?.() === true) await this.#wait(HUNG_POLL_MS)
     // The file system journals directory changes, so a failed folder sync leaves them pending instead of dropping them.
     if (this.#isSyncFailing()) throw new DiskError('io', 'sync: input/output error')
     // An overlapping sync may have persisted some of the changes, and repeating them would undo later ones.

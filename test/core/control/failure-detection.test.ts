@@ -60,7 +60,7 @@ test('the controller fences a broker at its current broker epoch if the broker r
   const { brokerEpoch } = watch.bench.image.broker(2)!
   watch.answers = [true, true]
   watch.look(2)
-  expect(watch.commands).toEqual([{ kind: 'fence-broker', nodeId: 2, brokerEpoch }])
+  expect(watch.commands).toEqual([{ kind: 'fence-broker', nodeId: 2, brokerEpoch, hasExited: true }])
   watch.bench.submit(watch.commands[0])
   expect(watch.bench.image.broker(2)!.isFenced).toBe(true)
   watch.look(2)

@@ -13,6 +13,7 @@ import { drawWorkloadShape } from '../workload-shapes.ts'
 import { SimWorld } from '../world.ts'
 import { ClusterLedger } from './cluster-ledger.ts'
 import { ApiKeyClients } from './api-key-clients.ts'
+import { ImpairmentScenario } from './impairments.ts'
 import { JobResultClients } from './job-result-clients.ts'
 import { KeyIndexClients } from './key-index-clients.ts'
 import { LastingCutScenario } from './lasting-cuts.ts'
@@ -106,6 +107,7 @@ export class ClusterSimulation {
   #nodes = 0
   #clusterId: string | null = null
   #nemesis: ClusterNemesis | null = null
+  #impairment: ImpairmentScenario | null = null
   /** True once fault injection has ended. */
   isCalm = false
   #calmAtMs = 0
@@ -234,6 +236,8 @@ export class ClusterSimulation {
     if (this.#keys !== null) void this.#showKeys(this.#keys)
     const lastingCut = this.#options.cuts === true ? new LastingCutScenario(this) : null
     lastingCut?.run()
+    this.#impairment = this.#options.impairments === true ? new ImpairmentScenario(this) : null
+    this.#impairment?.run()
     this.#nemesis = new ClusterNemesis(this)
     this.pass(this.swarm.troubleMs)
     this.say('all faults healed')
@@ -241,6 +245,7 @@ export class ClusterSimulation {
     this.#calmAtMs = this.world.now
     this.#nemesis.heal()
     lastingCut?.heal()
+    this.#impairment?.heal()
     const rest = new ConvergenceChecker(this)
     do {
       this.until(
@@ -338,7 +343,7 @@ export class ClusterSimulation {
   }
 
   hasSeen(fault: ClusterFaultKind): boolean {
-    return this.#nemesis?.counts.has(fault) ?? false
+    return this.#impairment?.fault === fault || (this.#nemesis?.counts.has(fault) ?? false)
   }
 
   /** Returns the brokers that accept requests. */

@@ -246,7 +246,7 @@ function linksOf({ direction, victim, from }: LastingCut): (readonly [from: numb
 }
 
 /** Receives one record and acknowledges it. Resolves to true if a record was delivered. */
-async function receive(broker: Broker): Promise<boolean> {
+export async function receive(broker: Broker): Promise<boolean> {
   const ask = { recordsMax: 1, bytesMax: 10_000, isDone: false, deadlineMs: broker.monotonicMs(), onPark: () => {} }
   const delivery = await broker.queues.receive(PROBE_QUEUE, ask)
   const receipts = delivery.kind === 'delivery' ? decodeDelivery(delivery) : []

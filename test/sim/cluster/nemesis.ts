@@ -16,7 +16,7 @@ import type { ClusterFaultKind } from './swarm.ts'
 const EVERY_BROKER = -1
 const STALE_PROPOSAL_POLL_MS = 50
 /** Capacity of a disk after a disk-full fault. It is finite because errors send disk sizes to other brokers. */
-const HEALED_DISK_BYTES = 2 ** 50
+export const HEALED_DISK_BYTES = 2 ** 50
 const STALE_PROPOSAL_PARTITION_MS_MEAN = 3_000
 
 export class ClusterNemesis extends Nemesis<ClusterFaultKind> {

@@ -29,6 +29,7 @@ export interface SimBrokerSettings {
   readonly hasScrub?: boolean
   /** Maximum time that a follower may lag before it leaves the ISR. */
   readonly lagMsMax: number
+  readonly rebuildAfterMs?: number
   /** If set, the recent-writes cache has this size and holds even small batches in the buffers that they arrived in. */
   readonly recentBytesMax?: number
 }
@@ -108,6 +109,9 @@ export class SimBroker {
   excuses = 0
   /** Multiplier for the sync latency, used to simulate a slow disk. */
   slowness = 1
+  /** The time added to every sync. */
+  extraSyncMs = 0
+  isDiskHung = false
   /** True if the broker joins an existing cluster instead of forming one. */
   joins: boolean
   /** The node ids in `--seeds`. If the list is not empty, `joins` is ignored. */
@@ -139,8 +143,13 @@ export class SimBroker {
 
   #emptyDisk(): SimDisk {
     const { world, shape } = this.#around
-    const syncMs = (): number => Math.min(1_500, this.#diskRandom.exponential(shape.syncMsMean) * this.slowness)
-    const disk = new SimDisk(new SimClock(world), { syncMs, readMs: () => this.#diskRandom.exponential(0.1) })
+    const syncMs = (): number =>
+      Math.min(1_500, this.#diskRandom.exponential(shape.syncMsMean) * this.slowness) + this.extraSyncMs
+    const disk = new SimDisk(new SimClock(world), {
+      syncMs,
+      isHung: () => this.isDiskHung,
+      readMs: () => this.#diskRandom.exponential(0.1),
+    })
     disk.fileGeneration = 0
     return disk
   }
@@ -207,6 +216,7 @@ export class SimBroker {
         joins: this.seeds.length > 0 ? !isFounder : this.joins,
         address: `http://${this.nodeId}`,
         rack: this.rack,
+        rebuildAfterMs: shape.rebuildAfterMs ?? 0,
         bootId: `${this.#boots}`,
       },
       metadataSnapshotBytes: shape.metadataSnapshotBytes,

@@ -80,11 +80,14 @@ export interface RequiredWorkloads {
   readonly keyIndex?: boolean
   /** Whether a lasting network cut precedes the other faults. It needs at least three brokers. */
   readonly cuts?: boolean
+  /** Whether a lasting impairment of one broker precedes the other faults. It needs at least three brokers. */
+  readonly impairments?: boolean
 }
 
 export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkloads = {}): ClusterSwarmConfig {
   const random = new SimRandom(seed, 'swarm')
-  const brokers = random.pick(needs.cuts === true ? [3, 3, 4, 4, 5] : [2, 3, 3, 3, 4])
+  const isLong = needs.cuts === true || needs.impairments === true
+  const brokers = random.pick(isLong ? [3, 3, 4, 4, 5] : [2, 3, 3, 3, 4])
   // With `flush: os`, records are acknowledged before they are synced, so only one host at a time may lose power.
   const isLazy = random.chance(0.15)
   const isJournaled = random.chance(0.6)
@@ -114,6 +117,7 @@ export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkload
       isLazy,
       hasScrub: new SimRandom(seed, 'scrub').chance(flipsEverywhere ? 0.6 : 0.1),
       lagMsMax: random.pick([1_000, 1_000, 10_000]),
+      ...(needs.impairments === true && new SimRandom(seed, 'rebuild').chance(0.3) && { rebuildAfterMs: 3_000 }),
       ...(cache.chance(0.4) && { recentBytesMax: cache.pick([10_000, 100_000, 1_000_000]) }),
     },
     times: {
@@ -137,7 +141,7 @@ export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkload
     hasSchedules: needs.schedules === true || new SimRandom(seed, 'schedules').chance(0.3),
     hasDebounce: needs.debounce === true,
     hasKeys: needs.keys === true || new SimRandom(seed, 'keys').chance(0.3),
-    hasKeyIndex: needs.keyIndex ?? (needs.cuts !== true && new SimRandom(seed, 'record keys').chance(0.25)),
+    hasKeyIndex: needs.keyIndex ?? (!isLong && new SimRandom(seed, 'record keys').chance(0.25)),
     hasBursts: new SimRandom(seed, 'bursts').chance(0.3),
     thinkMsMean: random.pick([30, 100, 300]),
     faults: new Map<ClusterFaultKind, number>([
