@@ -260,7 +260,7 @@ export class TopicSendQueues {
       if (response.kind === 'done') return response.data
       this.#metadataFailure =
         response.kind === 'lost' ? brokers.unreachableError(response.error) : NaruError.of(response.problem)
-      if (response.kind === 'lost') brokers.markFailed(url)
+      if (response.kind === 'lost' || response.problem.retryable) brokers.markFailed(url)
       if (response.kind === 'refused' && !response.problem.retryable) throw this.#metadataFailure
       await sleep(backoff.next(response.kind === 'refused' ? response.retryAfterMs : 0), stopping)
       // Stop retrying once the deadlines of all waiting records have passed.

@@ -303,7 +303,6 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
         .activateLeader(localPartition)
         .catch((error: unknown) => halt('a partition that this broker leads is unusable', error))
     },
-    isDiskHung: () => member.impairment === 'disk-hung',
     catchUpBytesPerS: settings.replicationBytesPerS ?? 0,
     hasLease: () => member.hasLease,
   })
@@ -633,6 +632,11 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
       return isDone
     },
   )
+  // A broker with a hung disk cannot store the metadata that replaces it, so it releases its clients by itself.
+  member.onDiskHung((isHung) => {
+    replicas.setSuspended(isHung).catch((error: unknown) => halt('failed to suspend or resume the leaders', error))
+    if (isHung) waiting.expireAll()
+  })
   repairs.start()
   const { deferredPartitionsMin = DEFERRED_PARTITIONS_MIN } = settings
   const mayDefer = isStandalone && settings.archive === undefined

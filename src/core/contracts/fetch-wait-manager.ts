@@ -126,6 +126,11 @@ export class FetchWaitManager {
     this.#queueWake(waiter, 'deadline')
   }
 
+  /** Ends all current waits as if their deadlines had passed. */
+  expireAll(): void {
+    for (const waiter of this.#waiters) this.expired(waiter)
+  }
+
   #queueWake(waiter: FetchWaiter, wake: WakeReason): void {
     if (waiter.isWoken) return
     waiter.isWoken = true

@@ -25,6 +25,7 @@ interface ImpairmentMonitorDeps {
   readonly metadata: MetadataService
   readonly timers: Timers
   readonly events: EventLogger
+  readonly onDiskHung: (isHung: boolean) => void
 }
 
 /** The number of readings for which a suspicion lasts, and for which the vitals of a peer stay valid. */
@@ -59,7 +60,7 @@ export class ImpairmentMonitor implements PeerListener {
   start(): void {
     const { peers, timers, metadata } = this.#deps
     metadata.quorum.isUnfit = (nodeId) => isImpaired(metadata.image.broker(nodeId))
-    peers.listen('heartbeat', this)
+    peers.listen('vitals', this)
     this.#readAtMs = timers.nowMs()
     this.#task.start()
   }
@@ -79,7 +80,7 @@ export class ImpairmentMonitor implements PeerListener {
   #respond(to: number): void {
     const { vitals, peers } = this.#deps
     void vitals.probe()
-    peers.send(to, 'control', 'heartbeat', [encoder.encode(JSON.stringify(vitals.read()))])
+    peers.send(to, 'control', 'vitals', [encoder.encode(JSON.stringify(vitals.read()))])
   }
 
   #takeReading(): void {
@@ -104,6 +105,7 @@ export class ImpairmentMonitor implements PeerListener {
         lagMs,
       })
     }
+    if ((cause === 'disk-hung') !== (before === 'disk-hung')) this.#deps.onDiskHung(cause === 'disk-hung')
     if (isUnfit || cause !== null) this.#handOverController()
   }
 
@@ -113,7 +115,7 @@ export class ImpairmentMonitor implements PeerListener {
     const latest: Vitals[] = []
     for (const peer of metadata.image.liveBrokers()) {
       if (peer.nodeId === nodeId || isImpaired(peer)) continue
-      peers.send(peer.nodeId, 'control', 'heartbeat', [])
+      peers.send(peer.nodeId, 'control', 'vitals', [])
       const report = this.#reports.get(peer.nodeId)
       if (report !== undefined && this.#readings <= report.validUntil) latest.push(report.vitals)
     }

@@ -83,6 +83,7 @@ export class ClusterMember {
   readonly #deps: ClusterMemberDeps
   readonly #registration: BrokerRegistration
   readonly #monitor: ImpairmentMonitor | undefined
+  readonly #hangListeners: ((isHung: boolean) => void)[] = []
   #isStarting = true
 
   constructor(deps: ClusterMemberDeps) {
@@ -101,8 +102,11 @@ export class ClusterMember {
     this.forwarding = new CommandForwarder({ nodeId, peers, timers, random, metadata, failures, admits, ...deciders })
     const { vitals } = deps
     const sessionTimeoutMs = cluster?.sessionTimeoutMs ?? BROKER_SESSION_TIMEOUT_MS
+    const onDiskHung = (isHung: boolean): void => {
+      for (const listener of this.#hangListeners) listener(isHung)
+    }
     this.#monitor =
-      vitals && new ImpairmentMonitor({ nodeId, sessionTimeoutMs, vitals, peers, metadata, timers, events })
+      vitals && new ImpairmentMonitor({ nodeId, sessionTimeoutMs, vitals, peers, metadata, timers, events, onDiskHung })
     this.#registration = new BrokerRegistration({
       nodeId,
       directoryId,
@@ -132,6 +136,11 @@ export class ClusterMember {
   /** Why this broker finds itself impaired, or null. With a hung or full disk, its own metadata cannot show that. */
   get impairment(): ImpairmentCause | null {
     return this.#monitor?.cause ?? null
+  }
+
+  /** Adds a listener that is called when the impairment `disk-hung` begins and ends. */
+  onDiskHung(listener: (isHung: boolean) => void): void {
+    this.#hangListeners.push(listener)
   }
 
   /** The node id of the last known controller, or null if none is known. */

@@ -27,6 +27,7 @@ export const PEER_MESSAGE_SUBJECTS = [
   'repair',
   'subscriber',
   'probe',
+  'vitals',
 ] as const
 export type PeerMessageSubject = (typeof PEER_MESSAGE_SUBJECTS)[number]
 

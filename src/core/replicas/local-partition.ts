@@ -289,6 +289,12 @@ export class LocalPartition {
     }
   }
 
+  /** Stops serving as the leader until `markComplete` or a new role. Pending writes get an unknown outcome. */
+  suspend(): void {
+    this.#stopLeading('lead-ended')
+    this.live.abortWaiters()
+  }
+
   /** Stops serving reads and writes. `end` is the reason reported to callers. */
   stopServing(end: ReplicaUnavailableRefusal['kind']): void {
     this.isClosed = true

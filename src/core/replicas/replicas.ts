@@ -85,6 +85,8 @@ export class ReplicaManager {
   /** The topics whose partitions the running `follow` opens or closes. Null if nothing may overtake it. */
   #busyTopics: ReadonlySet<TopicId> | null = null
   readonly #changesAhead = new SerialExecutor()
+  readonly #suspended: LocalPartition[] = []
+  readonly #suspensions = new SerialExecutor()
   readonly #checkpoint: WatermarkCheckpoint
   /**
    * The partitions that have not been opened since startup. `folderState` still applies to them. Each entry has the
@@ -259,6 +261,24 @@ export class ReplicaManager {
       }
     })
     return updates.length === topics.length
+  }
+
+  /** Suspends or resumes the leaders of replicated partitions. Suspending them does not wait for the disk. */
+  setSuspended(isSuspended: boolean): Promise<void> {
+    return this.#suspensions.run(() => (isSuspended ? this.#suspend() : this.#resume()))
+  }
+
+  #suspend(): Promise<void> {
+    return forEachTimeSliced(this.#options.world.clock, this.#partitions.values(), (held) => {
+      const led = [...held.values()].filter(({ replica }) => replica?.isReplicated === true)
+      for (const one of led) one.suspend()
+      this.#suspended.push(...led)
+      if (led.length > 0) this.#publishRoute(this.#planUpdate(led[0].topic))
+    })
+  }
+
+  async #resume(): Promise<void> {
+    await Promise.all(this.#suspended.splice(0).map((one) => this.activateLeader(one)))
   }
 
   /** Makes a leader replica available to requests after its log has been confirmed as complete. */

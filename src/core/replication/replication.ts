@@ -49,8 +49,6 @@ export interface ReplicationContext {
   onLogConfirmed(partition: LocalPartition): void
   /** Whether this broker has a valid lease and may act as a leader. */
   hasLease(): boolean
-  /** Whether this broker's disk hangs while those of its peers work. */
-  isDiskHung?(): boolean
   image(): ClusterImage
   localPartitions(): Iterable<LocalPartition>
   localPartition(topicId: LocalPartition['topicId'], partition: number): LocalPartition | null
@@ -245,7 +243,7 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
   // --- ISR management ---
 
   async #check(): Promise<void> {
-    const isAbandoned = this.#hasLeaseTimedOut() || this.#context.isDiskHung?.() === true
+    const isAbandoned = this.#hasLeaseTimedOut()
     await forEachTimeSliced(this.#context.clock, this.#followed, (localPartition) => {
       if (this.#isClosed || !localPartition.live.isLeading) return
       if (localPartition.isComparingLogs) this.#checkLogComparison(localPartition)

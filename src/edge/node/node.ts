@@ -226,6 +226,9 @@ export async function serve(config: Config): Promise<void> {
     config,
   )
   sockets.openToClients(push)
+  broker.member.onDiskHung((isHung) => {
+    if (isHung) push.dismissClients()
+  })
   registerAllMetrics(metrics, broker, disk, link, config)
   metrics.gauge('naru_http_connections', () => connections.count)
   metrics.gauge('naru_http_connections_limit', () => connections.connectionsMax)

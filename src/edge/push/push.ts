@@ -237,6 +237,12 @@ export class PushServer {
     })
   }
 
+  /** Ends all current connections, so that their clients resume on another broker. */
+  dismissClients(): void {
+    for (const stream of this.#streams) stream.drain(0)
+    for (const socket of this.#sockets) socket.closeForRestart()
+  }
+
   /** Creates the Bun handler for client WebSockets. */
   #createHandler(idleS: number): Bun.WebSocketHandler<PushSocketData> {
     return {

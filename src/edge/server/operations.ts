@@ -98,8 +98,7 @@ async function getReadiness(
   if (phase === 'starting')
     return problemResponse(new Problem('shutting-down', 'The broker is starting and still recovering its logs'))
   if (broker.member.controller === null) return problemResponse(refusalToProblem({ kind: 'no-controller' }))
-  if (broker.member.impairment === 'disk-hung')
-    return problemResponse(new Problem('loading', 'The disk of this broker completes no syncs. Use another broker.'))
+  if (broker.member.impairment === 'disk-hung') return problemResponse(hungDiskProblem())
   if (broker.member.isAwaitingVoters) {
     const detail =
       'The cluster is forming and has fewer than three voters. Start all brokers that are listed in --seeds.'
@@ -112,4 +111,8 @@ async function getReadiness(
       ? 'the controller has not unfenced it yet'
       : `replicas still catching up: ${blocker.count}`
   return problemResponse(new Problem('loading', `The broker is not in sync yet (${reason})`))
+}
+
+export function hungDiskProblem(): Problem {
+  return new Problem('loading', 'The disk of this broker completes no syncs. Use another broker.')
 }

@@ -35,7 +35,7 @@ interface LogEventTableProps {
 
 export function LogEventTable({ broker, level, limit, timeline }: LogEventTableProps) {
   const { answer, problem, reload } = usePolledResource<EventList>(
-    withQueryParams('v1/events', { broker: broker ?? undefined, level, limit, timeline }),
+    withQueryParams('v1/events', { broker: broker ?? undefined, level, limit, timeline: timeline && 'true' }),
   )
   if (answer === null) return problem === null ? <LoadingIndicator /> : <ErrorNotice error={problem} onRetry={reload} />
   if (answer.events.length === 0)
