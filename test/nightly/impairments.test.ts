@@ -1,0 +1,101 @@
+// Checks the bounds for slow and hung disks on three compiled brokers under the `cloud` profile, and that bulk work
+// and saturation do no harm. NARU_SATURATION_S shortens the last test.
+
+import { expect } from 'bun:test'
+import type { EventListView } from '../../src/edge/wire/index.ts'
+import { PROFILES } from '../support/broker-host.ts'
+import { binaryPath, pollUntilTrue } from '../support/broker-process.ts'
+import { type ClusterProcesses, FailoverCluster } from '../support/cluster.ts'
+import { testRequiring } from '../support/requirements.ts'
+import { CheckedTraffic, PARTITIONS } from './checked-traffic.ts'
+
+const test = testRequiring('C compiler')
+const SATURATION_S = Number(process.env['NARU_SATURATION_S'] ?? 600)
+
+interface Run {
+  readonly cluster: ClusterProcesses
+  readonly traffic: CheckedTraffic
+  readonly victim: number
+  readonly other: number
+}
+
+/** Runs `use` under traffic and then checks the history. Every broker leads one partition and follows two. */
+async function runUnderTraffic(role: 'controller' | 'member', use: (run: Run) => Promise<void>): Promise<void> {
+  await using cleanups = new AsyncDisposableStack()
+  const cluster = await FailoverCluster.startUnder(PROFILES.cloud, 3)
+  cleanups.defer(() => cluster.end())
+  const controller = await cluster.controller()
+  const victim = role === 'controller' ? controller : (controller % 3) + 1
+  const other = (victim % 3) + 1
+  const traffic = cleanups.use(await CheckedTraffic.start(cluster, other))
+  await Bun.sleep(5_000)
+  await use({ cluster, traffic, victim, other })
+  await traffic.checkHistory()
+}
+
+/** Returns the broker of each timeline event with this name. */
+async function subjectsOf({ cluster, other }: Run, name: string): Promise<unknown[]> {
+  const { events } = await cluster.broker(other).call<EventListView>('GET', '/v1/events?timeline=true&limit=1000')
+  return events.filter(({ event }) => event === name).map(({ fields }) => fields['nodeId'])
+}
+
+for (const role of ['controller', 'member'] as const) {
+  test(`all partitions and queues work within 6 s after the disk of a ${role} hangs`, () =>
+    runUnderTraffic(role, async (run) => {
+      const { cluster, traffic, victim, other } = run
+      const fromMs = performance.now()
+      cluster.host(victim).set({ isDiskHung: true })
+      await Bun.sleep(15_000)
+      const gapsMs = traffic.longestGapsMs(fromMs)
+      console.log(gapsMs, await Bun.$`${binaryPath()} cluster events --server ${cluster.urlOf(other)}`.text())
+      expect(Math.max(...Object.values(gapsMs))).toBeLessThan(6_000)
+      expect(await subjectsOf(run, 'broker-impaired')).toEqual([victim])
+      expect((await fetch(`${cluster.urlOf(victim)}/readyz`)).status).toBe(503)
+      cluster.host(victim).set({ isDiskHung: false })
+      await pollUntilTrue(Date.now() + 30_000, async () => (await subjectsOf(run, 'broker-recovered')).length > 0)
+    }))
+
+  test(`median latency is within twice the normal one 20 s after the syncs of a ${role} begin to take 300 ms`, () =>
+    runUnderTraffic(role, async ({ cluster, traffic, victim }) => {
+      // The round trip of the client would hide most of the difference.
+      for (const id of cluster.up) cluster.host(id).set({ clientRoundTripMs: 0 })
+      const normalMs = await traffic.measureMediansMs(4_000)
+      cluster.host(victim).set({ syncMs: 300 })
+      await Bun.sleep(20_000)
+      const laterMs = await traffic.measureMediansMs(4_000)
+      console.log({ normalMs, laterMs })
+      for (const partition of PARTITIONS) expect(laterMs[partition]).toBeLessThan(2 * normalMs[partition])
+    }))
+}
+
+test('creating and deleting 1,000 partitions causes no error on other topics', () =>
+  runUnderTraffic('controller', async (run) => {
+    const { cluster, traffic, other } = run
+    const fromMs = performance.now()
+    const writing = cluster.up.map(async (id) => {
+      // Unlike the client library, these requests are not retried.
+      for (let i = 0; performance.now() < fromMs + 35_000; i++)
+        await cluster.broker(id).call('POST', `/v1/topics/plain/partitions/${i % 3}/records`, { value: i })
+    })
+    const createAndDelete = async (): Promise<void> => {
+      await cluster.broker(other).call('PUT', '/v1/topics/large', { partitions: 1_000 })
+      await Bun.sleep(18_000)
+      await cluster.broker(other).call('DELETE', '/v1/topics/large')
+    }
+    await Promise.all([createAndDelete(), ...writing])
+    console.log(traffic.longestGapsMs(fromMs))
+    expect(await subjectsOf(run, 'broker-impaired')).toEqual([])
+  }))
+
+test(`no broker is called impaired during ${SATURATION_S} s at saturation`, () =>
+  runUnderTraffic('controller', async (run) => {
+    const { cluster, other } = run
+    const config = { retentionBytes: 32 << 20, segmentBytes: 8 << 20 }
+    await cluster.broker(other).call('PUT', '/v1/topics/flood', { partitions: 6, config })
+    const server = cluster.broker(other).url
+    for (const id of cluster.up) cluster.host(id).set({ clientRoundTripMs: 0 })
+    console.log(
+      await Bun.$`${binaryPath()} bench produce --server ${server} --topic flood --clients 32 --duration ${SATURATION_S}s`.text(),
+    )
+    expect(await subjectsOf(run, 'broker-impaired')).toEqual([])
+  }))
