@@ -17,13 +17,23 @@ const adminFile = join(scratch.folder, 'admin.key')
 writeFileSync(adminFile, adminKey, { mode: 0o600 })
 afterAll(() => scratch.remove())
 
-const connect = (endpoint: string, key: string, maxAttempts = 3): SQS =>
-  new SQS({
+/** Returns a client that refuses to send a request anywhere but to a loopback address. */
+function connect(endpoint: string, key: string, maxAttempts = 3): SQS {
+  const sqs = new SQS({
     endpoint,
     region: 'eu-west-1',
     credentials: { accessKeyId: key.split('_')[1], secretAccessKey: key },
     maxAttempts,
   })
+  sqs.middlewareStack.add(
+    (next) => (call) => {
+      expect((call.request as { hostname: string }).hostname).toBeOneOf(['127.0.0.1', 'localhost'])
+      return next(call)
+    },
+    { step: 'finalizeRequest' },
+  )
+  return sqs
+}
 
 async function cli(url: string, ...args: string[]): Promise<string> {
   const { code, out, err } = await runCli([...args, '--server', url], { environment: { NARU_KEY_FILE: adminFile } })

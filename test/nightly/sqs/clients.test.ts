@@ -60,3 +60,20 @@ test('a Symfony Messenger worker handles an immediate, a large and a delayed mes
   expect(lines.sort()).toEqual(['<é> & "text" 0', 'delayed 0', 'large 100000'])
   await cluster.drained('shop-mail')
 })
+
+test('two Spring Cloud AWS listeners share a FIFO queue, and handle each group once and in order', async () => {
+  const [groups, length] = [3, 50]
+  cluster.write('application.properties', cluster.example('sqs-spring'))
+  const application = cluster.run(`
+    export CLASSPATH="classes:$NARU_SQS_TOOLS/spring/*"
+    javac -parameters -d classes '${import.meta.dir}/Listeners.java'
+    exec java -XX:TieredStopAtLevel=1 shop.Listeners ${groups} ${length}`)
+  const handled = () => [...application.out.matchAll(/^handled (\w+) group-(\d+) (\d+)\n/gm)]
+  await pollUntilTrue(Date.now() + WAIT_MS, async () => !application.isRunning || handled().length >= groups * length)
+  await expectWorkerToPrint(application, 'handled', 'shop-spring.fifo')
+  const byGroup = Map.groupBy(handled(), ([, , group]) => group)
+  expect(Array.from(byGroup.values(), (lines) => lines.map(([, , , number]) => Number(number)))).toEqual(
+    Array(groups).fill(Array.from({ length }, (_, i) => i)),
+  )
+  expect(new Set(handled().map(([, listener]) => listener))).toEqual(new Set(['first', 'second']))
+})

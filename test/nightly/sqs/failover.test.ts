@@ -55,11 +55,7 @@ test('Celery completes every task, in order on a FIFO queue, while each broker i
     expect(countCompleted()).toBeLessThan(TASKS)
     await cluster.brokers.kill(id)
     await awaitCompleted((2 * kill + 2) * step)
-    await cluster.brokers.startBroker(id, ['--access', 'required'])
-    await pollUntilTrue(
-      Date.now() + WAIT_MS,
-      async () => (await fetch(`${cluster.brokers.urlOf(id)}/readyz?inSync=true`)).ok,
-    )
+    await cluster.restart(id)
   }
   await producer.output()
   await awaitCompleted(TASKS)

@@ -15,14 +15,15 @@ export const WAIT_MS = 180_000
 export class GuideCluster {
   readonly #scratch = createScratchFolder('sqs')
   readonly #adminKey = generateApiKey((bytes) => cryptoRandom.fill(bytes))
-  readonly #port = findFreePort()
+  #port = findFreePort()
   readonly #programs: ClientProgram[] = []
   readonly folder = this.#scratch.folder
   brokers!: ClusterProcesses
   #key = ''
   #keyId = ''
 
-  async start(): Promise<void> {
+  /** Without a proxy, clients connect to broker 1. */
+  async start({ hasProxy = true } = {}): Promise<void> {
     this.write('admin.key', this.#adminKey)
     this.brokers = await ClusterProcesses.start(3, [
       '--access',
@@ -30,12 +31,8 @@ export class GuideCluster {
       '--admin-key-file',
       join(this.folder, 'admin.key'),
     ])
-    const config = readDocExample('sqs-haproxy').replaceAll(
-      /:707(\d)/g,
-      (_, id) => `:${id === '0' ? this.#port : this.brokers.broker(Number(id)).port}`,
-    )
-    this.write('haproxy.cfg', config)
-    this.#programs.push(new ClientProgram('exec haproxy -db -f haproxy.cfg', this.folder))
+    if (hasProxy) this.#startProxy()
+    else this.#port = this.brokers.broker(1).port
     await pollUntilTrue(Date.now() + WAIT_MS, async () => (await fetch(`${this.url}/readyz`)).ok)
     await this.call('PUT', '/v1/access', { mode: 'required' })
     const creation = new ClientProgram(readDocExample('sqs-key'), this.folder, {
@@ -44,6 +41,28 @@ export class GuideCluster {
     })
     this.#key = (await creation.output()).trim()
     this.#keyId = /access key id .* is (\S+)/.exec(creation.err)![1]
+  }
+
+  #startProxy(): void {
+    const config = readDocExample('sqs-haproxy').replaceAll(
+      /:707(\d)/g,
+      (_, id) => `:${id === '0' ? this.#port : this.brokers.broker(Number(id)).port}`,
+    )
+    this.write('haproxy.cfg', config)
+    this.#programs.push(new ClientProgram('exec haproxy -db -f haproxy.cfg', this.folder))
+  }
+
+  /** Starts a killed broker, and waits until it is in sync. */
+  async restart(id: number): Promise<void> {
+    await this.brokers.startBroker(id, ['--access', 'required'])
+    await pollUntilTrue(
+      Date.now() + WAIT_MS,
+      async () => (await fetch(`${this.brokers.urlOf(id)}/readyz?inSync=true`)).ok,
+    )
+  }
+
+  async setQuota(quota: object): Promise<void> {
+    await this.call('PATCH', `/v1/keys/${this.#keyId}`, { quota })
   }
 
   get url(): string {
