@@ -1,6 +1,8 @@
 export type { CoordinatorRefusal, NotCoordinatorRefusal } from './coordinator-refusal.ts'
 export {
   type CursorEntry,
+  type DispatchFilter,
+  type RecordFilter,
   lastReadEpoch,
   type FetchPosition,
   type FetchRequest,

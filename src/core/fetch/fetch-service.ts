@@ -25,6 +25,8 @@ import {
   resolvePartitionPosition,
   resolvePositions,
 } from './positions.ts'
+import { DispatcherRegistry } from './dispatch/dispatcher-registry.ts'
+import { SessionDispatch } from './dispatch/session-dispatch.ts'
 import { type FetchSessionDependencies, FetchSession } from './session.ts'
 
 /**
@@ -47,17 +49,20 @@ interface FetchPathContext {
   hasLease(): boolean
   /** Returns true between the end of startup and the start of shutdown. */
   isReady(): boolean
+  onFailure(error: unknown): void
 }
 
 export class FetchService implements FetchSessionDependencies {
   readonly waiting: FetchWaitManager
   readonly codec: Codec
+  readonly dispatchers: DispatcherRegistry
   readonly #context: FetchPathContext
 
   constructor(context: FetchPathContext) {
     this.#context = context
     this.waiting = context.waiting
     this.codec = context.codec
+    this.dispatchers = new DispatcherRegistry(this, context.timers)
   }
 
   nowMs(): number {
@@ -103,6 +108,29 @@ export class FetchService implements FetchSessionDependencies {
     return createRemotePosition(topic, reads.openAtStart(topic, partition, resolveReadMode(bounds)), bounds)
   }
 
+  openSource(position: FetchPosition): FetchSession {
+    const session = new FetchSession(this, [position], [], false)
+    session.includesExpired = true
+    return session
+  }
+
+  async openAtEnd({ topic, reader: { partition }, ...mode }: FetchPosition): Promise<FetchPosition | null> {
+    const route = this.route(topic.id)
+    if (route?.has(partition) !== true) return null
+    const request = { topics: [], partition, start: { kind: 'latest' }, until: null, clamp: false } as const
+    const position = await this.positionIn(route, partition, { ...request, ...resolveReadMode(mode) })
+    return 'reader' in position ? position : null
+  }
+
+  canReadRemotely(): boolean {
+    const { usedBytes, limitBytes } = this.#context.reads
+    return usedBytes < limitBytes
+  }
+
+  onFailure(error: unknown): void {
+    this.#context.onFailure(error)
+  }
+
   async open(request: FetchRequest): Promise<FetchSession | FetchRefusal> {
     if (!this.#context.isReady()) return { kind: 'closing' }
     const { barrier } = this.#context
@@ -116,10 +144,13 @@ export class FetchService implements FetchSessionDependencies {
       if (!(route instanceof TopicRoutingTable)) return route
       routes.push(route)
     }
-    const positions = await resolvePositions(routes, request, this.#context)
+    const filter = request.until === null ? (request.dispatch ?? null) : null
+    const dispatch = filter && new SessionDispatch(this.dispatchers, filter)
+    const sources = { reads: this.#context.reads, routes: this.#context.routes, dispatch }
+    const positions = await resolvePositions(routes, request, sources)
     if ('kind' in positions) return positions
     const picksUpNew = request.partition === null && request.until === null
-    return new FetchSession(this, positions, routes, picksUpNew)
+    return new FetchSession(this, positions, routes, picksUpNew, null, dispatch)
   }
 
   /**

@@ -8,6 +8,7 @@ import { appendedAtOf, baseOffsetOf, batchBytesOf } from '../record/index.ts'
 import { QUEUES_TOPIC, type TopicImage } from '../cluster/index.ts'
 import type { Codec } from '../ports/index.ts'
 import {
+  type DispatchFilter,
   type PartitionReadResult,
   type PartitionReader,
   type FetchRefusal,
@@ -23,6 +24,9 @@ import {
 } from '../contracts/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 import { type FetchPositionOptions, createStartPosition } from './positions.ts'
+import { DispatchedReader } from './dispatch/dispatched-reader.ts'
+import type { DispatcherRegistry } from './dispatch/dispatcher-registry.ts'
+import { SessionDispatch } from './dispatch/session-dispatch.ts'
 import { hideExpiredBatches } from './expiry.ts'
 import { hidePushCredentials } from './push-credentials.ts'
 
@@ -53,6 +57,7 @@ export interface BatchReadProgress {
 /** The broker services that a fetch session depends on. */
 export interface FetchSessionDependencies {
   readonly waiting: FetchWaitManager
+  readonly dispatchers: DispatcherRegistry
   readonly codec: Codec
   nowMs(): number
   monotonicMs(): number
@@ -84,6 +89,7 @@ export class FetchSession {
    */
   #wakesSeen: number
   #roundRobinIndex = 0
+  #dispatch: SessionDispatch | null
   #cancelWait: (() => void) | null = null
 
   constructor(
@@ -92,7 +98,9 @@ export class FetchSession {
     routes: readonly TopicRoutingTable[],
     picksUpNew: boolean,
     extraWaitList: FetchWaitList | null = null,
+    dispatch: SessionDispatch | null = null,
   ) {
+    this.#dispatch = dispatch
     this.host = host
     this.positions = positions
     this.#picksUpNew = picksUpNew
@@ -100,6 +108,32 @@ export class FetchSession {
     this.#extraWaitList = extraWaitList
     this.#wakesSeen = this.#totalWakeCount()
     this.#roundRobinIndex = firstPartitionIndex(positions)
+  }
+
+  /**
+   * Reads through the partitions' dispatchers from now on, or stops doing so if `filter` is null. The session is then
+   * woken only for records that may pass the filter, and its positions move past the others without a read. Reads can
+   * still return excluded records, so the caller must apply the filter.
+   */
+  dispatch(filter: DispatchFilter | null): void {
+    if (filter === null ? this.#dispatch === null : this.#dispatch?.isFor(filter) === true) return
+    for (const position of this.positions) this.#dispatch?.detach(position)
+    this.#dispatch = filter && new SessionDispatch(this.host.dispatchers, filter)
+  }
+
+  /** Whether positions can move without a read. */
+  get skipsRecords(): boolean {
+    return (this.#dispatch?.terms ?? null) !== null
+  }
+
+  /** Whether the session was opened after records that a dispatcher has yet to read. It is woken when that changes. */
+  get isAheadOfDispatcher(): boolean {
+    return this.positions.some(({ reader }) => reader instanceof DispatchedReader && reader.isAhead)
+  }
+
+  /** Moves the positions past the excluded records that have arrived. Unlike `ready`, it may be called during a wait. */
+  skipExcluded(): void {
+    for (const position of this.positions) this.#dispatch?.skip(position)
   }
 
   /** Whether every partition has been read up to its readable end or the requested end offset. */
@@ -221,6 +255,7 @@ export class FetchSession {
     this.rotatePartition()
     const useVisible: BorrowedBytesCallback<Uint8Array> = (bytes, nextOffset): undefined => {
       if (position.untilMs !== Infinity) applyFetchEndTimestamp(position, bytes)
+      this.#dispatch?.share(position, bytes)
       const { codec } = this.host
       const live = this.includesExpired ? bytes : hideExpiredBatches(bytes, position.reader, this.host.nowMs(), codec)
       const visible = position.topic.name === QUEUES_TOPIC ? hidePushCredentials(live, codec) : live
@@ -242,6 +277,8 @@ export class FetchSession {
    */
   advance(position: FetchPosition, { nextOffset, corruptUntilOffset }: BatchReadProgress): void {
     position.offset = nextOffset
+    // Find the next match while the index has it, because the caller may not read again for a long time.
+    if (position.reader instanceof DispatchedReader) position.reader.skipFrom(nextOffset)
     if (corruptUntilOffset < 0) return
     const { topic, reader, offset } = position
     const { partition } = reader
@@ -310,7 +347,14 @@ export class FetchSession {
       const offset = offsets[i] ?? 0
       return { ...position, reader: position.reader.fork(position.topic, offset), offset, jump: null }
     })
-    const session = new FetchSession(this.host, positions, this.#routes, this.#picksUpNew, this.#extraWaitList)
+    const session = new FetchSession(
+      this.host,
+      positions,
+      this.#routes,
+      this.#picksUpNew,
+      this.#extraWaitList,
+      this.#dispatch,
+    )
     session.#wakesSeen = this.#wakesSeen
     session.includesExpired = this.includesExpired
     return session
@@ -321,7 +365,9 @@ export class FetchSession {
    * partitions have an error. `deadlineMs` is a monotonic time, or infinity for no deadline.
    */
   wait(deadlineMs: number): Promise<WakeReason> {
-    const waitLists = this.positions.filter((p) => this.#canRead(p)).map((p) => p.reader.waitList)
+    const waitLists: FetchWaitList[] = []
+    for (const p of this.positions)
+      if (this.#canRead(p) && p.reader.waitList !== waitLists.at(-1)) waitLists.push(p.reader.waitList)
     const canAdvance = waitLists.length > 0 || (this.positions.length === 0 && this.#extraWaitList !== null)
     if (this.#totalWakeCount() !== this.#wakesSeen || !canAdvance) return Promise.resolve('advanced')
     if (this.#extraWaitList !== null) waitLists.push(this.#extraWaitList)
@@ -346,6 +392,8 @@ export class FetchSession {
   /** Closes the session and ends its remote fetches. The code that opens a session must close it. */
   close(): void {
     this.cancelWait()
+    // A read that is still in progress must not attach the positions again.
+    this.#dispatch = null
     for (const { reader } of this.positions) reader.leave()
   }
 
@@ -362,7 +410,10 @@ export class FetchSession {
   /** Detects removed partitions and adds new ones, which are read from their first record. */
   #refresh(): void {
     if (this.#picksUpNew) this.#addNewPartitions()
-    for (const position of this.positions) this.#handleRemoval(position)
+    for (const position of this.positions) {
+      this.#dispatch?.update(position)
+      this.#handleRemoval(position)
+    }
     this.#wakesSeen = this.#totalWakeCount()
   }
 
@@ -476,6 +527,9 @@ function isBlockedByTransaction({ reader, offset, untilOffset, isUncommitted }: 
   return reader.readableEnd(isUncommitted) < reader.highWatermark
 }
 
-function endOf(position: FetchPosition): number {
-  return Math.min(position.reader.readableEnd(position.isUncommitted), position.untilOffset)
+function endOf({ reader, isUncommitted, untilOffset }: FetchPosition): number {
+  return Math.min(
+    reader instanceof DispatchedReader ? reader.endOffset : reader.readableEnd(isUncommitted),
+    untilOffset,
+  )
 }

@@ -52,7 +52,12 @@ async function openState(
   const isRecreated = start.entries.some(({ topicId }) => topicId !== null && topicId !== route.topic.id)
   // An ordinary fetch validates the cursor. Offset 0 means that nothing was read, which is never out of range.
   const entries = start.entries.filter(({ offset }) => isRecreated || offset > 0)
-  const validation = { start: { kind: 'cursor', entries }, isStanding: false, isNearest: false } as const
+  const validation = {
+    start: { kind: 'cursor', entries },
+    isStanding: false,
+    isNearest: false,
+    dispatch: null,
+  } as const
   const opened = await source.openFetch({ ...request, ...validation })
   if (!(opened instanceof FetchSession)) return opened
   const positions = opened.positions.map((position): FetchPosition => {

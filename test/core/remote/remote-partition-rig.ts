@@ -220,6 +220,7 @@ export class RemotePartitionRig {
       routes: routesThere as unknown as TopicRouter,
       isReady: () => true,
       hasLease: () => true,
+      onFailure: (error) => this.failures.push(error),
     })
   }
 

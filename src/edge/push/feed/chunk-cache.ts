@@ -43,6 +43,11 @@ export class ChunkCache {
     else this.#readerCounts.delete(key)
   }
 
+  /** Whether several subscriptions read under this cache key. */
+  isShared(key: string): boolean {
+    return (this.#readerCounts.get(key) ?? 0) > 1
+  }
+
   /** Returns the cached chunk that starts at this position, if there is one. */
   get(positionKey: string): CachedChunk | undefined {
     return this.#chunks.get(positionKey)
@@ -51,8 +56,7 @@ export class ChunkCache {
   /** Caches a chunk for other subscriptions that reach the same position. */
   put(key: string, positionKey: string, cached: CachedChunk): void {
     const memoryBytes = entryBytes(positionKey, cached)
-    const isOnlyReader = (this.#readerCounts.get(key) ?? 0) < 2
-    if (isOnlyReader || memoryBytes > CACHED_CHUNK_BYTES_MAX || this.#chunks.has(positionKey)) return
+    if (!this.isShared(key) || memoryBytes > CACHED_CHUNK_BYTES_MAX || this.#chunks.has(positionKey)) return
     cached.chunk.isCached = true
     this.#chunks.set(positionKey, cached)
     this.#bytes += memoryBytes
