@@ -36,6 +36,8 @@ export interface KeyStateRange {
   readonly since: StateBasis | null
   /** The keys to return, or null for all keys. */
   readonly keys: readonly string[] | null
+  /** If set, the page may omit records that have none of these tags. */
+  readonly tags?: readonly string[] | undefined
   readonly recordsMax: number
   /** The page ends with the record that reaches this size. */
   readonly bytesMax: number

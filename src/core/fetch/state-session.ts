@@ -10,6 +10,7 @@ import {
   type KeyStateRange,
   lastReadEpoch,
   type ProduceRefusal,
+  type RecordFilter,
   type StateBasis,
   type StateProgress,
 } from '../contracts/index.ts'
@@ -33,11 +34,11 @@ interface SessionSource {
 export function openFetchOrState(
   source: SessionSource,
   request: FetchRequest,
-  keys: ReadonlySet<string> | null,
+  filter: RecordFilter,
 ): Promise<FetchSession | FetchRefusal | ProduceRefusal> {
   const { start } = request
   if (start.kind !== 'cursor' || start.state === undefined) return source.openFetch(request)
-  return openState(source, request, start, start.state, keys)
+  return openState(source, request, start, start.state, filter)
 }
 
 async function openState(
@@ -45,7 +46,7 @@ async function openState(
   request: FetchRequest,
   start: Extract<FetchRequest['start'], { kind: 'cursor' }>,
   progress: StateProgress,
-  keys: ReadonlySet<string> | null,
+  { keys, tags }: RecordFilter,
 ): Promise<FetchSession | FetchRefusal | ProduceRefusal> {
   const route = await source.keys.routeOf(request.topics[0])
   if ('kind' in route) return route
@@ -68,13 +69,16 @@ async function openState(
   opened.close()
   for (const { problem } of positions) if (problem !== null) return problem
   const from = isRecreated ? { partition: 0, since: null } : progress
-  return new StateSession(opened, positions, source.keys, from, keys && [...keys])
+  return new StateSession(opened, positions, source.keys, from, {
+    keys: keys && [...keys],
+    ...(tags && { tags: [...tags] }),
+  })
 }
 
 /** The `readBefore` of each position is always at its offset, and holds the epoch for the cursor. */
 export class StateSession extends FetchSession {
   readonly #service: SessionSource['keys']
-  readonly #keys: readonly string[] | null
+  readonly #filter: Pick<KeyStateRange, 'keys' | 'tags'>
   /** The index of the position that is being read. All earlier positions are complete. */
   #index: number
   #since: StateBasis | null
@@ -89,11 +93,11 @@ export class StateSession extends FetchSession {
     positions: FetchPosition[],
     service: SessionSource['keys'],
     { partition, since }: StateProgress,
-    keys: readonly string[] | null,
+    filter: Pick<KeyStateRange, 'keys' | 'tags'>,
   ) {
     super(host, positions, [], false)
     this.#service = service
-    this.#keys = keys
+    this.#filter = filter
     this.#index = positions.filter(({ reader }) => reader.partition < partition).length
     const current = positions.at(this.#index)
     const isResumed = since !== null && current?.reader.partition === partition
@@ -193,7 +197,7 @@ export class StateSession extends FetchSession {
       partition: reader.partition,
       from: offset,
       since: this.#since,
-      keys: this.#keys,
+      ...this.#filter,
       recordsMax: PAGE_RECORDS_MAX,
       bytesMax: Math.min(bytesMax, PAGE_BYTES_MAX),
       withValues: true,

@@ -2,6 +2,7 @@
 // the partition has no usable leader. A write is not retried once it may have been appended.
 
 import { limits } from '../base/index.ts'
+import { V0_4_FEATURE_LEVEL } from '../cluster/index.ts'
 import type {
   KeyCondition,
   KeyOperationResult,
@@ -78,7 +79,17 @@ export class KeyService {
     const recordsMax = Math.max(1, Math.min(request.recordsMax, limits.BATCH_RECORDS_MAX))
     const bytesMax = Math.max(1, Math.min(request.bytesMax, limits.BATCH_BYTES_MAX))
     const isFiltered = keys !== null
-    const operation = { kind: 'state', from, since, isFiltered, recordsMax, bytesMax, withValues } as const
+    const tags = this.#context.routes.image.featureLevel < V0_4_FEATURE_LEVEL ? undefined : request.tags
+    const operation = {
+      kind: 'state',
+      from,
+      since,
+      isFiltered,
+      recordsMax,
+      bytesMax,
+      withValues,
+      ...(tags && { tags }),
+    } as const
     const filter = isFiltered ? encoder.encode(JSON.stringify(keys)) : NO_BYTES
     return (await this.#send(route, partition, operation, READ_TIMEOUT_MS, filter)) as KeyStatePage | ProduceRefusal
   }

@@ -9,16 +9,24 @@ import { findPartition } from '../cluster/index.ts'
 import type { KeyStatePage, KeyStateRange, ProduceRefusal, StateBasis } from '../contracts/index.ts'
 import { KeyIndex, readRecordBatches } from '../partition/index.ts'
 import {
+  BATCH_HEADER_BYTES,
+  findMetaEntry,
   isControlBatch,
   lastOffsetOf,
+  metaBytesOf,
+  MetaEntryType,
   RecordAttribute,
   type RecordFieldSpans,
   RecordKeySet,
   recordsBytesOf,
+  type TagBitmask,
+  TagReader,
 } from '../record/index.ts'
 import type { KeyRequestContext } from './key-request-context.ts'
 
 const READ_BYTES = 128 * 1024
+/** With a tag filter, most batches are skipped without being decoded. */
+const TAGGED_READ_BYTES = 512 * 1024
 /** A page ends after this many bytes of the log have been read, even if it is empty. */
 const SCANNED_BYTES_MAX = 32 * 1024 * 1024
 /** The number of records to copy in one event-loop tick. */
@@ -47,11 +55,19 @@ function hasLostBasis({ deps, replica }: KeyRequestContext, { endOffset, epoch }
   return Math.min(epochEnd, firstReusedOffset(losses, epoch)) < endOffset
 }
 
+/** Returns the mask of the wanted tags in a batch, without decompressing it. */
+function tagMaskOf(bytes: Uint8Array, at: number, wanted: ReadonlySet<string>): TagBitmask {
+  const metaAt = at + BATCH_HEADER_BYTES
+  const tagsAt = findMetaEntry(bytes, metaAt, metaAt + metaBytesOf(bytes, at), MetaEntryType.tags)
+  return tagsAt < 0 ? { low: 0, high: 0 } : new TagReader(bytes, tagsAt).maskOf(wanted)
+}
+
 class StatePageReader {
   readonly #context: KeyRequestContext
   readonly #index: KeyIndex
   readonly #range: KeyStateRange
   readonly #filter: RecordKeySet | null
+  readonly #tags: ReadonlySet<string> | null
   readonly #since: number
   readonly #isRestarted: boolean
   readonly #batches: Uint8Array[] = []
@@ -67,6 +83,7 @@ class StatePageReader {
     this.#index = index
     this.#range = range
     this.#filter = range.keys === null ? null : new RecordKeySet(range.keys)
+    this.#tags = range.tags === undefined ? null : new Set(range.tags)
     this.#isRestarted = range.since !== null && hasLostBasis(context, range.since)
     this.#since = range.since === null || this.#isRestarted ? index.log.endOffset : range.since.offset
     this.#nextOffset = this.#isRestarted ? 0 : range.from
@@ -84,7 +101,8 @@ class StatePageReader {
       this.#nextOffset = from
       if (from >= log.endOffset) break
       this.#pauseAtCount = this.#batches.length + COPIES_PER_TICK
-      const bytesMax = this.#filter !== null && from < this.#since ? 1 : READ_BYTES
+      const scanBytes = this.#tags === null ? READ_BYTES : TAGGED_READ_BYTES
+      const bytesMax = this.#filter !== null && from < this.#since ? 1 : scanBytes
       const read = await readRecordBatches(
         log,
         codec,
@@ -142,10 +160,13 @@ class StatePageReader {
     const { reader } = extractor
     const { nowStamp } = this.#index
     this.#scannedBytes += recordsBytesOf(bytes, at)
-    if (!isControlBatch(bytes, at) && !this.#context.replica.backupAccess.isAborted(bytes, at)) {
+    const mask = this.#tags && tagMaskOf(bytes, at, this.#tags)
+    const mayMatch = mask === null || mask.low !== 0 || mask.high !== 0
+    if (mayMatch && !isControlBatch(bytes, at) && !this.#context.replica.backupAccess.isAborted(bytes, at)) {
       reader.open(bytes, at, extractor.codec, records)
       reader.skipTo(this.#nextOffset)
       for (let record = reader.next(); record !== null; record = reader.next()) {
+        if (mask !== null && !reader.tags!.matches(reader.ordinal, mask)) continue
         this.#skippedCount++
         if (!this.#isInState(record, nowStamp)) continue
         const batch = extractor.copy(bytes, at, record, this.#range.withValues)

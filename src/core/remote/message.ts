@@ -127,6 +127,7 @@ const isKeyOperation = unionByKind({
     from: isCount,
     since: nullable(isStateBasis),
     isFiltered: isBoolean,
+    tags: optional(listOf(stringUpTo(limits.TAG_BYTES_MAX), limits.BATCH_TAGS_MAX)),
     recordsMax: integerBetween(1, limits.BATCH_RECORDS_MAX),
     bytesMax: integerBetween(1, limits.BATCH_BYTES_MAX),
     withValues: isBoolean,

@@ -105,7 +105,10 @@ export class StateFollower {
     const start = (
       this.#cursor === null ? parseFromOrState('state', 0, false) : readStartCursor(this.#cursor)
     ) as FetchStart
-    const session = await openFetchOrState(site.broker, buildFetchRequest(topic, { start }), this.#keys)
+    const session = await openFetchOrState(site.broker, buildFetchRequest(topic, { start }), {
+      keys: this.#keys,
+      tags: null,
+    })
     if (site.isDead) return
     if (!(session instanceof FetchSession)) return this.#refused(site, session.kind)
     const isState = session instanceof StateSession
