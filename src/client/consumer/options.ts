@@ -101,8 +101,8 @@ const READER_RULES: OptionRules<Omit<ConsumerOptions, keyof GroupOptions>> = {
   topics: rule.required(rule.listOf(rule.name, { max: limits.FETCH_TOPICS_MAX, allowsOne: true })),
   partition: rule.integer(0),
   from: {
-    expected: "'earliest', 'latest', 'state', '-N', '@time' or an offset",
-    read: (from) => (/^(earliest|latest|state|none|-?\d+|@.+)$/.test(String(from)) ? String(from) : undefined),
+    expected: "'earliest', 'latest', 'state', '-N', 'last:N', '@time' or an offset",
+    read: (from) => (/^(earliest|latest|state|none|last:\d+|-?\d+|@.+)$/.test(String(from)) ? String(from) : undefined),
   },
   cursor: rule.where('a string', (cursor) => typeof cursor === 'string'),
   tags: rule.listOf(

@@ -14,6 +14,7 @@ import {
   type StateBasis,
   type StateProgress,
 } from '../contracts/index.ts'
+import { LastMatchFinder } from './last-matches.ts'
 import { type BatchReadProgress, type FetchReadOutcome, FetchSession } from './session.ts'
 import { baseOffsetOf, batchBytesOf, leaderEpochOf } from '../record/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
@@ -37,8 +38,20 @@ export function openFetchOrState(
   filter: RecordFilter,
 ): Promise<FetchSession | FetchRefusal | ProduceRefusal> {
   const { start } = request
+  if (start.kind === 'last' && start.countsMatches === true)
+    return openLastMatches(source, request, filter, start.count)
   if (start.kind !== 'cursor' || start.state === undefined) return source.openFetch(request)
   return openState(source, request, start, start.state, filter)
+}
+
+async function openLastMatches(
+  source: SessionSource,
+  request: FetchRequest,
+  filter: RecordFilter,
+  count: number,
+): Promise<FetchSession | FetchRefusal> {
+  const entries = await new LastMatchFinder(source, request, filter).find(count)
+  return 'kind' in entries ? entries : source.openFetch({ ...request, start: { kind: 'cursor', entries } })
 }
 
 async function openState(

@@ -14,10 +14,16 @@ export function writeStateSuffix({ partition, since }: StateProgress): string {
   return `_s.${partition}.${since.offset}.${since.endOffset}${since.epoch === null ? '' : `.${since.epoch}`}`
 }
 
-/** Like `parseStartParameter`, but also accepts `state`. */
+/** Like `parseStartParameter`, but also accepts `state` and `last:N`. */
 export function parseFromOrState(text: string, nowMs: number, onePartition: boolean): FetchStart | Problem {
+  if (text.startsWith('last:')) return parseLastMatches(text.slice('last:'.length))
   if (text !== 'state') return parseStartParameter(text, nowMs, onePartition)
   return { kind: 'cursor', entries: [], state: { partition: 0, since: null } }
+}
+
+function parseLastMatches(count: string): FetchStart | Problem {
+  if (/^[1-9][0-9]{0,3}$/.test(count)) return { kind: 'last', count: Number(count), countsMatches: true }
+  return new Problem('malformed', 'from=last: needs a number from 1 to 9999, as in from=last:50', { parameter: 'from' })
 }
 
 /** Like `readCursor`, but also accepts the cursor of an incomplete state. */
@@ -32,13 +38,15 @@ export function readStartCursor(text: string, parameter?: string): Extract<Fetch
 }
 
 /**
- * Returns an error if a request starts in the state and cannot read it. `conflict` names the part of the request that
- * excludes the state, if there is one.
+ * Returns an error if a request starts in the state or at the last matches, and cannot do so. `conflict` names the
+ * part of the request that excludes the state, if there is one.
  */
 export function checkStateStart(
   { start, topics }: Pick<FetchRequest, 'start' | 'topics'>,
   conflict: string | null = null,
 ): Problem | null {
+  if (start.kind === 'last' && start.countsMatches === true && conflict !== null && conflict !== 'follow=true')
+    return new Problem('invalid', `from=last:${start.count} cannot be used with ${conflict}`, { parameter: 'from' })
   if (start.kind !== 'cursor' || start.state === undefined) return null
   const other = topics.length > 1 ? 'several topics' : conflict
   if (other === null) return null

@@ -199,7 +199,8 @@ export const clientOpSchemas = {
     from: ReadStartSchema.optional().describe(
       'Start position. The default is `earliest`. `latest` reads only new records. A negative number such as ' +
         '`-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts ' +
-        'at that time. `state` reads the newest record of each key of one indexed topic, and then the changes.',
+        'at that time. `last:50` starts at the last 50 records that match the filter. ' +
+        '`state` reads the newest record of each key of one indexed topic, and then the changes.',
     ),
   }),
   subscribePartition: z.strictObject({

@@ -89,8 +89,8 @@ export const StartPositionTextSchema = fullMatch(`(earliest|latest|-${SAFE}|@(${
 /** A start position on a single-partition route, which also accepts a plain offset. */
 export const PartitionStartPositionSchema = fullMatch(`(earliest|latest|-?${SAFE}|@(${TIME}))`)
 /** The start position of a fetch or subscription, which can also be the state of an indexed topic. */
-export const ReadStartSchema = fullMatch(`(earliest|latest|state|-${SAFE}|@(${TIME}))`)
-export const PartitionReadStartSchema = fullMatch(`(earliest|latest|state|-?${SAFE}|@(${TIME}))`)
+export const ReadStartSchema = fullMatch(`(earliest|latest|state|last:[1-9][0-9]{0,3}|-${SAFE}|@(${TIME}))`)
+export const PartitionReadStartSchema = fullMatch(`(earliest|latest|state|last:[1-9][0-9]{0,3}|-?${SAFE}|@(${TIME}))`)
 /** The cursor of a fetch or subscription, which has a suffix until the state is complete. */
 export const ReadCursorSchema = fullMatch(`(${CURSOR})(_s\\.(0|[1-9][0-9]{0,5})(\\.(0|[1-9][0-9]{0,14}))?)?`)
 /** A time, for which the `@` prefix is optional. */
