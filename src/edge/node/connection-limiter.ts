@@ -7,6 +7,9 @@
 // the limit is exceeded it is shut down after two consecutive checks. (Bun waits twelve seconds for the first request
 // headers and does not expose the connection before they arrive.)
 //
+// Subscribers stay connected, so they would take every connection that becomes free. The last connections below the
+// limit are therefore reserved for requests that do not wait for records, such as those of producers.
+//
 // Bun does not report when a connection opens or closes. Open connections are therefore counted from the open
 // descriptors, and admitted connections are identified by their remote address and port. Entries for closed connections
 // are pruned when the table grows large.
@@ -22,6 +25,9 @@ interface RemoteAddressSource {
 /** Descriptors reserved for connections to other brokers and for other uses besides log files. */
 const RESERVED_DESCRIPTORS = 64
 const CONNECTIONS_MIN = 8
+/** The share of the connections that subscribers cannot take, and its upper bound. */
+const RESERVED_CONNECTIONS_SHARE = 1 / 16
+const RESERVED_CONNECTIONS_MAX = 256
 /**
  * Number of connections allowed beyond the limit if their first request is for a monitoring path. They let operators
  * diagnose the overload.
@@ -40,6 +46,10 @@ const DESCRIPTORS_SCANNED_MAX = 1 << 20
 
 export class ConnectionLimiter {
   readonly connectionsMax: number
+  /** The number of open connections above which new subscribers are rejected. */
+  readonly #unreservedMax: number
+  /** Remote ports of the connections that were admitted above that number. */
+  readonly #reservedPorts = new Set<number>()
   readonly #files: Pick<FileDescriptorCache, 'descriptorCount'>
   readonly #descriptors: number
   /** Number of descriptors that are neither log files nor connections. */
@@ -59,6 +69,8 @@ export class ConnectionLimiter {
   /** `descriptors` is the file descriptor limit of the process. */
   constructor(descriptors: number, files: Pick<FileDescriptorCache, 'limit' | 'descriptorCount'>) {
     this.connectionsMax = Math.max(descriptors - files.limit - RESERVED_DESCRIPTORS, CONNECTIONS_MIN)
+    const reserved = Math.min(Math.floor(this.connectionsMax * RESERVED_CONNECTIONS_SHARE), RESERVED_CONNECTIONS_MAX)
+    this.#unreservedMax = this.connectionsMax - reserved
     this.#silentMax = this.connectionsMax
     this.#descriptors = Math.min(descriptors, DESCRIPTORS_SCANNED_MAX)
     this.#files = files
@@ -103,15 +115,25 @@ export class ConnectionLimiter {
    */
   admitOrReject(request: Request, sender: RemoteAddressSource): Problem | null {
     const from = sender.requestIP(request)
-    if (from === null || this.#isAdmitted(from.address, from.port)) return null
+    if (from === null) return null
+    const isAdmitted = this.#isAdmitted(from.address, from.port)
+    if (isAdmitted && !(this.#reservedPorts.has(from.port) && isSubscribing(request))) return null
     const { connectionsMax, count } = this
+    if (count > this.#unreservedMax && isSubscribing(request)) {
+      const detail =
+        `The broker accepts no more subscribers, because ${count} of its ${connectionsMax} connections are open. ` +
+        'Retry later or on another broker, or raise its file descriptor limit.'
+      return new Problem('busy', detail, { connectionsMax }, 'none', { connection: 'close' })
+    }
     if (count > connectionsMax + MONITORING_CONNECTIONS_MAX || (count > connectionsMax && !isMonitoring(request))) {
       const detail =
         `The broker has reached its limit of ${connectionsMax} connections, which is derived from its file ` +
         'descriptor limit. The request was not processed. Retry later.'
       return new Problem('busy', detail, { connectionsMax }, 'none', { connection: 'close' })
     }
-    this.#admit(from.address, from.port)
+    if (count > this.#unreservedMax) this.#reservedPorts.add(from.port)
+    else this.#reservedPorts.delete(from.port)
+    if (!isAdmitted) this.#admit(from.address, from.port)
     return null
   }
 
@@ -196,6 +218,15 @@ export class ConnectionLimiter {
  */
 function isMonitoring({ url }: Request): boolean {
   return MONITORING_PATHS.has(URL.parse(url)?.pathname ?? '')
+}
+
+/** Returns true for a WebSocket, an event stream, and a read that follows a topic or waits for a change. */
+function isSubscribing({ method, url, headers }: Request): boolean {
+  const parsed = method === 'GET' ? URL.parse(url) : null
+  if (parsed === null) return false
+  const { pathname, searchParams } = parsed
+  if (pathname === '/v1/ws' || pathname.endsWith('/records/stream')) return true
+  return searchParams.has('wait') || searchParams.has('follow') || headers.get('accept') === 'text/event-stream'
 }
 
 /**

@@ -151,6 +151,31 @@ test.skipIf(!isPosix)(
   },
 )
 
+test.skipIf(!isPosix).each([
+  ['event streams', '/v1/topics/t/records/stream', ''],
+  ['following fetches', '/v1/topics/t/records?follow=true', 'accept: application/x-ndjson\r\n'],
+  [
+    'WebSockets',
+    '/v1/ws',
+    `connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\nsec-websocket-key: ${'A'.repeat(22)}==\r\n`,
+  ],
+])('a producer can connect after %s have taken every connection that they can get', async (_, path, headers) => {
+  const { port, url } = await startWithDescriptorLimit(400)
+  await broker!.call('PUT', '/v1/topics/t', { partitions: 1 })
+  const crowd: Bun.Socket[] = []
+  for (let response = ''; !response.startsWith('HTTP/1.1 503');) {
+    const { promise, resolve } = Promise.withResolvers<string>()
+    const data = (_socket: unknown, bytes: Buffer): void => resolve(bytes.toString())
+    crowd.push(await Bun.connect({ hostname: '127.0.0.1', port, socket: { data, error: () => {} } }))
+    crowd.at(-1)!.write(`GET ${path} HTTP/1.1\r\nhost: 127.0.0.1:${port}\r\n${headers}\r\n`)
+    response = await promise
+  }
+  expect(crowd.length).toBeGreaterThan(100)
+  const produced = await fetch(`${url}/v1/topics/t/records`, { method: 'POST', body: 'one', keepalive: false })
+  expect(produced.status).toBe(200)
+  for (const socket of crowd) socket.end()
+})
+
 /** Data that a connection can send without ever completing a request. */
 const INCOMPLETE_REQUESTS: Readonly<Record<string, string>> = {
   nothing: '',
