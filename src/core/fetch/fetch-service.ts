@@ -49,7 +49,6 @@ interface FetchPathContext {
   hasLease(): boolean
   /** Returns true between the end of startup and the start of shutdown. */
   isReady(): boolean
-  onFailure(error: unknown): void
 }
 
 export class FetchService implements FetchSessionDependencies {
@@ -125,10 +124,6 @@ export class FetchService implements FetchSessionDependencies {
   canReadRemotely(): boolean {
     const { usedBytes, limitBytes } = this.#context.reads
     return usedBytes < limitBytes
-  }
-
-  onFailure(error: unknown): void {
-    this.#context.onFailure(error)
   }
 
   async open(request: FetchRequest): Promise<FetchSession | FetchRefusal> {

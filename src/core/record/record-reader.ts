@@ -94,15 +94,9 @@ export class RecordReader {
     return true
   }
 
-  /** The byte position of the next record, for `seek`. */
+  /** The byte position of the next record, in the batch or in its decompressed records. */
   get nextAt(): number {
     return this.#at
-  }
-
-  /** Moves to the record with this ordinal. `at` is the `nextAt` of an earlier pass over the same bytes. */
-  seek(at: number, ordinal: number): void {
-    this.#at = at
-    this.ordinal = ordinal - 1
   }
 
   /** Skips to the first record at or above `offset`, without decoding the records before it. */

@@ -220,7 +220,6 @@ export class RemotePartitionRig {
       routes: routesThere as unknown as TopicRouter,
       isReady: () => true,
       hasLease: () => true,
-      onFailure: (error) => this.failures.push(error),
     })
   }
 

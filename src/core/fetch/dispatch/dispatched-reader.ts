@@ -1,6 +1,6 @@
 // One session's view of a partition through its dispatcher. It holds no buffer and no fetch on another broker.
 
-import { type BorrowedBytesCallback, concatBytes, type TopicId } from '../../base/index.ts'
+import type { BorrowedBytesCallback, TopicId } from '../../base/index.ts'
 import type {
   FetchRefusal,
   FetchWaitList,
@@ -8,8 +8,7 @@ import type {
   PartitionReader,
   PartitionReadResult,
 } from '../../contracts/index.ts'
-import { lastOffsetOf } from '../../record/index.ts'
-import { CollectedBatches, type IndexTerm } from './indexed-span.ts'
+import type { IndexTerm } from './indexed-span.ts'
 import type { DispatchRecipient, PartitionDispatcher } from './partition-dispatcher.ts'
 
 /** What the readers of one session have in common. */
@@ -85,19 +84,15 @@ export class DispatchedReader implements PartitionReader, DispatchRecipient {
 
   /** Passes batches that contain all wanted records from `from` on. They need not be consecutive. */
   readBorrowed(from: number, bytesMax: number, use: BorrowedBytesCallback<Uint8Array>): PartitionReadResult {
-    const { spans } = this.dispatcher
-    const collected = new CollectedBatches(bytesMax)
-    for (let span = spans.at(from); span?.collect(this.terms, from, collected) === true; span = spans.at(from))
-      from = span.endOffset
-    const { batches } = collected
-    if (batches.length === 0) {
+    const { bytes, endOffset } = this.dispatcher.spans.read(this.terms, from, bytesMax)
+    if (bytes.length === 0) {
       // The span has been dropped, so the session must not wait before it has looked at its readers again.
       this.#lentEnd = 0
       this.#interest.waiting.wake(this.waitList)
       return { kind: 'nothing' }
     }
-    this.#lentEnd = lastOffsetOf(batches.at(-1)!, 0) + 1
-    use((batches.length === 1 ? batches[0] : concatBytes(batches)) as Parameters<typeof use>[0], this.#lentEnd)
+    this.#lentEnd = endOffset
+    use(bytes as Parameters<typeof use>[0], endOffset)
     return { kind: 'lent' }
   }
 

@@ -1,7 +1,7 @@
 // The dispatchers of a broker. Readers share one if they read the same partition in the same mode. Readers without a
 // filter have their own, which builds no index.
 
-import type { TopicId } from '../../base/index.ts'
+import { InvariantViolationError, type TopicId } from '../../base/index.ts'
 import type { FetchPosition, PartitionReader, ReadMode } from '../../contracts/index.ts'
 import type { TimerHandle, Timers } from '../../timers/index.ts'
 import { type DispatcherHost, type DispatcherPool, PartitionDispatcher } from './partition-dispatcher.ts'
@@ -14,7 +14,6 @@ interface RegistryHost extends DispatcherHost {
   reopenReader(position: FetchPosition): PartitionReader | null
   /** Whether the budget for fetches from other brokers has room for another one. */
   canReadRemotely(): boolean
-  onFailure(error: unknown): void
 }
 
 export function dispatcherKey(topicId: TopicId, partition: number, mode: ReadMode, isIndexed: boolean): string {
@@ -50,10 +49,7 @@ export class DispatcherRegistry implements DispatcherPool {
     const dispatcher = new PartitionDispatcher(this, position, isIndexed)
     this.#dispatchers.set(key, dispatcher)
     this.#scheduleSweep()
-    dispatcher.run().then(
-      (isClosing) => (this.#isClosing ||= isClosing),
-      (error: unknown) => this.host.onFailure(error),
-    )
+    dispatcher.run().then((isClosing) => (this.#isClosing ||= isClosing), raiseIfFatal)
     return dispatcher
   }
 
@@ -68,7 +64,7 @@ export class DispatcherRegistry implements DispatcherPool {
     if (other === undefined) return this.#scheduleSweep()
     const dispatcher = this.find(key)
     if (dispatcher !== null) dispatcher.share(position.offset, batches)
-    else if (other !== null) this.#startAtEnd(key, position).catch((error: unknown) => this.host.onFailure(error))
+    else if (other !== null) this.#startAtEnd(key, position).catch(raiseIfFatal)
   }
 
   async #startAtEnd(key: string, behind: FetchPosition): Promise<void> {
@@ -91,4 +87,9 @@ export class DispatcherRegistry implements DispatcherPool {
     }
     if (this.#dispatchers.size > 0) this.#scheduleSweep()
   }
+}
+
+/** After an I/O error, the readers read the log themselves and report the error. A broken invariant stops the broker. */
+function raiseIfFatal(error: unknown): void {
+  if (error instanceof InvariantViolationError) throw error
 }

@@ -4,6 +4,7 @@
 // users, so every reader must still apply its own filter to the batches that it gets.
 
 import type { RecordFilter } from '../../contracts/index.ts'
+import type { Codec } from '../../ports/index.ts'
 import {
   baseOffsetOf,
   hashOfKey,
@@ -11,17 +12,18 @@ import {
   lastOffsetOf,
   leaderEpochOf,
   recordCountOf,
-  type RecordExtractor,
+  type LocatedBatch,
+  type RecordReader,
 } from '../../record/index.ts'
+import type { BatchCollector } from './batch-collector.ts'
 
 /** The hash of a key, or a tag. */
 export type IndexTerm = number | string
 
 /** A record is copied out of its batch if the reader wants no more than one in this many. Otherwise a scan is faster. */
-const RECORDS_PER_COPY = 32
-const COPIES_PER_READ_MAX = 512
+const RECORDS_PER_COPY = 8
 /** Estimates of the memory for bookkeeping. */
-const BATCH_OVERHEAD_BYTES = 160
+const BATCH_OVERHEAD_BYTES = 320
 const RECORD_OVERHEAD_BYTES = 24
 const TERM_OVERHEAD_BYTES = 96
 const ENTRY_OVERHEAD_BYTES = 8
@@ -34,12 +36,10 @@ export function indexTermsOf({ keys, tags }: RecordFilter): readonly IndexTerm[]
   return Array.from(keys, (key) => encoder.encode(key)).map((key) => hashOfKey(key, 0, key.length) | 0)
 }
 
-interface SpanBatch {
-  readonly bytes: Uint8Array
-  /** The decompressed records, or null if the batch is not compressed. */
-  readonly records: Uint8Array | null
-  /** The number of records, and of stored bytes, that precede the batch in the span. */
-  readonly recordsBefore: number
+interface SpanBatch extends LocatedBatch {
+  readonly recordStarts: number[]
+  readonly recordOffsets: number[]
+  /** The stored bytes that precede the batch in the span. */
   readonly bytesBefore: number
 }
 
@@ -48,26 +48,21 @@ export class IndexedSpan {
   readonly createdAtMs: number
   endOffset: number
   memoryBytes = 0
-  readonly #extractor: RecordExtractor
   readonly #batches: SpanBatch[] = []
   readonly #lastOffsets: number[] = []
   #storedBytes = 0
-  /** The offset and the byte position of each record. */
-  readonly #recordOffsets: number[] = []
-  readonly #recordStarts: number[] = []
   /** The ascending offsets of the records that have each term. */
   readonly #offsetsByTerm = new Map<IndexTerm, number[]>()
 
-  constructor(fromOffset: number, createdAtMs: number, extractor: RecordExtractor) {
+  constructor(fromOffset: number, createdAtMs: number) {
     this.fromOffset = fromOffset
     this.endOffset = fromOffset
     this.createdAtMs = createdAtMs
-    this.#extractor = extractor
   }
 
   /** Takes ownership of the next batch. */
   append(bytes: Uint8Array, records: Uint8Array | null): void {
-    this.#batches.push({ bytes, records, recordsBefore: this.#recordOffsets.length, bytesBefore: this.#storedBytes })
+    this.#batches.push({ bytes, records, recordStarts: [], recordOffsets: [], bytesBefore: this.#storedBytes })
     this.#lastOffsets.push(lastOffsetOf(bytes, 0))
     this.endOffset = lastOffsetOf(bytes, 0) + 1
     this.#storedBytes += bytes.length
@@ -75,10 +70,13 @@ export class IndexedSpan {
   }
 
   /** Indexes the batch that was appended last, and reports each term. Returns false if the batch is malformed. */
-  indexLastBatch(onTerm: ((term: IndexTerm, offset: number) => void) | null): boolean {
-    const { bytes, records } = this.#batches.at(-1)!
+  indexLastBatch(
+    reader: RecordReader,
+    codec: Codec,
+    onTerm: ((term: IndexTerm, offset: number) => void) | null,
+  ): boolean {
+    const { bytes, records, recordStarts, recordOffsets } = this.#batches.at(-1)!
     if (isControlBatch(bytes, 0)) return true
-    const { reader, codec } = this.#extractor
     reader.open(bytes, 0, codec, records)
     const { tags } = reader
     const add = (term: IndexTerm, offset: number): void => {
@@ -92,8 +90,8 @@ export class IndexedSpan {
       const start = reader.nextAt
       const record = reader.next()
       if (record === null) return !reader.isDamaged
-      this.#recordOffsets.push(record.offset)
-      this.#recordStarts.push(start)
+      recordOffsets.push(record.offset)
+      recordStarts.push(start)
       this.memoryBytes += RECORD_OVERHEAD_BYTES
       if (record.keyStart >= 0) add(hashOfKey(record.key, record.keyStart, record.keyEnd) | 0, record.offset)
       if (tags !== null) for (const tag of tags.tagsOf(reader.ordinal)) add(tag, record.offset)
@@ -114,15 +112,12 @@ export class IndexedSpan {
    * Adds batches to `into` that contain the matching records from `from` on. Without terms, all records match. Returns
    * false if it stopped because `into` is full. The first batch is added whatever its size.
    */
-  collect(terms: readonly IndexTerm[] | null, from: number, into: CollectedBatches): boolean {
+  collect(terms: readonly IndexTerm[] | null, from: number, into: BatchCollector): boolean {
     for (;;) {
       const first = terms === null ? from : this.firstMatch(terms, from)
       if (first >= this.endOffset) return true
       const batch = this.#batchAt(first)
-      const copied = terms && this.#matchesToCopy(terms, first, batch)
-      if (copied === null && !into.add(batch.bytes)) return false
-      for (const offset of copied ?? [])
-        if (++into.copyCount > COPIES_PER_READ_MAX || !into.add(this.#copy(batch, offset))) return false
+      if (!into.add(batch, terms && this.#matchesToCopy(terms, first, batch))) return false
       from = lastOffsetOf(batch.bytes, 0) + 1
     }
   }
@@ -143,38 +138,12 @@ export class IndexedSpan {
     return this.#batches[countBelow(this.#lastOffsets, offset)]
   }
 
-  /** Lists the matching offsets of a batch, or returns null if there are too many to be worth copying. */
-  #matchesToCopy(terms: readonly IndexTerm[], first: number, { bytes }: SpanBatch): number[] | null {
-    const offsets: number[] = []
+  /** Lists the ordinals of a batch's matching records, or returns null if there are too many to be worth copying. */
+  #matchesToCopy(terms: readonly IndexTerm[], first: number, { bytes, recordOffsets }: SpanBatch): number[] | null {
+    const ordinals: number[] = []
     for (let offset = first; offset <= lastOffsetOf(bytes, 0); offset = this.firstMatch(terms, offset + 1))
-      if (offsets.push(offset) * RECORDS_PER_COPY > recordCountOf(bytes, 0)) return null
-    return offsets
-  }
-
-  #copy({ bytes, records, recordsBefore }: SpanBatch, offset: number): Uint8Array {
-    const { reader, codec } = this.#extractor
-    const index = countBelow(this.#recordOffsets, offset)
-    reader.open(bytes, 0, codec, records)
-    reader.seek(this.#recordStarts[index], index - recordsBefore)
-    return this.#extractor.copy(bytes, 0, reader.next()!, true)
-  }
-}
-
-/** The batches of one read. */
-export class CollectedBatches {
-  readonly batches: Uint8Array[] = []
-  copyCount = 0
-  #bytesLeft: number
-
-  constructor(bytesMax: number) {
-    this.#bytesLeft = bytesMax
-  }
-
-  add(batch: Uint8Array): boolean {
-    if (batch.length > this.#bytesLeft && this.batches.length > 0) return false
-    this.#bytesLeft -= batch.length
-    this.batches.push(batch)
-    return true
+      if (ordinals.push(countBelow(recordOffsets, offset)) * RECORDS_PER_COPY > recordCountOf(bytes, 0)) return null
+    return ordinals
   }
 }
 

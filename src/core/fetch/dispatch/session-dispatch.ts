@@ -38,17 +38,19 @@ export class SessionDispatch implements ReaderInterest {
 
   /**
    * Opens a position in a remote partition without a fetch of its own. Resolves to null unless the dispatcher can show
-   * that the start is valid. `start` is null for the end of the partition.
+   * that the start is valid.
    */
   async open(
     topic: TopicImage,
     partition: number,
-    start: CursorEntry | null,
+    from: CursorEntry | 'earliest' | 'latest',
     mode: ReadMode,
   ): Promise<FetchPosition | null> {
     const key = dispatcherKey(topic.id, partition, mode, this.terms !== null)
     const dispatcher = this.#registry.find(key)
     if (dispatcher === null || dispatcher.isStalled) return null
+    const known = from === 'earliest' ? { offset: dispatcher.startOffset, epoch: null } : from
+    const start = known === 'latest' ? null : known
     if (start !== null && (start.offset > dispatcher.position.offset || !dispatcher.serves(start.offset))) return null
     const leader = await dispatcher.probe()
     if (leader === null || this.#registry.find(key) !== dispatcher) return null
@@ -58,6 +60,7 @@ export class SessionDispatch implements ReaderInterest {
       epoch: lastReadEpoch({ reader: leader, offset: end, readBefore: null }),
     }
     if (offset > end || offset < leader.startOffset || !dispatcher.serves(offset)) return null
+    if (from === 'earliest' && offset !== leader.startOffset) return null
     if (start !== null && epoch !== null && epoch !== dispatcher.epochAt(offset - 1)) return null
     const reader = new DispatchedReader(dispatcher, this, offset, end)
     return { ...dispatcher.position, topic, reader, offset, readBefore: { offset, epoch }, problem: null }
