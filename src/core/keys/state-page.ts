@@ -7,7 +7,7 @@
 import { concatBytes, firstReusedOffset } from '../base/index.ts'
 import { findPartition } from '../cluster/index.ts'
 import type { KeyStatePage, KeyStateRange, ProduceRefusal, StateBasis } from '../contracts/index.ts'
-import { KeyIndex, readRecordBatches } from '../partition/index.ts'
+import { indexWorkOf, KeyIndex, readRecordBatches } from '../partition/index.ts'
 import {
   BATCH_HEADER_BYTES,
   findMetaEntry,
@@ -76,6 +76,8 @@ class StatePageReader {
   /** The number of records that have been skipped since the last one in the page. */
   #skippedCount = 0
   #pauseAtCount = 0
+  /** False if the last batch had none of the tags. */
+  #wasDecoded = false
   #nextOffset: number
 
   constructor(context: KeyRequestContext, index: KeyIndex, range: KeyStateRange) {
@@ -108,6 +110,7 @@ class StatePageReader {
         codec,
         { from, upTo: log.endOffset, bytesMax },
         (bytes, at, records) => isCurrent() && this.#visit(bytes, at, records),
+        this.#tags === null ? undefined : (bytes, at) => (this.#wasDecoded ? indexWorkOf(bytes, at) : 1),
       )
       if (!isCurrent() || read.kind === 'nothing') return { kind: 'loading' }
       if (read.kind === 'damaged') return context.damaged(read)
@@ -161,8 +164,8 @@ class StatePageReader {
     const { nowStamp } = this.#index
     this.#scannedBytes += recordsBytesOf(bytes, at)
     const mask = this.#tags && tagMaskOf(bytes, at, this.#tags)
-    const mayMatch = mask === null || mask.low !== 0 || mask.high !== 0
-    if (mayMatch && !isControlBatch(bytes, at) && !this.#context.replica.backupAccess.isAborted(bytes, at)) {
+    this.#wasDecoded = mask === null || mask.low !== 0 || mask.high !== 0
+    if (this.#wasDecoded && !isControlBatch(bytes, at) && !this.#context.replica.backupAccess.isAborted(bytes, at)) {
       reader.open(bytes, at, extractor.codec, records)
       reader.skipTo(this.#nextOffset)
       for (let record = reader.next(); record !== null; record = reader.next()) {

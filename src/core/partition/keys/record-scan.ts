@@ -23,6 +23,7 @@ export function readRecordBatches(
   codec: Codec,
   { from, upTo, bytesMax }: { from: number; upTo: number; bytesMax: number },
   visit: RecordBatchVisitor,
+  workOf: (bytes: Uint8Array, at: number) => number = indexWorkOf,
 ): BorrowedLogReadResult | Promise<BorrowedLogReadResult> {
   let large: Uint8Array | null = null
   const reading = log.readBorrowed(from, upTo, bytesMax, (bytes): undefined => {
@@ -33,7 +34,7 @@ export function readRecordBatches(
         return
       }
       if (!visit(bytes, at, null)) return
-      work += indexWorkOf(bytes, at)
+      work += workOf(bytes, at)
     }
   })
   const finish = (read: BorrowedLogReadResult): BorrowedLogReadResult | Promise<BorrowedLogReadResult> => {
