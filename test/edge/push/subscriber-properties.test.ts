@@ -13,7 +13,7 @@ type Step =
   | { kind: 'pass'; ms: number }
   | { kind: 'grow' }
 
-const READER_COUNT = 3
+const READER_COUNT = 5
 
 const stepArbitrary: fc.Arbitrary<Step> = fc.oneof(
   {
@@ -59,7 +59,7 @@ class SimulatedSubscriber {
   constructor(
     readonly rig: PushRig,
     readonly hasCredit: boolean,
-    readonly tags: string[] | null,
+    readonly filter: { tags: string[] } | { keys: string[] } | null,
   ) {
     this.connect()
   }
@@ -74,7 +74,7 @@ class SimulatedSubscriber {
       topics: ['t'],
       ...(this.#cursor === null ? null : { cursor: this.#cursor }),
       ...(this.hasCredit ? { credit: { records: 10, bytes: 1_000_000 } } : null),
-      ...(this.tags === null ? null : { tags: this.tags }),
+      ...this.filter,
     })
   }
 
@@ -104,7 +104,9 @@ function runScenario(steps: readonly Step[], seed: number): void {
   const readers = [
     new SimulatedSubscriber(rig, false, null),
     new SimulatedSubscriber(rig, true, null),
-    new SimulatedSubscriber(rig, false, ['even']),
+    new SimulatedSubscriber(rig, false, { tags: ['even'] }),
+    new SimulatedSubscriber(rig, false, { keys: ['k0'] }),
+    new SimulatedSubscriber(rig, true, { keys: ['k0'] }),
   ]
   const producer = rig.connect()
   for (const step of steps) {
@@ -112,7 +114,7 @@ function runScenario(steps: readonly Step[], seed: number): void {
       case 'produce': {
         const records = Array.from({ length: step.count }, () => {
           const value = [produced++, 'x'.repeat(step.bytes)]
-          return { value, tags: [produced % 2 === 0 ? 'even' : 'odd'] }
+          return { value, key: `k${produced % 11}`, tags: [produced % 2 === 0 ? 'even' : 'odd'] }
         })
         producer.say({ op: 'produce', id: 'p', topic: 't', partition: step.partition % partitions, records })
         break
@@ -151,7 +153,8 @@ function runScenario(steps: readonly Step[], seed: number): void {
   rig.pass(100)
   for (const reader of readers) {
     reader.take()
-    const wanted = Array.from({ length: produced }, (_, i) => i).filter((i) => reader.tags === null || i % 2 === 1)
+    const interval = reader.filter === null ? 1 : 'tags' in reader.filter ? 2 : 11
+    const wanted = Array.from({ length: produced }, (_, i) => i).filter((i) => (i + 1) % interval === 0)
     const got = reader.records.map(({ value }) => (value as [number])[0])
     expect(got.toSorted((a, b) => a - b)).toEqual(wanted)
     const latest = new Map<number, number>()

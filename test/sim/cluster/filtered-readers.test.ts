@@ -69,6 +69,10 @@ test.each([1, 2])(
   (seed) => {
     const cluster = new ClusterSimulation({ ...generateClusterSwarmConfig(seed), brokers: 3, faults: new Map() }, {})
     cluster.form()
+    cluster.finish(
+      cluster.brokers[0].life!.broker!.submit({ kind: 'create-topic', name: 't', partitions: 1, replicationFactor: 3 }),
+    )
+    cluster.pass(1_000)
     const partition = () => cluster.image?.topicNamed('t')?.partitions[0]
     const produce = (nodeId: number, keys: string): void => {
       const request = buildProduceRequest('t', { partition: 0 })

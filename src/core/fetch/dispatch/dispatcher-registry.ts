@@ -3,7 +3,7 @@
 
 import { InvariantViolationError, type TopicId } from '../../base/index.ts'
 import type { FetchPosition, PartitionReader, ReadMode } from '../../contracts/index.ts'
-import type { TimerHandle, Timers } from '../../timers/index.ts'
+import type { Timers } from '../../timers/index.ts'
 import { type DispatcherHost, type DispatcherPool, PartitionDispatcher } from './partition-dispatcher.ts'
 import { SpanCache } from './span-cache.ts'
 
@@ -28,7 +28,7 @@ export class DispatcherRegistry implements DispatcherPool {
   readonly #dispatchers = new Map<string, PartitionDispatcher>()
   /** For each key, the only session that has read behind the dispatcher since the last sweep, or null for several. */
   readonly #catchingUp = new Map<string, object | null>()
-  #sweep: TimerHandle | null = null
+  #isSweepScheduled = false
   #isClosing = false
 
   constructor(host: RegistryHost, timers: Timers) {
@@ -74,11 +74,13 @@ export class DispatcherRegistry implements DispatcherPool {
   }
 
   #scheduleSweep(): void {
-    this.#sweep ??= this.#timers.at(this.#timers.nowMs() + SWEEP_INTERVAL_MS, { expire: () => this.#sweepAll() })
+    if (this.#isSweepScheduled) return
+    this.#isSweepScheduled = true
+    this.#timers.at(this.#timers.nowMs() + SWEEP_INTERVAL_MS, { expire: () => this.#sweepAll() })
   }
 
   #sweepAll(): void {
-    this.#sweep = null
+    this.#isSweepScheduled = false
     this.#catchingUp.clear()
     this.cache.evict(this.#timers.nowMs())
     for (const [key, dispatcher] of this.#dispatchers) {
