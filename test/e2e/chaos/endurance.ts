@@ -4,7 +4,7 @@
 
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { runCliCombined } from '../../support/broker-process.ts'
+import { type BrokerProcess, runCliCombined } from '../../support/broker-process.ts'
 import type { ChaosCluster } from './chaos-cluster.ts'
 import { FeatureLoad } from './feature-load.ts'
 import { networkFaults } from './network-faults.ts'
@@ -13,13 +13,7 @@ export const ENDURANCE_FAULT_KINDS = ['kill', 'pause', 'trim', ...networkFaults.
 /** The broker that is never killed. */
 export const SURVIVOR = 1
 
-const SAMPLE_INTERVAL_MS = 1_000
-/**
- * The share of the run with a high load. At the light load, the cache of recent writes and the segments of the internal
- * topics would take most of an hour to fill, and that would look like a leak. The rest of the first third lets memory
- * settle.
- */
-const WARM_UP_SHARE = 1 / 6
+const SAMPLE_INTERVAL_MS = 5_000
 /** The times of the backups, as fractions of the run. */
 const BACKUP_TIMES = [0.25, 0.6]
 /** A fault can interrupt a backup, which then exits with this code and is run again. */
@@ -58,14 +52,17 @@ export class Endurance {
   }
 
   async start(): Promise<void> {
-    await this.#features.start(WARM_UP_SHARE * this.#runMs)
+    await this.#features.start()
     const startMs = Date.now()
-    this.#sampler = setInterval(() => {
-      const { process } = this.#stage.stand(SURVIVOR)
-      if (process !== null)
-        this.#thirds[Math.floor((3 * (Date.now() - startMs)) / this.#runMs)]?.push(usageOf(process.pid))
-    }, SAMPLE_INTERVAL_MS).unref()
+    this.#sampler = setInterval(() => void this.#sample(startMs), SAMPLE_INTERVAL_MS).unref()
     this.#backups = this.#backUp(startMs).catch((error: unknown) => void (this.#failure = error as Error))
+  }
+
+  async #sample(startMs: number): Promise<void> {
+    const { process } = this.#stage.stand(SURVIVOR)
+    // A paused broker does not respond.
+    const usage = process === null ? null : await measureUsage(process).catch(() => null)
+    if (usage !== null) this.#thirds[Math.floor((3 * (Date.now() - startMs)) / this.#runMs)]?.push(usage)
   }
 
   async #backUp(startMs: number): Promise<void> {
@@ -110,9 +107,15 @@ export class Endurance {
   }
 }
 
-function usageOf(pid: number): Usage {
+/** The memory excludes the cache of recent writes, which takes most of an hour to fill and would look like a leak. */
+async function measureUsage({ pid, url }: BrokerProcess): Promise<Usage> {
+  const metrics = await (await fetch(`${url}/metrics`, { signal: AbortSignal.timeout(SAMPLE_INTERVAL_MS) })).text()
+  const cachedKib = Number(/^naru_budget_used_bytes\{pool="recent-writes"\} (\S+)/m.exec(metrics)![1]) / 1024
   const residentKib = Number(/VmRSS:\s*(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1])
-  return { residentMib: Math.round(residentKib / 1024), descriptors: readdirSync(`/proc/${pid}/fd`).length }
+  return {
+    residentMib: Math.round((residentKib - cachedKib) / 1024),
+    descriptors: readdirSync(`/proc/${pid}/fd`).length,
+  }
 }
 
 function medianOf(values: readonly number[]): number {

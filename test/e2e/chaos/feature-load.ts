@@ -13,7 +13,6 @@ const SQS_PATH = '/'
 /** One of this many deliveries fails, which adds to the attempt history. */
 const FAILURE_PERIOD = 10
 const STEP_INTERVAL_MS = 500
-const WARM_UP_STEP_INTERVAL_MS = 10
 const KEY_COUNT = 10
 /** Makes the segments of the archived and the compacted topic roll about twice a minute. */
 const PADDING = 'x'.repeat(1_000)
@@ -45,7 +44,6 @@ export class FeatureLoad {
   #receiving: Promise<unknown> = Promise.resolve()
   #queueUrl = ''
   #turn = 0
-  #warmAtMs = 0
 
   constructor(stage: ChaosCluster) {
     this.#stage = stage
@@ -57,10 +55,8 @@ export class FeatureLoad {
     this.#endpoint.unref()
   }
 
-  /** Starts the workload, which runs at a much higher rate for the first `warmUpMs`. */
-  async start(warmUpMs: number): Promise<void> {
+  async start(): Promise<void> {
     const stage = this.#stage
-    this.#warmAtMs = Date.now() + warmUpMs
     await stage.call('PUT', JOBS, { partitions: 3 })
     await stage.call('PUT', `${JOBS}/queues/pulled`, { ...RETRIES, leaseMs: 5_000, results: 'results' })
     await stage.call('PUT', `${JOBS}/queues/pushed`, { ...RETRIES, push: { url: this.#endpoint.url.href } })
@@ -201,7 +197,7 @@ export class FeatureLoad {
   }
 
   #pause(): Promise<void> {
-    return Bun.sleep(Date.now() < this.#warmAtMs ? WARM_UP_STEP_INTERVAL_MS : STEP_INTERVAL_MS)
+    return Bun.sleep(STEP_INTERVAL_MS)
   }
 
   #nextBroker(): number {
