@@ -115,6 +115,13 @@ export class AuthenticatedCaller implements ResourceOwner {
     return this.isAnonymous ? this.allowance : this.#byteAllowance
   }
 
+  /** Charges the fetch quota for the records in a list. Returns an error if the quota is used up. */
+  chargeRead(bytes: number): Problem | null {
+    const refusal = this.fetchAllowance?.refusal('fetchBytes') ?? null
+    if (refusal === null) this.fetchAllowance?.take('fetchBytes', bytes)
+    return refusal
+  }
+
   /** Charges the produce quota for records that a coordinator writes. Returns an error if the quota is used up. */
   chargeWrite(bytes: number): Problem | null {
     const refusal = this.#byteAllowance?.refusal('produceBytes') ?? null

@@ -33,6 +33,7 @@ beforeAll(async () => {
   await ask(1, adminKey, 'PUT', `${TOPIC}/queues/q`, { leaseMs: 3_600_000 })
   const records = Array.from({ length: 20 }, () => ({ value: 'x'.repeat(1_000) }))
   await ask(1, adminKey, 'POST', `${TOPIC}/records`, { records })
+  await ask(1, adminKey, 'POST', `${TOPIC}/records?delay=1h`, { records })
 })
 
 afterAll(async () => {
@@ -43,6 +44,8 @@ afterAll(async () => {
 /** Each entry prepares a reader, and returns its request. */
 const READERS = {
   fetch: async () => ['GET', `${TOPIC}/records?limit=1`],
+  jobs: async () => ['GET', `${TOPIC}/queues/q/jobs?state=waiting&limit=1`],
+  scheduled: async () => ['GET', `${TOPIC}/scheduled?limit=1`],
   receive: async () => ['POST', `${TOPIC}/queues/q/receive?limit=1&wait=10s`],
   async poll(node, key) {
     // The same group has the same coordinator, so at least two of the requests are forwarded.
@@ -59,7 +62,7 @@ test.each(Object.keys(READERS))('a %s request uses up the fetch quota through ev
     const { key } = await ask(node, adminKey, 'POST', '/v1/keys', request)
     const read = await READERS[kind](node, key)
     const [first, second] = [await ask(node, key, ...read), await ask(node, key, ...read)]
-    answers.push([first.records?.length ?? first, second.quota])
+    answers.push([(first.records ?? first.jobs ?? first.scheduled)?.length ?? first, second.quota])
     if (kind === 'poll')
       await fetch(`${cluster.urlOf(node)}/v1/groups/g/members/m`, {
         method: 'DELETE',

@@ -126,7 +126,7 @@ export const queueJobOperations: readonly ControlOperation[] = [
 
 async function listJobs(
   { broker }: ControlPathDeps,
-  { address: { topic, queue }, query }: ControlRequestContext<QueryValues<typeof LIST_JOBS_QUERY>>,
+  { address: { topic, queue }, query, caller }: ControlRequestContext<QueryValues<typeof LIST_JOBS_QUERY>>,
 ): Promise<Response> {
   const { state, q: text, reason, limit } = query
   const token: (string | undefined)[] | null = PAGE_TOKEN_PATTERN.exec(query.after ?? '')
@@ -143,6 +143,8 @@ async function listJobs(
   }))
   const out = new ByteWriter()
   writeQueueRecords(new RecordsJsonWriter(broker.codec), out, parts, 'records')
+  const refusal = caller.chargeRead(out.view().length)
+  if (refusal !== null) return problemResponse(refusal)
   const after = page.next === null ? null : `${page.next.partition}.${page.next.offset}`
   return jsonTextResponse(`{"jobs":[${decoder.decode(out.view())}],"after":${JSON.stringify(after)}}`)
 }

@@ -114,7 +114,7 @@ export const scheduledRecordOperations: readonly ControlOperation[] = [
 
 async function listScheduled(
   { broker }: ControlPathDeps,
-  { address: { topic }, query }: ControlRequestContext<QueryValues<typeof LIST_SCHEDULED_QUERY>>,
+  { address: { topic }, query, caller }: ControlRequestContext<QueryValues<typeof LIST_SCHEDULED_QUERY>>,
 ): Promise<Response> {
   const { until: untilMs = Infinity, after: pageToken = '', limit } = query
   const after = pageToken === '' ? null : parseScheduledPageToken(pageToken)
@@ -131,6 +131,8 @@ async function listScheduled(
   if ('kind' in page) return problemResponse(scheduleRefusalToProblem(page, topic))
   const records = new RecordsJsonWriter(broker.codec)
   const scheduled = page.scheduled.map((one) => formatScheduledRecordJson(one, topic, records)).join(',')
+  const refusal = caller.chargeRead(Buffer.byteLength(scheduled))
+  if (refusal !== null) return problemResponse(refusal)
   const next = page.after === null ? null : formatScheduledPageToken(page.after)
   const counted = query.count ? await broker.schedules.countPending(image.id) : null
   if (counted !== null && counted.kind !== 'scheduled-count')
