@@ -1,7 +1,7 @@
 // Implements `broker.schedules.crons`, the API for recurring schedules. Each schedule is coordinated by the leader of
 // the `__schedules` partition that its name hashes to, which also delivers its records.
 
-import type { TopicId } from '../base/index.ts'
+import { forEachTimeSliced, type TopicId, yieldToEventLoop } from '../base/index.ts'
 import { RECOVERY_FEATURE_LEVEL } from '../cluster/index.ts'
 import type { Clock, Codec, CronEvaluator, EventLogger } from '../ports/index.ts'
 import type { RecordFieldSpans } from '../record/index.ts'
@@ -170,15 +170,25 @@ export class CronSchedules {
     }
   }
 
-  /** Lists the schedules that this broker coordinates. */
-  async list(): Promise<readonly CronScheduleView[] | CronScheduleRefusal> {
-    const crons: CronScheduleView[] = []
+  /** Lists the first `limit` schedules by name, among those that this broker coordinates and `isWanted` accepts. */
+  async list(
+    isWanted: (cron: CronScheduleRecord) => boolean = () => true,
+    limit = Infinity,
+  ): Promise<readonly CronScheduleView[] | CronScheduleRefusal> {
+    const { clock } = this.#context
+    const crons: CronScheduleRecord[] = []
     for (const coordinator of this.#context.coordinators.all()) {
       const settled = await coordinator.submit({ kind: 'settle' })
       if (settled.kind !== 'done') return settled as CronScheduleRefusal
-      for (const cron of coordinator.machine.crons.byName.values()) crons.push(this.#toView(cron))
+      await forEachTimeSliced(clock, [...coordinator.machine.crons.byName.values()], (cron) => {
+        if (isWanted(cron)) crons.push(cron)
+      })
+      crons.sort((a, b) => (a.name < b.name ? -1 : 1)).splice(limit)
+      await yieldToEventLoop(clock)
     }
-    return crons
+    const views: CronScheduleView[] = []
+    await forEachTimeSliced(clock, crons, (cron) => views.push(this.#toView(cron)))
+    return views
   }
 
   async delete(name: string): Promise<{ kind: 'cron-deleted' } | CronScheduleRefusal> {

@@ -25,6 +25,9 @@ const CLOCK_CHECK_INTERVAL_MS = 10_000
 export class CronTrigger {
   readonly #host: ScheduledDeliveryDependencies
   readonly #timers = new Map<string, TimerHandle>()
+  /** The `verifiedAt` of each schedule whose timer has expired and that has not been checked yet. */
+  readonly #expired = new Map<string, number>()
+  #isChecking = false
 
   constructor(host: ScheduledDeliveryDependencies) {
     this.#host = host
@@ -38,6 +41,7 @@ export class CronTrigger {
   end(): void {
     for (const timer of this.#timers.values()) this.#host.timers.cancel(timer)
     this.#timers.clear()
+    this.#expired.clear()
   }
 
   /**
@@ -49,10 +53,27 @@ export class CronTrigger {
     const before = this.#timers.get(name)
     if (before !== undefined) timers.cancel(before)
     this.#timers.delete(name)
+    this.#expired.delete(name)
     const cron = machine.crons.byName.get(name)
     if (cron === undefined || cron.isPaused || this.#host.isOver) return
     const afterMs = Math.max(atLeastMs, Math.min((cron.nextAt ?? Infinity) - clock.now(), CLOCK_CHECK_INTERVAL_MS))
-    this.#timers.set(name, timers.at(timers.nowMs() + afterMs, { expire: () => this.#check(name, verifiedAt) }))
+    this.#timers.set(name, timers.at(timers.nowMs() + afterMs, { expire: () => this.#enqueue(name, verifiedAt) }))
+  }
+
+  #enqueue(name: string, verifiedAt: number): void {
+    this.#expired.set(name, verifiedAt)
+    if (!this.#isChecking) void this.#checkExpired()
+  }
+
+  /** Checks the schedules in time slices, because thousands can be due at once. */
+  async #checkExpired(): Promise<void> {
+    this.#isChecking = true
+    for (const [name, verifiedAt] of this.#expired) {
+      this.#expired.delete(name)
+      this.#check(name, verifiedAt)
+      await this.#host.slices.pause()
+    }
+    this.#isChecking = false
   }
 
   #check(name: string, verifiedAt: number): void {

@@ -1,5 +1,6 @@
 // Defines the broker services and coordinator state that the delivery of scheduled records depends on.
 
+import type { TimeSlicer } from '../base/index.ts'
 import type { ProducerIdAllocator } from '../control/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec, CronEvaluator, EventLogger } from '../ports/index.ts'
@@ -24,6 +25,8 @@ export interface ScheduledDeliveryContext {
   /** Used to append to partitions that other brokers lead. */
   readonly pipes: RemoteAppendStreamContext
   readonly traffic: ScheduleMetrics
+  /** Shared by all coordinators, so that together they take one time slice per event-loop step. */
+  readonly slices: TimeSlicer
 }
 
 export interface ScheduledDeliveryDependencies extends ScheduledDeliveryContext {

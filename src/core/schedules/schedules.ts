@@ -4,7 +4,7 @@
 // Any broker can store, count or cancel all records. Other calls fail with `not-coordinator` if another broker coordinates the topic, and
 // the edge is responsible for forwarding them.
 
-import { isBugInjected, limits, type TopicId, yieldToEventLoop } from '../base/index.ts'
+import { isBugInjected, limits, TimeSlicer, type TopicId, yieldToEventLoop } from '../base/index.ts'
 import {
   REMOTE_SCHEDULING_FEATURE_LEVEL,
   SCHEDULES_FEATURE_LEVEL,
@@ -54,7 +54,9 @@ import { ScheduleMetrics } from './schedule-metrics.ts'
 import type { ScheduleCommandSender } from './peer-commands.ts'
 
 export interface ScheduleServiceOptions
-  extends CoordinatorRegistryContext, Omit<ScheduleCoordinatorContext, 'batchEncoder' | 'notCoordinator' | 'traffic'> {
+  extends
+    CoordinatorRegistryContext,
+    Omit<ScheduleCoordinatorContext, 'batchEncoder' | 'notCoordinator' | 'traffic' | 'slices'> {
   readonly meter: Meter
   readonly producePath: ProduceService
   readonly callRemoteCoordinator: ScheduleCommandSender
@@ -87,6 +89,7 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
     const context: ScheduleCoordinatorContext = {
       ...options,
       traffic: this.metrics,
+      slices: new TimeSlicer(clock),
       batchEncoder: new StateBatchEncoder(codec, clock),
       notCoordinator: (partition) => this.#coordinators.notCoordinator(partition),
     }

@@ -28,6 +28,14 @@ test('every broker lists schedules and returns their record values byte for byte
       expect([id, text.split(`"value":${value}`).length - 1]).toEqual([id, names.length])
       const { schedules } = JSON.parse(text) as { schedules: { name: string }[] }
       expect(schedules.map(({ name }) => name)).toEqual(names)
+      const pages: string[] = []
+      for (let after = ''; after !== null;) {
+        const page = await cluster.broker(id).call('GET', `/v1/schedules?limit=2&after=${after}`)
+        pages.push(page.schedules.map(({ name }) => name).join(''))
+        after = page.after
+      }
+      expect(pages).toEqual(['ab', 'cd', 'ef'])
+      expect(await cluster.broker(id).call('GET', '/v1/schedules?q=E')).toMatchObject({ schedules: [{ name: 'e' }] })
     }
   })
 })

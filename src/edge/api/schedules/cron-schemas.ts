@@ -81,7 +81,16 @@ export const CronScheduleSchema = z
 export type CronScheduleResponse = z.infer<typeof CronScheduleSchema>
 
 export const CronListSchema = z
-  .object({ schedules: z.array(CronScheduleSchema).describe('The schedules, ordered by name.') })
+  .object({
+    schedules: z.array(CronScheduleSchema).describe('The schedules, ordered by name.'),
+    after: z
+      .string()
+      .nullable()
+      .optional()
+      .describe(
+        'Pagination token to pass as `after` for the next page. Null on the last page. Present only with `limit`.',
+      ),
+  })
   .openapi('ScheduleList')
 export const CronDeletedSchema = z.object({ name: ScheduleName }).openapi('ScheduleDeleted')
 

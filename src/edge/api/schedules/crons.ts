@@ -1,8 +1,10 @@
 // Operations on recurring schedules. A schedule delivers its record to a topic, so managing it requires the `write`
 // permission on that topic.
 
+import { z } from '@hono/zod-openapi'
 import { isValidResourceName, limits } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
+import { V0_4_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
 import type { CronScheduleRefusal, CronScheduleView } from '../../../core/schedules/index.ts'
 import { ProduceSession } from '../../../core/produce/index.ts'
 import type { RecordFieldSpans } from '../../../core/record/index.ts'
@@ -26,6 +28,10 @@ import {
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
+  defineQueryParamHandler,
+  integerParameter,
+  type QueryValues,
+  textParameter,
 } from '../../http/index.ts'
 
 const SCHEDULE_PATH = '/v1/schedules/{schedule}'
@@ -35,6 +41,16 @@ const SCHEDULE_PROBLEMS: readonly ProblemCode[] = [
 ]
 const scheduleResponses = { 200: { about: 'The schedule with its next run times.', shape: CronScheduleSchema } }
 const scheduleRouteDefaults = { leader: 'schedule', needs: 'admitted', tag: 'schedules' } as const
+
+const PAGE_MAX = 1_000
+const LIST_SCHEDULES_QUERY = {
+  q: textParameter('Return only schedules whose name contains this text, ignoring case.'),
+  after: textParameter('Pagination token: the `after` value of the previous page.'),
+  limit: integerParameter(
+    'Maximum number of schedules to return. By default, all are returned.',
+    z.int().min(1).max(PAGE_MAX),
+  ),
+}
 
 export const cronOperations: readonly ControlOperation[] = [
   {
@@ -46,8 +62,8 @@ export const cronOperations: readonly ControlOperation[] = [
     responses: {
       200: { about: 'The schedules whose topics the caller can read, ordered by name.', shape: CronListSchema },
     },
-    problems: SCHEDULE_PROBLEMS.filter((code) => code !== 'unknown-schedule'),
-    run: listSchedules,
+    problems: ['malformed', ...SCHEDULE_PROBLEMS.filter((code) => code !== 'unknown-schedule')],
+    ...defineQueryParamHandler(LIST_SCHEDULES_QUERY, listSchedules),
   },
   {
     id: 'getSchedule',
@@ -145,21 +161,47 @@ function scheduleResponse({ broker }: ControlPathDeps, cron: CronScheduleView, s
 }
 
 /** Lists the schedules by merging the results of all schedule coordinators. */
-async function listSchedules(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
-  const { crons } = path.broker.schedules
-  const listed = await listAcrossCoordinators(path, call, crons, () => crons.list(), scheduleErrorResponse)
+async function listSchedules(
+  path: ControlPathDeps,
+  call: ControlRequestContext<QueryValues<typeof LIST_SCHEDULES_QUERY>>,
+): Promise<Response> {
+  const { broker } = path
+  const { crons } = broker.schedules
+  const { after = '', limit = Infinity } = call.query
+  const q = (call.query.q ?? '').toLowerCase()
+  const isMatch = (name: string): boolean => name > after && name.toLowerCase().includes(q)
+  // Brokers of earlier versions reject the parameters, so they are asked for all their schedules.
+  const { url, headers, signal } = call.request
+  const request =
+    broker.image.featureLevel < V0_4_FEATURE_LEVEL ? new Request(url.split('?')[0], { headers, signal }) : call.request
+  const listed = await listAcrossCoordinators(
+    path,
+    { ...call, request },
+    crons,
+    () => crons.list(({ name, topic }) => isMatch(name) && call.caller.mayOnTopic('read', topic), limit + 1),
+    scheduleErrorResponse,
+  )
   if (listed instanceof Response) return listed
-  const records = new RecordsJsonWriter(path.broker.codec)
+  const records = new RecordsJsonWriter(broker.codec)
   const found = new Map<string, string>()
-  for (const cron of listed.local)
-    if (call.caller.mayOnTopic('read', cron.topic)) found.set(cron.name, formatCronScheduleJson(cron, records))
+  await broker.inSlices(listed.local, (cron) => found.set(cron.name, formatCronScheduleJson(cron, records)))
+  let hasMore = false
   for (const response of listed.remote) {
+    const bytes = await response.bytes()
+    // A page ends with its token, which is a string only if more schedules follow.
+    hasMore ||= String.fromCharCode(...bytes.subarray(-4))
+      .trimEnd()
+      .endsWith('"}')
     // Parse only the name and retain the original JSON text, so that record values are preserved exactly.
-    for (const text of iterateJsonArray(await response.bytes()))
-      found.set((JSON.parse(text) as { name: string }).name, text)
+    await broker.inSlices(iterateJsonArray(bytes), (text) => {
+      const { name } = JSON.parse(text) as { name: string }
+      if (isMatch(name)) found.set(name, text)
+    })
   }
-  const sorted = [...found].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, text]) => text)
-  return jsonTextResponse(`{"schedules":[${sorted.join(',')}]}`)
+  const names = [...found.keys()].sort().slice(0, limit)
+  const token =
+    limit === Infinity ? '' : `,"after":${JSON.stringify(hasMore || found.size > limit ? names.at(-1) : null)}`
+  return jsonTextResponse(`{"schedules":[${names.map((name) => found.get(name)).join(',')}]${token}}`)
 }
 
 /** Looks up a schedule. If the caller may not describe its topic, the schedule is reported as unknown. */

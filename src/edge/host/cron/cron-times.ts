@@ -8,10 +8,19 @@ import type { CronEvaluator } from '../../../core/ports/index.ts'
 /** Maximum number of cached parsed expressions. Schedules evaluate the same expression repeatedly. */
 const CACHE_ENTRIES_MAX = 1_000
 const parsedCache = new Map<string, Cron>()
+/** Recent results. An evaluation in a time zone is slow, and many schedules ask the same question in the same second. */
+const resultCache = new Map<string, number | null>()
+const CACHED_RESULTS_MAX = 10_000
 
 export const cachingCronEvaluator: CronEvaluator = {
   next(expression, timeZone, afterMs) {
-    return parseCached(expression, timeZone).nextRun(new Date(afterMs))?.getTime() ?? null
+    if (resultCache.size >= CACHED_RESULTS_MAX) resultCache.clear()
+    // Occurrences fall on whole seconds, except that of an expression that is a date.
+    const after = expression.includes(':') ? afterMs : Math.floor(afterMs / 1_000)
+    return resultCache.getOrInsertComputed(
+      `${after} ${timeZone} ${expression}`,
+      () => parseCached(expression, timeZone).nextRun(new Date(afterMs))?.getTime() ?? null,
+    )
   },
 
   validate(expression, timeZone) {

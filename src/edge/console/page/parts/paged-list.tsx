@@ -30,7 +30,7 @@ interface PagedListProps<Result, Row> {
   readonly withFound?: (rows: readonly Row[], reload: () => void) => ComponentChildren
 }
 
-const PAGE_ROWS = 500
+export const PAGE_ROWS = 500
 
 export function PagedList<Result extends { readonly after: string | null }, Row>(props: PagedListProps<Result, Row>) {
   const { title, path, rowsOf, columns, nameOf, linkOf, empty, children, withFound } = props
@@ -55,13 +55,7 @@ export function PagedList<Result extends { readonly after: string | null }, Row>
     <section class="screen">
       <header class="head">
         <h1>{title}</h1>
-        <input
-          type="search"
-          placeholder="Filter by name"
-          aria-label={`Filter ${title.toLowerCase()} by name`}
-          value={q}
-          onInput={({ currentTarget }) => replaceRouteQuery({ q: currentTarget.value, after: null })}
-        />
+        <NameFilter title={title} q={q} />
         {withFound?.(q === '' || answer === null ? [] : rowsOf(answer), reload)}
         {children}
       </header>
@@ -87,6 +81,18 @@ export function PagedList<Result extends { readonly after: string | null }, Row>
   )
 }
 
+export function NameFilter({ title, q }: { title: string; q: string }) {
+  return (
+    <input
+      type="search"
+      placeholder="Filter by name"
+      aria-label={`Filter ${title.toLowerCase()} by name`}
+      value={q}
+      onInput={({ currentTarget }) => replaceRouteQuery({ q: currentTarget.value, after: null })}
+    />
+  )
+}
+
 function SortHeader<Row>({ column: { title, by }, sort }: { column: SortableColumn<Row>; sort: string }) {
   if (by === undefined) return <>{title}</>
   return (
@@ -101,7 +107,7 @@ function SortHeader<Row>({ column: { title, by }, sort }: { column: SortableColu
   )
 }
 
-function PagingFooter({ after, q }: { after: string | null; q: string }) {
+export function PagingFooter({ after, q }: { after: string | null; q: string }) {
   if (q !== '') return <p class="foot">No names contain “{q}”.</p>
   if (after === null) return null
   return (

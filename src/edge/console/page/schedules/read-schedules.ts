@@ -8,9 +8,11 @@ export interface ConsoleSchedule extends Omit<Schedule, 'record'> {
   readonly record: ConsoleRecord
 }
 
-export function parseSchedulesResponse(text: string): readonly ConsoleSchedule[] {
-  const list = [...scanObjectFields(text)].find(({ name }) => name === 'schedules')!
-  return Array.from(scanArrayElements(text, list.from), ({ from }) => {
+export function parseSchedulesResponse(text: string): { schedules: readonly ConsoleSchedule[]; after: string | null } {
+  const fields = [...scanObjectFields(text)]
+  const after = fields.find(({ name }) => name === 'after')
+  const list = fields.find(({ name }) => name === 'schedules')!
+  const schedules = Array.from(scanArrayElements(text, list.from), ({ from }) => {
     const members = Array.from(scanObjectFields(text, from), (member) => [
       member.name,
       member.name === 'record'
@@ -19,4 +21,8 @@ export function parseSchedulesResponse(text: string): readonly ConsoleSchedule[]
     ])
     return Object.fromEntries(members) as ConsoleSchedule
   })
+  return {
+    schedules,
+    after: after === undefined ? null : (JSON.parse(text.slice(after.from, after.to)) as string | null),
+  }
 }

@@ -3,7 +3,7 @@
 
 import { useState } from 'preact/hooks'
 import { isAllowedOnSomeTopic, isAllowedOnTopic } from '../api/access.ts'
-import { toAbsoluteUrl, apiPath } from '../api/urls.ts'
+import { toAbsoluteUrl, apiPath, withQueryParams } from '../api/urls.ts'
 import { usePolledResource } from '../api/polling.ts'
 import { sendJson } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
@@ -12,9 +12,10 @@ import { CodeSnippet } from '../parts/code-line.tsx'
 import { ConfirmDialog } from '../parts/confirm.tsx'
 import { formatDateTime, formatDuration, timeZoneLabel } from '../parts/format.ts'
 import { EmptyState, LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
+import { NameFilter, PAGE_ROWS, PagingFooter } from '../parts/paged-list.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { RelativeTime } from '../parts/time.tsx'
-import { buildRouteLink } from '../router.ts'
+import { buildRouteLink, currentRoute } from '../router.ts'
 import { ValuePreview } from '../records/record-table.tsx'
 import { NewScheduleDialog } from './new-schedule.tsx'
 import { parseSchedulesResponse, type ConsoleSchedule } from './read-schedules.ts'
@@ -28,7 +29,13 @@ const STATES = {
 } as const
 
 export function SchedulesScreen() {
-  const { answer, problem, reload } = usePolledResource('v1/schedules', undefined, parseSchedulesResponse)
+  const [q, after] = ['q', 'after'].map((name) => currentRoute.value.query.get(name) ?? '')
+  const { answer, problem, reload } = usePolledResource(
+    withQueryParams('v1/schedules', { q, after, limit: PAGE_ROWS }),
+    undefined,
+    parseSchedulesResponse,
+  )
+  const isEmpty = answer?.schedules.length === 0 && q === '' && after === ''
   const [isCreating, setCreating] = useState(false)
   const [deleted, setDeleted] = useState<string | null>(null)
   const columns: readonly TableColumn<ConsoleSchedule>[] = [
@@ -50,6 +57,7 @@ export function SchedulesScreen() {
     <section class="screen">
       <header class="head">
         <h1>Schedules</h1>
+        <NameFilter title="Schedules" q={q} />
         {isAllowedOnSomeTopic('write') && (
           <button type="button" class="primary" onClick={() => setCreating(true)}>
             New schedule
@@ -58,9 +66,16 @@ export function SchedulesScreen() {
       </header>
       <ErrorNotice error={problem} onRetry={reload} />
       {answer === null && problem === null && <LoadingIndicator />}
-      {answer?.length === 0 && <NoSchedules />}
-      {answer !== null && answer.length > 0 && (
-        <DataTable label="Schedules" columns={columns} rows={answer} keyOf={({ name }) => name} fills />
+      {isEmpty && <NoSchedules />}
+      {answer !== null && !isEmpty && (
+        <DataTable
+          label="Schedules"
+          columns={columns}
+          rows={answer.schedules}
+          foot={<PagingFooter after={answer.after} q={answer.schedules.length === 0 ? q : ''} />}
+          keyOf={({ name }) => name}
+          fills
+        />
       )}
       {isCreating && <NewScheduleDialog onClose={() => setCreating(false)} onDone={reload} />}
       {deleted !== null && (
