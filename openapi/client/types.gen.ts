@@ -82,6 +82,10 @@ export type TopicStats = {
      * How long an `Idempotency-Key` is remembered. Present only if a limit makes that less than `idempotencyMs`.
      */
     effectiveIdempotencyMs?: number;
+    /**
+     * How long job results are kept. Present only if a limit makes that less than `retentionMs`.
+     */
+    effectiveRetentionMs?: number;
 };
 
 /**
@@ -2293,6 +2297,10 @@ export type ScheduleList = {
      * The schedules, ordered by name.
      */
     schedules: Array<Schedule>;
+    /**
+     * Pagination token to pass as `after` for the next page. Null on the last page. Present only with `limit`.
+     */
+    after?: string | null;
 };
 
 export type Schedule = {
@@ -9429,7 +9437,20 @@ export type GetScheduledResponse = GetScheduledResponses[keyof GetScheduledRespo
 export type ListSchedulesData = {
     body?: never;
     path?: never;
-    query?: never;
+    query?: {
+        /**
+         * Return only schedules whose name contains this text, ignoring case.
+         */
+        q?: string;
+        /**
+         * Pagination token: the `after` value of the previous page.
+         */
+        after?: string;
+        /**
+         * Maximum number of schedules to return. By default, all are returned.
+         */
+        limit?: number;
+    };
     url: '/v1/schedules';
 };
 

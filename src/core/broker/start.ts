@@ -77,6 +77,7 @@ import { BrokerLifecycle } from './broker-lifecycle.ts'
 import { DEFERRED_PARTITIONS_MIN, DeferredTopics, shouldDeferTopics } from './deferred-topics.ts'
 import { JumpResistantClock } from './jump-resistant-clock.ts'
 import { PartitionResumer } from './partition-resumer.ts'
+import { ResultEvictor, RESULTS_PROTOCOL } from './result-evictor.ts'
 import { TopicCommandService } from './topic-commands.ts'
 import {
   TransactionMarkerWriter,
@@ -572,6 +573,19 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     transactions,
     localPartitions: () => replicas.localPartitions(),
   })
+  const resultEvictor: ResultEvictor = new ResultEvictor({
+    nodeId,
+    clock,
+    codec,
+    events,
+    timers,
+    image,
+    queues,
+    halt,
+    budget: keyIndexBudget,
+    localPartitions: () => replicas.localPartitions(),
+    callRemoteBroker: commands.register(RESULTS_PROTOCOL, () => resultEvictor.listLocalTopics()),
+  })
 
   // The archive service comes first, so that a topic's archived records are readable before any other service reads the
   // topic.
@@ -584,6 +598,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     transactions,
     resumer,
     markerRepair,
+    resultEvictor,
   ]
 
   const retries = new GroupRetryService({

@@ -100,17 +100,18 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
   indexedKeysPerPartitionMax: {
     counts: 'indexed keys',
     per: 'partition',
-    atLimit: 'New keys are rejected.',
+    atLimit: 'New keys are rejected. From 90%, a results topic deletes its oldest results.',
     remedy: 'Delete keys, lower `retentionMs`, or move to a topic with more partitions.',
-    measurePartition: ({ keyIndex }, { keyIndexTotals }) => ({
+    measurePartition: ({ keyIndex, shortenedRetentionMs }, { keyIndexTotals }) => ({
       used: keyIndex?.count ?? 0,
       max: keyIndexTotals.partitionKeysMax,
+      windowMs: shortenedRetentionMs,
     }),
   },
   indexedKeysMax: {
     counts: 'indexed keys',
     per: 'broker',
-    atLimit: 'New keys are rejected.',
+    atLimit: 'New keys are rejected. From 90%, a results topic deletes its oldest results.',
     remedy: 'Delete keys, lower `retentionMs`, add brokers, or give each broker 2 GiB of memory.',
     measure: ({ keyIndexTotals }) => [{ used: keyIndexTotals.keys, max: keyIndexTotals.keysMax }],
   },

@@ -161,8 +161,14 @@ export abstract class ReadablePartition {
     return this.log.sealedEndBelow(this.lastStableOffset)
   }
 
+  /** Whether the topic's settings let old records be deleted. */
+  get hasRetention(): boolean {
+    const { cleanup, retentionMs, retentionBytes } = this.config
+    return cleanup !== 'compact' && (retentionMs >= 0 || retentionBytes >= 0)
+  }
+
   /** Retention may delete only offsets below this one. */
-  protected get retainedEnd(): number {
+  get retainedEnd(): number {
     const { archive, cleanup } = this.config
     const isArchived = archive === 'copy' && cleanup === 'delete'
     const end = isArchived ? Math.min(this.archivedEnd, this.highWatermark) : this.highWatermark
@@ -190,10 +196,14 @@ export abstract class ReadablePartition {
 
   /** How far back idempotency keys are recognized. Null unless a size limit has made that less than `idempotencyMs`. */
   get shortenedIdempotencyMs(): number | null {
-    const evictedUpTo = this.keeper.state?.keys.evictedUpTo ?? null
+    return this.shortenedWindowMs(this.keeper.state?.keys.evictedUpTo ?? null, this.config.idempotencyMs)
+  }
+
+  /** Returns the age of an append timestamp if it is less than `configuredMs`, and null otherwise. */
+  protected shortenedWindowMs(evictedUpTo: number | null, configuredMs: number): number | null {
     if (evictedUpTo === null) return null
     const windowMs = Math.max(0, Math.floor(this.context.clock.now() - this.wallMsOf(evictedUpTo)))
-    return windowMs < this.config.idempotencyMs ? windowMs : null
+    return windowMs < configuredMs ? windowMs : null
   }
 
   get transactionCounts(): Pick<PartitionTransactions, 'trackedCount' | 'abortedCount'> {

@@ -404,6 +404,12 @@ export class Partition extends ReadablePartition implements LogListener {
     return this.#keyIndex ?? null
   }
 
+  /** How long job results last. Null unless a limit on keys has made that less than `retentionMs`. */
+  get shortenedRetentionMs(): number | null {
+    const { retentionMs } = this.config
+    return this.shortenedWindowMs(this.keyIndex?.evictedUpTo ?? null, retentionMs < 0 ? Infinity : retentionMs)
+  }
+
   /** Starts to index the keys that `placement` assigns to this partition. Null removes the index. */
   configureKeyIndex(placement: KeyPlacement | null, budget: KeyIndexBudget): void {
     const { log, context, keeper } = this

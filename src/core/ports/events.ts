@@ -552,6 +552,10 @@ export const LOG_EVENT_CATALOGUE = {
       'The record stays in the queue, marked as dead.',
     'topic partition offset why',
   ),
+  'job-results-evicted': info(
+    'The oldest job results were deleted, because their topic was close to a limit on indexed keys.',
+    'topic partition count',
+  ),
   'job-results-gone': warn(
     'Dead jobs were deleted from their topic before their failures could be stored, so they have no result. ' +
       'Increase the retention of the topic.',

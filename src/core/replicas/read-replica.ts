@@ -136,6 +136,10 @@ export abstract class ReadableReplica implements PartitionReader {
     return this.live.shortenedIdempotencyMs
   }
 
+  get shortenedRetentionMs(): number | null {
+    return this.live.shortenedRetentionMs
+  }
+
   /** The size of the log on disk. */
   get bytes(): number {
     return this.live.bytes

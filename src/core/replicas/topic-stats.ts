@@ -13,6 +13,8 @@ export interface TopicStats {
   readonly isDamaged: boolean
   /** The shortest deduplication window of a partition, or infinity if no limit has shortened one. */
   readonly effectiveIdempotencyMs: number
+  /** The shortest lifetime of job results in a partition, or infinity if no limit has shortened one. */
+  readonly effectiveRetentionMs: number
   /** The produce and fetch rates per second. */
   readonly rates: TopicThroughputCounters
 }
@@ -28,6 +30,7 @@ export function computeTopicStats(
   let lastAppendedAt = -1
   let isDamaged = false
   let effectiveIdempotencyMs = Infinity
+  let effectiveRetentionMs = Infinity
   for (const replica of route?.replicas ?? []) {
     // A new leader's high watermark may be far too low at first. Until it is accurate, the log end offset is a better
     // estimate.
@@ -36,6 +39,7 @@ export function computeTopicStats(
     lastAppendedAt = Math.max(lastAppendedAt, replica.lastAppendedAt ?? -1)
     isDamaged ||= replica.damage !== null
     effectiveIdempotencyMs = Math.min(effectiveIdempotencyMs, replica.shortenedIdempotencyMs ?? Infinity)
+    effectiveRetentionMs = Math.min(effectiveRetentionMs, replica.shortenedRetentionMs ?? Infinity)
   }
   const { rates } = throughput.topic(name)
   return {
@@ -44,6 +48,7 @@ export function computeTopicStats(
     lastAppendedAt: lastAppendedAt < 0 ? null : lastAppendedAt,
     isDamaged,
     effectiveIdempotencyMs,
+    effectiveRetentionMs,
     rates,
   }
 }

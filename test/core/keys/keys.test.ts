@@ -304,3 +304,11 @@ test('rejects the index together with the archive or a retiring partition', () =
   expect([rig.setIndex('on'), rig.put('a', 'v'), rig.get('a')]).toEqual(['altered', 'written', 'v'])
   expect(rig.submit({ kind: 'alter-topic', name: 't', config: { archive: 'copy' } })).toBe('invalid-topic')
 })
+
+test('stored keys are indexed even if they far exceed a lowered budget', () => {
+  const rig = new KeysRig({ settings: { budgets: { indexedKeysMax: 5 } } }).start().create('t')
+  rig.fillKeys(50)
+  rig.setIndex('on')
+  rig.pass(1_000)
+  expect(rig.broker.keyIndexTotals.keys).toBe(50)
+})

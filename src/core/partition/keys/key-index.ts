@@ -91,6 +91,8 @@ export class KeyIndex {
   deletionsEnd = 0
   /** The number of records that were omitted because their key belongs to another partition. */
   misplacedRecords = 0
+  /** The append timestamp up to which this replica has deleted job results to make room, or null. */
+  evictedUpTo: number | null = null
   readonly #source: KeyIndexSource
   readonly #snapshot: KeySnapshotFile
   readonly #placementChecksum: number
@@ -458,6 +460,13 @@ export class KeyIndex {
       if (isCurrent() && (isOld || log.compactor.cleanEnd > savedFrom)) await this.#save(isCurrent)
     })
     void this.#jobs.idle().then(() => (this.#isMaintaining = false))
+  }
+
+  /** Removes the keys below the log start offset now, so that `count` no longer includes them. */
+  async sweepTrimmed(): Promise<void> {
+    if (this.#isClosed || this.#state !== 'ready') return
+    if (this.log.startOffset > this.#sweptStart) this.#run((isCurrent) => this.#sweep(isCurrent))
+    await this.#jobs.idle()
   }
 
   #isSweepDue(): boolean {

@@ -33,6 +33,10 @@ const TopicStatsSchema = z
       .describe(
         'How long an `Idempotency-Key` is remembered. Present only if a limit makes that less than `idempotencyMs`.',
       ),
+    effectiveRetentionMs: z
+      .int()
+      .optional()
+      .describe('How long job results are kept. Present only if a limit makes that less than `retentionMs`.'),
   })
   .openapi('TopicStats')
   .describe('Size, throughput and health of a topic. Included with `stats=true`.')
@@ -80,7 +84,7 @@ export function topicStatsView(topic: TopicImage, stats: TopicStats): TopicStats
     outBytesPerS: rounded(rates.fetchedBytes),
     lastAppendedAt: lastAppendedAt === null ? null : new Date(lastAppendedAt).toISOString(),
     health: HEALTH.find((health) => found.has(health)) ?? 'ok',
-    ...shortestWindow(stats.effectiveIdempotencyMs),
+    ...shortestWindows(stats),
   }
 }
 
@@ -101,13 +105,19 @@ export function mergeTopicStats(a: TopicStatsView, b: TopicStatsView): TopicStat
     // ISO timestamps in the same format can be compared as strings.
     lastAppendedAt: (a.lastAppendedAt ?? '') > (b.lastAppendedAt ?? '') ? a.lastAppendedAt : b.lastAppendedAt,
     health: HEALTH.find((health) => health === a.health || health === b.health) ?? 'ok',
-    ...shortestWindow(a.effectiveIdempotencyMs, b.effectiveIdempotencyMs),
+    ...shortestWindows(a, b),
   }
 }
 
-function shortestWindow(aMs = Infinity, bMs = Infinity): Pick<TopicStatsView, 'effectiveIdempotencyMs'> {
-  const effectiveIdempotencyMs = Math.min(aMs, bMs)
-  return effectiveIdempotencyMs === Infinity ? {} : { effectiveIdempotencyMs }
+type EffectiveWindows = Pick<TopicStatsView, 'effectiveIdempotencyMs' | 'effectiveRetentionMs'>
+
+function shortestWindows(...all: EffectiveWindows[]): EffectiveWindows {
+  const shortest: EffectiveWindows = {}
+  for (const name of ['effectiveIdempotencyMs', 'effectiveRetentionMs'] as const) {
+    const ms = Math.min(...all.map((one) => one[name] ?? Infinity))
+    if (ms !== Infinity) shortest[name] = ms
+  }
+  return shortest
 }
 
 function rounded(rate: number): number {

@@ -1,0 +1,209 @@
+// Deletes the oldest job results before their topic reaches a limit on indexed keys, which would stop its queues. Like
+// retention, it runs on each partition's leader and advances the log start offset.
+//
+// Only the settings of a queue mark a results topic, so the leader asks every broker for the names. It never deletes a
+// record that is not a result, nor any record of a topic without retention.
+
+import { forEachTimeSliced, schema, TimeSlicer } from '../base/index.ts'
+import { type ClusterImage, V0_4_FEATURE_LEVEL } from '../cluster/index.ts'
+import type {
+  CoordinatorRefusal,
+  CoordinatorServiceLifecycle,
+  PeerProtocol,
+  RemoteCoordinatorCall,
+} from '../coordinator/index.ts'
+import { type KeyIndex, type KeyIndexBudget, readRecordBatches } from '../partition/index.ts'
+import { type Clock, type Codec, DiskError, type EventLogger } from '../ports/index.ts'
+import type { QueueService } from '../queues/index.ts'
+import { appendedAtOf, RecordAttribute, type RecordFieldSpans, RecordReader, lastOffsetOf } from '../record/index.ts'
+import type { LocalPartition } from '../replicas/index.ts'
+import { PeriodicTask, type Timers } from '../timers/index.ts'
+
+const CHECK_INTERVAL_MS = 1_000
+/** Results may use this share of the keys that other topics leave free. The rest absorbs writes between two checks. */
+const RESULTS_SHARE = 0.9
+/** An eviction keeps this share of the allowed results, because each one saves a snapshot and sweeps the index. */
+const KEPT_SHARE = 0.95
+/** A younger result is never deleted, so that its producer can read it. */
+const RESULT_AGE_MS_MIN = 60_000
+const NAMES_CACHE_MS = 10_000
+const READ_BYTES = 256 * 1024
+const RESULT_KEY = /^[^:]+:[^:]+:/
+const RESULT_VALUE = /^\{"status":"(completed|failed)",/
+const RESULT_VALUE_PREFIX_BYTES = 32
+const decoder = new TextDecoder()
+
+interface ListResultsTopics {
+  readonly kind: 'list-results-topics'
+}
+
+interface ResultsTopics {
+  readonly kind: 'results-topics'
+  readonly topics: readonly string[]
+}
+
+/** Supported from feature level 8. */
+export const RESULTS_PROTOCOL: PeerProtocol<ListResultsTopics> = {
+  commands: { 'list-results-topics': {} },
+  replies: { 'results-topics': { topics: schema.listOf(schema.isResourceName) } },
+}
+
+interface ResultEvictorOptions {
+  readonly nodeId: number
+  readonly clock: Clock
+  readonly codec: Codec
+  readonly events: EventLogger
+  readonly timers: Timers
+  readonly budget: KeyIndexBudget
+  readonly queues: QueueService
+  readonly image: () => ClusterImage
+  readonly localPartitions: () => Iterable<LocalPartition>
+  readonly callRemoteBroker: RemoteCoordinatorCall<
+    ListResultsTopics,
+    { 'list-results-topics': ResultsTopics | CoordinatorRefusal }
+  >
+  readonly halt: (why: string, error: unknown) => void
+}
+
+export class ResultEvictor implements CoordinatorServiceLifecycle {
+  readonly #options: ResultEvictorOptions
+  readonly #task: PeriodicTask
+  #names: ReadonlySet<string> = new Set()
+  #namesExpireMs = -Infinity
+
+  constructor(options: ResultEvictorOptions) {
+    const { timers, budget, halt } = options
+    this.#options = options
+    this.#task = new PeriodicTask(timers, CHECK_INTERVAL_MS, () => {
+      if (budget.keys <= Math.min(budget.keysMax, budget.partitionKeysMax) * RESULTS_SHARE) return undefined
+      return this.#check().catch((error: unknown) => {
+        // The next check retries a failed read.
+        if (!(error instanceof DiskError) && !this.#task.isClosed) halt('the eviction of job results failed', error)
+      })
+    })
+  }
+
+  start(): void {
+    this.#task.start()
+  }
+
+  topicChanged(): void {
+    this.#namesExpireMs = -Infinity
+  }
+
+  /** Does not wait for a running check, which may be waiting for another broker. */
+  async close(): Promise<void> {
+    void this.#task.close()
+  }
+
+  /** Lists the results topics of the queues that this broker coordinates. */
+  async listLocalTopics(): Promise<ResultsTopics> {
+    const topics = new Set<string>()
+    await forEachTimeSliced(this.#options.clock, this.#options.queues.localQueues(), ({ settings }) => {
+      if (settings.results !== null) topics.add(settings.results)
+    })
+    return { kind: 'results-topics', topics: [...topics] }
+  }
+
+  async #refreshNames(): Promise<void> {
+    const { nodeId, image, callRemoteBroker, timers } = this.#options
+    const brokers = image().featureLevel < V0_4_FEATURE_LEVEL ? [] : [...image().liveBrokers()]
+    const requests = brokers
+      .filter((broker) => broker.nodeId !== nodeId)
+      .map((leader) => callRemoteBroker({ kind: 'not-coordinator', leader }, { kind: 'list-results-topics' }))
+    const replies = await Promise.all([this.listLocalTopics(), ...requests])
+    this.#names = new Set(replies.flatMap((reply) => (reply.kind === 'results-topics' ? reply.topics : [])))
+    this.#namesExpireMs = timers.nowMs() + NAMES_CACHE_MS
+  }
+
+  async #check(): Promise<void> {
+    const { budget, clock, localPartitions, timers } = this.#options
+    if (timers.nowMs() >= this.#namesExpireMs) await this.#refreshNames()
+    if (this.#names.size === 0) return
+    const indexes = new Map<LocalPartition, KeyIndex>()
+    await forEachTimeSliced(clock, localPartitions(), (local) => {
+      const { keyIndex, hasRetention } = local.live
+      if (keyIndex !== null && hasRetention && this.#names.has(local.topic.name)) indexes.set(local, keyIndex)
+    })
+    // Deleted results must not be counted, also on a follower.
+    for (const index of indexes.values()) await index.sweepTrimmed()
+    const counts = Array.from(indexes.values(), ({ count }) => count)
+    const room = budget.keysMax - budget.keys + counts.reduce((sum, count) => sum + count, 0)
+    const keysMax = Math.min(
+      budget.partitionKeysMax * RESULTS_SHARE,
+      findFairCap(counts, Math.max(0, room) * RESULTS_SHARE),
+    )
+    for (const [local, index] of indexes)
+      if (index.count > keysMax) await this.#evict(local, index, index.count - keysMax * KEPT_SHARE)
+  }
+
+  /** Deletes about `wanted` results from the start of a partition, if this broker leads it. */
+  async #evict(local: LocalPartition, index: KeyIndex, wanted: number): Promise<void> {
+    const { clock, codec, events } = this.#options
+    const { live, topic, partition } = local
+    const { generation } = index
+    const mayEvict = (): boolean =>
+      !this.#task.isClosed &&
+      !local.isClosed &&
+      local.replica !== null &&
+      live.hasRetention &&
+      live.damage === null &&
+      index.state === 'ready' &&
+      index.generation === generation
+    const slices = new TimeSlicer(clock)
+    const reader = new RecordReader()
+    let end = live.startOffset
+    let count = 0
+    let appendedAt = 0
+    const takeBatch = (bytes: Uint8Array, at: number, records: Uint8Array | null): boolean => {
+      if (appendedAtOf(bytes, at) > index.nowStamp - RESULT_AGE_MS_MIN) return false
+      if (!reader.open(bytes, at, codec, records)) return false
+      let indexed = 0
+      for (let record = reader.next(); record !== null; record = reader.next()) {
+        if (record.offset < end) continue
+        if (!isResultOrItsTombstone(record)) return false
+        if (index.find(record.key, record.keyStart, record.keyEnd)?.offset === record.offset) indexed++
+      }
+      count += indexed
+      end = lastOffsetOf(bytes, at) + 1
+      appendedAt = appendedAtOf(bytes, at)
+      return count < wanted
+    }
+    while (mayEvict() && end < live.retainedEnd) {
+      const from = end
+      await readRecordBatches(index.log, codec, { from, upTo: live.retainedEnd, bytesMax: READ_BYTES }, takeBatch)
+      if (end === from || count >= wanted) break
+      await slices.pause()
+    }
+    if (count === 0 || !mayEvict() || end > live.retainedEnd || (await live.trim(end)) !== 'trimmed') return
+    index.evictedUpTo = appendedAt
+    events.info('job-results-evicted', { topic: topic.name, partition, count })
+    await index.sweepTrimmed()
+  }
+}
+
+/** Returns the highest cap on each count at which they add up to at most `total`, or infinity if they already do. */
+function findFairCap(counts: readonly number[], total: number): number {
+  let left = total
+  for (const [i, count] of counts.toSorted((a, b) => a - b).entries()) {
+    const share = left / (counts.length - i)
+    if (count > share) return share
+    left -= count
+  }
+  return Infinity
+}
+
+function isResultOrItsTombstone({
+  attributes,
+  key,
+  keyStart,
+  keyEnd,
+  value,
+  valueStart,
+  valueEnd,
+}: RecordFieldSpans): boolean {
+  if (keyStart < 0 || !RESULT_KEY.test(decoder.decode(key.subarray(keyStart, keyEnd)))) return false
+  if ((attributes & RecordAttribute.tombstone) !== 0) return true
+  const prefix = value.subarray(valueStart, Math.min(valueEnd, valueStart + RESULT_VALUE_PREFIX_BYTES))
+  return RESULT_VALUE.test(decoder.decode(prefix))
+}

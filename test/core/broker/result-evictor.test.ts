@@ -1,0 +1,67 @@
+// Tests that a results topic makes room for new results, and that nothing else is deleted for them.
+
+import { expect, test } from 'bun:test'
+import { QueueRig } from '../queues/queue-rig.ts'
+
+const PER_PARTITION = { indexedKeysPerPartitionMax: 100 }
+const PER_BROKER = { budgets: { indexedKeysMax: 130 } }
+
+function start(settings: object, config = {}, partitions = 1): QueueRig {
+  const rig = new QueueRig({ settings })
+    .start()
+    .create('jobs')
+    .create('out', partitions, { keyIndex: 'on', ...config })
+  return rig.create('app', 1, { keyIndex: 'on' }).put({ results: 'out' })
+}
+
+function runJobs(rig: QueueRig, count: number, pauseMs = 7_000): void {
+  for (let done = 0; done < count; done += 5) {
+    rig.produce('jobs', ['a', 'b', 'c', 'd', 'e'])
+    expect(rig.settle(rig.receive())).toEqual([])
+    rig.pass(pauseMs)
+  }
+}
+
+const lookalikes = (length: number) =>
+  Array.from({ length }, (_, i) => ({ key: `jobs:q:${i}`, value: '{"status":"completed","value":1}' }))
+const statsOf = ({ broker }: QueueRig, topic: string) => broker.statsOf(broker.image.topicNamed(topic)!)
+
+test.each([
+  ['partition', PER_PARTITION, 1],
+  ['broker', PER_BROKER, 3],
+])(
+  'a queue runs past the limit on keys per %s, and the lifetime of its results is reported',
+  (_, settings, partitions) => {
+    const rig = start(settings, {}, partitions)
+    rig.produce('app', lookalikes(30))
+    runJobs(rig, 300)
+    expect(rig.broker.queues.results.counts.completed).toBe(300)
+    expect(statsOf(rig, 'out').records).toBeWithin(80, 91)
+    expect(statsOf(rig, 'out').effectiveRetentionMs).toBeWithin(60_000, 140_000)
+    expect(statsOf(rig, 'app').records).toBe(30)
+  },
+)
+
+test('keeps results that are less than a minute old', () => {
+  const rig = start(PER_PARTITION)
+  runJobs(rig, 95, 0)
+  rig.pass(50_000)
+  expect(statsOf(rig, 'out').records).toBe(95)
+  rig.pass(15_000)
+  expect(statsOf(rig, 'out').records).toBe(85)
+})
+
+test.each([{ retentionMs: -1 }, { cleanup: 'compact' }])('keeps the results in a topic with %j', (config) => {
+  const rig = start(PER_PARTITION, config)
+  runJobs(rig, 100)
+  expect(statsOf(rig, 'out').records).toBe(100)
+})
+
+test("keeps an application's records, in a results topic and in any other", () => {
+  const rig = start(PER_PARTITION)
+  rig.produce('app', lookalikes(100))
+  runJobs(rig, 5)
+  rig.produce('out', [{ key: 'user:1:name', value: '"Ada"' }])
+  runJobs(rig, 95)
+  expect([statsOf(rig, 'out').records, statsOf(rig, 'app').records]).toEqual([96, 100])
+})

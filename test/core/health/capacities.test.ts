@@ -1,0 +1,45 @@
+// Tests the table of limits that state accumulates toward, and the budgets that follow the memory limit.
+
+import { expect, test } from 'bun:test'
+import { RESERVED_MEMORY_BYTES, STATE_BUDGETS, stateBudgetsFor } from '../../../src/core/base/index.ts'
+import { CapacityMonitor } from '../../../src/core/health/capacity-monitor.ts'
+import { CAPACITIES } from '../../../src/core/health/index.ts'
+import { limitsView } from '../../../src/edge/wire/index.ts'
+import { BrokerRig } from '../../support/broker-rig.ts'
+
+const keyed = (length: number) => Array.from({ length }, (_, i) => ({ key: `k${i}`, value: '1' }))
+
+function measure(rig: BrokerRig, requests = 0): CapacityMonitor {
+  const monitor = new CapacityMonitor(rig.broker, () => ({ requests, calls: 0 }))
+  rig.run(monitor.measure())
+  return monitor
+}
+
+test('every row has the name and the value of a published limit', () => {
+  const rig = new BrokerRig({ settings: { memoryBytes: 512 << 20 } }).start().create('t')
+  const published = limitsView(rig.broker.budgets)
+  expect(Object.keys(CAPACITIES).filter((name) => !(name in published))).toEqual([])
+  expect(published).toMatchObject(
+    Object.fromEntries(Array.from(measure(rig).fullest, ([name, { max }]) => [name, max])),
+  )
+})
+
+test('a limit is reported from 80%, and a truncated report starts with the fullest subject', () => {
+  const rig = new BrokerRig({ settings: { indexedKeysPerPartitionMax: 10 } }).start()
+  for (let i = 0; i < 22; i++) rig.create(`t${i}`, 1, { keyIndex: 'on' }).produce(`t${i}`, keyed(7))
+  expect(measure(rig, 79_999).findings).toEqual([])
+  for (let i = 0; i < 22; i++) rig.produce(`t${i}`, keyed(i === 21 ? 9 : 8))
+  const texts = measure(rig, 80_000).findings.map(({ what }) => what)
+  expect(texts).toHaveLength(21)
+  expect(texts[0]).toBe('Partition 0 of topic t21 has 9 of at most 10 indexed keys (indexedKeysPerPartitionMax)')
+  expect(texts[20]).toContain('80000 of at most 100000 forwarded requests')
+})
+
+test.each(Object.entries(STATE_BUDGETS))(
+  '%s takes at most its share of the memory',
+  (name, { max, unitBytes, share }) => {
+    expect(stateBudgetsFor(Infinity)[name]).toBe(max)
+    expect(stateBudgetsFor(1 << 29)[name] * unitBytes).toBeLessThanOrEqual(((1 << 29) - RESERVED_MEMORY_BYTES) * share)
+    expect(stateBudgetsFor(0)[name]).toBeGreaterThan(0)
+  },
+)
