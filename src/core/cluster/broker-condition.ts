@@ -27,12 +27,15 @@ export const IMPAIRMENT_DESCRIPTIONS: Readonly<Record<ImpairmentCause, string>> 
   flapping: 'it repeatedly stops sending heartbeats',
 }
 
+/** A broker whose session expires is flapping if that makes this many recent incidents. */
+export const FLAPPING_INCIDENTS = 3
 const QUIET_PERIOD_MS_MIN = 10_000
 const QUIET_PERIOD_MS_MAX = 300_000
 
 /** Returns how long an impaired broker must be free of symptoms. The period doubles with each recent incident. */
-export function quietPeriodMs({ incidents }: BrokerCondition): number {
-  return Math.min(QUIET_PERIOD_MS_MIN * 2 ** (incidents - 1), QUIET_PERIOD_MS_MAX)
+export function quietPeriodMs({ cause, incidents }: BrokerCondition): number {
+  const repeats = incidents - (cause === 'flapping' ? FLAPPING_INCIDENTS : 1)
+  return Math.min(QUIET_PERIOD_MS_MIN * 2 ** repeats, QUIET_PERIOD_MS_MAX)
 }
 
 type Conditioned = { readonly condition?: BrokerCondition } | null | undefined

@@ -44,6 +44,8 @@ export const CHAOS_TOPIC = 't'
 const RACKS = ['a', 'b', 'c']
 const VOLUME_BYTES = 2 ** 31
 const RECOVERY_TIMEOUT_MS = 40_000
+/** A broker that has flapped stays out of sync for up to this long. */
+const QUIET_PERIOD_MS_MAX = 300_000
 const REQUEST_TIMEOUT_MS = 5_000
 
 export class ChaosCluster {
@@ -270,7 +272,10 @@ export class ChaosCluster {
       return odd.length === 0 && away.length === 0
     }
     try {
-      await pollUntilTrue(Date.now() + RECOVERY_TIMEOUT_MS, isWhole, 50)
+      await pollUntilTrue(Date.now() + RECOVERY_TIMEOUT_MS, isWhole, 50).catch(async (error: unknown) => {
+        if (!JSON.stringify(await this.call('GET', '/v1/events?timeline=true')).includes('broker-impaired')) throw error
+        await pollUntilTrue(Date.now() + QUIET_PERIOD_MS_MAX, isWhole, 50)
+      })
     } catch {
       const told = this.ids.map(
         async (id) => `broker ${id}: ${JSON.stringify(await this.ask(id, 'GET', '/v1/cluster'))}`,

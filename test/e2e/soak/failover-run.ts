@@ -167,8 +167,9 @@ async function measureLeaderLoss(
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => tryProduceRecord(other, 't', 0, value), 5)
   const tookMs = performance.now() - fromMs
   acknowledged.push(value)
-  if (isPaused) process.kill(pid, 'SIGCONT')
-  else await cluster.startBroker(gone)
+  // A process that was paused in several rounds would count as flapping.
+  if (isPaused) await cluster.kill(gone)
+  await cluster.startBroker(gone)
   await waitUntilHealthy(cluster)
   return tookMs
 }

@@ -143,7 +143,8 @@ export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkload
     hasKeys: needs.keys === true || new SimRandom(seed, 'keys').chance(0.3),
     hasKeyIndex: needs.keyIndex ?? (!isLong && new SimRandom(seed, 'record keys').chance(0.25)),
     hasBursts: new SimRandom(seed, 'bursts').chance(0.3),
-    thinkMsMean: random.pick([30, 100, 300]),
+    // A run with an impairment lasts four times as long, so its clients are slower.
+    thinkMsMean: random.pick(needs.impairments === true ? [300, 600, 1_000] : [30, 100, 300]),
     faults: new Map<ClusterFaultKind, number>([
       ...faults.map((fault) => [fault, random.between(0.2, 1)] as const),
       ...(flipsEverywhere ? [['flip-everywhere', 1] as const] : []),

@@ -7,7 +7,13 @@
 // flapping, from expired sessions. A restart clears the condition.
 
 import type { StateMachineDecision, TimerChange } from '../../machine/index.ts'
-import { type BrokerCondition, type ImpairmentCause, isImpaired, quietPeriodMs } from '../broker-condition.ts'
+import {
+  type BrokerCondition,
+  FLAPPING_INCIDENTS,
+  type ImpairmentCause,
+  isImpaired,
+  quietPeriodMs,
+} from '../broker-condition.ts'
 import type { ClusterCommand, ClusterCommandOf } from '../command-schemas.ts'
 import type { BrokerImage, ClusterImage } from '../image.ts'
 import { replicasChangedRecord } from '../placement/alter-partition.ts'
@@ -16,8 +22,6 @@ import { restorePreferredLeadersTimer } from '../placement/leader-restore.ts'
 import { type ClusterRecord, V0_4_FEATURE_LEVEL } from '../records.ts'
 import type { BrokerReply } from '../reply-schemas.ts'
 
-/** A broker whose session expires is flapping if that makes this many recent incidents. */
-const FLAPPING_INCIDENTS = 3
 /** Incidents are forgotten after the broker has been healthy for this long. */
 const INCIDENT_MEMORY_MS = 600_000
 const TRANSFERS_PER_HEARTBEAT = 500
