@@ -247,6 +247,7 @@ def after_load_schema(context, schema) -> None:
         "resendRecord": lambda: {"path_parameters": pushing_queue(), "body": {"partition": 0, "offset": 0}, **json_type},
         "listAttempts": lambda: {"path_parameters": jobs},
         "postponeRecords": lambda: {"path_parameters": jobs, "body": {"receipts": [receipt()], "delayMs": 0}, **json_type},
+        "retryNow": lambda: {"path_parameters": jobs, "body": {}, **json_type},
         "discardDead": lambda: {"path_parameters": jobs},
         "ackRecord": lambda: {"path_parameters": {**jobs, "receipt": receipt()}},
         **{

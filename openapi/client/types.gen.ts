@@ -1443,6 +1443,18 @@ export type Queue = {
      */
     keepDead: boolean;
     /**
+     * True if the keys of the records take turns.
+     */
+    fair: boolean;
+    /**
+     * Maximum number of leased records with the same key, or null for no limit.
+     */
+    inFlightPerKeyMax: number | null;
+    /**
+     * Maximum number of deliveries per second for each key, or null for no limit.
+     */
+    ratePerKeyPerS: number | null;
+    /**
      * Dead-letter topic, or null if there is none. Omitted if the caller is not allowed to describe that topic.
      */
     deadLetter?: string | null;
@@ -1472,6 +1484,22 @@ export type Queue = {
      * True if jobs are waiting, the oldest job is over a minute old, and the queue has had no receiver for a minute. Always false for a paused queue and for a push queue.
      */
     isUnattended: boolean;
+    /**
+     * The ten keys with the most unfinished jobs. Present when a single fair or key-ordered queue is requested.
+     */
+    busiestKeys?: Array<QueueKey>;
+    /**
+     * Present for a fair queue. True if it lacks the memory to read further ahead, so that unread jobs wait in offset order.
+     */
+    isFairnessLimited?: boolean;
+    /**
+     * The latest operations on many jobs, with their progress.
+     */
+    operations?: Array<QueueOperation>;
+    /**
+     * Total number of dead jobs that the queue had no memory for, if any. They exist only in the dead-letter topic.
+     */
+    deadEvicted?: number;
     /**
      * Number of records that the queue has yet to deliver for the first time. Null if a partition leader is unavailable.
      */
@@ -1683,6 +1711,48 @@ export type QueueReceiver = {
     lastActiveAt: string;
 };
 
+export type QueueKey = {
+    /**
+     * The key as UTF-8 text. Null for the jobs without a key, or if it is currently unreadable.
+     */
+    key: string | null;
+    /**
+     * Jobs that the queue has read and that are waiting for a receiver.
+     */
+    waiting: number;
+    /**
+     * Jobs that are leased to receivers.
+     */
+    inFlight: number;
+    /**
+     * Jobs whose next attempt is not due yet.
+     */
+    retrying: number;
+    /**
+     * What holds back the waiting jobs, if anything.
+     */
+    limitedBy?: 'order' | 'in-flight' | 'rate' | 'retries';
+};
+
+export type QueueOperation = {
+    /**
+     * Id of the operation.
+     */
+    id: string;
+    /**
+     * What the operation does.
+     */
+    action: 'redrive' | 'discard' | 'retry';
+    /**
+     * Number of jobs that it has changed so far.
+     */
+    count: number;
+    /**
+     * True if the operation has ended.
+     */
+    isDone: boolean;
+};
+
 export type JobList = {
     /**
      * The jobs on this page, ordered by partition and offset.
@@ -1876,6 +1946,18 @@ export type QueuePut = {
      */
     results?: string | null;
     /**
+     * If true, the next record comes from the key with the fewest leased records, and equal keys take turns. The backlog of one key then does not delay the others. Defaults to false.
+     */
+    fair?: boolean;
+    /**
+     * Maximum number of leased records with the same key. Requires `fair`. Null (the default) means no limit.
+     */
+    inFlightPerKeyMax?: number | null;
+    /**
+     * Maximum number of deliveries per second for each key. Requires `fair`. Null (the default) means no limit.
+     */
+    ratePerKeyPerS?: number | null;
+    /**
      * Makes the broker send each record to a URL. Null stops pushing and deletes the signing secret. Requires the `push` permission on the topic. If the queue has the default retry settings, enabling push changes them to 9 attempts over about 24 hours.
      */
     push?: {
@@ -1942,6 +2024,14 @@ export type Settled = {
      * Number of records affected.
      */
     count: number;
+    /**
+     * Total number of dead jobs that the queue had no memory for, if any. They exist only in the dead-letter topic.
+     */
+    deadEvicted?: number;
+    /**
+     * Present if a redrive, discard or retry is still running after 10 seconds. It continues, and `operations` of the queue shows its progress under this id.
+     */
+    operation?: string;
 };
 
 export type QueueAck = {
@@ -2009,6 +2099,26 @@ export type QueueVisibility = {
      * How long the records stay hidden from receivers, in milliseconds from now. 0 ends their leases.
      */
     leaseMs: number;
+};
+
+export type QueueRetry = {
+    /**
+     * Retry only these records. Records that are not waiting are ignored.
+     */
+    records?: Array<{
+        /**
+         * Partition number, starting at 0.
+         */
+        partition: number;
+        /**
+         * Offset of the record.
+         */
+        offset: number;
+    }>;
+    /**
+     * Retry only the waiting records with exactly this reason. An empty string selects the records without a reason.
+     */
+    reason?: string;
 };
 
 export type QueueRedrive = {
@@ -8625,6 +8735,84 @@ export type SetVisibilityResponses = {
 };
 
 export type SetVisibilityResponse = SetVisibilityResponses[keyof SetVisibilityResponses];
+
+export type RetryNowData = {
+    body?: QueueRetry;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/queues/{queue}/retry';
+};
+
+export type RetryNowErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `body-too-large`: Request body too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type RetryNowError = RetryNowErrors[keyof RetryNowErrors];
+
+export type RetryNowResponses = {
+    /**
+     * The number of records affected.
+     */
+    200: Settled;
+};
+
+export type RetryNowResponse = RetryNowResponses[keyof RetryNowResponses];
 
 export type RedriveData = {
     body?: QueueRedrive;

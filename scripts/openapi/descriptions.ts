@@ -197,6 +197,9 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Hides records for `leaseMs` from now without counting an attempt. It also renews an expired lease, unless ' +
       'the record was redelivered or is dead, or the queue is ordered by key, paused or at its in-flight limit. A ' +
       '`leaseMs` of 0 ends the lease as a failed attempt, and the receipt can still acknowledge the record.',
+    retryNow:
+      'Makes postponed records and records that are waiting for their next attempt ready for delivery. They keep ' +
+      'their attempt counts. Without a body, it applies to all of them.',
     discardRecords:
       'Removes the selected dead records from the queue, so that they can no longer be requeued. Copies that were ' +
       'written to a dead-letter topic stay in that topic.',

@@ -8,6 +8,8 @@ import { requestWithRetries, type Send } from './request-retries.ts'
 import { StopController } from './stop.ts'
 import { ClientWarnings, type WarningOptions } from './warnings.ts'
 
+const OPERATION_POLL_INTERVAL_MS = 1_000
+
 /** Options for {@link Admin}. */
 export interface AdminOptions extends WarningOptions {
   /** One or more broker URLs. The client fails over between them. */
@@ -165,7 +167,7 @@ export class Admin {
   ): Promise<number> {
     if (records?.length === 0) return 0
     const body = records === undefined ? range : { ...range, records: toPositions(records) }
-    return (await this.#once<api.Settled>((request) => api.redrive({ ...request, path: { topic, queue }, body }))).count
+    return this.#runBulkOperation(topic, queue, (request) => api.redrive({ ...request, path: { topic, queue }, body }))
   }
 
   /** Removes the given dead records, those with one reason, or all of them, and returns their number. */
@@ -177,14 +179,32 @@ export class Admin {
     const path = { topic, queue }
     if (typeof records === 'object' && 'reason' in records) {
       const body = { reason: records.reason }
-      return (await this.#once<api.Settled>((request) => api.discardRecords({ ...request, path, body }))).count
+      return this.#runBulkOperation(topic, queue, (request) => api.discardRecords({ ...request, path, body }))
     }
     if (records.length === 0) return 0
     const send: Send<api.Settled> = (request) =>
       records === 'all'
         ? api.discardDead({ ...request, path })
         : api.discardRecords({ ...request, path, body: { records: toPositions(records) } })
-    return (await this.#once(send)).count
+    return this.#runBulkOperation(topic, queue, send)
+  }
+
+  /** Delivers retrying and postponed jobs now, and returns their number. Default: all of them. */
+  retryNow(topic: string, queue: string, body: { reason?: string } = {}): Promise<number> {
+    return this.#runBulkOperation(topic, queue, (request) => api.retryNow({ ...request, path: { topic, queue }, body }))
+  }
+
+  /** Starts an operation on many jobs, waits until it has ended, and returns the number of jobs that it changed. */
+  async #runBulkOperation(topic: string, queue: string, send: Send<api.Settled>): Promise<number> {
+    const started = await this.#once(send)
+    let { count } = started
+    for (let isRunning = started.operation !== undefined; isRunning;) {
+      await new Promise((resolve) => setTimeout(resolve, OPERATION_POLL_INTERVAL_MS))
+      const operation = (await this.getQueue(topic, queue)).operations?.find(({ id }) => id === started.operation)
+      count = operation?.count ?? count
+      isRunning = operation?.isDone === false
+    }
+    return count
   }
 
   /** Hides received jobs for `leaseMs` from now, and returns their number. 0 ends their leases as failed attempts. */

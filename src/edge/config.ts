@@ -397,6 +397,13 @@ export const SETTINGS = {
       'Maximum size of a request body that is buffered in memory. Streamed uploads (NDJSON or split=lines) ' +
       'have no size limit.',
   },
+  queueStateBytesMax: {
+    ...numericSetting('bytes', 0, 64 * 1024 * MIB),
+    default: 0,
+    about:
+      'Memory for the jobs that are in flight, retrying or dead in the queues of this broker, at about 140 bytes each. ' +
+      '0 selects 512 MiB, or less on a broker with little memory.',
+  },
   bodyMs: {
     ...numericSetting('ms', 100, HOUR_MS),
     default: 30 * SECOND_MS,

@@ -63,6 +63,15 @@ test('the admin client shows the workers of a queue, and searches, groups and di
   expect((await admin.listDeadReasons('sms', 'send')).reasons[0]).toEqual({ reason: 'bounced', count: 2 })
   expect(await admin.discard('sms', 'send', { reason: 'bounced' })).toBe(2)
   expect(await admin.redrive('sms', 'send', { reason: 'blocked' })).toBe(1)
+  const path = '/v1/topics/sms/queues/send'
+  const { records: again } = await fixture.broker.call<{ records: { receipt: string }[] }>('POST', `${path}/receive`)
+  await fixture.broker.call('POST', `${path}/nack`, {
+    receipts: [again[0].receipt],
+    delayMs: 30 * 86_400_000,
+    reason: 'down',
+  })
+  expect(await admin.retryNow('sms', 'send', { reason: 'other' })).toBe(0)
+  expect(await admin.retryNow('sms', 'send')).toBe(1)
 })
 
 test('the admin client sets the visibility of jobs, pauses and purges a queue, and cancels delayed records', async () => {

@@ -16,6 +16,7 @@ const WITHIN_MS = 90_000
 
 /** Requests that an upgraded broker must reject until the cluster is at their feature level. */
 const GATED_REQUESTS = [
+  { level: 8, method: 'PUT', path: '/v1/topics/jobs/queues/work', body: { fair: true } },
   { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/purge' },
   { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/visibility', body: { receipts: [], leaseMs: 0 } },
   { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/postpone', body: { receipts: [], delayMs: 0 } },

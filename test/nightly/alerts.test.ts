@@ -129,13 +129,14 @@ test(
   'the queue-dead and queue-full alerts fire if a queue has a dead record and reaches its capacity',
   async () => {
     const records = Array.from({ length: 2_000 }, (_, value) => ({ value }))
-    for (let i = 0; i < 5; i++) await call('POST', '/v1/topics/jobs/records', { records })
+    for (let i = 0; i < 61; i++) await call('POST', '/v1/topics/jobs/records', { records })
     const queue = '/v1/topics/jobs/queues/mail'
     await call('PUT', queue, { deadLetter: null })
     const {
       records: [{ receipt }],
     } = await call<{ records: { receipt: string }[] }>('POST', `${queue}/receive?wait=10s`)
     await call('POST', `${queue}/nack`, { receipts: [receipt], dead: true })
+    for (let i = 0; i < 120; i++) await call('POST', `${queue}/receive?limit=1000&lease=1h&wait=300ms`)
     await expectAlertsTriggered(['queue-dead', 'queue-full'], () =>
       call('POST', `${queue}/receive?limit=1000&lease=1h&wait=300ms`),
     )

@@ -146,6 +146,7 @@ export const STANDALONE_REQUESTS: ExampleRequests = {
   getQueueRecords: { parameters: { topic: 'emails', queue: 'send', state: 'dead' } },
   listJobs: { parameters: { topic: 'emails', queue: 'send', state: 'dead', q: 'mailbox' } },
   listDeadReasons: { parameters: QUEUE },
+  retryNow: { parameters: QUEUE, body: { reason: 'timeout' } },
   redrive: { parameters: QUEUE, body: { limit: 100 } },
   postponeRecords: { before: [RECEIVE], parameters: QUEUE, body: { receipts: ['$receipt'], delayMs: 0 } },
   ackRecords: { before: [RECEIVE], parameters: QUEUE, body: { receipts: ['$receipt'] } },

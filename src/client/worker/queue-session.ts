@@ -16,6 +16,9 @@ import { WorkerLease } from './lease.ts'
 import type { CommonWorkerOptions, Job, QueueAddress } from './options.ts'
 import { FailedRequest, QueueApiClient } from './queue-api-client.ts'
 
+/** A longer delay from a handler is shortened to this one, which brokers of every version accept. */
+const HANDLER_DELAY_MS_MAX = 86_400_000
+
 /** How long the `leaseMs` setting of the queue is cached. */
 const SETTINGS_CACHE_MS = 30_000
 /**
@@ -327,7 +330,7 @@ export class QueueSession {
 }
 
 function delayOf({ delayMs }: RetryAfterError | PostponeError): { delayMs: number } {
-  return { delayMs: Math.min(Math.ceil(delayMs), limits.QUEUE_DELAY_MS_MAX) }
+  return { delayMs: Math.min(Math.ceil(delayMs), HANDLER_DELAY_MS_MAX) }
 }
 
 function leaseLostError(): Error {

@@ -113,7 +113,7 @@ type BrokerBug =
   | 'copy-without-key'
   /** A key-ordered queue does not check whether another record with the same key is leased. */
   | 'ignore-key-order'
-  /** A key-ordered queue indexes the new offsets of a block before it removes the old ones, which misorders them. */
+  /** A key-ordered queue indexes the changed offsets of a key before its other offsets, which misorders them. */
   | 'index-before-removal'
   /** A forwarded batch is retried although the leader cannot detect the duplicate. */
   | 'repeat-blindly'

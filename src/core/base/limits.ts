@@ -231,18 +231,24 @@ export const QUEUE_LEASE_MS_DEFAULT = 30_000
 /** Longest lease. */
 export const QUEUE_LEASE_MS_MAX = 43_200_000
 /** Longest delay before a record is redelivered. */
-export const QUEUE_DELAY_MS_MAX = 86_400_000
+export const QUEUE_DELAY_MS_MAX = 2_592_000_000
 /** Largest `attemptsMax` of a queue. */
 export const QUEUE_ATTEMPTS_MAX = 1_000
 /** Maximum number of entries in `backoffMs`. */
 export const QUEUE_BACKOFFS_MAX = 32
 /** Maximum number of tags in the filter of a queue. */
 export const QUEUE_TAGS_MAX = 64
-/**
- * Maximum number of delivered but unacknowledged records per queue and partition. Each uses up to about 100 bytes of
- * memory.
- */
+/** Number of unacknowledged records that a queue can always track per partition. Half of them may be dead. */
 export const QUEUE_HELD_MAX = 10_000
+/**
+ * Maximum memory with which the queues of a broker track further unacknowledged records, at about 140 bytes each. Set by
+ * `--queue-state-bytes-max`.
+ */
+export const QUEUE_STATE_BYTES_MAX = 512 << 20
+/** Number of leased records per queue and partition at which no new records are delivered. */
+export const QUEUE_LEASED_MAX = 120_000
+/** Maximum number of keys per queue that have recently used their `ratePerKeyPerS`. Further keys wait. */
+export const QUEUE_RATE_LIMITED_KEYS_MAX = 100_000
 /** Maximum number of records in one receive, ack, nack, extend or release request. */
 export const QUEUE_RECORDS_MAX = 1_000
 /** Maximum memory for records that the queues of a broker have read ahead. Evicted records are read again. */
@@ -258,7 +264,7 @@ export const QUEUE_IN_FLIGHT_MAX = 1_000_000
 export const QUEUE_RECORDS_PER_KEY_MAX = 100
 /**
  * Maximum number of deferred keys per queue and partition. The later records of a deferred key stay in the topic, and
- * the queue does not track them. Records of any further keys count toward `QUEUE_HELD_MAX`.
+ * the queue does not track them. Records of any further keys count toward `QUEUE_STATE_BYTES_MAX`.
  */
 export const QUEUE_DEFERRED_KEYS_MAX = 64
 /** Maximum stored length of the `reason` of a nack. A longer reason is truncated. */

@@ -538,6 +538,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   const createTopicOfCopies = (name: string): Promise<unknown> =>
     topicCommands.submit({ kind: 'create-topic', name, config: { cleanup: 'delete' } })
   const queues: QueueService = new QueueService({
+    stateBytesMax: budgets.queueStateBytesMax,
     attempts,
     keys,
     hasRunningBackup: () => backups.hasRunningBackup,

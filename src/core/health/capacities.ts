@@ -72,6 +72,26 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
         yield { used: image.webhooks.ofTopic(id).length, max: limits.WEBHOOKS_PER_TOPIC_MAX, subject: { topic: name } }
     },
   },
+  queueStateBytesMax: {
+    counts: 'bytes of job state',
+    per: 'broker',
+    atLimit: 'The largest queue leaves further dead jobs to its dead-letter topic, and then delivers no new jobs.',
+    remedy: 'Retry, redrive or discard failed jobs, or raise `--queue-state-bytes-max`.',
+    measure: ({ queues, budgets }) => [{ used: queues.stateBytes, max: budgets.queueStateBytesMax }],
+  },
+  queueLeasedMax: {
+    counts: 'jobs in flight',
+    per: 'partition',
+    atLimit: 'The queue delivers no new jobs from the partition.',
+    remedy: 'Postpone jobs that are not due instead of holding their leases, or add partitions.',
+    *measure({ queues, image }) {
+      for (const { topicId, queue, places } of queues.localQueues()) {
+        const topic = image.topicById(topicId)?.name
+        const used = places.reduce((most, { held }) => Math.max(most, held.leased), 0)
+        if (topic !== undefined) yield { used, max: limits.QUEUE_LEASED_MAX, subject: { topic, queue } }
+      }
+    },
+  },
   idempotencyRangesPerPartitionMax: {
     counts: 'idempotency keys',
     per: 'partition',

@@ -1,6 +1,5 @@
 // Health findings for the groups, queues and transactions that this broker coordinates.
 
-import { limits } from '../base/index.ts'
 import type { Broker } from '../broker/index.ts'
 import type { TopicConfig } from '../cluster/index.ts'
 import type { UnreadOffsetWithAppendTime } from '../fetch/index.ts'
@@ -23,7 +22,6 @@ const ACCEPTED_LOSS_ADVICE =
   'Run `naru topic describe TOPIC` to see the offsets from which records were lost, and produce those records again ' +
   'if they are still needed. The queue continues with new records, and this finding ends an hour after the loss. ' +
   'To survive the loss of a disk, use a replication factor of 3.'
-const { QUEUE_HELD_MAX } = limits
 
 export type UnattendedQueue = Awaited<ReturnType<Broker['queues']['findUnattended']>>[number]
 
@@ -129,7 +127,7 @@ async function queueFindings(broker: Broker): Promise<HealthFinding[]> {
   for (const { topicId, queue, places, settings, totals } of queues.localQueues()) {
     const topic = image.topicById(topicId)?.name
     if (topic === undefined || findings.length >= FINDINGS_PER_CODE_MAX) continue
-    const full = places.filter(({ held }) => held.ready + held.leased + held.waiting + held.dead >= QUEUE_HELD_MAX)
+    const full = places.filter(({ isFull }) => isFull)
     if (full.length > 0) {
       const partitions = full.map(({ partition }) => partition)
       const { leased, waiting, dead } = full[0].held

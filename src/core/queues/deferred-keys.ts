@@ -1,48 +1,35 @@
-// Reads the next records of deferred keys in a queue that preserves key order. A key is deferred if its backlog is too
-// long to track. Once all its tracked records are acknowledged or dead, its remaining records are read from the topic
-// again.
+// Reads the next records of deferred keys. A key is deferred if its backlog is too long to track. Once few of its tracked
+// records are left, the next ones are read from the topic again.
 
-import { limits } from '../base/index.ts'
 import type { FetchSessionDependencies } from '../fetch/index.ts'
 import { fetchOffsetBounds } from '../groups/index.ts'
 import { readRecordsFrom } from '../redelivery/index.ts'
-import type { ResumeKeyCommand } from './machine/commands.ts'
-import type { QueuePartition, QueueState } from './machine/queue.ts'
-import type { DeferredKey } from './machine/records.ts'
+import type { ResumeKeysCommand } from './machine/commands.ts'
+import { needsResuming } from './machine/deferring.ts'
+import type { QueueState } from './machine/queue.ts'
+import type { RecordLocation } from './requests.ts'
 
 /** Maximum number of records that one read examines. */
 const SCAN_RECORDS_MAX = 2_000
 
-export interface ResumableDeferredKey {
-  readonly partition: QueuePartition
-  readonly key: DeferredKey
-}
-
-/**
- * Returns the deferred keys that can be read again. Such a key has no tracked records left, and its partition has
- * capacity to track more.
- */
-export function findResumableDeferredKeys({ keyOrder, partitions }: QueueState): ResumableDeferredKey[] {
-  const resumable: ResumableDeferredKey[] = []
-  for (const partition of partitions.values()) {
-    for (const key of partition.deferred) {
-      if (!partition.isFull && (keyOrder?.countIn(key.keyHash, partition.partition) ?? 0) === 0)
-        resumable.push({ partition, key })
-    }
+/** Returns the positions from which deferred keys must be read again, lowest first within each partition. */
+export function findResumePositions(queue: QueueState): RecordLocation[] {
+  const positions: RecordLocation[] = []
+  for (const { partition, deferred } of queue.record === null ? [] : queue.partitions.values()) {
+    if (deferred.length === 0 || queue.isFull(partition)) continue
+    for (const { keyHash, offset } of deferred)
+      if (needsResuming(queue, partition, keyHash)) positions.push({ partition, offset })
   }
-  return resumable
+  return positions.sort((a, b) => a.offset - b.offset)
 }
 
-/**
- * Reads the topic once, starting at the offset where a deferred key resumes. Returns the command that stores the
- * result, or null if the read failed.
- */
-export async function readDeferredKey(
+/** Reads the topic once from a position. Returns the command that stores the result, or null if the read failed. */
+export async function readDeferredKeys(
   host: FetchSessionDependencies,
-  { name, record }: QueueState,
-  { partition: state, key: { keyHash, offset: from } }: ResumableDeferredKey,
-): Promise<ResumeKeyCommand | null> {
-  const { partition } = state
+  queue: QueueState,
+  { partition, offset: from }: RecordLocation,
+): Promise<ResumeKeysCommand | null> {
+  const { name, record, rewinds } = queue
   const route = host.route(name.topicId)
   if (record === null || route?.has(partition) !== true) return null
   const { tags, deadLetterExpired } = record.settings
@@ -55,13 +42,16 @@ export async function readDeferredKey(
     takesExpired: deadLetterExpired,
   })
   const bounds = await fetchOffsetBounds(host, name.topicId, partition)
-  if (slice === null || 'kind' in bounds) return null
-  const end = Math.min(slice.nextOffset, state.nextOffset ?? 0)
-  const found = slice.offsets.filter((offset, i) => offset < end && slice.keyHashes[i] === keyHash)
-  const countMax = Math.max(
-    0,
-    Math.min(limits.QUEUE_RECORDS_PER_KEY_MAX, limits.QUEUE_HELD_MAX - state.unacknowledgedCount),
-  )
-  const read = { from, nextOffset: found.at(countMax) ?? end, offsets: found.slice(0, countMax) }
-  return { kind: 'resume-key', ...name, partition, keyHash, ...read, logStartOffset: bounds.logStartOffset }
+  if (slice === null || 'kind' in bounds || queue.rewinds !== rewinds) return null
+  const { nextOffset, offsets, keyHashes } = slice
+  return {
+    kind: 'resume-key',
+    ...name,
+    partition,
+    from,
+    nextOffset,
+    offsets,
+    keyHashes,
+    logStartOffset: bounds.logStartOffset,
+  }
 }

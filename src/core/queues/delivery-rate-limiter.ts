@@ -22,10 +22,14 @@ export class DeliveryRateLimiter {
   /** Returns the number of records that may be delivered at the monotonic time `nowMs`. */
   available(ratePerS: number, nowMs: number): number {
     if (NARU_INJECT_BUGS && isBugInjected('ignore-queue-rate')) return Infinity
-    const capacity = 1 + (ratePerS * BURST_MS) / 1_000
-    this.#tokens = Math.min(capacity, this.#tokens + (ratePerS * (nowMs - this.#refilledAtMs)) / 1_000)
+    this.#tokens = Math.min(capacityAt(ratePerS), this.#tokens + (ratePerS * (nowMs - this.#refilledAtMs)) / 1_000)
     this.#refilledAtMs = nowMs
     return Math.max(0, Math.floor(this.#tokens))
+  }
+
+  isFull(ratePerS: number, nowMs: number): boolean {
+    this.available(ratePerS, nowMs)
+    return this.#tokens >= capacityAt(ratePerS)
   }
 
   /** Deducts delivered records from the token count that `available` last returned. */
@@ -37,4 +41,8 @@ export class DeliveryRateLimiter {
   nextTokenAtMs(ratePerS: number): number {
     return this.#refilledAtMs + Math.max(1, Math.ceil(((1 - this.#tokens) * 1_000) / ratePerS))
   }
+}
+
+function capacityAt(ratePerS: number): number {
+  return 1 + (ratePerS * BURST_MS) / 1_000
 }

@@ -1,4 +1,5 @@
 export type {
+  BulkResult,
   DeadRecordSelection,
   JobStatus,
   LeasedPartitionRecords,
@@ -33,3 +34,4 @@ export { isLevel7Settlement, JOB_STATES } from './requests.ts'
 export { QueueService } from './queues.ts'
 export { deriveSqsMessageId, SQS_DEDUPLICATION_HEADER, SQS_ID_HEADER, sqsMessageIdOf } from './sqs-message-id.ts'
 export { QUEUE_PROTOCOL } from './peer-commands.ts'
+export { KEY_LIMITS } from './busiest-keys.ts'

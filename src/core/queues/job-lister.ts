@@ -8,6 +8,7 @@ import { RecordReader } from '../record/index.ts'
 import { readRecordsAtOffsets, readRecordsFrom, type RecordSlice } from '../redelivery/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 import type { UnacknowledgedState } from './machine/commands.ts'
+import { NO_KEY_HASH } from './machine/key-index.ts'
 import type { QueueState } from './machine/queue.ts'
 import type { UnacknowledgedRecord } from './machine/records.ts'
 import type { JobListRequest, JobState, QueueServiceRefusal, RecordLocation } from './requests.ts'
@@ -99,8 +100,11 @@ export class JobLister {
       state === 'waiting' && (reason ?? '') === ''
         ? Math.max(from, Math.min(known?.nextOffset ?? 0, ...(known?.deferred ?? []).map(({ offset }) => offset)))
         : Infinity
-    const offsets = known?.offsetsIn(TRACKED_STATES[state], limits.QUEUE_RECORDS_MAX, (offset, job) => {
-      return offset >= from && offset < scanFrom && this.#hasReason(job)
+    const until = Math.min(scanFrom, known?.stepEnd(TRACKED_STATES[state], from) ?? Infinity)
+    const offsets = known?.offsetsIn(TRACKED_STATES[state], limits.QUEUE_RECORDS_MAX, {
+      from,
+      until,
+      isWanted: (_, job) => this.#hasReason(job),
     })
     if (offsets !== undefined && offsets.length > 0) {
       return async (recordsMax) => {
@@ -109,6 +113,8 @@ export class JobLister {
         return slice && { ...slice, nextOffset: Math.min(slice.nextOffset, offsets.at(-1)! + 1) }
       }
     }
+    if (until < scanFrom)
+      return async () => ({ offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0, nextOffset: until })
     if (scanFrom === Infinity) return 'end'
     const bounds = await fetchOffsetBounds(this.#host, this.#route.topic.id, partition)
     if ('kind' in bounds) return async () => null
@@ -129,7 +135,7 @@ export class JobLister {
       const job = known?.at(offset) ?? null
       const isUnread =
         offset >= (known?.nextOffset ?? 0) ||
-        known!.deferred.some((key) => key.keyHash === keyHashes[i] && offset >= key.offset)
+        known!.deferred.some((key) => key.keyHash === (keyHashes[i] ?? NO_KEY_HASH) && offset >= key.offset)
       const isInState = job === null ? state === 'waiting' && isUnread : job.state === TRACKED_STATES[state]
       const hasText = containing === null || containing.has(offset) || this.#containsText(job?.reason ?? '')
       if (isInState && hasText && this.#hasReason(job)) selected.push([offset, job])

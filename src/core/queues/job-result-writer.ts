@@ -76,7 +76,7 @@ export class JobResultWriter {
     for (const [index, receipt] of receipts.entries()) {
       const job = jobs[index]
       const state = queue.partitions.get(receipt.partition)?.at(receipt.offset)
-      if (job !== null && isHeldUnder(state, receipt.lease)) {
+      if (job !== null && isHeldUnder(queue, state, receipt, settlement)) {
         const value = encoder.encode(`{"status":"completed","value":${values?.[index] ?? 'null'}}`)
         const [bytes, bytesMax] = [job.key.length + value.length, route.config.recordBytesMax]
         if (bytes > bytesMax && (values?.[index] ?? 'null') !== 'null')

@@ -2,12 +2,11 @@
 // records to receivers. The state of deleted topics and removed partitions is cleaned up after a load and after topic
 // changes.
 
-import { limits } from '../base/index.ts'
 import { QUEUES_TOPIC, type TopicImage } from '../cluster/index.ts'
 import type { TimerListener, TimerHandle } from '../timers/index.ts'
 import type { EventLogger } from '../ports/index.ts'
 import type { QueueState } from './machine/queue.ts'
-import type { QueueCommand, QueueId, QueueReply, QueueView, SettleDeadRecordsCommand } from './machine/commands.ts'
+import type { QueueCommand, QueueId, QueueReply, QueueView, SettleReceiptsCommand } from './machine/commands.ts'
 import { queueKey, QueueMachine, type QueueMachineOptions } from './machine/queue-machine.ts'
 import { type QueueRecord, queueRecordCodec } from './machine/records.ts'
 import {
@@ -32,6 +31,10 @@ import type {
   QueueServiceRefusal,
   QueueReceiveRequest,
 } from './requests.ts'
+import { AcknowledgementRetrier } from './acknowledgement-retrier.ts'
+import { BulkOperationRunner } from './bulk-operation-runner.ts'
+import { type BusyKey, findBusiestKeys } from './busiest-keys.ts'
+import { KeyRateLimiter } from './key-rate-limiter.ts'
 import { DeliveryRateLimiter } from './delivery-rate-limiter.ts'
 import { JobLister } from './job-lister.ts'
 import { JobResultWriter, type JobResultWriterContext } from './job-result-writer.ts'
@@ -41,7 +44,7 @@ import { DeadLetterWriter, type DeadLetterWriterContext } from './dead-letters.t
 import type { AcknowledgedRecordTrimmer } from './acknowledged-record-trimmer.ts'
 import type { QueuePushService } from './push/push-service.ts'
 import { TrimmedRecordSweeper } from './trimmed-record-sweeper.ts'
-import { readRecordsAtOffsets } from '../redelivery/index.ts'
+import { fetchRequestAtOffset, readRecordsAtOffsets } from '../redelivery/index.ts'
 import { type QueueOperationsForDispatcher, QueueDispatcher, type QueueDispatcherContext } from './queue-dispatcher.ts'
 
 /** Dependencies shared by all queue coordinators of a broker. */
@@ -60,8 +63,6 @@ export interface QueueCoordinatorContext
   readonly hasLease: () => boolean
 }
 
-export type DeadRecordRange = Pick<SettleDeadRecordsCommand, 'limit' | 'from' | 'until' | 'only'>
-
 /** Stands for a receiver whose request came from a broker of an earlier version, which only WebSockets do. */
 const UNNAMED_RECEIVER: ReceiverId = { name: 'unnamed', transport: 'websocket' }
 const REFRESH_RETRY_MS = 1_000
@@ -69,6 +70,7 @@ const REFRESH_RETRY_MS = 1_000
 const IDLE_FEED_CHECK_MS = 30_000
 
 export class QueueCoordinator implements QueueOperationsForDispatcher, TimerListener {
+  readonly bulk: BulkOperationRunner
   readonly #context: QueueCoordinatorContext
   readonly #coordinator: Coordinator<QueueCommand, QueueRecord, QueueReply, null>
   /** The most recently loaded state machine. */
@@ -79,9 +81,11 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
    * between deliveries are long.
    */
   readonly #rateLimiters = new Map<string, DeliveryRateLimiter>()
+  readonly #keyRateLimiters = new WeakMap<QueueState, KeyRateLimiter>()
   /** A recreated or reloaded queue has a new state object, and therefore a new tracker. */
   readonly #trackers = new WeakMap<QueueState, ReceiverTracker>()
   readonly #results: JobResultWriter
+  readonly #acknowledgements: AcknowledgementRetrier
   readonly #deadLetters: DeadLetterWriter
   readonly #trimmedRecordSweeper: TrimmedRecordSweeper
   #idleTimer: TimerHandle | null = null
@@ -92,6 +96,8 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
   constructor(replica: Replica, context: QueueCoordinatorContext) {
     this.#context = context
     this.#results = new JobResultWriter(this, context)
+    this.#acknowledgements = new AcknowledgementRetrier(this, context, this.#results)
+    this.bulk = new BulkOperationRunner(this, context)
     this.#deadLetters = new DeadLetterWriter(this, context, this.#results)
     this.#trimmedRecordSweeper = new TrimmedRecordSweeper(this, context, () => this.views())
     const { clock, timers, events, pen, notCoordinator, hasLease } = context
@@ -105,7 +111,7 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
       batchEncoder: pen,
       hasLease,
       create: () => (this.#machine = new QueueMachine(context)),
-      records: queueRecordCodec,
+      records: { ...queueRecordCodec, encode: (record) => queueRecordCodec.encode(record, context.hasLevel8()) },
       onView: () => this.#wakeReady(),
       onTimerReply: (command, reply) => void this.#recordFailures(command, reply),
       onLoaded: () => {
@@ -114,6 +120,9 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
         for (const view of this.views()) {
           if (view.settings.ratePerS !== null)
             this.#rateLimiters.set(queueKey(view), new DeliveryRateLimiter('empty', timers.nowMs()))
+          if (view.settings.ratePerKeyPerS !== null)
+            this.#keyRateLimiters.set(this.#machine!.queue(view)!, new KeyRateLimiter('empty', timers.nowMs()))
+          this.bulk.resume(view)
         }
         this.#wakeReady()
         this.refresh()
@@ -128,6 +137,11 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
     return this.#machine?.count ?? 0
   }
 
+  /** Estimated memory of the unacknowledged records of all queues. */
+  get stateBytes(): number {
+    return this.#machine?.bytes ?? 0
+  }
+
   /** Submits a command and resolves to its reply once the result is committed. */
   submit<Command extends QueueCommand>(command: Command): Promise<QueueCoordinatorReply<Command['kind']>>
   submit(command: QueueCommand): Promise<QueueReply | CoordinatorRefusal> {
@@ -135,14 +149,18 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
     if (command.kind === 'settle' && command.settlement.kind !== 'ack')
       return submitted.then((reply) => this.#recordFailures(command, reply))
     if (command.kind === 'settle')
-      return submitted.then((reply) =>
-        reply.kind === 'results-due' ? this.#results.acknowledge(command, reply.topic) : reply,
-      )
+      return submitted.then((reply) => (reply.kind === 'results-due' ? this.#acknowledge(command, reply.topic) : reply))
     const mayFindLoss =
       command.kind === 'resume-key' ||
       (command.kind === 'take' &&
         (command.gone.length > 0 || (command.next?.from ?? Infinity) < command.logStartOffset))
     return mayFindLoss ? submitted.then((reply) => this.#logLoss(command, reply)) : submitted
+  }
+
+  async #acknowledge(command: SettleReceiptsCommand, topic: string): Promise<QueueCoordinatorReply<'settle'>> {
+    const reply = await this.#results.acknowledge(command, topic)
+    if (reply.kind === 'results-unavailable') this.#acknowledgements.keep(command)
+    return reply
   }
 
   #recordFailures(command: QueueCommand, reply: QueueReply | CoordinatorRefusal): QueueReply | CoordinatorRefusal {
@@ -176,12 +194,31 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
     const listed = await this.submit({ kind: 'list', topicId: id })
     if (listed.kind !== 'listed') return listed
     const lowest = new MinOffsetTracker()
-    for (const { places } of listed.views) {
+    for (const view of listed.views) {
+      const { places, settings } = view
       const begun = new Map(places.map((position) => [position.partition, position.firstHeld ?? position.nextOffset]))
       for (const { partition } of partitions) lowest.add(partition, begun.get(partition) ?? 0)
+      for (const { partition } of settings.deleteDone ? partitions : [])
+        lowest.add(partition, await this.#truncatedAt(view, partition))
     }
     const queues = listed.views.map(({ queue, settings }) => ({ queue, deletesDone: settings.deleteDone }))
     return { kind: 'needed', offsets: lowest.all(), queues }
+  }
+
+  /** Returns the offset from which a crash has cut off records that the queue had read, or infinity. New records reuse it. */
+  async #truncatedAt(name: QueueId, partition: number): Promise<number> {
+    const { fetchPath } = this.#context
+    const { nextOffset = null, epoch } = this.queue(name)?.partitions.get(partition) ?? {}
+    const route = fetchPath.route(name.topicId)
+    if (nextOffset === null || epoch === undefined || route?.has(partition) !== true) return Infinity
+    const position = await fetchPath.positionIn(
+      route,
+      partition,
+      fetchRequestAtOffset(route, partition, nextOffset, epoch),
+    )
+    if (!('reader' in position)) return Infinity
+    position.reader.leave()
+    return position.offset < nextOffset ? position.offset : Infinity
   }
 
   queue(name: QueueId): QueueState | null {
@@ -218,10 +255,22 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
     const key = queueKey(name)
     let feed = this.#feeds.get(key)
     if (feed === undefined)
-      this.#feeds.set(key, (feed = new QueueDispatcher(name, this, this.#context, () => this.#rateLimiterOf(key))))
+      this.#feeds.set(
+        key,
+        (feed = new QueueDispatcher(name, this, this.#context, {
+          total: () => this.#rateLimiterOf(key),
+          perKey: (queue) => this.#keyRateLimiterOf(queue),
+        })),
+      )
     const { timers } = this.#context
     this.#idleTimer ??= timers.at(timers.nowMs() + IDLE_FEED_CHECK_MS, this)
     return feed.receive(request)
+  }
+
+  wakeDispatcher(name: QueueId): boolean {
+    const feed = this.#feeds.get(queueKey(name))
+    feed?.wake()
+    return feed?.isIdle === false
   }
 
   #rateLimiterOf(key: string): DeliveryRateLimiter {
@@ -229,6 +278,25 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
     if (limiter === undefined)
       this.#rateLimiters.set(key, (limiter = new DeliveryRateLimiter('full', this.#context.timers.nowMs())))
     return limiter
+  }
+
+  #keyRateLimiterOf(queue: QueueState): KeyRateLimiter {
+    let limiter = this.#keyRateLimiters.get(queue)
+    if (limiter === undefined)
+      this.#keyRateLimiters.set(queue, (limiter = new KeyRateLimiter('full', this.#context.timers.nowMs())))
+    return limiter
+  }
+
+  async busiestKeys(name: QueueId): Promise<BusyKey[]> {
+    const queue = this.queue(name)
+    if (queue === null) return []
+    const { fetchPath, timers } = this.#context
+    const rate = queue.record!.settings.ratePerKeyPerS
+    return findBusiestKeys(
+      fetchPath,
+      queue,
+      (keyHash) => rate !== null && this.#keyRateLimiterOf(queue).available(keyHash, rate, timers.nowMs()) === 0,
+    )
   }
 
   /** Returns one page of the jobs in one state. */
@@ -269,7 +337,7 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
     for (const at of [...(this.queue(name)?.partitions.values() ?? [])]) {
       const { partition } = at
       if ((request.partition ?? partition) !== partition) continue
-      const offsets = at.offsetsIn(request.state, recordsMax, (offset) => offset >= (request.firstOffset ?? 0))
+      const offsets = at.offsetsIn(request.state, recordsMax, { from: request.firstOffset ?? 0 })
       while (offsets.length > 0 && recordsMax > 0 && bytesMax > 0) {
         const bounds = { recordsMax, bytesMax, takesExpired: true }
         const slicer = await readRecordsAtOffsets(fetchPath, route, partition, offsets, bounds)
@@ -296,8 +364,8 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
   async earliestTimerExpiry(name: QueueId, partitions: readonly number[]): Promise<number | null> {
     const endOf = await this.#timerExpiryLookup(name)
     let first = Infinity
-    for (const [timer, blocks] of this.queue(name)?.timers ?? []) {
-      if ([...blocks].some(({ partition }) => partitions.includes(partition))) {
+    for (const [timer, { blocks }] of this.queue(name)?.timers ?? []) {
+      if (blocks.keys().some(({ partition }) => partitions.includes(partition))) {
         first = Math.min(first, endOf(timer) ?? Infinity)
       }
     }
@@ -308,38 +376,6 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
     const times = await this.#coordinator.timerTimes()
     const queue = this.queue(name)
     return (timer) => (timer === null || queue === null ? null : times(queue.timerName(timer)))
-  }
-
-  /**
-   * Finds dead records that can no longer be delivered because they were deleted or have expired. The search stops
-   * after it has found `limit` dead records that can still be delivered.
-   */
-  async findUndeliverable(
-    route: TopicRoutingTable,
-    name: QueueId,
-    { limit, from, until, only }: DeadRecordRange,
-  ): Promise<SettleDeadRecordsCommand['gone']> {
-    const findUndeliverable = new Map<number, ReadonlySet<number>>()
-    let left = limit
-    for (const at of [...(this.queue(name)?.partitions.values() ?? [])]) {
-      const { partition } = at
-      const [first, end] = [from.get(partition) ?? 0, until?.get(partition) ?? Infinity]
-      let offsets = at.offsetsIn('dead', Infinity, (offset) => {
-        return offset >= first && offset < end && (only === undefined || only.get(partition)?.has(offset) === true)
-      })
-      const missing = new Set<number>()
-      findUndeliverable.set(partition, missing)
-      while (offsets.length > 0 && left > 0) {
-        const bounds = { recordsMax: left, bytesMax: limits.BATCH_BYTES_MAX, takesExpired: false }
-        const slicer = await readRecordsAtOffsets(this.#context.fetchPath, route, partition, offsets, bounds)
-        if (slicer === null) break
-        const found = new Set(slicer.offsets)
-        for (const offset of offsets) if (offset < slicer.nextOffset && !found.has(offset)) missing.add(offset)
-        offsets = offsets.filter((offset) => offset >= slicer.nextOffset)
-        left -= found.size
-      }
-    }
-    return findUndeliverable
   }
 
   /** Timer callback that drops unused rate limiters and closes idle feeds. */

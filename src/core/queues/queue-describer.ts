@@ -22,7 +22,9 @@ interface CountedQueue extends QueueView {
   readonly places: readonly CountedPartition[]
 }
 
+const QUEUES_PER_YIELD = 200
 const NO_UNACKNOWLEDGED_RECORDS = {
+  isFull: false,
   deferredCount: 0,
   firstHeld: null,
   firstLive: null,
@@ -91,7 +93,10 @@ export class QueueDescriber {
   async describeAll(views: readonly QueueView[]): Promise<DescribedQueue[]> {
     const counter = new RecordCounter(this.#fetchPath)
     const counted: CountedQueue[] = []
-    for (const view of views) counted.push(await this.#withBacklog(view, counter))
+    for (const view of views) {
+      counted.push(await this.#withBacklog(view, counter))
+      if (counted.length % QUEUES_PER_YIELD === 0) await this.#fetchPath.waiting.yieldToEventLoop()
+    }
     return this.#withActivity(await this.#withOldestTime(counted, new OldestUnreadTimestampCache(this.#fetchPath)))
   }
 

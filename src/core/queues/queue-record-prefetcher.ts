@@ -1,25 +1,19 @@
-// Finds the records that a queue can deliver next: first those ready for redelivery, then unread ones. The state
+// Finds the records that a queue can deliver next: the selected ready records, and unread ones. The state
 // machine makes the final decision. If it leases fewer than proposed, the prefetcher is reopened at the state machine's
 // positions.
 //
 // Records that were read but not delivered stay buffered for later receivers, within a budget that all queues share.
 
 import type { WeightedSemaphore } from '../base/index.ts'
-import type { NextDeliverableRecords } from './machine/commands.ts'
+import type { NextDeliverableRecords, TruncateCommand } from './machine/commands.ts'
 import { needsIsolation } from './machine/failure-reasons.ts'
 import type { QueueState } from './machine/queue.ts'
 import type { QueueSettings } from './machine/settings.ts'
-import type { SkippedRecords } from './requests.ts'
-import type { FetchPosition, FetchWaitList, FetchRefusal } from '../contracts/index.ts'
+import type { RecordLocation } from './requests.ts'
+import { type ReadBounds, ReadyRecordReader } from './ready-record-reader.ts'
+import { type FetchPosition, type FetchWaitList, type FetchRefusal, lastReadEpoch } from '../contracts/index.ts'
 import { type FetchSessionDependencies, FetchSession } from '../fetch/index.ts'
-import {
-  type RecordSlice,
-  type RecordSlicer,
-  type RecordSliceOptions,
-  readIntoRecordSlicer,
-  readRecordsAtOffsets,
-  fetchRequestAtOffset,
-} from '../redelivery/index.ts'
+import { type RecordSlice, type RecordSlicer, readIntoRecordSlicer, fetchRequestAtOffset } from '../redelivery/index.ts'
 
 /** Candidate records of one partition to propose for a lease. */
 export interface LeaseCandidates {
@@ -52,6 +46,8 @@ const READS_PER_YIELD = 4
  */
 const SCAN_GROWTH_FACTOR = 8
 const SCAN_RECORDS_MAX = 1_000
+/** How long reading ahead waits for records that are on their way from another broker. */
+const REMOTE_READ_WAIT_MS = 50
 const NO_RECORDS: RecordSlice = { offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0 }
 
 export interface QueueRecordPrefetcherContext {
@@ -76,8 +72,17 @@ export class QueueRecordPrefetcher {
   /** The unconsumed remainder of the last read at each position. */
   readonly #buffers = new Map<FetchPosition, RecordSlicer>()
   readonly #readAhead: WeightedSemaphore
-  /** For each partition, the offsets that are ready for redelivery and have not been proposed yet. */
-  readonly #ready = new Map<number, number[]>()
+  readonly #readyReader: ReadyRecordReader
+  /** The selected ready records that have not been proposed yet, most deserving first. */
+  #ready: readonly RecordLocation[] = []
+  /** Whether any of the selected records could not be read. */
+  hasUnread = false
+  /**
+   * Whether unread records are only tracked, and are leased once their key has its turn. A fair queue starts doing so at
+   * its first record with a key, so that a queue without keys reads nothing twice.
+   */
+  readsAhead = false
+  #isFair = false
   #tags: ReadonlySet<string> | null = null
   #isOrdered = false
   #takesExpired = false
@@ -94,6 +99,7 @@ export class QueueRecordPrefetcher {
     this.rewinds = rewinds
     this.queue = queue
     this.#readAhead = readAhead
+    this.#readyReader = new ReadyRecordReader(queue, fetchPath, readAhead)
     this.#host = fetchPath
     this.#session = session
     this.#expectedOffsets = expectedOffsets
@@ -116,7 +122,8 @@ export class QueueRecordPrefetcher {
     const expectedOffsets = new Map<number, number>()
     for (const { partition } of route.topic.partitions) {
       const offset = queue.partitions.get(partition)?.nextOffset ?? 0
-      const position = await host.positionIn(route, partition, fetchRequestAtOffset(route, partition, offset))
+      const epoch = queue.partitions.get(partition)?.epoch
+      const position = await host.positionIn(route, partition, fetchRequestAtOffset(route, partition, offset, epoch))
       if (!('reader' in position)) {
         for (const { reader } of positions) reader.leave()
         return position
@@ -133,51 +140,76 @@ export class QueueRecordPrefetcher {
    * Updates this prefetcher from the queue's current state and settings. Call it only after the state machine has
    * processed all earlier lease proposals.
    */
-  syncWithQueue(
-    queue: QueueState,
-    { tags, order, deadLetterExpired }: QueueSettings,
-    recordsMax: number,
-    perKeyMax: number,
-    skipped?: SkippedRecords,
-  ): void {
+  syncWithQueue(queue: QueueState, { tags, order, deadLetterExpired, fair }: QueueSettings): void {
+    this.#isFair = fair
+    this.readsAhead = fair && (this.readsAhead || queue.keys.all.size > 0)
     this.#isOrdered = order === 'key'
     this.#takesExpired = deadLetterExpired
     this.#tags = tags.length === 0 ? null : new Set(tags)
-    this.#ready.clear()
-    for (const { partition, unacknowledgedCounts } of queue.partitions.values()) {
-      if (unacknowledgedCounts.ready > 0)
-        this.#ready.set(partition, queue.readyIn(queue.partition(partition), recordsMax, skipped?.has, perKeyMax))
-    }
+    this.#session.dispatch(this.#tags && { keys: null, tags: this.#tags, storesPosition: true })
     this.full.clear()
     for (const position of this.#session.positions) {
       const { partition } = position.reader
-      const isFull = queue.partitions.get(partition)?.isFull === true
+      const isFull = queue.isFull(partition)
       if (isFull) this.full.add(partition)
       position.untilOffset = isFull ? position.offset : Infinity
     }
   }
 
+  setReady(selected: readonly RecordLocation[]): void {
+    this.#ready = selected
+    this.hasUnread = false
+  }
+
   /**
-   * Returns the next candidate records, or null if there are none. A result without records only reports skipped
-   * offsets. Some records must be the only record in their delivery. To exclude them, pass `mayBeAlone: false` when the
-   * receiver is already getting other records.
+   * Returns the next of the selected ready records, or null if there are none. Some records must be the only record in
+   * their delivery. To exclude them, pass `mayBeAlone: false` when the receiver is already getting other records.
    */
-  async find(
-    queue: QueueState,
-    recordsMax: number,
-    bytesMax: number,
-    mayBeAlone: boolean,
-  ): Promise<LeaseCandidates | null> {
-    const takesExpired = this.#takesExpired
-    const bounds = { recordsMax, bytesMax, takesExpired }
-    for (const [partition, offsets] of this.#ready) {
-      const found = await this.#findRedeliveries(queue, partition, offsets, bounds, mayBeAlone)
+  async findReady(recordsMax: number, bytesMax: number, mayBeAlone: boolean): Promise<LeaseCandidates | null> {
+    while (this.#ready.length > 0) {
+      const first = this.#ready[0]
+      if (!mayBeAlone && this.#needsIsolation(first)) return null
+      const found = await this.#readReady({ recordsMax, bytesMax, takesExpired: this.#takesExpired })
       if (found !== null) return found
+      this.hasUnread = true
+      this.#ready = this.#ready.filter(({ partition }) => partition !== first.partition)
     }
-    const isKeyed = this.#isOrdered
-    const scanMax = isKeyed ? Math.max(recordsMax, this.#width) : recordsMax
-    const wanted = { ...bounds, recordsMax: scanMax, tags: this.#tags, offsets: null, isKeyed }
-    return this.#findNext(wanted, recordsMax)
+    return null
+  }
+
+  /** Returns the next unread records, or null if there are none. A result without records only reports skipped offsets. */
+  findUnread(recordsMax: number, bytesMax: number): Promise<LeaseCandidates | null> {
+    const scanMax = this.#isOrdered || this.readsAhead ? Math.max(recordsMax, this.#width) : recordsMax
+    return this.#findNext(scanMax, bytesMax, recordsMax)
+  }
+
+  /** Returns unread records for the queue to track without leasing them, or null if there are none or it has no room. */
+  async findAhead(): Promise<LeaseCandidates | null> {
+    const session = this.#session
+    for (const position of session.positions)
+      if (this.queue.roomFor('read-ahead', position.reader.partition) <= 0) position.untilOffset = position.offset
+    if (session.ready() === null && session.isPending)
+      await session.waitForInFlight(this.#host.monotonicMs() + REMOTE_READ_WAIT_MS)
+    return this.#findNext(SCAN_RECORDS_MAX, Infinity, 0)
+  }
+
+  /** Number of offsets that have not been read. */
+  get unreadCount(): number {
+    let count = 0
+    for (const { reader, offset } of this.#session.positions) count += Math.max(0, reader.visibleEnd - offset)
+    return count
+  }
+
+  /** Returns the command that moves the queue back if it has read records that a partition no longer has, or else null. */
+  findTruncation(): TruncateCommand | null {
+    for (const {
+      reader: { partition },
+      offset: end,
+    } of this.#session.positions) {
+      const from = this.#expectedOffsets.get(partition) ?? 0
+      if (end < from) return { kind: 'truncate', ...this.queue.name, partition, from, end }
+    }
+    return null
   }
 
   /**
@@ -186,12 +218,14 @@ export class QueueRecordPrefetcher {
    */
   takeSkipped(): LeaseCandidates[] {
     const skipped: LeaseCandidates[] = []
-    for (const { reader, offset: nextOffset } of this.#session.positions) {
-      const { partition, startOffset: logStartOffset } = reader
+    for (const position of this.#session.positions) {
+      const { reader, offset: nextOffset } = position
+      const { partition } = reader
       const from = this.#expectedOffsets.get(partition) ?? 0
       if (nextOffset <= from) continue
       this.#expectedOffsets.set(partition, nextOffset)
-      const next = { from, nextOffset, offsets: [], keyHashes: [] }
+      const logStartOffset = this.#takeLostUntil(position)
+      const next = { from, nextOffset, offsets: [], keyHashes: [], epoch: lastReadEpoch(position) ?? undefined }
       skipped.push(foundOf(partition, NO_RECORDS, { recordsMax: 0, redeliveries: [], gone: [], next, logStartOffset }))
     }
     return skipped
@@ -218,12 +252,6 @@ export class QueueRecordPrefetcher {
     this.#width = isAny ? 1 : Math.min(this.#width * SCAN_GROWTH_FACTOR, SCAN_RECORDS_MAX)
   }
 
-  /** Whether any records that are ready for redelivery could not be read. */
-  get hasUnread(): boolean {
-    for (const offsets of this.#ready.values()) if (offsets.length > 0) return true
-    return false
-  }
-
   /** Waits until more records may be available or the deadline passes. */
   wait(deadlineMs: number): ReturnType<FetchSession['wait']> {
     return this.#session.wait(deadlineMs)
@@ -241,21 +269,31 @@ export class QueueRecordPrefetcher {
 
   close(): void {
     this.#session.close()
+    this.#readyReader.close()
     for (const position of this.#buffers.keys()) this.#releaseBuffer(position)
   }
 
   // --- unread records ------------------------------------------------------------------------------------------------
 
-  async #findNext(wanted: RecordSliceOptions, recordsMax: number): Promise<LeaseCandidates | null> {
+  async #findNext(scanMax: number, bytesMax: number, recordsMax: number): Promise<LeaseCandidates | null> {
     const session = this.#session
     let reads = 0
     for (let position = session.ready(); position !== null || session.skipUnreadable(); position = session.ready()) {
       if (position === null) continue
+      if (position.offset < (this.#expectedOffsets.get(position.reader.partition) ?? 0)) return null
       const slicer = await this.#bufferAt(position)
       if (slicer === null) continue
-      const { partition, startOffset: logStartOffset } = position.reader
+      const { partition } = position.reader
       const from = this.#expectedOffsets.get(partition) ?? 0
-      const part = await slicer.take(wanted)
+      const isKeyed = this.queue.record !== null && this.queue.needsKeys(partition)
+      const part = await slicer.take({
+        recordsMax: scanMax,
+        bytesMax,
+        takesExpired: this.#takesExpired,
+        tags: this.#tags,
+        offsets: null,
+        isKeyed,
+      })
       session.advance(position, slicer)
       if (slicer.isExhausted || this.#readAhead.isFull) this.#releaseBuffer(position)
       const { nextOffset } = slicer
@@ -264,11 +302,29 @@ export class QueueRecordPrefetcher {
         continue
       }
       this.#expectedOffsets.set(partition, nextOffset)
+      const logStartOffset = this.#takeLostUntil(position)
       const { offsets, keyHashes } = part
-      const next = { from, nextOffset, offsets, keyHashes }
-      return foundOf(partition, part, { recordsMax, redeliveries: [], gone: [], next, logStartOffset })
+      const next = { from, nextOffset, offsets, keyHashes, epoch: lastReadEpoch(position) ?? undefined }
+      this.readsAhead ||= this.#isFair && keyHashes.some((keyHash) => keyHash !== null)
+      return foundOf(partition, part, {
+        recordsMax: this.readsAhead ? 0 : recordsMax,
+        redeliveries: [],
+        gone: [],
+        next,
+        logStartOffset,
+      })
     }
     return null
+  }
+
+  /**
+   * Returns the offset below which the records that a position has passed count as lost. A queue with tags stores its
+   * position late, so the records that it has skipped may have been deleted since.
+   */
+  #takeLostUntil(position: FetchPosition): number {
+    const hasSeenAll = this.#tags !== null && position.jump === null
+    position.jump = null
+    return hasSeenAll ? 0 : position.reader.startOffset
   }
 
   /** Returns the buffered remainder of the last read, or performs a new read. */
@@ -299,37 +355,33 @@ export class QueueRecordPrefetcher {
 
   // --- redeliveries --------------------------------------------------------------------------------------------------
 
+  #needsIsolation({ partition, offset }: RecordLocation): boolean {
+    const { partitions, record } = this.queue
+    const state = partitions.get(partition)?.at(offset)
+    return state !== undefined && record !== null && needsIsolation(state, record.settings)
+  }
+
   /**
-   * Reads the records that are ready for redelivery, starting at the lowest offset. Returns null if there are none or
-   * they are currently unreadable. A record that needs isolation is returned without any other record.
+   * Reads the first selected record, and those that follow it in its partition. Starting at a lower offset could use up
+   * `bytesMax` before that record. Returns null if it is unreadable.
    */
-  async #findRedeliveries(
-    queue: QueueState,
-    partition: number,
-    offsets: number[],
-    bounds: Pick<RecordSliceOptions, 'recordsMax' | 'bytesMax' | 'takesExpired'>,
-    mayBeAlone: boolean,
-  ): Promise<LeaseCandidates | null> {
-    const route = this.#host.route(queue.name.topicId)
-    if (route?.has(partition) !== true || offsets.length === 0) return null
-    const state = queue.partitions.get(partition)
-    const wanted = offsets.slice(0, bounds.recordsMax)
-    const firstAlone = wanted.findIndex((offset) => {
-      const unacknowledged = state?.at(offset)
-      return (
-        unacknowledged !== undefined && queue.record !== null && needsIsolation(unacknowledged, queue.record.settings)
-      )
-    })
-    if (firstAlone === 0 && !mayBeAlone) return null
-    if (firstAlone >= 0) wanted.length = Math.max(1, firstAlone)
-    const slicer = await readRecordsAtOffsets(this.#host, route, partition, wanted, bounds)
-    if (slicer === null) return null
-    const covered = offsets.splice(0, wanted.filter((offset) => offset < slicer.nextOffset).length)
-    const redeliveries = new Set(slicer.offsets)
-    const gone = covered.filter((offset) => !redeliveries.has(offset))
-    const position = this.#session.positions.find(({ reader }) => reader.partition === partition)
-    const proposal = { recordsMax: bounds.recordsMax, redeliveries: slicer.offsets, gone, next: null }
-    const found = foundOf(partition, slicer, { ...proposal, logStartOffset: position?.reader.startOffset ?? 0 })
+  async #readReady(bounds: ReadBounds): Promise<LeaseCandidates | null> {
+    const { partition, offset: first } = this.#ready[0]
+    const route = this.#host.route(this.queue.name.topicId)
+    const reader = this.#session.positions.find((position) => position.reader.partition === partition)?.reader
+    if (route?.has(partition) !== true || reader === undefined) return null
+    const next = this.#ready.slice(0, bounds.recordsMax)
+    const firstAlone = next.findIndex((location) => this.#needsIsolation(location))
+    if (firstAlone >= 0) next.length = Math.max(1, firstAlone)
+    const wanted = next.filter((one) => one.partition === partition && one.offset >= first).map(({ offset }) => offset)
+    wanted.sort((a, b) => a - b)
+    const slice = await this.#readyReader.read(route, reader, wanted, bounds)
+    if (slice.coveredCount === 0) return null
+    const covered = new Set(wanted.slice(0, slice.coveredCount))
+    this.#ready = this.#ready.filter((one) => one.partition !== partition || !covered.has(one.offset))
+    for (const offset of slice.offsets) covered.delete(offset)
+    const proposal = { recordsMax: bounds.recordsMax, redeliveries: slice.offsets, gone: [...covered], next: null }
+    const found = foundOf(partition, slice, { ...proposal, logStartOffset: reader.startOffset })
     return { ...found, isAlone: firstAlone === 0 && found.count > 0 }
   }
 }

@@ -13,16 +13,11 @@ import {
   QUEUES_FEATURE_LEVEL,
   QUEUES_TOPIC,
   V0_3_FEATURE_LEVEL,
+  V0_4_FEATURE_LEVEL,
 } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec, EventLogger, Random } from '../ports/index.ts'
-import type {
-  QueueCommand,
-  QueueCommandKind,
-  QueueId,
-  QueueView,
-  SettleDeadRecordsCommand,
-} from './machine/commands.ts'
+import type { QueueCommand, QueueCommandKind, QueueId, QueueView } from './machine/commands.ts'
 import type { QueueState } from './machine/queue.ts'
 import { PUSH_SETTINGS, pushOrigin } from './machine/push-settings.ts'
 import { queueKey } from './machine/queue-machine.ts'
@@ -46,6 +41,7 @@ import type { ProduceService } from '../produce/index.ts'
 import type { ScheduleService } from '../schedules/index.ts'
 import type { TransactionService } from '../transactions/index.ts'
 import {
+  type BulkResult,
   type DeadRecordSelection,
   type JobListRequest,
   type JobPage,
@@ -66,10 +62,14 @@ import {
   queueUpgradeRefusal,
 } from './requests.ts'
 import { type MinRequiredOffsetProviders, AcknowledgedRecordTrimmer } from './acknowledged-record-trimmer.ts'
-import { countDeadReasons, type DeadReasonCounts, findDeadWithReason } from './dead-reasons.ts'
+import { BULK_WAIT_MS, DEAD_LETTER_POLL_INTERVAL_MS } from './bulk-operation-runner.ts'
+import type { BusyKey } from './busiest-keys.ts'
+import { stateSelectedBy } from './machine/bulk-steps.ts'
+import type { BulkOperation } from './machine/totals.ts'
+import { countDeadReasons, type DeadReasonCounts } from './dead-reasons.ts'
 import { generateLeaseId } from './lease-name.ts'
 import { QueueAttemptService } from './queue-attempts.ts'
-import { type DeadRecordRange, QueueCoordinator } from './queue-coordinator.ts'
+import { QueueCoordinator } from './queue-coordinator.ts'
 import { lacksReceivers, QueueDescriber } from './queue-describer.ts'
 import type { ReceiverTracker } from './receiver-tracker.ts'
 import { ResultsMonitor } from './results-monitor.ts'
@@ -98,6 +98,8 @@ export interface QueueServiceOptions
   readonly events: EventLogger
   readonly timers: Timers
   readonly random: Random
+  /** The memory budget for the unacknowledged records of all queues that this broker coordinates. */
+  readonly stateBytesMax: number
   /** Whether this broker holds the lease that allows it to respond as a leader. */
   readonly hasLease: () => boolean
 }
@@ -136,7 +138,16 @@ export class QueueService implements CoordinatorServiceLifecycle {
       trim: async (topicId, partition, beforeOffset) => {
         if (options.hasRunningBackup()) return false
         const topic = routes.image.topicById(topicId)
-        return topic === null || 'logStartOffset' in (await fetchPath.trim(topic.name, partition, beforeOffset))
+        if (topic === null) return true
+        let offset = beforeOffset
+        // A backup has a deduplication id only if it has the message, so keep FIFO messages until their ids expire.
+        if (topic.sqs !== undefined && topic.name.endsWith('.fifo')) {
+          const start = { kind: 'time', ms: clock.now() - (topic.config.idempotencyMs ?? 0) } as const
+          const recent = await this.#offsetsAt({ topic: topic.name, queue: topic.name }, start)
+          if ('kind' in recent) return false
+          offset = Math.min(offset, recent.get(partition) ?? 0)
+        }
+        return 'logStartOffset' in (await fetchPath.trim(topic.name, partition, offset)) && offset === beforeOffset
       },
     })
     this.push = new QueuePushService(options)
@@ -146,6 +157,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
       stateOf: (address) => this.#stateOf(address),
     })
     this.results = new ResultsMonitor(routes, options.timers)
+    const hasLevel8 = (): boolean => routes.image.featureLevel >= V0_4_FEATURE_LEVEL
     const context = {
       ...options,
       results: this.results,
@@ -157,6 +169,10 @@ export class QueueService implements CoordinatorServiceLifecycle {
       queueCount: () => this.#queueCount(),
       supportsControls: () => routes.image.featureLevel >= QUEUE_CONTROLS_FEATURE_LEVEL,
       supportsFailureDetails: () => routes.image.featureLevel >= V0_3_FEATURE_LEVEL,
+      hasLevel8,
+      // An earlier version could not cope with a larger state.
+      freeBytes: () => (hasLevel8() ? options.stateBytesMax - this.stateBytes : 0),
+      now: () => clock.now(),
       notCoordinator: (partition: number) => this.#coordinators.notCoordinator(partition),
     }
     this.#coordinators = new CoordinatorRegistry(
@@ -385,6 +401,18 @@ export class QueueService implements CoordinatorServiceLifecycle {
     return this.#queueCount()
   }
 
+  /** Estimated memory of the unacknowledged records of the queues that this broker coordinates. */
+  get stateBytes(): number {
+    let bytes = 0
+    for (const coordinator of this.#coordinators.all()) bytes += coordinator.stateBytes
+    return bytes
+  }
+
+  /** Returns the keys with the most unfinished records in a local queue. */
+  async busiestKeys(name: QueueId): Promise<BusyKey[]> {
+    return (await this.#coordinators.localCoordinator(queueKey(name))?.busiestKeys(name)) ?? []
+  }
+
   /** Yields the current views of the queues that this broker coordinates. */
   *localQueues(): Iterable<QueueView> {
     for (const coordinator of this.#coordinators.all()) yield* coordinator.views()
@@ -427,7 +455,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
 
   /** Deletes a queue, after waiting for its dead records to be copied to the dead-letter topic. */
   async delete(address: QualifiedQueueName): Promise<{ kind: 'deleted' } | QueueServiceRefusal> {
-    const deadlineMs = this.#timers.nowMs() + DEAD_LETTER_WAIT_MS
+    const deadlineMs = this.#timers.nowMs() + BULK_WAIT_MS
     for (;;) {
       const reply = await this.#request(address, (name) => ({ kind: 'delete-queue', ...name }))
       if (reply.kind === 'uncopied' && (await this.#waitForCopies(deadlineMs))) continue
@@ -444,7 +472,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
     if (featureLevel < V0_3_FEATURE_LEVEL) return queueUpgradeRefusal(featureLevel, V0_3_FEATURE_LEVEL)
     const ends = await this.#offsetsAt(address, { kind: 'latest' })
     if ('kind' in ends) return ends
-    const deadlineMs = this.#timers.nowMs() + DEAD_LETTER_WAIT_MS
+    const deadlineMs = this.#timers.nowMs() + BULK_WAIT_MS
     let reply: ReplyTo<'purge'>
     do reply = await this.#request(address, (name) => ({ kind: 'purge', ...name, ends }))
     while (reply.kind === 'moved' || (reply.kind === 'uncopied' && (await this.#waitForCopies(deadlineMs))))
@@ -538,39 +566,58 @@ export class QueueService implements CoordinatorServiceLifecycle {
    * Redrives or discards dead records after they have been copied to the dead-letter topic. A redrive resets their
    * attempt counts. The result contains the number of affected records, and reports whether more dead records remain.
    */
-  async settleDead(
+  settleDead(
     address: QualifiedQueueName,
     kind: 'redrive' | 'discard-dead',
     limit: number,
-    range: DeadRecordSelection = {},
-  ): Promise<{ readonly count: number; readonly isMore: boolean } | QueueServiceRefusal> {
-    const from = range.from === undefined ? ALL_OFFSETS : await this.#offsetsAt(address, range.from)
-    if ('kind' in from) return from
-    const until = range.until === undefined ? null : await this.#offsetsAt(address, range.until)
-    if (until !== null && 'kind' in until) return until
-    let only = range.records === undefined ? undefined : groupOffsetsByPartition(range.records)
-    if (range.reason !== undefined) {
-      const queue = await this.#stateOf(address)
-      if ('kind' in queue) return queue
-      only = await findDeadWithReason(queue, range.reason, only, () => this.#fetchPath.waiting.yieldToEventLoop())
+    selection: DeadRecordSelection = {},
+  ): Promise<BulkResult | QueueServiceRefusal> {
+    return this.#runBulkOperation(address, kind, limit, selection)
+  }
+
+  /** Ends the wait of the records that are postponed or waiting for a retry. They keep their attempt counts. */
+  retryNow(
+    address: QualifiedQueueName,
+    selection: DeadRecordSelection = {},
+  ): Promise<BulkResult | QueueServiceRefusal> {
+    return this.#runBulkOperation(address, 'retry', Infinity, selection)
+  }
+
+  async #runBulkOperation(
+    address: QualifiedQueueName,
+    action: BulkOperation['action'],
+    limit: number,
+    selection: DeadRecordSelection,
+  ): Promise<BulkResult | QueueServiceRefusal> {
+    const starts = selection.from === undefined ? ALL_OFFSETS : await this.#offsetsAt(address, selection.from)
+    if ('kind' in starts) return starts
+    const ends = selection.until === undefined ? ALL_OFFSETS : await this.#offsetsAt(address, selection.until)
+    if ('kind' in ends) return ends
+    const found = await this.#locate(address)
+    if ('kind' in found) return found
+    const { coordinator, view } = found
+    const queue = coordinator.queue(view)
+    if (queue === null) return { kind: 'coordinator-loading' }
+    const ranges = view.places
+      .filter(({ held }) => held[stateSelectedBy(action)] > 0)
+      .map(({ partition, nextOffset }) => ({
+        partition,
+        from: starts.get(partition) ?? 0,
+        until: Math.min(nextOffset, ends.get(partition) ?? Infinity),
+      }))
+    const { records } = selection
+    // A longer reason matches no record either, and must not enlarge the stored operation.
+    const reason = selection.reason?.slice(0, limits.QUEUE_REASON_CHARS_MAX + 1)
+    const operation = {
+      id: generateLeaseId(this.#random),
+      action,
+      reason,
+      limit: limit === Infinity ? undefined : limit,
+      count: 0,
+      ranges,
     }
-    const deadlineMs = this.#timers.nowMs() + DEAD_LETTER_WAIT_MS
-    let countMax = limit
-    let count = 0
-    for (;;) {
-      const left = { limit: countMax - count, from, until, only }
-      const missingOffsets = kind === 'redrive' ? await this.#findUndeliverable(address, left) : NO_MISSING_OFFSETS
-      const reply = await this.#request(address, (name) => ({ kind, ...name, ...left, gone: missingOffsets }))
-      if (reply.kind !== 'dead-settled') return reply
-      count += reply.count
-      const { isMore, uncopied } = reply
-      // Limit the request to the records that are dead now. Records that become dead later are left for the next
-      // request.
-      if (!isMore) countMax = Math.min(countMax, count + uncopied)
-      if (count >= countMax) return { count, isMore }
-      if (!isMore && !(await this.#waitForCopies(deadlineMs)))
-        return { kind: 'uncopied', queue: address.queue, uncopied, count }
-    }
+    const result = await coordinator.bulk.start(queue, operation, records && groupOffsetsByPartition(records))
+    return 'kind' in result || action !== 'redrive' ? result : { ...result, deadEvicted: queue.totals?.evicted }
   }
 
   /** Pauses while dead-letter copies are in progress. Returns false if the deadline has passed. */
@@ -579,23 +626,6 @@ export class QueueService implements CoordinatorServiceLifecycle {
     if (timers.nowMs() >= deadlineMs) return false
     await timers.sleep(DEAD_LETTER_POLL_INTERVAL_MS)
     return true
-  }
-
-  /**
-   * Finds the dead records that cannot be redriven because they are no longer deliverable. Searches only the range that
-   * the redrive selects.
-   */
-  async #findUndeliverable(
-    address: QualifiedQueueName,
-    range: DeadRecordRange,
-  ): Promise<SettleDeadRecordsCommand['gone']> {
-    const name = this.#nameOf(address)
-    if ('kind' in name) return NO_MISSING_OFFSETS
-    const coordinator = await this.#coordinators.of(queueKey(name), false)
-    const route = this.#fetchPath.route(name.topicId)
-    return coordinator instanceof QueueCoordinator && route !== null
-      ? coordinator.findUndeliverable(route, name, range)
-      : NO_MISSING_OFFSETS
   }
 
   // --- coordinators --------------------------------------------------------------------------------------------------
@@ -671,12 +701,4 @@ function groupOffsetsByPartition(records: readonly RecordLocation[]): Map<number
   return offsets
 }
 
-/**
- * How long a request waits for dead records to be copied to the dead-letter topic. It must stay below 15 s, because a
- * forwarded request times out after that.
- */
-const DEAD_LETTER_WAIT_MS = 10_000
-const DEAD_LETTER_POLL_INTERVAL_MS = 20
-
 const ALL_OFFSETS: ReadonlyMap<number, number> = new Map()
-const NO_MISSING_OFFSETS: SettleDeadRecordsCommand['gone'] = new Map()

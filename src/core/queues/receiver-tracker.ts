@@ -143,12 +143,8 @@ export class ReceiverTracker {
   /** Returns the number of records of each lease. */
   #leasedCounts(): Map<string, number> {
     const counts = new Map<string, number>()
-    for (const { unacknowledgedCounts, blocks } of this.#queue.partitions.values()) {
-      if (unacknowledgedCounts.leased === 0) continue
-      for (const { runs } of blocks.values())
-        for (const { state, lease, count } of runs)
-          if (state === 'leased') counts.set(lease!, (counts.get(lease!) ?? 0) + count)
-    }
+    for (const partition of this.#queue.partitions.values())
+      for (const { lease, count } of partition.runsIn('leased')) counts.set(lease!, (counts.get(lease!) ?? 0) + count)
     return counts
   }
 }

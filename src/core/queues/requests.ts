@@ -67,6 +67,17 @@ export interface DeadRecordSelection extends AppendTimeRange {
   readonly reason?: string
 }
 
+export interface BulkResult {
+  /** Number of records that were changed. */
+  readonly count: number
+  /** Whether some records have not been examined. */
+  readonly isMore: boolean
+  /** The id of the operation, if it continues in the background. */
+  readonly operation?: string
+  /** For a redrive, the total number of dead records that the queue has left to the dead-letter topic. */
+  readonly deadEvicted?: number | undefined
+}
+
 export interface PutQueueRequest extends QualifiedQueueName {
   readonly settings: PutQueueCommand['settings']
   /** Changes the push settings. Null stops pushing. */

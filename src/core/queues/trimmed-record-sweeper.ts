@@ -4,10 +4,10 @@
 // also moves the queue's position to the log start offset if retention has passed that position. The state machine
 // counts trimmed records as lost.
 
-import { limits } from '../base/index.ts'
 import type { TimerListener, TimerHandle, Timers } from '../timers/index.ts'
 import type { QueueId, QueueView } from './machine/commands.ts'
-import type { QueuePartition, QueueState } from './machine/queue.ts'
+import type { QueuePartition } from './machine/queue-partition.ts'
+import type { QueueState } from './machine/queue.ts'
 import type { FetchSessionDependencies } from '../fetch/index.ts'
 import { fetchOffsetBounds } from '../groups/index.ts'
 import { readRecordsAtOffsets } from '../redelivery/index.ts'
@@ -19,6 +19,13 @@ export interface TrimmedRecordSweeperContext {
   readonly timers: Timers
 }
 
+interface QueueOperationsForSweeper extends QueueOperationsForDispatcher {
+  /** Wakes the dispatcher of a queue. Returns false if no receiver is waiting. */
+  wakeDispatcher(name: QueueId): boolean
+}
+
+/** Time for a woken dispatcher to store its position. */
+const POSITION_WAIT_MS = 10
 const SWEEP_INTERVAL_MS = 10_000
 /**
  * One in this many sweeps is a full sweep. A full sweep also checks partitions in which a queue has no ready, waiting
@@ -30,11 +37,13 @@ const SWEEPS_PER_FULL_SWEEP = 3
  * record state.
  */
 const READS_MAX = 4
+/** Maximum number of offsets in one search. */
+const OFFSETS_MAX = 10_000
 /** The states to sweep. Leased records are left for their receiver to settle. */
 const SWEPT_STATES = ['ready', 'waiting', 'dead'] as const
 
 export class TrimmedRecordSweeper implements TimerListener {
-  readonly #coordinator: QueueOperationsForDispatcher
+  readonly #coordinator: QueueOperationsForSweeper
   readonly #context: TrimmedRecordSweeperContext
   readonly #views: () => readonly QueueView[]
   #timer: TimerHandle | null = null
@@ -44,7 +53,7 @@ export class TrimmedRecordSweeper implements TimerListener {
 
   /** `views` returns the views of the coordinator's queues. */
   constructor(
-    coordinator: QueueOperationsForDispatcher,
+    coordinator: QueueOperationsForSweeper,
     context: TrimmedRecordSweeperContext,
     views: () => readonly QueueView[],
   ) {
@@ -82,7 +91,7 @@ export class TrimmedRecordSweeper implements TimerListener {
           const state = this.#coordinator.queue(view)?.partitions.get(partition)
           const isDue = isFull || SWEPT_STATES.some((one) => (state?.unacknowledgedCounts[one] ?? 0) > 0)
           if (!isDue || this.#isClosed) continue
-          await this.#sweep(view, route, partition)
+          while (await this.#sweep(view, route, partition)) await fetchPath.waiting.yieldToEventLoop()
           await fetchPath.waiting.yieldToEventLoop()
         }
       }
@@ -92,20 +101,35 @@ export class TrimmedRecordSweeper implements TimerListener {
     }
   }
 
-  async #sweep(name: QueueId, route: TopicRoutingTable, partition: number): Promise<void> {
+  /** Resolves to true if it has removed records, in which case there may be more. */
+  async #sweep(name: QueueId, route: TopicRoutingTable, partition: number): Promise<boolean> {
     const bounds = await fetchOffsetBounds(this.#context.fetchPath, name.topicId, partition)
     const queue = this.#coordinator.queue(name)
-    if (queue === null || 'kind' in bounds) return
+    if (queue === null || 'kind' in bounds) return false
     const { logStartOffset } = bounds
+    // A queue with tags may have skipped the deleted records without storing its position yet.
+    const mayLag =
+      queue.record!.settings.tags.length > 0 && (queue.partitions.get(partition)?.nextOffset ?? 0) < logStartOffset
+    if (mayLag && this.#coordinator.wakeDispatcher(name)) await this.#context.timers.sleep(POSITION_WAIT_MS)
+    if (queue.record === null) return false
     const state = queue.partitions.get(partition)
     const gone = state === undefined ? [] : await this.#findGone(queue, state, route, logStartOffset)
     const from = state?.nextOffset ?? 0
     const next = from < logStartOffset ? { from, nextOffset: logStartOffset, offsets: [], keyHashes: [] } : null
     // The queue may have been deleted and created again during the reads.
-    if ((gone.length === 0 && next === null) || this.#coordinator.queue(name) !== queue) return
+    if ((gone.length === 0 && next === null) || this.#coordinator.queue(name) !== queue) return false
     // With `recordsMax: 0`, this command leases nothing.
     const noLease = { lease: '', leaseMs: 0, isDone: false, recordsMax: 0, redeliveries: [], expired: [] }
-    await this.#coordinator.submit({ kind: 'take', ...queue.name, partition, ...noLease, gone, next, logStartOffset })
+    const reply = await this.#coordinator.submit({
+      kind: 'take',
+      ...queue.name,
+      partition,
+      ...noLease,
+      gone,
+      next,
+      logStartOffset,
+    })
+    return reply.kind === 'taken' && gone.some((offset) => state!.at(offset) === undefined)
   }
 
   /** Returns the offsets of tracked records that can no longer be delivered. */
@@ -119,7 +143,7 @@ export class TrimmedRecordSweeper implements TimerListener {
     const isCompacted = route.config.cleanup !== 'delete'
     const gone: number[] = []
     for (const one of SWEPT_STATES) {
-      const offsets = state.offsetsIn(one, Infinity)
+      const offsets = state.offsetsIn(one, OFFSETS_MAX)
       gone.push(...offsets.filter((offset) => offset < logStartOffset))
       // Keep an expired record if it is dead or will be marked as dead, so that users can inspect it.
       const takesExpired = one === 'dead' || deadLetterExpired
@@ -141,7 +165,7 @@ export class TrimmedRecordSweeper implements TimerListener {
     takesExpired: boolean,
   ): Promise<number[]> {
     const { fetchPath } = this.#context
-    const bounds = { recordsMax: limits.QUEUE_HELD_MAX, bytesMax: Infinity, takesExpired }
+    const bounds = { recordsMax: OFFSETS_MAX, bytesMax: Infinity, takesExpired }
     const missing: number[] = []
     for (let reads = 0; reads < READS_MAX && offsets.length > 0; reads++) {
       const slice = await readRecordsAtOffsets(fetchPath, route, partition, offsets, bounds)

@@ -17,13 +17,17 @@ const BASE_FETCH_REQUEST: Omit<FetchRequest, 'start'> = {
   isStanding: true,
 }
 
-/** Builds a fetch request that starts at `offset`, or at the first record if the log starts after it. */
+/**
+ * Builds a fetch request that starts at `offset`, or at the first record if the log starts after it. Given the leader
+ * epoch of the preceding record, it starts earlier if the log has since been truncated.
+ */
 export function fetchRequestAtOffset(
   { topic: { id: topicId } }: TopicRoutingTable,
   partition: number,
   offset: number,
+  epoch: number | null = null,
 ): FetchRequest {
-  return { ...BASE_FETCH_REQUEST, start: { kind: 'cursor', entries: [{ topicId, partition, offset, epoch: null }] } }
+  return { ...BASE_FETCH_REQUEST, start: { kind: 'cursor', entries: [{ topicId, partition, offset, epoch }] } }
 }
 
 /**

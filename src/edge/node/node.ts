@@ -396,6 +396,7 @@ async function startBroker(
         raisePolicy: config.featureLevel,
         partitionsMax,
         memoryBytes: availableMemoryBytes(),
+        budgets: config.queueStateBytesMax === 0 ? {} : { queueStateBytesMax: config.queueStateBytesMax },
         trackedGroupsMax: config.metricsTop,
         replicationBytesPerS: config.replicationBytesPerS,
         scrub: { intervalMs: config.scrubIntervalMs, bytesPerS: config.scrubBytesPerS },

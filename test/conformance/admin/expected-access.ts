@@ -99,6 +99,7 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'GET /v1/queues': 'somebody',
   'POST /v1/topics/{topic}/queues/{queue}/pause': 'alter topic',
   'POST /v1/topics/{topic}/queues/{queue}/resume': 'alter topic',
+  'POST /v1/topics/{topic}/queues/{queue}/retry': 'alter topic',
   'POST /v1/topics/{topic}/queues/{queue}/discard': 'alter topic',
   'GET /v1/topics/{topic}/queues': 'read topic',
   'PUT /v1/topics/{topic}/queues/{queue}': 'read topic + consume group',

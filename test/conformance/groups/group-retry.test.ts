@@ -202,7 +202,7 @@ forEachTarget((target) => {
     expectProblem(await give([{ ...first, topic: 'none' }]), 404, 'unknown-topic')
     expectProblem(await give([{ ...first, offset: 2 }]), 416, 'beyond-end')
     expectProblem(await give([first], { delayMs: -1 }), 422, 'invalid')
-    expectProblem(await give([first], { delayMs: 86_400_001 }), 422, 'invalid')
+    expectProblem(await give([first], { delayMs: 30 * 86_400_000 + 1 }), 422, 'invalid')
 
     // Two concurrent requests and a later one create a single copy.
     const given = [give([first], { attemptsMax: 2, reason: 'no' }), give([first], { attemptsMax: 2, reason: 'no' })]

@@ -339,12 +339,12 @@ forEachTarget((target) => {
   test('a queue delivers later records while one is unacknowledged, and reports the partition as full at the limit of unacknowledged records', async () => {
     const queue = await new QueueCaller().put({ leaseMs: 600_000 })
     const lines = `/v1/topics/${queue.topic}/records?split=lines`
-    expect((await sendPost(target(), lines, 'x\n'.repeat(limits.QUEUE_HELD_MAX + 1_002))).status).toBe(200)
+    expect((await sendPost(target(), lines, 'x\n'.repeat(limits.QUEUE_LEASED_MAX + 1_002))).status).toBe(200)
     const [stuck] = await queue.receive('')
     const done = (await queue.receive('limit=1000')).map(({ receipt }) => receipt)
     expect((await queue.say('ack', done)).json).toEqual({ count: 1_000 })
     while ((await queue.receive('limit=1000')).length > 0);
-    expect(await queue.counts()).toMatchObject({ leased: limits.QUEUE_HELD_MAX, backlog: 2 })
+    expect(await queue.counts()).toMatchObject({ leased: limits.QUEUE_LEASED_MAX, backlog: 2 })
     const receive = `${queue.path}/receive`
     expect((await sendRequest(target(), 'POST', receive)).json).toEqual({
       records: [],
@@ -358,7 +358,7 @@ forEachTarget((target) => {
     expect((await sendGet(target(), queue.path)).json).toMatchObject({ partitions: [{ firstHeld: 0, isFull: true }] })
     const next = queue.receive('wait=20s&limit=2')
     await queue.say('ack', [stuck.receipt])
-    expect(await next).toMatchObject([{ offset: limits.QUEUE_HELD_MAX + 1_000 }])
+    expect(await next).toMatchObject([{ offset: limits.QUEUE_LEASED_MAX + 1_000 }])
   })
 
   test("partially updates, lists and deletes a queue, and keeps the topic's records", async () => {

@@ -315,12 +315,16 @@ test('the queue-dead health finding counts dead records until they are trimmed, 
 })
 
 test('reports queue-full after a queue has been at its unacknowledged record limit for two minutes', () => {
-  const rig = new QueueRig()
+  const rig = new QueueRig({ settings: { budgets: { queueStateBytesMax: 0 } } })
     .start()
     .create('jobs', 1)
     .put({ leaseMs: 60 * MINUTE_MS })
   const health = new HealthMonitor(rig.broker, () => HEALTHY_HOST)
-  const found = (): string[] => rig.run(health.evaluate()).own.map(({ code, what }) => `${code}: ${what}`)
+  const found = (): string[] =>
+    rig
+      .run(health.evaluate())
+      .own.filter(({ code }) => code !== 'limit-near')
+      .map(({ code, what }) => `${code}: ${what}`)
   for (let i = 0; i < 11; i++) rig.produce('jobs', new Array<string>(1_000).fill('x'))
   const taken = Array.from({ length: 10 }, () => rig.receive(1_000)).flat()
   expect(taken).toHaveLength(10_000)

@@ -13,7 +13,10 @@ const REJECT = { kind: 'nack', delayMs: null, isDead: true, reason: 'rejected' }
 const encoder = new TextEncoder()
 
 function start(settings: Parameters<QueueRig['put']>[0] = {}): QueueRig {
-  const rig = new QueueRig().start().create('jobs').create('out', 1, INDEXED)
+  const rig = new QueueRig({ settings: { budgets: { queueStateBytesMax: 0 } } })
+    .start()
+    .create('jobs')
+    .create('out', 1, INDEXED)
   return rig.put({ results: 'out', ...settings })
 }
 

@@ -11,7 +11,7 @@ function receiveSecondBatch(rig: QueueRig): ReceivedQueueRecord[] {
   rig.start().create('jobs').put({ order: 'key' })
   rig.produce(
     'jobs',
-    range(0, 40).map((i) => ({ key: 'a', value: `${i}` })),
+    range(0, 80).map((i) => ({ key: 'a', value: `${i}` })),
   )
   const first = rig.receive(10, { perKeyMax: 10 })
   expect(rig.receive(10, { perKeyMax: 10 })).toEqual([])
@@ -26,9 +26,12 @@ test('delivers the next batch of a key in order after an empty receive', () => {
 test('delivers the remaining records in order from state that was stored after a misordered delivery', () => {
   const rig = new QueueRig()
   const misordered = withInjectedBug('index-before-removal', () => receiveSecondBatch(rig))
-  expect(offsetsOf(misordered)).toEqual([10, ...range(30, 39)])
+  expect(misordered).toHaveLength(10)
+  expect(offsetsOf(misordered)).not.toEqual(range(10, 20))
   rig.restart()
   expect(rig.receive()).toEqual([])
   expect(rig.settle(misordered)).toEqual([])
-  expect(offsetsOf(rig.receive(40, { perKeyMax: 40 }))).toEqual([...range(11, 30), 39])
+  expect(offsetsOf(rig.receive(80, { perKeyMax: 80 }))).toEqual(
+    range(10, 80).filter((offset) => !offsetsOf(misordered).includes(offset)),
+  )
 })

@@ -23,7 +23,7 @@ export class QueueRig extends BrokerRig {
     const put = this.run(
       this.broker.queues.put({ ...JOBS_QUEUE, settings, deadLetterIfNew: 'jobs.q.dead', from: { kind: from } }),
     )
-    if (!('queue' in put)) throw new Error(JSON.stringify(put))
+    if ('kind' in put) throw new Error(JSON.stringify(put))
     return this
   }
 

@@ -133,7 +133,7 @@ describe('queue records that are trimmed while they wait for a retry', () => {
   })
 
   test('trimmed records no longer count towards the limit of unacknowledged records', () => {
-    const rig = startRigWithJobs().put()
+    const rig = new QueueRig({ settings: { budgets: { queueStateBytesMax: 0 } } }).start().create('jobs').put()
     const values = Array.from({ length: 1_000 }, (_, i) => `${i}`)
     for (let n = 0; n < 10; n++) rig.produce('jobs', values)
     for (let n = 0; n < 10; n++) rig.settle(rig.receive(1_000), LATER)
@@ -207,7 +207,7 @@ test('a key-ordered queue leases one record per key at a time, across retries an
 })
 
 test('a queue delivers later records while one is unacknowledged, and reports the partition as full at the limit of unacknowledged records', () => {
-  const rig = startRigWithJobs().put()
+  const rig = new QueueRig({ settings: { budgets: { queueStateBytesMax: 0 } } }).start().create('jobs').put()
   for (let n = 0; n < 11; n++)
     rig.produce(
       'jobs',

@@ -55,6 +55,7 @@ const OTHER_COMMANDS = [
   'naru queue jobs jobs send --state in-flight | jq -cM "{offset, state, attempts}"',
   'naru queue reasons jobs send',
   'naru queue result jobs send job-1',
+  'naru queue retry jobs send',
   'naru queue redrive jobs send',
   'naru queue discard jobs send --record 0:0',
   'naru queue pause jobs send',

@@ -1,5 +1,6 @@
 // Tests queue receivers over WebSocket.
 
+import { withLimits } from '../../sim/small-limits.ts'
 import { expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
 import { type FakeSocket, type ReceivedPushMessage, PushRig } from './push-rig.ts'
@@ -69,23 +70,24 @@ test('a lost connection counts as a failed attempt towards dead-lettering, but a
   expect('places' in described && described.places[0].held.dead).toBe(1)
 })
 
-test('a receiver is notified that a partition has reached its limit of unacknowledged records, until acknowledgements free capacity', () => {
-  const rig = createRigWithQueue()
-  rig.produce('jobs', Array<string>(limits.QUEUE_HELD_MAX + 1).fill('x'))
-  const receive = (): FakeSocket => {
-    const socket = rig.connect()
-    socket.ask({ op: 'receive', id: 'r', topic: 'jobs', queue: 'q', credit: 1_000, leaseMs: 600_000 })
-    rig.settle()
-    return socket
-  }
-  const [first] = Array.from({ length: limits.QUEUE_HELD_MAX / 1_000 }, receive)
-  const late = receive()
-  rig.pass(46_000)
-  expect(late.of('delivery').at(-1)).toEqual({ op: 'delivery', sub: 'r', records: [], full: [0] })
-  first.ask({ op: 'ack', id: 'a', sub: 'r', receipts: deliveredTo(first).map(({ receipt }) => receipt) })
-  rig.pass(46_000)
-  expect(late.of('delivery').at(-1)).toEqual({ op: 'delivery', sub: 'r', records: [] })
-})
+test('a receiver is notified that a partition has reached its limit of unacknowledged records, until acknowledgements free capacity', () =>
+  withLimits({ QUEUE_LEASED_MAX: limits.QUEUE_HELD_MAX }, () => {
+    const rig = createRigWithQueue()
+    rig.produce('jobs', Array<string>(limits.QUEUE_HELD_MAX + 1).fill('x'))
+    const receive = (): FakeSocket => {
+      const socket = rig.connect()
+      socket.ask({ op: 'receive', id: 'r', topic: 'jobs', queue: 'q', credit: 1_000, leaseMs: 600_000 })
+      rig.settle()
+      return socket
+    }
+    const [first] = Array.from({ length: limits.QUEUE_HELD_MAX / 1_000 }, receive)
+    const late = receive()
+    rig.pass(46_000)
+    expect(late.of('delivery').at(-1)).toEqual({ op: 'delivery', sub: 'r', records: [], full: [0] })
+    first.ask({ op: 'ack', id: 'a', sub: 'r', receipts: deliveredTo(first).map(({ receipt }) => receipt) })
+    rig.pass(46_000)
+    expect(late.of('delivery').at(-1)).toEqual({ op: 'delivery', sub: 'r', records: [] })
+  }))
 
 test('a record whose visibility was set frees its credit and stays hidden after the connection is lost', () => {
   const rig = createRigWithQueue({ backoffMs: [0] })

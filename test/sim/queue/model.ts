@@ -3,7 +3,7 @@
 //   M1  A job is not delivered while it is leased or waiting for a retry, or after it is acknowledged or dead.
 //   M2  With key order, a response holds the oldest unfinished jobs of a key, in order, and no other job of the key is leased.
 //   M3  The attempt number is one more than the number of failed attempts.
-//   M4  A response respects `recordsMax` and `perKeyMax`.
+//   M4  A response respects `recordsMax` and `perKeyMax`, and no key exceeds `inFlightPerKeyMax`.
 
 import type { QueueReceiveRequest, QueueSettlement } from '../../../src/core/queues/index.ts'
 import type { ReceivedQueueRecord } from '../../core/queues/queue-rig.ts'
@@ -11,6 +11,8 @@ import { assertGuarantee } from '../broker/ledger.ts'
 
 export const ATTEMPTS_MAX = 3
 export const BACKOFF_MS = [0, 100]
+/** A backoff that is longer than any run. */
+export const LONG_BACKOFF_MS = 30 * 86_400_000
 
 export interface Job {
   /** The index of the job in `QueueModel.jobs`. */
@@ -27,8 +29,13 @@ export type ReceiveOptions = Pick<QueueReceiveRequest, 'recordsMax' | 'perKeyMax
 
 export class QueueModel {
   readonly jobs: Job[] = []
+  /** Contains a job once for each time that it was redriven. */
+  readonly redriven: Job[] = []
 
-  constructor(readonly isOrdered: boolean) {}
+  constructor(
+    readonly isOrdered: boolean,
+    readonly inFlightPerKeyMax: number | null = null,
+  ) {}
 
   add(fields: Pick<Job, 'key' | 'alwaysFails'>): Job {
     const job: Job = { ...fields, value: `${this.jobs.length}`, state: 'pending', failures: 0, dueAtMs: 0 }
@@ -44,10 +51,40 @@ export class QueueModel {
     return this.jobs.filter((job) => job.state === state)
   }
 
-  /** Returns a job that can be delivered once all retries are due. */
+  /** Returns a job that can be delivered once all short retries are due. */
   findDeliverable(): Job | undefined {
+    return this.allDeliverable()[0]
+  }
+
+  allDeliverable(): Job[] {
     const busyKeys = this.#busyKeys()
-    return this.inState('pending').find(({ key }) => !busyKeys.has(key))
+    const leased = Map.groupBy(this.inState('leased'), ({ key }) => key)
+    return this.inState('pending').filter(({ key, dueAtMs }) => {
+      if (dueAtMs === Infinity && this.isOrdered) busyKeys.add(key)
+      return (
+        dueAtMs < Infinity &&
+        !busyKeys.has(key) &&
+        (leased.get(key)?.length ?? 0) < (this.inFlightPerKeyMax ?? Infinity)
+      )
+    })
+  }
+
+  leasedCount(key: string): number {
+    return this.jobs.filter((job) => job.key === key && job.state === 'leased').length
+  }
+
+  /** Ends the long backoffs, and returns their number. */
+  retryNow(): number {
+    const waiting = this.inState('pending').filter(({ dueAtMs }) => dueAtMs === Infinity)
+    for (const job of waiting) job.dueAtMs = 0
+    return waiting.length
+  }
+
+  redrive(): number {
+    const dead = this.inState('dead')
+    for (const job of dead) Object.assign(job, { state: 'pending', failures: 0, dueAtMs: 0 })
+    this.redriven.push(...dead)
+    return dead.length
   }
 
   #busyKeys(): Set<string> {
@@ -76,6 +113,8 @@ export class QueueModel {
         assertGuarantee(isDone || count <= perKeyMax, `M4: a response has ${count} jobs with the key ${job.key}`)
       }
       job.state = isDone ? 'done' : 'leased'
+      const isWithinLimit = this.inFlightPerKeyMax === null || this.leasedCount(job.key) <= this.inFlightPerKeyMax
+      assertGuarantee(isWithinLimit, `M4: ${event} beyond the in-flight limit of its key`)
     }
   }
 
@@ -87,6 +126,7 @@ export class QueueModel {
     if (settlement.kind !== 'nack' && settlement.kind !== 'set-visibility') return
     job.failures++
     if (job.failures === ATTEMPTS_MAX || (settlement.kind === 'nack' && settlement.isDead)) job.state = 'dead'
+    else if (settlement.kind === 'nack' && settlement.delayMs === LONG_BACKOFF_MS) job.dueAtMs = Infinity
     else job.dueAtMs = nowMs + (settlement.kind === 'nack' ? 0 : settlement.leaseMs) + BACKOFF_MS[job.failures - 1]
   }
 }

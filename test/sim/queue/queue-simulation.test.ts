@@ -14,7 +14,8 @@ test(
     const realLimits = { ...limits }
     const results = SEEDS.map((seed) => ({ seed, ...runQueueSim(seed) }))
     expect(results.filter(({ failure }) => failure !== null)).toEqual([])
-    expect(results.some(({ faults }) => faults.has('full-partition'))).toBe(true)
+    for (const reached of ['deferred', 'beyond-guarantee'])
+      expect(results.some(({ faults }) => faults.has(reached))).toBe(true)
     expect({ ...limits }).toEqual(realLimits)
   },
   TIMEOUT_MS,

@@ -1,25 +1,27 @@
 // Simulates one queue on a standalone broker, with the workload shape and the limits of a seed. Every request has a
 // known outcome, so the responses must match the model exactly. In addition to the invariants of model.ts, it checks:
 //
-//   M5  No receiver waits while a job can be delivered, unless the queue reports a full partition.
+//   M5  No receiver waits while a job can be delivered.
 //   M6  A receipt is valid while its lease lasts, also after a restart.
-//   M7  At the end, every job is acknowledged or dead, and the dead-letter topic has each dead job once.
+//   M7  At the end, every job is acknowledged or dead, and the dead-letter topic has one copy for each death.
+//   M8  A fair queue serves a key with the fewest leased jobs.
+//   M9  The counts of the queue, of a redrive and of a retry are exact.
 
 import { type InjectedBug, limits } from '../../../src/core/base/index.ts'
 import type { QueueDelivery, QueueSettlement } from '../../../src/core/queues/index.ts'
-import { decodeDelivery, QueueRig, type ReceivedQueueRecord } from '../../core/queues/queue-rig.ts'
+import { decodeDelivery, JOBS_QUEUE, QueueRig, type ReceivedQueueRecord } from '../../core/queues/queue-rig.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 import { withInjectedBug } from '../injected-bugs.ts'
 import { SimRandom } from '../random.ts'
 import { drawLimits, withLimits } from '../small-limits.ts'
 import { drawWorkloadShape, type WorkloadShape } from '../workload-shapes.ts'
-import { ATTEMPTS_MAX, BACKOFF_MS, QueueModel } from './model.ts'
+import { ATTEMPTS_MAX, BACKOFF_MS, LONG_BACKOFF_MS, QueueModel } from './model.ts'
 
 export interface QueueSimResult {
   /** The failure message, or null if the run passed. */
   readonly failure: string | null
   readonly events: number
-  /** The number of restarts, and of responses that reported a full partition. */
+  /** The number of restarts, and of checks that found deferred jobs or more than `QUEUE_HELD_MAX`. */
   readonly faults: ReadonlyMap<string, number>
   readonly jobs: number
 }
@@ -39,6 +41,7 @@ const NACK = { kind: 'nack', delayMs: null, isDead: false, reason: null } as con
 const OTHER_SETTLEMENTS: readonly QueueSettlement[] = [
   NACK,
   { ...NACK, isDead: true },
+  { ...NACK, delayMs: LONG_BACKOFF_MS },
   { kind: 'release' },
   { kind: 'postpone', delayMs: 100 },
   { kind: 'extend', leaseMs: HOUR_MS },
@@ -68,6 +71,7 @@ class QueueSimulation {
   readonly #shape: WorkloadShape
   readonly #rig: QueueRig
   readonly #print: QueueSimOptions['print']
+  readonly #isFair: boolean
   #held: ReceivedQueueRecord[] = []
   /** The long polls that are waiting at the running broker. */
   readonly #polls = new Set<Promise<unknown>>()
@@ -77,15 +81,24 @@ class QueueSimulation {
     this.#shape = drawWorkloadShape(seed)
     this.#rig = new QueueRig({ seed })
     this.#print = print
-    this.model = new QueueModel(this.#random.chance(0.75))
+    const isOrdered = this.#random.chance(0.6)
+    this.#isFair = this.#random.chance(isOrdered ? 0.25 : 0.7)
+    this.model = new QueueModel(isOrdered, this.#isFair && !isOrdered ? this.#random.pick([null, null, 2, 10]) : null)
   }
 
   run(): void {
     const partitions = this.#random.pick([1, 1, 3])
     const order = this.model.isOrdered ? 'key' : 'none'
-    this.#say(`shape ${this.#shape.name}, order ${order}, partitions ${partitions}`)
+    this.#say(`shape ${this.#shape.name}, order ${order}, fair ${this.#isFair}, partitions ${partitions}`)
     this.#rig.start().create('jobs', partitions)
-    this.#rig.put({ order, leaseMs: HOUR_MS, attemptsMax: ATTEMPTS_MAX, backoffMs: BACKOFF_MS })
+    this.#rig.put({
+      order,
+      fair: this.#isFair,
+      inFlightPerKeyMax: this.model.inFlightPerKeyMax,
+      leaseMs: HOUR_MS,
+      attemptsMax: ATTEMPTS_MAX,
+      backoffMs: BACKOFF_MS,
+    })
     for (let step = 0; step < STEPS && this.failure === null; step++) this.#step()
     this.#drain()
   }
@@ -101,15 +114,17 @@ class QueueSimulation {
     if (action < 0.15) this.#produce()
     else if (action < 0.45) this.#rig.run(Promise.all(Array.from({ length: random.int(1, 3) }, () => this.#receive(0))))
     // Jobs that are acknowledged on delivery do not block their key, so a concurrent response could overtake them.
-    else if (action < 0.48) this.#rig.run(this.#receive(0, this.#polls.size === 0))
+    else if (action < 0.48)
+      this.#rig.run(this.#receive(0, this.#polls.size === 0 && this.model.inFlightPerKeyMax === null))
     else if (action < 0.52) this.#poll()
-    else if (action < 0.9) {
+    else if (action < 0.86) {
       const share = random.pick([0.5, 1])
       this.#work(
         this.#held.filter(() => random.chance(share)),
         random.chance(0.6) ? ACK : random.pick(OTHER_SETTLEMENTS),
       )
-    } else if (action < 0.98) this.#checkProgress()
+    } else if (action < 0.89) this.#runBulkOperation(random.pick(['retry', 'redrive'] as const))
+    else if (action < 0.98) this.#checkProgress()
     else this.#restart()
   }
 
@@ -144,7 +159,6 @@ class QueueSimulation {
     this.#say(`receive ${JSON.stringify(options)}: ${formatValues(records)}`)
     this.model.deliver(records, options, this.#rig.clock.now())
     if (!isDone) this.#held.push(...records)
-    if (delivery.full.length > 0) this.#count('full-partition')
     return delivery
   }
 
@@ -162,13 +176,54 @@ class QueueSimulation {
 
   #checkProgress(): void {
     this.#rig.pass(QUIET_MS)
-    const job = this.model.findDeliverable()
+    this.#checkCounts()
+    const deliverable = this.model.allDeliverable()
+    const job = deliverable.at(0)
     if (job === undefined) return
     const pollCount = this.#polls.size
-    const { parts, full } = this.#rig.run(this.#receive(QUIET_MS))
-    const isExcused = full.length > 0 && this.#held.length > 0
-    assertGuarantee(pollCount === 0 || isExcused, `M5: job ${job.value} waited beside ${pollCount} long polls`)
-    assertGuarantee(parts.length > 0 || isExcused, `M5: job ${job.value} is ready, but a response was empty`)
+    assertGuarantee(pollCount === 0, `M5: job ${job.value} waited beside ${pollCount} long polls`)
+    const leased = new Map(
+      Array.from(new Set(deliverable.map(({ key }) => key)), (key) => [key, this.model.leasedCount(key)]),
+    )
+    const records = decodeDelivery(this.#rig.run(this.#receive(QUIET_MS)))
+    assertGuarantee(records.length > 0, `M5: job ${job.value} is ready, but a response was empty`)
+    const fewest = Math.min(...leased.values())
+    const isFair = records.some((record) => leased.get(this.model.jobOf(record).key) === fewest)
+    assertGuarantee(isFair || !this.#isFair, `M8: a key with ${fewest} leased jobs was passed over`)
+  }
+
+  #checkCounts(): void {
+    const described = this.#rig.run(this.#rig.broker.queues.describe(JOBS_QUEUE))
+    assertGuarantee('places' in described, 'the queue could not be described')
+    const counts = { pending: 0, leased: 0, dead: 0, done: described.totals!.completed }
+    for (const { backlog, deferredCount, held } of described.places) {
+      counts.pending += backlog! + held.ready + held.waiting
+      counts.leased += held.leased
+      counts.dead += held.dead
+      if (deferredCount > 0) this.#count('deferred')
+      if (held.ready + held.waiting + held.leased + held.dead > limits.QUEUE_HELD_MAX) this.#count('beyond-guarantee')
+    }
+    for (const state of ['pending', 'leased', 'dead', 'done'] as const) {
+      const { length } = this.model.inState(state)
+      assertGuarantee(
+        counts[state] === length,
+        `M9: ${length} jobs are ${state}, but the queue counts ${counts[state]}`,
+      )
+    }
+  }
+
+  #runBulkOperation(action: 'retry' | 'redrive'): void {
+    this.#rig.pass(QUIET_MS)
+    this.#say(action)
+    const { queues } = this.#rig.broker
+    const expected = action === 'retry' ? this.model.retryNow() : this.model.redrive()
+    const result = this.#rig.run(
+      action === 'retry' ? queues.retryNow(JOBS_QUEUE) : queues.settleDead(JOBS_QUEUE, action, Infinity),
+    )
+    assertGuarantee(
+      !('kind' in result) && result.count === expected,
+      `M9: the ${action} of ${expected} jobs returned ${JSON.stringify(result)}`,
+    )
   }
 
   #restart(): void {
@@ -180,12 +235,15 @@ class QueueSimulation {
   }
 
   #drain(): void {
+    this.#runBulkOperation('retry')
     while (this.failure === null && this.#held.length + this.model.inState('pending').length > 0) {
       if (this.#held.length > 0) this.#work(this.#held, ACK)
       else if (this.#rig.run(this.#receive(0)).parts.length === 0) this.#checkProgress()
     }
     this.#rig.run(this.#receive(4 * QUIET_MS))
-    const dead = formatValues(this.model.inState('dead'))
+    const dead = formatValues(
+      [...this.model.inState('dead'), ...this.model.redriven].sort((a, b) => Number(a.value) - Number(b.value)),
+    )
     const copies =
       this.#rig.broker.image.topicNamed('jobs.q.dead') === null ? [] : this.#rig.records('jobs.q.dead').flat()
     const copied = formatValues(copies.toSorted((a, b) => Number(a.value) - Number(b.value)))

@@ -3,7 +3,7 @@
 import type { TopicId } from '../../base/index.ts'
 import type { PushUpdate } from './push-settings.ts'
 import type { QueueSettings } from './settings.ts'
-import type { QueueTotals } from './totals.ts'
+import type { BulkOperation, QueueTotals } from './totals.ts'
 
 export interface QueueId {
   readonly topicId: TopicId
@@ -70,6 +70,11 @@ export interface LeaseRecordsCommand extends QueueId {
   readonly recordsMax: number
   /** Maximum number of consecutive records of one key to lease if the queue preserves key order. Defaults to 1. */
   readonly perKeyMax?: number
+  /**
+   * Applies the rules of SQS: the lease keeps its deadline across a failover, and a record whose receiver has ended its
+   * lease does not wait for the later records of its key.
+   */
+  readonly isSqs?: boolean
   /** The offsets of records that the queue has read before and that are ready for redelivery. */
   readonly redeliveries: readonly number[]
   /**
@@ -100,32 +105,32 @@ export interface NextDeliverableRecords {
    */
   readonly nextOffset: number
   readonly offsets: readonly number[]
-  /** The key hash of each record, or null for a record without a key. Empty unless the queue preserves key order. */
+  /** The key hash of each record, or null for a record without a key. Empty unless `QueueState.needsKeys`. */
   readonly keyHashes: readonly (number | null)[]
+  /** The leader epoch of the record before `nextOffset`, if it is known. */
+  readonly epoch?: number | undefined
 }
 
-/**
- * Resumes delivery for a deferred key, which is a key whose records the queue skipped because of a long backlog. The
- * key's next records become ready for delivery.
- */
-export interface ResumeKeyCommand extends QueueId {
+/** Passes the queue records that were read again from `from`, which is the offset at which a deferred key resumes. */
+export interface ResumeKeysCommand extends QueueId, NextDeliverableRecords {
   readonly kind: 'resume-key'
   readonly partition: number
-  readonly keyHash: number
-  /** The offset from which the deferred key had to be read again, as of the time when the records were read. */
-  readonly from: number
-  /** The offset after the read. It is at most the queue's position. */
-  readonly nextOffset: number
-  /** The offsets of the key's records from `from` up to `nextOffset`. */
-  readonly offsets: readonly number[]
-  /** The partition's log start offset. The key's records below it count as lost. */
+  /** The partition's log start offset. Deferred records below it count as lost. */
   readonly logStartOffset: number
+}
+
+/** Moves the queue's position back from `from` to `end`, because a crash has cut off the partition's log there. */
+export interface TruncateCommand extends QueueId {
+  readonly kind: 'truncate'
+  readonly partition: number
+  readonly from: number
+  readonly end: number
 }
 
 /** The action that a receiver takes on leased records. */
 export type QueueSettlement =
-  /** `values` has the JSON text of each receipt's result. */
-  | { readonly kind: 'ack'; readonly values?: readonly string[] | undefined }
+  /** `values` has the JSON text of each receipt's result. With `isAnyLease`, a receipt stays valid after a redelivery. */
+  | { readonly kind: 'ack'; readonly values?: readonly string[] | undefined; readonly isAnyLease?: true | undefined }
   /**
    * Fails the delivery. The record is retried after `delayMs`, or after the queue's backoff if that is null. With
    * `isDead`, it becomes dead immediately. Only the attempt history keeps `detail`.
@@ -174,23 +179,18 @@ export interface FailedDeliveries {
   readonly deliveries: readonly FailedDelivery[]
 }
 
-/** Redrives dead records with their attempts reset, or discards them permanently, starting with the lowest offsets. */
-export interface SettleDeadRecordsCommand extends QueueId {
-  readonly kind: 'redrive' | 'discard-dead'
-  readonly limit: number
-  /**
-   * The lowest offset to select in each partition. `until` holds the exclusive upper bounds, or is null if there are
-   * none.
-   */
-  readonly from: ReadonlyMap<number, number>
-  readonly until: ReadonlyMap<number, number> | null
-  /** If set, only the dead records at these offsets per partition are selected. */
-  readonly only?: ReadonlyMap<number, ReadonlySet<number>> | undefined
-  /**
-   * The offsets of records that can no longer be delivered, by partition. These records are removed and are not
-   * counted.
-   */
-  readonly gone: ReadonlyMap<number, ReadonlySet<number>>
+/** Performs one step of a bulk operation on records of one partition. Records in another state are left unchanged. */
+export interface BulkStepCommand extends QueueId {
+  readonly kind: 'bulk-step'
+  /** The operation before this step. The step belongs to its first range. */
+  readonly operation: BulkOperation
+  /** Whether to store the operation's progress, so that the next coordinator continues it. */
+  readonly isStored: boolean
+  /** The ascending offsets of the selected records below `end`. */
+  readonly offsets: readonly number[]
+  readonly end: number
+  /** Those of `offsets` that can no longer be delivered. They are removed and are not counted. */
+  readonly gone: ReadonlySet<number>
 }
 
 /** Reports that the attempt to copy these records to the dead-letter topic has finished. */
@@ -218,9 +218,10 @@ export type QueueCommand =
   | RotatePushSecretCommand
   | SetPausedCommand
   | LeaseRecordsCommand
-  | ResumeKeyCommand
+  | ResumeKeysCommand
+  | TruncateCommand
   | SettleReceiptsCommand
-  | SettleDeadRecordsCommand
+  | BulkStepCommand
   | (QueueId & { readonly kind: 'delete-queue' | 'describe' | 'continue-purge' | 'end-pause' })
   /** Expires the leases and backoffs that belong to this timer. */
   | (QueueId & { readonly kind: 'time-up'; readonly timer: string })
@@ -241,6 +242,8 @@ export interface QueuePartitionPosition {
   readonly firstHeld: number | null
   /** The lowest offset of an unacknowledged record that is not dead, or null if there is none. */
   readonly firstLive: number | null
+  /** Whether the partition delivers no new records, because the queue can track no more. */
+  readonly isFull: boolean
   /** Number of unacknowledged records in each state. */
   readonly held: Readonly<Record<UnacknowledgedState, number>>
 }
@@ -253,6 +256,8 @@ export interface QueueView extends QueueId {
    */
   readonly totals: QueueTotals | null
   readonly places: readonly QueuePartitionPosition[]
+  /** Whether a fair queue lacks the memory to read further ahead, so that unread records wait in offset order. */
+  readonly isFairnessLimited: boolean
 }
 
 export interface LeasedRecord {
@@ -266,6 +271,13 @@ export type QueueRefusal =
   | { readonly kind: 'invalid-name'; readonly field: 'queue'; readonly name: string }
   /** The request conflicts with a setting of an existing queue that cannot be changed. */
   | { readonly kind: 'queue-differs'; readonly queue: string; readonly setting: 'order' | 'deleteDone' }
+  /** A limit per key conflicts with another setting, or with at-most-once delivery. */
+  | {
+      readonly kind: 'key-limit-conflict'
+      readonly queue: string
+      readonly setting: 'inFlightPerKeyMax' | 'ratePerKeyPerS'
+      readonly conflict: 'not-fair' | 'key-order' | 'ack-now'
+    }
   /** The operation requires a queue that pushes to a URL. */
   | { readonly kind: 'not-pushing'; readonly queue: string }
   /** The caller is not allowed to change a queue that pushes. */
@@ -324,11 +336,8 @@ export type QueueReply =
     }
   /** Nothing was settled, because the results must first be stored in this topic. */
   | { readonly kind: 'results-due'; readonly topic: string }
-  /**
-   * `count` dead records were redriven or discarded. Another `uncopied` records must first be copied to the dead-letter
-   * topic. `isMore` is set if more dead records remain.
-   */
-  | { readonly kind: 'dead-settled'; readonly count: number; readonly uncopied: number; readonly isMore: boolean }
+  /** `operation` is what remains to be done. The records at `uncopied` must first be copied to the dead-letter topic. */
+  | { readonly kind: 'bulk-stepped'; readonly operation: BulkOperation; readonly uncopied: readonly number[] }
   | { readonly kind: 'deleted' }
   /** Only part of the queue's state was deleted, so the command must be submitted again. */
   | { readonly kind: 'deleting' }
@@ -353,8 +362,8 @@ interface ReplyKindByCommand {
   settle: 'settled' | 'results-due'
   'time-up': 'time-taken'
   'dead-copied': 'copies-kept'
-  redrive: 'dead-settled'
-  'discard-dead': 'dead-settled'
+  'bulk-step': 'bulk-stepped'
+  truncate: 'moved'
   purge: 'purged' | 'moved'
   'continue-purge': 'purged'
   describe: 'described'

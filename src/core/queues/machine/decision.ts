@@ -9,7 +9,18 @@ export type QueueDecision<Kind extends QueueCommandKind = QueueCommandKind> = St
   QueueCommand
 > & {
   /** The amounts to add to the queue's totals, and the cause of any loss. */
-  readonly counts?: Partial<Omit<QueueTotals, 'lostAt'>>
+  readonly counts?: Partial<Omit<QueueTotals, 'lostAt' | 'operations'>>
+}
+
+/** The circumstances under which a command is decided. */
+export interface DecisionContext {
+  readonly now: number
+  /** Whether the cluster's feature level allows deferred keys. */
+  readonly mayDefer: boolean
+  /** Whether it allows storing a waiting record's `dueAt` and `unexplainedCount`. */
+  readonly canStoreDetails: boolean
+  /** Whether it allows the fields of feature level 8. */
+  readonly hasLevel8: boolean
 }
 
 /** Builds a decision that returns an error and changes nothing. */

@@ -29,6 +29,11 @@ export function needsIsolation(
   return unexplainedCount > 1 || (attemptsMax > 0 && attempts + 1 >= attemptsMax)
 }
 
+/** Whether a ready record with this many failed attempts must take turns with other records. A first retry goes first. */
+export function isRepeatedRetry(attempts: number): boolean {
+  return attempts >= 2
+}
+
 /** Truncates the failure reason that a receiver sent to the maximum stored length. Never splits a surrogate pair. */
 export function truncateReason(reason: string | null): string | null {
   if (reason === null || reason.length <= limits.QUEUE_REASON_CHARS_MAX) return reason

@@ -11,11 +11,24 @@ const HASH_SUFFIX_CHARS = 6
 const encoder = new TextEncoder()
 
 export function buildLeaseId(queue: QueueState, partition: number, secret: string): string {
-  return secret + hashSuffix(queue, partition, secret)
+  const mark = lossMark(queue, partition)
+  const marked = mark + secret.slice(mark.length)
+  return marked + hashSuffix(queue, partition, marked)
+}
+
+/** Whether a lease was granted after the partition's latest data loss, so that its offsets have not been reused. */
+export function isLeaseSinceLoss(queue: QueueState, partition: number, lease: string): boolean {
+  return lease.startsWith(lossMark(queue, partition))
+}
+
+/** Returns the characters with which the secrets begin after a data loss. */
+function lossMark(queue: QueueState, partition: number): string {
+  const epoch = queue.partitions.get(partition)?.lossEpoch ?? 0
+  return epoch === 0 ? '' : toBase32Letters(Uint8Array.of(epoch, epoch >>> 5, epoch >>> 10))
 }
 
 export function isLeaseForPartition(queue: QueueState, partition: number, lease: string): boolean {
-  return buildLeaseId(queue, partition, lease.slice(0, -HASH_SUFFIX_CHARS)) === lease
+  return lease.endsWith(hashSuffix(queue, partition, lease.slice(0, -HASH_SUFFIX_CHARS)))
 }
 
 function hashSuffix({ name, record }: QueueState, partition: number, secret: string): string {

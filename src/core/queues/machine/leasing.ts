@@ -2,41 +2,44 @@
 // replicated before delivery, so that after a failover no other receiver gets the records until it expires. A
 // standalone broker writes the lease slightly later, and often not at all because the acknowledgement arrives first. A
 // crash loses these recent leases, and their records become ready as if they had not been delivered.
-//
-// A key-ordered queue tracks a limited number of records per key. It defers a key with a longer backlog: it passes over
-// the key's further records and stores only the offset from which to read them again.
 
 import { isBugInjected, limits } from '../../base/index.ts'
-import type { NextDeliverableRecords, LeaseRecordsCommand, LeasedRecord, ResumeKeyCommand } from './commands.ts'
-import type { QueueDecision } from './decision.ts'
+import type { NextDeliverableRecords, LeaseRecordsCommand, LeasedRecord } from './commands.ts'
+import type { DecisionContext, QueueDecision } from './decision.ts'
 import { isUnexplainedFailure, TTL_EXPIRED_REASON } from './failure-reasons.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
 import { deadLetterGroupLeaseId, isAwaitingDeadLetterCopy, type QueueState } from './queue.ts'
 import { type DeferredKey, queuePositionRecord, type UnacknowledgedRecord } from './records.ts'
-import { retainedDeadRecordsMax } from './settings.ts'
+import { roomForKey } from './deferring.ts'
+import { NO_KEY_HASH } from './key-index.ts'
+import { readyState } from './unacknowledged-record.ts'
 
-const MOVED: QueueDecision<'take' | 'resume-key'> = { records: [], reply: { kind: 'moved' } }
+const MOVED: QueueDecision<'take'> = { records: [], reply: { kind: 'moved' } }
 
-/** Decides a `take` command. `mayDefer` is false if the cluster's feature level does not allow deferred keys. */
+/** Decides a `take` command. */
 export function decideLeaseRecords(
   queue: QueueState,
   take: LeaseRecordsCommand,
-  mayDefer: boolean,
+  context: DecisionContext,
 ): QueueDecision<'take'> {
   const known = queue.partitions.get(take.partition)
   const from = known?.nextOffset ?? 0
   if ((take.next !== null && take.next.from !== from) || queue.record!.isPurging === true) return MOVED
-  if (take.isDone && queue.record!.settings.results !== null) return MOVED
+  const { results, inFlightPerKeyMax } = queue.record!.settings
+  if (take.isDone && (results !== null || inFlightPerKeyMax !== null)) return MOVED
+  if (take.next !== null && take.next.keyHashes.length < take.next.offsets.length && queue.needsKeys(take.partition))
+    return MOVED
   const recordsMax = Math.min(take.recordsMax, queue.leasableCount)
   if (recordsMax === 0 && take.recordsMax > 0) return MOVED
-  const taking = new LeaseBuilder(queue, { ...take, recordsMax }, mayDefer)
+  const taking = new LeaseBuilder(queue, { ...take, recordsMax }, context)
   taking.leaseRedeliveries()
-  const capacity = limits.QUEUE_HELD_MAX - (known?.unacknowledgedCount ?? 0)
+  const capacity = queue.roomFor('delivery', take.partition)
   const nextOffset = take.next === null ? from : taking.leaseUnread(take.next, capacity)
   const records = taking.draft.records()
   let lostCount = taking.lostCount
   if (nextOffset !== from) {
-    records.push(queuePositionRecord(queue.name, take.partition, nextOffset, [...taking.deferred.values()]))
+    const epoch = context.hasLevel8 && nextOffset === take.next?.nextOffset ? take.next.epoch : undefined
+    records.push(queuePositionRecord(queue.name, take.partition, nextOffset, [...taking.deferred.values()], epoch))
     // A queue that was created without counters (`totals`) did not store its start offset either. Records below the log
     // start offset may have been deleted before that queue was created, so they do not count as lost.
     const isStartKnown = (known?.nextOffset ?? null) !== null || queue.totals !== null
@@ -52,43 +55,6 @@ export function decideLeaseRecords(
   }
 }
 
-/**
- * Marks the next records of a deferred key as ready for delivery. A key is deferred when its backlog is too long to
- * track. The deferral ends once the key's records have been read up to the queue's position.
- */
-export function decideResumeKey(queue: QueueState, resume: ResumeKeyCommand): QueueDecision<'resume-key'> {
-  const { partition, keyHash, from, nextOffset, offsets, logStartOffset } = resume
-  const known = queue.partitions.get(partition)
-  const key = known?.deferred.find((one) => one.keyHash === keyHash)
-  if (known === undefined || key?.offset !== from) return MOVED
-  const position = known.nextOffset ?? 0
-  const draft = new UnacknowledgedRecordChangeSet(queue)
-  const state = readyState(keyHash)
-  for (const offset of offsets) draft.set(partition, offset, state)
-  const left = Math.max(0, key.count - offsets.length)
-  const lostCount = Math.min(left, Math.max(0, Math.min(logStartOffset, nextOffset) - from))
-  const deferred = known.deferred.filter((one) => one !== key)
-  if (nextOffset < position) deferred.push({ keyHash, offset: nextOffset, count: left - lostCount })
-  return {
-    records: [...draft.records(), queuePositionRecord(queue.name, partition, position, deferred)],
-    reply: { kind: 'taken', records: [], nextOffset: position, lostCount },
-    isLazy: true,
-    counts: { lost: lostCount },
-  }
-}
-
-function readyState(keyHash: number | undefined): UnacknowledgedRecord {
-  const unacknowledged: UnacknowledgedRecord = {
-    state: 'ready',
-    attempts: 0,
-    lease: null,
-    timer: null,
-    timerMs: 0,
-    reason: null,
-  }
-  return keyHash === undefined ? unacknowledged : { ...unacknowledged, keyHash }
-}
-
 class LeaseBuilder {
   readonly draft: UnacknowledgedRecordChangeSet
   readonly taken: LeasedRecord[] = []
@@ -96,14 +62,11 @@ class LeaseBuilder {
   readonly deferred = new Map<number, DeferredKey>()
   /** Number of ready or waiting records that this decision removes because they are below the log start offset. */
   lostCount = 0
-  readonly #mayDefer: boolean
+  readonly #context: DecisionContext
   readonly #queue: QueueState
   readonly #take: LeaseRecordsCommand
-  /**
-   * The state objects for leased records, by their previous state or null if they are new. Adjacent records share one
-   * object, so that they are stored as one offset range. In a key-ordered queue, a record with a key gets its own copy.
-   */
-  readonly #leased = new Map<UnacknowledgedRecord | null, UnacknowledgedRecord>()
+  /** The state of the latest leased record. Adjacent records share one object, so that they are stored as one range. */
+  #latest: { before: UnacknowledgedRecord | null; leased: UnacknowledgedRecord } | null = null
   /**
    * The number of records that this decision leases or marks as ready, by key hash. Later records with these keys must
    * wait.
@@ -118,20 +81,19 @@ class LeaseBuilder {
    */
   #expiredMax = Infinity
 
-  constructor(queue: QueueState, take: LeaseRecordsCommand, mayDefer: boolean) {
-    this.#mayDefer = mayDefer
+  constructor(queue: QueueState, take: LeaseRecordsCommand, context: DecisionContext) {
+    this.#context = context
     for (const key of queue.partitions.get(take.partition)?.deferred ?? []) this.deferred.set(key.keyHash, key)
     this.#expired = take.expired.length === 0 ? null : new Set(take.expired)
     this.draft = new UnacknowledgedRecordChangeSet(queue)
     this.#queue = queue
     this.#take = take
-    const dead = queue.partitions.get(take.partition)?.unacknowledgedCounts.dead ?? 0
     const { deadLetter, results } = queue.record!.settings
-    if (deadLetter === null && results === null) this.#expiredMax = retainedDeadRecordsMax() - dead
+    if (deadLetter === null && results === null) this.#expiredMax = queue.roomFor('dead', take.partition)
   }
 
   leaseRedeliveries(): void {
-    const { partition, redeliveries, gone, recordsMax, perKeyMax = 1, logStartOffset } = this.#take
+    const { partition, redeliveries, gone, recordsMax, logStartOffset } = this.#take
     for (const offset of gone) {
       if (this.draft.isFull) return
       const unacknowledged = this.draft.get(partition, offset)
@@ -150,12 +112,21 @@ class LeaseBuilder {
         this.#expire(offset, unacknowledged)
         continue
       }
-      const rank = keyHash === undefined ? 0 : (this.#deliveredKeys.get(keyHash) ?? 0)
-      const isNext =
-        keyHash === undefined ||
-        (rank < perKeyMax && this.#queue.keyOrder?.isNext(keyHash, partition, offset, rank) !== false)
-      if (isNext) this.#leaseRecord(offset, unacknowledged, keyHash)
+      if (keyHash === undefined || this.#mayLeaseKey(keyHash, offset))
+        this.#leaseRecord(offset, unacknowledged, keyHash)
     }
+  }
+
+  /** Whether key order and the in-flight limit per key allow a tracked record to be leased. */
+  #mayLeaseKey(keyHash: number, offset: number): boolean {
+    const { partition, perKeyMax = 1, isSqs = false } = this.#take
+    const { keys, record } = this.#queue
+    const { order, inFlightPerKeyMax } = record!.settings
+    const rank = this.#deliveredKeys.get(keyHash) ?? 0
+    if (order === 'key') return rank < perKeyMax && keys.isNext(keyHash, partition, offset, rank, isSqs)
+    return (
+      inFlightPerKeyMax === null || keyHash === NO_KEY_HASH || keys.all.get(keyHash)!.leased + rank < inFlightPerKeyMax
+    )
   }
 
   /**
@@ -164,10 +135,13 @@ class LeaseBuilder {
    */
   leaseUnread({ offsets, keyHashes, nextOffset }: NextDeliverableRecords, capacity: number): number {
     const { partition, recordsMax } = this.#take
+    const { fair, order } = this.#queue.record!.settings
+    const tracksKeys = fair || order === 'key'
+    const noKey = fair && order !== 'key' && recordsMax === 0 ? NO_KEY_HASH : undefined
     let left = capacity
     for (const [i, offset] of offsets.entries()) {
-      const keyHash = keyHashes[i] ?? undefined
-      if (keyHash !== undefined && this.#tryDefer(offset, keyHash)) continue
+      const keyHash = tracksKeys ? (keyHashes[i] ?? noKey) : undefined
+      if (keyHashes.length > 0 && this.#tryDefer(offset, keyHashes[i] ?? NO_KEY_HASH, keyHash !== undefined)) continue
       if (this.draft.isFull || left-- <= 0) return offset
       if (this.#expired?.has(offset) === true) {
         this.#expire(offset, readyState(keyHash))
@@ -176,7 +150,7 @@ class LeaseBuilder {
       const isBlocked =
         !(NARU_INJECT_BUGS && isBugInjected('ignore-key-order')) &&
         keyHash !== undefined &&
-        (!this.#mayJoinLease(keyHash) || this.#queue.keyOrder?.isBusy(keyHash, partition) === true)
+        (fair || !this.#mayJoinLease(keyHash) || this.#queue.keys.isBusy(keyHash, partition))
       if (isBlocked || this.taken.length >= recordsMax) this.#markReady(offset, keyHash)
       else this.#leaseRecord(offset, null, keyHash)
     }
@@ -193,12 +167,11 @@ class LeaseBuilder {
    * Skips a record for now if its key is already deferred, or if the queue already tracks too many records with that
    * key. Returns true if the record was skipped.
    */
-  #tryDefer(offset: number, keyHash: number): boolean {
+  #tryDefer(offset: number, keyHash: number, isTracked: boolean): boolean {
     const key = this.deferred.get(keyHash)
     if (key === undefined) {
-      if (!this.#mayDefer || this.deferred.size >= limits.QUEUE_DEFERRED_KEYS_MAX) return false
-      const tracked = this.#queue.keyOrder?.countIn(keyHash, this.#take.partition) ?? 0
-      if (tracked + (this.#keys.get(keyHash) ?? 0) < limits.QUEUE_RECORDS_PER_KEY_MAX) return false
+      if (!isTracked || !this.#context.mayDefer || this.deferred.size >= limits.QUEUE_DEFERRED_KEYS_MAX) return false
+      if ((this.#keys.get(keyHash) ?? 0) < roomForKey(this.#queue, this.#take.partition, keyHash)) return false
     }
     this.deferred.set(keyHash, { keyHash, offset: key?.offset ?? offset, count: (key?.count ?? 0) + 1 })
     return true
@@ -232,22 +205,22 @@ class LeaseBuilder {
     if (keyHash !== undefined) this.#deliveredKeys.set(keyHash, (this.#deliveredKeys.get(keyHash) ?? 0) + 1)
     const isSkipped = NARU_INJECT_BUGS && isBugInjected('pass-leased') && offset % 4 === 0
     if (isDone || isSkipped) return this.draft.set(partition, offset, null)
-    let leased = this.#leased.get(before)
-    if (leased === undefined) this.#leased.set(before, (leased = this.#leasedAfter(before, attempt)))
-    this.draft.set(partition, offset, keyHash === undefined ? leased : { ...leased, keyHash })
+    if (this.#latest?.before !== before || this.#latest.leased.keyHash !== keyHash)
+      this.#latest = { before, leased: this.#leasedAfter(before, attempt, keyHash) }
+    this.draft.set(partition, offset, this.#latest.leased)
     this.#countKey(keyHash)
   }
 
   /** The leased state remembers unexplained failures, so that a released record is still isolated. */
-  #leasedAfter(before: UnacknowledgedRecord | null, attempts: number): UnacknowledgedRecord {
-    const { lease, leaseMs: timerMs } = this.#take
-    const leased: UnacknowledgedRecord = { state: 'leased', attempts, lease, timer: lease, timerMs, reason: null }
-    if (before === null) return leased
-    const { reason, unexplainedCount } = before
-    return {
-      ...leased,
-      reason: isUnexplainedFailure(reason) ? reason : null,
-      ...(unexplainedCount === undefined ? null : { unexplainedCount }),
-    }
+  #leasedAfter(
+    before: UnacknowledgedRecord | null,
+    attempts: number,
+    keyHash: number | undefined,
+  ): UnacknowledgedRecord {
+    const { lease, leaseMs: timerMs, isSqs } = this.#take
+    const dueAt = isSqs === true && this.#context.hasLevel8 ? Math.ceil(this.#context.now) + timerMs : undefined
+    const reason = before !== null && isUnexplainedFailure(before.reason) ? before.reason : null
+    const unexplainedCount = before?.unexplainedCount
+    return { state: 'leased', attempts, lease, timer: lease, timerMs, dueAt, reason, unexplainedCount, keyHash }
   }
 }

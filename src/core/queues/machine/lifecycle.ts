@@ -25,6 +25,17 @@ export function decidePutQueue(
   const { topicId, queue: name, settings, starts, deadLetterIfNew: deadLetter } = put
   const { record } = queue
   const isPushNew = (put.push ?? null) !== null && record?.pushCredentials === undefined
+  const merged = { ...(record?.settings ?? DEFAULT_QUEUE_SETTINGS), ...settings }
+  for (const setting of ['inFlightPerKeyMax', 'ratePerKeyPerS'] as const) {
+    const isAllowed = merged.fair && (setting === 'ratePerKeyPerS' || merged.order !== 'key')
+    if (merged[setting] !== null && !isAllowed)
+      return rejectQueueCommand({
+        kind: 'key-limit-conflict',
+        queue: name,
+        setting,
+        conflict: merged.fair ? 'key-order' : 'not-fair',
+      })
+  }
   if (record !== null) {
     // The `order` setting cannot change, because the queue has not stored the keys of the records that it has already
     // read.
@@ -70,7 +81,15 @@ export function decidePutQueue(
     settings: created.settings,
     createdAt: now,
     totals,
-    places: starts.map((start) => ({ ...start, deferredCount: 0, firstHeld: null, firstLive: null, held: counts })),
+    isFairnessLimited: false,
+    places: starts.map((start) => ({
+      ...start,
+      isFull: false,
+      deferredCount: 0,
+      firstHeld: null,
+      firstLive: null,
+      held: counts,
+    })),
   }
   const records: QueueRecord[] = [created, ...positions]
   if (totals !== null) records.push({ kind: 'totals', ...queue.name, totals })

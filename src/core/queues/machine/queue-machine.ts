@@ -15,19 +15,16 @@ import {
   queuePartitionTombstones,
 } from './lifecycle.ts'
 import { continuePurgeTimer, decideContinuePurge, decidePurge } from './purging.ts'
-import { QueueState } from './queue.ts'
+import { QueueState, type QueueStateHost } from './queue.ts'
 import { queuePositionRecord, type QueueRecord } from './records.ts'
-import { hasReadLostRecords, needsRewind, rewindPartition } from './rewinding.ts'
+import { hasReadLostRecords, needsRewind, rewindPartition, rewindTo } from './rewinding.ts'
 import { ZERO_QUEUE_TOTALS } from './totals.ts'
-import {
-  decideDeadLetterCopied,
-  decideSettleDeadRecords,
-  decideSettleReceipts,
-  decideQueueTimerExpiry,
-} from './settling.ts'
-import { decideLeaseRecords, decideResumeKey } from './leasing.ts'
+import { decideDeadLetterCopied, decideSettleReceipts, decideQueueTimerExpiry } from './settling.ts'
+import { decideBulkStep } from './bulk-steps.ts'
+import { decideResumeKeys } from './deferring.ts'
+import { decideLeaseRecords } from './leasing.ts'
 
-export interface QueueMachineOptions {
+export interface QueueMachineOptions extends QueueStateHost {
   readonly topics: QueueTopicLookup
   /** Returns the number of queues across all state machines of this broker. */
   readonly queueCount: () => number
@@ -35,6 +32,8 @@ export interface QueueMachineOptions {
   readonly supportsControls: () => boolean
   /** Whether the cluster's feature level allows storing a failed record's due time and its unexplained failures. */
   readonly supportsFailureDetails: () => boolean
+  /** Whether the cluster has feature level 8. */
+  readonly hasLevel8: () => boolean
 }
 
 /** The local broker's view of topics. The state machine consults it only while it decides a command. */
@@ -58,6 +57,8 @@ const TOMBSTONES_PER_REFRESH_MAX = 4_000
 const REWOUND_RECORDS_PER_REFRESH_MAX = 100
 
 export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, QueueReply, null> {
+  /** Estimated memory of the unacknowledged records of all queues. */
+  bytes = 0
   readonly #options: QueueMachineOptions
   readonly #queues = new Map<string, QueueState>()
   /** Queues in which records became ready since the last call to `takeWoken`. */
@@ -123,8 +124,9 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   decide(command: QueueCommand, now: number): QueueDecision {
     if (command.kind === 'refresh') return this.#decideRefresh(now)
     if (command.kind === 'list') return { records: [], reply: { kind: 'listed', views: this.views(command.topicId) } }
-    const queue = this.#queues.get(queueKey(command)) ?? new QueueState(command)
-    const readsTopic = queue.record !== null && (command.kind === 'take' || command.kind === 'resume-key')
+    const queue = this.#queues.get(queueKey(command)) ?? new QueueState(command, this.#options)
+    const readsTopic =
+      queue.record !== null && (command.kind === 'take' || command.kind === 'resume-key' || command.kind === 'truncate')
     const rewind = readsTopic ? this.#decideRewind(queue, command.partition, now) : null
     return rewind ?? this.#withLossEpochs(queue, this.#decideFor(queue, command, now))
   }
@@ -161,12 +163,17 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       return decideDeleteQueue(queue)
     }
     if (queue.record === null) return rejectQueueCommand({ kind: 'unknown-queue', ...queue.name })
-    const context = { now, canStoreDetails: this.#options.supportsFailureDetails() }
+    const context = {
+      now,
+      mayDefer: supportsControls(),
+      hasLevel8: this.#options.hasLevel8(),
+      canStoreDetails: this.#options.supportsFailureDetails(),
+    }
     switch (command.kind) {
       case 'take':
-        return this.#withTotals(queue, decideLeaseRecords(queue, command, supportsControls()), now)
+        return this.#withTotals(queue, decideLeaseRecords(queue, command, context), now)
       case 'resume-key':
-        return this.#withTotals(queue, decideResumeKey(queue, command), now)
+        return this.#withTotals(queue, decideResumeKeys(queue, command), now)
       case 'purge':
         // A later rewind would move the position back, and deliver the purged records that reuse lost offsets.
         for (const partition of queue.partitions.keys()) {
@@ -187,10 +194,15 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       case 'time-up':
         return this.#withTotals(queue, decideQueueTimerExpiry(queue, command.timer, context), now)
       case 'dead-copied':
-        return decideDeadLetterCopied(queue, command)
-      case 'redrive':
-      case 'discard-dead':
-        return decideSettleDeadRecords(queue, command)
+        return this.#withTotals(queue, decideDeadLetterCopied(queue, command), now)
+      case 'bulk-step':
+        return decideBulkStep(queue, command, context)
+      case 'truncate': {
+        const known = queue.partitions.get(command.partition)
+        if (known?.nextOffset !== command.from) return { records: [], reply: { kind: 'moved' } }
+        const { records, lostCount: lost } = rewindTo(queue, command.partition, command.end, known.lossEpoch)
+        return this.#withTotals(queue, { records, reply: { kind: 'moved' }, counts: { lost } }, now)
+      }
       case 'delete-queue':
         return decideDeleteQueue(queue)
       case 'describe':
@@ -203,7 +215,8 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   /** If a decision changes the queue's counters (`totals`), adds a record with the new values to that decision. */
   #withTotals(queue: QueueState, decision: QueueDecision, now: number): QueueDecision {
     const { completed = 0, failed = 0, lost = 0 } = decision.counts ?? {}
-    if (completed + failed + lost === 0 || !this.#options.supportsControls()) return decision
+    const evicted = this.#options.hasLevel8() ? (decision.counts?.evicted ?? 0) : 0
+    if (completed + failed + lost + evicted === 0 || !this.#options.supportsControls()) return decision
     const before = queue.totals ?? ZERO_QUEUE_TOTALS
     const lostBy = lost > 0 ? decision.counts?.lostBy : before.lostBy
     const totals = {
@@ -211,7 +224,9 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       failed: before.failed + failed,
       lost: before.lost + lost,
       lostAt: lost > 0 ? now : before.lostAt,
-      ...(lostBy !== undefined && { lostBy }),
+      lostBy,
+      evicted: evicted > 0 ? (before.evicted ?? 0) + evicted : before.evicted,
+      operations: before.operations,
     }
     return { ...decision, records: [...decision.records, { kind: 'totals', ...queue.name, totals }] }
   }
@@ -219,7 +234,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   apply(record: QueueRecord): readonly TimerChange<QueueCommand>[] {
     const key = queueKey(record)
     let queue = this.#queues.get(key)
-    if (queue === undefined) this.#queues.set(key, (queue = new QueueState(record)))
+    if (queue === undefined) this.#queues.set(key, (queue = new QueueState(record, this.#options)))
     // The removal of a queue is progress too, because the queue may be the last one that needs some records.
     const previous = queue.record
     const changes = this.#applyTo(queue, record)
@@ -248,9 +263,11 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         return NO_TIMERS
       case 'place': {
         const partition = queue.partition(record.partition)
+        const isForward = record.nextOffset >= (partition.nextOffset ?? 0)
         partition.nextOffset = record.nextOffset
+        partition.epoch = record.epoch
         partition.deferred = record.deferred ?? []
-        if (partition.lossEpoch === (record.lossEpoch ?? 0)) return NO_TIMERS
+        if (isForward && partition.lossEpoch === (record.lossEpoch ?? 0)) return NO_TIMERS
         partition.lossEpoch = record.lossEpoch ?? 0
         queue.rewinds++
         this.#woken.add(queueKey(record))
@@ -260,10 +277,9 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         queue.removePosition(record.partition)
         return NO_TIMERS
       case 'block': {
-        for (const { state, lease } of record.runs) {
-          if (state === 'ready') this.#woken.add(queueKey(record))
-          else if (state === 'dead' && lease !== null) this.#died.set(queueKey(record), queue.name)
-        }
+        if (record.runs.some(({ state }) => state === 'ready')) this.#woken.add(queueKey(record))
+        if (record.runs.some(({ state, lease }) => state === 'dead' && lease !== null))
+          this.#died.set(queueKey(record), queue.name)
         return this.#putBlock(queue, record)
       }
       case 'block-removed':
@@ -280,13 +296,17 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
    */
   #putBlock(queue: QueueState, block: Parameters<QueueState['putBlock']>[0]): readonly TimerChange<QueueCommand>[] {
     const partition = queue.partition(block.partition)
-    const wasFull = partition.isFull
+    const wasFull = queue.isFull(block.partition)
     const leasedBefore = partition.unacknowledgedCounts.leased
+    const bytesBefore = queue.bytes
+    const hadKeys = queue.keys.all.size > 0
     const changes = queue.putBlock(block)
+    this.bytes += queue.bytes - bytesBefore
     const limitsInFlight = (queue.record?.settings.inFlightMax ?? null) !== null
     const hasFreedCapacity =
-      (wasFull && !partition.isFull) || (limitsInFlight && partition.unacknowledgedCounts.leased < leasedBefore)
-    const mayUnblockKey = queue.keyOrder !== null && (partition.deferred.length > 0 || queue.hasReady)
+      (wasFull && !queue.isFull(block.partition)) ||
+      (limitsInFlight && partition.unacknowledgedCounts.leased < leasedBefore)
+    const mayUnblockKey = hadKeys && (partition.deferred.length > 0 || queue.hasReady)
     if (hasFreedCapacity || mayUnblockKey) this.#woken.add(queueKey(queue.name))
     return changes
   }
@@ -301,9 +321,12 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     for (const { name, record, totals, partitions } of this.#queues.values()) {
       if (record !== null) records.push(record)
       if (totals !== null) records.push({ kind: 'totals', ...name, totals })
-      for (const { partition, nextOffset, deferred, lossEpoch, blocks } of partitions.values()) {
+      for (const { partition, nextOffset, deferred, epoch, lossEpoch, blocks } of partitions.values()) {
         if (nextOffset !== null)
-          records.push({ ...queuePositionRecord(name, partition, nextOffset, deferred), ...lossEpochField(lossEpoch) })
+          records.push({
+            ...queuePositionRecord(name, partition, nextOffset, deferred, epoch),
+            ...lossEpochField(lossEpoch),
+          })
         for (const { block, runs } of blocks.values()) records.push({ kind: 'block', ...name, partition, block, runs })
       }
     }

@@ -4,23 +4,37 @@
 
 import { isBugInjected, limits } from '../../base/index.ts'
 import type { TimerChange } from '../../machine/index.ts'
-import type { UnacknowledgedState, QueueCommand, QueueId, QueuePartitionPosition, QueueView } from './commands.ts'
-import { KeyOrderIndex } from './key-order-index.ts'
+import { affordableRecords, guaranteedRecords, type MemoryPurpose, STATE_BYTES } from './capacity.ts'
+import type { QueueCommand, QueueId, QueueView } from './commands.ts'
+import { KeyIndex } from './key-index.ts'
+import { QueuePartition, type UnacknowledgedOffsetBlock } from './queue-partition.ts'
+import { type QueueBlockRecord, type QueueSettingsRecord } from './records.ts'
 import {
-  type DeferredKey,
-  OFFSETS_PER_QUEUE_BLOCK,
-  type QueueBlockRecord,
-  type UnacknowledgedRecord,
+  isSameState,
+  rangeOf,
   type UnacknowledgedOffsetRange,
-  type QueueSettingsRecord,
-} from './records.ts'
+  type UnacknowledgedRecord,
+} from './unacknowledged-record.ts'
 import type { QueueSettings } from './settings.ts'
 import type { QueueTotals } from './totals.ts'
 
 type Change = TimerChange<QueueCommand>
-type Counts = Record<UnacknowledgedState, number>
 
-const NO_RUNS: readonly UnacknowledgedOffsetRange[] = []
+/** After a load, a lease with a stored deadline lasts at least this long, so that its receiver can still settle it. */
+const LEASE_GRACE_MS = 5_000
+
+export interface QueueStateHost {
+  /** Returns the unused part of the memory budget that the queues of this broker share. */
+  readonly freeBytes: () => number
+  /** Returns the wall-clock time. It affects only timers. */
+  readonly now: () => number
+}
+
+interface QueueTimer {
+  readonly name: string
+  /** The number of ranges that wait for the timer, by block. */
+  readonly blocks: Map<UnacknowledgedOffsetBlock, number>
+}
 
 export class QueueState {
   readonly name: QueueId
@@ -28,17 +42,21 @@ export class QueueState {
   /** Null until the first totals are stored. */
   totals: QueueTotals | null = null
   readonly partitions = new Map<number, QueuePartition>()
-  /** Null until the queue has read a keyed record with key order enabled. */
-  keyOrder: KeyOrderIndex | null = null
+  readonly keys = new KeyIndex()
   /**
    * Maps each timer to a set of offset blocks. When the timer fires, a lease or a retry backoff ends for some records
    * in those blocks.
    */
-  readonly timers = new Map<string, Set<UnacknowledgedOffsetBlock>>()
+  readonly timers = new Map<string, QueueTimer>()
   /** Increases with each rewind after a data loss. Records that were read before a rewind must be discarded. */
   rewinds = 0
+  readonly #host: QueueStateHost
+  /** The only copy of each failure reason, and the number of ranges that have it. */
+  readonly #reasons = new Map<string, { readonly text: string; uses: number }>()
+  #blockBytes = 0
 
-  constructor({ topicId, queue }: QueueId) {
+  constructor({ topicId, queue }: QueueId, host: QueueStateHost) {
+    this.#host = host
     this.name = { topicId, queue }
   }
 
@@ -57,6 +75,32 @@ export class QueueState {
     return Math.max(0, inFlightMax - leased)
   }
 
+  /** Estimated memory of the unacknowledged records. */
+  get bytes(): number {
+    return this.#blockBytes + this.timers.size * STATE_BYTES.timer + this.keys.all.size * STATE_BYTES.key
+  }
+
+  /** Returns the number of additional records that a partition may track for a purpose. It is negative if it has too many. */
+  roomFor(purpose: MemoryPurpose, partition: number): number {
+    const known = this.partitions.get(partition)
+    const { dead = 0, leased = 0 } = known?.unacknowledgedCounts ?? {}
+    const guaranteed = guaranteedRecords(purpose) - (purpose === 'dead' ? dead : (known?.unacknowledgedCount ?? 0))
+    const room = Math.max(guaranteed, affordableRecords(purpose, this.bytes, this.#host.freeBytes()))
+    return purpose === 'dead' ? room : Math.min(room, limits.QUEUE_LEASED_MAX - leased)
+  }
+
+  /** Whether a partition can track no more records. A full partition delivers no new records. */
+  isFull(partition: number): boolean {
+    const count = this.partitions.get(partition)?.unacknowledgedCount ?? 0
+    return count >= limits.QUEUE_HELD_MAX && this.roomFor('delivery', partition) <= 0
+  }
+
+  /** Whether the key hashes of a partition's unread records are needed to deliver them. */
+  needsKeys(partition: number): boolean {
+    const { order, fair } = this.record!.settings
+    return order === 'key' || fair || (this.partitions.get(partition)?.deferred.length ?? 0) > 0
+  }
+
   partition(partition: number): QueuePartition {
     let known = this.partitions.get(partition)
     if (known === undefined) this.partitions.set(partition, (known = new QueuePartition(partition)))
@@ -66,6 +110,7 @@ export class QueueState {
   removePosition(number: number): void {
     const partition = this.partition(number)
     partition.nextOffset = null
+    partition.epoch = undefined
     partition.deferred = []
     partition.lossEpoch = 0
     if (partition.hasNoState) this.partitions.delete(number)
@@ -74,45 +119,81 @@ export class QueueState {
   /** Replaces the contents of a block and returns the timers to start or cancel as a result. */
   putBlock({ partition: number, block: at, runs }: Pick<QueueBlockRecord, 'partition' | 'block' | 'runs'>): Change[] {
     const partition = this.partition(number)
-    const before = partition.blocks.get(at)
-    if (this.keyOrder === null && runs.some(({ keyHash }) => keyHash !== undefined)) this.keyOrder = new KeyOrderIndex()
-    this.keyOrder?.replace(number, before?.runs ?? NO_RUNS, runs)
+    const block = partition.blocks.get(at) ?? { partition: number, block: at, runs: [], classes: 0 }
+    const before = block.runs
     const changes: Change[] = []
-    if (runs.length > 0) {
-      const block = { partition: number, block: at, runs }
-      partition.blocks.set(at, block)
-      partition.count(runs, 1)
-      for (const run of runs) if (run.timer !== null) this.#attachTimer(run.timer, run, block, changes)
-    } else {
-      partition.blocks.delete(at)
+    const added: UnacknowledgedOffsetRange[] = []
+    const removed: UnacknowledgedOffsetRange[] = []
+    let i = 0
+    // Most ranges are unchanged, and need no work.
+    const after = runs.map((run) => {
+      const { offset, count } = run
+      while (i < before.length && before[i].offset < offset) removed.push(before[i++])
+      if (i < before.length && before[i].offset === offset && before[i].count === count && isSameState(before[i], run))
+        return before[i++]
+      const kept = rangeOf(run, offset, count, this.#attachTimer(run, block, changes), this.#useReason(run.reason, 1))
+      this.#count(partition, kept, 1)
+      added.push(kept)
+      return kept
+    })
+    while (i < before.length) removed.push(before[i++])
+    for (const run of removed) {
+      this.#count(partition, run, -1)
+      this.#useReason(run.reason, -1)
+      if (run.timer !== null) this.#detachTimer(run.timer, block, changes)
     }
-    if (before !== undefined) {
-      partition.count(before.runs, -1)
-      for (const { timer } of before.runs) if (timer !== null) this.#detachTimer(timer, before, changes)
-    }
+    this.#blockBytes += (Math.sign(after.length) - Math.sign(before.length)) * STATE_BYTES.block
+    partition.setRuns(block, after)
+    if (this.keys.all.size > 0 || added.some(({ keyHash }) => keyHash !== undefined))
+      this.keys.replace(partition, removed, added)
     if (partition.hasNoState) this.partitions.delete(number)
     return changes
   }
 
+  /** Charges for each record of a range, because a range splits when its records are settled one by one. */
+  #count(partition: QueuePartition, run: UnacknowledgedOffsetRange, sign: 1 | -1): void {
+    partition.count(run, sign)
+    this.#blockBytes +=
+      sign * (run.count * STATE_BYTES.record + (run.lease === null ? 0 : STATE_BYTES.string + run.lease.length))
+  }
+
+  /** Counts one more or one fewer use of a reason, and returns its shared copy. */
+  #useReason(text: string | null, sign: 1 | -1): string | null {
+    if (text === null) return null
+    let reason = this.#reasons.get(text)
+    if (reason === undefined) this.#reasons.set(text, (reason = { text, uses: 0 }))
+    if (reason.uses === 0 || reason.uses + sign === 0) this.#blockBytes += sign * (STATE_BYTES.reason + text.length)
+    reason.uses += sign
+    if (reason.uses === 0) this.#reasons.delete(text)
+    return reason.text
+  }
+
   /**
-   * Registers a block with a timer. The timer starts only when its first block is registered, so rewriting a block does
-   * not restart it.
+   * Registers a range with its timer, and returns the shared copy of the timer's name. The timer starts only when its first
+   * range is registered, so rewriting a block does not restart it.
    */
-  #attachTimer(
-    timer: string,
-    { timerMs: afterMs, dueAt }: UnacknowledgedRecord,
-    block: UnacknowledgedOffsetBlock,
-    changes: Change[],
-  ): void {
-    const blocks = this.timers.get(timer)
-    if (blocks !== undefined) return void blocks.add(block)
-    this.timers.set(timer, new Set([block]))
-    changes.push({ timer: this.timerName(timer), afterMs, dueAt, command: { kind: 'time-up', ...this.name, timer } })
+  #attachTimer(run: UnacknowledgedRecord, block: UnacknowledgedOffsetBlock, changes: Change[]): string | null {
+    const { timer, timerMs: afterMs } = run
+    if (timer === null) return null
+    let known = this.timers.get(timer)
+    if (known === undefined) {
+      this.timers.set(timer, (known = { name: timer, blocks: new Map() }))
+      const dueAt =
+        run.state === 'leased' && run.dueAt !== undefined
+          ? Math.max(run.dueAt, this.#host.now() + LEASE_GRACE_MS)
+          : run.dueAt
+      changes.push({ timer: this.timerName(timer), afterMs, dueAt, command: { kind: 'time-up', ...this.name, timer } })
+    }
+    known.blocks.set(block, (known.blocks.get(block) ?? 0) + 1)
+    return known.name
   }
 
   #detachTimer(timer: string, block: UnacknowledgedOffsetBlock, changes: Change[]): void {
-    const blocks = this.timers.get(timer)
-    if (blocks?.delete(block) !== true || blocks.size > 0) return
+    const { blocks } = this.timers.get(timer)!
+    const left = blocks.get(block)! - 1
+    if (left > 0) blocks.set(block, left)
+    else blocks.delete(block)
+    if (blocks.size > 0) return
     this.timers.delete(timer)
     changes.push({ timer: this.timerName(timer), afterMs: null })
   }
@@ -130,30 +211,6 @@ export class QueueState {
     return { timer: this.timerName(timer), afterMs: 0, command: { kind: 'time-up', ...this.name, timer } }
   }
 
-  /**
-   * Returns the lowest offsets that are ready for redelivery and neither blocked by key order nor skipped. They include up
-   * to `perKeyMax` consecutive records of each key.
-   */
-  readyIn(
-    partition: QueuePartition,
-    limit: number,
-    isSkipped?: (partition: number, offset: number) => boolean,
-    perKeyMax = 1,
-  ): number[] {
-    const lines = this.keyOrder
-    if (lines === null && isSkipped === undefined) return partition.offsetsIn('ready', limit)
-    const selected = new Map<number, number>()
-    return partition.offsetsIn('ready', limit, (offset, { keyHash }) => {
-      const rank = keyHash === undefined ? 0 : (selected.get(keyHash) ?? 0)
-      const isBlocked =
-        keyHash !== undefined &&
-        (rank >= perKeyMax || lines?.isNext(keyHash, partition.partition, offset, rank) === false)
-      if (isBlocked || isSkipped?.(partition.partition, offset) === true) return false
-      if (keyHash !== undefined) selected.set(keyHash, rank + 1)
-      return true
-    })
-  }
-
   /** Whether any record that was already read is ready for delivery. */
   get hasReady(): boolean {
     for (const { unacknowledgedCounts } of this.partitions.values()) if (unacknowledgedCounts.ready > 0) return true
@@ -169,9 +226,11 @@ export class QueueState {
     for (const at of this.partitions.values()) {
       const { partition } = at
       const shared = new Map<string, DeadLetterRecordSet>()
-      for (const run of at.unacknowledgedCounts.dead === 0 ? NO_RUNS : at.ascending().flatMap(({ runs }) => runs)) {
-        const { state, lease } = run
-        if (state !== 'dead' || lease === null) continue
+      let missing = 0
+      for (const run of deaths.length === limit ? [] : at.runsIn('uncopied')) {
+        const lease = run.lease!
+        // A group is copied under one idempotency key, so the search continues until every group is complete.
+        if (deaths.length === limit && missing === 0) break
         const isShared = lease.endsWith(SHARED_LEASE_SUFFIX)
         for (let offset = run.offset; offset < run.offset + run.count; offset++) {
           let death = shared.get(lease)
@@ -180,8 +239,10 @@ export class QueueState {
             death = { partition, lease, name: isShared ? lease : `${offset}/${lease}`, records: new Map() }
             deaths.push(death)
             if (isShared) shared.set(lease, death)
+            missing += isShared ? at.uncopiedByLease.get(lease)! : 1
           }
           death.records.set(offset, run)
+          missing--
         }
       }
     }
@@ -190,21 +251,23 @@ export class QueueState {
 
   /** Number of dead records that still have to be copied to the dead-letter topic. */
   get uncopied(): number {
-    const { settings } = this.record!
+    const { deadLetter, results } = this.record!.settings
+    if (deadLetter === null && results === null) return 0
     let count = 0
-    for (const { unacknowledgedCounts, blocks } of this.partitions.values()) {
-      if (unacknowledgedCounts.dead === 0) continue
-      for (const { runs } of blocks.values())
-        for (const run of runs) if (isAwaitingDeadLetterCopy(run, settings)) count += run.count
-    }
+    for (const { uncopiedCount } of this.partitions.values()) count += uncopiedCount
     return count
   }
 
   get view(): QueueView {
     const { settings, createdAt } = this.record!
-    const positions = [...this.partitions.values()].map((partition) => partition.view)
+    const positions = [...this.partitions.values()].map(({ view }) => ({
+      ...view,
+      isFull: this.isFull(view.partition),
+    }))
     positions.sort((a, b) => a.partition - b.partition)
-    return { ...this.name, settings, createdAt, totals: this.totals, places: positions }
+    const isFairnessLimited =
+      settings.fair && positions.some(({ partition }) => this.roomFor('read-ahead', partition) <= 0)
+    return { ...this.name, settings, createdAt, totals: this.totals, places: positions, isFairnessLimited }
   }
 }
 
@@ -237,115 +300,4 @@ export function isAwaitingDeadLetterCopy(
   { deadLetter, results }: QueueSettings,
 ): boolean {
   return state === 'dead' && lease !== null && (deadLetter !== null || results !== null)
-}
-
-function firstLiveIn(runs: readonly UnacknowledgedOffsetRange[]): number {
-  return runs.find(({ state }) => state !== 'dead')?.offset ?? Infinity
-}
-
-function finite(offset: number): number | null {
-  return offset === Infinity ? null : offset
-}
-
-export interface UnacknowledgedOffsetBlock {
-  readonly partition: number
-  readonly block: number
-  readonly runs: readonly UnacknowledgedOffsetRange[]
-}
-
-export class QueuePartition {
-  readonly partition: number
-  /**
-   * The first unread offset. Null if the queue has not read anything yet, in which case it starts at the first record.
-   */
-  nextOffset: number | null = null
-  /**
-   * The keys whose backlog is too long to track. Each deferred key has undelivered records below `nextOffset`, and no
-   * state is stored for those records.
-   */
-  deferred: readonly DeferredKey[] = []
-  /** The epoch of the latest data loss for which the queue has been rewound, or 0 if there has been none. */
-  lossEpoch = 0
-  readonly blocks = new Map<number, UnacknowledgedOffsetBlock>()
-  readonly unacknowledgedCounts: Counts = { ready: 0, leased: 0, waiting: 0, dead: 0 }
-
-  constructor(partition: number) {
-    this.partition = partition
-  }
-
-  get hasNoState(): boolean {
-    return this.nextOffset === null && this.blocks.size === 0
-  }
-
-  get unacknowledgedCount(): number {
-    const { ready, leased, waiting, dead } = this.unacknowledgedCounts
-    return ready + leased + waiting + dead
-  }
-
-  /**
-   * Whether the partition has reached the maximum number of unacknowledged records. A full partition delivers no new
-   * records.
-   */
-  get isFull(): boolean {
-    return this.unacknowledgedCount >= limits.QUEUE_HELD_MAX
-  }
-
-  runsOf(block: number): readonly UnacknowledgedOffsetRange[] {
-    return this.blocks.get(block)?.runs ?? NO_RUNS
-  }
-
-  /** Returns the state of a record, or undefined if it is acknowledged or was never delivered. */
-  at(offset: number): UnacknowledgedRecord | undefined {
-    return this.runsOf(Math.floor(offset / OFFSETS_PER_QUEUE_BLOCK)).find((run) => {
-      return offset >= run.offset && offset < run.offset + run.count
-    })
-  }
-
-  /** Returns the lowest offsets in `state` in ascending order, filtered by `isWanted` if it is given. */
-  offsetsIn(
-    state: UnacknowledgedState,
-    limit: number,
-    isWanted?: (offset: number, unacknowledged: UnacknowledgedRecord) => boolean,
-  ): number[] {
-    const offsets: number[] = []
-    if (this.unacknowledgedCounts[state] === 0) return offsets
-    for (const { runs } of this.ascending()) {
-      for (const run of runs) {
-        const isTwice = NARU_INJECT_BUGS && isBugInjected('lease-twice') && state === 'ready' && run.state === 'leased'
-        if (run.state !== state && !isTwice) continue
-        for (let i = 0; i < run.count && offsets.length < limit; i++) {
-          if (isWanted?.(run.offset + i, run) !== false) offsets.push(run.offset + i)
-        }
-      }
-      if (offsets.length >= limit || offsets.length === this.unacknowledgedCounts[state]) break
-    }
-    return offsets
-  }
-
-  count(runs: readonly UnacknowledgedOffsetRange[], sign: 1 | -1): void {
-    for (const { state, count } of runs) this.unacknowledgedCounts[state] += sign * count
-  }
-
-  get view(): QueuePartitionPosition {
-    const { partition, nextOffset, unacknowledgedCounts } = this
-    let firstHeld = Infinity
-    let firstLive = Infinity
-    for (const { runs } of this.blocks.values()) {
-      firstHeld = Math.min(firstHeld, runs[0].offset)
-      if (runs[0].offset < firstLive) firstLive = Math.min(firstLive, firstLiveIn(runs))
-    }
-    let deferredCount = 0
-    for (const { offset, count } of this.deferred) {
-      firstHeld = Math.min(firstHeld, offset)
-      firstLive = Math.min(firstLive, offset)
-      deferredCount += count
-    }
-    const positions = { deferredCount, firstHeld: finite(firstHeld), firstLive: finite(firstLive) }
-    return { partition, nextOffset: nextOffset ?? 0, ...positions, held: { ...unacknowledgedCounts } }
-  }
-
-  /** Returns the blocks in offset order. The order of the map depends on the writes and differs after a load. */
-  ascending(): UnacknowledgedOffsetBlock[] {
-    return [...this.blocks.values()].sort((a, b) => a.block - b.block)
-  }
 }

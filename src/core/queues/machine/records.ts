@@ -16,42 +16,15 @@ import { PUSH_SETTINGS, type PushCredentials } from './push-settings.ts'
 import { storedSettings, storedSettingsSchema, withDefaults } from './setting-table.ts'
 import { QUEUE_SETTINGS, type QueueSettings } from './settings.ts'
 import { type QueueTotals, QUEUE_TOTALS_SCHEMA } from './totals.ts'
+import { PACKED_BLOCK_SCHEMA, packRuns, unpackRuns } from './packed-runs.ts'
+import { RUN_SCHEMA, type UnacknowledgedOffsetRange } from './unacknowledged-record.ts'
+
+export type { UnacknowledgedOffsetRange, UnacknowledgedRecord } from './unacknowledged-record.ts'
 
 const { isCount, isString, listOf, nullable, oneOf, optional, strictObject } = schema
 
 /** Number of offsets per block. It is small, because an acknowledgement rewrites the entire block. */
 export const OFFSETS_PER_QUEUE_BLOCK = 64
-
-const UNACKNOWLEDGED_SCHEMA = {
-  state: oneOf('ready', 'leased', 'waiting', 'dead'),
-  /** Number of counted delivery attempts, including the current one. */
-  attempts: isCount,
-  /**
-   * The name of the current delivery's lease. If the lease expires, the record keeps this name until its next delivery,
-   * so that a late acknowledgement is accepted. A dead record keeps a lease name until the record is copied to the
-   * dead-letter topic.
-   */
-  lease: nullable(isString),
-  /** The name of the timer that ends the lease or the backoff. The timer fires `timerMs` after it was started. */
-  timer: nullable(isString),
-  timerMs: isCount,
-  /** The wall-clock time at which the backoff of a waiting record ends. Stored from feature level 7. */
-  dueAt: optional(isCount),
-  /** The reason for the last failed delivery, if one was given. A leased record keeps only that of an unexplained failure. */
-  reason: nullable(isString),
-  /** Number of deliveries that failed without a response from their receiver. Stored from feature level 7. */
-  unexplainedCount: optional(isCount),
-  /** The hash of the record's key, if the queue preserves key order. Keys with the same hash are treated as one key. */
-  keyHash: optional(isCount),
-}
-
-/** The state of a record that the queue has read but that is not acknowledged yet. */
-export type UnacknowledgedRecord = Infer<typeof UNACKNOWLEDGED_SCHEMA>
-
-const RUN_SCHEMA = { offset: isCount, count: isCount, ...UNACKNOWLEDGED_SCHEMA }
-
-/** A range of consecutive offsets with the same state. */
-export type UnacknowledgedOffsetRange = Infer<typeof RUN_SCHEMA>
 
 const PUSH_SCHEMA = {
   url: isString,
@@ -111,6 +84,8 @@ const POSITION_SCHEMA = {
   deferred: optional(listOf(strictObject(DEFERRED_KEY_SCHEMA))),
   /** The epoch of the latest data loss for which the queue has been rewound. Stored from feature level 7 on. */
   lossEpoch: optional(isCount),
+  /** The leader epoch of the record before `nextOffset`, which reveals a truncated log. Stored from feature level 8. */
+  epoch: optional(isCount),
 }
 
 export interface QueuePositionRecord extends QueueId, Infer<typeof POSITION_SCHEMA> {
@@ -145,17 +120,28 @@ export function queuePositionRecord(
   partition: number,
   nextOffset: number,
   deferred: readonly DeferredKey[],
+  epoch?: number,
 ): QueuePositionRecord {
-  return { kind: 'place', topicId, queue, partition, nextOffset, ...(deferred.length === 0 ? null : { deferred }) }
+  return {
+    kind: 'place',
+    topicId,
+    queue,
+    partition,
+    nextOffset,
+    epoch,
+    ...(deferred.length === 0 ? null : { deferred }),
+  }
 }
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
+const PACKED_PREFIX = encoder.encode('{"packed"')
 const NUMBER = /^\d{1,15}$/
 
 export const queueRecordCodec = {
-  encode(record: QueueRecord): StoredRecord {
-    return { key: encoder.encode(keyOf(record)), value: valueOf(record) }
+  /** `isPacked` selects the compact form of blocks, which requires feature level 8. */
+  encode(record: QueueRecord, isPacked = false): StoredRecord {
+    return { key: encoder.encode(keyOf(record)), value: valueOf(record, isPacked) }
   },
 
   /** Decodes a stored record. Throws `UnreadableRecordError` if its key or value is invalid. */
@@ -202,7 +188,9 @@ export const queueRecordCodec = {
     }
     if (kind === 'block' && numbers.length === 2) {
       if (value === null) return { kind: 'block-removed', topicId, queue, partition, block }
-      const { runs } = parseStoredJson(kind, value, BLOCK_SCHEMA)
+      const runs = PACKED_PREFIX.every((byte, i) => value[i] === byte)
+        ? unpackRuns(parseStoredJson(kind, value, PACKED_BLOCK_SCHEMA))
+        : parseStoredJson(kind, value, BLOCK_SCHEMA).runs
       if (!areWithin(runs, block)) throw new UnreadableRecordError('the offset ranges do not match their block')
       return { kind, topicId, queue, partition, block, runs }
     }
@@ -228,7 +216,7 @@ function keyOf(record: QueueRecord): string {
   }
 }
 
-function valueOf(record: QueueRecord): Uint8Array | null {
+function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
   switch (record.kind) {
     case 'queue-removed':
     case 'totals-removed':
@@ -244,11 +232,11 @@ function valueOf(record: QueueRecord): Uint8Array | null {
       )
     }
     case 'place': {
-      const { nextOffset, deferred, lossEpoch } = record
-      return encoder.encode(JSON.stringify({ nextOffset, deferred, lossEpoch }))
+      const { nextOffset, deferred, lossEpoch, epoch } = record
+      return encoder.encode(JSON.stringify({ nextOffset, deferred, lossEpoch, epoch }))
     }
     case 'block':
-      return encoder.encode(JSON.stringify({ runs: record.runs }))
+      return encoder.encode(JSON.stringify(isPacked ? packRuns(record.runs) : { runs: record.runs }))
   }
 }
 

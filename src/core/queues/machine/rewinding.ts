@@ -28,8 +28,13 @@ export function hasReadLostRecords(queue: QueueState, partition: number, losses:
 
 /** Returns the records that rewind one partition. If `needsRewind` is still true afterwards, it must be repeated. */
 export function rewindPartition(queue: QueueState, partition: number, losses: readonly PartitionLoss[]): QueueRewind {
+  const end = firstReusedOffset(losses, queue.partitions.get(partition)?.lossEpoch ?? 0)
+  return rewindTo(queue, partition, end, lossEpochOf(losses))
+}
+
+/** Returns the records that make the queue forget the offsets from `end` on. The position moves in the last step. */
+export function rewindTo(queue: QueueState, partition: number, end: number, lossEpoch: number): QueueRewind {
   const known = queue.partitions.get(partition)
-  const end = firstReusedOffset(losses, known?.lossEpoch ?? 0)
   const records: QueueRecord[] = []
   let lostCount = 0
   for (const { block, runs: all } of known?.blocks.values() ?? []) {
@@ -47,6 +52,6 @@ export function rewindPartition(queue: QueueState, partition: number, losses: re
   const deferred = (known?.deferred ?? []).filter(({ offset }) => offset < end)
   for (const { offset, count } of known?.deferred ?? []) if (offset >= end) lostCount += count
   const position = queuePositionRecord(queue.name, partition, Math.min(known?.nextOffset ?? 0, end), deferred)
-  records.push({ ...position, ...lossEpochField(lossEpochOf(losses)) })
+  records.push({ ...position, ...lossEpochField(lossEpoch) })
   return { records, lostCount }
 }

@@ -167,6 +167,41 @@ export const QUEUE_SETTINGS = {
     help: 'topic with a key index that stores the result of each job; created if it does not exist',
     negatedHelp: 'stop storing the results of jobs',
   },
+  fair: {
+    kind: 'boolean',
+    default: false,
+    featureLevel: 8,
+    about:
+      'If true, the next record comes from the key with the fewest leased records, and equal keys take turns. The ' +
+      'backlog of one key then does not delay the others.',
+    summary: 'True if the keys of the records take turns.',
+    help: 'let record keys take turns, so that the backlog of one key does not delay the others',
+    negatedHelp: 'deliver records in the order of their offsets',
+  },
+  inFlightPerKeyMax: {
+    kind: 'integer',
+    default: null,
+    min: 1,
+    max: limits.QUEUE_IN_FLIGHT_MAX,
+    featureLevel: 8,
+    about: 'Maximum number of leased records with the same key. Requires `fair`. Null (the default) means no limit.',
+    summary: 'Maximum number of leased records with the same key, or null for no limit.',
+    help: 'maximum number of leased records with the same key; requires --fair',
+    negatedHelp: 'remove the in-flight limit per key',
+    emptyLabel: 'no limit',
+  },
+  ratePerKeyPerS: {
+    kind: 'number',
+    default: null,
+    min: 0.00001,
+    max: limits.QUEUE_RATE_PER_S_MAX,
+    featureLevel: 8,
+    about: 'Maximum number of deliveries per second for each key. Requires `fair`. Null (the default) means no limit.',
+    summary: 'Maximum number of deliveries per second for each key, or null for no limit.',
+    help: 'maximum deliveries per second for each key; requires --fair',
+    negatedHelp: 'remove the rate limit per key',
+    emptyLabel: 'no limit',
+  },
 } as const satisfies SettingTable
 
 export interface QueueSettings extends SettingValues<typeof QUEUE_SETTINGS> {
@@ -175,14 +210,6 @@ export interface QueueSettings extends SettingValues<typeof QUEUE_SETTINGS> {
 }
 
 export const DEFAULT_QUEUE_SETTINGS: QueueSettings = { ...withDefaults(QUEUE_SETTINGS), push: null }
-
-/**
- * Maximum number of dead records that each partition retains for a redrive. Dead records beyond this limit exist only
- * in the dead-letter topic.
- */
-export function retainedDeadRecordsMax(): number {
-  return limits.QUEUE_HELD_MAX / 2
-}
 
 /** Returns the retry delay after the given number of failed deliveries. */
 export function redeliveryBackoffMs({ backoffMs }: QueueSettings, attempts: number): number {

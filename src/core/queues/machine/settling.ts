@@ -10,10 +10,9 @@ import type {
   FailedDeliveries,
   FailedDelivery,
   SettleReceiptsCommand,
-  SettleDeadRecordsCommand,
   QueueSettlement,
 } from './commands.ts'
-import { type QueueDecision, rejectQueueCommand } from './decision.ts'
+import { type DecisionContext, type QueueDecision, rejectQueueCommand } from './decision.ts'
 import {
   isUnexplainedFailure,
   LEASE_ENDED_REASON,
@@ -22,23 +21,49 @@ import {
   TTL_EXPIRED_REASON,
 } from './failure-reasons.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
-import { isLeaseForPartition } from './lease-name.ts'
-import { isAwaitingDeadLetterCopy, deadLetterGroupLeaseId, type QueueState } from './queue.ts'
+import { NO_KEY_HASH } from './key-index.ts'
+import { isLeaseForPartition, isLeaseSinceLoss } from './lease-name.ts'
+import { deadLetterGroupLeaseId, type QueueState } from './queue.ts'
 import type { UnacknowledgedRecord } from './records.ts'
-import { redeliveryBackoffMs, retainedDeadRecordsMax, type QueueSettings } from './settings.ts'
+import { redeliveryBackoffMs, type QueueSettings } from './settings.ts'
 
-/** The circumstances under which a delivery fails. */
-export interface FailureContext {
-  readonly now: number
-  /** Whether the cluster's feature level allows storing a record's `dueAt` and `unexplainedCount`. */
-  readonly canStoreDetails: boolean
+/** Once a queue has this many timers, retries that are due at nearly the same time share one. */
+const EXACT_TIMERS_MAX = 1_000
+/** Sharing a timer delays a retry by at most this fraction of its backoff, and by at most `SHARED_TIMER_STEP_MS_MAX`. */
+const SHARED_TIMER_STEP_RATIO = 0.01
+const SHARED_TIMER_STEP_MS_MAX = 8_192
+
+interface FailureContext extends DecisionContext {
+  readonly sharesTimers: boolean
+}
+
+function failureContext(queue: QueueState, context: DecisionContext): FailureContext {
+  return { ...context, sharesTimers: context.hasLevel8 && queue.timers.size >= EXACT_TIMERS_MAX }
+}
+
+/** Returns the timer fields of a record that waits for `delayMs`. `name` must be unique to the decision. */
+function backoffTimer(
+  name: string,
+  delayMs: number,
+  { now, canStoreDetails, sharesTimers }: FailureContext,
+): Pick<UnacknowledgedRecord, 'timer' | 'timerMs' | 'dueAt'> {
+  const exactAt = Math.ceil(now) + delayMs
+  if (!sharesTimers)
+    return { timer: `${name}.${delayMs}`, timerMs: delayMs, dueAt: canStoreDetails ? exactAt : undefined }
+  const stepMs = Math.min(
+    SHARED_TIMER_STEP_MS_MAX,
+    2 ** Math.floor(Math.log2(Math.max(1, delayMs * SHARED_TIMER_STEP_RATIO))),
+  )
+  const dueAt = Math.ceil(exactAt / stepMs) * stepMs
+  return { timer: `~${dueAt}`, timerMs: delayMs + stepMs, dueAt }
 }
 
 export function decideSettleReceipts(
   queue: QueueState,
   { receipts, settlement, timer, isInHistory, areResultsStored }: SettleReceiptsCommand,
-  context: FailureContext,
+  decisionContext: DecisionContext,
 ): QueueDecision<'settle'> {
+  const context = failureContext(queue, decisionContext)
   const { settings } = queue.record!
   if (settlement.kind === 'ack' && areResultsStored !== true) {
     if (settings.results !== null) return { records: [], reply: { kind: 'results-due', topic: settings.results } }
@@ -50,18 +75,25 @@ export function decideSettleReceipts(
   const isFailure = kind === 'nack' || (kind === 'set-visibility' && settlement.leaseMs === 0)
   const failures: FailedDelivery[] = []
   let leasableCount = settlement.kind === 'set-visibility' ? queue.leasableCount : 0
+  const renewedKeys: number[] = []
+  const takeKeySlot = ({ keyHash = NO_KEY_HASH }: UnacknowledgedRecord): boolean => {
+    if (settings.inFlightPerKeyMax === null || keyHash === NO_KEY_HASH) return true
+    renewedKeys.push(keyHash)
+    const renewed = renewedKeys.filter((one) => one === keyHash).length
+    return queue.keys.all.get(keyHash)!.leased + renewed <= settings.inFlightPerKeyMax
+  }
   let settled = 0
   let count = 0
   for (; count < receipts.length && !draft.isFull; count++) {
     const { partition, offset, lease } = receipts[count]
     const unacknowledged = draft.get(partition, offset)
     const isTaken = NARU_INJECT_BUGS && isBugInjected('ack-lapsed-lease') && settlement.kind === 'ack'
-    const isHeld = unacknowledged !== null && isHeldUnder(unacknowledged, lease)
+    const isHeld = unacknowledged !== null && isHeldUnder(queue, unacknowledged, receipts[count], settlement)
     if (isHeld && settlement.kind === 'set-visibility' && unacknowledged.state !== 'leased') {
       if (settlement.leaseMs === 0) continue
       // In a key-ordered queue, another record of the key may have been leased since this lease expired.
-      if (settings.order === 'key' || leasableCount-- <= 0) lost.push(count)
-      else draft.set(partition, offset, leasedAgain(unacknowledged, timer, settlement.leaseMs))
+      if (settings.order === 'key' || !takeKeySlot(unacknowledged) || leasableCount-- <= 0) lost.push(count)
+      else draft.set(partition, offset, leasedAgain(unacknowledged, timer, settlement.leaseMs, context))
       continue
     }
     const isLateAck = isHeld && settlement.kind === 'ack'
@@ -79,9 +111,17 @@ export function decideSettleReceipts(
   return { records: draft.records(), reply, isLazy: kind === 'extend', counts }
 }
 
-/** Whether a receipt with this lease can acknowledge the record. */
-export function isHeldUnder(record: UnacknowledgedRecord | undefined, lease: string): boolean {
-  return record?.lease === lease && record.state !== 'dead'
+/** Whether a receipt can acknowledge the record. */
+export function isHeldUnder(
+  queue: QueueState,
+  record: UnacknowledgedRecord | undefined,
+  { partition, lease }: DeliveryReceipt,
+  settlement: QueueSettlement,
+): boolean {
+  if (record === undefined || record.state === 'dead') return false
+  if (record.lease === lease) return true
+  if (settlement.kind !== 'ack' || settlement.isAnyLease !== true || record.attempts === 0) return false
+  return isLeaseForPartition(queue, partition, lease) && isLeaseSinceLoss(queue, partition, lease)
 }
 
 function describeFailure(
@@ -126,7 +166,7 @@ function applySettlement(
         : failDelivery(unacknowledged, settings, { ...context, delayMs, reason, timer, death: timer })
     }
     case 'set-visibility': {
-      if (settlement.leaseMs > 0) return leasedAgain(unacknowledged, timer, settlement.leaseMs)
+      if (settlement.leaseMs > 0) return leasedAgain(unacknowledged, timer, settlement.leaseMs, context)
       const failure = { ...context, delayMs: null, reason: LEASE_ENDED_REASON, timer, death: timer }
       return keepLeaseName(failDelivery(unacknowledged, settings, failure), unacknowledged)
     }
@@ -136,24 +176,24 @@ function applySettlement(
       const released = ready(unacknowledged, unacknowledged.attempts - 1, unacknowledged.reason)
       const { delayMs: timerMs } = settlement
       if (timerMs === 0) return released
-      return {
-        ...released,
-        state: 'waiting',
-        timer: `${timer}.${timerMs}`,
-        timerMs,
-        dueAt: Math.ceil(context.now) + timerMs,
-      }
+      return { ...released, state: 'waiting', ...backoffTimer(timer, timerMs, context) }
     }
     case 'extend':
-      if (settlement.leaseMs !== null) return { ...unacknowledged, timer, timerMs: settlement.leaseMs }
+      if (settlement.leaseMs !== null)
+        return { ...unacknowledged, timer, timerMs: settlement.leaseMs, dueAt: undefined }
       // The records may have leases of different durations, and each duration needs its own timer.
-      return { ...unacknowledged, timer: `${timer}-${unacknowledged.timerMs}` }
+      return { ...unacknowledged, timer: `${timer}-${unacknowledged.timerMs}`, dueAt: undefined }
   }
 }
 
-function leasedAgain(before: UnacknowledgedRecord, timer: string, timerMs: number): UnacknowledgedRecord {
-  const { dueAt: _, ...unacknowledged } = before
-  return { ...unacknowledged, state: 'leased', timer, timerMs }
+function leasedAgain(
+  before: UnacknowledgedRecord,
+  timer: string,
+  timerMs: number,
+  { now, hasLevel8 }: DecisionContext,
+): UnacknowledgedRecord {
+  const keepsDeadline = hasLevel8 && (before.state !== 'leased' || before.dueAt !== undefined)
+  return { ...before, state: 'leased', timer, timerMs, dueAt: keepsDeadline ? Math.ceil(now) + timerMs : undefined }
 }
 
 /** Keeps the name of an expired lease, so that its receipt is still recognized. */
@@ -174,8 +214,9 @@ interface Failure extends FailureContext {
 function failDelivery(
   unacknowledged: UnacknowledgedRecord,
   settings: QueueSettings,
-  { delayMs, reason, timer, death, now, canStoreDetails }: Failure,
+  failure: Failure,
 ): UnacknowledgedRecord {
+  const { delayMs, reason, timer, death, canStoreDetails } = failure
   const attempts = unacknowledged.attempts + (NARU_INJECT_BUGS && isBugInjected('count-failure-twice') ? 1 : 0)
   const { attemptsMax } = settings
   if (attemptsMax > 0 && attempts >= attemptsMax) return markDeadInGroup(unacknowledged, reason, death)
@@ -185,12 +226,7 @@ function failDelivery(
       ? { ...unacknowledged, unexplainedCount: (unacknowledged.unexplainedCount ?? 0) + 1 }
       : unacknowledged
   if (timerMs === 0) return ready(failed, attempts, reason)
-  const backoff = {
-    timer: `${timer}.${timerMs}`,
-    timerMs,
-    ...(canStoreDetails ? { dueAt: Math.ceil(now) + timerMs } : null),
-  }
-  return { ...failed, state: 'waiting', attempts, lease: null, ...backoff, reason }
+  return { ...failed, state: 'waiting', attempts, lease: null, ...backoffTimer(timer, timerMs, failure), reason }
 }
 
 /**
@@ -210,17 +246,11 @@ function markDeadInGroup(
  * is copied to the dead-letter topic.
  */
 function dead(unacknowledged: UnacknowledgedRecord, reason: string | null): UnacknowledgedRecord {
-  return { ...unacknowledged, state: 'dead', timer: null, timerMs: 0, reason }
+  return { ...unacknowledged, state: 'dead', timer: null, timerMs: 0, dueAt: undefined, reason }
 }
 
 function ready(before: UnacknowledgedRecord, attempts: number, reason: string | null): UnacknowledgedRecord {
-  const { dueAt: _, ...unacknowledged } = before
-  return { ...unacknowledged, state: 'ready', attempts, lease: null, timer: null, timerMs: 0, reason }
-}
-
-function redriven(before: UnacknowledgedRecord): UnacknowledgedRecord {
-  const { unexplainedCount: _, ...unacknowledged } = before
-  return ready(unacknowledged, 0, null)
+  return { ...before, state: 'ready', attempts, lease: null, timer: null, timerMs: 0, dueAt: undefined, reason }
 }
 
 /**
@@ -230,8 +260,9 @@ function redriven(before: UnacknowledgedRecord): UnacknowledgedRecord {
 export function decideQueueTimerExpiry(
   queue: QueueState,
   timer: string,
-  context: FailureContext,
+  decisionContext: DecisionContext,
 ): QueueDecision<'time-up'> {
+  const context = failureContext(queue, decisionContext)
   const { settings } = queue.record!
   const draft = new UnacknowledgedRecordChangeSet(queue)
   const failures: FailedDelivery[] = []
@@ -240,7 +271,7 @@ export function decideQueueTimerExpiry(
     reply: { kind: 'time-taken', ...failedField(queue, failures) },
     counts: { failed: failures.length },
   })
-  for (const { partition, block, runs } of queue.timers.get(timer) ?? []) {
+  for (const { partition, block, runs } of queue.timers.get(timer)?.blocks.keys() ?? []) {
     if (draft.isFull) return { ...decision(), timers: [queue.refireTimer(timer)] }
     // Include the block number in the name of the group of dead records. This keeps the name unique if a later decision
     // handles the remaining blocks of this timer.
@@ -263,68 +294,21 @@ export function decideDeadLetterCopied(
   { receipts, wereCopied }: DeadLetterCopiedCommand,
 ): QueueDecision<'dead-copied'> {
   const draft = new UnacknowledgedRecordChangeSet(queue)
-  /** Number of dead records that remain in each partition. */
-  const dead = new Map<number, number>()
+  /** The room for dead records that remains in each partition. */
+  const rooms = new Map<number, number>()
+  let evicted = 0
   for (const { partition, offset, lease } of receipts) {
     const unacknowledged = draft.get(partition, offset)
     if (unacknowledged?.state !== 'dead' || unacknowledged.lease !== lease || draft.isFull) continue
-    const left = dead.get(partition) ?? queue.partitions.get(partition)?.unacknowledgedCounts.dead ?? 0
+    const room = rooms.get(partition) ?? queue.roomFor('dead', partition)
     const { keepDead, deadLetter } = queue.record!.settings
-    const hasRoom = left <= retainedDeadRecordsMax()
+    const hasRoom = room >= 0
     // Without a dead-letter topic, a surplus expired record was kept only until its result was stored.
     const isSurplus = !hasRoom && deadLetter === null && unacknowledged.reason === TTL_EXPIRED_REASON
     const isRetained = wereCopied ? keepDead && hasRoom : !isSurplus
-    if (!isRetained) dead.set(partition, left - 1)
+    rooms.set(partition, isRetained ? room : room + 1)
+    if (wereCopied && keepDead && !hasRoom) evicted++
     draft.set(partition, offset, isRetained ? { ...unacknowledged, lease: null } : null)
   }
-  return { records: draft.records(), reply: { kind: 'copies-kept' } }
-}
-
-/**
- * Redrives or discards dead records. Redriven records restart at attempt 1. Records that are not yet copied to the
- * dead-letter topic stay dead.
- */
-export function decideSettleDeadRecords(
-  queue: QueueState,
-  { kind, limit, from, until, only, gone }: SettleDeadRecordsCommand,
-): QueueDecision<'redrive' | 'discard-dead'> {
-  const draft = new UnacknowledgedRecordChangeSet(queue)
-  const { settings } = queue.record!
-  let count = 0
-  let uncopied = 0
-  let isMore = false
-  for (const [partition, offsets] of gone) {
-    for (const offset of offsets) {
-      isMore = draft.isFull
-      if (isMore) break
-      const unacknowledged = draft.get(partition, offset)
-      if (
-        unacknowledged !== null &&
-        unacknowledged.state !== 'leased' &&
-        !isAwaitingDeadLetterCopy(unacknowledged, settings)
-      )
-        draft.set(partition, offset, null)
-    }
-  }
-  for (const all of isMore ? [] : queue.partitions.values()) {
-    const { partition } = all
-    const [first, end] = [from.get(partition) ?? 0, until?.get(partition) ?? Infinity]
-    const isMissing = (offset: number): boolean => gone.get(partition)?.has(offset) === true
-    const isWanted = (offset: number, unacknowledged: UnacknowledgedRecord): boolean => {
-      if (offset < first || offset >= end || isMissing(offset)) return false
-      if (only !== undefined && only.get(partition)?.has(offset) !== true) return false
-      if (!isAwaitingDeadLetterCopy(unacknowledged, settings)) return true
-      uncopied++
-      return false
-    }
-    for (const offset of all.offsetsIn('dead', limit - count + 1, isWanted)) {
-      isMore = count === limit || draft.isFull
-      if (isMore) break
-      const unacknowledged = kind === 'redrive' ? draft.get(partition, offset) : null
-      draft.set(partition, offset, unacknowledged === null ? null : redriven(unacknowledged))
-      count++
-    }
-    if (isMore) break
-  }
-  return { records: draft.records(), reply: { kind: 'dead-settled', count, uncopied, isMore } }
+  return { records: draft.records(), reply: { kind: 'copies-kept' }, counts: { evicted } }
 }

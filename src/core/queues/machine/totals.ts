@@ -2,7 +2,22 @@
 
 import { type Infer, schema } from '../../base/index.ts'
 
-const { isCount, nullable, oneOf, optional } = schema
+const { isCount, isString, listOf, nullable, oneOf, optional, strictObject } = schema
+
+const BULK_OPERATION_SCHEMA = {
+  id: isString,
+  action: oneOf('redrive', 'discard-dead', 'retry'),
+  /** Selects the records whose last failure had this reason. The empty string selects those without one. */
+  reason: optional(isString),
+  limit: optional(isCount),
+  /** Number of records that the operation has changed so far. */
+  count: isCount,
+  /** The offsets that remain to be searched. The operation has ended if there are none. */
+  ranges: listOf(strictObject({ partition: isCount, from: isCount, until: isCount })),
+}
+
+/** An operation that redrives or discards dead records, or ends the backoff of waiting ones. */
+export type BulkOperation = Infer<typeof BULK_OPERATION_SCHEMA>
 
 export const QUEUE_TOTALS_SCHEMA = {
   /** Number of acknowledged records. */
@@ -15,6 +30,10 @@ export const QUEUE_TOTALS_SCHEMA = {
   lostAt: nullable(isCount),
   /** Set if an accepted data loss caused that increase. Requires feature level 7. */
   lostBy: optional(oneOf('recovery')),
+  /** Number of dead records that the queue had no room for, and left to the dead-letter topic. Requires feature level 8. */
+  evicted: optional(isCount),
+  /** The latest bulk operations that took more than one step. Requires feature level 8. */
+  operations: optional(listOf(strictObject(BULK_OPERATION_SCHEMA))),
 }
 
 /** The running totals of a queue. */

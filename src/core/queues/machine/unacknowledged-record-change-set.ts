@@ -12,6 +12,7 @@ import {
   type UnacknowledgedOffsetRange,
   type QueueRecord,
 } from './records.ts'
+import { isSameState, rangeOf } from './unacknowledged-record.ts'
 
 /**
  * Size limit for the JSON records of one decision. The last block that is added may exceed this limit, which is safe
@@ -103,34 +104,12 @@ function bytesOf({ reason }: UnacknowledgedRecord): number {
 
 function runsOf(slots: readonly (UnacknowledgedRecord | null)[], from: number): UnacknowledgedOffsetRange[] {
   const runs: UnacknowledgedOffsetRange[] = []
-  let last: { offset: number; count: number; held: UnacknowledgedRecord } | null = null
-  const end = (): void => {
-    if (last !== null) runs.push({ ...last.held, offset: last.offset, count: last.count })
-  }
-  for (const [i, held] of slots.entries()) {
-    if (last !== null && held !== null && last.offset + last.count === from + i && isSame(last.held, held)) {
-      last.count++
-      continue
-    }
+  for (let start = 0, end = 1; start < slots.length; start = end++) {
+    const held: (UnacknowledgedRecord & Partial<UnacknowledgedOffsetRange>) | null = slots[start]
     if (held === null) continue
-    end()
-    last = { offset: from + i, count: 1, held }
+    while (end < slots.length && slots[end] !== null && isSameState(held, slots[end]!)) end++
+    const isIntact = held.offset === from + start && held.count === end - start
+    runs.push(isIntact ? (held as UnacknowledgedOffsetRange) : rangeOf(held, from + start, end - start))
   }
-  end()
   return runs
-}
-
-function isSame(a: UnacknowledgedRecord, b: UnacknowledgedRecord): boolean {
-  return (
-    a === b ||
-    (a.state === b.state &&
-      a.attempts === b.attempts &&
-      a.lease === b.lease &&
-      a.timer === b.timer &&
-      a.timerMs === b.timerMs &&
-      a.dueAt === b.dueAt &&
-      a.unexplainedCount === b.unexplainedCount &&
-      a.keyHash === b.keyHash &&
-      a.reason === b.reason)
-  )
 }

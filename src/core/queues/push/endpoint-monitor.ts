@@ -11,6 +11,9 @@
 import { Backoff, limits } from '../../base/index.ts'
 import type { Clock, PushResult } from '../../ports/index.ts'
 
+/** Longest `Retry-After` that is obeyed. */
+const RETRY_AFTER_MS_MAX = 86_400_000
+
 /** The number of different records that must fail in a row before the endpoint is down. */
 const FAILURES_UNTIL_DOWN = 5
 const PROBE_INTERVAL_MS_MIN = 1_000
@@ -49,7 +52,7 @@ export function describePushFailure(result: PushResult): string {
 
 /** Returns the delay that the endpoint requested with `Retry-After`, or 0 if there is none. */
 export function requestedDelayMs(result: PushResult): number {
-  return result.kind === 'response' ? Math.min(result.retryAfterMs ?? 0, limits.QUEUE_DELAY_MS_MAX) : 0
+  return result.kind === 'response' ? Math.min(result.retryAfterMs ?? 0, RETRY_AFTER_MS_MAX) : 0
 }
 
 /** The state of an endpoint as observed by the current coordinator. Times are in Unix milliseconds. */

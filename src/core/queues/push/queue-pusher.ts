@@ -255,11 +255,11 @@ export class QueuePusher {
     const free = this.#freeSlots()
     if (this.#endpoint.isProbing)
       return this.#endpoint.hasResponded && this.#probeCount % 2 === 0 ? free * PROBE_CANDIDATES : free
-    const { ratePerS, inFlightMax } = this.#record.settings
+    const { ratePerS, inFlightMax, fair } = this.#record.settings
     if (this.#waiting.length > PREFETCH_RECORDS / 2) return 0
     // Do not lease in advance if the queue has a rate limit. The limit applies when a record is leased, so prefetched
-    // records would be sent in a burst.
-    return this.#isEndpointFast && ratePerS === null && inFlightMax === null ? free + PREFETCH_RECORDS : free
+    // records would be sent in a burst. In a fair queue, they would go before the record of a new key.
+    return this.#isEndpointFast && ratePerS === null && inFlightMax === null && !fair ? free + PREFETCH_RECORDS : free
   }
 
   /** Leases records and starts their requests. Resolves to false if the queue or its topic is unavailable. */

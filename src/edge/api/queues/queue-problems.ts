@@ -35,6 +35,18 @@ export function queueRefusalToProblem(refusal: QueueServiceRefusal, topic: strin
         },
       )
     }
+    case 'key-limit-conflict': {
+      const { queue, setting, conflict } = refusal
+      if (conflict === 'not-fair')
+        return Problem.at(`/${setting}`, 'requires "fair": true. Enable "fair", or set this limit to null.')
+      if (conflict === 'key-order')
+        return Problem.at(
+          `/${setting}`,
+          'cannot be combined with "order": "key", which already allows one lease per key',
+        )
+      const detail = `Queue "${queue}" limits the leases per key, so it does not allow ack=now. Acknowledge each job after it has run.`
+      return new Problem('queue-differs', detail, { queue, setting })
+    }
     case 'not-pushing': {
       const { queue } = refusal
       return new Problem('queue-differs', `Queue "${queue}" does not push to a URL. Set "push" on the queue first.`, {
@@ -58,7 +70,7 @@ export function queueRefusalToProblem(refusal: QueueServiceRefusal, topic: strin
     }
     case 'results-unavailable': {
       const { queue, why } = refusal
-      const detail = `Queue "${queue}" cannot store results, because ${why}. The jobs were not acknowledged.`
+      const detail = `Queue "${queue}" cannot store results, because ${why}. The jobs were not acknowledged yet.`
       return new Problem('results-unavailable', detail, { queue }, 'unknown')
     }
     case 'result-too-large': {

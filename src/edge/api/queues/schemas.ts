@@ -5,6 +5,7 @@ import { limits } from '../../../core/base/index.ts'
 import {
   type DescribedQueue,
   QUEUE_SETTINGS,
+  KEY_LIMITS,
   RECEIVER_TRANSPORTS,
   type UnacknowledgedState,
 } from '../../../core/queues/index.ts'
@@ -150,6 +151,13 @@ export const DiscardRequestSchema = z
   .refine(({ records, reason }) => records !== undefined || reason !== undefined, 'must have "records" or "reason"')
   .openapi('QueueDiscard', { description: 'At least one field is required.' })
 
+export const RetryRequestSchema = z
+  .strictObject({
+    records: recordLocations.optional().describe('Retry only these records. Records that are not waiting are ignored.'),
+    reason: z.string().optional().describe(`Retry only the waiting records ${WITH_REASON}`),
+  })
+  .openapi('QueueRetry')
+
 const redrive = {
   records: recordLocations
     .optional()
@@ -268,6 +276,28 @@ const ReceiverSchema = z
   })
   .openapi('QueueReceiver')
 
+const BusyKeySchema = z
+  .object({
+    key: z
+      .string()
+      .nullable()
+      .describe('The key as UTF-8 text. Null for the jobs without a key, or if it is currently unreadable.'),
+    waiting: Count.describe('Jobs that the queue has read and that are waiting for a receiver.'),
+    inFlight: JobCountsSchema.shape.inFlight,
+    retrying: JobCountsSchema.shape.retrying,
+    limitedBy: z.enum(KEY_LIMITS).optional().describe('What holds back the waiting jobs, if anything.'),
+  })
+  .openapi('QueueKey')
+
+const BulkOperationSchema = z
+  .object({
+    id: z.string().describe('Id of the operation.'),
+    action: z.enum(['redrive', 'discard', 'retry']).describe('What the operation does.'),
+    count: Count.describe('Number of jobs that it has changed so far.'),
+    isDone: z.boolean().describe('True if the operation has ended.'),
+  })
+  .openapi('QueueOperation')
+
 export const QueueSchema = z
   .object({
     topic: TopicNameSchema,
@@ -296,6 +326,25 @@ export const QueueSchema = z
         'True if jobs are waiting, the oldest job is over a minute old, and the queue has had no receiver for a ' +
           'minute. Always false for a paused queue and for a push queue.',
       ),
+    busiestKeys: z
+      .array(BusyKeySchema)
+      .optional()
+      .describe(
+        'The ten keys with the most unfinished jobs. Present when a single fair or key-ordered queue is requested.',
+      ),
+    isFairnessLimited: z
+      .boolean()
+      .optional()
+      .describe(
+        'Present for a fair queue. True if it lacks the memory to read further ahead, so that unread jobs wait in offset order.',
+      ),
+    operations: z
+      .array(BulkOperationSchema)
+      .optional()
+      .describe('The latest operations on many jobs, with their progress.'),
+    deadEvicted: Count.optional().describe(
+      'Total number of dead jobs that the queue had no memory for, if any. They exist only in the dead-letter topic.',
+    ),
     ...counts,
     completed: Count.describe('Total number of records that receivers have acknowledged.'),
     failed: Count.describe('Total number of failed deliveries, by `nack` or lease expiry. Each attempt counts.'),
@@ -416,7 +465,16 @@ export const UnacknowledgedRecordsSchema = z
   .openapi('HeldRecords')
 
 export const QueueSettlementResponseSchema = z
-  .object({ count: Count.describe('Number of records affected.') })
+  .object({
+    count: Count.describe('Number of records affected.'),
+    deadEvicted: QueueSchema.shape.deadEvicted,
+    operation: z
+      .string()
+      .optional()
+      .describe(
+        'Present if a redrive, discard or retry is still running after 10 seconds. It continues, and `operations` of the queue shows its progress under this id.',
+      ),
+  })
   .openapi('Settled')
 export const QueueDeletedSchema = z.object({ topic: TopicNameSchema, queue: QueueName }).openapi('QueueDeleted')
 
@@ -431,9 +489,8 @@ export function queueView(
   const { queue, settings: given, places } = described
   const createdAt = new Date(described.createdAt).toISOString()
   const oldestAt = described.oldestAt === null ? null : new Date(described.oldestAt).toISOString()
-  const partitions = places.map(({ partition, nextOffset, firstHeld, backlog, isEstimate, held }) => {
+  const partitions = places.map(({ partition, nextOffset, firstHeld, isFull, backlog, isEstimate, held }) => {
     const { ready, leased, waiting, dead } = held
-    const isFull = ready + leased + waiting + dead >= limits.QUEUE_HELD_MAX
     return { partition, nextOffset, firstHeld, isFull, backlog, isEstimate, ready, leased, waiting, dead }
   })
   const sums = { backlog: 0 as number | null, ready: 0, leased: 0, waiting: 0, dead: 0 }
@@ -446,7 +503,7 @@ export function queueView(
   }
   const about = settingsView(QUEUE_SETTINGS, given, isTopicVisible)
   const isEstimate = partitions.some((partition) => partition.isEstimate)
-  const { completed = 0, failed = 0, lost = 0 } = described.totals ?? {}
+  const { completed = 0, failed = 0, lost = 0, evicted, operations } = described.totals ?? {}
   const waiting = sums.backlog === null ? null : sums.backlog + sums.ready
   const jobs = {
     waiting,
@@ -473,6 +530,16 @@ export function queueView(
     failed,
     lost,
     partitions,
+    ...(given.fair && { isFairnessLimited: described.isFairnessLimited }),
+    ...(evicted !== undefined && { deadEvicted: evicted }),
+    ...(operations && {
+      operations: operations.map(({ id, action, count, ranges }) => ({
+        id,
+        action: action === 'discard-dead' ? 'discard' : action,
+        count,
+        isDone: ranges.length === 0,
+      })),
+    }),
   }
 }
 

@@ -13,6 +13,7 @@ import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 import { formatCount } from '../estimated-count.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 import { parseDurationOption } from '../duration.ts'
+import { runBulkOperation, warnOfEvictedRecords } from './bulk-operation.ts'
 import { addResultCommand } from './job-result.ts'
 import { addJobCommands } from './jobs.ts'
 import { addAttemptCommands } from './attempts.ts'
@@ -151,6 +152,17 @@ export function addQueueCommand(program: Command): void {
       return printRecords(records.map((record) => `${JSON.stringify(record)}\n`).join(''))
     })
 
+  sub('retry <topic> <queue>', 'deliver retrying and postponed records now, without waiting for their delays')
+    .option('--record <partition:offset>', 'retry only this record; can be repeated', addRecordLocation)
+    .option('--reason <text>', 'retry only the records with exactly this reason')
+    .action(async (topic: string, queue: string, options: RedriveOptions) => {
+      const { reason, record: records } = options
+      const done = await runBulkOperation(new ApiClient(options), queuePath(topic, queue), 'retry', { records, reason })
+      return options.json === true
+        ? printJson(done)
+        : print(`made ${formatRecordCount(done.count)} ready for delivery\n`)
+    })
+
   sub('redrive <topic> <queue>', 'return dead-lettered records to the queue and reset their attempt counts')
     .option(
       '--from <position>',
@@ -166,8 +178,13 @@ export function addQueueCommand(program: Command): void {
     .option('--reason <text>', 'requeue only the dead records with exactly this reason')
     .action(async (topic: string, queue: string, options: RedriveOptions) => {
       const { from, until, limit, reason, record: records } = options
-      const path = `${queuePath(topic, queue)}/redrive`
-      const done = await new ApiClient(options).call<Settled>('POST', path, { from, until, limit, records, reason })
+      const done = await runBulkOperation(new ApiClient(options), queuePath(topic, queue), 'redrive', {
+        from,
+        until,
+        limit,
+        records,
+        reason,
+      })
       return options.json === true ? printJson(done) : print(`returned ${formatRecordCount(done.count)} to the queue\n`)
     })
 
@@ -183,8 +200,10 @@ export function addQueueCommand(program: Command): void {
         const { reason, record: records } = options
         if (records === undefined && reason === undefined)
           throw new CommandError('select the dead records with --record or --reason')
-        const path = `${queuePath(topic, queue)}/discard`
-        const done = await new ApiClient(options).call<Settled>('POST', path, { records, reason })
+        const done = await runBulkOperation(new ApiClient(options), queuePath(topic, queue), 'discard', {
+          records,
+          reason,
+        })
         return options.json === true ? printJson(done) : print(`discarded ${formatRecordCount(done.count)}\n`)
       },
     )
@@ -256,6 +275,18 @@ async function printQueue(options: QueueCommandOptions, view: QueueView): Promis
     view.partitions.map((at) => [at.partition, at.nextOffset, formatWaiting(at), at.leased, at.waiting, at.dead]),
   )
   await printActivity(view)
+  const { fair, busiestKeys = [], operations = [], deadEvicted, isFairnessLimited } = view
+  for (const { action, count, isDone } of operations)
+    if (!isDone) await print(`${action} in progress: ${formatRecordCount(count)} so far\n`)
+  warnOfEvictedRecords(deadEvicted)
+  if (isFairnessLimited === true)
+    warn('the queue lacks the memory to read further ahead, so unread records wait in offset order')
+  if (!fair || busiestKeys.length === 0) return
+  await print('\n')
+  await printTable(
+    ['KEY', 'WAITING', 'IN-FLIGHT', 'RETRYING', 'LIMITED-BY'],
+    busiestKeys.map(({ key, waiting, inFlight, retrying, limitedBy }) => [key, waiting, inFlight, retrying, limitedBy]),
+  )
 }
 
 async function printActivity({ jobs, receivers, receiverCount = 0, isUnattended }: QueueActivity): Promise<void> {

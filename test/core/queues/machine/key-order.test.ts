@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import type { DeliveryReceipt } from '../../../../src/core/queues/index.ts'
 import { fc } from '../../../fast-check.ts'
-import { ALL_DEAD_RECORDS, TEST_QUEUE_NAME, QueueMachineRig } from './queue-machine-rig.ts'
+import { TEST_QUEUE_NAME, QueueMachineRig } from './queue-machine-rig.ts'
 
 const offsets = (taken: readonly DeliveryReceipt[]): number[] => taken.map(({ offset }) => offset)
 
@@ -29,7 +29,7 @@ test('withholds a record until its predecessor with the same key is acknowledged
   expect(offsets(second)).toEqual([1])
   rig.ack(second)
   // A redriven record is delivered before the remaining records of its key.
-  rig.get({ kind: 'redrive', ...TEST_QUEUE_NAME, limit: 10, ...ALL_DEAD_RECORDS }, 'dead-settled')
+  rig.settleDead('redrive')
   const back = rig.take(0)
   expect(offsets(back)).toEqual([0])
   rig.ack(back)

@@ -14,11 +14,10 @@ import {
   type DeliveryReceipt,
   type QueueSettlement,
 } from '../../../../src/core/queues/index.ts'
+import { ReadyRecordSelector } from '../../../../src/core/queues/ready-record-selector.ts'
 
 export const TEST_TOPIC_ID = 'o'.repeat(20) as TopicId
 export const TEST_QUEUE_NAME = { topicId: TEST_TOPIC_ID, queue: 'q' }
-/** The range fields of a redrive or discard command that select all dead records. */
-export const ALL_DEAD_RECORDS = { from: new Map<number, number>(), until: null, gone: new Map<number, Set<number>>() }
 
 interface PendingTimer {
   at: number
@@ -34,6 +33,7 @@ export class QueueMachineRig {
   machine = this.#create()
   nowMs = 0
   supportsFailureDetails = true
+  hasLevel8 = true
   readonly #timers = new Map<string, PendingTimer>()
   #order = 0
   #leases = 0
@@ -42,7 +42,7 @@ export class QueueMachineRig {
     const { records, reply, timers = [] } = this.machine.decide(command, this.nowMs)
     let bytes = 0
     for (const record of records) {
-      const stored = queueRecordCodec.encode(record)
+      const stored = queueRecordCodec.encode(record, this.hasLevel8)
       const decoded = queueRecordCodec.decode(stored)
       expect(decoded).toEqual(record)
       this.log.push(stored)
@@ -78,8 +78,11 @@ export class QueueMachineRig {
     const from = at?.nextOffset ?? 0
     const offsets = Array.from({ length: next }, (_, i) => from + i)
     const lease = buildLeaseId(queue!, partition, `lease${this.#leases++}`)
-    const again = at === undefined ? [] : queue!.readyIn(at, 1_000)
-    const keyHashes = this.keyOf === null ? [] : offsets.map(this.keyOf)
+    const again = new ReadyRecordSelector(queue!)
+      .select({ limit: 1_000, perKeyMax: 1, isSqs: false })
+      .filter((one) => one.partition === partition)
+      .map(({ offset }) => offset)
+    const keyHashes = this.keyOf === null ? offsets.map(() => null) : offsets.map(this.keyOf)
     const fresh = next === 0 ? null : { from, nextOffset: from + next, offsets, keyHashes }
     const taken = this.get(
       {
@@ -124,6 +127,26 @@ export class QueueMachineRig {
     more: Partial<Extract<QueueSettlement, { kind: 'nack' }>> = {},
   ): readonly number[] {
     return this.settle(receipts, { kind: 'nack', delayMs: null, isDead: false, reason: null, ...more })
+  }
+
+  /** Runs one step of an operation on the dead records of partition 0. */
+  settleDead(
+    action: 'redrive' | 'discard-dead',
+    { limit = 10, from = 0, until = 1_000, gone = new Set<number>() } = {},
+  ): { count: number; isMore: boolean } {
+    const offsets = this.machine.queue(TEST_QUEUE_NAME)!.partition(0).offsetsIn('dead', Infinity, { from, until })
+    const operation = { id: 'id', action, limit, count: 0, ranges: [{ partition: 0, from, until }] }
+    const step = {
+      kind: 'bulk-step',
+      ...TEST_QUEUE_NAME,
+      operation,
+      isStored: true,
+      offsets,
+      end: until,
+      gone,
+    } as const
+    const { count, ranges } = this.get(step, 'bulk-stepped').operation
+    return { count, isMore: ranges.length > 0 }
   }
 
   /** Formats the queue state of a partition, such as 'next 5 ready 0 leased 2 waiting 0 dead 0'. */
@@ -176,6 +199,9 @@ export class QueueMachineRig {
       },
       queueCount: () => machine.count,
       supportsControls: () => true,
+      hasLevel8: () => this.hasLevel8,
+      freeBytes: () => 0,
+      now: () => this.nowMs,
       supportsFailureDetails: () => this.supportsFailureDetails,
     })
     return machine

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'bun:test'
 import { limits } from '../../../../src/core/base/index.ts'
-import { ALL_DEAD_RECORDS, TEST_QUEUE_NAME, QueueMachineRig, TEST_TOPIC_ID } from './queue-machine-rig.ts'
+import { TEST_QUEUE_NAME, QueueMachineRig, TEST_TOPIC_ID } from './queue-machine-rig.ts'
 
 const formatAttempts = (taken: { offset: number; attempt: number }[]): string =>
   taken.map(({ offset, attempt }) => `${offset}#${attempt}`).join(' ')
@@ -94,9 +94,7 @@ describe('dead and unacknowledged queue records', () => {
     expect(rig.state()).toBe('next 1 ready 0 leased 0 waiting 0 dead 1')
     expect(rig.take(0)).toEqual([])
     expect(rig.machine.queue(TEST_QUEUE_NAME)!.partitions.get(0)!.at(0)!.reason).toBe('no such customer')
-    expect(
-      rig.get({ kind: 'redrive', ...TEST_QUEUE_NAME, limit: 10, ...ALL_DEAD_RECORDS }, 'dead-settled'),
-    ).toMatchObject({
+    expect(rig.settleDead('redrive')).toMatchObject({
       count: 1,
       isMore: false,
     })
@@ -106,9 +104,7 @@ describe('dead and unacknowledged queue records', () => {
   test('redrives dead records within an offset range and reports whether more remain', () => {
     const rig = new QueueMachineRig().put({ attemptsMax: 1 })
     rig.nack(rig.take(6), { reason: 'no' })
-    const range = { ...ALL_DEAD_RECORDS, from: new Map([[0, 1]]), until: new Map([[0, 4]]) }
-    const redriven = (limit: number) =>
-      rig.get({ kind: 'redrive', ...TEST_QUEUE_NAME, limit, ...range }, 'dead-settled')
+    const redriven = (limit: number) => rig.settleDead('redrive', { limit, from: 1, until: 4 })
     expect(redriven(2)).toMatchObject({ count: 2, isMore: true })
     expect(redriven(2)).toMatchObject({ count: 1, isMore: false })
     expect(rig.take(0).map(({ offset }) => offset)).toEqual([1, 2, 3])
@@ -118,9 +114,8 @@ describe('dead and unacknowledged queue records', () => {
     const rig = new QueueMachineRig().put({ attemptsMax: 1 })
     const taken = rig.take(1_000)
     for (const [i, receipt] of taken.entries()) rig.nack([receipt], { reason: `${i} ${'x'.repeat(190)}` })
-    const gone = new Map([[0, new Set(taken.map(({ offset }) => offset))]])
-    const redriven = () =>
-      rig.get({ kind: 'redrive', ...TEST_QUEUE_NAME, limit: 10, ...ALL_DEAD_RECORDS, gone }, 'dead-settled')
+    const gone = new Set(taken.map(({ offset }) => offset))
+    const redriven = () => rig.settleDead('redrive', { gone })
     while (redriven().isMore);
     expect(rig.state()).toBe('next 1000 ready 0 leased 0 waiting 0 dead 0')
   })
@@ -153,9 +148,7 @@ describe('dead and unacknowledged queue records', () => {
     rig.nack([b])
     for (let attempt = 2; attempt < 50; attempt++) rig.nack(rig.take(0))
     expect(formatAttempts(rig.take(0))).toBe('1#50')
-    expect(
-      rig.get({ kind: 'discard-dead', ...TEST_QUEUE_NAME, limit: 10, ...ALL_DEAD_RECORDS }, 'dead-settled').count,
-    ).toBe(1)
+    expect(rig.settleDead('discard-dead').count).toBe(1)
     expect(rig.state()).toBe('next 2 ready 0 leased 1 waiting 0 dead 0')
   })
 
@@ -173,6 +166,7 @@ describe('dead and unacknowledged queue records', () => {
 
 test('below feature level 7, a failover preserves the queue state and restarts lease and backoff timers', () => {
   const rig = new QueueMachineRig().put({ backoffMs: [0, 1_000], attemptsMax: 3 })
+  rig.hasLevel8 = false
   rig.supportsFailureDetails = false
   const [a, b, c, d] = rig.take(200, { leaseMs: 20_000 })
   rig.ack([a])
@@ -234,6 +228,7 @@ test('discards the queue state of removed partitions and deleted topics', () => 
 
 test.each([true, false])('stores the details of a failure only if the feature level allows it: %p', (isAllowed) => {
   const rig = new QueueMachineRig().put()
+  rig.hasLevel8 = false
   rig.supportsFailureDetails = isAllowed
   rig.take(1)
   rig.pass(30_000)

@@ -13,6 +13,7 @@ import { ScheduledRecordsTab } from '../records/scheduled.tsx'
 import { AttemptsTab } from './attempts/attempts-tab.tsx'
 import { JobPanel } from './jobs/job-panel.tsx'
 import { JobsTab } from './jobs/jobs-tab.tsx'
+import { KeysTab } from './keys-tab.tsx'
 import { PauseControls } from './pause-controls.tsx'
 import { PushTab } from './push-tab.tsx'
 import { linkToQueue, type QueueName, queuePath } from './queue-paths.ts'
@@ -23,7 +24,7 @@ import { ReceiversTab } from './receivers-tab.tsx'
 
 const POLL_INTERVAL_MS = 2_000
 const STATES = Object.keys(JOB_STATES) as JobState[]
-const TABS = [...STATES, 'attempts', 'receivers', 'push', 'settings'] as const
+const TABS = [...STATES, 'attempts', 'keys', 'receivers', 'push', 'settings'] as const
 
 type QueueTab = (typeof TABS)[number]
 
@@ -54,7 +55,7 @@ export function QueueScreen({ name, tab: wanted }: { name: QueueName; tab: strin
           {!query.has('at') && <QueueStatusSummary queue={queue} />}
           <Tabs
             label="Queue sections"
-            tabs={TABS.map((one) => ({
+            tabs={TABS.filter((one) => one !== 'keys' || queue.busiestKeys !== undefined).map((one) => ({
               ...describeTab(queue, one),
               link: linkToQueue(name, one),
               isCurrent: one === tab,
@@ -86,6 +87,8 @@ function describeTab(queue: Queue, tab: QueueTab): { title: string; count?: stri
       return { title: queue.push === undefined ? 'Failed attempts' : 'Deliveries' }
     case 'receivers':
       return { title: 'Receivers', count: formatCount(queue.receiverCount ?? 0), isAlarming: hasNoWorker(queue) }
+    case 'keys':
+      return { title: 'Keys' }
     case 'push':
       return { title: 'Push' }
     case 'settings':
@@ -102,6 +105,7 @@ function describeTab(queue: Queue, tab: QueueTab): { title: string; count?: stri
 function TabContent({ queue, tab, onChange }: { queue: Queue; tab: QueueTab; onChange: () => void }) {
   if (tab === 'settings') return <QueueSettingsTab queue={queue} onChange={onChange} />
   if (tab === 'push') return <PushTab queue={queue} onChange={onChange} />
+  if (tab === 'keys') return <KeysTab queue={queue} />
   if (tab === 'receivers') return <ReceiversTab queue={queue} />
   if (tab === 'delayed') return <ScheduledRecordsTab topic={queue.topic} noun="job" />
   const opened = currentRoute.value.query.get('at')

@@ -32,6 +32,13 @@ export function QueueStatusSummary({ queue }: { queue: Queue }) {
           {warning}
         </p>
       ))}
+      {queue.operations
+        ?.filter(({ isDone }) => !isDone)
+        .map(({ id, action, count }) => (
+          <p key={id} class="notice" role="status">
+            {action === 'discard' ? 'Discarding' : 'Retrying'} jobs: {formatCount(count)} so far.
+          </p>
+        ))}
       <div class="queue-summary">
         <div class="figures">
           <LabeledValue name="State" value={<QueueStateLabel queue={queue} />} />
@@ -62,7 +69,15 @@ function RateChart({ queue }: { queue: Queue }) {
   )
 }
 
-function listWarnings({ paused, pausedUntil, push, lost, partitions }: Queue): string[] {
+function listWarnings({
+  paused,
+  pausedUntil,
+  push,
+  lost,
+  partitions,
+  isFairnessLimited,
+  deadEvicted,
+}: Queue): string[] {
   const fullCount = partitions.filter(({ isFull }) => isFull).length
   const end =
     typeof pausedUntil !== 'string'
@@ -77,6 +92,10 @@ function listWarnings({ paused, pausedUntil, push, lost, partitions }: Queue): s
     fullCount > 0 &&
       `The queue cannot deliver new jobs from ${formatCountWithNoun(fullCount, 'partition')}, because too many ` +
         'jobs are in flight, retrying or dead. Retry or discard the dead jobs.',
+    isFairnessLimited === true &&
+      'The queue lacks the memory to read further ahead, so unread jobs wait in the order in which they were added.',
+    deadEvicted !== undefined &&
+      `The queue had no memory for ${formatCountWithNoun(deadEvicted, 'dead job')}, which only the dead-letter topic has kept.`,
     lost > 0 &&
       `Retention or a trim request deleted up to ${formatCountWithNoun(lost, 'job')} that the queue had not processed.`,
   ].filter((warning) => warning !== false)

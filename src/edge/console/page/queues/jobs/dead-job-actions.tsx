@@ -46,14 +46,21 @@ export function DeadJobActions({ queue, selected, reason, isSearching, onDone }:
   const [discarded, setDiscarded] = useState<Target | null>(null)
   const settle = async (action: 'redrive' | 'discard', { bodies }: Target): Promise<void> => {
     let count = 0
+    let isRunning = false
     for (const body of bodies) {
       const isDeletion = body === null && action === 'discard'
       const sent = isDeletion
         ? sendJson<Settled>('DELETE', `${path}/dead`)
         : sendJson<Settled>('POST', `${path}/${action}`, body ?? {})
       count += (await sent).count
+      isRunning ||= (await sent).operation !== undefined
     }
-    setOutcome(`${formatCountWithNoun(count, 'job')} ${action === 'redrive' ? 'queued for retry' : 'discarded'}`)
+    // The summary of the queue shows the progress of an operation that is still running.
+    setOutcome(
+      isRunning
+        ? ''
+        : `${formatCountWithNoun(count, 'job')} ${action === 'redrive' ? 'queued for retry' : 'discarded'}`,
+    )
     setDiscarded(null)
     onDone()
   }

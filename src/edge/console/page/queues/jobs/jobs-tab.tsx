@@ -17,6 +17,7 @@ import { queuePath } from '../queue-paths.ts'
 import { JOB_STATES, jobCounts, type JobState } from '../queue-state.tsx'
 import { DeadJobActions } from './dead-job-actions.tsx'
 import { chosenReason, DeadReasonFilter } from './dead-reasons.tsx'
+import { RetryNowButton } from './retry-now.tsx'
 import { type Job, type JobPages, useJobs } from './use-jobs.ts'
 
 type ListedState = Exclude<JobState, 'delayed'>
@@ -66,6 +67,9 @@ export function JobsTab({ queue, state, onChange }: { queue: Queue; state: Liste
             isWide
             onDone={(text) => replaceRouteQuery({ q: text.trim() })}
           />
+        )}
+        {state === 'retrying' && count !== 0 && !isFiltered && isAllowedOnTopic('alter', queue.topic) && (
+          <RetryNowButton queue={queue} onDone={onChange} />
         )}
         {maySelect && (
           <DeadJobActions

@@ -1,0 +1,161 @@
+// Runs the operations that change many records of a queue: redrive, discard and retry. An operation visits each offset
+// once, in short steps. Its progress is stored with the queue, so it continues after its request or its coordinator ends.
+
+import { limits } from '../base/index.ts'
+import type { FetchSessionDependencies } from '../fetch/index.ts'
+import { readRecordsAtOffsets } from '../redelivery/index.ts'
+import type { Timers } from '../timers/index.ts'
+import { stateSelectedBy } from './machine/bulk-steps.ts'
+import type { BulkStepCommand, QueueId } from './machine/commands.ts'
+import type { QueueState } from './machine/queue.ts'
+import type { BulkOperation } from './machine/totals.ts'
+import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
+import type { BulkResult, QueueServiceRefusal } from './requests.ts'
+
+/**
+ * How long a request waits for an operation, or for dead records to be copied to the dead-letter topic. It must stay below
+ * 15 s, because a forwarded request times out after that.
+ */
+export const BULK_WAIT_MS = 10_000
+export const DEAD_LETTER_POLL_INTERVAL_MS = 20
+const RESUME_DELAY_MS = 1_000
+/** Maximum number of reads in one step of a redrive. */
+const READS_PER_STEP = 16
+
+type OffsetsByPartition = ReadonlyMap<number, ReadonlySet<number>>
+
+export interface BulkOperationContext {
+  readonly fetchPath: FetchSessionDependencies
+  readonly timers: Timers
+}
+
+export class BulkOperationRunner {
+  readonly #coordinator: QueueOperationsForDispatcher
+  readonly #context: BulkOperationContext
+  readonly #runningIds = new Set<string>()
+
+  constructor(coordinator: QueueOperationsForDispatcher, context: BulkOperationContext) {
+    this.#coordinator = coordinator
+    this.#context = context
+  }
+
+  /** Starts an operation, limited to `only` if that is given. A stored operation can outlast this call. */
+  async start(
+    queue: QueueState,
+    operation: BulkOperation,
+    only?: OffsetsByPartition,
+  ): Promise<BulkResult | QueueServiceRefusal> {
+    const running = this.#run(queue, operation, only)
+    const result = await this.#context.timers.within(BULK_WAIT_MS, running)
+    const stored = queue.totals?.operations?.find(({ id, ranges }) => id === operation.id && ranges.length > 0)
+    return result ?? (stored === undefined ? running : { count: stored.count, isMore: true, operation: operation.id })
+  }
+
+  /** Continues the stored operations of a queue that are not running. */
+  resume(name: QueueId): void {
+    const queue = this.#coordinator.queue(name)
+    for (const operation of queue?.totals?.operations ?? [])
+      if (operation.ranges.length > 0 && !this.#runningIds.has(operation.id)) void this.#run(queue!, operation)
+  }
+
+  async #run(
+    queue: QueueState,
+    operation: BulkOperation,
+    only?: OffsetsByPartition,
+  ): Promise<BulkResult | QueueServiceRefusal> {
+    this.#runningIds.add(operation.id)
+    const result = await this.#runPasses(queue, operation, only).catch((error: unknown): QueueServiceRefusal => ({
+      kind: 'undecidable',
+      why: String(error),
+    }))
+    this.#runningIds.delete(operation.id)
+    if ('kind' in result) void this.#context.timers.sleep(RESUME_DELAY_MS).then(() => this.resume(queue.name))
+    return result
+  }
+
+  /** The first pass skips the dead records that are not yet in the dead-letter topic. Further passes visit only those. */
+  async #runPasses(
+    queue: QueueState,
+    first: BulkOperation,
+    selected?: OffsetsByPartition,
+  ): Promise<BulkResult | QueueServiceRefusal> {
+    const { timers, fetchPath } = this.#context
+    const { limit = Infinity } = first
+    const deadlineMs = timers.nowMs() + BULK_WAIT_MS
+    let operation = first
+    for (let only = selected; ; operation = { ...first, count: operation.count }) {
+      const skipped = new Map<number, Set<number>>()
+      let uncopied = 0
+      while (operation.ranges.length > 0 && operation.count < limit) {
+        const { partition } = operation.ranges[0]
+        const step = await this.#prepareStep(queue, operation, only)
+        const reply =
+          this.#coordinator.queue(queue.name) === queue
+            ? await this.#coordinator.submit(step)
+            : ({ kind: 'coordinator-loading' } as const)
+        // Other errors would tell the caller that nothing was changed.
+        if (reply.kind !== 'bulk-stepped') return operation === first ? reply : { kind: 'unknown-outcome' }
+        operation = reply.operation
+        uncopied += reply.uncopied.length
+        for (const offset of reply.uncopied)
+          skipped.set(partition, (skipped.get(partition) ?? new Set<number>()).add(offset))
+        if (operation.ranges.length > 0) await fetchPath.waiting.yieldToEventLoop()
+      }
+      const { count, ranges } = operation
+      if (uncopied === 0 || count >= limit) return { count, isMore: ranges.length > 0 }
+      if (timers.nowMs() >= deadlineMs) return { kind: 'uncopied', queue: queue.name.queue, uncopied, count }
+      await timers.sleep(DEAD_LETTER_POLL_INTERVAL_MS)
+      only = skipped
+    }
+  }
+
+  async #prepareStep(queue: QueueState, operation: BulkOperation, only?: OffsetsByPartition): Promise<BulkStepCommand> {
+    const { action, reason } = operation
+    const { partition, from, until } = operation.ranges[0]
+    const state = stateSelectedBy(action)
+    const known = queue.partitions.get(partition)
+    let end = Math.min(until, known?.stepEnd(state, from) ?? Infinity)
+    const offsets =
+      known?.offsetsIn(state, limits.QUEUE_RECORDS_MAX + 1, {
+        from,
+        until: end,
+        isWanted: (offset, record) =>
+          (only === undefined || only.get(partition)?.has(offset) === true) &&
+          (reason === undefined || reason === (record.reason ?? '')),
+      }) ?? []
+    if (offsets.length > limits.QUEUE_RECORDS_MAX) end = offsets.pop()!
+    const gone = new Set<number>()
+    if (action === 'redrive') end = Math.min(end, await this.#findUndeliverable(queue, partition, offsets, gone))
+    return {
+      kind: 'bulk-step',
+      ...queue.name,
+      operation,
+      isStored: only === undefined,
+      offsets: offsets.filter((offset) => offset < end),
+      end,
+      gone,
+    }
+  }
+
+  /** Adds the offsets of deleted and expired records to `gone`. Returns the first offset that is left for the next step. */
+  async #findUndeliverable(
+    queue: QueueState,
+    partition: number,
+    offsets: readonly number[],
+    gone: Set<number>,
+  ): Promise<number> {
+    const { fetchPath } = this.#context
+    const route = fetchPath.route(queue.name.topicId)
+    const bounds = { recordsMax: offsets.length, bytesMax: limits.BATCH_BYTES_MAX, takesExpired: false }
+    let left = offsets
+    for (let reads = 0; reads < READS_PER_STEP && left.length > 0; reads++) {
+      const slice =
+        route?.has(partition) === true ? await readRecordsAtOffsets(fetchPath, route, partition, left, bounds) : null
+      if (slice === null) return Infinity
+      const found = new Set(slice.offsets)
+      for (const offset of left) if (offset < slice.nextOffset && !found.has(offset)) gone.add(offset)
+      left = left.filter((offset) => offset >= slice.nextOffset)
+    }
+    return left.at(0) ?? Infinity
+  }
+}

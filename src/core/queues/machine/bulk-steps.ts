@@ -1,0 +1,62 @@
+// Decides the steps of a bulk operation. Each step stores its changes together with the offset at which the operation
+// continues, so that no record is changed twice, even if it fails again or the coordinator changes.
+
+import type { BulkStepCommand } from './commands.ts'
+import type { DecisionContext, QueueDecision } from './decision.ts'
+import { isAwaitingDeadLetterCopy, type QueueState } from './queue.ts'
+import { type BulkOperation, ZERO_QUEUE_TOTALS } from './totals.ts'
+import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
+import { readyState, type UnacknowledgedRecord } from './unacknowledged-record.ts'
+
+/** Maximum number of stored operations per queue. A further one ends with its coordinator. */
+const STORED_OPERATIONS_MAX = 4
+
+export function stateSelectedBy(action: BulkOperation['action']): 'waiting' | 'dead' {
+  return action === 'retry' ? 'waiting' : 'dead'
+}
+
+export function decideBulkStep(
+  queue: QueueState,
+  step: BulkStepCommand,
+  { hasLevel8 }: DecisionContext,
+): QueueDecision<'bulk-step'> {
+  const { id, action, limit = Infinity } = step.operation
+  const [{ partition, until }, ...ranges] = step.operation.ranges
+  const draft = new UnacknowledgedRecordChangeSet(queue)
+  const uncopied: number[] = []
+  let { count } = step.operation
+  let from = step.end
+  for (const offset of step.offsets) {
+    if (draft.isFull || count === limit) {
+      from = offset
+      break
+    }
+    const record = draft.get(partition, offset)
+    if (record?.state !== stateSelectedBy(action)) continue
+    if (isAwaitingDeadLetterCopy(record, queue.record!.settings)) uncopied.push(offset)
+    else if (step.gone.has(offset)) draft.set(partition, offset, null)
+    else {
+      draft.set(partition, offset, stateAfter(action, record))
+      count++
+    }
+  }
+  if (from < until) ranges.unshift({ partition, from, until })
+  const operation = { ...step.operation, count, ranges }
+  const records = draft.records()
+  const { operations: before = [], ...totals } = queue.totals ?? ZERO_QUEUE_TOTALS
+  const isRunning = ranges.length > 0 && count < limit
+  const wasStored = before.some((other) => other.id === id)
+  // An operation that has ended stays until the next one starts, so that its caller can look up the result.
+  const others = before.filter((other) => other.id !== id && (wasStored || other.ranges.length > 0))
+  if (step.isStored && hasLevel8 && (wasStored || (isRunning && others.length < STORED_OPERATIONS_MAX))) {
+    const operations = [...others, isRunning ? operation : { ...operation, ranges: [] }]
+    records.push({ kind: 'totals', ...queue.name, totals: { ...totals, operations } })
+  }
+  return { records, reply: { kind: 'bulk-stepped', operation, uncopied } }
+}
+
+/** A redriven record restarts at attempt 1, while a retried one keeps its attempts. */
+function stateAfter(action: BulkOperation['action'], record: UnacknowledgedRecord): UnacknowledgedRecord | null {
+  if (action === 'retry') return { ...record, state: 'ready', timer: null, timerMs: 0, dueAt: undefined }
+  return action === 'redrive' ? readyState(record.keyHash) : null
+}
