@@ -85,6 +85,12 @@ export class ScheduledPartitionDelivery {
     return this.#backoff.failures > 1
   }
 
+  get cachedBytes(): number {
+    let bytes = 0
+    for (const { length } of this.#values.values()) bytes += length
+    return bytes
+  }
+
   push(position: number, value: Uint8Array): void {
     this.#queue.push(position)
     if (!this.isStuck) this.#values.set(position, value)
@@ -181,7 +187,8 @@ export class ScheduledPartitionDelivery {
   async #next(): Promise<number[]> {
     const positions: number[] = []
     for (let i = 0; i < Math.min(this.#queue.count, ROUND_RECORDS); i++) positions.push(this.#queue.at(i))
-    await this.#load(positions)
+    // Reading ahead of cached records would fill the cache faster than the rounds empty it.
+    if (!this.#values.has(positions[0])) await this.#load(positions)
     return positions.slice(0, this.#fittingCount(positions))
   }
 
@@ -234,7 +241,7 @@ export class ScheduledPartitionDelivery {
   async #load(positions: readonly number[]): Promise<void> {
     const missing = positions.filter((position) => !this.#values.has(position))
     if (missing.length === 0) return
-    for (const [i, value] of (await this.#host.stored.read(missing)).entries()) {
+    for (const [i, value] of (await this.#host.stored.readFirst(missing)).entries()) {
       if (value !== null) this.#values.set(missing[i], value)
     }
   }

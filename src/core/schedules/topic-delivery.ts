@@ -16,6 +16,9 @@ const DUE_RECORDS_PER_STEP = 1_000
  * due after downtime. Due records beyond the limit stay in the timing wheel.
  */
 const QUEUED_MAX = 5_000
+/** No more records are read while the queued ones take this much memory. */
+const QUEUED_BYTES_MAX = 8 << 20
+const DRAIN_POLL_INTERVAL_MS = 10
 const RETRY_INTERVAL_MS = 100
 /** Delay before an unreadable record is retried. Other records do not wait for it. */
 const UNREADABLE_RETRY_DELAY_MS = 30_000
@@ -125,6 +128,12 @@ export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryL
     return count
   }
 
+  get #queuedBytes(): number {
+    let bytes = 0
+    for (const target of this.#targets.values()) if (!target.isStuck && target.count > 0) bytes += target.cachedBytes
+    return bytes
+  }
+
   #arm(): void {
     const { clock, timers } = this.#host
     if (this.#timer !== null) timers.cancel(this.#timer)
@@ -146,13 +155,24 @@ export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryL
       if (host.isOver) return
       await host.wait(RETRY_INTERVAL_MS)
     }
-    const values = await host.stored.read(positions)
-    const route = await this.#route()
-    if (route === null) {
-      this.#unrouted.push(...positions)
-      this.#isWoken = true
-      return
+    for (let left = positions; left.length > 0;) {
+      while (this.#queuedBytes >= QUEUED_BYTES_MAX && (await this.#route()) !== null)
+        await host.wait(DRAIN_POLL_INTERVAL_MS)
+      const values = await host.stored.readFirst(left)
+      const route = await this.#route()
+      if (route === null) {
+        this.#unrouted.push(...left)
+        this.#isWoken = true
+        return
+      }
+      this.#enqueue(left, values, route)
+      left = left.slice(values.length)
+      if (left.length > 0) await host.wait(0)
     }
+  }
+
+  #enqueue(positions: readonly number[], values: readonly (Uint8Array | null)[], route: TopicRoutingTable): void {
+    const host = this.#host
     const sticky = route.active[this.#roundRobin++ % route.active.length]
     const used = new Set<ScheduledPartitionDelivery>()
     for (const [i, value] of values.entries()) {

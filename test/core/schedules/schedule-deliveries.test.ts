@@ -91,7 +91,7 @@ test('if a retiring partition rejects a scheduled record, the record goes to ano
     isOver: false,
     traffic: { recordDelivery() {} },
     machine: { isWaiting: () => true },
-    stored: { committedEnd: 1, read: () => Promise.resolve([writer.written.parts[0].stored(0)]) },
+    stored: { committedEnd: 1, readFirst: () => Promise.resolve([writer.written.parts[0].stored(0)]) },
     submit: ({ kind, partition, places }: { kind: string; partition: number; places: number[] }) => {
       if (kind === 'handed-over') deliveredTo.push(partition)
       if (kind === 'take-back') takenBack++

@@ -4,6 +4,7 @@
 import { expect, spyOn, test } from 'bun:test'
 import { StateSnapshotStore } from '../../../src/core/coordinator/state-snapshot-store.ts'
 import { DelayedProduceSession } from '../../../src/core/schedules/index.ts'
+import { ScheduledPartitionDelivery } from '../../../src/core/schedules/scheduled-partition-delivery.ts'
 import { RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { loseAllUnsynced } from '../../sim/disk.ts'
 import { BrokerRig, buildProduceRequest } from '../../support/broker-rig.ts'
@@ -350,4 +351,22 @@ test('counts and cancels all delayed records of a topic, with or without ids, al
   schedule(rig, [{ value: 'later', delayMs: 70_000 }])
   rig.pass(LONG_INTERVAL_MS)
   expect([rig.values('t'), rig.broker.schedules.count]).toEqual([['early', 'retry', 'later'], 0])
+})
+
+test('delivers large records that are due together in order, without holding them all in memory', () => {
+  const rig = new BrokerRig().start().create('t')
+  const numbers = Array.from({ length: 60 }, (_, i) => i)
+  for (const i of numbers) schedule(rig, [{ value: String(i).padEnd(500_000), delayMs: HOUR_MS }])
+  rig.run(rig.stopping())
+  rig.pass(2 * HOUR_MS)
+  rig.disk = rig.disk.kill()
+  const push = Reflect.get(ScheduledPartitionDelivery.prototype, 'push')
+  let peakBytes = 0
+  using _ = spyOn(ScheduledPartitionDelivery.prototype, 'push').mockImplementation(function (position, value) {
+    push.call(this, position, value)
+    peakBytes = Math.max(peakBytes, this.cachedBytes)
+  })
+  rig.start().pass(60_000)
+  expect(rig.values('t').map(Number)).toEqual(numbers)
+  expect(peakBytes).toBeWithin(1, 16 << 20)
 })
