@@ -2,6 +2,7 @@
 // responses to long polls and heartbeats until the member's status changes. After loading and after every topic change,
 // it reconciles the groups with the topic metadata.
 
+import { yieldToEventLoop } from '../base/index.ts'
 import { GROUPS_TOPIC, type TopicImage } from '../cluster/index.ts'
 import type { TimerListener, Timers } from '../timers/index.ts'
 import type { GroupCommand, GroupReply, Membership, PartitionWithPendingOffset } from './machine/commands.ts'
@@ -234,7 +235,10 @@ export class GroupCoordinator implements TimerListener {
       if (!isDone) this.#stale.add(group)
       return isDone
     })
-    return (await Promise.all(replies)).every((isDone) => isDone)
+    const areDone = (await Promise.all(replies)).every((isDone) => isDone)
+    // A refresh that changes nothing resolves without yielding.
+    if (groups.length === CONCURRENT_REFRESHES_MAX) await yieldToEventLoop(this.#context.clock)
+    return areDone
   }
 
   /** Stops accepting commands. Resolves when every appended record is committed or lost. */
