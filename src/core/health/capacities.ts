@@ -225,8 +225,9 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     per: 'coordinator',
     atLimit: 'The oldest keys are forgotten before a day has passed.',
     remedy: 'Retry promptly, or put more records in each request.',
-    measure: ({ transactions }) =>
-      transactions.counts.map(({ requests }) => ({
+    measure: (broker) =>
+      broker.transactions.counts.map(({ requests, requestsSince }) => ({
+        windowMs: requestsSince === undefined ? null : broker.nowMs() - requestsSince,
         used: requests,
         max: limits.TRANSACTION_REQUESTS_PER_COORDINATOR_MAX,
       })),

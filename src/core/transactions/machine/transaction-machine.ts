@@ -96,6 +96,8 @@ export class TransactionMachine implements StateMachine<
   readonly #resting = new Set<number>()
   /** Idempotent requests by key hash, oldest first. */
   readonly #requests = new Map<string, IdempotentRequestRecord>()
+  /** When each request began. Unknown if compaction has removed its transaction before the load. */
+  readonly #requestTimes = new WeakMap<IdempotentRequestRecord, number | undefined>()
   /** Number of transactions that are not complete. */
   #incompleteCount = 0
 
@@ -107,9 +109,12 @@ export class TransactionMachine implements StateMachine<
     this.#countsRows = countsRows
   }
 
-  /** The sizes of the tables that have limits. */
-  get counts(): Readonly<Record<'open' | 'ids' | 'requests', number>> {
-    return { open: this.#incompleteCount, ids: this.#transactions.size, requests: this.#requests.size }
+  /** The sizes of the tables that have limits, and the time of the oldest request if their table is full. */
+  get counts(): Readonly<Record<'open' | 'ids' | 'requests', number> & { requestsSince: number | undefined }> {
+    const [oldest] = this.#requests.values()
+    const isFull = this.#requests.size >= limits.TRANSACTION_REQUESTS_PER_COORDINATOR_MAX
+    const requestsSince = isFull ? this.#requestTimes.get(oldest) : undefined
+    return { open: this.#incompleteCount, ids: this.#transactions.size, requests: this.#requests.size, requestsSince }
   }
 
   decide(command: TransactionCommand, now: number): TransactionDecision {
@@ -184,6 +189,7 @@ export class TransactionMachine implements StateMachine<
         const { keyHash } = record
         this.#requests.delete(keyHash)
         this.#requests.set(keyHash, record)
+        this.#requestTimes.set(record, this.#latest(record)?.startedAt)
         return [
           { timer: `key/${keyHash}`, afterMs: REQUEST_RETENTION_MS, command: { kind: 'forget-request', keyHash } },
         ]
