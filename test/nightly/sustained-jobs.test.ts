@@ -1,12 +1,14 @@
 // Runs jobs with default results and idempotency keys past the limits on both, and checks that the queue never stops.
 // NARU_JOBS sets the number of jobs, NARU_JOBS_PER_REQUEST how many share an idempotency key, and NARU_BROKERS the
-// size of the cluster. A run must pass 90% of the limit on indexed keys.
+// size of the cluster. A run must pass 90% of the limit on indexed keys, so give a short one a head start with
+// NARU_STORED_RESULTS.
 
 import { expect, test } from 'bun:test'
 import { ClusterProcesses } from '../support/cluster.ts'
 
 const JOBS = Number(process.env.NARU_JOBS ?? 10_000_000)
 const JOBS_PER_REQUEST = Number(process.env.NARU_JOBS_PER_REQUEST ?? 1)
+const STORED_RESULTS = Number(process.env.NARU_STORED_RESULTS ?? 0)
 const BROKERS = Number(process.env.NARU_BROKERS ?? 1)
 const PRODUCERS = 64
 const WORKERS = 8
@@ -25,6 +27,13 @@ test(
         if (!response.ok) throw new Error(text)
       }
       await broker.call('PUT', QUEUE, { results: 'results' })
+      for (let stored = 0; stored < STORED_RESULTS;) {
+        const records = Array.from({ length: 5_000 }, () => ({
+          key: `jobs:q:${stored++}`,
+          value: { status: 'completed', value: null },
+        }))
+        await broker.call('POST', '/v1/topics/results/records', { records })
+      }
       for (let key = 0; key < 1_100; key++) await send('payments', key)
 
       const requests = Math.ceil(JOBS / JOBS_PER_REQUEST)

@@ -257,3 +257,16 @@ test('a request that waits for an earlier request with the same idempotency key 
   expect(rig.run(first.finish()).refusal).toEqual({ kind: 'unknown-topic', topic: 't', recentlyDeleted: true })
   expect(rig.run(Promise.resolve(second))).toMatchObject({ kind: 'unknown-topic' })
 })
+
+test('a topic that fills the table of keys shortens only its own window, which is reported', () => {
+  const rig = new BrokerRig({ settings: { budgets: { idempotencyRangesMax: 3_000 } } })
+    .start()
+    .create('busy')
+    .create('payments')
+  for (let i = 0; i < 3_000; i++) rig.produce('busy', ['a'], bufferedKeyOptions(`k${i}`, ['a']))
+  rig.pass(60_000)
+  for (let i = 0; i <= 1_100; i++) rig.produce('payments', ['a'], bufferedKeyOptions(`k${i % 1_100}`, ['a']))
+  const [busy, payments] = ['busy', 'payments'].map((name) => rig.broker.statsOf(rig.broker.image.topicNamed(name)!))
+  expect(payments).toMatchObject({ records: 1_100, effectiveIdempotencyMs: Infinity })
+  expect(busy.effectiveIdempotencyMs).toBeWithin(60_000, HOUR_MS)
+})
