@@ -428,7 +428,7 @@ forEachTarget((target) => {
   test('rejects a new member if the group has reached its member limit', async () => {
     const crowd = new GroupTestClient(target, uniqueGroupName())
     // The members send no heartbeats, so their sessions must outlast the test.
-    const ask = { topics: ['nowhere'], sessionMs: TEST_TIMEOUT_MS }
+    const ask = { topics: ['nowhere'], sessionMs: 300_000 }
     for (let at = 0; at < MEMBERS_MAX; at += 100) {
       await Promise.all(Array.from({ length: 100 }, (_, i) => crowd.join(`m${at + i}`, ask)))
     }

@@ -8,7 +8,6 @@ import { readFileSync } from 'node:fs'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { DESKTOP_VIEWPORT, expectAccessibleLayout } from './accessible-layout.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
@@ -59,7 +58,7 @@ test('if a group has no committed offsets, the console counts its lag from the f
   const records = [{ value: 1 }, { value: 2 }, { value: 3 }]
   for (const partition of [0, 1])
     await broker.call('POST', `/v1/topics/orders/partitions/${partition}/records`, { records })
-  await broker.call('PUT', '/v1/groups/billing/members/ann', { topics: ['orders'], sessionMs: TEST_TIMEOUT_MS })
+  await broker.call('PUT', '/v1/groups/billing/members/ann', { topics: ['orders'], sessionMs: 300_000 })
   await open('groups')
   await page.getByRole('row', { name: 'billing 6' }).getByRole('link').click()
   await page

@@ -217,7 +217,7 @@ test("the console's live view shows new records, pauses while the user scrolls, 
 
 test('the group page shows the lag and its cause, and resets offsets after a preview', async () => {
   const group = '/v1/groups/slow-readers'
-  await broker.call('PUT', `${group}/members/ann`, { topics: ['busy'], sessionMs: TEST_TIMEOUT_MS })
+  await broker.call('PUT', `${group}/members/ann`, { topics: ['busy'], sessionMs: 300_000 })
   await broker.call('PUT', `${group}/offsets`, {
     member: 'ann',
     offsets: [{ topic: 'busy', partition: 0, nextOffset: 30 }],

@@ -200,7 +200,7 @@ const FIND_UNREADABLE_CELLS = `[...document.querySelectorAll('tbody tr[data-key]
 })`
 
 test('on a phone, long names neither overlap nor hide a column', async () => {
-  await broker.call('PUT', '/v1/groups/audit/members/one', { topics: [LONG_NAME], sessionMs: TEST_TIMEOUT_MS })
+  await broker.call('PUT', '/v1/groups/audit/members/one', { topics: [LONG_NAME], sessionMs: 300_000 })
   await broker.call('POST', '/v1/keys', {
     name: LONG_NAME,
     grants: [{ actions: ['read', 'write'], topics: [LONG_NAME] }],

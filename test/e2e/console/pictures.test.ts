@@ -11,7 +11,6 @@ import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { testRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import known from './pictures.json'
 
 const test = testRequiring('chromium')
@@ -102,7 +101,7 @@ async function createFixtures(broker: BrokerProcess): Promise<void> {
     value: { order: i, total: i * 2.5 },
   }))
   await broker.call('POST', '/v1/topics/orders/records', { records })
-  await broker.call('PUT', '/v1/groups/billing/members/worker', { topics: ['orders'], sessionMs: TEST_TIMEOUT_MS })
+  await broker.call('PUT', '/v1/groups/billing/members/worker', { topics: ['orders'], sessionMs: 300_000 })
   await broker.call('PUT', '/v1/topics/mail/queues/send')
   await broker.call('PUT', '/v1/schedules/nightly', { cron: '0 3 * * *', topic: 'mail', record: { value: 'report' } })
 }
