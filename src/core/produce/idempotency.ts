@@ -102,12 +102,22 @@ function resultOf(partition: number, stored: IdempotencyKeyState): PartitionProd
   return { partition, baseOffset: first.baseOffset, lastOffset: last.lastOffset, count, appendedAt: last.appendedAt }
 }
 
+const RELEASE_SLOTS = 4_096
+
 /**
  * Locks the idempotency keys of in-flight requests, so that a retry waits for the first attempt. If the topic has
  * several leaders, the leader of the lowest partition holds the lock.
  */
 export class IdempotencyKeyLocks {
   readonly #releases = new Map<string, Promise<void>>()
+  #releaseCount = 0
+  /** The number of the latest release of any key that hashes to each slot. */
+  readonly #lastReleases = new Float64Array(RELEASE_SLOTS)
+
+  /** Returns how many locks have been released, and an upper bound for the number of this key's latest release. */
+  historyOf(keyHash: Uint8Array): { readonly releases: number; readonly lastRelease: number } {
+    return { releases: this.#releaseCount, lastRelease: this.#lastReleases[readU32(keyHash, 0) % RELEASE_SLOTS] }
+  }
 
   /** Acquires the lock for a key, and resolves to a function that releases it. */
   async acquire(topicId: TopicId, keyHash: Uint8Array): Promise<() => void> {
@@ -117,6 +127,7 @@ export class IdempotencyKeyLocks {
     this.#releases.set(key, new Promise<void>((resolve) => (end = resolve)))
     return () => {
       this.#releases.delete(key)
+      this.#lastReleases[readU32(keyHash, 0) % RELEASE_SLOTS] = ++this.#releaseCount
       end()
     }
   }

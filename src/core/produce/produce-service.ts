@@ -21,6 +21,7 @@ import type {
 import {
   RemoteAppendStream,
   type RemoteAppendStreamContext,
+  type IdempotencyKeyLock,
   type IdempotencyKeyRequest,
   type RemoteIdempotencyKeys,
 } from '../remote/index.ts'
@@ -224,11 +225,9 @@ export class ProduceService implements ProduceSessionDependencies {
     // Reserve the last quarter of the timeout for sending the response.
     const byMs = this.monotonicMs() + (request.timeoutMs ?? Infinity) * 0.75
     const keyRequest = { keyHash, byMs }
-    const release = await this.#lockKey(first, keyRequest)
-    if (typeof release !== 'function') {
-      return hasSamePartitionCount(this.#context.routes.dataRouteOf(request.topic), topic)
-        ? release
-        : this.open(request)
+    const lock = await this.#lockKey(first, keyRequest)
+    if ('kind' in lock) {
+      return hasSamePartitionCount(this.#context.routes.dataRouteOf(request.topic), topic) ? lock : this.open(request)
     }
     let session: ProduceSession | null = null
     try {
@@ -238,7 +237,9 @@ export class ProduceService implements ProduceSessionDependencies {
         ? this.#context.routes.dataRouteOf(request.topic)
         : ({ kind: 'closing' } as const)
       const previousAttempt =
-        route instanceof TopicRoutingTable ? await this.#findPreviousAttempt(route, keyRequest) : route
+        route instanceof TopicRoutingTable
+          ? await this.#findPreviousAttempt(route, keyRequest, route === first ? lock.remoteParts : undefined)
+          : route
       if (
         route instanceof TopicRoutingTable &&
         previousAttempt instanceof PreviousProduceAttempt &&
@@ -249,12 +250,12 @@ export class ProduceService implements ProduceSessionDependencies {
           : null
         if (lost !== null) return lost
         session = this.#sessionOn(route, request, created, previousAttempt)
-        session.onEnd = release
+        session.onEnd = lock.release
         return session
       }
       if ('kind' in previousAttempt) return previousAttempt
     } finally {
-      if (session === null) release()
+      if (session === null) lock.release()
     }
     return this.open(request)
   }
@@ -269,24 +270,26 @@ export class ProduceService implements ProduceSessionDependencies {
    * Locks the idempotency key at the leader of the lowest-numbered partition. All requests with this key take the lock
    * on that broker.
    */
-  #lockKey(route: TopicRoutingTable, keyRequest: IdempotencyKeyRequest): Promise<(() => void) | ProduceRefusal> {
+  #lockKey(route: TopicRoutingTable, keyRequest: IdempotencyKeyRequest): Promise<IdempotencyKeyLock | ProduceRefusal> {
     const { topic } = route
     const lowest = topic.partitions[0]?.partition ?? 0
     if (!route.hasRemotePartitions || route.replica(lowest) !== null)
-      return this.keyLocks.acquire(topic.id, keyRequest.keyHash)
-    return this.#context.keys.lock(topic, lowest, keyRequest)
+      return this.keyLocks.acquire(topic.id, keyRequest.keyHash).then((release) => ({ release }))
+    return this.#context.keys.lock(topic, lowest, (partition) => route.replica(partition) === null, keyRequest)
   }
 
   /** Collects the records stored under the key from all partition leaders. */
   async #findPreviousAttempt(
     route: TopicRoutingTable,
     keyRequest: IdempotencyKeyRequest,
+    requested: IdempotencyKeyLock['remoteParts'],
   ): Promise<PreviousProduceAttempt | ProduceRefusal> {
     const { topic } = route
     const localParts = await findRecordsByIdempotencyKey(route.replicas, keyRequest.keyHash)
     if ('kind' in localParts) return localParts
     const remoteParts = route.hasRemotePartitions
-      ? await this.#context.keys.findRemoteParts(topic, (partition) => route.replica(partition) === null, keyRequest)
+      ? await (requested ??
+          this.#context.keys.findRemoteParts(topic, (partition) => route.replica(partition) === null, keyRequest))
       : []
     if ('kind' in remoteParts) return remoteParts
     return new PreviousProduceAttempt([...localParts, ...remoteParts], topic.nextPartition, keyRequest.keyHash)

@@ -17,7 +17,11 @@ export type {
   PeerTrimRequest,
 } from './message.ts'
 export { PeerDataTransport, type PeerRequestServer } from './peer-data-transport.ts'
-export { type IdempotencyKeyRequest, RemoteIdempotencyKeys } from './remote-idempotency-keys.ts'
+export {
+  type IdempotencyKeyLock,
+  type IdempotencyKeyRequest,
+  RemoteIdempotencyKeys,
+} from './remote-idempotency-keys.ts'
 export { RemoteFetch } from './remote-fetch.ts'
 export { RemoteFetchManager } from './remote-fetch-manager.ts'
 export { RemotePartitionAdmin } from './remote-partition-admin.ts'

@@ -237,7 +237,11 @@ const REQUEST_SCHEMAS = {
 const RESPONSE_SCHEMAS = {
   /** The result of a `key-request`. The payload holds its records as stored batches. */
   'key-result': { id: isCount, result: isKeyResult },
-  'key-held': { id: isCount },
+  /** From feature level 8, `history` has the partition's leader epoch and the result of `IdempotencyKeyLocks.historyOf`. */
+  'key-held': {
+    id: isCount,
+    history: optional(objectWith({ leaderEpoch: isCount, releases: isCount, lastRelease: isCount })),
+  },
   'key-told': {
     id: isCount,
     /** All of the topic's partitions that the sender leads, including those with no records under the key. */

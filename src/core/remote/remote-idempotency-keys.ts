@@ -1,6 +1,10 @@
 // Handles Idempotency-Key requests for topics with several leaders. A request locks the key at the leader of the lowest
 // partition, and then queries each other leader once for records stored under the key. If a leader cannot respond, the
 // request fails without appending, because an earlier attempt cannot be ruled out.
+//
+// To save a round trip, the queries are sent together with the request for the lock. Their results are valid only if no
+// other request held the lock in between. The leader numbers its releases, and each grant reports the latest number. If
+// the key was not released after a number that was known before the queries were sent, no other request held it.
 
 import type { TopicImage } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
@@ -30,28 +34,44 @@ export interface IdempotencyKeyRequest {
   readonly byMs: number
 }
 
+export interface IdempotencyKeyLock {
+  readonly release: () => void
+  /** The result of `findRemoteParts`, unless it has yet to be called. */
+  readonly remoteParts?: Promise<PartitionIdempotencyKeyState[] | ProduceRefusal>
+}
+
 export class RemoteIdempotencyKeys {
   readonly #context: RemoteIdempotencyKeysContext
+  /** What the latest grant of a lock reported for each topic. */
+  readonly #histories = new WeakMap<TopicImage, { readonly leaderEpoch: number; readonly releases: number }>()
 
   constructor(context: RemoteIdempotencyKeysContext) {
     this.#context = context
   }
 
-  /** Locks the key at the partition's leader. Resolves to a function that releases the lock, or to an error. */
+  /** Locks the key at the partition's leader. `isRemote` is the argument for `findRemoteParts`. */
   async lock(
     topic: TopicImage,
     partition: number,
+    isRemote: (partition: number) => boolean,
     { keyHash, byMs }: IdempotencyKeyRequest,
-  ): Promise<(() => void) | ProduceRefusal> {
-    const { peers } = this.#context
+  ): Promise<IdempotencyKeyLock | ProduceRefusal> {
+    const { peers, locator } = this.#context
+    const known = this.#histories.get(topic)
+    const early = known && { ...known, remoteParts: this.findRemoteParts(topic, isRemote, { keyHash, byMs }) }
     const result = await this.#requestWithRetry(topic, partition, { withinMs: LOCK_TIMEOUT_MS, byMs }, (id) => {
       const { id: topicId, nextPartition: partitionCount } = topic
       return { kind: 'hold-key', id, topicId, partition, keyHash: keyHash.toHex(), partitionCount }
     })
     if ('kind' in result) return result
     const { leader, answer } = result
-    if (answer.kind === 'key-held') return () => peers.send(leader, { kind: 'free-key', id: answer.id })
-    return this.#context.locator.notLeaderRefusal(topic.id, topic.name, partition)
+    if (answer.kind !== 'key-held') return locator.notLeaderRefusal(topic.id, topic.name, partition)
+    const { id, history } = answer
+    const release = (): void => peers.send(leader, { kind: 'free-key', id })
+    if (history === undefined) return { release }
+    this.#histories.set(topic, history)
+    const isValid = early?.leaderEpoch === history.leaderEpoch && history.lastRelease <= early.releases
+    return isValid ? { release, remoteParts: early.remoteParts } : { release }
   }
 
   /** Collects the records stored under the key in the partitions for which `isRemote` returns true. */

@@ -2,6 +2,7 @@
 // were stored under it in the partitions that this broker leads.
 
 import { limits } from '../../base/index.ts'
+import { V0_4_FEATURE_LEVEL } from '../../cluster/index.ts'
 import { findRecordsByIdempotencyKey, type IdempotencyKeyLocks } from '../../produce/index.ts'
 import type { ProduceRefusal, PartitionIdempotencyKeyState } from '../../contracts/index.ts'
 import type { TopicRouter } from '../../replicas/index.ts'
@@ -51,11 +52,15 @@ export class RemoteKeyHandler {
     }
     const lock: KeyLock = { release: null, isOver: false }
     locks.set(id, lock)
-    void keysUnderWay.acquire(topicId, Uint8Array.fromHex(keyHash)).then((release) => {
+    const hash = Uint8Array.fromHex(keyHash)
+    void keysUnderWay.acquire(topicId, hash).then((release) => {
       // The requester cancelled while it was waiting for the lock.
       if (lock.isOver) return release()
       lock.release = release
-      peers.send(from, { kind: 'key-held', id })
+      const leaderEpoch = routes.route(topicId)?.replica(partition)?.leaderEpoch
+      if (leaderEpoch === undefined || routes.image.featureLevel < V0_4_FEATURE_LEVEL)
+        return peers.send(from, { kind: 'key-held', id })
+      peers.send(from, { kind: 'key-held', id, history: { leaderEpoch, ...keysUnderWay.historyOf(hash) } })
     })
   }
 
