@@ -30,6 +30,8 @@ import { NODE_ID_MAX } from '../cluster/index.ts'
 import { type Peer, type PeerListener, InvalidPeerMessageError, type PeerNetwork, type Random } from '../ports/index.ts'
 import { forwardMessageCodec } from './forward-codec.ts'
 import type { MetadataService, MetadataRefusal } from './metadata.ts'
+import { replicaIdOf } from '../raft/index.ts'
+import { confirmedReadEnd } from './read-confirmation.ts'
 import type { Timers } from '../timers/index.ts'
 import type { BrokerFailureDetector } from './failure-detector.ts'
 import type { FeatureLevelManager } from './feature-levels.ts'
@@ -43,7 +45,7 @@ export interface CommandForwarderDeps {
   readonly random: Random
   readonly metadata: Pick<
     MetadataService,
-    'controller' | 'onController' | 'decide' | 'includesRecordsBelow' | 'reached'
+    'controller' | 'onController' | 'decide' | 'quorum' | 'includesRecordsBelow' | 'reached'
   >
   readonly quorum: Pick<VoterManager, 'decide' | 'voters'>
   readonly levels: Pick<FeatureLevelManager, 'decide' | 'recordBrokerLevel'>
@@ -260,9 +262,15 @@ export class CommandForwarder implements PeerListener {
   async #handleRequest(from: Peer, id: number, command: ControllerCommand): Promise<void> {
     const response: ControllerResponse = this.#isClosed
       ? { kind: 'refused', why: 'closing' }
-      : await this.#decide(command)
+      : (this.#confirmRead(from, command) ?? (await this.#decide(command)))
     // If this send fails, the requester reports an unknown outcome.
     this.#deps.peers.send(from.nodeId, 'control', 'forward', [forwardMessageCodec.encode({ id, answer: response })])
+  }
+
+  #confirmRead({ nodeId, directoryId }: Peer, command: ControllerCommand): ControllerResponse | null {
+    if (command.kind !== 'look' || command.term === undefined) return null
+    const end = confirmedReadEnd(this.#deps.metadata.quorum.raft, replicaIdOf(nodeId, directoryId), command.term)
+    return end === null ? null : { kind: 'decided', reply: { kind: 'done' }, end }
   }
 
   /** Awaits `promise`. Returns null after `ms`, or if the forwarder is closed. */

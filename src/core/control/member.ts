@@ -24,6 +24,7 @@ import { ImpairmentMonitor } from './impairment-monitor.ts'
 import type { VitalsMeter } from './vitals.ts'
 import type { MetadataService, MetadataRefusal } from './metadata.ts'
 import { MetadataBarrier } from './metadata-barrier.ts'
+import { termForRead } from './read-confirmation.ts'
 import { BrokerRegistration } from './registration.ts'
 import type { Timers } from '../timers/index.ts'
 import { FAULT_TOLERANT_VOTERS_MIN, VoterManager } from './voters.ts'
@@ -170,7 +171,9 @@ export class ClusterMember {
   }
 
   async #readMetadata(): Promise<MetadataRefusal | null> {
-    const reply = await this.forwarding.submit({ kind: 'look' })
+    const { image, quorum } = this.#deps.metadata
+    const term = image.featureLevel < V0_4_FEATURE_LEVEL ? undefined : termForRead(quorum.raft)
+    const reply = await this.forwarding.submit({ kind: 'look', ...(term !== undefined && { term }) })
     if (reply.kind === 'no-controller' || reply.kind === 'closing') return reply
     return reply.kind === 'done' ? null : { kind: 'no-controller' }
   }
