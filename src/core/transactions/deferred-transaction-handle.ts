@@ -15,6 +15,7 @@ import type {
   TransactionOffsetsRequest,
   TransactionOffsetsRefusal,
 } from './requests.ts'
+import type { TransactionPartition } from './machine/commands.ts'
 import type { TransactionService } from './transactions.ts'
 
 /**
@@ -26,10 +27,29 @@ export class DeferredTransactionHandle implements TransactionHandle {
   producerId = -1
   producerEpoch = -1
   token = ''
+  #partitions: ReadonlySet<string> = new Set()
+  #groups: readonly string[] = []
 
-  begun(handle: TransactionHandle): void {
+  begun(
+    handle: TransactionHandle,
+    { partitions, groups = [] }: Pick<BeginTransactionRequest, 'partitions' | 'groups'>,
+  ): void {
     Object.assign(this, handle)
+    this.#partitions = new Set(partitions.map(partitionKey))
+    this.#groups = groups
   }
+
+  /** Whether the transaction began with these participants, so that they need not join it. */
+  beganWith(partitions: readonly TransactionPartition[], groups: readonly string[]): boolean {
+    return (
+      partitions.every((one) => this.#partitions.has(partitionKey(one))) &&
+      groups.every((group) => this.#groups.includes(group))
+    )
+  }
+}
+
+function partitionKey({ topicId, partition }: TransactionPartition): string {
+  return `${topicId}/${partition}`
 }
 
 /**
@@ -76,7 +96,7 @@ export async function runSingleRequestTransaction<ExtraRefusal = never>(
   transactions: TransactionService,
   shot: SingleRequestTransaction<ExtraRefusal>,
 ): Promise<SingleRequestTransactionOutcome<ExtraRefusal>> {
-  const { sessions, transaction, request, timeoutMs } = shot
+  const { sessions, transaction, offsets, request, timeoutMs } = shot
   const { timers } = transactions
   const untilMs = timers.nowMs() + timeoutMs
   const leftMs = (): number => Math.max(0, Math.floor(untilMs - timers.nowMs()))
@@ -85,9 +105,13 @@ export async function runSingleRequestTransaction<ExtraRefusal = never>(
   const partitions = sessions.flatMap((session) =>
     session.partitions.map((partition) => ({ topicId: session.topic.id, partition })),
   )
+  const participants = {
+    partitions,
+    ...(offsets !== null && transactions.beginsWithGroups && { groups: [offsets.group] }),
+  }
   const runner = transactions.newRunner()
   const begin = (): Promise<TransactionBeginResult | TransactionServiceRefusal> =>
-    transactions.begin({ name: null, runner, timeoutMs, waitMs: timeoutMs, partitions, request })
+    transactions.begin({ name: null, runner, timeoutMs, waitMs: timeoutMs, ...participants, request })
   const begun = await inTime(begin())
   if (begun?.kind !== 'begun') {
     for (const session of sessions) session.abandon()
@@ -100,7 +124,7 @@ export async function runSingleRequestTransaction<ExtraRefusal = never>(
     }
     return begun === null ? late : { kind: 'refused', refusal: begun, isUndecided: false }
   }
-  transaction.begun(begun.handle)
+  transaction.begun(begun.handle, participants)
   const appended = (await inTime(append(transactions, shot, () => (timers.nowMs() > untilMs ? late : null)))) ?? late
   const result = appended.kind === 'appended' ? shot.resultOf(appended.outcomes) : null
   const ended = await inTime(end(transactions, transaction, result, leftMs()))

@@ -49,6 +49,7 @@ export const TRANSACTION_PROTOCOL: PeerProtocol<TransactionPeerCommand> = {
       timeoutMs: isCount,
       waitMs: isCount,
       partitions: areJoined,
+      groups: optional(listOf(isString)),
       request: nullable(strictObject({ keyHash: isString, digest: isString })),
       // Sent only at feature levels at which transactions have owners.
       owner: optional(isString),

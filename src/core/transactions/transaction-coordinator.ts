@@ -154,13 +154,23 @@ export class TransactionCoordinator {
 
   /** Begins a transaction, after waiting for any earlier one with the same name or key to end. */
   async #begin(handle: BeginTransactionRequest): Promise<TransactionBeginResult | TransactionServiceRefusal> {
-    const { waitMs, name, owner, runner, timeoutMs, partitions, request } = handle
+    const { waitMs, name, owner, runner, timeoutMs, partitions, groups, request } = handle
     const { timers, producerIds, random } = this.#context
     const untilMs = timers.nowMs() + waitMs
     let fresh: UnusedProducerId | null = null
     let waitedFor = ''
     for (;;) {
-      const reply = await this.#submit({ kind: 'begin', name, owner, runner, timeoutMs, partitions, request, fresh })
+      const reply = await this.#submit({
+        kind: 'begin',
+        name,
+        owner,
+        runner,
+        timeoutMs,
+        partitions,
+        groups,
+        request,
+        fresh,
+      })
       switch (reply.kind) {
         case 'begun':
           return { kind: 'begun', handle: { ...reply.id, coordinator: this.partition }, expiresAt: reply.expiresAt }

@@ -8,6 +8,7 @@ import {
   TRANSACTIONS_FEATURE_LEVEL,
   TRANSACTIONS_TOPIC,
   V0_3_FEATURE_LEVEL,
+  V0_4_FEATURE_LEVEL,
 } from '../cluster/index.ts'
 import { isTransactionComplete } from './machine/transaction-machine.ts'
 import type { TransactionPartition } from './machine/commands.ts'
@@ -87,6 +88,11 @@ export class TransactionService implements CoordinatorServiceLifecycle {
     return this.#options.timers
   }
 
+  /** Whether `begin` accepts groups. */
+  get beginsWithGroups(): boolean {
+    return this.#options.routes.image.featureLevel >= V0_4_FEATURE_LEVEL
+  }
+
   /** Called when a topic is created or its leaders change. */
   topicChanged(topic: string): void {
     if (topic !== TRANSACTIONS_TOPIC) return
@@ -149,10 +155,14 @@ export class TransactionService implements CoordinatorServiceLifecycle {
    * and they are guaranteed to receive its outcome.
    */
   async join(
-    { coordinator, producerId, producerEpoch, token }: TransactionHandle,
+    handle: TransactionHandle & {
+      beganWith?(partitions: readonly TransactionPartition[], groups: readonly string[]): boolean
+    },
     partitions: readonly TransactionPartition[],
     groups: readonly string[],
   ): Promise<TransactionServiceRefusal | null> {
+    if (handle.beganWith?.(partitions, groups) === true) return null
+    const { coordinator, producerId, producerEpoch, token } = handle
     const id = { producerId, producerEpoch, token }
     const reply = await this.#callCoordinator({ kind: 'join-transaction', coordinator, id, partitions, groups })
     return reply.kind === 'joined' ? null : reply

@@ -26,6 +26,7 @@ export interface BeginTransactionCommand {
   readonly fresh: UnusedProducerId | null
   /** Partitions to add to the transaction immediately. */
   readonly partitions: readonly TransactionPartition[]
+  readonly groups?: readonly string[] | undefined
   /** The idempotency key of a retryable one-shot transaction, or otherwise null. */
   readonly request: IdempotentRequestDigest | null
 }

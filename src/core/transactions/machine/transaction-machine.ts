@@ -265,7 +265,7 @@ export class TransactionMachine implements StateMachine<
         ? firstTransaction(command, now, this.#lossEpoch)
         : nextTransaction(before, command, now, this.#countsRows())
     if (begun === null) return replyOnly({ kind: 'needs-producer-id' })
-    const transaction = this.#addParticipants(begun, command.partitions, [])
+    const transaction = this.#addParticipants(begun, command.partitions, command.groups ?? [])
     if ('max' in transaction) return replyOnly(transaction)
     return {
       records: request === null ? [transaction] : [transaction, ...this.#requestRecords(request, transaction)],
