@@ -31,6 +31,18 @@ interface LogClockContext {
   readonly events: EventLogger
 }
 
+export interface LogClockShift {
+  readonly aheadMs: number
+  readonly sinceMs: number
+}
+
+/** Converts an append timestamp of a log with this `shift` to wall-clock time. */
+export function toWallMs(appendedAt: number, shift: LogClockShift | null): number {
+  return shift === null || appendedAt <= shift.sinceMs
+    ? appendedAt
+    : Math.max(shift.sinceMs, appendedAt - shift.aheadMs)
+}
+
 export class AppendTimeClock {
   readonly #context: LogClockContext
   readonly #folder: string
@@ -58,8 +70,12 @@ export class AppendTimeClock {
 
   /** Converts an append timestamp to wall-clock time. */
   wallMsOf(appendedAt: number): number {
-    if (this.#aheadMs === 0 || appendedAt <= this.#sinceMs) return appendedAt
-    return Math.max(this.#sinceMs, appendedAt - this.#aheadMs)
+    return toWallMs(appendedAt, this.shift)
+  }
+
+  /** Null unless the log's clock is ahead of the wall clock. */
+  get shift(): LogClockShift | null {
+    return this.#aheadMs === 0 ? null : { aheadMs: this.#aheadMs, sinceMs: this.#sinceMs }
   }
 
   /** Converts a wall-clock time to the corresponding append timestamp. */

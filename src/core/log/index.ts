@@ -1,5 +1,6 @@
 export { RecentWritesCache } from './recent-writes.ts'
 export type { ReplicatedAppendResult } from './append/replicated.ts'
+export { type LogClockShift, toWallMs } from './append-time-clock.ts'
 export type { LogCorruption } from './corruption.ts'
 export type { LogConfig } from './log-config.ts'
 export type { LogListener, LogContext } from './log-context.ts'

@@ -12,6 +12,7 @@ import type {
   RepairSourceReplica,
   LogVerificationStepResult,
   BatchVisitor,
+  LogClockShift,
 } from '../log/index.ts'
 import { isControlBatch } from '../record/index.ts'
 import type { EpochEndOffset, FetchPosition } from './follower-state.ts'
@@ -383,6 +384,10 @@ export abstract class ReadablePartition {
    */
   wallMsOf(appendedAt: number): number {
     return this.log.clock.wallMsOf(appendedAt)
+  }
+
+  get clockShift(): LogClockShift | null {
+    return this.log.clock.shift
   }
 
   endOffsetOfEpoch(epoch: number): { epoch: number; endOffset: number } | null {

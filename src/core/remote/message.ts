@@ -85,6 +85,8 @@ const OFFSETS_SCHEMA = {
   visibleEnd: optional(isCount),
   /** All records below this offset are archived. Omitted if no record is archived. */
   sealedEnd: optional(isCount),
+  /** From feature level 8, present if the log's timestamps are ahead of the wall clock. */
+  clockShift: optional(objectWith({ aheadMs: isCount, sinceMs: isTimestampMs })),
   /** Present while the high watermark of a new leader is only a lower bound. Older brokers ignore it. */
   isEndUnknown: optional(isBoolean),
 }

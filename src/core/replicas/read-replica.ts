@@ -4,7 +4,7 @@
 
 import type { TopicId, BorrowedBytesCallback } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
-import type { LogCorruption, LogReadResult, BatchVisitor } from '../log/index.ts'
+import type { LogCorruption, LogReadResult, BatchVisitor, LogClockShift } from '../log/index.ts'
 import type { Partition, PartitionStatus } from '../partition/index.ts'
 import {
   FetchWaitList,
@@ -167,6 +167,10 @@ export abstract class ReadableReplica implements PartitionReader {
 
   wallMsOf(appendedAt: number): number {
     return this.live.wallMsOf(appendedAt)
+  }
+
+  get clockShift(): LogClockShift | null {
+    return this.live.clockShift
   }
 
   /** Finds the offset for a timestamp. Resolves to null if this requires the archive and the archive is unavailable. */

@@ -52,6 +52,7 @@ test('sends a batch that is committed just before the remote fetch starts waitin
     {
       peers: peers as unknown as PeerDataTransport,
       waiting,
+      featureLevel: () => 0,
       yieldToEventLoop: (run) => queueMicrotask(run),
       onEnd: () => {},
       onFailure: (error) => {

@@ -106,7 +106,7 @@ export class PeerRequestHandler implements PeerRequestServer {
       if (reads.size === 0) this.#reads.delete(from)
     }
     const read = new RemoteFetchHandler(
-      { peers, waiting, yieldToEventLoop, onEnd, onFailure },
+      { peers, waiting, featureLevel: () => routes.image.featureLevel, yieldToEventLoop, onEnd, onFailure },
       from,
       topic,
       replica,

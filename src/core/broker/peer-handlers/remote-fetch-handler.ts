@@ -3,7 +3,7 @@
 // CPU.
 
 import type { Borrowed } from '../../base/index.ts'
-import type { TopicImage } from '../../cluster/index.ts'
+import { type TopicImage, V0_4_FEATURE_LEVEL } from '../../cluster/index.ts'
 import { resolveReplicaPosition, applyFetchEndTimestamp, toFetchRefusal } from '../../fetch/index.ts'
 import { lastReadEpoch, type FetchPosition, type FetchWaitManager, type FetchRefusal } from '../../contracts/index.ts'
 import type { ReadableReplica } from '../../replicas/index.ts'
@@ -22,6 +22,7 @@ const YIELD_AFTER_BYTES = 1024 * 1024
 export interface RemoteFetchHandlerContext {
   readonly peers: PeerDataTransport
   readonly waiting: FetchWaitManager
+  readonly featureLevel: () => number
   readonly yieldToEventLoop: (run: () => void) => void
   /** Called when the fetch ends. */
   readonly onEnd: (read: RemoteFetchHandler) => void
@@ -258,10 +259,12 @@ export class RemoteFetchHandler {
   }
 
   #snapshotOffsets(): ReportedPartitionOffsets {
+    const clockShift = this.#context.featureLevel() < V0_4_FEATURE_LEVEL ? null : this.#replica.clockShift
     const { startOffset, highWatermark, visibleEnd, sealedEnd, isEndUnknown } = this.#replica
     const readableEnd = this.#replica.readableEnd(this.#isUncommitted)
     this.#reportedOffsets = {
       startOffset,
+      ...(clockShift !== null && { clockShift }),
       highWatermark,
       ...(readableEnd === highWatermark ? null : { readableEnd }),
       ...(visibleEnd === readableEnd ? null : { visibleEnd }),
