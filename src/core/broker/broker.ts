@@ -217,6 +217,11 @@ export class Broker {
     return this.#parts.clock.now()
   }
 
+  /** How far the host's clock is ahead of `nowMs`. It is 0 unless that clock disagrees with the other brokers. */
+  get hostClockAheadMs(): number {
+    return this.#parts.clock.hostAheadMs
+  }
+
   monotonicMs(): number {
     return this.#parts.timers.nowMs()
   }

@@ -74,6 +74,7 @@ import { createQueueTopicLookup, QueueService, QUEUE_PROTOCOL } from '../queues/
 import { ScheduleService, SCHEDULE_PROTOCOL } from '../schedules/index.ts'
 import { ReplicationManager } from '../replication/index.ts'
 import { BrokerLifecycle } from './broker-lifecycle.ts'
+import { ClusterClock } from './cluster-clock.ts'
 import { DEFERRED_PARTITIONS_MIN, DeferredTopics, shouldDeferTopics } from './deferred-topics.ts'
 import { JumpResistantClock } from './jump-resistant-clock.ts'
 import { PartitionResumer } from './partition-resumer.ts'
@@ -159,7 +160,7 @@ export interface BrokerSettings {
 export interface BrokerComponents {
   readonly identity: DataFolderIdentity
   readonly lifecycle: BrokerLifecycle
-  readonly clock: JumpResistantClock
+  readonly clock: ClusterClock
   readonly timers: Timers
   readonly space: DiskSpaceMonitor
   readonly commits: GroupCommit
@@ -211,8 +212,14 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   const { codec, events, random, settings, cluster, halt } = options
   const { topicDefaults } = settings
   const budgets = { ...stateBudgetsFor(settings.memoryBytes ?? Infinity), ...settings.budgets }
-  const clock = new JumpResistantClock(options.clock, events)
   const timers = new Timers(options.clock)
+  const clock: ClusterClock = new ClusterClock({
+    host: new JumpResistantClock(options.clock, events),
+    peers: cluster?.peers ?? null,
+    timers,
+    events,
+    image: () => metadata.image,
+  })
   const space = new DiskSpaceMonitor(options.disk, events)
   const vitals = cluster && new VitalsMeter(options.disk, options.clock, space, (...given) => commits.syncNow(...given))
   const disk = vitals?.disk ?? options.disk
@@ -256,6 +263,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     isUsed,
     peers,
     defaults: topicDefaults,
+    isTimeKnown: () => clock.isTimeKnown,
     rebuildAfterMs: cluster?.rebuildAfterMs,
     snapshotBytes: options.metadataSnapshotBytes ?? METADATA_SNAPSHOT_BYTES,
     halt,
@@ -284,6 +292,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   if (folderState === 'rolled-back') events.warn('data-folder-rolled-back', { nodeId })
   await cleanStop?.begin()
   await folder.markUsed()
+  await clock.start()
 
   const { forwarding } = member
   const producerIds = new ProducerIdAllocator({ forwarding, barrier: member.barrier, metadata, isAlone: isStandalone })

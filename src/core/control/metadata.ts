@@ -53,6 +53,8 @@ export interface MetadataServiceOptions {
   readonly defaults: TopicDefaults
   /** See `ClusterMachineOptions`. */
   readonly rebuildAfterMs?: number | undefined
+  /** See `ClusterMachineOptions`. */
+  readonly isTimeKnown?: () => boolean
   readonly snapshotBytes: number
   readonly halt: (why: string, error: unknown) => void
   /** Overrides the Raft options in tests. */
@@ -112,7 +114,7 @@ export class MetadataService {
    * be committed. Rejects with `StartupRefusedError` if a stored record cannot be applied.
    */
   static async open(setup: MetadataServiceOptions): Promise<MetadataService> {
-    const { world, random, nodeId, defaults, rebuildAfterMs, snapshotBytes, halt, ...quorum } = setup
+    const { world, random, nodeId, defaults, rebuildAfterMs, isTimeKnown, snapshotBytes, halt, ...quorum } = setup
     const journal = await RaftStateLog.open({ folder: METADATA_FOLDER, context: world, random, halt, ...quorum })
     const metadata = new MetadataService(nodeId, journal, world.clock, halt)
     const idBytes = new Uint8Array(20)
@@ -123,6 +125,7 @@ export class MetadataService {
           nodeId,
           defaults,
           rebuildAfterMs,
+          isTimeKnown,
           producerIdPrefix,
           newTopicId: () => {
             random.fill(idBytes)

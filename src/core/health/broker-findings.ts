@@ -52,7 +52,22 @@ export async function collectBrokerFindings(broker: Broker, host: HostMeasuremen
     ...(await archiveFindings(broker)),
     ...hostFindings(nodeId, host, broker.nowMs()),
     ...peerFindings(broker, host),
+    ...clockFindings(broker),
   ]
+}
+
+function clockFindings({ identity, hostClockAheadMs }: Broker): HealthFinding[] {
+  if (hostClockAheadMs === 0) return []
+  return [clockFinding(identity.nodeId, hostClockAheadMs, 'the time of the cluster, which the broker uses instead')]
+}
+
+/** Reports that the clock of `broker` is `aheadMs` ahead of the clock that `reference` describes. */
+export function clockFinding(broker: number, aheadMs: number, reference: string): HealthFinding {
+  const seconds = Math.round(Math.abs(aheadMs) / 1_000)
+  const days = Math.round(Math.abs(aheadMs) / DAY_MS)
+  const by = seconds < 120 ? `${seconds} seconds` : days < 2 ? `${Math.round(seconds / 60)} minutes` : `${days} days`
+  const what = `The clock of broker ${broker} is ${by} ${aheadMs > 0 ? 'ahead of' : 'behind'} ${reference}`
+  return { code: 'clock-off', subject: { broker }, what }
 }
 
 /** Reports broken connections between two live brokers. A fenced peer is reported as `broker-down`. */

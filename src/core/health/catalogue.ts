@@ -156,7 +156,8 @@ export const HEALTH_FINDING_CATALOGUE = {
   'clock-off': {
     severity: 'warning',
     means:
-      'The clocks of two brokers differ by more than 5 seconds. The partition leader timestamps each record, so ' +
+      'The clocks of two brokers differ by more than 5 seconds. A broker that disagrees with the majority uses ' +
+      'the time of the majority. With fewer than three brokers or below feature level 8, each uses its own clock, so ' +
       'delayed delivery, schedules, retention and reads by time can be off by the difference between the clocks.',
     doNext:
       'Run `timedatectl` on each host to find the wrong clock, then enable time synchronization on that host with ' +

@@ -1,4 +1,5 @@
-export type { HostMeasurements } from './broker-findings.ts'
+export { CLOCK_SKEW_MAX_MS } from '../broker/index.ts'
+export { clockFinding, type HostMeasurements } from './broker-findings.ts'
 export { CAPACITIES, CAPACITY_NOTICE_SHARE, type ForwardedCounts } from './capacities.ts'
 export { type HealthFindingCode, type HealthFindingDefinition, HEALTH_FINDING_CATALOGUE } from './catalogue.ts'
 export type { HealthFinding } from './finding.ts'

@@ -79,9 +79,15 @@ export const LOG_EVENT_CATALOGUE = {
       '`believedInMs` field gives that period in milliseconds.',
     'byMs believedInMs',
   ),
+  'clock-overruled': warn(
+    'The system clock is ahead of the time on which most brokers agree by the milliseconds in the `aheadMs` field, ' +
+      'or behind it if that is negative. The broker uses the agreed time until the clock is corrected.',
+    'aheadMs',
+  ),
+  'clock-agreed': info('The system clock agrees with the other brokers again, so the broker uses it.'),
   'clock-followed': info(
     'The system clock has stayed stable since its last jump, so the broker uses the clock for record timestamps ' +
-      'again.',
+      'again, unless it disagrees with most other brokers.',
     'byMs',
   ),
 

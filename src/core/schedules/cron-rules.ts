@@ -6,6 +6,11 @@ import type { CronScheduleRecord, CronRule, MissedOccurrencePolicy } from './mac
 
 /** An occurrence counts as missed if it has not fired within this time. */
 const MISSED_AFTER_MS = 60_000
+/**
+ * After the clock steps back by up to this much, a schedule waits until the time of its last occurrence has passed again.
+ * After a larger step, it starts anew, because it could otherwise be silent for years.
+ */
+const REPEATED_TIME_MS_MAX = 3 * 3_600_000
 /** Factor by which the search window for the latest occurrence grows. */
 const WINDOW_GROWTH_FACTOR = 8
 
@@ -29,6 +34,17 @@ export function nextCronOccurrences(times: CronEvaluator, rule: CronRule, afterM
   return found
 }
 
+/** Returns the first occurrence after `afterMs` that did not already fire before the clock stepped back. */
+export function nextUnfiredOccurrence(
+  times: CronEvaluator,
+  { rule, lastAt }: Pick<CronScheduleRecord, 'rule' | 'lastAt'>,
+  afterMs: number,
+): number | null {
+  const next = nextCronOccurrence(times, rule, afterMs)
+  if (next === null || lastAt === null || next > lastAt) return next
+  return next === lastAt || lastAt - afterMs <= REPEATED_TIME_MS_MAX ? nextCronOccurrence(times, rule, lastAt) : next
+}
+
 /**
  * Returns true if the stored time of the next occurrence would skip an earlier occurrence. This happens if the stored
  * time was computed with a clock that ran ahead. The check ignores occurrences within the next minute, because a small
@@ -36,10 +52,10 @@ export function nextCronOccurrences(times: CronEvaluator, rule: CronRule, afterM
  */
 export function skipsFutureOccurrence(
   times: CronEvaluator,
-  { rule, nextAt }: CronScheduleRecord,
+  { rule, lastAt, nextAt }: CronScheduleRecord,
   nowMs: number,
 ): boolean {
-  const next = nextCronOccurrence(times, rule, nowMs + MISSED_AFTER_MS)
+  const next = nextUnfiredOccurrence(times, { rule, lastAt }, nowMs + MISSED_AFTER_MS)
   return next !== null && (nextAt === null || next < nextAt)
 }
 

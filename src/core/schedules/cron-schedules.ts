@@ -13,7 +13,7 @@ import type { TopicRouter } from '../replicas/index.ts'
 import type { ScheduleServiceRefusal } from './requests.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import { validateCronRecord, fireCron, buildCronRecords } from './cron-trigger.ts'
-import { nextCronOccurrence, nextCronOccurrences as nextTimesOf } from './cron-rules.ts'
+import { nextUnfiredOccurrence, nextCronOccurrences as nextTimesOf } from './cron-rules.ts'
 import { ScheduleCoordinator } from './schedule-coordinator.ts'
 
 export interface CronSchedulesContext {
@@ -130,7 +130,11 @@ export class CronSchedules {
         ...rest,
         record: record.toBase64(),
         isPaused: false,
-        nextAt: nextCronOccurrence(cronTimes, rule, createdAt),
+        nextAt: nextUnfiredOccurrence(
+          cronTimes,
+          { rule, lastAt: 'cron' in found ? found.cron.lastAt : null },
+          createdAt,
+        ),
         lastAt: null,
         createdAt,
       }
@@ -200,7 +204,7 @@ export class CronSchedules {
     const found = await this.#catchUp(name)
     if (!('cron' in found)) return found
     const { clock, cronTimes } = this.#context
-    const nextAt = isPaused ? null : nextCronOccurrence(cronTimes, found.cron.rule, clock.now())
+    const nextAt = isPaused ? null : nextUnfiredOccurrence(cronTimes, found.cron, clock.now())
     const reply = await this.#submit(name, { kind: 'pause-cron', name, isPaused, nextAt })
     return reply.kind === 'cron-put' ? { cron: this.#toView(reply.cron) } : (reply as CronScheduleRefusal)
   }

@@ -34,7 +34,7 @@ export function registerBrokerMetrics(registry: MetricsRegistry, broker: Broker,
   registry.gauge('naru_broker_info', () => 1, { cluster_id: clusterId, broker: String(nodeId), rack })
   registry.gauge('naru_feature_level', () => featureLevelNewest, { level: 'known' })
   registry.gauge('naru_feature_level', () => broker.image.featureLevel, { level: 'in_force' })
-  registry.gauge('naru_time_seconds', () => broker.nowMs() / 1_000)
+  registry.gauge('naru_time_seconds', () => (broker.nowMs() + broker.hostClockAheadMs) / 1_000)
   registry.gauge('naru_indexed_keys', () => broker.keyIndexTotals.keys)
   registry.gauge('naru_indexed_keys_limit', () => broker.keyIndexTotals.keysMax)
   registry.gauge('naru_key_index_bytes', () => broker.keyIndexTotals.bytes)

@@ -60,7 +60,8 @@ export const METRIC_CATALOGUE = {
   process_max_fds: gauge('Maximum number of open file descriptors (soft limit).'),
   process_start_time_seconds: gauge('Start time of the process in seconds since the Unix epoch.'),
   naru_time_seconds: gauge(
-    'Current time on the clock that this broker uses for record timestamps, in seconds since the Unix ' + 'epoch.',
+    'Current time on the clock of this broker, in seconds since the Unix epoch. Record timestamps use this clock ' +
+      'unless it disagrees with most other brokers.',
   ),
   naru_memory_bytes: gauge('Memory used by the JavaScript runtime in bytes, by kind.', 'kind'),
   naru_loop_lag_seconds: histogram('Event loop lag in seconds, measured with a 100 ms timer.', LAG_BUCKETS_SECONDS),

@@ -195,7 +195,9 @@ export async function serve(config: Config): Promise<void> {
   )
   link?.requests.open((request, isOverLimit) => server.handleRequest(request, isOverLimit))
   link?.transport.start()
-  const pushSender = createNetworkPushSender({ allowlist, ownPort: server.port, clock: systemClock, codec: bunCodec })
+  // Endpoints reject a signature with a wrong time, which would use up the attempts of a record.
+  const pushClock = { ...systemClock, now: () => broker?.nowMs() ?? systemClock.now() }
+  const pushSender = createNetworkPushSender({ allowlist, ownPort: server.port, clock: pushClock, codec: bunCodec })
   broker = await startBroker(
     disk,
     loop,

@@ -188,7 +188,7 @@ export class SimPeerNetwork {
   #carry(end: ConnectionEndpoint, lane: PeerChannelName, { subject, bytes }: Message): void {
     const arriving = this.flips > 0 && subject === 'replication' ? this.#flipped(bytes) : bytes
     // Probes draw no random delay, so that their number does not change the rest of a seed's history.
-    const delayMs = subject === 'probe' ? this.times.delayMsMin : this.#delay()
+    const delayMs = subject === 'probe' || subject === 'heartbeat' ? this.times.delayMsMin : this.#delay()
     const at = Math.max(this.#world.now + delayMs, end.lastAt[lane])
     end.lastAt[lane] = at
     const { other } = end

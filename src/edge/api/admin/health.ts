@@ -1,7 +1,7 @@
 // GET /v1/health: reports the cluster's problems and their remedies. The receiving broker evaluates the cluster from
 // its metadata and queries every other live broker for local findings about its disk, process and coordinators.
 
-import type { HealthFinding } from '../../../core/health/index.ts'
+import { CLOCK_SKEW_MAX_MS, clockFinding, type HealthFinding } from '../../../core/health/index.ts'
 import {
   findingView,
   type HealthEntryView,
@@ -40,8 +40,6 @@ export const healthOperations: readonly ControlOperation[] = [
   },
 ]
 
-/** Clock skew above which a finding is reported. The tolerance allows for request latency and normal drift. */
-const CLOCK_SKEW_MAX_MS = 5_000
 /** How long a forwarded request waits for fresh measurements. This is well below the timeout of the fan-out. */
 const MEASURE_WAIT_MS = 500
 
@@ -67,7 +65,7 @@ async function getHealth(path: ControlPathDeps, call: ControlRequestContext): Pr
       versions.set(broker, view.version)
       const aheadMs = clockAheadMs({ requestedAtMs, respondedAtMs }, view.now)
       findings.push(...[...view.findings, ...(view.notices ?? [])].map((one) => toLocalClock(one, aheadMs)))
-      if (aheadMs !== 0) found.push(clockFinding(nodeId, broker, aheadMs))
+      if (aheadMs !== 0) found.push(clockFinding(broker, aheadMs, `that of broker ${nodeId}`))
     } else if (status === 0 && !own.some(({ code, subject }) => code === 'peer-down' && subject.broker === broker)) {
       const isConnected = !health.host().peersDown.includes(broker) && path.broker.peerUnreachableMs(broker) === 0
       found.push(unansweredFinding(nodeId, broker, isConnected))
@@ -114,14 +112,6 @@ function clockAheadMs(
   const theirMs = Date.parse(now ?? '')
   if (theirMs - respondedAtMs > CLOCK_SKEW_MAX_MS) return theirMs - respondedAtMs
   return requestedAtMs - theirMs > CLOCK_SKEW_MAX_MS ? theirMs - requestedAtMs : 0
-}
-
-function clockFinding(nodeId: number, broker: number, aheadMs: number): HealthFinding {
-  const seconds = Math.round(Math.abs(aheadMs) / 1_000)
-  const by = seconds < 120 ? `${seconds} seconds` : `${Math.round(seconds / 60)} minutes`
-  const where = aheadMs > 0 ? 'ahead of' : 'behind'
-  const what = `The clock of broker ${broker} is ${by} ${where} that of broker ${nodeId}`
-  return { code: 'clock-off', subject: { broker }, what }
 }
 
 /** Converts the start time of a finding from the reporting broker's clock to the local clock. */
