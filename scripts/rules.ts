@@ -59,6 +59,7 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
   'rack-loss-stops-writes': { for: '15m', expr: 'naru_rack_loss_risks > 0' },
   'host-loss-stops-writes': { for: '15m', expr: 'naru_host_loss_risks > 0' },
   'peer-down': { for: '5m', expr: 'naru_peer_up == 0' },
+  'restore-unfinished': { for: '15m', expr: 'naru_restores_unfinished > 0' },
   'upgrade-unfinished': {
     for: '2h',
     expr: `${perCluster('max', 'naru_feature_level{level="in_force"}')} < ${perCluster('max', 'naru_feature_level{level="known"}')}`,

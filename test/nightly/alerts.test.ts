@@ -8,6 +8,7 @@ import { Glob } from 'bun'
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { ALERT_RULES } from '../../scripts/rules.ts'
+import { runBackup, startProxy } from '../e2e/backup/support.ts'
 import { createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
 import { FailoverCluster } from '../support/cluster.ts'
 import { TestCertificateAuthority } from '../e2e/http/certificate-authority.ts'
@@ -423,6 +424,23 @@ test(
     for (const id of [2, 3]) await cluster.startBroker(id)
     await startScraping()
     await expectAlertsTriggered(['upgrade-unfinished'])
+  },
+  TEST_TIMEOUT_MS,
+)
+
+test(
+  'the restore-unfinished alert fires after a restore is interrupted',
+  async () => {
+    await replaceCluster([])
+    await cluster.broker(1).produce('orders', [{ value: 1 }])
+    const backup = `${scratch.folder}/backup`
+    expect((await cluster.broker(1).cli('backup', 'create', backup)).code).toBe(0)
+    await replaceCluster([])
+    using proxy = startProxy(cluster.broker(1), async (_, { pathname }) =>
+      pathname === '/v1/backup/batches' ? new Response('gone', { status: 500 }) : null,
+    )
+    expect((await runBackup('restore', backup, '--server', proxy.url.href)).code).toBe(1)
+    await expectAlertsTriggered(['restore-unfinished'])
   },
   TEST_TIMEOUT_MS,
 )

@@ -389,7 +389,9 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     trims: new RemotePartitionAdmin(remoteDeps),
     hasLease: () => member.hasLease,
   })
+  const isUpToDate = async (): Promise<boolean> => (await member.catchUp()) === null
   const producePath = new ProduceService({
+    isUpToDate,
     codec,
     clock,
     timers,
@@ -411,7 +413,6 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     joinTransaction: (transaction, topicId, partition) => transactions.join(transaction, [{ topicId, partition }], []),
   })
   const commands = new PeerCommandRegistry(peerTransport)
-  const isUpToDate = async (): Promise<boolean> => (await member.catchUp()) === null
   const internal = { isUpToDate, openInternal: (topic: InternalTopic) => topicCommands.openInternal(topic) }
   const keys = new KeyService({
     nodeId,

@@ -3,7 +3,7 @@
 /** The reason why a coordinator failed a command. Except for `unknown-outcome`, the command had no effect. */
 export type CoordinatorRefusal =
   /** The coordinator is loading its log, or an append was rolled back. The caller should retry. */
-  | { kind: 'coordinator-loading' }
+  | { kind: 'coordinator-loading'; isRestoring?: boolean }
   /** This broker is not the coordinator. */
   | NotCoordinatorRefusal
   /** The state machine cannot apply a stored record. The coordinator stays offline until an operator intervenes. */

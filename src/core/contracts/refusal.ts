@@ -20,8 +20,11 @@ export type RoutingRefusal =
   | { kind: 'unknown-partition'; topic: string; partition: number; partitionCount: number }
   | { kind: 'internal-topic'; topic: string }
   | { kind: 'invalid-name'; topic: string }
-  /** The topic is not open yet, or a partition is reloading its producer state after the disk ran out of space. */
-  | { kind: 'loading' }
+  /**
+   * The topic is not open yet, a partition is reloading its producer state after the disk ran out of space, or the
+   * restore of a backup has not finished.
+   */
+  | { kind: 'loading'; isRestoring?: boolean }
   | { kind: 'closing' }
   /** A limit on in-flight requests between brokers has been reached. */
   | { kind: 'busy'; topic: string }

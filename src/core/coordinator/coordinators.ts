@@ -3,7 +3,7 @@
 // created on first use. Each kind of state machine has its own instance of this class, with its own topic and `open`
 // factory.
 
-import type { InternalTopic } from '../cluster/index.ts'
+import { type InternalTopic, V0_4_FEATURE_LEVEL } from '../cluster/index.ts'
 import { hashSlotOfKey } from '../record/index.ts'
 import { type FollowerReplica, type Replica, TopicRoutingTable, type TopicRouter } from '../replicas/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from './coordinator.ts'
@@ -135,7 +135,11 @@ export class CoordinatorRegistry<C extends ClosableCoordinator> {
     // The metadata names this broker as the leader, but the replica is still opening or becoming the leader.
     await this.#context.routes.opened
     this.syncWithMetadata()
-    return this.#localCoordinatorAt(partition) ?? { kind: 'coordinator-loading' }
+    const { image } = this.#context.routes
+    // The refusal can be sent to another broker.
+    const isRestoring =
+      image.topicNamed(this.#topic)?.restoreId !== undefined && image.featureLevel >= V0_4_FEATURE_LEVEL
+    return this.#localCoordinatorAt(partition) ?? { kind: 'coordinator-loading', ...(isRestoring && { isRestoring }) }
   }
 
   /** Returns the coordinator for a name, or null if this broker does not lead its partition or has not opened it. */

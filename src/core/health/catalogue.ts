@@ -164,6 +164,14 @@ export const HEALTH_FINDING_CATALOGUE = {
       '`timedatectl set-ntp true`.',
     prevent: 'Run chrony or systemd-timesyncd on every host.',
   },
+  'restore-unfinished': {
+    severity: 'warning',
+    means:
+      'The restore of a backup is running or was interrupted. Until it has finished, its topics are incomplete and ' +
+      'reject writes, and requests about groups, queues and schedules fail.',
+    doNext: 'If the restore is no longer running, run the same command again. It continues where it stopped.',
+    prevent: 'Run a long restore in a session that survives a disconnect, and start the clients after it.',
+  },
   'upgrade-unfinished': {
     severity: 'notice',
     means:

@@ -57,7 +57,19 @@ export async function collectClusterFindings(
     const what = `The cluster is at feature level ${image.featureLevel}, and this version supports level ${NEWEST_FEATURE_LEVEL}`
     findings.push({ code: 'upgrade-unfinished', subject: {}, what })
   }
-  return [...(await partitionFindings(broker, image)), ...findings]
+  return [...(await partitionFindings(broker, image)), ...(await restoreFindings(broker, image)), ...findings]
+}
+
+async function restoreFindings(broker: Broker, image: ClusterImage): Promise<HealthFinding[]> {
+  const backups = new Set<string>()
+  await broker.inSlices(image.topics(), ({ restoreId }) => {
+    if (restoreId !== undefined) backups.add(restoreId)
+  })
+  return Array.from(backups, (backup) => ({
+    code: 'restore-unfinished',
+    subject: {},
+    what: `The restore of backup ${backup} has not finished, so its topics reject writes`,
+  }))
 }
 
 export function impairmentFinding(nodeId: number, cause: ImpairmentCause, note = ''): HealthFinding {

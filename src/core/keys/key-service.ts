@@ -142,6 +142,7 @@ export class KeyService {
     if (await this.#context.barrier?.pass()) return { kind: 'loading' }
     const route = await this.#context.routes.openedRouteOf(topic)
     if (!(route instanceof TopicRoutingTable)) return route
+    if (route.topic.restoreId !== undefined) return { kind: 'loading', isRestoring: true }
     return (
       this.#routeOf(topic) ?? (route.config.keyIndex === 'on' ? { kind: 'loading' } : { kind: 'key-index-off', topic })
     )
@@ -149,7 +150,8 @@ export class KeyService {
 
   #routeOf(topic: string): TopicRoutingTable | null {
     const route = this.#context.routes.dataRouteOf(topic)
-    if (!(route instanceof TopicRoutingTable) || route.config.keyIndex !== 'on') return null
+    if (!(route instanceof TopicRoutingTable) || route.config.keyIndex !== 'on' || route.topic.restoreId !== undefined)
+      return null
     // A route omits the partitions that are not open yet, and would map keys to other partitions.
     return route.active.length === this.#context.routes.image.topicById(route.topic.id)?.partitions.length
       ? route

@@ -48,6 +48,8 @@ interface ProducePathContext {
   readonly autoCreates: boolean
   /** Returns true between the end of startup and the start of shutdown. */
   isReady(): boolean
+  /** Brings the local metadata up to date. Resolves to false if that fails. */
+  isUpToDate(): Promise<boolean>
   readonly routes: TopicRouter
   /** Dependencies for forwarding batches to partitions that other brokers lead. */
   readonly pipes: RemoteAppendStreamContext
@@ -92,6 +94,7 @@ export class ProduceService implements ProduceSessionDependencies {
     request: ProduceRequest,
     created: boolean,
   ): ProduceSession | ProduceRefusal | Promise<ProduceSession | ProduceRefusal> {
+    if (this.#isRestoring(route)) return this.#checkRestored(route).then((refusal) => refusal ?? this.open(request))
     if (request.keyTarget !== undefined) return this.#sessionForKey(route, request)
     const refusal = route.acksRefusal(request.acks, request.partition) ?? validateTransactionSupport(route, request)
     if (refusal !== null) return refusal
@@ -105,6 +108,16 @@ export class ProduceService implements ProduceSessionDependencies {
       if (grant !== 'granted') return refusalOfGrant(grant)
     }
     return this.#openGranted(route, request, created)
+  }
+
+  #isRestoring({ topic }: TopicRoutingTable): boolean {
+    return topic.restoreId !== undefined && this.#context.routes.image.topicById(topic.id)?.restoreId !== undefined
+  }
+
+  /** Returns an error if the topic is still being restored according to the latest metadata. */
+  async #checkRestored(route: TopicRoutingTable): Promise<ProduceRefusal | null> {
+    await this.#context.isUpToDate()
+    return this.#isRestoring(route) ? { kind: 'loading', isRestoring: true } : null
   }
 
   /** The leader of the key's partition checks its replicas and recognizes a retry, so no other leader is asked. */
@@ -143,6 +156,8 @@ export class ProduceService implements ProduceSessionDependencies {
     const route = await this.#context.routes.openedRouteOf(request.topic)
     if (!(route instanceof TopicRoutingTable)) return route
     if (isInternalName(request.topic)) return { kind: 'internal-topic', topic: request.topic }
+    const restoring = this.#isRestoring(route) ? await this.#checkRestored(route) : null
+    if (restoring !== null) return restoring
     const found = route.replica(request.partition) ?? this.openRemoteWriter(route, request.partition, request)
     if (found === null) return route.missingPartitionRefusal(request.partition)
     // A forwarded batch can stay in a send queue after its request has timed out.

@@ -42,6 +42,7 @@ export function startMonitoring(
   metrics.gauge('naru_brokers_impaired', () => health.countClusterFindings('broker-impaired'))
   metrics.gauge('naru_rack_loss_risks', () => health.countClusterFindings('rack-loss-stops-writes'))
   metrics.gauge('naru_host_loss_risks', () => health.countClusterFindings('host-loss-stops-writes'))
+  metrics.gauge('naru_restores_unfinished', () => health.countClusterFindings('restore-unfinished'))
   metrics.gauge('naru_webhooks_rejecting', () => health.webhooks.rejectingCount)
   const deliveries = new Map(
     WEBHOOK_OUTCOMES.map((outcome) => [outcome, metrics.counter('naru_webhook_deliveries_total', { outcome })]),

@@ -10,7 +10,7 @@ import type { InvalidField, TopicRefusal } from '../../core/cluster/index.ts'
 import type { BodyValidationError } from './problems/body-error.ts'
 import type { ProblemCode } from './problems/problem-code.ts'
 import { Problem } from './problems/problem.ts'
-import { transactionProblemBuilders } from './transaction-refusal.ts'
+import { restoreUnfinishedProblem, transactionProblemBuilders } from './transaction-refusal.ts'
 
 export type Refusal =
   | ProduceRefusal
@@ -188,7 +188,8 @@ const rows: Rows = {
         first: { partitions: first },
       },
     ),
-  loading: () => {
+  loading: ({ isRestoring }) => {
+    if (isRestoring === true) return restoreUnfinishedProblem()
     const detail =
       'The topic is not ready: the broker is loading it, recovering it after a failed disk write, or cannot ' +
       'reach the controller. The request had no effect. Retry shortly.'

@@ -76,8 +76,10 @@ export const transactionProblemBuilders: Rows = {
       'its partitions. Check which of its records exist, and send the others with a new key.'
     return new Problem('result-lost', detail, {}, 'unknown')
   },
-  'coordinator-loading': () =>
-    new Problem('loading', 'The coordinator is loading its state. The request had no effect. Retry shortly.'),
+  'coordinator-loading': ({ isRestoring }) =>
+    isRestoring === true
+      ? restoreUnfinishedProblem()
+      : new Problem('loading', 'The coordinator is loading its state. The request had no effect. Retry shortly.'),
   'not-coordinator': ({ leader }) => {
     if (leader === null)
       return new Problem(
@@ -103,4 +105,11 @@ export const transactionProblemBuilders: Rows = {
       {},
       'none',
     ),
+}
+
+export function restoreUnfinishedProblem(): Problem {
+  const detail =
+    'The restore of a backup into this cluster has not finished. The request had no effect. If `naru backup ' +
+    'restore` is no longer running, run it again to continue.'
+  return new Problem('loading', detail)
 }

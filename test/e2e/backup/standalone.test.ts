@@ -95,6 +95,18 @@ test('after an interrupted restore, the topics reject writes until a second run 
   const interrupted = await runBackup('restore', complete, '--server', proxy.url.href)
   expect(interrupted).toMatchObject({ code: 1, stderr: expect.stringContaining('run the same command again') })
   await expect(produce(target, 'orders', ['too early'], '?timeout=100ms')).rejects.toThrow('503')
+  for (const [method, path, body] of [
+    ['POST', '/v1/topics/orders/records', { value: 1 }],
+    ['POST', '/v1/topics/orders/records?delay=1s', { value: 1 }],
+    ['POST', '/v1/records', { records: [{ topic: 'orders', value: 1 }] }],
+    ['PUT', '/v1/topics/orders/queues/early', {}],
+    ['PUT', '/v1/groups/early/members/m', { topics: ['orders'] }],
+  ] as const)
+    await expect(target.call(method, path, body)).rejects.toThrow(
+      'restore of a backup into this cluster has not finished',
+    )
+  const health = async (): Promise<string> => JSON.stringify(await target.call('GET', '/v1/health'))
+  expect(await health()).toContain('restore-unfinished')
   const backedUp = await runBackup('create', inScratch('half'), '--server', target.url)
   expect(backedUp).toMatchObject({
     code: 1,
@@ -103,6 +115,7 @@ test('after an interrupted restore, the topics reject writes until a second run 
 
   await backupJson('restore', complete, '--server', target.url)
   await expectSameState(target)
+  expect(await health()).not.toContain('restore-unfinished')
 
   const repeated = await runBackup('restore', complete, '--server', target.url)
   expect(repeated).toMatchObject({ code: 1, stderr: expect.stringMatching(/^naru: .*this cluster is not empty.*\n$/) })

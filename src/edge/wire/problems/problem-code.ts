@@ -746,7 +746,8 @@ export const problemCodes = {
     title: 'Broker is loading state',
     retryable: true,
     explanation:
-      'The broker is still loading a partition or a coordinator, usually after a restart or a leader change.',
+      'The broker is still loading a partition or a coordinator, usually after a restart or a leader change, or ' +
+      'the restore of a backup has not finished.',
     remedy: 'Retry after the time in `Retry-After`.',
   },
   'shutting-down': {
