@@ -32,7 +32,7 @@ import {
 } from '../../src/edge/metrics/index.ts'
 import type { ServerConnectionControls } from '../../src/edge/http/index.ts'
 import { startMonitoring } from '../../src/edge/node/monitoring.ts'
-import { PushServer } from '../../src/edge/push/index.ts'
+import { PushServer, type PushServerOptions } from '../../src/edge/push/index.ts'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 
@@ -99,7 +99,11 @@ function startBroker(folder: string, settings: Partial<BrokerSettings> = {}): Pr
   })
 }
 
-function createPush(broker: Broker, gate: RequestAuthenticator): PushServer {
+export function createPush(
+  broker: Broker,
+  gate: RequestAuthenticator,
+  options: Partial<PushServerOptions> = {},
+): PushServer {
   return new PushServer({
     broker,
     gate,
@@ -111,11 +115,51 @@ function createPush(broker: Broker, gate: RequestAuthenticator): PushServer {
     slowMs: 30_000,
     idleS: 60,
     heartbeatMs: 15_000,
+    ...options,
   })
 }
 
 const fail = (error: unknown): never => {
   throw new Error('the app failed', { cause: error })
+}
+
+/** Creates the HTTP API of a broker. The caller must end the monitor. */
+export function createTestApp(
+  broker: Broker,
+  gate: RequestAuthenticator,
+  options: Partial<Parameters<typeof createHttpApp>[1]>,
+  uploadIdleMs = UPLOAD_IDLE_MS,
+) {
+  const { requestBytesMax, bodyMs, allowOrigins } = config('data')
+  const monitor = startMonitoring(
+    broker,
+    new MetricsRegistry(),
+    new EventLog(new MetricsRegistry(), () => {}),
+    config('data'),
+  )
+  const app = createHttpApp(broker, {
+    clusterId: broker.identity.clusterId,
+    nodeId: broker.identity.nodeId,
+    version: 'test',
+    hostOriginGuard: new HostOriginGuard({
+      hosts: new HostAllowlist(TEST_HOSTS),
+      allowedOrigins: allowOrigins,
+      scheme: 'http',
+    }),
+    gate,
+    uploads: { requestBytesMax, bodyMs, bodyBytesPerS: 64 * 1024, uploadIdleMs },
+    lingerMs: 200,
+    heartbeatMs: 15_000,
+    push: options.push ?? createPush(broker, gate),
+    counts: { recordStart() {}, recordCompletion() {}, recordError() {} },
+    meter: new MetricsRegistry(),
+    monitor,
+    log: new RequestLog(1, quiet, { accessLog: 'off', slowRequestMs: 1 }),
+    metrics: () => Promise.resolve({ text: '# HELP naru\n', contentType: 'text/plain; version=0.0.4; charset=utf-8' }),
+    onFailure: fail,
+    ...options,
+  })
+  return { app, monitor }
 }
 
 /**
@@ -134,35 +178,7 @@ export async function startInProcessTarget(
   const scratch = createScratchFolder('conformance')
   const broker = await startBroker(data ?? scratch.folder, settings)
   const gate = new RequestAuthenticator(broker, systemClock, adminKey)
-  const { requestBytesMax, bodyMs, allowOrigins } = config(scratch.folder)
-  const monitor = startMonitoring(
-    broker,
-    new MetricsRegistry(),
-    new EventLog(new MetricsRegistry(), () => {}),
-    config(scratch.folder),
-  )
-  const app = createHttpApp(broker, {
-    clusterId: broker.identity.clusterId,
-    nodeId: broker.identity.nodeId,
-    version: 'test',
-    hostOriginGuard: new HostOriginGuard({
-      hosts: new HostAllowlist(TEST_HOSTS),
-      allowedOrigins: allowOrigins,
-      scheme: 'http',
-    }),
-    gate,
-    ...(quotas && { quotas }),
-    uploads: { requestBytesMax, bodyMs, bodyBytesPerS: 64 * 1024, uploadIdleMs },
-    lingerMs: 200,
-    heartbeatMs: 15_000,
-    push: createPush(broker, gate),
-    counts: { recordStart() {}, recordCompletion() {}, recordError() {} },
-    meter: new MetricsRegistry(),
-    monitor,
-    log: new RequestLog(1, quiet, { accessLog: 'off', slowRequestMs: 1 }),
-    metrics: () => Promise.resolve({ text: '# HELP naru\n', contentType: 'text/plain; version=0.0.4; charset=utf-8' }),
-    onFailure: fail,
-  })
+  const { app, monitor } = createTestApp(broker, gate, { ...(quotas && { quotas }) }, uploadIdleMs)
   return {
     name: 'in process',
     port: 0,
@@ -177,7 +193,7 @@ export async function startInProcessTarget(
 }
 
 /** Adds the Content-Length header that a real client would send for a buffered body. */
-function withContentLength(init: RequestInit = {}): RequestInit {
+export function withContentLength(init: RequestInit = {}): RequestInit {
   const { body } = init
   const bytes = typeof body === 'string' ? Buffer.byteLength(body) : body instanceof Uint8Array ? body.length : -1
   if (bytes < 0) return init
