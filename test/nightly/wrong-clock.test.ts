@@ -25,8 +25,13 @@ testRequiring('C compiler')('a clock that is 30 days ahead deletes nothing and d
     })
   const waitForWrongClocks = (...ids: number[]): Promise<void> =>
     pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-      const { findings } = await cluster.broker(2).call<{ findings: { code: string; subject: { broker: number } }[] }>('GET', '/v1/health')
-      return Bun.deepEquals(findings.filter(({ code }) => code === 'clock-off').map(({ subject }) => subject.broker), ids)
+      const { findings } = await cluster
+        .broker(2)
+        .call<{ findings: { code: string; subject: { broker: number } }[] }>('GET', '/v1/health')
+      return Bun.deepEquals(
+        findings.filter(({ code }) => code === 'clock-off').map(({ subject }) => subject.broker),
+        ids,
+      )
     })
   const expectNoHarm = async (): Promise<void> => {
     for (const partition of PARTITIONS) {
@@ -34,7 +39,8 @@ testRequiring('C compiler')('a clock that is 30 days ahead deletes nothing and d
       await cluster.broker(1).produce('t', [{ value: 'brief' }], { partition, query: 'ttl=2s' })
     }
     await Bun.sleep(3_000)
-    for (const id of cluster.up) expect(await cluster.broker(id).readAll('t')).toMatchObject(PARTITIONS.map(() => ({ offset: 0 })))
+    for (const id of cluster.up)
+      expect(await cluster.broker(id).readAll('t')).toMatchObject(PARTITIONS.map(() => ({ offset: 0 })))
     for (const topic of DELAYED_TOPICS) expect(await cluster.broker(2).readAll(topic)).toEqual([])
   }
   await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: PARTITIONS.length })

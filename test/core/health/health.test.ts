@@ -366,6 +366,7 @@ test('peer-down is not reported for a link that broke a moment ago, whatever hap
       corruptPartitions: () => [],
       nowMs: () => 0,
       peerUnreachableMs: () => ms,
+      hostClockAheadMs: 0,
     }
     return (await collectBrokerFindings(broker, { ...HEALTHY_HOST, peersDown: [2] })).map(({ code }) => code)
   }
