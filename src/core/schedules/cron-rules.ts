@@ -15,7 +15,7 @@ const REPEATED_TIME_MS_MAX = 3 * 3_600_000
 const WINDOW_GROWTH_FACTOR = 8
 
 /** Returns the first occurrence after `afterMs`, or null if there is none. */
-export function nextCronOccurrence(times: CronEvaluator, rule: CronRule, afterMs: number): number | null {
+function nextCronOccurrence(times: CronEvaluator, rule: CronRule, afterMs: number): number | null {
   const { cron, everyMs, timeZone, from, until } = rule
   const after = from === null ? afterMs : Math.max(afterMs, from - 1)
   const next = everyMs === null ? times.next(cron!, timeZone, after) : (Math.floor(after / everyMs) + 1) * everyMs
