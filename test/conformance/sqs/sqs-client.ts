@@ -30,6 +30,8 @@ export function signHeaders(
   return { ...Object.fromEntries(signed), authorization }
 }
 
+export type SqsTestQueue = Awaited<ReturnType<SqsTestClient['createQueue']>>
+
 let queueCount = 0
 
 export class SqsTestClient {
@@ -74,6 +76,12 @@ export class SqsTestClient {
       errorOf: (action: string, parameters: object = {}) => this.errorOf(action, { QueueUrl, ...parameters }),
       receive: async (parameters: object = {}): Promise<Result[]> =>
         (await call('ReceiveMessage', { ...all, ...parameters }))['Messages'] ?? [],
+      /** Deletes up to ten messages, or changes their visibility if one is given. */
+      async settle(messages: readonly Result[], VisibilityTimeout?: number): Promise<void> {
+        const Entries = messages.map(({ ReceiptHandle }, i) => ({ Id: `${i}`, ReceiptHandle, VisibilityTimeout }))
+        const action = VisibilityTimeout === undefined ? 'DeleteMessageBatch' : 'ChangeMessageVisibilityBatch'
+        expect((await call(action, { Entries }))['Failed']).toEqual([])
+      },
       attributes: async (): Promise<Result> =>
         (await call('GetQueueAttributes', { AttributeNames: ['All'] }))['Attributes'],
     }

@@ -27,7 +27,7 @@ forEachTarget((target) => {
       body: JSON.stringify(body),
     })
 
-  test('a message keeps its body and attributes, and its receipt works until it is received again', async () => {
+  test('a message keeps its body and attributes, and only its latest receipt changes its visibility', async () => {
     const queue = await sqs.createQueue()
     const MessageBody = '\uFEFF<a>&\r\n😀'
     const MessageAttributes = { größe: text('x'.repeat(9_000)), 'a.b': { DataType: 'Binary.png', BinaryValue: 'AP8=' } }
@@ -45,7 +45,6 @@ forEachTarget((target) => {
     expect(Object.keys(second['MessageAttributes'])).toEqual(['a.b'])
     const change = ({ ReceiptHandle }: Record<string, unknown>) =>
       queue.errorOf('ChangeMessageVisibility', { ReceiptHandle, VisibilityTimeout: 0 })
-    await queue.call('DeleteMessage', { ReceiptHandle: first['ReceiptHandle'] })
     expect(await queue.attributes()).toMatchObject({
       ApproximateNumberOfMessages: '0',
       ApproximateNumberOfMessagesNotVisible: '1',
@@ -76,6 +75,18 @@ forEachTarget((target) => {
       status: 'failed',
     })
     expect(bodiesOf(await letters.receive(WAIT))).toEqual(['fails'])
+  })
+
+  test('a delete with an older handle stores the result of its message', async () => {
+    const queue = await sqs.createQueue()
+    const results = `${queue.name}.results`
+    await native('PUT', `${queue.name}/queues/${queue.name}`, { results })
+    const { MessageId } = await queue.call('SendMessage', { MessageBody: 'm' })
+    const older = await queue.receive({ ...WAIT, VisibilityTimeout: 0 })
+    await queue.receive(WAIT)
+    await queue.settle(older)
+    const path = `/v1/topics/${results}/keys/${queue.name}:${queue.name}:${MessageId}?wait=10s`
+    expect((await sendRequest(target(), 'GET', path)).json).toEqual({ status: 'completed', value: null })
   })
 
   test('a batch reports each entry, and a purge removes visible, leased and delayed messages', async () => {
@@ -143,7 +154,9 @@ forEachTarget((target) => {
   test.each([{}, FIFO])('a dead letter keeps its id, and a move task returns it: %j', async (kind) => {
     const dead = await sqs.createQueue(kind)
     const queue = await sqs.createQueue({ ...kind, ...redrive(dead.arn) })
-    expect(await dead.call('ListDeadLetterSourceQueues')).toEqual({ queueUrls: [queue.url] })
+    expect(await dead.call('ListDeadLetterSourceQueues')).toEqual({
+      queueUrls: [expect.stringContaining(new URL(queue.url).pathname)],
+    })
     const { MessageId } = await queue.call('SendMessage', {
       MessageBody: 'm',
       MessageGroupId: 'g',
@@ -220,6 +233,9 @@ forEachTarget((target) => {
     for (let i = 0; i < 3; i++) expect(await queue.attributes()).toMatchObject(counts)
     expect(await queue.receive({ MaxNumberOfMessages: 1 })).toEqual([])
     expect(await queue.attributes()).toMatchObject(counts)
+    await queue.call('SetQueueAttributes', { Attributes: { DelaySeconds: '0' } })
+    for (let i = 0; i < 3; i++) expect(await queue.attributes()).toMatchObject({ ApproximateNumberOfMessages: '2' })
+    expect((await queue.receive(WAIT))[0]).toMatchObject({ Body: '1', Attributes: { ApproximateReceiveCount: '1' } })
   })
 
   test('RedriveAllowPolicy decides which queues can start to use a dead-letter queue', async () => {

@@ -135,9 +135,12 @@ export function alterQueue(call: SqsCall, { id, name }: SqsQueue, change: QueueC
 /** Creates or updates the native queue. While its dead-letter queue does not exist, messages stay in the queue. */
 function configure(call: SqsCall, queue: SqsQueue, policy: ReturnType<typeof redrivePolicyOf>): Promise<void> {
   const hasTarget = policy !== null && isSqsQueue(call.broker.image.topicNamed(policy.target))
+  const isFifo = isFifoName(queue.name)
+  const isFair = !isFifo && !queue.sqs.isComplete && call.broker.image.featureLevel >= V0_4_FEATURE_LEVEL
   const request = {
     ...addressOf(queue),
-    isFifo: isFifoName(queue.name),
+    isFifo,
+    ...(isFair && { isFair }),
     attemptsMax: hasTarget ? policy.maxReceiveCount : 0,
     deadLetter: hasTarget ? policy.target : null,
     mayChangePushQueue: call.caller.mayOnTopic('push', queue.name),
@@ -282,7 +285,13 @@ export async function setQueueAttributes(call: SqsCall, parameters: Parameters):
   await checkDeadLetterQueue(call, queue.name, attributes)
   if ('RedrivePolicy' in attributes) await configure(call, queue, redrivePolicyOf(attributes))
   const { MessageRetentionPeriod: seconds } = attributes
-  await alterQueue(call, queue, { attributes, ...(seconds !== undefined && { config: retentionSettings(seconds) }) })
+  const altered = await alterQueue(call, queue, {
+    attributes,
+    ...(seconds !== undefined && { config: retentionSettings(seconds) }),
+  })
+  // The next receive postpones the messages that are still not due.
+  if (fifoDelayMsOf(altered) < fifoDelayMsOf(queue))
+    await call.retry(true, async () => expectReply(await call.deps.queues.retryNow(addressOf(queue)), 'done', queue))
   return null
 }
 

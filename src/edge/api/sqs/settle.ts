@@ -1,5 +1,6 @@
 // DeleteMessage, ChangeMessageVisibility and their batch forms.
 
+import { V0_4_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
 import type { DeliveryReceipt, QueueSettlement } from '../../../core/queues/index.ts'
 import { Problem } from '../../wire/index.ts'
 import { parseReceipts, queueRefusalToProblem } from '../queues/index.ts'
@@ -48,11 +49,14 @@ async function settleEntries(
   }))
   const valid = parsed.filter((one): one is Exclude<typeof one, SqsError> => !(one instanceof SqsError))
   const results = parsed.map((one): object => (one instanceof SqsError ? one : {}))
+  // A job that outlasts the visibility timeout would run forever if only the latest handle could delete it.
+  const isAnyLease = !isFifoName(queue.name) && call.broker.image.featureLevel >= V0_4_FEATURE_LEVEL
+  const ack: QueueSettlement = { kind: 'ack', ...(isAnyLease && { isAnyLease }) }
   await Promise.all(
     Array.from(
       Map.groupBy(valid, ({ leaseMs }) => leaseMs),
       async ([leaseMs, group]) => {
-        const settlement: QueueSettlement = leaseMs === null ? { kind: 'ack' } : { kind: 'set-visibility', leaseMs }
+        const settlement: QueueSettlement = leaseMs === null ? ack : { kind: 'set-visibility', leaseMs }
         const lost = await settle(
           call,
           queue,
@@ -60,7 +64,7 @@ async function settleEntries(
           settlement,
         ).catch(asSqsError)
         if (lost instanceof SqsError) for (const { index } of group) results[index] = lost
-        // As in SQS, a delete with an outdated handle succeeds on a standard queue, and has no effect.
+        // As in SQS, a delete succeeds on a standard queue even if it has no effect.
         else if (leaseMs !== null || isFifoName(queue.name))
           for (const i of lost) results[group[i].index] = expiredHandle(leaseMs === null)
       },

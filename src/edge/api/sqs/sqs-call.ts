@@ -33,12 +33,16 @@ export interface SqsQueueCalls {
   configure(
     request: QueueAddress & {
       readonly isFifo: boolean
+      /** If it is absent, the queue keeps its `fair` setting. */
+      readonly isFair?: true
       readonly attemptsMax: number
       readonly deadLetter: string | null
       readonly mayChangePushQueue: boolean
     },
   ): Result<{ readonly kind: 'done' }>
   purge(address: QueueAddress): Result<{ readonly kind: 'done' }>
+  /** Makes the postponed messages ready. */
+  retryNow(address: QueueAddress): Result<{ readonly kind: 'done' }>
   count(address: QueueAddress): Result<{ readonly kind: 'counted' } & MessageCounts>
 }
 

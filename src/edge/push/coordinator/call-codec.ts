@@ -115,6 +115,8 @@ const CALLS = {
     request: strictObject({
       ...QUEUE_FIELDS,
       isFifo: isBoolean,
+      // This field, `retry-now` and `isAnyLease` are not sent below feature level 8.
+      isFair: optional(oneOf(true)),
       attemptsMax: schema.integerBetween(0, limits.QUEUE_ATTEMPTS_MAX),
       deadLetter: nullable(schema.isResourceName),
       mayChangePushQueue: isBoolean,
@@ -122,12 +124,13 @@ const CALLS = {
   },
   purge: { address: strictObject(QUEUE_FIELDS) },
   count: { address: strictObject(QUEUE_FIELDS) },
+  'retry-now': { address: strictObject(QUEUE_FIELDS) },
   settle: {
     request: strictObject({
       ...QUEUE_FIELDS,
       receipts: listOf(strictObject({ partition: isCount, offset: isCount, lease: isString })),
       settlement: unionByKind({
-        ack: { values: optional(listOf(isString)) },
+        ack: { values: optional(listOf(isString)), isAnyLease: optional(oneOf(true)) },
         release: {},
         nack: { delayMs: nullable(isCount), isDead: isBoolean, reason: nullable(isString), detail: optional(isString) },
         postpone: { delayMs: isCount },

@@ -16,7 +16,7 @@ import {
   encodeCoordinatorCallReply,
   type QueueAddress,
 } from './call-codec.ts'
-import { configureQueue, countRecords, purgeQueue } from './sqs-queue-calls.ts'
+import { configureQueue, countRecords, purgeQueue, retryNow } from './sqs-queue-calls.ts'
 
 /** How long to wait for the reply of another broker, in addition to the call's own wait time. */
 const REPLY_TIMEOUT_MS = 15_000
@@ -180,6 +180,8 @@ export class CoordinatorRouter {
         return configureQueue(queues, call.request)
       case 'purge':
         return purgeQueue(queues, call.address)
+      case 'retry-now':
+        return retryNow(queues, call.address)
       case 'count':
         return countRecords(queues, call.address)
     }
@@ -192,6 +194,7 @@ function targetOf(call: CoordinatorCall): QueueAddress | string {
     case 'receive':
     case 'purge':
     case 'count':
+    case 'retry-now':
       return call.address
     case 'settle':
     case 'configure':

@@ -38,6 +38,10 @@ export class SqsCoordinatorClient {
     return this.#router.call<QueueCallResult>({ kind: 'purge', address })
   }
 
+  retryNow(address: QueueAddress): Promise<QueueCallResult> {
+    return this.#router.call<QueueCallResult>({ kind: 'retry-now', address })
+  }
+
   count(address: QueueAddress): Promise<QueueCountResult> {
     return this.#router.call<QueueCountResult>({ kind: 'count', address })
   }

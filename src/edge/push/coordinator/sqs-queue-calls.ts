@@ -12,7 +12,7 @@ export type QueueCountResult =
 /** Creates or updates a queue with the settings that make it behave like an SQS queue. */
 export async function configureQueue(
   queues: QueueService,
-  { isFifo, attemptsMax, deadLetter, ...request }: ConfigureQueueRequest,
+  { isFifo, isFair, attemptsMax, deadLetter, ...request }: ConfigureQueueRequest,
 ): Promise<QueueCallResult> {
   const put = await queues.put({
     ...request,
@@ -24,6 +24,7 @@ export async function configureQueue(
       keepDead: false,
       redeliverAlone: false,
       ...(isFifo && { order: 'key' }),
+      ...(isFair && { fair: true }),
     },
     deadLetterIfNew: null,
     from: { kind: 'earliest' },
@@ -34,6 +35,12 @@ export async function configureQueue(
 export async function purgeQueue(queues: QueueService, address: QueueAddress): Promise<QueueCallResult> {
   const purged = await queues.purge(address)
   return 'kind' in purged ? purged : { kind: 'done' }
+}
+
+export async function retryNow(queues: QueueService, address: QueueAddress): Promise<QueueCallResult> {
+  // A long operation continues in the background.
+  const started = await queues.retryNow(address)
+  return 'kind' in started ? started : { kind: 'done' }
 }
 
 export async function countRecords(queues: QueueService, address: QueueAddress): Promise<QueueCountResult> {
