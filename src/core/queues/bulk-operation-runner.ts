@@ -7,7 +7,7 @@ import { readRecordsAtOffsets } from '../redelivery/index.ts'
 import type { Timers } from '../timers/index.ts'
 import { stateSelectedBy } from './machine/bulk-steps.ts'
 import type { BulkStepCommand, QueueId } from './machine/commands.ts'
-import type { QueueState } from './machine/queue.ts'
+import { isAwaitingDeadLetterCopy, type QueueState } from './machine/queue.ts'
 import type { BulkOperation } from './machine/totals.ts'
 import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
 import type { BulkResult, QueueServiceRefusal } from './requests.ts'
@@ -18,6 +18,7 @@ import type { BulkResult, QueueServiceRefusal } from './requests.ts'
  */
 export const BULK_WAIT_MS = 10_000
 export const DEAD_LETTER_POLL_INTERVAL_MS = 20
+const COPY_WAIT_MS = 200
 const RESUME_DELAY_MS = 1_000
 /** Maximum number of reads in one step of a redrive. */
 const READS_PER_STEP = 16
@@ -73,7 +74,10 @@ export class BulkOperationRunner {
     return result
   }
 
-  /** The first pass skips the dead records that are not yet in the dead-letter topic. Further passes visit only those. */
+  /**
+   * The first pass skips the dead records that are not yet in the dead-letter topic, and further passes visit only those.
+   * An operation that may outlast its request could not report them, so it waits for each copy instead.
+   */
   async #runPasses(
     queue: QueueState,
     first: BulkOperation,
@@ -83,12 +87,19 @@ export class BulkOperationRunner {
     const { limit = Infinity } = first
     const deadlineMs = timers.nowMs() + BULK_WAIT_MS
     let operation = first
+    const isStored = (): boolean => queue.totals?.operations?.some(({ id }) => id === first.id) === true
+    const isLarge = queue.partitions
+      .values()
+      .some(({ unacknowledgedCounts }) => unacknowledgedCounts.dead > limits.QUEUE_HELD_MAX / 2)
+    let waitsForCopies = selected === undefined && (isLarge || isStored())
     for (let only = selected; ; operation = { ...first, count: operation.count }) {
       const skipped = new Map<number, Set<number>>()
       let uncopied = 0
       while (operation.ranges.length > 0 && operation.count < limit) {
         const { partition } = operation.ranges[0]
-        const step = await this.#prepareStep(queue, operation, only)
+        let step = await this.#prepareStep(queue, operation, only)
+        const blockedAt = waitsForCopies ? step.offsets.findIndex((offset) => isUncopied(queue, partition, offset)) : -1
+        if (blockedAt >= 0) step = { ...step, offsets: step.offsets.slice(0, blockedAt), end: step.offsets[blockedAt] }
         const reply =
           this.#coordinator.queue(queue.name) === queue
             ? await this.#coordinator.submit(step)
@@ -96,6 +107,8 @@ export class BulkOperationRunner {
         // Other errors would tell the caller that nothing was changed.
         if (reply.kind !== 'bulk-stepped') return operation === first ? reply : { kind: 'unknown-outcome' }
         operation = reply.operation
+        waitsForCopies &&= isStored()
+        if (waitsForCopies && blockedAt >= 0) await timers.sleep(COPY_WAIT_MS)
         uncopied += reply.uncopied.length
         for (const offset of reply.uncopied)
           skipped.set(partition, (skipped.get(partition) ?? new Set<number>()).add(offset))
@@ -158,4 +171,9 @@ export class BulkOperationRunner {
     }
     return left.at(0) ?? Infinity
   }
+}
+
+function isUncopied({ partitions, record }: QueueState, partition: number, offset: number): boolean {
+  const state = partitions.get(partition)?.at(offset)
+  return state !== undefined && record !== null && isAwaitingDeadLetterCopy(state, record.settings)
 }

@@ -182,6 +182,21 @@ test('a redrive continues after a crash, and returns each of 6,000 dead jobs onc
   expect(describeQueue(rig).totals?.operations).toMatchObject([{ count: 6_000, ranges: [] }])
 })
 
+test('a large redrive waits for slow dead-letter copies after its request has returned', () => {
+  withLimits({ QUEUE_HELD_MAX: 10 }, () => {
+    const rig = start({})
+    add(rig, 20)
+    const jobs = rig.receive()
+    // The copies cannot be written until the results topic exists.
+    rig.put({ results: 'out' }).settle(jobs, REJECT)
+    const started = rig.run(rig.broker.queues.settleDead(JOBS_QUEUE, 'redrive', Infinity))
+    expect(started).toMatchObject({ count: 0, operation: expect.any(String) })
+    rig.restart().pass(20_000)
+    rig.create('out', 1, { keyIndex: 'on' }).pass(5_000)
+    expect(describeQueue(rig).totals?.operations).toMatchObject([{ count: 20, ranges: [] }])
+  })
+})
+
 test('retries only the jobs with the given reason now, and keeps their attempts', () => {
   const rig = start({ backoffMs: [HOUR_MS] })
   add(rig, 2)
