@@ -81,7 +81,7 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
    * between deliveries are long.
    */
   readonly #rateLimiters = new Map<string, DeliveryRateLimiter>()
-  readonly #keyRateLimiters = new WeakMap<QueueState, KeyRateLimiter>()
+  readonly #keyRateLimiters = new Map<string, KeyRateLimiter>()
   /** A recreated or reloaded queue has a new state object, and therefore a new tracker. */
   readonly #trackers = new WeakMap<QueueState, ReceiverTracker>()
   readonly #results: JobResultWriter
@@ -121,7 +121,7 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
           if (view.settings.ratePerS !== null)
             this.#rateLimiters.set(queueKey(view), new DeliveryRateLimiter('empty', timers.nowMs()))
           if (view.settings.ratePerKeyPerS !== null)
-            this.#keyRateLimiters.set(this.#machine!.queue(view)!, new KeyRateLimiter('empty', timers.nowMs()))
+            this.#keyRateLimiters.set(queueKey(view), new KeyRateLimiter('empty', timers.nowMs()))
           this.bulk.resume(view)
         }
         this.#wakeReady()
@@ -281,9 +281,12 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
   }
 
   #keyRateLimiterOf(queue: QueueState): KeyRateLimiter {
-    let limiter = this.#keyRateLimiters.get(queue)
+    let limiter = this.#keyRateLimiters.get(queueKey(queue.name))
     if (limiter === undefined)
-      this.#keyRateLimiters.set(queue, (limiter = new KeyRateLimiter('full', this.#context.timers.nowMs())))
+      this.#keyRateLimiters.set(
+        queueKey(queue.name),
+        (limiter = new KeyRateLimiter('full', this.#context.timers.nowMs())),
+      )
     return limiter
   }
 
@@ -386,16 +389,20 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
       feed.close()
       this.#feeds.delete(key)
     }
-    if (this.#rateLimiters.size > 0) {
-      const limited = new Set(
-        this.views()
-          .filter(({ settings }) => settings.ratePerS !== null)
-          .map(queueKey),
-      )
-      for (const key of this.#rateLimiters.keys()) if (!limited.has(key)) this.#rateLimiters.delete(key)
-    }
+    this.#dropUnusedLimiters(this.#rateLimiters, 'ratePerS')
+    this.#dropUnusedLimiters(this.#keyRateLimiters, 'ratePerKeyPerS')
     const { timers } = this.#context
     if (this.#feeds.size > 0) this.#idleTimer = timers.at(timers.nowMs() + IDLE_FEED_CHECK_MS, this)
+  }
+
+  #dropUnusedLimiters(limiters: Map<string, unknown>, setting: 'ratePerS' | 'ratePerKeyPerS'): void {
+    if (limiters.size === 0) return
+    const limited = new Set(
+      this.views()
+        .filter(({ settings }) => settings[setting] !== null)
+        .map(queueKey),
+    )
+    for (const key of limiters.keys()) if (!limited.has(key)) limiters.delete(key)
   }
 
   /** Removes the state of deleted topics and removed partitions. */
