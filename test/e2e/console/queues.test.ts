@@ -161,6 +161,21 @@ test('a user finds a failed job through search, reads its reason and payload, an
   expect(await call('GET', `${QUEUE}/records?state=dead`)).toMatchObject({ records: [{ value: { to: 'ann' } }] })
 })
 
+test('a fair queue shows its busiest keys, and retries its waiting jobs on request', async () => {
+  const queue = '/v1/topics/exports/queues/run'
+  await call('PUT', queue, { fair: true, inFlightPerKeyMax: 1, backoffMs: [3_600_000] })
+  await call('POST', '/v1/topics/exports/records', { records: [1, 2].map((value) => ({ key: '<b>acme</b>', value })) })
+  const { records } = await call<{ records: { receipt: string }[] }>('POST', `${queue}/receive?wait=5s&lease=1h`)
+  await open('queues/exports/run/keys')
+  await rows().filter({ hasText: '<b>acme</b>' }).getByText('In-flight limit').waitFor()
+  await call('POST', `${queue}/nack`, { receipts: [records[0].receipt] })
+  await open('queues/exports/run/retrying')
+  await click('Retry all now (1)')
+  await page.getByText('No jobs are retrying.').waitFor()
+  await open('queues')
+  await call('DELETE', '/v1/topics/exports')
+})
+
 test('the list of dead jobs continues from one partition to the next', async () => {
   await call('PUT', '/v1/topics/wide', { partitions: 3 })
   await call('PUT', '/v1/topics/wide/queues/all', { deadLetter: null })
