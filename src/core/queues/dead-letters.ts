@@ -20,6 +20,8 @@ export interface DeadLetterWriterContext extends RecordCopierContext {
 
 /** Maximum number of groups of dead records that are copied concurrently. */
 const CONCURRENT_COPIES_MAX = 16
+/** A decision has limited room, and the copy of each record that does not fit in it is attempted again. */
+const RECEIPTS_PER_COMMAND = 400
 /**
  * Initial backoff after a failed copy. It is short, because the cause may only be that the dead-letter topic does not
  * exist yet. The backoff then doubles with each failure.
@@ -89,11 +91,13 @@ export class DeadLetterWriter {
       const receipts = deaths.flatMap(({ partition, lease }, i) =>
         copied[i][kind].map((offset) => ({ partition, offset, lease })),
       )
-      if (receipts.length === 0) continue
       const wereCopied = kind === 'copied'
-      const noted = await this.#coordinator.submit({ kind: 'dead-copied', ...name, receipts, wereCopied })
-      // If the disk is full, the command fails immediately, so retrying without a backoff would block the event loop.
-      if (noted.kind !== 'copies-kept') return false
+      for (let at = 0; at < receipts.length; at += RECEIPTS_PER_COMMAND) {
+        const some = receipts.slice(at, at + RECEIPTS_PER_COMMAND)
+        const noted = await this.#coordinator.submit({ kind: 'dead-copied', ...name, receipts: some, wereCopied })
+        // If the disk is full, the command fails immediately, so retrying without a backoff would block the event loop.
+        if (noted.kind !== 'copies-kept') return false
+      }
     }
     return !copied.includes(RETRY_LATER)
   }
