@@ -13,6 +13,7 @@ import {
   lastReadEpoch,
   type FetchPosition,
   type FetchRequest,
+  type ReadMode,
   resolveReadMode,
   type FetchWaitManager,
 } from '../contracts/index.ts'
@@ -113,7 +114,7 @@ export class FetchService implements FetchSessionDependencies {
     return session
   }
 
-  async openAtEnd({ topic, reader: { partition }, ...mode }: FetchPosition): Promise<FetchPosition | null> {
+  async openAtEnd(topic: TopicImage, partition: number, mode: ReadMode): Promise<FetchPosition | null> {
     const route = this.route(topic.id)
     if (route?.has(partition) !== true) return null
     const request = { topics: [], partition, start: { kind: 'latest' }, until: null, clamp: false } as const
@@ -121,9 +122,9 @@ export class FetchService implements FetchSessionDependencies {
     return 'reader' in position ? position : null
   }
 
-  canReadRemotely(): boolean {
+  remoteBudgetShare(): number {
     const { usedBytes, limitBytes } = this.#context.reads
-    return usedBytes < limitBytes
+    return usedBytes / limitBytes
   }
 
   async open(request: FetchRequest): Promise<FetchSession | FetchRefusal> {

@@ -323,3 +323,11 @@ test('more readers than the remote read budget allows wait on one fetch per part
   rig.pass(100)
   expect(readers.map(({ records }) => records.length)).toEqual(readers.map(() => 1))
 })
+
+test('a poll holds no credit for a partition whose leader did not respond', () => {
+  const rig = new DispatchRig(true, 2)
+  rig.wire.cut()
+  const reader = new Reader(rig.path, ALL, { isStanding: false })
+  rig.pass(3_000)
+  expect([reader.problems, rig.reads.usedBytes]).toEqual([['not-leader'], 0])
+})

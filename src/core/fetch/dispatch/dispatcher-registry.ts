@@ -2,6 +2,7 @@
 // filter have their own, which builds no index.
 
 import { InvariantViolationError, type TopicId } from '../../base/index.ts'
+import type { TopicImage } from '../../cluster/index.ts'
 import type { FetchPosition, PartitionReader, ReadMode } from '../../contracts/index.ts'
 import type { Timers } from '../../timers/index.ts'
 import { type DispatcherHost, type DispatcherPool, PartitionDispatcher } from './partition-dispatcher.ts'
@@ -12,8 +13,8 @@ const SWEEP_INTERVAL_MS = 1_000
 interface RegistryHost extends DispatcherHost {
   /** Opens a reader at the position, wherever the partition is led now. Returns null on a standalone broker. */
   reopenReader(position: FetchPosition): PartitionReader | null
-  /** Whether the budget for fetches from other brokers has room for another one. */
-  canReadRemotely(): boolean
+  /** The share of the budget for fetches from other brokers that is in use. */
+  remoteBudgetShare(): number
 }
 
 export function dispatcherKey(topicId: TopicId, partition: number, mode: ReadMode, isIndexed: boolean): string {
@@ -26,6 +27,7 @@ export class DispatcherRegistry implements DispatcherPool {
   readAheadBytes = 0
   readonly #timers: Timers
   readonly #dispatchers = new Map<string, PartitionDispatcher>()
+  readonly #starting = new Map<string, Promise<void>>()
   /** For each key, the only session that has read behind the dispatcher since the last sweep, or null for several. */
   readonly #catchingUp = new Map<string, object | null>()
   #isSweepScheduled = false
@@ -64,13 +66,21 @@ export class DispatcherRegistry implements DispatcherPool {
     if (other === undefined) return this.#scheduleSweep()
     const dispatcher = this.find(key)
     if (dispatcher !== null) dispatcher.share(position.offset, batches)
-    else if (other !== null) this.#startAtEnd(key, position).catch(raiseIfFatal)
+    else if (other !== null) void this.startAtEnd(position.topic, position.reader.partition, position, true)
   }
 
-  async #startAtEnd(key: string, behind: FetchPosition): Promise<void> {
-    const position = await this.host.openAtEnd(behind)
-    if (position !== null && (this.find(key) !== null || this.start(key, position, true) === null))
-      position.reader.leave()
+  /** Tries to start a dispatcher at the end of a partition. Concurrent callers share one attempt. */
+  startAtEnd(topic: TopicImage, partition: number, mode: ReadMode, isIndexed: boolean): Promise<void> {
+    const key = dispatcherKey(topic.id, partition, mode, isIndexed)
+    const attempt = async (): Promise<void> => {
+      const position = await this.host.openAtEnd(topic, partition, mode).catch(raiseIfFatal)
+      this.#starting.delete(key)
+      if (position !== null && (this.find(key) !== null || this.start(key, position, isIndexed) === null))
+        position.reader.leave()
+    }
+    const starting = this.#starting.get(key) ?? attempt()
+    this.#starting.set(key, starting)
+    return starting
   }
 
   #scheduleSweep(): void {
@@ -92,6 +102,7 @@ export class DispatcherRegistry implements DispatcherPool {
 }
 
 /** After an I/O error, the readers read the log themselves and report the error. A broken invariant stops the broker. */
-function raiseIfFatal(error: unknown): void {
+function raiseIfFatal(error: unknown): null {
   if (error instanceof InvariantViolationError) throw error
+  return null
 }

@@ -3,13 +3,14 @@
 // meets that problem in its own read of the log.
 
 import { type BorrowedBytesCallback, firstReusedOffset, type TopicId } from '../../base/index.ts'
-import { findPartition } from '../../cluster/index.ts'
+import { findPartition, type TopicImage } from '../../cluster/index.ts'
 import {
   type FetchPosition,
   FetchWaitList,
   type FetchWaitManager,
   lastReadEpoch,
   type PartitionReader,
+  type ReadMode,
   type WakeReason,
 } from '../../contracts/index.ts'
 import type { Codec } from '../../ports/index.ts'
@@ -55,8 +56,8 @@ export interface DispatcherHost {
   monotonicMs(): number
   route(topicId: TopicId): TopicRoutingTable | null
   openSource(position: FetchPosition): DispatcherSource
-  /** Opens another position at the current end of the same partition. Resolves to null if that fails. */
-  openAtEnd(position: FetchPosition): Promise<FetchPosition | null>
+  /** Opens a position at the current end of a partition. Resolves to null if that fails. */
+  openAtEnd(topic: TopicImage, partition: number, mode: ReadMode): Promise<FetchPosition | null>
 }
 
 /** The state that all dispatchers of a broker share. */
@@ -167,7 +168,7 @@ export class PartitionDispatcher {
   probe(): Promise<PartitionReader | null> {
     this.#nextProbe ??= this.#runningProbe.then(async () => {
       this.#nextProbe = null
-      const opening = this.#pool.host.openAtEnd(this.position)
+      const opening = this.#pool.host.openAtEnd(this.position.topic, this.position.reader.partition, this.position)
       this.#runningProbe = opening
       const reader = (await opening)?.reader ?? null
       reader?.leave()

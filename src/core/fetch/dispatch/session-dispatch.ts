@@ -17,6 +17,11 @@ import { DispatchedReader, type ReaderInterest } from './dispatched-reader.ts'
 import { dispatcherKey, type DispatcherRegistry } from './dispatcher-registry.ts'
 import { type IndexTerm, indexTermsOf } from './indexed-span.ts'
 
+/** Above this use of the remote read budget, new readers wait for a dispatcher instead of each opening a fetch. */
+const CROWDED_BUDGET_SHARE = 1 / 16
+/** The burst of requests can itself delay the leader's first response beyond its timeout. */
+const START_ATTEMPTS = 2
+
 export class SessionDispatch implements ReaderInterest {
   readonly terms: readonly IndexTerm[] | null
   readonly storesPosition: boolean
@@ -47,6 +52,9 @@ export class SessionDispatch implements ReaderInterest {
     mode: ReadMode,
   ): Promise<FetchPosition | null> {
     const key = dispatcherKey(topic.id, partition, mode, this.terms !== null)
+    const isCrowded = this.#registry.host.remoteBudgetShare() >= CROWDED_BUDGET_SHARE
+    for (let i = 0; isCrowded && i < START_ATTEMPTS && this.#registry.find(key) === null; i++)
+      await this.#registry.startAtEnd(topic, partition, mode, this.terms !== null)
     const dispatcher = this.#registry.find(key)
     if (dispatcher === null || dispatcher.isStalled) return null
     const known = from === 'earliest' ? { offset: dispatcher.startOffset, epoch: null } : from
@@ -76,7 +84,8 @@ export class SessionDispatch implements ReaderInterest {
     const { dispatcher } = reader
     if (dispatcher.serves(position.offset)) return
     const isRemote = dispatcher.position.reader instanceof RemoteFetch
-    if (isRemote && !dispatcher.hasEnded && !this.#registry.host.canReadRemotely()) dispatcher.wakeOnProgress(reader)
+    if (isRemote && !dispatcher.hasEnded && this.#registry.host.remoteBudgetShare() >= 1)
+      dispatcher.wakeOnProgress(reader)
     else this.detach(position)
   }
 
