@@ -7,6 +7,8 @@
 //   L3  The deliveries in any period never exceed `ratePerS` for that period, plus the documented burst.
 //   L4  At the end, the settings are intact and the resumed queue delivers its backlog.
 //   L5  A pause with an end keeps that time, and then ends by itself.
+//
+// In some runs, all records have one key, and the same limits are set per key on a fair queue.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { QUEUES_TOPIC } from '../../../src/core/cluster/index.ts'
@@ -21,6 +23,14 @@ import type { SimRandom } from '../random.ts'
 const TOPIC = 'limited'
 const QUEUE = { topic: TOPIC, queue: 'q' }
 const SETTINGS = { ratePerS: 5, inFlightMax: 4, leaseMs: 3_000, attemptsMax: 0, backoffMs: [0] }
+const FAIR_SETTINGS = {
+  ...SETTINGS,
+  fair: true,
+  ratePerS: null,
+  ratePerKeyPerS: SETTINGS.ratePerS,
+  inFlightMax: null,
+  inFlightPerKeyMax: SETTINGS.inFlightMax,
+}
 const BURST = 1 + SETTINGS.ratePerS / 10
 const WORKER_COUNT = 10
 /** Maximum fraction by which a broker clock runs fast. */
@@ -41,6 +51,7 @@ interface ObservedLease {
 export class QueueControlClients {
   readonly clients: readonly SimBrokerClient[]
   readonly #random: SimRandom
+  readonly #isFair: boolean
   readonly #nowMs: () => number
   /** The time at which the request of each delivered record was sent. */
   readonly #requestTimes: number[] = []
@@ -58,6 +69,7 @@ export class QueueControlClients {
   constructor(random: SimRandom, nowMs: () => number, mayHaveReached: (wallMs: number) => boolean) {
     this.#mayHaveReached = mayHaveReached
     this.#random = random
+    this.#isFair = random.chance(0.4)
     this.#nowMs = nowMs
     const workers = Array.from({ length: WORKER_COUNT }, (): SimBrokerClient => ({ step: (site) => this.#work(site) }))
     this.clients = [{ step: (site) => this.#produce(site) }, { step: (site) => this.#operate(site) }, ...workers]
@@ -73,7 +85,10 @@ export class QueueControlClients {
     if (!(session instanceof ProduceSession)) return
     addRecordsToSession(
       session,
-      Array.from({ length: 8 }, () => ({ value: `limited.${this.#count++}` })),
+      Array.from({ length: 8 }, () => ({
+        value: `limited.${this.#count++}`,
+        ...(this.#isFair && { key: 'customer' }),
+      })),
     )
     await session.finish()
   }
@@ -81,7 +96,12 @@ export class QueueControlClients {
   async #operate(site: SimClientContext): Promise<void> {
     const { queues } = site.broker
     if (!this.#isCreated) {
-      const put = await queues.put({ ...QUEUE, settings: SETTINGS, deadLetterIfNew: null, from: { kind: 'earliest' } })
+      const put = await queues.put({
+        ...QUEUE,
+        settings: this.#isFair ? FAIR_SETTINGS : SETTINGS,
+        deadLetterIfNew: null,
+        from: { kind: 'earliest' },
+      })
       this.#isCreated = !site.isDead && !('kind' in put)
       return
     }
@@ -165,9 +185,10 @@ export class QueueControlClients {
     if (!(await this.#hasPauseEnded(broker))) return false
     const queue = await broker.queues.setPaused(QUEUE, false)
     if ('kind' in queue) return false
-    const { ratePerS, inFlightMax } = queue.settings
+    const ratePerS = queue.settings[this.#isFair ? 'ratePerKeyPerS' : 'ratePerS']
+    const inFlightMax = queue.settings[this.#isFair ? 'inFlightPerKeyMax' : 'inFlightMax']
     assertGuarantee(ratePerS === SETTINGS.ratePerS && inFlightMax === SETTINGS.inFlightMax, 'L4: the limits were lost')
-    if (queue.places.every(({ backlog }) => (backlog ?? 0) === 0)) return true
+    if (queue.places.every(({ backlog, held }) => (backlog ?? 0) + (this.#isFair ? held.ready : 0) === 0)) return true
     const delivery = await broker.queues.receive(QUEUE, receiveRequest(broker, 1, FINAL_WAIT_MS))
     if (delivery.kind !== 'delivery') return false
     assertGuarantee(delivery.parts.length > 0, 'L4: the resumed queue has a backlog but delivers nothing')
