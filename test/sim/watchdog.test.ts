@@ -9,4 +9,4 @@ test('the watchdog prints the seed and kills the process if a seed exceeds its C
   const child = Bun.spawn([process.execPath, '-e', script], { stdout: 'pipe', timeout: 20_000, killSignal: 'SIGKILL' })
   expect(await child.stdout.text()).toBe('seed 17: exceeded the limit of 0.2 s of CPU time\n')
   expect(await child.exited).not.toBe(0)
-}, 30_000)
+})

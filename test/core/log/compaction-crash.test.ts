@@ -194,11 +194,11 @@ function crashAtEachCall(port: TestDiskFactory, lies: SimDisk['lies'], seeds: nu
 
 test('a compacted log keeps the latest value of each key after a crash at any disk call', () => {
   crashAtEachCall(openUnjournaledDisk, 'none', SEEDS, SEEDS > 1 ? 1 : 23)
-}, 120_000)
+})
 
 test('journal replay after a crash does not restore segments that compaction replaced', () => {
   crashAtEachCall(journaledDisk, 'none', SEEDS, SEEDS > 1 ? 1 : 53)
-}, 120_000)
+})
 
 test('the compaction crash test fails if file syncs or directory syncs are no-ops', () => {
   expect(() => crashAtEachCall(openUnjournaledDisk, 'sync', 0)).toThrow()

@@ -192,7 +192,7 @@ test(`the compacted log matches the reference model in ${HISTORIES} random histo
       throw new Error(`seed ${seed}`, { cause: error })
     }
   }
-}, 60_000)
+})
 
 function runRandomHistory(seed: number): void {
   const random = new SimRandom(seed, 'history')
@@ -367,7 +367,7 @@ test('a flipped bit or truncation in a compacted segment is always reported as c
       expect(compact(found)).toBeNull()
     }
   }
-}, 60_000)
+})
 
 test('recovery keeps the original segments if their compacted replacement is corrupt', () => {
   const rig = LogRig.fresh(COMPACTED_CONFIG)
@@ -419,4 +419,4 @@ test('resetting the log at any point during compaction discards the compaction o
     else expect(compact(rig)).toBe('done')
     if (!isThrough) twin.check(rig, 0)
   }
-}, 60_000)
+})

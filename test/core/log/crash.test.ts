@@ -176,11 +176,11 @@ function crashAtEachCall(port: TestDiskFactory, lies: SimDisk['lies'], seeds: nu
 
 test('after a crash at any disk call, the log contains every acknowledged record and no record that was never appended', () => {
   crashAtEachCall(openUnjournaledDisk, 'none', SEEDS, SEEDS > 1 ? 1 : 4)
-}, 60_000)
+})
 
 test('a journaled log keeps all acknowledged records after a crash at any disk call', () => {
   crashAtEachCall(journaledDisk, 'none', SEEDS, SEEDS > 1 ? 1 : 12)
-}, 60_000)
+})
 
 test('the log crash test fails if file syncs or directory syncs are no-ops', () => {
   expect(() => crashAtEachCall(openUnjournaledDisk, 'sync', 0)).toThrow()

@@ -54,7 +54,7 @@ beforeAll(async () => {
   if (S3_VALIDATES_CREDENTIALS) return
   storage = await S3Server.start()
   await startCluster()
-}, 240_000)
+})
 
 afterAll(async () => {
   await cluster?.end()

@@ -51,7 +51,7 @@ test('every broker serves all records after partition leaders are killed during 
   }
   await waitUntilArchived(cluster.broker(1), 't', recordCount - 500)
   for (const id of cluster.up) expect(await readRecordNumbers(cluster.broker(id), 't')).toEqual(range(recordCount))
-}, 240_000)
+})
 
 test.each<Transport>(['websocket', 'events', 'poll'])(
   'the client reads all archived records from the earliest offset over %s',

@@ -66,4 +66,4 @@ test('a new cluster restores topics, topic ids, records and group offsets from t
     await cluster.end()
     scratch.remove()
   }
-}, 240_000)
+})

@@ -49,7 +49,7 @@ beforeAll(async () => {
   writeFileSync(keyFile, formatKeyFile(S3_TEST_CREDENTIALS.secretAccessKey), { mode: 0o600 })
   storage = await S3Server.start()
   broker = await start()
-}, 240_000)
+})
 
 afterAll(async () => {
   await broker?.kill()

@@ -17,7 +17,7 @@ const { beforeAll, test } = suiteRequiring('git history')
 
 beforeAll(async () => {
   olderBinary = await releasedBinary(FIRST_RELEASE.commit)
-}, 240_000)
+})
 
 interface UpgradeResponse {
   status: number
@@ -110,7 +110,7 @@ test('a rolling upgrade and downgrade loses no records, and the old version is r
   } finally {
     await cluster.end()
   }
-}, 240_000)
+})
 
 test('a standalone broker upgrades to the newest feature level at startup unless --feature-level is hold', async () => {
   const { folder, remove } = createScratchFolder('levels')

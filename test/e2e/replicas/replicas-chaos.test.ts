@@ -17,4 +17,4 @@ test('no acknowledged record is lost, duplicated or moved while brokers are kill
     pauseMsMax: PAUSE_MS_MAX,
   })
   expect(acknowledged).toBeGreaterThan(0)
-}, 240_000)
+})

@@ -177,4 +177,4 @@ test('a man in the middle sees no plaintext, and an altered byte closes the chan
       proxy.close()
     }
   })
-}, 30_000)
+})

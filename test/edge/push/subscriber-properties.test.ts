@@ -169,4 +169,4 @@ test('subscribers receive every record once and in order despite random disconne
   fc.assert(fc.property(fc.array(stepArbitrary, { minLength: 5, maxLength: 60 }), fc.nat(), runScenario), {
     numRuns: 120,
   })
-}, 30_000)
+})

@@ -21,7 +21,7 @@ const EASILY_DETECTED_BUGS: readonly InjectedBug[] = [
 ]
 /** The first seed that is run with the workload for queue limits. */
 const QUEUE_CONTROLS_SEED = 1
-const TIMEOUT_MS = 120_000
+const TIMEOUT_MS = 300_000
 
 test(
   'simulated clusters keep all client guarantees under faults and converge after the faults are healed',

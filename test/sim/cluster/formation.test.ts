@@ -46,7 +46,7 @@ test('brokers with the same seed list form exactly one cluster despite crashes a
     expect(new Set(brokers.map(({ life }) => life!.broker!.identity.clusterId)).size).toBe(1)
     expect([seed, brokers[0].life!.broker!.image.featureLevel]).toEqual([seed, NEWEST_FEATURE_LEVEL])
   }
-}, 120_000)
+})
 
 test.each([
   ['no broker', () => []],

@@ -30,4 +30,4 @@ test('a founding broker restored from a snapshot in which it was the only voter 
   cluster.until('the founding broker is ready', 120_000, () => founder.isReady)
   expect(founder.life!.parts!.metadata.wasRestored).toBe(true)
   expect(founder.life!.broker!.member.voters).toEqual([1, 2, 3])
-}, 60_000)
+})

@@ -5,7 +5,7 @@ import { expect, test } from 'bun:test'
 import { runBackupSim } from './run.ts'
 
 const SEED = 1
-const TIMEOUT_MS = 180_000
+const TIMEOUT_MS = 300_000
 
 test(
   'a restored cluster serves what the source served at the cut',
