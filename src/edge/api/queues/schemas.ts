@@ -472,7 +472,8 @@ export const QueueSettlementResponseSchema = z
       .string()
       .optional()
       .describe(
-        'Present if a redrive, discard or retry is still running after 10 seconds. It continues, and `operations` of the queue shows its progress under this id.',
+        'Present if a redrive, discard or retry is still running after 10 seconds. It continues, and ' +
+          '`operations` of the queue shows its progress under this id.',
       ),
   })
   .openapi('Settled')
