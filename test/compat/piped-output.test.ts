@@ -4,7 +4,7 @@
 import { $ } from 'bun'
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
 import { releasedBinary } from '../support/released.ts'
 import { RELEASES } from '../support/releases.ts'
 import { testRequiring } from '../support/requirements.ts'
@@ -65,6 +65,9 @@ async function runScript(binary: string, data: string) {
   try {
     const results = []
     for (const [command] of SCRIPT) {
+      // The broker caches the lag of groups for a moment.
+      const hasLag = async () => (await broker.call('GET', '/v1/groups')).groups[0].lag === 1
+      if (command === 'group list') await pollUntilTrue(Date.now() + 60_000, hasLag)
       const input = Buffer.from('a\nb\nc\n')
       const ran = await $`${binary} ${command.split(' ')} --server ${broker.url} < ${input}`.nothrow().quiet()
       results.push({ code: ran.exitCode, out: ran.text() })

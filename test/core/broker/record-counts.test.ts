@@ -2,7 +2,7 @@
 // histories of transactions, TTLs, tags, compaction and trims.
 
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import { fc } from '../../fast-check.ts'
 import { limits } from '../../../src/core/base/index.ts'
 import type { DescribedQueue, QueueSettlement } from '../../../src/core/queues/index.ts'
 import type { TestRecordInput } from '../../support/broker-rig.ts'

@@ -1,7 +1,7 @@
 // Tests that brokers on one host count as one failure domain for replicas and voters.
 
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import { fc } from '../../fast-check.ts'
 import { hostOfBroker, nodeIdsOf, placeReplicas } from '../../../src/core/cluster/placement/placement.ts'
 import { nextVoterChange, targetVoterCount } from '../../../src/core/control/voter-placement.ts'
 

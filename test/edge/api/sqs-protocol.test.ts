@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { randomFillSync } from 'node:crypto'
-import fc from 'fast-check'
+import { fc } from '../../fast-check.ts'
 import { asSqsError } from '../../../src/edge/api/sqs/errors.ts'
 import { decodeQueryRequest, encodeQueryResponse } from '../../../src/edge/api/sqs/query-protocol.ts'
 import { isSignedBy, parseSignature } from '../../../src/edge/api/sqs/signature.ts'
@@ -93,7 +93,8 @@ test('the signing hash verifies a signature of the entire key, and no change to 
         isSignedBy(deriveSigningHash(key), signature, { path: '/', queryText: '', headers }, bodyHash)
       )
     } catch (error) {
-      expect(asSqsError(error).status).toBe(403)
+      const { status, message } = asSqsError(error)
+      expect(status).toBe(message.includes('signed for the service') ? 400 : 403)
       return false
     }
   }

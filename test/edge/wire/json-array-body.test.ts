@@ -1,7 +1,7 @@
 // Tests the single-pass reading of a top-level JSON array against `JSON.parse`.
 
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import { fc } from '../../fast-check.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { readJsonValueBody } from '../../../src/edge/wire/bodies/json-value-body.ts'
 import { ProduceRecordTemplate } from '../../../src/edge/wire/bodies/produce-record-template.ts'
