@@ -58,6 +58,8 @@ export class QueuePartition {
   readonly blocks = new Map<number, UnacknowledgedOffsetBlock>()
   readonly unacknowledgedCounts: Record<UnacknowledgedState, number> = { ready: 0, leased: 0, waiting: 0, dead: 0 }
   uncopiedCount = 0
+  /** Number of copies that the dead-letter topic has rejected since the queue was loaded. It is not stored. */
+  refusedCopies = 0
   /** The number of dead records without a copy in the dead-letter topic, by lease name. */
   readonly uncopiedByLease = new Map<string, number>()
   /** The ascending numbers of the blocks that contain each class. */

@@ -84,9 +84,20 @@ export class QueueState {
   roomFor(purpose: MemoryPurpose, partition: number): number {
     const known = this.partitions.get(partition)
     const { dead = 0, leased = 0 } = known?.unacknowledgedCounts ?? {}
-    const guaranteed = guaranteedRecords(purpose) - (purpose === 'dead' ? dead : (known?.unacknowledgedCount ?? 0))
+    const guaranteed = guaranteedRecords(purpose) - (purpose === 'dead' ? dead : this.#countTowardGuarantee(known))
     const room = Math.max(guaranteed, affordableRecords(purpose, this.bytes, this.#host.freeBytes()))
     return purpose === 'dead' ? room : Math.min(room, limits.QUEUE_LEASED_MAX - leased)
+  }
+
+  /**
+   * Counts the records that use a partition's guaranteed capacity. Dead records with a copy in the dead-letter topic use
+   * only their own share of it. They never leave by themselves, so they would stop the queue when memory becomes scarce.
+   */
+  #countTowardGuarantee(known: QueuePartition | undefined): number {
+    if (known === undefined) return 0
+    if ((this.record?.settings.deadLetter ?? null) === null) return known.unacknowledgedCount
+    const copied = known.unacknowledgedCounts.dead - known.uncopiedCount - known.refusedCopies
+    return known.unacknowledgedCount - Math.max(0, copied - guaranteedRecords('dead'))
   }
 
   /** Whether a partition can track no more records. A full partition delivers no new records. */
