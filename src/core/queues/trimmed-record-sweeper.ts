@@ -1,8 +1,8 @@
 // Periodically removes a queue's state for records that no longer exist or have expired. Records cease to exist through
 // trimming or compaction, and can then no longer be delivered. Without the sweep, these records would stay in the
 // queue's counts, block later records with the same key and count toward the limit of unacknowledged records. The sweep
-// also moves the queue's position to the log start offset if retention has passed that position. The state machine
-// counts trimmed records as lost.
+// also moves the queue's position and deferred keys to the log start offset if retention has passed them. The state
+// machine counts trimmed records as lost.
 
 import type { TimerListener, TimerHandle, Timers } from '../timers/index.ts'
 import type { QueueId, QueueView } from './machine/commands.ts'
@@ -111,6 +111,11 @@ export class TrimmedRecordSweeper implements TimerListener {
     const mayLag =
       queue.record!.settings.tags.length > 0 && (queue.partitions.get(partition)?.nextOffset ?? 0) < logStartOffset
     if (mayLag && this.#coordinator.wakeDispatcher(name)) await this.#context.timers.sleep(POSITION_WAIT_MS)
+    const deferred = queue.partitions.get(partition)?.deferred.find(({ offset }) => offset < logStartOffset)
+    if (deferred !== undefined) {
+      const skipped = { from: deferred.offset, nextOffset: logStartOffset, offsets: [], keyHashes: [] }
+      await this.#coordinator.submit({ kind: 'resume-key', ...queue.name, partition, ...skipped, logStartOffset })
+    }
     if (queue.record === null) return false
     const state = queue.partitions.get(partition)
     const gone = state === undefined ? [] : await this.#findGone(queue, state, route, logStartOffset)

@@ -13,6 +13,16 @@ import { readyState } from './unacknowledged-record.ts'
 /** Without key order, one key can fill whole responses, so this many times more of its records are tracked. */
 const UNORDERED_FACTOR = 20
 
+/** The progress of a deferred key in one read. It had `count` records from `start` on, and continues at `end`. */
+interface ResumedKey {
+  readonly start: number
+  readonly count: number
+  readonly room: number
+  end: number
+  found: number
+  lost: number
+}
+
 /** Returns the number of additional records of a key that the queue may track in a partition. */
 export function roomForKey(queue: QueueState, partition: number, keyHash: number): number {
   const lane = queue.keys.laneOf(keyHash, partition)
@@ -45,10 +55,10 @@ export function decideResumeKeys(queue: QueueState, resume: ResumeKeysCommand): 
   if (known?.deferred.some(({ offset }) => offset === from) !== true) return { records: [], reply: { kind: 'moved' } }
   const position = known.nextOffset ?? 0
   const end = Math.min(position, resume.nextOffset)
-  const resumed = new Map<number, { start: number; end: number; room: number; found: number }>()
-  for (const { keyHash, offset: start } of known.deferred)
-    if (start >= from && start <= end)
-      resumed.set(keyHash, { start, end, room: roomForKey(queue, partition, keyHash), found: 0 })
+  const resumed = new Map<number, ResumedKey>()
+  for (const { keyHash, offset: start, count } of known.deferred)
+    if ((start >= from || from <= logStartOffset) && start <= end)
+      resumed.set(keyHash, { start, end, count, room: roomForKey(queue, partition, keyHash), found: 0, lost: 0 })
   const draft = new UnacknowledgedRecordChangeSet(queue)
   let capacity = queue.roomFor('delivery', partition)
   for (const [i, offset] of offsets.entries()) {
@@ -61,14 +71,12 @@ export function decideResumeKeys(queue: QueueState, resume: ResumeKeysCommand): 
       key.found++
     }
   }
-  let lostCount = 0
+  const lostCount = assignLostOffsets([...resumed.values()], logStartOffset)
   const deferred = known.deferred.flatMap((before): DeferredKey[] => {
     const key = resumed.get(before.keyHash)
     if (key === undefined) return [before]
-    const left = Math.max(0, before.count - key.found)
-    const lost = Math.min(left, Math.max(0, Math.min(logStartOffset, key.end) - key.start))
-    lostCount += lost
-    return key.end < position ? [{ keyHash: before.keyHash, offset: key.end, count: left - lost }] : []
+    const count = Math.max(0, key.count - key.found - key.lost)
+    return key.end < position ? [{ keyHash: before.keyHash, offset: key.end, count }] : []
   })
   return {
     records: [...draft.records(), queuePositionRecord(queue.name, partition, position, deferred, known.epoch)],
@@ -76,4 +84,21 @@ export function decideResumeKeys(queue: QueueState, resume: ResumeKeysCommand): 
     isLazy: true,
     counts: { lost: lostCount },
   }
+}
+
+/**
+ * Sets `lost` for each key, and returns the sum. The keys of deleted records are unknown, so the deleted offsets are
+ * divided in proportion to the most that each key can have lost.
+ */
+function assignLostOffsets(keys: readonly ResumedKey[], logStartOffset: number): number {
+  const spans = keys.map(({ start, end }) => Math.max(0, Math.min(logStartOffset, end) - start))
+  const bounds = keys.map(({ count, found }, i) => Math.min(spans[i], Math.max(0, count - found)))
+  let boundsLeft = bounds.reduce((sum, bound) => sum + bound, 0)
+  const lostCount = Math.min(boundsLeft, Math.max(0, ...spans))
+  for (let i = 0, left = lostCount; left > 0; i++) {
+    keys[i].lost = Math.round((left * bounds[i]) / boundsLeft)
+    left -= keys[i].lost
+    boundsLeft -= bounds[i]
+  }
+  return lostCount
 }
