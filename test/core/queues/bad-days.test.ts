@@ -268,3 +268,49 @@ test('an idle queue with tags does not count the deleted records of other tags a
   rig.pass(40_000)
   expect(describeQueue(rig)).toMatchObject({ totals: { lost: 0 }, places: [{ nextOffset: 50 }] })
 })
+
+test('a queue with many dead jobs keeps delivering when another queue takes the remaining memory', () => {
+  withLimits({ QUEUE_HELD_MAX: 10 }, () => {
+    const rig = start({}, { settings: { budgets: { queueStateBytesMax: 50_000 } } })
+    add(rig, 300)
+    expect(drain(rig, REJECT)).toBe(300)
+    rig.pass(2_000)
+    const { queues } = rig.broker
+    const other = { topic: 'jobs', queue: 'other' }
+    rig.run(queues.put({ ...other, settings: {}, deadLetterIfNew: null, from: { kind: 'earliest' } }))
+    rig.run(queues.receive(other, { recordsMax: 300, bytesMax: 1e6, isDone: false, deadlineMs: 0, onPark() {} }))
+    add(rig, 20)
+    expect(drain(rig)).toBe(20)
+    expect(describeQueue(rig).places[0].held.dead).toBe(300)
+  })
+})
+
+test('dead jobs that the dead-letter topic rejects stay within the memory budget', () => {
+  withLimits({ QUEUE_HELD_MAX: 10 }, () => {
+    const rig = start({}, { settings: { budgets: { queueStateBytesMax: 0 } } })
+    rig.create('jobs.q.dead', 1, { cleanup: 'compact' }).produce('jobs', Array<string>(50).fill('no key'))
+    for (let i = 0; i < 3; i++) {
+      drain(rig, REJECT)
+      rig.pass(2_000)
+    }
+    expect(describeQueue(rig).places[0]).toMatchObject({ isFull: true, held: { dead: 10 } })
+  })
+})
+
+test.each([true, false])(
+  'counts each deleted job of several deferred keys as lost once (receiver: %p)',
+  (hasReceiver) => {
+    withLimits({ QUEUE_RECORDS_PER_KEY_MAX: 2 }, () => {
+      const rig = start({ fair: true })
+      add(rig, 6_000, (i) => `key${i % 4}`)
+      rig.settle(rig.receive(4))
+      rig.run(rig.broker.trim('jobs', 0, 1_000))
+      if (hasReceiver) rig.settle(rig.receive(1_000), { kind: 'release' })
+      else rig.pass(40_000)
+      const { totals, places } = describeQueue(rig)
+      expect(totals?.lost).toBe(996)
+      expect(places[0].backlog! + places[0].held.ready).toBe(5_000)
+      expect(drain(rig)).toBe(5_000)
+    })
+  },
+)
