@@ -29,8 +29,9 @@ const RESULT_AGE_MS_MIN = 60_000
 const NAMES_CACHE_MS = 10_000
 const READ_BYTES = 256 * 1024
 const RESULT_KEY = /^[^:]+:[^:]+:/
-const RESULT_VALUE = /^\{"status":"(completed|failed)",/
-const RESULT_VALUE_PREFIX_BYTES = 32
+const RESULT_VALUE = /^\{"status":(?:"completed","value":.*|"failed","reason":.*,"attempts":\d+)\}$/s
+/** Only this many bytes at each end of a value are compared. */
+const VALUE_END_BYTES = 32
 const decoder = new TextDecoder()
 
 interface ListResultsTopics {
@@ -204,6 +205,7 @@ function isResultOrItsTombstone({
 }: RecordFieldSpans): boolean {
   if (keyStart < 0 || !RESULT_KEY.test(decoder.decode(key.subarray(keyStart, keyEnd)))) return false
   if ((attributes & RecordAttribute.tombstone) !== 0) return true
-  const prefix = value.subarray(valueStart, Math.min(valueEnd, valueStart + RESULT_VALUE_PREFIX_BYTES))
-  return RESULT_VALUE.test(decoder.decode(prefix))
+  const bytes = value.subarray(valueStart, valueEnd)
+  const head = decoder.decode(bytes.subarray(0, VALUE_END_BYTES))
+  return RESULT_VALUE.test(head + decoder.decode(bytes.subarray(-VALUE_END_BYTES)))
 }

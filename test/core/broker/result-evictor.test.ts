@@ -65,3 +65,17 @@ test("keeps an application's records, in a results topic and in any other", () =
   runJobs(rig, 95)
   expect([statsOf(rig, 'out').records, statsOf(rig, 'app').records]).toEqual([96, 100])
 })
+
+test.each([
+  ['{"status":"completed","amount":5}', 96],
+  ['{"status":"failed","reason":"declined"}', 96],
+  ['{"status":"failed","card":"visa","attempts":2}', 96],
+  ['{"status":"failed","reason":"declined","attempts":1000}', 85],
+  ['{"status":"failed","reason":null,"attempts":1}', 85],
+])('deletes %s only if it has the fields of a result', (value, records) => {
+  const rig = start(PER_PARTITION)
+  rig.produce('out', [{ key: 'order:42:payment', value }])
+  runJobs(rig, 95, 0)
+  rig.pass(65_000)
+  expect(statsOf(rig, 'out').records).toBe(records)
+})
