@@ -87,8 +87,9 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     *measure({ queues, image }) {
       for (const { topicId, queue, places } of queues.localQueues()) {
         const topic = image.topicById(topicId)?.name
-        const used = places.reduce((most, { held }) => Math.max(most, held.leased), 0)
-        if (topic !== undefined) yield { used, max: limits.QUEUE_LEASED_MAX, subject: { topic, queue } }
+        if (topic === undefined) continue
+        for (const { partition, held } of places)
+          yield { used: held.leased, max: limits.QUEUE_LEASED_MAX, subject: { topic, queue, partitions: [partition] } }
       }
     },
   },

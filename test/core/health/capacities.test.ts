@@ -6,6 +6,7 @@ import { CapacityMonitor } from '../../../src/core/health/capacity-monitor.ts'
 import { CAPACITIES } from '../../../src/core/health/index.ts'
 import { limitsView } from '../../../src/edge/wire/index.ts'
 import { BrokerRig } from '../../support/broker-rig.ts'
+import { QueueRig } from '../queues/queue-rig.ts'
 
 const keyed = (length: number) => Array.from({ length }, (_, i) => ({ key: `k${i}`, value: '1' }))
 
@@ -43,3 +44,12 @@ test.each(Object.entries(STATE_BUDGETS))(
     expect(stateBudgetsFor(0)[name]).toBeGreaterThan(0)
   },
 )
+
+test('every use of a limit per partition names its partition', () => {
+  const rig = new QueueRig().start().create('jobs').put({})
+  rig.produce('jobs', ['a'])
+  rig.receive()
+  const uses = [...measure(rig).fullest].filter(([name, { used }]) => CAPACITIES[name].per === 'partition' && used > 0)
+  expect(uses.map(([name]) => name)).toContain('queueLeasedMax')
+  for (const [, { subject }] of uses) expect(subject?.partitions).toHaveLength(1)
+})
