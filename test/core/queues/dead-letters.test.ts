@@ -33,7 +33,12 @@ test('a queue backs off between dead-letter copy attempts if it cannot mark the 
   const name = { topicId: 'aaaaaaaaaaaaaaaaaaaa', queue: 'q' } as QueueId
   let notes = 0
   const death = { partition: 0, name: 'd', lease: 'l', records: new Map([[1, { attempts: 1, reason: null }]]) }
-  const queue = { name, record: { settings: { deadLetter: 'dead' } }, deaths: () => (notes < 100 ? [death] : []) }
+  const queue = {
+    name,
+    partitions: new Map(),
+    record: { settings: { deadLetter: 'dead' } },
+    deaths: () => (notes < 100 ? [death] : []),
+  }
   const coordinator = {
     queue: () => queue,
     submit: ({ kind }: { kind: string }) => {
