@@ -37,6 +37,8 @@ export interface KeyBacklog {
   lanes: readonly KeyLane[]
   /** The entry of `KeyIndex.turns` that contains the key, or null if the key has no ready record. */
   level: number | null
+  /** The partition at which the key's next turn starts, so that its partitions take turns as well. */
+  firstPartition: number
 }
 
 export class KeyIndex {
@@ -60,13 +62,17 @@ export class KeyIndex {
         if (keyHash === undefined || state === 'dead') continue
         let key = this.all.get(keyHash)
         if (key === undefined)
-          this.all.set(keyHash, (key = { keyHash, ready: 0, leased: 0, waiting: 0, lanes: [], level: null }))
+          this.all.set(
+            keyHash,
+            (key = { keyHash, ready: 0, leased: 0, waiting: 0, lanes: [], level: null, firstPartition: 0 }),
+          )
         if (!readyBefore.has(key)) readyBefore.set(key, key.ready)
         key[state] += sign * run.count
         updateLane(openLane(key, partition), run, sign > 0)
       }
     }
     for (const [key, ready] of readyBefore) {
+      if (key.ready < ready) key.firstPartition = partition.partition + 1
       this.#updateHeads(key, key.ready < ready)
       this.#updateTurn(key, key.ready < ready)
       if (key.ready + key.leased + key.waiting === 0) this.all.delete(key.keyHash)
