@@ -19,6 +19,7 @@ import type { BulkResult, QueueServiceRefusal } from './requests.ts'
 export const BULK_WAIT_MS = 10_000
 export const DEAD_LETTER_POLL_INTERVAL_MS = 20
 const COPY_WAIT_MS = 200
+const MEMORY_WAIT_MS = 200
 const RESUME_DELAY_MS = 1_000
 /** Maximum number of reads in one step of a redrive. */
 const READS_PER_STEP = 16
@@ -76,7 +77,8 @@ export class BulkOperationRunner {
 
   /**
    * The first pass skips the dead records that are not yet in the dead-letter topic, and further passes visit only those.
-   * An operation that may outlast its request could not report them, so it waits for each copy instead.
+   * An operation that may outlast its request could not report them, so it waits for each copy instead. A redrive also
+   * waits for memory, unless its request lists the records, which bounds their number.
    */
   async #runPasses(
     queue: QueueState,
@@ -91,7 +93,14 @@ export class BulkOperationRunner {
     const isLarge = queue.partitions
       .values()
       .some(({ unacknowledgedCounts }) => unacknowledgedCounts.dead > limits.QUEUE_HELD_MAX / 2)
-    let waitsForCopies = selected === undefined && (isLarge || isStored())
+    const needsMemory = first.action === 'redrive' && selected === undefined
+    const mayLackMemory =
+      needsMemory &&
+      queue.keys.all.size > 0 &&
+      queue.partitions
+        .values()
+        .some(({ partition, unacknowledgedCounts }) => unacknowledgedCounts.dead > queue.roomForRedrivenKeys(partition))
+    let waitsForCopies = selected === undefined && (isLarge || mayLackMemory || isStored())
     for (let only = selected; ; operation = { ...first, count: operation.count }) {
       const skipped = new Map<number, Set<number>>()
       let uncopied = 0
@@ -99,7 +108,9 @@ export class BulkOperationRunner {
         const { partition } = operation.ranges[0]
         let step = await this.#prepareStep(queue, operation, only)
         const blockedAt = waitsForCopies ? step.offsets.findIndex((offset) => isUncopied(queue, partition, offset)) : -1
-        if (blockedAt >= 0) step = { ...step, offsets: step.offsets.slice(0, blockedAt), end: step.offsets[blockedAt] }
+        if (blockedAt >= 0) step = endStepAt(step, blockedAt)
+        const fullAt = needsMemory ? findFirstWithoutRoom(queue, partition, step.offsets) : -1
+        if (fullAt >= 0) step = endStepAt(step, fullAt)
         const reply =
           this.#coordinator.queue(queue.name) === queue
             ? await this.#coordinator.submit(step)
@@ -112,6 +123,12 @@ export class BulkOperationRunner {
         uncopied += reply.uncopied.length
         for (const offset of reply.uncopied)
           skipped.set(partition, (skipped.get(partition) ?? new Set<number>()).add(offset))
+        if (
+          fullAt >= 0 &&
+          operation.count < limit &&
+          !(await this.#waitForMemory(queue, partition, isStored() ? Infinity : deadlineMs))
+        )
+          return { kind: 'unknown-outcome' }
         if (operation.ranges.length > 0) await fetchPath.waiting.yieldToEventLoop()
       }
       const { count, ranges } = operation
@@ -120,6 +137,16 @@ export class BulkOperationRunner {
       await timers.sleep(DEAD_LETTER_POLL_INTERVAL_MS)
       only = skipped
     }
+  }
+
+  /** Waits until a redrive has room or the queue is unloaded. Returns false if the deadline passes first. */
+  async #waitForMemory(queue: QueueState, partition: number, deadlineMs: number): Promise<boolean> {
+    const { timers } = this.#context
+    while (timers.nowMs() < deadlineMs) {
+      if (this.#coordinator.queue(queue.name) !== queue || queue.roomForRedrivenKeys(partition) > 0) return true
+      await timers.sleep(MEMORY_WAIT_MS)
+    }
+    return false
   }
 
   async #prepareStep(queue: QueueState, operation: BulkOperation, only?: OffsetsByPartition): Promise<BulkStepCommand> {
@@ -171,6 +198,19 @@ export class BulkOperationRunner {
     }
     return left.at(0) ?? Infinity
   }
+}
+
+function endStepAt(step: BulkStepCommand, index: number): BulkStepCommand {
+  return { ...step, offsets: step.offsets.slice(0, index), end: step.offsets[index] }
+}
+
+/** Returns the index of the first dead record whose key does not fit in memory, or -1 if all keys fit. */
+function findFirstWithoutRoom(queue: QueueState, partition: number, offsets: readonly number[]): number {
+  let room = queue.roomForRedrivenKeys(partition)
+  return offsets.findIndex((offset) => {
+    const keyHash = queue.partitions.get(partition)?.at(offset)?.keyHash
+    return keyHash !== undefined && !queue.keys.all.has(keyHash) && room-- <= 0
+  })
 }
 
 function isUncopied({ partitions, record }: QueueState, partition: number, offset: number): boolean {

@@ -100,6 +100,16 @@ export class QueueState {
     return known.unacknowledgedCount - Math.max(0, copied - guaranteedRecords('dead'))
   }
 
+  /**
+   * Returns the number of keys that a redrive may add to `keys`, which omits dead records. A partition with few live
+   * records always has room, so a redrive advances as its records are processed.
+   */
+  roomForRedrivenKeys(partition: number): number {
+    const { ready = 0, leased = 0, waiting = 0 } = this.partitions.get(partition)?.unacknowledgedCounts ?? {}
+    const bytes = affordableRecords('dead', this.bytes, this.#host.freeBytes()) * STATE_BYTES.record
+    return Math.max(guaranteedRecords('delivery') - ready - leased - waiting, Math.floor(bytes / STATE_BYTES.key))
+  }
+
   /** Whether a partition can track no more records. A full partition delivers no new records. */
   isFull(partition: number): boolean {
     const count = this.partitions.get(partition)?.unacknowledgedCount ?? 0
