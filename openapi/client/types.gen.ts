@@ -1537,7 +1537,7 @@ export type Queue = {
      */
     lost: number;
     /**
-     * Warnings about default settings that the broker could not apply, such as the default dead-letter topic. Present only in the response to the request that creates the queue.
+     * Warnings about settings that the broker could not fully apply, such as the default dead-letter topic or changed tags. Present only in the response to the request that creates or updates the queue.
      */
     warnings?: Array<string>;
     /**

@@ -285,8 +285,9 @@ export class QueueService implements CoordinatorServiceLifecycle {
         const isChecked = this.#routes.image.featureLevel >= ORDERED_QUEUES_FEATURE_LEVEL
         const isOther = isChecked && (isNew || (previousDeleteDone !== null && previousDeleteDone !== deleteDone))
         const differing = isOther ? await this.#trimmer.checkDeleteDoneConflict(name, deleteDone) : null
+        const readWithOldTags = known.kind === 'described' ? countReadWithOldTags(known.view, view) : 0
         if (differing?.kind !== 'queue-differs')
-          return { isNew, isPushNew, isPushChanged, queue: await this.#describer.describe(view) }
+          return { isNew, isPushNew, isPushChanged, readWithOldTags, queue: await this.#describer.describe(view) }
         // Another coordinator concurrently gave a queue of this topic a different `deleteDone` setting. Each
         // coordinator checks again after its own write, so at least one of them sees the conflict and undoes its
         // change.
@@ -702,3 +703,8 @@ function groupOffsetsByPartition(records: readonly RecordLocation[]): Map<number
 }
 
 const ALL_OFFSETS: ReadonlyMap<number, number> = new Map()
+
+function countReadWithOldTags(before: QueueView, after: QueueView): number {
+  if (new Set(before.settings.tags).symmetricDifference(new Set(after.settings.tags)).size === 0) return 0
+  return after.places.reduce((sum, { held, deferredCount }) => sum + held.ready + deferredCount, 0)
+}

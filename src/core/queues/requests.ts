@@ -96,6 +96,8 @@ export interface PutQueueResult {
   readonly isPushNew: boolean
   /** Whether this request changed a setting of a queue that was already pushing. */
   readonly isPushChanged: boolean
+  /** Number of ready and deferred records at the time that this request changed the tags, or 0 if it did not. */
+  readonly readWithOldTags: number
   readonly queue: DescribedQueue
 }
 

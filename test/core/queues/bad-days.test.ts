@@ -314,3 +314,64 @@ test.each([true, false])(
     })
   },
 )
+
+test('a fair queue takes jobs without a key from each partition in turn', () => {
+  const rig = new QueueRig().start().create('jobs', 3).put({ fair: true })
+  add(rig, 1)
+  drain(rig)
+  for (const partition of [0, 1, 2]) rig.produce('jobs', Array<string>(20).fill('no key'), { partition })
+  const served = [0, 0, 0]
+  for (let i = 0; i < 9; i++) for (const { partition } of rig.receive(2)) served[partition]++
+  expect(served).toEqual([6, 6, 6])
+})
+
+test.each<Partial<QueueSettings>>([{ fair: true }, { order: 'key' }])(
+  'a redrive of many keys stays within the memory budget, and returns each job once (%j)',
+  (settings) => {
+    withLimits({ QUEUE_HELD_MAX: 10 }, () => {
+      const rig = start(settings, { settings: { budgets: { queueStateBytesMax: 100_000 } } })
+      for (let batch = 0; batch < 10; batch++) {
+        add(rig, 40, (i) => `key${batch}/${i}`)
+        drain(rig, REJECT)
+        rig.pass(2_000)
+      }
+      // The last of these operations is not stored, so it cannot outlast its request.
+      for (let i = 0; i < 5; i++) {
+        const started = rig.run(rig.broker.queues.settleDead(JOBS_QUEUE, 'redrive', Infinity))
+        expect(rig.broker.queues.stateBytes).toBeLessThan(100_000)
+        expect(started).toMatchObject(i < 4 ? { operation: expect.any(String) } : { kind: 'unknown-outcome' })
+      }
+      rig.restart()
+      let count = 0
+      for (let i = 0; i < 10; i++) {
+        count += drain(rig)
+        rig.pass(2_000)
+      }
+      expect(count).toBe(400)
+      expect(describeQueue(rig).totals?.operations?.flatMap(({ ranges }) => ranges)).toEqual([])
+    })
+  },
+)
+
+test('retrying jobs with distinct keys now takes no further memory', () => {
+  const rig = start({ fair: true, backoffMs: [HOUR_MS] })
+  add(rig, 100, String)
+  drain(rig, NACK)
+  const { queues } = rig.broker
+  const before = queues.stateBytes
+  expect(rig.run(queues.retryNow(JOBS_QUEUE, {}))).toMatchObject({ count: 100 })
+  expect(queues.stateBytes).toBeLessThanOrEqual(before)
+})
+
+test.each([true, false])('a change of tags reports the jobs that were read ahead (fair: %p)', (fair) => {
+  const rig = start({ fair })
+  add(rig, 5)
+  rig.receive(1)
+  const setTags = (...tags: string[]) =>
+    rig.run(
+      rig.broker.queues.put({ ...JOBS_QUEUE, settings: { tags }, deadLetterIfNew: null, from: { kind: 'earliest' } }),
+    )
+  expect(setTags('a', 'b')).toMatchObject({ readWithOldTags: fair ? 4 : 0 })
+  expect(setTags('b', 'a')).toMatchObject({ readWithOldTags: 0 })
+  expect(setTags()).toMatchObject({ readWithOldTags: fair ? 4 : 0 })
+})
