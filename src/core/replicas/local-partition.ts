@@ -247,12 +247,15 @@ export class LocalPartition {
 
   /**
    * Whether this corrupt follower may be discarded and copied again from the leader. This is not allowed while it is in
-   * the ISR or ELR, because it could hold the only copy of some records.
+   * the ISR or ELR, because it could hold the only copy of some records. If the feature level supports repairs, a
+   * running repair must also have verified the leader's log.
    */
-  canBeRebuilt(nodeId: number): boolean {
+  canBeRebuilt(nodeId: number, supportsRepairs: boolean): boolean {
     const { image, live } = this
     if (image === null || live.damage === null || live.isOfOtherHistory || live.following === null) return false
-    return image.leader !== null && !isEligibleReplica(image, nodeId) && (this.#repair?.allowsRebuild ?? true)
+    return (
+      image.leader !== null && !isEligibleReplica(image, nodeId) && (this.#repair?.allowsRebuild ?? !supportsRepairs)
+    )
   }
 
   /** Whether this replica is intact, is in the ISR, and either leads or has synced all committed records. */

@@ -237,7 +237,7 @@ export class ReplicaManager {
       await this.#changesAhead.idle()
       for (const { id } of delta.changed) {
         for (const one of this.#partitions.get(id)?.values() ?? []) {
-          if (one.canBeRebuilt(this.#options.nodeId)) await this.#rebuild(one)
+          if (this.#canRebuild(one)) await this.#rebuild(one)
         }
       }
     })
@@ -312,7 +312,7 @@ export class ReplicaManager {
     const { nodeId, world } = this.#options
     for (const one of [...this.unusable()]) {
       this.#options.onDamaged(one)
-      if (one.canBeRebuilt(nodeId)) await this.#changes.run(() => this.#rebuild(one))
+      if (this.#canRebuild(one)) await this.#changes.run(() => this.#rebuild(one))
     }
     if (!this.#folders.hasReplacements) return
     await forEachTimeSliced(world.clock, this.localPartitions(), (one) => {
@@ -322,11 +322,15 @@ export class ReplicaManager {
     })
   }
 
+  #canRebuild(one: LocalPartition): boolean {
+    return one.canBeRebuilt(this.#options.nodeId, this.#options.featureLevel() >= RECOVERY_FEATURE_LEVEL)
+  }
+
   async #rebuild(one: LocalPartition): Promise<void> {
     const { topicId, partition, topic, live } = one
     const localPartitions = this.#partitions.get(topicId)
     // The metadata may have changed while this task was queued.
-    if (localPartitions?.get(partition) !== one || !one.canBeRebuilt(this.#options.nodeId)) return
+    if (localPartitions?.get(partition) !== one || !this.#canRebuild(one)) return
     this.#options.world.events.warn('replica-renewing', { topicId, partition, why: live.damage?.detail ?? '' })
     localPartitions.delete(partition)
     one.stopServing('lead-ended')
