@@ -11,7 +11,7 @@
 //   … --queues                     does the same for queue receivers, queue limits and `deleteDone`
 //   … --keys                       does the same for creating and revoking API keys; the four flags can be combined
 //   … --key-index                  does the same for key operations and from=state, also in `backup` and `disaster`
-//   … --impairments                begins with a slow, hung or full disk, or a stalling process
+//   … --impairments                begins with a slow, hung or full disk, a stalling process or a clock step
 //   … --cuts                       begins with a partial, one-way or large-packet cut, and checks that writes resume
 //   … --bug ack-before-sync        injects a bug and stops at the first seed that detects it
 //   … --search                     injects each bug in turn and prints how many seeds it takes to detect it

@@ -33,7 +33,9 @@ function startCluster({ brokers = 3, rebuildAfterMs = 0, racks = [] as string[] 
   return { cluster, scenario, partitions, impaired, log, brokers: cluster.brokers }
 }
 
-test.each(LASTING_FAULTS)('the cluster works around a controller with the fault %s, and logs why', (fault) => {
+const IMPAIRING_FAULTS = LASTING_FAULTS.filter((fault) => fault !== 'clock-step')
+
+test.each(IMPAIRING_FAULTS)('the cluster works around a controller with the fault %s, and logs why', (fault) => {
   const { cluster, scenario, brokers, log } = startCluster()
   scenario.check(fault, brokers[0])
   expect(cluster.image!.broker(1)!.condition?.cause).toBe(fault)

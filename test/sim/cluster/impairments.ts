@@ -23,6 +23,8 @@ const BOUNDS_MS = {
   'disk-full': 20_000,
   'process-slow': 30_000,
   flapping: 20_000,
+  // A broker ignores a step of its host's clock at first, so the check comes after that period.
+  'clock-step': 40_000,
 }
 export type LastingFault = keyof typeof BOUNDS_MS
 export const LASTING_FAULTS = Object.keys(BOUNDS_MS) as LastingFault[]
@@ -31,6 +33,7 @@ const PROBE_INTERVAL_MS = 500
 /** After the bound, every probe must succeed in each of several periods of this length. */
 const PERIOD_MS = 2_000
 const PERIODS = 3
+const CLOCK_STEP_MS = 30 * 86_400_000
 
 export class ImpairmentScenario {
   fault: LastingFault | null = null
@@ -49,7 +52,9 @@ export class ImpairmentScenario {
   run(): void {
     this.probes.prepare()
     this.check(this.#random.pick(LASTING_FAULTS), this.#random.pick(this.#cluster.brokers))
-    if (this.#random.chance(0.5)) this.heal()
+    // With a second wrong clock, no majority would agree on the time.
+    const isConflict = this.fault === 'clock-step' && this.#cluster.swarm.faults.has('clock-jump')
+    if (this.#random.chance(0.5) || isConflict) this.heal()
   }
 
   heal(): void {
@@ -60,7 +65,8 @@ export class ImpairmentScenario {
   /** Applies the fault, runs the probes and checks the invariants. The fault stays in force. */
   check(fault: LastingFault, victim: SimBroker): void {
     const cluster = this.#cluster
-    const others = cluster.brokers.filter((broker) => broker !== victim)
+    // A broker with a wrong clock keeps its roles, and may be the coordinator that delivers.
+    const others = cluster.brokers.filter((broker) => broker !== victim || fault === 'clock-step')
     const fail = (why: string): never => {
       throw new ClusterInvariantError(`${why}, with the fault ${fault} on broker ${victim.nodeId}`)
     }
@@ -73,8 +79,10 @@ export class ImpairmentScenario {
       if (blocked.length > 0) fail(`M1: ${blocked.join(', ')} are blocked`)
     }
     const broker = others[0].life!.broker!
-    const { cluster: findings } = cluster.finish(new HealthMonitor(broker, () => HEALTHY_HOST).evaluate())
-    const named = findings.filter(({ code }) => code === 'broker-impaired' || code === 'broker-down')
+    // Only the broker itself reports that its clock is wrong.
+    const reporter = fault === 'clock-step' ? victim.life!.broker! : broker
+    const findings = Object.values(cluster.finish(new HealthMonitor(reporter, () => HEALTHY_HOST).evaluate())).flat()
+    const named = findings.filter(({ code }) => ['broker-impaired', 'broker-down', 'clock-off'].includes(code))
     if (named.length === 0 || named.some(({ subject }) => subject.broker !== victim.nodeId))
       fail(`M2: health says [${findings.map(({ what }) => what).join('; ')}]`)
     if (!isImpaired(broker.image.broker(victim.nodeId))) return
@@ -125,6 +133,11 @@ export class ImpairmentScenario {
           victim.mended()
           if (victim.life === null && this.#cluster.brokers.includes(victim)) victim.start()
         }
+      case 'clock-step': {
+        const trueOffsetMs = victim.disk.clock.wallOffsetMs
+        victim.disk.clock.wallOffsetMs += this.#random.pick([-1, 1]) * CLOCK_STEP_MS
+        return () => (victim.disk.clock.wallOffsetMs = trueOffsetMs)
+      }
       case 'process-slow':
         return this.#pauseRepeatedly(victim, 600, 20)
       case 'flapping':
