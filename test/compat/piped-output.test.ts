@@ -66,7 +66,7 @@ async function runScript(binary: string, data: string) {
     const results = []
     for (const [command] of SCRIPT) {
       // The broker caches the lag of groups for a moment.
-      const hasLag = async () => (await broker.call('GET', '/v1/groups')).groups[0].lag === 1
+      const hasLag = async () => /^billing +empty +0 +1 /m.test((await broker.cli('group', 'list')).out)
       if (command === 'group list') await pollUntilTrue(Date.now() + 60_000, hasLag)
       const input = Buffer.from('a\nb\nc\n')
       const ran = await $`${binary} ${command.split(' ')} --server ${broker.url} < ${input}`.nothrow().quiet()
