@@ -79,7 +79,8 @@ test("requests forwarded to a paused leader fail at their timeout and do not del
         process.kill(cluster.broker(2).pid, 'SIGCONT')
       }
     },
-    ['--drain-ms', '60000'],
+    // The paused broker must remain the leader, or the requests would be served by its successor.
+    ['--drain-ms', '60000', '--broker-session-ms', '60000'],
   )
 })
 
