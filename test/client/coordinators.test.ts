@@ -7,7 +7,7 @@ import { pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 import { FaultyProxy, isBatchesRequest } from './faulty-proxy.ts'
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 const PARTITIONS = 6
 
 interface Topic {

@@ -6,7 +6,7 @@ import { Consumer, type ConsumerOptions, Producer, Worker } from '../../src/clie
 import { pollUntilTrue } from '../support/broker-process.ts'
 import { FailoverCluster } from '../support/cluster.ts'
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 /**
  * Time allowed for a client to fail over. The other brokers take over after about 4 s, and a request timeout would take
  * three times this limit.

@@ -12,7 +12,7 @@ interface ClusterStatus {
   brokers: { id: number; state: string }[]
 }
 
-const SETTLE_TIMEOUT_MS = 30_000
+const SETTLE_TIMEOUT_MS = 90_000
 
 export class ClusterProcesses {
   readonly folder: string

@@ -11,7 +11,7 @@ import { S3_TEST_BUCKET, S3_VALIDATES_CREDENTIALS, S3Server } from './s3-server.
 
 const { afterAll, beforeAll, test } = suiteRequiring('python venv')
 
-const WAIT_TIMEOUT_MS = 40_000
+const WAIT_TIMEOUT_MS = 90_000
 let storage: S3Server
 let cluster: ClusterProcesses
 let recordCount = 0

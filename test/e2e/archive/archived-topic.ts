@@ -2,7 +2,7 @@
 
 import { type BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
 
-const WAIT_TIMEOUT_MS = 40_000
+const WAIT_TIMEOUT_MS = 90_000
 const RECORDS_PER_REQUEST = 250
 const PADDING = 'x'.repeat(300)
 

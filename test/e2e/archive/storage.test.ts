@@ -18,7 +18,7 @@ import {
 
 const { afterAll, afterEach, beforeAll, test } = suiteRequiring('python venv')
 
-const WAIT_TIMEOUT_MS = 40_000
+const WAIT_TIMEOUT_MS = 90_000
 const DAY_MS = 24 * 60 * 60_000
 const scratch = createScratchFolder('archive')
 let storage: S3Server

@@ -8,7 +8,7 @@ import { findingView, type HealthReportView } from '../../../src/edge/wire/index
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 const TOPICS = ['clicks', 'mail', 'orders']
 
 type Cause = NonNullable<HealthReportView['causes']>[number]

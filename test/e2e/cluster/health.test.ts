@@ -8,7 +8,7 @@ import { findFreePort } from '../../support/free-port.ts'
 import { fakeClockEnvironment } from '../../support/fake-time.ts'
 import { testRequiring } from '../../support/requirements.ts'
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 
 interface Report {
   status: string

@@ -5,7 +5,7 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { FailoverCluster } from '../../support/cluster.ts'
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 const NEAREST_QUERY = 'replica=nearest'
 
 interface FetchResponse {

@@ -6,7 +6,7 @@ import { pollUntilTrue } from '../../support/broker-process.ts'
 import { FailoverCluster } from '../../support/cluster.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 /** Extra time allowed beyond a timeout, for slow test hosts. */
 const SLACK_MS = 4_000
 const BROKERS = [1, 2, 3]

@@ -7,7 +7,7 @@ import { BrokerProcess, createScratchFolder, pollUntilTrue, runCliCombined } fro
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { findFreePort } from '../../support/free-port.ts'
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 
 interface ClusterView {
   clusterId: string

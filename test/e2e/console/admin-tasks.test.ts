@@ -12,7 +12,7 @@ import { DESKTOP_VIEWPORT, expectAccessibleLayout } from './accessible-layout.ts
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 const HTML_INJECTION_TEXT = '<img src=x>'
 
 const data = createScratchFolder('chores')

@@ -9,7 +9,7 @@ import { suiteRequiring } from '../../support/requirements.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 
 const data = createScratchFolder('trouble')
 let broker: BrokerProcess

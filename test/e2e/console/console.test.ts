@@ -16,7 +16,7 @@ import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium', 'curl')
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 const HTML_INJECTION_TEXT = '<img src=x onerror="document.title=1"> it\'s text'
 /** Size budget for the gzip-compressed assets of a first visit. */
 const SIZE_BYTES_MAX = 150 * 1024

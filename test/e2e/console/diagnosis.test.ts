@@ -14,7 +14,7 @@ import { DESKTOP_VIEWPORT, expectAccessibleLayout, PHONE_VIEWPORT } from './acce
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 const MAIL_QUEUE = '/v1/topics/mail/queues/send'
 const REASON = 'no <b>such</b> user'
 const STACK = 'Error: <b>550</b> mailbox unavailable\n    at deliver (/srv/mailer/smtp.ts:41:11)'

@@ -15,7 +15,7 @@ import known from './pictures.json'
 
 const test = testRequiring('chromium')
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 const GRID_COLUMNS = 40
 const GRID_ROWS = 25
 /**

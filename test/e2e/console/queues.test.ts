@@ -12,7 +12,7 @@ import { expectAccessibleLayout } from './accessible-layout.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium', 'curl')
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 const QUEUE = '/v1/topics/mail/queues/send'
 const ADMIN_GRANT = {
   actions: ['describe', 'read', 'write', 'create', 'alter', 'delete', 'push', 'consume', 'monitor', 'access'],

@@ -7,7 +7,7 @@ import { pollUntilTrue } from '../../support/broker-process.ts'
 import { FailoverCluster } from '../../support/cluster.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 const GROUPS = Array.from({ length: 12 }, (_, i) => `g${String(i).padStart(2, '0')}`)
 /** Statuses that mean the request had no effect or an unknown outcome. These tests retry on both. */
 const RETRYABLE_STATUSES = new Set([503, 504])

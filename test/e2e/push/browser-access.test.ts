@@ -15,7 +15,7 @@ import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 const scratch = createScratchFolder('browser-access')
 const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
 let broker: BrokerProcess

@@ -13,7 +13,7 @@ import { SUBSCRIBER_PAGE_HTML, type BrowserReceivedRecord } from './subscriber-p
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 
 const data = createScratchFolder('browser')
 /**

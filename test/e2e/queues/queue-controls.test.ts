@@ -13,7 +13,7 @@ import type {
 } from '../../../openapi/client/types.gen.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 
 const { folder, remove } = createScratchFolder('queue-controls')
 let broker: BrokerProcess

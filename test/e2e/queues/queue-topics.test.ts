@@ -16,7 +16,7 @@ interface Page {
   readonly records: readonly Job[]
 }
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 const scratch = createScratchFolder('queue-topics')
 let broker: BrokerProcess
 

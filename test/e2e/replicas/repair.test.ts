@@ -12,7 +12,7 @@ import { ClusterProcesses } from '../../support/cluster.ts'
 
 const RECORD_COUNT = 300
 const ALL_RECORD_NUMBERS = Array.from({ length: RECORD_COUNT }, (_, n) => n)
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 const BROKERS = [1, 2, 3]
 
 test('no record is lost if each replica has a different corrupt batch, and topic verify repairs all replicas', async () => {

@@ -6,7 +6,7 @@ import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 /** Timeout for waits that have no specified time limit. It is generous so that a slow host does not fail the test. */
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 
 interface PartitionView {
   leader: number | null

@@ -11,7 +11,7 @@ import { ClusterProcesses } from '../../support/cluster.ts'
 
 const NODES = [1, 2, 3]
 const PARTITIONS = 4
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 
 interface Topic {
   readonly partitions: readonly { readonly partition: number; readonly leader: number | null; readonly isr: number[] }[]

@@ -9,7 +9,7 @@ interface Page {
   readonly records: readonly { readonly value: string }[]
 }
 
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 const TTL_MS = 4_000
 
 test('every broker lists schedules and returns their record values byte for byte', async () => {

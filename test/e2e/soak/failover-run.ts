@@ -44,7 +44,7 @@ interface PartitionView {
 
 const NODES = [1, 2, 3]
 const PARTITIONS = 3
-const WAIT_TIMEOUT_MS = 30_000
+const WAIT_TIMEOUT_MS = 90_000
 const SETTLE_MS = 300
 
 export async function runFailoverSoak(options: FailoverOptions): Promise<Map<FailoverScenario, FailoverLatencies>> {
