@@ -390,6 +390,8 @@ def allows_what_it_documents(context, response, case) -> None:
 BEYOND_OPENAPI = [
     "cannot be used together",
     "twice",
+    'requires "fair": true',
+    'cannot be combined with "order": "key"',
     "appears more than once",
     "is longer than 16 KiB",
     "has a truncated or malformed list of packed positions",
