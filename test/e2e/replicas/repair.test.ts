@@ -76,6 +76,8 @@ test('"topic verify" exits with code 3 for a corrupt batch, and the health repor
     await waitForFullIsr(cluster)
     expect(await readRecordNumbers(cluster.broker(1), 't')).toEqual(ALL_RECORD_NUMBERS)
 
+    // A replica that was just rebuilt has the batch in its cache, and an earlier repair may still be running.
+    await emptyCaches(cluster, BROKERS)
     for (const id of BROKERS) flipBit(segments(id)[1])
     expect(await verify(cluster)).toMatchObject({ code: 3, output: expect.stringContaining('3 of 3 replicas') })
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await advice()).includes('naru topic trim'), 100)
