@@ -58,29 +58,32 @@ test('the background scrub repairs a corrupt batch on a follower that no client 
   })
 })
 
-test('"topic verify" exits with code 3 for a corrupt batch, and the health report recommends trimming only if all replicas are corrupt', async () => {
+test('"topic verify" exits with code 3 for a corrupt batch, and trimming is not recommended while an intact replica may return', async () => {
   await withTopic([], async (cluster, segments) => {
-    const advice = async (): Promise<string> => {
-      const { findings } = await cluster.broker(1).call<HealthReportView>('GET', '/v1/health')
-      return findings.flatMap(({ code, doNext }) => (code === 'damaged' ? [doNext] : [])).join('\n')
-    }
     await emptyCaches(cluster, [1, 2])
     await cluster.stop(3)
     for (const id of [1, 2]) flipBit(segments(id)[0])
     expect(await verify(cluster)).toMatchObject({ code: 3, output: expect.stringMatching(/ 3 +unavailable/) })
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await advice()) !== '', 100)
-    expect(await advice()).not.toContain('naru topic trim')
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await advice(cluster)) !== '', 100)
+    expect(await advice(cluster)).not.toContain('naru topic trim')
 
     await cluster.startBroker(3)
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await verify(cluster)).code === 0, 200)
     await waitForFullIsr(cluster)
     expect(await readRecordNumbers(cluster.broker(1), 't')).toEqual(ALL_RECORD_NUMBERS)
+  })
+})
 
-    // A replica that was just rebuilt has the batch in its cache, and an earlier repair may still be running.
+test('the health report recommends trimming if a batch is corrupt on all replicas', async () => {
+  await withTopic([], async (cluster, segments) => {
     await emptyCaches(cluster, BROKERS)
     for (const id of BROKERS) flipBit(segments(id)[1])
     expect(await verify(cluster)).toMatchObject({ code: 3, output: expect.stringContaining('3 of 3 replicas') })
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await advice()).includes('naru topic trim'), 100)
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
+      async () => (await advice(cluster)).includes('naru topic trim'),
+      100,
+    )
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
       const [{ leader, isr }] = (await cluster.broker(1).call<TopicView>('GET', '/v1/topics/t')).partitions
       return leader !== null && isr.length === 1
@@ -129,6 +132,7 @@ test('a group coordinator loads its offsets although every replica of its log ha
   })
 })
 
+/** `segments` lists the first folder of a replica. Use it only before a repair, because a rebuilt replica gets a new folder. */
 async function withTopic(
   flags: readonly string[],
   use: (cluster: ClusterProcesses, segments: (id: number) => string[]) => Promise<void>,
@@ -154,6 +158,11 @@ async function emptyCaches(cluster: ClusterProcesses, ids: readonly number[]): P
     await cluster.startBroker(id)
     await waitForFullIsr(cluster)
   }
+}
+
+async function advice(cluster: ClusterProcesses): Promise<string> {
+  const { findings } = await cluster.broker(1).call<HealthReportView>('GET', '/v1/health')
+  return findings.flatMap(({ code, doNext }) => (code === 'damaged' ? [doNext] : [])).join('\n')
 }
 
 function produce(cluster: ClusterProcesses, first: number): Promise<unknown> {
