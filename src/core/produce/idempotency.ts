@@ -121,14 +121,29 @@ export class IdempotencyKeyLocks {
 
   /** Acquires the lock for a key, and resolves to a function that releases it. */
   async acquire(topicId: TopicId, keyHash: Uint8Array): Promise<() => void> {
-    const key = `${topicId}/${String.fromCharCode(...keyHash)}`
+    const key = lockNameOf(topicId, keyHash)
     for (let other = this.#releases.get(key); other !== undefined; other = this.#releases.get(key)) await other
     let end!: () => void
     this.#releases.set(key, new Promise<void>((resolve) => (end = resolve)))
     return () => {
       this.#releases.delete(key)
-      this.#lastReleases[readU32(keyHash, 0) % RELEASE_SLOTS] = ++this.#releaseCount
+      this.#countRelease(keyHash)
       end()
     }
   }
+
+  /** Acquires the lock for a key until the caller yields. Returns false if another request holds it. */
+  tryAcquireBriefly(topicId: TopicId, keyHash: Uint8Array): boolean {
+    if (this.#releases.has(lockNameOf(topicId, keyHash))) return false
+    this.#countRelease(keyHash)
+    return true
+  }
+
+  #countRelease(keyHash: Uint8Array): void {
+    this.#lastReleases[readU32(keyHash, 0) % RELEASE_SLOTS] = ++this.#releaseCount
+  }
+}
+
+function lockNameOf(topicId: TopicId, keyHash: Uint8Array): string {
+  return `${topicId}/${String.fromCharCode(...keyHash)}`
 }

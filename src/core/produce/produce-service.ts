@@ -3,11 +3,11 @@
 // requests that share an Idempotency-Key. It also implements `ProduceSessionDependencies` for its sessions.
 
 import { isInternalName, type TopicId, yieldToEventLoop } from '../base/index.ts'
-import type { TopicCommand, TopicImage } from '../cluster/index.ts'
+import { type TopicCommand, type TopicImage, V0_4_FEATURE_LEVEL } from '../cluster/index.ts'
 import type { ProducerIdStatus, MetadataReply, ProducerIdAllocator } from '../control/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec } from '../ports/index.ts'
-import { type BatchCompression, batchBytesOf, NO_PRODUCER, producerEpochOf, producerIdOf } from '../record/index.ts'
+import { batchBytesOf, NO_PRODUCER, producerEpochOf, producerIdOf } from '../record/index.ts'
 import type { DiskSpaceMonitor, GroupCommit } from '../volume/index.ts'
 import type {
   FetchWaitManager,
@@ -30,6 +30,7 @@ import { validateBatches, appendBatches } from './batches.ts'
 import { BatchJoiner } from './batch-joiner.ts'
 import { BatchBuilderPool } from './builder-pool.ts'
 import { findRecordsByIdempotencyKey, PreviousProduceAttempt, IdempotencyKeyLocks } from './idempotency.ts'
+import { OptimisticProduceSession } from './optimistic-session.ts'
 import { TransactionalPartitionWriter } from './transactional-writer.ts'
 import type { ProduceSessionDependencies, ProduceOutcome, ProduceRequest, IdempotencyKeyInfo } from './request.ts'
 import { ProduceSession } from './session.ts'
@@ -141,7 +142,13 @@ export class ProduceService implements ProduceSessionDependencies {
     created: boolean,
   ): ProduceSession | Promise<ProduceSession | ProduceRefusal> {
     if (request.idempotency === null) return this.#sessionOn(route, request, created, null)
+    if (this.#maySkipKeyLookup(route, request)) return new OptimisticProduceSession(this, request, route, created)
     return this.#sessionUnderKey(route, { ...request, idempotency: request.idempotency }, created)
+  }
+
+  #maySkipKeyLookup(route: TopicRoutingTable, { refill, streaming, transaction = null }: ProduceRequest): boolean {
+    if (refill === undefined || streaming || transaction !== null) return false
+    return route.hasRemotePartitions && route.topic.nextPartition === 1 && this.featureLevel >= V0_4_FEATURE_LEVEL
   }
 
   /**
@@ -318,9 +325,7 @@ export class ProduceService implements ProduceSessionDependencies {
   ): ProduceSession {
     const isRepeat = previousAttempt !== null && previousAttempt.hasStoredRecords
     const routed = isRepeat ? route.asOf(previousAttempt.partitionCount, previousAttempt.firstAppendedAt) : route
-    const { compression } = route.config
-    const built: BatchCompression = compression === 'gzip' || compression === 'zstd' ? compression : 'none'
-    return new ProduceSession(this, request, routed, created, built, previousAttempt)
+    return new ProduceSession(this, request, routed, created, previousAttempt)
   }
 
   // --- ProduceHost ---

@@ -10,6 +10,8 @@ import type {
   PartitionWriter,
   TransactionHandle,
 } from '../contracts/index.ts'
+import type { RecordFieldSpans } from '../record/index.ts'
+import type { UnusedKeyCondition } from '../remote/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 import type { BatchJoiner } from './batch-joiner.ts'
 import type { BatchBuilderPool } from './builder-pool.ts'
@@ -30,6 +32,13 @@ export interface ProduceRequest {
   /** The id, epoch and sequence number of an idempotent producer. Requires `partition`. */
   producer: { id: number; epoch: number; sequence: number } | null
   idempotency: IdempotencyKeyInfo | null
+  /**
+   * Adds the request's records to another session. This allows an `OptimisticProduceSession`, whose records a later
+   * request can overtake until `finish` has resolved.
+   */
+  refill?: (session: { add(record: RecordFieldSpans, source: Uint8Array, start: number, end: number): void }) => void
+  /** Set by an `OptimisticProduceSession`. */
+  ifKeyUnused?: UnusedKeyCondition
   /** The default TTL for records that have none of their own. If absent, they do not expire. */
   ttlMs?: number | undefined
   /** Headers for all records, encoded by `encodeSharedHeaders`. They are not added to prebuilt batches. */

@@ -1,4 +1,4 @@
-export { RemoteAppendStream, type RemoteAppendStreamContext } from './remote-append-stream.ts'
+export { RemoteAppendStream, type RemoteAppendStreamContext, type UnusedKeyCondition } from './remote-append-stream.ts'
 export { AppendSendWindows } from './append-windows.ts'
 export { LeaderLocator } from './locator.ts'
 export { isBoundedPeerString } from './message-fields.ts'

@@ -172,6 +172,8 @@ const REQUEST_SCHEMAS = {
      * the request's only batch for the partition.
      */
     pipe: nullable(objectWith(STREAM_POSITION_SCHEMA)),
+    /** From feature level 8, the hash of an Idempotency-Key that the sender has neither locked nor looked up. */
+    ifKeyUnused: optional(isKeyHash),
   },
   /** Ends an ordered stream of forwarded batches, because the produce request has no more batches for the leader. */
   'end-pipe': { pipe: isCount },

@@ -1,7 +1,8 @@
 // Tests requests that reach different brokers at about the same time with one Idempotency-Key.
 
 import { expect, test } from 'bun:test'
-import type { ProduceSession } from '../../../src/core/produce/index.ts'
+import type { Broker } from '../../../src/core/broker/index.ts'
+import type { ProduceRequest, ProduceSession } from '../../../src/core/produce/index.ts'
 import { addRecordsToSession, buildIdempotencyKey, buildProduceRequest } from '../../support/broker-rig.ts'
 import { startHealthyCluster } from './healthy-cluster.ts'
 
@@ -21,4 +22,66 @@ test('only one of the requests that use a key for different partitions is stored
     })
     expect(cluster.finish(Promise.all(outcomes)).sort()).toEqual(['key-conflict', 'key-conflict', 'stored'])
   }
+})
+
+function startWithOnePartition() {
+  const cluster = startHealthyCluster()
+  const brokers = cluster.brokers.map(({ life }) => life!.broker!)
+  cluster.finish(brokers[0].submit({ kind: 'create-topic', name: 't', partitions: 1 }))
+  cluster.pass(1_000)
+  const leaderIndex = cluster.image!.topicNamed('t')!.partitions[0].leader! - 1
+  return { cluster, brokers, leaderIndex, leader: brokers[leaderIndex], other: brokers[(leaderIndex + 1) % 3] }
+}
+
+/** Opens and fills a session, which is optimistic if another broker leads the only partition. */
+async function fill(broker: Broker, key: string, values: string[], fields: Partial<ProduceRequest> = {}) {
+  const refill = (session: unknown): void => addRecordsToSession(session as ProduceSession, values)
+  const request = buildProduceRequest('t', { idempotency: buildIdempotencyKey(key), refill, ...fields })
+  const session = (await broker.openProduce(request)) as ProduceSession
+  refill(session)
+  return session
+}
+
+async function finish(session: ProduceSession): Promise<string> {
+  const { refusal, replayed, count } = await session.finish()
+  return refusal?.kind ?? `${replayed ? 'replayed' : 'stored'} ${count}`
+}
+
+test('one of several equal requests is stored and the others are replayed, whether or not they lock the key', () => {
+  const { cluster, brokers } = startWithOnePartition()
+  Object.assign(cluster.links.times, { delayMsMean: 2 })
+  for (let round = 0; round < 100; round++) {
+    const outcomes = brokers.map(async (broker, i) => {
+      await new Promise<void>((resolve) => cluster.world.after(cluster.random.between(0, round / 2), resolve))
+      return fill(broker, `${round}`, ['a'], { streaming: round % 3 === i }).then(finish)
+    })
+    expect(cluster.finish(Promise.all(outcomes)).sort()).toEqual(['replayed 1', 'replayed 1', 'stored 1'])
+  }
+})
+
+test('an optimistic request completes a shorter attempt, detects a conflict, and stores several batches', () => {
+  const { cluster, other } = startWithOnePartition()
+  const produce = (key: string, ...values: string[]): string => cluster.finish(fill(other, key, values).then(finish))
+  expect([produce('k', 'a'), produce('k', 'a', 'b')]).toEqual(['stored 1', 'stored 2'])
+  expect([produce('k', 'a'), produce('k', 'c'), produce('k')]).toEqual(Array(3).fill('key-conflict'))
+  const large = Array<string>(12).fill('x'.repeat(100_000))
+  expect([produce('large', ...large), produce('large', ...large)]).toEqual(['stored 12', 'replayed 12'])
+})
+
+test('an optimistic request finds its key in a partition that was added meanwhile', () => {
+  const { cluster, leader, other } = startWithOnePartition()
+  const session = cluster.finish(fill(other, 'k', ['a'], { partition: 0 }))
+  cluster.finish(leader.submit({ kind: 'add-partitions', name: 't', count: 2 }))
+  cluster.pass(3_000)
+  expect(cluster.finish(fill(leader, 'k', ['a'], { partition: 1 }).then(finish))).toBe('stored 1')
+  expect(cluster.finish(finish(session))).toBe('key-conflict')
+})
+
+test('an optimistic request is stored once if its leader dies before it responds', () => {
+  const { cluster, leaderIndex, other } = startWithOnePartition()
+  cluster.brokers[leaderIndex].isDiskHung = true
+  const finishing = cluster.finish(fill(other, 'k', ['a'])).finish()
+  cluster.pass(100)
+  cluster.brokers[leaderIndex].end(null)
+  expect(cluster.finish(finishing)).toMatchObject({ refusal: null, partitions: [{ baseOffset: 0, count: 1 }] })
 })

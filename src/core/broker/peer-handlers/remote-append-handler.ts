@@ -17,6 +17,7 @@ import type { PartitionAppendResult, ProduceRefusal } from '../../contracts/inde
 import {
   appendInSequence,
   appendResultToRefusal,
+  type IdempotencyKeyLocks,
   isForwardableBatch,
   type ProduceSessionDependencies,
 } from '../../produce/index.ts'
@@ -27,6 +28,7 @@ export interface RemoteAppendHandlerContext {
   readonly peers: PeerDataTransport
   readonly routes: TopicRouter
   readonly host: ProduceSessionDependencies
+  readonly keysUnderWay: IdempotencyKeyLocks
   readonly timers: Timers
   /** Returns true between the end of startup and the start of shutdown. */
   isReady(): boolean
@@ -175,7 +177,8 @@ class ForwardedAppend implements CommitWaiter {
     const { item, bytes, route, replica, pipe } = this.#request
     const refusal = pipe.isBroken
       ? NOT_LEADER
-      : (route.acksRefusal(item.acks, item.partition) ??
+      : (this.#claimUnusedKey() ??
+        route.acksRefusal(item.acks, item.partition) ??
         (isControlBatch(bytes, 0) ? null : host.appendRefusal(replica)))
     if (refusal !== null) {
       pipe.isBroken = true
@@ -192,6 +195,20 @@ class ForwardedAppend implements CommitWaiter {
       return null
     }
     return appendInSequence(host, replica, bytes, item.expectOffset).then((late) => this.#appended(late))
+  }
+
+  /** Checks the `ifKeyUnused` condition, if there is one. The result is valid until the caller yields. */
+  #claimUnusedKey(): ProduceRefusal | null {
+    const { routes, keysUnderWay } = this.#context
+    const { item, replica } = this.#request
+    if (item.ifKeyUnused === undefined) return null
+    const keyHash = Uint8Array.fromHex(item.ifKeyUnused)
+    // If the topic has gained partitions, one of those may store records under the key.
+    const isKnown = routes.image.topicById(item.topicId)?.nextPartition === 1 && !replica.isLoading
+    const isUnused = isKnown && replica.findStoredKey(keyHash) === null
+    return isUnused && keysUnderWay.tryAcquireBriefly(item.topicId, keyHash)
+      ? null
+      : { kind: 'key-conflict', first: [] }
   }
 
   settle(outcome: CommitOutcome): void {

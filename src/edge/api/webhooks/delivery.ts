@@ -136,6 +136,7 @@ async function storeDelivery(
     mayCreate: () => false,
   }
   const reader = new WebhookDeliveryReader(delivery, broker.codec)
+  intake.mayBeOvertaken = true
   const filled = await intake.fill(broker, request, (sink) => reader.read(sink) ?? 'record')
   if (filled instanceof Problem) return filled
   if ('code' in filled) return bodyErrorToProblem(filled)
