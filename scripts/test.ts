@@ -96,10 +96,18 @@ const TEST = ['bun', 'test', '--only-failures', `--timeout=${TEST_TIMEOUT_MS}`, 
 /** The duration of each test file that has run, in milliseconds. */
 const fileDurations = new Map<string, number>()
 
-const UNIT: Step = {
-  name: tier === 'quick' ? 'unit tests' : 'unit tests and simulations',
+const UNIT_FILES = FILES.filter((file) => !needsExecutable(file))
+const usesVirtualHost = (file: string): boolean => /^test\/(core|sim)\//.test(file)
+/** These files leave no timers or sockets behind, so they share modules instead of compiling the broker once each. */
+const CORE_TESTS: Step = {
+  name: tier === 'quick' ? 'unit tests of the core' : 'unit tests of the core, and simulations',
+  command: [...TEST, `--parallel=${BUSY_LANES}`, '--no-isolate'],
+  files: UNIT_FILES.filter(usesVirtualHost),
+}
+const OTHER_UNIT_TESTS: Step = {
+  name: 'other unit tests',
   command: [...TEST, `--parallel=${BUSY_LANES}`],
-  files: FILES.filter((file) => !needsExecutable(file)),
+  files: UNIT_FILES.filter((file) => !usesVirtualHost(file)),
 }
 const BUILDS: readonly Step[] = [
   ...(tier === 'full' ? [{ name: 'earlier releases and the S3 server', command: script('prepare-tests.ts') }] : []),
@@ -284,7 +292,7 @@ const executableSteps = [
   ...selectIfFull(GENERATED),
 ]
 const outcomes = await runAll(select('static', ...STATIC))
-outcomes.push(...(await runAll(select('unit', UNIT))))
+outcomes.push(...(await runAll(select('unit', CORE_TESTS, OTHER_UNIT_TESTS))))
 if (executableSteps.length > 0) {
   const built = await runAll(BUILDS)
   outcomes.push(...built)
