@@ -1,17 +1,19 @@
 // Runs jobs with default results and idempotency keys past the limits on both, and checks that the queue never stops.
 // NARU_JOBS sets the number of jobs, NARU_JOBS_PER_REQUEST how many share an idempotency key, and NARU_BROKERS the
-// size of the cluster. A run must pass 90% of the limit on indexed keys, so give a short one a head start with
-// NARU_STORED_RESULTS.
+// size of the cluster. A run must pass 90% of the limit on indexed keys, so it needs at least four million jobs.
 
 import { expect, test } from 'bun:test'
 import { ClusterProcesses } from '../support/cluster.ts'
 
 const JOBS = Number(process.env.NARU_JOBS ?? 10_000_000)
 const JOBS_PER_REQUEST = Number(process.env.NARU_JOBS_PER_REQUEST ?? 1)
-const STORED_RESULTS = Number(process.env.NARU_STORED_RESULTS ?? 0)
 const BROKERS = Number(process.env.NARU_BROKERS ?? 1)
-const PRODUCERS = 64
+const PRODUCERS = Math.max(4, Math.ceil(64 / JOBS_PER_REQUEST))
 const WORKERS = 8
+/** A result is kept for at least a minute, so one partition holds the results of at most 60,000 jobs a second. */
+const JOBS_PER_MS_MAX = 55
+/** A longer backlog would let the workers exceed that rate. */
+const BACKLOG_JOBS_MAX = 50_000
 const QUEUE = '/v1/topics/jobs/queues/q'
 
 test(
@@ -19,33 +21,36 @@ test(
   async () => {
     await ClusterProcesses.run(BROKERS, async (cluster) => {
       const broker = cluster.broker(1)
-      const body = JSON.stringify({ records: Array.from({ length: JOBS_PER_REQUEST }, (_, value) => ({ value })) })
+      const jobsBody = JSON.stringify({ records: Array.from({ length: JOBS_PER_REQUEST }, (_, value) => ({ value })) })
       const send = async (topic: string, key: number): Promise<void> => {
         const headers = { 'content-type': 'application/json', 'idempotency-key': `k${key}` }
+        const body = topic === 'jobs' ? jobsBody : '{"value":1}'
         const response = await fetch(`${broker.url}/v1/topics/${topic}/records`, { method: 'POST', headers, body })
         const text = await response.text()
         if (!response.ok) throw new Error(text)
       }
       await broker.call('PUT', QUEUE, { results: 'results' })
-      for (let stored = 0; stored < STORED_RESULTS;) {
-        const records = Array.from({ length: 5_000 }, () => ({
-          key: `jobs:q:${stored++}`,
-          value: { status: 'completed', value: null },
-        }))
-        await broker.call('POST', '/v1/topics/results/records', { records })
-      }
       for (let key = 0; key < 1_100; key++) await send('payments', key)
 
       const requests = Math.ceil(JOBS / JOBS_PER_REQUEST)
       const startMs = performance.now()
+      let nextSendMs = startMs
       let sent = 0
       let done = 0
       const produce = async (): Promise<void> => {
-        while (sent < requests) await send('jobs', sent++)
+        while (sent < requests) {
+          const nowMs = performance.now()
+          if (nowMs < nextSendMs || sent * JOBS_PER_REQUEST - done > BACKLOG_JOBS_MAX) {
+            await Bun.sleep(20)
+            continue
+          }
+          nextSendMs = Math.max(nextSendMs, nowMs - 1_000) + JOBS_PER_REQUEST / JOBS_PER_MS_MAX
+          await send('jobs', sent++)
+        }
       }
       const work = async (): Promise<void> => {
         while (done < JOBS) {
-          const { records } = await broker.call('POST', `${QUEUE}/receive?limit=500&wait=1s`)
+          const { records } = await broker.call('POST', `${QUEUE}/receive?limit=1000&wait=1s`)
           if (records.length > 0)
             await broker.call('POST', `${QUEUE}/ack`, { receipts: records.map(({ receipt }) => receipt) })
           done += records.length
@@ -60,7 +65,7 @@ test(
       const { notices } = await broker.call('GET', '/v1/health')
       const { idempotencyRangesPerPartitionMax } = await broker.call('GET', '/v1/limits')
       for (const { what } of notices) console.log(what)
-      expect(payments.records).toBe(1_100 * JOBS_PER_REQUEST)
+      expect(payments.records).toBe(1_100)
       expect(results.effectiveRetentionMs).toBeGreaterThanOrEqual(60_000)
       expect(notices.map(({ code }) => code)).toContain('limit-near')
       if (requests > idempotencyRangesPerPartitionMax) expect(jobs.effectiveIdempotencyMs).toBeGreaterThan(0)

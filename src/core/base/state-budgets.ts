@@ -12,8 +12,9 @@ const SCALE_MIN = 1 / 16
  * `share` of the unreserved memory.
  */
 export const STATE_BUDGETS = {
-  indexedKeysMax: { max: limits.INDEXED_KEYS_MAX, unitBytes: 48, share: 2 / 5 },
-  idempotencyRangesMax: { max: limits.IDEMPOTENCY_RANGES_MAX, unitBytes: 80, share: 1 / 6 },
+  // Programs rely on these two limits, so each is lowered only if its state alone would exhaust the memory.
+  indexedKeysSoftMax: { max: limits.INDEXED_KEYS_SOFT_MAX, unitBytes: 48, share: 1 },
+  idempotencyRangesMax: { max: limits.IDEMPOTENCY_RANGES_MAX, unitBytes: 80, share: 1 },
   // The limit applies to each of the 16 partitions, and one broker may lead them all.
   attemptHistoryBytesMax: { max: limits.ATTEMPT_HISTORY_BYTES_MAX, unitBytes: 16, share: 1 / 16 },
   queueStateBytesMax: { max: limits.QUEUE_STATE_BYTES_MAX, unitBytes: 1, share: 1 / 6 },

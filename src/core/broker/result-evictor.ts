@@ -1,10 +1,10 @@
 // Deletes the oldest job results before their topic reaches a limit on indexed keys, which would stop its queues. Like
 // retention, it runs on each partition's leader and advances the log start offset.
 //
-// Only the settings of a queue mark a results topic, so the leader asks every broker for the names. It never deletes a
-// record that is not a result, nor any record of a topic without retention.
+// Only the settings of a queue identify a results topic, so the leader asks every broker for them. It never deletes a
+// record that is not a result, nor any record of a topic without retention. Results carry a mark from feature level 8.
 
-import { forEachTimeSliced, schema, TimeSlicer } from '../base/index.ts'
+import { forEachTimeSliced, jobResultKey, schema, TimeSlicer } from '../base/index.ts'
 import { type ClusterImage, V0_4_FEATURE_LEVEL } from '../cluster/index.ts'
 import type {
   CoordinatorRefusal,
@@ -15,7 +15,17 @@ import type {
 import { type KeyIndex, type KeyIndexBudget, readRecordBatches } from '../partition/index.ts'
 import { type Clock, type Codec, DiskError, type EventLogger } from '../ports/index.ts'
 import type { QueueService } from '../queues/index.ts'
-import { appendedAtOf, RecordAttribute, type RecordFieldSpans, RecordReader, lastOffsetOf } from '../record/index.ts'
+import {
+  appendedAtOf,
+  holdsJobResults,
+  NO_PRODUCER,
+  producerIdOf,
+  recordCountOf,
+  RecordAttribute,
+  type RecordFieldSpans,
+  RecordReader,
+  lastOffsetOf,
+} from '../record/index.ts'
 import type { LocalPartition } from '../replicas/index.ts'
 import { PeriodicTask, type Timers } from '../timers/index.ts'
 
@@ -40,13 +50,18 @@ interface ListResultsTopics {
 
 interface ResultsTopics {
   readonly kind: 'results-topics'
-  readonly topics: readonly string[]
+  /** For each queue, its results topic and the prefix of its keys. */
+  readonly topics: readonly { readonly topic: string; readonly prefix: string }[]
 }
 
 /** Supported from feature level 8. */
 export const RESULTS_PROTOCOL: PeerProtocol<ListResultsTopics> = {
   commands: { 'list-results-topics': {} },
-  replies: { 'results-topics': { topics: schema.listOf(schema.isResourceName) } },
+  replies: {
+    'results-topics': {
+      topics: schema.listOf(schema.objectWith({ topic: schema.isResourceName, prefix: schema.isString })),
+    },
+  },
 }
 
 interface ResultEvictorOptions {
@@ -69,14 +84,18 @@ interface ResultEvictorOptions {
 export class ResultEvictor implements CoordinatorServiceLifecycle {
   readonly #options: ResultEvictorOptions
   readonly #task: PeriodicTask
-  #names: ReadonlySet<string> = new Set()
+  /** The key prefixes of the queues of each results topic. */
+  readonly #prefixes = new Map<string, Set<string>>()
+  /** The indexes whose eviction a record blocked in the last check. */
+  #blocked: KeyIndex[] = []
   #namesExpireMs = -Infinity
 
   constructor(options: ResultEvictorOptions) {
     const { timers, budget, halt } = options
     this.#options = options
     this.#task = new PeriodicTask(timers, CHECK_INTERVAL_MS, () => {
-      if (budget.keys <= Math.min(budget.keysMax, budget.partitionKeysMax) * RESULTS_SHARE) return undefined
+      const isNear = budget.keys > Math.min(budget.keysMax, budget.softKeysMax, budget.partitionKeysMax) * RESULTS_SHARE
+      if (!isNear) return this.#reportBlocked(new Map())
       return this.#check().catch((error: unknown) => {
         // The next check retries a failed read.
         if (!(error instanceof DiskError) && !this.#task.isClosed) halt('the eviction of job results failed', error)
@@ -99,11 +118,14 @@ export class ResultEvictor implements CoordinatorServiceLifecycle {
 
   /** Lists the results topics of the queues that this broker coordinates. */
   async listLocalTopics(): Promise<ResultsTopics> {
-    const topics = new Set<string>()
-    await forEachTimeSliced(this.#options.clock, this.#options.queues.localQueues(), ({ settings }) => {
-      if (settings.results !== null) topics.add(settings.results)
+    const { clock, image, queues } = this.#options
+    const topics: ResultsTopics['topics'][number][] = []
+    await forEachTimeSliced(clock, queues.localQueues(), ({ topicId, queue, settings: { results } }) => {
+      const source = image().topicById(topicId)
+      if (results !== null && source !== null)
+        topics.push({ topic: results, prefix: jobResultKey(source.name, queue, '') })
     })
-    return { kind: 'results-topics', topics: [...topics] }
+    return { kind: 'results-topics', topics }
   }
 
   async #refreshNames(): Promise<void> {
@@ -113,33 +135,49 @@ export class ResultEvictor implements CoordinatorServiceLifecycle {
       .filter((broker) => broker.nodeId !== nodeId)
       .map((leader) => callRemoteBroker({ kind: 'not-coordinator', leader }, { kind: 'list-results-topics' }))
     const replies = await Promise.all([this.listLocalTopics(), ...requests])
-    this.#names = new Set(replies.flatMap((reply) => (reply.kind === 'results-topics' ? reply.topics : [])))
+    this.#prefixes.clear()
+    for (const { topic, prefix } of replies.flatMap((reply) => (reply.kind === 'results-topics' ? reply.topics : [])))
+      this.#prefixes.getOrInsertComputed(topic, () => new Set()).add(prefix)
     this.#namesExpireMs = timers.nowMs() + NAMES_CACHE_MS
   }
 
   async #check(): Promise<void> {
     const { budget, clock, localPartitions, timers } = this.#options
     if (timers.nowMs() >= this.#namesExpireMs) await this.#refreshNames()
-    if (this.#names.size === 0) return
+    if (this.#prefixes.size === 0) return this.#reportBlocked(new Map())
     const indexes = new Map<LocalPartition, KeyIndex>()
     await forEachTimeSliced(clock, localPartitions(), (local) => {
       const { keyIndex, hasRetention } = local.live
-      if (keyIndex !== null && hasRetention && this.#names.has(local.topic.name)) indexes.set(local, keyIndex)
+      if (keyIndex !== null && hasRetention && this.#prefixes.has(local.topic.name)) indexes.set(local, keyIndex)
     })
     // Deleted results must not be counted, also on a follower.
     for (const index of indexes.values()) await index.sweepTrimmed()
     const counts = Array.from(indexes.values(), ({ count }) => count)
-    const room = budget.keysMax - budget.keys + counts.reduce((sum, count) => sum + count, 0)
+    const room =
+      Math.min(budget.keysMax, budget.softKeysMax) - budget.keys + counts.reduce((sum, count) => sum + count, 0)
     const keysMax = Math.min(
       budget.partitionKeysMax * RESULTS_SHARE,
       findFairCap(counts, Math.max(0, room) * RESULTS_SHARE),
     )
-    for (const [local, index] of indexes)
-      if (index.count > keysMax) await this.#evict(local, index, index.count - keysMax * KEPT_SHARE)
+    const blocked = new Map<KeyIndex, number>()
+    for (const [local, index] of indexes) {
+      const offset = index.count > keysMax ? await this.#evict(local, index, index.count - keysMax * KEPT_SHARE) : null
+      if (offset !== null) blocked.set(index, offset)
+    }
+    this.#reportBlocked(blocked)
   }
 
-  /** Deletes about `wanted` results from the start of a partition, if this broker leads it. */
-  async #evict(local: LocalPartition, index: KeyIndex, wanted: number): Promise<void> {
+  #reportBlocked(offsets: ReadonlyMap<KeyIndex, number>): undefined {
+    for (const index of this.#blocked) index.evictionBlockedAt = null
+    for (const [index, offset] of offsets) index.evictionBlockedAt = offset
+    this.#blocked = [...offsets.keys()]
+  }
+
+  /**
+   * Deletes about `wanted` results from the start of a partition, if this broker leads it. Returns the offset of the
+   * application's record at which it had to stop, or null.
+   */
+  async #evict(local: LocalPartition, index: KeyIndex, wanted: number): Promise<number | null> {
     const { clock, codec, events } = this.#options
     const { live, topic, partition } = local
     const { generation } = index
@@ -156,13 +194,20 @@ export class ResultEvictor implements CoordinatorServiceLifecycle {
     let end = live.startOffset
     let count = 0
     let appendedAt = 0
+    let blockedAt: number | null = null
     const takeBatch = (bytes: Uint8Array, at: number, records: Uint8Array | null): boolean => {
       if (appendedAtOf(bytes, at) > index.nowStamp - RESULT_AGE_MS_MIN) return false
       if (!reader.open(bytes, at, codec, records)) return false
+      const isMarked = holdsJobResults(bytes, at)
+      const isAlone = recordCountOf(bytes, at) === 1 && producerIdOf(bytes, at) === NO_PRODUCER
+      const prefixes = isAlone ? this.#prefixes.get(topic.name) : undefined
       let indexed = 0
       for (let record = reader.next(); record !== null; record = reader.next()) {
         if (record.offset < end) continue
-        if (!isResultOrItsTombstone(record)) return false
+        if (!isMarked && !isUnmarkedResultOrTombstone(record, prefixes)) {
+          blockedAt = record.offset
+          return false
+        }
         if (index.find(record.key, record.keyStart, record.keyEnd)?.offset === record.offset) indexed++
       }
       count += indexed
@@ -176,10 +221,11 @@ export class ResultEvictor implements CoordinatorServiceLifecycle {
       if (end === from || count >= wanted) break
       await slices.pause()
     }
-    if (count === 0 || !mayEvict() || end > live.retainedEnd || (await live.trim(end)) !== 'trimmed') return
+    if (count === 0 || !mayEvict() || end > live.retainedEnd || (await live.trim(end)) !== 'trimmed') return blockedAt
     index.evictedUpTo = appendedAt
     events.info('job-results-evicted', { topic: topic.name, partition, count })
     await index.sweepTrimmed()
+    return blockedAt
   }
 }
 
@@ -194,17 +240,16 @@ function findFairCap(counts: readonly number[], total: number): number {
   return Infinity
 }
 
-function isResultOrItsTombstone({
-  attributes,
-  key,
-  keyStart,
-  keyEnd,
-  value,
-  valueStart,
-  valueEnd,
-}: RecordFieldSpans): boolean {
-  if (keyStart < 0 || !RESULT_KEY.test(decoder.decode(key.subarray(keyStart, keyEnd)))) return false
+/**
+ * Below feature level 8, a queue stores each result without a mark, in a batch of its own and under one of `prefixes`.
+ * Deleting a tombstone changes no key, because all earlier records are deleted with it.
+ */
+function isUnmarkedResultOrTombstone(record: RecordFieldSpans, prefixes: ReadonlySet<string> | undefined): boolean {
+  const { attributes, key, keyStart, keyEnd, value, valueStart, valueEnd } = record
+  const prefix = keyStart < 0 ? undefined : RESULT_KEY.exec(decoder.decode(key.subarray(keyStart, keyEnd)))?.[0]
+  if (prefix === undefined) return false
   if ((attributes & RecordAttribute.tombstone) !== 0) return true
+  if (prefixes?.has(prefix) !== true) return false
   const bytes = value.subarray(valueStart, valueEnd)
   const head = decoder.decode(bytes.subarray(0, VALUE_END_BYTES))
   return RESULT_VALUE.test(head + decoder.decode(bytes.subarray(-VALUE_END_BYTES)))

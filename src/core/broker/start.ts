@@ -145,6 +145,7 @@ export interface BrokerSettings {
   budgets?: Partial<StateBudgets>
   /** Overrides the maximum number of indexed keys in one partition, for tests. */
   indexedKeysPerPartitionMax?: number
+  indexedKeysMax?: number
   /** Settings for the background verification of log checksums. If absent, that verification is disabled. */
   scrub?: ScrubSettings
   /** The object storage to which closed segments are copied. If absent, archiving is disabled. */
@@ -328,7 +329,12 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     image: () => metadata.image,
     findLocalPartition: (topicId, partition) => replicas.localPartition(topicId, partition),
   })
-  const keyIndexBudget = new KeyIndexBudget(random, budgets.indexedKeysMax, settings.indexedKeysPerPartitionMax)
+  const keyIndexBudget = new KeyIndexBudget(
+    random,
+    settings.indexedKeysMax,
+    settings.indexedKeysPerPartitionMax,
+    budgets.indexedKeysSoftMax,
+  )
   const idempotencyKeys = new IdempotencyKeyPool(budgets.idempotencyRangesMax)
   const replicas: ReplicaManager = new ReplicaManager({
     onDamaged: (localPartition) => repairs.onDamaged(localPartition),

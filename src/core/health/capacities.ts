@@ -15,6 +15,8 @@ export interface CapacityUse {
   readonly subject?: HealthFindingSubject
   /** The age at which entries are evicted, if the limit has shortened their lifetime. */
   readonly windowMs?: number | null
+  /** Why the broker cannot make room, and the remedy. It is reported at any level of use. */
+  readonly obstacle?: { readonly what: string; readonly doNext: string } | null
 }
 
 /** The work in flight for the clients of other brokers, which only the edge can count. */
@@ -127,14 +129,23 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
       used: keyIndex?.count ?? 0,
       max: keyIndexTotals.partitionKeysMax,
       windowMs: shortenedRetentionMs,
+      obstacle: describeBlockedEviction(keyIndex?.evictionBlockedAt ?? null),
     }),
   },
   indexedKeysMax: {
     counts: 'indexed keys',
     per: 'broker',
     atLimit: 'New keys are rejected. From 90%, a results topic deletes its oldest results.',
-    remedy: 'Delete keys, lower `retentionMs`, add brokers, or give each broker 2 GiB of memory.',
+    remedy: 'Delete keys, lower `retentionMs`, or add brokers.',
     measure: ({ keyIndexTotals }) => [{ used: keyIndexTotals.keys, max: keyIndexTotals.keysMax }],
+  },
+  indexedKeysSoftMax: {
+    counts: 'indexed keys',
+    per: 'broker',
+    atLimit: 'The broker may run out of memory. From 90%, a results topic deletes its oldest results.',
+    remedy: 'Give the broker more memory, delete keys, or lower `retentionMs`.',
+    measure: ({ keyIndexTotals: { keys, keysMax, softKeysMax } }) =>
+      softKeysMax < keysMax ? [{ used: keys, max: softKeysMax }] : [],
   },
   groupsMax: {
     counts: 'consumer groups',
@@ -267,4 +278,12 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     remedy: 'Run fewer idle workers, or add brokers.',
     measure: (_, { calls }) => [{ used: calls, max: limits.FORWARDED_CALLS_MAX }],
   },
+}
+
+function describeBlockedEviction(offset: number | null): NonNullable<CapacityUse['obstacle']> | null {
+  if (offset === null) return null
+  return {
+    what: `Its oldest job results cannot be deleted, because the record at offset ${offset} is not a result`,
+    doNext: `Its queues stop at the limit. Copy that record to another topic, and trim the partition before offset ${offset + 1}.`,
+  }
 }

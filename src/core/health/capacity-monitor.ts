@@ -24,11 +24,11 @@ export class CapacityMonitor {
     await broker.inSlices(this.#uses(), ([limit, use]) => {
       const known = fullest.get(limit)
       if (known === undefined || shareOf(use) > shareOf(known)) fullest.set(limit, use)
-      if (shareOf(use) >= CAPACITY_NOTICE_SHARE) near.getOrInsertComputed(limit, () => []).push(use)
+      if (shareOf(use) >= CAPACITY_NOTICE_SHARE || use.obstacle) near.getOrInsertComputed(limit, () => []).push(use)
     })
     this.fullest = fullest
     this.findings = [...near].flatMap(([limit, uses]) => {
-      uses.sort((a, b) => shareOf(b) - shareOf(a))
+      uses.sort((a, b) => Number(!a.obstacle) - Number(!b.obstacle) || shareOf(b) - shareOf(a))
       const subjects = Map.groupBy(uses, ({ subject }) => [subject?.topic, subject?.group, subject?.queue].join())
       return Array.from(subjects.values().take(FINDINGS_PER_CODE_MAX), ([use]) =>
         toNotice(broker.identity.nodeId, limit, use),
@@ -62,7 +62,7 @@ function shareOf({ used, max }: CapacityUse): number {
 function toNotice(
   nodeId: number,
   limit: string,
-  { used, max, subject = {}, windowMs = null }: CapacityUse,
+  { used, max, subject = {}, windowMs = null, obstacle }: CapacityUse,
 ): HealthFinding {
   const { counts, per, atLimit, remedy } = CAPACITIES[limit]
   const { topic, partitions, group, queue } = subject
@@ -80,7 +80,7 @@ function toNotice(
     code: 'limit-near',
     limit,
     subject: per === 'cluster' ? subject : { broker: nodeId, ...subject },
-    what: `${holder} has ${used} of at most ${max} ${counts} (${limit})${window}`,
-    doNext: `At the limit, ${atLimit[0].toLowerCase()}${atLimit.slice(1)} ${remedy}`,
+    what: `${holder} has ${used} of at most ${max} ${counts} (${limit})${window}${obstacle ? `. ${obstacle.what}` : ''}`,
+    doNext: obstacle?.doNext ?? `At the limit, ${atLimit[0].toLowerCase()}${atLimit.slice(1)} ${remedy}`,
   }
 }

@@ -6,7 +6,7 @@ import type { Codec } from '../ports/index.ts'
 import { batchBytesOf, isBatchBodyIntact, validateBatchFrame } from '../record/index.ts'
 import type { LeaderLocator, PeerDataTransport, PeerResponseItem } from '../remote/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { KeyRequest } from './key-leader.ts'
+import { isKeyWrite, type KeyRequest } from './key-leader.ts'
 import type { Cancellation } from './key-request-context.ts'
 
 /** Extra time to wait for a response, because the leader may use the entire timeout before it responds. */
@@ -53,7 +53,7 @@ export function forwardKeyRequest(
       topicChanged(): void {
         const location = locator.locate(topicId, '', partition)
         if (location.kind === 'led' && location.nodeId === to) return
-        if (operation.kind !== 'write') return abandon()
+        if (!isKeyWrite(operation)) return abandon()
         locator.removeListener(listener)
         timers.cancel(timer)
         timer = timers.at(timers.nowMs() + OLD_LEADER_TIMEOUT_MS, { expire: abandon })

@@ -7,7 +7,7 @@ import { isForwardableBatch, type ProduceSessionDependencies } from '../produce/
 import { isControlBatch } from '../record/index.ts'
 import type { PeerDataTransport, PeerKeyRequest } from '../remote/index.ts'
 import { Cancellation, type KeyLeaderDependencies, KeyRequestContext } from './key-request-context.ts'
-import { readKey, writeKey } from './leader-operations.ts'
+import { insertKeys, readKey, writeKey } from './leader-operations.ts'
 import { readStatePage } from './state-page.ts'
 
 /** The approximate memory of a request apart from its payload. */
@@ -15,6 +15,10 @@ const REQUEST_OVERHEAD_BYTES = 1024
 const isKeyList = schema.listOf(schema.isString)
 
 export type KeyRequest = Omit<PeerKeyRequest, 'kind' | 'id'>
+
+export function isKeyWrite({ kind }: KeyRequest['operation']): boolean {
+  return kind === 'write' || kind === 'insert'
+}
 
 export interface KeyLeaderContext extends KeyLeaderDependencies {
   readonly peers: PeerDataTransport
@@ -56,6 +60,10 @@ export class KeyLeader {
           host.appendRefusal(replica) ??
           writeKey(context, key, operation.condition, batch, timeoutMs)
         )
+      case 'insert':
+        return (
+          route.acksRefusal('all', partition) ?? host.appendRefusal(replica) ?? insertKeys(context, batch, timeoutMs)
+        )
       case 'state': {
         const keys = operation.isFiltered ? decodeKeyFilter(key) : null
         return readStatePage(context, { ...operation, keys })
@@ -67,7 +75,7 @@ export class KeyLeader {
     const { peers, host, onFailure } = this.#context
     const { id, keyBytes, operation } = request
     const batch = bytes.subarray(keyBytes)
-    if (operation.kind === 'write' && !(isForwardableBatch(batch, host) && !isControlBatch(batch, 0)))
+    if (isKeyWrite(operation) && !(isForwardableBatch(batch, host) && !isControlBatch(batch, 0)))
       throw new InvalidPeerMessageError('a forwarded batch is incomplete or corrupt')
     const running = this.#forwarded.get(from) ?? new Map<number, Cancellation>()
     if (running.has(id)) return

@@ -13,13 +13,15 @@ import type {
   KeyWriteResult,
   ProduceRefusal,
 } from '../contracts/index.ts'
-import { type ProduceRequest, type ProduceService, ProduceSession } from '../produce/index.ts'
-import { hashSlotOfKey, type RecordFieldSpans } from '../record/index.ts'
+import { type ProduceService, ProduceSession } from '../produce/index.ts'
+import { hashSlotOfKey, markAsJobResults } from '../record/index.ts'
 import { TopicRoutingTable } from '../replicas/index.ts'
+import { IF_ABSENT } from './condition.ts'
+import { JobResultBatcher } from './job-result-batcher.ts'
 import { forwardKeyRequest, type KeyForwarderContext } from './key-forwarder.ts'
-import { KeyLeader, type KeyLeaderContext, type KeyRequest } from './key-leader.ts'
+import { isKeyWrite, KeyLeader, type KeyLeaderContext, type KeyRequest } from './key-leader.ts'
 import { Cancellation } from './key-request-context.ts'
-import { KeyWrite } from './key-write.ts'
+import { type KeyPutRequest, KeyWrite } from './key-write.ts'
 import { RecordExtractor } from './record-extractor.ts'
 
 /** How long a request waits for a leader and its index, and a read for a commit. */
@@ -49,6 +51,7 @@ export interface KeyReadRequest {
 export class KeyService {
   readonly leader: KeyLeader
   readonly #context: KeyServiceContext
+  readonly #results = new JobResultBatcher((writes) => this.#putBatch(writes, true))
 
   constructor(context: KeyServiceContext) {
     this.#context = context
@@ -99,24 +102,31 @@ export class KeyService {
    * is met. Call `routeOf` first.
    */
   openWrite(key: Uint8Array, condition: KeyCondition, timeoutMs: number | null): KeyWrite {
-    const operation = { kind: 'write', condition } as const
-    return new KeyWrite(key, async (route, partition, batch) => {
-      const result = await this.#send(route, partition, operation, timeoutMs ?? WRITE_TIMEOUT_MS, key, batch)
-      return result as KeyWriteResult | ProduceRefusal
+    return this.#openWrite(key, { kind: 'write', condition }, timeoutMs ?? WRITE_TIMEOUT_MS, false)
+  }
+
+  #openWrite(key: Uint8Array, operation: KeyRequest['operation'], timeoutMs: number, isJobResult: boolean): KeyWrite {
+    return new KeyWrite(key, async (route, partition, built) => {
+      const batch = isJobResult ? markAsJobResults(built, this.#context.codec) : built
+      return (await this.#send(route, partition, operation, timeoutMs, key, batch)) as KeyWriteResult | ProduceRefusal
     })
   }
 
   /** Writes one record to a key if the condition is met. */
-  async put(
-    write: { topic: string; key: Uint8Array; record: RecordFieldSpans; condition: KeyCondition } & Pick<
-      ProduceRequest,
-      'author' | 'isCopy'
-    > & { idempotency?: ProduceRequest['idempotency'] },
-  ): Promise<KeyWriteResult | ProduceRefusal> {
+  put(write: KeyPutRequest): Promise<KeyWriteResult | ProduceRefusal> {
+    const isJobResult = write.isCopy === true && this.#context.routes.image.featureLevel >= V0_4_FEATURE_LEVEL
+    const route = isJobResult && write.condition === IF_ABSENT ? this.#routeOf(write.topic) : null
+    return route === null ? this.#putBatch([write], isJobResult) : this.#results.put(route, write)
+  }
+
+  /** Writes one batch. Several keys must belong to one partition, and have the condition of `insertKeys`. */
+  async #putBatch(writes: readonly KeyPutRequest[], isJobResult: boolean): Promise<KeyWriteResult | ProduceRefusal> {
+    const [write, ...others] = writes
     const { key, record, condition, idempotency = null, ...options } = write
     const route = await this.routeOf(write.topic)
     if (!(route instanceof TopicRoutingTable)) return route
-    const keyTarget = this.openWrite(key, condition, null)
+    const operation: KeyRequest['operation'] = others.length === 0 ? { kind: 'write', condition } : { kind: 'insert' }
+    const keyTarget = this.#openWrite(key, operation, WRITE_TIMEOUT_MS, isJobResult)
     const session = await this.#context.producePath.open({
       ...options,
       partition: null,
@@ -131,6 +141,10 @@ export class KeyService {
     })
     if (!(session instanceof ProduceSession)) return session
     session.add(record, record.value, record.valueStart, record.valueEnd)
+    for (const { key: otherKey, record: other } of others) {
+      keyTarget.key = otherKey
+      session.add(other, other.value, other.valueStart, other.valueEnd)
+    }
     return (await session.finish()).refusal ?? keyTarget.result!
   }
 
@@ -192,7 +206,7 @@ export class KeyService {
         result = await this.leader.run(request, key, batch, cancellation)
       } else if (location.kind === 'led' && peers.isUp(location.nodeId)) {
         result = await forwardKeyRequest(context, location.nodeId, request, [key, batch], cancellation)
-        if (result === null && first.kind === 'write') return { kind: 'leader-lost', topic: name, partition }
+        if (result === null && isKeyWrite(first)) return { kind: 'leader-lost', topic: name, partition }
       }
       if (result?.kind === 'busy') return { kind: 'busy', topic: name }
       if (result !== null && !RETRIED_KINDS.has(result.kind)) return result

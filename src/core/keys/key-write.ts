@@ -3,15 +3,27 @@
 
 import {
   FetchWaitList,
+  type KeyCondition,
   type KeyWriteResult,
   type PartitionAppendResult,
   type PartitionWriter,
   type ProduceRefusal,
 } from '../contracts/index.ts'
-import type { SingleKeyTarget } from '../produce/index.ts'
+import type { ProduceRequest, SingleKeyTarget } from '../produce/index.ts'
+import type { RecordFieldSpans } from '../record/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 
 const EMPTY_WAIT_LIST = new FetchWaitList()
+
+export interface KeyPutRequest extends Pick<ProduceRequest, 'author'> {
+  readonly topic: string
+  readonly key: Uint8Array
+  readonly record: RecordFieldSpans
+  readonly condition: KeyCondition
+  readonly idempotency?: ProduceRequest['idempotency']
+  /** True for a job result, which is exempt from the topic's size limit and may be evicted for newer results. */
+  readonly isCopy?: boolean
+}
 
 type SendBatch = (
   route: TopicRoutingTable,
@@ -25,7 +37,8 @@ export class KeyWrite implements SingleKeyTarget {
   readonly #send: SendBatch
 
   constructor(
-    readonly key: Uint8Array,
+    /** The key of the records that are added next. */
+    public key: Uint8Array,
     send: SendBatch,
   ) {
     this.#send = send

@@ -12,7 +12,15 @@ import type {
 import type { BorrowedLogReadResult } from '../log/index.ts'
 import { KeyIndex, readRecordBatches } from '../partition/index.ts'
 import { appendResultToRefusal } from '../produce/index.ts'
-import { BATCH_HEADER_BYTES, findMetaEntry, metaBytesOf, MetaEntryType, readIdempotencyEntry } from '../record/index.ts'
+import {
+  BATCH_HEADER_BYTES,
+  findMetaEntry,
+  hashOfKey,
+  metaBytesOf,
+  MetaEntryType,
+  readIdempotencyEntry,
+  recordCountOf,
+} from '../record/index.ts'
 import { etagOf, formatEtag, isConditionMet } from './condition.ts'
 import type { KeyRequestContext } from './key-request-context.ts'
 import { hasKey } from './record-extractor.ts'
@@ -82,6 +90,38 @@ export async function writeKey(
     if (isCurrent(context, key, version)) break
     if (context.isOver(context.deadlineMs)) return { kind: 'busy', topic: route.topic.name }
   }
+  return appendAndCommit(context, batch, timeoutMs)
+}
+
+/**
+ * Appends `batch` if the index shows at once that its keys are distinct and new. `precondition-failed` proves nothing
+ * about any key, so the caller must then write each one separately.
+ */
+export function insertKeys(
+  context: KeyRequestContext,
+  batch: Uint8Array,
+  timeoutMs: number,
+): ProduceRefusal | Promise<KeyWriteResult | ProduceRefusal> {
+  const undecided = { kind: 'precondition-failed', etag: null } as const
+  const { reader, codec } = context.deps.extractor
+  context.replica.openBatch?.append()
+  const index = context.index()
+  if (context.replica.isLoading || !(index instanceof KeyIndex) || !reader.open(batch, 0, codec)) return undecided
+  const hashes = new Set<number>()
+  for (let record = reader.next(); record !== null; record = reader.next()) {
+    const { key, keyStart, keyEnd } = record
+    if (keyStart < 0 || index.find(key, keyStart, keyEnd) !== null) return undecided
+    hashes.add(hashOfKey(key, keyStart, keyEnd) | 0)
+  }
+  return hashes.size < recordCountOf(batch, 0) ? undecided : appendAndCommit(context, batch, timeoutMs)
+}
+
+async function appendAndCommit(
+  context: KeyRequestContext,
+  batch: Uint8Array,
+  timeoutMs: number,
+): Promise<KeyWriteResult | ProduceRefusal> {
+  const { replica, route } = context
   const appended = replica.append(batch, null)
   if (appended.kind !== 'appended' && appended.kind !== 'duplicate') {
     if (appended.kind === 'key-conflict') await context.committed(replica.endOffset - 1)

@@ -125,6 +125,8 @@ const isStateBasis = objectWith({ offset: isCount, endOffset: isCount, epoch: nu
 const isKeyOperation = unionByKind({
   read: { wait: nullable(objectWith({ ms: integerBetween(0, limits.FETCH_WAIT_MS_MAX), ifNoneMatch: isEtagSet })) },
   write: { condition: objectWith({ ifMatch: isEtagSet, ifNoneMatch: isEtagSet }) },
+  /** Supported from feature level 8. */
+  insert: {},
   state: {
     from: isCount,
     since: nullable(isStateBasis),

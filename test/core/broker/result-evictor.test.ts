@@ -1,10 +1,12 @@
 // Tests that a results topic makes room for new results, and that nothing else is deleted for them.
 
 import { expect, test } from 'bun:test'
+import { CapacityMonitor } from '../../../src/core/health/capacity-monitor.ts'
 import { QueueRig } from '../queues/queue-rig.ts'
 
 const PER_PARTITION = { indexedKeysPerPartitionMax: 100 }
-const PER_BROKER = { budgets: { indexedKeysMax: 130 } }
+const PER_BROKER = { indexedKeysMax: 130 }
+const LITTLE_MEMORY = { budgets: { indexedKeysSoftMax: 130 } }
 
 function start(settings: object, config = {}, partitions = 1): QueueRig {
   const rig = new QueueRig({ settings })
@@ -29,6 +31,7 @@ const statsOf = ({ broker }: QueueRig, topic: string) => broker.statsOf(broker.i
 test.each([
   ['partition', PER_PARTITION, 1],
   ['broker', PER_BROKER, 3],
+  ['small broker', LITTLE_MEMORY, 3],
 ])(
   'a queue runs past the limit on keys per %s, and the lifetime of its results is reported',
   (_, settings, partitions) => {
@@ -72,10 +75,37 @@ test.each([
   ['{"status":"failed","card":"visa","attempts":2}', 96],
   ['{"status":"failed","reason":"declined","attempts":1000}', 85],
   ['{"status":"failed","reason":null,"attempts":1}', 85],
-])('deletes %s only if it has the fields of a result', (value, records) => {
+])('deletes the unmarked %s under a key of the queue only if it has the fields of a result', (value, records) => {
   const rig = start(PER_PARTITION)
-  rig.produce('out', [{ key: 'order:42:payment', value }])
+  rig.produce('out', [{ key: 'jobs:q:42', value }])
   runJobs(rig, 95, 0)
   rig.pass(65_000)
   expect(statsOf(rig, 'out').records).toBe(records)
+})
+
+test.each([
+  ['the value of a result', [{ ...lookalikes(1)[0], key: 'order:42:payment' }]],
+  ['the keys and values of results', lookalikes(2)],
+])('keeps a batch with %s, and reports it until it is trimmed', (_, records) => {
+  const rig = start(PER_PARTITION)
+  const monitor = new CapacityMonitor(rig.broker, () => ({ requests: 0, calls: 0 }))
+  rig.produce('out', records)
+  runJobs(rig, 95)
+  rig.run(monitor.measure())
+  expect(statsOf(rig, 'out').records).toBe(95 + records.length)
+  expect(monitor.findings[0].what).toContain('the record at offset 0 is not a result')
+  rig.run(rig.broker.trim('out', 0, records.length))
+  rig.pass(3_000)
+  rig.run(monitor.measure())
+  expect(statsOf(rig, 'out').records).toBe(85)
+  expect(monitor.findings[0].what).not.toContain('not a result')
+})
+
+test('a broker with little memory accepts keys beyond its soft limit, and reports them', () => {
+  const rig = start(LITTLE_MEMORY)
+  const monitor = new CapacityMonitor(rig.broker, () => ({ requests: 0, calls: 0 }))
+  rig.produce('app', lookalikes(300))
+  rig.run(monitor.measure())
+  expect(statsOf(rig, 'app').records).toBe(300)
+  expect(monitor.findings).toMatchObject([{ limit: 'indexedKeysSoftMax' }])
 })

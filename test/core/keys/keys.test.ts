@@ -173,7 +173,7 @@ test.each(['gzip', 'zstd'])(
 )
 
 test('rejects new keys at the limit of a partition or the broker, but accepts updates and deletions', () => {
-  const rig = KeysRig.indexed({}, { settings: { indexedKeysPerPartitionMax: 3, budgets: { indexedKeysMax: 4 } } })
+  const rig = KeysRig.indexed({}, { settings: { indexedKeysPerPartitionMax: 3, indexedKeysMax: 4 } })
   rig.fillKeys(2)
   expect(rig.produce('t', Array(5).fill({ key: 'k2', value: 'v' })).refusal).toBeNull()
   expect(rig.produce('t', [{ key: 'new', value: 'v' }]).refusal).toEqual({
@@ -190,9 +190,7 @@ test('rejects new keys at the limit of a partition or the broker, but accepts up
 })
 
 test('discards an index whose existing records have far too many keys, and builds it once they are deleted', () => {
-  const rig = new KeysRig({ settings: { indexedKeysPerPartitionMax: 3, budgets: { indexedKeysMax: 100 } } })
-    .start()
-    .create('t')
+  const rig = new KeysRig({ settings: { indexedKeysPerPartitionMax: 3, indexedKeysMax: 100 } }).start().create('t')
   rig.fillKeys(7)
   rig.setIndex('on')
   expect([rig.get('k6'), rig.totals.bytes, rig.complaints]).toEqual(['key-index-too-large', 0, ['key-index-too-large']])
@@ -306,7 +304,7 @@ test('rejects the index together with the archive or a retiring partition', () =
 })
 
 test('stored keys are indexed even if they far exceed a lowered budget', () => {
-  const rig = new KeysRig({ settings: { budgets: { indexedKeysMax: 5 } } }).start().create('t')
+  const rig = new KeysRig({ settings: { budgets: { indexedKeysSoftMax: 5 } } }).start().create('t')
   rig.fillKeys(50)
   rig.setIndex('on')
   rig.pass(1_000)

@@ -23,6 +23,8 @@ export class KeyIndexBudget {
     readonly random: Pick<Random, 'fill'>,
     readonly keysMax: number = limits.INDEXED_KEYS_MAX,
     readonly partitionKeysMax: number = limits.INDEXED_KEYS_PER_PARTITION_MAX,
+    /** The number of keys that fit in memory. Job results give way at this limit, but no key is rejected. */
+    readonly softKeysMax: number = keysMax,
   ) {}
 
   /** Reserves time in this event-loop step for a batch that cannot be delayed. Returns false if there is too little. */

@@ -93,6 +93,8 @@ export class KeyIndex {
   misplacedRecords = 0
   /** The append timestamp up to which this replica has deleted job results to make room, or null. */
   evictedUpTo: number | null = null
+  /** The offset of an application's record that prevents the eviction of the job results after it. */
+  evictionBlockedAt: number | null = null
   readonly #source: KeyIndexSource
   readonly #snapshot: KeySnapshotFile
   readonly #placementChecksum: number
@@ -329,11 +331,7 @@ export class KeyIndex {
     this.#nextOffset = lastOffsetOf(bytes, at) + 1
     this.#updateBudget()
     const { budget, context } = this.#source
-    // Stored keys must still load on a broker whose memory has lowered `keysMax`.
-    if (
-      table.count <= budget.partitionKeysMax * OVERFLOW_FACTOR &&
-      budget.keys <= limits.INDEXED_KEYS_MAX * OVERFLOW_FACTOR
-    )
+    if (table.count <= budget.partitionKeysMax * OVERFLOW_FACTOR && budget.keys <= budget.keysMax * OVERFLOW_FACTOR)
       return
     context.events.error('key-index-too-large', { folder: this.log.folder, keys: table.count })
     this.#discardTable('overflowed')
