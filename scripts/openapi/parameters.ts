@@ -42,6 +42,7 @@ export function responseHeaderDescriptions(): Readonly<Record<string, Readonly<R
   const fetched = {
     ...position,
     'Naru-Held-By': 'Has the value `transaction` if reading stopped at the first record of an open transaction.',
+    'Naru-Search-Truncated': '`true` if `from=last:N` stopped searching at its limit, so older matches may be missing.',
     'Naru-State-Complete': 'Sent while `from=state` reads the state. `true` if this response completes it.',
     'Naru-Served-By': 'Ids of the brokers whose replicas were read. Sent if the request has `replica=nearest`.',
     'Naru-Resets':

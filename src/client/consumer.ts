@@ -143,6 +143,10 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
       closing: this.#closing.signal,
       requestTimeoutMs: REQUEST_TIMEOUT_MS,
       onConnected: (position) => this.#opened(position),
+      onSearchTruncated: () => {
+        const message = 'The search for the last matches stopped at its limit, so older matches may be missing'
+        this.#warnings.warn(new NaruError('search-truncated', message, { outcome: 'none', retryable: false }))
+      },
       onCursorAdvanced: (position) => this.#setResumeCursor(position),
     }
     // Most callers iterate and never use this promise, so its rejection must not count as unhandled.

@@ -16,6 +16,7 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  * - `closed`: the producer, consumer or transaction is closed.
  * - `commit-failed`: a group member could not commit processed records, so they will be delivered again.
  * - `delivery-timeout`: the broker did not acknowledge the write within `deliveryTimeoutMs`.
+ * - `search-truncated`: `from: 'last:N'` may have missed older matches. This code is used only for warnings.
  * - `ignored-option`: an option has no effect. This code is used only for warnings.
  * - `invalid-record`: the record failed validation, so it was not sent or not passed to the application.
  * - `unreachable`: no broker responded.

@@ -76,6 +76,7 @@ async function openStream(context: ConsumerTransportContext, signal: AbortSignal
 function handleEvent(context: ConsumerTransportContext, event: Event, bytes: number): void {
   switch (event.type) {
     case 'position':
+      if (event.searchTruncated === true) context.onSearchTruncated()
       return context.onConnected(event.cursor)
     case 'records':
       return bufferBatch(context, event, bytes)

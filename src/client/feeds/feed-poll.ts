@@ -64,6 +64,7 @@ async function fetchRecords(context: ConsumerTransportContext, signal: AbortSign
 function bufferResponse(context: ConsumerTransportContext, response: Fetched, bytes: number): void {
   const { records, cursor, partitions, resets } = response
   const before = context.inbox.cursor ?? ''
+  if (response.searchTruncated === true) context.onSearchTruncated()
   context.onConnected(context.inbox.cursor)
   bufferOffsetResets(context, resets, before)
   // A consumer that stops partway reads the response again.

@@ -41,7 +41,7 @@ const FATAL_CLOSE_CODES: ReadonlyMap<number, NaruError['code']> = new Map([
 
 type Message =
   | { op: 'welcome'; heartbeatMs: number }
-  | { op: 'subscribed'; cursor?: string; generation?: number }
+  | { op: 'subscribed'; cursor?: string; generation?: number; searchTruncated?: boolean }
   | { op: 'assigned' | 'revoked'; partitions: GroupPartition[] }
   | ({ op: 'records' } & ReceivedRecords)
   | { op: 'position'; cursor: string }
@@ -185,6 +185,7 @@ class WebSocketSession {
         this.#resetIdleTimer()
         return this.#subscribe()
       case 'subscribed':
+        if (message.searchTruncated === true) this.#context.onSearchTruncated()
         if (member !== null) {
           member.membership.generation = null
           member.membership.latestGeneration = message.generation!

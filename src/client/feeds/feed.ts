@@ -43,6 +43,8 @@ export interface ConsumerTransportContext {
    * offsets.
    */
   onConnected(cursor: string | null): void
+  /** Called if the broker has stopped its search for the last matches at its limit. */
+  onSearchTruncated(): void
   /** Called when the cursor advances without any records being delivered. */
   onCursorAdvanced(cursor: string): void
 }

@@ -1,6 +1,7 @@
 // Finds the position of the last records that pass a filter. It scans backwards in windows, always in the partition
 // whose unscanned records are the newest, until it has enough matches or reaches its limit.
 
+import { limits } from '../base/index.ts'
 import type { CursorEntry, FetchPosition, FetchRefusal, FetchRequest, RecordFilter } from '../contracts/index.ts'
 import type { Codec } from '../ports/index.ts'
 import {
@@ -16,8 +17,6 @@ import {
 } from '../record/index.ts'
 import { FetchSession } from './session.ts'
 
-/** The limit of the scan in all partitions together, in uncompressed bytes. */
-const SCANNED_BYTES_MAX = 64 * 1024 * 1024
 const READ_BYTES = 256 * 1024
 const FIRST_WINDOW_OFFSETS = 16
 const WINDOW_GROWTH_FACTOR = 4
@@ -42,6 +41,8 @@ interface Match {
 }
 
 export class LastMatchFinder {
+  /** True if the scan has stopped at its limit, so that matches may be missing. */
+  isTruncated = false
   readonly #source: FetchOpener
   readonly #request: FetchRequest
   readonly #keys: RecordKeySet | null
@@ -68,7 +69,7 @@ export class LastMatchFinder {
       windowOffsets: FIRST_WINDOW_OFFSETS,
     }))
     let newest: Match[] = []
-    while (this.#scannedBytes < SCANNED_BYTES_MAX) {
+    while (!this.isTruncated) {
       const open = scans.filter(({ end, fromOffset }) => fromOffset > end.reader.startOffset)
       if (open.length === 0) break
       const scan = open.reduce((a, b) => (b.fromMs > a.fromMs ? b : a))
@@ -101,7 +102,8 @@ export class LastMatchFinder {
     const matches: Match[] = []
     try {
       while (!session.isComplete) {
-        if (this.#scannedBytes >= SCANNED_BYTES_MAX) return []
+        this.isTruncated = this.#scannedBytes >= limits.LAST_MATCHES_SCAN_BYTES_MAX
+        if (this.isTruncated) return []
         const read = await session.next(READ_BYTES)
         if (read !== null) {
           await this.#scanBatches(session, scan, read.bytes, untilOffset, matches)

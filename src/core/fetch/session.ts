@@ -77,6 +77,8 @@ export class FetchSession {
   readonly positions: FetchPosition[]
   /** If true, expired records are returned, and the caller handles them itself. */
   includesExpired = false
+  /** True if the search for the last matches has stopped at its limit, so that the session may start too late. */
+  isSearchTruncated = false
   readonly host: FetchSessionDependencies
   readonly #picksUpNew: boolean
   /** The routes from which `positions` were built. */

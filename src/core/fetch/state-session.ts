@@ -50,8 +50,12 @@ async function openLastMatches(
   filter: RecordFilter,
   count: number,
 ): Promise<FetchSession | FetchRefusal> {
-  const entries = await new LastMatchFinder(source, request, filter).find(count)
-  return 'kind' in entries ? entries : source.openFetch({ ...request, start: { kind: 'cursor', entries } })
+  const finder = new LastMatchFinder(source, request, filter)
+  const entries = await finder.find(count)
+  if ('kind' in entries) return entries
+  const session = await source.openFetch({ ...request, start: { kind: 'cursor', entries } })
+  if (session instanceof FetchSession) session.isSearchTruncated = finder.isTruncated
+  return session
 }
 
 async function openState(

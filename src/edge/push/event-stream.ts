@@ -51,11 +51,16 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
    * Sends the start position, then a reset event for each requested offset that no longer exists. Then starts
    * delivering records.
    */
-  start(subscription: Subscription, cursor: string, resets: readonly SubscriptionOffsetReset[]): void {
+  start(
+    subscription: Subscription,
+    cursor: string,
+    resets: readonly SubscriptionOffsetReset[],
+    isSearchTruncated: boolean,
+  ): void {
     if (this.#hasEnded) return subscription.close()
     this.#subscription = subscription
     this.#context.pulse.add(subscription)
-    this.#write(encodePositionEvent(cursor))
+    this.#write(encodePositionEvent(cursor, isSearchTruncated))
     for (const reset of resets) this.#write(encodeResetEvent(reset))
     subscription.resume()
   }

@@ -30,8 +30,19 @@ export function encodeWelcomeMessage(
  * Encodes the response to a `subscribe`. `servedBy` lists the serving brokers if the subscription reads from the
  * nearest replicas.
  */
-export function encodeSubscribedMessage(id: string, cursor: string, servedBy: readonly number[] | null): string {
-  return JSON.stringify({ op: 'subscribed', id, cursor, ...(servedBy === null ? null : { servedBy }) })
+export function encodeSubscribedMessage(
+  id: string,
+  cursor: string,
+  servedBy: readonly number[] | null,
+  searchTruncated: boolean,
+): string {
+  return JSON.stringify({
+    op: 'subscribed',
+    id,
+    cursor,
+    ...(servedBy === null ? null : { servedBy }),
+    ...(searchTruncated && { searchTruncated }),
+  })
 }
 
 /**
@@ -103,8 +114,8 @@ export function encodeErrorStream(problem: Problem, retryAfterMs: number): Uint8
   return Buffer.concat([encodeRetryEvent(retryAfterMs), encodeProblemEvent(problem)])
 }
 
-export function encodePositionEvent(cursor: string): Uint8Array {
-  return encodeEvent('position', { cursor }, cursor)
+export function encodePositionEvent(cursor: string, searchTruncated = false): Uint8Array {
+  return encodeEvent('position', { cursor, ...(searchTruncated && { searchTruncated }) }, cursor)
 }
 
 export function encodeStateCompleteEvent(cursor: string): Uint8Array {

@@ -206,7 +206,7 @@ export class PushServer {
     this.#context.pulse.start()
     const subscription = createSubscription(this.#context, stream, { name: '', credit: null }, pushRequest, opened)
     const servedBy = servingBrokerIds(opened.session)
-    stream.start(subscription, fetchSessionCursor(opened.session), opened.resets)
+    stream.start(subscription, fetchSessionCursor(opened.session), opened.resets, opened.session.isSearchTruncated)
     return toStreamResponse(stream, servedBy === null ? {} : { 'naru-served-by': servedBy.join(', ') })
   }
 

@@ -27,6 +27,20 @@ test('from=last:N starts at the last matches and continues with new ones', () =>
   expect(subscribe(rig, { from: 'last:0' }).last('error')).toMatchObject({ problem: { code: 'malformed' } })
 })
 
+test('from=last:N reports a search that has stopped at its limit', () => {
+  const rig = new PushRig()
+  rig.createTopic('t', 1)
+  produce(rig, 1, () => 'old')
+  const search = (key: string) => subscribe(rig, { keys: [key], from: 'last:2' }).last('subscribed')
+  expect(search('old')).not.toHaveProperty('searchTruncated')
+  const records = [{ key: 'new', value: 'x'.repeat(1_000_000) }]
+  for (let i = 0; i < 70; i++) rig.connect().ask({ op: 'produce', id: 'p', topic: 't', records })
+  const socket = subscribe(rig, { keys: ['old'], from: 'last:2' })
+  rig.pass(5_000)
+  expect(socket.last('subscribed')).toMatchObject({ searchTruncated: true })
+  expect(search('new')).not.toHaveProperty('searchTruncated')
+})
+
 test('a state with a tag filter copies only the records that have the tag', () => {
   const rig = new PushRig()
   rig.createTopic('t', 1, { keyIndex: 'on' })

@@ -136,6 +136,8 @@ async function consume(topic: string, options: ConsumeOptions): Promise<void> {
     const query = new URLSearchParams({ ...position, ...formatParams, limit: String(Math.min(left, 10_000)) })
     for (const key of options.recordKey ?? []) query.append('key', key)
     const response = await remote.send(`${path}?${query}`, NDJSON_REQUEST)
+    if (response.headers.has('naru-search-truncated'))
+      warn('the search for the last matches stopped at its limit, so older matches may be missing')
     left -= await printLines(response)
     const cursor = response.headers.get('naru-cursor')
     if (left <= 0 || cursor === null || response.headers.get('naru-state-complete') === 'true') return

@@ -9,6 +9,7 @@ import {
   PartitionResultSchema,
   FetchedRecordSchema,
   offsetResetFields,
+  SearchTruncated,
   TopicNameSchema,
 } from '../../wire/index.ts'
 import { ReceivedRecordSchema, QueueReceiveResponseSchema } from '../../api/queues/index.ts'
@@ -70,6 +71,7 @@ export const ServerMessageSchema = z
         'Start position of the subscription. A consumer group member receives its start positions in the ' +
           '`assigned` message instead.',
       ),
+      searchTruncated: SearchTruncated,
       servedBy: z
         .array(z.int())
         .optional()
@@ -156,7 +158,7 @@ function eventType<Name extends string>(name: Name): z.ZodLiteral<Name> {
 
 export const ServerSentEventSchema = z
   .discriminatedUnion('type', [
-    z.strictObject({ type: eventType('position'), cursor: Cursor }),
+    z.strictObject({ type: eventType('position'), cursor: Cursor, searchTruncated: SearchTruncated }),
     z.strictObject({ type: eventType('records'), ...records }),
     z.strictObject({ type: eventType('state-complete'), cursor: Cursor }),
     z.strictObject({ type: eventType('reset'), ...reset }),

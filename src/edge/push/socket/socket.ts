@@ -330,7 +330,10 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
       opened,
     )
     this.#add(subscription, op)
-    this.#send(encodeSubscribedMessage(id, fetchSessionCursor(opened.session), servingBrokerIds(opened.session)))
+    const { session } = opened
+    this.#send(
+      encodeSubscribedMessage(id, fetchSessionCursor(session), servingBrokerIds(session), session.isSearchTruncated),
+    )
     for (const reset of opened.resets) this.sendReset(subscription, reset)
     if (!this.#endIfDenied(subscription)) subscription.resume()
   }

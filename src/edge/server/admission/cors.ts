@@ -21,7 +21,7 @@ const EXPOSED_HEADERS =
   'Allow, ETag, Idempotency-Replayed, Location, Naru-Appended-At, Naru-Caught-Up, Naru-Cursor, Naru-Full, Naru-Generation, ' +
   'Naru-Held-By, Naru-High-Watermark, Naru-Key, Naru-Leader, Naru-Leader-Epoch, Naru-Log-End-Offset, Naru-Log-Start-Offset, ' +
   'Naru-Member-State, Naru-Next-Offset, Naru-Offset, Naru-Partition, Naru-Partition-State, Naru-Request-Id, ' +
-  'Naru-Resets, Naru-Served-By, Naru-State-Complete, Naru-Timestamp, Retry-After'
+  'Naru-Resets, Naru-Search-Truncated, Naru-Served-By, Naru-State-Complete, Naru-Timestamp, Retry-After'
 const PREFLIGHT_MAX_AGE_SECONDS = '600'
 /** Matches a lower-case HTTP header name (RFC 9110). It excludes `*`, which is a wildcard in CORS. */
 const HEADER_NAME = /^[!#$%&'+.^_`|~0-9a-z-]+$/

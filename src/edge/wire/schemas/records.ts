@@ -313,6 +313,11 @@ export const OffsetResetListSchema = z
       'Each reset is reported once.',
   )
 
+export const SearchTruncated = z
+  .boolean()
+  .optional()
+  .describe('True if `from=last:N` stopped searching at its limit, so older matches may be missing.')
+
 export const FetchResponseSchema = z
   .object({
     records: z.array(FetchedRecordSchema).describe('The fetched records, in offset order within each partition.'),
@@ -324,6 +329,7 @@ export const FetchResponseSchema = z
           'parameter. It can be true while an open transaction blocks further records in a partition. In that case, ' +
           'the `heldBy` field of that partition is set.',
       ),
+    searchTruncated: SearchTruncated,
     stateComplete: z
       .boolean()
       .optional()

@@ -28,8 +28,9 @@ export function formatFetchPositionJson(
   const resets = formatResetsJson(session)
   const optionalField = resets === null ? '' : `,"resets":${resets}`
   const stateField = session instanceof StateSession ? `,"stateComplete":${session.isComplete}` : ''
+  const searchField = session.isSearchTruncated ? ',"searchTruncated":true' : ''
   const isCaughtUp = coversAllPartitions && isAtEnd(session)
-  return `],"cursor":"${cursor}","caughtUp":${isCaughtUp}${stateField},"partitions":[${partitions}]${optionalField}}`
+  return `],"cursor":"${cursor}","caughtUp":${isCaughtUp}${stateField},"partitions":[${partitions}]${optionalField}${searchField}}`
 }
 
 /**
@@ -46,6 +47,7 @@ export function fetchPositionHeaders(
     'naru-caught-up': String(coversAllPartitions && isAtEnd(session)),
   }
   if (session instanceof StateSession) headers['naru-state-complete'] = String(session.isComplete)
+  if (session.isSearchTruncated) headers['naru-search-truncated'] = 'true'
   const only = session.positions.length === 1 ? session.positions[0] : null
   if (only !== null) {
     headers['naru-next-offset'] = String(only.offset)
