@@ -174,11 +174,8 @@ export class FetchSession {
    * positions directly. Note that `availableBytes` calls this method, so it can remove positions too.
    */
   refreshPartitions(): void {
-    const remaining = this.positions.filter((position) => !this.#isDropped(position))
-    if (remaining.length < this.positions.length) {
-      for (const position of this.positions) if (this.#isDropped(position)) position.reader.leave()
-      this.positions.splice(0, this.positions.length, ...remaining)
-    }
+    for (let i = this.positions.length - 1; i >= 0; i--)
+      if (this.#isDropped(this.positions[i])) this.positions.splice(i, 1)[0].reader.leave()
     this.#refresh()
   }
 
@@ -459,12 +456,13 @@ export class FetchSession {
   }
 
   #addNewPartitions(): void {
-    const { untilMs, ...mode } = this.positions[0] ?? { untilMs: Infinity }
-    const bounds = { untilMs, ...resolveReadMode(mode) }
-    for (const [i, known] of this.#routes.entries()) {
+    for (let i = 0; i < this.#routes.length; i++) {
+      const known = this.#routes[i]
       const route = this.host.route(known.topic.id)
       if (route === known || route === null) continue
       this.#routes[i] = route
+      const { untilMs, ...mode } = this.positions[0] ?? { untilMs: Infinity }
+      const bounds = { untilMs, ...resolveReadMode(mode) }
       const last = known.topic.partitions.at(-1)?.partition ?? -1
       const { topic } = route
       for (const { partition } of topic.partitions) {

@@ -23,7 +23,7 @@ export function fetchSessionCursor(session: FetchSession, startOffsets: readonly
     session.positions.length > PLAIN_CURSOR_PARTITIONS_MAX,
   )
   if (startOffsets === null || cursor.length <= PLAIN_CURSOR_BYTES_MAX) return cursor
-  return writeCursor([...cursorPositions(session, startOffsets)].filter(({ read }) => read !== 0))
+  return writeCursor(cursorPositions(session, startOffsets).filter(({ read }) => read !== 0))
 }
 
 /** Returns the ordinary cursor at the positions of a state. Once the state is complete, its changes start there. */
@@ -34,19 +34,16 @@ export function changesCursor({ positions }: StateSession): string {
   return writeCursor(entries, entries.length > PLAIN_CURSOR_PARTITIONS_MAX)
 }
 
-function* cursorPositions(session: FetchSession, startOffsets: readonly number[] | null): Iterable<CursorPosition> {
-  for (const [i, position] of session.positions.entries()) {
-    const { topic, reader, offset } = position
+function cursorPositions({ positions }: FetchSession, startOffsets: readonly number[] | null): CursorPosition[] {
+  const entries: CursorPosition[] = []
+  for (let i = 0; i < positions.length; i++) {
+    const { topic, reader, offset } = positions[i]
     // Omit a partition whose leader has not responded yet. It starts at the position given in the request.
     if (!reader.isPositioned) continue
-    yield {
-      topicId: topic.id,
-      partition: reader.partition,
-      offset,
-      epoch: lastReadEpoch(position),
-      ...(startOffsets && { read: offset - startOffsets[i] }),
-    }
+    const entry = { topicId: topic.id, partition: reader.partition, offset, epoch: lastReadEpoch(positions[i]) }
+    entries.push(startOffsets === null ? entry : { ...entry, read: offset - startOffsets[i] })
   }
+  return entries
 }
 
 /**
