@@ -5286,6 +5286,10 @@ export type Fetched = {
      */
     caughtUp: boolean;
     /**
+     * True if `from=last:N` stopped searching at its limit, so older matches may be missing.
+     */
+    searchTruncated?: boolean;
+    /**
      * Present while a fetch that began with `from=state` reads the state. If true, this response completes the state, and `cursor` leads to the changes.
      */
     stateComplete?: boolean;
@@ -5362,6 +5366,10 @@ export type Event = {
      * Current position of the subscription. Store it to resume after a disconnect.
      */
     cursor: string;
+    /**
+     * True if `from=last:N` stopped searching at its limit, so older matches may be missing.
+     */
+    searchTruncated?: boolean;
 } | {
     /**
      * Type of the event. It equals the name in the `event:` line of the server-sent event.

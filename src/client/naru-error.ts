@@ -28,6 +28,7 @@ export type ClientCode =
   | 'commit-failed'
   | 'delivery-timeout'
   | 'ignored-option'
+  | 'search-truncated'
   | 'invalid-record'
   | 'unreachable'
 

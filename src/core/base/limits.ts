@@ -52,6 +52,8 @@ export const JSON_DEPTH_MAX = 256
 export const TOPICS_MAX = 10_000
 /** Maximum number of partitions in a topic. */
 export const PARTITIONS_PER_TOPIC_MAX = 1_024
+/** Maximum number of partitions that a topic can ever have had, because their 16-bit numbers are not reused. */
+export const LIFETIME_PARTITIONS_MAX = 65_535
 /** Maximum number of partition replicas on one broker. A low file descriptor limit reduces it. */
 export const PARTITIONS_MAX = 50_000
 /** Longest time for which a retiring partition stays readable. */
@@ -146,6 +148,10 @@ export const ANSWER_BYTES_MAX = 256 * MIB
 export const CONNECTION_ANSWER_BYTES_MAX = 32 * MIB
 /** Size of the cache of recently written batches. All partitions share it, and it serves readers near the log end. */
 export const RECENT_BYTES_MAX = 32 * MIB
+/** Size of the cache from which filtered and forwarded readers are served. Without their records, they read the log. */
+export const DISPATCH_CACHE_BYTES_MAX = 32 * MIB
+/** Maximum size of the records in that cache whose readers have yet to run. The rest keeps them from being evicted. */
+export const DISPATCH_BACKLOG_BYTES_MAX = DISPATCH_CACHE_BYTES_MAX / 2
 /** Maximum number of concurrent searches on one broker. */
 export const SEARCHES_MAX = 4
 

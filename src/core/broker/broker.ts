@@ -130,6 +130,16 @@ export class Broker {
     return this.#parts.idempotencyKeys.ranges
   }
 
+  /** The size of the dispatched records whose readers have yet to run. */
+  get dispatchBacklogBytes(): number {
+    return this.#parts.fetchPath.dispatchers.readAheadBytes
+  }
+
+  /** For each other broker, the number of its streaming fetches from this one. */
+  get servedReadCounts(): number[] {
+    return this.#parts.peerRequestHandler.readCounts
+  }
+
   /** The limits that follow this broker's memory. */
   get budgets(): BrokerComponents['budgets'] {
     return this.#parts.budgets

@@ -183,6 +183,7 @@ export interface BrokerComponents {
   readonly keys: KeyService
   readonly keyIndexBudget: KeyIndexBudget
   readonly idempotencyKeys: IdempotencyKeyPool
+  readonly peerRequestHandler: PeerRequestHandler
   readonly budgets: StateBudgets
   readonly groups: GroupService
   readonly queues: QueueService
@@ -727,6 +728,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     keys,
     keyIndexBudget,
     idempotencyKeys,
+    peerRequestHandler,
     budgets,
     repairs,
     scrubber,

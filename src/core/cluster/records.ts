@@ -6,7 +6,7 @@
 // An unknown field is optional: it is preserved in the image's `extra` and written back to snapshots. Only kinds whose
 // image has `extra` may gain fields: topic-created, partition-changed, replicas-changed and broker-registered.
 
-import { type InferByKind, schema, type TopicId } from '../base/index.ts'
+import { type InferByKind, limits, schema, type TopicId } from '../base/index.ts'
 import { UnreadableRecordError } from '../machine/index.ts'
 import { BROKER_CONDITION_SCHEMA, isFenceReason } from './broker-condition.ts'
 import { isStoredTopicConfig } from './topic-config-check.ts'
@@ -116,12 +116,6 @@ export const TRANSACTION_OUTCOME_COUNT_FEATURE_LEVEL = 5
 /** The feature level that allows a batch to carry headers shared by all of its records. */
 export const SHARED_HEADERS_FEATURE_LEVEL = 5
 
-/**
- * Maximum number of partitions that can be created in a topic over its lifetime. Key routing stores partition numbers
- * in 16 bits.
- */
-export const LIFETIME_PARTITIONS_MAX = 65_535
-
 export interface TopicPartitionId {
   readonly topicId: TopicId
   readonly partition: number
@@ -134,7 +128,7 @@ export type UnknownRecordFields = Readonly<Record<string, unknown>>
  * Validates a partition count. It is bounded because applying the record allocates every partition, and partition
  * numbers must fit in 16 bits.
  */
-const isPartitionCount = integerBetween(1, LIFETIME_PARTITIONS_MAX)
+const isPartitionCount = integerBetween(1, limits.LIFETIME_PARTITIONS_MAX)
 const isNodes = listOf(isPositiveInteger)
 const isAssignment = listOf(nonEmptyListOf(isPositiveInteger))
 

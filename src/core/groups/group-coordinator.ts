@@ -109,6 +109,10 @@ export class GroupCoordinator implements TimerListener {
     })
   }
 
+  pendingCounts(): Iterable<readonly [group: string, count: number]> {
+    return this.#machine?.pendingCounts() ?? []
+  }
+
   /** Number of groups in the state machine, including uncommitted ones. */
   get groupCount(): number {
     return this.#machine?.count ?? 0

@@ -49,6 +49,16 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     remedy: 'Raise the limit on file descriptors, add brokers, or delete unused topics.',
     measure: (broker) => [{ used: [...broker.localPartitions()].length, max: broker.partitionsMax }],
   },
+  lifetimePartitionsMax: {
+    counts: 'current and retired partitions',
+    per: 'topic',
+    atLimit: 'New partitions are rejected.',
+    remedy: 'Resize the topic less often, or move to a new topic.',
+    *measure({ image }) {
+      for (const { name, nextPartition } of image.topics())
+        yield { used: nextPartition, max: limits.LIFETIME_PARTITIONS_MAX, subject: { topic: name } }
+    },
+  },
   apiKeysMax: {
     counts: 'API keys',
     per: 'cluster',
@@ -75,7 +85,7 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     },
   },
   queueStateBytesMax: {
-    counts: 'bytes of job state',
+    counts: 'bytes of state for leased, retrying and dead jobs',
     per: 'broker',
     atLimit: 'The largest queue leaves further dead jobs to its dead-letter topic, and then delivers no new jobs.',
     remedy: 'Retry, redrive or discard failed jobs, or raise `--queue-state-bytes-max`.',
@@ -167,6 +177,17 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     *measure({ groups }) {
       for (const { name, members } of groups.localGroups())
         yield { used: members.size, max: limits.GROUP_MEMBERS_MAX, subject: { group: name } }
+    },
+  },
+  pendingOffsetsMax: {
+    counts: 'offsets in open transactions',
+    per: 'group',
+    atLimit: 'Further commits in transactions are rejected.',
+    remedy: 'End transactions sooner, or split the group.',
+    *measure({ groups }) {
+      for (const coordinator of groups.coordinators.all())
+        for (const [group, used] of coordinator.pendingCounts())
+          yield { used, max: limits.PENDING_OFFSETS_MAX, subject: { group } }
     },
   },
   queuesMax: {
@@ -263,6 +284,20 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
       used: partition.transactionCounts.abortedCount,
       max: limits.ABORTED_PER_PARTITION_MAX,
     }),
+  },
+  dispatchBacklogBytesMax: {
+    counts: 'bytes of records on their way to waiting readers',
+    per: 'broker',
+    atLimit: 'New records wait in the log, so readers fall behind but lose nothing.',
+    remedy: 'Spread the subscribers over more brokers.',
+    measure: ({ dispatchBacklogBytes }) => [{ used: dispatchBacklogBytes, max: limits.DISPATCH_BACKLOG_BYTES_MAX }],
+  },
+  placeReadsMax: {
+    counts: 'streaming fetches from one other broker',
+    per: 'broker',
+    atLimit: 'Further fetches through that broker are rejected.',
+    remedy: 'Send fetches to the broker in the `Naru-Leader` header.',
+    measure: ({ servedReadCounts }) => servedReadCounts.map((used) => ({ used, max: limits.PLACE_READS_MAX })),
   },
   forwardedRequestsMax: {
     counts: 'forwarded requests in flight',

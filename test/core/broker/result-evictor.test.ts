@@ -109,3 +109,13 @@ test('a broker with little memory accepts keys beyond its soft limit, and report
   expect(statsOf(rig, 'app').records).toBe(300)
   expect(monitor.findings).toMatchObject([{ limit: 'indexedKeysSoftMax' }])
 })
+
+test('deletes the results of a queue that no longer uses the topic', () => {
+  const rig = start(PER_PARTITION)
+  runJobs(rig, 95, 0)
+  rig.put({ results: null })
+  const other = { topic: 'jobs', queue: 'other', settings: { results: 'out' }, deadLetterIfNew: null }
+  rig.run(rig.broker.queues.put({ ...other, from: { kind: 'latest' } }))
+  rig.pass(65_000)
+  expect(statsOf(rig, 'out').records).toBe(85)
+})

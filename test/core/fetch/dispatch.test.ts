@@ -9,7 +9,7 @@ import {
   lastReadEpoch,
   type RecordFilter,
 } from '../../../src/core/contracts/index.ts'
-import { SPAN_CACHE_BYTES_MAX } from '../../../src/core/fetch/dispatch/span-cache.ts'
+import { DISPATCH_CACHE_BYTES_MAX } from '../../../src/core/base/limits.ts'
 import { type FetchService, FetchSession } from '../../../src/core/fetch/index.ts'
 import { LastMatchFinder } from '../../../src/core/fetch/last-matches.ts'
 import { Log } from '../../../src/core/log/index.ts'
@@ -283,7 +283,7 @@ describe.each([
       rig.write([i % 40], 0, {}, 900_000)
       rig.pass(20)
     }
-    expect(rig.path.dispatchers.cache.usedBytes).toBeWithin(SPAN_CACHE_BYTES_MAX / 2, SPAN_CACHE_BYTES_MAX + 1)
+    expect(rig.path.dispatchers.cache.usedBytes).toBeWithin(DISPATCH_CACHE_BYTES_MAX / 2, DISPATCH_CACHE_BYTES_MAX + 1)
     reader.setPaused(false)
     rig.pass(1_000)
     expect(reader.records.map(({ offset }) => offset)).toEqual([1, 41])

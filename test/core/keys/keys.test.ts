@@ -310,3 +310,25 @@ test('stored keys are indexed even if they far exceed a lowered budget', () => {
   rig.pass(1_000)
   expect(rig.broker.keyIndexTotals.keys).toBe(50)
 })
+
+test.each([
+  [
+    ['a', 'b', 'c'],
+    [3, 3, 3],
+  ],
+  [
+    ['a', 'old', 'c'],
+    [1, 'precondition-failed', 1],
+  ],
+  [
+    ['a', 'b', 'a'],
+    [1, 1, 'precondition-failed'],
+  ],
+])('concurrent job results for %j share a batch only if all keys are new', (keys, outcomes) => {
+  const rig = KeysRig.indexed()
+  const write = { topic: 't', record: new RecordFieldSpans(), condition: IF_ABSENT, isCopy: true }
+  const put = (key: string) => rig.broker.keys.put({ ...write, key: encoder.encode(key) })
+  rig.run(put('old'))
+  const results = rig.run(Promise.all(keys.map(put)))
+  expect(results.map((result) => (result.kind === 'written' ? result.count : result.kind))).toEqual(outcomes)
+})

@@ -36,9 +36,11 @@ export class PeerRequestHandler implements PeerRequestServer {
   }
 
   get readCount(): number {
-    let count = 0
-    for (const reads of this.#reads.values()) count += reads.size
-    return count
+    return this.readCounts.reduce((sum, count) => sum + count, 0)
+  }
+
+  get readCounts(): number[] {
+    return Array.from(this.#reads.values(), ({ size }) => size)
   }
 
   /** Total size of the forwarded batches that have not received a response yet. */

@@ -2,7 +2,7 @@
 // which a batch may have records. It follows the partition's leader. After any other problem it ends, and each reader
 // meets that problem in its own read of the log.
 
-import { type BorrowedBytesCallback, firstReusedOffset, type TopicId } from '../../base/index.ts'
+import { type BorrowedBytesCallback, firstReusedOffset, limits, type TopicId } from '../../base/index.ts'
 import { findPartition, type TopicImage } from '../../cluster/index.ts'
 import {
   type FetchPosition,
@@ -27,13 +27,11 @@ import {
 } from '../../record/index.ts'
 import type { TopicRoutingTable } from '../../replicas/index.ts'
 import type { IndexTerm } from './indexed-span.ts'
-import { PartitionSpans, SPAN_CACHE_BYTES_MAX, type SpanCache } from './span-cache.ts'
+import { PartitionSpans, type SpanCache } from './span-cache.ts'
 
 const READ_BYTES = 256 * 1024
 /** The size of the batches and index entries that are built in one event-loop tick. */
 const TICK_BYTES = 1024 * 1024
-/** All dispatchers together read this far ahead of their readers, so that the spans are still there when those run. */
-const READ_AHEAD_BYTES_MAX = SPAN_CACHE_BYTES_MAX / 2
 const EPOCHS_MAX = 64
 /** When all readers must act, they are woken in groups, because each may open a fetch on another broker. */
 const WAKE_GROUP_READERS = 256
@@ -255,7 +253,7 @@ export class PartitionDispatcher {
         pool.readAheadBytes += bytes
         if (this.hasEnded || this.#source.ready() === null) break
         await pool.host.waiting.yieldToEventLoop()
-      } while (pool.readAheadBytes < READ_AHEAD_BYTES_MAX)
+      } while (pool.readAheadBytes < limits.DISPATCH_BACKLOG_BYTES_MAX)
       if (roundBytes > 0 && !this.#isIndexed) for (const recipient of this.#recipients) this.#due.add(recipient)
       this.#wakeDue()
       return roundBytes > 0 && (await this.#afterWokenReaders()) === 'advanced'

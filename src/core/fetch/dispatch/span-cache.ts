@@ -1,12 +1,12 @@
 // Holds the indexed spans of all partitions within one memory limit, and drops the oldest first. A reader whose span
 // has been dropped reads the log instead.
 
+import { limits } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { RecordReader } from '../../record/index.ts'
 import { BatchCollector } from './batch-collector.ts'
 import { countBelow, IndexedSpan, type IndexTerm } from './indexed-span.ts'
 
-export const SPAN_CACHE_BYTES_MAX = 32 * 1024 * 1024
 /** A span takes no more batches once it has this age. */
 const SPAN_OPEN_MS = 10_000
 /** Bounds the time for which records can be served after compaction has removed them. */
@@ -35,12 +35,12 @@ export class SpanCache {
    * partitions must leave room for the records that their readers have yet to receive.
    */
   get spanBytes(): number {
-    return SPAN_CACHE_BYTES_MAX / 8 / Math.max(1, this.partitionCount)
+    return limits.DISPATCH_CACHE_BYTES_MAX / 8 / Math.max(1, this.partitionCount)
   }
 
   evict(nowMs: number): void {
     for (const [span, owner] of this.owners) {
-      if (this.usedBytes <= SPAN_CACHE_BYTES_MAX && nowMs - span.createdAtMs < SPAN_AGE_MS_MAX) return
+      if (this.usedBytes <= limits.DISPATCH_CACHE_BYTES_MAX && nowMs - span.createdAtMs < SPAN_AGE_MS_MAX) return
       owner.drop(span)
     }
   }
@@ -104,7 +104,7 @@ export class PartitionSpans {
     const isIntact = !this.#isIndexed || span.indexLastBatch(this.#cache.reader, this.#cache.codec, onTerm)
     this.#cache.usedBytes += span.memoryBytes - bytesBefore
     if (!isIntact) this.drop(span)
-    if (this.#cache.usedBytes > SPAN_CACHE_BYTES_MAX) this.#cache.evict(nowMs)
+    if (this.#cache.usedBytes > limits.DISPATCH_CACHE_BYTES_MAX) this.#cache.evict(nowMs)
     return isIntact ? span.memoryBytes - bytesBefore : -1
   }
 

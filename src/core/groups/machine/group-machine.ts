@@ -58,6 +58,11 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
     this.#context = { ...options, draftBytesMax }
   }
 
+  /** Yields the number of offsets that open transactions have pending in each group. */
+  *pendingCounts(): Iterable<readonly [group: string, count: number]> {
+    for (const { name, pending } of this.#groups.values()) yield [name, pending.count]
+  }
+
   /** Number of groups in this state machine. It contributes to `groupCount`. */
   get count(): number {
     return this.#groups.size
