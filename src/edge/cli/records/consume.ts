@@ -11,6 +11,7 @@ import {
   printRecords,
   QUIET_OPTION,
   warnIfBlockedByTransaction,
+  warn,
 } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
 import { addConnectionOptions } from '../remote-command.ts'
