@@ -121,11 +121,11 @@ export class KeyService {
 
   /** Writes one batch. Several keys must belong to one partition, and have the condition of `insertKeys`. */
   async #putBatch(writes: readonly KeyPutRequest[], isJobResult: boolean): Promise<KeyWriteResult | ProduceRefusal> {
-    const [write, ...others] = writes
-    const { key, record, condition, idempotency = null, ...options } = write
+    const [write] = writes
+    const { key, record: _, condition, idempotency = null, ...options } = write
     const route = await this.routeOf(write.topic)
     if (!(route instanceof TopicRoutingTable)) return route
-    const operation: KeyRequest['operation'] = others.length === 0 ? { kind: 'write', condition } : { kind: 'insert' }
+    const operation: KeyRequest['operation'] = writes.length === 1 ? { kind: 'write', condition } : { kind: 'insert' }
     const keyTarget = this.#openWrite(key, operation, WRITE_TIMEOUT_MS, isJobResult)
     const session = await this.#context.producePath.open({
       ...options,
@@ -140,10 +140,12 @@ export class KeyService {
       mayCreate: () => false,
     })
     if (!(session instanceof ProduceSession)) return session
-    session.add(record, record.value, record.valueStart, record.valueEnd)
-    for (const { key: otherKey, record: other } of others) {
-      keyTarget.key = otherKey
-      session.add(other, other.value, other.valueStart, other.valueEnd)
+    for (const { key: recordKey, record } of writes) {
+      // The session would copy a record to give it the key.
+      keyTarget.key = record.key = recordKey
+      record.keyStart = 0
+      record.keyEnd = recordKey.length
+      session.add(record, record.value, record.valueStart, record.valueEnd)
     }
     return (await session.finish()).refusal ?? keyTarget.result!
   }

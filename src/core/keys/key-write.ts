@@ -18,6 +18,7 @@ const EMPTY_WAIT_LIST = new FetchWaitList()
 export interface KeyPutRequest extends Pick<ProduceRequest, 'author'> {
   readonly topic: string
   readonly key: Uint8Array
+  /** Its key is set to `key`. */
   readonly record: RecordFieldSpans
   readonly condition: KeyCondition
   readonly idempotency?: ProduceRequest['idempotency']
