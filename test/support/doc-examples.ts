@@ -26,8 +26,10 @@ export function readMarkedDocSection(name: string): string {
   return findMarkedSection(name)[1]
 }
 
-/** Returns the contents of the code block between the markers. */
+/** Returns the contents of the code block between the markers, or of the example file that is linked there. */
 export function readDocExample(name: string): string {
+  const [, file] = /^\[.+\]\(\.\.\/(examples\/.+)\)$/.exec(readMarkedDocSection(name)) ?? []
+  if (file !== undefined) return readFileSync(join(ROOT, 'docs', file), 'utf8')
   const [, code] = /^```\w*\n([\s\S]*?)```$/.exec(readMarkedDocSection(name).trim()) ?? []
   if (code === undefined) throw new Error(`the marker ${name} does not enclose a single code block`)
   return code

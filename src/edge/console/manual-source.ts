@@ -55,7 +55,12 @@ function read(file: string): string {
 }
 
 function compile(file: string, section: string): CompiledManualPage {
-  const source = read(file).replaceAll(/^<!--.*-->\n/gm, '')
+  const source = read(file)
+    .replaceAll(/^<!--.*-->\n/gm, '')
+    // The manual serves no example files, so a link to one on a line of its own becomes the file's name and contents.
+    .replaceAll(/^\[(.+)\]\(\.\.\/(examples\/(\w+)\/.+)\)$/gm, (_, name: string, path: string, language: string) =>
+      [name, '', '```' + language, read(path) + '```'].join('\n'),
+    )
   const html = Bun.markdown
     .html(source, { headings: { ids: true } })
     .replaceAll(

@@ -32,6 +32,10 @@ forEachTarget((target) => {
     expect(listed.filter((page) => !pages.has(`/docs/manual/${basename(page, '.md')}`))).toEqual([])
   })
 
+  test('a guide shows the contents of the example files that it links to', async () => {
+    expect(await (await target().fetch('/docs/manual/python')).text()).toContain('class NaruError(Exception):')
+  })
+
   test.each([
     ['/docs/manual/promises', '/docs/manual/guarantees'],
     ['/docs/manual/groups', '/docs/manual/consumer-groups'],

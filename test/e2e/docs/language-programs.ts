@@ -1,4 +1,4 @@
-// Tests the producer, consumer and worker of a language's guide. They run from the page with the keys of their roles,
+// Tests the producer, consumer and worker of a language's guide. They run with the keys of their roles,
 // against a broker with TLS. The only edits are a delay in the handlers and, in the short form, shorter timeouts.
 
 import { expect } from 'bun:test'

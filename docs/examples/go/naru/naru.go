@@ -1,0 +1,169 @@
+package naru
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"io"
+	"log"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+)
+
+// Object is a JSON object in a request.
+type Object = map[string]any
+
+type Record struct {
+	Topic, Receipt    string
+	Partition, Offset int64
+	Value             json.RawMessage
+}
+
+type Error struct {
+	Code, Detail string
+	Retryable    bool
+}
+
+func (e *Error) Error() string { return e.Code + ": " + e.Detail }
+
+// HasCode reports whether err is an Error with the given code.
+func HasCode(err error, code string) bool {
+	var e *Error
+	return errors.As(err, &e) && e.Code == code
+}
+
+type Client struct {
+	server, key string
+	http        *http.Client
+}
+
+// New creates a client from the environment variables.
+func New() (*Client, error) {
+	transport := http.DefaultTransport.(*http.Transport).Clone()
+	c := &Client{server: "http://localhost:7070", http: &http.Client{Transport: transport, Timeout: 30 * time.Second}}
+	if server := os.Getenv("NARU_SERVER"); server != "" {
+		c.server = strings.TrimRight(server, "/")
+	}
+	if path := os.Getenv("NARU_KEY_FILE"); path != "" {
+		key, err := os.ReadFile(path)
+		if err != nil {
+			return nil, err
+		}
+		c.key = strings.TrimSpace(string(key))
+	}
+	if path := os.Getenv("NARU_CA"); path != "" {
+		roots := x509.NewCertPool()
+		if pem, err := os.ReadFile(path); err != nil || !roots.AppendCertsFromPEM(pem) {
+			return nil, errors.New(path + " is not a readable PEM certificate file")
+		}
+		transport.TLSClientConfig = &tls.Config{RootCAs: roots}
+	}
+	return c, nil
+}
+
+// Call sends a request and decodes the response into result, unless that is nil.
+// It retries temporary failures for two minutes. Once stopping has ended, the call has ten more seconds.
+func (c *Client) Call(stopping context.Context, method, path string, body Object, result any) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	defer cancel()
+	release := context.AfterFunc(stopping, func() { time.AfterFunc(10*time.Second, cancel) })
+	defer release()
+	return c.retry(ctx, method, path, body, result)
+}
+
+func (c *Client) retry(ctx context.Context, method, path string, body Object, result any) error {
+	header := http.Header{"Content-Type": {"application/json"}}
+	if c.key != "" {
+		header.Set("Authorization", "Bearer "+c.key)
+	}
+	if strings.HasSuffix(path, "/records") {
+		header.Set("Idempotency-Key", RandomName()) // A retry does not store the records again.
+	}
+	for delay := 100 * time.Millisecond; ; delay = min(2*delay, 2*time.Second) {
+		err := c.send(ctx, method, path, header, body, result)
+		var e *Error
+		if !errors.As(err, &e) || !e.Retryable || ctx.Err() != nil {
+			return err
+		}
+		log.Printf("retrying %s %s: %v", method, path, err)
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(delay):
+		}
+	}
+}
+
+func (c *Client) send(ctx context.Context, method, path string, header http.Header, body Object, result any) error {
+	var data bytes.Buffer
+	if body != nil {
+		if err := json.NewEncoder(&data).Encode(body); err != nil {
+			return err
+		}
+	}
+	request, err := http.NewRequestWithContext(ctx, method, c.server+path, &data)
+	if err != nil {
+		return err
+	}
+	request.Header = header
+	response, err := c.http.Do(request)
+	if err != nil {
+		var untrusted *tls.CertificateVerificationError
+		return &Error{"unreachable", err.Error(), !errors.As(err, &untrusted)}
+	}
+	defer response.Body.Close()
+	content, err := io.ReadAll(response.Body)
+	if err != nil {
+		return &Error{"unreachable", err.Error(), true}
+	}
+	if status := response.StatusCode; status >= 300 {
+		var problem Error
+		if json.Unmarshal(content, &problem) != nil || problem.Code == "" { // Not the broker's response.
+			return &Error{"proxy", response.Status, status == 429 || status >= 500}
+		}
+		return &problem
+	}
+	if result == nil {
+		return nil
+	}
+	return json.Unmarshal(content, result)
+}
+
+// KeepAlive repeats a POST request in the background until stop is called.
+// The returned context ends if the broker rejects the request permanently.
+func (c *Client) KeepAlive(every time.Duration, path string, body Object) (ctx context.Context, stop func()) {
+	ctx, stop = context.WithCancel(context.Background())
+	go func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(every):
+			}
+			attempt, cancel := context.WithTimeout(ctx, every)
+			err := c.retry(attempt, "POST", path, body, nil)
+			cancel()
+			var e *Error
+			if errors.As(err, &e) && !e.Retryable {
+				log.Printf("POST %s failed: %v", path, err)
+				stop()
+			}
+		}
+	}()
+	return ctx, stop
+}
+
+func RandomName() string {
+	name := make([]byte, 16)
+	if _, err := rand.Read(name); err != nil {
+		panic(err)
+	}
+	return hex.EncodeToString(name)
+}
