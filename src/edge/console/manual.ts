@@ -11,6 +11,10 @@ export const MANUAL_REDIRECTS: ReadonlyMap<string, string> = new Map([
   [`${MANUAL_PATH}/groups`, `${MANUAL_PATH}/consumer-groups`],
   [`${MANUAL_PATH}/operating`, `${MANUAL_PATH}/running`],
   [`${MANUAL_PATH}/speed`, `${MANUAL_PATH}/performance`],
+  [`${MANUAL_PATH}/github`, `${MANUAL_PATH}/integrations`],
+  [`${MANUAL_PATH}/stripe`, `${MANUAL_PATH}/integrations`],
+  [`${MANUAL_PATH}/alertmanager`, `${MANUAL_PATH}/integrations`],
+  [`${MANUAL_PATH}/log-shippers`, `${MANUAL_PATH}/integrations`],
   ['/docs/reference/events', `${MANUAL_PATH}/log-events`],
 ])
 
