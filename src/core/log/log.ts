@@ -126,6 +126,11 @@ export class Log implements CompactableLog, RepairableLog {
     return this.#tail.durableEnd
   }
 
+  /** See `GroupCommit.watchQueuedWrite`. Reading the queued batches would write them ahead of their turn. */
+  watchQueuedWrite(onTurn: () => void): boolean {
+    return this.#context.commits.watchQueuedWrite(this.#tail, onTurn)
+  }
+
   /** The latest leader epoch in the log, or -1 if there is none. */
   get latestEpoch(): number {
     return this.#epochs.latest

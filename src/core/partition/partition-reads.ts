@@ -68,6 +68,10 @@ export abstract class ReadablePartition {
     return this.log.folder
   }
 
+  watchQueuedWrite(onTurn: () => void): boolean {
+    return this.log.watchQueuedWrite(onTurn)
+  }
+
   /** How long a tombstone is retained. */
   get deleteRetentionMs(): number {
     return this.config.deleteRetentionMs

@@ -129,6 +129,7 @@ export class FollowerFetchSession {
   /** The partitions whose new high watermark has not been sent yet. */
   readonly #unsentWatermarks = new Set<FollowerPartitionState>()
   #watermarkTimer: TimerHandle | null = null
+  readonly #onWriteTurn = (): void => this.#scheduleResponse()
 
   constructor(follower: number, context: FollowerFetchSessionContext) {
     this.#follower = follower
@@ -382,6 +383,7 @@ export class FollowerFetchSession {
     const { throttle: pace, timers } = this.#context
     for (const entry of ready) {
       if (left <= 0 || gathered.length === REPLICA_FETCH_ENTRIES_MAX) break
+      if (entry.localPartition?.live.watchQueuedWrite(this.#onWriteTurn) === true) continue
       ready.delete(entry)
       lagging.delete(entry)
       const { position, next } = entry

@@ -9,7 +9,8 @@
 // `halt` is called.
 //
 // The journal syncs any number of segments at once, but new files and folders each cost a sync. A round therefore takes
-// only a few logs that have them, from each topic in turn, and the others wait for later rounds.
+// only a few logs that have them, from each topic in turn, and the others wait for later rounds. Creating a file
+// also holds the event loop, so those logs take turns for their writes in the same way.
 
 import { BufferOwners } from '../base/index.ts'
 import {
@@ -22,12 +23,14 @@ import {
   type Meter,
 } from '../ports/index.ts'
 import { TOPICS_FOLDER } from './data-folder.ts'
-import { folderOf } from './path-map.ts'
 import { ReadBuffer } from './read-buffer.ts'
+import { TurnQueue } from './turn-queue.ts'
 
 export interface GroupCommitMember {
   /** The members in one parent folder, such as the partitions of a topic, share a turn. */
   readonly folder: string
+  /** Whether `write` is likely to create or open files. */
+  readonly opensFiles: boolean
   /** Whether `beginSync` would add a file or folder that the disk must sync separately. */
   readonly needsOwnSync: boolean
   /** Writes pending batches to the page cache. `gather` is a scratch buffer for coalescing small batches. */
@@ -53,6 +56,8 @@ export interface GroupCommitRound {
 const ROUND_TICKS_MAX = 4
 /** Maximum number of members in a round that need their own syncs. */
 const OWN_SYNC_MEMBERS_MAX = 16
+/** Maximum number of members in a round whose writes open files. */
+const OPENING_MEMBERS_MAX = 8
 const GATHER_BYTES = 256 * 1024
 
 export class GroupCommit {
@@ -73,8 +78,13 @@ export class GroupCommit {
   #spare = new Set<GroupCommitMember>()
   /** Members whose batches are written to the page cache and are waiting for the next sync. */
   #written = new Set<GroupCommitMember>()
-  /** Written members that need their own syncs, by parent folder and in the order of their turns. */
-  readonly #queued = new Map<string, Set<GroupCommitMember>>()
+  /** Written members that need their own syncs. */
+  readonly #queuedSyncs = new TurnQueue<GroupCommitMember>()
+  /** Members whose writes open files, and wait for a later round. */
+  readonly #queuedWrites = new TurnQueue<GroupCommitMember>()
+  /** The number of such members that were admitted to the round that is collecting. */
+  #openingCount = 0
+  readonly #turnWatchers = new Set<() => void>()
   #syncing: GroupCommitMember[] = []
   #isSyncing = false
   #syncEndedMs = -Infinity
@@ -121,8 +131,22 @@ export class GroupCommit {
       member.abandon(this.#failure.error)
       return
     }
-    this.#dirty.add(member)
+    if (!member.opensFiles || this.#dirty.has(member)) {
+      this.#dirty.add(member)
+    } else if (this.#queuedWrites.isEmpty && this.#openingCount < OPENING_MEMBERS_MAX) {
+      this.#openingCount++
+      this.#dirty.add(member)
+    } else {
+      this.#queuedWrites.add(member)
+    }
     this.#scheduleTick()
+  }
+
+  /** Whether the member's write is waiting for its turn. If so, `onTurn` is called once when the queue advances. */
+  watchQueuedWrite(member: GroupCommitMember, onTurn: () => void): boolean {
+    if (!this.#queuedWrites.has(member)) return false
+    this.#turnWatchers.add(onTurn)
+    return true
   }
 
   /** Calls `append` at the start of the next tick, so that its batches are written in that same tick. */
@@ -132,8 +156,8 @@ export class GroupCommit {
   }
 
   /**
-   * Runs `append` and writes its batches immediately. The sync also starts immediately, unless one is already in
-   * progress.
+   * Runs `append` and writes its batches immediately, except those that must wait for their turn. The sync also starts
+   * immediately, unless one is already in progress.
    */
   commitImmediately(append: () => void): void {
     this.#isImmediate = true
@@ -142,6 +166,7 @@ export class GroupCommit {
     } finally {
       this.#isImmediate = false
       if (this.#failure === null && this.#dirty.size > 0 && this.#writeDirty() && !this.#isSyncing) this.#startSync()
+      if (!this.#queuedWrites.isEmpty) this.#scheduleTick()
     }
   }
 
@@ -195,8 +220,7 @@ export class GroupCommit {
     if (this.#failure !== null) return
     this.#failure = { error }
     const members = new Set([...this.#dirty, ...this.#written, ...this.#syncing, ...this.#acknowledged])
-    for (const queue of this.#queued.values()) for (const member of queue) members.add(member)
-    this.#queued.clear()
+    for (const queue of [this.#queuedWrites, this.#queuedSyncs]) queue.moveTo(members, Infinity)
     this.#dirty.clear()
     this.#written.clear()
     this.#syncing = []
@@ -220,6 +244,7 @@ export class GroupCommit {
       this.#watchers.clear()
     }
     for (const member of this.#acknowledged.splice(0)) member.settle()
+    if (!this.#queuedWrites.isEmpty && this.#openingCount < OPENING_MEMBERS_MAX) this.#admitQueuedWrites()
     const isQuiet = this.#dirty.size === 0
     if (!isQuiet && !this.#writeDirty()) return
     // Writes that arrive during a sync accumulate until it ends.
@@ -227,6 +252,13 @@ export class GroupCommit {
     this.#ticks++
     if (!isQuiet && this.#ticks < ROUND_TICKS_MAX) this.#scheduleTick()
     else this.#startSync()
+  }
+
+  #admitQueuedWrites(): void {
+    this.#openingCount += this.#queuedWrites.moveTo(this.#dirty, OPENING_MEMBERS_MAX - this.#openingCount)
+    const watchers = [...this.#turnWatchers]
+    this.#turnWatchers.clear()
+    for (const onTurn of watchers) onTurn()
   }
 
   #writeDirty(): boolean {
@@ -246,21 +278,15 @@ export class GroupCommit {
     for (const member of this.#written) {
       if (!member.needsOwnSync) continue
       this.#written.delete(member)
-      this.#queued.getOrInsertComputed(folderOf(member.folder), () => new Set()).add(member)
+      this.#queuedSyncs.add(member)
     }
-    for (let count = 0; count < OWN_SYNC_MEMBERS_MAX && this.#queued.size > 0; count++) {
-      const [[parent, queue]] = this.#queued
-      const [member] = queue
-      queue.delete(member)
-      this.#written.add(member)
-      this.#queued.delete(parent)
-      if (queue.size > 0) this.#queued.set(parent, queue)
-    }
+    this.#queuedSyncs.moveTo(this.#written, OWN_SYNC_MEMBERS_MAX)
   }
 
   #startSync(): void {
-    if (this.#written.size > OWN_SYNC_MEMBERS_MAX || this.#queued.size > 0) this.#limitOwnSyncs()
+    if (this.#written.size > OWN_SYNC_MEMBERS_MAX || !this.#queuedSyncs.isEmpty) this.#limitOwnSyncs()
     this.#ticks = 0
+    this.#openingCount = 0
     const round: GroupCommitRound = { files: [], folders: new Set() }
     const idle: GroupCommitMember[] = []
     for (const member of this.#written) (member.beginSync(round) ? this.#syncing : idle).push(member)
@@ -296,12 +322,16 @@ export class GroupCommit {
   }
 
   #continueOrIdle(): void {
-    if (this.#dirty.size > 0 || this.#written.size > 0 || this.#queued.size > 0) this.#scheduleTick()
+    if (this.#dirty.size > 0 || this.#written.size > 0 || this.#isAnyQueued) this.#scheduleTick()
     else if (this.#idle.length > 0) for (const waiter of this.#idle.splice(0)) waiter.resolve()
+  }
+
+  get #isAnyQueued(): boolean {
+    return !this.#queuedWrites.isEmpty || !this.#queuedSyncs.isEmpty
   }
 
   #isQuiet(): boolean {
     const isAnyLeft = this.#dirty.size > 0 || this.#written.size > 0 || this.#acknowledged.length > 0
-    return !isAnyLeft && this.#queued.size === 0 && !this.#isSyncing && this.#lateAppends.length === 0
+    return !isAnyLeft && !this.#isAnyQueued && !this.#isSyncing && this.#lateAppends.length === 0
   }
 }

@@ -9,6 +9,7 @@ class RecordingCommitMember implements GroupCommitMember {
   readonly file: DiskFile
   folder = ''
   hasFolder = false
+  opensFiles = false
 
   constructor(
     readonly name: string,
@@ -153,4 +154,16 @@ test('the caller of a failed sync does not resume in a process that has halted',
   const synced = commits.syncNow([a.file], []).finally(() => story.push('resumed'))
   expect(() => clock.run(synced)).toThrow()
   expect([disk.isDead, story]).toEqual([true, ['sync a']])
+})
+
+test('writes that open files take turns by topic, eight in each round', () => {
+  const { clock, disk, commits, story, a, b } = rig()
+  for (let i = 0; i < 40; i++)
+    commits.add(Object.assign(new RecordingCommitMember(`w${i}`, disk, story), { folder: `w/${i}`, opensFiles: true }))
+  commits.add(a)
+  commits.add(Object.assign(b, { folder: 'b/0', opensFiles: true }))
+  clock.run(commits.idle())
+  const rounds = story.filter((line) => line.startsWith('sync ')).map((line) => line.split(' ').slice(1))
+  expect(rounds.map(({ length }) => length)).toEqual([9, 8, 8, 8, 8, 1])
+  expect(['a', 'b'].map((name) => rounds.findIndex((round) => round.includes(name)))).toEqual([0, 1])
 })

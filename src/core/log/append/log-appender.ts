@@ -175,6 +175,10 @@ export class LogAppender implements GroupCommitMember {
     if (config.flush === 'os') this.#acknowledge(this.writer.written.end)
   }
 
+  get opensFiles(): boolean {
+    return this.#pending.length > 0 && this.writer.opensFiles(this.#pending[0], this.#owner.config)
+  }
+
   get needsOwnSync(): boolean {
     return !this.#skipsSync && this.writer.needsOwnSync
   }

@@ -84,6 +84,14 @@ export class SegmentWriter {
     return false
   }
 
+  /** Estimates, without reading the disk, whether writing `batch` would create or open a file. */
+  opensFiles(batch: Uint8Array, { segmentBytes, segmentMs }: LogConfig): boolean {
+    const segment = this.#active
+    if (segment === null || this.#epochs.isDirty || segment.bytes + batch.length > segmentBytes) return true
+    const startedAt = Number.isNaN(segment.firstAppendedAt) ? segment.lastAppendedAt : segment.firstAppendedAt
+    return Number.isNaN(startedAt) || (segmentMs >= 0 && appendedAtOf(batch, 0) - startedAt >= segmentMs)
+  }
+
   get hasUnsyncedSealed(): boolean {
     for (const segment of this.#unsynced) if (segment !== this.#active) return true
     return false
