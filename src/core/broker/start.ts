@@ -666,9 +666,9 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     },
   )
   // A broker with a hung disk cannot store the metadata that replaces it, so it releases its clients by itself.
-  member.onDiskHung((isHung) => {
-    replicas.setSuspended(isHung).catch((error: unknown) => halt('failed to suspend or resume the leaders', error))
-    if (isHung) waiting.expireAll()
+  member.onWithdrawal((isWithdrawn) => {
+    replicas.setSuspended(isWithdrawn).catch((error: unknown) => halt('failed to suspend or resume the leaders', error))
+    if (isWithdrawn) waiting.expireAll()
   })
   repairs.start()
   const { deferredPartitionsMin = DEFERRED_PARTITIONS_MIN } = settings

@@ -25,7 +25,7 @@ interface ImpairmentMonitorDeps {
   readonly metadata: MetadataService
   readonly timers: Timers
   readonly events: EventLogger
-  readonly onDiskHung: (isHung: boolean) => void
+  readonly onWithdrawal: (isWithdrawn: boolean) => void
 }
 
 /** The number of readings for which a suspicion lasts, and for which the vitals of a peer stay valid. */
@@ -45,6 +45,7 @@ export class ImpairmentMonitor implements PeerListener {
   #readAtMs = 0
   #suspectedUntil = 0
   #transferredAtMs = -Infinity
+  #isWithdrawn = false
 
   constructor(deps: ImpairmentMonitorDeps) {
     this.#deps = deps
@@ -52,9 +53,19 @@ export class ImpairmentMonitor implements PeerListener {
     this.#task = new PeriodicTask(deps.timers, READING_INTERVAL_MS, () => this.#takeReading())
   }
 
-  /** This broker's own verdict. The metadata reflects it after the next heartbeat. */
+  /** This broker's own verdict. */
   get cause(): ImpairmentCause | null {
     return this.#judge.cause
+  }
+
+  /** Whether the disk hangs and other brokers can take over. If they cannot, this broker serves what it still can. */
+  get isWithdrawn(): boolean {
+    return this.#isWithdrawn
+  }
+
+  /** The verdict for heartbeats. One that the quorum cannot commit would block the heartbeats of all brokers. */
+  get reportedCause(): ImpairmentCause | null {
+    return this.cause === 'disk-hung' && !this.#isWithdrawn ? null : this.cause
   }
 
   start(): void {
@@ -105,7 +116,12 @@ export class ImpairmentMonitor implements PeerListener {
         lagMs,
       })
     }
-    if ((cause === 'disk-hung') !== (before === 'disk-hung')) this.#deps.onDiskHung(cause === 'disk-hung')
+    // A withdrawal lasts as long as the hang, because this broker cannot learn which roles it has lost.
+    const isWithdrawn = cause === 'disk-hung' && (this.#isWithdrawn || metadata.quorum.hasMajorityOfOthers)
+    if (isWithdrawn !== this.#isWithdrawn) {
+      this.#isWithdrawn = isWithdrawn
+      this.#deps.onWithdrawal(isWithdrawn)
+    }
     if (isUnfit || cause !== null) this.#handOverController()
   }
 

@@ -84,7 +84,7 @@ export class ClusterMember {
   readonly #deps: ClusterMemberDeps
   readonly #registration: BrokerRegistration
   readonly #monitor: ImpairmentMonitor | undefined
-  readonly #hangListeners: ((isHung: boolean) => void)[] = []
+  readonly #withdrawalListeners: ((isWithdrawn: boolean) => void)[] = []
   #isStarting = true
 
   constructor(deps: ClusterMemberDeps) {
@@ -103,17 +103,18 @@ export class ClusterMember {
     this.forwarding = new CommandForwarder({ nodeId, peers, timers, random, metadata, failures, admits, ...deciders })
     const { vitals } = deps
     const sessionTimeoutMs = cluster?.sessionTimeoutMs ?? BROKER_SESSION_TIMEOUT_MS
-    const onDiskHung = (isHung: boolean): void => {
-      for (const listener of this.#hangListeners) listener(isHung)
+    const onWithdrawal = (isWithdrawn: boolean): void => {
+      for (const listener of this.#withdrawalListeners) listener(isWithdrawn)
     }
     this.#monitor =
-      vitals && new ImpairmentMonitor({ nodeId, sessionTimeoutMs, vitals, peers, metadata, timers, events, onDiskHung })
+      vitals &&
+      new ImpairmentMonitor({ nodeId, sessionTimeoutMs, vitals, peers, metadata, timers, events, onWithdrawal })
     this.#registration = new BrokerRegistration({
       nodeId,
       directoryId,
       site: { address: cluster?.address ?? '', rack: cluster?.rack ?? null },
       sessionTimeoutMs,
-      impairment: () => this.impairment,
+      impairment: () => this.#monitor?.reportedCause ?? null,
       metadata,
       forwarding: this.forwarding,
       ...deciders,
@@ -139,9 +140,14 @@ export class ClusterMember {
     return this.#monitor?.cause ?? null
   }
 
-  /** Adds a listener that is called when the impairment `disk-hung` begins and ends. */
-  onDiskHung(listener: (isHung: boolean) => void): void {
-    this.#hangListeners.push(listener)
+  /** Whether this broker sends its clients away, because its disk hangs and other brokers can take over. */
+  get isWithdrawn(): boolean {
+    return this.#monitor?.isWithdrawn ?? false
+  }
+
+  /** Adds a listener that is called when `isWithdrawn` changes. */
+  onWithdrawal(listener: (isWithdrawn: boolean) => void): void {
+    this.#withdrawalListeners.push(listener)
   }
 
   /** The node id of the last known controller, or null if none is known. */

@@ -214,6 +214,12 @@ export class RaftDriver implements RaftStoreListener {
     return this.#raft !== null && 2 * this.#successors(this.#raft).length > this.#raft.voters.length
   }
 
+  /** Whether the other connected voters make up a majority. */
+  get hasMajorityOfOthers(): boolean {
+    const voters = this.#raft?.voters ?? []
+    return 2 * voters.filter((voter) => this.#connected.has(voter)).length > voters.length
+  }
+
   #successors(raft: Raft): ReplicaId[] {
     return raft.voters.filter(
       (voter) =>

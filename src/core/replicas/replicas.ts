@@ -263,14 +263,14 @@ export class ReplicaManager {
     return updates.length === topics.length
   }
 
-  /** Suspends or resumes the leaders of replicated partitions. Suspending them does not wait for the disk. */
+  /** Suspends or resumes the leaders that an in-sync follower can replace. Suspending them does not wait for the disk. */
   setSuspended(isSuspended: boolean): Promise<void> {
     return this.#suspensions.run(() => (isSuspended ? this.#suspend() : this.#resume()))
   }
 
   #suspend(): Promise<void> {
     return forEachTimeSliced(this.#options.world.clock, this.#partitions.values(), (held) => {
-      const led = [...held.values()].filter(({ replica }) => replica?.isReplicated === true)
+      const led = [...held.values()].filter(({ replica }) => replica !== null && replica.inSyncCount > 1)
       for (const one of led) one.suspend()
       this.#suspended.push(...led)
       if (led.length > 0) this.#publishRoute(this.#planUpdate(led[0].topic))

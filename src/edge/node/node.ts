@@ -228,8 +228,8 @@ export async function serve(config: Config): Promise<void> {
     config,
   )
   sockets.openToClients(push)
-  broker.member.onDiskHung((isHung) => {
-    if (isHung) push.dismissClients()
+  broker.member.onWithdrawal((isWithdrawn) => {
+    if (isWithdrawn) push.dismissClients()
   })
   registerAllMetrics(metrics, broker, disk, link, config)
   metrics.gauge('naru_http_connections', () => connections.count)

@@ -98,7 +98,7 @@ async function getReadiness(
   if (phase === 'starting')
     return problemResponse(new Problem('shutting-down', 'The broker is starting and still recovering its logs'))
   if (broker.member.controller === null) return problemResponse(refusalToProblem({ kind: 'no-controller' }))
-  if (broker.member.impairment === 'disk-hung') return problemResponse(hungDiskProblem())
+  if (broker.member.isWithdrawn) return problemResponse(hungDiskProblem())
   if (broker.member.isAwaitingVoters) {
     const detail =
       'The cluster is forming and has fewer than three voters. Start all brokers that are listed in --seeds.'

@@ -2,7 +2,10 @@
 // faults, use `scripts/sim --world cluster --impairments --seeds 1..300`.
 
 import { expect, test } from 'bun:test'
+import type { Broker } from '../../../src/core/broker/index.ts'
 import { isImpaired } from '../../../src/core/cluster/index.ts'
+import type { FetchSession } from '../../../src/core/fetch/index.ts'
+import { buildFetchRequest, drainFetchSession } from '../../support/broker-rig.ts'
 import { ClusterSimulation } from './cluster.ts'
 import { ImpairmentScenario, LASTING_FAULTS } from './impairments.ts'
 import { PROBE_TOPIC } from './lasting-cuts.ts'
@@ -140,4 +143,27 @@ test.each([
   cluster.pass(5_000)
   expect([hosts(), partitions().every(({ isr }) => isr.length === 3)]).toEqual([!isRebuilt, isRebuilt])
   expect(partitions('single').filter(({ leader }) => leader === null)).toMatchObject([{ replicas: [4] }])
+})
+
+test.each([
+  ['the controller of two brokers', 2, 0],
+  ['the controller while a third voter is down', 3, 0],
+  ['another voter while a third is down', 3, 1],
+])('a broker with a hung disk keeps serving reads if it cannot be replaced: %s', (_, count, index) => {
+  const { cluster, scenario, brokers } = startCluster({ brokers: count })
+  scenario.probe([brokers[0]], 500)
+  brokers[2]?.end(null)
+  cluster.pass(4_000)
+  const running = brokers.slice(0, 2).map(({ life }) => life!.broker!)
+  const read = async (broker: Broker) =>
+    drainFetchSession((await broker.openFetch(buildFetchRequest(PROBE_TOPIC))) as FetchSession)
+  const before = cluster.finish(read(running[0]))
+  brokers[index].isDiskHung = true
+  const writing = scenario.probes.write(running[0], 0)
+  cluster.pass(8_000)
+  expect(running[index].member.impairment).toBe('disk-hung')
+  for (const broker of running) expect([cluster.finish(read(broker)), broker.member.hasLease]).toEqual([before, true])
+  brokers[index].isDiskHung = false
+  cluster.finish(writing)
+  expect(scenario.probe(brokers.slice(0, 2), 1_000)).toEqual([])
 })

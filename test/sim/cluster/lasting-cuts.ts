@@ -73,7 +73,7 @@ export class LastingCutScenario {
     const cluster = this.#cluster
     const { brokers } = cluster
     const broker = brokers[0].life!.broker!
-    const voters = brokers.length >= 5 ? 5 : 3
+    const voters = [5, 3, 1].find((count) => count <= brokers.length)
     cluster.until('the quorum is complete', 30_000, () => broker.member.voters.length === voters)
     cluster.ledger.ask(PROBE_TOPIC)
     cluster.finish(broker.submit({ kind: 'create-topic', name: PROBE_TOPIC, partitions: brokers.length }))
@@ -88,7 +88,9 @@ export class LastingCutScenario {
       cluster.pass(500)
     }
     cluster.until('the probed partitions are in sync', 30_000, () =>
-      [...this.#partitions(PROBE_TOPIC), ...this.#partitions(QUEUES_TOPIC)].every(({ isr }) => isr.length === 3),
+      [...this.#partitions(PROBE_TOPIC), ...this.#partitions(QUEUES_TOPIC)].every(
+        ({ isr }) => isr.length === Math.min(3, brokers.length),
+      ),
     )
     cluster.pass(5_000)
   }

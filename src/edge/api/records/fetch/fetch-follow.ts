@@ -92,7 +92,7 @@ async function runFollowLoop(
     // event loop and prevent data from other brokers from arriving.
     if (gathered.scannedBytes > 0 || session.ready() !== null) continue
     const wake = await session.wait(path.broker.monotonicMs() + path.heartbeatMs)
-    if (wake === 'deadline' && path.broker.member.impairment !== 'disk-hung') lines.writeHeartbeat()
+    if (wake === 'deadline' && !path.broker.member.isWithdrawn) lines.writeHeartbeat()
     else if (wake !== 'advanced') break
   }
   lines.close()
