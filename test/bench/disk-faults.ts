@@ -20,6 +20,7 @@ interface Servers {
 }
 
 const WRITE_TIMEOUT_MS = 1_000
+const WARM_UP_MS = 3_000
 const SYNC_DELAYS_MS = { hung: 600_000, slow: 300 }
 
 async function startNaru(cleanups: AsyncDisposableStack): Promise<Servers> {
@@ -109,6 +110,7 @@ for (const [fault, delayMs] of Object.entries(SYNC_DELAYS_MS)) {
       const servers = await start(cleanups)
       const victim = role === 'leader' ? servers.leader : (servers.leader % 3) + 1
       const write = (): Promise<boolean> => servers.write((victim % 3) + 1)
+      await measure(write, WARM_UP_MS)
       const before = await measure(write, 3_000)
       const injection = ['-e', 'trace=fsync,fdatasync', '-e', `inject=fsync,fdatasync:delay_enter=${delayMs}ms`]
       const strace = Bun.spawn(['strace', '-fqq', '-o', '/dev/null', ...injection, '-p', `${servers.pidOf(victim)}`])
