@@ -74,7 +74,8 @@ abstract class Sender implements SimBrokerClient {
     records: readonly TestRecordInput[],
     fields: Partial<ProduceRequest>,
   ): Promise<ProduceOutcome | string> {
-    const request = buildProduceRequest(topic, fields)
+    const refill = (session: unknown): void => addRecordsToSession(session as ProduceSession, records)
+    const request = buildProduceRequest(topic, { refill, ...fields })
     const opened = await site.broker.openProduce(request)
     if (!(opened instanceof ProduceSession)) return opened.kind
     if (request.streaming) await this.#stream(site, opened, records)
