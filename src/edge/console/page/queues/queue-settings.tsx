@@ -18,6 +18,7 @@ export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: 
   const [edited, setEdited] = useState<SettingField | null>(null)
   const [isDeleting, setDeleting] = useState(false)
   const [isPurging, setPurging] = useState(false)
+  const [warnings, setWarnings] = useState<readonly string[]>([])
   const close = (): void => {
     setEdited(null)
     setPurging(false)
@@ -25,6 +26,11 @@ export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: 
   }
   return (
     <div>
+      {warnings.map((warning) => (
+        <p key={warning} class="notice warn" role="alert">
+          {warning}
+        </p>
+      ))}
       <SettingList
         settings={QUEUE_FIELDS.map((setting) => ({
           name: setting.name,
@@ -43,7 +49,7 @@ export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: 
           </button>
         </p>
       )}
-      {edited !== null && <EditSettingDialog queue={queue} setting={edited} onClose={close} />}
+      {edited !== null && <EditSettingDialog queue={queue} setting={edited} onWarnings={setWarnings} onClose={close} />}
       {isPurging && (
         <ConfirmDialog
           title={`Purge queue ${queue.queue}`}
@@ -84,7 +90,17 @@ export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: 
   )
 }
 
-function EditSettingDialog({ queue, setting, onClose }: { queue: Queue; setting: SettingField; onClose: () => void }) {
+function EditSettingDialog({
+  queue,
+  setting,
+  onWarnings,
+  onClose,
+}: {
+  queue: Queue
+  setting: SettingField
+  onWarnings: (warnings: readonly string[]) => void
+  onClose: () => void
+}) {
   const { name, explanation, parse, pattern, choices, isOptional } = setting
   const [initialText] = useState(() => setting.toText(queue))
   const [text, setText] = useState(initialText)
@@ -96,7 +112,8 @@ function EditSettingDialog({ queue, setting, onClose }: { queue: Queue; setting:
       canSubmit={text !== initialText}
       curl={buildJsonCurlCommand('PUT', queuePath(queue), body)}
       onSubmit={async () => {
-        await sendJson('PUT', queuePath(queue), body)
+        const { warnings = [] } = await sendJson<Queue>('PUT', queuePath(queue), body)
+        onWarnings(warnings)
         onClose()
       }}
       onClose={onClose}
