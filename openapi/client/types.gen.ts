@@ -1497,7 +1497,7 @@ export type Queue = {
      */
     operations?: Array<QueueOperation>;
     /**
-     * Total number of dead jobs that the queue had no memory for, if any. They exist only in the dead-letter topic.
+     * Number of dead jobs whose details did not fit in memory and are only in the dead-letter topic, if any. They can be redriven and discarded, but are not listed and cannot be selected by reason.
      */
     deadEvicted?: number;
     /**
@@ -1751,6 +1751,10 @@ export type QueueOperation = {
      * True if the operation has ended.
      */
     isDone: boolean;
+    /**
+     * What the operation is waiting for, as text. Absent if it is not waiting.
+     */
+    waitingFor?: string;
 };
 
 export type JobList = {
@@ -2025,7 +2029,7 @@ export type Settled = {
      */
     count: number;
     /**
-     * Total number of dead jobs that the queue had no memory for, if any. They exist only in the dead-letter topic.
+     * Number of dead jobs whose details did not fit in memory and are only in the dead-letter topic, if any. They can be redriven and discarded, but are not listed and cannot be selected by reason.
      */
     deadEvicted?: number;
     /**

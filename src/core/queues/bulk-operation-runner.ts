@@ -3,7 +3,7 @@
 
 import { limits } from '../base/index.ts'
 import type { FetchSessionDependencies } from '../fetch/index.ts'
-import { readRecordsAtOffsets } from '../redelivery/index.ts'
+import { readRecordsFrom } from '../redelivery/index.ts'
 import type { Timers } from '../timers/index.ts'
 import { stateSelectedBy } from './machine/bulk-steps.ts'
 import type { BulkStepCommand, QueueId } from './machine/commands.ts'
@@ -21,6 +21,7 @@ export const DEAD_LETTER_POLL_INTERVAL_MS = 20
 const COPY_WAIT_MS = 200
 const MEMORY_WAIT_MS = 200
 const RESUME_DELAY_MS = 1_000
+const RECORDS_PER_STEP = 1_000
 /** Maximum number of reads in one step of a redrive. */
 const READS_PER_STEP = 16
 
@@ -92,14 +93,16 @@ export class BulkOperationRunner {
     const isStored = (): boolean => queue.totals?.operations?.some(({ id }) => id === first.id) === true
     const isLarge = queue.partitions
       .values()
-      .some(({ unacknowledgedCounts }) => unacknowledgedCounts.dead > limits.QUEUE_HELD_MAX / 2)
+      .some(
+        ({ unacknowledgedCounts, evicted }) => unacknowledgedCounts.dead + evicted.count > limits.QUEUE_HELD_MAX / 2,
+      )
     const needsMemory = first.action === 'redrive' && selected === undefined
     const mayLackMemory =
       needsMemory &&
       queue.keys.all.size > 0 &&
       queue.partitions
         .values()
-        .some(({ partition, unacknowledgedCounts }) => unacknowledgedCounts.dead > queue.roomForRedrivenKeys(partition))
+        .some(({ partition, unacknowledgedCounts }) => unacknowledgedCounts.dead > queue.roomForRedrive(partition))
     let waitsForCopies = selected === undefined && (isLarge || mayLackMemory || isStored())
     for (let only = selected; ; operation = { ...first, count: operation.count }) {
       const skipped = new Map<number, Set<number>>()
@@ -108,9 +111,9 @@ export class BulkOperationRunner {
         const { partition } = operation.ranges[0]
         let step = await this.#prepareStep(queue, operation, only)
         const blockedAt = waitsForCopies ? step.offsets.findIndex((offset) => isUncopied(queue, partition, offset)) : -1
-        if (blockedAt >= 0) step = endStepAt(step, blockedAt)
+        if (blockedAt >= 0) step = endStepAt(step, blockedAt, 'copies')
         const fullAt = needsMemory ? findFirstWithoutRoom(queue, partition, step.offsets) : -1
-        if (fullAt >= 0) step = endStepAt(step, fullAt)
+        if (fullAt >= 0) step = endStepAt(step, fullAt, 'memory')
         const reply =
           this.#coordinator.queue(queue.name) === queue
             ? await this.#coordinator.submit(step)
@@ -120,12 +123,15 @@ export class BulkOperationRunner {
         operation = reply.operation
         waitsForCopies &&= isStored()
         if (waitsForCopies && blockedAt >= 0) await timers.sleep(COPY_WAIT_MS)
+        if (operation.waitingFor === 'topic') {
+          if (!isStored() && timers.nowMs() >= deadlineMs) return { kind: 'unknown-outcome' }
+          await timers.sleep(RESUME_DELAY_MS)
+        }
         uncopied += reply.uncopied.length
         for (const offset of reply.uncopied)
           skipped.set(partition, (skipped.get(partition) ?? new Set<number>()).add(offset))
         if (
-          fullAt >= 0 &&
-          operation.count < limit &&
+          operation.waitingFor === 'memory' &&
           !(await this.#waitForMemory(queue, partition, isStored() ? Infinity : deadlineMs))
         )
           return { kind: 'unknown-outcome' }
@@ -143,7 +149,7 @@ export class BulkOperationRunner {
   async #waitForMemory(queue: QueueState, partition: number, deadlineMs: number): Promise<boolean> {
     const { timers } = this.#context
     while (timers.nowMs() < deadlineMs) {
-      if (this.#coordinator.queue(queue.name) !== queue || queue.roomForRedrivenKeys(partition) > 0) return true
+      if (this.#coordinator.queue(queue.name) !== queue || queue.roomForRedrive(partition) > 0) return true
       await timers.sleep(MEMORY_WAIT_MS)
     }
     return false
@@ -156,16 +162,27 @@ export class BulkOperationRunner {
     const known = queue.partitions.get(partition)
     let end = Math.min(until, known?.stepEnd(state, from) ?? Infinity)
     const offsets =
-      known?.offsetsIn(state, limits.QUEUE_RECORDS_MAX + 1, {
+      known?.offsetsIn(state, RECORDS_PER_STEP + 1, {
         from,
         until: end,
         isWanted: (offset, record) =>
           (only === undefined || only.get(partition)?.has(offset) === true) &&
           (reason === undefined || reason === (record.reason ?? '')),
       }) ?? []
-    if (offsets.length > limits.QUEUE_RECORDS_MAX) end = offsets.pop()!
+    if (state === 'dead' && reason === undefined && known !== undefined && known.evicted.count > 0) {
+      const evicted =
+        only === undefined
+          ? known.evicted.lowest(RECORDS_PER_STEP + 1, from, end)
+          : [...(only.get(partition) ?? [])].filter(
+              (offset) => offset >= from && offset < end && known.evicted.has(offset),
+            )
+      offsets.push(...evicted)
+      offsets.sort((a, b) => a - b)
+    }
+    if (offsets.length > RECORDS_PER_STEP) end = offsets.splice(RECORDS_PER_STEP)[0]
+    const keyHashes = new Map<number, number | null>()
     const gone = new Set<number>()
-    if (action === 'redrive') end = Math.min(end, await this.#findUndeliverable(queue, partition, offsets, gone))
+    if (action === 'redrive') end = Math.min(end, await this.#readRecords(queue, partition, offsets, gone, keyHashes))
     return {
       kind: 'bulk-step',
       ...queue.name,
@@ -174,40 +191,48 @@ export class BulkOperationRunner {
       offsets: offsets.filter((offset) => offset < end),
       end,
       gone,
+      keyHashes,
     }
   }
 
-  /** Adds the offsets of deleted and expired records to `gone`. Returns the first offset that is left for the next step. */
-  async #findUndeliverable(
+  /**
+   * Adds deleted and expired records to `gone`, and the others to `keyHashes`. Returns the first offset that is left for
+   * the next step.
+   */
+  async #readRecords(
     queue: QueueState,
     partition: number,
     offsets: readonly number[],
     gone: Set<number>,
+    keyHashes: Map<number, number | null>,
   ): Promise<number> {
     const { fetchPath } = this.#context
     const route = fetchPath.route(queue.name.topicId)
     const bounds = { recordsMax: offsets.length, bytesMax: limits.BATCH_BYTES_MAX, takesExpired: false }
     let left = offsets
     for (let reads = 0; reads < READS_PER_STEP && left.length > 0; reads++) {
+      if (reads > 0) await fetchPath.waiting.yieldToEventLoop()
+      const wanted = { ...bounds, tags: null, offsets: new Set(left), isKeyed: true }
       const slice =
-        route?.has(partition) === true ? await readRecordsAtOffsets(fetchPath, route, partition, left, bounds) : null
+        route?.has(partition) === true ? await readRecordsFrom(fetchPath, route, partition, left[0], wanted) : null
       if (slice === null) return Infinity
-      const found = new Set(slice.offsets)
-      for (const offset of left) if (offset < slice.nextOffset && !found.has(offset)) gone.add(offset)
+      for (const [i, offset] of slice.offsets.entries()) keyHashes.set(offset, slice.keyHashes[i])
+      for (const offset of left) if (offset < slice.nextOffset && !keyHashes.has(offset)) gone.add(offset)
       left = left.filter((offset) => offset >= slice.nextOffset)
     }
     return left.at(0) ?? Infinity
   }
 }
 
-function endStepAt(step: BulkStepCommand, index: number): BulkStepCommand {
-  return { ...step, offsets: step.offsets.slice(0, index), end: step.offsets[index] }
+function endStepAt(step: BulkStepCommand, index: number, waitingFor: BulkOperation['waitingFor']): BulkStepCommand {
+  return { ...step, offsets: step.offsets.slice(0, index), end: step.offsets[index], waitingFor }
 }
 
-/** Returns the index of the first dead record whose key does not fit in memory, or -1 if all keys fit. */
+/** Returns the index of the first dead record whose state or key does not fit in memory, or -1 if all fit. */
 function findFirstWithoutRoom(queue: QueueState, partition: number, offsets: readonly number[]): number {
-  let room = queue.roomForRedrivenKeys(partition)
+  let room = queue.roomForRedrive(partition)
   return offsets.findIndex((offset) => {
+    if (queue.partitions.get(partition)?.evicted.has(offset) === true) return room-- <= 0
     const keyHash = queue.partitions.get(partition)?.at(offset)?.keyHash
     return keyHash !== undefined && !queue.keys.all.has(keyHash) && room-- <= 0
   })

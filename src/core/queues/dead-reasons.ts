@@ -10,7 +10,7 @@ const REASONS_MAX = 20_000
 export interface DeadReasonCounts {
   /** The most frequent reasons, most frequent first. */
   readonly reasons: readonly { readonly reason: string; readonly count: number }[]
-  /** Number of dead records with any other reason. */
+  /** Number of dead records with any other reason, or whose reason was evicted. */
   readonly otherCount: number
 }
 
@@ -20,7 +20,7 @@ export async function countDeadReasons(
   yieldToEventLoop: () => Promise<void>,
 ): Promise<DeadReasonCounts> {
   const counts = new Map<string, number>()
-  let otherCount = 0
+  let otherCount = queue.evictedCount
   await visitDeadRuns(queue, yieldToEventLoop, ({ reason, count }) => {
     const known = counts.get(reason ?? '')
     if (known !== undefined || counts.size < REASONS_MAX) counts.set(reason ?? '', (known ?? 0) + count)

@@ -618,7 +618,8 @@ export class QueueService implements CoordinatorServiceLifecycle {
       ranges,
     }
     const result = await coordinator.bulk.start(queue, operation, records && groupOffsetsByPartition(records))
-    return 'kind' in result || action !== 'redrive' ? result : { ...result, deadEvicted: queue.totals?.evicted }
+    const skipsEvicted = action !== 'retry' && reason !== undefined && queue.evictedCount > 0
+    return 'kind' in result || !skipsEvicted ? result : { ...result, deadEvicted: queue.evictedCount }
   }
 
   /** Pauses while dead-letter copies are in progress. Returns false if the deadline has passed. */

@@ -74,7 +74,7 @@ export interface BulkResult {
   readonly isMore: boolean
   /** The id of the operation, if it continues in the background. */
   readonly operation?: string
-  /** For a redrive, the total number of dead records that the queue has left to the dead-letter topic. */
+  /** Number of dead records that a selection by reason has skipped, because their reasons were evicted. */
   readonly deadEvicted?: number | undefined
 }
 

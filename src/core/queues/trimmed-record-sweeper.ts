@@ -134,7 +134,9 @@ export class TrimmedRecordSweeper implements TimerListener {
       next,
       logStartOffset,
     })
-    return reply.kind === 'taken' && gone.some((offset) => state!.at(offset) === undefined)
+    return (
+      reply.kind === 'taken' && gone.some((offset) => state!.at(offset) === undefined && !state!.evicted.has(offset))
+    )
   }
 
   /** Returns the offsets of tracked records that can no longer be delivered. */
@@ -146,7 +148,7 @@ export class TrimmedRecordSweeper implements TimerListener {
   ): Promise<number[]> {
     const { deadLetterExpired } = queue.record!.settings
     const isCompacted = route.config.cleanup !== 'delete'
-    const gone: number[] = []
+    const gone = state.evicted.lowest(OFFSETS_MAX, 0, logStartOffset)
     for (const one of SWEPT_STATES) {
       const offsets = state.offsetsIn(one, OFFSETS_MAX)
       gone.push(...offsets.filter((offset) => offset < logStartOffset))

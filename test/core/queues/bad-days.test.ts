@@ -78,16 +78,73 @@ test('the largest queue stops at the memory budget, and leaves room for another'
   })
 })
 
-test('a redrive reports the dead jobs that did not fit in memory', () => {
+/** Runs `check` on a queue with 60 dead jobs from offset 1,000 on, of which 55 are evicted. */
+function withEvictedJobs(settings: Partial<QueueSettings>, check: (rig: QueueRig) => void): void {
   withLimits({ QUEUE_HELD_MAX: 10 }, () => {
-    const rig = start({}, { settings: { budgets: { queueStateBytesMax: 0 } } })
-    add(rig, 6)
-    drain(rig, REJECT)
-    rig.pass(2_000)
-    expect(rig.run(rig.broker.queues.settleDead(JOBS_QUEUE, 'redrive', Infinity))).toMatchObject({
-      count: 5,
-      deadEvicted: 1,
+    const rig = new QueueRig({ settings: { budgets: { queueStateBytesMax: 0 } } }).start().create('jobs')
+    add(rig, 1_000)
+    add(rig.put(settings, 'latest'), 60, (i) => `key${i % 3}`)
+    while (drain(rig, REJECT) > 0) rig.pass(2_000)
+    expect(describeQueue(rig.restart())).toMatchObject({ evictedCount: 55, places: [{ held: { dead: 60 } }] })
+    check(rig)
+  })
+}
+
+test.each<Partial<QueueSettings>>([{ deleteDone: true }, { fair: true, inFlightPerKeyMax: 1 }, { order: 'key' }])(
+  'a redrive returns each evicted job once, although the jobs die again and the broker crashes (%j)',
+  (settings) => {
+    withEvictedJobs(settings, (rig) => {
+      rig.run(rig.broker.queues.settleDead(JOBS_QUEUE, 'redrive', Infinity))
+      expect(describeQueue(rig).totals?.operations).toMatchObject([{ waitingFor: 'memory' }])
+      const offsets: number[] = []
+      for (let round = 0; round < 30; round++) {
+        const jobs = (round === 2 ? rig.crash() : rig).receive()
+        if (settings.deleteDone !== true) expect(new Set(jobs.map(({ value }) => value)).size).toBe(jobs.length)
+        offsets.push(...jobs.map(({ offset }) => offset))
+        rig.settle(jobs, REJECT)
+        rig.pass(500)
+      }
+      expect(offsets.sort((a, b) => a - b)).toEqual(Array.from({ length: 60 }, (_, i) => 1_000 + i))
+      expect(describeQueue(rig).totals?.operations).toMatchObject([{ count: 60, ranges: [] }])
     })
+  },
+)
+
+test('a selection by reason reports the evicted jobs, which hold back deleteDone and can be selected by offset', () => {
+  withEvictedJobs({ deleteDone: true }, (rig) => {
+    const { queues } = rig.broker
+    const discarded = rig.run(queues.settleDead(JOBS_QUEUE, 'discard-dead', Infinity, { reason: 'down' }))
+    expect(discarded).toMatchObject({ count: 5, deadEvicted: 55 })
+    rig.pass(10_000)
+    const records = [999, 1_059].map((offset) => ({ partition: 0, offset }))
+    expect(rig.run(queues.settleDead(JOBS_QUEUE, 'redrive', Infinity, { records }))).toMatchObject({ count: 1 })
+    expect(rig.receive()).toMatchObject([{ offset: 1_059, attempt: 1 }])
+  })
+})
+
+test.each<[string, (broker: QueueRig['broker']) => Promise<unknown>]>([
+  ['discard', ({ queues }) => queues.settleDead(JOBS_QUEUE, 'discard-dead', Infinity)],
+  ['purge', ({ queues }) => queues.purge(JOBS_QUEUE)],
+  ['deletion', ({ queues }) => queues.delete(JOBS_QUEUE)],
+  ['trim', (broker) => broker.trim('jobs', 0, 1_060)],
+])('a %s removes evicted jobs', (_, remove) => {
+  withEvictedJobs({}, (rig) => {
+    rig.run(remove(rig.broker))
+    rig.pass(11_000)
+    expect(rig.broker.queues.stateBytes).toBe(0)
+    expect(describeQueue(rig.restart().put()).evictedCount).toBe(0)
+  })
+})
+
+test('a queue forgets the evicted jobs whose offsets are reused after a power loss', () => {
+  withLimits({ QUEUE_HELD_MAX: 10 }, () => {
+    const rig = new QueueRig({ settings: { budgets: { queueStateBytesMax: 0 } } }).start()
+    add(rig.create('jobs', 1, { flush: 'os' }).create('jobs.q.dead').put(), 10)
+    drain(rig, REJECT)
+    while (describeQueue(rig).evictedCount === 0) rig.pass(1)
+    add(rig.crash(loseAllUnsynced), 20)
+    expect(drain(rig)).toBe(20)
+    expect(describeQueue(rig).places[0].held.dead).toBe(0)
   })
 })
 

@@ -3,6 +3,7 @@
 
 import type { BulkStepCommand } from './commands.ts'
 import type { DecisionContext, QueueDecision } from './decision.ts'
+import { NO_KEY_HASH } from './key-index.ts'
 import { isAwaitingDeadLetterCopy, type QueueState } from './queue.ts'
 import { type BulkOperation, ZERO_QUEUE_TOTALS } from './totals.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
@@ -25,11 +26,22 @@ export function decideBulkStep(
   const draft = new UnacknowledgedRecordChangeSet(queue)
   const uncopied: number[] = []
   let { count } = step.operation
-  let from = step.end
+  let { end: from, waitingFor } = step
+  const evicted = action === 'retry' ? undefined : queue.partitions.get(partition)?.evicted
   for (const offset of step.offsets) {
-    if (draft.isFull || count === limit) {
+    const isEvicted = evicted?.has(offset) === true
+    const isRestored = isEvicted && action === 'redrive' && !step.gone.has(offset)
+    const isUnread = isRestored && step.keyHashes?.has(offset) !== true
+    if (draft.isFull || count === limit || isUnread) {
       from = offset
+      waitingFor = isUnread ? 'topic' : undefined
       break
+    }
+    if (isEvicted) {
+      draft.setEvicted(partition, offset, false)
+      if (isRestored) draft.set(partition, offset, restoredState(queue, step.keyHashes?.get(offset) ?? null))
+      if (!step.gone.has(offset)) count++
+      continue
     }
     const record = draft.get(partition, offset)
     if (record?.state !== stateSelectedBy(action)) continue
@@ -41,7 +53,7 @@ export function decideBulkStep(
     }
   }
   if (from < until) ranges.unshift({ partition, from, until })
-  const operation = { ...step.operation, count, ranges }
+  const operation = { ...step.operation, count, ranges, waitingFor: count < limit ? waitingFor : undefined }
   const records = draft.records()
   const { operations: before = [], ...totals } = queue.totals ?? ZERO_QUEUE_TOTALS
   const isRunning = ranges.length > 0 && count < limit
@@ -53,6 +65,12 @@ export function decideBulkStep(
     records.push({ kind: 'totals', ...queue.name, totals: { ...totals, operations } })
   }
   return { records, reply: { kind: 'bulk-stepped', operation, uncopied } }
+}
+
+function restoredState({ record }: QueueState, keyHash: number | null): UnacknowledgedRecord {
+  const { order, fair } = record!.settings
+  if (order === 'key') return readyState(keyHash ?? undefined)
+  return readyState(fair ? (keyHash ?? NO_KEY_HASH) : undefined)
 }
 
 /** A redriven record restarts at attempt 1, while a retried one keeps its attempts. */

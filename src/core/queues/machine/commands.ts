@@ -191,6 +191,10 @@ export interface BulkStepCommand extends QueueId {
   readonly end: number
   /** Those of `offsets` that can no longer be delivered. They are removed and are not counted. */
   readonly gone: ReadonlySet<number>
+  /** The key hashes of the records that were read, by offset. A redrive stops at an evicted record that is missing. */
+  readonly keyHashes?: ReadonlyMap<number, number | null>
+  /** What the operation must wait for at `end`. */
+  readonly waitingFor?: BulkOperation['waitingFor']
 }
 
 /** Reports that the attempt to copy these records to the dead-letter topic has finished. */
@@ -258,6 +262,8 @@ export interface QueueView extends QueueId {
   readonly places: readonly QueuePartitionPosition[]
   /** Whether a fair queue lacks the memory to read further ahead, so that unread records wait in offset order. */
   readonly isFairnessLimited: boolean
+  /** Number of dead records of which the queue has kept only the offset. */
+  readonly evictedCount: number
 }
 
 export interface LeasedRecord {

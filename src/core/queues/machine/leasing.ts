@@ -97,6 +97,8 @@ class LeaseBuilder {
     for (const offset of gone) {
       if (this.draft.isFull) return
       const unacknowledged = this.draft.get(partition, offset)
+      if (this.#queue.partitions.get(partition)?.evicted.has(offset) === true)
+        this.draft.setEvicted(partition, offset, false)
       if (unacknowledged === null || unacknowledged.state === 'leased') continue
       if (isAwaitingDeadLetterCopy(unacknowledged, this.#queue.record!.settings)) continue
       this.draft.set(partition, offset, null)

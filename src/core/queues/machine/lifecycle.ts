@@ -82,6 +82,7 @@ export function decidePutQueue(
     createdAt: now,
     totals,
     isFairnessLimited: false,
+    evictedCount: 0,
     places: starts.map((start) => ({
       ...start,
       isFull: false,
@@ -189,12 +190,13 @@ export function queuePartitionTombstones(
   recordsMax: number,
 ): QueueRecord[] {
   const records: QueueRecord[] = []
-  for (const { partition, nextOffset, blocks } of queue.partitions.values()) {
+  for (const known of queue.partitions.values()) {
+    const { partition, nextOffset } = known
     if (!isDeleted(partition)) continue
     if (nextOffset !== null) records.push({ kind: 'place-removed', ...queue.name, partition })
-    for (const block of blocks.keys()) {
+    for (const tombstone of queue.recordTombstones(known)) {
       if (records.length > recordsMax) return records
-      records.push({ kind: 'block-removed', ...queue.name, partition, block })
+      records.push(tombstone)
     }
   }
   return records

@@ -37,13 +37,13 @@ export function continuePurgeTimer(queue: QueueState): TimerChange<QueueCommand>
 function removeBlocks(queue: QueueState, records: QueueRecord[]): QueueDecision<'continue-purge'> {
   const { isPurging = false, ...settled } = queue.record!
   let left = BLOCKS_PER_DECISION
-  for (const { partition, blocks } of queue.partitions.values()) {
-    for (const block of blocks.keys()) {
+  for (const known of queue.partitions.values()) {
+    for (const tombstone of queue.recordTombstones(known)) {
       if (left-- === 0) {
         if (!isPurging) records.unshift({ ...settled, isPurging: true })
         return { records, reply: { kind: 'purged', isMore: true }, timers: [continuePurgeTimer(queue)] }
       }
-      records.push({ kind: 'block-removed', ...queue.name, partition, block })
+      records.push(tombstone)
     }
   }
   if (isPurging) records.push(settled)

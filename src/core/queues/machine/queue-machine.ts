@@ -194,7 +194,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       case 'time-up':
         return this.#withTotals(queue, decideQueueTimerExpiry(queue, command.timer, context), now)
       case 'dead-copied':
-        return this.#withTotals(queue, decideDeadLetterCopied(queue, command), now)
+        return decideDeadLetterCopied(queue, command, context)
       case 'bulk-step':
         return decideBulkStep(queue, command, context)
       case 'truncate': {
@@ -215,8 +215,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   /** If a decision changes the queue's counters (`totals`), adds a record with the new values to that decision. */
   #withTotals(queue: QueueState, decision: QueueDecision, now: number): QueueDecision {
     const { completed = 0, failed = 0, lost = 0 } = decision.counts ?? {}
-    const evicted = this.#options.hasLevel8() ? (decision.counts?.evicted ?? 0) : 0
-    if (completed + failed + lost + evicted === 0 || !this.#options.supportsControls()) return decision
+    if (completed + failed + lost === 0 || !this.#options.supportsControls()) return decision
     const before = queue.totals ?? ZERO_QUEUE_TOTALS
     const lostBy = lost > 0 ? decision.counts?.lostBy : before.lostBy
     const totals = {
@@ -225,7 +224,6 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       lost: before.lost + lost,
       lostAt: lost > 0 ? now : before.lostAt,
       lostBy,
-      evicted: evicted > 0 ? (before.evicted ?? 0) + evicted : before.evicted,
       operations: before.operations,
     }
     return { ...decision, records: [...decision.records, { kind: 'totals', ...queue.name, totals }] }
@@ -282,6 +280,11 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
           this.#died.set(queueKey(record), queue.name)
         return this.#putBlock(queue, record)
       }
+      case 'evicted':
+        this.bytes -= queue.bytes
+        queue.putEvictedPage(record)
+        this.bytes += queue.bytes
+        return NO_TIMERS
       case 'block-removed':
         return this.#putBlock(queue, { ...record, runs: [] })
       default:
@@ -321,13 +324,14 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     for (const { name, record, totals, partitions } of this.#queues.values()) {
       if (record !== null) records.push(record)
       if (totals !== null) records.push({ kind: 'totals', ...name, totals })
-      for (const { partition, nextOffset, deferred, epoch, lossEpoch, blocks } of partitions.values()) {
+      for (const { partition, nextOffset, deferred, epoch, lossEpoch, blocks, evicted } of partitions.values()) {
         if (nextOffset !== null)
           records.push({
             ...queuePositionRecord(name, partition, nextOffset, deferred, epoch),
             ...lossEpochField(lossEpoch),
           })
         for (const { block, runs } of blocks.values()) records.push({ kind: 'block', ...name, partition, block, runs })
+        for (const [page, bits] of evicted.pages) records.push({ kind: 'evicted', ...name, partition, page, bits })
       }
     }
     return records

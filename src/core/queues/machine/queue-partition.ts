@@ -3,6 +3,7 @@
 
 import { isBugInjected } from '../../base/index.ts'
 import type { QueuePartitionPosition, UnacknowledgedState } from './commands.ts'
+import { EvictedOffsets } from './evicted-offsets.ts'
 import {
   type DeferredKey,
   OFFSETS_PER_QUEUE_BLOCK,
@@ -57,6 +58,8 @@ export class QueuePartition {
   lossEpoch = 0
   readonly blocks = new Map<number, UnacknowledgedOffsetBlock>()
   readonly unacknowledgedCounts: Record<UnacknowledgedState, number> = { ready: 0, leased: 0, waiting: 0, dead: 0 }
+  /** The dead records that are in no block and not in `unacknowledgedCounts`. */
+  readonly evicted = new EvictedOffsets()
   uncopiedCount = 0
   /** Number of copies that the dead-letter topic has rejected since the queue was loaded. It is not stored. */
   refusedCopies = 0
@@ -77,7 +80,7 @@ export class QueuePartition {
   }
 
   get hasNoState(): boolean {
-    return this.nextOffset === null && this.blocks.size === 0
+    return this.nextOffset === null && this.blocks.size === 0 && this.evicted.pages.size === 0
   }
 
   get unacknowledgedCount(): number {
@@ -163,10 +166,11 @@ export class QueuePartition {
     }
     const positions = {
       deferredCount,
-      firstHeld: finite(Math.min(firstLive, firstIn('dead'))),
+      firstHeld: finite(Math.min(firstLive, firstIn('dead'), ...this.evicted.lowest(1))),
       firstLive: finite(firstLive),
     }
-    return { partition, nextOffset: nextOffset ?? 0, ...positions, held: { ...unacknowledgedCounts } }
+    const held = { ...unacknowledgedCounts, dead: unacknowledgedCounts.dead + this.evicted.count }
+    return { partition, nextOffset: nextOffset ?? 0, ...positions, held }
   }
 }
 

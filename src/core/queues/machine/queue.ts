@@ -8,7 +8,7 @@ import { affordableRecords, guaranteedRecords, type MemoryPurpose, STATE_BYTES }
 import type { QueueCommand, QueueId, QueueView } from './commands.ts'
 import { KeyIndex } from './key-index.ts'
 import { QueuePartition, type UnacknowledgedOffsetBlock } from './queue-partition.ts'
-import { type QueueBlockRecord, type QueueSettingsRecord } from './records.ts'
+import type { EvictedPageRecord, QueueBlockRecord, QueueRecord, QueueSettingsRecord } from './records.ts'
 import {
   isSameState,
   rangeOf,
@@ -92,27 +92,32 @@ export class QueueState {
   /**
    * Counts the records that use a partition's guaranteed capacity. Dead records with a copy in the dead-letter topic use
    * only their own share of it. They never leave by themselves, so they would stop the queue when memory becomes scarce.
+   * Pages of evicted offsets have a guarantee of their own, beyond which each counts as a record.
    */
   #countTowardGuarantee(known: QueuePartition | undefined): number {
     if (known === undefined) return 0
     if ((this.record?.settings.deadLetter ?? null) === null) return known.unacknowledgedCount
     const copied = known.unacknowledgedCounts.dead - known.uncopiedCount - known.refusedCopies
-    return known.unacknowledgedCount - Math.max(0, copied - guaranteedRecords('dead'))
+    const surplusPages = Math.max(0, known.evicted.pages.size - limits.QUEUE_HELD_MAX)
+    return known.unacknowledgedCount + surplusPages - Math.max(0, copied - guaranteedRecords('dead'))
   }
 
   /**
-   * Returns the number of keys that a redrive may add to `keys`, which omits dead records. A partition with few live
+   * Returns the number of evicted records, or of keys of dead records, that a redrive may add. A partition with few live
    * records always has room, so a redrive advances as its records are processed.
    */
-  roomForRedrivenKeys(partition: number): number {
+  roomForRedrive(partition: number): number {
     const { ready = 0, leased = 0, waiting = 0 } = this.partitions.get(partition)?.unacknowledgedCounts ?? {}
     const bytes = affordableRecords('dead', this.bytes, this.#host.freeBytes()) * STATE_BYTES.record
-    return Math.max(guaranteedRecords('delivery') - ready - leased - waiting, Math.floor(bytes / STATE_BYTES.key))
+    return Math.max(
+      guaranteedRecords('delivery') - ready - leased - waiting,
+      Math.floor(bytes / (STATE_BYTES.key + STATE_BYTES.record)),
+    )
   }
 
   /** Whether a partition can track no more records. A full partition delivers no new records. */
   isFull(partition: number): boolean {
-    const count = this.partitions.get(partition)?.unacknowledgedCount ?? 0
+    const count = this.#countTowardGuarantee(this.partitions.get(partition))
     return count >= limits.QUEUE_HELD_MAX && this.roomFor('delivery', partition) <= 0
   }
 
@@ -169,6 +174,26 @@ export class QueueState {
       this.keys.replace(partition, removed, added)
     if (partition.hasNoState) this.partitions.delete(number)
     return changes
+  }
+
+  putEvictedPage({ partition: number, page, bits }: EvictedPageRecord): void {
+    const partition = this.partition(number)
+    const pagesBefore = partition.evicted.pages.size
+    partition.evicted.put(page, bits)
+    this.#blockBytes += (partition.evicted.pages.size - pagesBefore) * STATE_BYTES.evictedPage
+    if (partition.hasNoState) this.partitions.delete(number)
+  }
+
+  get evictedCount(): number {
+    let count = 0
+    for (const { evicted } of this.partitions.values()) count += evicted.count
+    return count
+  }
+
+  /** Yields the tombstones that remove all unacknowledged records of a partition. */
+  *recordTombstones({ partition, blocks, evicted }: QueuePartition): Generator<QueueRecord, undefined> {
+    for (const block of blocks.keys()) yield { kind: 'block-removed', ...this.name, partition, block }
+    for (const page of evicted.pages.keys()) yield { kind: 'evicted', ...this.name, partition, page, bits: null }
   }
 
   /** Charges for each record of a range, because a range splits when its records are settled one by one. */
@@ -288,7 +313,8 @@ export class QueueState {
     positions.sort((a, b) => a.partition - b.partition)
     const isFairnessLimited =
       settings.fair && positions.some(({ partition }) => this.roomFor('read-ahead', partition) <= 0)
-    return { ...this.name, settings, createdAt, totals: this.totals, places: positions, isFairnessLimited }
+    const { totals, evictedCount } = this
+    return { ...this.name, settings, createdAt, totals, places: positions, isFairnessLimited, evictedCount }
   }
 }
 

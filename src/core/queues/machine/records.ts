@@ -5,6 +5,7 @@
 //   totals/<topic id>/<queue>                    the numbers of completed, failed and lost records
 //   place/<topic id>/<queue>/<partition>         the queue's position and deferred keys in the partition
 //   block/<topic id>/<queue>/<partition>/<n>     the unacknowledged records among the 64 offsets from n × 64
+//   evicted/<topic id>/<queue>/<partition>/<n>   the evicted dead records among the 1,024 offsets from n × 1,024
 //
 // Names never contain a slash. A record without a value is a tombstone. An unknown field was written by a newer version
 // and makes the record unreadable.
@@ -12,6 +13,7 @@
 import { type Infer, isTopicId, isValidResourceName, schema } from '../../base/index.ts'
 import { type StoredRecord, parseStoredJson, UnreadableRecordError } from '../../machine/index.ts'
 import type { QueueId } from './commands.ts'
+import { isEvictedPage } from './evicted-offsets.ts'
 import { PUSH_SETTINGS, type PushCredentials } from './push-settings.ts'
 import { storedSettings, storedSettingsSchema, withDefaults } from './setting-table.ts'
 import { QUEUE_SETTINGS, type QueueSettings } from './settings.ts'
@@ -104,7 +106,16 @@ export interface QueueBlockRecord extends QueueId, Infer<typeof BLOCK_SCHEMA> {
   readonly block: number
 }
 
+/** A page of `EvictedOffsets`, or its tombstone if `bits` is null. Stored from feature level 8. */
+export interface EvictedPageRecord extends QueueId {
+  readonly kind: 'evicted'
+  readonly partition: number
+  readonly page: number
+  readonly bits: string | null
+}
+
 export type QueueRecord =
+  | EvictedPageRecord
   | QueueSettingsRecord
   | QueuePositionRecord
   | QueueBlockRecord
@@ -194,6 +205,10 @@ export const queueRecordCodec = {
       if (!areWithin(runs, block)) throw new UnreadableRecordError('the offset ranges do not match their block')
       return { kind, topicId, queue, partition, block, runs }
     }
+    if (kind === 'evicted' && numbers.length === 2) {
+      const bits = value === null ? null : parseStoredJson(kind, value, { bits: isEvictedPage }).bits
+      return { kind, topicId, queue, partition, page: block, bits }
+    }
     throw new UnreadableRecordError(`key ${JSON.stringify(names.join('/'))} is not known to this version`)
   },
 }
@@ -213,6 +228,8 @@ function keyOf(record: QueueRecord): string {
     case 'block':
     case 'block-removed':
       return `block/${name}/${record.partition}/${record.block}`
+    case 'evicted':
+      return `evicted/${name}/${record.partition}/${record.page}`
   }
 }
 
@@ -223,6 +240,8 @@ function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
     case 'place-removed':
     case 'block-removed':
       return null
+    case 'evicted':
+      return record.bits === null ? null : encoder.encode(JSON.stringify({ bits: record.bits }))
     case 'totals':
       return encoder.encode(JSON.stringify(record.totals))
     case 'queue': {

@@ -292,11 +292,11 @@ export function decideQueueTimerExpiry(
 export function decideDeadLetterCopied(
   queue: QueueState,
   { receipts, wereCopied }: DeadLetterCopiedCommand,
+  { hasLevel8 }: DecisionContext,
 ): QueueDecision<'dead-copied'> {
   const draft = new UnacknowledgedRecordChangeSet(queue)
   /** The room for dead records that remains in each partition. */
   const rooms = new Map<number, number>()
-  let evicted = 0
   for (const { partition, offset, lease } of receipts) {
     const unacknowledged = draft.get(partition, offset)
     if (unacknowledged?.state !== 'dead' || unacknowledged.lease !== lease || draft.isFull) continue
@@ -307,8 +307,8 @@ export function decideDeadLetterCopied(
     const isSurplus = !hasRoom && deadLetter === null && unacknowledged.reason === TTL_EXPIRED_REASON
     const isRetained = wereCopied ? keepDead && hasRoom : !isSurplus
     rooms.set(partition, isRetained ? room : room + 1)
-    if (wereCopied && keepDead && !hasRoom) evicted++
+    if (wereCopied && keepDead && !hasRoom && hasLevel8) draft.setEvicted(partition, offset, true)
     draft.set(partition, offset, isRetained ? { ...unacknowledged, lease: null } : null)
   }
-  return { records: draft.records(), reply: { kind: 'copies-kept' }, counts: { evicted } }
+  return { records: draft.records(), reply: { kind: 'copies-kept' } }
 }

@@ -12,6 +12,8 @@ const BULK_OPERATION_SCHEMA = {
   limit: optional(isCount),
   /** Number of records that the operation has changed so far. */
   count: isCount,
+  /** What the operation needs before its next step: free memory, copies in the dead-letter topic, or a readable topic. */
+  waitingFor: optional(oneOf('memory', 'copies', 'topic')),
   /** The offsets that remain to be searched. The operation has ended if there are none. */
   ranges: listOf(strictObject({ partition: isCount, from: isCount, until: isCount })),
 }
@@ -30,8 +32,6 @@ export const QUEUE_TOTALS_SCHEMA = {
   lostAt: nullable(isCount),
   /** Set if an accepted data loss caused that increase. Requires feature level 7. */
   lostBy: optional(oneOf('recovery')),
-  /** Number of dead records that the queue had no room for, and left to the dead-letter topic. Requires feature level 8. */
-  evicted: optional(isCount),
   /** The latest bulk operations that took more than one step. Requires feature level 8. */
   operations: optional(listOf(strictObject(BULK_OPERATION_SCHEMA))),
 }

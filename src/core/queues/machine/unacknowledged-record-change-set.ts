@@ -5,6 +5,7 @@
 // A decision must fit in one batch, so the caller checks `isFull` before each change and leaves the rest to the next
 // decision.
 
+import { encodeEvictedPage, evictedPageOf } from './evicted-offsets.ts'
 import type { QueueState } from './queue.ts'
 import {
   OFFSETS_PER_QUEUE_BLOCK,
@@ -23,6 +24,8 @@ const DRAFT_BYTES_MAX = 512 * 1024
 const RUN_BYTES = 260
 /** Maximum JSON size of one character of a failure reason. */
 const CHAR_BYTES = 6
+/** Maximum JSON size of a page of evicted offsets, including its key. */
+const PAGE_BYTES = 600
 
 interface DraftBlock {
   readonly partition: number
@@ -34,6 +37,7 @@ interface DraftBlock {
 export class UnacknowledgedRecordChangeSet {
   readonly #queue: QueueState
   readonly #blocks = new Map<string, DraftBlock>()
+  #evictedPages: Map<string, { partition: number; page: number; offsets: Set<number> }> | null = null
   #bytes = 0
   /** The most recently accessed block, cached because the next offset is probably adjacent. */
   #latest: DraftBlock | null = null
@@ -63,6 +67,20 @@ export class UnacknowledgedRecordChangeSet {
     this.#last = owned
   }
 
+  setEvicted(partition: number, offset: number, isEvicted: boolean): void {
+    const page = evictedPageOf(offset)
+    const key = `${partition}/${page}`
+    this.#evictedPages ??= new Map()
+    let offsets = this.#evictedPages.get(key)?.offsets
+    if (offsets === undefined) {
+      offsets = new Set(this.#queue.partitions.get(partition)?.evicted.offsetsOf(page))
+      this.#evictedPages.set(key, { partition, page, offsets })
+      this.#bytes += PAGE_BYTES
+    }
+    if (isEvicted) offsets.add(offset)
+    else offsets.delete(offset)
+  }
+
   records(): QueueRecord[] {
     const { topicId, queue } = this.#queue.name
     const records: QueueRecord[] = []
@@ -74,6 +92,8 @@ export class UnacknowledgedRecordChangeSet {
         records.push({ kind: 'block-removed', topicId, queue, partition, block })
       }
     }
+    for (const { partition, page, offsets } of this.#evictedPages?.values() ?? [])
+      records.push({ kind: 'evicted', topicId, queue, partition, page, bits: encodeEvictedPage([...offsets]) })
     return records
   }
 

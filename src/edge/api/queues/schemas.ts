@@ -289,12 +289,22 @@ const BusyKeySchema = z
   })
   .openapi('QueueKey')
 
+const OPERATION_WAITS = {
+  memory: 'memory, which workers free by finishing jobs (the limit is --queue-state-bytes-max)',
+  copies: 'dead jobs to be copied to the dead-letter topic',
+  topic: 'a partition of the topic to become readable',
+}
+
 const BulkOperationSchema = z
   .object({
     id: z.string().describe('Id of the operation.'),
     action: z.enum(['redrive', 'discard', 'retry']).describe('What the operation does.'),
     count: Count.describe('Number of jobs that it has changed so far.'),
     isDone: z.boolean().describe('True if the operation has ended.'),
+    waitingFor: z
+      .string()
+      .optional()
+      .describe('What the operation is waiting for, as text. Absent if it is not waiting.'),
   })
   .openapi('QueueOperation')
 
@@ -343,7 +353,8 @@ export const QueueSchema = z
       .optional()
       .describe('The latest operations on many jobs, with their progress.'),
     deadEvicted: Count.optional().describe(
-      'Total number of dead jobs that the queue had no memory for, if any. They exist only in the dead-letter topic.',
+      'Number of dead jobs whose details did not fit in memory and are only in the dead-letter topic, if any. They ' +
+        'can be redriven and discarded, but are not listed and cannot be selected by reason.',
     ),
     ...counts,
     completed: Count.describe('Total number of records that receivers have acknowledged.'),
@@ -504,7 +515,7 @@ export function queueView(
   }
   const about = settingsView(QUEUE_SETTINGS, given, isTopicVisible)
   const isEstimate = partitions.some((partition) => partition.isEstimate)
-  const { completed = 0, failed = 0, lost = 0, evicted, operations } = described.totals ?? {}
+  const { completed = 0, failed = 0, lost = 0, operations } = described.totals ?? {}
   const waiting = sums.backlog === null ? null : sums.backlog + sums.ready
   const jobs = {
     waiting,
@@ -532,13 +543,14 @@ export function queueView(
     lost,
     partitions,
     ...(given.fair && { isFairnessLimited: described.isFairnessLimited }),
-    ...(evicted !== undefined && { deadEvicted: evicted }),
+    ...(described.evictedCount > 0 && { deadEvicted: described.evictedCount }),
     ...(operations && {
-      operations: operations.map(({ id, action, count, ranges }) => ({
+      operations: operations.map(({ id, action, count, ranges, waitingFor }) => ({
         id,
         action: action === 'discard-dead' ? 'discard' : action,
         count,
         isDone: ranges.length === 0,
+        ...(waitingFor && { waitingFor: OPERATION_WAITS[waitingFor] }),
       })),
     }),
   }

@@ -16,6 +16,7 @@ export async function runBulkOperation(
 ): Promise<Settled> {
   const started = await api.call<Settled>('POST', `${queuePath}/${action}`, body)
   let { count } = started
+  const reportedWaits = new Set<string>()
   for (let failures = 0; started.operation !== undefined;) {
     if (process.stderr.isTTY) process.stderr.write(`${formatRecordCount(count)} so far\r`)
     await Bun.sleep(POLL_INTERVAL_MS)
@@ -32,6 +33,10 @@ export async function runBulkOperation(
       )
     count = operation.count
     if (operation.isDone) break
+    const { waitingFor } = operation
+    if (waitingFor === undefined || reportedWaits.has(waitingFor)) continue
+    reportedWaits.add(waitingFor)
+    warn(`the ${action} is waiting for ${waitingFor}`)
   }
   const { deadEvicted } = started
   warnOfEvictedRecords(deadEvicted)
@@ -39,5 +44,8 @@ export async function runBulkOperation(
 }
 
 export function warnOfEvictedRecords(count: number | undefined): void {
-  if (count !== undefined) warn(`${count} dead records did not fit in memory, and are only in the dead-letter topic`)
+  if (count !== undefined)
+    warn(
+      `the details of ${count} dead records are only in the dead-letter topic, so lists and --reason skip them; a redrive without --reason includes them`,
+    )
 }

@@ -276,8 +276,11 @@ async function printQueue(options: QueueCommandOptions, view: QueueView): Promis
   )
   await printActivity(view)
   const { fair, busiestKeys = [], operations = [], deadEvicted, isFairnessLimited } = view
-  for (const { action, count, isDone } of operations)
-    if (!isDone) await print(`${action} in progress: ${formatRecordCount(count)} so far\n`)
+  for (const { action, count, isDone, waitingFor } of operations)
+    if (!isDone)
+      await print(
+        `${action} in progress: ${formatRecordCount(count)} so far${waitingFor === undefined ? '' : `, waiting for ${waitingFor}`}\n`,
+      )
   warnOfEvictedRecords(deadEvicted)
   if (isFairnessLimited === true)
     warn('the queue lacks the memory to read further ahead, so unread records wait in offset order')

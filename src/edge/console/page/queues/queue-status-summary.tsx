@@ -34,9 +34,10 @@ export function QueueStatusSummary({ queue }: { queue: Queue }) {
       ))}
       {queue.operations
         ?.filter(({ isDone }) => !isDone)
-        .map(({ id, action, count }) => (
+        .map(({ id, action, count, waitingFor }) => (
           <p key={id} class="notice" role="status">
             {action === 'discard' ? 'Discarding' : 'Retrying'} jobs: {formatCount(count)} so far.
+            {waitingFor !== undefined && ` Waiting for ${waitingFor}.`}
           </p>
         ))}
       <div class="queue-summary">
@@ -95,7 +96,8 @@ function listWarnings({
     isFairnessLimited === true &&
       'The queue lacks the memory to read further ahead, so unread jobs wait in the order in which they were added.',
     deadEvicted !== undefined &&
-      `The queue had no memory for ${formatCountWithNoun(deadEvicted, 'dead job')}, which only the dead-letter topic has kept.`,
+      `The queue had no memory for the details of ${formatCountWithNoun(deadEvicted, 'dead job')}. Only the dead-letter ` +
+        'topic lists such jobs, but retrying or discarding all dead jobs includes them.',
     lost > 0 &&
       `Retention or a trim request deleted up to ${formatCountWithNoun(lost, 'job')} that the queue had not processed.`,
   ].filter((warning) => warning !== false)

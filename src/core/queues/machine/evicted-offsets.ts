@@ -1,0 +1,68 @@
+// The dead records of one partition for whose state the queue had no memory. Their attempts and reasons are only in the
+// dead-letter topic. That topic cannot tell which of its copies have since been redriven, so the queue keeps a bit for
+// each offset. The bits are stored in pages, as hexadecimal strings.
+
+import { insertRange, lowerBound, removeRange } from './sorted-numbers.ts'
+
+export const OFFSETS_PER_EVICTED_PAGE = 1_024
+
+const PAGE_BYTES = OFFSETS_PER_EVICTED_PAGE / 8
+const PAGE_PATTERN = new RegExp(`^[0-9a-f]{${2 * PAGE_BYTES}}$`)
+
+export function isEvictedPage(value: unknown): value is string {
+  return typeof value === 'string' && PAGE_PATTERN.test(value)
+}
+
+export function evictedPageOf(offset: number): number {
+  return Math.floor(offset / OFFSETS_PER_EVICTED_PAGE)
+}
+
+/** Returns the bits for offsets of one page, or null if there are no offsets. */
+export function encodeEvictedPage(offsets: readonly number[]): string | null {
+  const bytes = new Uint8Array(PAGE_BYTES)
+  for (const offset of offsets) bytes[(offset % OFFSETS_PER_EVICTED_PAGE) >> 3] |= 0x80 >> (offset % 8)
+  return offsets.length === 0 ? null : bytes.toHex()
+}
+
+export class EvictedOffsets {
+  count = 0
+  readonly pages = new Map<number, string>()
+  readonly #ascendingPages: number[] = []
+
+  has(offset: number): boolean {
+    const digit = this.pages.get(evictedPageOf(offset))?.[(offset % OFFSETS_PER_EVICTED_PAGE) >> 2]
+    return digit !== undefined && (Number.parseInt(digit, 16) & (8 >> (offset % 4))) !== 0
+  }
+
+  /** Returns the offsets of a page in ascending order. */
+  offsetsOf(page: number): number[] {
+    const bytes = Uint8Array.fromHex(this.pages.get(page) ?? '')
+    const offsets: number[] = []
+    for (let i = 0; i < 8 * bytes.length; i++)
+      if ((bytes[i >> 3] & (0x80 >> (i % 8))) !== 0) offsets.push(page * OFFSETS_PER_EVICTED_PAGE + i)
+    return offsets
+  }
+
+  /** Returns the lowest offsets of a range in ascending order. */
+  lowest(limit: number, from = 0, until = Infinity): number[] {
+    const pages = this.#ascendingPages
+    const offsets: number[] = []
+    for (let i = lowerBound(pages, evictedPageOf(from)); i < pages.length; i++) {
+      for (const offset of this.offsetsOf(pages[i])) {
+        if (offset >= until || offsets.length === limit) return offsets
+        if (offset >= from) offsets.push(offset)
+      }
+    }
+    return offsets
+  }
+
+  /** Replaces a page. Null removes it. */
+  put(page: number, bits: string | null): void {
+    this.count -= this.offsetsOf(page).length
+    if (bits !== null) {
+      if (!this.pages.has(page)) insertRange(this.#ascendingPages, page)
+      this.pages.set(page, bits)
+    } else if (this.pages.delete(page)) removeRange(this.#ascendingPages, page)
+    this.count += this.offsetsOf(page).length
+  }
+}
