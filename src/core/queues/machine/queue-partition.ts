@@ -4,6 +4,7 @@
 import { isBugInjected } from '../../base/index.ts'
 import type { QueuePartitionPosition, UnacknowledgedState } from './commands.ts'
 import { EvictedOffsets } from './evicted-offsets.ts'
+import type { UnacknowledgedOffsetBlock } from './offset-block.ts'
 import {
   type DeferredKey,
   OFFSETS_PER_QUEUE_BLOCK,
@@ -14,14 +15,6 @@ import { insertRange, lowerBound, removeRange } from './sorted-numbers.ts'
 
 /** A state, or the ready records without a key hash, or the dead records without a copy in the dead-letter topic. */
 export type RecordClass = UnacknowledgedState | 'unkeyed' | 'uncopied'
-
-export interface UnacknowledgedOffsetBlock {
-  readonly partition: number
-  readonly block: number
-  runs: readonly UnacknowledgedOffsetRange[]
-  /** The bits of the record classes that occur in `runs`. */
-  classes: number
-}
 
 export interface OffsetSearch {
   readonly from?: number
@@ -94,10 +87,7 @@ export class QueuePartition {
 
   /** Returns the state of a record, or undefined if it is acknowledged or was never delivered. */
   at(offset: number): UnacknowledgedRecord | undefined {
-    const runs = this.runsOf(Math.floor(offset / OFFSETS_PER_QUEUE_BLOCK))
-    for (let i = Math.min(runs.length - 1, offset % OFFSETS_PER_QUEUE_BLOCK); i >= 0; i--)
-      if (runs[i].offset <= offset) return offset < runs[i].offset + runs[i].count ? runs[i] : undefined
-    return undefined
+    return this.blocks.get(Math.floor(offset / OFFSETS_PER_QUEUE_BLOCK))?.at(offset)
   }
 
   /** Yields the ranges of a class that overlap the given offsets, in ascending order. The state must not change meanwhile. */
@@ -140,7 +130,8 @@ export class QueuePartition {
       if ((classes & bit) > (block.classes & bit)) insertRange(this.#index[kind], block.block)
       else if ((classes & bit) < (block.classes & bit)) removeRange(this.#index[kind], block.block)
     }
-    block.runs = runs
+    // Ready records with keys are read ahead for their turn, and the key index looks them up one by one.
+    block.replace(runs, (classes & CLASS_BITS.leased) === 0 && classes !== CLASS_BITS.ready)
     block.classes = classes
     if (runs.length === 0) this.blocks.delete(block.block)
     else this.blocks.set(block.block, block)

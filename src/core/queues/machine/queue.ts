@@ -7,7 +7,8 @@ import type { TimerChange } from '../../machine/index.ts'
 import { affordableRecords, guaranteedRecords, type MemoryPurpose, STATE_BYTES } from './capacity.ts'
 import type { QueueCommand, QueueId, QueueView } from './commands.ts'
 import { KeyIndex } from './key-index.ts'
-import { QueuePartition, type UnacknowledgedOffsetBlock } from './queue-partition.ts'
+import { UnacknowledgedOffsetBlock } from './offset-block.ts'
+import { QueuePartition } from './queue-partition.ts'
 import type { EvictedPageRecord, QueueBlockRecord, QueueRecord, QueueSettingsRecord } from './records.ts'
 import {
   isSameState,
@@ -145,7 +146,7 @@ export class QueueState {
   /** Replaces the contents of a block and returns the timers to start or cancel as a result. */
   putBlock({ partition: number, block: at, runs }: Pick<QueueBlockRecord, 'partition' | 'block' | 'runs'>): Change[] {
     const partition = this.partition(number)
-    const block = partition.blocks.get(at) ?? { partition: number, block: at, runs: [], classes: 0 }
+    const block = partition.blocks.get(at) ?? new UnacknowledgedOffsetBlock(number, at)
     const before = block.runs
     const changes: Change[] = []
     const added: UnacknowledgedOffsetRange[] = []

@@ -38,8 +38,9 @@ export function rewindTo(queue: QueueState, partition: number, end: number, loss
   const known = queue.partitions.get(partition)
   const records: QueueRecord[] = []
   let lostCount = 0
-  for (const { block, runs: all } of known?.blocks.values() ?? []) {
+  for (const block of known?.blocks.keys() ?? []) {
     if ((block + 1) * OFFSETS_PER_QUEUE_BLOCK <= end) continue
+    const all = known!.runsOf(block)
     const lost = all.reduce((sum, { offset, count }) => sum + Math.max(0, Math.min(count, offset + count - end)), 0)
     if (lost === 0) continue
     if (records.length === BLOCKS_PER_REWIND_MAX) return { records, lostCount }

@@ -53,16 +53,19 @@ export function readyState(keyHash: number | undefined): UnacknowledgedRecord {
 }
 
 export function isSameState(a: UnacknowledgedRecord, b: UnacknowledgedRecord): boolean {
+  return a === b || (a.keyHash === b.keyHash && isSameDelivery(a, b))
+}
+
+/** Whether two states are equal apart from their keys. */
+export function isSameDelivery(a: UnacknowledgedRecord, b: UnacknowledgedRecord): boolean {
   return (
-    a === b ||
-    (a.state === b.state &&
-      a.attempts === b.attempts &&
-      a.lease === b.lease &&
-      a.timer === b.timer &&
-      a.timerMs === b.timerMs &&
-      a.dueAt === b.dueAt &&
-      a.unexplainedCount === b.unexplainedCount &&
-      a.keyHash === b.keyHash &&
-      a.reason === b.reason)
+    a.state === b.state &&
+    a.attempts === b.attempts &&
+    a.lease === b.lease &&
+    a.timer === b.timer &&
+    a.timerMs === b.timerMs &&
+    a.dueAt === b.dueAt &&
+    a.unexplainedCount === b.unexplainedCount &&
+    a.reason === b.reason
   )
 }
