@@ -12,7 +12,7 @@ import type { Replica } from '../replicas/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../contracts/index.ts'
 import type { StateBatchEncoder } from './state-batch-encoder.ts'
 import { StateSnapshotStore, snapshotRenewalIntervalMs } from './state-snapshot-store.ts'
-import { PartitionStateLog } from './partition-state-log.ts'
+import { LatestRecordStateLog, PartitionStateLog } from './partition-state-log.ts'
 
 export type { CoordinatorRefusal, NotCoordinatorRefusal } from '../contracts/index.ts'
 
@@ -37,6 +37,8 @@ export interface CoordinatorOptions<Command, Rec, Reply, View> {
   readonly batchEncoder: StateBatchEncoder
   /** Enables snapshots, for state machines with long logs. Without it, each load replays the full log. */
   readonly snapshots?: { readonly disk: Disk; readonly everyBytes: number }
+  /** Skips superseded records during a load, which is faster if keys are rewritten often and are costly to apply. */
+  readonly loadsLatestOnly?: boolean
   /** Creates an empty state machine. Called once per load. */
   readonly create: () => StateMachine<Command, Rec, Reply, View>
   readonly records: RecordCodec<Rec>
@@ -78,7 +80,9 @@ export class Coordinator<Command, Rec, Reply, View> {
       snapshots === undefined
         ? null
         : new StateSnapshotStore({ disk: snapshots.disk, clock, events, batchEncoder }, replica)
-    this.#stateLog = new PartitionStateLog(replica, batchEncoder, hasLease, () => this.#onLeadershipLost(), stored)
+    const log = [replica, batchEncoder, hasLease, () => this.#onLeadershipLost(), stored] as const
+    this.#stateLog =
+      options.loadsLatestOnly === true ? new LatestRecordStateLog(clock, ...log) : new PartitionStateLog(...log)
     this.#opened = this.#open()
   }
 

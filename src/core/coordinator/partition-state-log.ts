@@ -3,7 +3,7 @@
 // retains the latest record of each key, so replaying the compacted log yields the same state. Snapshots only shorten
 // the replay.
 
-import { isBugInjected } from '../base/index.ts'
+import { isBugInjected, TimeSlicer } from '../base/index.ts'
 import {
   type StateLog,
   type StateLogAppendResult,
@@ -13,7 +13,7 @@ import {
   UnreadableRecordError,
 } from '../machine/index.ts'
 import { baseOffsetOf, isControlBatch, lastOffsetOf, RecordAttribute, RecordReader } from '../record/index.ts'
-import type { Codec } from '../ports/index.ts'
+import type { Clock, Codec } from '../ports/index.ts'
 import type { BatchVisitor } from '../log/index.ts'
 import type { ReadableReplica, Replica } from '../replicas/index.ts'
 import type { StateBatchEncoder } from './state-batch-encoder.ts'
@@ -138,6 +138,34 @@ export class PartitionStateLog implements StateLog {
     if (endOffset < this.#endOffset) {
       this.#endOffset = endOffset
       this.#listener?.onLost(endOffset, 'none')
+    }
+  }
+}
+
+/** A state log that replays only the latest record of each key, as if it were fully compacted. */
+export class LatestRecordStateLog extends PartitionStateLog {
+  readonly #clock: Clock
+
+  constructor(clock: Clock, ...log: ConstructorParameters<typeof PartitionStateLog>) {
+    super(...log)
+    this.#clock = clock
+  }
+
+  override async read(
+    from: number,
+    upTo: number,
+    visit: (record: StoredRecord, offset: number) => void,
+  ): Promise<void> {
+    const latest = new Map<string | undefined, [StoredRecord, number]>()
+    await super.read(from, upTo, (record, offset) => {
+      const key = record.key?.toBase64()
+      latest.delete(key)
+      latest.set(key, [record, offset])
+    })
+    const slices = new TimeSlicer(this.#clock)
+    for (const [record, offset] of latest.values()) {
+      visit(record, offset)
+      await slices.pause()
     }
   }
 }

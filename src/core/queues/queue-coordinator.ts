@@ -110,6 +110,7 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
       events,
       batchEncoder: pen,
       hasLease,
+      loadsLatestOnly: true,
       create: () => (this.#machine = new QueueMachine(context)),
       records: { ...queueRecordCodec, encode: (record) => queueRecordCodec.encode(record, context.hasLevel8()) },
       onView: () => this.#wakeReady(),
