@@ -30,9 +30,10 @@ export interface StateMachineDecision<Rec, Reply, Command = never> {
   /**
    * If true, the reply does not wait for the records. They are written with the next non-lazy decision or after a short
    * delay, so a crash can lose them. Use it only for changes that are safe to lose. If another broker could have become
-   * the leader, the reply waits as usual.
+   * the leader, the reply waits as usual, unless the value is `always`. That suits only a change that promises nothing to
+   * anyone until a later decision commits it.
    */
-  readonly isLazy?: boolean
+  readonly isLazy?: boolean | 'always'
 }
 
 /**

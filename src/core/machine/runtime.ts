@@ -172,7 +172,7 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
       if (timers !== undefined) this.#timers.change(timers)
       return this.#replyWhenConfirmed(reply)
     }
-    const isPostponed = isLazy && journal.isOnlyReplica
+    const isPostponed = isLazy === 'always' || (isLazy && journal.isOnlyReplica)
     const appended = isPostponed ? this.#writer.postpone(encoded) : this.#writer.append(encoded)
     if (appended.kind !== 'appended') return Promise.resolve({ kind: 'refused', reason: appended.kind })
     let view: View

@@ -50,9 +50,15 @@ export function decideLeaseRecords(
     records,
     reply: { kind: 'taken', records: taking.taken, nextOffset, lostCount },
     // With at-most-once delivery, the acknowledgement must be durable before the records are sent.
-    isLazy: !take.isDone,
+    isLazy: onlyReadsAhead(take) ? 'always' : !take.isDone,
     counts: { completed: take.isDone ? taking.taken.length : 0, lost: lostCount },
   }
+}
+
+/** Whether a command leases, skips and removes no record. If its decision is lost, the records are simply read again. */
+function onlyReadsAhead({ recordsMax, gone, expired, next }: LeaseRecordsCommand): boolean {
+  const skipsNone = next !== null && next.offsets.length === next.nextOffset - next.from
+  return skipsNone && recordsMax + gone.length + expired.length === 0
 }
 
 class LeaseBuilder {
