@@ -214,7 +214,9 @@ export class BulkOperationRunner {
       if (reads > 0) await fetchPath.waiting.yieldToEventLoop()
       const wanted = { ...bounds, tags: null, offsets: new Set(left), isKeyed: true }
       const slice =
-        route?.has(partition) === true ? await readRecordsFrom(fetchPath, route, partition, left[0], wanted) : null
+        route?.has(partition) === true
+          ? await readRecordsFrom(fetchPath, route, partition, left[0], wanted, left.at(-1))
+          : null
       if (slice === null) return Infinity
       for (const [i, offset] of slice.offsets.entries()) keyHashes.set(offset, slice.keyHashes[i])
       for (const offset of left) if (offset < slice.nextOffset && !keyHashes.has(offset)) gone.add(offset)

@@ -377,10 +377,15 @@ export class QueueRecordPrefetcher {
     wanted.sort((a, b) => a - b)
     const slice = await this.#readyReader.read(route, reader, wanted, bounds)
     if (slice.coveredCount === 0) return null
-    const covered = new Set(wanted.slice(0, slice.coveredCount))
-    this.#ready = this.#ready.filter((one) => one.partition !== partition || !covered.has(one.offset))
-    for (const offset of slice.offsets) covered.delete(offset)
-    const proposal = { recordsMax: bounds.recordsMax, redeliveries: slice.offsets, gone: [...covered], next: null }
+    const last = wanted[slice.coveredCount - 1]
+    this.#ready = next
+      .filter((one) => one.partition !== partition || one.offset < first || one.offset > last)
+      .concat(this.#ready.slice(next.length))
+    const gone =
+      slice.offsets.length === slice.coveredCount
+        ? []
+        : [...new Set(wanted.slice(0, slice.coveredCount)).difference(new Set(slice.offsets))]
+    const proposal = { recordsMax: bounds.recordsMax, redeliveries: slice.offsets, gone, next: null }
     const found = foundOf(partition, slice, { ...proposal, logStartOffset: reader.startOffset })
     return { ...found, isAlone: firstAlone === 0 && found.count > 0 }
   }

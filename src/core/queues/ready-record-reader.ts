@@ -5,7 +5,13 @@ import type { WeightedSemaphore } from '../base/index.ts'
 import type { PartitionReader } from '../contracts/index.ts'
 import { type FetchSessionDependencies, isBatchExpired } from '../fetch/index.ts'
 import { BatchRecordFilter } from '../record/index.ts'
-import { readRecordsAtOffsets, type RecordSlice, type RecordSliceOptions } from '../redelivery/index.ts'
+import {
+  readRecordsAtOffsets,
+  type RecordRead,
+  type RecordSlice,
+  type RecordSlicer,
+  type RecordSliceOptions,
+} from '../redelivery/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 import type { QueueState } from './machine/queue.ts'
 import { lowerBound } from './machine/sorted-numbers.ts'
@@ -29,6 +35,8 @@ export class ReadyRecordReader {
   readonly #budget: WeightedSemaphore
   /** A batch with one record for each partition and offset. */
   readonly #cache = new Map<number, Map<number, { readonly batch: Uint8Array; readonly bytes: number }>>()
+  /** The rest of the latest read, which the next offsets often continue. It counts toward `#cachedBytes`. */
+  #rest: { readonly partition: number; readonly slicer: RecordSlicer } | null = null
   #cachedBytes = 0
   #clearedAtMs = 0
   #isClosed = false
@@ -75,7 +83,7 @@ export class ReadyRecordReader {
         all.bytes += cached.bytes
         continue
       }
-      const slice = await readRecordsAtOffsets(this.#host, route, partition, offsets.slice(at), {
+      const slice = await this.#readOnce(route, reader, offsets.slice(at), {
         ...bounds,
         bytesMax: bounds.bytesMax - all.bytes,
       })
@@ -92,6 +100,30 @@ export class ReadyRecordReader {
   close(): void {
     this.#isClosed = true
     this.#clear()
+  }
+
+  async #readOnce(
+    route: TopicRoutingTable,
+    { partition, startOffset }: PartitionReader,
+    offsets: readonly number[],
+    bounds: ReadBounds,
+  ): Promise<RecordRead | null> {
+    const rest = this.#rest
+    this.#rest = null
+    if (rest !== null) this.#release(rest.slicer.sizeBytes)
+    let read: RecordRead | null = null
+    if (rest?.partition === partition && offsets[0] >= Math.max(startOffset, rest.slicer.nextOffset)) {
+      const { slicer } = rest
+      const slice = await slicer.take({ ...bounds, tags: null, offsets: new Set(offsets), isKeyed: false })
+      if (slice.offsets.length > 0) read = { ...slice, nextOffset: slicer.nextOffset, slicer }
+    }
+    read ??= await readRecordsAtOffsets(this.#host, route, partition, offsets, bounds)
+    if (read?.slicer?.isExhausted === false && !this.#isClosed && !this.#budget.isFull) {
+      this.#rest = { partition, slicer: read.slicer }
+      this.#cachedBytes += read.slicer.sizeBytes
+      this.#budget.take(read.slicer.sizeBytes)
+    }
+    return read
   }
 
   async #fill(route: TopicRoutingTable, partition: number, from: number): Promise<void> {
@@ -123,6 +155,7 @@ export class ReadyRecordReader {
 
   #clear(): void {
     this.#cache.clear()
+    this.#rest = null
     if (this.#cachedBytes > 0) this.#release(this.#cachedBytes)
     this.#clearedAtMs = this.#host.monotonicMs()
   }

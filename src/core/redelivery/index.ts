@@ -1,4 +1,10 @@
 export { type RecordCopyHeaders, RecordCopier, type RecordCopierContext } from './record-copier.ts'
 export { type RecordSlice, RecordSlicer, type RecordSliceOptions } from './record-slicer.ts'
-export { readIntoRecordSlicer, readRecordsAtOffsets, readRecordsFrom, fetchRequestAtOffset } from './record-reading.ts'
+export {
+  readIntoRecordSlicer,
+  readRecordsAtOffsets,
+  readRecordsFrom,
+  type RecordRead,
+  fetchRequestAtOffset,
+} from './record-reading.ts'
 export { GroupRetryService, type RetryRefusal, retryTopicsOf } from './group-retry-service.ts'

@@ -3,6 +3,7 @@
 
 import { isBatchExpired, type FetchSessionDependencies, FetchSession } from '../fetch/index.ts'
 import type { FetchPosition, FetchRequest } from '../contracts/index.ts'
+import { baseOffsetOf, batchBytesOf } from '../record/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 import { type RecordSlice, type BatchExpiryCheck, RecordSlicer, type RecordSliceOptions } from './record-slicer.ts'
 
@@ -32,22 +33,31 @@ export function fetchRequestAtOffset(
 
 /**
  * Performs one read at a fetch position, which must be ready for reading. Returns null if there are no records or the
- * position has an error.
+ * position has an error. The batches that start after `lastOffset` are left out, apart from the first batch.
  */
 export async function readIntoRecordSlicer(
   host: FetchSessionDependencies,
   session: FetchSession,
   position: FetchPosition,
+  lastOffset = Infinity,
 ): Promise<RecordSlicer | null> {
   const { offset, reader } = position
   const hasExpired: BatchExpiryCheck = (batches, at) => isBatchExpired(batches, at, reader, host.nowMs())
   let slicer: RecordSlicer | null = null
   const taken = session.read(position, READ_BYTES, (bytes): undefined => {
-    slicer = new RecordSlicer(bytes.slice(), offset, host.codec, hasExpired)
+    let end = lastOffset === Infinity ? bytes.length : 0
+    while (end < bytes.length && (end === 0 || baseOffsetOf(bytes, end) <= lastOffset)) end += batchBytesOf(bytes, end)
+    slicer = new RecordSlicer(bytes.slice(0, end), offset, host.codec, hasExpired)
     slicer.readAtMs = host.monotonicMs()
   })
   if (taken instanceof Promise) await taken
   return slicer
+}
+
+export interface RecordRead extends RecordSlice {
+  readonly nextOffset: number
+  /** Extracts further records from the same read. */
+  readonly slicer?: RecordSlicer
 }
 
 const emptySlice = (): RecordSlice => ({ offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0 })
@@ -63,9 +73,9 @@ export function readRecordsAtOffsets(
   partition: number,
   offsets: readonly number[],
   bounds: Pick<RecordSliceOptions, 'recordsMax' | 'bytesMax' | 'takesExpired'>,
-): Promise<(RecordSlice & { readonly nextOffset: number }) | null> {
+): Promise<RecordRead | null> {
   const wanted = { ...bounds, tags: null, offsets: new Set(offsets), isKeyed: false }
-  return readRecordsFrom(host, route, partition, offsets[0], wanted)
+  return readRecordsFrom(host, route, partition, offsets[0], wanted, offsets.at(-1))
 }
 
 /**
@@ -78,7 +88,8 @@ export async function readRecordsFrom(
   partition: number,
   from: number,
   wanted: RecordSliceOptions,
-): Promise<(RecordSlice & { readonly nextOffset: number }) | null> {
+  lastOffset = Infinity,
+): Promise<RecordRead | null> {
   const position = await host.positionIn(route, partition, fetchRequestAtOffset(route, partition, from))
   if (!('reader' in position)) return null
   const session = new FetchSession(host, [position], [route], false)
@@ -93,13 +104,13 @@ export async function readRecordsFrom(
           return null
         continue
       }
-      const slicer = await readIntoRecordSlicer(host, session, position)
+      const slicer = await readIntoRecordSlicer(host, session, position, lastOffset)
       if (slicer === null && position.problem === null) return null
       if (slicer === null) continue
       const part = await slicer.take(wanted)
       const { corruptUntilOffset, nextOffset } = slicer
       // Do not skip corrupt records, because another leader may have an intact copy.
-      return corruptUntilOffset >= 0 && part.offsets.length === 0 ? null : { ...part, nextOffset }
+      return corruptUntilOffset >= 0 && part.offsets.length === 0 ? null : { ...part, nextOffset, slicer }
     }
   } finally {
     session.close()
