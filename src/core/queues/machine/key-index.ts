@@ -1,6 +1,6 @@
 // Indexes by key the records that a queue has read and that are neither acknowledged nor dead. Key order, fairness and
-// the limits per key all rely on it. It is derived from the stored records alone, because a load may apply them before
-// the queue's settings.
+// the limits per key all rely on it. It is derived from the stored records, which a load may apply before the queue's
+// settings.
 //
 // Records are ordered by offset within a partition. After partitions are added, a key can have records in two
 // partitions. Even then, key order lets only one lease hold records of the key at a time.
@@ -39,6 +39,8 @@ export interface KeyBacklog {
   level: number | null
   /** The partition at which the key's next turn starts, so that its partitions take turns as well. */
   firstPartition: number
+  /** The value of `ready` before the change that is being applied, or -1 between changes. */
+  readyBefore: number
 }
 
 export class KeyIndex {
@@ -48,6 +50,20 @@ export class KeyIndex {
   /** The keys that have an offset in `headsIn`, in the order of their turns. */
   readonly unblocked = new Set<KeyBacklog>()
   readonly #heads = new Map<number, number[]>()
+  #isOrdered = false
+
+  /** Chooses whether to maintain `unblocked` and `headsIn`, which key order needs, or else `turns`. */
+  setOrdered(isOrdered: boolean): void {
+    if (isOrdered === this.#isOrdered) return
+    this.#isOrdered = isOrdered
+    for (const index of [this.turns, this.unblocked, this.#heads]) index.clear()
+    for (const key of this.all.values()) {
+      key.level = null
+      for (const lane of key.lanes) lane.head = null
+      if (isOrdered) this.#updateHeads(key, false)
+      else this.#updateTurn(key, false)
+    }
+  }
 
   /** Applies the change of one block, which `partition` must already contain. */
   replace(
@@ -55,29 +71,36 @@ export class KeyIndex {
     removed: readonly UnacknowledgedOffsetRange[],
     added: readonly UnacknowledgedOffsetRange[],
   ): void {
-    const readyBefore = new Map<KeyBacklog, number>()
-    for (const sign of [-1, 1]) {
-      for (const run of sign > 0 ? added : removed) {
-        const { keyHash, state } = run
-        if (keyHash === undefined || state === 'dead') continue
-        let key = this.all.get(keyHash)
-        if (key === undefined)
-          this.all.set(
-            keyHash,
-            (key = { keyHash, ready: 0, leased: 0, waiting: 0, lanes: [], level: null, firstPartition: 0 }),
-          )
-        if (!readyBefore.has(key)) readyBefore.set(key, key.ready)
-        key[state] += sign * run.count
-        updateLane(openLane(key, partition), run, sign > 0)
-      }
-    }
-    for (const [key, ready] of readyBefore) {
-      if (key.ready < ready) key.firstPartition = partition.partition + 1
-      this.#updateHeads(key, key.ready < ready)
-      this.#updateTurn(key, key.ready < ready)
+    const changed: KeyBacklog[] = []
+    for (const run of removed) this.#count(partition, run, -1, changed)
+    for (const run of added) this.#count(partition, run, 1, changed)
+    for (const key of changed) {
+      const wasServed = key.ready < key.readyBefore
+      key.readyBefore = -1
+      if (wasServed) key.firstPartition = partition.partition + 1
+      if (this.#isOrdered) this.#updateHeads(key, wasServed)
+      else this.#updateTurn(key, wasServed)
       if (key.ready + key.leased + key.waiting === 0) this.all.delete(key.keyHash)
       else if (key.lanes.length > 1) key.lanes = key.lanes.filter(({ offsets }) => offsets.length > 0)
     }
+  }
+
+  #count(partition: QueuePartition, run: UnacknowledgedOffsetRange, sign: 1 | -1, changed: KeyBacklog[]): void {
+    const { keyHash, state, count } = run
+    if (keyHash === undefined || state === 'dead') return
+    let key = this.all.get(keyHash)
+    if (key === undefined) {
+      key = { keyHash, ready: 0, leased: 0, waiting: 0, lanes: [], level: null, firstPartition: 0, readyBefore: -1 }
+      this.all.set(keyHash, key)
+    }
+    if (key.readyBefore < 0) {
+      key.readyBefore = key.ready
+      changed.push(key)
+    }
+    if (state === 'ready') key.ready += sign * count
+    else if (state === 'leased') key.leased += sign * count
+    else key.waiting += sign * count
+    updateLane(openLane(key, partition), run, sign > 0)
   }
 
   #updateHeads(key: KeyBacklog, wasServed: boolean): void {

@@ -246,6 +246,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     switch (record.kind) {
       case 'queue':
         queue.record = record
+        queue.keys.setOrdered(record.settings.order === 'key')
         this.#died.set(queueKey(record), queue.name)
         this.#woken.add(queueKey(record))
         return [...endPauseTimers(queue), ...(record.isPurging === true ? [continuePurgeTimer(queue)] : [])]

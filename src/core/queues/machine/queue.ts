@@ -158,7 +158,10 @@ export class QueueState {
       while (i < before.length && before[i].offset < offset) removed.push(before[i++])
       if (i < before.length && before[i].offset === offset && before[i].count === count && isSameState(before[i], run))
         return before[i++]
-      const kept = rangeOf(run, offset, count, this.#attachTimer(run, block, changes), this.#useReason(run.reason, 1))
+      const timer = this.#attachTimer(run, block, changes)
+      // A copy with the shared strings pays off only for a range that may stay long.
+      const isBrief = run.reason === null && run.state !== 'waiting'
+      const kept = isBrief ? run : rangeOf(run, offset, count, timer, this.#useReason(run.reason, 1))
       this.#count(partition, kept, 1)
       added.push(kept)
       return kept

@@ -4,6 +4,7 @@ import type { LeasedPartitionRecords } from '../../../core/queues/index.ts'
 import type { ResourceOwner, ByteWriter, RecordsJsonWriter } from '../../wire/index.ts'
 import { formatLeaseToken, formatReceipt } from './receipt.ts'
 
+const ZERO = '0'.charCodeAt(0)
 const encoder = new TextEncoder()
 
 /**
@@ -57,18 +58,25 @@ export function toQueueOutputBatches(
   const { partition, batches, leasedUntil, attempts } = part
   const lease = isDone ? '' : formatLeaseToken(part.lease, holder)
   // Most records differ from the previous one only in the offset in their receipt, which is then overwritten in place.
-  let encoded: { fields: Uint8Array; attempt: number; digitsAt: number; digitCount: number } | null = null
+  let encoded: { fields: Uint8Array; attempt: number; lastDigitAt: number; from: number; until: number } | null = null
   const extraFieldsAt = (offset: number): Uint8Array | null => {
     const attempt = attempts.get(offset)
     if (attempt === undefined) return null
-    const digits = String(offset)
-    if (encoded?.attempt !== attempt || encoded.digitCount !== digits.length) {
+    if (encoded?.attempt !== attempt || offset < encoded.from || offset >= encoded.until) {
       const receipt = `,"receipt":"${formatReceipt({ partition, offset, lease })}"`
       const members = isDone ? `,"attempt":${attempt}` : `${receipt},"attempt":${attempt},"leasedUntil":${leasedUntil}`
-      const digitsAt = receipt.indexOf('.') + 1
-      encoded = { fields: encoder.encode(members), attempt, digitsAt, digitCount: digits.length }
+      const digitCount = String(offset).length
+      const lastDigitAt = receipt.indexOf('.') + digitCount
+      encoded = {
+        fields: encoder.encode(members),
+        attempt,
+        lastDigitAt,
+        from: 10 ** (digitCount - 1),
+        until: 10 ** digitCount,
+      }
     } else if (!isDone) {
-      for (let i = 0; i < digits.length; i++) encoded.fields[encoded.digitsAt + i] = digits.charCodeAt(i)
+      for (let at = encoded.lastDigitAt, rest = offset; rest > 0; rest = Math.floor(rest / 10))
+        encoded.fields[at--] = ZERO + (rest % 10)
     }
     return encoded.fields
   }
