@@ -1,19 +1,18 @@
 // Copies dead records to their queue's dead-letter topic exactly once. The idempotency key consists of the queue, the
-// record's position and the lease under which it failed. Records that failed together are copied together, and the
+// partition and the stored name of a group of dead records. The records of a group are copied together, and the
 // queue then stores that they were copied. If the queue has a results topic, their failures are stored there first.
 
 import { Backoff, isBugInjected } from '../base/index.ts'
-import type { Timers } from '../timers/index.ts'
 import type { Clock, EventLogger } from '../ports/index.ts'
 import type { DeadLetterRecordSet, QueueState } from './machine/queue.ts'
 import type { QueueId } from './machine/commands.ts'
+import { DeadRecordGrouper, type DeadRecordGrouperContext } from './dead-record-grouper.ts'
 import type { JobResultWriter } from './job-result-writer.ts'
 import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
 import { SQS_ID_HEADER, sqsMessageIdOf } from './sqs-message-id.ts'
 import { type RecordCopyHeaders, RecordCopier, type RecordCopierContext } from '../redelivery/index.ts'
 
-export interface DeadLetterWriterContext extends RecordCopierContext {
-  readonly timers: Timers
+export interface DeadLetterWriterContext extends RecordCopierContext, DeadRecordGrouperContext {
   readonly clock: Clock
   readonly events: EventLogger
 }
@@ -33,6 +32,7 @@ export class DeadLetterWriter {
   readonly #coordinator: QueueOperationsForDispatcher
   readonly #context: DeadLetterWriterContext
   readonly #copier: RecordCopier
+  readonly #grouper: DeadRecordGrouper
   readonly #results: JobResultWriter
   /**
    * Queues whose dead records are being copied. The value is true if more records became dead after the copy started.
@@ -43,6 +43,7 @@ export class DeadLetterWriter {
     this.#results = results
     this.#coordinator = coordinator
     this.#context = context
+    this.#grouper = new DeadRecordGrouper(coordinator, context)
     this.#copier = new RecordCopier(context)
   }
 
@@ -67,8 +68,11 @@ export class DeadLetterWriter {
       const topic = queue?.record?.settings.deadLetter ?? null
       if (queue === null || (topic ?? queue.record?.settings.results ?? null) === null) return
       const deaths = queue.deaths(CONCURRENT_COPIES_MAX)
-      if (deaths.length === 0) return
-      if (await this.#copySome(queue, topic, deaths)) backoff.reset()
+      if (deaths.length === 0 && !queue.hasUngrouped) return
+      const isCopied = deaths.length > 0 && (await this.#copySome(queue, topic, deaths))
+      const isGrouped =
+        deaths.length < CONCURRENT_COPIES_MAX && queue.hasUngrouped && (await this.#grouper.group(queue))
+      if (isCopied || isGrouped) backoff.reset()
       else await this.#context.timers.sleep(backoff.nextDelayMs())
     }
   }

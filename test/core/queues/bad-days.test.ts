@@ -148,6 +148,32 @@ test('a queue forgets the evicted jobs whose offsets are reused after a power lo
   })
 })
 
+test('jobs that die one by one share transactions, and are copied once across a crash', () => {
+  const rig = start({}).create('jobs.q.dead')
+  add(rig, 200, String)
+  for (const job of rig.receive(200)) {
+    rig.settle([job], REJECT)
+    if (job.offset % 70 === 3) rig.crash()
+  }
+  rig.pass(30_000)
+  expect(
+    rig
+      .values('jobs.q.dead')
+      .map(Number)
+      .sort((a, b) => a - b),
+  ).toEqual(Array.from({ length: 200 }, (_, i) => i))
+  const reader = {
+    topic: 'jobs.q.dead',
+    queue: 'q',
+    settings: {},
+    deadLetterIfNew: null,
+    from: { kind: 'latest' },
+  } as const
+  const { queue } = rig.run(rig.broker.queues.put(reader)) as { queue: DescribedQueue }
+  // The marker of each transaction takes an offset.
+  expect(queue.places[0].nextOffset).toBeLessThan(250)
+})
+
 test('retries that share a timer are never early, and at most 1% late', () => {
   const rig = start({})
   add(rig, 1_100)

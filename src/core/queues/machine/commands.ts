@@ -197,6 +197,15 @@ export interface BulkStepCommand extends QueueId {
   readonly waitingFor?: BulkOperation['waitingFor']
 }
 
+/** Puts those of the given dead records that have no group yet into a new one. */
+export interface GroupDeadRecordsCommand extends QueueId {
+  readonly kind: 'group-dead'
+  readonly partition: number
+  readonly offsets: readonly number[]
+  /** A unique name. */
+  readonly group: string
+}
+
 /** Reports that the attempt to copy these records to the dead-letter topic has finished. */
 export interface DeadLetterCopiedCommand extends QueueId {
   readonly kind: 'dead-copied'
@@ -217,6 +226,7 @@ export interface PurgeQueueCommand extends QueueId {
 
 export type QueueCommand =
   | PurgeQueueCommand
+  | GroupDeadRecordsCommand
   | DeadLetterCopiedCommand
   | PutQueueCommand
   | RotatePushSecretCommand
@@ -354,6 +364,7 @@ export type QueueReply =
   /** If `isMore` is set, the command must be resubmitted. */
   | { readonly kind: 'refreshed'; readonly isMore: boolean }
   | { readonly kind: 'time-taken'; readonly failed?: FailedDeliveries }
+  | { readonly kind: 'grouped' }
   | { readonly kind: 'copies-kept' }
 
 /** The kinds of reply that each command can get, apart from errors. */
@@ -367,6 +378,7 @@ interface ReplyKindByCommand {
   'resume-key': 'taken' | 'moved'
   settle: 'settled' | 'results-due'
   'time-up': 'time-taken'
+  'group-dead': 'grouped'
   'dead-copied': 'copies-kept'
   'bulk-step': 'bulk-stepped'
   truncate: 'moved'

@@ -19,7 +19,12 @@ import { QueueState, type QueueStateHost } from './queue.ts'
 import { queuePositionRecord, type QueueRecord } from './records.ts'
 import { hasReadLostRecords, needsRewind, rewindPartition, rewindTo } from './rewinding.ts'
 import { ZERO_QUEUE_TOTALS } from './totals.ts'
-import { decideDeadLetterCopied, decideSettleReceipts, decideQueueTimerExpiry } from './settling.ts'
+import {
+  decideDeadLetterCopied,
+  decideGroupDeadRecords,
+  decideSettleReceipts,
+  decideQueueTimerExpiry,
+} from './settling.ts'
 import { decideBulkStep } from './bulk-steps.ts'
 import { decideResumeKeys } from './deferring.ts'
 import { decideLeaseRecords } from './leasing.ts'
@@ -193,6 +198,8 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         return decideRotatePushSecret(queue.record, command, now)
       case 'time-up':
         return this.#withTotals(queue, decideQueueTimerExpiry(queue, command.timer, context), now)
+      case 'group-dead':
+        return decideGroupDeadRecords(queue, command)
       case 'dead-copied':
         return decideDeadLetterCopied(queue, command, context)
       case 'bulk-step':

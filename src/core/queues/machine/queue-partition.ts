@@ -12,9 +12,10 @@ import {
   type UnacknowledgedRecord,
 } from './records.ts'
 import { insertRange, lowerBound, removeRange } from './sorted-numbers.ts'
+import { UNGROUPED_LEASE } from './unacknowledged-record.ts'
 
-/** A state, or the ready records without a key hash, or the dead records without a copy in the dead-letter topic. */
-export type RecordClass = UnacknowledgedState | 'unkeyed' | 'uncopied'
+/** A state, or the ready records without a key hash, or the dead records that await their group or their group's copy. */
+export type RecordClass = UnacknowledgedState | 'unkeyed' | 'ungrouped' | 'uncopied'
 
 export interface OffsetSearch {
   readonly from?: number
@@ -22,7 +23,7 @@ export interface OffsetSearch {
   readonly isWanted?: (offset: number, unacknowledged: UnacknowledgedRecord) => boolean
 }
 
-const CLASS_BITS = { ready: 1, leased: 2, waiting: 4, dead: 8, unkeyed: 16, uncopied: 32 }
+const CLASS_BITS = { ready: 1, leased: 2, waiting: 4, dead: 8, unkeyed: 16, uncopied: 32, ungrouped: 64 }
 const CLASSES = Object.entries(CLASS_BITS) as [RecordClass, number][]
 const NO_RUNS: readonly UnacknowledgedOffsetRange[] = []
 /** Number of blocks that a long search examines before it yields to the event loop. */
@@ -30,6 +31,7 @@ const BLOCKS_PER_STEP = 500
 
 function classesOf({ state, keyHash, lease }: UnacknowledgedRecord): number {
   if (state === 'ready') return CLASS_BITS.ready | (keyHash === undefined ? CLASS_BITS.unkeyed : 0)
+  if (state === 'dead' && lease === UNGROUPED_LEASE) return CLASS_BITS.dead | CLASS_BITS.ungrouped
   if (state === 'dead') return CLASS_BITS.dead | (lease === null ? 0 : CLASS_BITS.uncopied)
   return state === 'leased' ? CLASS_BITS.leased : CLASS_BITS.waiting
 }
@@ -66,6 +68,7 @@ export class QueuePartition {
     dead: [],
     unkeyed: [],
     uncopied: [],
+    ungrouped: [],
   }
 
   constructor(partition: number) {

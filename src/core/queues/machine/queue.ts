@@ -13,6 +13,7 @@ import type { EvictedPageRecord, QueueBlockRecord, QueueRecord, QueueSettingsRec
 import {
   isSameState,
   rangeOf,
+  UNGROUPED_LEASE,
   type UnacknowledgedOffsetRange,
   type UnacknowledgedRecord,
 } from './unacknowledged-record.ts'
@@ -299,6 +300,10 @@ export class QueueState {
     return deaths
   }
 
+  get hasUngrouped(): boolean {
+    return this.partitions.values().some(({ uncopiedByLease }) => uncopiedByLease.has(UNGROUPED_LEASE))
+  }
+
   /** Number of dead records that still have to be copied to the dead-letter topic. */
   get uncopied(): number {
     const { deadLetter, results } = this.record!.settings
@@ -322,7 +327,7 @@ export class QueueState {
   }
 }
 
-/** A group of records that one decision marked as dead. `name` identifies the group and is never reused. */
+/** A group of dead records that are copied together. `name` identifies the group and is never reused. */
 export interface DeadLetterRecordSet {
   readonly partition: number
   readonly lease: string

@@ -9,6 +9,7 @@ import type {
   DeliveryReceipt,
   FailedDeliveries,
   FailedDelivery,
+  GroupDeadRecordsCommand,
   SettleReceiptsCommand,
   QueueSettlement,
 } from './commands.ts'
@@ -26,6 +27,7 @@ import { isLeaseForPartition, isLeaseSinceLoss } from './lease-name.ts'
 import { deadLetterGroupLeaseId, type QueueState } from './queue.ts'
 import type { UnacknowledgedRecord } from './records.ts'
 import { redeliveryBackoffMs, type QueueSettings } from './settings.ts'
+import { UNGROUPED_LEASE } from './unacknowledged-record.ts'
 
 /** Once a queue has this many timers, retries that are due at nearly the same time share one. */
 const EXACT_TIMERS_MAX = 1_000
@@ -162,7 +164,7 @@ function applySettlement(
       const { delayMs, isDead } = settlement
       const reason = truncateReason(settlement.reason)
       return isDead
-        ? markDeadInGroup(unacknowledged, reason, timer)
+        ? markDead(unacknowledged, reason, timer, context)
         : failDelivery(unacknowledged, settings, { ...context, delayMs, reason, timer, death: timer })
     }
     case 'set-visibility': {
@@ -219,7 +221,7 @@ function failDelivery(
   const { delayMs, reason, timer, death, canStoreDetails } = failure
   const attempts = unacknowledged.attempts + (NARU_INJECT_BUGS && isBugInjected('count-failure-twice') ? 1 : 0)
   const { attemptsMax } = settings
-  if (attemptsMax > 0 && attempts >= attemptsMax) return markDeadInGroup(unacknowledged, reason, death)
+  if (attemptsMax > 0 && attempts >= attemptsMax) return markDead(unacknowledged, reason, death, failure)
   const timerMs = delayMs ?? redeliveryBackoffMs(settings, attempts)
   const failed =
     canStoreDetails && isUnexplainedFailure(reason)
@@ -230,15 +232,17 @@ function failDelivery(
 }
 
 /**
- * Marks a record as dead. If one decision marks several records of the same lease as dead, they are copied to the
- * dead-letter topic together.
+ * Marks a record as dead. Below feature level 8, its group consists of the records of the same lease that this decision
+ * marks as dead.
  */
-function markDeadInGroup(
+function markDead(
   unacknowledged: UnacknowledgedRecord,
   reason: string | null,
   death: string,
+  { hasLevel8 }: DecisionContext,
 ): UnacknowledgedRecord {
-  return { ...dead(unacknowledged, reason), lease: deadLetterGroupLeaseId(`${unacknowledged.lease}.${death}`) }
+  const lease = hasLevel8 ? UNGROUPED_LEASE : deadLetterGroupLeaseId(`${unacknowledged.lease}.${death}`)
+  return { ...dead(unacknowledged, reason), lease }
 }
 
 /**
@@ -287,6 +291,20 @@ export function decideQueueTimerExpiry(
     }
   }
   return decision()
+}
+
+export function decideGroupDeadRecords(
+  queue: QueueState,
+  { partition, offsets, group }: GroupDeadRecordsCommand,
+): QueueDecision<'group-dead'> {
+  const draft = new UnacknowledgedRecordChangeSet(queue)
+  const lease = deadLetterGroupLeaseId(group)
+  for (const offset of offsets) {
+    if (draft.isFull) break
+    const record = draft.get(partition, offset)
+    if (record?.lease === UNGROUPED_LEASE) draft.set(partition, offset, { ...record, lease })
+  }
+  return { records: draft.records(), reply: { kind: 'grouped' } }
 }
 
 export function decideDeadLetterCopied(

@@ -27,6 +27,9 @@ const UNACKNOWLEDGED_SCHEMA = {
   keyHash: optional(isCount),
 }
 
+/** The lease name of a dead record that is not yet in a group for its dead-letter copy. Stored from feature level 8. */
+export const UNGROUPED_LEASE = '~'
+
 /** The state of a record that the queue has read but that is not acknowledged yet. */
 export type UnacknowledgedRecord = Infer<typeof UNACKNOWLEDGED_SCHEMA>
 

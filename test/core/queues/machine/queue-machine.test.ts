@@ -5,6 +5,14 @@ import { TEST_QUEUE_NAME, QueueMachineRig, TEST_TOPIC_ID } from './queue-machine
 const formatAttempts = (taken: { offset: number; attempt: number }[]): string =>
   taken.map(({ offset, attempt }) => `${offset}#${attempt}`).join(' ')
 
+/** Groups the next dead records of the first partition, and returns the first group that awaits its copy. */
+function groupDead(rig: QueueMachineRig) {
+  const queue = rig.machine.queue(TEST_QUEUE_NAME)!
+  const offsets = queue.partitions.get(0)!.offsetsIn('ungrouped', 400)
+  rig.get({ kind: 'group-dead', ...TEST_QUEUE_NAME, partition: 0, offsets, group: `from${offsets[0]}` }, 'grouped')
+  return queue.deaths(1).at(0)
+}
+
 describe('queue delivery', () => {
   test('a queue accepts acknowledgements in any order and retains no state for acknowledged records', () => {
     const rig = new QueueMachineRig().put()
@@ -128,16 +136,16 @@ describe('dead and unacknowledged queue records', () => {
         rig.settle(taken.slice(at, at + 1_000), { kind: 'nack', delayMs: null, isDead: true, reason: null })
       }
       const queue = rig.machine.queue(TEST_QUEUE_NAME)!
-      for (let [death] = queue.deaths(1); death !== undefined; [death] = queue.deaths(1)) {
+      for (let death = groupDead(rig); death !== undefined; death = groupDead(rig)) {
         const { partition, lease, records } = death
         const receipts = Array.from(records.keys(), (offset) => ({ partition, offset, lease }))
         rig.get({ kind: 'dead-copied', ...TEST_QUEUE_NAME, receipts, wereCopied: areThere }, 'copies-kept')
       }
-      return rig.state()
+      return `${rig.state()} evicted ${queue.evictedCount}`
     })
     expect(counts).toEqual([
-      'next 6000 ready 0 leased 0 waiting 0 dead 5000',
-      'next 6000 ready 0 leased 0 waiting 0 dead 6000',
+      'next 6000 ready 0 leased 0 waiting 0 dead 6000 evicted 1000',
+      'next 6000 ready 0 leased 0 waiting 0 dead 6000 evicted 0',
     ])
   })
 
@@ -254,7 +262,7 @@ test('an extension without a duration restarts each lease with its own duration'
 test('without keepDead, a queue removes a dead record once it is copied, and keeps it if the copy is rejected', () => {
   const rig = new QueueMachineRig().put({ keepDead: false, deadLetter: 'dead' })
   rig.nack(rig.take(3), { isDead: true })
-  const [{ partition, lease }] = rig.machine.queue(TEST_QUEUE_NAME)!.deaths(1)
+  const { partition, lease } = groupDead(rig)!
   for (const [offset, wereCopied] of [true, false].entries())
     rig.ask({ kind: 'dead-copied', ...TEST_QUEUE_NAME, receipts: [{ partition, offset, lease }], wereCopied })
   expect(rig.machine.queue(TEST_QUEUE_NAME)!.partitions.get(0)!.offsetsIn('dead', 9)).toEqual([1, 2])
