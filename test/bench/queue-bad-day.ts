@@ -1,10 +1,18 @@
-// Measures a queue with many failed jobs, and fair queues, on one partition of a standalone broker.
+// Measures a queue with many failed jobs, and fair queues, on one partition.
 //
-//   bun test/bench/queue-bad-day.ts [failures] [fair] [--jobs 1000000] [--per-nack 1] [--beside FILE]
+//   bun test/bench/queue-bad-day.ts [fair] [sqs] [failures] [failover] [--jobs 1000000] [--per-nack 1]
+//     [--beside FILE] [--bullmq NPM_PREFIX]
+//
+// `failover` runs `failures` on three brokers. `--beside` compares the plain queue with another executable. `--bullmq`
+// needs `redis-server` in the path, and the `bullmq` package under the prefix.
 
+import assert from 'node:assert'
 import { parseArgs } from 'node:util'
 import type { Queue } from '../../openapi/client/types.gen.ts'
-import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
+import { limits } from '../../src/core/base/index.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
+import { FailoverCluster } from '../support/cluster.ts'
+import { measureBullMqFailures } from './bullmq-bad-day.ts'
 import { processCpuSeconds, rssBytes } from './servers.ts'
 
 const { values: options, positionals } = parseArgs({
@@ -13,16 +21,24 @@ const { values: options, positionals } = parseArgs({
     jobs: { type: 'string', default: '1000000' },
     'per-nack': { type: 'string', default: '1' },
     beside: { type: 'string' },
+    bullmq: { type: 'string' },
   },
 })
 const JOBS = Number(options.jobs)
-const MEASURED_JOBS = Math.min(JOBS, 200_000)
+const MEASURED_JOBS = Math.min(JOBS, 100_000)
+const ROUNDS = 3
+const WAIT_MS_MAX = 3_600_000
 const RECEIVERS = 8
 
 interface Job {
   readonly offset: number
   readonly receipt: string
   readonly key?: string
+}
+
+interface Rate {
+  readonly perS: number
+  readonly cpuUs: number
 }
 
 const { folder, remove } = createScratchFolder('queue-bad-day')
@@ -70,19 +86,50 @@ async function work(
   return count
 }
 
-async function measureRate(label: string, topic: string, keys = 1): Promise<void> {
+async function measureRate(topic: string, keys = 1): Promise<Rate> {
   await add(topic, MEASURED_JOBS, keys)
   const [startMs, startCpu] = [performance.now(), processCpuSeconds(broker.pid)]
   const count = await work(topic, 100)
-  const cpuUs = ((processCpuSeconds(broker.pid) - startCpu) * 1e6) / count
-  console.log(
-    `${label}: ${Math.round((count * 1_000) / (performance.now() - startMs))} jobs/s, ${cpuUs.toFixed(1)} µs of broker CPU per job`,
-  )
+  return {
+    perS: (count * 1_000) / (performance.now() - startMs),
+    cpuUs: ((processCpuSeconds(broker.pid) - startCpu) * 1e6) / count,
+  }
 }
 
-async function measurePlain(label: string): Promise<void> {
-  await create('plain', {})
-  for (const round of ['warm-up', 'round 1', 'round 2']) await measureRate(`${label}, ${round}`, 'plain')
+/** Runs the variants in turn after a warm-up, and prints their medians relative to the first variant. */
+async function compare(variants: Record<string, () => Promise<Rate>>): Promise<void> {
+  const results = Object.entries(variants).map(([label, measure]) => ({ label, measure, rates: [] as Rate[] }))
+  for (let round = 0; round <= ROUNDS; round++) for (const { measure, rates } of results) rates.push(await measure())
+  const median = (rates: Rate[], field: keyof Rate): number =>
+    rates
+      .slice(1)
+      .map((rate) => rate[field])
+      .sort((a, b) => a - b)[ROUNDS >> 1]
+  for (const { label, rates } of results) {
+    const perS = median(rates, 'perS')
+    const ratio = (perS / median(results[0].rates, 'perS')).toFixed(2)
+    console.log(
+      `${label}: ${Math.round(perS)} jobs/s (${ratio}), ${median(rates, 'cpuUs').toFixed(1)} µs of broker CPU per job`,
+    )
+  }
+}
+
+/** Compares the queue of `topic` with an empty queue on a broker of its own, which does not share the heap. */
+async function compareWithOtherBroker(topic: string, label: string, binary?: string): Promise<void> {
+  const own = broker
+  const other = await BrokerProcess.start({ data: `${folder}/beside-${topic}`, binary })
+  const measureOn = (target: BrokerProcess) => (): Promise<Rate> => {
+    broker = target
+    return measureRate(topic)
+  }
+  try {
+    broker = other
+    await create(topic, {})
+    await compare({ [label]: measureOn(other), [`good jobs in the ${topic} queue`]: measureOn(own) })
+  } finally {
+    broker = own
+    await other.kill()
+  }
 }
 
 /** Of every three jobs, one succeeds, one waits for a retry and one dies. */
@@ -100,63 +147,145 @@ function failTwoThirds(jobs: Job[]): Promise<unknown> {
   return Promise.all([settle('failing', 'ack', good), ...nacks])
 }
 
-async function measureFailures(): Promise<void> {
-  await create('failing', { backoffMs: [86_400_000] })
+async function failJobs(): Promise<void> {
+  const startMs = performance.now()
   await add('failing', 3 * JOBS)
   await work('failing', 3 * Math.max(10, Number(options['per-nack'])), failTwoThirds)
-  console.log(JSON.stringify((await describe('failing')).jobs))
-  for (const round of [1, 2]) await measureRate(`good jobs behind them, round ${round}`, 'failing')
+  console.log(`${JSON.stringify((await describe('failing')).jobs)} after ${secondsSince(startMs)}`)
+  // Dead records are copied in offset order, and one cannot be discarded before its copy is stored.
   await add('failing', 1)
-  await broker.kill()
+  const last = await receiveNext('failing')
+  await settle('failing', 'nack', last, { dead: true })
+  const records = [{ partition: 0, offset: last[0].offset }]
+  await pollUntilTrue(Date.now() + WAIT_MS_MAX, () =>
+    broker.call('POST', `${pathOf('failing')}/discard`, { records }).then(() => true),
+  )
+  console.log(`all dead jobs were copied after ${secondsSince(startMs)}`)
+}
+
+async function receiveNext(topic: string): Promise<Job[]> {
+  let jobs: Job[] = []
+  await pollUntilTrue(Date.now() + WAIT_MS_MAX, async () => (jobs = await receive(topic, 1)).length > 0)
+  return jobs
+}
+
+async function measureRecovery(label: string, replaceBroker: () => Promise<BrokerProcess>): Promise<void> {
+  await add('failing', 1)
   const killedAtMs = performance.now()
-  broker = await BrokerProcess.start({ data: `${folder}/current`, readyMs: 120_000 })
-  let first: Job[] = []
-  while (first.length === 0) first = await receive('failing', 1).catch(() => Bun.sleep(10).then(() => []))
-  console.log(
-    `first delivery after a kill: ${secondsSince(killedAtMs)}, ${processCpuSeconds(broker.pid)} s of broker CPU`,
-  )
+  await broker.kill()
+  broker = await replaceBroker()
+  const first = await receiveNext('failing')
+  console.log(`first delivery after a ${label}: ${secondsSince(killedAtMs)}`)
   await settle('failing', 'ack', first)
-  const heap = /naru_memory_bytes\{.*"heap".*\} (\d+)/.exec(await (await fetch(`${broker.url}/metrics`)).text())?.[1]
-  console.log(
-    `memory of the whole broker: ${Math.round(Number(heap) / 1e6)} MB of heap, ${Math.round(rssBytes(broker.pid) / 1e6)} MB resident`,
-  )
+}
+
+async function measureRerun(): Promise<void> {
   for (const action of ['redrive', 'retry']) await measureBulkOperation(action)
-  console.log(`${await work('failing', 1_000)} jobs ran again`)
+  const runs = new Uint8Array(3 * JOBS)
+  const count = await work('failing', 1_000, (jobs) => {
+    for (const { offset } of jobs) runs[offset]++
+    return settle('failing', 'ack', jobs)
+  })
+  assert(
+    count === 2 * JOBS && runs.every((times, offset) => times === Math.sign(offset % 3)),
+    `${count} jobs ran again`,
+  )
+  console.log(`each of ${count} jobs ran once more`)
+}
+
+const readMetrics = async ({ url }: BrokerProcess): Promise<string> => (await fetch(`${url}/metrics`)).text()
+
+async function measureFailures(): Promise<void> {
+  await create('failing', { backoffMs: [86_400_000] })
+  await failJobs()
+  await compareWithOtherBroker('failing', 'empty queue')
+  await measureRecovery('restart', () => BrokerProcess.start({ data: `${folder}/current`, readyMs: WAIT_MS_MAX }))
+  const heap = Number(/naru_memory_bytes\{.*"heap".*\} (\d+)/.exec(await readMetrics(broker))?.[1])
+  console.log(
+    `memory of the whole broker: ${Math.round(heap / 1e6)} MB of heap (${Math.round(heap / 2 / JOBS)} bytes per job), ` +
+      `${Math.round(rssBytes(broker.pid) / 1e6)} MB resident`,
+  )
+  await measureRerun()
+}
+
+async function measureFailover(cluster: FailoverCluster): Promise<void> {
+  const brokers = cluster.up.map((id) => cluster.broker(id))
+  broker = brokers[0]
+  await create('plain', {})
+  await create('failing', { backoffMs: [86_400_000] })
+  // Only its coordinator has metrics for a queue.
+  await pollUntilTrue(Date.now() + WAIT_MS_MAX, async () => {
+    for (broker of brokers) if (/^naru_queue_.*topic="failing"/m.test(await readMetrics(broker))) return true
+    return false
+  })
+  await failJobs()
+  await measureRecovery('failover', async () => brokers.find((other) => other !== broker)!)
+  await measureRerun()
+}
+
+async function measureSqsInFlight(): Promise<void> {
+  const call = async <Reply>(action: string, parameters: object): Promise<Reply> => {
+    const headers = { 'content-type': 'application/x-amz-json-1.0', 'x-amz-target': `AmazonSQS.${action}` }
+    return (await (
+      await fetch(broker.url, { method: 'POST', headers, body: JSON.stringify(parameters) })
+    ).json()) as Reply
+  }
+  const { QueueUrl } = await call<{ QueueUrl: string }>('CreateQueue', { QueueName: 'sqs' })
+  const sent = Math.min(JOBS, limits.QUEUE_LEASED_MAX + 1_000)
+  const Entries = Array.from({ length: 10 }, (_, i) => ({ Id: String(i), MessageBody: 'task' }))
+  let [left, inFlight] = [sent, 0]
+  const run = async (): Promise<void> => {
+    while ((left -= Entries.length) >= 0) await call('SendMessageBatch', { QueueUrl, Entries })
+    for (;;) {
+      const request = { QueueUrl, MaxNumberOfMessages: 10, VisibilityTimeout: 3_600 }
+      const { Messages = [] } = await call<{ Messages?: unknown[] }>('ReceiveMessage', request)
+      if (Messages.length === 0) return
+      inFlight += Messages.length
+    }
+  }
+  await Promise.all(Array.from({ length: RECEIVERS }, run))
+  console.log(`SQS: ${inFlight} of ${sent} messages are in flight`)
 }
 
 async function measureBulkOperation(action: string): Promise<void> {
+  await describe('plain')
   const startMs = performance.now()
   const running = broker.cli('queue', action, 'failing', 'q')
-  let slowestMs = 0
+  const waitsMs: number[] = []
   while ((await Promise.race([running, Bun.sleep(5)])) === undefined) {
     const sentAtMs = performance.now()
     await describe('plain')
-    slowestMs = Math.max(slowestMs, performance.now() - sentAtMs)
+    waitsMs.push(Math.round(performance.now() - sentAtMs))
   }
+  waitsMs.sort((a, b) => b - a)
   const { out, err } = await running
-  console.log(`${(out + err).trim()} in ${secondsSince(startMs)}; slowest other request: ${Math.round(slowestMs)} ms`)
+  console.log(
+    `${(out + err).trim()} in ${secondsSince(startMs)}; other requests: p99 ${waitsMs[Math.floor(waitsMs.length / 100)]} ms, slowest ${waitsMs[0]} ms`,
+  )
 }
 
 async function measureFairness(): Promise<void> {
   await create('fair', { fair: true })
-  await measureRate('fair, warm-up', 'fair', 10)
-  for (const keys of [1, 100, 10_000]) await measureRate(`fair, ${keys} keys`, 'fair', keys)
+  const fair = [1, 100, 10_000].map((keys) => [`fair, ${keys} keys`, () => measureRate('fair', keys)] as const)
+  await compare({ plain: () => measureRate('plain'), ...Object.fromEntries(fair) })
   await add('fair', JOBS)
-  await broker.produce('fair', [{ key: 'quiet', value: 0 }])
-  const startMs = performance.now()
-  while ((await receive('fair', 1))[0].key !== 'quiet');
-  console.log(`a quiet key behind ${JOBS} unread jobs: ${secondsSince(startMs)}`)
+  for (const key of ['unread', 'read']) {
+    await broker.produce('fair', [{ key, value: 0 }])
+    const startMs = performance.now()
+    while ((await receive('fair', 1))[0].key !== key);
+    console.log(`a quiet key behind ${JOBS} ${key} jobs: ${secondsSince(startMs)}`)
+  }
 }
 
 try {
-  await measurePlain('plain')
-  if (positionals.includes('fair')) await measureFairness()
+  await create('plain', {})
+  if (options.beside !== undefined) await compareWithOtherBroker('plain', 'other executable', options.beside)
   if (positionals.includes('failures')) await measureFailures()
-  if (options.beside !== undefined) {
-    await broker.kill()
-    broker = await BrokerProcess.start({ data: `${folder}/beside`, binary: options.beside })
-    await measurePlain('plain, other executable')
-  }
+  if (positionals.includes('fair')) await measureFairness()
+  if (positionals.includes('sqs')) await measureSqsInFlight()
+  await broker.kill()
+  if (positionals.includes('failover')) await FailoverCluster.run(3, measureFailover)
+  if (options.bullmq !== undefined) await measureBullMqFailures(options.bullmq, folder, JOBS)
 } finally {
   await broker.kill()
   remove()
