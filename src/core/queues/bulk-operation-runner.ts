@@ -21,7 +21,7 @@ export const DEAD_LETTER_POLL_INTERVAL_MS = 20
 const COPY_WAIT_MS = 200
 const MEMORY_WAIT_MS = 200
 const RESUME_DELAY_MS = 1_000
-const RECORDS_PER_STEP = 1_000
+const RECORDS_PER_STEP = 250
 /** Maximum number of reads in one step of a redrive. */
 const READS_PER_STEP = 16
 

@@ -33,12 +33,13 @@ const SWEEP_INTERVAL_MS = 10_000
  */
 const SWEEPS_PER_FULL_SWEEP = 3
 /**
- * Maximum number of reads in one search for compacted and expired records. A sweep runs one search per partition and
+ * Maximum number of full reads in one search for compacted and expired records. A sweep runs one search per partition and
  * record state.
  */
 const READS_MAX = 4
 /** Maximum number of offsets in one search. */
 const OFFSETS_MAX = 10_000
+const OFFSETS_PER_READ = 1_000
 /** The states to sweep. Leased records are left for their receiver to settle. */
 const SWEPT_STATES = ['ready', 'waiting', 'dead'] as const
 
@@ -174,11 +175,13 @@ export class TrimmedRecordSweeper implements TimerListener {
     const { fetchPath } = this.#context
     const bounds = { recordsMax: OFFSETS_MAX, bytesMax: Infinity, takesExpired }
     const missing: number[] = []
-    for (let reads = 0; reads < READS_MAX && offsets.length > 0; reads++) {
-      const slice = await readRecordsAtOffsets(fetchPath, route, partition, offsets, bounds)
+    for (let reads = 0; reads < READS_MAX && offsets.length > 0;) {
+      const some = offsets.slice(0, OFFSETS_PER_READ)
+      const slice = await readRecordsAtOffsets(fetchPath, route, partition, some, bounds)
       if (slice === null) break
       const found = new Set(slice.offsets)
-      const covered = offsets.splice(0, offsets.filter((offset) => offset < slice.nextOffset).length)
+      const covered = offsets.splice(0, some.filter((offset) => offset < slice.nextOffset).length)
+      if (covered.length < some.length) reads++
       missing.push(...covered.filter((offset) => !found.has(offset)))
       await fetchPath.waiting.yieldToEventLoop()
     }
