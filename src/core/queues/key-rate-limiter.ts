@@ -20,6 +20,10 @@ export class KeyRateLimiter {
     this.#unused = new DeliveryRateLimiter(initially, nowMs)
   }
 
+  get bucketCount(): number {
+    return this.#buckets.size
+  }
+
   startRound(ratePerS: number, nowMs: number): void {
     this.nextTokenAtMs = Infinity
     for (const [keyHash, bucket] of this.#buckets) {

@@ -291,6 +291,13 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
     return limiter
   }
 
+  rateLimitedKeyCounts(): (QueueId & { readonly count: number })[] {
+    return (this.#keyRateLimiters.size === 0 ? [] : this.views()).flatMap(({ topicId, queue }) => {
+      const count = this.#keyRateLimiters.get(queueKey({ topicId, queue }))?.bucketCount
+      return count === undefined ? [] : [{ topicId, queue, count }]
+    })
+  }
+
   async busiestKeys(name: QueueId): Promise<BusyKey[]> {
     const queue = this.queue(name)
     if (queue === null) return []

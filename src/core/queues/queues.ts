@@ -409,6 +409,11 @@ export class QueueService implements CoordinatorServiceLifecycle {
     return bytes
   }
 
+  /** Yields the number of keys whose rate is being tracked, for each local queue with `ratePerKeyPerS`. */
+  *rateLimitedKeyCounts(): Iterable<QueueId & { readonly count: number }> {
+    for (const coordinator of this.#coordinators.all()) yield* coordinator.rateLimitedKeyCounts()
+  }
+
   /** Returns the keys with the most unfinished records in a local queue. */
   async busiestKeys(name: QueueId): Promise<BusyKey[]> {
     return (await this.#coordinators.localCoordinator(queueKey(name))?.busiestKeys(name)) ?? []

@@ -36,6 +36,8 @@ export interface LocalQueuePushStatus extends QueuePushStatus {
 const ORDINARY_RETRY_AFTER_MS_MAX = 60_000
 
 export class QueuePushService {
+  /** The requests that this broker has in flight, and the size of their records. */
+  readonly usage = { requests: 0, bytes: 0 }
   readonly manual: ManualPushSender
   readonly #context: QueuePusherContext
   /** The pushers and their coordinators, by queue key. */
@@ -47,7 +49,7 @@ export class QueuePushService {
 
   constructor({ attempts, pushSender, meter, routes, clock, codec, events, random, timers }: QueuePushServiceOptions) {
     const counter = (outcome: PushOutcome): Counter => meter.counter('naru_queue_push_requests_total', { outcome })
-    const brokerUsage = { requests: 0, bytes: 0 }
+    const brokerUsage = this.usage
     meter.gauge('naru_queue_push_in_flight', () => brokerUsage.requests)
     this.#context = {
       sender: pushSender,
