@@ -48,7 +48,7 @@ interface JobResult extends Job {
 }
 
 /** Maximum number of concurrent requests to the results topic for one batch of jobs. */
-const CONCURRENT_REQUESTS_MAX = 128
+const CONCURRENT_REQUESTS_MAX = 500
 const encoder = new TextEncoder()
 
 export class JobResultWriter {
@@ -81,7 +81,7 @@ export class JobResultWriter {
         const [bytes, bytesMax] = [job.key.length + value.length, route.config.recordBytesMax]
         if (bytes > bytesMax && (values?.[index] ?? 'null') !== 'null')
           return { kind: 'result-too-large', index, bytes, bytesMax }
-        results.push({ ...job, status: 'completed', value })
+        results.push({ key: job.key, tags: job.tags, status: 'completed', value })
       } else if (state !== undefined || !wasDelivered(queue, receipt)) lost.add(index)
       else if (job !== null) repeated.push(index)
       // `deleteDone` deletes a record after its acknowledgement, whose response may have been lost.
@@ -180,7 +180,10 @@ export class JobResultWriter {
     const isOverwriting = NARU_INJECT_BUGS && isBugInjected('overwrite-result')
     const condition = isOverwriting ? { ifMatch: null, ifNoneMatch: null } : IF_ABSENT
     const storing = this.#forEach(queue, results, async ({ key, tags, status, value }) => {
-      const record = Object.assign(new RecordFieldSpans(), { attributes: RecordAttribute.json, tags, value })
+      const record = new RecordFieldSpans()
+      record.attributes = RecordAttribute.json
+      record.tags = tags
+      record.value = value
       record.valueEnd = value.length
       // As for a dead letter, the size limit does not apply to what the broker itself has to store.
       const put = await keys.put({ topic, key, record, condition, isCopy: true })
