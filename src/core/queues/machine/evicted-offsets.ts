@@ -4,7 +4,7 @@
 
 import { insertRange, lowerBound, removeRange } from './sorted-numbers.ts'
 
-export const OFFSETS_PER_EVICTED_PAGE = 1_024
+const OFFSETS_PER_EVICTED_PAGE = 1_024
 
 const PAGE_BYTES = OFFSETS_PER_EVICTED_PAGE / 8
 const PAGE_PATTERN = new RegExp(`^[0-9a-f]{${2 * PAGE_BYTES}}$`)

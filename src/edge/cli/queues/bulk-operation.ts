@@ -46,6 +46,7 @@ export async function runBulkOperation(
 export function warnOfEvictedRecords(count: number | undefined): void {
   if (count !== undefined)
     warn(
-      `the details of ${count} dead records are only in the dead-letter topic, so lists and --reason skip them; a redrive without --reason includes them`,
+      `the details of ${count} dead records are only in the dead-letter topic, so lists and --reason skip them; ` +
+        'a redrive without --reason includes them',
     )
 }
