@@ -161,7 +161,7 @@ test('a user finds a failed job through search, reads its reason and payload, an
   expect(await call('GET', `${QUEUE}/records?state=dead`)).toMatchObject({ records: [{ value: { to: 'ann' } }] })
 })
 
-test('a fair queue shows its busiest keys, and retries its waiting jobs on request', async () => {
+test('a fair queue shows its busiest keys, retries its waiting jobs on request, and warns of changed tags', async () => {
   const queue = '/v1/topics/exports/queues/run'
   await call('PUT', queue, { fair: true, inFlightPerKeyMax: 1, backoffMs: [3_600_000] })
   await call('POST', '/v1/topics/exports/records', { records: [1, 2].map((value) => ({ key: '<b>acme</b>', value })) })
@@ -172,6 +172,11 @@ test('a fair queue shows its busiest keys, and retries its waiting jobs on reque
   await open('queues/exports/run/retrying')
   await click('Retry all now (1)')
   await page.getByText('No jobs are retrying.').waitFor()
+  await open('queues/exports/run/settings')
+  await click('Edit tags')
+  await fill('tags', 'urgent')
+  await click('Save')
+  await page.getByText('already read ahead with its previous tags').waitFor()
   await open('queues')
   await call('DELETE', '/v1/topics/exports')
 })
