@@ -36,6 +36,15 @@ export function renderLimitsPage(): string {
         remedy,
       ]),
     ),
+    'Other state that fills up has no such notice.',
+    markdownTable(
+      ['State', 'At the limit', 'Signal'],
+      [
+        ['Memory for requests and responses', 'Requests wait or are rejected.', 'The finding `budget-full`'],
+        ['Attempt history', 'The oldest entries are deleted.', '`naru_attempt_history_bytes`'],
+        ['Caches', 'The oldest entries are read from the log again.', 'None, because a full cache is normal'],
+      ],
+    ),
     ...sections,
   )
 }

@@ -62,7 +62,7 @@ test(
       await send('payments', 0)
       const { topics } = await broker.call('GET', '/v1/topics?stats=true')
       const { jobs, payments, results } = Object.fromEntries(topics.map(({ topic, stats }) => [topic, stats]))
-      const { notices } = await broker.call('GET', '/v1/health')
+      const { notices = [] } = await broker.call('GET', '/v1/health')
       const { idempotencyRangesPerPartitionMax } = await broker.call('GET', '/v1/limits')
       for (const { what } of notices) console.log(what)
       expect(payments.records).toBe(1_100)
