@@ -26,7 +26,7 @@ import type { KeyRequestContext } from './key-request-context.ts'
 
 const READ_BYTES = 128 * 1024
 /** With a tag filter, most batches are skipped without being decoded. */
-const TAGGED_READ_BYTES = 512 * 1024
+const TAGGED_READ_BYTES = 1024 * 1024
 /** A page ends after this many bytes of the log have been read, even if it is empty. */
 const SCANNED_BYTES_MAX = 32 * 1024 * 1024
 /** The number of records to copy in one event-loop tick. */
