@@ -103,7 +103,7 @@ export const INDEXED_KEYS_PER_PARTITION_MAX = 4_000_000
 /** Maximum number of keys in all key indexes of a broker, including those of follower replicas. */
 export const INDEXED_KEYS_MAX = 16_000_000
 /** Number of indexed keys that fit in the memory of a broker. Further keys are accepted, but job results give way. */
-export const INDEXED_KEYS_SOFT_MAX = INDEXED_KEYS_MAX
+export const INDEXED_KEYS_SOFT_MAX = 16_000_000
 /** Maximum number of ETags in one conditional header. */
 export const CONDITION_ETAGS_MAX = 16
 /** No ETag of a key is longer than this. */

@@ -105,6 +105,33 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
       }
     },
   },
+  queueRateLimitedKeysMax: {
+    counts: 'rate-limited keys',
+    per: 'queue',
+    atLimit: 'The jobs of further keys wait.',
+    remedy: 'Raise `ratePerKeyPerS`, or spread the keys over more queues.',
+    *measure({ queues, image }) {
+      for (const { topicId, queue, count } of queues.rateLimitedKeyCounts()) {
+        const topic = image.topicById(topicId)?.name
+        if (topic !== undefined)
+          yield { used: count, max: limits.QUEUE_RATE_LIMITED_KEYS_MAX, subject: { topic, queue } }
+      }
+    },
+  },
+  brokerPushRequestsMax: {
+    counts: 'push requests in flight',
+    per: 'broker',
+    atLimit: 'Each push queue sends one request at a time.',
+    remedy: 'Lower the concurrency or the timeout of slow endpoints, or add brokers.',
+    measure: ({ queues }) => [{ used: queues.push.usage.requests, max: limits.BROKER_PUSH_REQUESTS_MAX }],
+  },
+  brokerPushBytesMax: {
+    counts: 'bytes in push requests',
+    per: 'broker',
+    atLimit: 'Each push queue sends one request at a time.',
+    remedy: 'Lower the concurrency or the timeout of slow endpoints, or add brokers.',
+    measure: ({ queues }) => [{ used: queues.push.usage.bytes, max: limits.BROKER_PUSH_BYTES_MAX }],
+  },
   idempotencyRangesPerPartitionMax: {
     counts: 'idempotency keys',
     per: 'partition',
