@@ -92,8 +92,12 @@ async function runDimension(name: string, dimension: Dimension): Promise<void> {
     const before = new Map<Operation, Cost>()
     for (const operation of Object.values(operations)) before.set(operation, await broker.measure(operation))
     await broker.fill(dimension, size * FACTOR)
+    const after = new Map<Operation, Cost>()
+    for (const operation of Object.values(operations)) after.set(operation, await broker.measure(operation))
     for (const [label, operation] of Object.entries(operations)) {
-      const [small, large] = [before.get(operation)!, await broker.measure(operation)]
+      const [small, first] = [before.get(operation)!, after.get(operation)!]
+      // Background work that follows the fill counts toward the first operations, so growth must show again later.
+      const large = judge(operation, small, first) === 'GROWS' ? await broker.measure(operation) : first
       const verdict = judge(operation, small, large)
       if (verdict !== 'ok') process.exitCode = 1
       const pair = (field: keyof Cost): string => `${Math.round(small[field])} → ${Math.round(large[field])}`
