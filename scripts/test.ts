@@ -140,19 +140,31 @@ const LATE_JIT_ENV = {
   BUN_JSC_thresholdForOptimizeSoon: '20000',
 }
 const EXECUTABLE_ENV = { NARU_BINARY: BINARY, NARU_CLIENT: CLIENT, ...LATE_JIT_ENV }
+/** Each of these files runs dozens of clients with short timeouts at once, so they run before the other tests. */
+const CONTRACT_TESTS: Step = {
+  name: 'client contract tests',
+  command: [...TEST, `--parallel=${WAITING_LANES}`],
+  files: EXECUTABLE_FILES.filter(isContractTest),
+  env: EXECUTABLE_ENV,
+}
+const REMAINING_FILES = EXECUTABLE_FILES.filter((file) => !isContractTest(file))
 /** These tests mostly wait for elections and timeouts, so they run beside the others. */
 const CLUSTER_TESTS: Step = {
   name: 'cluster, group and soak tests',
   command: [...TEST, `--parallel=${WAITING_LANES}`],
-  files: EXECUTABLE_FILES.filter(dependsOnHeartbeats),
+  files: REMAINING_FILES.filter(dependsOnHeartbeats),
   env: EXECUTABLE_ENV,
 }
 const OTHER_TESTS: Step = {
   name: 'client, conformance and other end-to-end tests',
   command: [...TEST, `--parallel=${WAITING_LANES}`],
-  files: EXECUTABLE_FILES.filter((file) => !dependsOnHeartbeats(file)),
+  files: REMAINING_FILES.filter((file) => !dependsOnHeartbeats(file)),
   env: EXECUTABLE_ENV,
   isLowPriority: true,
+}
+
+function isContractTest(file: string): boolean {
+  return file.startsWith('test/client/contract/')
 }
 
 /** Returns true if a test file runs a cluster, consumer groups or a soak test, judged by its folder and imports. */
@@ -284,19 +296,22 @@ function printOmissions(): void {
   console.log('      ./scripts/test --full runs these too')
 }
 
-const selectIfFull = (step: Step): Step[] => (tier === 'full' ? select('openapi', step) : [])
-const executableSteps = [
-  ...selectIfFull(PROPERTIES),
-  ...select('cluster', CLUSTER_TESTS),
-  ...select('other', OTHER_TESTS),
-  ...selectIfFull(GENERATED),
-]
+const openApiSteps = tier === 'full' ? select('openapi', PROPERTIES, GENERATED) : []
+const contractSteps = select('other', CONTRACT_TESTS)
+const remainingSteps = [...select('cluster', CLUSTER_TESTS), ...select('other', OTHER_TESTS)]
 const outcomes = await runAll(select('static', ...STATIC))
 outcomes.push(...(await runAll(select('unit', CORE_TESTS, OTHER_UNIT_TESTS))))
-if (executableSteps.length > 0) {
+if (openApiSteps.length + contractSteps.length + remainingSteps.length > 0) {
   const built = await runAll(BUILDS)
   outcomes.push(...built)
-  if (built.every(({ failed }) => failed === 0)) outcomes.push(...(await runAll(executableSteps, WAITING_LANES)))
+  if (built.every(({ failed }) => failed === 0)) {
+    const openApi = runAll(openApiSteps)
+    outcomes.push(
+      ...(await runAll(contractSteps)),
+      ...(await runAll(remainingSteps, WAITING_LANES)),
+      ...(await openApi),
+    )
+  }
 }
 if (outcomes.length === 0) {
   console.error(`the ${tier} tier has no steps in the selected parts: pass --full`)
