@@ -53,6 +53,8 @@ export async function runScheduleSoak(run: ScheduleSoakOptions): Promise<Schedul
   const shocks: { readonly from: number; readonly to: number }[] = []
   const dueAt = new Map<number, number>()
   const cancelled = new Set<number>()
+  /** The records whose cancellation has an unknown outcome, so that they may or may not be delivered. */
+  const uncertain = new Set<number>()
   let delivered: readonly DeliveredRecord[] = []
   await FailoverCluster.run(NODES.length, async (cluster) => {
     const url = (): string => cluster.urlOf(random.pick(NODES))
@@ -83,6 +85,7 @@ export async function runScheduleSoak(run: ScheduleSoakOptions): Promise<Schedul
         const one = random.between(0, records - 1)
         const answer = await fetch(`${url()}${PATH}/scheduled/s${one}`, { method: 'DELETE' }).catch(() => null)
         if (answer?.status === 200) cancelled.add(one)
+        else if (answer === null || (await answer.json()).outcome === 'unknown') uncertain.add(one)
       }
       report(`${Math.round((Date.now() - startAt) / 1_000)} s, ${cancelled.size} cancelled, ${JSON.stringify(figures)}`)
     }
@@ -92,9 +95,10 @@ export async function runScheduleSoak(run: ScheduleSoakOptions): Promise<Schedul
     })
     await pollUntilTrue(Date.now() + COMPLETION_TIMEOUT_MS, async () => {
       delivered = await fetchDeliveredRecords(url())
-      return delivered.length >= records - cancelled.size
+      return new Set([...delivered.map(({ value }) => value), ...cancelled, ...uncertain]).size === records
     })
   })
+  for (const one of uncertain) if (!delivered.some(({ value }) => value === one)) cancelled.add(one)
   const late = verifyDeliveries(delivered, dueAt, cancelled)
   const isCalm = (at: number): boolean => !shocks.some(({ from, to }) => at >= from && at <= to)
   const calm = late
