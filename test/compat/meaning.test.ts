@@ -29,7 +29,12 @@ testRequiring('git history')(
       const pending = CORPUS.entries()
       const replayPending = async (): Promise<void> => {
         for (const [i, one] of pending) {
-          const [released, current] = await Promise.all(targets.map((target) => replay(one, `t${i}`, target)))
+          const replayOn = (topic: string) => Promise.all(targets.map((target) => replay(one, topic, target)))
+          const first = await replayOn(`t${i}`)
+          // A queue reports no count if its partition does not respond in time, which happens on a busy machine.
+          const [released, current] = JSON.stringify(first).includes('"waiting":null')
+            ? await replayOn(`t${i}0000`)
+            : first
           const difference = findDifference(released, current)
           if (difference !== null) differences.push(`${one.name}: ${difference}`)
           if (released.stored !== '') storingCount++
