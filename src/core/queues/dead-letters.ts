@@ -141,8 +141,6 @@ export class DeadLetterWriter {
       this.#context.events.warn('dead-letter-refused', { topic, partition, offset, why: refusal.kind })
       refused.add(offset)
     }
-    const known = queue.partitions.get(partition)
-    if (known !== undefined) known.refusedCopies += refused.size
     return { copied: offsets.filter((offset) => !refused.has(offset)), refused: [...refused] }
   }
 }

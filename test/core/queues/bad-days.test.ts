@@ -78,6 +78,26 @@ test('the largest queue stops at the memory budget, and leaves room for another'
   })
 })
 
+test.each(['letters', 'indexed', null])(
+  'dead jobs that are spread over many offsets stop no job without memory, if the dead-letter topic is %p',
+  (deadLetter) => {
+    withLimits({ QUEUE_HELD_MAX: 4 }, () => {
+      const rig = start({ deadLetter, tags: ['job'] }, { settings: { budgets: { queueStateBytesMax: 0 } } })
+      rig.create('indexed', 1, { keyIndex: 'on' })
+      for (let i = 0; i < 12; i++) {
+        add(rig, 1_024)
+        rig.produce('jobs', [{ value: 'bad', tags: ['job'] }])
+        const jobs = rig.receive(1, { waitMs: 1_000 })
+        expect(jobs).toHaveLength(1)
+        rig.settle(jobs, REJECT)
+        rig.pass(500)
+        expect(rig.settle(jobs)).toEqual([0])
+      }
+      expect(describeQueue(rig.restart()).places).toMatchObject([{ isFull: false, held: { dead: 12 } }])
+    })
+  },
+)
+
 /** Runs `check` on a queue with 60 dead jobs from offset 1,000 on, of which 55 are evicted. */
 function withEvictedJobs(settings: Partial<QueueSettings>, check: (rig: QueueRig) => void): void {
   withLimits({ QUEUE_HELD_MAX: 10 }, () => {
@@ -372,11 +392,8 @@ test('dead jobs that the dead-letter topic rejects stay within the memory budget
   withLimits({ QUEUE_HELD_MAX: 10 }, () => {
     const rig = start({}, { settings: { budgets: { queueStateBytesMax: 0 } } })
     rig.create('jobs.q.dead', 1, { cleanup: 'compact' }).produce('jobs', Array<string>(50).fill('no key'))
-    for (let i = 0; i < 3; i++) {
-      drain(rig, REJECT)
-      rig.pass(2_000)
-    }
-    expect(describeQueue(rig).places[0]).toMatchObject({ isFull: true, held: { dead: 10 } })
+    while (drain(rig, REJECT) > 0) rig.pass(2_000)
+    expect(describeQueue(rig)).toMatchObject({ evictedCount: 45, places: [{ isFull: false, held: { dead: 50 } }] })
   })
 })
 

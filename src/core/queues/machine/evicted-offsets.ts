@@ -1,6 +1,6 @@
 // The dead records of one partition for whose state the queue had no memory. Their attempts and reasons are only in the
-// dead-letter topic. That topic cannot tell which of its copies have since been redriven, so the queue keeps a bit for
-// each offset. The bits are stored in pages, as hexadecimal strings.
+// dead-letter topic, if there is one. The queue keeps a bit for each offset until the topic deletes the record, so that
+// it can still be redriven. The bits are stored in pages, as hexadecimal strings.
 
 import { insertRange, lowerBound, removeRange } from './sorted-numbers.ts'
 

@@ -56,8 +56,6 @@ export class QueuePartition {
   /** The dead records that are in no block and not in `unacknowledgedCounts`. */
   readonly evicted = new EvictedOffsets()
   uncopiedCount = 0
-  /** Number of copies that the dead-letter topic has rejected since the queue was loaded. It is not stored. */
-  refusedCopies = 0
   /** The number of dead records without a copy in the dead-letter topic, by lease name. */
   readonly uncopiedByLease = new Map<string, number>()
   /** The ascending numbers of the blocks that contain each class. */

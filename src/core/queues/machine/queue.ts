@@ -30,6 +30,7 @@ export interface QueueStateHost {
   readonly freeBytes: () => number
   /** Returns the wall-clock time. It affects only timers. */
   readonly now: () => number
+  readonly hasLevel8: () => boolean
 }
 
 interface QueueTimer {
@@ -92,16 +93,19 @@ export class QueueState {
   }
 
   /**
-   * Counts the records that use a partition's guaranteed capacity. Dead records with a copy in the dead-letter topic use
-   * only their own share of it. They never leave by themselves, so they would stop the queue when memory becomes scarce.
-   * Pages of evicted offsets have a guarantee of their own, beyond which each counts as a record.
+   * Counts the records that use a partition's guaranteed capacity. Dead records never leave by themselves, so they use
+   * only their own share of it, unless they await their copy. Below feature level 8, they cannot be evicted and all count.
    */
   #countTowardGuarantee(known: QueuePartition | undefined): number {
     if (known === undefined) return 0
-    if ((this.record?.settings.deadLetter ?? null) === null) return known.unacknowledgedCount
-    const copied = known.unacknowledgedCounts.dead - known.uncopiedCount - known.refusedCopies
-    const surplusPages = Math.max(0, known.evicted.pages.size - limits.QUEUE_HELD_MAX)
-    return known.unacknowledgedCount + surplusPages - Math.max(0, copied - guaranteedRecords('dead'))
+    const surplus =
+      known.unacknowledgedCounts.dead - (this.copiesDead ? known.uncopiedCount : 0) - guaranteedRecords('dead')
+    return known.unacknowledgedCount - (surplus > 0 && this.#host.hasLevel8() ? surplus : 0)
+  }
+
+  /** Whether a death is written to a dead-letter topic or a results topic. */
+  get copiesDead(): boolean {
+    return (this.record?.settings.deadLetter ?? this.record?.settings.results ?? null) !== null
   }
 
   /**
@@ -306,8 +310,7 @@ export class QueueState {
 
   /** Number of dead records that still have to be copied to the dead-letter topic. */
   get uncopied(): number {
-    const { deadLetter, results } = this.record!.settings
-    if (deadLetter === null && results === null) return 0
+    if (!this.copiesDead) return 0
     let count = 0
     for (const { uncopiedCount } of this.partitions.values()) count += uncopiedCount
     return count

@@ -102,11 +102,11 @@ export function decideSettleReceipts(
     if (isLateAck || (unacknowledged?.state === 'leased' && (unacknowledged.lease === lease || isTaken))) {
       settled++
       const next = applySettlement(unacknowledged, settlement, settings, timer, context)
-      draft.set(partition, offset, next)
+      draft.setOrEvict(partition, offset, next, context.hasLevel8)
       if (isFailure && !isInHistory) failures.push(describeFailure(queue, partition, offset, unacknowledged, next!))
     } else if (unacknowledged !== null || settlement.kind !== 'ack' || !wasDelivered(queue, receipts[count])) {
       lost.push(count)
-    }
+    } else if (queue.partitions.get(partition)!.evicted.has(offset)) lost.push(count)
   }
   const counts = { completed: kind === 'ack' ? settled : 0, failed: isFailure ? settled : 0 }
   const reply = { kind: 'settled', count, lost, ...failedField(queue, failures) } as const
@@ -285,7 +285,7 @@ export function decideQueueTimerExpiry(
       const next = run.state === 'leased' ? failDelivery(run, settings, failure) : ready(run, run.attempts, run.reason)
       const unacknowledged = keepLeaseName(next, run)
       for (let offset = run.offset; offset < run.offset + run.count; offset++) {
-        draft.set(partition, offset, unacknowledged)
+        draft.setOrEvict(partition, offset, unacknowledged, context.hasLevel8)
         if (run.state === 'leased') failures.push(describeFailure(queue, partition, offset, run, next))
       }
     }
@@ -323,9 +323,11 @@ export function decideDeadLetterCopied(
     const hasRoom = room >= 0
     // Without a dead-letter topic, a surplus expired record was kept only until its result was stored.
     const isSurplus = !hasRoom && deadLetter === null && unacknowledged.reason === TTL_EXPIRED_REASON
-    const isRetained = wereCopied ? keepDead && hasRoom : !isSurplus
+    const isKept = wereCopied ? keepDead : !isSurplus
+    const isEvicted = isKept && !hasRoom && hasLevel8
+    const isRetained = isKept && !isEvicted && (hasRoom || !wereCopied)
     rooms.set(partition, isRetained ? room : room + 1)
-    if (wereCopied && keepDead && !hasRoom && hasLevel8) draft.setEvicted(partition, offset, true)
+    if (isEvicted) draft.setEvicted(partition, offset, true)
     draft.set(partition, offset, isRetained ? { ...unacknowledged, lease: null } : null)
   }
   return { records: draft.records(), reply: { kind: 'copies-kept' } }

@@ -38,6 +38,8 @@ export class UnacknowledgedRecordChangeSet {
   readonly #queue: QueueState
   readonly #blocks = new Map<string, DraftBlock>()
   #evictedPages: Map<string, { partition: number; page: number; offsets: Set<number> }> | null = null
+  /** The room for dead records that remains in each partition. */
+  #deadRooms: Map<number, number> | null = null
   #bytes = 0
   /** The most recently accessed block, cached because the next offset is probably adjacent. */
   #latest: DraftBlock | null = null
@@ -65,6 +67,16 @@ export class UnacknowledgedRecordChangeSet {
     block.slots[offset % OFFSETS_PER_QUEUE_BLOCK] = owned
     if (owned !== null && owned !== this.#last) this.#bytes += bytesOf(owned)
     this.#last = owned
+  }
+
+  /** Like `set`, but evicts a dead record for which there is no room. A record that needs a copy is evicted after that. */
+  setOrEvict(partition: number, offset: number, owned: UnacknowledgedRecord | null, mayEvict: boolean): void {
+    if (owned?.state !== 'dead' || !mayEvict || this.#queue.copiesDead) return this.set(partition, offset, owned)
+    this.#deadRooms ??= new Map()
+    const room = this.#deadRooms.get(partition) ?? this.#queue.roomFor('dead', partition)
+    this.#deadRooms.set(partition, room - 1)
+    if (room <= 0) this.setEvicted(partition, offset, true)
+    this.set(partition, offset, room > 0 ? owned : null)
   }
 
   setEvicted(partition: number, offset: number, isEvicted: boolean): void {

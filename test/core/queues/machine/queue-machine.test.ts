@@ -128,7 +128,7 @@ describe('dead and unacknowledged queue records', () => {
     expect(rig.state()).toBe('next 1000 ready 0 leased 0 waiting 0 dead 0')
   })
 
-  test('if a queue exceeds its limit of dead records, it evicts only those that were copied to the dead-letter topic', () => {
+  test('if a queue exceeds its limit of dead records, it evicts the surplus once its copies are written or rejected', () => {
     const counts = [true, false].map((areThere) => {
       const rig = new QueueMachineRig().put()
       const taken = rig.take(6_000)
@@ -145,7 +145,7 @@ describe('dead and unacknowledged queue records', () => {
     })
     expect(counts).toEqual([
       'next 6000 ready 0 leased 0 waiting 0 dead 6000 evicted 1000',
-      'next 6000 ready 0 leased 0 waiting 0 dead 6000 evicted 0',
+      'next 6000 ready 0 leased 0 waiting 0 dead 6000 evicted 1000',
     ])
   })
 
