@@ -15,7 +15,10 @@ export async function prepareResultsTopic(path: ControlPathDeps, name: string): 
   if (broker.image.topicNamed(name)?.config.keyIndex !== 'on') await broker.member.catchUp()
   const topic = broker.image.topicNamed(name)
   if (topic === null) {
-    const reply = await broker.submit({ kind: 'create-topic', name, config: { keyIndex: 'on' } })
+    let reply = await broker.submit({ kind: 'create-topic', name, config: { keyIndex: 'on' } })
+    // The controller's defaults may archive topics, which an indexed topic does not allow.
+    if (reply.kind === 'invalid-topic')
+      reply = await broker.submit({ kind: 'create-topic', name, config: { keyIndex: 'on', archive: 'off' } })
     return reply.kind === 'created' || reply.kind === 'exists' ? null : topicCommandReplyToResponse(path, reply)
   }
   if (topic.config.keyIndex === 'on') return null
