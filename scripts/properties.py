@@ -237,6 +237,7 @@ def after_load_schema(context, schema) -> None:
         "removeKey": lambda: {"path_parameters": {"key": key()}},
         "getBroker": lambda: {"path_parameters": {"broker": 1}},
         "listQueues": lambda: {"path_parameters": orders},
+        "findJob": lambda: {"path_parameters": jobs, "query": {"id": "job-1"}},
         **{name: lambda: {"path_parameters": jobs} for name in ("getQueue", "receive", "getQueueRecords", "deleteQueue")},
         **{name: lambda: {"path_parameters": jobs, "body": {}, **json_type} for name in ("putQueue", "redrive")},
         **{name: lambda: {"path_parameters": jobs} for name in ("pauseQueue", "resumeQueue", "purgeQueue", "listJobs", "listDeadReasons", "getQueueStats")},
@@ -390,6 +391,7 @@ def allows_what_it_documents(context, response, case) -> None:
 BEYOND_OPENAPI = [
     "cannot be used together",
     "twice",
+    "The id exceeds the limit",
     'requires "fair": true',
     'cannot be combined with "order": "key"',
     "appears more than once",

@@ -1759,7 +1759,7 @@ export type QueueOperation = {
 
 export type JobList = {
     /**
-     * The jobs on this page, ordered by partition and offset.
+     * The jobs on this page, in the requested order.
      */
     jobs: Array<Record & {
         /**
@@ -1782,6 +1782,14 @@ export type JobList = {
          * Name of the receiver of a job in flight. Omitted if the job was received before a failover.
          */
         receiver?: string;
+        /**
+         * The `job-id` header, the id of an SQS message, or else `PARTITION-OFFSET-APPENDEDAT`. Omitted by brokers before 0.4.0.
+         */
+        id?: string;
+        /**
+         * Time when a dead job failed for the last time, in Unix milliseconds. Stored from feature level 8.
+         */
+        failedAt?: number;
     }>;
     /**
      * Pagination token to pass as `after` for the next page. Null on the last page. An earlier page can be short or empty, because one request reads a limited part of the topic.
@@ -1856,6 +1864,201 @@ export type Record = {
      * Time to live in milliseconds, counted from when the record is appended.
      */
     ttlMs?: number;
+};
+
+export type JobSearch = {
+    /**
+     * The job, or null if its record was not found. A delayed job has no record until it is due.
+     */
+    job: {
+        /**
+         * Topic of the record. Present when the request reads more than one topic.
+         */
+        topic?: string;
+        /**
+         * Partition of the record.
+         */
+        partition: number;
+        /**
+         * Offset of the record in its partition.
+         */
+        offset: number;
+        /**
+         * Timestamp of the record in Unix milliseconds: the value set by the producer, or else the time when the broker received it.
+         */
+        timestamp: number;
+        /**
+         * Time when the broker appended the record, in Unix milliseconds.
+         */
+        appendedAt: number;
+        /**
+         * Key of the record, if it has one that is valid UTF-8.
+         */
+        key?: string;
+        /**
+         * Key of the record in base64, if it is binary.
+         */
+        keyBase64?: string;
+        /**
+         * Value of the record, if it is JSON or text.
+         */
+        value?: unknown;
+        /**
+         * Value of the record in base64, if it is binary.
+         */
+        valueBase64?: string;
+        /**
+         * Full size of the value in bytes. Present if the value was truncated because of the `preview` parameter.
+         */
+        valueBytes?: number;
+        /**
+         * First part of a value that was truncated because of the `preview` parameter. For a JSON value, this field holds the start of the JSON text.
+         */
+        valuePreview?: string;
+        /**
+         * Base64-encoded first part of a binary value that was truncated because of the `preview` parameter.
+         */
+        valuePreviewBase64?: string;
+        /**
+         * Present if the record is a tombstone, which has no value.
+         */
+        tombstone?: true;
+        /**
+         * Headers of the record, as string names and values.
+         */
+        headers?: {
+            [key: string]: string;
+        };
+        /**
+         * Tags of the record.
+         */
+        tags?: Array<string>;
+        /**
+         * Time to live in milliseconds, counted from when the record is appended.
+         */
+        ttlMs?: number;
+        /**
+         * State of the job. It is `finished` if it was acknowledged, discarded, purged or skipped.
+         */
+        state: 'waiting' | 'in-flight' | 'retrying' | 'dead' | 'finished';
+        /**
+         * Number of delivery attempts so far, or 0 if neither the queue nor a result has it any longer.
+         */
+        attempts: number;
+        /**
+         * Time when the lease expires or the next attempt is due, in Unix milliseconds.
+         */
+        until?: number;
+        /**
+         * Reason why the last attempt failed.
+         */
+        reason?: string;
+        /**
+         * Name of the receiver of a job in flight. Omitted if the job was received before a failover.
+         */
+        receiver?: string;
+        /**
+         * The `job-id` header, the id of an SQS message, or else `PARTITION-OFFSET-APPENDEDAT`. Omitted by brokers before 0.4.0.
+         */
+        id?: string;
+        /**
+         * Time when a dead job failed for the last time, in Unix milliseconds. Stored from feature level 8.
+         */
+        failedAt?: number;
+    } | null;
+    /**
+     * The result. Null if there is none, or if you do not have `read` on the results topic.
+     */
+    result: {
+        /**
+         * Outcome of the job.
+         */
+        status: 'completed' | 'failed';
+        /**
+         * The value with which a completed job was acknowledged.
+         */
+        value?: unknown;
+        /**
+         * Reason why the last attempt failed.
+         */
+        reason?: string | null;
+        /**
+         * Number of attempts of a failed job.
+         */
+        attempts?: number;
+    } | null;
+    /**
+     * Up to 50 failed attempts and push requests of the job, newest first.
+     */
+    history: Array<Attempt>;
+    /**
+     * True if the job was not found, but the search reached its limit or could not read a partition.
+     */
+    searchTruncated: boolean;
+};
+
+export type Attempt = {
+    /**
+     * Time when the attempt ended, in RFC 3339 format.
+     */
+    at: string;
+    /**
+     * Partition of the record. Null for a test event.
+     */
+    partition: number | null;
+    /**
+     * Offset of the record. Null for a test event.
+     */
+    offset: number | null;
+    /**
+     * Number of the attempt, starting at 1. Null for a test event or a resend.
+     */
+    attempt: number | null;
+    /**
+     * How the attempt ended: `failed` (a `nack` or a failed push request), `lease-expired`, `connection-lost` (the WebSocket of the receiver ended) or `delivered` (a successful push request).
+     */
+    outcome: 'failed' | 'lease-expired' | 'connection-lost' | 'delivered';
+    /**
+     * False if the record used none of its attempts, for example because the endpoint was down.
+     */
+    counted: boolean;
+    /**
+     * Whether this attempt made the record dead.
+     */
+    dead: boolean;
+    /**
+     * Time from the delivery to its end, in milliseconds. Null if the coordinator changed in between.
+     */
+    durationMs: number | null;
+    /**
+     * Name of the receiver, or origin of the push URL. Null if the coordinator changed during the attempt.
+     */
+    receiver: string | null;
+    /**
+     * Reason for the failure, if there is one.
+     */
+    reason: string | null;
+    /**
+     * The `detail` of the `nack`, such as a stack trace.
+     */
+    detail: string | null;
+    /**
+     * Present if the attempt was a push request.
+     */
+    push?: {
+        /**
+         * What caused the request: a delivery of the `queue`, a `test` event or a `resend`.
+         */
+        trigger: 'queue' | 'test' | 'resend';
+        /**
+         * HTTP status of the response. Null if no response arrived.
+         */
+        status: number | null;
+        /**
+         * The first 1024 bytes of the response body, without the secrets and header values of the queue. Present only if the caller has the `push` permission.
+         */
+        response?: string;
+    };
 };
 
 export type DeadReasons = {
@@ -2189,70 +2392,6 @@ export type AttemptPage = {
      * Pagination token to pass as `after` for the next page. Null on the last page.
      */
     after: string | null;
-};
-
-export type Attempt = {
-    /**
-     * Time when the attempt ended, in RFC 3339 format.
-     */
-    at: string;
-    /**
-     * Partition of the record. Null for a test event.
-     */
-    partition: number | null;
-    /**
-     * Offset of the record. Null for a test event.
-     */
-    offset: number | null;
-    /**
-     * Number of the attempt, starting at 1. Null for a test event or a resend.
-     */
-    attempt: number | null;
-    /**
-     * How the attempt ended: `failed` (a `nack` or a failed push request), `lease-expired`, `connection-lost` (the WebSocket of the receiver ended) or `delivered` (a successful push request).
-     */
-    outcome: 'failed' | 'lease-expired' | 'connection-lost' | 'delivered';
-    /**
-     * False if the record used none of its attempts, for example because the endpoint was down.
-     */
-    counted: boolean;
-    /**
-     * Whether this attempt made the record dead.
-     */
-    dead: boolean;
-    /**
-     * Time from the delivery to its end, in milliseconds. Null if the coordinator changed in between.
-     */
-    durationMs: number | null;
-    /**
-     * Name of the receiver, or origin of the push URL. Null if the coordinator changed during the attempt.
-     */
-    receiver: string | null;
-    /**
-     * Reason for the failure, if there is one.
-     */
-    reason: string | null;
-    /**
-     * The `detail` of the `nack`, such as a stack trace.
-     */
-    detail: string | null;
-    /**
-     * Present if the attempt was a push request.
-     */
-    push?: {
-        /**
-         * What caused the request: a delivery of the `queue`, a `test` event or a `resend`.
-         */
-        trigger: 'queue' | 'test' | 'resend';
-        /**
-         * HTTP status of the response. Null if no response arrived.
-         */
-        status: number | null;
-        /**
-         * The first 1024 bytes of the response body, without the secrets and header values of the queue. Present only if the caller has the `push` permission.
-         */
-        response?: string;
-    };
 };
 
 export type PushResend = {
@@ -7477,13 +7616,17 @@ export type ListJobsData = {
          */
         state?: 'waiting' | 'in-flight' | 'retrying' | 'dead';
         /**
-         * Return only jobs whose reason, key or value contains this text, ignoring case.
+         * Return only jobs whose id, reason, key or value contains this text, ignoring case.
          */
         q?: string;
         /**
          * Return only jobs with exactly this reason. An empty value selects jobs without a reason.
          */
         reason?: string;
+        /**
+         * Order by partition and offset (`position`), or put the dead jobs that failed last first (`newest`).
+         */
+        order?: 'position' | 'newest';
         /**
          * Pagination token: the `after` value of the previous page.
          */
@@ -7545,6 +7688,77 @@ export type ListJobsResponses = {
 };
 
 export type ListJobsResponse = ListJobsResponses[keyof ListJobsResponses];
+
+export type FindJobData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query: {
+        /**
+         * Id of the job, such as its `job-id` header.
+         */
+        id: string;
+    };
+    url: '/v1/topics/{topic}/queues/{queue}/job';
+};
+
+export type FindJobErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `results-unavailable`: Job results cannot be stored. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type FindJobError = FindJobErrors[keyof FindJobErrors];
+
+export type FindJobResponses = {
+    /**
+     * The job, its attempts and its result, as far as they were found.
+     */
+    200: JobSearch;
+};
+
+export type FindJobResponse = FindJobResponses[keyof FindJobResponses];
 
 export type ListDeadReasonsData = {
     body?: never;

@@ -209,6 +209,9 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     listJobs:
       'Returns a page of the jobs that are waiting, in flight, retrying or dead, with their attempt counts and last ' +
       'failure reasons. The request does not lease or change the jobs. Follow `after` until it is null.',
+    findJob:
+      'Returns the state, the attempts and the result of a job. A job that has a result is found directly. Any other is ' +
+      'searched for from the end of the topic, for up to three seconds. To search further, list jobs with `q`.',
     listDeadReasons:
       'Groups the dead jobs of a queue by the reason of their last failure. Pass a reason to the list of jobs, a ' +
       'redrive or a discard to select the jobs of that group.',

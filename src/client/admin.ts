@@ -140,6 +140,11 @@ export class Admin {
     return this.#idempotent((request) => api.listJobs({ ...request, path: { topic, queue }, query }))
   }
 
+  /** Returns the state, attempts and result of the job with this id. The field `job` is null if it was not found. */
+  findJob(topic: string, queue: string, id: string): Promise<api.JobSearch> {
+    return this.#idempotent((request) => api.findJob({ ...request, path: { topic, queue }, query: { id } }))
+  }
+
   /** Returns the most frequent reasons of the dead jobs, with their counts. */
   listDeadReasons(
     topic: string,

@@ -6,7 +6,7 @@ const ORDER_KEY = { topic: 'order-status', recordKey: 'order-1001' }
 const QUEUE = { topic: 'emails', queue: 'send' }
 const ENQUEUE: Preparation = [
   'produce',
-  { parameters: { topic: 'emails' }, body: { value: { to: 'bob@example.com' } } },
+  { parameters: { topic: 'emails' }, body: { value: { to: 'bob@example.com' }, headers: { 'job-id': 'welcome-17' } } },
 ]
 const RECEIVE: Preparation = ['receive', { parameters: { ...QUEUE, wait: '5s' } }]
 const DEAD_LETTER: Preparation = ['nackRecords', { parameters: QUEUE, body: { receipts: ['$receipt'], dead: true } }]
@@ -145,6 +145,7 @@ export const STANDALONE_REQUESTS: ExampleRequests = {
   listAttempts: { parameters: { ...QUEUE, limit: 1 } },
   getQueueRecords: { parameters: { topic: 'emails', queue: 'send', state: 'dead' } },
   listJobs: { parameters: { topic: 'emails', queue: 'send', state: 'dead', q: 'mailbox' } },
+  findJob: { parameters: { ...QUEUE, id: 'welcome-17' } },
   listDeadReasons: { parameters: QUEUE },
   retryNow: { parameters: QUEUE, body: { reason: 'timeout' } },
   redrive: { parameters: QUEUE, body: { limit: 100 } },

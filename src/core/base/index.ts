@@ -25,7 +25,7 @@ export {
   type TopicId,
   topicIdFromRandomBytes,
 } from './ids.ts'
-export { isValidJobId, JOB_ID_HEADER, type JobPosition, jobResultKey } from './job-result-key.ts'
+export { formatJobId, isValidJobId, JOB_ID_HEADER, type JobPosition, jobResultKey } from './job-result-key.ts'
 export type { Borrowed, BorrowedBytesCallback } from './borrowed.ts'
 export {
   firstReusedOffset,

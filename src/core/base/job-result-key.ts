@@ -18,5 +18,9 @@ export function isValidJobId(id: string): boolean {
 
 /** Topic and queue names cannot contain a colon, so a job can never choose a key of another queue. */
 export function jobResultKey(topic: string, queue: string, job: string | JobPosition): string {
-  return `${topic}:${queue}:${typeof job === 'string' ? job : `${job.partition}-${job.offset}-${job.appendedAt}`}`
+  return `${topic}:${queue}:${formatJobId(job)}`
+}
+
+export function formatJobId(job: string | JobPosition): string {
+  return typeof job === 'string' ? job : `${job.partition}-${job.offset}-${job.appendedAt}`
 }

@@ -5,6 +5,7 @@ import { limits } from '../base/index.ts'
 import type { FetchSessionDependencies } from '../fetch/index.ts'
 import { readRecordsFrom } from '../redelivery/index.ts'
 import type { Timers } from '../timers/index.ts'
+import type { JobResultWriter } from './job-result-writer.ts'
 import { stateSelectedBy } from './machine/bulk-steps.ts'
 import type { BulkStepCommand, QueueId } from './machine/commands.ts'
 import { isAwaitingDeadLetterCopy, type QueueState } from './machine/queue.ts'
@@ -35,9 +36,11 @@ export interface BulkOperationContext {
 export class BulkOperationRunner {
   readonly #coordinator: QueueOperationsForDispatcher
   readonly #context: BulkOperationContext
+  readonly #results: JobResultWriter
   readonly #runningIds = new Set<string>()
 
-  constructor(coordinator: QueueOperationsForDispatcher, context: BulkOperationContext) {
+  constructor(coordinator: QueueOperationsForDispatcher, context: BulkOperationContext, results: JobResultWriter) {
+    this.#results = results
     this.#coordinator = coordinator
     this.#context = context
   }
@@ -114,12 +117,15 @@ export class BulkOperationRunner {
         if (blockedAt >= 0) step = endStepAt(step, blockedAt, 'copies')
         const fullAt = needsMemory ? findFirstWithoutRoom(queue, partition, step.offsets) : -1
         if (fullAt >= 0) step = endStepAt(step, fullAt, 'memory')
+        const failures =
+          first.action === 'redrive' ? await this.#results.readFailures(queue, partition, step.offsets) : []
         const reply =
           this.#coordinator.queue(queue.name) === queue
             ? await this.#coordinator.submit(step)
             : ({ kind: 'coordinator-loading' } as const)
         // Other errors would tell the caller that nothing was changed.
         if (reply.kind !== 'bulk-stepped') return operation === first ? reply : { kind: 'unknown-outcome' }
+        await this.#results.deleteFailures(failures.filter(({ offset }) => reply.changed.includes(offset)))
         operation = reply.operation
         waitsForCopies &&= isStored()
         if (waitsForCopies && blockedAt >= 0) await timers.sleep(COPY_WAIT_MS)

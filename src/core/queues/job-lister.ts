@@ -1,17 +1,26 @@
-// Lists and searches the jobs of a queue in one state, ordered by partition and offset. One call reads a bounded part of
+// Lists and searches the jobs of a queue in one state, ordered by position or by death. One call reads a bounded part of
 // the topic, and returns the position from which the next call continues.
 
-import { limits } from '../base/index.ts'
+import { formatJobId, limits } from '../base/index.ts'
 import type { FetchSessionDependencies } from '../fetch/index.ts'
 import { fetchOffsetBounds } from '../groups/index.ts'
-import { RecordReader } from '../record/index.ts'
+import { appendedAtOf, RecordReader } from '../record/index.ts'
 import { readRecordsAtOffsets, readRecordsFrom, type RecordSlice } from '../redelivery/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
+import { identifyJob } from './job-identity.ts'
 import type { UnacknowledgedState } from './machine/commands.ts'
 import { NO_KEY_HASH } from './machine/key-index.ts'
 import type { QueueState } from './machine/queue.ts'
 import type { UnacknowledgedRecord } from './machine/records.ts'
-import type { JobListRequest, JobState, QueueServiceRefusal, RecordLocation } from './requests.ts'
+import { findNewestDead } from './newest-dead.ts'
+import {
+  JOB_STATES,
+  type JobListRequest,
+  type JobPage,
+  type JobState,
+  type QueueServiceRefusal,
+  type RecordLocation,
+} from './requests.ts'
 
 const TRACKED_STATES: Record<JobState, UnacknowledgedState> = {
   waiting: 'ready',
@@ -27,10 +36,16 @@ const PAGE_BYTES_MAX = limits.FETCH_BYTES_DEFAULT
 const UNREADABLE: QueueServiceRefusal = { kind: 'unreadable', refusal: { kind: 'loading' } }
 const decoder = new TextDecoder()
 
+interface ListedJob {
+  readonly id: string
+  /** Undefined if the queue has not read the job yet. */
+  readonly tracked: UnacknowledgedRecord | undefined
+}
+
 export interface ListedPartitionJobs {
   readonly partition: number
-  /** The state of each listed job by offset, or null if the queue has not read the job yet. */
-  readonly jobs: ReadonlyMap<number, UnacknowledgedRecord | null>
+  /** The listed jobs by offset. */
+  readonly jobs: ReadonlyMap<number, ListedJob>
   /** The batches that contain the jobs. They may include other records. */
   readonly batches: readonly Uint8Array[]
 }
@@ -38,7 +53,7 @@ export interface ListedPartitionJobs {
 export interface ListedJobs {
   readonly parts: readonly ListedPartitionJobs[]
   /** The position at which the next page starts, or null if there are no more jobs. */
-  readonly next: RecordLocation | null
+  readonly next: JobPage['next']
 }
 
 type Slice = RecordSlice & { readonly nextOffset: number }
@@ -59,7 +74,8 @@ export class JobLister {
   }
 
   async list(): Promise<ListedJobs | QueueServiceRefusal> {
-    const { from, limit } = this.#request
+    const { from, limit, isNewestFirst } = this.#request
+    if (isNewestFirst === true) return this.#listNewestDead()
     const deadlineMs = this.#host.monotonicMs() + DURATION_MS_MAX
     const partitions = this.#route.topic.partitions.map(({ partition }) => partition).sort((a, b) => a - b)
     const parts: ListedPartitionJobs[] = []
@@ -84,6 +100,33 @@ export class JobLister {
         offset = found.at(listed.length)?.[0] ?? slice.nextOffset
         await this.#host.waiting.yieldToEventLoop()
       }
+    }
+    return { parts, next: null }
+  }
+
+  async #listNewestDead(): Promise<ListedJobs | QueueServiceRefusal> {
+    const host = this.#host
+    const { from, reason, limit } = this.#request
+    const selection = { from: 'failedAt' in from ? from : null, reason, limit: READS_MAX + 1 }
+    const candidates = await findNewestDead(this.#queue, selection, () => host.waiting.yieldToEventLoop())
+    const deadlineMs = host.monotonicMs() + DURATION_MS_MAX
+    const bounds = { recordsMax: 1, bytesMax: 1, takesExpired: true }
+    const parts: ListedPartitionJobs[] = []
+    let bytes = 0
+    for (const [reads, next] of candidates.entries()) {
+      if (parts.length === limit || bytes >= PAGE_BYTES_MAX || reads === READS_MAX || host.monotonicMs() > deadlineMs)
+        return { parts, next }
+      const { partition, offset } = next
+      const slice = this.#route.has(partition)
+        ? await readRecordsAtOffsets(host, this.#route, partition, [offset], bounds)
+        : null
+      if (slice === null) return parts.length === 0 ? UNREADABLE : { parts, next }
+      const jobs = new Map(this.#select(partition, slice))
+      if (jobs.size > 0) {
+        parts.push({ partition, jobs, batches: slice.batches })
+        bytes += slice.bytes
+      }
+      await host.waiting.yieldToEventLoop()
     }
     return { parts, next: null }
   }
@@ -126,24 +169,36 @@ export class JobLister {
   }
 
   /** Returns the jobs of a slice that are in the requested state and match the filters. */
-  #select(partition: number, { offsets, keyHashes, batches }: Slice): [number, UnacknowledgedRecord | null][] {
-    const { state } = this.#request
-    const known = this.#queue.partitions.get(partition)
-    const containing = this.#text === '' ? null : this.#offsetsContainingText(batches)
-    const selected: [number, UnacknowledgedRecord | null][] = []
-    for (const [i, offset] of offsets.entries()) {
-      const job = known?.at(offset) ?? null
-      const isUnread =
-        offset >= (known?.nextOffset ?? 0) ||
-        known!.deferred.some((key) => key.keyHash === (keyHashes[i] ?? NO_KEY_HASH) && offset >= key.offset)
-      const isInState = job === null ? state === 'waiting' && isUnread : job.state === TRACKED_STATES[state]
-      const hasText = containing === null || containing.has(offset) || this.#containsText(job?.reason ?? '')
-      if (isInState && hasText && this.#hasReason(job)) selected.push([offset, job])
+  #select(partition: number, { keyHashes, batches }: Slice): [number, ListedJob][] {
+    const { codec } = this.#host
+    const selected: [number, ListedJob][] = []
+    const reader = new RecordReader()
+    const contains = (bytes: Uint8Array, start: number, end: number): boolean =>
+      start >= 0 && this.#containsText(decoder.decode(bytes.subarray(start, end)))
+    let index = 0
+    for (const batch of batches) {
+      reader.open(batch, 0, codec)
+      for (let record = reader.next(); record !== null; record = reader.next()) {
+        const { offset, key, keyStart, keyEnd, value, valueStart, valueEnd } = record
+        const tracked = this.#queue.partitions.get(partition)?.at(offset)
+        const state = jobStateOf(this.#queue, { partition, offset }, keyHashes[index++])
+        if (state !== this.#request.state || !this.#hasReason(tracked)) continue
+        const job = identifyJob(codec, this.#route.topic.id, partition, record, appendedAtOf(batch, 0))
+        const id = formatJobId(job)
+        const hasText =
+          this.#text === '' ||
+          // A part of a position would match almost any number.
+          (typeof job === 'string' ? this.#containsText(id) : id === this.#text) ||
+          this.#containsText(tracked?.reason ?? '') ||
+          contains(key, keyStart, keyEnd) ||
+          contains(value, valueStart, valueEnd)
+        if (hasText) selected.push([offset, { id, tracked }])
+      }
     }
     return selected
   }
 
-  #hasReason(job: UnacknowledgedRecord | null): boolean {
+  #hasReason(job: UnacknowledgedRecord | undefined): boolean {
     const { reason } = this.#request
     return reason === undefined || reason === (job?.reason ?? '')
   }
@@ -151,19 +206,19 @@ export class JobLister {
   #containsText(text: string): boolean {
     return text.toLowerCase().includes(this.#text)
   }
+}
 
-  #offsetsContainingText(batches: readonly Uint8Array[]): Set<number> {
-    const offsets = new Set<number>()
-    const reader = new RecordReader()
-    const contains = (bytes: Uint8Array, start: number, end: number): boolean =>
-      start >= 0 && this.#containsText(decoder.decode(bytes.subarray(start, end)))
-    for (const batch of batches) {
-      if (!reader.open(batch, 0, this.#host.codec)) continue
-      for (let record = reader.next(); record !== null; record = reader.next()) {
-        const { key, keyStart, keyEnd, value, valueStart, valueEnd } = record
-        if (contains(key, keyStart, keyEnd) || contains(value, valueStart, valueEnd)) offsets.add(record.offset)
-      }
-    }
-    return offsets
-  }
+/** Returns the state of a record that has one of the queue's tags. */
+export function jobStateOf(
+  queue: QueueState,
+  { partition, offset }: RecordLocation,
+  keyHash: number | null,
+): JobState | 'finished' {
+  const known = queue.partitions.get(partition)
+  const tracked = known?.at(offset)
+  if (tracked !== undefined) return JOB_STATES.find((state) => TRACKED_STATES[state] === tracked.state)!
+  if (known === undefined || offset >= (known.nextOffset ?? 0)) return 'waiting'
+  if (known.evicted.has(offset)) return 'dead'
+  const isDeferred = known.deferred.some((key) => key.keyHash === (keyHash ?? NO_KEY_HASH) && offset >= key.offset)
+  return isDeferred ? 'waiting' : 'finished'
 }

@@ -1,30 +1,24 @@
-// Stores the results of jobs in their queue's results topic. A result is committed before its job is settled, and is
-// written only if its key is absent. A job that runs again after a failure between the two steps thus keeps its first
-// result.
+// Stores the results of jobs in their queue's results topic. A result is committed before its job is settled. The first
+// success is final, so a job that runs again after a crash between the two steps keeps it. A failure gives way to any
+// later outcome, and a redrive deletes it.
 
-import { isBugInjected, isValidJobId, JOB_ID_HEADER, jobResultKey, limits } from '../base/index.ts'
-import type { ProduceRefusal } from '../contracts/index.ts'
+import { isBugInjected, jobResultKey, limits } from '../base/index.ts'
+import type { KeyCondition, ProduceRefusal } from '../contracts/index.ts'
 import type { FetchSessionDependencies } from '../fetch/index.ts'
 import { IF_ABSENT, type KeyService } from '../keys/index.ts'
 import type { Codec, EventLogger } from '../ports/index.ts'
-import {
-  appendedAtOf,
-  leaderEpochOf,
-  readRecordHeader,
-  RecordAttribute,
-  RecordFieldSpans,
-  RecordReader,
-} from '../record/index.ts'
+import { appendedAtOf, leaderEpochOf, RecordAttribute, RecordFieldSpans, RecordReader } from '../record/index.ts'
 import { readRecordsAtOffsets } from '../redelivery/index.ts'
 import { type TopicRouter, TopicRoutingTable } from '../replicas/index.ts'
-import type { DeliveryReceipt, QueueRefusal, SettleReceiptsCommand } from './machine/commands.ts'
+import { identifyJob } from './job-identity.ts'
+import { decodeJobResult, encodeJobResult, type JobRun } from './job-result-record.ts'
+import type { QueueRefusal, SettleReceiptsCommand } from './machine/commands.ts'
 import type { DeadLetterRecordSet, QueueState } from './machine/queue.ts'
 import { hasReadLostRecords } from './machine/rewinding.ts'
 import { isHeldUnder, wasDelivered } from './machine/settling.ts'
 import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
-import type { QueueCoordinatorReply } from './requests.ts'
+import type { QueueCoordinatorReply, RecordLocation } from './requests.ts'
 import { describeResultsRefusal, type ResultsMonitor } from './results-monitor.ts'
-import { isSqsMessage, sqsMessageIdOf } from './sqs-message-id.ts'
 
 export interface JobResultWriterContext {
   readonly keys: Pick<KeyService, 'put' | 'read' | 'routeOf'>
@@ -33,6 +27,7 @@ export interface JobResultWriterContext {
   readonly results: ResultsMonitor
   readonly codec: Codec
   readonly events: EventLogger
+  readonly hasLevel8: () => boolean
   isUpToDate(): Promise<boolean>
 }
 
@@ -45,6 +40,14 @@ interface Job {
 interface JobResult extends Job {
   readonly status: 'completed' | 'failed'
   readonly value: Uint8Array
+  readonly run: JobRun
+}
+
+/** The result of the dead job at `offset`. */
+interface StoredFailure extends Job {
+  readonly offset: number
+  readonly topic: string
+  readonly etag: string
 }
 
 /** Maximum number of concurrent requests to the results topic for one batch of jobs. */
@@ -81,7 +84,8 @@ export class JobResultWriter {
         const [bytes, bytesMax] = [job.key.length + value.length, route.config.recordBytesMax]
         if (bytes > bytesMax && (values?.[index] ?? 'null') !== 'null')
           return { kind: 'result-too-large', index, bytes, bytesMax }
-        results.push({ key: job.key, tags: job.tags, status: 'completed', value })
+        const run = { partition: receipt.partition, offset: receipt.offset, attempts: state!.attempts }
+        results.push({ key: job.key, tags: job.tags, status: 'completed', value, run })
       } else if (state !== undefined || !wasDelivered(queue, receipt)) lost.add(index)
       else if (job !== null) repeated.push(index)
       // `deleteDone` deletes a record after its acknowledgement, whose response may have been lost.
@@ -113,11 +117,11 @@ export class JobResultWriter {
       const dead = Array.from(records, ([offset, state]) => ({ ...state, partition, offset, lease }))
       const jobs = await this.#readJobs(queue, dead)
       if (jobs === null) return false
-      const results = dead.flatMap(({ offset, reason, attempts }, index): JobResult[] => {
+      const results = dead.flatMap(({ offset, reason, attempts, dueAt }, index): JobResult[] => {
         const job = jobs[index]
         if (job === null || queue.partitions.get(partition)?.at(offset)?.lease !== lease) return []
         const value = encoder.encode(JSON.stringify({ status: 'failed', reason, attempts }))
-        return [{ ...job, status: 'failed', value }]
+        return [{ ...job, status: 'failed', value, run: { partition, offset, attempts, failedAt: dueAt } }]
       })
       if ((await this.#store(queue, topic, results)) !== null) return false
       const count = jobs.filter((job) => job === null).length
@@ -128,11 +132,45 @@ export class JobResultWriter {
     return true
   }
 
+  /** Reads the failures of jobs that are about to be redriven. It omits those that are currently unreadable. */
+  async readFailures(queue: QueueState, partition: number, offsets: readonly number[]): Promise<StoredFailure[]> {
+    const { keys, codec, hasLevel8 } = this.#context
+    const topic = queue.record?.settings.results ?? null
+    // Below level 8, a new failure has no time and does not replace the old one, so it could be deleted in its place.
+    if (topic === null || !hasLevel8()) return []
+    const jobs = await this.#readJobs(
+      queue,
+      offsets.map((offset) => ({ partition, offset })),
+    )
+    const reads = (jobs ?? []).map(async (job, index): Promise<StoredFailure[]> => {
+      if (job === null) return []
+      const read = await keys.read({ topic, key: job.key })
+      if (read.kind !== 'found') return []
+      const stored = decodeJobResult(read.batch, codec)
+      return stored?.isFailure
+        ? [{ key: job.key, tags: stored.tags, offset: offsets[index], topic, etag: read.etag }]
+        : []
+    })
+    return (await Promise.all(reads)).flat()
+  }
+
+  /**
+   * Deletes the failures of jobs whose redrive is committed, so that callers wait for the new outcome. A failure that
+   * cannot be deleted stays until that outcome replaces it.
+   */
+  async deleteFailures(failures: readonly StoredFailure[]): Promise<void> {
+    const deletions = failures.map(({ topic, key, tags, etag }) => {
+      const record = Object.assign(new RecordFieldSpans(), { attributes: RecordAttribute.tombstone, tags })
+      return this.#context.keys.put({ topic, key, record, condition: ifUnchanged(etag), isCopy: true })
+    })
+    await Promise.all(deletions)
+  }
+
   /**
    * Reads the job at each position, or null for a record that the topic no longer has. Resolves to null if the records
    * are unreadable now, or if a data loss may have given their offsets to other jobs.
    */
-  async #readJobs(queue: QueueState, positions: readonly DeliveryReceipt[]): Promise<(Job | null)[] | null> {
+  async #readJobs(queue: QueueState, positions: readonly RecordLocation[]): Promise<(Job | null)[] | null> {
     const { fetchPath, routes, codec } = this.#context
     const { topicId } = queue.name
     const route = fetchPath.route(topicId)
@@ -153,12 +191,7 @@ export class JobResultWriter {
           reader.open(batch, 0, codec)
           for (let record = reader.next(); record !== null; record = reader.next()) {
             const { offset } = record
-            const appendedAt = appendedAtOf(batch, 0)
-            // The sender of an SQS message can set no header and learns no position.
-            const id =
-              readRecordHeader(record, JOB_ID_HEADER) ??
-              (isSqsMessage(record) ? sqsMessageIdOf(codec, topicId, partition, record, appendedAt) : '')
-            const job = isValidJobId(id) ? id : { partition, offset, appendedAt }
+            const job = identifyJob(codec, topicId, partition, record, appendedAtOf(batch, 0))
             const key = encoder.encode(jobResultKey(route.topic.name, queue.name.queue, job))
             jobs.set(`${partition}/${offset}`, { key, tags: reader.tags?.tagsOf(reader.ordinal) ?? [] })
           }
@@ -176,25 +209,35 @@ export class JobResultWriter {
   }
 
   async #store(queue: QueueState, topic: string, results: readonly JobResult[]): Promise<QueueRefusal | null> {
-    const { keys, results: monitor } = this.#context
-    const isOverwriting = NARU_INJECT_BUGS && isBugInjected('overwrite-result')
-    const condition = isOverwriting ? { ifMatch: null, ifNoneMatch: null } : IF_ABSENT
-    const storing = this.#forEach(queue, results, async ({ key, tags, status, value }) => {
-      const record = new RecordFieldSpans()
-      record.attributes = RecordAttribute.json
-      record.tags = tags
-      record.value = value
-      record.valueEnd = value.length
-      // As for a dead letter, the size limit does not apply to what the broker itself has to store.
-      const put = await keys.put({ topic, key, record, condition, isCopy: true })
-      if (put.kind !== 'written' && put.kind !== 'precondition-failed') return put
-      monitor.countResult(put.kind === 'written' ? status : 'repeated')
-      return null
-    })
+    const storing = this.#forEach(queue, results, (result) => this.#storeOne(topic, result))
     if (NARU_INJECT_BUGS && isBugInjected('settle-before-result')) return null
     const refusal = await storing
-    if (refusal === null && results.length > 0) monitor.reportSuccess(queue)
+    if (refusal === null && results.length > 0) this.#context.results.reportSuccess(queue)
     return refusal
+  }
+
+  async #storeOne(topic: string, { key, tags, status, value, run }: JobResult): Promise<ProduceRefusal | null> {
+    const { keys, codec, results: monitor } = this.#context
+    const isOverwriting = NARU_INJECT_BUGS && isBugInjected('overwrite-result')
+    let condition = isOverwriting ? { ifMatch: null, ifNoneMatch: null } : IF_ABSENT
+    for (;;) {
+      // As for a dead letter, the size limit does not apply to what the broker itself has to store.
+      const put = await keys.put({ topic, key, record: encodeJobResult(value, tags, run), condition, isCopy: true })
+      if (put.kind === 'written') monitor.countResult(status)
+      if (put.kind !== 'precondition-failed') return put.kind === 'written' ? null : put
+      const read = await keys.read({ topic, key })
+      if (read.kind === 'absent') {
+        condition = IF_ABSENT
+        continue
+      }
+      if (read.kind !== 'found') return read
+      const stored = decodeJobResult(read.batch, codec)
+      const isNewer = status === 'completed' || (run.failedAt ?? 0) > (stored?.run?.failedAt ?? 0)
+      if (stored?.isFailure !== true || !isNewer) break
+      condition = ifUnchanged(read.etag)
+    }
+    monitor.countResult('repeated')
+    return null
   }
 
   /** Sends a request to the results topic for each item, and stops at the first error. */
@@ -216,4 +259,8 @@ export class JobResultWriter {
     this.#context.results.reportFailure(queue, why)
     return { kind: 'results-unavailable', queue: queue.name.queue, why }
   }
+}
+
+function ifUnchanged(etag: string): KeyCondition {
+  return { ifMatch: [etag], ifNoneMatch: null }
 }

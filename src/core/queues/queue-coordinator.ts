@@ -8,7 +8,7 @@ import type { EventLogger } from '../ports/index.ts'
 import type { QueueState } from './machine/queue.ts'
 import type { QueueCommand, QueueId, QueueReply, QueueView, SettleReceiptsCommand } from './machine/commands.ts'
 import { queueKey, QueueMachine, type QueueMachineOptions } from './machine/queue-machine.ts'
-import { type QueueRecord, queueRecordCodec } from './machine/records.ts'
+import { type QueueRecord, queueRecordCodec, type UnacknowledgedRecord } from './machine/records.ts'
 import {
   Coordinator,
   type CoordinatorRefusal,
@@ -19,8 +19,10 @@ import {
 } from '../coordinator/index.ts'
 import type { Replica, TopicRoutingTable } from '../replicas/index.ts'
 import type {
+  JobFindRequest,
   JobListRequest,
   JobPage,
+  JobSearchResult,
   JobStatus,
   QueueCoordinatorReply,
   QueueDelivery,
@@ -36,7 +38,8 @@ import { BulkOperationRunner } from './bulk-operation-runner.ts'
 import { type BusyKey, findBusiestKeys } from './busiest-keys.ts'
 import { KeyRateLimiter } from './key-rate-limiter.ts'
 import { DeliveryRateLimiter } from './delivery-rate-limiter.ts'
-import { JobLister } from './job-lister.ts'
+import { JobFinder } from './job-finder.ts'
+import { JobLister, jobStateOf } from './job-lister.ts'
 import { JobResultWriter, type JobResultWriterContext } from './job-result-writer.ts'
 import { type ReceiverId, ReceiverTracker } from './receiver-tracker.ts'
 import { type FailureRecordingContext, recordFailedDeliveries } from './failed-deliveries.ts'
@@ -97,7 +100,7 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
     this.#context = context
     this.#results = new JobResultWriter(this, context)
     this.#acknowledgements = new AcknowledgementRetrier(this, context, this.#results)
-    this.bulk = new BulkOperationRunner(this, context)
+    this.bulk = new BulkOperationRunner(this, context, this.#results)
     this.#deadLetters = new DeadLetterWriter(this, context, this.#results)
     this.#trimmedRecordSweeper = new TrimmedRecordSweeper(this, context, () => this.views())
     const { clock, timers, events, pen, notCoordinator, hasLease } = context
@@ -320,17 +323,50 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
     if (queue === null) return { kind: 'coordinator-loading' }
     const listed = await new JobLister(this.#context.fetchPath, route, queue, request).list()
     if ('kind' in listed) return listed
+    const statusOf = await this.#jobStatusLookup(name)
+    const parts = listed.parts.map(({ jobs, ...part }) => ({
+      ...part,
+      jobs: new Map(Array.from(jobs, ([offset, { id, tracked }]) => [offset, statusOf(id, tracked)])),
+    }))
+    return { parts, next: listed.next }
+  }
+
+  async findJob(
+    route: TopicRoutingTable,
+    view: QueueView,
+    request: JobFindRequest,
+  ): Promise<JobSearchResult | QueueServiceRefusal> {
+    const { settings } = view
+    const finder = new JobFinder(this.#context, route, settings, request)
+    const earlier = await finder.readResult()
+    if (earlier !== null && 'kind' in earlier) return earlier
+    const record = await finder.findRecord(earlier?.run ?? null)
+    const statusOf = await this.#jobStatusLookup(view)
+    const queue = this.queue(view)
+    if (queue === null) return { kind: 'coordinator-loading' }
+    const tracked = record === null ? undefined : queue.partitions.get(record.partition)?.at(record.offset)
+    const state = record === null ? 'finished' : jobStateOf(queue, record, record.keyHash)
+    // The job may have finished during the search.
+    const stored = earlier?.isFailure === false ? earlier : await finder.readResult()
+    if (stored !== null && 'kind' in stored) return stored
+    const isDropped = state === 'waiting' && record?.isExpired === true && !settings.deadLetterExpired
+    const attempts = tracked?.attempts ?? stored?.run?.attempts ?? 0
+    return {
+      job: record && { ...record, ...statusOf(request.id, tracked), attempts, state: isDropped ? 'finished' : state },
+      position: record ?? stored?.run ?? null,
+      result: stored && { topic: settings.results!, text: stored.text },
+      isComplete: record !== null || finder.isComplete,
+    }
+  }
+
+  async #jobStatusLookup(name: QueueId): Promise<(id: string, job: UnacknowledgedRecord | undefined) => JobStatus> {
     const endOf = await this.#timerExpiryLookup(name)
     const tracker = this.receiversOf(name)
-    const parts = listed.parts.map(({ jobs, ...part }) => {
-      const statuses = Array.from(jobs, ([offset, job]): [number, JobStatus] => {
-        const { attempts = 0, reason = null, timer = null } = job ?? {}
-        const receiver = job?.state === 'leased' ? (tracker?.holderOf(job.lease!) ?? null) : null
-        return [offset, { attempts, reason, until: endOf(timer), receiver }]
-      })
-      return { ...part, jobs: new Map(statuses) }
-    })
-    return { parts, next: listed.next }
+    return (id, job) => {
+      const { attempts = 0, reason = null, timer = null, dueAt = null } = job ?? {}
+      const receiver = job?.state === 'leased' ? (tracker?.holderOf(job.lease!) ?? null) : null
+      return { id, attempts, reason, until: endOf(timer), failedAt: job?.state === 'dead' ? dueAt : null, receiver }
+    }
   }
 
   /** Reads unacknowledged records without changing their state, lowest offsets first within each partition. */

@@ -43,8 +43,10 @@ import type { TransactionService } from '../transactions/index.ts'
 import {
   type BulkResult,
   type DeadRecordSelection,
+  type JobFindRequest,
   type JobListRequest,
   type JobPage,
+  type JobSearchResult,
   type RecordLocation,
   type QueueCoordinatorReply,
   type QueueDelivery,
@@ -516,6 +518,12 @@ export class QueueService implements CoordinatorServiceLifecycle {
   async listJobs(request: JobListRequest): Promise<JobPage | QueueServiceRefusal> {
     const found = await this.#locate(request)
     return 'kind' in found ? found : found.coordinator.listJobs(found.route, found.view, request)
+  }
+
+  /** Finds a job and its result by the id of the job. */
+  async findJob(request: JobFindRequest): Promise<JobSearchResult | QueueServiceRefusal> {
+    const found = await this.#locate(request)
+    return 'kind' in found ? found : found.coordinator.findJob(found.route, found.view, request)
   }
 
   /** Counts the dead records by reason, and returns the `limit` most frequent reasons. */

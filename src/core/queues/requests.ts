@@ -184,14 +184,39 @@ export type JobState = (typeof JOB_STATES)[number]
 
 export interface JobListRequest extends QualifiedQueueName, Pick<DeadRecordSelection, 'reason'> {
   readonly state: JobState
-  /** Selects the jobs whose reason, key or value contains this text, ignoring case. */
+  /** Selects the jobs whose id, reason, key or value contains this text, ignoring case. */
   readonly text?: string
   /** The position at which the page starts. */
-  readonly from: RecordLocation
+  readonly from: RecordLocation | DeadJobPosition
+  /** Orders dead jobs by the time of their failure. A `from` without a time then selects the first page. */
+  readonly isNewestFirst?: boolean
   readonly limit: number
 }
 
+export interface DeadJobPosition extends RecordLocation {
+  /** The time at which the job died, or 0 if that was below feature level 8. */
+  readonly failedAt: number
+}
+
+export interface JobFindRequest extends QualifiedQueueName {
+  readonly id: string
+}
+
+export interface JobSearchResult {
+  /** A job is `finished` if the queue no longer tracks it. Its batch may include other records. */
+  readonly job:
+    (RecordLocation & JobStatus & { readonly state: JobState | 'finished'; readonly batch: Uint8Array }) | null
+  /** The position of the job, which its result still names after its record is deleted. */
+  readonly position: RecordLocation | null
+  readonly result: { readonly topic: string; readonly text: string } | null
+  /** False if the job may be in a part of the topic that was not searched. */
+  readonly isComplete: boolean
+}
+
 export interface JobStatus {
+  readonly id: string
+  /** The wall-clock time at which a dead job died, if it is known. */
+  readonly failedAt: number | null
   readonly attempts: number
   readonly reason: string | null
   /** The wall-clock time at which the job's lease or backoff ends. */
@@ -208,7 +233,7 @@ export interface JobPage {
     readonly batches: readonly Uint8Array[]
   }[]
   /** The position at which the next page starts, or null if there are no more jobs. */
-  readonly next: RecordLocation | null
+  readonly next: RecordLocation | DeadJobPosition | null
 }
 
 /** The state of an unacknowledged record, with the wall-clock time at which its lease or backoff ends. */

@@ -107,6 +107,7 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'GET /v1/topics/{topic}/queues/{queue}/stats': 'read topic',
   'GET /v1/topics/{topic}/queues/{queue}/records': 'read topic',
   'GET /v1/topics/{topic}/queues/{queue}/jobs': 'read topic',
+  'GET /v1/topics/{topic}/queues/{queue}/job': 'read topic',
   'GET /v1/topics/{topic}/queues/{queue}/dead/reasons': 'read topic',
   'DELETE /v1/topics/{topic}/queues/{queue}': 'alter topic',
   'DELETE /v1/topics/{topic}/queues/{queue}/dead': 'alter topic',

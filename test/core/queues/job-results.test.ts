@@ -59,16 +59,69 @@ test.each([null, 'letters'])('every way to die stores a failure if the dead-lett
   if (deadLetter !== null) expect(rig.values(deadLetter)).toHaveLength(5)
 })
 
-test('a redriven job keeps its failure, unless its key was deleted', () => {
+function find(rig: QueueRig, id: string) {
+  const found = rig.run(rig.broker.queues.findJob({ ...JOBS_QUEUE, id }))
+  if ('kind' in found) throw new Error(found.kind)
+  const { job, result } = found
+  return [job?.state, job?.attempts, result && JSON.parse(result.text)]
+}
+
+test('a redrive deletes the failures of the jobs that it returns, which then get their new outcomes', () => {
   const rig = start()
-  add(rig, jobOf('kept'), jobOf('deleted'))
+  const ids = ['succeeds', 'fails', 'stays']
+  add(rig, ...ids.map((id) => jobOf(id)))
   rig.settle(rig.receive(), REJECT)
+  rig.run(rig.broker.queues.settleDead(JOBS_QUEUE, 'redrive', 2))
+  const dead = ['dead', 1, { status: 'failed', reason: 'rejected', attempts: 1 }]
+  expect(ids.map((id) => find(rig, id))).toEqual([['waiting', 0, null], ['waiting', 0, null], dead])
+  rig.settle(rig.receive(1), { kind: 'ack', values: ['1'] })
+  rig.settle(rig.receive(1), REJECT)
   rig.pass(1_000)
-  rig.produce('out', [{ key: 'jobs:q:deleted', value: '0', isTombstone: true }])
+  expect(ids.map((id) => find(rig, id))).toEqual([['finished', 1, { status: 'completed', value: 1 }], dead, dead])
+})
+
+test('a later outcome under the same id replaces a failure, but nothing replaces or deletes a success', () => {
+  const rig = start()
+  const ack = (value: string) => ({ kind: 'ack', values: [value] }) as const
+  for (const settlement of [REJECT, { ...REJECT, reason: 'again' }, ack('1'), ack('2'), REJECT]) {
+    add(rig, jobOf('a'))
+    rig.settle(rig.receive(), settlement)
+    rig.pass(1_000)
+  }
   rig.run(rig.broker.queues.settleDead(JOBS_QUEUE, 'redrive', Infinity))
-  expect(rig.settle(rig.receive(), { kind: 'ack', values: ['1', '2'] })).toEqual([])
-  expect(rig.records('out')[0].filter(({ key }) => key === 'jobs:q:kept')).toHaveLength(1)
-  expect(rig.values('out').at(-1)).toBe('{"status":"completed","value":2}')
+  expect(resultsOf(rig)).toEqual([failed('a', 'rejected'), failed('a', 'again'), completed('a', 1)])
+})
+
+test('finds a job in every state by its id, at any distance from the end of the topic', () => {
+  const rig = start({ results: null })
+  add(rig, ...Array.from({ length: 1_000 }, (_, i) => jobOf(`job-${i}`)))
+  const [done, dead, retrying] = rig.receive(4)
+  rig.settle([done])
+  rig.settle([dead], REJECT)
+  rig.settle([retrying], { ...REJECT, isDead: false, delayMs: 60_000 })
+  const statesOf = (...numbers: number[]) => numbers.map((i) => find(rig, `job-${i}`)[0])
+  expect(statesOf(0, 1, 2, 3, 1_000)).toEqual(['finished', 'dead', 'retrying', 'in-flight', undefined])
+  expect(statesOf(249, 250, 749, 750, 999)).toEqual(new Array(5).fill('waiting'))
+})
+
+test('lists dead jobs by the time of their failure across pages, also after a restart', () => {
+  const rig = start({ results: null, deadLetter: null })
+  add(rig, ...Array.from({ length: 600 }, (_, i) => jobOf(String(i))))
+  const jobs = rig.receive(600)
+  const groups = [jobs.slice(400), jobs.slice(0, 150), jobs.slice(150, 400)]
+  for (const group of groups) {
+    rig.pass(10)
+    rig.settle(group, REJECT)
+  }
+  const { queues } = rig.restart().broker
+  const ids: string[] = []
+  for (let from: { partition: number; offset: number } | null = { partition: 0, offset: 0 }; from !== null;) {
+    const page = rig.run(queues.listJobs({ ...JOBS_QUEUE, state: 'dead', isNewestFirst: true, from, limit: 1_000 }))
+    if ('kind' in page) throw new Error(page.kind)
+    for (const part of page.parts) for (const { id } of part.jobs.values()) ids.push(id)
+    from = page.next
+  }
+  expect(ids.reverse()).toEqual(groups.flat().map(({ offset }) => String(offset)))
 })
 
 test('a stale receipt stores nothing, and the acknowledgement of a purged job is not confirmed', () => {

@@ -53,6 +53,7 @@ const OTHER_COMMANDS = [
   'naru queue receive jobs send --wait 30s --lease 1h',
   'naru queue records jobs send --state leased',
   'naru queue jobs jobs send --state in-flight | jq -cM "{offset, state, attempts}"',
+  'naru queue job jobs send job-1',
   'naru queue reasons jobs send',
   'naru queue result jobs send job-1',
   'naru queue retry jobs send',

@@ -164,6 +164,51 @@ test('a Worker stores return values, and marks a job as dead only if its own val
   await Promise.all([producer.close(), ...workers.map((worker) => worker.close()), ...running])
 })
 
+test('the API and the CLI find a job by its id, and a caller waits for the outcome of its redrive', async () => {
+  const path = await createQueue('find', [])
+  const id = 'order/17 & ü'
+  await call('POST', '/topics/find/records', { records: [{ value: 1 }, { value: 2, headers: { 'job-id': id } }] })
+  const find = async (wanted: string, key = adminKey) =>
+    (await call('GET', `${path}/job?${new URLSearchParams({ id: wanted })}`, undefined, key)).json
+  await call('POST', `${path}/nack`, { receipts: await receive(path), dead: true, reason: 'declined' })
+  const store = new KeyStore({ brokers: broker.url, key: adminKey, topic: 'find.out' })
+  const job = { topic: 'find', queue: 'q', id }
+  expect(await store.waitForResult(job)).toMatchObject({ status: 'failed' })
+  expect(await find(id)).toMatchObject({
+    job: { id, offset: 1, value: 2, state: 'dead', attempts: 1, failedAt: expect.any(Number) },
+    result: { status: 'failed' },
+    history: [{ reason: 'declined' }],
+  })
+  const list = async (query: string) => (await call('GET', `${path}/jobs?state=dead&${query}`)).json
+  expect((await list('q=ORDER/17')).jobs).toMatchObject([{ id }])
+  const [unnamed] = (await list(`order=newest&after=${(await list('order=newest&limit=1')).after}`)).jobs
+  expect((await find(unnamed.id)).job.value).toBe(1)
+  expect(await find('other')).toEqual({ job: null, result: null, history: [], searchTruncated: false })
+
+  await call('POST', `${path}/redrive`, { records: [{ partition: 0, offset: 1 }] })
+  expect(await store.waitForResult(job, { waitMs: 0 })).toBeNull()
+  const waiting = store.waitForResult(job)
+  await call('POST', `${path}/ack`, { receipts: await receive(path), values: ['paid'] })
+  expect(await waiting).toEqual({ status: 'completed', value: 'paid' })
+  const { out } = await runCli(['queue', 'job', 'find', 'q', id, '--server', broker.url, '--key-file', keyFile])
+  expect(out).toMatch(/^state +finished\nrecord +0:1\n[^]*"paid"[^]*declined/)
+  const { key } = (await call('POST', '/keys', { name: 'finder', grants: [{ actions: ['read'], topics: ['find'] }] }))
+    .json
+  expect(await find(id, key)).toMatchObject({ job: { state: 'finished' }, result: null })
+})
+
+test('a queue creates its results topic although topics are archived by default', async () => {
+  const flags = ['--archive', `file://${join(folder, 'archive')}`, '--topic-defaults', 'archive=copy']
+  const archiving = await BrokerProcess.start({ data: join(folder, 'archiving'), flags })
+  try {
+    expect(await archiving.call('PUT', '/v1/topics/jobs/queues/q', { results: 'out' })).toMatchObject({
+      results: 'out',
+    })
+  } finally {
+    await archiving.kill()
+  }
+})
+
 test('a Worker whose slow handler has lost its lease does not replace the result of the next attempt', async () => {
   const path = await createQueue('slow', ['a'], { backoffMs: [0], attemptsMax: 0 })
   const connection = { brokers: broker.url, key: adminKey }

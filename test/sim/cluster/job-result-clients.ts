@@ -1,9 +1,9 @@
 // Workload of two queues that share a results topic. Jobs complete, fail, lose their leases and expire. It checks these
 // invariants, from which only a reported data loss in the partition of the result exempts:
 //
-//   J1  Once an acknowledgement is confirmed, its job has a result.
+//   J1  Once an acknowledgement is confirmed, its job has a result, which is a success if the queue keeps dead jobs.
 //   J2  Every job ends with a result in each queue, whether it is acknowledged or dead.
-//   J3  A job has one result, and every read returns it.
+//   J3  The first success of a job is its last result, and every later read returns it.
 //   J4  A result belongs to the job and the queue under whose key it is stored, even if an offset was reused.
 
 import { JOB_ID_HEADER, jobResultKey, lossEpochOf } from '../../../src/core/base/index.ts'
@@ -146,8 +146,9 @@ export class JobResultClients {
       const job = this.#jobs.get(value)
       if (job === undefined || settled.lost.includes(index)) continue
       const key = jobResultKey(JOBS, queue, job.id)
-      if ((await this.#read(site, value, queue)) === 'absent')
-        this.#suspicions.push({ key, lossEpochs, why: `J1: ${key} has no result after its acknowledgement` })
+      const status = await this.#read(site, value, queue)
+      if (status === 'absent' || (status === 'failed' && queue === 'a' && !job.expires))
+        this.#suspicions.push({ key, lossEpochs, why: `J1: ${key} is ${status} after its acknowledgement` })
     }
   }
 
@@ -161,7 +162,13 @@ export class JobResultClients {
     const [known, lossEpochs] = [this.#answers.get(key), lossEpochsOf(site.broker.image)]
     const read = await site.broker.keys.read({ topic: RESULTS, key: encoder.encode(key) })
     if (site.isDead) return 'unknown'
-    if (read.kind === 'found') this.#observe(name, queue, decodeBatchRecords(read.batch)[0].value, lossEpochs)
+    if (read.kind === 'found') {
+      const text = decodeBatchRecords(read.batch)[0].value
+      // A success may have been observed while this read was in flight.
+      const isOvertaken = isFailure(text) && known !== this.#answers.get(key)
+      if (!isOvertaken) this.#observe(name, queue, text, lossEpochs)
+      return JSON.parse(text).status
+    }
     if (read.kind === 'absent' && known !== undefined)
       this.#suspicions.push({ key, lossEpochs: known.lossEpochs, why: `J3: the result of ${key} has disappeared` })
     return read.kind
@@ -177,7 +184,7 @@ export class JobResultClients {
     assertGuarantee(isOwn, `J4: ${key} of ${name} has the result ${text}`)
     const known = this.#answers.get(key)
     if (known?.text === text) return
-    if (known !== undefined)
+    if (known !== undefined && !isFailure(known.text))
       this.#suspicions.push({ key, lossEpochs: known.lossEpochs, why: `J3: ${key} was ${known.text}, then ${text}` })
     this.#answers.set(key, { text, lossEpochs })
   }
@@ -205,8 +212,11 @@ export class JobResultClients {
   async #findMissing(broker: Broker): Promise<string[] | null> {
     const [jobs, results] = [await readTopic(broker, JOBS), await readTopic(broker, RESULTS)]
     if (jobs === null || results === null) return null
-    const stored = new Map(results.map(({ key, value }) => [key, value]))
-    assertGuarantee(stored.size === results.length, 'J3: a job has two results')
+    const stored = new Map<string | null, string>()
+    for (const { key, value } of results) {
+      assertGuarantee(!stored.has(key) || isFailure(stored.get(key)!), `J3: ${key} has a result after its success`)
+      stored.set(key, value)
+    }
     const present = new Set(jobs.map(({ value }) => value))
     const hasLostJobs = lossEpochsOf(broker.image, JOBS).some((epoch) => epoch > 0)
     const missing: string[] = []
@@ -226,6 +236,10 @@ export class JobResultClients {
     const partition = SLOTS.partitionOf(hashSlotOfKey(encoder.encode(key), 0, key.length))
     return lossEpochsOf(this.#cluster.image!)[partition] > knownEpochs[partition]
   }
+}
+
+function isFailure(text: string): boolean {
+  return JSON.parse(text).status === 'failed'
 }
 
 /** Returns the epoch of the latest loss in each partition. */

@@ -25,6 +25,7 @@ export function decideBulkStep(
   const [{ partition, until }, ...ranges] = step.operation.ranges
   const draft = new UnacknowledgedRecordChangeSet(queue)
   const uncopied: number[] = []
+  const changed: number[] = []
   let { count } = step.operation
   let { end: from, waitingFor } = step
   const evicted = action === 'retry' ? undefined : queue.partitions.get(partition)?.evicted
@@ -40,7 +41,9 @@ export function decideBulkStep(
     if (isEvicted) {
       draft.setEvicted(partition, offset, false)
       if (isRestored) draft.set(partition, offset, restoredState(queue, step.keyHashes?.get(offset) ?? null))
-      if (!step.gone.has(offset)) count++
+      if (step.gone.has(offset)) continue
+      changed.push(offset)
+      count++
       continue
     }
     const record = draft.get(partition, offset)
@@ -49,6 +52,7 @@ export function decideBulkStep(
     else if (step.gone.has(offset)) draft.set(partition, offset, null)
     else {
       draft.set(partition, offset, stateAfter(action, record))
+      changed.push(offset)
       count++
     }
   }
@@ -64,7 +68,7 @@ export function decideBulkStep(
     const operations = [...others, isRunning ? operation : { ...operation, ranges: [] }]
     records.push({ kind: 'totals', ...queue.name, totals: { ...totals, operations } })
   }
-  return { records, reply: { kind: 'bulk-stepped', operation, uncopied } }
+  return { records, reply: { kind: 'bulk-stepped', operation, changed, uncopied } }
 }
 
 function restoredState({ record }: QueueState, keyHash: number | null): UnacknowledgedRecord {

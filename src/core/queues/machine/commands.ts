@@ -353,7 +353,12 @@ export type QueueReply =
   /** Nothing was settled, because the results must first be stored in this topic. */
   | { readonly kind: 'results-due'; readonly topic: string }
   /** `operation` is what remains to be done. The records at `uncopied` must first be copied to the dead-letter topic. */
-  | { readonly kind: 'bulk-stepped'; readonly operation: BulkOperation; readonly uncopied: readonly number[] }
+  | {
+      readonly kind: 'bulk-stepped'
+      readonly operation: BulkOperation
+      readonly uncopied: readonly number[]
+      readonly changed: readonly number[]
+    }
   | { readonly kind: 'deleted' }
   /** Only part of the queue's state was deleted, so the command must be submitted again. */
   | { readonly kind: 'deleting' }

@@ -198,11 +198,12 @@ class LeaseBuilder {
   #expire(offset: number, unacknowledged: UnacknowledgedRecord): void {
     const { partition } = this.#take
     const lease = deadLetterGroupLeaseId(this.#take.lease)
+    const dueAt = this.#context.hasLevel8 ? Math.floor(this.#context.now) : undefined
     const isRetained = this.#expiredMax-- > 0
     this.draft.set(
       partition,
       offset,
-      isRetained ? { ...unacknowledged, state: 'dead', lease, reason: TTL_EXPIRED_REASON } : null,
+      isRetained ? { ...unacknowledged, state: 'dead', lease, dueAt, reason: TTL_EXPIRED_REASON } : null,
     )
   }
 

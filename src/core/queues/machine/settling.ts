@@ -239,18 +239,11 @@ function markDead(
   unacknowledged: UnacknowledgedRecord,
   reason: string | null,
   death: string,
-  { hasLevel8 }: DecisionContext,
+  { hasLevel8, now }: DecisionContext,
 ): UnacknowledgedRecord {
   const lease = hasLevel8 ? UNGROUPED_LEASE : deadLetterGroupLeaseId(`${unacknowledged.lease}.${death}`)
-  return { ...dead(unacknowledged, reason), lease }
-}
-
-/**
- * Returns a copy of the record in the `dead` state. The lease name is kept, because it identifies the record until it
- * is copied to the dead-letter topic.
- */
-function dead(unacknowledged: UnacknowledgedRecord, reason: string | null): UnacknowledgedRecord {
-  return { ...unacknowledged, state: 'dead', timer: null, timerMs: 0, dueAt: undefined, reason }
+  const dueAt = hasLevel8 ? Math.floor(now) : undefined
+  return { ...unacknowledged, state: 'dead', lease, timer: null, timerMs: 0, dueAt, reason }
 }
 
 function ready(before: UnacknowledgedRecord, attempts: number, reason: string | null): UnacknowledgedRecord {

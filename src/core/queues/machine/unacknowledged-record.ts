@@ -17,7 +17,10 @@ const UNACKNOWLEDGED_SCHEMA = {
   /** The name of the timer that ends the lease or the backoff. The timer fires `timerMs` after it was started. */
   timer: nullable(isString),
   timerMs: isCount,
-  /** The wall-clock time at which the backoff of a waiting record ends (from feature level 7), or an SQS lease (from 8). */
+  /**
+   * The wall-clock time at which the backoff of a waiting record ends (from feature level 7). From level 8, it is also
+   * the time at which an SQS lease ends, or at which a dead record died.
+   */
   dueAt: optional(isCount),
   /** The reason for the last failed delivery, if one was given. A leased record keeps only that of an unexplained failure. */
   reason: nullable(isString),

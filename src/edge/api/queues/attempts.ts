@@ -126,7 +126,7 @@ async function push(
   return problemResponse(new Problem('not-found', detail, { topic: address.topic, ...location }))
 }
 
-function toAttemptView(entry: AttemptEntry, showsResponse: boolean): z.output<typeof AttemptSchema> {
+export function toAttemptView(entry: AttemptEntry, showsResponse: boolean): z.output<typeof AttemptSchema> {
   const { partition = null, offset = null, attempt = null, outcome, durationMs = null, receiver = null } = entry
   const { reason = null, detail = null, trigger, status = null, response = '' } = entry
   return {

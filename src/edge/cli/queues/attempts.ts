@@ -108,7 +108,7 @@ function reasonOf({ reason, push }: Attempt): string | null {
   return reason ?? (push?.status ? `HTTP ${push.status}` : null)
 }
 
-function formatAttempt(one: Attempt): string {
+export function formatAttempt(one: Attempt): string {
   const { at, attempt, durationMs, receiver, detail, push } = one
   const facts = [
     at,

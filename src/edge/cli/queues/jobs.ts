@@ -1,14 +1,15 @@
-// `naru queue jobs` and `naru queue reasons`: list and search the jobs of a queue by state, and group its dead jobs.
+// `naru queue jobs`, `job` and `reasons`: list and search the jobs of a queue, find one by its id, and group the dead ones.
 
 import { Option } from 'commander'
-import type { DeadReasons } from '../../../../openapi/client/types.gen.ts'
-import { limits } from '../../../core/base/index.ts'
+import type { DeadReasons, JobSearch } from '../../../../openapi/client/types.gen.ts'
+import { escapeControlChars, limits } from '../../../core/base/index.ts'
 import { JOB_STATES } from '../../../core/queues/index.ts'
 import { ApiClient } from '../api-client.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
-import { CommandError, printJson, printRecords, printTable, warn } from '../output.ts'
+import { CommandError, print, printJson, printRecords, printTable, warn } from '../output.ts'
 import type { createRemoteSubcommandFactory } from '../remote-command.ts'
+import { formatAttempt } from './attempts.ts'
 
 interface ListOptions {
   server: string
@@ -37,7 +38,7 @@ export function addJobCommands(
     .addOption(
       new Option('--state <state>', 'state of the jobs to list').choices([...JOB_STATES, 'delayed']).default('waiting'),
     )
-    .option('--search <text>', 'list only jobs whose reason, key or value contains this text, ignoring case')
+    .option('--search <text>', 'list only jobs whose id, reason, key or value contains this text, ignoring case')
     .option('--reason <text>', 'list only jobs with exactly this reason')
     .option('--limit <number>', 'maximum number of jobs', parseNonNegativeIntegerOption, 100)
     .action(async (topic: string, queue: string, { state, search, reason, ...options }: JobsOptions) => {
@@ -49,6 +50,21 @@ export function addJobCommands(
       return printPages(options, `/v1/topics/${encodeURIComponent(topic)}/scheduled`, {})
     })
 
+  sub('job <topic> <queue> <id>', 'show the state, attempts and result of the job with this id').action(
+    async (topic: string, queue: string, id: string, options: Omit<ListOptions, 'limit'>) => {
+      const path = `${queuePath(topic, queue)}/job?${new URLSearchParams({ id })}`
+      const text = await new ApiClient(options).call<string>('GET', path, undefined, String)
+      const [found, exact] = [JSON.parse(text), parseJsonLossless(text)] as JobSearch[]
+      if (found.job !== null || found.result !== null)
+        return options.json === true ? printJson(exact) : print(formatJob(found, exact))
+      throw new CommandError(
+        found.searchTruncated
+          ? 'the job was not found, but only a part of the topic was searched. Try naru queue jobs with --state and --search.'
+          : 'the queue has no job with this id. A delayed job is found only once it is due.',
+      )
+    },
+  )
+
   sub('reasons <topic> <queue>', 'count the dead jobs by the reason of their last failure')
     .option('--limit <number>', 'maximum number of reasons', parseNonNegativeIntegerOption, 20)
     .action(async (topic: string, queue: string, options: ListOptions) => {
@@ -59,6 +75,28 @@ export function addJobCommands(
       if (counted.otherCount > 0) rows.push([counted.otherCount, '(other reasons)'])
       return printTable(['DEAD', 'REASON'], rows)
     })
+}
+
+/** `exact` is the same response with its numbers as they were written. */
+function formatJob({ job, result, history }: JobSearch, exact: JobSearch): string {
+  const formatTime = (ms: number | undefined): string | undefined =>
+    ms === undefined ? undefined : new Date(ms).toISOString()
+  const facts = {
+    state: job?.state ?? 'unknown, because its record was not found',
+    record: job && `${job.partition}:${job.offset}`,
+    added: formatTime(job?.appendedAt),
+    attempts: job?.attempts,
+    receiver: job?.receiver,
+    until: formatTime(job?.until),
+    failed: formatTime(job?.failedAt),
+    reason: job?.reason,
+    value: exact.job && JSON.stringify(exact.job.value),
+    result: result && JSON.stringify(exact.result),
+  }
+  const lines = Object.entries(facts).map(([name, fact]) =>
+    fact ? `${name.padEnd(10)}${escapeControlChars(String(fact))}\n` : '',
+  )
+  return [lines.join(''), ...history.map(formatAttempt)].join('\n')
 }
 
 /** Prints one line of JSON for each job, up to the limit. */
