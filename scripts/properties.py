@@ -128,6 +128,12 @@ def record_key() -> dict:
     return {"topic": "states", "recordKey": "a"}
 
 
+def resizable() -> dict:
+    """Creates a topic whose partitions no other request names, and returns its path parameters."""
+    requests.put(f"{URL}/v1/topics/resized")
+    return {"topic": "resized"}
+
+
 def begun() -> str:
     """Begins a transaction and returns its id."""
     return requests.post(f"{URL}/v1/transactions").json()["transaction"]
@@ -140,7 +146,7 @@ def key() -> str:
 
 def seed_again(operation_id: str, method: str) -> None:
     """Recreates the test data if the request may have removed or changed it."""
-    if method == "DELETE" or operation_id in ("alterTopic", "retirePartition", "trimTopic"):
+    if method == "DELETE" or operation_id in ("alterTopic", "resizeTopic", "retirePartition", "trimTopic"):
         seed()
 
 
@@ -172,6 +178,7 @@ def after_load_schema(context, schema) -> None:
         "getTopic": lambda: {"path_parameters": orders},
         "alterTopic": lambda: {"path_parameters": orders, "body": {"config": {"retentionMs": 3600000}}, **json_type},
         "deleteTopic": lambda: {"path_parameters": {"topic": "made"}},
+        "resizeTopic": lambda: {"path_parameters": resizable(), "body": {"count": 3}, **json_type},
         "retirePartition": lambda: {"path_parameters": {**spare, "partition": 1}, "body": {"afterMs": 0}, **json_type},
         "trimTopic": lambda: {"path_parameters": orders, "body": {"partition": 0, "beforeOffset": 1}, **json_type},
         "joinGroup": lambda: {

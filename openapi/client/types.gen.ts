@@ -111,7 +111,7 @@ export type Problem = {
     /**
      * Stable, machine-readable error code. Clients should branch on this field. See /docs/manual/errors.
      */
-    code: 'malformed' | 'unknown-parameter' | 'token-missing' | 'token-invalid' | 'signature-invalid' | 'token-expired' | 'not-allowed' | 'forbidden-host' | 'forbidden-origin' | 'internal-topic' | 'not-found' | 'unknown-topic' | 'unknown-partition' | 'unknown-group' | 'unknown-queue' | 'key-not-found' | 'unknown-schedule' | 'unknown-scheduled' | 'unknown-transaction' | 'unknown-key' | 'unknown-webhook' | 'unknown-broker' | 'method-not-allowed' | 'not-acceptable' | 'upload-stalled' | 'key-index-off' | 'voters-conflict' | 'upgrade-conflict' | 'backup-conflict' | 'backup-expired' | 'archive-conflict' | 'operation-conflict' | 'access-would-lock-out' | 'topic-exists' | 'partition-retiring' | 'last-partition' | 'fenced' | 'not-held' | 'no-position' | 'lease-lost' | 'queue-differs' | 'group-differs' | 'group-not-empty' | 'not-leader-member' | 'stale-plan' | 'transaction-ended' | 'result-lost' | 'already-delivered' | 'already-cancelled' | 'gap' | 'unknown-producer' | 'below-log-start' | 'transaction-expired' | 'topic-recreated' | 'diverged' | 'precondition-failed' | 'offset-mismatch' | 'body-too-large' | 'record-too-large' | 'unsupported-media-type' | 'beyond-end' | 'invalid' | 'unsupported' | 'foreign-topic' | 'invalid-plan' | 'key-required' | 'bad-batch' | 'delivery-replayed' | 'key-conflict' | 'limit-reached' | 'quota' | 'damaged' | 'internal' | 'archive-unavailable' | 'issuer-unreachable' | 'busy' | 'not-enough-replicas' | 'not-leader' | 'not-coordinator' | 'partition-offline' | 'no-leader' | 'offsets-pending' | 'transaction-pending' | 'results-unavailable' | 'copies-pending' | 'not-in-time' | 'disk-low' | 'loading' | 'shutting-down' | 'outcome-unknown';
+    code: 'malformed' | 'unknown-parameter' | 'token-missing' | 'token-invalid' | 'signature-invalid' | 'token-expired' | 'not-allowed' | 'forbidden-host' | 'forbidden-origin' | 'internal-topic' | 'not-found' | 'unknown-topic' | 'unknown-partition' | 'unknown-group' | 'unknown-queue' | 'key-not-found' | 'unknown-schedule' | 'unknown-scheduled' | 'unknown-transaction' | 'unknown-key' | 'unknown-webhook' | 'unknown-broker' | 'method-not-allowed' | 'not-acceptable' | 'upload-stalled' | 'key-index-off' | 'voters-conflict' | 'upgrade-conflict' | 'backup-conflict' | 'backup-expired' | 'archive-conflict' | 'operation-conflict' | 'access-would-lock-out' | 'topic-exists' | 'partition-retiring' | 'last-partition' | 'resize-unavailable' | 'fenced' | 'not-held' | 'no-position' | 'lease-lost' | 'queue-differs' | 'group-differs' | 'group-not-empty' | 'not-leader-member' | 'stale-plan' | 'transaction-ended' | 'result-lost' | 'already-delivered' | 'already-cancelled' | 'gap' | 'unknown-producer' | 'below-log-start' | 'transaction-expired' | 'topic-recreated' | 'diverged' | 'precondition-failed' | 'offset-mismatch' | 'body-too-large' | 'record-too-large' | 'unsupported-media-type' | 'beyond-end' | 'invalid' | 'unsupported' | 'foreign-topic' | 'invalid-plan' | 'key-required' | 'bad-batch' | 'delivery-replayed' | 'key-conflict' | 'limit-reached' | 'quota' | 'damaged' | 'internal' | 'archive-unavailable' | 'issuer-unreachable' | 'busy' | 'not-enough-replicas' | 'not-leader' | 'not-coordinator' | 'partition-offline' | 'no-leader' | 'offsets-pending' | 'transaction-pending' | 'results-unavailable' | 'copies-pending' | 'not-in-time' | 'disk-low' | 'loading' | 'shutting-down' | 'outcome-unknown';
     /**
      * Effect of the failed request. `none`: it had no effect. `partial`: part of it was applied, as the other fields describe. `unknown`: it may have been applied, so check the state or retry idempotently.
      */
@@ -409,6 +409,10 @@ export type Topic = {
             source: 'topic' | 'broker' | 'default';
         };
     };
+    /**
+     * Effects of the change on keys. Present only after adding or retiring partitions.
+     */
+    warnings?: Array<string>;
 };
 
 export type Partition = {
@@ -501,6 +505,14 @@ export type Partition = {
          */
         lostFrom: number | null;
     }>;
+    /**
+     * Number of resizes that preceded the creation of the partition. Absent if the topic was never resized.
+     */
+    set?: number;
+    /**
+     * Offset after the last record of a `retiring` partition, once it is known.
+     */
+    finalOffset?: number;
 };
 
 export type TopicCreate = {
@@ -696,6 +708,13 @@ export type TopicDeleted = {
      * Unique id of the topic. A topic that is recreated with the same name gets a new id.
      */
     topicId: string;
+};
+
+export type TopicResize = {
+    /**
+     * Number of partitions that should accept records.
+     */
+    count: number;
 };
 
 export type PartitionsAdd = {
@@ -935,6 +954,10 @@ export type GroupPartition = {
      * Committed offset, which is the offset of the next record to consume. Null if the group has never committed one.
      */
     nextOffset: number | null;
+    /**
+     * A partition that the group must finish before it reads this one. Present only after the topic was resized.
+     */
+    waitingFor?: number;
     /**
      * Number of records that the group has yet to read. If the group has no committed offset, the count starts at the first record. Null if the number is unknown.
      */
@@ -4164,6 +4187,32 @@ export type BackupCut = {
             removeAt: number;
         }>;
         /**
+         * The resizes of the topic, oldest first. Absent if there are none.
+         */
+        resizes?: Array<{
+            /**
+             * Lowest partition number of the set that the resize created.
+             */
+            firstPartition: number;
+            /**
+             * Time of the resize, in Unix milliseconds.
+             */
+            resizedAt: number;
+        }>;
+        /**
+         * The final offsets of retiring and removed partitions. Absent if there are none.
+         */
+        ends?: Array<{
+            /**
+             * Partition number.
+             */
+            partition: number;
+            /**
+             * Offset after the last record of the partition.
+             */
+            finalOffset: number;
+        }>;
+        /**
          * The offset range of each partition.
          */
         partitions: Array<{
@@ -6200,6 +6249,80 @@ export type CreateTopicResponses = {
 
 export type CreateTopicResponse = CreateTopicResponses[keyof CreateTopicResponses];
 
+export type ResizeTopicData = {
+    body: TopicResize;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/resize';
+};
+
+export type ResizeTopicErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found.
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `body-too-large`: Request body too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `resize-unavailable`: Partitions cannot be changed now. `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type ResizeTopicError = ResizeTopicErrors[keyof ResizeTopicErrors];
+
+export type ResizeTopicResponses = {
+    /**
+     * The resized topic.
+     */
+    200: Topic;
+};
+
+export type ResizeTopicResponse = ResizeTopicResponses[keyof ResizeTopicResponses];
+
 export type AddPartitionsData = {
     body: PartitionsAdd;
     path: {
@@ -6254,7 +6377,7 @@ export type AddPartitionsErrors = {
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
+     * `resize-unavailable`: Partitions cannot be changed now. `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
@@ -6336,7 +6459,7 @@ export type RetirePartitionErrors = {
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
+     * `resize-unavailable`: Partitions cannot be changed now. `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**

@@ -94,6 +94,10 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     deleteTopic:
       'Deletes a topic and all its records permanently. For one minute afterwards, producing to the topic does ' +
       'not recreate it automatically. You can recreate it explicitly at any time.',
+    resizeTopic:
+      'Makes the current partitions read-only and creates `count` new ones. Readers finish the old partitions first, ' +
+      'so the records of each key stay in order. An old partition is removed once it is empty. Nothing changes if ' +
+      'the count already matches. Compacted and indexed topics cannot be resized.',
     addPartitions:
       'Adds partitions until the topic has `count` of them. Existing records are not moved, so new records with ' +
       'an existing key may go to a different partition. The request is idempotent.',

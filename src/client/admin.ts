@@ -71,6 +71,11 @@ export class Admin {
     return this.#idempotent((request) => api.alterTopic({ ...request, path: { topic }, body: changes }))
   }
 
+  /** Replaces the partitions of a topic with `count` new ones. Readers still receive each key in order. */
+  resizeTopic(topic: string, { count }: api.TopicResize): Promise<api.Topic> {
+    return this.#idempotent((request) => api.resizeTopic({ ...request, path: { topic }, body: { count } }))
+  }
+
   /** Adds partitions until the topic has `count` of them. */
   addPartitions(topic: string, { count }: api.PartitionsAdd): Promise<api.Topic> {
     return this.#idempotent((request) => api.addPartitions({ ...request, path: { topic }, body: { count } }))

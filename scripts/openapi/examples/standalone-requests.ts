@@ -207,6 +207,7 @@ export const STANDALONE_REQUESTS: ExampleRequests = {
   alterTopic: { parameters: { topic: 'orders' }, body: { config: { retentionMs: 259200000 } } },
   addPartitions: { parameters: { topic: 'orders' }, body: { count: 2 } },
   retirePartition: { parameters: { topic: 'orders', partition: 1 }, body: { afterMs: 3600000 } },
+  resizeTopic: { parameters: { topic: 'orders' }, body: { count: 2 } },
   deleteTopic: { parameters: { topic: 'orders' } },
   putAccess: { body: { mode: 'required', anonymous: { grants: [{ actions: ['read'], topics: ['public.*'] }] } } },
   getAccess: {},

@@ -385,7 +385,11 @@ export class ArchiveRestoreJob {
     if (!keepsId(topic) && begins.every((begin) => begin === 0)) {
       this.progress.emptyTopics++
       if (image().topicNamed(name) !== null) return
-      const partitions = partitionCount - removed.length - retiring.length
+      const first = topic.resizes?.at(-1)?.firstPartition ?? 0
+      const closed = [...removed, ...retiring.map(({ partition }) => partition)].filter(
+        (partition) => partition >= first,
+      )
+      const partitions = partitionCount - first - closed.length
       const command = {
         kind: 'create-topic',
         name,

@@ -19,6 +19,7 @@ import {
   type TopicImage,
   type TopicPartitionId,
   TRANSACTIONS_TOPIC,
+  partitionEndsOf,
 } from '../cluster/index.ts'
 import type { Clock } from '../ports/index.ts'
 import {
@@ -175,7 +176,9 @@ function defineTopic(topic: TopicImage): TopicDefinition {
   const removed = Array.from({ length: partitionCount }, (_, partition) => partition).filter(
     (one) => !existing.has(one),
   )
-  const retiring = partitions.flatMap(({ partition, retirement }) => (retirement ? [{ partition, ...retirement }] : []))
+  const retiring = partitions.flatMap(({ partition, retirement }) =>
+    retirement?.removeAt === undefined ? [] : [{ partition, ...retirement, removeAt: retirement.removeAt }],
+  )
   return {
     id,
     name,
@@ -185,6 +188,8 @@ function defineTopic(topic: TopicImage): TopicDefinition {
     createdAt,
     removed,
     retiring,
+    ...(topic.resizes && { resizes: topic.resizes }),
+    ...(topic.finalOffsets && { ends: partitionEndsOf(topic) }),
     ...(topic.sqs && { sqs: topic.sqs }),
   }
 }

@@ -8,6 +8,7 @@ import {
   isStoredTopicConfig,
   QUEUES_TOPIC,
   SCHEDULES_TOPIC,
+  PARTITION_SETS_SCHEMA,
 } from '../cluster/index.ts'
 import type { TopicConfigPatch } from '../cluster/index.ts'
 
@@ -51,6 +52,7 @@ export const TOPIC_DEFINITION_SCHEMA = {
   config: isStoredTopicConfig,
   createdAt: isCount,
   sqs: optional(isSqsQueueMetadata),
+  ...PARTITION_SETS_SCHEMA,
   removed: listOf(isPartitionNumber, schema.PARTITION_NUMBER_MAX),
   retiring: listOf(
     objectWith({ partition: isPartitionNumber, retiredAt: isCount, removeAt: isCount }),

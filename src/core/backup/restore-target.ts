@@ -174,6 +174,8 @@ export class RestoreTarget {
       retiring,
       begins,
       ...(losses && { losses }),
+      ...(given.resizes && { resizes: given.resizes }),
+      ...(given.ends && { ends: given.ends }),
       ...(given.sqs && { sqs: given.sqs }),
     }
     const config = this.#adaptConfig(given, warnings)
@@ -302,13 +304,26 @@ function isOpen(image: ClusterImage, id: TopicId): boolean {
  * Returns true if the fields of a topic are consistent with each other. The controller can apply the topic's metadata
  * records only if they are.
  */
-function isConsistent({ name, partitionCount, begins, removed, retiring, losses, nextEpoch }: RestoredTopic): boolean {
+function isConsistent({
+  name,
+  partitionCount,
+  begins,
+  removed,
+  retiring,
+  losses,
+  nextEpoch,
+  resizes = [],
+  ends = [],
+}: RestoredTopic): boolean {
+  const firstActive = resizes.at(-1)?.firstPartition ?? 0
   const special = [...removed, ...retiring.map(({ partition }) => partition)]
   return (
     (!isInternalName(name) || BACKED_UP_INTERNAL_TOPICS.includes(name)) &&
     begins.length === partitionCount &&
     (losses ?? []).every((history) => history.every(({ epoch }) => epoch < nextEpoch)) &&
-    special.length < partitionCount &&
+    special.filter((partition) => partition >= firstActive).length < partitionCount - firstActive &&
+    resizes.every(({ firstPartition }, i) => firstPartition > (i === 0 ? 0 : resizes[i - 1].firstPartition)) &&
+    ends.every(({ partition }) => partition < firstActive || special.includes(partition)) &&
     partitionCount - removed.length <= limits.PARTITIONS_PER_TOPIC_MAX &&
     new Set(special).size === special.length &&
     special.every((partition) => partition < partitionCount)

@@ -53,3 +53,15 @@ export { TimingWheel, type TimingWheelHandle } from './timing-wheel.ts'
 export type { TransactionEndCause, TransactionId, TransactionRefusal } from './transaction.ts'
 export { readVarint, unzigzag, varintBytes, varintEnd, writeVarint, zigzag } from './varint.ts'
 export { forEachTimeSliced, TimeSlicer, yieldToEventLoop } from './time-slicer.ts'
+export {
+  finalOffsetOf,
+  findMissedRanges,
+  hasFinished,
+  isPartitionRemoved,
+  isSealed,
+  type MissedRange,
+  oldestUnfinishedSet,
+  partitionSetOf,
+  setStartOf,
+  type TopicLayout,
+} from './partition-sets.ts'

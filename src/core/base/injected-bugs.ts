@@ -2,7 +2,13 @@
 // have occurred in other systems. Each injection site is guarded by `NARU_INJECT_BUGS && isBugInjected(…)`, so the
 // build removes both the check and the bug from the executable.
 
-export type InjectedBug = RaftBug | GroupBug | BrokerBug | RecoveryBug
+export type InjectedBug = RaftBug | GroupBug | BrokerBug | RecoveryBug | ResizeBug
+
+type ResizeBug =
+  /** A resize creates the new partitions before the leaders of the old ones have stopped accepting records. */
+  | 'create-before-sealing'
+  /** A key-ordered queue leases a key from a later set although the key has deferred records in an earlier one. */
+  | 'ignore-deferred-keys'
 
 type RecoveryBug =
   /** After an accepted data loss, a partition resumes at the end of its log although its archive is longer. */

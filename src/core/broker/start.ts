@@ -78,6 +78,7 @@ import { ClusterClock } from './cluster-clock.ts'
 import { DEFERRED_PARTITIONS_MIN, DeferredTopics, shouldDeferTopics } from './deferred-topics.ts'
 import { JumpResistantClock } from './jump-resistant-clock.ts'
 import { PartitionResumer } from './partition-resumer.ts'
+import { PartitionSealer } from './partition-sealer.ts'
 import { ResultEvictor, RESULTS_PROTOCOL } from './result-evictor.ts'
 import { TopicCommandService } from './topic-commands.ts'
 import {
@@ -353,7 +354,9 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
       const location = locator.locate(topicId, '', partition)
       return location.kind === 'led' && location.nodeId === nodeId
     },
-    onRouted({ name }) {
+    onRouted({ id, name, finalOffsets }) {
+      // No record will arrive in a sealed partition to wake its readers.
+      if (finalOffsets !== undefined) waiting.wakeTopic(id)
       for (const service of services) service.topicChanged(name)
     },
     onRemoved() {
@@ -369,6 +372,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   const routes = new TopicRouter({ nodeId, isStandalone, topicDefaults, replicas, metadata, startup })
   const quota = new PartitionLimitEnforcer(settings.partitionsMax ?? limits.PARTITIONS_MAX, topicDefaults)
   const topicCommands = new TopicCommandService({
+    timers,
     hasArchive: settings.archive !== undefined,
     isReady,
     space,
@@ -615,6 +619,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     schedules,
     transactions,
     resumer,
+    new PartitionSealer({ nodeId, clock, timers, routes, forwarding, halt }),
     markerRepair,
     resultEvictor,
   ]

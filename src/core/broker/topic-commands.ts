@@ -1,7 +1,14 @@
 // Handles the topic commands submitted to this broker. A command is rejected locally if the broker is shutting down,
 // low on disk space or at its partition limit. All other commands are forwarded to the controller.
 
-import type { InternalTopic, TopicCommand } from '../cluster/index.ts'
+import {
+  type InternalTopic,
+  type TopicCommand,
+  RESIZE_LEVEL_MESSAGE,
+  SEALING_TIMEOUT_MS,
+  type TopicImage,
+  V0_4_FEATURE_LEVEL,
+} from '../cluster/index.ts'
 import type { ClusterMember, MetadataService, MetadataReply } from '../control/index.ts'
 import type { DiskSpaceMonitor } from '../volume/index.ts'
 import type { InternalTopicRouteResult } from '../coordinator/index.ts'
@@ -13,6 +20,7 @@ import {
   type TopicRouter,
 } from '../replicas/index.ts'
 import type { PartitionLimitRefusal } from '../contracts/index.ts'
+import type { Timers } from '../timers/index.ts'
 
 const NO_ARCHIVE_STORAGE_ERROR = {
   kind: 'invalid-topic',
@@ -25,6 +33,10 @@ const NO_ARCHIVE_STORAGE_ERROR = {
   ],
 } as const
 
+const RESIZE_POLL_MS = 10
+/** A new controller restarts the timeout of a resize. */
+const RESIZE_WAIT_MS = 2 * SEALING_TIMEOUT_MS
+
 interface TopicCommandsContext {
   /** Whether this broker has archive storage. Either all brokers of a cluster have it or none does. */
   readonly hasArchive: boolean
@@ -34,6 +46,7 @@ interface TopicCommandsContext {
   readonly quota: PartitionLimitEnforcer
   readonly metadata: Pick<MetadataService, 'image' | 'followed'>
   readonly replicas: Pick<ReplicaManager, 'count' | 'countOf'>
+  readonly timers: Timers
   readonly routes: TopicRouter
   readonly startup: { readonly allOpened: Promise<unknown> | null }
   readonly forwarding: ClusterMember['forwarding']
@@ -70,8 +83,37 @@ export class TopicCommandService {
     if (!this.#context.isReady()) return { kind: 'closing' }
     if (!this.#context.hasArchive && enablesArchiving(command)) return NO_ARCHIVE_STORAGE_ERROR
     if (space.isLow && this.#createsPartitions(command)) return { kind: 'no-space' }
-    const forward = (): Promise<MetadataReply> => forwarding.submit(command)
+    const forward = (): Promise<MetadataReply> =>
+      command.kind === 'resize-topic' ? this.#resize(command) : forwarding.submit(command)
     return quota.submit(command, metadata.image, this.#open, forward, () => metadata.followed)
+  }
+
+  async #resize(command: TopicCommand): Promise<MetadataReply> {
+    const { metadata, forwarding } = this.#context
+    // An older controller would not respond to the command.
+    if (metadata.image.featureLevel < V0_4_FEATURE_LEVEL)
+      return { kind: 'invalid-topic', errors: [{ pointer: '/count', code: 'bounds', message: RESIZE_LEVEL_MESSAGE }] }
+    const reply = await forwarding.submit(command)
+    return reply.kind === 'altered' && reply.topic.sealing !== undefined ? this.#awaitResize(reply.topic) : reply
+  }
+
+  /** Waits until the resize that `started` describes has completed or has been abandoned. */
+  async #awaitResize(started: TopicImage): Promise<MetadataReply> {
+    const { metadata, timers } = this.#context
+    const { id, name } = started
+    const deadlineMs = timers.nowMs() + RESIZE_WAIT_MS
+    while (this.#context.isReady() && timers.nowMs() < deadlineMs) {
+      const topic = metadata.image.topicById(id)
+      if (topic === null) return { kind: 'unknown-topic', name }
+      if (topic.resizes?.length !== started.resizes?.length) {
+        await metadata.followed
+        return { kind: 'altered', topic }
+      }
+      if (topic.sealing?.epoch !== started.sealing?.epoch)
+        return { kind: 'resize-unavailable', name, why: `a partition could not commit within ${SEALING_TIMEOUT_MS} ms` }
+      await timers.sleep(RESIZE_POLL_MS)
+    }
+    return { kind: 'unknown-outcome' }
   }
 
   /** Returns the route of an internal topic, and creates the topic on first use. */
@@ -86,7 +128,7 @@ export class TopicCommandService {
   #createsPartitions(command: TopicCommand): boolean {
     if (command.kind === 'create-topic' || command.kind === 'create-internal-topic')
       return this.#context.metadata.image.topicNamed(command.name) === null
-    return command.kind === 'add-partitions'
+    return command.kind === 'add-partitions' || command.kind === 'resize-topic'
   }
 }
 

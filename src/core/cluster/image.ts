@@ -69,7 +69,29 @@ export const NO_NODES: readonly number[] = []
 export interface PartitionRetirement {
   /** The time at which the partition stopped accepting records. */
   readonly retiredAt: number
-  readonly removeAt: number
+  /** Absent if a resize has sealed the partition. It is then removed once it is empty. */
+  readonly removeAt?: number
+}
+
+export interface PartitionEnd {
+  readonly partition: number
+  /** The offset after the partition's last record. Only transaction markers and aborted records can follow it. */
+  readonly finalOffset: number
+}
+
+export interface TopicResize {
+  /** The lowest partition number of the set that the resize created. */
+  readonly firstPartition: number
+  readonly resizedAt: number
+}
+
+/** A resize that is waiting for the leaders to report where the active partitions end. */
+export interface TopicSealing {
+  /** The requested number of partitions. */
+  readonly count: number
+  readonly epoch: number
+  /** The reports so far. They are discarded if the partitions reopen. */
+  readonly ends: readonly PartitionEnd[]
 }
 
 export interface BrokerImage {
@@ -119,6 +141,12 @@ export interface TopicImage {
   readonly begins?: readonly number[]
   /** The id of the backup from which the topic is being restored. While it is set, the topic rejects writes. */
   readonly restoreId?: string
+  /** Set while a resize is in progress. The topic then accepts no records. */
+  readonly sealing?: TopicSealing
+  /** The completed resizes, oldest first. Absent if there are none. See base/partition-sets.ts. */
+  readonly resizes?: readonly TopicResize[]
+  /** The final offsets of retiring and removed partitions, by partition. Requires feature level 8. */
+  readonly finalOffsets?: Readonly<Record<number, number>>
   /** Present if the topic is an SQS queue. */
   readonly sqs?: SqsQueueMetadata
   /** Fields written by a newer version, preserved unchanged. */

@@ -14,6 +14,7 @@ import { isSqsQueueMetadata } from './sqs-metadata.ts'
 import { isSessionTimeout } from './session-timeout.ts'
 import { ACCESS_RECORD_SCHEMAS } from './access/access-records.ts'
 import { WEBHOOK_RECORD_SCHEMAS } from './webhooks/webhook-records.ts'
+import { isPartitionEndList, RESIZE_SCHEMA } from './partition-set-schemas.ts'
 
 const {
   findInvalidFieldByKind,
@@ -265,6 +266,14 @@ const RECORD_SCHEMAS = {
     retiredAt: isCount,
     removeAt: isCount,
   },
+  /** Starts a resize, or stores its progress (level 8). */
+  'topic-sealing': { id: isTopicIdField, count: isPositiveInteger, epoch: isPositiveInteger, ends: isPartitionEndList },
+  /** Abandons a resize (level 8). */
+  'topic-reopened': { id: isTopicIdField },
+  /** Completes a resize by sealing the partitions below `firstPartition` (level 8). */
+  'topic-resized': { id: isTopicIdField, ...RESIZE_SCHEMA },
+  /** Sets the final offsets of partitions (level 8). */
+  'partitions-ended': { id: isTopicIdField, ends: isPartitionEndList },
   /** Removes a partition and its data. */
   'partition-removed': { id: isTopicIdField, partition: isCount },
   /**

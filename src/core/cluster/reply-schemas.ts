@@ -47,7 +47,7 @@ const isPartition = objectWith({
   lastKnownLeader: optional(nullable(isNodeId)),
   leaderEpoch: isCount,
   partitionEpoch: isCount,
-  retirement: optional(objectWith({ retiredAt: isCount, removeAt: isCount })),
+  retirement: optional(objectWith({ retiredAt: isCount, removeAt: optional(isCount) })),
 }) as Validator<PartitionImage>
 const isTopic = objectWith({
   id: isTopicIdField,
@@ -88,6 +88,7 @@ const TOPIC_REFUSALS = {
   'too-many-topics': { topicsMax: isCount },
   /** No live broker is available for the topic's replicas. */
   'no-live-broker': {},
+  'resize-unavailable': { name: isText, why: isText },
   'cannot-shrink': { topic: isTopic, given: isNumber },
   'no-such-partition': { topic: isTopic, partition: isNumber },
   'last-active-partition': { topic: isTopic, partition: isNumber },

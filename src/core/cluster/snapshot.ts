@@ -7,6 +7,7 @@ import type { ClusterImage, PartitionImage, TopicImage } from './image.ts'
 import { replicasChangedRecord } from './placement/alter-partition.ts'
 import { REPLICATION_FEATURE_LEVEL } from './placement/in-sync.ts'
 import type { ClusterRecord } from './records.ts'
+import { partitionEndsOf, partitionEndRecords } from './partition-ends.ts'
 
 /** Yields the snapshot records. The image is immutable, so the caller may iterate across event-loop ticks. */
 export function* clusterSnapshotRecords(image: ClusterImage): Iterable<ClusterRecord> {
@@ -44,8 +45,12 @@ function* recordsOfTopic(topic: TopicImage, featureLevel: number): Iterable<Clus
     yield featureLevel < REPLICATION_FEATURE_LEVEL
       ? partitionChanged(id, one)
       : { ...replicasChangedRecord(id, one), ...one.extra }
-    if (retirement !== undefined) yield { kind: 'partition-retiring', id, partition, ...retirement }
+    if (retirement?.removeAt !== undefined)
+      yield { kind: 'partition-retiring', id, partition, ...retirement, removeAt: retirement.removeAt }
   }
+  yield* partitionEndRecords(id, partitionEndsOf(topic))
+  for (const resize of topic.resizes ?? []) yield { kind: 'topic-resized', id, ...resize }
+  if (topic.sealing !== undefined) yield { kind: 'topic-sealing', id, ...topic.sealing }
 }
 
 /** Builds the partition record used below feature level 2, including fields preserved from newer versions. */

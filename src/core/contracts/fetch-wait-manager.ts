@@ -3,7 +3,7 @@
 // unregistered from all of them. Wake-ups are spread over several ticks, so that thousands of polls with the same topic
 // or deadline do not block the event loop.
 
-import { yieldToEventLoop } from '../base/index.ts'
+import { yieldToEventLoop, type TopicId } from '../base/index.ts'
 import type { TimerListener, TimerHandle, Timers } from '../timers/index.ts'
 import type { Clock } from '../ports/index.ts'
 import type { GroupCommit } from '../volume/index.ts'
@@ -28,12 +28,17 @@ export class FetchWaitList {
   wakeCount = 0
 }
 
+interface TopicReader {
+  readsTopic(id: TopicId): boolean
+}
+
 export class FetchWaiter implements TimerListener {
   readonly #waiting: FetchWaitManager
   readonly #waitLists: readonly FetchWaitList[]
   readonly #resolve: (wake: WakeReason) => void
   /** True once the waiter is queued for wake-up. It may still be on some wait lists. */
   isWoken = false
+  reader: TopicReader | null = null
   #timer: TimerHandle | null = null
 
   constructor(waiting: FetchWaitManager, waitLists: readonly FetchWaitList[], resolve: (wake: WakeReason) => void) {
@@ -74,6 +79,8 @@ export class FetchWaiter implements TimerListener {
 export class FetchWaitManager {
   /** Schedules readers that have used their time slice and have more to read. */
   readonly readerScheduler: ReaderScheduler
+  /** Number of calls to `wakeTopic`. See `FetchWaitList.wakeCount`. */
+  topicWakeCount = 0
   readonly #clock: Clock
   readonly #timers: Timers
   readonly #waiters = new Set<FetchWaiter>()
@@ -99,6 +106,7 @@ export class FetchWaitManager {
     waitLists: readonly FetchWaitList[],
     deadlineMs: number,
     onRegistered: (cancel: () => void) => void,
+    reader: TopicReader | null = null,
   ): Promise<WakeReason> {
     return new Promise((resolve) => {
       if (this.#closing) {
@@ -106,6 +114,7 @@ export class FetchWaitManager {
         return
       }
       const waiter = new FetchWaiter(this, waitLists, resolve)
+      waiter.reader = reader
       waiter.register(Number.isFinite(deadlineMs) ? this.#timers.at(deadlineMs, waiter) : null)
       this.#waiters.add(waiter)
       onRegistered(() => this.release(waiter, 'cancelled'))
@@ -119,6 +128,12 @@ export class FetchWaitManager {
     // Removing a waiter from its other wait lists takes linear time, so postpone the removal until the waiter runs.
     for (const waiter of waitList.waiters) this.#queueWake(waiter, 'advanced')
     waitList.waiters.clear()
+  }
+
+  /** Wakes the waiting readers of a topic. It visits all waiters, so it is meant for rare events. */
+  wakeTopic(id: TopicId): void {
+    this.topicWakeCount++
+    for (const waiter of this.#waiters) if (waiter.reader?.readsTopic(id) === true) this.#queueWake(waiter, 'advanced')
   }
 
   /** Queues the wake-up of a timed-out waiter, because many deadlines can expire at once. */

@@ -103,6 +103,7 @@ const NEEDS_READ_YOUR_WRITES: Partial<Record<ControllerCommand['kind'], true>> =
   'alter-sqs-queue': true,
   'delete-topic': true,
   'add-partitions': true,
+  'resize-topic': true,
   'retire-partition': true,
   'reassign-partition': true,
   'move-leader': true,
@@ -294,7 +295,8 @@ export class CommandForwarder implements PeerListener {
  */
 function validateSender(from: Peer, command: ControllerCommand): ControllerCommand {
   const { kind } = command
-  const isOfLeader = kind === 'alter-partition' || kind === 'resume-partitions' || kind === 'leave-leads'
+  const isOfLeader =
+    kind === 'alter-partition' || kind === 'resume-partitions' || kind === 'end-partitions' || kind === 'leave-leads'
   if (kind !== 'register-broker' && kind !== 'broker-heartbeat' && !isOfLeader) return command
   if (command.nodeId !== from.nodeId)
     throw new InvalidPeerMessageError(`broker ${from.nodeId} sent a command on behalf of another broker`)

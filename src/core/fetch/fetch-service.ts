@@ -1,6 +1,6 @@
 // The broker's fetch path. It opens fetch sessions, supplies them with routes and wake-ups, and trims partitions.
 
-import { isInternalName, type TopicId } from '../base/index.ts'
+import { isInternalName, type TopicId, findMissedRanges } from '../base/index.ts'
 import { ATTEMPTS_TOPIC, type TopicImage } from '../cluster/index.ts'
 import type { MetadataBarrier } from '../control/index.ts'
 import type { Timers } from '../timers/index.ts'
@@ -146,7 +146,15 @@ export class FetchService implements FetchSessionDependencies {
     const positions = await resolvePositions(routes, request, sources)
     if ('kind' in positions) return positions
     const picksUpNew = request.partition === null && request.until === null
-    return new FetchSession(this, positions, routes, picksUpNew, null, dispatch)
+    const session = new FetchSession(this, positions, routes, picksUpNew, null, dispatch)
+    const { start } = request
+    for (const { topic } of routes) {
+      if (topic.finalOffsets === undefined || start.kind !== 'cursor' || request.partition !== null) continue
+      const entries = start.entries.filter(({ topicId }) => (topicId ?? topic.id) === topic.id)
+      const offsets = new Map(entries.map(({ partition, offset }) => [partition, offset]))
+      for (const range of findMissedRanges(topic, offsets)) session.noteMissed(topic.name, range)
+    }
+    return session
   }
 
   /**

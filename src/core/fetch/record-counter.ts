@@ -73,7 +73,15 @@ export class RecordCounter {
     return counted
   }
 
-  async #scan(range: RecordCountQuery): Promise<RecordCount> {
+  /**
+   * Returns an offset below which the range has no readable record. It is `end` if there is none at all, provided that
+   * the budget suffices and the partition can be read.
+   */
+  async skipUnreadable(range: RecordCountQuery): Promise<number> {
+    return (await this.#scan(range, true)).firstOffset ?? range.end
+  }
+
+  async #scan(range: RecordCountQuery, stopsAtFirst = false): Promise<RecordCount> {
     const { topicId, partition, from, end } = range
     const host = this.#host
     const total = emptyCount()
@@ -90,7 +98,7 @@ export class RecordCounter {
       // Do not read archived records, because every count would download them again.
       const isAffordable =
         position.offset >= reader.sealedEnd && reader.bytesBetween(position.offset, end) <= this.#bytesLeft
-      while (isAffordable && position.offset < end && !this.isExhausted) {
+      while ((stopsAtFirst ? total.count === 0 : isAffordable) && position.offset < end && !this.isExhausted) {
         if (session.ready() === null) {
           if (!session.isPending) break
           // If one leader does not respond, stop all remaining scans, so that their timeouts do not add up.

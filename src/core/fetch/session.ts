@@ -3,7 +3,17 @@
 // past the consumed records, and `wait` blocks until a partition advances. Long polls, streamed responses, push
 // subscriptions and raw batch reads differ only in how they wait and how they encode the bytes.
 
-import { limits, type TopicId, unreachable, type BorrowedBytesCallback } from '../base/index.ts'
+import {
+  limits,
+  type TopicId,
+  unreachable,
+  type BorrowedBytesCallback,
+  finalOffsetOf,
+  hasFinished,
+  isSealed,
+  type MissedRange,
+  setStartOf,
+} from '../base/index.ts'
 import { appendedAtOf, baseOffsetOf, batchBytesOf } from '../record/index.ts'
 import { QUEUES_TOPIC, type TopicImage } from '../cluster/index.ts'
 import type { Codec } from '../ports/index.ts'
@@ -79,6 +89,10 @@ export class FetchSession {
   includesExpired = false
   /** True if the search for the last matches has stopped at its limit, so that the session may start too late. */
   isSearchTruncated = false
+  /** Whether the partitions of a resized topic are read only after those of all earlier sets. */
+  keepsSetOrder = true
+  /** Called with the offset resets that are about to be reported to the client. */
+  onJumpsTaken: ((jumps: readonly OutOfRangeOffsetReset[]) => void) | null = null
   readonly host: FetchSessionDependencies
   readonly #picksUpNew: boolean
   /** The routes from which `positions` were built. */
@@ -90,6 +104,8 @@ export class FetchSession {
    * a partition may have new data.
    */
   #wakesSeen: number
+  /** The unreported resets of removed partitions, which have no position. */
+  #missed: OutOfRangeOffsetReset[] | null = null
   #roundRobinIndex = 0
   #dispatch: SessionDispatch | null
   #cancelWait: (() => void) | null = null
@@ -140,7 +156,7 @@ export class FetchSession {
 
   /** Whether every partition has been read up to its readable end or the requested end offset. */
   get isCaughtUp(): boolean {
-    for (const p of this.positions) {
+    for (const p of this.#current()) {
       if (this.#canRead(p) && (p.offset < endOf(p) || p.reader.isPending(p.offset))) return false
     }
     return true
@@ -154,12 +170,13 @@ export class FetchSession {
    */
   get isAtEnd(): boolean {
     if (!this.isCaughtUp || this.positions.some(isBlockedByTransaction)) return false
+    if (this.#current().length < this.positions.length) return false
     return this.host.hasLease() || this.positions.every(({ isNearest }) => isNearest)
   }
 
   /** Whether data for a readable position may be in flight from another broker. */
   get isPending(): boolean {
-    for (const p of this.positions) if (this.#canRead(p) && p.reader.isPending(p.offset)) return true
+    for (const p of this.#current()) if (this.#canRead(p) && p.reader.isPending(p.offset)) return true
     return false
   }
 
@@ -174,16 +191,74 @@ export class FetchSession {
    * positions directly. Note that `availableBytes` calls this method, so it can remove positions too.
    */
   refreshPartitions(): void {
-    for (let i = this.positions.length - 1; i >= 0; i--)
-      if (this.#isDropped(this.positions[i])) this.positions.splice(i, 1)[0].reader.leave()
+    for (let i = this.positions.length - 1; i >= 0; i--) {
+      if (!this.#isDropped(this.positions[i])) continue
+      const [{ topic, reader, offset, jump }] = this.positions.splice(i, 1)
+      const { partition } = reader
+      const from = jump?.from ?? offset
+      const to = finalOffsetOf(this.host.route(topic.id)?.topic ?? null, partition) ?? 0
+      // A group reports the range from its committed offset instead.
+      if (this.#picksUpNew && from < to) this.noteMissed(topic.name, { partition, from, to })
+      reader.leave()
+    }
     this.#refresh()
+  }
+
+  /** Adds an offset reset for unread records that were removed with their partition. */
+  noteMissed(topic: string, { partition, from, to }: MissedRange): void {
+    const refusal = { kind: 'below-start', topic, partition, offset: from, logStartOffset: to } as const
+    this.#missed ??= []
+    this.#missed.push({ topic, partition, from, to, refusal })
+  }
+
+  readsTopic(id: TopicId): boolean {
+    return this.#routes.some(({ topic }) => topic.id === id)
+  }
+
+  /** The error of a sealed partition if it keeps the session from reading a later set, and otherwise null. */
+  get blockingProblem(): FetchRefusal | null {
+    const current = this.#current()
+    if (current.length === this.positions.length) return null
+    return (
+      current.find((p) => p.problem !== null && this.#isUnfinished(p, this.#latestImageOf(p.topic)))?.problem ?? null
+    )
+  }
+
+  /** Returns the positions that are not waiting for an earlier set of their topic. */
+  #current(): readonly FetchPosition[] {
+    let current = this.positions
+    for (const route of this.#routes) {
+      if (route.topic.resizes === undefined || !this.keepsSetOrder) continue
+      const topic = this.#latestImageOf(route.topic)
+      // The positions of a topic are in ascending order.
+      const oldest = current.find((p) => p.topic.id === topic.id && this.#isUnfinished(p, topic))?.reader.partition
+      if (oldest !== undefined)
+        current = current.filter((p) => p.topic.id !== topic.id || setStartOf(topic, p.reader.partition) <= oldest)
+    }
+    return current
+  }
+
+  #latestImageOf(topic: TopicImage): TopicImage {
+    return this.host.route(topic.id)?.topic ?? topic
+  }
+
+  #isUnfinished({ reader, offset, untilOffset }: FetchPosition, topic: TopicImage): boolean {
+    if (!isSealed(topic, reader.partition) || hasFinished(topic, reader.partition, offset) || reader.isRetired)
+      return false
+    // In an unbounded session, `untilOffset` only pauses the partition.
+    return this.#picksUpNew || offset < untilOffset
   }
 
   /** Estimates the number of stored bytes that remain to be read in all partitions, for comparison with `minBytes`. */
   availableBytes(): number {
     this.refreshPartitions()
+    // The fetch must report the error instead of waiting.
+    if (this.blockingProblem !== null) return Infinity
+    // A sealed partition does not grow, so its last records must not wait for more.
+    const current = this.#current()
+    if (current.length < this.positions.length && this.ready() !== null) return Infinity
     let bytes = 0
-    for (const p of this.positions) if (this.#canRead(p)) bytes += p.reader.bytesBetween(p.offset, endOf(p))
+    for (const p of current) if (this.#canRead(p)) bytes += p.reader.bytesBetween(p.offset, endOf(p))
     return bytes
   }
 
@@ -223,10 +298,11 @@ export class FetchSession {
   /** Returns the next position that has data, or null. The same position is returned until it is read. */
   ready(): FetchPosition | null {
     this.#refresh()
-    const count = this.positions.length
+    const current = this.#current()
+    const count = current.length
     for (let i = 0; i < count; i++) {
       const at = (this.#roundRobinIndex + i) % count
-      const position = this.positions[at]
+      const position = current[at]
       // Call `isAvailable` even at the end of the log, because that call grants new flow-control credit to a remote
       // leader. A leader without credit sends neither batches nor a new end offset.
       if (!this.#canRead(position) || !position.reader.isAvailable(position.offset)) continue
@@ -304,13 +380,15 @@ export class FetchSession {
    * Returns and clears the out-of-range offset resets since the last call, so that each is reported to the client once.
    */
   takeJumps(): readonly OutOfRangeOffsetReset[] {
-    let jumps: OutOfRangeOffsetReset[] | null = null
+    let jumps = this.#missed
+    this.#missed = null
     for (const position of this.positions) {
       if (position.jump === null) continue
       jumps ??= []
       jumps.push(position.jump)
       position.jump = null
     }
+    if (jumps !== null) this.onJumpsTaken?.(jumps)
     return jumps ?? NO_JUMPS
   }
 
@@ -370,9 +448,7 @@ export class FetchSession {
     const canAdvance = waitLists.length > 0 || (this.positions.length === 0 && this.#extraWaitList !== null)
     if (this.#totalWakeCount() !== this.#wakesSeen || !canAdvance) return Promise.resolve('advanced')
     if (this.#extraWaitList !== null) waitLists.push(this.#extraWaitList)
-    return this.host.waiting.wait(waitLists, deadlineMs, (cancel) => {
-      this.#cancelWait = cancel
-    })
+    return this.host.waiting.wait(waitLists, deadlineMs, (cancel) => (this.#cancelWait = cancel), this)
   }
 
   /**
@@ -382,7 +458,7 @@ export class FetchSession {
   async waitForInFlight(deadlineMs: number): Promise<boolean> {
     const wake = this.host.monotonicMs() < deadlineMs ? await this.wait(deadlineMs) : 'deadline'
     if (wake === 'deadline') {
-      for (const p of this.positions)
+      for (const p of this.#current())
         if (this.#canRead(p) && p.reader.isPending(p.offset)) p.problem = p.reader.timeoutRefusal()
     }
     return wake === 'advanced'
@@ -418,7 +494,7 @@ export class FetchSession {
 
   /** Returns the sum of the wake counts of all wait lists. */
   #totalWakeCount(): number {
-    let count = this.#extraWaitList?.wakeCount ?? 0
+    let count = this.host.waiting.topicWakeCount + (this.#extraWaitList?.wakeCount ?? 0)
     for (const { reader } of this.positions) count += reader.waitList.wakeCount
     return count
   }

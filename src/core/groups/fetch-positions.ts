@@ -4,10 +4,19 @@
 // committed records were truncated, the group resumes at the truncation offset.
 
 import type { GroupReply, AssignedPosition, OffsetCommit } from './machine/commands.ts'
-import type { FetchPosition, FetchRequest, FetchStart, PartitionReader, FetchRefusal } from '../contracts/index.ts'
+import {
+  type FetchPosition,
+  type FetchRequest,
+  type FetchStart,
+  type PartitionReader,
+  type FetchRefusal,
+  type OutOfRangeOffsetReset,
+} from '../contracts/index.ts'
 import type { FetchSessionDependencies } from '../fetch/index.ts'
 import type { Replica } from '../replicas/index.ts'
 import type { GroupServiceRefusal } from './requests.ts'
+import type { ClusterImage } from '../cluster/index.ts'
+import { finalOffsetOf, isSealed } from '../base/index.ts'
 
 export type GroupPollReply = Extract<GroupReply, { kind: 'polled' }>
 
@@ -70,6 +79,27 @@ async function openPosition(
   const position = await host.positionIn(route, partition, request)
   const isDeleted = 'kind' in position && (position.kind === 'unknown-topic' || position.kind === 'unknown-partition')
   return isDeleted ? null : position
+}
+
+/**
+ * Returns the commits for resets that lead from the committed offset to the end of a sealed or removed partition. No
+ * record follows such a reset, so the consumer would never commit it.
+ */
+export function finishingCommits(
+  image: ClusterImage,
+  { positions, missed = [] }: GroupPollReply,
+  jumps: readonly OutOfRangeOffsetReset[],
+): OffsetCommit[] {
+  return jumps.flatMap(({ topic: name, partition, from, to }) => {
+    const topic = image.topicNamed(name)
+    if (topic === null || partition === null || to === null || to < (finalOffsetOf(topic, partition) ?? Infinity))
+      return []
+    const isWhole =
+      missed.some((one) => one.topic === name && one.partition === partition) ||
+      (isSealed(topic, partition) &&
+        positions.some((one) => one.topicId === topic.id && one.partition === partition && one.nextOffset === from))
+    return isWhole ? [{ topicId: topic.id, partition, nextOffset: to, leaderEpoch: null }] : []
+  })
 }
 
 /** Returns the committed offset, or the truncation offset if the log has since been truncated below it. */

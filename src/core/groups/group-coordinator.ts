@@ -2,7 +2,7 @@
 // responses to long polls and heartbeats until the member's status changes. After loading and after every topic change,
 // it reconciles the groups with the topic metadata.
 
-import { yieldToEventLoop } from '../base/index.ts'
+import { yieldToEventLoop, type TopicId } from '../base/index.ts'
 import { GROUPS_TOPIC, type TopicImage } from '../cluster/index.ts'
 import type { TimerListener, Timers } from '../timers/index.ts'
 import type { GroupCommand, GroupReply, Membership, PartitionWithPendingOffset } from './machine/commands.ts'
@@ -137,6 +137,10 @@ export class GroupCoordinator implements TimerListener {
   /** Returns the committed offsets of every group. */
   committed(): ReturnType<GroupMachine['committed']> {
     return this.#machine?.committed() ?? []
+  }
+
+  committedOffset(group: string, topicId: TopicId, partition: number): number | null {
+    return this.#machine?.committedOffset(group, topicId, partition) ?? null
   }
 
   /** The latest committed view of the groups. Empty until the state is loaded. */

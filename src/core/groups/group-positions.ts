@@ -1,7 +1,7 @@
 // Computes a group's position in every partition of its topics. These are the topics that the group subscribes to or
 // has committed offsets for. Also resolves the target of an offset reset at the leader of each partition.
 
-import type { TopicId } from '../base/index.ts'
+import { type TopicId, hasFinished, setStartOf } from '../base/index.ts'
 import type { Assignment, GroupSettings, MemberView } from './machine/view.ts'
 import type { CommittedOffset, GroupReply, PendingOffset } from './machine/commands.ts'
 import type { GroupTopicLookup } from './machine/state/topics.ts'
@@ -62,6 +62,10 @@ export function listGroupPositions(
   for (const [topicId, partitions] of wanted) {
     const topic = routes.image.topicById(topicId)
     const route = routes.route(topicId)
+    const unfinished =
+      topic?.partitions.find(
+        ({ partition }) => !hasFinished(topic, partition, committed.get(`${topicId}/${partition}`)?.nextOffset ?? 0),
+      )?.partition ?? Infinity
     for (const partition of partitions) {
       // Skip removed topics and partitions, whose offsets are deleted with them.
       if (topic === null || !topics.hasPartition(topicId, partition)) continue
@@ -72,6 +76,7 @@ export function listGroupPositions(
         partition,
         member: holders.get(key) ?? null,
         pending: pendingOffsets.get(key) ?? null,
+        ...(unfinished < setStartOf(topic, partition) && { waitingFor: unfinished }),
       }
       const replica = route?.replica(partition) ?? null
       positions.push(
@@ -87,7 +92,7 @@ export function listGroupPositions(
  * an unknown high watermark.
  */
 function buildPosition(
-  position: Pick<GroupPartitionPosition, 'topic' | 'topicId' | 'partition' | 'member' | 'pending'>,
+  position: Pick<GroupPartitionPosition, 'topic' | 'topicId' | 'partition' | 'member' | 'pending' | 'waitingFor'>,
   replica: Replica | null,
   at: CommittedOffset | undefined,
   { from }: GroupSettings,

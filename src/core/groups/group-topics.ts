@@ -25,6 +25,7 @@ export function createGroupTopicLookup(routes: TopicRouter, nodeId: number): Gro
         },
       }
     },
+    imageOf: (topicId) => routes.image.topicById(topicId),
     isDeleted: (topicId) => routes.image.isDeleted(topicId),
     hasPartition(topicId, partition) {
       const topic = routes.image.topicById(topicId)

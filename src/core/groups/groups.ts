@@ -65,9 +65,15 @@ import { fetchOffsetBounds, fetchRemoteEndOffsets } from './end-offsets.ts'
 import { listGroupPositions, resolveResetOffsets, addRemoteEndOffsets, countLagRecords } from './group-positions.ts'
 import { RemoteEndCache } from './remote-end-cache.ts'
 import { PollLossCheck } from './poll-loss-check.ts'
-import { type AssignedFetchPositions, type GroupPollReply, openAssignedPositions } from './fetch-positions.ts'
+import {
+  type AssignedFetchPositions,
+  type GroupPollReply,
+  openAssignedPositions,
+  finishingCommits,
+} from './fetch-positions.ts'
 import { type TransactionResolver, PendingOffsetResolver } from './pending-offset-resolver.ts'
 import type { GroupCommandSender, GroupPeerCommand, GroupPeerReplies } from './peer-commands.ts'
+import { SealedTailSkipper } from './sealed-tail-skipper.ts'
 
 /** The broker services and settings that the group service depends on. */
 export interface GroupServiceOptions extends CoordinatorRegistryContext, TransactionResolver {
@@ -119,6 +125,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
   readonly #callRemoteCoordinator: GroupCommandSender
   readonly #undecided: PendingOffsetResolver
   readonly #remoteEnds: RemoteEndCache
+  readonly #tailSkipper: SealedTailSkipper
   /** Request counters for the metrics endpoint. */
   readonly metrics = new GroupMetrics()
   readonly lag: GroupLagTracker
@@ -140,6 +147,12 @@ export class GroupService implements CoordinatorServiceLifecycle {
       isRemote: (topicId, partition) => routes.forwardsPerPartition && topics.endOffset(topicId, partition) === null,
       endOf: (topicId, partition) => fetchOffsetBounds(fetchPath, topicId, partition),
       nowMs: () => timers.nowMs(),
+    })
+    this.#tailSkipper = new SealedTailSkipper({
+      routes,
+      fetchPath,
+      timers,
+      coordinators: () => this.coordinators.all(),
     })
     const { waiting } = fetchPath
     const times = new OldestUnreadTimestampCache(fetchPath)
@@ -194,6 +207,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
   topicChanged(topic: string): void {
     if (topic === GROUPS_TOPIC) this.coordinators.syncWithMetadata()
     else for (const coordinator of this.coordinators.all()) coordinator.refreshSubscribers(topic)
+    this.#tailSkipper.topicChanged(topic)
     // A group without members may also have offsets that a data loss has made invalid.
     if (this.#losses.hasNewLoss(this.#routes.image.topicNamed(topic))) this.topicRemoved()
   }
@@ -207,6 +221,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
   }
 
   close(): Promise<void> {
+    this.#tailSkipper.close()
     return this.coordinators.close()
   }
 
@@ -340,6 +355,13 @@ export class GroupService implements CoordinatorServiceLifecycle {
       return assigned
     }
     const session = new FetchSession(this.#fetchPath, assigned.positions, [], false, watcher.waitList)
+    for (const missed of polled.missed ?? []) session.noteMissed(missed.topic, missed)
+    session.onJumpsTaken = (jumps) => {
+      const offsets = finishingCommits(this.#routes.image, polled, jumps)
+      const { member, generation } = polled.member
+      // If the commit fails, the next poll reports the resets again.
+      if (offsets.length > 0) void coordinator.commit({ group: polled.group, member, generation, offsets })
+    }
     return new MemberPoll(coordinator, polled, watcher, session, isParked, losses)
   }
 

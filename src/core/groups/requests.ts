@@ -60,6 +60,8 @@ export interface GroupPartitionPosition {
   readonly nextOffset: number | null
   readonly metadata: string | null
   readonly committedAt: number | null
+  /** A partition of an earlier set that the group must finish before it reads this one. */
+  readonly waitingFor?: number
   /** An offset that replaces the committed one if its transaction commits. */
   readonly pending: PendingOffset | null
   /**

@@ -54,7 +54,8 @@ export class HotPartitionDetector {
     const busy: TopicImage[] = []
     for (const [name, { rates }] of throughput.topics()) {
       const topic = rates.producedRecords < RECORDS_PER_S_MIN ? null : image.topicNamed(name)
-      if (topic !== null && topic.partitions.length >= PARTITIONS_MIN && busy.length < TOPICS_MAX) busy.push(topic)
+      const active = topic?.partitions.filter(({ state }) => state === 'active') ?? []
+      if (topic !== null && active.length >= PARTITIONS_MIN && busy.length < TOPICS_MAX) busy.push(topic)
     }
     return busy
   }

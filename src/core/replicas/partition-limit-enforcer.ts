@@ -81,13 +81,16 @@ export class PartitionLimitEnforcer {
    * the controller to reject.
    */
   #requestIn(command: TopicCommand, image: ClusterImage): { topic: string; asked: number } | null {
-    if (command.kind !== 'create-topic' && command.kind !== 'add-partitions') return null
+    if (command.kind !== 'create-topic' && command.kind !== 'add-partitions' && command.kind !== 'resize-topic')
+      return null
     const topic = image.topicNamed(command.name)
     let asked = 0
     if (command.kind === 'create-topic') {
       if (topic === null) asked = boundedCount(command.partitions ?? this.#defaults.partitions)
     } else if (topic !== null) {
       asked = boundedCount(command.count) - topic.partitions.filter(({ state }) => state === 'active').length
+      // A resize keeps the old partitions.
+      if (command.kind === 'resize-topic' && asked !== 0) asked = boundedCount(command.count)
     }
     return asked > 0 ? { topic: command.name, asked } : null
   }

@@ -57,6 +57,8 @@ export class Replica extends ReadableReplica implements PartitionWriter {
    */
   openBatch: { append(): void } | null = null
   #isRetiring = false
+  /** True while `isRetiring` is due to an unfinished resize, so that the partition may reopen. */
+  isSealing = false
   /** True while the topic is being restored from a backup and accepts no other writes. */
   isRestoring = false
   /** The archived part of the partition. Null if nothing is archived and archiving is disabled. */
@@ -352,6 +354,22 @@ export class Replica extends ReadableReplica implements PartitionWriter {
   async settled(): Promise<void> {
     const { endOffset } = this.live
     if (endOffset > 0 && this.endReason === null) await this.live.whenCommitted(endOffset - 1)
+  }
+
+  /** Like `settled`, but also syncs the local log, whatever the topic's `flush` setting is. */
+  async syncAndSettle(): Promise<void> {
+    if (this.endReason === null && !this.live.isOffline) await this.live.syncAll()
+    await this.settled()
+  }
+
+  /**
+   * Whether every replica that may become the leader has exactly this log. The high watermark does not show that,
+   * because a follower that has not fetched yet may have further records from an earlier leader.
+   */
+  get isEndSettled(): boolean {
+    const { endOffset, highWatermark, inSync, isOffline, isLoading } = this.live
+    if (this.endReason !== null || this.isRestoring || isOffline || isLoading || this.damage !== null) return false
+    return highWatermark === endOffset && (inSync === null || inSync.committedEnd(endOffset) === endOffset)
   }
 
   /** Returns the error for a batch that was appended but not acknowledged. */

@@ -421,7 +421,8 @@ export class ReplicaManager {
     const seen = isAll ? topic : { ...topic, partitions, nextPartition }
     const route = new TopicRoutingTable(seen, this.#options.topicDefaults, replicas)
     for (const [i, replica] of replicas.entries()) {
-      replica.isRetiring = partitions[i].state === 'retiring'
+      replica.isRetiring = partitions[i].state === 'retiring' || topic.sealing !== undefined
+      replica.isSealing = partitions[i].state === 'active' && topic.sealing !== undefined
       replica.isRestoring = topic.restoreId !== undefined
     }
     this.#routes.set(topic.id, route)

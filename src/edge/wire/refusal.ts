@@ -71,7 +71,17 @@ const rows: Rows = {
       { topic: name, differences },
     ),
   'cannot-shrink': ({ topic, given }) =>
-    Problem.at('/count', `must be at least the current partition count of ${topic.partitions.length}, not ${given}`),
+    Problem.at(
+      '/count',
+      `must be at least the current partition count of ${topic.partitions.filter(({ state }) => state === 'active').length}, ` +
+        `not ${given}. Resize the topic to reduce it.`,
+    ),
+  'resize-unavailable': ({ name, why }) =>
+    new Problem(
+      'resize-unavailable',
+      `The partitions of topic "${name}" were not changed, because ${why}. Try again later.`,
+      { topic: name },
+    ),
   'last-active-partition': ({ topic: { name }, partition }) =>
     new Problem(
       'last-partition',

@@ -17,7 +17,7 @@ const INDEXED = { keyIndex: 'on' }
 const NAMES = Array.from({ length: 8 }, (_, i) => `n${i}`)
 /** These operations would disturb the others, or do not end. */
 const SKIPPED =
-  /^(deleteTopic|(retire|reassign|recover)Partition|movePartitionLeader|putAccess|stream.*)$|Backup|Archive/
+  /^((delete|resize)Topic|(retire|reassign|recover)Partition|movePartitionLeader|putAccess|stream.*)$|Backup|Archive/
 
 const scratch = createScratchFolder('lagging-broker')
 const cluster = new ChaosCluster(scratch.folder, ['--auto-create-topics', 'false', '--broker-session-ms', '15000'])

@@ -4,7 +4,7 @@
 // Subscriptions and plans refer to topics by name. Everything else uses topic ids, because a topic that is deleted and
 // recreated is a different topic.
 
-import type { TopicId } from '../../base/index.ts'
+import type { TopicId, MissedRange } from '../../base/index.ts'
 import type { Assignment, GroupSettings, GroupView, MemberView } from './view.ts'
 
 export interface OffsetCommit {
@@ -290,6 +290,19 @@ export interface DeleteOffsetsCommand {
 export interface RefreshGroupCommand {
   kind: 'refresh'
   group: string
+  skipped?: readonly SkippedTail[]
+}
+
+/** The rest of a sealed partition, which has no record for the group. `from` is the committed offset, if there is one. */
+export interface SkippedTail {
+  readonly topicId: TopicId
+  readonly partition: number
+  readonly from: number | null
+  readonly to: number
+}
+
+export interface MissedOffsets extends MissedRange {
+  readonly topic: string
 }
 
 /** Reads a group together with its committed and pending offsets. */
@@ -354,6 +367,8 @@ export type GroupReply =
       kind: 'polled'
       positions: readonly AssignedPosition[]
       undecided: readonly PartitionWithPendingOffset[]
+      /** The unread offsets of removed partitions that no member has been told about. Requires feature level 8. */
+      missed?: readonly MissedOffsets[]
     } & Membership)
   | { kind: 'touched' }
   | { kind: 'left' }

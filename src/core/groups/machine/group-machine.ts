@@ -2,9 +2,14 @@
 // and the resulting records are applied here. Each record holds the full state of its key and applies independently, so
 // replaying a compacted log produces the same groups.
 
-import { isValidResourceName, limits, unreachable } from '../../base/index.ts'
+import { isValidResourceName, limits, unreachable, type TopicId } from '../../base/index.ts'
 import { type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
-import { decideAssignmentPlan, decideAssignmentPlanTimeout, decideRefreshGroup } from './rebalancing.ts'
+import {
+  decideAssignmentPlan,
+  decideAssignmentPlanTimeout,
+  decideRefreshGroup,
+  decideSkipTails,
+} from './rebalancing.ts'
 import { GROUP_CHANGE_SET_BYTES_MAX } from './assign/group-change-set.ts'
 import type { CommittedOffset, GroupCommand, GroupReply, PartitionWithPendingOffset } from './commands.ts'
 import {
@@ -24,11 +29,18 @@ import { decideJoin } from './commands/joining.ts'
 import { decideMemberExpiry, decideHeartbeat, decideLeave, decideRenewSession } from './commands/membership.ts'
 import { decideResolvePendingOffsets, isPendingInTransaction } from './commands/pending.ts'
 import { decidePoll } from './commands/polling.ts'
-import { groupTimerChanges, cancelGroupTimers, memberTimerChanges, cancelMemberTimers } from './state/timers.ts'
+import {
+  groupTimerChanges,
+  cancelGroupTimers,
+  memberTimerChanges,
+  cancelMemberTimers,
+  scheduleGroupRefresh,
+} from './state/timers.ts'
 import { ConsumerGroupState, GroupMemberState } from './state/group.ts'
 import type { GroupRecord } from './state/records.ts'
 import type { GroupTopicLookup } from './state/topics.ts'
 import type { GroupsView, GroupView } from './view.ts'
+import { mayChangeSet } from './assign/current-set.ts'
 
 /** Dependencies and settings of a group state machine. */
 export interface GroupMachineOptions {
@@ -78,6 +90,10 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
     }
   }
 
+  committedOffset(group: string, topicId: TopicId, partition: number): number | null {
+    return this.#groups.get(group)?.offsets.get(topicId, partition)?.nextOffset ?? null
+  }
+
   /** Whether `transaction` still has a pending offset for the group in the given partition. */
   isUndecided(group: string, { topicId, partition, transaction }: PartitionWithPendingOffset): boolean {
     const pending = this.#groups.get(group)?.pending.get(topicId, partition) ?? null
@@ -90,7 +106,11 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
    */
   decide(command: GroupCommand, now: number): GroupDecision {
     const group = this.#groups.get(command.group)
-    if (group !== undefined && group.record !== null) return decideKnown(group, command, now, this.#context)
+    if (group !== undefined && group.record !== null) {
+      const decision = decideKnown(group, command, now, this.#context)
+      if (!decision.records.some((record) => mayChangeSet(group, record, this.#context.topics))) return decision
+      return { ...decision, timers: [...(decision.timers ?? []), scheduleGroupRefresh(group.name)] }
+    }
     const createsGroup = command.kind === 'join' || (command.kind === 'commit' && command.member === null)
     // A group that does not exist has no pending offsets to settle.
     if (command.kind === 'settle') return { records: [], reply: { kind: 'settled' } }
@@ -240,7 +260,9 @@ function decideKnown(
     case 'delete-offsets':
       return decideDeleteOffsets(group, command, context)
     case 'refresh':
-      return decideRefreshGroup(group, context)
+      return command.skipped === undefined
+        ? decideRefreshGroup(group, context)
+        : decideSkipTails(group, command.skipped, now, context)
     case 'describe':
       return { records: [], reply: described(group) }
     case 'session-expired':

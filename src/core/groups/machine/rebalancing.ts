@@ -1,8 +1,8 @@
 // Decides group rebalances. A rebalance runs when a topic changes, or when an earlier decision was only partly applied.
 // It also runs when the group leader's assignment plan arrives or times out.
 
-import type { GroupCommand, GroupReply, SubmitAssignmentPlanCommand } from './commands.ts'
-import { tombstonesForDeletedTopics } from './commands/committing.ts'
+import { type GroupCommand, type GroupReply, type SubmitAssignmentPlanCommand, type SkippedTail } from './commands.ts'
+import { tombstonesForDeletedTopics, validateOffsetCommit } from './commands/committing.ts'
 import {
   createGroupChangeSet,
   type GroupDecisionContext,
@@ -17,6 +17,10 @@ import type { ConsumerGroupState } from './state/group.ts'
 import { groupLeaderOf } from './state/build-views.ts'
 import { isSameAssignment, PartitionSet } from './partition-set.ts'
 import { validateAssignmentPlan } from './assign/plan.ts'
+import { assignableTopics } from './assign/current-set.ts'
+
+/** The offsets keep their metadata, and must fit in one batch with it. */
+const TAILS_PER_DECISION_MAX = 64
 
 /** Reconciles the group with the topic metadata and applies any changes that an earlier decision deferred. */
 export function decideRefreshGroup(group: ConsumerGroupState, context: GroupDecisionContext): GroupDecision {
@@ -38,6 +42,21 @@ export function decideRefreshGroup(group: ConsumerGroupState, context: GroupDeci
   return { records: draft.records(), reply }
 }
 
+/** Commits the final offsets of sealed partitions, unless the group has moved since their tails were searched. */
+export function decideSkipTails(
+  group: ConsumerGroupState,
+  tails: readonly SkippedTail[],
+  now: number,
+  context: GroupDecisionContext,
+): GroupDecision {
+  const records = tails.slice(0, TAILS_PER_DECISION_MAX).flatMap(({ topicId, partition, from, to: nextOffset }) => {
+    const { nextOffset: committed = null, metadata = null } = group.offsets.get(topicId, partition) ?? {}
+    const commit = validateOffsetCommit(group, null, [{ topicId, partition, nextOffset, metadata }], null, now, context)
+    return committed === from && Array.isArray(commit) ? commit : []
+  })
+  return { records, reply: { kind: 'refreshed' }, timers: [scheduleGroupRefresh(group.name)] }
+}
+
 /**
  * Applies the group leader's plan. An invalid plan is rejected, and the sticky assignor is used for this epoch instead.
  */
@@ -56,7 +75,7 @@ export function decideAssignmentPlan(
   const stale = { kind: 'stale-plan' as const, group: group.name, epoch, currentEpoch: record.epoch }
   if (epoch !== record.epoch) return rejectGroupCommand(stale)
   const draft = createGroupChangeSet(group, context)
-  const plan = validateAssignmentPlan(command.plan, [...draft.members.values()], context.topics)
+  const plan = validateAssignmentPlan(command.plan, [...draft.members.values()], draft.assignableTopics)
   if (record.plannedEpoch === record.epoch) {
     // A retry of the accepted plan succeeds again. A different plan for the same epoch is stale.
     const isRepeat =
@@ -91,7 +110,7 @@ export function decideAssignmentPlanTimeout(
 function coversTopics(group: ConsumerGroupState, { topics }: GroupDecisionContext): boolean {
   const targets = PartitionSet.of(...[...group.members.values()].map(({ record }) => record.target))
   const names = new Set([...group.members.values()].flatMap(({ record }) => record.topics))
-  const existing = [...names].flatMap((name) => topics.topicNamed(name) ?? [])
+  const existing = [...names].flatMap((name) => assignableTopics(group, topics).topicNamed(name) ?? [])
   const all = PartitionSet.of(existing.map(({ id, partitions }) => ({ topicId: id, partitions })))
   return isSameAssignment(targets.toAssignment(), all.toAssignment())
 }

@@ -4,7 +4,7 @@
 // and periodically yields to the event loop.
 
 import { z } from '@hono/zod-openapi'
-import { isInternalName } from '../../../core/base/index.ts'
+import { isInternalName, isSealed } from '../../../core/base/index.ts'
 import type { TopicImage } from '../../../core/cluster/index.ts'
 import {
   mergeTopicStats,
@@ -239,6 +239,8 @@ function buildTopicListView(
   return { topics: reported, after, ...(silent.length === 0 ? null : { silent: [...silent] }) }
 }
 
-function toListedTopic({ id, name, partitions, replicationFactor }: TopicImage): ListedTopic {
+function toListedTopic(topic: TopicImage): ListedTopic {
+  const { id, name, replicationFactor } = topic
+  const partitions = topic.partitions.filter(({ partition }) => !isSealed(topic, partition))
   return { topic: name, topicId: id, partitions: partitions.length, replicationFactor }
 }

@@ -20,6 +20,7 @@ import {
   TopicSchema,
   TrimTopicRequestSchema,
   TrimResponseSchema,
+  ResizeTopicOpenApiSchema,
 } from '../../wire/index.ts'
 import {
   jsonResponse,
@@ -87,6 +88,19 @@ export const topicOperations: readonly ControlOperation[] = [
     run: deleteTopic,
   },
   {
+    id: 'resizeTopic',
+    method: 'POST',
+    path: '/v1/topics/{topic}/resize',
+    leader: 'any',
+    needs: [['alter', 'topic']],
+    tag: 'topics',
+    summary: 'Change the partition count of a topic and keep each key in order',
+    body: { shape: ResizeTopicOpenApiSchema, isOptional: false },
+    responses: { 200: { about: 'The resized topic.', shape: TopicSchema } },
+    problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic', 'limit-reached', 'resize-unavailable'],
+    run: resizeTopic,
+  },
+  {
     id: 'addPartitions',
     method: 'POST',
     path: '/v1/topics/{topic}/partitions',
@@ -96,7 +110,7 @@ export const topicOperations: readonly ControlOperation[] = [
     summary: 'Increase the partition count of a topic',
     body: { shape: AddPartitionsOpenApiSchema, isOptional: false },
     responses: { 200: { about: 'The updated topic.', shape: TopicSchema } },
-    problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic', 'limit-reached'],
+    problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic', 'limit-reached', 'resize-unavailable'],
     run: addPartitions,
   },
   {
@@ -116,7 +130,15 @@ export const topicOperations: readonly ControlOperation[] = [
         shape: TopicSchema,
       },
     },
-    problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic', 'unknown-partition', 'last-partition'],
+    problems: [
+      'malformed',
+      'invalid',
+      'internal-topic',
+      'unknown-topic',
+      'unknown-partition',
+      'last-partition',
+      'resize-unavailable',
+    ],
     run: retirePartition,
   },
   {
@@ -190,6 +212,12 @@ async function alterTopic(path: ControlPathDeps, { address, body }: ControlReque
     return problemResponse(Problem.at('/replicationFactor', REPLICATION_UPGRADE_REQUIRED_MESSAGE))
   }
   return submitTopicCommand(path, { kind: 'alter-topic', name: address.topic, config, ...factor })
+}
+
+async function resizeTopic(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
+  const given = parseJsonWithSchema(AddPartitionsRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
+  return submitTopicCommand(path, { kind: 'resize-topic', name: address.topic, count: given.count })
 }
 
 async function addPartitions(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {

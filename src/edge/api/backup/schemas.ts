@@ -61,6 +61,24 @@ const TopicCutSchema = z.object({
       }),
     )
     .describe('The partitions that are being retired.'),
+  resizes: z
+    .array(
+      z.object({
+        firstPartition: z.int().describe('Lowest partition number of the set that the resize created.'),
+        resizedAt: z.int().describe('Time of the resize, in Unix milliseconds.'),
+      }),
+    )
+    .optional()
+    .describe('The resizes of the topic, oldest first. Absent if there are none.'),
+  ends: z
+    .array(
+      z.object({
+        partition: z.int().describe('Partition number.'),
+        finalOffset: z.int().describe('Offset after the last record of the partition.'),
+      }),
+    )
+    .optional()
+    .describe('The final offsets of retiring and removed partitions. Absent if there are none.'),
   partitions: z.array(PartitionCutSchema).describe('The offset range of each partition.'),
 })
 

@@ -153,6 +153,7 @@ function groupPartitionView(position: GroupPartitionPosition): GroupPartitionVie
     committedAt: toIsoTime(committedAt),
     metadata,
     pending: position.pending === null ? null : pendingView(position.pending),
+    ...(position.waitingFor !== undefined && { waitingFor: position.waitingFor }),
   }
 }
 

@@ -512,6 +512,9 @@ const GroupPartitionSchema = z
       'Committed offset, which is the offset of the next record to consume. Null if the group has never committed ' +
         'one.',
     ),
+    waitingFor: PartitionNumberSchema.optional().describe(
+      'A partition that the group must finish before it reads this one. Present only after the topic was resized.',
+    ),
     lag: Offset.nullable().describe(
       'Number of records that the group has yet to read. If the group has no committed offset, the count starts at ' +
         'the first record. Null if the number is unknown.',

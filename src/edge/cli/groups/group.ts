@@ -144,12 +144,28 @@ async function printGroup(options: GroupOptions, view: GroupDetailsView): Promis
 export function buildGroupLagTable(view: GroupDetailsView): TableData {
   // Show the PENDING column only if an open transaction has pending offsets.
   const isPending = view.partitions.some(({ pending }) => pending !== null)
+  const isWaiting = view.partitions.some(({ waitingFor }) => waitingFor !== undefined)
   return [
-    ['TOPIC', 'PARTITION', 'COMMITTED', 'END', 'LAG', 'MEMBER', ...(isPending ? ['PENDING'] : [])],
-    view.partitions.map(({ topic, partition, nextOffset, highWatermark, lag, isEstimate, member, pending }) => {
-      const cells = [topic, partition, nextOffset, highWatermark, formatCount(lag, isEstimate), member]
-      return isPending ? [...cells, pending?.nextOffset ?? null] : cells
-    }),
+    [
+      'TOPIC',
+      'PARTITION',
+      'COMMITTED',
+      'END',
+      'LAG',
+      'MEMBER',
+      ...(isPending ? ['PENDING'] : []),
+      ...(isWaiting ? ['WAITING FOR'] : []),
+    ],
+    view.partitions.map(
+      ({ topic, partition, nextOffset, highWatermark, lag, isEstimate, member, pending, waitingFor }) => {
+        const cells = [topic, partition, nextOffset, highWatermark, formatCount(lag, isEstimate), member]
+        return [
+          ...cells,
+          ...(isPending ? [pending?.nextOffset ?? null] : []),
+          ...(isWaiting ? [waitingFor ?? null] : []),
+        ]
+      },
+    ),
   ]
 }
 

@@ -1,14 +1,28 @@
 // Submits a topic command to the controller and converts the reply to a topic description or a problem.
 
 import type { Broker } from '../../../core/broker/index.ts'
-import type { TopicCommand, TopicImage } from '../../../core/cluster/index.ts'
+import { type TopicCommand, type TopicImage, findPartition } from '../../../core/cluster/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
-import { type Problem, refusalToProblem, topicView } from '../../wire/index.ts'
+import { type Problem, refusalToProblem, topicView, partitionChangeWarning } from '../../wire/index.ts'
 import { jsonResponse, problemResponse } from '../responses.ts'
 import type { ControlPathDeps } from './table.ts'
 
 export async function submitTopicCommand(path: ControlPathDeps, command: TopicCommand): Promise<Response> {
-  return topicCommandReplyToResponse(path, await path.broker.submit(command))
+  const warnings = warningsAbout(path.broker, command)
+  return topicCommandReplyToResponse(path, await path.broker.submit(command), warnings)
+}
+
+/** Returns the warnings about a command that moves keys to other partitions. */
+function warningsAbout(broker: Broker, command: TopicCommand): string[] | undefined {
+  if (command.kind !== 'add-partitions' && command.kind !== 'retire-partition') return undefined
+  const topic = broker.image.topicNamed(command.name)
+  if (topic === null) return undefined
+  const isCompacted = broker.metadataRouteOf(topic).config.cleanup !== 'delete'
+  const isGrowing = command.kind === 'add-partitions'
+  const movesKeys = isGrowing
+    ? command.count > topic.partitions.filter(({ state }) => state === 'active').length
+    : isCompacted || findPartition(topic, command.partition)?.state === 'active'
+  return movesKeys ? [partitionChangeWarning(isGrowing ? 'grow' : 'retire', isCompacted)] : undefined
 }
 
 /**
@@ -33,14 +47,20 @@ export async function authorizeRecordCopyToTopics(
 }
 
 /** Returns a response that describes the topic's current state. */
-export async function topicResponse({ broker }: ControlPathDeps, topic: TopicImage, status = 200): Promise<Response> {
+export async function topicResponse(
+  { broker }: ControlPathDeps,
+  topic: TopicImage,
+  status = 200,
+  warnings?: string[],
+): Promise<Response> {
   const statuses = await broker.statuses(topic)
-  return jsonResponse(topicView(broker.image, topic, broker.metadataRouteOf(topic), statuses), status)
+  return jsonResponse({ ...topicView(broker.image, topic, broker.metadataRouteOf(topic), statuses), warnings }, status)
 }
 
 export async function topicCommandReplyToResponse(
   path: ControlPathDeps,
   reply: Awaited<ReturnType<Broker['submit']>>,
+  warnings?: string[],
 ): Promise<Response> {
   switch (reply.kind) {
     case 'created':
@@ -50,7 +70,7 @@ export async function topicCommandReplyToResponse(
     case 'retiring': {
       const topic = path.broker.image.topicById(reply.topic.id)
       if (topic === null) return problemResponse(refusalToProblem({ kind: 'unknown-topic', name: reply.topic.name }))
-      return topicResponse(path, topic, reply.kind === 'created' ? 201 : 200)
+      return topicResponse(path, topic, reply.kind === 'created' ? 201 : 200, warnings)
     }
     case 'deleted':
       return jsonResponse({ topic: reply.topic.name, topicId: reply.topic.id })

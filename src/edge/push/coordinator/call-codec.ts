@@ -174,6 +174,9 @@ const REPLY_VALIDATORS: ReadonlyMap<unknown, Validator> = new Map<unknown, Valid
       ...MEMBERSHIP_FIELDS,
       positions: listOf(objectWith({ ...OFFSET_FIELDS, partition: isPartitionNumber, nextOffset: nullable(isCount) })),
       undecided: isUndecidedList,
+      missed: optional(
+        listOf(objectWith({ topic: isString, partition: isPartitionNumber, from: isCount, to: isCount })),
+      ),
     }),
   ],
 ])

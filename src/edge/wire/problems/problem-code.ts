@@ -297,6 +297,13 @@ export const problemCodes = {
     explanation: 'Retiring this partition would leave the topic with no partition that accepts records.',
     remedy: 'Add a partition first, or delete the topic.',
   },
+  'resize-unavailable': {
+    status: 503,
+    title: 'Partitions cannot be changed now',
+    retryable: true,
+    explanation: 'Another resize is in progress, or a partition of the topic cannot commit records.',
+    remedy: 'Retry the request. If it keeps failing, run `naru cluster health`.',
+  },
   fenced: {
     status: 409,
     title: 'The producer or group member has been fenced',

@@ -2,7 +2,7 @@
 // `core/cluster`.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../core/base/index.ts'
+import { limits, finalOffsetOf, partitionSetOf } from '../../../core/base/index.ts'
 import type { PartitionStatus } from '../../../core/partition/index.ts'
 import type { TopicRoutingTable } from '../../../core/replicas/index.ts'
 import {
@@ -77,6 +77,10 @@ const TopicConfigSchema = z.strictObject(settingSchemas((schema) => schema.optio
 export const AddPartitionsOpenApiSchema = z
   .strictObject({ count: count.describe('Total number of partitions that the topic should have.') })
   .openapi('PartitionsAdd')
+
+export const ResizeTopicOpenApiSchema = z
+  .strictObject({ count: count.describe('Number of partitions that should accept records.') })
+  .openapi('TopicResize')
 
 export const CreateTopicOpenApiSchema = z
   .strictObject({
@@ -209,6 +213,15 @@ export const PartitionSchema = z
       )
       .optional()
       .describe('The latest data losses that an operator has accepted, oldest first. Absent if there are none.'),
+    set: z
+      .int()
+      .optional()
+      .describe(
+        'Number of resizes that preceded the creation of the partition. Absent if the topic was never resized.',
+      ),
+    finalOffset: OffsetSchema.optional().describe(
+      'Offset after the last record of a `retiring` partition, once it is known.',
+    ),
   })
   .openapi('Partition')
 
@@ -232,6 +245,10 @@ export const TopicSchema = z
           .describe('Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.'),
       )
       .describe('Effective value of each topic setting and its source.'),
+    warnings: z
+      .array(z.string())
+      .optional()
+      .describe('Effects of the change on keys. Present only after adding or retiring partitions.'),
   })
   .openapi('Topic')
 
@@ -265,6 +282,7 @@ export function partitionView(
     resumedAt: offset,
     lostFrom: lostFrom ?? offset,
   }))
+  const finalOffset = finalOffsetOf(topic, partition)
   const isDamaged = status?.isDamaged ?? false
   // A new leader's high watermark is only a lower bound until it reaches the offset at which its epoch began.
   const committed = status !== null && status.highWatermark >= status.epochStart ? status : null
@@ -289,6 +307,8 @@ export function partitionView(
     health: isDamaged ? 'damaged' : partitionHealth(topic, image),
     damaged: isDamaged,
     ...(losses.length > 0 && { losses }),
+    ...(topic.resizes && { set: partitionSetOf(topic, partition) }),
+    ...(finalOffset !== null && { finalOffset }),
   }
 }
 
@@ -310,4 +330,13 @@ export function topicView(
     partitions: topic.partitions.map((one) => partitionView(cluster, topic, one, statuses.get(one.partition) ?? null)),
     config,
   }
+}
+
+/** Describes what adding partitions or retiring an active partition does to the keys of a topic. */
+export function partitionChangeWarning(change: 'grow' | 'retire', isCompacted: boolean): string {
+  const disorder = 'Some keys move to another partition, so their new records may be read before their older ones.'
+  if (!isCompacted) return `${disorder} Use naru topic resize to keep each key in order.`
+  return change === 'grow'
+    ? `${disorder} The topic is compacted, so a moved key keeps its old value in its old partition, even after you delete the key.`
+    : `${disorder} The topic is compacted, so removing the partition deletes its live keys, unless you write them again.`
 }

@@ -7,7 +7,7 @@
 // A decision must fit in one batch. If changes do not fit, the group record sets `isCut` and a later refresh applies
 // the rest.
 
-import { isBugInjected, limits } from '../../../base/index.ts'
+import { isBugInjected, limits, type TopicId, partitionSetOf } from '../../../base/index.ts'
 import type { Assignment } from '../view.ts'
 import type { ConsumerGroupState } from '../state/group.ts'
 import { OwnedPartitions } from '../state/owned-partitions.ts'
@@ -16,6 +16,7 @@ import type { ConsumableTopic, GroupTopicLookup } from '../state/topics.ts'
 import { isSameAssignment, PartitionSet } from '../partition-set.ts'
 import { rangeAssignment } from './range.ts'
 import { type AssignorMember, stickyAssignment } from './sticky.ts'
+import { assignableTopics } from './current-set.ts'
 
 /**
  * Maximum total size of the member records that one decision changes. A decision of this size takes about 10 ms to
@@ -51,6 +52,10 @@ export class GroupChangeSet {
     this.group = record
     this.#options = options
     for (const [name, { record: member }] of before.members) this.members.set(name, member)
+  }
+
+  get assignableTopics(): Pick<GroupTopicLookup, 'topicNamed'> {
+    return assignableTopics(this.#before, this.#options.topics)
   }
 
   /** Stores a member record, ignoring the size limit. */
@@ -143,7 +148,22 @@ export class GroupChangeSet {
       if (member.revoking.length === 0 && ownsTarget(member)) continue
       if (!this.#revoke(member, owned)) wanting.push(name)
     }
-    for (const name of wanting) this.#assignFreePartitions(this.members.get(name)!, owned)
+    const ownedSets = new Map<TopicId, number>()
+    for (const name of wanting) this.#assignFreePartitions(this.members.get(name)!, owned, ownedSets)
+  }
+
+  /**
+   * Whether the group owns no partition of another set of the topic. A member may still be processing such a partition,
+   * even if its offsets are committed. `ownedSets` caches the set that may be assigned for each topic.
+   */
+  #isSetFree(topicId: TopicId, partition: number, owned: PartitionSet, ownedSets: Map<TopicId, number>): boolean {
+    const topic = this.#options.topics.imageOf?.(topicId)
+    if (topic?.resizes === undefined) return true
+    if (!ownedSets.has(topicId)) {
+      const held = owned.toAssignment().find((list) => list.topicId === topicId)?.partitions[0]
+      ownedSets.set(topicId, partitionSetOf(topic, held ?? partition))
+    }
+    return ownedSets.get(topicId) === partitionSetOf(topic, partition)
   }
 
   /** Returns the records that differ from the group's current state. */
@@ -166,7 +186,7 @@ export class GroupChangeSet {
     const known = new Map<string, ConsumableTopic | null>()
     const topicNamed = (name: string): ConsumableTopic | null => {
       let topic = known.get(name)
-      if (topic === undefined) known.set(name, (topic = this.#options.topics.topicNamed(name)))
+      if (topic === undefined) known.set(name, (topic = this.assignableTopics.topicNamed(name)))
       return topic
     }
     // After a partially applied assignment, two targets may contain the same partition. The target with the later epoch
@@ -224,13 +244,13 @@ export class GroupChangeSet {
   }
 
   /** Assigns unowned partitions to a member if they are in its target assignment. */
-  #assignFreePartitions(member: MemberStateRecord, owned: PartitionSet): void {
+  #assignFreePartitions(member: MemberStateRecord, owned: PartitionSet, ownedSets: Map<TopicId, number>): void {
     if (member.isAway) return
     const own = OwnedPartitions.of(member.holding)
     const gained: { topicId: AssignedPartitions['topicId']; partition: number }[] = []
     for (const { topicId, partitions } of member.target) {
       for (const partition of partitions) {
-        if (own.since(topicId, partition) !== null) continue
+        if (own.since(topicId, partition) !== null || !this.#isSetFree(topicId, partition, owned, ownedSets)) continue
         if (owned.add(topicId, partition) || (NARU_INJECT_BUGS && isBugInjected('assign-before-revoked')))
           gained.push({ topicId, partition })
       }

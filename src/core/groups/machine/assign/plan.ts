@@ -13,7 +13,7 @@ export interface MemberSubscription {
 export function buildAssignmentPlanRequest(
   epoch: number,
   members: readonly MemberSubscription[],
-  topics: GroupTopicLookup,
+  topics: Pick<GroupTopicLookup, 'topicNamed'>,
 ): LeaderAssignmentPlanRequest {
   const names = [...new Set(members.flatMap((member) => member.topics))].sort()
   const partitions = names.flatMap((topic) => {
@@ -34,7 +34,7 @@ export function buildAssignmentPlanRequest(
 export function validateAssignmentPlan(
   plan: readonly PlannedMemberAssignment[],
   members: readonly MemberSubscription[],
-  topics: GroupTopicLookup,
+  topics: Pick<GroupTopicLookup, 'topicNamed'>,
 ): Map<string, Assignment> | AssignmentPlanError {
   const subscriptions = new Map(members.map(({ member, topics: subscribed }) => [member, new Set(subscribed)]))
   const sets = new Map(members.map(({ member }) => [member, new PartitionSet()]))
@@ -60,7 +60,7 @@ export function validateAssignmentPlan(
 function firstMissing(
   given: PartitionSet,
   subscriptions: ReadonlyMap<string, ReadonlySet<string>>,
-  topics: GroupTopicLookup,
+  topics: Pick<GroupTopicLookup, 'topicNamed'>,
 ): AssignmentPlanError | null {
   const names = new Set([...subscriptions.values()].flatMap((subscribed) => [...subscribed]))
   for (const topic of names) {

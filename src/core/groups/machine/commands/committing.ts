@@ -1,7 +1,7 @@
 // Handles the commands that change a group's offsets. It validates commits and sets the initial offsets for `from:
 // latest`. It also removes offsets when their group or topic is deleted or their retention expires.
 
-import { isBugInjected, limits } from '../../../base/index.ts'
+import { isBugInjected, limits, finalOffsetOf, isPartitionRemoved } from '../../../base/index.ts'
 import { scheduleOffsetsExpiry, renewSessionTimers } from '../state/timers.ts'
 import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
 import type { GroupRecord, CommittedOffsetRecord, PendingOffsetRecord } from '../state/records.ts'
@@ -62,14 +62,17 @@ export function validateOffsetCommit(
   const records: CommittedOffsetRecord[] = []
   let metadataBytes = 0
   for (const { topicId, partition, nextOffset, leaderEpoch = null, metadata = null, from = null } of offsets) {
-    const refusal = member === null ? null : validateOwnership(group, member, topicId, partition, generation, context)
+    const isMissed = member !== null && endsRemovedPartition(member, { topicId, partition, nextOffset }, context)
+    const refusal =
+      member === null || isMissed ? null : validateOwnership(group, member, topicId, partition, generation, context)
     if (refusal !== null && !(NARU_INJECT_BUGS && isBugInjected('commit-without-fencing'))) return refusal
     // Reject offsets and epochs that are not non-negative integers. If one were stored, the coordinator could not
     // decode the record at its next load.
     if (!isOffset(nextOffset) || (leaderEpoch !== null && !isOffset(leaderEpoch))) {
       return { kind: 'invalid-offset', topicId, partition, nextOffset, leaderEpoch }
     }
-    if (!context.topics.hasPartition(topicId, partition)) return { kind: 'unknown-partition', topicId, partition }
+    if (!isMissed && !context.topics.hasPartition(topicId, partition))
+      return { kind: 'unknown-partition', topicId, partition }
     const pending = group.pending.get(topicId, partition)
     if (pending !== null && !isPendingInTransaction(pending, transaction)) return offsetsPendingRefusal(pending)
     const currentOffset = (pending ?? group.offsets.get(topicId, partition))?.nextOffset ?? 0
@@ -108,6 +111,17 @@ export function validateOffsetCommit(
     return { kind: 'metadata-too-large', bytes: metadataBytes, bytesMax: limits.COMMIT_METADATA_BYTES_TOTAL_MAX }
   }
   return records
+}
+
+/** Any subscriber may commit the final offset of a removed partition. This ends the reports of its unread records. */
+function endsRemovedPartition(
+  { record }: GroupMemberState,
+  { topicId, partition, nextOffset }: OffsetCommit,
+  { topics }: GroupDecisionContext,
+): boolean {
+  const topic = topics.imageOf?.(topicId) ?? null
+  if (topic === null || finalOffsetOf(topic, partition) !== nextOffset) return false
+  return isPartitionRemoved(topic, partition) && record.topics.includes(topic.name)
 }
 
 function isOffset(value: number): boolean {

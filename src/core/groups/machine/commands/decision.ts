@@ -19,6 +19,8 @@ import type {
 } from '../commands.ts'
 import type { Assignment } from '../view.ts'
 import { DEFAULT_GROUP_SETTINGS } from './settings.ts'
+import { assignableTopics } from '../assign/current-set.ts'
+import type { GroupTopicLookup } from '../state/topics.ts'
 
 export type GroupDecision = StateMachineDecision<GroupRecord, GroupReply, GroupCommand>
 
@@ -147,23 +149,24 @@ export function buildMembership(
     settings: record.settings,
     member: member.view,
     leader: groupLeaderOf(record),
-    plan: planFor(record, member.record, () => [...group.members.values()].map((each) => each.record), context),
+    plan: planFor(
+      record,
+      member.record,
+      () => [...group.members.values()].map((each) => each.record),
+      assignableTopics(group, context.topics),
+    ),
   }
 }
 
 /** Builds the membership reply from the state that the group will have after the change set is applied. */
-export function buildMembershipFromChangeSet(
-  draft: GroupChangeSet,
-  name: string,
-  context: GroupDecisionContext,
-): Membership {
+export function buildMembershipFromChangeSet(draft: GroupChangeSet, name: string): Membership {
   const record = draft.members.get(name)!
   return {
     group: draft.group.group,
     settings: draft.group.settings,
     member: buildMemberView(record),
     leader: groupLeaderOf(draft.group),
-    plan: planFor(draft.group, record, () => [...draft.members.values()], context),
+    plan: planFor(draft.group, record, () => [...draft.members.values()], draft.assignableTopics),
   }
 }
 
@@ -175,7 +178,7 @@ function planFor(
   group: GroupStateRecord,
   { member }: MemberStateRecord,
   members: () => readonly MemberSubscription[],
-  { topics }: GroupDecisionContext,
+  topics: Pick<GroupTopicLookup, 'topicNamed'>,
 ): Membership['plan'] {
   if (group.plannedEpoch === group.epoch || groupLeaderOf(group) !== member) return null
   return buildAssignmentPlanRequest(group.epoch, members(), topics)

@@ -97,7 +97,7 @@ export function decideJoin(
   draft.reconcile()
   const records = [...pins.records, ...draft.records()]
   const timers = renewSessionTimers(draft.members.get(join.member)!, 0, true)
-  return { records, reply: { kind: 'joined', ...buildMembershipFromChangeSet(draft, join.member, context) }, timers }
+  return { records, reply: { kind: 'joined', ...buildMembershipFromChangeSet(draft, join.member) }, timers }
 }
 
 /**

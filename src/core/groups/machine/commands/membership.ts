@@ -47,7 +47,7 @@ export function decideHeartbeat(
   draft.completeRevocation(member.record)
   draft.reconcile()
   const records = draft.records()
-  const reply = { kind: 'alive' as const, ...buildMembershipFromChangeSet(draft, name, context) }
+  const reply = { kind: 'alive' as const, ...buildMembershipFromChangeSet(draft, name) }
   return { records, reply, timers }
 }
 

@@ -20,6 +20,7 @@ import {
 } from './decision.ts'
 import { isPendingInTransaction, describePartitionWithPendingOffset } from './pending.ts'
 import { rewound } from './rewinding.ts'
+import { findMissedOffsets, hasReadEarlierSet } from '../assign/current-set.ts'
 
 /**
  * Maximum number of offsets that a poll may commit if it also completes a revocation. With more offsets, the revocation
@@ -58,7 +59,7 @@ export function decidePoll(
   draft.completeRevocation(member.record)
   draft.reconcile()
   const records = [...commits, ...draft.records()]
-  return { records, reply: polled(buildMembershipFromChangeSet(draft, name, context)), timers }
+  return { records, reply: polled(buildMembershipFromChangeSet(draft, name)), timers }
 }
 
 /** Returns the fetch position of each assigned partition, and the partitions whose position is undecided. */
@@ -88,8 +89,11 @@ function resolvePositions(
       const at = (isUndecided ? null : pending) ?? committedIn(topicId, partition)
       // A poll may arrive before the refresh that rewinds the stored offset.
       const { nextOffset = null, leaderEpoch = null } = at === null ? {} : rewound(at, topics)
-      positions.push({ topicId, partition, nextOffset, leaderEpoch })
+      const isContinued =
+        at === null && membership.settings.from === 'none' && hasReadEarlierSet(group, topicId, partition, topics)
+      positions.push({ topicId, partition, nextOffset: isContinued ? 0 : nextOffset, leaderEpoch })
     }
   }
-  return { positions, undecided }
+  const missed = findMissedOffsets(group, member.record.topics, topics)
+  return { positions, undecided, ...(missed.length > 0 && { missed }) }
 }

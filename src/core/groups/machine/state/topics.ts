@@ -1,7 +1,7 @@
 // The topic information available to group state machines. It is read only while a command is decided and never while a
 // record is applied, so that replaying the log is deterministic.
 
-import type { PartitionLoss, TopicId } from '../../../base/index.ts'
+import type { PartitionLoss, TopicId, TopicLayout } from '../../../base/index.ts'
 
 /** A topic that groups can consume. */
 export interface ConsumableTopic {
@@ -15,6 +15,8 @@ export interface ConsumableTopic {
 /** The local broker's view of topics and their end offsets. */
 export interface GroupTopicLookup {
   topicNamed(name: string): ConsumableTopic | null
+  /** Returns the metadata with the topic's partition sets and final offsets. Without it, no topic has any. */
+  imageOf?(topicId: TopicId): TopicLayout | null
   /**
    * Whether the deletion of the topic is committed. A topic that is not yet in this broker's metadata does not count as
    * deleted.

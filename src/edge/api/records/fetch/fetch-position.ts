@@ -84,9 +84,9 @@ function isAtEnd(session: FetchSession): boolean {
   return session.isAtEnd && session.positions.every(({ problem }) => problem === null)
 }
 
-/** Returns the first partition's error if every partition has a read error, otherwise null. */
+/** Returns an error if every partition has one, or waits for a sealed partition that has one. Otherwise returns null. */
 export function refusalIfAllPartitionsFailed(session: FetchSession): FetchRefusal | null {
-  for (const { problem } of session.positions) if (problem === null) return null
+  for (const { problem } of session.positions) if (problem === null) return session.blockingProblem
   return session.positions[0]?.problem ?? null
 }
 

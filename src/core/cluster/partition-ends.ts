@@ -1,0 +1,14 @@
+// Converts the final offsets of a topic to the forms that the metadata log and backups store.
+
+import { limits, type TopicId } from '../base/index.ts'
+import type { PartitionEnd, TopicImage } from './image.ts'
+import type { ClusterRecord } from './records.ts'
+
+export function partitionEndsOf({ finalOffsets = {} }: TopicImage): PartitionEnd[] {
+  return Object.entries(finalOffsets).map(([partition, finalOffset]) => ({ partition: Number(partition), finalOffset }))
+}
+
+export function* partitionEndRecords(id: TopicId, ends: readonly PartitionEnd[]): Iterable<ClusterRecord> {
+  for (let at = 0; at < ends.length; at += limits.PARTITIONS_PER_TOPIC_MAX)
+    yield { kind: 'partitions-ended', id, ends: ends.slice(at, at + limits.PARTITIONS_PER_TOPIC_MAX) }
+}
