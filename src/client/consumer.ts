@@ -327,13 +327,25 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   }
 
   /**
+   * Closes the consumer, and resolves when the process can exit: the current record or batch is finished and, in a group,
+   * is committed. It never rejects. Do not await it in the consumer's own loop, for which it would wait forever.
+   *
+   * @example
+   * process.on('SIGTERM', async () => { await consumer.shutdown(); process.exit(0) })
+   */
+  async shutdown(): Promise<void> {
+    await this.#beginClose().catch(() => {})
+    if (!this.#stopped.aborted) await new Promise<void>((resolve) => this.#stopped.addEventListener('abort', resolve))
+  }
+
+  /**
    * Closes the consumer. Processing of the current record or batch may finish first, however long it takes. If the
    * consumer is in a group, it then commits its offsets and leaves. Finally, the loop or `run` ends.
    *
    * In a group, the promise resolves when all of that is done, provided that a signal listener or timer on Node.js or
    * Bun calls `close` before its first `await`. Any other caller may be the handler of the current record, so it waits
    * at most two seconds for that record. The promise then resolves once the earlier records are committed, and
-   * `onWarning` receives `close-incomplete`.
+   * `onWarning` receives `close-incomplete`. Before an exit, use {@link Consumer.shutdown}, which always waits.
    *
    * The promise never rejects, so `close` is safe to call from any listener. If processed records could not be
    * committed, `onWarning` receives `commit-failed` before the promise resolves.
@@ -371,7 +383,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
     if (this.#stopped.aborted) return
     this.#warnOfIncompleteClose(
       CLOSE_WAIT_MS,
-      'It will be delivered again if the process exits now. Wait for the loop or run() to end before you exit, and ' +
+      'It will be delivered again if the process exits now. Await shutdown() before you exit, and ' +
         'call close() without await inside the loop.',
     )
   }

@@ -3,11 +3,13 @@
 import type { Client } from '../../openapi/client/client/index.ts'
 import type { Problem, RecordKeyList } from '../../openapi/client/index.ts'
 import { isValidJobId, type JobPosition, jobResultKey, limits } from '../core/base/index.ts'
+import { sleep } from './backoff.ts'
 import { type ApiKeySource, BrokerSelector } from './brokers.ts'
-import { checkOptions, CONNECTION_RULES, type OptionRules, rule } from './option-rules.ts'
+import { KeyWatcher } from './key-watcher.ts'
+import { checkOptions, CONNECTION_RULES, type OptionRules, rule, TIMER_MS_MAX } from './option-rules.ts'
 import { generateRandomId } from './random-name.ts'
 import { requestWithRetries, type Send } from './request-retries.ts'
-import { StopController } from './stop.ts'
+import { StopController, type StopSignal } from './stop.ts'
 import { ClientWarnings, type WarningOptions } from './warnings.ts'
 
 /** Options for {@link KeyStore}. */
@@ -60,6 +62,12 @@ const RULES: OptionRules<KeyStoreOptions> = {
 const NOT_MODIFIED = 304
 /** The length of each long poll for a job result. It is below the idle timeout of common proxies. */
 const RESULT_POLL_MS = 25_000
+/**
+ * Maximum number of such polls in a process. Further waits share connections, because a runtime limits its concurrent
+ * requests: Bun to 256, and a browser to six per HTTP/1.1 host.
+ */
+const RESULT_POLLS_MAX = 'document' in globalThis ? 2 : 32
+let resultPollCount = 0
 
 /**
  * Reads and writes the keys of an indexed topic. Methods reject with a {@link NaruError}. Writes are retried with an
@@ -72,6 +80,8 @@ const RESULT_POLL_MS = 25_000
  */
 export class KeyStore<T = unknown> {
   readonly #brokers: BrokerSelector
+  readonly #warnings: ClientWarnings
+  readonly #watcher: KeyWatcher
   readonly #url: string
   readonly #timeoutMs: number
   readonly #stopping = new StopController()
@@ -81,6 +91,8 @@ export class KeyStore<T = unknown> {
     const warnings = new ClientWarnings(options)
     const { brokers, key, topic, timeoutMs = 30_000 } = checkOptions(options, RULES, warnings)
     this.#brokers = new BrokerSelector(brokers, key, warnings)
+    this.#warnings = warnings
+    this.#watcher = new KeyWatcher({ brokers, key, topics: topic, onWarning: (warning) => warnings.warn(warning) })
     this.#url = `/v1/topics/${encodeURIComponent(topic)}/keys`
     this.#timeoutMs = timeoutMs
   }
@@ -99,33 +111,46 @@ export class KeyStore<T = unknown> {
   ): Promise<KeyEntry<T> | null> {
     if (!(waitMs >= 0 && waitMs <= limits.FETCH_WAIT_MS_MAX))
       throw new TypeError(`"waitMs" must be from 0 to ${limits.FETCH_WAIT_MS_MAX}, got ${waitMs}`)
+    return this.#read(key, waitMs, changedFrom, this.#stopping)
+  }
+
+  #read(
+    key: string | Uint8Array,
+    waitMs: number,
+    changedFrom: KeyEntry<T> | null,
+    stopping: StopSignal,
+  ): Promise<KeyEntry<T> | null> {
     const { url, query } = this.#address(key)
     const headers = changedFrom === null ? {} : { 'if-none-match': changedFrom.etag }
     const waitEndMs = Date.now() + waitMs
-    return this.#request<KeyEntry<T> | null>(async ({ client, signal }) => {
-      const wait = `${Math.max(0, Math.ceil(waitEndMs - Date.now()))}ms`
-      const result = await client.get<{ 200: ArrayBuffer }>({
-        url,
-        query: waitMs === 0 ? query : { ...query, wait },
-        headers,
-        parseAs: 'arrayBuffer',
-        signal,
-      })
-      const { data, error, response } = result
-      if (response?.status === NOT_MODIFIED) return { data: changedFrom, response: new Response() }
-      if ((error as Problem | undefined)?.code === 'key-not-found') return { data: null, response: new Response() }
-      if (response?.ok !== true || data === undefined) return { ...result, data: undefined }
-      return { data: toEntry<T>(new Uint8Array(data), response.headers), response }
-    }, waitMs)
+    return this.#request<KeyEntry<T> | null>(
+      async ({ client, signal }) => {
+        const wait = `${Math.max(0, Math.ceil(waitEndMs - Date.now()))}ms`
+        const result = await client.get<{ 200: ArrayBuffer }>({
+          url,
+          query: waitMs === 0 ? query : { ...query, wait },
+          headers,
+          parseAs: 'arrayBuffer',
+          signal,
+        })
+        const { data, error, response } = result
+        if (response?.status === NOT_MODIFIED) return { data: changedFrom, response: new Response() }
+        if ((error as Problem | undefined)?.code === 'key-not-found') return { data: null, response: new Response() }
+        if (response?.ok !== true || data === undefined) return { ...result, data: undefined }
+        return { data: toEntry<T>(new Uint8Array(data), response.headers), response }
+      },
+      waitMs,
+      stopping,
+    )
   }
 
   /**
    * Waits for the result of a job whose queue stores its results in this topic. Returns null if there is none after
-   * `waitMs` (default: 60 seconds), which has no maximum.
+   * `waitMs` (default: 60 seconds), which has no maximum. If `signal` aborts, the call rejects with its reason.
    */
   async waitForResult(
     job: JobReference,
-    { waitMs = 60_000 }: { waitMs?: number | undefined } = {},
+    { waitMs = 60_000, signal, ...others }: { waitMs?: number | undefined; signal?: AbortSignal | undefined } = {},
   ): Promise<JobResult<T> | null> {
     const isNamed = 'id' in job
     if (rule.name.read(job.topic) === undefined || rule.name.read(job.queue) === undefined)
@@ -138,10 +163,42 @@ export class KeyStore<T = unknown> {
       throw new TypeError(`A job needs an "id" of 1 to ${limits.JOB_ID_CHARS_MAX} characters, or the result of send()`)
     if (!(waitMs >= 0)) throw new TypeError(`"waitMs" must be 0 or greater, got ${waitMs}`)
     const key = jobResultKey(job.topic, job.queue, isNamed ? job.id : job)
-    const endMs = Date.now() + waitMs
+    for (const name of Object.keys(others)) this.#warnings.ignoredOption(name, 'is not known to waitForResult()')
+    const stopping = new StopController()
+    const stop = (): void => stopping.abort(null)
+    const sources = [this.#stopping, signal]
+    for (const source of sources) source?.addEventListener('abort', stop)
+    if (sources.some((source) => source?.aborted)) stop()
+    try {
+      return ((await this.#waitForKey(key, Date.now() + waitMs, stopping))?.value ?? null) as JobResult<T> | null
+    } catch (error) {
+      throw signal?.aborted === true ? signal.reason : error
+    } finally {
+      stop()
+      for (const source of sources) source?.removeEventListener('abort', stop)
+    }
+  }
+
+  async #waitForKey(key: string, endMs: number, stopping: StopSignal): Promise<{ value: unknown } | null> {
+    let mayShare = true
     do {
-      const entry = await this.get(key, { waitMs: Math.max(0, Math.min(endMs - Date.now(), RESULT_POLL_MS)) })
-      if (entry !== null) return entry.value as JobResult<T>
+      let entry: { value: unknown } | null
+      const leftMs = Math.max(0, endMs - Date.now())
+      if (resultPollCount < RESULT_POLLS_MAX || leftMs === 0 || !mayShare) {
+        resultPollCount++
+        entry = await this.#read(key, Math.min(leftMs, RESULT_POLL_MS), null, stopping).finally(() => resultPollCount--)
+      } else {
+        const ending = new StopController()
+        void sleep(Math.min(leftMs, TIMER_MS_MAX), stopping).then(() => ending.abort(null))
+        // The error of a subscription may concern another key, so each wait then finds out for itself.
+        entry = await this.#watcher.wait(key, ending).catch(() => {
+          mayShare = false
+          return null
+        })
+        // Only a read can tell a missing key from an unreachable broker.
+        entry ??= await this.#read(key, 0, null, stopping)
+      }
+      if (entry !== null) return entry
     } while (Date.now() < endMs)
     return null
   }
@@ -219,9 +276,9 @@ export class KeyStore<T = unknown> {
     return { url: `${this.#url}/${segment}`, query: { keyEncoding: 'base64url' } }
   }
 
-  #request<Data>(send: Send<Data>, waitMs = 0): Promise<Data> {
+  #request<Data>(send: Send<Data>, waitMs = 0, stopping: StopSignal = this.#stopping): Promise<Data> {
     const deadlineMs = Date.now() + waitMs + this.#timeoutMs
-    return requestWithRetries(this.#brokers, this.#stopping, send, {
+    return requestWithRetries(this.#brokers, stopping, send, {
       isIdempotent: true,
       deadlineMs,
       owner: 'key store',

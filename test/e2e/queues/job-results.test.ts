@@ -1,9 +1,9 @@
 // Tests job results with the executable: every way to acknowledge and to wait, narrow keys, and a failover.
 
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { afterAll, beforeAll, expect, spyOn, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { type Job, KeyStore, NonRetryableError, Producer, Worker } from '../../../src/client/index.ts'
+import { type Job, Consumer, KeyStore, NonRetryableError, Producer, Worker } from '../../../src/client/index.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue, runCli } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
@@ -207,6 +207,56 @@ test('a queue creates its results topic although topics are archived by default'
   } finally {
     await archiving.kill()
   }
+})
+
+test('400 waits for results leave room for other requests, and end with their result, signal, timeout or store', async () => {
+  const path = await createQueue('many', [])
+  const ids = Array.from({ length: 400 }, (_, i) => `job,${i}`)
+  await call('POST', '/topics/many/records', { records: ids.map((id) => ({ value: id, headers: { 'job-id': id } })) })
+  const store = new KeyStore({ brokers: broker.url, key: adminKey, topic: 'many.out' })
+  const wait = (id: string, options: object = {}) =>
+    store.waitForResult({ topic: 'many', queue: 'q', id }, { waitMs: Infinity, ...options }).catch((error) => error)
+  using requests = spyOn(globalThis, 'fetch')
+  const aborting = new AbortController()
+  const polled = wait('polled', { signal: aborting.signal })
+  const waits = ids.map((id) => wait(id))
+  expect(await wait('late', { waitMs: 100 })).toBeNull()
+  expect(requests.mock.calls.length).toBeWithin(1, 256)
+  const [shared, closed, joined] = [wait('shared', { signal: aborting.signal }), wait('closed'), wait(ids[0])]
+  aborting.abort('cancelled')
+  expect([await polled, await shared]).toEqual(['cancelled', 'cancelled'])
+  for (const left = [...ids]; left.length > 0;) {
+    const receipts = await receive(path)
+    await call('POST', `${path}/ack`, { receipts, values: left.splice(0, receipts.length) })
+  }
+  expect((await Promise.all([...waits, joined])).map(({ value }) => value)).toEqual([...ids, ids[0]])
+  store.close()
+  expect(await closed).toMatchObject({ code: 'closed' })
+})
+
+test('Consumer.shutdown waits for the current record after its caller has awaited, with and without a group', async () => {
+  await createQueue('shut', ['a', 'b'])
+  const checks = [undefined, 'g'].map(async (group) => {
+    const options = { brokers: broker.url, key: adminKey, topics: 'shut', group }
+    const consumer = new Consumer(options)
+    const started = Promise.withResolvers<void>()
+    const finished: unknown[] = []
+    const loop = (async () => {
+      for await (const { value } of consumer) {
+        started.resolve()
+        // This outlasts the wait of close().
+        await Bun.sleep(2_200)
+        finished.push(value)
+      }
+    })()
+    await started.promise
+    await consumer.shutdown()
+    expect(finished).toEqual(['a'])
+    await loop
+    for await (const { value } of new Consumer(options)) return value
+    return null
+  })
+  expect(await Promise.all(checks)).toEqual(['a', 'b'])
 })
 
 test('a Worker whose slow handler has lost its lease does not replace the result of the next attempt', async () => {
