@@ -147,7 +147,7 @@ test('a user finds a failed job through search, reads its reason and payload, an
   const job = page.getByRole('complementary', { name: 'Job' })
   await job.getByText('no <b>such</b> user\\u202e').waitFor()
   expect(await job.locator('.tree .string').innerText()).toBe('"bob"')
-  expect(await rows().last().locator('.json .string').innerText()).toBe('"<b>eve</b>"')
+  expect(await rows().first().locator('.json .string').innerText()).toBe('"<b>eve</b>"')
   expect(await page.locator('main b').count()).toBe(0)
   await expectAccessibleLayout(page, 'failed-job')
   await click('Retry this job')
@@ -159,6 +159,30 @@ test('a user finds a failed job through search, reads its reason and payload, an
   await click('Discard')
   await job.getByText('The job was discarded.').waitFor()
   expect(await call('GET', `${QUEUE}/records?state=dead`)).toMatchObject({ records: [{ value: { to: 'ann' } }] })
+})
+
+test('a user lists the recent results, and finds a job and its result by its id', async () => {
+  const queue = '/v1/topics/pay/queues/charge'
+  await call('PUT', queue, { results: 'paid', deadLetter: null, leaseMs: 600_000 })
+  const records = ['<b>order-1</b>', 'order-2'].map((id) => ({ value: { cents: 250 }, headers: { 'job-id': id } }))
+  await call('POST', '/v1/topics/pay/partitions/0/records', { records })
+  await failJobs(queue, 1, 'declined')
+  const received = await call<{ records: { receipt: string }[] }>('POST', `${queue}/receive?wait=30s`)
+  await call('POST', `${queue}/ack`, { receipts: [received.records[0].receipt], values: [{ charge: 'ch_2' }] })
+  await open('queues/pay/charge/dead')
+  await rows().filter({ hasText: '<b>order-1</b>' }).waitFor()
+  await page.getByRole('link', { name: 'Results' }).click()
+  await rows().filter({ hasText: '<b>order-1</b>' }).getByText('declined').waitFor()
+  const search = page.getByLabel('Find a job by its id')
+  await search.fill('order-3')
+  await search.press('Enter')
+  await page.getByText('no job with this id').waitFor()
+  await search.fill('order-2')
+  await search.press('Enter')
+  await page.getByRole('complementary', { name: 'Job' }).getByText('ch_2').waitFor()
+  await expectAccessibleLayout(page, 'job-result')
+  await open('queues')
+  for (const topic of ['pay', 'paid']) await call('DELETE', `/v1/topics/${topic}`)
 })
 
 test('a fair queue shows its busiest keys, retries its waiting jobs on request, and warns of changed tags', async () => {
@@ -181,7 +205,7 @@ test('a fair queue shows its busiest keys, retries its waiting jobs on request, 
   await call('DELETE', '/v1/topics/exports')
 })
 
-test('the list of dead jobs continues from one partition to the next', async () => {
+test('the list of dead jobs covers all partitions, and ends with the oldest failure', async () => {
   await call('PUT', '/v1/topics/wide', { partitions: 3 })
   await call('PUT', '/v1/topics/wide/queues/all', { deadLetter: null })
   for (const [partition, length] of [
@@ -192,9 +216,14 @@ test('the list of dead jobs continues from one partition to the next', async () 
     await call('POST', `/v1/topics/wide/partitions/${partition}/records`, { records })
   }
   await failJobs('/v1/topics/wide/queues/all', 101, 'failed')
+  const { jobs } = await call<{ jobs: { partition: number; offset: number; failedAt: number }[] }>(
+    'GET',
+    '/v1/topics/wide/queues/all/jobs?state=dead&limit=101',
+  )
+  const [oldest] = jobs.sort((a, b) => a.failedAt - b.failedAt)
   await open('queues/wide/all')
   const more = page.getByRole('button', { name: 'Load more jobs' })
-  const last = page.getByRole('link', { name: '2 · 0' })
+  const last = page.getByRole('link', { name: `${oldest.partition} · ${oldest.offset}`, exact: true })
   await more.waitFor()
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     await page.evaluate(

@@ -11,7 +11,9 @@ import { Tabs } from '../parts/tabs.tsx'
 import { buildRouteLink, currentRoute, replaceRoute } from '../router.ts'
 import { ScheduledRecordsTab } from '../records/scheduled.tsx'
 import { AttemptsTab } from './attempts/attempts-tab.tsx'
+import { FindJobForm } from './jobs/find-job.tsx'
 import { JobPanel } from './jobs/job-panel.tsx'
+import { mayReadResults, ResultsTab } from './jobs/job-results.tsx'
 import { JobsTab } from './jobs/jobs-tab.tsx'
 import { KeysTab } from './keys-tab.tsx'
 import { PauseControls } from './pause-controls.tsx'
@@ -24,7 +26,7 @@ import { ReceiversTab } from './receivers-tab.tsx'
 
 const POLL_INTERVAL_MS = 2_000
 const STATES = Object.keys(JOB_STATES) as JobState[]
-const TABS = [...STATES, 'attempts', 'keys', 'receivers', 'push', 'settings'] as const
+const TABS = [...STATES, 'results', 'attempts', 'keys', 'receivers', 'push', 'settings'] as const
 
 type QueueTab = (typeof TABS)[number]
 
@@ -45,6 +47,7 @@ export function QueueScreen({ name, tab: wanted }: { name: QueueName; tab: strin
         <p class="muted wraps">
           Topic <a href={buildRouteLink(['topics', name.topic])}>{name.topic}</a>
         </p>
+        {queue !== null && <FindJobForm queue={queue} />}
         {queue !== null && isAllowedOnTopic('alter', name.topic) && <PauseControls queue={queue} onChange={reload} />}
       </header>
       <ErrorNotice error={problem} onRetry={reload} />
@@ -55,7 +58,7 @@ export function QueueScreen({ name, tab: wanted }: { name: QueueName; tab: strin
           {!query.has('at') && <QueueStatusSummary queue={queue} />}
           <Tabs
             label="Queue sections"
-            tabs={TABS.filter((one) => one !== 'keys' || queue.busiestKeys !== undefined).map((one) => ({
+            tabs={TABS.filter((one) => hasTab(queue, one)).map((one) => ({
               ...describeTab(queue, one),
               link: linkToQueue(name, one),
               isCurrent: one === tab,
@@ -66,6 +69,11 @@ export function QueueScreen({ name, tab: wanted }: { name: QueueName; tab: strin
       )}
     </section>
   )
+}
+
+function hasTab(queue: Queue, tab: QueueTab): boolean {
+  if (tab === 'results') return mayReadResults(queue)
+  return tab !== 'keys' || queue.busiestKeys !== undefined
 }
 
 /** Returns the tab that is most likely to answer why the user has opened the queue. */
@@ -87,6 +95,8 @@ function describeTab(queue: Queue, tab: QueueTab): { title: string; count?: stri
       return { title: queue.push === undefined ? 'Failed attempts' : 'Deliveries' }
     case 'receivers':
       return { title: 'Receivers', count: formatCount(queue.receiverCount ?? 0), isAlarming: hasNoWorker(queue) }
+    case 'results':
+      return { title: 'Results' }
     case 'keys':
       return { title: 'Keys' }
     case 'push':
@@ -112,7 +122,13 @@ function TabContent({ queue, tab, onChange }: { queue: Queue; tab: QueueTab; onC
   return (
     <div class={opened === null ? 'records jobs' : 'records jobs beside'}>
       <div class="list record-rows">
-        {tab === 'attempts' ? <AttemptsTab queue={queue} /> : <JobsTab queue={queue} state={tab} onChange={onChange} />}
+        {tab === 'results' ? (
+          mayReadResults(queue) && <ResultsTab queue={queue} />
+        ) : tab === 'attempts' ? (
+          <AttemptsTab queue={queue} />
+        ) : (
+          <JobsTab queue={queue} state={tab} onChange={onChange} />
+        )}
       </div>
       {opened !== null && <JobPanel key={opened} queue={queue} at={opened} onChange={onChange} />}
     </div>

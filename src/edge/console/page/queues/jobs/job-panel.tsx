@@ -19,6 +19,7 @@ import { AttemptTimeline } from '../attempts/attempt-timeline.tsx'
 import { SendNowButton } from '../attempts/send-now.tsx'
 import { queuePath } from '../queue-paths.ts'
 import { JOB_STATES } from '../queue-state.tsx'
+import { JobResultSection, mayReadResults } from './job-results.tsx'
 import { type FollowedJob, JOB_POLL_INTERVAL_MS, useJob } from './use-job.ts'
 
 interface JobPanelProps {
@@ -83,6 +84,7 @@ export function JobPanel({ queue, at, onChange }: JobPanelProps) {
       <p role="status" class="good">
         {attemptAt === attempts[0]?.at && outcome}
       </p>
+      {record && mayReadResults(queue) && <JobResultSection queue={queue} job={record} />}
       {attempts.length > 0 ? (
         <AttemptTimeline attempts={attempts} isTruncated={history.answer!.after !== null} />
       ) : (

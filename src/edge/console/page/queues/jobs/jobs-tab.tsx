@@ -5,6 +5,7 @@ import { useState } from 'preact/hooks'
 import type { Queue } from '../../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../../api/access.ts'
 import { formatRecordPosition, recordKeyText } from '../../api/record.ts'
+import { ApiError } from '../../api/request.ts'
 import { withQueryParams } from '../../api/urls.ts'
 import { escapeBidiControls, formatTimeUntil } from '../../parts/format.ts'
 import { ErrorNotice, LoadingIndicator } from '../../parts/notice.tsx'
@@ -31,7 +32,11 @@ export function JobsTab({ queue, state, onChange }: { queue: Queue; state: Liste
   const count = jobCounts(queue)[JOB_STATES[state].count]
   // Jobs can enter and leave a state without changing its count.
   const version = `${count} ${queue.failed} ${state === 'dead' ? '' : queue.completed}`
-  const pages = useJobs(withQueryParams(`${queuePath(queue)}/jobs`, { state, q }) + byReason, version)
+  // A search is much faster in the order of the log, and a coordinator before 0.4.0 knows no other order.
+  const [isOrderKnown, setOrderKnown] = useState(true)
+  const order = state === 'dead' && q === '' && isOrderKnown ? 'newest' : undefined
+  const pages = useJobs(withQueryParams(`${queuePath(queue)}/jobs`, { state, q, order }) + byReason, version)
+  if (pages.problem instanceof ApiError && pages.problem.problem.code === 'unknown-parameter') setOrderKnown(false)
   const [marked, setMarked] = useState<ReadonlySet<string>>(new Set())
   const jobs = pages.jobs ?? []
   const selected = jobs.filter((job) => marked.has(formatRecordPosition(job)))
@@ -61,8 +66,8 @@ export function JobsTab({ queue, state, onChange }: { queue: Queue; state: Liste
         {(count !== 0 || isFiltered) && (
           <TextField
             label="Search"
-            hint="reason, key or value"
-            title="Show jobs whose failure reason, key or value contains this text"
+            hint="id, reason, key or value"
+            title="Show jobs whose id, failure reason, key or value contains this text"
             value={q}
             isWide
             onDone={(text) => replaceRouteQuery({ q: text.trim() })}
@@ -96,7 +101,7 @@ export function JobsTab({ queue, state, onChange }: { queue: Queue; state: Liste
       ) : (
         <DataTable
           label={`${JOB_STATES[state].label} jobs`}
-          columns={[first, ...COLUMNS[state]]}
+          columns={[first, ...(jobs.some(isNamed) ? [ID] : []), ...COLUMNS[state]]}
           rows={jobs}
           keyOf={formatRecordPosition}
           linkOf={(job) => linkWithQuery({ at: formatRecordPosition(job) })}
@@ -108,6 +113,11 @@ export function JobsTab({ queue, state, onChange }: { queue: Queue; state: Liste
       )}
     </>
   )
+}
+
+/** Whether the id of a job says more than its position. */
+function isNamed({ id, partition, offset, appendedAt }: Job): boolean {
+  return id !== undefined && id !== `${partition}-${offset}-${appendedAt}`
 }
 
 function describeEmptyList(state: ListedState, isFiltered: boolean, hasMore: boolean): string {
@@ -137,6 +147,12 @@ const ADDED: TableColumn<Job> = {
   kind: 'when',
   cell: ({ appendedAt }) => <RelativeTime at={appendedAt} />,
 }
+const FAILED: TableColumn<Job> = {
+  title: 'Failed',
+  kind: 'when',
+  cell: ({ failedAt }) => failedAt !== undefined && <RelativeTime at={failedAt} />,
+}
+const ID: TableColumn<Job> = { title: 'Id', kind: 'code job-id', cell: ({ id = '' }) => escapeBidiControls(id) }
 const KEY: TableColumn<Job> = {
   title: 'Key',
   kind: 'code key',
@@ -162,5 +178,5 @@ const COLUMNS: Readonly<Record<ListedState, readonly TableColumn<Job>[]>> = {
   waiting: [ADDED, KEY, VALUE_COLUMN],
   'in-flight': [untilColumn('Lease ends'), ATTEMPTS, KEY, RECEIVER, VALUE_COLUMN],
   retrying: [untilColumn('Next attempt'), ATTEMPTS, KEY, REASON, VALUE_COLUMN],
-  dead: [ADDED, ATTEMPTS, KEY, REASON, VALUE_COLUMN],
+  dead: [FAILED, ATTEMPTS, KEY, REASON, VALUE_COLUMN],
 }

@@ -6,7 +6,8 @@ import type { JobList } from '../../../../../../openapi/client/types.gen.ts'
 import { type ConsoleRecord, parseRecordsResponse } from '../../api/record.ts'
 import { fetchText } from '../../api/request.ts'
 
-export type Job = ConsoleRecord & Pick<JobList['jobs'][number], 'attempts' | 'reason' | 'until' | 'receiver'>
+export type Job = ConsoleRecord &
+  Pick<JobList['jobs'][number], 'id' | 'failedAt' | 'attempts' | 'reason' | 'until' | 'receiver'>
 
 const PAGE_JOBS = 100
 const REQUESTS_PER_LOAD_MAX = 20
