@@ -38,6 +38,12 @@ test('demo --chaos shows a failing job and push, kills a broker and loses no rec
         failure.test(await (await fetch(`${queues}/${queue}/attempts?outcome=failed`)).text()),
       )
     }
+    for (const path of [
+      'topics/results/keys/orders:emails:order-2',
+      'topics/last-orders/keys/ann',
+      'schedules/sales-report',
+    ])
+      await pollUntilTrue(Date.now() + 60_000, async () => (await fetch(`${page.url}v1/${path}`)).ok)
   } finally {
     demo.child.kill('SIGINT')
   }

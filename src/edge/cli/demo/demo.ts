@@ -67,6 +67,7 @@ async function runDemo({ port, chaos = false, duration = Infinity }: DemoOptions
   await print(
     `Console:  ${url}/\nBrokers:  ${cluster.urls.join(', ')}\n` +
       'Traffic:  topic orders, consumer group billing, queue emails, push queue shipping\n' +
+      'Also:     results of queue emails (find the job order-1), state in topic last-orders, schedule sales-report\n' +
       'Failures: a few jobs and push deliveries fail on purpose; open a queue in the console to see why\n' +
       `Try:      curl '${url}/v1/topics/orders/records?from=-1'\nPress Ctrl-C to stop.\n`,
   )

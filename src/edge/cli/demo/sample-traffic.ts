@@ -1,5 +1,5 @@
 // The demo's workload: a producer of orders, a consumer group that reads them, a queue worker that processes them, and a
-// queue that pushes them to an endpoint.
+// queue that pushes them to an endpoint. The worker stores results, the group keeps state, and a schedule adds reports.
 
 import { Consumer, Producer, Worker } from '../../../client/index.ts'
 import { CommandError } from '../output.ts'
@@ -7,6 +7,7 @@ import { type AuditedRecord, LossAudit } from './loss-audit.ts'
 import { startPartnerEndpoint } from './partner-endpoint.ts'
 
 const TOPIC = 'orders'
+const STATE_TOPIC = 'last-orders'
 const ORDER_INTERVAL_MS = 50
 const UNACKNOWLEDGED_MAX = 1_000
 const READ_TIMEOUT_MS = 2_000
@@ -36,7 +37,15 @@ export class SampleTraffic {
 
   async createResources(): Promise<void> {
     await this.#put(`/v1/topics/${TOPIC}`, { partitions: 3, config: { retentionMs: 3_600_000 } })
-    await this.#put(`/v1/topics/${TOPIC}/queues/emails`, { attemptsMax: 2 })
+    await this.#put('/v1/topics/results', { partitions: 1, config: { keyIndex: 'on', retentionMs: 3_600_000 } })
+    await this.#put(`/v1/topics/${TOPIC}/queues/emails`, { attemptsMax: 2, results: 'results' })
+    await this.#put(`/v1/topics/${STATE_TOPIC}`, { partitions: 1, config: { keyIndex: 'on', cleanup: 'compact' } })
+    await this.#put('/v1/topics/reports', { partitions: 1 })
+    await this.#put('/v1/schedules/sales-report', {
+      cron: '* * * * *',
+      topic: 'reports',
+      record: { value: { report: 'sales' } },
+    })
     const push = { url: startPartnerEndpoint(isFailingOrder) }
     await this.#put(`/v1/topics/${TOPIC}/queues/shipping`, { attemptsMax: 3, backoffMs: [1_000], push })
   }
@@ -46,13 +55,19 @@ export class SampleTraffic {
     const brokers = this.#urls
     const consumer = new Consumer({ brokers, topics: TOPIC, group: 'billing' })
     const worker = new Worker({ brokers, topic: TOPIC, queue: 'emails', concurrency: 4 })
+    const producer = new Producer({ brokers })
     await Promise.all([
-      this.#produce(new Producer({ brokers })),
-      consumer.run(({ records }) => void (this.consumedCount += records.length)),
-      worker.run(({ value }) => {
+      this.#produce(producer),
+      consumer.run(async ({ records }) => {
+        // The customer's next order makes up for a failed update.
+        await Promise.allSettled(records.map(({ key, value }) => producer.send(STATE_TOPIC, { key, value })))
+        this.consumedCount += records.length
+      }),
+      worker.run(({ key, value }) => {
         const { id } = (value ?? {}) as { id?: number }
         if (id !== undefined && isFailingOrder(id)) throw new Error('the mailbox does not exist')
         this.jobCount++
+        return { sentTo: key }
       }),
     ])
   }
@@ -76,7 +91,11 @@ export class SampleTraffic {
   }
 
   async #sendOrder(producer: Producer, id: number): Promise<void> {
-    const record = { key: CUSTOMERS[id % CUSTOMERS.length], value: { id, item: ITEMS[id % ITEMS.length] } }
+    const record = {
+      key: CUSTOMERS[id % CUSTOMERS.length],
+      value: { id, item: ITEMS[id % ITEMS.length] },
+      headers: { 'job-id': `order-${id}` },
+    }
     this.#unacknowledgedCount++
     // An order that was not acknowledged cannot count as lost.
     const sent = await producer.send(TOPIC, record).catch(() => null)
