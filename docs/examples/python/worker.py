@@ -1,4 +1,4 @@
-import logging
+import json, logging
 from naru import NaruError, call, keep_alive, stop_on_signals, stopping
 
 LEASE_SECONDS = 30
@@ -6,26 +6,36 @@ queue = "/v1/topics/orders/queues/ship"
 
 def handle(record):
     print("shipping", record["value"]["item"], flush=True)
+    return {"shipped": record["value"]["item"]}
 
-def run(record):
+def run(record, stores_results):
     lease = {"receipts": [record["receipt"]]}
     try:
         with keep_alive(LEASE_SECONDS / 5, f"{queue}/extend", lease):
-            handle(record)
+            result = handle(record)
     except Exception as error:
         logging.exception("the job failed")
         call("POST", f"{queue}/nack", {**lease, "reason": repr(error)[:200]})
-    else:
-        call("POST", f"{queue}/ack", lease)
+        return
+    values = {"values": [result]} if stores_results else {}
+    try:
+        json.dumps(values, allow_nan=False)
+        call("POST", f"{queue}/ack", {**lease, **values})
+    except (TypeError, ValueError, NaruError) as error:
+        if isinstance(error, NaruError) and not error.code.endswith("too-large"):
+            raise
+        # A retry would repeat the job's effects and return the same result.
+        call("POST", f"{queue}/nack", {**lease, "dead": True, "reason": f"the result cannot be stored: {error}"[:200]})
 
 stop_on_signals()
 for warning in call("PUT", queue, {}).get("warnings", []):
     logging.warning(warning)
 while not stopping.is_set():
     # The wait is short so that the worker stops promptly. Aborting the request could cost a job an attempt.
-    for record in call("POST", f"{queue}/receive?limit=1&wait=2s&lease={LEASE_SECONDS}s")["records"]:
+    received = call("POST", f"{queue}/receive?limit=1&wait=2s&lease={LEASE_SECONDS}s")
+    for record in received["records"]:
         try:
-            run(record)
+            run(record, received.get("storesResults", False))
         except NaruError as error:
             if error.code != "lease-lost":
                 raise
