@@ -258,6 +258,7 @@ test("when timeoutMs elapses, the worker aborts the job's signal and fails the a
 
 test('a job is completed, marked dead or delayed depending on the handler result and schema validation, and callbacks report each outcome', async () => {
   const queue = await createQueueWithJobs(4)
+  const warnings: string[] = []
   const events: string[] = []
   const record = (event: string): void => {
     if (events.push(event) === 4) void worker.close()
@@ -268,6 +269,7 @@ test('a job is completed, marked dead or delayed depending on the handler result
       .number()
       .max(2)
       .transform(async (n) => `job ${n}`),
+    onWarning: ({ code }) => warnings.push(code),
     onCompleted: (result, job) => record(`${job.value} in ${job.queue} returned ${String(result)}`),
     onFailed: (error, { value }) => record(`${String(value)} ${(error as Error).name}`),
   })
@@ -288,6 +290,7 @@ test('a job is completed, marked dead or delayed depending on the handler result
   ])
   const [{ until }] = await listRecords(queue, 'waiting')
   expect(Math.round((Number(until) - Date.now()) / 3_600_000)).toBe(24)
+  expect(warnings).toContain('delay-shortened')
 })
 
 test('if a handler throws StopWorkerError, the worker releases the job and run() rejects', async () => {

@@ -80,6 +80,7 @@ export class QueueSession {
   #settingsFetchedAtMs = 0
   readonly #leases = new Set<WorkerLease>()
   #extendTimer: ReturnType<typeof setInterval> | undefined
+  #hasWarnedOfDelay = false
   #isEnded = false
   readonly #acks: PendingAck[] = []
   #isAcking = false
@@ -133,7 +134,7 @@ export class QueueSession {
     const reason = errorMessageOf(error)
       .slice(0, limits.QUEUE_REASON_CHARS_MAX)
       .replace(/\p{Surrogate}/gu, '')
-    const delay = error instanceof RetryAfterError || error instanceof PostponeError ? delayOf(error) : {}
+    const delay = error instanceof RetryAfterError || error instanceof PostponeError ? this.#delayOf(error) : {}
     const body = { receipts: [leased.lease.receipt], reason, ...(isDead ? { dead: true } : delay) }
     const detail = Date.now() < this.#detailResumesAtMs ? '' : failureDetailOf(error)
     const shouldGiveUp = this.#giveUpPredicate()
@@ -150,7 +151,7 @@ export class QueueSession {
 
   /** Postpones a job. Resolves to null on success. Otherwise the attempt has failed, and it resolves to the error. */
   async postpone(leased: LeasedJob, postponement: PostponeError): Promise<unknown> {
-    const body = { receipts: [leased.lease.receipt], ...delayOf(postponement) }
+    const body = { receipts: [leased.lease.receipt], ...this.#delayOf(postponement) }
     const error = await this.#calls.settle('postpone', body, this.#giveUpPredicate()).then(
       () => null,
       (refusal: unknown) => refusal,
@@ -327,10 +328,15 @@ export class QueueSession {
       }
     }
   }
-}
 
-function delayOf({ delayMs }: RetryAfterError | PostponeError): { delayMs: number } {
-  return { delayMs: Math.min(Math.ceil(delayMs), HANDLER_DELAY_MS_MAX) }
+  #delayOf({ delayMs }: RetryAfterError | PostponeError): { delayMs: number } {
+    if (delayMs > HANDLER_DELAY_MS_MAX && !this.#hasWarnedOfDelay) {
+      this.#hasWarnedOfDelay = true
+      const message = `The handler's delay of ${delayMs} ms was shortened to 24 hours. To wait longer, postpone the job again when it returns.`
+      this.#owner.warnings.warn(new NaruError('delay-shortened', message, { outcome: 'none', retryable: false }))
+    }
+    return { delayMs: Math.min(Math.ceil(delayMs), HANDLER_DELAY_MS_MAX) }
+  }
 }
 
 function leaseLostError(): Error {
