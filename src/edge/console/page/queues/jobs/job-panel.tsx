@@ -136,7 +136,8 @@ function JobStatusLine({ queue, status }: { queue: Queue; status: NonNullable<Fo
   if (state === 'unlisted') {
     // A queue with key order does not hold the jobs that wait behind an earlier job with the same key.
     const blocked = queue.order === 'key' ? ', or is waiting for an earlier job with its key' : ''
-    return <p class="job-state muted">The job has been completed or discarded{blocked}.</p>
+    const evicted = queue.deadEvicted === undefined ? '' : ', or is one of the dead jobs that are not listed'
+    return <p class="job-state muted">The job has been completed or discarded{blocked + evicted}.</p>
   }
   const { attempts = 0, until } = held ?? {}
   const facts = [
