@@ -332,7 +332,7 @@ export class QueueSession {
   #delayOf({ delayMs }: RetryAfterError | PostponeError): { delayMs: number } {
     if (delayMs > HANDLER_DELAY_MS_MAX && !this.#hasWarnedOfDelay) {
       this.#hasWarnedOfDelay = true
-      const message = `The handler's delay of ${delayMs} ms was shortened to 24 hours. To wait longer, postpone the job again when it returns.`
+      const message = `The handler's delay of ${delayMs} ms was shortened to 24 hours. Postpone the job again to wait longer.`
       this.#owner.warnings.warn(new NaruError('delay-shortened', message, { outcome: 'none', retryable: false }))
     }
     return { delayMs: Math.min(Math.ceil(delayMs), HANDLER_DELAY_MS_MAX) }
