@@ -4,7 +4,7 @@
 //
 // Records that were read but not delivered stay buffered for later receivers, within a budget that all queues share.
 
-import type { WeightedSemaphore } from '../base/index.ts'
+import { type WeightedSemaphore, setStartOf } from '../base/index.ts'
 import type { NextDeliverableRecords, TruncateCommand } from './machine/commands.ts'
 import { needsIsolation } from './machine/failure-reasons.ts'
 import type { QueueState } from './machine/queue.ts'
@@ -144,6 +144,7 @@ export class QueueRecordPrefetcher {
     this.#isFair = fair
     this.readsAhead = fair && (this.readsAhead || queue.keys.all.size > 0)
     this.#isOrdered = order === 'key'
+    this.#session.keepsSetOrder = this.#isOrdered
     this.#takesExpired = deadLetterExpired
     this.#tags = tags.length === 0 ? null : new Set(tags)
     this.#session.dispatch(this.#tags && { keys: null, tags: this.#tags, storesPosition: true })
@@ -217,18 +218,29 @@ export class QueueRecordPrefetcher {
    * affected partition.
    */
   takeSkipped(): LeaseCandidates[] {
-    const skipped: LeaseCandidates[] = []
+    return this.#session.positions.flatMap((position) => this.#takeSkippedAt(position) ?? [])
+  }
+
+  #takeSkippedAt(position: FetchPosition): LeaseCandidates | null {
+    const { reader, offset: nextOffset } = position
+    const { partition } = reader
+    const from = this.#expectedOffsets.get(partition) ?? 0
+    if (nextOffset <= from) return null
+    this.#expectedOffsets.set(partition, nextOffset)
+    const logStartOffset = this.#takeLostUntil(position)
+    const next = { from, nextOffset, offsets: [], keyHashes: [], epoch: lastReadEpoch(position) ?? undefined }
+    return foundOf(partition, NO_RECORDS, { recordsMax: 0, redeliveries: [], gone: [], next, logStartOffset })
+  }
+
+  /** With key order, the state machine must know that the earlier sets are finished before it accepts a later one. */
+  #takeSkippedBefore({ topic, reader }: FetchPosition): LeaseCandidates | null {
+    const start = this.#isOrdered ? setStartOf(topic, reader.partition) : 0
     for (const position of this.#session.positions) {
-      const { reader, offset: nextOffset } = position
-      const { partition } = reader
-      const from = this.#expectedOffsets.get(partition) ?? 0
-      if (nextOffset <= from) continue
-      this.#expectedOffsets.set(partition, nextOffset)
-      const logStartOffset = this.#takeLostUntil(position)
-      const next = { from, nextOffset, offsets: [], keyHashes: [], epoch: lastReadEpoch(position) ?? undefined }
-      skipped.push(foundOf(partition, NO_RECORDS, { recordsMax: 0, redeliveries: [], gone: [], next, logStartOffset }))
+      if (position.reader.partition >= start) break
+      const skipped = this.#takeSkippedAt(position)
+      if (skipped !== null) return skipped
     }
-    return skipped
+    return null
   }
 
   /**
@@ -261,7 +273,7 @@ export class QueueRecordPrefetcher {
   get problem(): FetchRefusal | null {
     let first: FetchRefusal | null = null
     for (const { problem } of this.#session.positions) {
-      if (problem === null) return null
+      if (problem === null) return this.#session.blockingProblem
       first ??= problem
     }
     return first
@@ -281,6 +293,8 @@ export class QueueRecordPrefetcher {
     for (let position = session.ready(); position !== null || session.skipUnreadable(); position = session.ready()) {
       if (position === null) continue
       if (position.offset < (this.#expectedOffsets.get(position.reader.partition) ?? 0)) return null
+      const skipped = this.#takeSkippedBefore(position)
+      if (skipped !== null) return skipped
       const slicer = await this.#bufferAt(position)
       if (slicer === null) continue
       const { partition } = position.reader

@@ -6,6 +6,7 @@ import type { TopicRouter } from '../replicas/index.ts'
 
 export function createQueueTopicLookup(routes: TopicRouter): QueueTopicLookup {
   return {
+    imageOf: (topicId) => routes.image.topicById(topicId),
     isDeleted: (topicId) => routes.image.isDeleted(topicId),
     losses: (topicId, partition) => routes.image.losses(topicId, partition),
     partitionsWithLosses: (topicId) =>

@@ -3,7 +3,7 @@
 // standalone broker writes the lease slightly later, and often not at all because the acknowledgement arrives first. A
 // crash loses these recent leases, and their records become ready as if they had not been delivered.
 
-import { isBugInjected, limits } from '../../base/index.ts'
+import { isBugInjected, limits, isPartitionRemoved } from '../../base/index.ts'
 import type { NextDeliverableRecords, LeaseRecordsCommand, LeasedRecord } from './commands.ts'
 import type { DecisionContext, QueueDecision } from './decision.ts'
 import { isUnexplainedFailure, TTL_EXPIRED_REASON } from './failure-reasons.ts'
@@ -13,6 +13,7 @@ import { type DeferredKey, queuePositionRecord, type UnacknowledgedRecord } from
 import { roomForKey } from './deferring.ts'
 import { NO_KEY_HASH } from './key-index.ts'
 import { readyState } from './unacknowledged-record.ts'
+import { earlierSetTest, mayReadPartition } from './set-order.ts'
 
 const MOVED: QueueDecision<'take'> = { records: [], reply: { kind: 'moved' } }
 
@@ -25,6 +26,9 @@ export function decideLeaseRecords(
   const known = queue.partitions.get(take.partition)
   const from = known?.nextOffset ?? 0
   if ((take.next !== null && take.next.from !== from) || queue.record!.isPurging === true) return MOVED
+  // The records of a removed partition have been counted as lost.
+  if (known === undefined && queue.topic !== null && isPartitionRemoved(queue.topic, take.partition)) return MOVED
+  if (take.next !== null && take.next.offsets.length > 0 && !mayReadPartition(queue, take.partition)) return MOVED
   const { results, inFlightPerKeyMax } = queue.record!.settings
   if (take.isDone && (results !== null || inFlightPerKeyMax !== null)) return MOVED
   if (take.next !== null && take.next.keyHashes.length < take.next.offsets.length && queue.needsKeys(take.partition))
@@ -71,6 +75,7 @@ class LeaseBuilder {
   readonly #context: DecisionContext
   readonly #queue: QueueState
   readonly #take: LeaseRecordsCommand
+  readonly #isInEarlierSet: (keyHash: number) => boolean
   /** The state of the latest leased record. Adjacent records share one object, so that they are stored as one range. */
   #latest: { before: UnacknowledgedRecord | null; leased: UnacknowledgedRecord } | null = null
   /**
@@ -94,6 +99,7 @@ class LeaseBuilder {
     this.draft = new UnacknowledgedRecordChangeSet(queue)
     this.#queue = queue
     this.#take = take
+    this.#isInEarlierSet = earlierSetTest(queue, take.partition)
     const { deadLetter, results } = queue.record!.settings
     if (deadLetter === null && results === null) this.#expiredMax = queue.roomFor('dead', take.partition)
   }
@@ -131,7 +137,8 @@ class LeaseBuilder {
     const { keys, record } = this.#queue
     const { order, inFlightPerKeyMax } = record!.settings
     const rank = this.#deliveredKeys.get(keyHash) ?? 0
-    if (order === 'key') return rank < perKeyMax && keys.isNext(keyHash, partition, offset, rank, isSqs)
+    if (order === 'key')
+      return rank < perKeyMax && keys.isNext(keyHash, partition, offset, rank, isSqs) && !this.#isInEarlierSet(keyHash)
     return (
       inFlightPerKeyMax === null || keyHash === NO_KEY_HASH || keys.all.get(keyHash)!.leased + rank < inFlightPerKeyMax
     )
@@ -158,7 +165,10 @@ class LeaseBuilder {
       const isBlocked =
         !(NARU_INJECT_BUGS && isBugInjected('ignore-key-order')) &&
         keyHash !== undefined &&
-        (fair || !this.#mayJoinLease(keyHash) || this.#queue.keys.isBusy(keyHash, partition))
+        (fair ||
+          !this.#mayJoinLease(keyHash) ||
+          this.#queue.keys.isBusy(keyHash, partition) ||
+          this.#isInEarlierSet(keyHash))
       if (isBlocked || this.taken.length >= recordsMax) this.#markReady(offset, keyHash)
       else this.#leaseRecord(offset, null, keyHash)
     }

@@ -15,7 +15,7 @@ import {
   queuePartitionTombstones,
 } from './lifecycle.ts'
 import { continuePurgeTimer, decideContinuePurge, decidePurge } from './purging.ts'
-import { QueueState, type QueueStateHost } from './queue.ts'
+import { QueueState, type QueueStateHost, type TopicLayoutLookup } from './queue.ts'
 import { queuePositionRecord, type QueueRecord } from './records.ts'
 import { hasReadLostRecords, needsRewind, rewindPartition, rewindTo } from './rewinding.ts'
 import { ZERO_QUEUE_TOTALS } from './totals.ts'
@@ -28,6 +28,7 @@ import {
 import { decideBulkStep } from './bulk-steps.ts'
 import { decideResumeKeys } from './deferring.ts'
 import { decideLeaseRecords } from './leasing.ts'
+import { countRemovedRecords, missingPositionRecords } from './removed-partitions.ts'
 
 export interface QueueMachineOptions extends QueueStateHost {
   readonly topics: QueueTopicLookup
@@ -42,7 +43,7 @@ export interface QueueMachineOptions extends QueueStateHost {
 }
 
 /** The local broker's view of topics. The state machine consults it only while it decides a command. */
-export interface QueueTopicLookup {
+export interface QueueTopicLookup extends TopicLayoutLookup {
   /**
    * Whether the deletion of the topic is committed. A topic that is not yet in this broker's metadata does not count as
    * deleted.
@@ -281,6 +282,8 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       }
       case 'place-removed':
         queue.removePosition(record.partition)
+        // Its deferred keys may have blocked a later set.
+        if (queue.record !== null) this.#woken.add(queueKey(record))
         return NO_TIMERS
       case 'block': {
         if (record.runs.some(({ state }) => state === 'ready')) this.#woken.add(queueKey(record))
@@ -367,9 +370,19 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       if (isDeleted && queue.record !== null) records.push({ kind: 'queue-removed', ...queue.name })
       if (isDeleted && queue.totals !== null) records.push({ kind: 'totals-removed', ...queue.name })
       const left = TOMBSTONES_PER_REFRESH_MAX - records.length
-      records.push(
-        ...queuePartitionTombstones(queue, (partition) => isDeleted || topics.isRemoved(topicId, partition), left),
+      const tombstones = queuePartitionTombstones(
+        queue,
+        (partition) => isDeleted || topics.isRemoved(topicId, partition),
+        left,
       )
+      records.push(...tombstones)
+      if (!isDeleted) {
+        const counts = { lost: countRemovedRecords(queue, tombstones) }
+        records.push(
+          ...this.#withTotals(queue, { records: missingPositionRecords(queue), reply: { kind: 'moved' }, counts }, now)
+            .records,
+        )
+      }
       if (records.length > TOMBSTONES_PER_REFRESH_MAX) break
     }
     const rewind = this.#decideNextRewind(now)

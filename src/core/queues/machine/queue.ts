@@ -2,7 +2,7 @@
 // record is below `nextOffset` and has no stored state, it counts as acknowledged, unless its key is deferred. Memory
 // use therefore depends on the number of unacknowledged records, not on the age of the oldest one.
 
-import { isBugInjected, limits } from '../../base/index.ts'
+import { isBugInjected, limits, type TopicId, type TopicLayout } from '../../base/index.ts'
 import type { TimerChange } from '../../machine/index.ts'
 import { affordableRecords, guaranteedRecords, type MemoryPurpose, STATE_BYTES } from './capacity.ts'
 import type { QueueCommand, QueueId, QueueView } from './commands.ts'
@@ -25,7 +25,13 @@ type Change = TimerChange<QueueCommand>
 /** After a load, a lease with a stored deadline lasts at least this long, so that its receiver can still settle it. */
 const LEASE_GRACE_MS = 5_000
 
+export interface TopicLayoutLookup {
+  /** Returns the metadata with the topic's partition sets and final offsets. Without it, no topic has any. */
+  imageOf?(topicId: TopicId): TopicLayout | null
+}
+
 export interface QueueStateHost {
+  readonly topics?: TopicLayoutLookup
   /** Returns the unused part of the memory budget that the queues of this broker share. */
   readonly freeBytes: () => number
   /** Returns the wall-clock time. It affects only timers. */
@@ -61,6 +67,11 @@ export class QueueState {
   constructor({ topicId, queue }: QueueId, host: QueueStateHost) {
     this.#host = host
     this.name = { topicId, queue }
+  }
+
+  /** The local metadata of the queue's topic. Applying a record must not depend on it. */
+  get topic(): TopicLayout | null {
+    return this.#host.topics?.imageOf?.(this.name.topicId) ?? null
   }
 
   get hasNoState(): boolean {
