@@ -8,7 +8,7 @@ import { buildChartSeries, useStats } from '../charts/series.ts'
 import { formatCount } from '../parts/format.ts'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { buildRouteLink } from '../router.ts'
-import { AddPartitionsDialog } from './add-partitions.tsx'
+import { AddPartitionsDialog } from './resize-topic.tsx'
 import { TOPIC_HEALTH_LABELS } from './topic-columns.tsx'
 
 const COLUMNS: readonly TableColumn<Partition>[] = [
