@@ -8,7 +8,7 @@ import { buildChartSeries, useStats } from '../charts/series.ts'
 import { formatCount } from '../parts/format.ts'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { buildRouteLink } from '../router.ts'
-import { AddPartitionsDialog } from './resize-topic.tsx'
+import { ResizeTopicDialog } from './resize-topic.tsx'
 import { TOPIC_HEALTH_LABELS } from './topic-columns.tsx'
 
 const COLUMNS: readonly TableColumn<Partition>[] = [
@@ -27,7 +27,7 @@ interface TopicPartitionsTabProps {
 }
 
 export function TopicPartitionsTab({ topic, onChange }: TopicPartitionsTabProps) {
-  const [isAdding, setAdding] = useState(false)
+  const [isResizing, setResizing] = useState(false)
   return (
     <>
       {isAllowedOnCluster('monitor') && <Traffic topic={topic.topic} />}
@@ -41,12 +41,12 @@ export function TopicPartitionsTab({ topic, onChange }: TopicPartitionsTabProps)
       />
       {isAllowedOnTopic('alter', topic.topic) && (
         <p>
-          <button type="button" onClick={() => setAdding(true)}>
-            Add partitions…
+          <button type="button" onClick={() => setResizing(true)}>
+            Resize…
           </button>
         </p>
       )}
-      {isAdding && <AddPartitionsDialog topic={topic} onClose={() => setAdding(false)} onDone={onChange} />}
+      {isResizing && <ResizeTopicDialog topic={topic} onClose={() => setResizing(false)} onDone={onChange} />}
     </>
   )
 }
@@ -97,12 +97,13 @@ function Replicas({ partition: { replicas, isr, adding } }: { partition: Partiti
   )
 }
 
-function Health({ partition: { health, state } }: { partition: Partition }) {
+function Health({ partition: { health, state, set } }: { partition: Partition }) {
   const [kind, words] = TOPIC_HEALTH_LABELS[health]
   return (
     <>
       <span class={kind}>{words}</span>
       {state === 'retiring' && <span class="muted">, retiring</span>}
+      {set !== undefined && <span class="muted">, set {set}</span>}
     </>
   )
 }

@@ -1,5 +1,5 @@
-// A dialog that adds partitions to a topic. Existing records do not move. The dialog estimates the share of keys that
-// will map to a new partition, because ordering is not preserved across that change.
+// A dialog that changes the partition count of a topic. It resizes the topic, or adds partitions if key order is not
+// wanted or the topic is compacted. In that case it estimates the share of keys that will map to a new partition.
 
 import { useState } from 'preact/hooks'
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'
@@ -8,16 +8,19 @@ import { sendJson } from '../api/request.ts'
 import { buildJsonCurlCommand } from '../api/curl.ts'
 import { FormDialog } from '../parts/form-dialog.tsx'
 
-interface AddPartitionsDialogProps {
+interface ResizeTopicDialogProps {
   readonly topic: Topic
   readonly onClose: () => void
   readonly onDone: () => void
 }
 
-export function AddPartitionsDialog({ topic, onClose, onDone }: AddPartitionsDialogProps) {
-  const now = topic.partitions.length
+export function ResizeTopicDialog({ topic, onClose, onDone }: ResizeTopicDialogProps) {
+  const now = topic.partitions.filter(({ state }) => state === 'active').length
+  const isCompacted = topic.config.cleanup?.value !== 'delete'
+  const [keepsOrder, setKeepsOrder] = useState(!isCompacted)
   const [count, setCount] = useState(now + 1)
-  const at = apiPath`v1/topics/${topic.topic}/partitions`
+  const at = keepsOrder ? apiPath`v1/topics/${topic.topic}/resize` : apiPath`v1/topics/${topic.topic}/partitions`
+  const movedPercent = count > now ? Math.round((100 * (count - now)) / count) : 0
   const body = { count }
   const submit = async (): Promise<void> => {
     await sendJson('POST', at, body)
@@ -26,8 +29,8 @@ export function AddPartitionsDialog({ topic, onClose, onDone }: AddPartitionsDia
   }
   return (
     <FormDialog
-      title="Add partitions"
-      button="Add partitions"
+      title="Resize topic"
+      button={keepsOrder ? 'Resize' : 'Add partitions'}
       curl={buildJsonCurlCommand('POST', at, body)}
       onSubmit={submit}
       onClose={onClose}
@@ -36,17 +39,29 @@ export function AddPartitionsDialog({ topic, onClose, onDone }: AddPartitionsDia
         New partition count
         <input
           type="number"
-          min={now + 1}
+          min={keepsOrder ? 1 : now + 1}
           max={1024}
           required
           value={count}
           onInput={({ currentTarget }) => setCount(currentTarget.valueAsNumber)}
         />
-        <small class="hint">
-          The current count is {now}. About {Math.round((100 * (count - now)) / Math.max(count, 1))}% of the keys will
-          map to a new partition. Existing records are not moved.
-        </small>
+        <small class="hint">The current count is {now}. Existing records are not moved.</small>
       </label>
+      <label class="check">
+        <input
+          type="checkbox"
+          checked={keepsOrder}
+          disabled={isCompacted}
+          onChange={({ currentTarget }) => setKeepsOrder(currentTarget.checked)}
+        />
+        Keep each key in order
+      </label>
+      <p class="hint">
+        {keepsOrder
+          ? 'New partitions replace the current ones, which consumers finish first.'
+          : `About ${movedPercent}% of the keys will map to a new partition.`}
+        {isCompacted && ' The topic is compacted, so these keys keep their old values even after you delete them.'}
+      </p>
     </FormDialog>
   )
 }
