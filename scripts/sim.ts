@@ -11,6 +11,7 @@
 //   … --queues                     does the same for queue receivers, queue limits and `deleteDone`
 //   … --keys                       does the same for creating and revoking API keys; the four flags can be combined
 //   … --key-index                  does the same for key operations and from=state, also in `backup` and `disaster`
+//   … --resizes                    resizes a topic under its producers and readers, also in `backup`
 //   … --impairments                begins with a slow, hung or full disk, a stalling process or a clock step
 //   … --cuts                       begins with a partial, one-way or large-packet cut, and checks that writes resume
 //   … --bug ack-before-sync        injects a bug and stops at the first seed that detects it
@@ -102,6 +103,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       push,
       keys,
       ...keyIndexOption(),
+      resizes: values.resizes || options.bug === 'create-before-sealing' || options.bug === 'ignore-deferred-keys',
       impairments: values.impairments,
       cuts: values.cuts || options.bug === 'keep-cut-off-leader',
     })
@@ -114,8 +116,8 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
 const BACKUP: World<BackupSimResult, BugDetectedBy<'backup'>> = {
   bugs: bugsDetectedBy('backup'),
   run: (seed, options) => {
-    const { transactions, schedules, queues, push, keys } = values
-    return runBackupSim(seed, { ...options, transactions, schedules, queues, push, keys, ...keyIndexOption() })
+    const { transactions, schedules, queues, push, keys, resizes } = values
+    return runBackupSim(seed, { ...options, transactions, schedules, queues, push, keys, resizes, ...keyIndexOption() })
   },
   counts: (sum) => `backups ${sum((it) => it.backups)}  restores ${sum((it) => it.restores)}`,
 }
@@ -174,6 +176,7 @@ const { values } = parseArgs({
     keys: { type: 'boolean', default: false },
     'key-index': { type: 'boolean', default: false },
     impairments: { type: 'boolean', default: false },
+    resizes: { type: 'boolean', default: false },
     cuts: { type: 'boolean', default: false },
     brokers: { type: 'string' },
     bug: { type: 'string' },

@@ -73,6 +73,8 @@ const SIMULATION_BY_BUG = {
   'read-key-unconfirmed': 'cluster',
   'read-key-uncommitted': 'cluster',
   'check-condition-first': 'cluster',
+  'create-before-sealing': 'cluster',
+  'ignore-deferred-keys': 'cluster',
 } as const satisfies Record<InjectedBug, Simulation>
 
 export type BugDetectedBy<S extends Simulation> = {

@@ -39,6 +39,7 @@ import {
 import { TransactionClients } from './transaction-clients.ts'
 import { RoamingCursorReader } from './roaming-reader.ts'
 import { ClusterInvariantError, ReplicationInvariantChecker } from './replication-checker.ts'
+import { ResizeClients } from './resize-clients.ts'
 
 export interface ClusterSimResult {
   readonly seed: number
@@ -104,6 +105,7 @@ export class ClusterSimulation {
   readonly #keyIndex: KeyIndexClients | null
   readonly #results: JobResultClients | null
   readonly #deleteDone: DeleteDoneClients | null
+  readonly #resizes: ResizeClients | null
   #nodes = 0
   #clusterId: string | null = null
   #nemesis: ClusterNemesis | null = null
@@ -182,6 +184,8 @@ export class ClusterSimulation {
     this.#clients.push(...(this.#results?.clients ?? []))
     this.#deleteDone = swarm.hasDeleteDone ? new DeleteDoneClients(this, new SimRandom(swarm.seed, 'chores')) : null
     this.#clients.push(...(this.#deleteDone?.clients ?? []))
+    this.#resizes = options.resizes === true ? new ResizeClients(this, new SimRandom(swarm.seed, 'resizes')) : null
+    this.#clients.push(...(this.#resizes?.clients ?? []))
     for (let i = 0; i < swarm.brokers; i++) this.add(i > 0)
   }
 
@@ -264,6 +268,7 @@ export class ClusterSimulation {
       if (queue !== null) this.#workOff(queue)
     this.#results?.check()
     this.#deleteDone?.check()
+    this.#resizes?.check()
     for (const { life } of brokers) {
       if (life === null) continue
       this.#keys?.check(life.broker!)

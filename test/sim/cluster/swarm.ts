@@ -75,6 +75,7 @@ export interface RequiredWorkloads {
   readonly queueBatches?: boolean
   readonly results?: boolean
   readonly deleteDone?: boolean
+  readonly resizes?: boolean
   readonly push?: boolean
   readonly keys?: boolean
   readonly keyIndex?: boolean

@@ -13,6 +13,7 @@ import { ClusterSimulation } from '../cluster.ts'
 import { type CompletedBackup, readPartition, type ServedPartition } from './operator.ts'
 import { connectTool, createToolContext, requestAtAny, requesterFor } from './tool.ts'
 import { GROUP, JOBS, produce, receiveJobs } from './workload.ts'
+import { checkRestoredOrder } from '../resize-clients.ts'
 
 /** The age of a backup when it is restored. It exceeds the sum of the clock jumps in the source. */
 const BACKUP_AGE_MS = 12 * 3_600_000
@@ -135,6 +136,7 @@ export class RestoredCluster {
     this.#checkTransactions(isLatest)
     this.#checkDelayedRecords(isLatest)
     this.#checkConsumers()
+    checkRestoredOrder(cluster, (topic) => readValues(cluster, [topic]).length)
   }
 
   #restore(killsBroker: boolean) {
