@@ -451,6 +451,8 @@ BEYOND_OPENAPI = [
     "every record needs a delivery time",
     "The scheduleId parameter applies to a single record",
     "duplicates the scheduleId of another record",
+    "cannot be used with a delay",
+    "Use the Idempotency-Key header",
     "a maximum delay requires a debounce id",
     "a debounced record requires a delay",
     "the maximum delay must not be shorter than the delay",

@@ -111,7 +111,7 @@ export type Problem = {
     /**
      * Stable, machine-readable error code. Clients should branch on this field. See /docs/manual/errors.
      */
-    code: 'malformed' | 'unknown-parameter' | 'token-missing' | 'token-invalid' | 'signature-invalid' | 'token-expired' | 'not-allowed' | 'forbidden-host' | 'forbidden-origin' | 'internal-topic' | 'not-found' | 'unknown-topic' | 'unknown-partition' | 'unknown-group' | 'unknown-queue' | 'key-not-found' | 'unknown-schedule' | 'unknown-scheduled' | 'unknown-transaction' | 'unknown-key' | 'unknown-webhook' | 'unknown-broker' | 'method-not-allowed' | 'not-acceptable' | 'upload-stalled' | 'key-index-off' | 'voters-conflict' | 'upgrade-conflict' | 'backup-conflict' | 'backup-expired' | 'archive-conflict' | 'operation-conflict' | 'access-would-lock-out' | 'topic-exists' | 'partition-retiring' | 'last-partition' | 'resize-unavailable' | 'fenced' | 'not-held' | 'no-position' | 'lease-lost' | 'queue-differs' | 'group-differs' | 'group-not-empty' | 'not-leader-member' | 'stale-plan' | 'transaction-ended' | 'result-lost' | 'already-delivered' | 'already-cancelled' | 'gap' | 'unknown-producer' | 'below-log-start' | 'transaction-expired' | 'topic-recreated' | 'diverged' | 'precondition-failed' | 'offset-mismatch' | 'body-too-large' | 'record-too-large' | 'unsupported-media-type' | 'beyond-end' | 'invalid' | 'unsupported' | 'foreign-topic' | 'invalid-plan' | 'key-required' | 'bad-batch' | 'delivery-replayed' | 'key-conflict' | 'limit-reached' | 'quota' | 'damaged' | 'internal' | 'archive-unavailable' | 'issuer-unreachable' | 'busy' | 'not-enough-replicas' | 'not-leader' | 'not-coordinator' | 'partition-offline' | 'no-leader' | 'offsets-pending' | 'transaction-pending' | 'results-unavailable' | 'copies-pending' | 'not-in-time' | 'disk-low' | 'loading' | 'shutting-down' | 'outcome-unknown';
+    code: 'malformed' | 'unknown-parameter' | 'token-missing' | 'token-invalid' | 'signature-invalid' | 'token-expired' | 'not-allowed' | 'forbidden-host' | 'forbidden-origin' | 'internal-topic' | 'not-found' | 'unknown-topic' | 'unknown-partition' | 'unknown-group' | 'unknown-queue' | 'key-not-found' | 'unknown-schedule' | 'unknown-scheduled' | 'unknown-transaction' | 'unknown-key' | 'unknown-webhook' | 'unknown-broker' | 'method-not-allowed' | 'not-acceptable' | 'upload-stalled' | 'key-index-off' | 'voters-conflict' | 'upgrade-conflict' | 'backup-conflict' | 'backup-expired' | 'archive-conflict' | 'operation-conflict' | 'access-would-lock-out' | 'topic-exists' | 'partition-retiring' | 'topic-resizing' | 'last-partition' | 'resize-unavailable' | 'fenced' | 'not-held' | 'no-position' | 'lease-lost' | 'queue-differs' | 'group-differs' | 'group-not-empty' | 'not-leader-member' | 'stale-plan' | 'transaction-ended' | 'result-lost' | 'already-delivered' | 'already-cancelled' | 'gap' | 'unknown-producer' | 'below-log-start' | 'transaction-expired' | 'topic-recreated' | 'diverged' | 'precondition-failed' | 'offset-mismatch' | 'body-too-large' | 'record-too-large' | 'unsupported-media-type' | 'beyond-end' | 'invalid' | 'unsupported' | 'foreign-topic' | 'invalid-plan' | 'key-required' | 'bad-batch' | 'delivery-replayed' | 'key-conflict' | 'limit-reached' | 'quota' | 'damaged' | 'internal' | 'archive-unavailable' | 'issuer-unreachable' | 'busy' | 'not-enough-replicas' | 'not-leader' | 'not-coordinator' | 'partition-offline' | 'no-leader' | 'offsets-pending' | 'transaction-pending' | 'results-unavailable' | 'copies-pending' | 'not-in-time' | 'disk-low' | 'loading' | 'shutting-down' | 'outcome-unknown';
     /**
      * Effect of the failed request. `none`: it had no effect. `partial`: part of it was applied, as the other fields describe. `unknown`: it may have been applied, so check the state or retry idempotently.
      */
@@ -4726,6 +4726,35 @@ export type Produced = {
      */
     created?: true;
     /**
+     * Number of accepted records that repeated an `idempotencyKey` and were not stored again.
+     */
+    duplicates?: number;
+    /**
+     * Position of each record that has an `idempotencyKey`. Absent for a streamed upload.
+     */
+    records?: Array<{
+        /**
+         * Index of the record in the request.
+         */
+        record: number;
+        /**
+         * Partition that contains the record.
+         */
+        partition: number;
+        /**
+         * Offset of the record.
+         */
+        offset: number;
+        /**
+         * Time when the broker appended the record, in Unix milliseconds.
+         */
+        appendedAt: number;
+        /**
+         * Whether the key was already stored. The position is then that of the first record.
+         */
+        duplicate: boolean;
+    }>;
+    /**
      * How the broker read a CSV body.
      */
     csv?: {
@@ -4838,6 +4867,35 @@ export type ProducedLine = (PartitionResult & {
      * Present if this request created the topic.
      */
     created?: true;
+    /**
+     * Number of accepted records that repeated an `idempotencyKey` and were not stored again.
+     */
+    duplicates?: number;
+    /**
+     * Position of each record that has an `idempotencyKey`. Absent for a streamed upload.
+     */
+    records?: Array<{
+        /**
+         * Index of the record in the request.
+         */
+        record: number;
+        /**
+         * Partition that contains the record.
+         */
+        partition: number;
+        /**
+         * Offset of the record.
+         */
+        offset: number;
+        /**
+         * Time when the broker appended the record, in Unix milliseconds.
+         */
+        appendedAt: number;
+        /**
+         * Whether the key was already stored. The position is then that of the first record.
+         */
+        duplicate: boolean;
+    }>;
     /**
      * How the broker read a CSV body.
      */
@@ -4957,6 +5015,10 @@ export type ProduceBody = {
      * With `debounce`, the longest time from the first replaced record to the delivery, in milliseconds.
      */
     delayMaxMs?: number | null;
+    /**
+     * The record is not stored if the topic has stored one with this key within its `idempotencyMs`. Cannot be combined with a delay, a transaction or a condition.
+     */
+    idempotencyKey?: string | null;
 } | {
     /**
      * Binary value of the record in base64. Use it instead of `value`.
@@ -5008,6 +5070,10 @@ export type ProduceBody = {
      * With `debounce`, the longest time from the first replaced record to the delivery, in milliseconds.
      */
     delayMaxMs?: number | null;
+    /**
+     * The record is not stored if the topic has stored one with this key within its `idempotencyMs`. Cannot be combined with a delay, a transaction or a condition.
+     */
+    idempotencyKey?: string | null;
 } | {
     /**
      * Marks the record as a tombstone, which deletes its key from a compacted topic. A tombstone has no value.
@@ -5059,6 +5125,10 @@ export type ProduceBody = {
      * With `debounce`, the longest time from the first replaced record to the delivery, in milliseconds.
      */
     delayMaxMs?: number | null;
+    /**
+     * The record is not stored if the topic has stored one with this key within its `idempotencyMs`. Cannot be combined with a delay, a transaction or a condition.
+     */
+    idempotencyKey?: string | null;
 };
 
 /**
@@ -5115,6 +5185,10 @@ export type RecordIn = {
      * With `debounce`, the longest time from the first replaced record to the delivery, in milliseconds.
      */
     delayMaxMs?: number | null;
+    /**
+     * The record is not stored if the topic has stored one with this key within its `idempotencyMs`. Cannot be combined with a delay, a transaction or a condition.
+     */
+    idempotencyKey?: string | null;
 } | {
     /**
      * Binary value of the record in base64. Use it instead of `value`.
@@ -5166,6 +5240,10 @@ export type RecordIn = {
      * With `debounce`, the longest time from the first replaced record to the delivery, in milliseconds.
      */
     delayMaxMs?: number | null;
+    /**
+     * The record is not stored if the topic has stored one with this key within its `idempotencyMs`. Cannot be combined with a delay, a transaction or a condition.
+     */
+    idempotencyKey?: string | null;
 } | {
     /**
      * Marks the record as a tombstone, which deletes its key from a compacted topic. A tombstone has no value.
@@ -5217,6 +5295,10 @@ export type RecordIn = {
      * With `debounce`, the longest time from the first replaced record to the delivery, in milliseconds.
      */
     delayMaxMs?: number | null;
+    /**
+     * The record is not stored if the topic has stored one with this key within its `idempotencyMs`. Cannot be combined with a delay, a transaction or a condition.
+     */
+    idempotencyKey?: string | null;
 };
 
 export type WebhookDelivery = {
@@ -5272,6 +5354,35 @@ export type ProducedTopics = {
          * Present if this request created the topic.
          */
         created?: true;
+        /**
+         * Number of accepted records that repeated an `idempotencyKey` and were not stored again.
+         */
+        duplicates?: number;
+        /**
+         * Position of each record that has an `idempotencyKey`. Absent for a streamed upload.
+         */
+        records?: Array<{
+            /**
+             * Index of the record in the request.
+             */
+            record: number;
+            /**
+             * Partition that contains the record.
+             */
+            partition: number;
+            /**
+             * Offset of the record.
+             */
+            offset: number;
+            /**
+             * Time when the broker appended the record, in Unix milliseconds.
+             */
+            appendedAt: number;
+            /**
+             * Whether the key was already stored. The position is then that of the first record.
+             */
+            duplicate: boolean;
+        }>;
         /**
          * How the broker read a CSV body.
          */
@@ -14545,7 +14656,7 @@ export type ProduceErrors = {
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     * `topic-resizing`: Topic is being resized. `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
@@ -14893,7 +15004,7 @@ export type ProduceToPartitionErrors = {
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     * `topic-resizing`: Topic is being resized. `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
@@ -15133,7 +15244,7 @@ export type ProduceBatchesErrors = {
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     * `topic-resizing`: Topic is being resized. `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
@@ -15219,7 +15330,7 @@ export type DeliverWebhookErrors = {
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-coordinator`: Broker is not the coordinator. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     * `topic-resizing`: Topic is being resized. `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-coordinator`: Broker is not the coordinator. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
@@ -15457,7 +15568,7 @@ export type ProduceTopicsErrors = {
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `transaction-pending`: An earlier transaction is still in progress. `not-in-time`: Atomic produce timed out. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     * `topic-resizing`: Topic is being resized. `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `offsets-pending`: Offsets are pending in a transaction. `transaction-pending`: An earlier transaction is still in progress. `not-in-time`: Atomic produce timed out. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
@@ -15954,7 +16065,7 @@ export type ListRecordKeysErrors = {
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     * `topic-resizing`: Topic is being resized. `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
 };
@@ -16059,7 +16170,7 @@ export type DeleteKeyValueErrors = {
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     * `topic-resizing`: Topic is being resized. `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
@@ -16152,7 +16263,7 @@ export type GetKeyValueErrors = {
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     * `topic-resizing`: Topic is being resized. `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
 };
@@ -16271,7 +16382,7 @@ export type PutKeyValueErrors = {
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     * `topic-resizing`: Topic is being resized. `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
@@ -16404,7 +16515,7 @@ export type ProduceToKeyErrors = {
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     * `topic-resizing`: Topic is being resized. `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**

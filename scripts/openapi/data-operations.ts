@@ -108,6 +108,7 @@ const produceProblems: readonly ProblemCode[] = [
   'unknown-partition',
   'upload-stalled',
   'partition-retiring',
+  'topic-resizing',
   'fenced',
   'gap',
   'unknown-producer',
@@ -201,7 +202,7 @@ const queueProblems: readonly ProblemCode[] = [
 
 const keyProblems: readonly ProblemCode[] = [
   ...(['malformed', 'unknown-parameter', 'invalid', 'unknown-topic', 'key-index-off', 'limit-reached'] as const),
-  ...(['busy', 'not-enough-replicas', 'loading', 'damaged', 'shutting-down'] as const),
+  ...(['busy', 'not-enough-replicas', 'loading', 'topic-resizing', 'damaged', 'shutting-down'] as const),
 ]
 
 const keyWrite = {

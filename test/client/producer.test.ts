@@ -405,6 +405,51 @@ test('when a partition stops accepting writes before its removal, the producer f
   })
 })
 
+describe('records with idempotency keys', () => {
+  test('stores a record once although two producers batch it differently', async () => {
+    const topic = await newTopic(3)
+    const relay = (count: number) =>
+      withProducer({}, async (producer) => {
+        const sent = await Promise.all(
+          range(count).map((n) => producer.send(topic, { value: { n }, idempotencyKey: `row-${n}` })),
+        )
+        expect(producer.metrics).toMatchObject({ requests: 1, recordsAcknowledged: count, bufferedBytes: 0 })
+        return sent
+      })
+    const first = await relay(20)
+    expect(await relay(21)).toMatchObject([
+      ...first.map((sent) => ({ ...sent, duplicate: true })),
+      { duplicate: false },
+    ])
+    expect(await fixture.stored(topic)).toHaveLength(21)
+  })
+
+  test('keeps the order of records with and without idempotency keys', async () => {
+    const topic = await newTopic(3)
+    await withProducer({ batchBytes: 300 }, async (producer) => {
+      const records = range(100).map((n) => ({
+        key: 'k',
+        value: { n },
+        idempotencyKey: n % 20 === 9 ? `${n}` : undefined,
+      }))
+      const sent = await Promise.all(records.map((record) => producer.send(topic, record)))
+      expect(sent.map(({ offset }) => offset)).toEqual(range(100))
+    })
+  })
+})
+
+test('warns once about each kind of input that has no effect', async () => {
+  const topic = await newTopic()
+  const warnings: string[] = []
+  await withProducer({ onWarning: ({ message }) => warnings.push(message) }, async (producer) => {
+    for (const orderId of [1, 2]) await producer.send(topic, { orderId, value: 25 }, { delay: 5 })
+    await producer.transaction((transaction) => transaction.add(topic, { value: 1, idempotencyKey: 'k' }))
+  })
+  expect(warnings).toEqual(
+    ['third argument', '"orderId"', '"idempotencyKey"'].map((text) => expect.stringContaining(text)),
+  )
+})
+
 describe('flushing and closing a producer', () => {
   test('flush and close store all added records, and send fails after close', async () => {
     const topic = await newTopic()

@@ -10,7 +10,7 @@ import { formatRecordJsonFields } from './record-text.ts'
 import { type RetriedRequestContext, sendWithRetries } from './retried-request.ts'
 
 /** A record for {@link Producer.schedule}. Set exactly one of `delayMs` and `deliverAt`. */
-export interface DelayedRecord<T = unknown> extends Omit<ProducerRecord<T>, 'partition'> {
+export interface DelayedRecord<T = unknown> extends Omit<ProducerRecord<T>, 'partition' | 'idempotencyKey'> {
   /** The delay before delivery, in milliseconds. */
   delayMs?: number | undefined
   /** The delivery time, in milliseconds since the Unix epoch. */

@@ -7,6 +7,9 @@ export interface BatchAcknowledgement {
   /** The offset of the first record, or -1 if unknown. */
   readonly baseOffset: number
   readonly appendedAt: number
+  /** The position of each record, if the records have idempotency keys. */
+  readonly records?:
+    readonly { partition: number; offset: number; appendedAt: number; duplicate: boolean }[] | undefined
 }
 
 /** Tracks a batch from its first record until its outcome is known. */

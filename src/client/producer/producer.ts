@@ -27,6 +27,7 @@ import {
   scheduleDelayedRecord,
   type ScheduledRecord,
 } from './delayed-records.ts'
+import { IgnoredInputCheck } from './ignored-input.ts'
 import type { PendingBatch } from './pending-batch.ts'
 import { type ProducerRecord, RecordEncoder } from './record-encoder.ts'
 import { TopicSendQueues, type TopicProducerContext, UnbatchedRecord } from './topic-send-queues.ts'
@@ -80,7 +81,10 @@ export interface ProducerOptions<T = unknown> extends WarningOptions {
    * records without an explicit `partition` ignore this option and follow the broker's setting. Default: true.
    */
   createTopics?: boolean | undefined
-  /** Called for each batch that fails. If it throws, the next `flush` rejects with that error. */
+  /**
+   * Called for each batch that fails. `partition` is -1 for records with idempotency keys, which the broker routes. If it
+   * throws, the next `flush` rejects with that error.
+   */
   onError?: ((error: NaruError, lost: { topic: string; partition: number; recordCount: number }) => void) | undefined
 }
 
@@ -94,6 +98,8 @@ export interface Sent {
   readonly offset: number
   /** When the broker appended the record, in milliseconds since the Unix epoch, or -1 if `acks` is `'0'`. */
   readonly appendedAt: number
+  /** True if the topic already had a record with this `idempotencyKey`. The position is then that of the first record. */
+  readonly duplicate?: boolean
 }
 
 /** Producer counters. All values except `bufferedBytes` are totals since the producer was created. */
@@ -215,6 +221,7 @@ export class Producer<T = unknown> {
     this.#transactions = {
       ...this.#context,
       bytesMax: options.bufferBytes ?? BUFFER_BYTES,
+      input: new IgnoredInputCheck(warnings),
       values: new ProducedValueCheck(options.schema, warnings),
       requested: (isRepeat) => this.#countRequest(isRepeat),
     }
@@ -229,9 +236,15 @@ export class Producer<T = unknown> {
   async send(topic: string, record: ProducerRecord<T>): Promise<Sent> {
     this.#checkOpen()
     this.#transactions.values.check(record)
+    this.#transactions.input.check(record, arguments[2])
     const taken = this.#topic(topic).take(record)
     const { batch, ordinal } = taken === null ? await this.#wait(topic, record) : this.#acceptRecord(taken)
-    const { baseOffset, appendedAt } = await batch.acknowledged
+    const { baseOffset, appendedAt, records } = await batch.acknowledged
+    if (records !== undefined) {
+      const { partition, offset, duplicate } = records[ordinal]
+      const sent = { topic, partition, offset, appendedAt: records[ordinal].appendedAt }
+      return record.idempotencyKey ? { ...sent, duplicate } : sent
+    }
     return { topic, partition: batch.partition, offset: baseOffset < 0 ? -1 : baseOffset + ordinal, appendedAt }
   }
 
@@ -247,6 +260,7 @@ export class Producer<T = unknown> {
   add(topic: string, record: ProducerRecord<T>): Promise<void> | undefined {
     this.#checkOpen()
     this.#transactions.values.check(record)
+    this.#transactions.input.check(record, arguments[2])
     const batch = this.#topic(topic).take(record)
     if (batch === null) return this.#addAfterWait(topic, record)
     this.#recordsAccepted++
@@ -311,6 +325,7 @@ export class Producer<T = unknown> {
    */
   schedule(topic: string, record: DelayedRecord<T>): Promise<ScheduledRecord> {
     this.#checkOpen()
+    this.#transactions.input.checkWithoutKey(record, arguments[2])
     return scheduleDelayedRecord(topic, record, this.#transactions)
   }
 

@@ -13,6 +13,7 @@ import {
   validateRecordTag,
   validateRecordTimestamp,
   validateRecordTtl,
+  validateRecordIdempotencyKey,
 } from '../../core/record/index.ts'
 import { errorMessageOf } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
@@ -41,6 +42,11 @@ export interface ProducerRecord<T = unknown> {
   timestamp?: number | undefined
   /** Time to live in milliseconds, counted from the append. Consumers skip expired records. Default: no expiry. */
   ttlMs?: number | undefined
+  /**
+   * Stores the record only once, whichever process sends it. A repeat within the topic's `idempotencyMs` resolves with the
+   * position of the first record. Transactions and delayed records do not support it. Default: no key.
+   */
+  idempotencyKey?: string | undefined
   /** The partition to write to. Default: chosen by the key, or by the producer if there is no key. */
   partition?: number | undefined
 }
@@ -86,7 +92,7 @@ export class RecordEncoder {
     const { spans } = this
     spans.clear()
     this.#used = 0
-    const { key, headers, tags, timestamp, ttlMs } = record
+    const { key, headers, tags, timestamp, ttlMs, idempotencyKey = null } = record
     if (key !== undefined) this.#key(key)
     this.#value(record)
     if (headers !== undefined) this.#headers(headers)
@@ -100,6 +106,11 @@ export class RecordEncoder {
       const error = validateRecordTtl(ttlMs)
       if (error !== null) throw invalidRecordError(error)
       spans.ttlMs = ttlMs
+    }
+    if (idempotencyKey !== null) {
+      const error = validateRecordIdempotencyKey(idempotencyKey)
+      if (error !== null) throw invalidRecordError(error)
+      spans.idempotencyKey = idempotencyKey
     }
     if (exceedsRecordSize(spans, limits.RECORD_BYTES_MAX)) {
       const sizes = `the key, value and headers total ${spans.payloadBytes} bytes, but the limit is ${limits.RECORD_BYTES_MAX}`

@@ -10,6 +10,8 @@ export interface RetriedRequestContext {
   readonly brokers: BrokerSelector
   readonly settings: { readonly deliveryTimeoutMs: number; readonly requestTimeoutMs: number }
   readonly stopping: StopSignal
+  /** When the retries end. Default: after `deliveryTimeoutMs`. */
+  readonly deadlineMs?: number
   requested(isRetry: boolean): void
 }
 
@@ -33,7 +35,7 @@ export async function sendWithRetries<Data>(
   send: (signal: AbortSignal) => Parameters<typeof toBrokerResponse<Data>>[0],
 ): Promise<Data> {
   const { brokers, settings, stopping } = context
-  const deadlineMs = Date.now() + settings.deliveryTimeoutMs
+  const deadlineMs = context.deadlineMs ?? Date.now() + settings.deliveryTimeoutMs
   const backoff = new Backoff(RETRY_FIRST_MS, RETRY_LONGEST_MS)
   let isUncertain = false
   for (let isRetry = false; ; isRetry = true) {

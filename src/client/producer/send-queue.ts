@@ -58,11 +58,11 @@ export interface SendQueueContext {
 
 const SEQUENCE_MODULUS = 0x1_0000_0000
 /** The result reported with `acks` 0, for which the broker returns no offset. */
-const UNKNOWN_POSITION = { baseOffset: -1, appendedAt: -1 }
+export const UNKNOWN_POSITION = { baseOffset: -1, appendedAt: -1 }
 const RETRY_FIRST_MS = 50
 const RETRY_LONGEST_MS = 2_000
 /** The records of a batch time out together, so their ages may differ by only this share of the delivery timeout. */
-const BATCH_AGE_SPREAD = 0.05
+export const BATCH_AGE_SPREAD = 0.05
 const EXPIRY_INTERVAL_MS = 100
 
 /**
@@ -434,12 +434,13 @@ export class PartitionSendQueue {
   }
 }
 
-function deliveryTimeoutError(
+export function deliveryTimeoutError(
   batch: PendingBatch,
   reason: NaruError | null,
   { settings, stopping }: SendQueueContext,
 ): NaruError {
-  const records = `${batch.recordCount} records for partition ${batch.partition} of topic "${batch.topic}"`
+  const partition = batch.partition < 0 ? '' : `partition ${batch.partition} of `
+  const records = `${batch.recordCount} records for ${partition}topic "${batch.topic}"`
   const failure = stopping.aborted
     ? `The producer was closed before the broker acknowledged ${records}.`
     : `Timed out after ${settings.deliveryTimeoutMs} ms waiting for the broker to acknowledge ${records}.`

@@ -3,13 +3,14 @@
 
 import { getTopic, produce, type Topic } from '../../../openapi/client/index.ts'
 import { Deque } from '../../core/base/index.ts'
-import { hashSlotOfKey, HashSlotToPartitionTable } from '../../core/record/index.ts'
+import { hashSlotOfKey, HashSlotToPartitionTable, type RecordFieldSpans } from '../../core/record/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
 import { type BrokerResponse, toBrokerResponse } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import { withRequestTimeout } from '../request-timeout.ts'
 import type { ProducerBufferBudget } from './budget.ts'
 import { type ClientProducerIdentity, PartitionSendQueue, type SendQueueContext } from './send-queue.ts'
+import { DeduplicatedSendQueue } from './deduplicated-send-queue.ts'
 import type { PendingBatch } from './pending-batch.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
 
@@ -79,6 +80,7 @@ export class TopicSendQueues {
   readonly #queues = new Map<number, PartitionSendQueue>()
   /** Send queues of deleted partitions that still have unsettled batches. */
   #retiredQueues: readonly PartitionSendQueue[] = []
+  readonly #deduplicated: DeduplicatedSendQueue
   readonly #waiting = new Deque<UnbatchedRecord>()
   #expiry: ReturnType<typeof setTimeout> | null = null
   #route: TopicMetadata | null = null
@@ -94,10 +96,18 @@ export class TopicSendQueues {
     this.#context = context
     this.#budget = context.budget
     this.#encoder = context.encoder
+    this.#deduplicated = new DeduplicatedSendQueue(context, name, () => {
+      for (const queue of this.#queues.values()) queue.endLinger()
+      return Promise.all(this.#partitionBatches.map(({ settled }) => settled))
+    })
   }
 
   /** All batches whose outcome is not yet known. */
   get batches(): readonly PendingBatch[] {
+    return [...this.#partitionBatches, ...this.#deduplicated.batches]
+  }
+
+  get #partitionBatches(): readonly PendingBatch[] {
     return [...this.#queues.values(), ...this.#retiredQueues].flatMap((queue) => queue.batches)
   }
 
@@ -112,8 +122,13 @@ export class TopicSendQueues {
 
   /** Adds a record to a batch and returns the batch. Returns null if the record must wait. Throws if it is invalid. */
   take(record: ProducerRecord): PendingBatch | null {
-    if (this.#route === null || this.#waiting.count > 0 || !this.#budget.hasCapacity) return null
+    if (this.#route === null || this.#waiting.count > 0 || !this.#mayAdd(record)) return null
     return this.#addToBatch(record, this.#route)
+  }
+
+  /** Whether the buffer has space, and the record cannot overtake earlier ones that have an idempotency key. */
+  #mayAdd(record: ProducerRecord): boolean {
+    return this.#budget.hasCapacity && (this.#deduplicated.isEmpty || this.#deduplicated.accepts(record))
   }
 
   /** Queues a record until metadata and buffer space are available, or until its deadline passes. */
@@ -125,7 +140,7 @@ export class TopicSendQueues {
 
   /** Moves waiting records into batches while the buffer has space. */
   resume(): void {
-    while (this.#route !== null && this.#waiting.count > 0 && this.#budget.hasCapacity) {
+    while (this.#route !== null && this.#waiting.count > 0 && this.#mayAdd(this.#waiting.first()!.record)) {
       const waiting = this.#waiting.shift()!
       try {
         waiting.placed(this.#addToBatch(waiting.record, this.#route, waiting.deadlineMs))
@@ -142,6 +157,7 @@ export class TopicSendQueues {
 
   /** Makes the open batches of all partitions due, for a flush. */
   endLinger(): void {
+    this.#deduplicated.endLinger()
     for (const queue of this.#queues.values()) queue.endLinger()
   }
 
@@ -171,21 +187,31 @@ export class TopicSendQueues {
     const spans = this.#encoder.encode(record)
     const nowMs = Date.now()
     const { partition } = record
-    let queue: PartitionSendQueue
-    if (partition !== undefined) {
-      if (!route.partitions.includes(partition)) throw unknownPartitionError(this.name, partition, route)
-      queue = this.#queueFor(partition, route)
-    } else if (spans.keyStart >= 0) {
-      queue = this.#queueFor(route.slots.partitionOf(hashSlotOfKey(spans.key, spans.keyStart, spans.keyEnd)), route)
-    } else {
-      queue = this.#stickyQueue(route)
-    }
-    const costBytes = spans.payloadBytes + RECORD_OVERHEAD_BYTES
-    const batch = queue.add(spans, nowMs, deadlineMs ?? nowMs + this.#context.settings.deliveryTimeoutMs)
-    batch.costBytes += costBytes
-    this.#budget.usedBytes += costBytes
+    if (partition !== undefined && !route.partitions.includes(partition))
+      throw unknownPartitionError(this.name, partition, route)
+    deadlineMs ??= nowMs + this.#context.settings.deliveryTimeoutMs
+    const batch =
+      spans.idempotencyKey === null && this.#deduplicated.isEmpty
+        ? this.#selectQueue(spans, partition, route).add(spans, nowMs, deadlineMs)
+        : this.#deduplicated.add(record, spans, deadlineMs)
+    this.#charge(batch, spans)
     if (nowMs - route.loadedAtMs > this.#context.metadataMs && !this.#isLoading) void this.#load()
     return batch
+  }
+
+  #charge(batch: PendingBatch, spans: RecordFieldSpans): void {
+    const costBytes = spans.payloadBytes + RECORD_OVERHEAD_BYTES
+    batch.costBytes += costBytes
+    this.#budget.usedBytes += costBytes
+  }
+
+  #selectQueue(
+    { key, keyStart, keyEnd }: RecordFieldSpans,
+    partition: number | undefined,
+    route: TopicMetadata,
+  ): PartitionSendQueue {
+    if (partition === undefined && keyStart < 0) return this.#stickyQueue(route)
+    return this.#queueFor(partition ?? route.slots.partitionOf(hashSlotOfKey(key, keyStart, keyEnd)), route)
   }
 
   #queueFor(partition: number, { identity, leaderUrls }: TopicMetadata): PartitionSendQueue {

@@ -7,6 +7,7 @@ import type { RecordFieldSpans } from '../../core/record/index.ts'
 import { NaruError } from '../naru-error.ts'
 import { generateRandomId } from '../random-name.ts'
 import type { ProducedValueCheck } from '../schema.ts'
+import type { IgnoredInputCheck } from './ignored-input.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
 import { formatRecordJsonFields } from './record-text.ts'
 import { type RetriedRequestContext, sendWithRetries } from './retried-request.ts'
@@ -23,6 +24,7 @@ export interface TransactionContext extends RetriedRequestContext {
   readonly bytesMax: number
   readonly createsTopics: boolean
   readonly values: ProducedValueCheck
+  readonly input: IgnoredInputCheck
 }
 
 const encoder = new TextEncoder()
@@ -54,6 +56,7 @@ export class Transaction<T = unknown> {
    */
   add(topic: string, record: ProducerRecord<T>): void {
     this.#checkOpen()
+    this.#context.input.checkWithoutKey(record, arguments[2])
     this.#context.values.check(record)
     const text = recordText(topic, record, this.#context.encoder.encode(record))
     this.#chars += text.length

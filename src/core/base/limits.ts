@@ -91,6 +91,10 @@ export const PRODUCE_TIMEOUT_MS_MAX = 600_000
 export const PRODUCE_BYTES_MAX = 64 * MIB
 /** Length of an `Idempotency-Key`. */
 export const IDEMPOTENCY_KEY_CHARS_MAX = 255
+/** Maximum number of records with their own `idempotencyKey` in one request. A streamed upload has no limit. */
+export const IDEMPOTENT_RECORDS_MAX = 5_000
+/** Maximum number of idempotency keys that a broker looks up at once. A larger request takes several lookups. */
+export const IDEMPOTENCY_LOOKUP_KEYS_MAX = 1_000
 /** Maximum number of batches with an `Idempotency-Key` that a partition tracks. The oldest are evicted first. */
 export const IDEMPOTENCY_RANGES_PER_PARTITION_MAX = 1_000_000
 /**

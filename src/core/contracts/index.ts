@@ -15,7 +15,7 @@ export {
   nearestReadableOffset,
   type ReadMode,
 } from './fetch-request.ts'
-export type { PartitionIdempotencyKeyState } from './stored-key-part.ts'
+export type { PartitionIdempotencyKeyState, FoundRecordKey } from './stored-key-part.ts'
 export type {
   PartitionWriter,
   PartitionReadResult,

@@ -56,6 +56,14 @@ export type ProduceRefusal =
   | { kind: 'disk-low'; freeBytes: number; freeBytesMin: number }
   | { kind: 'damaged'; topic: string; partition: number; offset: number; nextReadableOffset: number }
   | { kind: 'partition-retiring'; topic: string; partition: number }
+  /** The topic's partitions are changing, or have changed since the records were routed. */
+  | { kind: 'topic-resizing'; topic: string }
+  /** The record cannot have its own idempotency key in this request. */
+  | {
+      kind: 'record-key-unsupported'
+      record: number
+      reason: 'feature-level' | 'transaction' | 'conditional' | 'too-many'
+    }
   | { kind: 'offset-mismatch'; partition: number; nextOffset: number }
   | { kind: 'producer-fenced'; currentEpoch: number }
   | { kind: 'sequence-gap'; expectedSequence: number }

@@ -9,3 +9,12 @@ export interface PartitionIdempotencyKeyState {
   /** The wall-clock append time of the first record. */
   readonly firstAppendedMs: number
 }
+
+/** The committed record that has one of the idempotency keys of a lookup. */
+export interface FoundRecordKey {
+  /** The index of the key within the lookup. */
+  readonly key: number
+  readonly partition: number
+  readonly offset: number
+  readonly appendedAt: number
+}

@@ -17,6 +17,7 @@ import { Replica } from '../replicas/index.ts'
 import type { JoinedRequest } from './batch-joiner.ts'
 import { appendInSequence, appendResultToRefusal } from './batches.ts'
 import type { PartitionBuffer } from './partition-buffers.ts'
+import { type RecordDeduplicator, validateRecordKeyRouting } from './record-deduplicator.ts'
 import type { AppendedBatch, ProduceSessionDependencies, ProduceRequest } from './request.ts'
 
 /**
@@ -41,7 +42,11 @@ export class AppendQueue {
   /** Number of records that this request has stored. */
   storedCount = 0
   hasAppended = false
-  /** Set if a key index has postponed some batches. Resolves when they are appended. */
+  /** Set once a record has its own idempotency key. */
+  deduplicator: RecordDeduplicator | null = null
+  /** The acknowledged records, with one entry for each partition. */
+  readonly results: PartitionProduceResult[] = []
+  /** Set if a key index or a lookup has postponed some batches. Resolves when they are appended. */
   postponed: Promise<void> | null = null
   readonly #host: ProduceSessionDependencies
   readonly #request: ProduceRequest
@@ -73,9 +78,9 @@ export class AppendQueue {
     this.#expectOffset = request.expectOffset
   }
 
-  /** Bytes that are appended but not yet committed. */
+  /** Bytes that wait for a lookup or a commit. */
   get backlogBytes(): number {
-    return this.#backlogBytes
+    return this.#backlogBytes + (this.refusal === null ? (this.deduplicator?.uncheckedBytes ?? 0) : 0)
   }
 
   /** Index of the first rejected record, or infinity if none was rejected. */
@@ -160,6 +165,7 @@ export class AppendQueue {
           buffer.firstRecords!.length = 0
           break
         }
+        if (this.deduplicator !== null && !this.#mayAppendNext(buffer, this.deduplicator)) continue
         const batch = buffer.batches[0]
         if (index !== null && exceedsIndexStep(indexWork, batch, 0)) {
           this.postponed = this.#continueAfter(index.nextStep())
@@ -178,6 +184,28 @@ export class AppendQueue {
         this.#handleLocalResult(buffer, batch, appended)
       }
     }
+  }
+
+  /** Returns false if the buffer's next batch must wait for a lookup, was dropped as a duplicate, or was rejected. */
+  #mayAppendNext(buffer: PartitionBuffer, deduplicator: RecordDeduplicator): boolean {
+    const record = buffer.firstRecords![0]
+    const check = (refusal: ProduceRefusal | null): void => {
+      if (refusal !== null) this.refuse(refusal, record)
+    }
+    if (deduplicator.needsLookup(record)) {
+      this.postponed = this.#continueAfter(deduplicator.lookUp(this.#topic).then(check))
+      return false
+    }
+    const original = deduplicator.findOriginal(record)
+    if (original === undefined) {
+      const topic = this.#host.route(this.#topic.id)?.topic ?? this.#topic
+      check(validateRecordKeyRouting(this.#host, buffer.batches![0], topic))
+      return this.refusal === null
+    }
+    buffer.batches!.shift()
+    buffer.firstRecords!.shift()
+    this.#recordStored(original, record, true)
+    return false
   }
 
   /** Resolves when all batches queued so far are committed or rejected. */
@@ -250,9 +278,9 @@ export class AppendQueue {
     const { baseOffset, lastOffset, count, appendedAt } = offered
     if (this.#expectOffset !== null) this.#expectOffset = lastOffset + 1
     this.#recordStored(
-      buffer,
       { partition: buffer.writer.partition, baseOffset, lastOffset, count, appendedAt },
       firstRecord,
+      offered.isDuplicate === true,
     )
   }
 
@@ -276,12 +304,14 @@ export class AppendQueue {
     if (this.#expectOffset !== null) this.#expectOffset = lastOffset + 1
     const result = { partition: buffer.writer.partition, baseOffset, lastOffset, count, appendedAt }
     const { acks } = this
+    const isDuplicate = appended.kind === 'duplicate'
     if (buffer.writer.isAcknowledged(lastOffset, acks)) {
-      this.#recordStored(buffer, result, firstRecord)
+      this.#recordStored(result, firstRecord, isDuplicate)
       return
     }
     if (acks === '0') return
     const wait = new CommitWait(this, buffer, result, firstRecord, bytes)
+    wait.isDuplicate = isDuplicate
     this.#backlogBytes += wait.bytes
     this.#addPending(wait)
     buffer.writer.notifyWhenAcknowledged(wait, acks)
@@ -302,14 +332,15 @@ export class AppendQueue {
   onCommitOutcome(wait: CommitWait, outcome: CommitOutcome): void {
     const { buffer, result, firstRecord, bytes } = wait
     this.#backlogBytes -= bytes
-    if (outcome === 'committed') this.#recordStored(buffer, result, firstRecord)
+    if (outcome === 'committed') this.#recordStored(result, firstRecord, wait.isDuplicate)
     else this.refuse(buffer.writer.refusalOf(outcome), firstRecord)
     this.#removePending(wait)
   }
 
-  #recordStored(buffer: PartitionBuffer, result: PartitionProduceResult, firstRecord: number): void {
+  #recordStored(result: PartitionProduceResult, firstRecord: number, isDuplicate: boolean): void {
     this.storedCount += result.count
-    buffer.result = buffer.result === null ? result : mergePartitionProduceResults(buffer.result, result)
+    addPartitionResult(this.results, result)
+    this.deduplicator?.acknowledge(firstRecord, result, isDuplicate)
     this.onBatch?.({ ...result, firstRecord })
   }
 
@@ -365,6 +396,7 @@ class CommitWait implements CommitWaiter, PendingCommit {
   readonly result: PartitionProduceResult
   readonly firstRecord: number
   readonly bytes: number
+  isDuplicate = false
   at = 0
   readonly #queue: AppendQueue
 
@@ -403,6 +435,13 @@ function isJoinable(request: ProduceRequest, builder: BatchBuilder): boolean {
   if (request.producer !== null || request.idempotency !== null || request.expectOffset !== null) return false
   if (request.streaming || request.acks === '0' || request.timeoutMs !== null) return false
   return builder.recordCount > 0 && !builder.hasTags && builder.batchBytes <= JOINED_REQUEST_BYTES_MAX
+}
+
+/** Adds a result to a list that has one entry for each partition. */
+export function addPartitionResult(results: PartitionProduceResult[], result: PartitionProduceResult): void {
+  let at = 0
+  while (at < results.length && results[at].partition !== result.partition) at++
+  results[at] = at < results.length ? mergePartitionProduceResults(results[at], result) : result
 }
 
 /** Whether the error leaves the batch's outcome unknown. */

@@ -11,6 +11,8 @@ export type {
   ProduceRequest,
   IdempotencyKeyInfo,
   SingleKeyTarget,
+  RecordPosition,
 } from './request.ts'
 export { ProduceSession } from './session.ts'
 export { WriterHeaderPolicy } from './writer-policy.ts'
+export { findLocalRecordKeys, validateRecordKeyRouting } from './record-deduplicator.ts'

@@ -11,6 +11,7 @@ import { batchBytesOf, NO_PRODUCER, producerEpochOf, producerIdOf } from '../rec
 import type { DiskSpaceMonitor, GroupCommit } from '../volume/index.ts'
 import type {
   FetchWaitManager,
+  FoundRecordKey,
   WakeReason,
   PartitionWriter,
   RoutingRefusal,
@@ -31,6 +32,7 @@ import { BatchJoiner } from './batch-joiner.ts'
 import { BatchBuilderPool } from './builder-pool.ts'
 import { findRecordsByIdempotencyKey, PreviousProduceAttempt, IdempotencyKeyLocks } from './idempotency.ts'
 import { OptimisticProduceSession } from './optimistic-session.ts'
+import { findLocalRecordKeys } from './record-deduplicator.ts'
 import { TransactionalPartitionWriter } from './transactional-writer.ts'
 import type { ProduceSessionDependencies, ProduceOutcome, ProduceRequest, IdempotencyKeyInfo } from './request.ts'
 import { ProduceSession } from './session.ts'
@@ -244,9 +246,7 @@ export class ProduceService implements ProduceSessionDependencies {
   ): Promise<ProduceSession | ProduceRefusal> {
     const { topic } = first
     const { keyHash } = request.idempotency
-    // Reserve the last quarter of the timeout for sending the response.
-    const byMs = this.monotonicMs() + (request.timeoutMs ?? Infinity) * 0.75
-    const keyRequest = { keyHash, byMs }
+    const keyRequest = { keyHash, byMs: this.#waitDeadlineMs(request.timeoutMs) }
     const lock = await this.#lockKey(first, keyRequest)
     if ('kind' in lock) {
       return hasSamePartitionCount(this.#context.routes.dataRouteOf(request.topic), topic) ? lock : this.open(request)
@@ -328,7 +328,31 @@ export class ProduceService implements ProduceSessionDependencies {
     return new ProduceSession(this, request, routed, created, previousAttempt)
   }
 
+  /** Reserves the last quarter of a request's timeout for sending the response. */
+  #waitDeadlineMs(timeoutMs: number | null): number {
+    return this.monotonicMs() + (timeoutMs ?? Infinity) * 0.75
+  }
+
   // --- ProduceHost ---
+
+  async findRecordKeys(
+    { id, name }: TopicImage,
+    keyHashes: readonly Uint8Array[],
+    timeoutMs: number | null,
+  ): Promise<FoundRecordKey[] | ProduceRefusal> {
+    const route = this.route(id)
+    if (route === null) return { kind: 'not-leader', topic: name, leader: null }
+    const isRemote = (partition: number): boolean => route.replica(partition) === null
+    const [local, remote] = await Promise.all([
+      findLocalRecordKeys(route.replicas, keyHashes),
+      route.hasRemotePartitions
+        ? this.#context.keys.findRecordKeys(route.topic, isRemote, keyHashes, this.#waitDeadlineMs(timeoutMs))
+        : [],
+    ])
+    if ('kind' in local) return local
+    if (route.replicas.some(({ isRemoved }) => isRemoved)) return { kind: 'not-leader', topic: name, leader: null }
+    return 'kind' in remote ? remote : [...local, ...remote]
+  }
 
   route(topicId: TopicId): TopicRoutingTable | null {
     return this.#context.routes.dataRoute(topicId)

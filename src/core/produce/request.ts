@@ -4,6 +4,7 @@ import type { TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { Codec } from '../ports/index.ts'
 import type {
+  FoundRecordKey,
   WakeReason,
   PartitionProduceResult,
   ProduceRefusal,
@@ -32,6 +33,8 @@ export interface ProduceRequest {
   /** The id, epoch and sequence number of an idempotent producer. Requires `partition`. */
   producer: { id: number; epoch: number; sequence: number } | null
   idempotency: IdempotencyKeyInfo | null
+  /** Replaces the namespace of the records' own idempotency keys. */
+  recordKeyScope?: string
   /**
    * Adds the request's records to another session. This allows an `OptimisticProduceSession`, whose records a later
    * request can overtake until `finish` has resolved.
@@ -101,6 +104,18 @@ export interface ProduceOutcome {
   refusal: ProduceRefusal | null
   /** Index within the request of the first record that was not stored. Null if there was no error. */
   firstUnaccepted: number | null
+  /** Set if records have their own idempotency keys. A streaming request has no `records`. */
+  deduplicated?: { duplicates: number; records?: RecordPosition[] }
+}
+
+/** The position of a record that has its own idempotency key. For a duplicate, it is the position of the original. */
+export interface RecordPosition {
+  /** The index of the record within the request. */
+  record: number
+  partition: number
+  offset: number
+  appendedAt: number
+  duplicate: boolean
 }
 
 export interface AppendedBatch extends PartitionProduceResult {
@@ -123,6 +138,12 @@ export interface ProduceSessionDependencies {
    * batches across partitions.
    */
   nextSticky(): number
+  /** Looks up the idempotency keys of single records in all partitions of the topic. */
+  findRecordKeys(
+    topic: TopicImage,
+    keyHashes: readonly Uint8Array[],
+    timeoutMs: number | null,
+  ): Promise<FoundRecordKey[] | ProduceRefusal>
   /** Opens a writer to a remote partition for one request. Returns null if the topic has no such partition. */
   openRemoteWriter(route: TopicRoutingTable, partition: number, request: ProduceRequest): PartitionWriter | null
   /**

@@ -7,6 +7,7 @@ export type {
   PeerAppendRequest,
   PeerRequestItem,
   PeerIdempotencyKeyLookupRequest,
+  PeerRecordKeyLookupRequest,
   PeerCoordinatorCommandRequest,
   CoordinatorCommandReply,
   ReportedPartitionOffsets,

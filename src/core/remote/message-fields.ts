@@ -145,6 +145,12 @@ const PRODUCE_REFUSAL_SCHEMAS = {
   },
   'disk-low': { freeBytes: isCount, freeBytesMin: isCount },
   'partition-retiring': { topic: isBoundedPeerString, partition: isPartitionNumber },
+  /** Sent from feature level 8. */
+  'topic-resizing': { topic: isBoundedPeerString },
+  'record-key-unsupported': {
+    record: isCount,
+    reason: oneOf('feature-level', 'transaction', 'conditional', 'too-many'),
+  },
   'offset-mismatch': { partition: isPartitionNumber, nextOffset: isCount },
   'producer-fenced': { currentEpoch: isCount },
   'sequence-gap': { expectedSequence: isCount },

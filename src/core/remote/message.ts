@@ -219,6 +219,17 @@ const REQUEST_SCHEMAS = {
   'free-key': { id: isCount },
   /** Requests the records stored under an Idempotency-Key in the partitions that the receiver leads. */
   'ask-key': { id: isCount, topicId: isTopicIdField, keyHash: isKeyHash },
+  /**
+   * Like `ask-key`, for the idempotency keys of single records (feature level 8). The counts describe the partitions that
+   * the sender knows of. A receiver with older metadata rejects the request.
+   */
+  'ask-record-keys': {
+    id: isCount,
+    topicId: isTopicIdField,
+    keyHashes: listOf(isKeyHash, limits.IDEMPOTENCY_LOOKUP_KEYS_MAX),
+    partitionCount: isCount,
+    activeCount: isCount,
+  },
   /** Requests the status of the topic's partitions that the receiver leads. */
   'ask-status': { id: isCount, topicId: isTopicIdField },
   /**
@@ -254,13 +265,29 @@ const RESPONSE_SCHEMAS = {
     partitions: listOf(isPartitionNumber, limits.PARTITIONS_PER_TOPIC_MAX),
     held: listOf(objectWith(KEY_RECORDS_SCHEMA), limits.PARTITIONS_PER_TOPIC_MAX),
   },
+  'record-keys-told': {
+    id: isCount,
+    partitions: listOf(isPartitionNumber, limits.PARTITIONS_PER_TOPIC_MAX),
+    found: listOf(
+      objectWith({ key: isCount, partition: isPartitionNumber, offset: isCount, appendedAt: isTimestampMs }),
+      limits.IDEMPOTENCY_LOOKUP_KEYS_MAX,
+    ),
+  },
   reply: { id: isCount, reply: isCommandReply },
   'status-told': {
     id: isCount,
     partitions: listOf(isReportedStatus, limits.PARTITIONS_PER_TOPIC_MAX),
   },
   /** Confirms that a batch was appended. If `acks` requires a commit, it also confirms that the batch was committed. */
-  kept: { id: isCount, baseOffset: isCount, lastOffset: isCount, count: isCount, appendedAt: isTimestampMs },
+  kept: {
+    /** Sent from feature level 8. */
+    isDuplicate: optional(isBoolean),
+    id: isCount,
+    baseOffset: isCount,
+    lastOffset: isCount,
+    count: isCount,
+    appendedAt: isTimestampMs,
+  },
   refused: { id: isCount, refusal: isProduceRefusal },
   /**
    * Reports the offset at which a streaming fetch starts. `epoch` is the leader epoch of the record before `offset`, or
@@ -309,6 +336,7 @@ export type PeerKeyRequest = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'key-req
 export type PeerTrimRequest = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'trim'>
 export type PeerIdempotencyKeyLockRequest = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'hold-key'>
 export type PeerIdempotencyKeyLookupRequest = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'ask-key'>
+export type PeerRecordKeyLookupRequest = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'ask-record-keys'>
 export type PeerCoordinatorCommandRequest = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'command'>
 export type PeerFetchPositionResponse = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'placed'>
 export type PeerFetchBatchesResponse = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'batches'>

@@ -8,7 +8,7 @@
 
 import type { TopicImage } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { ProduceRefusal, PartitionIdempotencyKeyState } from '../contracts/index.ts'
+import type { FoundRecordKey, ProduceRefusal, PartitionIdempotencyKeyState } from '../contracts/index.ts'
 import type { LeaderLocator } from './locator.ts'
 import type { PeerResponseItem, PeerRequestItem, WireIdempotencyKeyRecords } from './message.ts'
 import type { PeerDataTransport } from './peer-data-transport.ts'
@@ -75,11 +75,48 @@ export class RemoteIdempotencyKeys {
   }
 
   /** Collects the records stored under the key in the partitions for which `isRemote` returns true. */
-  async findRemoteParts(
+  findRemoteParts(
     topic: TopicImage,
     isRemote: (partition: number) => boolean,
     request: IdempotencyKeyRequest,
   ): Promise<PartitionIdempotencyKeyState[] | ProduceRefusal> {
+    return this.#queryLeaders(topic, isRemote, (partitions) => this.#queryLeader(topic, partitions, request))
+  }
+
+  /** Like `findRemoteParts`, for the idempotency keys of single records. It needs no lock. */
+  findRecordKeys(
+    topic: TopicImage,
+    isRemote: (partition: number) => boolean,
+    hashes: readonly Uint8Array[],
+    byMs: number,
+  ): Promise<FoundRecordKey[] | ProduceRefusal> {
+    const keyHashes = hashes.map((hash) => hash.toHex())
+    const activeCount = topic.partitions.filter(({ state }) => state === 'active').length
+    return this.#queryLeaders(topic, isRemote, async (partitions) => {
+      const result = await this.#requestWithRetry(topic, partitions[0], { withinMs: LOOKUP_TIMEOUT_MS, byMs }, (id) => {
+        return {
+          kind: 'ask-record-keys',
+          id,
+          topicId: topic.id,
+          keyHashes,
+          partitionCount: topic.nextPartition,
+          activeCount,
+        }
+      })
+      if ('kind' in result) return result
+      const { answer } = result
+      return answer.kind === 'record-keys-told' && partitions.every((one) => answer.partitions.includes(one))
+        ? answer.found.filter(({ key }) => key < hashes.length)
+        : this.#context.locator.notLeaderRefusal(topic.id, topic.name, partitions[0])
+    })
+  }
+
+  /** Calls `query` with the partitions of each leader, and joins the results. */
+  async #queryLeaders<Part>(
+    topic: TopicImage,
+    isRemote: (partition: number) => boolean,
+    query: (partitions: readonly number[]) => Promise<Part[] | ProduceRefusal>,
+  ): Promise<Part[] | ProduceRefusal> {
     const byLeader = new Map<number, number[]>()
     for (const { partition } of topic.partitions) {
       if (!isRemote(partition)) continue
@@ -87,10 +124,8 @@ export class RemoteIdempotencyKeys {
       const leader = location.kind === 'led' ? location.nodeId : NO_LEADER
       byLeader.set(leader, [...(byLeader.get(leader) ?? []), partition])
     }
-    const result = await Promise.all(
-      [...byLeader.values()].map((partitions) => this.#queryLeader(topic, partitions, request)),
-    )
-    const parts: PartitionIdempotencyKeyState[] = []
+    const result = await Promise.all([...byLeader.values()].map(query))
+    const parts: Part[] = []
     for (const one of result) {
       if ('kind' in one) return one
       parts.push(...one)

@@ -8,8 +8,13 @@ import type { ProduceOutcome } from '../../core/produce/index.ts'
 import { writeCursor } from './cursor.ts'
 import type { RequestOutcome, Problem } from './problems/problem.ts'
 
-/** Returns the `partitions` and `cursor` fields of a produce response as JSON text. */
-export function formatProduceResultJsonFields(broker: Broker, { topic, partitions }: ProduceOutcome): string {
+/** Returns the fields of a produce response that say where the records are, as JSON text. */
+export function formatProduceResultJsonFields(broker: Broker, outcome: ProduceOutcome): string {
+  const fields = partitionFields(broker, outcome)
+  return outcome.deduplicated === undefined ? fields : `${fields},${JSON.stringify(outcome.deduplicated).slice(1, -1)}`
+}
+
+function partitionFields(broker: Broker, { topic, partitions }: ProduceOutcome): string {
   if (partitions.length === 1) return singlePartitionFields(broker, topic.id, partitions[0])
   let results = ''
   for (const result of partitions) results += results === '' ? partitionText(result) : `,${partitionText(result)}`

@@ -6,7 +6,7 @@
 
 import { limits } from '../../core/base/index.ts'
 import type { FetchRefusal, ProduceRefusal } from '../../core/contracts/index.ts'
-import type { InvalidField, TopicRefusal } from '../../core/cluster/index.ts'
+import { type InvalidField, type TopicRefusal, V0_4_FEATURE_LEVEL } from '../../core/cluster/index.ts'
 import type { BodyValidationError } from './problems/body-error.ts'
 import type { ProblemCode } from './problems/problem-code.ts'
 import { Problem } from './problems/problem.ts'
@@ -23,6 +23,13 @@ export type Refusal =
 type Rows = { readonly [Kind in Refusal['kind']]: (refusal: Extract<Refusal, { kind: Kind }>) => Problem }
 
 const RESERVED_NAME_MESSAGE = 'Topic names that start with "__" are reserved for internal topics'
+
+const RECORD_KEY_MESSAGES = {
+  transaction: 'cannot be used in a transaction. Use the Idempotency-Key header.',
+  conditional:
+    'cannot be used with If-Match, Producer-* headers or a write to one key. Use the Idempotency-Key header.',
+  'too-many': `at most ${limits.IDEMPOTENT_RECORDS_MAX} records of a request can have one. Send fewer records at a time.`,
+}
 
 const rows: Rows = {
   ...transactionProblemBuilders,
@@ -60,6 +67,8 @@ const rows: Rows = {
         'partition.',
       { topic, partition },
     ),
+  'topic-resizing': ({ topic }) =>
+    new Problem('topic-resizing', `The partitions of topic "${topic}" are changing. Retry the request.`, { topic }),
   'internal-topic': ({ topic }) => new Problem('internal-topic', RESERVED_NAME_MESSAGE, { topic }),
   'internal-name': ({ name }) => new Problem('internal-topic', RESERVED_NAME_MESSAGE, { topic: name }),
   'recently-deleted': ({ name }) => deletedTopicProblem(name, ''),
@@ -113,6 +122,14 @@ const rows: Rows = {
         resource: { topic },
       },
     ),
+  'record-key-unsupported': ({ record, reason }) =>
+    reason === 'feature-level'
+      ? new Problem(
+          'unsupported',
+          `An idempotencyKey on a record requires feature level ${V0_4_FEATURE_LEVEL}. Run \`naru cluster upgrade\`.`,
+          { record, needed: V0_4_FEATURE_LEVEL },
+        )
+      : Problem.at(`/records/${record}/idempotencyKey`, RECORD_KEY_MESSAGES[reason]),
   'record-too-large': ({ record, bytes, bytesMax }) => {
     const detail =
       `Record ${record} is ${bytes} bytes (key, value and headers), which exceeds the topic's limit of ${bytesMax} ` +

@@ -68,6 +68,8 @@ export class PeerRequestHandler implements PeerRequestServer {
         return this.#keys.lock(from, item)
       case 'free-key':
         return this.#keys.unlock(from, item.id)
+      case 'ask-record-keys':
+        return void this.#keys.lookUpRecordKeys(from, item).catch(this.#context.onFailure)
       case 'ask-key':
         return this.#keys.handleLookup(from, item)
       case 'key-request':

@@ -9,6 +9,7 @@
 // leaves a gap.
 
 import { WeightedSemaphore, limits } from '../../base/index.ts'
+import { V0_4_FEATURE_LEVEL } from '../../cluster/index.ts'
 import type { CommitOutcome, CommitWaiter } from '../../partition/index.ts'
 import type { TimerHandle, Timers } from '../../timers/index.ts'
 import { InvalidPeerMessageError } from '../../ports/index.ts'
@@ -20,6 +21,7 @@ import {
   type IdempotencyKeyLocks,
   isForwardableBatch,
   type ProduceSessionDependencies,
+  validateRecordKeyRouting,
 } from '../../produce/index.ts'
 import type { Replica, TopicRoutingTable, TopicRouter } from '../../replicas/index.ts'
 import type { PeerResponseItem, PeerAppendRequest, PeerDataTransport } from '../../remote/index.ts'
@@ -173,11 +175,12 @@ class ForwardedAppend implements CommitWaiter {
   }
 
   #start(isInflated = false): Promise<void> | null {
-    const { host } = this.#context
+    const { host, routes } = this.#context
     const { item, bytes, route, replica, pipe } = this.#request
     const refusal = pipe.isBroken
       ? NOT_LEADER
       : (this.#claimUnusedKey() ??
+        validateRecordKeyRouting(host, bytes, routes.image.topicById(item.topicId) ?? route.topic) ??
         route.acksRefusal(item.acks, item.partition) ??
         (isControlBatch(bytes, 0) ? null : host.appendRefusal(replica)))
     if (refusal !== null) {
@@ -228,7 +231,16 @@ class ForwardedAppend implements CommitWaiter {
     }
     const { baseOffset, lastOffset, count, appendedAt } = appended
     this.lastOffset = lastOffset
-    this.#successResponse = { kind: 'kept', id: item.id, baseOffset, lastOffset, count, appendedAt }
+    const isDuplicate = appended.kind === 'duplicate' && this.#context.host.featureLevel >= V0_4_FEATURE_LEVEL
+    this.#successResponse = {
+      kind: 'kept',
+      id: item.id,
+      baseOffset,
+      lastOffset,
+      count,
+      appendedAt,
+      ...(isDuplicate && { isDuplicate }),
+    }
     if (item.acks === '0' || replica.isAcknowledged(lastOffset, item.acks)) return this.#respondSuccess()
     replica.notifyWhenAcknowledged(this, item.acks)
     this.#timer = timers.at(timers.nowMs() + item.timeoutMs, {

@@ -3,7 +3,7 @@
 
 import { limits } from '../../base/index.ts'
 import { V0_4_FEATURE_LEVEL } from '../../cluster/index.ts'
-import { findRecordsByIdempotencyKey, type IdempotencyKeyLocks } from '../../produce/index.ts'
+import { findLocalRecordKeys, findRecordsByIdempotencyKey, type IdempotencyKeyLocks } from '../../produce/index.ts'
 import type { ProduceRefusal, PartitionIdempotencyKeyState } from '../../contracts/index.ts'
 import type { TopicRouter } from '../../replicas/index.ts'
 import type {
@@ -11,6 +11,7 @@ import type {
   WireIdempotencyKeyRecords,
   PeerIdempotencyKeyLockRequest,
   PeerDataTransport,
+  PeerRecordKeyLookupRequest,
 } from '../../remote/index.ts'
 
 export interface RemoteKeyHandlerContext {
@@ -76,6 +77,24 @@ export class RemoteKeyHandler {
 
   handleLookup(from: number, item: PeerIdempotencyKeyLookupRequest): void {
     void this.#lookUp(from, item).catch(this.#context.onFailure)
+  }
+
+  async lookUpRecordKeys(from: number, item: PeerRecordKeyLookupRequest): Promise<void> {
+    const { peers, routes } = this.#context
+    const { id, partitionCount, activeCount } = item
+    const route = this.#context.isReady() ? routes.route(item.topicId) : null
+    const topic = routes.image.topicById(item.topicId)
+    if (route === null || topic === null) return peers.send(from, { kind: 'refused', id, refusal: NOT_LEADER })
+    const active = new Set(topic.partitions.filter(({ state }) => state === 'active').map(({ partition }) => partition))
+    const isBehind =
+      topic.nextPartition < partitionCount ||
+      (topic.nextPartition === partitionCount && active.size > activeCount) ||
+      route.replicas.some(({ partition, isRetiring }) => !isRetiring && !active.has(partition))
+    const keyHashes = item.keyHashes.map((hash) => Uint8Array.fromHex(hash))
+    const found = isBehind ? NOT_LEADER : await findLocalRecordKeys(route.replicas, keyHashes)
+    if ('kind' in found) return peers.send(from, { kind: 'refused', id, refusal: found })
+    const partitions = route.replicas.filter(({ isRemoved }) => !isRemoved).map(({ partition }) => partition)
+    peers.send(from, { kind: 'record-keys-told', id, partitions, found })
   }
 
   onPeerLost(from: number): void {

@@ -43,6 +43,8 @@ export class RecordFieldSpans {
    * batch share one TTL.
    */
   ttlMs = 0
+  /** The record's own idempotency key. Only writers set it, and only its hash is stored. */
+  idempotencyKey: string | null = null
 
   clear(): void {
     this.attributes = 0
@@ -56,6 +58,7 @@ export class RecordFieldSpans {
     this.headerCount = 0
     this.tags = NO_TAGS
     this.ttlMs = 0
+    this.idempotencyKey = null
   }
 
   /** Combined size of the key, value and headers, which `recordBytesMax` limits. */

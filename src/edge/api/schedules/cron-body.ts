@@ -54,7 +54,13 @@ export function parseCronBody(body: Uint8Array, codec: Codec): ParsedCronSchedul
     missed,
     rule: { cron, everyMs, timeZone, from, until },
     readRecord(sink) {
-      const error = readJsonBody(body.slice(at.start, at.end), sink, codec)
+      let hasKey = false
+      const add: RecordSink['add'] = (record, ...source) => {
+        hasKey ||= record.idempotencyKey !== null
+        sink.add(record, ...source)
+      }
+      const error = readJsonBody(body.slice(at.start, at.end), { add }, codec)
+      if (hasKey) return Problem.at('/record/idempotencyKey', 'cannot be used in a recurring schedule')
       return error === null ? null : bodyErrorToProblem({ ...error, pointer: `/record${error.pointer}` })
     },
   }

@@ -226,6 +226,8 @@ class DelayedRecordSink implements RecordSink {
     }
     if (error !== null) {
       this.problem = Problem.at(`/records/${index}`, error)
+    } else if (record.idempotencyKey !== null) {
+      this.problem = Problem.at(`/records/${index}/idempotencyKey`, 'cannot be used with a delay. Use scheduleId.')
     } else if ((all?.scheduleId ?? null) !== null && index > 0) {
       this.problem = new Problem(
         'invalid',

@@ -2,10 +2,9 @@
 
 import { hash } from 'node:crypto'
 import { V0_4_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
-import type { PartitionProduceResult } from '../../../core/contracts/index.ts'
-import type { ProduceRequest } from '../../../core/produce/index.ts'
+import type { ProduceOutcome, ProduceRequest, RecordPosition } from '../../../core/produce/index.ts'
 import { deriveSqsMessageId } from '../../../core/queues/index.ts'
-import type { RecordFieldSpans } from '../../../core/record/index.ts'
+import { RecordFieldSpans } from '../../../core/record/index.ts'
 import { Intake } from '../../http/index.ts'
 import { bodyErrorToProblem, hashIdempotencyKey, Problem, type RecordSink, refusalToProblem } from '../../wire/index.ts'
 import { scheduleDelayedRecords } from '../schedules/index.ts'
@@ -95,7 +94,7 @@ async function send(call: SqsCall, queue: SqsQueue, entries: readonly Parameters
   )
 }
 
-/** Appends each message as its own batch, because a batch has one idempotency key. */
+/** Stores the messages of a FIFO queue. After a message has failed, the later ones of its group fail too. */
 async function sendInOrder(
   call: SqsCall,
   queue: SqsQueue,
@@ -104,13 +103,24 @@ async function sendInOrder(
 ): Promise<(object | SqsError)[]> {
   const groupIds = parseEntries(entries, (entry) => entry.string('MessageGroupId'))
   const isPerGroup = attributeOf(queue, 'DeduplicationScope') === 'messageGroup'
-  const failures = new Map<unknown, SqsError>()
-  const store = async ({ record, groupId, deduplicationId, digests }: OutgoingMessage): Promise<object> => {
-    const key = isPerGroup ? `${groupId} ${deduplicationId}` : deduplicationId!
-    const { partition, baseOffset, appendedAt } = await call.retry(true, () => append(call, queue, [record], key))
-    const MessageId = deriveSqsMessageId(call.broker.codec, queue.id, partition, baseOffset, appendedAt)
-    return { MessageId, ...digests, SequenceNumber: formatSequenceNumber(baseOffset) }
+  const keyOf = ({ groupId, deduplicationId }: OutgoingMessage): string =>
+    isPerGroup ? `${groupId} ${deduplicationId}` : deduplicationId!
+  const sendable = parsed.filter(
+    (_, i): _ is OutgoingMessage =>
+      !parsed.some((other, j) => j <= i && other instanceof SqsError && groupIds[j] === groupIds[i]),
+  )
+  const positions = await appendTogether(call, queue, sendable, keyOf)
+  const appendAlone = async (message: OutgoingMessage): Promise<Omit<RecordPosition, 'record' | 'duplicate'>> => {
+    const { partitions } = await call.retry(true, () => append(call, queue, [message.record], keyOf(message)))
+    return { ...partitions[0], offset: partitions[0].baseOffset }
   }
+  const store = async (message: OutgoingMessage): Promise<object> => {
+    if (positions instanceof SqsError) throw positions
+    const { partition, offset, appendedAt } = positions?.[sendable.indexOf(message)] ?? (await appendAlone(message))
+    const MessageId = deriveSqsMessageId(call.broker.codec, queue.id, partition, offset, appendedAt)
+    return { MessageId, ...message.digests, SequenceNumber: formatSequenceNumber(offset) }
+  }
+  const failures = new Map<unknown, SqsError>()
   const results: (object | SqsError)[] = []
   for (const [i, message] of parsed.entries()) {
     const result =
@@ -126,6 +136,25 @@ async function sendInOrder(
     results.push(result)
   }
   return results
+}
+
+/**
+ * Appends FIFO messages in one request. Returns null if each needs its own request, because the feature level is too low
+ * or the error may apply to only some of them.
+ */
+async function appendTogether(
+  call: SqsCall,
+  queue: SqsQueue,
+  messages: readonly OutgoingMessage[],
+  keyOf: (message: OutgoingMessage) => string,
+): Promise<RecordPosition[] | SqsError | null> {
+  if (messages.length === 0 || call.broker.image.featureLevel < V0_4_FEATURE_LEVEL) return null
+  const records = messages.map((one) =>
+    Object.assign(new RecordFieldSpans(), one.record, { idempotencyKey: keyOf(one) }),
+  )
+  const outcome = await call.retry(true, () => append(call, queue, records, null)).catch(asSqsError)
+  if (outcome instanceof SqsError) return outcome.isTransient ? outcome : null
+  return outcome.deduplicated!.records!
 }
 
 function parseMessage(call: SqsCall, queue: SqsQueue, entry: Parameters): OutgoingMessage {
@@ -228,7 +257,7 @@ export function append(
   queue: SqsQueue,
   records: readonly RecordFieldSpans[],
   key: string | null,
-): Promise<PartitionProduceResult> {
+): Promise<ProduceOutcome> {
   return withIntake(call, queue, records, async (intake, request) => {
     const idempotency =
       key === null ? null : hashIdempotencyKey(request, DEDUPLICATION_SCOPE, key, '', call.broker.codec)
@@ -239,8 +268,9 @@ export function append(
     })
     if (filled instanceof Problem) throw SqsError.of(filled)
     if ('code' in filled) throw SqsError.of(bodyErrorToProblem(filled))
-    const { refusal, partitions, count } = await filled.session.finish()
-    if (refusal === null) return partitions[0]
+    const outcome = await filled.session.finish()
+    const { refusal, count } = outcome
+    if (refusal === null) return outcome
     const problem = refusalToProblem(refusal)
     throw SqsError.of(count > 0 ? problem.with({}, 'partial') : problem)
   })
@@ -280,6 +310,7 @@ async function withIntake<Value>(
       expectOffset: null,
       producer: null,
       idempotency: null,
+      recordKeyScope: DEDUPLICATION_SCOPE,
       author: { writerName: caller.writerName, ticket: null },
       mayCreate: () => false,
     })

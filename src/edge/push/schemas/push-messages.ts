@@ -11,6 +11,7 @@ import {
   offsetResetFields,
   SearchTruncated,
   TopicNameSchema,
+  deduplicationFields,
 } from '../../wire/index.ts'
 import { ReceivedRecordSchema, QueueReceiveResponseSchema } from '../../api/queues/index.ts'
 
@@ -104,6 +105,7 @@ export const ServerMessageSchema = z
       topic: TopicNameSchema,
       count: z.int().describe('Number of records accepted.'),
       created: z.literal(true).optional().describe('Present if the `produce` request created the topic.'),
+      ...deduplicationFields,
       replayed: z
         .literal(true)
         .optional()

@@ -1,5 +1,5 @@
 // Parses one JSON record in place: `{key | keyBase64, value | valueBase64 | tombstone, headers, tags, timestamp,
-// ttlMs}`.
+// ttlMs, idempotencyKey}`.
 //
 // The fields are first located and syntax-checked, and then interpreted. As with `JSON.parse`, the last of duplicate
 // fields wins and names may contain escapes. The value is stored as sent, except that line breaks between tokens are
@@ -14,6 +14,7 @@ import {
   validateSurrogatePairs,
   validateRecordTimestamp,
   validateRecordTtl,
+  validateRecordIdempotencyKey,
 } from '../../../core/record/index.ts'
 import { ByteWriter } from '../json/byte-writer.ts'
 import { parseJsonSpan, parseJsonStringSpan, decodeUtf8Span } from '../json/json-text.ts'
@@ -194,6 +195,7 @@ export class JsonRecordParser {
     if (this.#fields.has(RecordField.tags) && !this.#takeTags()) return false
     if (this.#fields.has(RecordField.timestamp) && !this.#takeTimestamp()) return false
     if (this.#fields.has(RecordField.ttlMs) && !this.#takeTtl()) return false
+    if (this.#fields.has(RecordField.idempotencyKey) && !this.#takeIdempotencyKey()) return false
     return !this.#fields.has(RecordField.headers) || this.#takeHeaders()
   }
 
@@ -312,6 +314,14 @@ export class JsonRecordParser {
     const error = validateRecordTtl(ttlMs)
     if (error !== null) return this.#refuse('ttlMs', error)
     this.record.ttlMs = ttlMs
+    return true
+  }
+
+  #takeIdempotencyKey(): boolean {
+    const key = this.#jsonOf(RecordField.idempotencyKey)
+    const error = validateRecordIdempotencyKey(key)
+    if (error !== null) return this.#refuse('idempotencyKey', error)
+    this.record.idempotencyKey = key as string
     return true
   }
 

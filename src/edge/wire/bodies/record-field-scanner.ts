@@ -254,6 +254,8 @@ function fieldAt(bytes: Uint8Array, at: number): number {
       return nameAt(bytes, at, bytes[at + 2] === 0x69 ? RecordField.timestamp : RecordField.tombstone)
     case 0x68:
       return nameAt(bytes, at, RecordField.headers)
+    case 0x69:
+      return nameAt(bytes, at, RecordField.idempotencyKey)
     case 0x64:
       return nameAt(bytes, at, bytes[at + 4] === 0x61 ? RecordField.delayMs : RecordField.deliverAt)
     case 0x73:

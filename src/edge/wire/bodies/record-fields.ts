@@ -20,9 +20,11 @@ export const RecordField = {
   scheduleId: 11,
   debounce: 12,
   delayMaxMs: 13,
+  /** The record's own idempotency key. */
+  idempotencyKey: 14,
   /** The following fields are allowed only in request bodies that write to several topics. */
-  topic: 14,
-  partition: 15,
+  topic: 15,
+  partition: 16,
 } as const
 
 export type RecordFieldNumber = (typeof RecordField)[keyof typeof RecordField]

@@ -290,6 +290,13 @@ export const problemCodes = {
     explanation: 'The partition can still be read but accepts no new records.',
     remedy: 'Produce to another partition, or let the broker choose one.',
   },
+  'topic-resizing': {
+    status: 503,
+    title: 'Topic is being resized',
+    retryable: true,
+    explanation: 'The partitions of the topic changed during the request.',
+    remedy: 'Retry. Unless `outcome` is `none`, use the same idempotency keys to avoid duplicates.',
+  },
   'last-partition': {
     status: 409,
     title: 'Cannot retire the last writable partition',

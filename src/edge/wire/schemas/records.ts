@@ -75,7 +75,17 @@ const delayFields = {
     .describe('With `debounce`, the longest time from the first replaced record to the delivery, in milliseconds.'),
 }
 
-export const ProduceRecordSchema = produceRecordSchema('RecordIn', { ...commonFields, ...delayFields })
+const idempotencyKey = z
+  .string()
+  .min(1)
+  .max(limits.IDEMPOTENCY_KEY_CHARS_MAX)
+  .nullish()
+  .describe(
+    'The record is not stored if the topic has stored one with this key within its `idempotencyMs`. Cannot be combined ' +
+      'with a delay, a transaction or a condition.',
+  )
+
+export const ProduceRecordSchema = produceRecordSchema('RecordIn', { ...commonFields, ...delayFields, idempotencyKey })
 /**
  * A record without scheduling fields. It is used by operations that do not support delays, and by operations that set
  * one delay for the entire request.
@@ -149,6 +159,28 @@ export const DelayedRecordSchema = z.object({
   deliverAt: Milliseconds.describe('Time when the record is due for delivery, in Unix milliseconds.'),
 })
 
+/** The fields of a produce response that are present if records have an `idempotencyKey`. */
+export const deduplicationFields = {
+  duplicates: z
+    .int()
+    .optional()
+    .describe('Number of accepted records that repeated an `idempotencyKey` and were not stored again.'),
+  records: z
+    .array(
+      z.object({
+        record: z.int().describe('Index of the record in the request.'),
+        partition: z.int().describe('Partition that contains the record.'),
+        offset: OffsetSchema.describe('Offset of the record.'),
+        appendedAt: Milliseconds.describe('Time when the broker appended the record, in Unix milliseconds.'),
+        duplicate: z
+          .boolean()
+          .describe('Whether the key was already stored. The position is then that of the first record.'),
+      }),
+    )
+    .optional()
+    .describe('Position of each record that has an `idempotencyKey`. Absent for a streamed upload.'),
+}
+
 export const ProduceResponseSchema = z
   .object({
     topic: TopicNameSchema,
@@ -160,6 +192,7 @@ export const ProduceResponseSchema = z
           'such as `key` and `value`.',
       ),
     created: z.literal(true).optional().describe('Present if this request created the topic.'),
+    ...deduplicationFields,
     csv: z
       .object({
         delimiter: z.enum(CSV_DELIMITER_NAMES).describe('The field delimiter.'),

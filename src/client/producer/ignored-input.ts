@@ -1,0 +1,45 @@
+// Warns about input to `send`, `add` and `schedule` that has no effect. Earlier versions accepted it, so it is no error.
+
+import { NaruError } from '../naru-error.ts'
+import type { ClientWarnings } from '../warnings.ts'
+
+/** Limits the warnings, because the field names may come from the application's data. */
+const WARNINGS_MAX = 20
+const RECORD_FIELDS: ReadonlySet<string> = new Set([
+  ...['key', 'value', 'json', 'tombstone', 'headers', 'tags', 'timestamp', 'ttlMs', 'partition', 'idempotencyKey'],
+  ...['delayMs', 'deliverAt', 'scheduleId', 'debounce', 'delayMaxMs'],
+])
+
+export class IgnoredInputCheck {
+  readonly #warnings: ClientWarnings
+  readonly #reported = new Set<string>()
+
+  constructor(warnings: ClientWarnings) {
+    this.#warnings = warnings
+  }
+
+  /** Checks the fields of a record, and the argument that follows it. */
+  check(record: unknown, extraArgument?: unknown): void {
+    if (typeof extraArgument === 'object' && extraArgument !== null)
+      this.#warn('The third argument is ignored. Set options on the record, and use schedule() for a delay.')
+    if (typeof record !== 'object' || record === null || ArrayBuffer.isView(record)) return
+    for (const field in record) {
+      // A consumed record can be sent on as it is.
+      if (field === 'value' || field === 'key' || RECORD_FIELDS.has(field) || 'appendedAt' in record) continue
+      this.#warn(`The record field "${field}" is unknown, so it is not stored. Put your data in the "value" field.`)
+    }
+  }
+
+  /** Like `check`, for a delayed or transactional record. */
+  checkWithoutKey(record: unknown, extraArgument?: unknown): void {
+    this.check(record, extraArgument)
+    if ((record as { idempotencyKey?: unknown } | null)?.idempotencyKey)
+      this.#warn('"idempotencyKey" is ignored in a transaction and by schedule(). Use send(), or set "scheduleId".')
+  }
+
+  #warn(message: string): void {
+    if (this.#reported.size >= WARNINGS_MAX || this.#reported.has(message)) return
+    this.#reported.add(message)
+    this.#warnings.warn(new NaruError('ignored-option', message, { outcome: 'none', retryable: false }))
+  }
+}
