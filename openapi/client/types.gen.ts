@@ -410,7 +410,7 @@ export type Topic = {
         };
     };
     /**
-     * Effects of the change on keys. Present only after adding or retiring partitions.
+     * Side effects of the change, such as keys that move. Present only in the response to a change.
      */
     warnings?: Array<string>;
 };

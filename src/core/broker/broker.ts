@@ -21,6 +21,7 @@ import type { GroupService } from '../groups/index.ts'
 import type { GroupRetryService } from '../redelivery/index.ts'
 import type { AttemptHistory } from '../attempts/index.ts'
 import type { QueueService } from '../queues/index.ts'
+import type { DeadLetterUsage } from './dead-letter-usage.ts'
 import type { ScheduleService } from '../schedules/index.ts'
 import type { BatchBuilderPool, ProduceOutcome, ProduceRequest, ProduceSession } from '../produce/index.ts'
 import {
@@ -58,6 +59,7 @@ export class Broker {
   /** Reads and conditionally writes the keys of indexed topics. */
   readonly keys: KeyService
   readonly groups: GroupService
+  readonly deadLetterUsage: DeadLetterUsage
   /** Retries the records that group members failed to process. */
   readonly retries: GroupRetryService
   readonly queues: QueueService
@@ -84,6 +86,7 @@ export class Broker {
     this.throughput = parts.traffic
     this.keys = parts.keys
     this.groups = parts.groups
+    this.deadLetterUsage = parts.deadLetterUsage
     this.retries = parts.retries
     this.queues = parts.queues
     this.attempts = parts.attempts

@@ -79,6 +79,7 @@ import { DEFERRED_PARTITIONS_MIN, DeferredTopics, shouldDeferTopics } from './de
 import { JumpResistantClock } from './jump-resistant-clock.ts'
 import { PartitionResumer } from './partition-resumer.ts'
 import { PartitionSealer } from './partition-sealer.ts'
+import { DEAD_LETTER_USAGE_PROTOCOL, DeadLetterUsage } from './dead-letter-usage.ts'
 import { ResultEvictor, RESULTS_PROTOCOL } from './result-evictor.ts'
 import { TopicCommandService } from './topic-commands.ts'
 import {
@@ -189,6 +190,7 @@ export interface BrokerComponents {
   readonly groups: GroupService
   readonly queues: QueueService
   readonly attempts: AttemptHistory
+  readonly deadLetterUsage: DeadLetterUsage
   readonly retries: GroupRetryService
   readonly schedules: ScheduleService
   readonly transactions: TransactionService
@@ -595,6 +597,16 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     transactions,
     localPartitions: () => replicas.localPartitions(),
   })
+  const deadLetterUsage: DeadLetterUsage = new DeadLetterUsage({
+    nodeId,
+    clock,
+    timers,
+    image,
+    queues,
+    callRemoteBroker: commands.register(DEAD_LETTER_USAGE_PROTOCOL, (command) =>
+      deadLetterUsage.countLocalQueues(command),
+    ),
+  })
   const resultEvictor: ResultEvictor = new ResultEvictor({
     nodeId,
     clock,
@@ -738,6 +750,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     repairs,
     scrubber,
     groups,
+    deadLetterUsage,
     retries,
     queues,
     attempts,

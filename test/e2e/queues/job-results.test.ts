@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, expect, spyOn, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { type Job, Consumer, KeyStore, NonRetryableError, Producer, Worker } from '../../../src/client/index.ts'
+import { Consumer, type Job, KeyStore, NonRetryableError, Producer, Worker } from '../../../src/client/index.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue, runCli } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
@@ -367,17 +367,20 @@ test('a result counts against the produce quota on a WebSocket, and when its req
   await ClusterProcesses.run(2, limit, ['--access', 'open', '--admin-key-file', keyFile])
 })
 
-test('every job has one result when its coordinator is killed, and any broker takes values from a WebSocket', async () => {
+test('every job has one result when its coordinator is killed, and any broker takes values from a WebSocket and warns of an indexed dead-letter topic', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const brokers = cluster.up.map((id) => cluster.urlOf(id))
     const store = new KeyStore({ brokers, topic: 'out', timeoutMs: 90_000 })
     for (const topic of ['socket', 'jobs'])
       await cluster.broker(1).call('PUT', `/v1/topics/${topic}/queues/q`, { results: 'out', attemptsMax: 0 })
+    await cluster.broker(1).call('PUT', '/v1/topics/socket.q.dead', { partitions: 1 })
     for (const url of brokers) {
       await cluster.broker(1).call('POST', '/v1/topics/socket/records', { value: [url], headers: { 'job-id': url } })
       expect(await acknowledgeOnSocket(url, 'socket')).toBe('ok')
       const result = await store.waitForResult({ topic: 'socket', queue: 'q', id: url })
       expect(result).toEqual({ status: 'completed', value: [url] })
+      const altered = await runCli(['topic', 'alter', 'socket.q.dead', '--server', url, '--config', 'keyIndex=on'])
+      expect(altered.err).toContain('is the dead-letter topic of a queue')
     }
     const ids = Array.from({ length: 600 }, (_, i) => String(i))
     const records = ids.map((id) => ({ value: id, headers: { 'job-id': id } }))

@@ -5,7 +5,7 @@ import { type Command, InvalidArgumentError, Option } from 'commander'
 import { TOPIC_CONFIG_KEYS } from '../../../core/cluster/index.ts'
 import { TOPIC_LIST_SORT_KEYS, type TopicListView, type TopicView, type TrimResponseView } from '../../wire/index.ts'
 import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'
-import { formatBytes, print, printJson, printTable, type TableData } from '../output.ts'
+import { formatBytes, print, printJson, printTable, type TableData, warn } from '../output.ts'
 import { formatCount } from '../estimated-count.ts'
 import { ApiClient } from '../api-client.ts'
 import { createRemoteSubcommandFactory } from '../remote-command.ts'
@@ -192,6 +192,7 @@ async function listAll(remote: ApiClient, prefix: string, sort: string): Promise
  * built-in default).
  */
 async function printTopic(options: TopicOptions, topic: TopicView): Promise<void> {
+  for (const warning of topic.warnings ?? []) warn(warning)
   if (options.json === true) return printJson(topic)
   await print(`${topic.topic}  (${topic.topicId})\n\n`)
   await printTable(...buildPartitionsTable(topic))

@@ -8,8 +8,24 @@ import { jsonResponse, problemResponse } from '../responses.ts'
 import type { ControlPathDeps } from './table.ts'
 
 export async function submitTopicCommand(path: ControlPathDeps, command: TopicCommand): Promise<Response> {
-  const warnings = warningsAbout(path.broker, command)
+  const warnings = warningsAbout(path.broker, command) ?? (await deadLetterWarningsAbout(path.broker, command))
   return topicCommandReplyToResponse(path, await path.broker.submit(command), warnings)
+}
+
+/** Returns the warnings about settings with which a dead-letter topic rejects copies. */
+async function deadLetterWarningsAbout(broker: Broker, command: TopicCommand): Promise<string[] | undefined> {
+  if (command.kind !== 'alter-topic' && command.kind !== 'create-topic') return undefined
+  const { keyIndex, cleanup } = (command.config ?? {}) as { keyIndex?: unknown; cleanup?: unknown }
+  const isUnfit = keyIndex === 'on' || (cleanup ?? 'delete') !== 'delete'
+  if (!isUnfit || !(await broker.deadLetterUsage.isUsed(command.name))) return undefined
+  const effect =
+    keyIndex === 'on'
+      ? 'With a key index, it rejects all dead jobs'
+      : 'With compaction, it rejects dead jobs without a key'
+  return [
+    `Topic "${command.name}" is the dead-letter topic of a queue. ${effect}, which then stay only in their queue. ` +
+      'Undo this setting, or change the "deadLetter" of the queue.',
+  ]
 }
 
 /** Returns the warnings about a command that moves keys to other partitions. */

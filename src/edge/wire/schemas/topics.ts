@@ -248,7 +248,7 @@ export const TopicSchema = z
     warnings: z
       .array(z.string())
       .optional()
-      .describe('Effects of the change on keys. Present only after adding or retiring partitions.'),
+      .describe('Side effects of the change, such as keys that move. Present only in the response to a change.'),
   })
   .openapi('Topic')
 

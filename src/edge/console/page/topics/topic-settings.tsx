@@ -34,6 +34,7 @@ const SOURCES: Readonly<Record<string, string>> = {
 export function TopicSettingsTab({ topic, onChange }: { topic: Topic; onChange: () => void }) {
   const [changed, setChanged] = useState<Setting | null>(null)
   const [isDeleting, setDeleting] = useState(false)
+  const [warnings, setWarnings] = useState<readonly string[]>([])
   const mayAlter = isAllowedOnTopic('alter', topic.topic)
   const settings = Object.entries(topic.config).map(([name, { value, source }]): Setting => ({
     name,
@@ -44,6 +45,11 @@ export function TopicSettingsTab({ topic, onChange }: { topic: Topic; onChange: 
   }))
   return (
     <div>
+      {warnings.map((warning) => (
+        <p key={warning} class="notice warn" role="alert">
+          {warning}
+        </p>
+      ))}
       <SettingList
         settings={settings.map((setting) => ({
           ...setting,
@@ -64,7 +70,8 @@ export function TopicSettingsTab({ topic, onChange }: { topic: Topic; onChange: 
           topic={topic.topic}
           setting={changed}
           onClose={() => setChanged(null)}
-          onChanged={() => {
+          onChanged={(altered) => {
+            setWarnings(altered.warnings ?? [])
             setChanged(null)
             onChange()
           }}
@@ -87,7 +94,7 @@ interface EditSettingDialogProps {
   readonly topic: string
   readonly setting: Setting
   readonly onClose: () => void
-  readonly onChanged: () => void
+  readonly onChanged: (altered: Topic) => void
 }
 
 /** A dialog that edits one setting. An empty value resets the setting to its default. */
@@ -98,8 +105,7 @@ function EditSettingDialog({ topic, setting, onClose, onChanged }: EditSettingDi
   const to = apiPath`v1/topics/${topic}`
   const body = { config: { [name]: given } }
   const submit = async (): Promise<void> => {
-    await sendJson('PATCH', to, body)
-    onChanged()
+    onChanged(await sendJson<Topic>('PATCH', to, body))
   }
   return (
     <FormDialog
