@@ -797,9 +797,10 @@ const LAYERS: readonly Layer[] = [
         'edge/api/archive',
         'edge/api/backup',
         'edge/api/replication',
+        'edge/api/webhooks',
         'edge/node',
       ],
-      packages: ['bun', 'commander', 'node', GENERATED_CLIENT],
+      packages: ['@hono/zod-openapi', 'bun', 'commander', 'node', 'yaml', GENERATED_CLIENT],
     },
   },
   {

@@ -1,10 +1,11 @@
-// Generates openapi/openapi.json and openapi/asyncapi.json from the schemas and route tables of the HTTP API. With
+// Generates the API documents and the manifest schema from the schemas and route tables of the HTTP API. With
 // `--check`, it writes nothing and fails if a committed file is out of date. With `--record [OPERATION_ID...]`, it first
 // records the examples from running brokers.
 
 import { join } from 'node:path'
 import { routes } from '../src/edge/server/index.ts'
 import { generateAsyncApiDocument } from './openapi/asyncapi-document.ts'
+import { generateManifestSchema } from './openapi/manifest-schema.ts'
 import { generateOpenApiDocument } from './openapi/openapi-document.ts'
 
 if (process.argv[2] === '--record') {
@@ -16,6 +17,7 @@ if (process.argv[2] === '--record') {
 const EMITTED: Readonly<Record<string, string>> = {
   'openapi.json': generateOpenApiDocument(routes),
   'asyncapi.json': generateAsyncApiDocument(),
+  'manifest.schema.json': generateManifestSchema(),
 }
 
 for (const [name, emitted] of Object.entries(EMITTED)) {

@@ -51,6 +51,8 @@ export const LOG_EVENT_CATALOGUE = {
     'leaderEpoch topics partitions',
   ),
   'topics-opened': info('The broker finished opening its partition logs in the background.', 'topics partitions'),
+  'manifest-applied': info('The broker applied the file of `--apply`.', 'file changes'),
+  'manifest-warning': warn('An entry in the file of `--apply` was applied with a warning.', 'why'),
   listening: info('The broker is accepting requests at `url`.', 'url port'),
   stopping: info('The broker received a shutdown signal and is transferring its partition leaderships.', 'signal'),
   stopped: info('The broker flushed all data to disk and is exiting.'),

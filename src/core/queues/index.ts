@@ -18,7 +18,13 @@ export type {
 } from './machine/commands.ts'
 export { CONNECTION_LOST_REASON } from './machine/failure-reasons.ts'
 export { buildLeaseId } from './machine/lease-name.ts'
-export { PUSH_SETTINGS, type PushSettings, type PushUpdate, pushOrigin } from './machine/push-settings.ts'
+export {
+  DEFAULT_PUSH_RETRIES,
+  PUSH_SETTINGS,
+  type PushSettings,
+  type PushUpdate,
+  pushOrigin,
+} from './machine/push-settings.ts'
 export { QueueMachine } from './machine/queue-machine.ts'
 export { queueRecordCodec } from './machine/records.ts'
 export {

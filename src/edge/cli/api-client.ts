@@ -58,6 +58,8 @@ export interface ApiClientOptions {
   timeout?: number
   /** Whether to use HTTP/2 exclusively. Bun's client supports it only over TLS. */
   http2?: boolean
+  /** Replaces the network, for a broker in this process. */
+  fetch?: (url: string, init: RequestInit) => Response | Promise<Response>
 }
 
 export class ApiClient {
@@ -68,6 +70,7 @@ export class ApiClient {
   readonly #keyFile: string
   readonly #timeoutMs: number | undefined
   readonly #protocol: { protocol: 'http2' } | null
+  readonly #fetch: ApiClientOptions['fetch']
   #chosen: BrokerChoice | null = null
 
   constructor(options: ApiClientOptions) {
@@ -79,6 +82,7 @@ export class ApiClient {
     } = options
     this.#protocol = http2 ? { protocol: 'http2' } : null
     this.#timeoutMs = timeout
+    this.#fetch = options.fetch
     // The profile could not be loaded, so the intended cluster is unknown.
     if (profile instanceof CommandError && server === DEFAULT_SERVER_URL) throw profile
     this.#keyFile = keyFile ?? ''
@@ -140,7 +144,10 @@ export class ApiClient {
     const { base } = this
     const target = this.#chosen?.base ?? this.bases.join(' or ')
     try {
-      response = await fetch(base + path, this.#withAuthorization({ ...this.#protocol, ...init, signal: either }))
+      response = await (this.#fetch ?? fetch)(
+        base + path,
+        this.#withAuthorization({ ...this.#protocol, ...init, signal: either }),
+      )
     } catch (error) {
       this.#chosen = null
       if (signal?.aborted === true) {

@@ -16,6 +16,7 @@ const COMMAND_MODULES: readonly CommandModule[] = [
   { names: ['serve'], load: async () => (await import('./serve.ts')).addServeCommand },
   { names: ['demo'], load: async () => (await import('./demo/demo.ts')).addDemoCommand },
   { names: ['topic'], load: async () => (await import('./records/topic.ts')).addTopicCommand },
+  { names: ['apply', 'export'], load: async () => (await import('./apply/apply.ts')).addApplyCommands },
   { names: ['cluster'], load: async () => (await import('./cluster/cluster.ts')).addClusterCommand },
   { names: ['archive', 'restore'], load: async () => (await import('./cluster/archive.ts')).addArchiveCommands },
   { names: ['backup'], load: async () => (await import('./backup/backup.ts')).addBackupCommand },

@@ -3,6 +3,7 @@
 
 interface ExactJson {
   rawJSON(text: string): unknown
+  isRawJSON(value: unknown): boolean
   parse(text: string, revive: (name: string, value: unknown, context: { readonly source?: string }) => unknown): unknown
 }
 
@@ -13,4 +14,18 @@ const exact = JSON as unknown as ExactJson
  */
 export function parseJsonLossless(text: string): unknown {
   return exact.parse(text, (_, value, { source }) => (typeof value === 'number' ? exact.rawJSON(source!) : value))
+}
+
+/** Parses a JSON number. Returns raw JSON if the number would be printed differently. */
+export function preserveNumber(source: string): unknown {
+  return String(Number(source)) === source ? Number(source) : exact.rawJSON(source)
+}
+
+/** Like `parseJsonLossless`, but wraps only the numbers that would be printed differently. */
+export function parseJsonPreservingNumbers(text: string): unknown {
+  return exact.parse(text, (_, value, { source }) => (typeof value === 'number' ? preserveNumber(source!) : value))
+}
+
+export function isRawJson(value: unknown): boolean {
+  return exact.isRawJSON(value)
 }

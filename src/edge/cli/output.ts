@@ -175,7 +175,15 @@ export function formatTable(
 }
 
 /** Process exit codes. `program.ts` documents their meanings. */
-export const EXIT_CODES = { failed: 1, usage: 2, unhealthy: 3, notAllowed: 4, tryAgain: 5, settings: 78 } as const
+export const EXIT_CODES = {
+  failed: 1,
+  usage: 2,
+  unhealthy: 3,
+  notAllowed: 4,
+  tryAgain: 5,
+  drift: 6,
+  settings: 78,
+} as const
 
 /** Returns the exit code for a graceful stop after a signal: 128 plus the signal number, as shells report it. */
 export function exitCodeForSignal(signal: NodeJS.Signals): number {

@@ -2,7 +2,7 @@
 // stack trace, which would not help a user and could help an attacker.
 //
 // Exit codes: 0 success, 1 failure, 2 invalid arguments, 3 health check failed, 4 not authorized, 5 broker busy or
-// unreachable, 78 invalid settings or data directory, 130 interrupted.
+// unreachable, 6 a dry run found changes, 78 invalid settings or data directory, 130 interrupted.
 
 import { Command, CommanderError } from 'commander'
 import { escapeControlChars, escapeControlCharsPerLine } from '../../core/base/index.ts'
@@ -50,8 +50,9 @@ Commands that accept --json also accept -o json, -o ndjson, -o table and -o wide
 Exit codes:
   0  success                   4    authentication or permission error
   1  failure                   5    broker busy or unreachable; retry later
-  2  invalid arguments         78   invalid settings or data directory
-  3  health check failed       130  interrupted`,
+  2  invalid arguments         6    naru apply --dry-run found changes
+  3  health check failed       78   invalid settings or data directory
+                               130  interrupted`,
     )
   for (const addCommands of await loadCommands(commandName)) addCommands(program)
   addSharedOptions(program)

@@ -12,6 +12,8 @@ export function addServeCommand(program: Command): void {
     .command('serve')
     .description('run a broker')
     .option('--config <file>', 'JSON config file. Its keys are the flag names in camel case, such as "drainMs".')
+    .option('--apply <file>', 'Run naru apply with this file before the broker reports that it is ready.')
+    .option('--apply-secrets-dir <folder>', 'With --apply, save new webhook URLs and push signing secrets here.')
     .option('--no-color', 'Disable colored log output on a terminal (or set NO_COLOR).')
     .addHelpText(
       'after',
@@ -37,7 +39,10 @@ Examples:
     if (flags['color'] === false) process.env['NO_COLOR'] = '1'
     enlargeThreadPool()
     const config = await loadBrokerConfig(flags)
-    await withLazyLoadedBrokerModule(({ serve }) => serve(config))
+    const { apply, applySecretsDir } = flags as { apply?: string; applySecretsDir?: string }
+    const task =
+      apply === undefined ? null : (await import('./apply/actions.ts')).createApplyTask(apply, applySecretsDir, config)
+    await withLazyLoadedBrokerModule(({ serve }) => serve(config, task))
   })
 }
 

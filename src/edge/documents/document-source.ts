@@ -24,6 +24,7 @@ export function packDocuments() {
     openApiWithoutStreams: pack(buildOpenApiDocumentWithoutStreams()),
     clientOpenApi: pack(buildClientOpenApiDocument()),
     asyncApi: pack(readAsyncApiDocument()),
+    manifestSchema: pack(readFileSync(join(FOLDER, 'manifest.schema.json'), 'utf8')),
   }
 }
 

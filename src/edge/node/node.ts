@@ -106,7 +106,13 @@ function hasColour(): boolean {
   return process.stderr.isTTY && (process.env['NO_COLOR'] ?? '') === '' && process.env['TERM'] !== 'dumb'
 }
 
-export async function serve(config: Config): Promise<void> {
+/** Calls the API of a started broker before it reports that it is ready. If the task fails, the broker stops. */
+export type StartupTask = (
+  fetchLocally: (url: string, init: RequestInit) => Response | Promise<Response>,
+  events: EventLogger,
+) => Promise<void>
+
+export async function serve(config: Config, startupTask: StartupTask | null = null): Promise<void> {
   assertDebuggerDisabled()
   const isText = config.logFormat === 'text' || (config.logFormat === 'auto' && process.stderr.isTTY)
   const format = !isText ? 'json' : hasColour() ? 'coloured' : 'text'
@@ -270,9 +276,14 @@ export async function serve(config: Config): Promise<void> {
   )
   if (certificates !== null) metrics.gauge('naru_tls_not_after_seconds', () => certificates.notAfterMs / 1_000)
   const unwatch = loop.start(createCollectionCheck())
-  events.info('listening', { url: server.url, port: server.port })
-  void restrictPartitionFiles(systemClock)
-  events.info('stopping', { signal: await signals.next() })
+  const signal = signals.next()
+  const failure =
+    startupTask && (await Promise.race([runStartupTask(startupTask, server, events), signal.then(() => null)]))
+  if (failure === null) {
+    events.info('listening', { url: server.url, port: server.port })
+    void restrictPartitionFiles(systemClock)
+    events.info('stopping', { signal: await signal })
+  }
   await shutDown(server, connections, push, broker, link, config)
   monitor.end()
   await spans?.close()
@@ -282,6 +293,24 @@ export async function serve(config: Config): Promise<void> {
   await disk.close()
   events.info('stopped')
   lock.release()
+  if (failure !== null) throw failure
+}
+
+/** Resolves to the error of the task, or to null if it succeeds. */
+async function runStartupTask(task: StartupTask, server: HttpServer, events: EventLogger): Promise<Error | null> {
+  const releaseReadiness = server.holdReadiness()
+  try {
+    await task((url, init) => {
+      const request = new Request(url, init)
+      request.headers.set('host', 'localhost')
+      if (typeof init.body === 'string') request.headers.set('content-length', String(Buffer.byteLength(init.body)))
+      return server.handleRequest(request, false)
+    }, events)
+  } catch (error) {
+    return error as Error
+  }
+  releaseReadiness()
+  return null
 }
 
 function registerAllMetrics(

@@ -197,6 +197,7 @@ export const routes: readonly Route[] = [
   openRoute('/openapi.json', openApiHandler()),
   openRoute('/openapi-client.json', documentHandler('clientOpenApi')),
   openRoute('/asyncapi.json', documentHandler('asyncApi')),
+  openRoute('/manifest.schema.json', documentHandler('manifestSchema')),
   ...runbookPaths.map((page) => openRoute(page, () => runbookResponse(page))),
   ...pagePaths.map((page) =>
     openRoute(page, (_edge, _address, { headers }) => staticPageResponse(page, headers['if-none-match'])),

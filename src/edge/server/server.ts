@@ -61,6 +61,8 @@ export interface HttpServer {
   open(broker: Broker, deps: HttpServerDeps): void
   /** Handles a request that another broker forwarded, or rejects it if `isOverLimit` is true. */
   handleRequest(request: Request, isOverLimit: boolean): Response | Promise<Response>
+  /** Makes readiness probes fail until the returned function is called. */
+  holdReadiness(): () => void
   /**
    * Stops accepting connections, waits for in-flight requests and then calls `afterDrain`. Closes any remaining
    * connections after `drainMs`.
@@ -135,6 +137,7 @@ export interface HttpListenOptions {
 export function startHttpServer(config: Config, listening: HttpListenOptions): HttpServer {
   const { certificates } = listening
   let app: HttpApplication | null = null
+  let isReadinessHeld = false
   let gate: HttpServerDeps['gate'] | null = null
   const guard = new HostOriginGuard({
     hosts: HostAllowlist.fromConfig(config),
@@ -171,7 +174,7 @@ export function startHttpServer(config: Config, listening: HttpListenOptions): H
       if (hasPath(listening.peerPath, request.url)) return peer(request, connection)
       const refusal = listening.checkConnection(request, connection)
       if (refusal !== null) return convertIfSqs(request, respondOverConnectionLimit(request, guard, refusal))
-      return app === null
+      return app === null || (isReadinessHeld && hasPath('/readyz', request.url.split('?')[0]))
         ? convertIfSqs(request, respondWhileStarting(request, guard, listening))
         : app.fetch(request, connection)
     },
@@ -188,6 +191,10 @@ export function startHttpServer(config: Config, listening: HttpListenOptions): H
     handleRequest(request, isOverLimit) {
       if (isOverLimit) return problemResponse(TOO_MANY_FORWARDED)
       return app === null ? respondWhileStarting(request, guard, listening) : app.fetch(request)
+    },
+    holdReadiness() {
+      isReadinessHeld = true
+      return () => void (isReadinessHeld = false)
     },
     stop(drainMs, afterDrain) {
       app?.stop(drainMs)

@@ -20,6 +20,7 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'GET /openapi.json': 'open',
   'GET /openapi-client.json': 'open',
   'GET /asyncapi.json': 'open',
+  'GET /manifest.schema.json': 'open',
   'GET /metrics': 'monitor cluster',
   'GET /v1/limits': 'monitor cluster',
   'GET /v1/cluster': 'monitor cluster',

@@ -1,4 +1,6 @@
 export { splitAckValues, toAckSettlement, VALUES_FIELD } from './ack-values.ts'
+export { parsePushTarget } from './push.ts'
+export { PushRequestSchema } from './push-schemas.ts'
 export { toQueueOutputBatches, writeQueueRecords } from './queue-record-writer.ts'
 export { peekQueue, receiveFromQueue } from './queue-records.ts'
 export { queueRefusalToProblem } from './queue-problems.ts'
@@ -9,6 +11,8 @@ export { formatLeaseToken, parseReceipts, formatReceipt } from './receipt.ts'
 export {
   UnacknowledgedRecordsSchema,
   queueSocketMessageSchemas,
+  QueuePutOpenApiSchema,
+  QueuePutRequestSchema,
   QueueReceiveRequestSchema,
   type QueueView,
   ReceiptSchema,

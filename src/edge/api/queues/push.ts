@@ -31,7 +31,19 @@ export async function parsePushUpdate(
   if (given === undefined) return undefined
   const denied = caller.topicsRefusal('push', [topic])
   if (denied !== null || given === null) return denied
-  const { url: text, headers: givenHeaders, ...settings } = given
+  const target = parsePushTarget(given)
+  if (target instanceof Problem) return target
+  const { url, headers } = target
+  const reason = await broker.queues.push.checkUrl(url)
+  if (reason !== null) return Problem.at('/push/url', `is denied by the push address policy: ${reason}`)
+  return { ...omitUndefined({ ...given, headers }), url, secretIfNew: generateSigningSecret(), setBy: caller.principal }
+}
+
+/** Validates and normalizes the URL and the headers. */
+export function parsePushTarget({
+  url: text,
+  headers: givenHeaders,
+}: PushRequestBody): Pick<PushUpdate, 'url' | 'headers'> | Problem {
   const url = URL.parse(text)
   if (url === null || url.port === '0' || url.href.length > limits.QUEUE_PUSH_URL_CHARS_MAX)
     return Problem.at('/push/url', 'is not a valid push URL')
@@ -39,15 +51,7 @@ export async function parsePushUpdate(
     return Problem.at('/push/url', 'must not contain a user name or password. Send credentials in "push.headers".')
   const headers = givenHeaders && parseHeaders(givenHeaders)
   if (headers instanceof Problem) return headers
-  const reason = await broker.queues.push.checkUrl(url.href)
-  if (reason !== null) return Problem.at('/push/url', `is denied by the push address policy: ${reason}`)
-  const update = omitUndefined({ ...settings, headers })
-  return {
-    ...update,
-    url: url.origin + url.pathname + url.search,
-    secretIfNew: generateSigningSecret(),
-    setBy: caller.principal,
-  }
+  return { url: url.origin + url.pathname + url.search, ...(headers && { headers }) }
 }
 
 function parseHeaders(given: Readonly<Record<string, string>>): NonNullable<PushUpdate['headers']> | Problem {

@@ -1,4 +1,5 @@
-export type { CronScheduleResponse } from './cron-schemas.ts'
+export { parseCronBody } from './cron-body.ts'
+export { CronPutOpenApiSchema, type CronScheduleResponse } from './cron-schemas.ts'
 export { cronOperations } from './crons.ts'
 export { scheduleDelayedRecords } from './delayed-records.ts'
 export { scheduleRefusalToProblem } from './schedule-problems.ts'

@@ -136,7 +136,7 @@ export const webhookOperations: readonly ControlOperation[] = [
 
 async function putWebhook(path: ControlPathDeps, { address, caller, body }: ControlRequestContext): Promise<Response> {
   const given = body.length === 0 ? {} : parseJsonWithSchema(PutWebhookRequestSchema, body)
-  const settings = given instanceof Problem ? given : parseSettings(given)
+  const settings = given instanceof Problem ? given : parseWebhookSettings(given)
   if (settings instanceof Problem) return problemResponse(settings)
   const gated = findLevel7WebhookSetting(settings)
   const tooLow = gated === null ? null : await requireLevel7(path, gated)
@@ -188,7 +188,7 @@ async function requireLevel7({ broker }: ControlPathDeps, setting: string): Prom
 }
 
 /** Applies the rules that the schema cannot express, and converts header and host names to lower case. */
-function parseSettings(given: PutWebhookRequest): Partial<WebhookSettings> | Problem {
+export function parseWebhookSettings(given: PutWebhookRequest): Partial<WebhookSettings> | Problem {
   const { verify, keyPointer, tagPointer, tagHeader, idHeader, keepHeaders, ratePerS, cloudEvents } = given
   if (verify?.scheme === 'standard-webhooks' && decodeStandardWebhooksSecret(verify.secret) === null)
     return Problem.at('/verify/secret', 'must be a base64 signing secret, usually with the prefix whsec_')

@@ -118,6 +118,7 @@ function fieldNamesAt(schema: unknown, path: readonly PropertyKey[]): readonly s
     return fieldNamesAt(schema.unwrap(), path)
   }
   if (schema instanceof z.ZodArray) return fieldNamesAt(schema.element, path.slice(1))
+  if (schema instanceof z.ZodRecord) return fieldNamesAt(schema.valueType, path.slice(1))
   if (!(schema instanceof z.ZodObject)) return []
   return path.length === 0 ? Object.keys(schema.shape) : fieldNamesAt(schema.shape[String(path[0])], path.slice(1))
 }

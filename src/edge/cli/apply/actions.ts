@@ -1,0 +1,113 @@
+// Runs `naru apply`, `naru export` and `naru serve --apply`.
+
+import { isatty } from 'node:tty'
+import { escapeControlChars, escapeControlCharsPerLine } from '../../../core/base/index.ts'
+import type { Config } from '../../config.ts'
+import type { StartupTask } from '../../node/index.ts'
+import { ApiClient, type ApiClientOptions } from '../api-client.ts'
+import { confirmByTypingName } from '../confirm.ts'
+import { CommandError, EXIT_CODES, print, printJson, printSummary, tryPrint, warn } from '../output.ts'
+import { listTopicNames, readClusterResources } from './cluster-resources.ts'
+import { executePlan } from './execute.ts'
+import { buildManifest } from './export.ts'
+import { readManifest } from './manifest.ts'
+import { formatStep, hasSecrets, planChanges, type Step } from './plan.ts'
+import { labelOf, type Resource } from './resources.ts'
+import { formatYaml } from './yaml-text.ts'
+
+export interface ApplyOptions extends ApiClientOptions {
+  dryRun?: true
+  prune?: true
+  yes?: true
+  json?: true
+  secretsDir?: string
+}
+
+export interface ExportOptions extends ApiClientOptions {
+  json?: true
+  pushUrls?: true
+}
+
+export async function applyManifest(file: string, options: ApplyOptions): Promise<void> {
+  const declared = readManifest(file)
+  const api = new ApiClient(options)
+  const steps = await plan(api, declared, options.prune === true)
+  const changes = steps.filter(isChange)
+  if (!options.json) await tryPrint(escapeControlCharsPerLine(changes.map(formatStep).join('')))
+  if (options.dryRun) {
+    if (changes.length > 0) process.exitCode = EXIT_CODES.drift
+  } else {
+    const losses = describeLosses(steps)
+    if (losses !== null && !options.yes && !isatty(0))
+      throw new CommandError(`${losses}\nNothing was changed. Pass --yes to confirm.`)
+    if (losses !== null) await confirmByTypingName(options, 'discard', () => `${losses}\nThis cannot be undone.`)
+    await executePlan(api, steps, {
+      secretsDir: options.secretsDir,
+      onWarning: (message) => warn(escapeControlChars(message)),
+    })
+  }
+  if (options.json)
+    await printJson(
+      changes.map(({ action, resource: { kind, topic, name }, differences, losses }) => ({
+        action,
+        kind,
+        topic,
+        name,
+        differences,
+        losses,
+      })),
+    )
+  const hasUncompared = steps.some(({ action, resource }) => action === 'keep' && hasSecrets(resource.settings))
+  const secrets = !hasUncompared ? '' : options.dryRun ? '; secrets cannot be compared' : '; secrets were sent again'
+  printSummary(
+    `${changes.length} ${options.dryRun ? 'to change' : 'changed'}, ${steps.length - changes.length} unchanged${secrets}`,
+  )
+}
+
+/** Validates a manifest at once, and returns the task that applies it when the broker has started. */
+export function createApplyTask(file: string, secretsDir: string | undefined, config: Config): StartupTask {
+  const declared = readManifest(file)
+  return async (fetchLocally, events) => {
+    const api = new ApiClient({ server: 'http://localhost', keyFile: config.adminKeyFile, fetch: fetchLocally })
+    const steps = await plan(api, declared, false)
+    const losses = describeLosses(steps)
+    if (losses !== null)
+      throw new CommandError(
+        `${losses}\nStart without --apply, and run naru apply ${file} to confirm.`,
+        EXIT_CODES.settings,
+      )
+    await executePlan(api, steps, { secretsDir, onWarning: (why) => events.warn('manifest-warning', { why }) })
+    events.info('manifest-applied', { file, changes: steps.filter(isChange).length })
+  }
+}
+
+export async function exportManifest(given: readonly string[], options: ExportOptions): Promise<void> {
+  const api = new ApiClient(options)
+  const names = given.length > 0 ? [...new Set(given)].sort() : await listTopicNames(api)
+  const resources = await readClusterResources(api, names)
+  const found = new Set(topicNames(resources))
+  for (const name of given) if (!found.has(name)) throw new CommandError(`topic "${name}" does not exist`)
+  for (const resource of resources) {
+    if (given.length === 0 && !found.has(resource.topic))
+      warn(`${labelOf(resource)} is omitted, because its topic ${resource.topic} does not exist`)
+  }
+  const manifest = buildManifest(resources, options.pushUrls === true)
+  await (options.json ? printJson(manifest) : print(formatYaml(manifest)))
+}
+
+async function plan(api: ApiClient, declared: readonly Resource[], prunes: boolean): Promise<Step[]> {
+  return planChanges(declared, await readClusterResources(api, topicNames(declared)), prunes)
+}
+
+function topicNames(resources: readonly Resource[]): string[] {
+  return resources.filter(({ kind }) => kind === 'topic').map(({ name }) => name)
+}
+
+function isChange({ action }: Step): boolean {
+  return action !== 'keep'
+}
+
+function describeLosses(steps: readonly Step[]): string | null {
+  const lines = steps.flatMap(({ resource, losses }) => losses.map((loss) => `\n  ${labelOf(resource)}: ${loss}`))
+  return lines.length === 0 ? null : `these changes may discard records or jobs:${lines.join('')}`
+}

@@ -1,0 +1,116 @@
+// Reads the resources of a cluster through its API.
+
+import type { Queue, ScheduleList, Topic, TopicList, WebhookList } from '../../../../openapi/client/types.gen.ts'
+import { CronPutOpenApiSchema } from '../../api/schedules/index.ts'
+import { type ApiClient, BrokerResponseError } from '../api-client.ts'
+import { parseJsonPreservingNumbers } from '../exact-json.ts'
+import { CommandError, EXIT_CODES } from '../output.ts'
+import { defaultsOf, filterSettings, PUSH_DEFAULTS, type Resource, type Settings, withDefaults } from './resources.ts'
+
+const RETRY_TIMEOUT_MS = 30_000
+const RETRY_DELAY_MS = 200
+const CONCURRENT_TOPICS = 16
+
+/** Sends an idempotent request, and repeats it while the broker reports a temporary error such as an election. */
+export async function callWithRetries<Result>(
+  api: ApiClient,
+  method: string,
+  path: string,
+  body?: Settings,
+): Promise<Result> {
+  const deadline = performance.now() + RETRY_TIMEOUT_MS
+  for (;;) {
+    try {
+      return await api.call<Result>(method, path, body, parseJsonPreservingNumbers)
+    } catch (error) {
+      if (!(error instanceof BrokerResponseError && error.isRetryable) || performance.now() > deadline) throw error
+      await Bun.sleep(RETRY_DELAY_MS)
+    }
+  }
+}
+
+export async function listTopicNames(api: ApiClient): Promise<string[]> {
+  const names: string[] = []
+  for (let after: string | null = ''; after !== null;) {
+    const page: TopicList = await callWithRetries(
+      api,
+      'GET',
+      `/v1/topics?limit=1000${after && `&after=${encodeURIComponent(after)}`}`,
+    )
+    names.push(...page.topics.map(({ topic }) => topic))
+    after = page.after
+  }
+  return names
+}
+
+/** Returns those of the topics that exist, with their queues and webhooks, and all schedules that the caller can see. */
+export async function readClusterResources(api: ApiClient, topics: readonly string[]): Promise<Resource[]> {
+  const resources: Resource[] = []
+  for (let at = 0; at < topics.length; at += CONCURRENT_TOPICS) {
+    const read = await Promise.all(topics.slice(at, at + CONCURRENT_TOPICS).map((topic) => readTopic(api, topic)))
+    resources.push(...read.flat())
+  }
+  const { schedules } = await callWithRetries<ScheduleList>(api, 'GET', '/v1/schedules')
+  for (const schedule of schedules) {
+    const { name, topic } = schedule
+    resources.push({ kind: 'schedule', topic, name, settings: pickFields(schedule, CronPutOpenApiSchema.shape) })
+  }
+  return resources.map(withDefaults)
+}
+
+async function readTopic(api: ApiClient, topic: string): Promise<Resource[]> {
+  const path = `/v1/topics/${encodeURIComponent(topic)}`
+  const view = await callWithRetries<Topic>(api, 'GET', path).catch((error: unknown) => {
+    if (error instanceof BrokerResponseError && error.code === 'unknown-topic') return null
+    throw error
+  })
+  if (view === null) return []
+  const [{ queues }, { webhooks }] = await Promise.all([
+    callWithRetries<{ queues: Queue[] }>(api, 'GET', `${path}/queues`),
+    callWithRetries<WebhookList>(api, 'GET', `${path}/webhooks`),
+  ])
+  const selectConfig = (isOwn: boolean): Settings => {
+    const selected = Object.entries(view.config).filter(([, { source }]) => (source === 'topic') === isOwn)
+    return Object.fromEntries(selected.map(([name, { value }]) => [name, value]))
+  }
+  const settings = {
+    partitions: view.partitions.filter(({ state }) => state === 'active').length,
+    replicationFactor: view.replicationFactor,
+    config: selectConfig(true),
+  }
+  return [
+    { kind: 'topic', topic, name: topic, settings, inheritedConfig: selectConfig(false) },
+    ...queues.map(toQueueResource),
+    ...webhooks.map(({ name, verify, ...rest }) =>
+      withoutStatus({
+        kind: 'webhook',
+        topic,
+        name,
+        settings: { ...rest, verify: verify && { ...verify, secret: '' } },
+      }),
+    ),
+  ]
+}
+
+function toQueueResource({ topic, queue: name, push: view, ...rest }: Queue): Resource {
+  if (rest.deadLetter === undefined || rest.results === undefined) {
+    throw new CommandError(
+      `cannot read the settings of queue ${topic}/${name}: the API key needs access to its dead-letter and results topics`,
+      EXIT_CODES.notAllowed,
+    )
+  }
+  const push = view && {
+    ...pickFields(view, PUSH_DEFAULTS),
+    url: view.url,
+    headers: Object.fromEntries(view.headerNames.map((header) => [header, ''])),
+  }
+  return withoutStatus({ kind: 'queue', topic, name, settings: { ...rest, push: push ?? null } })
+}
+
+function withoutStatus(resource: Resource): Resource {
+  return { ...resource, settings: pickFields(resource.settings, defaultsOf(resource)) }
+}
+
+function pickFields(view: Settings, known: object): Settings {
+  return filterSettings(view, (_, name) => Object.hasOwn(known, name))
+}

@@ -1,0 +1,77 @@
+// Finds the declarations that contradict each other or the cluster, so that they are reported before the first change.
+
+import { isInternalName } from '../../../core/base/index.ts'
+import { groupOf, labelOf, type Resource, type Settings } from './resources.ts'
+
+/** Returns one message for each conflict. `existing` has the resources of the cluster by label. */
+export function findConflicts(declared: readonly Resource[], existing: ReadonlyMap<string, Resource>): string[] {
+  const byLabel = new Map(declared.map((resource) => [labelOf(resource), resource]))
+  const configOf = (topic: string): Settings | null =>
+    groupOf(byLabel.get(`topic ${topic}`)?.settings ?? null, 'config')
+  const queues = [...declared, ...existing.values()].filter(({ kind }) => kind === 'queue')
+  const queuesByTopic = Map.groupBy(queues, ({ topic }) => topic)
+  return declared.flatMap((resource) => {
+    const { kind, topic, settings } = resource
+    const label = labelOf(resource)
+    const current = existing.get(label)
+    const messages: string[] = []
+    if (byLabel.get(label) !== resource)
+      messages.push('two topics declare it, but its name must be unique in the cluster')
+    if (current !== undefined && configOf(current.topic) === null)
+      messages.push(`the name is in use for topic ${current.topic}, which the file does not declare`)
+    if (kind === 'topic') messages.push(...topicConflicts(settings, current?.settings))
+    if (kind === 'queue')
+      messages.push(...queueConflicts(resource, queuesByTopic.get(topic)!), ...targetConflicts(resource, configOf))
+    const record = groupOf(settings, 'record')
+    if (
+      record !== null &&
+      isCompacted(configOf(topic)!) &&
+      ((record['key'] ?? record['keyBase64'] ?? null) === null || record['ttlMs'])
+    )
+      messages.push('a record for a compacted topic needs a key, and cannot have ttlMs')
+    return messages.map((message) => `${label}: ${message}`)
+  })
+}
+
+function isCompacted(config: Settings): boolean {
+  return (config['cleanup'] ?? 'delete') !== 'delete'
+}
+
+function isKeyed(config: Settings): boolean {
+  return isCompacted(config) || config['keyIndex'] === 'on'
+}
+
+function* topicConflicts(settings: Settings, current: Settings | undefined): Generator<string> {
+  const config = groupOf(settings, 'config')!
+  if (!isKeyed(config)) return
+  if (config['archive'] === 'copy') yield 'a compacted or indexed topic cannot be archived'
+  if (current !== undefined && (settings['partitions'] ?? current['partitions']) !== current['partitions'])
+    yield `a compacted or indexed topic cannot be resized. Set partitions to ${Number(current['partitions'])}.`
+}
+
+/** `siblings` has the declared and the existing queues of the topic, including this one. */
+function* queueConflicts({ name, settings }: Resource, siblings: readonly Resource[]): Generator<string> {
+  if (siblings.some((queue) => queue.name === name && queue.settings['order'] !== settings['order']))
+    yield 'order cannot be changed. Declare a queue with another name.'
+  const other = siblings.find((queue) => queue.name !== name && queue.settings['deleteDone'] !== settings['deleteDone'])
+  if (other !== undefined)
+    yield `deleteDone must equal that of queue ${other.name}, and can change only while the topic has one queue`
+  for (const limit of ['inFlightPerKeyMax', 'ratePerKeyPerS'])
+    if (settings[limit] !== null && settings['fair'] !== true) yield `${limit} requires fair: true`
+  if (settings['inFlightPerKeyMax'] !== null && settings['order'] === 'key')
+    yield 'inFlightPerKeyMax cannot be combined with order: key'
+}
+
+function* targetConflicts(
+  { topic, settings }: Resource,
+  configOf: (topic: string) => Settings | null,
+): Generator<string> {
+  const { deadLetter, results } = settings as Record<string, string | null>
+  const topics = [topic, deadLetter, results].filter((name) => name !== null)
+  if (new Set(topics).size < topics.length) yield 'its topic, deadLetter and results must be different topics'
+  if (topics.some(isInternalName)) yield 'deadLetter and results cannot be internal topics'
+  if (deadLetter !== null && isKeyed(configOf(deadLetter) ?? {}))
+    yield `its dead-letter topic ${deadLetter} must not be compacted or indexed`
+  const config = results === null ? null : configOf(results)
+  if (config !== null && config['keyIndex'] !== 'on') yield `its results topic ${results} needs keyIndex: "on"`
+}

@@ -1,0 +1,114 @@
+// Sends the requests of a plan, and saves the secrets that the broker generates.
+
+import { accessSync, constants, mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { type ApiClient, BrokerResponseError } from '../api-client.ts'
+import { CommandError } from '../output.ts'
+import { callWithRetries } from './cluster-resources.ts'
+import { hasSecrets, INITIAL_QUEUE_SETTINGS, type Step } from './plan.ts'
+import {
+  apiPathOf,
+  defaultsOf,
+  differingSettings,
+  filterSettings,
+  groupOf,
+  labelOf,
+  mapValues,
+  type Settings,
+} from './resources.ts'
+
+export interface ExecuteOptions {
+  /** The folder for new webhook URLs and push signing secrets. Without it, they are discarded. */
+  readonly secretsDir: string | undefined
+  readonly onWarning: (message: string) => void
+}
+
+type Request = readonly [method: string, path: string, body?: Settings]
+
+interface Reply {
+  readonly url?: string
+  readonly push?: { readonly secret?: string }
+  readonly warnings?: readonly (string | { readonly detail: string })[]
+}
+
+/** Runs the steps in order, and stops at the first error. A later run continues from there. */
+export async function executePlan(api: ApiClient, steps: readonly Step[], options: ExecuteOptions): Promise<void> {
+  const { secretsDir, onWarning } = options
+  // A secret is returned only once, so its folder is checked before anything is created.
+  for (const { resource } of steps.filter(generatesSecret)) {
+    if (secretsDir === undefined) break
+    mkdirSync(join(secretsDir, resource.topic), { recursive: true, mode: 0o700 })
+    accessSync(join(secretsDir, resource.topic), constants.W_OK)
+  }
+  for (const step of steps) {
+    const label = labelOf(step.resource)
+    try {
+      for (const request of requestsOf(step)) {
+        const reply = await callWithRetries<Reply>(api, ...request)
+        if (generatesSecret(step)) saveSecret(step, reply.url ?? reply.push?.secret, options)
+        for (const warning of reply.warnings ?? [])
+          onWarning(`${label}: ${typeof warning === 'string' ? warning : warning.detail}`)
+      }
+    } catch (error) {
+      if (
+        step.action === 'delete' &&
+        error instanceof BrokerResponseError &&
+        error.code === `unknown-${step.resource.kind}`
+      )
+        continue
+      throw new CommandError(
+        `${label}: ${(error as Error).message}\nThe changes before this one were applied. Fix the cause, and apply the file again.`,
+        error instanceof CommandError ? error.exitCode : undefined,
+      )
+    }
+  }
+}
+
+function requestsOf({ action, resource, current }: Step): Request[] {
+  const { kind, settings } = resource
+  const path = apiPathOf(resource)
+  if (action === 'delete') return [['DELETE', path]]
+  // Secrets cannot be compared, so they are always sent. Sending the same value again has no effect.
+  if (action === 'keep' && !hasSecrets(settings)) return []
+  if (kind === 'topic' && current !== null) return topicUpdates(path, settings, current)
+  if (kind === 'topic' || kind === 'schedule') return [['PUT', path, settings]]
+  // Unchanged settings are omitted, because they may need further permissions or a newer broker.
+  const changed = differingSettings(settings, current ?? defaultsOf(resource))
+  if (kind === 'webhook') return [['PUT', path, changed]]
+  // The broker would otherwise choose the retries of a push queue, and omit a dead-letter topic that is not permitted.
+  const { attemptsMax, backoffMs, deadLetter } = settings
+  const body =
+    current === null
+      ? { ...changed, deadLetter }
+      : filterSettings(changed, (_, name) => !INITIAL_QUEUE_SETTINGS.includes(name))
+  return [['PUT', path, { ...body, attemptsMax, backoffMs }]]
+}
+
+function topicUpdates(path: string, settings: Settings, current: Settings): Request[] {
+  const { partitions: count, replicationFactor } = differingSettings(settings, current)
+  const before = groupOf(current, 'config')!
+  const config = differingSettings({ ...mapValues(before, () => null), ...groupOf(settings, 'config') }, before)
+  const requests: Request[] = []
+  if (replicationFactor !== undefined || Object.keys(config).length > 0)
+    requests.push(['PATCH', path, { config, replicationFactor }])
+  if (count !== undefined) requests.push(['POST', `${path}/resize`, { count }])
+  return requests
+}
+
+function generatesSecret({ resource: { kind, settings }, current }: Step): boolean {
+  return kind === 'webhook' ? current === null : groupOf(settings, 'push') !== null && groupOf(current, 'push') === null
+}
+
+/** `secret` is undefined if an earlier attempt or another client created the resource. */
+function saveSecret({ resource }: Step, secret: string | undefined, { secretsDir, onWarning }: ExecuteOptions): void {
+  const { kind, topic, name } = resource
+  const [noun, extension, command] =
+    kind === 'webhook' ? ['URL', 'url', 'webhook rotate'] : ['signing secret', 'secret', 'queue rotate-secret']
+  if (secret === undefined || secretsDir === undefined)
+    return onWarning(
+      `${labelOf(resource)}: its ${noun} was not saved. To get one, run naru ${command} ${topic} ${name}`,
+    )
+  const file = join(secretsDir, topic, `${name}.${extension}`)
+  rmSync(file, { force: true })
+  writeFileSync(file, `${secret}\n`, { mode: 0o600, flag: 'wx', flush: true })
+}

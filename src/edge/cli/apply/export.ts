@@ -1,0 +1,53 @@
+// Builds a manifest from the resources of a cluster. It omits default values, and names a variable for each secret.
+
+import { declaredHeaders } from './plan.ts'
+import {
+  defaultsOf,
+  differingSettings,
+  groupOf,
+  mapValues,
+  PUSH_DEFAULTS,
+  type Resource,
+  RESOURCE_KINDS,
+  type Settings,
+} from './resources.ts'
+
+/** A push URL often contains a token, so it counts as a secret unless `includesPushUrls` is set. */
+export function buildManifest(resources: readonly Resource[], includesPushUrls: boolean): Settings {
+  const variables = new Set<string>()
+
+  function toEntry(resource: Resource): Settings {
+    const variable = (field: string): Settings => {
+      const base = `${resource.topic}_${resource.name}_${field}`.toUpperCase().replaceAll(/\W|^(?=\d)/g, '_')
+      let env = base
+      for (let count = 2; variables.has(env); count++) env = `${base}_${count}`
+      variables.add(env)
+      return { env }
+    }
+    const { topic: _, ...entry } = differingSettings(resource.settings, defaultsOf(resource))
+    const [push, verify, record] = ['push', 'verify', 'record'].map((name) => groupOf(entry, name))
+    if (verify !== null) return { ...entry, verify: { ...verify, secret: variable('secret') } }
+    if (record !== null)
+      return { ...entry, record: differingSettings({ ...record, headers: declaredHeaders(record) }, { headers: {} }) }
+    if (push === null) return entry
+    // A caller without the `push` permission receives only the origin of the URL.
+    const isComplete = new URL(push['url'] as string).origin !== push['url']
+    const url = includesPushUrls && isComplete ? push['url'] : variable('url')
+    const headers = mapValues(groupOf(push, 'headers')!, (_value, name) => variable(name))
+    return { ...entry, push: { url, ...differingSettings({ ...push, url, headers }, PUSH_DEFAULTS) } }
+  }
+
+  const byTopic = Map.groupBy(resources, ({ topic }) => topic)
+  const topics = resources
+    .filter(({ kind }) => kind === 'topic')
+    .map((topic) => {
+      const entry = { ...toEntry(topic) }
+      for (const kind of RESOURCE_KINDS.slice(1)) {
+        const children = byTopic.get(topic.name)!.filter((child) => child.kind === kind)
+        if (children.length > 0)
+          entry[`${kind}s`] = Object.fromEntries(children.map((child) => [child.name, toEntry(child)]))
+      }
+      return [topic.name, entry] as const
+    })
+  return { topics: Object.fromEntries(topics) }
+}

@@ -1,0 +1,133 @@
+// Reads a manifest and its secrets, and applies the API's validation rules that do not depend on a cluster.
+
+import { readFileSync } from 'node:fs'
+import { dirname, resolve } from 'node:path'
+import { isInternalName } from '../../../core/base/index.ts'
+import { checkTopicConfig } from '../../../core/cluster/index.ts'
+import { parsePushTarget, QueuePutRequestSchema } from '../../api/queues/index.ts'
+import { parseCronBody } from '../../api/schedules/index.ts'
+import { parseWebhookSettings, PutWebhookRequestSchema } from '../../api/webhooks/index.ts'
+import { bunCodec, cachingCronEvaluator, readTextFile } from '../../host/index.ts'
+import { parseStartParameter, Problem, validateWithSchema } from '../../wire/index.ts'
+import { CommandError, EXIT_CODES } from '../output.ts'
+import { groupOf, mapValues, type Resource, RESOURCE_KINDS, type Settings, withDefaults } from './resources.ts'
+import { type Manifest, ManifestSchema, type SecretSource } from './schema.ts'
+import { type ParsedText, parseManifestText } from './yaml-text.ts'
+
+/** Returns the declared resources with their defaults, in creation order. Throws an error that lists invalid entries. */
+export function readManifest(file: string): Resource[] {
+  const text = readText(file)
+  const manifest = validateWithSchema(ManifestSchema, text.value ?? {})
+  if (manifest instanceof Problem) throw invalidManifestError(file, formatErrors(manifest, [], text))
+  const errors: string[] = []
+  const resources = listResources(manifest).map((resource) => {
+    const { kind, topic, name } = resource
+    const settings = parseResource(resource, dirname(file))
+    if (!(settings instanceof Problem)) return withDefaults({ ...resource, settings })
+    errors.push(...formatErrors(settings, ['topics', topic, ...(kind === 'topic' ? [] : [`${kind}s`, name])], text))
+    return resource
+  })
+  if (errors.length > 0) throw invalidManifestError(file, errors)
+  return resources
+}
+
+function invalidManifestError(file: string, errors: readonly string[]): CommandError {
+  return new CommandError(`cannot use ${file}; nothing was changed:\n  ${errors.join('\n  ')}`, EXIT_CODES.settings)
+}
+
+function readText(file: string): ParsedText {
+  try {
+    return parseManifestText(readFileSync(file === '-' ? 0 : file), /\.json$/i.test(file))
+  } catch (error) {
+    throw invalidManifestError(file, [(error as Error).message])
+  }
+}
+
+function formatErrors({ numbers, detail }: Problem, entry: readonly string[], text: ParsedText): string[] {
+  const errors = numbers['errors'] as { pointer: string; message: string }[] | undefined
+  return (errors ?? [{ pointer: '', message: detail }]).map(({ pointer, message }) => {
+    const path = [...entry, ...pointer.split('/').slice(1)]
+    return `line ${text.lineOf(path)}: ${path.join('/') || 'the file'}: ${message}`
+  })
+}
+
+function listResources({ topics }: Manifest): Resource[] {
+  return RESOURCE_KINDS.flatMap((kind) =>
+    Object.entries(topics).flatMap(([topic, entry]): Resource[] => {
+      const { queues, webhooks, schedules, config, ...layout } = entry ?? {}
+      if (kind === 'topic') return [{ kind, topic, name: topic, settings: { ...layout, config: config ?? {} } }]
+      const entries = { queue: queues, webhook: webhooks, schedule: schedules }[kind] ?? {}
+      return Object.entries<Settings | null>(entries).map(([name, given]) => ({
+        kind,
+        topic,
+        name,
+        settings: given ?? {},
+      }))
+    }),
+  )
+}
+
+/** Returns the settings with their secrets, spelled as the broker stores them. */
+function parseResource({ kind, topic, settings }: Resource, folder: string): Settings | Problem {
+  switch (kind) {
+    case 'topic':
+      return isInternalName(topic) ? Problem.at('', 'names that start with __ are reserved') : parseTopic(settings)
+    case 'queue':
+      return parseQueue(settings, folder)
+    case 'webhook':
+      return parseWebhook(settings, folder)
+    case 'schedule':
+      return parseSchedule({ ...settings, topic })
+  }
+}
+
+function parseTopic(settings: Settings): Settings | Problem {
+  const { patch: config, errors } = checkTopicConfig(groupOf(settings, 'config')!, '/config', true)
+  return errors.length > 0 ? Problem.ofErrors(errors) : { ...settings, config }
+}
+
+function parseQueue(settings: Settings, folder: string): Settings | Problem {
+  const from = parseStartParameter((settings['from'] ?? 'earliest') as string, Date.now(), false, 'from')
+  if (from instanceof Problem) return from
+  const push = groupOf(settings, 'push')
+  if (push === null) return settings
+  const url = readSecret(push['url'], '/push/url', folder)
+  const headers = mapValues(groupOf(push, 'headers') ?? {}, (source, name) =>
+    readSecret(source, `/push/headers/${name}`, folder),
+  )
+  const given =
+    [url, ...Object.values(headers)].find((value) => value instanceof Problem) ??
+    validateWithSchema(QueuePutRequestSchema, { push: { ...push, url, headers } })
+  const target = given instanceof Problem ? given : parsePushTarget(given.push!)
+  if (target instanceof Problem) return target
+  const parsedHeaders = Object.fromEntries(target.headers!.map(({ name, value }) => [name, value]))
+  return { ...settings, push: { ...push, url: target.url, headers: parsedHeaders } }
+}
+
+function parseWebhook(settings: Settings, folder: string): Settings | Problem {
+  const verify = groupOf(settings, 'verify')
+  const secret = verify && readSecret(verify['secret'], '/verify/secret', folder)
+  if (secret instanceof Problem) return secret
+  const given = validateWithSchema(PutWebhookRequestSchema, { ...settings, verify: verify && { ...verify, secret } })
+  return given instanceof Problem ? given : parseWebhookSettings(given)
+}
+
+function parseSchedule(settings: Settings): Settings | Problem {
+  const parsed = parseCronBody(Buffer.from(JSON.stringify(settings)), bunCodec)
+  if (parsed instanceof Problem) return parsed
+  const error = cachingCronEvaluator.validate(parsed.rule.cron ?? '* * * * *', parsed.rule.timeZone)
+  return error === null ? (parsed.readRecord({ add() {} }) ?? settings) : Problem.at(`/${error.of}`, error.message)
+}
+
+function readSecret(given: unknown, pointer: string, folder: string): string | Problem {
+  const source = given as SecretSource
+  if (typeof source === 'string')
+    return source.includes('${') ? Problem.at(pointer, 'variables are not expanded. Write {env: NAME}.') : source
+  if ('env' in source)
+    return process.env[source.env]?.trim() || Problem.at(pointer, `the environment variable ${source.env} is not set`)
+  try {
+    return readTextFile(resolve(folder, source.file)).trim() || Problem.at(pointer, `${source.file} is empty`)
+  } catch (error) {
+    return Problem.at(pointer, (error as Error).message)
+  }
+}

@@ -1,0 +1,88 @@
+// The common form of the resources in a manifest and in a cluster, and the defaults of their settings.
+
+import { DEFAULT_PUSH_RETRIES, PUSH_SETTINGS, QUEUE_SETTINGS, type SettingTable } from '../../../core/queues/index.ts'
+import { PutWebhookRequestSchema } from '../../api/webhooks/index.ts'
+
+/** The kinds of resources, in the order in which they are created. */
+export const RESOURCE_KINDS = ['topic', 'queue', 'webhook', 'schedule'] as const
+
+export type Settings = Readonly<Record<string, unknown>>
+
+export interface ResourceName {
+  readonly kind: (typeof RESOURCE_KINDS)[number]
+  readonly topic: string
+  readonly name: string
+}
+
+export interface Resource extends ResourceName {
+  /** The fields of the request that creates the resource. A secret that was read from a cluster is an empty string. */
+  readonly settings: Settings
+  /** The values that a topic in a cluster takes from the defaults of the brokers. */
+  readonly inheritedConfig?: Settings
+}
+
+/** Returns the name of a resource in messages. It is unique in a cluster. */
+export function labelOf({ kind, topic, name }: ResourceName): string {
+  return kind === 'topic' || kind === 'schedule' ? `${kind} ${name}` : `${kind} ${topic}/${name}`
+}
+
+export function apiPathOf({ kind, topic, name }: ResourceName): string {
+  return kind === 'topic' || kind === 'schedule' ? `/v1/${kind}s/${name}` : `/v1/topics/${topic}/${kind}s/${name}`
+}
+
+/** Returns a group of settings such as `config` or `push`, or null if it is absent. */
+export function groupOf(settings: Settings | null, name: string): Settings | null {
+  return (settings?.[name] ?? null) as Settings | null
+}
+
+export function mapValues<From, To>(
+  object: Readonly<Record<string, From>>,
+  convert: (value: From, name: string) => To,
+): Record<string, To> {
+  return Object.fromEntries(Object.entries(object).map(([name, value]) => [name, convert(value, name)]))
+}
+
+export function filterSettings(settings: Settings, isKept: (value: unknown, name: string) => boolean): Settings {
+  return Object.fromEntries(Object.entries(settings).filter(([name, value]) => isKept(value, name)))
+}
+
+function tableDefaults(table: SettingTable): Settings {
+  const writable = Object.entries(table).filter(([, { access }]) => access !== 'read-only')
+  return Object.fromEntries(writable.map(([name, setting]) => [name, setting.default]))
+}
+
+export const PUSH_DEFAULTS: Settings = { ...tableDefaults(PUSH_SETTINGS), headers: {} }
+
+/** Returns the values that omitted settings take. The defaults of a topic are known only to the brokers. */
+export function defaultsOf({ kind, topic, name, settings }: Resource): Settings {
+  switch (kind) {
+    case 'topic':
+      return { config: {} }
+    case 'queue':
+      return {
+        ...tableDefaults(QUEUE_SETTINGS),
+        ...(groupOf(settings, 'push') && DEFAULT_PUSH_RETRIES),
+        deadLetter: `${topic}.${name}.dead`,
+        push: null,
+      }
+    case 'webhook':
+      return { ...mapValues(PutWebhookRequestSchema.shape, () => null), keepHeaders: [] }
+    case 'schedule':
+      return { timeZone: 'UTC', missed: 'once' }
+  }
+}
+
+export function withDefaults(resource: Resource): Resource {
+  const push = groupOf(resource.settings, 'push')
+  const settings = {
+    ...defaultsOf(resource),
+    ...resource.settings,
+    ...(push && { push: { ...PUSH_DEFAULTS, ...push } }),
+  }
+  return { ...resource, settings }
+}
+
+/** Returns the settings that differ from those in `base`. */
+export function differingSettings(settings: Settings, base: Settings): Settings {
+  return filterSettings(settings, (value, name) => !Bun.deepEquals(value, base[name]))
+}

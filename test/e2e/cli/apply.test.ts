@@ -1,0 +1,107 @@
+// Tests `naru apply`, `naru export` and `naru serve --apply` on the executable.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { createHmac } from 'node:crypto'
+import { readFileSync, statSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { BrokerProcess, createScratchFolder, runCli } from '../../support/broker-process.ts'
+import { PushEndpoint } from '../../support/push-endpoint.ts'
+
+const { folder, remove } = createScratchFolder('apply')
+const endpoint = new PushEndpoint()
+const flags = ['--push-allow', '127.0.0.1']
+const SECRETS = {
+  ORDERS_NOTIFY_URL: `${endpoint.url}/hunter2`,
+  ORDERS_NOTIFY_AUTHORIZATION: 'Bearer hunter2',
+  ORDERS_GITHUB_SECRET: 'hunter2',
+}
+const MANIFEST = `
+topics:
+  orders:
+    partitions: 2
+    config: {retentionMs: -1, writerHeader: on}
+    queues:
+      charge: {from: latest, paused: true, fair: true, ratePerKeyPerS: 0.5, tags: [b, a], deadLetter: null, results: paid}
+      notify:
+        attemptsMax: 5
+        push: {url: {env: ORDERS_NOTIFY_URL}, concurrency: 2, headers: {Authorization: {env: ORDERS_NOTIFY_AUTHORIZATION}}}
+    webhooks:
+      github: {verify: {scheme: github, secret: {env: ORDERS_GITHUB_SECRET}}, tagHeader: X-GitHub-Event, ratePerS: 5}
+    schedules:
+      hourly:
+        every: 60m
+        record: {keyBase64: YQ==, value: {id: 12345678901234567890, price: 1.50, city: Zürich}, tags: [z, y], ttlMs: 9000}
+      nightly: {cron: 0 3 * * *, timeZone: Asia/Seoul, record: {valueBase64: YQ==, headers: {A: b}}}
+`
+let broker: BrokerProcess
+
+beforeAll(async () => void (broker = await BrokerProcess.start({ data: join(folder, 'data'), flags })))
+afterAll(async () => {
+  await broker.kill()
+  endpoint[Symbol.dispose]()
+  remove()
+})
+
+async function apply(input: string, options: string[] = [], environment: Record<string, string> = SECRETS) {
+  const result = await runCli(['apply', '-', '--server', broker.url, ...options], { input, environment })
+  expect(result.out + result.err).not.toMatch(/hunter2|naruhook_|whsec_/)
+  return result
+}
+
+test('applies a file once, exports it for another broker, and resets the settings that are removed', async () => {
+  expect(await apply(MANIFEST, ['--dry-run'])).toMatchObject({ code: 6, err: '6 to change, 0 unchanged\n' })
+  expect(await apply(MANIFEST, ['--secrets-dir', folder])).toMatchObject({ code: 0, err: '6 changed, 0 unchanged\n' })
+  expect(statSync(join(folder, 'orders/notify.secret')).mode & 0o777).toBe(0o600)
+  expect(await apply(MANIFEST)).toMatchObject({ code: 0, out: '' })
+
+  const exported = (await broker.cli('export')).out
+  expect(exported).toContain('id: 12345678901234567890\n')
+  expect(exported).not.toContain('hunter2')
+  expect(await apply((await broker.cli('export', '--json')).out, ['--dry-run'])).toMatchObject({ code: 0, out: '' })
+  const file = join(folder, 'exported.yaml')
+  writeFileSync(file, exported)
+  const copy = await BrokerProcess.start({
+    data: join(folder, 'copy'),
+    flags: [...flags, '--apply', file],
+    environment: SECRETS,
+  })
+  expect((await copy.cli('export').finally(() => copy.kill())).out).toBe(exported)
+
+  const bare = 'topics: {orders: {queues: {charge: {}, notify: {}}, webhooks: {github: {}}}}'
+  writeFileSync(file, bare)
+  const refused = await runCli(['serve', '--port', '0', '--data', join(folder, 'copy'), '--apply', file])
+  expect(refused).toMatchObject({ code: 78, err: expect.stringContaining('config.retentionMs may delete') })
+  expect((await apply(bare, ['--prune', '--yes'])).code).toBe(0)
+  expect(JSON.parse((await broker.cli('export', 'orders', '--json')).out).topics).toEqual({
+    orders: { partitions: 2, replicationFactor: 3, queues: { charge: {}, notify: {} }, webhooks: { github: {} } },
+  })
+  expect(await broker.call('GET', '/v1/topics/orders/queues/charge')).toMatchObject({ paused: true })
+})
+
+test('deletes a queue only with --prune and --yes, and leaves undeclared topics alone', async () => {
+  await apply('topics: {a: {queues: {q: {}}}, b: {queues: {q: {}}, schedules: {b: {every: 1d, record: {value: 1}}}}}')
+  expect(await apply('topics: {a: {}}')).toMatchObject({ code: 0, out: '' })
+  expect(await apply('topics: {a: {}, c: {}}', ['--prune'])).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('--yes'),
+  })
+  expect(JSON.parse((await apply('topics: {a: {}, c: {}}', ['--prune', '--yes', '--json'])).out)).toMatchObject([
+    { action: 'create', name: 'c' },
+    { action: 'delete', topic: 'a', name: 'q' },
+  ])
+  expect(await broker.call('GET', '/v1/topics/a/queues')).toMatchObject({ queues: [] })
+})
+
+test('applies a changed secret and keeps the URL of the webhook', async () => {
+  const manifest = 'topics: {events: {webhooks: {w: {verify: {scheme: github, secret: {env: SECRET}}}}}}'
+  await apply(manifest, ['--secrets-dir', folder], { SECRET: 'old' })
+  await apply(manifest, [], { SECRET: 'new' })
+  const headers = { 'x-hub-signature-256': `sha256=${createHmac('sha256', 'new').update('{}').digest('hex')}` }
+  const url = broker.url + readFileSync(join(folder, 'events/w.url'), 'utf8').trim()
+  expect((await fetch(url, { method: 'POST', headers, body: '{}' })).ok).toBe(true)
+})
+
+test('serves the schema with the ranges of the topic and queue settings', async () => {
+  const schema = JSON.stringify(await broker.call('GET', '/manifest.schema.json'))
+  expect(schema).toMatch(/"segmentBytes":\{[^}]*"minimum":65536.*"leaseMs":\{[^}]*"minimum"/)
+})

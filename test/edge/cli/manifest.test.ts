@@ -1,0 +1,79 @@
+// Tests the validation of manifests and the planning of changes, without a broker.
+
+import { afterAll, expect, test } from 'bun:test'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { readManifest } from '../../../src/edge/cli/apply/manifest.ts'
+import { planChanges } from '../../../src/edge/cli/apply/plan.ts'
+import { createScratchFolder } from '../../support/broker-process.ts'
+
+const { folder, remove } = createScratchFolder('manifest')
+afterAll(remove)
+
+function read(content: string | Buffer, name = 'naru.yaml') {
+  writeFileSync(join(folder, name), content)
+  return readManifest(join(folder, name))
+}
+
+const readTopic = (entry: string) => read(`topics:\n  t:\n    ${entry}\n`)
+
+test.each([
+  ['queues: {q: {leasMs: 1}}', 'line 3: topics/t/queues/q/leasMs: unknown field: did you mean leaseMs?'],
+  ['queues: [q]', 'topics/t/queues: must be a mapping'],
+  ['queues: {a b: {}}', 'topics/t/queues/a b: a name must have'],
+  ['queues: {q: {}, q: {}}', 'line 3, column 21: Map keys must be unique'],
+  ['config: {retentionMs: 7d}', 'topics/t/config/retentionMs: must be an integer (ms)'],
+  ['partitions: 010', 'plain decimal'],
+  ['partitions: !env COUNT', 'Unresolved tag'],
+  ['partitions: 1\n---\ntopics: {}', 'one YAML document'],
+  ['webhooks: {w: {verify: {scheme: github, secret: text}}}', 'verify/secret: must be {env: NAME} or {file: PATH}'],
+  ['webhooks: {w: {verify: {scheme: github, secret: {env: NARU_UNSET}}}}', 'variable NARU_UNSET is not set'],
+  ['webhooks: {w: {keepHeaders: [Authorization]}}', 'may carry a credential'],
+  ['queues: {q: {push: {url: "http://localhost/${TOKEN}"}}}', 'variables are not expanded'],
+  ['queues: {q: {push: {url: localhost}}}', 'queues/q/push/url: must be an http:// or https:// URL'],
+  ['schedules: {s: {cron: "61 * * * *", record: {value: 1}}}', 'topics/t/schedules/s/cron: '],
+  ['queues: {q: {ratePerKeyPerS: 1}}', 'queue t/q: ratePerKeyPerS requires fair'],
+  ['queues: {q: {deleteDone: true}, r: {}}', 'queue t/q: deleteDone must equal that of queue r'],
+  ['queues: {q: {results: u}}\n  u:', 'its results topic u needs keyIndex'],
+  ['schedules: &all {s: {every: 1h, record: {value: 1}}}\n  u: {schedules: *all}', 'schedule s: two topics declare it'],
+])('rejects %j', (entry, message) => {
+  expect(() => planChanges(readTopic(entry), [], false)).toThrow(message)
+})
+
+test('rejects an empty file', () => {
+  expect(() => read('')).toThrow('topics: this field is required')
+})
+
+test('reads the same resources from JSON, UTF-16 and merge keys, and keeps numeric names as text', () => {
+  const expected = read('{\n\t"topics": {"007": {"partitions": 2}, "b": {"partitions": 2}}\n}', 'naru.json')
+  const text = '\ufefftopics:\r\n  007: &base\r\n    partitions: 2\r\n  b:\r\n    <<: *base\r\n'
+  expect(read(Buffer.from(text, 'utf16le'))).toEqual(expected)
+  expect(expected.map(({ name }) => name)).toEqual(['007', 'b'])
+})
+
+test.each([
+  ['config: {retentionMs: 5000}', 'config: {retentionMs: 4000}', true],
+  ['config: {retentionMs: 5000}', 'config: {retentionMs: 6000}', false],
+  ['config: {retentionMs: 5000}', 'config: {retentionMs: -1}', false],
+  ['config: {retentionMs: -1}', '', true],
+  ['config: {archiveRetentionBytes: -1}', 'config: {archiveRetentionBytes: 9}', true],
+  ['config: {cleanup: compact}', '', true],
+  ['config: {archive: copy}', '', true],
+  ['queues: {q: {}}', '', true],
+  ['', 'queues: {q: {deleteDone: true}}', true],
+  ['', 'queues: {q: {tags: [a], keepDead: false}}', false],
+  ['queues: {q: {}}', 'queues: {q: {keepDead: false}}', true],
+  ['queues: {q: {}}', 'queues: {q: {tags: [a]}}', true],
+  ['queues: {q: {tags: [a]}}', 'queues: {q: {tags: [b, a]}}', false],
+  ['webhooks: {w: {}}', '', false],
+])('a change from %j to %j needs a confirmation: %p', (before, after, expected) => {
+  expect(planChanges(readTopic(after), readTopic(before), true).some(({ losses }) => losses.length > 0)).toBe(expected)
+})
+
+test('rejects changes that a cluster cannot make', () => {
+  const change = (before: string, after: string) => () => planChanges(readTopic(after), readTopic(before), false)
+  const schedules = 'schedules: {s: {every: 1h, record: {value: 1}}}'
+  expect(change('queues: {q: {order: key}}', 'queues: {q: {}}')).toThrow('order cannot be changed')
+  expect(change('partitions: 1', '{partitions: 2, config: {keyIndex: on}}')).toThrow('cannot be resized')
+  expect(change(`\n  other: {${schedules}}`, schedules)).toThrow('in use for topic other')
+})
