@@ -780,6 +780,7 @@ const LAYERS: readonly Layer[] = [
       summary: 'The commands of the `naru` executable',
       imports: [
         'core/base',
+        'core/access',
         'core/record',
         'core/ports',
         'core/cluster',

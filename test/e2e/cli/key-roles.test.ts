@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { KEY_ROLES, type KeyRoleName, type RoleGrant } from '../../../src/edge/cli/key-roles.ts'
+import { KEY_ROLES, type KeyRoleName, type RoleGrant } from '../../../src/core/access/index.ts'
 import { SecuredBrokers } from '../../client/contract/harness.ts'
 import { createScratchFolder, runCli } from '../../support/broker-process.ts'
 import { readMarkedDocSection } from '../../support/doc-examples.ts'
