@@ -460,7 +460,7 @@ const LAYERS: readonly Layer[] = [
     },
     'edge/console': {
       summary: 'The web console, API reference and manual',
-      imports: ['core/cluster', 'core/queues'],
+      imports: ['core/access', 'core/cluster', 'core/queues'],
       packages: [
         '@preact/signals',
         '@tanstack/virtual-core',

@@ -4407,9 +4407,9 @@ export type WhoAmI = {
  */
 export type Grant = {
     /**
-     * Actions that the grant allows. Topic actions are `describe`, `read`, `write`, `create`, `alter`, `delete` and `push`. Group actions are `describe`, `consume`, `alter` and `delete`. The queue action is `consume`. Cluster actions are `monitor`, `operate` and `access`.
+     * Actions that the grant allows. Topic actions are `describe`, `read`, `write`, `create`, `alter`, `delete` and `push`. Group actions are `describe`, `consume`, `alter` and `delete`. Queue actions are `work`, to receive and settle jobs, and `consume`, which also allows creating and changing the queue. Cluster actions are `monitor`, `operate` and `access`.
      */
-    actions: Array<'describe' | 'read' | 'write' | 'create' | 'alter' | 'delete' | 'consume' | 'monitor' | 'operate' | 'access' | 'push'>;
+    actions: Array<'describe' | 'read' | 'write' | 'create' | 'alter' | 'delete' | 'consume' | 'monitor' | 'operate' | 'access' | 'push' | 'work'>;
     /**
      * Topics that the grant applies to: exact names, prefixes followed by `*`, or `*` for all.
      */
@@ -4465,7 +4465,7 @@ export type AccessAsk = {
     /**
      * The action to check.
      */
-    action: 'describe' | 'read' | 'write' | 'create' | 'alter' | 'delete' | 'consume' | 'monitor' | 'operate' | 'access' | 'push';
+    action: 'describe' | 'read' | 'write' | 'create' | 'alter' | 'delete' | 'consume' | 'monitor' | 'operate' | 'access' | 'push' | 'work';
     /**
      * Topic to check the action on.
      */

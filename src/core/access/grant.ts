@@ -8,11 +8,11 @@
 import { isInternalName, isValidResourceName } from '../base/index.ts'
 
 export const TOPIC_ACTIONS = ['describe', 'read', 'write', 'create', 'alter', 'delete', 'push'] as const
-export const GROUP_ACTIONS = ['describe', 'consume', 'alter', 'delete'] as const
+export const GROUP_ACTIONS = ['describe', 'consume', 'alter', 'delete', 'work'] as const
 export const CLUSTER_ACTIONS = ['monitor', 'operate', 'access'] as const
 export const ACTIONS = [
   ...(['describe', 'read', 'write', 'create', 'alter', 'delete'] as const),
-  ...(['consume', 'monitor', 'operate', 'access', 'push'] as const),
+  ...(['consume', 'monitor', 'operate', 'access', 'push', 'work'] as const),
 ]
 
 export type Action = (typeof ACTIONS)[number]
@@ -33,9 +33,11 @@ export const GRANT_PATTERNS_MAX = 256
 
 /**
  * Full permissions. The admin key from the key file has them. If the cluster does not require authentication, every
- * client has them.
+ * client has them. They omit `work`, which `consume` implies and older brokers cannot read.
  */
-export const ALL_GRANTS: readonly Grant[] = [{ actions: ACTIONS, topics: ['*'], groups: ['*'], cluster: true }]
+export const ALL_GRANTS: readonly Grant[] = [
+  { actions: ACTIONS.filter((action) => action !== 'work'), topics: ['*'], groups: ['*'], cluster: true },
+]
 
 export function isTopicActionAllowed(grants: readonly Grant[], action: TopicAction, topic: string): boolean {
   if (isInternalName(topic)) return isClusterActionAllowed(grants, 'operate')
@@ -59,8 +61,9 @@ export function isAllowedOnAnyTopic(grants: readonly Grant[], action: TopicActio
   return grants.some(({ actions, topics = [] }) => topics.length > 0 && covers(actions, action, TOPIC_ACTIONS))
 }
 
-/** Returns true if `actions` include `action`. Any action on a topic or group implies `describe`. */
+/** Returns true if `actions` include `action`. Any action on a topic or group implies `describe`, and `consume` implies `work`. */
 function covers(actions: readonly Action[], action: Action, resourceActions: readonly Action[]): boolean {
+  if (action === 'work' && actions.includes('consume')) return true
   return (
     actions.includes(action) || (action === 'describe' && actions.some((granted) => resourceActions.includes(granted)))
   )

@@ -21,4 +21,4 @@ export {
   type TopicAction,
 } from './grant.ts'
 export { isQuota, type Quota, QUOTA_MAX } from './quota.ts'
-export { KEY_ROLES, type KeyRoleName, type RoleGrant } from './key-roles.ts'
+export { KEY_ROLES, type KeyRoleName, type RoleResources } from './key-roles.ts'

@@ -1,47 +1,87 @@
-// The roles of `naru key create --role`. A role is only a shorthand: the broker stores the grants that it expands to.
+// The roles that the CLI and the console offer for API keys. A role is only a shorthand: the broker stores the grants
+// that it expands to.
+
+import type { Grant } from './grant.ts'
 
 /** The resources of a key, by the name of the option that lists them. */
-export type RoleResources = Readonly<Record<'topics' | 'groups' | 'outputTopics', readonly string[]>>
-
-export interface RoleGrant {
-  readonly actions: readonly string[]
-  readonly topics?: readonly string[]
-  readonly groups?: readonly string[]
-}
+export type RoleResources = Readonly<Record<'topics' | 'groups' | 'outputTopics' | 'resultsTopics', readonly string[]>>
 
 interface KeyRole {
+  readonly about: string
   /** The resources that the role requires. It accepts no others. */
   readonly needs: readonly (keyof RoleResources)[]
   /** Set if the role derives other names from its resources, which therefore cannot be prefixes. */
   readonly needsExactNames?: true
-  readonly grants: (resources: RoleResources) => RoleGrant[]
+  readonly grants: (resources: RoleResources) => Grant[]
 }
 
-export type KeyRoleName = 'producer' | 'consumer' | 'worker' | 'transform'
+export type KeyRoleName =
+  'producer' | 'consumer' | 'worker' | 'transform' | 'reader' | 'requester' | 'handler' | 'deployer'
 
 export const KEY_ROLES: Readonly<Record<KeyRoleName, KeyRole>> = {
-  producer: { needs: ['topics'], grants: ({ topics }) => [{ actions: ['write'], topics }] },
-  consumer: { needs: ['topics', 'groups'], grants: consumerGrants },
+  producer: {
+    about: 'write to existing topics',
+    needs: ['topics'],
+    grants: ({ topics }) => [{ actions: ['write'], topics }],
+  },
+  consumer: { about: 'read topics in a consumer group', needs: ['topics', 'groups'], grants: consumerGrants },
   worker: {
+    about: 'create a queue and process its jobs',
     needs: ['topics', 'groups'],
     needsExactNames: true,
-    grants: (resources) => [...consumerGrants(resources), deadLetterGrant(resources)],
+    grants: (resources) => [...consumerGrants(resources), ...deadLetterGrants(resources)],
   },
   transform: {
+    about: 'consume topics and write to others',
     needs: ['topics', 'groups', 'outputTopics'],
     grants: (resources) => [...consumerGrants(resources), { actions: ['write'], topics: resources.outputTopics }],
   },
+  reader: {
+    about: 'read topics and create tickets',
+    needs: ['topics'],
+    grants: ({ topics }) => [{ actions: ['read'], topics }],
+  },
+  requester: {
+    about: 'send jobs and wait for their results',
+    needs: ['topics', 'resultsTopics'],
+    grants: ({ topics, resultsTopics }) => [
+      { actions: ['write'], topics },
+      { actions: ['read'], topics: resultsTopics },
+    ],
+  },
+  handler: {
+    about: 'process jobs without changing the queue',
+    needs: ['topics', 'groups'],
+    grants: ({ topics, groups }) => [
+      { actions: ['read'], topics },
+      { actions: ['work'], groups },
+    ],
+  },
+  deployer: {
+    about: 'run naru apply',
+    needs: ['topics', 'groups'],
+    grants: (resources) => [
+      { actions: ['read', 'write', 'create', 'alter', 'push'], topics: resources.topics },
+      { actions: ['consume'], groups: resources.groups },
+      ...deadLetterGrants(resources),
+    ],
+  },
 }
 
-function consumerGrants({ topics, groups }: RoleResources): RoleGrant[] {
+function consumerGrants({ topics, groups }: RoleResources): Grant[] {
   return [
     { actions: ['read'], topics },
     { actions: ['consume'], groups },
   ]
 }
 
-/** Returns the grant without which a queue that the key creates has no dead-letter topic. */
-function deadLetterGrant({ topics, groups }: RoleResources): RoleGrant {
-  const deadLetterTopics = topics.flatMap((topic) => groups.map((queue) => `${topic}.${queue}.dead`))
-  return { actions: ['write', 'create'], topics: deadLetterTopics }
+/**
+ * Returns the grant without which a queue that the key creates has no dead-letter topic. A topic prefix is skipped,
+ * because it also matches its dead-letter topics.
+ */
+function deadLetterGrants({ topics, groups }: RoleResources): Grant[] {
+  const deadLetterTopics = topics
+    .filter((topic) => !topic.endsWith('*'))
+    .flatMap((topic) => groups.map((queue) => `${topic}.${queue}${queue.endsWith('*') ? '' : '.dead'}`))
+  return deadLetterTopics.length === 0 ? [] : [{ actions: ['write', 'create'], topics: deadLetterTopics }]
 }

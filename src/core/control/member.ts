@@ -4,6 +4,7 @@
 import {
   type AccessCommand,
   type AccessReply,
+  featureLevelOfGrants,
   BROKER_SESSION_TIMEOUT_MS,
   type OperatorCommand,
   type OperatorReply,
@@ -194,7 +195,11 @@ export class ClusterMember {
   }
 
   /** Submits a change to API keys or the access mode to the controller. */
-  changeAccess(command: AccessCommand): Promise<AccessReply | MetadataRefusal> {
+  async changeAccess(command: AccessCommand): Promise<AccessReply | MetadataRefusal> {
+    // An older controller cannot decode a grant with a newer action.
+    const level = featureLevelOfGrants(command)
+    if (this.#deps.metadata.image.featureLevel < level) await this.catchUp()
+    if (this.#deps.metadata.image.featureLevel < level) return { kind: 'access-refused', why: 'level-too-low' }
     return this.forwarding.submit(command)
   }
 

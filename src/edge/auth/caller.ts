@@ -274,7 +274,8 @@ export class AuthenticatedCaller implements ResourceOwner {
   }
 
   groupRefusal(action: GroupAction, group: string): Problem | null {
-    return this.mayOnGroup(action, group) ? null : this.refusal(action, { group })
+    // Errors name `consume`, which implies `work` and can be granted at every feature level.
+    return this.mayOnGroup(action, group) ? null : this.refusal(action === 'work' ? 'consume' : action, { group })
   }
 
   /**

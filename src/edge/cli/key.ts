@@ -4,7 +4,7 @@
 import { fchmodSync, fstatSync, fsyncSync } from 'node:fs'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { KeyList, KeyRemoved, KeyResources, NewKey } from '../../../openapi/client/types.gen.ts'
-import { KEY_ROLES, type KeyRoleName, type RoleGrant } from '../../core/access/index.ts'
+import { type Grant, KEY_ROLES, type KeyRoleName } from '../../core/access/index.ts'
 import { generateApiKey } from '../auth/index.ts'
 import { cryptoRandom } from '../host/index.ts'
 import type { ApiKeyView, WhoAmIView } from '../wire/index.ts'
@@ -22,6 +22,8 @@ interface GrantOptions {
   role?: KeyRoleName
   actions?: readonly string[]
   outputTopics?: readonly string[]
+  resultsTopics?: readonly string[]
+  grant?: readonly Grant[]
   topics?: readonly string[]
   groups?: readonly string[]
   cluster?: true
@@ -29,10 +31,12 @@ interface GrantOptions {
   sqs?: true
 }
 
+const ROLE_NAMES = Object.keys(KEY_ROLES) as KeyRoleName[]
 const RESOURCE_OPTIONS = [
   ['topics', '--topics', 'the names of its topics'],
   ['groups', '--groups', 'the name of its consumer group or queue'],
   ['outputTopics', '--output-topics', 'the topics that it writes to'],
+  ['resultsTopics', '--results-topics', 'the topics that store the results of its jobs'],
 ] as const
 
 const FILE_MODE = 0o600
@@ -52,7 +56,7 @@ export function addKeyCommand(program: Command): void {
   sub('create <name>', 'create an API key and print its secret, which cannot be retrieved later')
     .addOption(
       new Option('--role <role>', 'allow only what this kind of program needs, instead of --actions')
-        .choices(Object.keys(KEY_ROLES))
+        .choices(ROLE_NAMES)
         .conflicts(['actions', 'cluster']),
     )
     .option('--actions <names>', 'comma-separated actions to allow, such as read,write,create', parseCommaList)
@@ -67,6 +71,8 @@ export function addKeyCommand(program: Command): void {
       parseCommaList,
     )
     .option('--output-topics <patterns>', 'the topics that a key with --role transform writes to', parseCommaList)
+    .option('--results-topics <patterns>', 'the topics that a key with --role requester reads', parseCommaList)
+    .option('--grant <role:names>', 'add a role on its own resources, as listed below; repeatable', parseGrantOption)
     .option(
       '--cluster',
       'apply --actions to the cluster as a whole; required for the actions "monitor", "operate" and "access"',
@@ -79,12 +85,14 @@ export function addKeyCommand(program: Command): void {
     .option('--sqs', 'let the key sign SQS requests, with its id as the access key id')
     .addHelpText(
       'after',
-      '\nExamples:\n  naru key create mailer --role worker --topics mail --groups send > mailer.key\n' +
+      `\nRoles:\n${formatRoles()}` +
+        '\nExamples:\n  naru key create mailer --role worker --topics mail --groups send > mailer.key\n' +
+        '  naru key create pay --grant handler:orders:pay --grant producer:mail > pay.key\n' +
         '  naru key create shop --actions read,write --topics "orders,logs.*" > shop.key',
     )
     .action(async (name: string, options: KeyOptions & GrantOptions) => {
-      const { role, quota } = options
-      const grants = role === undefined ? [grantOfActions(options)] : grantsOfRole(role, options)
+      const { role, quota, grant = [] } = options
+      const grants = [...(role === undefined ? grantsOfActions(options) : grantsOfRole(role, options)), ...grant]
       failIfTerminal()
       const remote = new ApiClient(options)
       const created = await remote.call<NewKey>('POST', '/v1/keys', {
@@ -151,15 +159,46 @@ function formatResources({ pushQueues, webhooks, keys, isComplete }: KeyResource
   )
 }
 
-function grantOfActions({ actions, topics, groups, cluster, outputTopics }: GrantOptions): object {
-  if (actions === undefined) throw new UsageError('pass --role or --actions to say what the key may do')
-  if (outputTopics !== undefined) throw new UsageError('--output-topics requires --role transform')
-  return { actions, topics, groups, cluster }
+function formatRoleUsage(role: KeyRoleName): string {
+  return [role, ...KEY_ROLES[role].needs.map((resource) => resource.replace('Topics', '').toUpperCase())].join(':')
 }
 
-function grantsOfRole(role: KeyRoleName, { topics = [], groups = [], outputTopics = [] }: GrantOptions): RoleGrant[] {
+function formatRoles(): string {
+  return ROLE_NAMES.map((role) => `  ${formatRoleUsage(role).padEnd(32)}${KEY_ROLES[role].about}\n`).join('')
+}
+
+function parseGrantOption(text: string, earlier: readonly Grant[] = []): Grant[] {
+  const [name, ...lists] = text.split(':')
+  const role = ROLE_NAMES.find((known) => known === name)
+  if (role === undefined) throw new InvalidArgumentError(`The roles are ${ROLE_NAMES.join(', ')}.`)
+  const { needs } = KEY_ROLES[role]
+  if (lists.length !== needs.length) throw new InvalidArgumentError(`Expected ${formatRoleUsage(role)}.`)
+  const resources = Object.fromEntries(needs.map((resource, at) => [resource, parseCommaList(lists[at])]))
+  return [...earlier, ...grantsOfRole(role, resources)]
+}
+
+function grantsOfActions({
+  actions,
+  topics,
+  groups,
+  cluster,
+  outputTopics,
+  resultsTopics,
+  grant,
+}: GrantOptions): object[] {
+  if (resultsTopics !== undefined) throw new UsageError('--results-topics requires --role requester')
+  if (grant !== undefined && (actions ?? topics ?? groups ?? cluster ?? outputTopics) === undefined) return []
+  if (actions === undefined) throw new UsageError('pass --role or --actions to say what the key may do')
+  if (outputTopics !== undefined) throw new UsageError('--output-topics requires --role transform')
+  return [{ actions, topics, groups, cluster }]
+}
+
+function grantsOfRole(
+  role: KeyRoleName,
+  { topics = [], groups = [], outputTopics = [], resultsTopics = [] }: GrantOptions,
+): Grant[] {
   const { needs, needsExactNames, grants } = KEY_ROLES[role]
-  const resources = { topics, groups, outputTopics }
+  const resources = { topics, groups, outputTopics, resultsTopics }
   for (const [resource, flag, meaning] of RESOURCE_OPTIONS) {
     const names = resources[resource]
     if (needs.includes(resource) && names.length === 0)

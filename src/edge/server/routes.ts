@@ -64,7 +64,7 @@ type RouteBinding = Omit<Route, 'method' | 'path' | 'operation'>
 const READS_TOPIC = [['read', 'topic']] as const
 const CONSUMES_QUEUE = [
   ['read', 'topic'],
-  ['consume', 'queue'],
+  ['work', 'queue'],
 ] as const
 const READS_TOPICS = [['read', 'topics']] as const
 const WRITES = [['write', 'topic']] as const

@@ -11,7 +11,7 @@ export interface RequestedPermission {
 
 const ACTIONS_BY_RESOURCE = {
   topic: ['describe', 'read', 'write', 'create', 'alter', 'delete', 'push'],
-  group: ['describe', 'consume', 'alter', 'delete'],
+  group: ['describe', 'consume', 'alter', 'delete', 'work'],
   cluster: ['monitor', 'operate', 'access'],
 }
 
@@ -22,7 +22,7 @@ export function isAllowedByReference(grants: readonly Grant[], { action, on, nam
   for (const grant of grants) {
     for (const granted of grant.actions) {
       if (!ACTIONS_BY_RESOURCE[on].includes(granted)) continue
-      if (granted !== action && action !== 'describe') continue
+      if (granted !== action && action !== 'describe' && !(granted === 'consume' && action === 'work')) continue
       if (on === 'cluster') {
         if (grant.cluster === true && granted === action) return true
         continue

@@ -3,7 +3,7 @@ import { ACTIONS, type Grant } from '../../../src/core/access/index.ts'
 import { ADMIN_PRINCIPAL, ANONYMOUS_PRINCIPAL, type AccessCommand } from '../../../src/core/cluster/index.ts'
 import { ClusterMachineRig, serializeClusterImage } from './cluster-bench.ts'
 
-const LEVEL_3_ACTIONS = ACTIONS.filter((action) => action !== 'push')
+const LEVEL_3_ACTIONS = ACTIONS.filter((action) => action !== 'push' && action !== 'work')
 const ADMIN_GRANTS: readonly Grant[] = [{ actions: LEVEL_3_ACTIONS, topics: ['*'], groups: ['*'], cluster: true }]
 const READER_GRANTS: readonly Grant[] = [{ actions: ['read'], topics: ['orders'] }]
 const hash = (letter: string): string => letter.repeat(64)
@@ -34,9 +34,13 @@ test('creating an API key is rejected and writes no metadata if the cluster feat
   expect(bench.writes).toBe(0)
 })
 
-test('a grant with the push action is rejected below feature level 6', () => {
+test.each([
+  ['push', 6],
+  ['work', 8],
+] as const)('a grant with the %s action is rejected below feature level %i', (action, level) => {
   const bench = createBenchAtLevel3()
-  const grants: readonly Grant[] = [{ actions: ['push'], topics: ['orders'] }]
+  bench.put({ kind: 'feature-level-raised', level: level - 1, raisedAt: 0 })
+  const grants: readonly Grant[] = [{ actions: [action], topics: ['orders'], groups: ['mail'] }]
   const by = ANONYMOUS_PRINCIPAL
   bench.submit(createKeyCommand('a', READER_GRANTS, by))
   const commands: AccessCommand[] = [
@@ -46,7 +50,7 @@ test('a grant with the push action is rejected below feature level 6', () => {
   ]
   for (const command of commands)
     expect(bench.submit(command)).toEqual({ kind: 'access-refused', why: 'level-too-low' })
-  bench.put({ kind: 'feature-level-raised', level: 6, raisedAt: 0 })
+  bench.put({ kind: 'feature-level-raised', level, raisedAt: 0 })
   expect(commands.map((command) => bench.submit(command).kind)).toEqual(['key', 'key', 'access'])
 })
 

@@ -1,8 +1,9 @@
 // Tests that each role of `naru key create` has the documented grants, and that they are sufficient and minimal.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { KEY_ROLES, type KeyRoleName, type RoleGrant } from '../../../src/core/access/index.ts'
+import { KEY_ROLES, type KeyRoleName, type Grant } from '../../../src/core/access/index.ts'
 import { SecuredBrokers } from '../../client/contract/harness.ts'
 import { createScratchFolder, runCli } from '../../support/broker-process.ts'
 import { readMarkedDocSection } from '../../support/doc-examples.ts'
@@ -56,13 +57,38 @@ const PROGRAMS: Record<KeyRoleName, (call: ReturnType<typeof callerWith>, name: 
     const offsets = { group: name, member: 'm', generation, cursor }
     await call('POST', '/records', { records: [{ topic: 'output', value: 1 }], offsets })
   },
+  async reader(call, name) {
+    await call('GET', `/topics/${name}/records`)
+    await call('POST', '/tickets', { topics: [name] })
+  },
+  async requester(call, name) {
+    await callerWith(brokers.adminKey)('PUT', '/topics/results', { config: { keyIndex: 'on' } })
+    await call('POST', `/topics/${name}/records`, { value: 1 })
+    await call('GET', '/topics/results/keys')
+  },
+  async handler(call, name) {
+    const queue = `/topics/${name}/queues/${name}`
+    await callerWith(brokers.adminKey)('PUT', queue, {})
+    const receipts = [(await call('POST', `${queue}/receive?wait=30s`)).records[0].receipt]
+    await call('POST', `${queue}/extend`, { receipts })
+    await call('POST', `${queue}/ack`, { receipts })
+    expect(await call('PUT', queue, { attemptsMax: 1 }).catch(String)).toStartWith('Error: 403')
+    expect(await call('PUT', `/groups/${name}/members/m`, { topics: [name] }).catch(String)).toStartWith('Error: 403')
+  },
+  async deployer(call, name) {
+    await call('PUT', `/topics/${name}`, {})
+    await call('PUT', `/topics/${name}/webhooks/w`, {})
+    await call('PUT', `/topics/${name}/queues/${name}`, { push: null })
+  },
 }
 
-async function runProgram(role: KeyRoleName, name: string, narrow: (grants: RoleGrant[]) => RoleGrant[]) {
+async function runProgram(role: KeyRoleName, name: string, narrow: (grants: Grant[]) => Grant[]) {
   const admin = callerWith(brokers.adminKey)
   await admin('PUT', '/topics/output', {})
   await admin('POST', `/topics/${name}/records`, { value: 0 })
-  const grants = narrow(KEY_ROLES[role].grants({ topics: [name], groups: [name], outputTopics: ['output'] }))
+  const grants = narrow(
+    KEY_ROLES[role].grants({ topics: [name], groups: [name], outputTopics: ['output'], resultsTopics: ['results'] }),
+  )
   const unrelated = { actions: ['describe'], topics: ['unrelated'] }
   const { key } = await admin('POST', '/keys', { name, grants: [...grants, unrelated] })
   return PROGRAMS[role](callerWith(key), name).then(() => 'succeeded', String)
@@ -70,9 +96,11 @@ async function runProgram(role: KeyRoleName, name: string, narrow: (grants: Role
 
 test.each(ROLES)('a %s succeeds with the grants of its role, and fails without any one action', async (role) => {
   expect(await runProgram(role, role, (grants) => grants)).toBe('succeeded')
-  const eachAction = (grants: RoleGrant[]) =>
+  const eachAction = (grants: Grant[]) =>
     grants.flatMap((grant) => grant.actions.map((action) => ({ ...grant, actions: [action] })))
-  const { length } = eachAction(KEY_ROLES[role].grants({ topics: [], groups: [], outputTopics: [] }))
+  const { length } = eachAction(
+    KEY_ROLES[role].grants({ topics: ['t'], groups: ['g'], outputTopics: [], resultsTopics: [] }),
+  )
   for (let at = 0; at < length; at++) {
     const result = await runProgram(role, `${role}-${at}`, (grants) => eachAction(grants).toSpliced(at, 1))
     expect(result).toMatch(/^Error: (403 |warning: The queue has no dead-letter topic)/)
@@ -87,7 +115,21 @@ test('each role creates a key with the grants that the security page lists', asy
   for (const [, , role, grants] of rows) expect(new RegExp(`listed-${role} +(.*)`).exec(out)?.[1]).toBe(grants)
 })
 
+test('a key with several roles runs naru work on one topic and writes only to another', async () => {
+  await callerWith(brokers.adminKey)('PUT', '/topics/in/queues/q', {})
+  for (const topic of ['in', 'out'])
+    await callerWith(brokers.adminKey)('POST', `/topics/${topic}/records`, { value: 'job' })
+  const key = (await naru('key create both --grant handler:in:q --grant producer:out')).out.trim()
+  await callerWith(key)('POST', '/topics/out/records', { value: 1 })
+  expect(await callerWith(key)('POST', '/topics/in/records', { value: 1 }).catch(String)).toStartWith('Error: 403')
+  const file = join(folder, 'both.key')
+  writeFileSync(file, key, { mode: 0o600 })
+  const work = ['work', 'in', '--queue', 'q', '--server', brokers.urls[0], '--key-file', file]
+  expect((await runCli([...work, '--', 'sh', '-c', 'cat; kill $PPID'])).out).toContain('job')
+})
+
 test.each([
+  ['--grant handler:a', 'Expected handler:TOPICS:GROUPS'],
   ['--topics a', 'pass --role or --actions'],
   ['--role worker --topics a', 'requires --groups with the name of its consumer group or queue'],
   ['--role worker --topics a* --groups b', 'requires exact names in --topics'],

@@ -321,6 +321,15 @@ test('the console aborts an open transaction once the user types its name, and c
   })
   await page.keyboard.press('Escape')
   await page.getByText('read, consume on topics orders and groups *').waitFor()
+
+  await page.getByRole('button', { name: 'New API key' }).click()
+  await dialog.getByLabel('Name', { exact: true }).fill('the mailer')
+  await dialog.getByRole('combobox').selectOption('handler')
+  await dialog.getByRole('textbox', { name: /^Queues/ }).fill('send')
+  await dialog.getByRole('button', { name: 'Create key' }).click()
+  await page.getByLabel('API key', { exact: true }).waitFor()
+  await page.keyboard.press('Escape')
+  await page.getByText('work on groups send').waitFor()
 })
 
 test('the console creates a schedule and delivers its record when the user clicks "Run now"', async () => {

@@ -138,14 +138,14 @@ export class SqsCall {
   }
 
   /** Returns the error if the caller lacks a permission on the queue. `consume` includes `read`. */
-  refusalOf(action: TopicAction | 'consume', name: string): Problem | null {
+  refusalOf(action: TopicAction | 'consume' | 'work', name: string): Problem | null {
     const { caller } = this
-    if (action !== 'consume') return caller.topicsRefusal(action, [name])
-    return caller.topicsRefusal('read', [name]) ?? caller.groupRefusal('consume', name)
+    if (action !== 'consume' && action !== 'work') return caller.topicsRefusal(action, [name])
+    return caller.topicsRefusal('read', [name]) ?? caller.groupRefusal(action, name)
   }
 
   /** Throws unless the caller has the permission, which another broker may have just granted. */
-  async authorize(action: TopicAction | 'consume', name: string): Promise<void> {
+  async authorize(action: TopicAction | 'consume' | 'work', name: string): Promise<void> {
     if (this.refusalOf(action, name) === null) return
     await this.retry(true, async () => {
       if (!this.broker.isStandalone) await this.deps.data.authenticator.awaitLatestAccess()
@@ -154,7 +154,11 @@ export class SqsCall {
   }
 
   /** Returns the queue in the last segment of `QueueUrl`. The permission is checked first, so that nothing is revealed. */
-  async openQueue(parameters: RequestParameters, action: TopicAction | 'consume', isFresh = false): Promise<SqsQueue> {
+  async openQueue(
+    parameters: RequestParameters,
+    action: TopicAction | 'consume' | 'work',
+    isFresh = false,
+  ): Promise<SqsQueue> {
     const url = parameters.requiredString('QueueUrl')
     const end = url.endsWith('/') ? url.length - 1 : url.length
     const name = url.slice(url.lastIndexOf('/', end - 1) + 1, end)
@@ -164,7 +168,7 @@ export class SqsCall {
   }
 
   /** If `isFresh` is set, the result includes every change that any broker has acknowledged. */
-  async findQueue(name: string, action: TopicAction | 'consume', isFresh = false): Promise<SqsQueue | null> {
+  async findQueue(name: string, action: TopicAction | 'consume' | 'work', isFresh = false): Promise<SqsQueue | null> {
     if (!/^[\w.-]{1,80}$/.test(name)) return null
     this.queueName ||= name
     await this.authorize(action, name)

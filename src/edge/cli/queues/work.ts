@@ -10,7 +10,7 @@ import { type Job, type QueueAddress, NonRetryableError, StopWorkerError, Worker
 import { escapeControlChars, limits } from '../../../core/base/index.ts'
 import { isSignalIgnored } from '../../host/index.ts'
 import { CommandError, exitCodeForSignal, warn } from '../output.ts'
-import { ApiClient, type ApiClientOptions } from '../api-client.ts'
+import { ApiClient, BrokerResponseError, type ApiClientOptions } from '../api-client.ts'
 import { parseDurationOption } from '../duration.ts'
 import { addConnectionOptions } from '../remote-command.ts'
 import { type JobCommand, runJobCommand, ShutdownError } from './job-command.ts'
@@ -119,7 +119,11 @@ async function work(topic: string, argv: string[], options: WorkOptions): Promis
   const remote = new ApiClient(options)
   for (const address of queues) {
     const path = queuePath(address.topic, address.queue)
-    const { warnings = [] } = await remote.call<{ warnings?: string[] }>('PUT', path, {})
+    const { warnings = [] } = await remote.call<{ warnings?: string[] }>('PUT', path, {}).catch((error: unknown) => {
+      // A key with only the `work` permission cannot create the queue, but can use an existing one.
+      if (!(error instanceof BrokerResponseError && error.code === 'not-allowed')) throw error
+      return remote.call<{ warnings?: string[] }>('GET', path).catch(() => Promise.reject(error))
+    })
     for (const warning of warnings) warn(escapeControlChars(warning))
   }
   const worker = new Worker({

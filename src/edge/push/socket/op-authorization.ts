@@ -37,7 +37,7 @@ const authorizers: { readonly [Name in ClientOp['op']]: OpAuthorizer<Name> } = {
       (filter instanceof Problem ? filter : null)
     )
   },
-  receive: (caller, { topic, queue }) => caller.topicsRefusal('read', [topic]) ?? caller.groupRefusal('consume', queue),
+  receive: (caller, { topic, queue }) => caller.topicsRefusal('read', [topic]) ?? caller.groupRefusal('work', queue),
   ack: alwaysAllow,
   nack: alwaysAllow,
   postpone: alwaysAllow,

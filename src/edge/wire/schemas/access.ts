@@ -19,8 +19,9 @@ const GrantSchema = z
       .max(ACTIONS.length)
       .describe(
         'Actions that the grant allows. Topic actions are `describe`, `read`, `write`, `create`, `alter`, ' +
-          '`delete` and `push`. Group actions are `describe`, `consume`, `alter` and `delete`. The queue action is ' +
-          '`consume`. Cluster actions are `monitor`, `operate` and `access`.',
+          '`delete` and `push`. Group actions are `describe`, `consume`, `alter` and `delete`. Queue actions are ' +
+          '`work`, to receive and settle jobs, and `consume`, which also allows creating and changing the queue. ' +
+          'Cluster actions are `monitor`, `operate` and `access`.',
       ),
     topics: Patterns.optional(),
     groups: Patterns.optional().describe(

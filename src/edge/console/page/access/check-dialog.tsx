@@ -12,7 +12,7 @@ const CHECK_PATH = 'v1/access/check'
 /** The actions that can be checked, each followed by its resource type. */
 const OPERATIONS = [
   ...['read', 'write', 'describe', 'create', 'alter', 'delete', 'push'].map((action) => `${action} topic`),
-  ...['consume', 'describe', 'alter', 'delete'].map((action) => `${action} group`),
+  ...['consume', 'work', 'describe', 'alter', 'delete'].map((action) => `${action} group`),
   ...['monitor', 'operate', 'access'].map((action) => `${action} cluster`),
 ]
 

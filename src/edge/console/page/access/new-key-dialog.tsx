@@ -3,6 +3,7 @@
 
 import { useState } from 'preact/hooks'
 import type { Grant, NewKey } from '../../../../../openapi/client/types.gen.ts'
+import { KEY_ROLES, type KeyRoleName, type RoleResources } from '../../../../core/access/index.ts'
 import { FULL_ACCESS_GRANTS } from '../api/access.ts'
 import { sendJson } from '../api/request.ts'
 import { buildJsonCurlCommand } from '../api/curl.ts'
@@ -19,6 +20,13 @@ const ROLE_LABELS: Readonly<Record<Role, string>> = {
   everything: 'Admin: full access, including key management',
 }
 
+const RESOURCE_LABELS: Readonly<Record<keyof RoleResources, string>> = {
+  topics: 'Topics',
+  groups: 'Queues or consumer groups',
+  outputTopics: 'Output topics',
+  resultsTopics: 'Results topics',
+}
+
 interface NewKeyDialogProps {
   readonly onClose: () => void
   readonly onCreated: (key: NewKey) => void
@@ -26,15 +34,25 @@ interface NewKeyDialogProps {
 
 export function NewKeyDialog({ onClose, onCreated }: NewKeyDialogProps) {
   const [name, setName] = useState('')
-  const [purpose, setPurpose] = useState<Role>('consume')
-  const [topics, setTopics] = useState('*')
+  const [purpose, setPurpose] = useState<Role | KeyRoleName>('consume')
+  const [texts, setTexts] = useState({ topics: '*', groups: '', outputTopics: '', resultsTopics: '' })
+  const namesOf = (resource: keyof RoleResources): string[] => texts[resource].split(/[\s,]+/).filter(Boolean)
+  const topics = namesOf('topics')
+  const serviceRole = purpose in KEY_ROLES ? KEY_ROLES[purpose as KeyRoleName] : null
+  const resources = {
+    topics,
+    groups: namesOf('groups'),
+    outputTopics: namesOf('outputTopics'),
+    resultsTopics: namesOf('resultsTopics'),
+  }
   const body = {
     name,
-    grants: grantsFor(purpose, topics.split(/[\s,]+/).filter(Boolean)),
+    grants: serviceRole?.grants(resources) ?? grantsFor(purpose as Role, topics),
     ...(purpose === 'sqs' && { sqs: true }),
   }
   const submit = async (): Promise<void> => onCreated(await sendJson('POST', 'v1/keys', body))
   const isForTopics = purpose === 'produce' || purpose === 'consume' || purpose === 'both' || purpose === 'sqs'
+  const needs = serviceRole?.needs ?? (isForTopics ? (['topics'] as const) : [])
   return (
     <FormDialog
       title="New API key"
@@ -56,29 +74,46 @@ export function NewKeyDialog({ onClose, onCreated }: NewKeyDialogProps) {
       </label>
       <label>
         Role
-        <select value={purpose} onChange={({ currentTarget }) => setPurpose(currentTarget.value as Role)}>
-          {Object.entries(ROLE_LABELS).map(([one, words]) => (
-            <option key={one} value={one}>
-              {words}
-            </option>
-          ))}
+        <select value={purpose} onChange={({ currentTarget }) => setPurpose(currentTarget.value as Role | KeyRoleName)}>
+          <optgroup label="One service">
+            {Object.entries(KEY_ROLES).map(([role, { about }]) => (
+              <option key={role} value={role}>
+                {role}: {about}
+              </option>
+            ))}
+          </optgroup>
+          <optgroup label="Broad access">
+            {Object.entries(ROLE_LABELS).map(([one, words]) => (
+              <option key={one} value={one}>
+                {words}
+              </option>
+            ))}
+          </optgroup>
         </select>
       </label>
-      {isForTopics && (
-        <label>
-          Topics
+      {needs.map((resource) => (
+        <label key={resource}>
+          {RESOURCE_LABELS[resource]}
           <input
             required
             autocomplete="off"
             spellcheck={false}
-            value={topics}
-            onInput={({ currentTarget }) => setTopics(currentTarget.value)}
+            pattern={serviceRole?.needsExactNames ? '[^*]+' : '.+'}
+            value={texts[resource]}
+            onInput={({ currentTarget }) => setTexts({ ...texts, [resource]: currentTarget.value })}
           />
           <small class="hint">
-            Separate topic names with commas. A trailing <code>*</code> matches a prefix, as in <code>logs.*</code>.
+            Separate names with commas.{' '}
+            {serviceRole?.needsExactNames ? (
+              'This role needs exact names.'
+            ) : (
+              <>
+                A trailing <code>*</code> matches a prefix, as in <code>logs.*</code>.
+              </>
+            )}
           </small>
         </label>
-      )}
+      ))}
     </FormDialog>
   )
 }
