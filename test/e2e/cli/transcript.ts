@@ -85,6 +85,8 @@ const OTHER_COMMANDS = [
   'naru webhook rejections jobs shop',
   'naru webhook rotate jobs shop --overlap 1h',
   'naru webhook delete jobs shop',
+  'naru export orders | tee naru.yaml',
+  'naru apply naru.yaml --dry-run',
   'naru transaction abort 1-2-3',
   'naru group delete billing --yes',
   'naru key new | wc -l',
