@@ -92,6 +92,13 @@ test('deletes a queue only with --prune and --yes, and leaves undeclared topics 
   expect(await broker.call('GET', '/v1/topics/a/queues')).toMatchObject({ queues: [] })
 })
 
+test('resizes a topic once when its partition count changes', async () => {
+  await broker.call('PUT', '/v1/topics/wide', { partitions: 3 })
+  const manifest = 'topics: {wide: {partitions: 2}}'
+  expect(await apply(manifest)).toMatchObject({ code: 0, out: '~ topic wide\n    partitions: 3 -> 2\n' })
+  expect(await apply(manifest, ['--dry-run'])).toMatchObject({ code: 0, out: '' })
+})
+
 test('applies a changed secret and keeps the URL of the webhook', async () => {
   const manifest = 'topics: {events: {webhooks: {w: {verify: {scheme: github, secret: {env: SECRET}}}}}}'
   await apply(manifest, ['--secrets-dir', folder], { SECRET: 'old' })
