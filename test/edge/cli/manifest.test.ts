@@ -23,6 +23,8 @@ test.each([
   ['queues: {a b: {}}', 'topics/t/queues/a b: a name must have'],
   ['queues: {q: {}, q: {}}', 'line 3, column 21: Map keys must be unique'],
   ['config: {retentionMs: 7d}', 'topics/t/config/retentionMs: must be an integer (ms)'],
+  ['partitions:\u00a01\n    config: {}', 'line 3, column 16: replace this no-break space'],
+  ['partitions: 1\n```', 'line 4, column 1: remove this Markdown code fence'],
   ['partitions: 010', 'plain decimal'],
   ['partitions: !env COUNT', 'Unresolved tag'],
   ['partitions: 1\n---\ntopics: {}', 'one YAML document'],

@@ -7,6 +7,11 @@ import { isRawJson, preserveNumber } from '../exact-json.ts'
 
 const JSON_NUMBER = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/
 const ALIASES_MAX = 10_000
+/** Causes of syntax errors that the parser's messages do not name. */
+const PASTE_MISTAKES = [
+  [/^```/m, 'remove this Markdown code fence'],
+  [/(?<=^ *|:)\u00a0/m, 'replace this no-break space with a normal space'],
+] as const
 const RAW_NUMBER_TAG: ScalarTag = {
   tag: '!number',
   default: true,
@@ -33,6 +38,9 @@ export function parseManifestText(content: Uint8Array, isJson: boolean): ParsedT
   const fail = (offset: number, message: string): never => {
     const { line, col } = lineCounter.linePos(offset)
     throw new SyntaxError(`line ${line}, column ${col}: ${message}`)
+  }
+  for (const [pattern, message] of PASTE_MISTAKES) {
+    if (document.errors.length > 0 && pattern.test(text)) fail(text.search(pattern), message)
   }
   for (const { pos, code, message } of [...document.errors, ...document.warnings])
     fail(pos[0], code === 'MULTIPLE_DOCS' ? 'the file must contain one YAML document' : message.split(': ')[0])
