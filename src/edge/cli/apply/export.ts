@@ -41,7 +41,7 @@ export function buildManifest(resources: readonly Resource[], includesPushUrls: 
   const topics = resources
     .filter(({ kind }) => kind === 'topic')
     .map((topic) => {
-      const { config, ...entry } = toEntry(topic)
+      const { config, ...entry }: Record<string, unknown> = toEntry(topic)
       if (config !== undefined) entry['config'] = config
       for (const kind of RESOURCE_KINDS.slice(1)) {
         const children = byTopic.get(topic.name)!.filter((child) => child.kind === kind)
