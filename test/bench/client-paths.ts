@@ -63,7 +63,6 @@ async function measureRun(world: BenchContext, run: (topic: string) => Promise<v
     busy: cpu / seconds,
     cpuMicros: (cpu * 1e6) / RECORDS,
     syncSeconds: Number.NaN,
-    requestBytes: RECORD_BYTES,
     replyBytes: Number.NaN,
   }
 }

@@ -1,7 +1,7 @@
 // Compares the variants of one benchmark. All variants are warmed up and then measured in interleaved rounds, so that
 // drift in the host's speed affects them equally. Each result is the median over the rounds.
 
-import { type LoadOptions, LoadGenerator, median, percentile } from './load.ts'
+import { type LoadOptions, type LoadRequest, LoadGenerator, median, percentile } from './load.ts'
 import type { ReplyParser } from './reply-reader.ts'
 import { cpuSeconds, MetricsSnapshot, type BenchServer } from './servers.ts'
 
@@ -11,7 +11,7 @@ export interface BenchVariant {
   /** Other brokers that take part in handling the requests. Their CPU time is added to the server's. */
   followers?: readonly BenchServer[]
   connections: number
-  requests: readonly Uint8Array[]
+  requests: readonly LoadRequest[]
   /** Creates the response parser. Defaults to HTTP. */
   reply?: () => ReplyParser
   /** If true, the broker's sync histogram is read before and after each slice. */
@@ -34,7 +34,6 @@ export interface BenchMeasurement {
   cpuMicros: number
   /** Mean duration of a sync, or NaN if it was not measured. */
   syncSeconds: number
-  requestBytes: number
   replyBytes: number
   /** The results of the `--beside` executable, whose slices alternate with these. */
   beside?: BenchMeasurement
@@ -126,7 +125,6 @@ async function measureSlice(variant: BenchVariant, run: LoadGenerator, seconds: 
     cpuMicros: (cpu * 1e6) / sample.requests,
     syncSeconds:
       before === null || after === null ? Number.NaN : MetricsSnapshot.meanBetween(SYNC_METRIC, before, after),
-    requestBytes: variant.requests[0].length,
     replyBytes: sample.bytesIn / sample.requests,
   }
 }
@@ -166,7 +164,6 @@ export function toDeliveryMeasurement(deliveries: number, seconds: number, cpu: 
     busy: cpu / seconds,
     cpuMicros: (cpu * 1e6) / deliveries,
     syncSeconds: Number.NaN,
-    requestBytes: 0,
     replyBytes: 0,
   }
 }
@@ -180,7 +177,6 @@ export function medianMeasurement(slices: readonly BenchMeasurement[]): BenchMea
     busy: of((slice) => slice.busy),
     cpuMicros: of((slice) => slice.cpuMicros),
     syncSeconds: of((slice) => slice.syncSeconds),
-    requestBytes: of((slice) => slice.requestBytes),
     replyBytes: of((slice) => slice.replyBytes),
   }
 }

@@ -4,6 +4,9 @@
 
 import { type ReplyParser, HttpReplyParser } from './reply-reader.ts'
 
+/** An encoded request, or a function that encodes a new one each time. */
+export type LoadRequest = Uint8Array | (() => Uint8Array)
+
 export interface LoadOptions {
   port: number
   connections: number
@@ -11,7 +14,7 @@ export interface LoadOptions {
    * Complete encoded requests, including headers and body. Each connection cycles through all of them from its own
    * starting index.
    */
-  requests: readonly Uint8Array[]
+  requests: readonly LoadRequest[]
   /** Creates the parser that finds response boundaries. Defaults to HTTP. */
   reply?: () => ReplyParser
 }
@@ -123,7 +126,7 @@ class Slice {
 
 /** One load generator connection, with at most one request in flight. */
 class LoadConnection {
-  readonly #requests: readonly Uint8Array[]
+  readonly #requests: readonly LoadRequest[]
   readonly #slice: Slice
   readonly #reply: ReplyParser
   #socket: Bun.Socket<undefined> | null = null
@@ -133,7 +136,7 @@ class LoadConnection {
   #bytes = 0
   #closing = false
 
-  private constructor(requests: readonly Uint8Array[], reply: ReplyParser, first: number, slice: Slice) {
+  private constructor(requests: readonly LoadRequest[], reply: ReplyParser, first: number, slice: Slice) {
     this.#requests = requests
     this.#reply = reply
     this.#next = first
@@ -168,7 +171,8 @@ class LoadConnection {
   }
 
   send(): void {
-    this.#pending = this.#requests[this.#next]
+    const request = this.#requests[this.#next]
+    this.#pending = typeof request === 'function' ? request() : request
     this.#next = (this.#next + 1) % this.#requests.length
     this.#bytes = 0
     this.#sentAt = Bun.nanoseconds()

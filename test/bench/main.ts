@@ -23,7 +23,13 @@ import { benchGroupRestart, benchConsumerGroups, benchIdleGroups } from './group
 import { benchKeyIndex, benchKeyIndexRestart } from './key-paths.ts'
 import { benchLoadGeneratorLimit } from './load-ceiling.ts'
 import { benchOpenConsole, benchMetricsScrape } from './monitoring.ts'
-import { benchBatchProduce, benchJsonProduce, benchManyPartitions, benchSingleRecordProduce } from './produce-paths.ts'
+import {
+  benchBatchProduce,
+  benchJsonProduce,
+  benchManyPartitions,
+  benchRecordKeys,
+  benchSingleRecordProduce,
+} from './produce-paths.ts'
 import { benchValueFormat } from './value-format.ts'
 import { benchIdleSubscribers } from './push-idle.ts'
 import { benchPush } from './push-paths.ts'
@@ -50,6 +56,7 @@ const BASELINE_BENCHMARKS: Record<string, (world: BenchContext) => Promise<Bench
   batches: benchBatchProduce,
   values: benchValueFormat,
   'json-produce': benchJsonProduce,
+  'record-keys': benchRecordKeys,
   'json-fetch': benchJsonFetch,
   stored: benchBatchFetch,
   'socket-produce': benchWebSocketProduce,

@@ -214,3 +214,36 @@ export async function benchManyPartitions(world: BenchContext): Promise<BenchRes
     note: `sync ${(one.syncSeconds * 1000).toFixed(3)} ms`,
   }))
 }
+
+/** Compares records that have their own idempotency keys with one keyed request per record. Every key is new. */
+export async function benchRecordKeys(world: BenchContext): Promise<BenchResultRow[]> {
+  const recordsPerRequest = 100
+  const value = `"value":"${'x'.repeat(RAW_RECORD_BYTES)}"`
+  let keyCount = 0
+  const topic = await createBenchTopic(world)
+  const post = (body: string, headers = {}): Uint8Array =>
+    encodeHttpRequest('POST', `/v1/topics/${topic}/records`, body, { ...JSON_CONTENT_TYPE, ...headers })
+  const postBatch = (record: () => string): Uint8Array =>
+    post(`[${Array.from({ length: recordsPerRequest }, record).join()}]`)
+  const common = { server: world.broker, connections: 16, synced: true, tidy: () => trimTopic(world, topic) }
+  const [plain] = await compareVariants(world, [
+    { name: 'plain', ...common, requests: [postBatch(() => `{${value}}`)] },
+  ])
+  // An earlier version has no record keys.
+  const [single, batched] = await compareVariants({ ...world, beside: null }, [
+    { name: 'single', ...common, requests: [() => post(`{${value}}`, { 'idempotency-key': `${keyCount++}` })] },
+    { name: 'batched', ...common, requests: [() => postBatch(() => `{${value},"idempotencyKey":"${keyCount++}"}`)] },
+  ])
+  const batch = { recordsPerRequest, payloadBytes: recordsPerRequest * RAW_RECORD_BYTES }
+  const ratio = (recordsPerRequest * batched.requestsPerSecond) / single.requestsPerSecond
+  return [
+    { path: '100 records without idempotency keys', measured: plain, ...batch },
+    {
+      path: '1 record with an Idempotency-Key',
+      measured: single,
+      recordsPerRequest: 1,
+      payloadBytes: RAW_RECORD_BYTES,
+    },
+    { path: '100 records with their own keys', measured: batched, ...batch, against: '1 record', ratio },
+  ]
+}
