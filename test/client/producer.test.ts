@@ -380,28 +380,65 @@ describe('producer under broker failures', () => {
   })
 })
 
-test('when a partition stops accepting writes before its removal, the producer fails the in-flight batch and sends later records to other partitions', async () => {
-  const topic = await newTopic(3)
-  await withProducer({}, async (producer) => {
-    expect(await sendNumbers(producer, topic, 50)).toHaveLength(50)
-    await fixture.broker.call('POST', `/v1/topics/${topic}/partitions/1/retire`, { afterMs: 60_000 })
-    const before = (await fixture.stored(topic)).filter(({ partition }) => partition === 1).length
-    const failures: NaruError[] = []
-    for (let n = 0; n < 21; n++) {
-      const failure = await producer.send(topic, { key: `k${n % 7}`, value: { n } }).then(
-        () => null,
-        (error: unknown) => error as NaruError,
-      )
-      if (failure !== null) failures.push(failure)
-      await producer.send(topic, { value: { n } }).catch((error: unknown) => failures.push(error as NaruError))
-    }
-    expect(failures.length).toBeLessThanOrEqual(1)
-    expect(failures.map(({ code, outcome }) => [code, outcome])).toEqual(
-      failures.map(() => ['partition-retiring', 'none']),
-    )
-    const after = await fixture.stored(topic)
-    expect(after).toHaveLength(50 + 42 - failures.length)
-    expect(after.filter(({ partition }) => partition === 1)).toHaveLength(before)
+describe('partition changes', () => {
+  const retire = (topic: string) =>
+    fixture.broker.call('POST', `/v1/topics/${topic}/partitions/1/retire`, { afterMs: 60_000 })
+
+  test.each(['none', 'gzip'] as const)(
+    'reroutes the records of a retired partition intact and in order, with compression %s',
+    async (compression) => {
+      const topic = await newTopic(2)
+      await withProducer({ compression, batchBytes: 400 }, async (producer) => {
+        await producer.send(topic, { value: 0, partition: 1 })
+        await retire(topic)
+        const records = range(60).map((n) => ({
+          key: `k${n % 7}`,
+          value: { n },
+          tags: [`t${n % 2}`],
+          headers: { n: `${n}` },
+          timestamp: n,
+        }))
+        const pinned = expectNaruError(producer.send(topic, { value: 0, partition: 1 }))
+        const sending = Promise.all(records.map((record) => producer.send(topic, record)))
+        await producer.flush()
+        expect(producer.metrics).toMatchObject({ recordsAcknowledged: 61, recordsFailed: 1, bufferedBytes: 0 })
+        const stored = (await fixture.stored(topic)).filter(({ partition }) => partition === 0)
+        expect((await sending).map(({ offset }) => stored[offset])).toMatchObject(records)
+        expect(stored).toHaveLength(60)
+        expectKeysInOrder(stored)
+        expect(await pinned).toMatchObject({ code: 'partition-retiring', outcome: 'none' })
+      })
+    },
+  )
+
+  test('stores every record once and each key in order across two resizes', async () => {
+    const topic = await newTopic(2)
+    await withProducer({ batchBytes: 400 }, async (producer) => {
+      const sends: Promise<unknown>[] = []
+      const sendMore = (): Promise<unknown> => {
+        for (const n of range(30).map((i) => sends.length + i))
+          sends.push(
+            producer.send(topic, {
+              key: `k${n % 7}`,
+              value: { n },
+              idempotencyKey: n % 100 === 99 ? `${n}` : undefined,
+            }),
+          )
+        return sends.at(-30)!
+      }
+      for (const count of [8, 3]) {
+        await sendMore()
+        const resizing = fixture.broker.call('POST', `/v1/topics/${topic}/resize`, { count })
+        for (let i = 0; i < 3; i++) await sendMore()
+        await resizing
+        await sendMore()
+      }
+      await Promise.all(sends)
+      const stored = (await fixture.stored(topic)).sort((a, b) => a.partition - b.partition || a.offset - b.offset)
+      expect(stored).toHaveLength(sends.length)
+      for (const k of range(7))
+        expect(numbersOf(stored).filter((n) => n % 7 === k)).toEqual(range(sends.length).filter((n) => n % 7 === k))
+    })
   })
 })
 

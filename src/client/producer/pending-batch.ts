@@ -7,9 +7,17 @@ export interface BatchAcknowledgement {
   /** The offset of the first record, or -1 if unknown. */
   readonly baseOffset: number
   readonly appendedAt: number
+  /** Set if the partition had closed. Each record then has the outcome of the batch to which it was moved. */
+  readonly moved?: readonly BatchPosition[]
   /** The position of each record, if the records have idempotency keys. */
   readonly records?:
     readonly { partition: number; offset: number; appendedAt: number; duplicate: boolean }[] | undefined
+}
+
+export interface BatchPosition {
+  readonly batch: PendingBatch
+  /** The index of the record within its batch. */
+  readonly ordinal: number
 }
 
 /** Tracks a batch from its first record until its outcome is known. */
@@ -28,7 +36,10 @@ export class PendingBatch {
   sequence = 0
   /** The position of the batch in the send order of its partition. */
   ordinal = 0
-  isCompressed = false
+  /** Set once `bytes` is compressed. The records are read from it if they must be routed again. */
+  uncompressed: Uint8Array | null = null
+  /** The indexes of the records for which the application chose the partition. */
+  pinned: number[] | null = null
   /** True if an attempt had an unknown outcome, so the batch may have been appended. */
   isUncertain = false
   isTimedOut = false

@@ -28,7 +28,7 @@ import {
   type ScheduledRecord,
 } from './delayed-records.ts'
 import { IgnoredInputCheck } from './ignored-input.ts'
-import type { PendingBatch } from './pending-batch.ts'
+import type { BatchPosition, PendingBatch } from './pending-batch.ts'
 import { type ProducerRecord, RecordEncoder } from './record-encoder.ts'
 import { TopicSendQueues, type TopicProducerContext, UnbatchedRecord } from './topic-send-queues.ts'
 import { commitClientTransaction, Transaction, type TransactionContext } from './transaction.ts'
@@ -238,8 +238,13 @@ export class Producer<T = unknown> {
     this.#transactions.values.check(record)
     this.#transactions.input.check(record, arguments[2])
     const taken = this.#topic(topic).take(record)
-    const { batch, ordinal } = taken === null ? await this.#wait(topic, record) : this.#acceptRecord(taken)
-    const { baseOffset, appendedAt, records } = await batch.acknowledged
+    let { batch, ordinal } = taken === null ? await this.#wait(topic, record) : this.#acceptRecord(taken)
+    let acknowledged = await batch.acknowledged
+    while (acknowledged.moved !== undefined) {
+      ;({ batch, ordinal } = acknowledged.moved[ordinal])
+      acknowledged = await batch.acknowledged
+    }
+    const { baseOffset, appendedAt, records } = acknowledged
     if (records !== undefined) {
       const { partition, offset, duplicate } = records[ordinal]
       const sent = { topic, partition, offset, appendedAt: records[ordinal].appendedAt }
@@ -458,7 +463,7 @@ export class Producer<T = unknown> {
     if (hasUnawaitedRecords) this.#failure ??= error
     if (error.code === 'unknown-topic') this.#topics.get(topic)?.forget()
     if (error.code === 'unknown-partition' || error.code === 'partition-retiring')
-      this.#topics.get(topic)?.invalidateMetadata()
+      this.#topics.get(topic)?.refreshMetadata()
     try {
       this.#options.onError?.(error, { topic, partition, recordCount })
     } catch (thrown) {
@@ -492,12 +497,6 @@ export class Producer<T = unknown> {
       await sleep(waitMs, stopping)
     }
   }
-}
-
-interface BatchPosition {
-  readonly batch: PendingBatch
-  /** The index of the record within its batch. */
-  readonly ordinal: number
 }
 
 function resolveSettings(options: ProducerOptions): SendQueueSettings {

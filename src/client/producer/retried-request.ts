@@ -60,7 +60,9 @@ export async function sendWithRetries<Data>(
       // have been applied, even though this one was rejected.
       if (!response.problem.retryable) throw NaruError.of(response.problem, isUncertain ? 'unknown' : 'none')
     }
-    const waitMs = backoff.next(response.kind === 'refused' ? response.retryAfterMs : 0)
+    const waitMs = backoff.next(
+      response.kind === 'refused' && response.problem.code !== 'topic-resizing' ? response.retryAfterMs : 0,
+    )
     const isInTime = Date.now() + waitMs < deadlineMs
     if (isInTime) await sleep(waitMs, stopping)
     if (!isInTime || stopping.aborted) throw deliveryTimeoutError(response, isUncertain, context, operation)

@@ -5,6 +5,8 @@
 // If a batch fails permanently, later batches cannot be appended under the same producer id, because of the sequence
 // gap. The queue then waits for all in-flight outcomes, obtains a new producer id and renumbers the remaining batches.
 // A batch that times out with an unknown outcome stays in flight for a while, so that no later batch overtakes it.
+//
+// If the partition has closed, the queue stops sending and keeps its unstored batches for the topic to route again.
 
 import { produceBatches, type Problem } from '../../../openapi/client/index.ts'
 import {
@@ -74,6 +76,10 @@ type AttemptResult = 'gone' | 'aside' | 'again'
 export class PartitionSendQueue {
   readonly topic: string
   readonly partition: number
+  /** The error with which the partition rejected a batch because it accepts no more records. */
+  closure: NaruError | null = null
+  readonly #onClosed: () => void
+  #onIdle: (() => void) | null = null
   readonly #context: SendQueueContext
   readonly #builder: BatchBuilder
   #openBatch: PendingBatch | null = null
@@ -109,7 +115,9 @@ export class PartitionSendQueue {
     partition: number,
     identity: ClientProducerIdentity | null,
     leaderUrl: string | null,
+    onClosed: () => void,
   ) {
+    this.#onClosed = onClosed
     this.#leaderUrl = leaderUrl
     this.topic = topic
     this.partition = partition
@@ -152,6 +160,18 @@ export class PartitionSendQueue {
     clearTimeout(this.#linger!)
     this.#linger = null
     this.#pump()
+  }
+
+  /** Sends all batches, and resolves when each has an outcome or is kept because the partition has closed. */
+  drain(): Promise<void> {
+    this.endLinger()
+    return this.#expiry === null ? Promise.resolve() : new Promise((resolve) => (this.#onIdle = resolve))
+  }
+
+  /** Removes and returns the batches that remain after `drain`, oldest first. */
+  takeUnstored(): PendingBatch[] {
+    this.#closeBatch()
+    return [...this.#toRenumber.splice(0).sort((a, b) => a.ordinal - b.ordinal), ...this.#queue.splice(0)]
   }
 
   /** Closes the open batch and queues it for sending. */
@@ -205,9 +225,9 @@ export class PartitionSendQueue {
     this.#expiry ??= setInterval(() => this.#expireOverdue(), EXPIRY_INTERVAL_MS)
     let depart!: () => void
     this.#departures.set(batch, new Promise((resolve) => (depart = resolve)))
-    if (this.#context.settings.isCompressed && !batch.isCompressed) {
+    if (this.#context.settings.isCompressed && batch.uncompressed === null) {
+      batch.uncompressed = batch.bytes
       batch.bytes = await gzipBatch(batch.bytes, this.#context.codec)
-      batch.isCompressed = true
     }
     const backoff = new Backoff(RETRY_FIRST_MS, RETRY_LONGEST_MS)
     let result: AttemptResult = 'again'
@@ -229,11 +249,12 @@ export class PartitionSendQueue {
     this.#departures.delete(batch)
     depart()
     if (result === 'aside') this.#toRenumber.push(batch)
-    if (this.#needsNewIdentity && this.#inFlight.length === 0) await this.#resetIdentity()
+    if (this.#needsNewIdentity && this.#inFlight.length === 0 && this.closure === null) await this.#resetIdentity()
     this.#pump()
     if (this.#inFlight.length > 0) return
     clearInterval(this.#expiry!)
     this.#expiry = null
+    this.#onIdle?.()
   }
 
   /**
@@ -306,7 +327,7 @@ export class PartitionSendQueue {
         this.#isIdentityConfirmed = true
         this.#lastError = null
         batch.succeed(response.data)
-        if (!batch.isCompressed) this.#context.buffers.release(batch.bytes)
+        if (batch.uncompressed === null) this.#context.buffers.release(batch.bytes)
         this.#context.settled(batch, null)
         return 'gone'
       case 'refused':
@@ -333,12 +354,21 @@ export class PartitionSendQueue {
     if (this.#identity !== null && (problem.code === 'gap' || isProducerIdInvalid(problem))) {
       return this.#outOfSequence(batch, problem)
     }
+    // A retiring partition recognizes duplicates, so its rejection also covers earlier attempts. A removed one cannot.
+    if (problem.code === 'partition-retiring' || (problem.code === 'unknown-partition' && !batch.isUncertain)) {
+      this.closure ??= NaruError.of(problem)
+      this.#needsNewIdentity = true
+      this.#onClosed()
+      return this.#setAside(batch)
+    }
     if (problem.outcome !== 'none') batch.isUncertain = true
     const reason = NaruError.of(problem, batch.isUncertain ? 'unknown' : problem.outcome)
     const mayRepeat =
-      problem.retryable && this.#context.settings.acks !== '0' && (this.#identity !== null || !batch.isUncertain)
+      problem.retryable &&
+      (this.#context.settings.acks !== '0' || problem.code === 'topic-resizing') &&
+      (this.#identity !== null || !batch.isUncertain)
     if (!mayRepeat) return this.#failBatch(batch, reason)
-    return this.#waitForRetry(batch, reason, backoff.next(retryAfterMs))
+    return this.#waitForRetry(batch, reason, backoff.next(problem.code === 'topic-resizing' ? 0 : retryAfterMs))
   }
 
   /**

@@ -1,17 +1,31 @@
 // Per-topic producer state: the writable partitions and a send queue for each. Records that arrive before the metadata
 // is loaded, or while the buffer is full, wait here in order.
+//
+// When a partition closes, new records wait until every batch in flight has a definite outcome. The rejected records are
+// then routed again ahead of them, which keeps each key in order.
 
 import { getTopic, produce, type Topic } from '../../../openapi/client/index.ts'
-import { Deque } from '../../core/base/index.ts'
-import { hashSlotOfKey, HashSlotToPartitionTable, type RecordFieldSpans } from '../../core/record/index.ts'
+import { assert, Deque } from '../../core/base/index.ts'
+import {
+  RecordReader,
+  ttlMsOf,
+  hashSlotOfKey,
+  HashSlotToPartitionTable,
+  type RecordFieldSpans,
+} from '../../core/record/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
 import { type BrokerResponse, toBrokerResponse } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import { withRequestTimeout } from '../request-timeout.ts'
 import type { ProducerBufferBudget } from './budget.ts'
-import { type ClientProducerIdentity, PartitionSendQueue, type SendQueueContext } from './send-queue.ts'
+import {
+  type ClientProducerIdentity,
+  PartitionSendQueue,
+  type SendQueueContext,
+  UNKNOWN_POSITION,
+} from './send-queue.ts'
 import { DeduplicatedSendQueue } from './deduplicated-send-queue.ts'
-import type { PendingBatch } from './pending-batch.ts'
+import { type BatchPosition, PendingBatch } from './pending-batch.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
 
 /** State and callbacks shared by all topics of a producer. */
@@ -87,7 +101,10 @@ export class TopicSendQueues {
   #isLoading = false
   /** Why the latest metadata request failed. Null if it succeeded or has not ended. */
   #metadataFailure: NaruError | null = null
-  #wasDeleted = false
+  /** True once a send queue was discarded. A new queue for its partition must not reuse its sequence numbers. */
+  #needsNewIdentity = false
+  /** Paces rerouting while a broker's metadata still lists a closed partition as active. */
+  readonly #staleBackoff = new Backoff(20, 1_000)
   /** The send queue that receives keyless records until its batch is due. */
   #sticky: PartitionSendQueue | null = null
 
@@ -161,16 +178,17 @@ export class TopicSendQueues {
     for (const queue of this.#queues.values()) queue.endLinger()
   }
 
-  /** Invalidates the partition metadata, so that it is reloaded before the next record is sent. */
-  invalidateMetadata(): void {
+  /** Holds new records until the partition metadata has been reloaded. */
+  refreshMetadata(): void {
     this.#route = null
+    void this.#load()
   }
 
   /** Discards all state after the topic was deleted. A new topic with the same name is treated as a different topic. */
   forget(): void {
     this.endLinger()
     this.#route = null
-    this.#wasDeleted = true
+    this.#needsNewIdentity = true
     this.#retiredQueues = [...this.#queues.values(), ...this.#retiredQueues].filter((queue) => queue.batches.length > 0)
     this.#queues.clear()
     this.#sticky = null
@@ -194,6 +212,7 @@ export class TopicSendQueues {
       spans.idempotencyKey === null && this.#deduplicated.isEmpty
         ? this.#selectQueue(spans, partition, route).add(spans, nowMs, deadlineMs)
         : this.#deduplicated.add(record, spans, deadlineMs)
+    if (partition !== undefined) (batch.pinned ??= []).push(batch.recordCount - 1)
     this.#charge(batch, spans)
     if (nowMs - route.loadedAtMs > this.#context.metadataMs && !this.#isLoading) void this.#load()
     return batch
@@ -217,7 +236,14 @@ export class TopicSendQueues {
   #queueFor(partition: number, { identity, leaderUrls }: TopicMetadata): PartitionSendQueue {
     let queue = this.#queues.get(partition)
     if (queue === undefined) {
-      queue = new PartitionSendQueue(this.#context, this.name, partition, identity, leaderUrls.get(partition) ?? null)
+      queue = new PartitionSendQueue(
+        this.#context,
+        this.name,
+        partition,
+        identity,
+        leaderUrls.get(partition) ?? null,
+        () => this.refreshMetadata(),
+      )
       this.#queues.set(partition, queue)
     }
     return queue
@@ -243,32 +269,127 @@ export class TopicSendQueues {
   async #load(): Promise<void> {
     if (this.#isLoading) return
     this.#isLoading = true
+    let failure: NaruError | null = null
     try {
-      const topic = await this.#fetchMetadata()
-      const identity =
-        this.#route?.identity ?? (await (this.#wasDeleted ? this.#context.freshIdentity() : this.#context.identity()))
-      const partitions = topic.partitions.filter(({ state }) => state === 'active').map(({ partition }) => partition)
-      const { brokers } = this.#context
-      const leaderUrls = new Map(
-        topic.partitions.map(({ partition, leaderUrl }) => [partition, brokers.usableLeaderUrl(leaderUrl)] as const),
-      )
-      for (const queue of this.#queues.values()) queue.setLeaderUrl(leaderUrls.get(queue.partition) ?? null)
-      this.#route = {
-        partitions,
-        leaderUrls,
-        slots: new HashSlotToPartitionTable(partitions),
-        identity,
-        loadedAtMs: Date.now(),
-      }
+      await this.#updateRoute()
     } catch (error) {
       if (!(error instanceof NaruError)) throw error
-      // Existing send queues continue with the cached metadata. Only waiting records fail.
+      failure = error
+      // Existing send queues continue with the cached metadata. Only waiting and rejected records fail.
       if (this.#route === null) this.refuseAll(error)
       else this.#route = { ...this.#route, loadedAtMs: Date.now() }
+      if (this.#closedQueues.length > 0) await this.#drain()
     } finally {
       this.#isLoading = false
     }
+    if (failure !== null) this.#failRejected(failure)
     this.resume()
+    if (this.#closedQueues.length > 0 || (this.#route === null && this.#waiting.count > 0)) this.refreshMetadata()
+  }
+
+  async #updateRoute(): Promise<void> {
+    const { brokers, stopping } = this.#context
+    const topic = await this.#fetchMetadata()
+    const partitions = topic.partitions.filter(({ state }) => state === 'active').map(({ partition }) => partition)
+    const leaderUrls = new Map(
+      topic.partitions.map(({ partition, leaderUrl }) => [partition, brokers.usableLeaderUrl(leaderUrl)] as const),
+    )
+    for (const queue of this.#queues.values()) queue.setLeaderUrl(leaderUrls.get(queue.partition) ?? null)
+    let identity =
+      this.#route?.identity ??
+      (await (this.#needsNewIdentity ? this.#context.freshIdentity() : this.#context.identity()))
+    const isObsolete = (queue: PartitionSendQueue): boolean =>
+      queue.closure !== null || !partitions.includes(queue.partition)
+    if (this.#closedQueues.length > 0 || [...this.#queues.values()].some(isObsolete)) {
+      this.#route = null
+      await this.#drain()
+      if (this.#closedQueues.some(({ partition }) => partitions.includes(partition)))
+        await sleep(this.#staleBackoff.next(), stopping)
+      else this.#staleBackoff.reset()
+      identity = await this.#context.freshIdentity()
+    }
+    const route = {
+      partitions,
+      leaderUrls,
+      slots: new HashSlotToPartitionTable(partitions),
+      identity,
+      loadedAtMs: Date.now(),
+    }
+    const rejected = this.#discardQueues(isObsolete)
+    const failures = rejected.map(([batch, error]) => [this.#reroute(batch, route), error] as const)
+    if (rejected.length > 0) this.endLinger()
+    // Failing calls the application, whose new records must follow all rerouted ones.
+    for (const [batch, error] of failures) if (batch.recordCount > 0) this.#fail(batch, error)
+    this.#route = route
+  }
+
+  get #closedQueues(): PartitionSendQueue[] {
+    return [...this.#queues.values(), ...this.#retiredQueues].filter(({ closure }) => closure !== null)
+  }
+
+  #drain(): Promise<unknown> {
+    return Promise.all([...this.#queues.values(), ...this.#retiredQueues].map((queue) => queue.drain()))
+  }
+
+  /** Discards drained send queues, and returns the batches that closed partitions have rejected. */
+  #discardQueues(isObsolete: (queue: PartitionSendQueue) => boolean): [PendingBatch, NaruError][] {
+    const closed = this.#closedQueues
+    this.#retiredQueues = this.#retiredQueues.filter(({ closure }) => closure === null)
+    for (const queue of [...this.#queues.values()].filter(isObsolete)) {
+      this.#queues.delete(queue.partition)
+      this.#needsNewIdentity = true
+      this.#sticky = null
+    }
+    return closed.flatMap((queue) =>
+      queue.takeUnstored().map((batch): [PendingBatch, NaruError] => [batch, queue.closure!]),
+    )
+  }
+
+  /**
+   * Moves the records of a rejected batch to active partitions. Returns a batch that stands for the records that cannot
+   * move, because the application chose the closed partition.
+   */
+  #reroute(rejected: PendingBatch, route: TopicMetadata): PendingBatch {
+    const { partition, deadlineMs } = rejected
+    const bytes = rejected.uncompressed ?? rejected.bytes
+    const pinned = new Set(rejected.pinned)
+    const unmovable = new PendingBatch(this.name, partition, deadlineMs, false)
+    const moved: BatchPosition[] = []
+    const reader = new RecordReader()
+    reader.open(bytes, 0, { inflate: () => assert(false, 'the batch is not compressed') as never })
+    this.#budget.usedBytes -= rejected.costBytes
+    for (let record = reader.next(); record !== null; record = reader.next()) {
+      record.tags = reader.tags?.tagsOf(reader.ordinal) ?? []
+      record.ttlMs = ttlMsOf(bytes, 0)
+      const isPinned = pinned.has(reader.ordinal)
+      let batch = unmovable
+      if (isPinned && !route.partitions.includes(partition)) batch.recordCount++
+      else
+        batch = this.#selectQueue(record, isPinned ? partition : undefined, route).add(
+          record,
+          0,
+          deadlineMs - this.#context.settings.lingerMs,
+        )
+      if (isPinned) (batch.pinned ??= []).push(batch.recordCount - 1)
+      batch.hasUnawaitedRecords ||= rejected.hasUnawaitedRecords
+      this.#charge(batch, record)
+      moved.push({ batch, ordinal: batch.recordCount - 1 })
+    }
+    const outcomes = new Set(moved.map(({ batch }) => batch.settled))
+    void Promise.all(outcomes).then(() => rejected.succeed({ ...UNKNOWN_POSITION, moved }))
+    return unmovable
+  }
+
+  /** Fails the rejected batches, because the metadata that they need is unavailable. */
+  #failRejected(cause: NaruError): void {
+    const { code, message, retryable, problem } = cause
+    const error = new NaruError(code, message, { outcome: 'none', retryable, problem, cause })
+    for (const [batch] of this.#discardQueues(({ closure }) => closure !== null)) this.#fail(batch, error)
+  }
+
+  #fail(batch: PendingBatch, error: NaruError): void {
+    batch.fail(error)
+    this.#context.settled(batch, error)
   }
 
   /**
@@ -289,8 +410,10 @@ export class TopicSendQueues {
       if (response.kind === 'lost' || response.problem.retryable) brokers.markFailed(url)
       if (response.kind === 'refused' && !response.problem.retryable) throw this.#metadataFailure
       await sleep(backoff.next(response.kind === 'refused' ? response.retryAfterMs : 0), stopping)
-      // Stop retrying once the deadlines of all waiting records have passed.
-      if (stopping.aborted || (this.#waiting.count === 0 && this.#route === null)) {
+      const deadlines = this.#closedQueues.flatMap(({ batches }) => batches.map(({ deadlineMs }) => deadlineMs))
+      const isNeeded = deadlines.length > 0 ? deadlines.some((ms) => ms > Date.now()) : this.#waiting.count > 0
+      // Stop retrying once the deadlines of all rejected or waiting records have passed.
+      if (stopping.aborted || (!isNeeded && this.#route === null)) {
         throw this.#metadataFailure
       }
     }
