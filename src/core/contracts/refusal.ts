@@ -143,6 +143,8 @@ export function toProduceRefusal(
       return { kind: 'not-leader', topic, leader: null }
     case 'retiring':
       return { kind: 'partition-retiring', topic, partition }
+    case 'sealing':
+      return { kind: 'topic-resizing', topic }
     case 'damaged':
       return { ...refusal, topic, partition }
     case 'offset-mismatch':

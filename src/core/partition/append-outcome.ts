@@ -19,6 +19,8 @@ export type AppendRefusal =
   | { kind: 'loading' }
   /** The partition accepts no new records. Retries of stored batches are still reported as duplicates. */
   | { kind: 'retiring' }
+  /** Like `retiring`, but the resize has not finished, so the partition may reopen. */
+  | { kind: 'sealing' }
   /** The topic has a key index, which does not support transactions. */
   | { kind: 'indexed-transaction' }
   /** The topic has a key index, and the key of a record belongs to another partition. */

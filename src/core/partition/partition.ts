@@ -453,6 +453,8 @@ export class Partition extends ReadablePartition implements LogListener {
       expectOffset: offer.expectOffset ?? null,
       expiryMs,
     })
+    // A gap in a retiring partition can never be filled, so the batch need not wait for its predecessor.
+    if (offer.isRetiring === true && result?.kind === 'sequence-gap' && result.isAhead) return { kind: 'retiring' }
     if (result !== null) return result
     if (offer.isRetiring === true) return { kind: 'retiring' }
     const keyRefusal = this.#keyIndex?.validate(batch) ?? null

@@ -96,6 +96,12 @@ export class AppendQueue {
    * there on may not be stored.
    */
   refuse(refusal: ProduceRefusal, firstRecord: number): void {
+    // If the broker chose the partition, a retry is routed to another one.
+    if (
+      this.#request.partition === null &&
+      (refusal.kind === 'partition-retiring' || refusal.kind === 'unknown-partition')
+    )
+      refusal = { kind: 'topic-resizing', topic: this.#topic.name }
     if (this.refusal === null || (isOutcomeUnknown(refusal) && !isOutcomeUnknown(this.refusal))) this.refusal = refusal
     this.#firstUnaccepted = Math.min(this.#firstUnaccepted, firstRecord)
   }

@@ -4,7 +4,7 @@
 import { readU32, type TopicId } from '../base/index.ts'
 import type { IdempotencyKeyState } from '../partition/index.ts'
 import type { PartitionProduceResult, ProduceRefusal, PartitionIdempotencyKeyState } from '../contracts/index.ts'
-import type { Replica } from '../replicas/index.ts'
+import type { Replica, TopicRoutingTable } from '../replicas/index.ts'
 
 /**
  * Returns the records that the replicas store under an idempotency key. Waits until all of them are committed, so that
@@ -40,6 +40,12 @@ export async function findRecordsByIdempotencyKey(
   }
 }
 
+/** An attempt, and the route with which its records were assigned to partitions. */
+export interface RoutedAttempt {
+  readonly attempt: PreviousProduceAttempt
+  readonly route: TopicRoutingTable
+}
+
 export class PreviousProduceAttempt {
   readonly hasStoredRecords: boolean
   /**
@@ -50,10 +56,17 @@ export class PreviousProduceAttempt {
   readonly firstAppendedAt: number
   /** Selects the first partition for records that have no record key. The value depends only on the idempotency key. */
   readonly spread: number
+  readonly keyHash: Uint8Array
+  /**
+   * For each partition that has closed since this attempt, where the records go that it does not hold. They are stored
+   * under a derived key, so that they can be interrupted and rerouted in turn.
+   */
+  readonly successors = new Map<number, RoutedAttempt>()
   readonly #byPartition: ReadonlyMap<number, IdempotencyKeyState>
 
   /** `partitionCount` is the topic's current count, which is used if no records are stored under the key. */
   constructor(parts: readonly PartitionIdempotencyKeyState[], partitionCount: number, keyHash: Uint8Array) {
+    this.keyHash = keyHash
     this.spread = readU32(keyHash, 0)
     this.#byPartition = new Map(parts.map(({ partition, held }) => [partition, held]))
     this.partitionCount = parts.at(-1)?.held.partitionCount ?? partitionCount
@@ -77,11 +90,10 @@ export class PreviousProduceAttempt {
     return null
   }
 
-  /** Whether the retry includes all stored records. `reached` is the retry's record count for each partition. */
-  isCoveredBy(reached: ReadonlyMap<number, number>): boolean {
-    for (const [partition, stored] of this.#byPartition)
-      if ((reached.get(partition) ?? 0) < stored.nextOrdinal) return false
-    return true
+  /** Whether the retry includes all stored records. `reached` returns the retry's record count for a partition. */
+  isCoveredBy(reached: (attempt: PreviousProduceAttempt, partition: number) => number): boolean {
+    for (const [partition, stored] of this.#byPartition) if (reached(this, partition) < stored.nextOrdinal) return false
+    return this.successors.values().every(({ attempt }) => attempt.isCoveredBy(reached))
   }
 
   resultOf(partition: number): PartitionProduceResult | null {

@@ -3,7 +3,7 @@
 // requests that share an Idempotency-Key. It also implements `ProduceSessionDependencies` for its sessions.
 
 import { isInternalName, type TopicId, yieldToEventLoop } from '../base/index.ts'
-import { type TopicCommand, type TopicImage, V0_4_FEATURE_LEVEL } from '../cluster/index.ts'
+import { findPartition, type TopicCommand, type TopicImage, V0_4_FEATURE_LEVEL } from '../cluster/index.ts'
 import type { ProducerIdStatus, MetadataReply, ProducerIdAllocator } from '../control/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec } from '../ports/index.ts'
@@ -30,7 +30,12 @@ import { TopicRoutingTable, type TopicRouter } from '../replicas/index.ts'
 import { validateBatches, appendBatches } from './batches.ts'
 import { BatchJoiner } from './batch-joiner.ts'
 import { BatchBuilderPool } from './builder-pool.ts'
-import { findRecordsByIdempotencyKey, PreviousProduceAttempt, IdempotencyKeyLocks } from './idempotency.ts'
+import {
+  findRecordsByIdempotencyKey,
+  PreviousProduceAttempt,
+  IdempotencyKeyLocks,
+  type RoutedAttempt,
+} from './idempotency.ts'
 import { OptimisticProduceSession } from './optimistic-session.ts'
 import { findLocalRecordKeys } from './record-deduplicator.ts'
 import { TransactionalPartitionWriter } from './transactional-writer.ts'
@@ -38,6 +43,10 @@ import type { ProduceSessionDependencies, ProduceOutcome, ProduceRequest, Idempo
 import { ProduceSession } from './session.ts'
 import { addWriterHeaderToBatches } from './writer-batches.ts'
 import { writerNameOf } from './writer-policy.ts'
+
+/** How long a new request waits for a resize, unless the client's timeout is shorter. */
+const RESIZE_WAIT_TIMEOUT_MS = 5_000
+const RESIZE_POLL_INTERVAL_MS = 10
 
 interface ProducePathContext {
   readonly codec: Codec
@@ -98,6 +107,7 @@ export class ProduceService implements ProduceSessionDependencies {
     created: boolean,
   ): ProduceSession | ProduceRefusal | Promise<ProduceSession | ProduceRefusal> {
     if (this.#isRestoring(route)) return this.#checkRestored(route).then((refusal) => refusal ?? this.open(request))
+    if (this.#isResizing(route)) return this.#afterResize(request, (later) => this.open(later))
     if (request.keyTarget !== undefined) return this.#sessionForKey(route, request)
     const refusal = route.acksRefusal(request.acks, request.partition) ?? validateTransactionSupport(route, request)
     if (refusal !== null) return refusal
@@ -111,6 +121,30 @@ export class ProduceService implements ProduceSessionDependencies {
       if (grant !== 'granted') return refusalOfGrant(grant)
     }
     return this.#openGranted(route, request, created)
+  }
+
+  /** Waits until the topic's resize has ended, and then calls `resume` with the remainder of the request's timeout. */
+  async #afterResize<Request extends ProduceRequest, Result>(
+    request: Request,
+    resume: (request: Request) => Result | Promise<Result>,
+  ): Promise<Result | ProduceRefusal> {
+    const { topic, timeoutMs } = request
+    const startMs = this.monotonicMs()
+    const byMs = Math.min(startMs + RESIZE_WAIT_TIMEOUT_MS, this.#waitDeadlineMs(timeoutMs))
+    while (this.#context.isReady() && this.#isResizing(this.#context.routes.dataRouteOf(topic))) {
+      if (this.monotonicMs() >= byMs) return { kind: 'topic-resizing', topic }
+      await this.#context.timers.sleep(RESIZE_POLL_INTERVAL_MS)
+    }
+    const leftMs = timeoutMs === null ? null : Math.max(0, Math.ceil(startMs + timeoutMs - this.monotonicMs()))
+    return resume({ ...request, timeoutMs: leftMs })
+  }
+
+  /** Whether the topic's partitions are being sealed, or some of those that replace them are not open yet. */
+  #isResizing(route: TopicRoutingTable | RoutingRefusal): boolean {
+    if (!(route instanceof TopicRoutingTable)) return false
+    const { id, sealing, resizes, nextPartition } = route.topic
+    if (sealing !== undefined) return true
+    return resizes !== undefined && nextPartition < (this.#context.routes.image.topicById(id)?.nextPartition ?? 0)
   }
 
   #isRestoring({ topic }: TopicRoutingTable): boolean {
@@ -127,7 +161,7 @@ export class ProduceService implements ProduceSessionDependencies {
   #sessionForKey(route: TopicRoutingTable, request: ProduceRequest): ProduceSession {
     const { idempotency } = request
     const attempt = idempotency && new PreviousProduceAttempt([], route.topic.nextPartition, idempotency.keyHash)
-    return this.#sessionOn(route, request, false, attempt)
+    return new ProduceSession(this, request, route, false, attempt)
   }
 
   async #openOnceGranted(
@@ -143,7 +177,7 @@ export class ProduceService implements ProduceSessionDependencies {
     request: ProduceRequest,
     created: boolean,
   ): ProduceSession | Promise<ProduceSession | ProduceRefusal> {
-    if (request.idempotency === null) return this.#sessionOn(route, request, created, null)
+    if (request.idempotency === null) return new ProduceSession(this, request, route, created, null)
     if (this.#maySkipKeyLookup(route, request)) return new OptimisticProduceSession(this, request, route, created)
     return this.#sessionUnderKey(route, { ...request, idempotency: request.idempotency }, created)
   }
@@ -165,6 +199,7 @@ export class ProduceService implements ProduceSessionDependencies {
     const route = await this.#context.routes.openedRouteOf(request.topic)
     if (!(route instanceof TopicRoutingTable)) return route
     if (isInternalName(request.topic)) return { kind: 'internal-topic', topic: request.topic }
+    if (this.#isResizing(route)) return this.#afterResize(request, (later) => this.appendStored(later, bytes))
     const restoring = this.#isRestoring(route) ? await this.#checkRestored(route) : null
     if (restoring !== null) return restoring
     const found = route.replica(request.partition) ?? this.openRemoteWriter(route, request.partition, request)
@@ -246,7 +281,8 @@ export class ProduceService implements ProduceSessionDependencies {
   ): Promise<ProduceSession | ProduceRefusal> {
     const { topic } = first
     const { keyHash } = request.idempotency
-    const keyRequest = { keyHash, byMs: this.#waitDeadlineMs(request.timeoutMs) }
+    const byMs = this.#waitDeadlineMs(request.timeoutMs)
+    const keyRequest = { keyHash, byMs }
     const lock = await this.#lockKey(first, keyRequest)
     if ('kind' in lock) {
       return hasSamePartitionCount(this.#context.routes.dataRouteOf(request.topic), topic) ? lock : this.open(request)
@@ -271,7 +307,12 @@ export class ProduceService implements ProduceSessionDependencies {
           ? await this.#checkTransactionOutcome(request.transaction ?? null)
           : null
         if (lost !== null) return lost
-        session = this.#sessionOn(route, request, created, previousAttempt)
+        const routed =
+          previousAttempt.hasStoredRecords && request.partition === null
+            ? await this.#routeAttempt(route, previousAttempt, byMs)
+            : { route }
+        if ('kind' in routed) return routed
+        session = new ProduceSession(this, request, routed.route, created, previousAttempt)
         session.onEnd = lock.release
         return session
       }
@@ -317,15 +358,29 @@ export class ProduceService implements ProduceSessionDependencies {
     return new PreviousProduceAttempt([...localParts, ...remoteParts], topic.nextPartition, keyRequest.keyHash)
   }
 
-  #sessionOn(
-    route: TopicRoutingTable,
-    request: ProduceRequest,
-    created: boolean,
-    previousAttempt: PreviousProduceAttempt | null,
-  ): ProduceSession {
-    const isRepeat = previousAttempt !== null && previousAttempt.hasStoredRecords
-    const routed = isRepeat ? route.asOf(previousAttempt.partitionCount, previousAttempt.firstAppendedAt) : route
-    return new ProduceSession(this, request, routed, created, previousAttempt)
+  /** Finds the route that an attempt used, no earlier than `sinceMs`, and a successor for each partition that has closed. */
+  async #routeAttempt(
+    current: TopicRoutingTable,
+    attempt: PreviousProduceAttempt,
+    byMs: number,
+    sinceMs = 0,
+  ): Promise<RoutedAttempt | ProduceRefusal> {
+    if (!attempt.hasStoredRecords) return { attempt, route: current }
+    // The attempt went through a broker with newer metadata.
+    if (attempt.partitionCount > current.topic.nextPartition)
+      return { kind: 'topic-resizing', topic: current.topic.name }
+    const route = current.asOf(attempt.partitionCount, Math.max(sinceMs, attempt.firstAppendedAt))
+    for (const partition of new Set(route.active).difference(new Set(current.active))) {
+      const keyHash = this.codec
+        .sha256(Uint8Array.of(...attempt.keyHash, partition >> 8, partition & 0xff))
+        .slice(0, 16)
+      const found = await this.#findPreviousAttempt(current, { keyHash, byMs }, undefined)
+      const closedAt = findPartition(current.topic, partition)?.retirement?.retiredAt ?? sinceMs
+      const successor = 'kind' in found ? found : await this.#routeAttempt(current, found, byMs, closedAt + 1)
+      if ('kind' in successor) return successor
+      attempt.successors.set(partition, successor)
+    }
+    return { attempt, route }
   }
 
   /** Reserves the last quarter of a request's timeout for sending the response. */

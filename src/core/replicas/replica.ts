@@ -101,6 +101,7 @@ export class Replica extends ReadableReplica implements PartitionWriter {
     const isRetiring = this.isRetiring && !isControlBatch(batch, 0)
     const offer = expectOffset === null ? { isRetiring } : { isRetiring, expectOffset }
     const appended = this.live.append(batch, offer)
+    if (appended.kind === 'retiring' && this.isSealing) return { kind: 'sealing' }
     // A retry will succeed after the corrupt log is repaired, or after another replica has become the leader.
     if (appended.kind === 'damaged' && (this.repairing !== null || !this.isLastCopy)) return { kind: 'loading' }
     if (!this.isInternal) this.#count(appended, batch, requestCount)

@@ -2,6 +2,7 @@
 // table and the effective configuration. A new route is created whenever the metadata or a replica changes. Existing
 // references keep the old one.
 
+import { isSealed, setStartOf } from '../base/index.ts'
 import {
   effectiveMinInSyncReplicas,
   findPartition,
@@ -52,9 +53,16 @@ export class TopicRoutingTable {
    * A partition that was retired later counts as active.
    */
   asOf(end: number, ms: number): TopicRoutingTable {
-    const active = this.topic.partitions
+    const { topic } = this
+    const start = setStartOf(topic, end - 1)
+    // The partition numbers already show that the resize came later, so do not rely on the clocks for that.
+    const beforeMs = isSealed(topic, start)
+      ? Math.min(ms, topic.resizes!.find(({ firstPartition }) => firstPartition > start)!.resizedAt)
+      : ms
+    const active = topic.partitions
       .filter(
-        ({ partition, retirement }) => partition < end && (retirement === undefined || retirement.retiredAt >= ms),
+        ({ partition, retirement }) =>
+          partition >= start && partition < end && (retirement?.retiredAt ?? Infinity) >= beforeMs,
       )
       .map(({ partition }) => partition)
     if (active.join() === this.active.join()) return this

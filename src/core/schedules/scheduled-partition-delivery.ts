@@ -96,6 +96,11 @@ export class ScheduledPartitionDelivery {
     if (!this.isStuck) this.#values.set(position, value)
   }
 
+  /** Whether any records are queued or have no outcome yet. */
+  get isRunning(): boolean {
+    return this.#isRunning
+  }
+
   /** Starts delivering the queued records, beginning with any unconfirmed batch from an earlier attempt. */
   run(): void {
     if (this.#isRunning) return

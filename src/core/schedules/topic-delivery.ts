@@ -1,6 +1,7 @@
 // Delivers the scheduled records of one topic when they are due. It routes each record by the topic's current
 // partitions and queues it for that partition. A partition that rejects records does not block the others.
 
+import { isSealed } from '../base/index.ts'
 import type { TimerHandle, TimerListener } from '../timers/index.ts'
 import { RecordFieldSpans, hashSlotOfKey } from '../record/index.ts'
 import { decodeScheduledRecord, decodeScheduledRecordMetadata } from './machine/scheduled-record.ts'
@@ -38,6 +39,8 @@ export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryL
   #timer: TimerHandle | null = null
   #isRunning = false
   #isWoken = false
+  /** The number of rejected batches that are being routed again. */
+  #reroutingCount = 0
   /** Round-robin counter that spreads batches of records without a key over the partitions. */
   #roundRobin = 0
 
@@ -69,7 +72,8 @@ export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryL
   }
 
   retired(positions: readonly number[]): void {
-    void this.#deliver(positions)
+    this.#reroutingCount++
+    void this.#deliver(positions, true).finally(() => this.#reroutingCount--)
   }
 
   end(): void {
@@ -147,7 +151,7 @@ export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryL
 
   // --- routing -------------------------------------------------------------------------------------------------------
 
-  async #deliver(positions: readonly number[]): Promise<void> {
+  async #deliver(positions: readonly number[], isRerouted = false): Promise<void> {
     const host = this.#host
     // Recently scheduled records are not readable until they are committed.
     const isRecent = (position: number): boolean => position >= host.stored.committedEnd
@@ -165,10 +169,22 @@ export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryL
         this.#isWoken = true
         return
       }
+      if (!isRerouted && this.#hasRecordsToReroute(route)) {
+        await host.wait(RETRY_INTERVAL_MS)
+        continue
+      }
       this.#enqueue(left, values, route)
       left = left.slice(values.length)
       if (left.length > 0) await host.wait(0)
     }
+  }
+
+  /** Whether newly due records could overtake earlier ones that were routed before a resize. */
+  #hasRecordsToReroute({ topic }: TopicRoutingTable): boolean {
+    return (
+      this.#reroutingCount > 0 ||
+      this.#targets.entries().some(([partition, target]) => target.isRunning && isSealed(topic, partition))
+    )
   }
 
   #enqueue(positions: readonly number[], values: readonly (Uint8Array | null)[], route: TopicRoutingTable): void {

@@ -171,7 +171,7 @@ test('requests that share a batch are stored even if their partition starts reti
     if (route instanceof TopicRoutingTable) route.replicas[0].isRetiring = true
     return [...refusalKinds(rig.run(outcomes)), ...refusalKinds(rig.run(startPosts(rig, plainPosts(2), isJoined)))]
   })
-  expect(kinds).toEqual([null, null, 'partition-retiring', 'partition-retiring'])
+  expect(kinds).toEqual([null, null, 'topic-resizing', 'topic-resizing'])
 })
 
 test('compaction removes superseded records from a batch that several requests share', () => {

@@ -175,6 +175,33 @@ describe('retries during partition retirement', () => {
     expect(rig.values('t')).toHaveLength(23)
   })
 
+  test.each([
+    ['retirements', (rig: BrokerRig, step: number) => retire(rig, step, HOUR_MS)],
+    ['resizes', (rig: BrokerRig, step: number) => rig.submit({ kind: 'resize-topic', name: 't', count: 8 - 3 * step })],
+    [
+      'a retirement and resizes',
+      (rig: BrokerRig, step: number) =>
+        step === 0 ? retire(rig, 1, HOUR_MS) : rig.submit({ kind: 'resize-topic', name: 't', count: step }),
+    ],
+  ])('an upload that is interrupted repeatedly is completed across %s', (_, change) => {
+    const rig = new BrokerRig().start().create('t', 5)
+    retire(rig, 4, 0)
+    rig.pass(1_000)
+    const upload = (count: number) =>
+      rig.produce('t', records.slice(0, count), { idempotency: buildIdempotencyKey('upload') })
+    for (const [step, count] of [2, 9, 15].entries()) {
+      expect(upload(count)).toMatchObject({ refusal: null, count })
+      change(rig, step)
+      rig.pass(30_000)
+    }
+    const whole = upload(20)
+    expect(whole).toMatchObject({ refusal: null, count: 20, replayed: false })
+    rig.restart()
+    expect(upload(20)).toMatchObject({ replayed: true, partitions: whole.partitions })
+    expect(produceError(rig, { idempotency: buildIdempotencyKey('upload') })).toMatchObject({ kind: 'key-conflict' })
+    expect(rig.values('t').sort()).toEqual(records.map(({ value }) => value).sort())
+  })
+
   test('a request with a new Idempotency-Key writes no records to a retiring partition', () => {
     const rig = createRigWithPartitions(3)
     retire(rig, 1, HOUR_MS)

@@ -25,6 +25,10 @@ import { recordRejection } from './rejections.ts'
 import { SIGNATURE_VERIFIERS, type VerifiedWebhookDelivery } from './signatures.ts'
 import { hashUrlSecret, WEBHOOK_PATH_PREFIX } from './url-secret.ts'
 
+/** The broker retries a delivery that meets a resize, because some senders never do. */
+const RESIZE_RETRY_TIMEOUT_MS = 5_000
+const RESIZE_RETRY_INTERVAL_MS = 20
+
 /** Maximum difference between a signed timestamp and the broker's clock. */
 const TIMESTAMP_TOLERANCE_MS = 5 * 60_000
 /** Form encoding can triple the size of a record. */
@@ -135,6 +139,16 @@ async function storeDelivery(
     author: { writerName: principalOf(webhook), ticket: null },
     mayCreate: () => false,
   }
+  return appendDelivery(broker, intake, request, delivery, broker.monotonicMs() + RESIZE_RETRY_TIMEOUT_MS)
+}
+
+async function appendDelivery(
+  broker: Broker,
+  intake: Intake,
+  request: ProduceRequest,
+  delivery: WebhookDelivery,
+  retryUntilMs: number,
+): Promise<StoredDelivery | Problem | Response> {
   const reader = new WebhookDeliveryReader(delivery, broker.codec)
   intake.mayBeOvertaken = true
   const filled = await intake.fill(broker, request, (sink) => reader.read(sink) ?? 'record')
@@ -149,9 +163,14 @@ async function storeDelivery(
     const { warnings } = reader
     return { ...toStoredDelivery(partitions[0], replayed), ...(!replayed && warnings.length > 0 && { warnings }) }
   }
+  const isRetrySafe = partitions.length === 0 || request.idempotency !== null
+  if (refusal.kind === 'topic-resizing' && isRetrySafe && broker.monotonicMs() < retryUntilMs) {
+    await Bun.sleep(RESIZE_RETRY_INTERVAL_MS)
+    return appendDelivery(broker, intake, request, delivery, retryUntilMs)
+  }
   if (refusal.kind !== 'key-conflict') return refusalToProblem(refusal)
   // Senders may change fields such as an attempt counter between the attempts of one delivery.
-  if (!isGitHub) return toStoredDelivery(refusal.first[0], true)
+  if (delivery.settings.verify?.scheme !== 'github') return toStoredDelivery(refusal.first[0], true)
   return new Problem(
     'delivery-replayed',
     'A request with the same signed body but different headers was already stored',
