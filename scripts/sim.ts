@@ -11,6 +11,7 @@
 //   … --queues                     does the same for queue receivers, queue limits and `deleteDone`
 //   … --keys                       does the same for creating and revoking API keys; the four flags can be combined
 //   … --key-index                  does the same for key operations and from=state, also in `backup` and `disaster`
+//   … --relays                     repeats records with idempotency keys while partitions change
 //   … --resizes                    resizes a topic under its producers and readers, also in `backup`
 //   … --impairments                begins with a slow, hung or full disk, a stalling process or a clock step
 //   … --cuts                       begins with a partial, one-way or large-packet cut, and checks that writes resume
@@ -103,6 +104,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       push,
       keys,
       ...keyIndexOption(),
+      relays: values.relays,
       resizes: values.resizes || options.bug === 'create-before-sealing' || options.bug === 'ignore-deferred-keys',
       impairments: values.impairments,
       cuts: values.cuts || options.bug === 'keep-cut-off-leader',
@@ -176,6 +178,7 @@ const { values } = parseArgs({
     keys: { type: 'boolean', default: false },
     'key-index': { type: 'boolean', default: false },
     impairments: { type: 'boolean', default: false },
+    relays: { type: 'boolean', default: false },
     resizes: { type: 'boolean', default: false },
     cuts: { type: 'boolean', default: false },
     brokers: { type: 'string' },

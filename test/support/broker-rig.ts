@@ -24,6 +24,7 @@ import { type PowerLossPolicy, SimDisk, type SimDiskOptions } from '../sim/disk.
 import { SimRandom } from '../sim/random.ts'
 
 export interface TestRecordInput {
+  idempotencyKey?: string
   key?: string
   value: string
   isTombstone?: boolean
@@ -280,6 +281,7 @@ export function addRecordsToSession(session: ProduceSession, records: readonly (
     if (record.isTombstone === true) spans.attributes = RecordAttribute.tombstone
     if (record.tags !== undefined) spans.tags = record.tags
     if (record.ttlMs !== undefined) spans.ttlMs = record.ttlMs
+    spans.idempotencyKey = record.idempotencyKey ?? null
     session.add(spans, source, 0, source.length)
   }
 }

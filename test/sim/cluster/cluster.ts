@@ -39,6 +39,7 @@ import {
 import { TransactionClients } from './transaction-clients.ts'
 import { RoamingCursorReader } from './roaming-reader.ts'
 import { ClusterInvariantError, ReplicationInvariantChecker } from './replication-checker.ts'
+import { RelayClients } from './relay-clients.ts'
 import { ResizeClients } from './resize-clients.ts'
 
 export interface ClusterSimResult {
@@ -105,6 +106,7 @@ export class ClusterSimulation {
   readonly #keyIndex: KeyIndexClients | null
   readonly #results: JobResultClients | null
   readonly #deleteDone: DeleteDoneClients | null
+  readonly #relays: RelayClients | null
   readonly #resizes: ResizeClients | null
   #nodes = 0
   #clusterId: string | null = null
@@ -184,6 +186,8 @@ export class ClusterSimulation {
     this.#clients.push(...(this.#results?.clients ?? []))
     this.#deleteDone = swarm.hasDeleteDone ? new DeleteDoneClients(this, new SimRandom(swarm.seed, 'chores')) : null
     this.#clients.push(...(this.#deleteDone?.clients ?? []))
+    this.#relays = options.relays === true ? new RelayClients(new SimRandom(swarm.seed, 'relays')) : null
+    this.#clients.push(...(this.#relays?.clients ?? []))
     this.#resizes = options.resizes === true ? new ResizeClients(this, new SimRandom(swarm.seed, 'resizes')) : null
     this.#clients.push(...(this.#resizes?.clients ?? []))
     for (let i = 0; i < swarm.brokers; i++) this.add(i > 0)
@@ -264,7 +268,14 @@ export class ClusterSimulation {
     this.#keyIndex?.check()
     if (this.#transactions !== null) this.#checkTransactions(this.#transactions, rest)
     for (const schedules of this.#schedules) this.#checkSchedules(schedules)
-    for (const queue of [this.#queue, this.#expirers, this.#queueControls, this.#queueBatches, this.#push])
+    for (const queue of [
+      this.#queue,
+      this.#expirers,
+      this.#queueControls,
+      this.#queueBatches,
+      this.#push,
+      this.#relays,
+    ])
       if (queue !== null) this.#workOff(queue)
     this.#results?.check()
     this.#deleteDone?.check()

@@ -3,6 +3,8 @@
 import { expect, test } from 'bun:test'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import type { ProduceRequest, ProduceSession } from '../../../src/core/produce/index.ts'
+import { RecordFieldSpans } from '../../../src/core/record/index.ts'
+import { hashIdempotencyKey } from '../../../src/edge/wire/index.ts'
 import { addRecordsToSession, buildIdempotencyKey, buildProduceRequest } from '../../support/broker-rig.ts'
 import { startHealthyCluster } from './healthy-cluster.ts'
 
@@ -84,4 +86,49 @@ test('an optimistic request is stored once if its leader dies before it responds
   cluster.pass(100)
   cluster.brokers[leaderIndex].end(null)
   expect(cluster.finish(finishing)).toMatchObject({ refusal: null, partitions: [{ baseOffset: 0, count: 1 }] })
+})
+
+const ROWS = Array.from({ length: 20 }, (_, row) => ({ value: `${row}`, idempotencyKey: `${row}` }))
+
+async function fillRows(broker: Broker): Promise<ProduceSession> {
+  const session = (await broker.openProduce(buildProduceRequest('t'))) as ProduceSession
+  addRecordsToSession(session, ROWS)
+  return session
+}
+
+test('records with their own keys that were routed before the topic grew are not stored again', () => {
+  const { cluster, leader, other } = startWithOnePartition()
+  const stale = [leader, other].map((broker) => cluster.finish(fillRows(broker)))
+  cluster.finish(leader.submit({ kind: 'add-partitions', name: 't', count: 3 }))
+  cluster.pass(3_000)
+  expect(cluster.finish(fillRows(other).then(finish))).toBe('stored 20')
+  for (const session of stale) expect(cluster.finish(finish(session))).toBe('topic-resizing')
+  expect(cluster.finish(fillRows(leader).then(finish))).toBe('replayed 20')
+})
+
+test('a request waits for a resize and finds its keys in the sealed partition, and one that is caught can be retried', () => {
+  const { cluster, leader, other } = startWithOnePartition()
+  expect(cluster.finish(fillRows(other).then(finish))).toBe('stored 20')
+  const [early, late] = ['a', 'b'].map((key) => cluster.finish(fill(leader, key, [key], { partition: 0 })))
+  Object.assign(cluster.links.times, { delayMsMin: 5, delayMsMean: 5 })
+  void leader.submit({ kind: 'resize-topic', name: 't', count: 3 })
+  for (let ms = 0; ms < 1_000 && !leader.route(early.topic.id)!.topic.sealing; ms++) cluster.pass(1)
+  const outcomes = [finish(early), fillRows(leader).then(finish), fill(leader, 'c', ['c']).then(finish)]
+  expect(cluster.finish(Promise.all(outcomes))).toEqual(['topic-resizing', 'replayed 20', 'stored 1'])
+  expect(cluster.finish(finish(late))).toBe('partition-retiring')
+})
+
+test('a record key matches an SQS deduplication id that version 0.3.0 stored as the key of a request', () => {
+  const { cluster, leader } = startWithOnePartition()
+  const send = async (fields: Partial<ProduceRequest>, idempotencyKey: string | null): Promise<string> => {
+    const session = (await leader.openProduce(buildProduceRequest('t', fields))) as ProduceSession
+    session.add(Object.assign(new RecordFieldSpans(), { idempotencyKey }), new Uint8Array(0), 0, 0)
+    return finish(session)
+  }
+  const idempotency = hashIdempotencyKey({ topic: 't' }, 'sqs', 'id', '', leader.codec)
+  expect(cluster.finish(send({ idempotency }, null))).toBe('stored 1')
+  expect(cluster.finish(send({ recordKeyScope: 'sqs' }, 'id'))).toBe('replayed 1')
+  expect(cluster.finish(send({}, 'id'))).toBe('stored 1')
+  const author = { writerName: 'ann', ticket: { keys: null, tags: null } }
+  expect(cluster.finish(send({ author }, 'id'))).toBe('stored 1')
 })

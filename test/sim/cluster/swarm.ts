@@ -76,6 +76,7 @@ export interface RequiredWorkloads {
   readonly results?: boolean
   readonly deleteDone?: boolean
   readonly resizes?: boolean
+  readonly relays?: boolean
   readonly push?: boolean
   readonly keys?: boolean
   readonly keyIndex?: boolean
