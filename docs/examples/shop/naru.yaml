@@ -1,0 +1,11 @@
+topics:
+  shop.payments:
+    queues:
+      # Without a limit on attempts, an outage cannot turn a paid order into a failed job.
+      charge: { results: shop.results, attemptsMax: 0, leaseMs: 10000 }
+  shop.orders:
+    config: { keyIndex: 'on', cleanup: compact }
+    queues:
+      ship:
+        tags: [paid]
+        push: { url: { env: WAREHOUSE_URL } }
