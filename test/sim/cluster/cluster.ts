@@ -259,7 +259,7 @@ export class ClusterSimulation {
       this.until(
         'the cluster converges',
         CONVERGENCE_TIMEOUT_MS,
-        () => this.#working === 0 && rest.isReached,
+        () => this.#working === 0 && this.#resizes?.isBusy !== true && rest.isReached,
         () => rest.why,
       )
       // Check convergence again, because a queue may start copying dead letters while the brokers are queried.

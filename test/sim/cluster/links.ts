@@ -137,6 +137,14 @@ export class SimPeerNetwork {
     for (const { lane, message } of end?.held.splice(0) ?? []) this.#carry(end!, lane, message)
   }
 
+  /** Delays the control messages to a broker, so that its metadata becomes stale while it still replicates records. */
+  delayControl(to: number, ms: number): void {
+    for (const ends of this.#ends.values()) {
+      const lastAt = ends.get(to)?.lastAt
+      if (lastAt !== undefined) lastAt.control = Math.max(lastAt.control, this.#world.now + ms)
+    }
+  }
+
   /** Drops the large packets that `from` sends to `to`, until `passLargePackets` is called. */
   dropLargePackets(from: number, to: number): void {
     this.#narrow.add(`${from} ${to}`)

@@ -7,7 +7,7 @@
 //   Z4  A group never owns partitions of two sets.
 //   Z5  Once faults stop, the topic accepts writes, and every reader receives each record.
 
-import { limits, partitionSetOf, setStartOf } from '../../../src/core/base/index.ts'
+import { limits, partitionSetOf, setStartOf, isSealed } from '../../../src/core/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { type CursorEntry, lastReadEpoch } from '../../../src/core/contracts/index.ts'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
@@ -26,6 +26,8 @@ import type { SimBrokerClient } from '../broker/clients.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
 import type { ClusterSimulation } from './cluster.ts'
+import { requestAtAny } from './backup/tool.ts'
+import { findPartition } from '../../../src/core/cluster/index.ts'
 
 const TOPIC = 'resized'
 const GROUP = 'resized-readers'
@@ -35,7 +37,17 @@ const UPLOAD_KEYS = ['k0', 'k1', 'k2', 'k3', 'k4']
 const STALE_KEY = 'stale'
 const FILTER_KEYS = new Set(['k1', STALE_KEY])
 const RESIZES_MAX = 4
+const STALE_MS_MAX = 300
 const DRAIN_TIMEOUT_MS = 120_000
+
+/** A producer that names its partition and numbers its batches. `records` is the batch that awaits its outcome. */
+interface NumberingProducer {
+  readonly key: string
+  id: number
+  partition: number
+  sequence: number
+  records: TestRecordInput[] | null
+}
 
 function parse(value: string): [key: string, number: number] {
   const [key, number] = value.split('#')
@@ -119,10 +131,10 @@ function waitUntil(
   describe: () => string,
   isDone: (broker: Broker) => Promise<boolean>,
 ): void {
-  const deadlineMs = cluster.world.now + DRAIN_TIMEOUT_MS
+  const startMs = cluster.world.now
   while (!cluster.ready().some(({ life }) => cluster.finish(isDone(life!.broker!)))) {
-    assertGuarantee(cluster.world.now < deadlineMs, describe())
-    cluster.pass(20)
+    assertGuarantee(cluster.world.now < startMs + DRAIN_TIMEOUT_MS, describe())
+    cluster.pass(20 + (cluster.world.now - startMs) / 20)
   }
 }
 
@@ -149,11 +161,17 @@ export class ResizeClients {
   readonly #group = new KeyProgress('group')
   /** Counts the jobs whose acknowledgement has been requested. */
   readonly #queue = new KeyProgress('queue')
-  /** The high watermark of each partition when a later set first acknowledged a record. */
+  /** The high watermark of each partition when a later set was first seen to have a record. */
   readonly #sealedEnds = new Map<number, number>()
-  readonly #stale = { id: 0, partition: 0, sequence: 0, records: null as TestRecordInput[] | null }
+  readonly #producers = [STALE_KEY, 'fresh'].map((key): NumberingProducer => ({
+    key,
+    id: 0,
+    partition: 1,
+    sequence: 0,
+    records: null,
+  }))
   #upload: TestRecordInput[] | null = null
-  #burstsLeft = 8
+  #writing = 0
   #hasQueue = false
   #resizeAtMs = 0
 
@@ -162,8 +180,7 @@ export class ResizeClients {
     this.#random = random
     cluster.ledger.checkedElsewhere.add(TOPIC)
     const steps: ((broker: Broker) => Promise<unknown>)[] = [
-      (broker) => this.#whileResizing(broker, () => this.#sendUpload(broker)),
-      (broker) => this.#whileResizing(broker, () => this.#sendStale(broker)),
+      (broker) => this.#write(broker),
       ...this.#cursors.map((reader) => (broker: Broker) => reader.read(broker)),
       ...MEMBERS.map((member) => (broker: Broker) => this.#poll(broker, member)),
       (broker) => this.#workInParallel(broker),
@@ -171,18 +188,45 @@ export class ResizeClients {
     this.clients = steps.map((step) => ({ step: async ({ broker }) => void (await step(broker)) }))
   }
 
-  /** Sends a request. From time to time, it starts a resize and sends several, so that some of them meet it. */
-  async #whileResizing(broker: Broker, send: () => Promise<boolean>): Promise<void> {
+  /** Whether a write or a resize is in progress. They use several brokers, so they can outlast their step. */
+  get isBusy(): boolean {
+    return this.#writing > 0 || this.#cluster.image?.topicNamed(TOPIC)?.sealing !== undefined
+  }
+
+  /** Lets each producer send a request. From time to time, it starts a resize and lets them send many. */
+  async #write(broker: Broker): Promise<void> {
     const topic = broker.image.topicNamed(TOPIC)
     if (topic === null) return void (await broker.submit({ kind: 'create-topic', name: TOPIC, partitions: 2 }))
-    const { world, swarm } = this.#cluster
-    if (!(await send()) || world.now < this.#resizeAtMs || (topic.resizes?.length ?? 0) >= RESIZES_MAX) return
-    this.#resizeAtMs = world.now + this.#random.exponential(1_500 + 10 * swarm.thinkMsMean)
-    const count = this.#random.int(1, 3)
-    void broker
-      .submit({ kind: 'resize-topic', name: TOPIC, count })
-      .then(({ kind }) => this.#cluster.say(`resize to ${count}: ${kind}`))
-    for (let i = 0; i < 4; i++) await send()
+    const [cluster, random] = [this.#cluster, this.#random]
+    const repeat = async (count: number, send: (at: Broker) => Promise<unknown>): Promise<void> => {
+      this.#writing++
+      for (let i = 0; i < count && !cluster.isCalm; i++) {
+        await requestAtAny(cluster, random, send)
+        await cluster.sleep(random.exponential(10))
+      }
+      this.#writing--
+    }
+    const sendAll = (rounds: number) =>
+      Promise.all([
+        repeat(rounds, (at) => this.#sendUpload(at)),
+        ...this.#producers.map((one) => repeat(rounds, (at) => this.#sendNumbered(at, one))),
+      ])
+    const isDue = cluster.world.now >= this.#resizeAtMs && (topic.resizes?.length ?? 0) < RESIZES_MAX
+    if (isDue) {
+      this.#resizeAtMs = cluster.world.now + random.exponential(1_000 + 10 * cluster.swarm.thinkMsMean)
+      // These backlogs make the queue defer their keys.
+      if (this.#sent.size < UPLOAD_KEYS.length || random.chance(0.3))
+        this.#upload ??= UPLOAD_KEYS.flatMap((key) => this.#number(key, 2 * limits.QUEUE_RECORDS_PER_KEY_MAX + 1))
+      await sendAll(1)
+      const active = topic.partitions.filter(({ state }) => state === 'active')
+      const count = random.pick([1, 2, 3].filter((one) => one !== active.length))
+      void repeat(1, async (at) => {
+        const leader = findPartition(topic, this.#producers[0].partition)?.leader ?? null
+        if (leader !== null) cluster.links.delayControl(leader, random.between(0, STALE_MS_MAX))
+        cluster.say(`resize to ${count}: ${(await at.submit({ kind: 'resize-topic', name: TOPIC, count })).kind}`)
+      })
+    }
+    await sendAll(isDue ? 8 : 1)
   }
 
   #number(key: string, count: number): TestRecordInput[] {
@@ -191,34 +235,33 @@ export class ResizeClients {
     return Array.from({ length: count }, (_, i) => ({ key, value: `${key}#${first + i}` }))
   }
 
-  /** Sends records of several keys with an idempotency key. A burst makes the queue defer its key. */
+  /** Sends records of several keys with an idempotency key. */
   async #sendUpload(broker: Broker): Promise<boolean> {
-    const records = (this.#upload ??= this.#random
-      .shuffled(UPLOAD_KEYS)
-      .slice(0, 3)
-      .flatMap((key) => {
-        const isBurst = this.#random.chance(0.5) && this.#burstsLeft-- > 0
-        return this.#number(key, isBurst ? 2 * limits.QUEUE_RECORDS_PER_KEY_MAX + 1 : 1)
-      }))
+    const records = (this.#upload ??= UPLOAD_KEYS.flatMap((key) => this.#number(key, 1)))
     const refusal = await this.#produce(broker, records, { idempotency: buildIdempotencyKey(records[0].value) })
     if (refusal === null && this.#upload === records) this.#upload = null
     return refusal === null
   }
 
-  async #sendStale(broker: Broker): Promise<boolean> {
-    const stale = this.#stale
-    if (stale.id === 0) {
+  async #sendNumbered(broker: Broker, producer: NumberingProducer): Promise<boolean> {
+    if (producer.id === 0) {
       const reply = await broker.newProducer()
       if (!('producerId' in reply)) return false
-      stale.id ||= reply.producerId
+      producer.id ||= reply.producerId
     }
-    const records = (stale.records ??= this.#number(STALE_KEY, 1))
-    const { id, partition, sequence } = stale
+    const reroute = (): void => {
+      const topic = broker.image.topicNamed(TOPIC)
+      if (topic === null || !isSealed(topic, producer.partition)) return
+      const { partition } = this.#random.pick(topic.partitions.filter(({ state }) => state === 'active'))
+      Object.assign(producer, { partition, sequence: 0 })
+    }
+    if (producer.records === null && producer.key !== STALE_KEY) reroute()
+    const records = (producer.records ??= this.#number(producer.key, 1))
+    const { id, partition, sequence } = producer
     const refusal = await this.#produce(broker, records, { partition, producer: { id, epoch: 0, sequence } })
-    if (stale.records !== records || stale.partition !== partition) return false
-    if (refusal === null) Object.assign(stale, { records: null, sequence: sequence + 1 })
-    const next = broker.image.topicNamed(TOPIC)?.resizes?.at(-1)?.firstPartition ?? 0
-    if (refusal === 'partition-retiring' && next > partition) Object.assign(stale, { partition: next, sequence: 0 })
+    if (producer.records !== records || producer.partition !== partition) return false
+    if (refusal === null) Object.assign(producer, { records: null, sequence: sequence + 1 })
+    if (refusal === 'partition-retiring') reroute()
     return refusal === null
   }
 
@@ -237,21 +280,19 @@ export class ResizeClients {
     this.#cluster.say(
       `${TOPIC} ${records[0].value}: ${refusal?.kind ?? 'stored'} ${partitions.map(({ partition }) => partition).join()}`,
     )
-    if (refusal !== null) return refusal.kind
-    for (const { partition } of partitions) this.#noteSealedEnds(broker, partition)
-    return null
+    this.#noteSealedEnds()
+    return refusal?.kind ?? null
   }
 
-  #noteSealedEnds({ image }: Broker, acknowledgedIn: number): void {
-    const topic = image.topicNamed(TOPIC)!
-    for (let partition = 0; partition < setStartOf(topic, acknowledgedIn); partition++) {
-      const ends = this.#cluster.ready().flatMap(({ life }) => {
-        const replica = life!.broker!.route(topic.id)?.replica(partition)
-        return replica?.isCommitUnknown === false && !replica.hasEnded && replica.damage === null
-          ? [replica.highWatermark]
-          : []
-      })
-      if (ends.length > 0 && !this.#sealedEnds.has(partition)) this.#sealedEnds.set(partition, Math.max(...ends))
+  #noteSealedEnds(): void {
+    const topic = this.#cluster.image?.topicNamed(TOPIC)
+    if (!topic) return
+    const leaders = this.#cluster.ready().flatMap(({ life }) => life!.broker!.route(topic.id)?.replicas ?? [])
+    const newest = Math.max(0, ...leaders.filter(({ endOffset }) => endOffset > 0).map(({ partition }) => partition))
+    for (const { partition, leaderEpoch, highWatermark, isEndSettled } of leaders) {
+      const isCurrent = isEndSettled && leaderEpoch === findPartition(topic, partition)?.leaderEpoch
+      if (isCurrent && partition < setStartOf(topic, newest) && !this.#sealedEnds.has(partition))
+        this.#sealedEnds.set(partition, highWatermark)
     }
   }
 
@@ -288,20 +329,25 @@ export class ResizeClients {
       const put = await broker.queues.put({ ...QUEUE, settings, deadLetterIfNew: null, from: { kind: 'earliest' } })
       this.#hasQueue ||= !('kind' in put)
     }
-    if (this.#hasQueue) await Promise.all([0, 1, 2].map(() => this.#work(broker)))
+    // The workers start late, so that the first resize finds a backlog.
+    const mayWork = this.#cluster.isCalm || broker.image.topicNamed(TOPIC)?.resizes !== undefined
+    if (this.#hasQueue && mayWork) await Promise.all([0, 1, 2].map(() => this.#work(broker)))
   }
 
   async #work(broker: Broker): Promise<void> {
     const perKeyMax = limits.QUEUE_RECORDS_PER_KEY_MAX
-    for (let round = 0; round < 3; round++) {
-      const ask = { recordsMax: 2 * perKeyMax, perKeyMax, bytesMax: 1 << 20, isDone: false, onPark: () => {} }
+    for (let round = 0; round < 5; round++) {
+      const ask = { recordsMax: perKeyMax, perKeyMax, bytesMax: 1 << 20, isDone: false, onPark: () => {} }
       const delivery = await broker.queues.receive(QUEUE, { ...ask, deadlineMs: broker.monotonicMs() + 20 })
       if (delivery.kind !== 'delivery' || delivery.parts.length === 0) return
       const receipts = decodeDelivery(delivery)
-      const isAbandoned = !this.#cluster.isCalm && this.#random.chance(0.2)
+      const isAbandoned = !this.#cluster.isCalm && this.#random.chance(0.1)
       const progress = isAbandoned ? new KeyProgress('queue') : this.#queue
       for (const [key, count] of this.#queue.counts) progress.counts.set(key, count)
       for (const { value } of receipts) progress.see(value, true)
+      const clock = this.#cluster.brokers.find(({ life }) => life?.broker === broker)?.life?.clock
+      const workMs = this.#random.exponential(3 * this.#cluster.swarm.times.delayMsMean)
+      if (clock !== undefined) await new Promise<void>((resolve) => clock.after(workMs, resolve))
       if (!isAbandoned) await broker.queues.settle({ ...QUEUE, receipts, settlement: { kind: 'ack' } })
     }
   }
@@ -316,11 +362,12 @@ export class ResizeClients {
         () => failure,
         (broker) => this.#sendUpload(broker),
       )
-      waitUntil(
-        cluster,
-        () => `${failure} for the stale producer`,
-        (broker) => this.#sendStale(broker),
-      )
+      for (const one of this.#producers)
+        waitUntil(
+          cluster,
+          () => `${failure} for the ${one.key} producer`,
+          (broker) => this.#sendNumbered(broker, one),
+        )
     }
     const topic = cluster.image.topicNamed(TOPIC)!
     const statuses = cluster.finish(cluster.ready()[0].life!.broker!.statuses(topic))
