@@ -13,14 +13,15 @@ export const SKIP_CONFIRMATION_OPTION = [
 
 /**
  * Prompts the user to type `name` and throws if the input differs. `question` is called only if a prompt is shown, so
- * it may query the broker for the data that would be lost.
+ * it may query the broker for the data that would be lost. It returns null if there is nothing to confirm.
  */
 export async function confirmByTypingName(
   { yes }: { readonly yes?: boolean },
   name: string,
-  question: () => string | Promise<string>,
+  question: () => string | Promise<string | null>,
 ): Promise<void> {
   if (yes === true || !isatty(STANDARD_INPUT)) return
-  if (prompt(`${await question()} Type "${name}" to confirm:`) !== name)
+  const text = await question()
+  if (text !== null && prompt(`${text} Type "${name}" to confirm:`) !== name)
     throw new CommandError('cancelled; nothing was changed')
 }

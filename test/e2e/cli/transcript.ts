@@ -109,6 +109,7 @@ const OTHER_COMMANDS = [
   'naru rejoin --as-new --data lost',
   'naru topic verify orders --partition 0',
   'naru topic trim orders --partition 0 --before 1 --yes',
+  'naru topic resize jobs --partitions 2 | sed -n "3p;6,7p"',
   'naru topic delete jobs < /dev/null',
   'naru topic describe none',
   'naru transaction describe copier',

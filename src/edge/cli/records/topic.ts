@@ -3,7 +3,13 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { TOPIC_CONFIG_KEYS } from '../../../core/cluster/index.ts'
-import { TOPIC_LIST_SORT_KEYS, type TopicListView, type TopicView, type TrimResponseView } from '../../wire/index.ts'
+import {
+  TOPIC_LIST_SORT_KEYS,
+  type TopicListView,
+  type TopicView,
+  type TrimResponseView,
+  partitionChangeWarning,
+} from '../../wire/index.ts'
 import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'
 import { formatBytes, print, printJson, printTable, type TableData, warn } from '../output.ts'
 import { formatCount } from '../estimated-count.ts'
@@ -32,7 +38,7 @@ interface AlterOptions {
 const path = (topic: string): string => `/v1/topics/${encodeURIComponent(topic)}`
 
 export function addTopicCommand(program: Command): void {
-  const topic = program.command('topic').description('create, list, describe, alter, grow, trim and delete topics')
+  const topic = program.command('topic').description('create, list, describe, alter, resize, trim and delete topics')
   const sub = createRemoteSubcommandFactory(topic)
 
   sub('create <topic>', 'create a topic; succeeds if the topic already exists with the same settings')
@@ -94,12 +100,22 @@ Example (retain at most 1 GB per partition, for at most one day):
       await printTopic(options, await new ApiClient(options).call<TopicView>('PATCH', path(name), body))
     })
 
+  sub('resize <topic>', 'change the number of partitions, and keep the records of each key in order')
+    .requiredOption('--partitions <count>', 'new number of partitions', parseNonNegativeIntegerOption)
+    .addHelpText('after', '\nThe current partitions become read-only, and are removed once retention has emptied them.')
+    .action(async (name: string, options: TopicOptions & { partitions: number }) => {
+      const body = { count: options.partitions }
+      await printTopic(options, await new ApiClient(options).call<TopicView>('POST', `${path(name)}/resize`, body))
+    })
+
   sub(
     'grow <topic>',
     'add partitions to a topic; existing records do not move, but some keys map to a new partition afterwards',
   )
     .requiredOption('--partitions <count>', 'new total number of partitions', parseNonNegativeIntegerOption)
+    .option(...SKIP_CONFIRMATION_OPTION)
     .action(async (name: string, options: TopicOptions & { partitions: number }) => {
+      await confirmIfCompacted(options, name, 'grow')
       const body = { count: options.partitions }
       await printTopic(options, await new ApiClient(options).call<TopicView>('POST', `${path(name)}/partitions`, body))
     })
@@ -125,7 +141,9 @@ Example (retain at most 1 GB per partition, for at most one day):
       'how long the partition remains readable before it is deleted',
       parseNonNegativeIntegerOption,
     )
+    .option(...SKIP_CONFIRMATION_OPTION)
     .action(async (name: string, options: TopicOptions & { partition: number; afterMs: number }) => {
+      await confirmIfCompacted(options, name, 'retire')
       const retire = `${path(name)}/partitions/${options.partition}/retire`
       await printTopic(
         options,
@@ -157,6 +175,13 @@ Example (retain at most 1 GB per partition, for at most one day):
       if (options.json === true) await printJson(response)
       else await print(`${name} partition ${options.partition} now starts at offset ${response.logStartOffset}\n`)
     })
+}
+
+function confirmIfCompacted(options: TopicOptions, name: string, change: 'grow' | 'retire'): Promise<void> {
+  return confirmByTypingName(options, name, async () => {
+    const { config } = await new ApiClient(options).call<TopicView>('GET', path(name))
+    return config.cleanup.value === 'delete' ? null : partitionChangeWarning(change, true)
+  })
 }
 
 /** Describes a topic's record count and size for the delete prompt. Throws if the topic does not exist. */
@@ -220,8 +245,9 @@ function effectiveConfig({ config, partitions }: TopicView): TopicView['config']
 }
 
 export function buildPartitionsTable({ partitions }: TopicView): TableData {
+  const isResized = partitions.some(({ set }) => set !== undefined)
   return [
-    ['PARTITION', 'STATE', 'LEADER', 'IN SYNC', 'HEALTH', 'START', 'HIGH WATERMARK'],
+    ['PARTITION', 'STATE', 'LEADER', 'IN SYNC', 'HEALTH', 'START', 'HIGH WATERMARK', ...(isResized ? ['SET'] : [])],
     partitions.map((p) => [
       p.partition,
       p.state,
@@ -230,6 +256,7 @@ export function buildPartitionsTable({ partitions }: TopicView): TableData {
       p.health,
       p.logStartOffset,
       p.highWatermark,
+      ...(isResized ? [p.set] : []),
     ]),
   ]
 }
