@@ -19,7 +19,9 @@ import {
   metaBytesOf,
   MetaEntryType,
   readIdempotencyEntry,
+  RecordAttribute,
   recordCountOf,
+  withTagsOf,
 } from '../record/index.ts'
 import { etagOf, formatEtag, isConditionMet } from './condition.ts'
 import type { KeyRequestContext } from './key-request-context.ts'
@@ -65,7 +67,10 @@ function isAwaited({ ifNoneMatch }: KeyWaitCondition, etag: string | null): bool
   return ifNoneMatch === null ? etag !== null : isConditionMet({ ifMatch: null, ifNoneMatch }, etag)
 }
 
-/** Appends `batch`, whose records all have `key`, if the condition is met. */
+/**
+ * Appends `batch`, whose records all have `key`, if the condition is met. A tombstone without tags gets those of the
+ * record that it deletes, so that it passes the same tag filters.
+ */
 export async function writeKey(
   context: KeyRequestContext,
   key: Uint8Array,
@@ -75,11 +80,16 @@ export async function writeKey(
 ): Promise<KeyWriteResult | ProduceRefusal> {
   const { replica, route } = context
   const isConditional = condition.ifMatch !== null || condition.ifNoneMatch !== null
+  const inheritsTags = isUntaggedTombstone(context, batch)
   // A retry must not be compared with the record that its first attempt wrote. The append reports it as a duplicate.
-  while (isConditional && !isRetry(context, batch)) {
+  while ((isConditional || inheritsTags) && !isRetry(context, batch)) {
     if (replica.isLoading) return { kind: 'loading' }
-    const version = await findVersion(context, key, false)
-    if (version.kind !== 'version') return version
+    const version = await findVersion(context, key, inheritsTags)
+    if (version.kind !== 'version') {
+      // A key can be deleted although its record is corrupt or the index is too large to load.
+      if (isConditional || version.kind === 'loading') return version
+      break
+    }
     // Records that are waiting to be joined into a batch are appended first, and may change the key.
     replica.openBatch?.append()
     if (isRetry(context, batch)) break
@@ -87,7 +97,10 @@ export async function writeKey(
       const refusal = await context.confirm(version.decidedEnd, version.startOffset)
       return refusal ?? { kind: 'precondition-failed', etag: version.etag }
     }
-    if (isCurrent(context, key, version)) break
+    if (isCurrent(context, key, version)) {
+      if (!inheritsTags || version.batch === null) break
+      return appendAndCommit(context, withTagsOf(batch, version.batch, context.deps.extractor.codec), timeoutMs)
+    }
     if (context.isOver(context.deadlineMs)) return { kind: 'busy', topic: route.topic.name }
   }
   return appendAndCommit(context, batch, timeoutMs)
@@ -134,6 +147,12 @@ async function appendAndCommit(
   const etag = formatEtag(lastOffset, Math.max(0, replica.epochAt(lastOffset)), appendedAt)
   const isReplayed = appended.kind === 'duplicate'
   return { kind: 'written', partition: replica.partition, baseOffset, lastOffset, count, appendedAt, etag, isReplayed }
+}
+
+function isUntaggedTombstone({ deps }: KeyRequestContext, batch: Uint8Array): boolean {
+  const { reader, codec } = deps.extractor
+  if (recordCountOf(batch, 0) !== 1 || !reader.open(batch, 0, codec) || reader.tags !== null) return false
+  return ((reader.next()?.attributes ?? 0) & RecordAttribute.tombstone) !== 0
 }
 
 function isRetry({ replica }: KeyRequestContext, batch: Uint8Array): boolean {

@@ -26,8 +26,8 @@ export const KEY_READ_QUERY = {
   ),
 }
 
-export const KEY_DELETE_QUERY = { ...KEY_QUERY, timeout }
-export const KEY_PUT_QUERY = { ...KEY_DELETE_QUERY, ttl, tags, tag, timestamp }
+export const KEY_DELETE_QUERY = { ...KEY_QUERY, timeout, tags, tag }
+export const KEY_PUT_QUERY = { ...KEY_QUERY, timeout, ttl, tags, tag, timestamp }
 export const KEY_APPEND_QUERY = { ...KEY_PUT_QUERY, format, split }
 
 export const KEY_LIST_QUERY = {
