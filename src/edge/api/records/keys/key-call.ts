@@ -7,6 +7,8 @@ import { type HttpRequestContext, QueryParams, type RouteParams } from '../../..
 import { KEY_READ_QUERY } from './key-parameters.ts'
 
 const ETAG_LIST = /^[ \t,]*(?:(?:W\/)?"[^"]*"[ \t]*(?:,[ \t,]*|$))+$/
+/** Caddy and Apache append the content coding to the ETag of a response that they compress. */
+const ETAG_CODING_SUFFIX = /-(?:gzip|zstd|br|deflate)$/
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
@@ -89,5 +91,5 @@ function parseEtags(name: string, header: string | undefined): EtagSet | null | 
     const detail = `${name} must be * or 1 to ${limits.CONDITION_ETAGS_MAX} ETags, each in double quotes as the broker sent it`
     return new Problem('malformed', detail)
   }
-  return tags.filter((tag) => tag.length <= limits.ETAG_CHARS_MAX)
+  return tags.map((tag) => tag.replace(ETAG_CODING_SUFFIX, '')).filter((tag) => tag.length <= limits.ETAG_CHARS_MAX)
 }
