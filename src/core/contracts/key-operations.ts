@@ -51,7 +51,10 @@ export interface KeyStatePage {
   readonly batches: Uint8Array
   readonly nextOffset: number
   readonly since: StateBasis
-  /** True if the log has lost records on which the earlier pages depend. This page is then a new first page. */
+  /**
+   * True if the log has lost records on which the earlier pages depend, or if compaction may have removed a tombstone
+   * for one of their keys. This page is then a new first page.
+   */
   readonly isRestarted: boolean
   /** The leader epoch of the record before `nextOffset`, or null if there is none. */
   readonly epoch: number | null

@@ -109,7 +109,7 @@ export type FetchRefusal =
    * A new leader truncated the log below the cursor's offset, so some records that the client has read are no longer in
    * the log.
    */
-  | { kind: 'diverged'; topic: string; partition: number; offset: number; nearestOffset: number }
+  | { kind: 'diverged'; topic: string; partition: number; offset: number; nearestOffset: number; isStateStale?: true }
   | { kind: 'below-start'; topic: string; partition: number; offset: number; logStartOffset: number }
   | { kind: 'beyond-end'; topic: string; partition: number; offset: number; highWatermark: number }
   | { kind: 'damaged'; topic: string; partition: number; offset: number; nextReadableOffset: number }

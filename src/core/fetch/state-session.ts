@@ -40,8 +40,41 @@ export function openFetchOrState(
   const { start } = request
   if (start.kind === 'last' && start.countsMatches === true)
     return openLastMatches(source, request, filter, start.count)
-  if (start.kind !== 'cursor' || start.state === undefined) return source.openFetch(request)
+  if (start.kind !== 'cursor') return source.openFetch(request)
+  if (start.state === undefined)
+    return start.followsState === true ? openChanges(source, request) : source.openFetch(request)
   return openState(source, request, start, start.state, filter)
+}
+
+/** Opens an ordinary session for a client that holds the state, and tells it if it may have missed a tombstone. */
+async function openChanges(
+  source: SessionSource,
+  request: FetchRequest,
+): Promise<FetchSession | FetchRefusal | ProduceRefusal> {
+  const session = await source.openFetch(request)
+  if (!(session instanceof FetchSession)) return session
+  const check = async (position: FetchPosition): Promise<FetchRefusal | ProduceRefusal | null> => {
+    const { topic, reader, offset, problem, jump } = position
+    const config = session.host.route(topic.id)?.config
+    if (config?.keyIndex !== 'on' || config.cleanup === 'delete' || problem !== null || jump !== null) return null
+    if (offset === 0 || (reader.isPositioned && offset === reader.highWatermark)) return null
+    const address = { topic: topic.name, partition: reader.partition }
+    const since = { offset, endOffset: offset, epoch: null }
+    const range = { from: offset, since, keys: null, recordsMax: 1, bytesMax: 1, withValues: false }
+    const page = await source.keys.readState({ ...address, ...range })
+    if (page.kind !== 'state') return page
+    if (!page.isRestarted) return null
+    const refusal = staleStateRefusal(position)
+    position.jump = { ...address, from: offset, to: offset, refusal }
+    return request.clamp ? null : refusal
+  }
+  const refusal = (await Promise.all(session.positions.map(check))).find((one) => one !== null)
+  if (refusal !== undefined) session.close()
+  return refusal ?? session
+}
+
+function staleStateRefusal({ topic, reader: { partition }, offset }: FetchPosition): FetchRefusal {
+  return { kind: 'diverged', topic: topic.name, partition, offset, nearestOffset: 0, isStateStale: true }
 }
 
 async function openLastMatches(
@@ -226,7 +259,7 @@ export class StateSession extends FetchSession {
       return 'problem'
     }
     if (page.isRestarted) {
-      position.problem = { kind: 'diverged', topic: topic.name, partition: reader.partition, offset, nearestOffset: 0 }
+      position.problem = staleStateRefusal(position)
       return 'problem'
     }
     this.#page = page

@@ -41,9 +41,26 @@ export async function readStatePage(
 ): Promise<KeyStatePage | ProduceRefusal> {
   for (;;) {
     const index = context.index()
-    if (index instanceof KeyIndex) return new StatePageReader(context, index, range).read()
+    if (index instanceof KeyIndex) {
+      const unreadFrom = range.since === null ? Infinity : Math.max(range.from, range.since.offset)
+      const isStale =
+        unreadFrom < index.log.compactor.cleanEnd && unreadFrom < (await findExpiredTombstonesEnd(context, index))
+      if (context.index() !== index) continue
+      return new StatePageReader(context, index, range, isStale).read()
+    }
     const refusal = index ?? (await context.waitForIndex())
     if (refusal !== null) return refusal
+  }
+}
+
+/** Returns the offset below which tombstones are old enough for compaction to remove them. */
+async function findExpiredTombstonesEnd(context: KeyRequestContext, index: KeyIndex): Promise<number> {
+  try {
+    return await index.log.offsetAtTime(index.nowStamp - context.route.config.deleteRetentionMs + 1)
+  } catch (error) {
+    // The files are gone if the replica was removed during the lookup.
+    if (context.index() === index) throw error
+    return 0
   }
 }
 
@@ -80,13 +97,13 @@ class StatePageReader {
   #wasDecoded = false
   #nextOffset: number
 
-  constructor(context: KeyRequestContext, index: KeyIndex, range: KeyStateRange) {
+  constructor(context: KeyRequestContext, index: KeyIndex, range: KeyStateRange, isStale: boolean) {
     this.#context = context
     this.#index = index
     this.#range = range
     this.#filter = range.keys === null ? null : new RecordKeySet(range.keys)
     this.#tags = range.tags === undefined ? null : new Set(range.tags)
-    this.#isRestarted = range.since !== null && hasLostBasis(context, range.since)
+    this.#isRestarted = isStale || (range.since !== null && hasLostBasis(context, range.since))
     this.#since = range.since === null || this.#isRestarted ? index.log.endOffset : range.since.offset
     this.#nextOffset = this.#isRestarted ? 0 : range.from
   }

@@ -306,11 +306,14 @@ const rows: Rows = {
       `Topic "${topic}" was deleted and recreated after this cursor was issued. Fetch again without the cursor.`,
       { topic },
     ),
-  diverged: ({ topic, partition, offset, nearestOffset }) =>
+  diverged: ({ topic, partition, offset, nearestOffset, isStateStale }) =>
     new Problem(
       'diverged',
-      `The cursor points to offset ${offset} of partition ${partition}, but the log has since been truncated and ` +
-        `diverges before that offset. Resume from offset ${nearestOffset}.`,
+      isStateStale === true
+        ? `Partition ${partition} no longer has all records on which the state at offset ${offset} depends. ` +
+            'Discard the state, and read it again with from=state and no cursor.'
+        : `The cursor points to offset ${offset} of partition ${partition}, but the log has since been truncated and ` +
+            `diverges before that offset. Resume from offset ${nearestOffset}.`,
       {
         topic,
         partition,

@@ -26,12 +26,16 @@ function parseLastMatches(count: string): FetchStart | Problem {
   return new Problem('malformed', 'from=last: needs a number from 1 to 9999, as in from=last:50', { parameter: 'from' })
 }
 
-/** Like `readCursor`, but also accepts the cursor of an incomplete state. */
-export function readStartCursor(text: string, parameter?: string): Extract<FetchStart, { kind: 'cursor' }> | Problem {
+/** Like `readCursor`, but also accepts the cursor of an incomplete state. `from` is where the client first started. */
+export function readStartCursor(
+  text: string,
+  parameter?: string,
+  from?: string,
+): Extract<FetchStart, { kind: 'cursor' }> | Problem {
   const suffix = STATE_SUFFIX.exec(text)
   const entries = readCursor(suffix === null ? text : text.slice(0, suffix.index), parameter)
   if (entries instanceof Problem) return entries
-  if (suffix === null) return { kind: 'cursor', entries }
+  if (suffix === null) return { kind: 'cursor', entries, ...(from === 'state' && { followsState: true }) }
   const [partition, offset, endOffset, epoch] = suffix.slice(1).map(Number)
   const since = Number.isNaN(offset) ? null : { offset, endOffset, epoch: Number.isNaN(epoch) ? null : epoch }
   return { kind: 'cursor', entries, state: { partition, since } }

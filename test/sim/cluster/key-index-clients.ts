@@ -226,6 +226,7 @@ export class KeyIndexClients {
       const page = await site.broker.keys.readState({ topic, partition, ...range })
       // The offsets of earlier pages mean nothing after a loss.
       if (site.isDead || page.kind !== 'state' || this.#lossStart !== null) return
+      if (page.isRestarted) value = null
       for (const record of decodeBatchRecords(page.batches))
         if (record.key === name) value = record.value.trimEnd() || null
       Object.assign(range, { from: page.nextOffset, since: page.since })

@@ -103,7 +103,7 @@ export class StateFollower {
       this.#keys = random.chance(0.2) ? new Set(keys.filter(() => random.chance(0.5))) : null
     }
     const start = (
-      this.#cursor === null ? parseFromOrState('state', 0, false) : readStartCursor(this.#cursor)
+      this.#cursor === null ? parseFromOrState('state', 0, false) : readStartCursor(this.#cursor, undefined, 'state')
     ) as FetchStart
     const session = await openFetchOrState(site.broker, buildFetchRequest(topic, { start }), {
       keys: this.#keys,
@@ -162,7 +162,12 @@ export class StateFollower {
     if (kind === 'below-start' || kind === 'topic-recreated') this.#cursor = null
     if (kind !== 'diverged' && kind !== 'beyond-end') return
     const hasLost = isLosing || this.#cluster.image!.topicNamed(topic)!.partitions.some(({ losses }) => losses?.length)
-    assertGuarantee(hasLost, `K4: the cursor ${this.#cursor} of ${topic} was rejected without a loss: ${kind}`)
+    const mayMissTombstone =
+      kind === 'diverged' && this.#cluster.image!.topicNamed(topic)!.config.deleteRetentionMs === 0
+    assertGuarantee(
+      hasLost || mayMissTombstone,
+      `K4: the cursor ${this.#cursor} of ${topic} was rejected without a loss: ${kind}`,
+    )
     this.#cursor = null
   }
 

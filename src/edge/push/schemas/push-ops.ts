@@ -78,7 +78,10 @@ const SubscribeOp = z.strictObject({
         '`-10` starts at the last 10 records. A time such as `@2026-12-24T08:00:00Z` starts at that time. If ' +
         '`partition` is set, an offset such as `42` is also allowed.',
     ),
-  cursor: z.string().optional().describe('Cursor to resume from. Cannot be combined with `from`.'),
+  cursor: z
+    .string()
+    .optional()
+    .describe('Cursor to resume from. Cannot be combined with `from`, unless that is `state`.'),
   tags: z
     .array(z.string().min(1).max(limits.TAG_BYTES_MAX))
     .min(1)

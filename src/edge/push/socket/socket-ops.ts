@@ -73,8 +73,9 @@ export function toPushSubscriptionRequest(
 function parseStartPosition({ topics, partition, cursor, from }: SubscribeOp, nowMs: number): FetchStart | Problem {
   if (cursor === undefined)
     return from === undefined ? EARLIEST : parseFromOrState(from, nowMs, partition !== undefined)
-  if (from !== undefined) return Problem.at('/from', 'the fields "cursor" and "from" cannot be used together')
-  const start = readStartCursor(cursor)
+  if (from !== undefined && from !== 'state')
+    return Problem.at('/from', 'the fields "cursor" and "from" cannot be used together')
+  const start = readStartCursor(cursor, undefined, from)
   if (start instanceof Problem) return start
   if (topics.length > 1 && start.entries.some(({ topicId }) => topicId === null)) {
     return Problem.at(

@@ -160,12 +160,18 @@ export function parseFetchStart(
   const cursor = query.get('cursor')
   const from = query.get('from')
   if (cursor === undefined) return from === undefined ? EARLIEST : parseFromOrState(from, nowMs, onePartition)
-  if (from !== undefined) return new Problem('malformed', 'The "cursor" and "from" parameters cannot be used together')
-  return parseCursorStart(cursor, 'cursor', oneTopic)
+  if (from !== undefined && from !== 'state')
+    return new Problem('malformed', 'The "cursor" and "from" parameters cannot be used together')
+  return parseCursorStart(cursor, 'cursor', oneTopic, from)
 }
 
-export function parseCursorStart(cursor: string, parameter: string, oneTopic: boolean): FetchStart | Problem {
-  const start = readStartCursor(cursor, parameter)
+export function parseCursorStart(
+  cursor: string,
+  parameter: string,
+  oneTopic: boolean,
+  from?: string,
+): FetchStart | Problem {
+  const start = readStartCursor(cursor, parameter, from)
   if (start instanceof Problem) return start
   if (!oneTopic && start.entries.some((entry) => entry.topicId === null)) {
     return new Problem(

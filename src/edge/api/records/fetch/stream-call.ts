@@ -41,9 +41,9 @@ export function parseEventStreamRequest(
   const cursor = query.get('cursor')
   const start =
     lastEventId !== ''
-      ? parseCursorStart(lastEventId, 'Last-Event-ID', oneTopic)
+      ? parseCursorStart(lastEventId, 'Last-Event-ID', oneTopic, query.get('from'))
       : cursor !== undefined
-        ? parseCursorStart(cursor, 'cursor', oneTopic)
+        ? parseCursorStart(cursor, 'cursor', oneTopic, query.get('from'))
         : parseFetchStart(query, oneTopic, address.partition !== null, nowMs)
   if (start instanceof Problem) return start
   const filter = parseRecordFilter(query, call.caller)
