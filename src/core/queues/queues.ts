@@ -348,6 +348,12 @@ export class QueueService implements CoordinatorServiceLifecycle {
     return reply.kind === 'described' ? this.#describer.describe(reply.view) : reply
   }
 
+  /** Returns a queue of the topic that has `deleteDone`. Returns null if there is none or a coordinator is unavailable. */
+  async findDeletingQueue(topicId: QueueId['topicId']): Promise<string | null> {
+    const conflict = await this.#trimmer.checkDeleteDoneConflict({ topicId, queue: '' }, false)
+    return conflict?.kind === 'queue-differs' ? conflict.queue : null
+  }
+
   /** Lists the queues of a topic that this broker coordinates, sorted by name. */
   async list(topic: string): Promise<readonly DescribedQueue[] | QueueServiceRefusal> {
     const name = this.#nameOf({ topic, queue: '' })

@@ -87,3 +87,4 @@ export {
   traceHeaders,
   formatTraceparent,
 } from './trace-context.ts'
+export { deleteDoneWarning } from './operation/key-index-warnings.ts'

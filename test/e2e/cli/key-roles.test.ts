@@ -62,7 +62,7 @@ const PROGRAMS: Record<KeyRoleName, (call: ReturnType<typeof callerWith>, name: 
     await call('POST', '/tickets', { topics: [name] })
   },
   async requester(call, name) {
-    await callerWith(brokers.adminKey)('PUT', '/topics/results', { config: { keyIndex: 'on' } })
+    await callerWith(brokers.adminKey)('PUT', '/topics/results', { config: { keyIndex: 'on', retentionMs: -1 } })
     await call('POST', `/topics/${name}/records`, { value: 1 })
     await call('GET', '/topics/results/keys')
   },

@@ -114,7 +114,7 @@ const OTHER_COMMANDS = [
   'naru topic describe none',
   'naru transaction describe copier',
   'naru consume orders --from 12',
-  'naru topic create state --partitions 1 --config keyIndex=on | grep -c keyIndex',
+  'naru topic create state --partitions 1 --config keyIndex=on 2>&1 | grep -c keyIndex',
   'naru value put state a 1 | wc -l',
   'naru value get state a | jq -cM',
   'naru value list state | wc -l',

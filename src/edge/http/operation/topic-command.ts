@@ -5,11 +5,20 @@ import { type TopicCommand, type TopicImage, findPartition } from '../../../core
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { type Problem, refusalToProblem, topicView, partitionChangeWarning } from '../../wire/index.ts'
 import { jsonResponse, problemResponse } from '../responses.ts'
+import { findKeyIndexWarnings } from './key-index-warnings.ts'
 import type { ControlPathDeps } from './table.ts'
 
 export async function submitTopicCommand(path: ControlPathDeps, command: TopicCommand): Promise<Response> {
   const warnings = warningsAbout(path.broker, command) ?? (await deadLetterWarningsAbout(path.broker, command))
-  return topicCommandReplyToResponse(path, await path.broker.submit(command), warnings)
+  const reply = await path.broker.submit(command)
+  if ((reply.kind === 'created' || reply.kind === 'altered') && 'config' in command) {
+    const topic = path.broker.image.topicById(reply.topic.id)
+    const changed = Object.keys(command.config ?? {})
+    const found =
+      topic === null ? [] : await findKeyIndexWarnings(path.broker, topic, changed, reply.kind === 'created')
+    if (found.length > 0) return topicCommandReplyToResponse(path, reply, [...(warnings ?? []), ...found])
+  }
+  return topicCommandReplyToResponse(path, reply, warnings)
 }
 
 /** Returns the warnings about settings with which a dead-letter topic rejects copies. */
