@@ -11,6 +11,7 @@ import { generateRandomId } from './random-name.ts'
 import { requestWithRetries, type Send } from './request-retries.ts'
 import { StopController, type StopSignal } from './stop.ts'
 import { ClientWarnings, type WarningOptions } from './warnings.ts'
+import { WriteSequencer } from './write-sequencer.ts'
 
 /** Options for {@link KeyStore}. */
 export interface KeyStoreOptions extends WarningOptions {
@@ -22,7 +23,7 @@ export interface KeyStoreOptions extends WarningOptions {
   key?: ApiKeySource | undefined
   /** A topic with the setting `keyIndex: 'on'`. */
   topic: string
-  /** Total time for one call, including retries but not `waitMs`. Default: 30 seconds. */
+  /** Total time for one call, including retries but not `waitMs` or earlier writes to its key. Default: 30 seconds. */
   timeoutMs?: number | undefined
 }
 
@@ -36,12 +37,16 @@ export interface KeyEntry<T = unknown> {
   readonly offset: number
 }
 
-/** The condition of a write. If it is not met, the write throws a {@link NaruError} with the code `precondition-failed`. */
+/** The options of a write. If its condition is not met, it throws a {@link NaruError} with the code `precondition-failed`. */
 export interface KeyWriteOptions {
   /** Writes only if the key has this ETag. */
   ifMatch?: string | undefined
   /** Writes only if the key does not exist. */
   ifAbsent?: boolean | undefined
+  /** The tags of the record. Default: none for a value, and the tags of the deleted value for a tombstone. */
+  tags?: readonly string[] | undefined
+  /** The time after which the value expires. Not for `delete`. Default: it does not expire. */
+  ttlMs?: number | undefined
 }
 
 /** A job in a queue: the value of its `job-id` header or, if it has none, the position that `send` has returned. */
@@ -71,7 +76,8 @@ let resultPollCount = 0
 
 /**
  * Reads and writes the keys of an indexed topic. Methods reject with a {@link NaruError}. Writes are retried with an
- * idempotency key, so that each is applied once. `T` is the type of the values, and is not checked at run time.
+ * idempotency key, so that each is applied once. Writes to one key are sent in call order.
+ * `T` is the type of the values, and is not checked at run time.
  *
  * @example
  * const store = new KeyStore<number>({ brokers, topic: 'counters' })
@@ -83,6 +89,7 @@ export class KeyStore<T = unknown> {
   readonly #warnings: ClientWarnings
   readonly #watcher: KeyWatcher
   readonly #url: string
+  readonly #writes = new WriteSequencer()
   readonly #timeoutMs: number
   readonly #stopping = new StopController()
 
@@ -217,9 +224,9 @@ export class KeyStore<T = unknown> {
   async append(key: string | Uint8Array, values: readonly T[], options: KeyWriteOptions = {}): Promise<string> {
     const records = values.map((value) => {
       if (value instanceof Uint8Array) throw new TypeError('append() takes JSON values. Use put() to store bytes.')
-      return `{"value":${toJson(value)}}`
+      return `{"value":${toJson(value)}${options.tags === undefined ? '' : `,"tags":${JSON.stringify(options.tags)}`}}`
     })
-    return this.#write('POST', key, '/records', `{"records":[${records.join()}]}`, options)
+    return this.#write('POST', key, '/records', `{"records":[${records.join()}]}`, { ...options, tags: undefined })
   }
 
   /** Iterates over all keys. A key that is written in the meantime can be listed twice. */
@@ -247,23 +254,33 @@ export class KeyStore<T = unknown> {
     body: string | Uint8Array | undefined,
     options: KeyWriteOptions,
   ): Promise<string> {
-    const { ifMatch, ifAbsent, ...others } = options
+    const { ifMatch, ifAbsent, tags = [], ttlMs, ...others } = options
     // Ignoring a misspelled condition would make the write unconditional.
     for (const name of Object.keys(others))
-      throw new TypeError(`Unknown option "${name}". Use "ifMatch" or "ifAbsent".`)
+      throw new TypeError(`Unknown option "${name}". Use "ifMatch", "ifAbsent", "tags" or "ttlMs".`)
     if (ifMatch !== undefined && !/^[ -~]+$/.test(ifMatch ?? '')) throw new TypeError('"ifMatch" must be an ETag')
-    const { url, query } = this.#address(key)
+    if (!Array.isArray(tags) || tags.some((tag) => typeof tag !== 'string'))
+      throw new TypeError('"tags" must be an array of strings')
+    if (ttlMs !== undefined && (method === 'DELETE' || !Number.isInteger(ttlMs) || ttlMs < 1))
+      throw new TypeError('"ttlMs" must be a positive integer, and cannot be used with delete()')
+    const { url, query: keyQuery } = this.#address(key)
+    const query = {
+      ...keyQuery,
+      ...(tags.length > 0 && { tag: [...tags] }),
+      ...(ttlMs !== undefined && { ttl: `${ttlMs}ms` }),
+    }
     const headers = {
       'idempotency-key': generateRandomId(),
       'content-type': typeof body === 'string' ? 'application/json' : 'application/octet-stream',
       ...(ifMatch !== undefined && { 'if-match': ifMatch }),
       ...(ifAbsent === true && { 'if-none-match': '*' }),
     }
-    return this.#request<string>(async ({ client, signal }) => {
+    const send: Send<string> = async ({ client, signal }) => {
       const request = { method, url: url + suffix, query, headers, body, bodySerializer: null, signal }
       const result = await client.request(request)
       return { ...result, data: result.response?.headers.get('etag') ?? undefined }
-    })
+    }
+    return this.#writes.run([url], () => this.#request(send))
   }
 
   /** Encodes every key as base64url, because a URL cannot hold all keys as text. */

@@ -5,6 +5,7 @@ import { cancelScheduled, produce, type ProduceBody } from '../../../openapi/cli
 import { NaruError } from '../naru-error.ts'
 import { generateRandomId } from '../random-name.ts'
 import type { ProducedValueCheck } from '../schema.ts'
+import type { WriteSequencer } from '../write-sequencer.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
 import { formatRecordJsonFields } from './record-text.ts'
 import { type RetriedRequestContext, sendWithRetries } from './retried-request.ts'
@@ -36,19 +37,25 @@ export interface ScheduledRecord {
   readonly deliverAt: number | null
 }
 
+interface DelayedWriteContext extends RetriedRequestContext {
+  /** Orders the writes that share a schedule id or a debounce id. */
+  readonly delayedWrites: WriteSequencer
+}
+
 const encoder = new TextEncoder()
 
 export async function scheduleDelayedRecord(
   topic: string,
   record: DelayedRecord,
-  context: RetriedRequestContext & { readonly encoder: RecordEncoder; readonly values: ProducedValueCheck },
+  context: DelayedWriteContext & { readonly encoder: RecordEncoder; readonly values: ProducedValueCheck },
 ): Promise<ScheduledRecord> {
   context.values.check(record)
   const { delayMs, deliverAt, debounce, delayMaxMs, scheduleId: id = generateRandomId() } = record
   const time = JSON.stringify({ scheduleId: id, delayMs, deliverAt, debounce, delayMaxMs }).slice(0, -1)
   const body = encoder.encode(`${time}${formatRecordJsonFields(record, context.encoder.encode(record, true))}}`)
+  const names = [`${topic}/${id}`, ...(debounce === undefined ? [] : [`${topic}/~debounce-${debounce}`])]
   try {
-    const { scheduled = [] } = await sendWithRetries(context, 'request', (signal) =>
+    const { scheduled = [] } = await sendInOrder(context, names, (signal) =>
       produce({
         client: context.brokers.client(),
         path: { topic },
@@ -70,8 +77,18 @@ export async function scheduleDelayedRecord(
 }
 
 /** Cancels a delayed record. Resolves once the record is guaranteed not to be delivered. */
-export async function cancelDelayedRecord(topic: string, id: string, context: RetriedRequestContext): Promise<void> {
-  await sendWithRetries(context, 'request', (signal) =>
+export async function cancelDelayedRecord(topic: string, id: string, context: DelayedWriteContext): Promise<void> {
+  await sendInOrder(context, [`${topic}/${id}`], (signal) =>
     cancelScheduled({ client: context.brokers.client(), path: { topic, scheduled: id }, signal }),
   )
+}
+
+/** Sends a request after the earlier ones for its names. The wait counts towards `deliveryTimeoutMs`. */
+function sendInOrder<Data>(
+  context: DelayedWriteContext,
+  names: readonly string[],
+  send: Parameters<typeof sendWithRetries<Data>>[2],
+): Promise<Data> {
+  const deadlineMs = Date.now() + context.settings.deliveryTimeoutMs
+  return context.delayedWrites.run(names, () => sendWithRetries({ ...context, deadlineMs }, 'request', send))
 }

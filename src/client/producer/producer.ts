@@ -17,6 +17,7 @@ import { checkOptions, CONNECTION_RULES, type OptionRules, rule, TIMER_MS_MAX } 
 import { ProducedValueCheck, SCHEMA_RULE, type StandardSchema } from '../schema.ts'
 import { StopController } from '../stop.ts'
 import { ClientWarnings, type WarningOptions } from '../warnings.ts'
+import { WriteSequencer } from '../write-sequencer.ts'
 import { BatchBufferPool } from './batch-buffer-pool.ts'
 import { ProducerBufferBudget } from './budget.ts'
 import { canCompress, createClientCodec } from './codec.ts'
@@ -176,7 +177,7 @@ export class Producer<T = unknown> {
   readonly #topics = new Map<string, TopicSendQueues>()
   readonly #stopping = new StopController()
   readonly #budget: ProducerBufferBudget
-  readonly #transactions: TransactionContext
+  readonly #transactions: TransactionContext & { readonly delayedWrites: WriteSequencer }
   /** Transactions whose commit is in flight. */
   readonly #committing = new Set<Promise<void>>()
   #firstIdentity: Promise<ClientProducerIdentity | null> | null = null
@@ -224,6 +225,7 @@ export class Producer<T = unknown> {
       input: new IgnoredInputCheck(warnings),
       values: new ProducedValueCheck(options.schema, warnings),
       requested: (isRepeat) => this.#countRequest(isRepeat),
+      delayedWrites: new WriteSequencer(),
     }
   }
 
@@ -324,7 +326,7 @@ export class Producer<T = unknown> {
 
   /**
    * Schedules a record for delayed delivery, and resolves when the broker has stored it. Scheduling the same
-   * `scheduleId` again replaces the pending record.
+   * `scheduleId` again replaces the pending record. Calls with the same `scheduleId` or `debounce` are sent in order.
    *
    * @throws {NaruError} `invalid-record`, `delivery-timeout`, `closed`, or an error from the broker.
    */
