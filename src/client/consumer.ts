@@ -28,7 +28,7 @@ import { ClientWarnings } from './warnings.ts'
 import { validateBatch } from './consumer/batch-validation.ts'
 import { isCalledFromEventLoop, LazyPromise, prepareCallerCheck } from './consumer/close-caller.ts'
 import { GroupMember } from './consumer/group-member.ts'
-import { PrefetchBuffer, type RecordBatch } from './consumer/prefetch-buffer.ts'
+import { PrefetchBuffer, type RecordBatch, type Reset } from './consumer/prefetch-buffer.ts'
 import { Membership } from './consumer/membership.ts'
 import { checkConsumerOptions, type ConsumerOptions, type Transport } from './consumer/options.ts'
 import type { ConsumedRecord } from './consumer/consumed-record.ts'
@@ -133,6 +133,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
       topics,
       partition,
       from,
+      followsState: from === 'state',
       read: parse === undefined ? JSON.parse : (text) => parseWithValueParser(text, parse),
       acceptsBatches: options.parse === undefined,
       valueFormat: options.valueFormat ?? 'auto',
@@ -216,6 +217,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
           continue
         }
         if (item.kind === 'reset') {
+          if (this.#options.from === 'state' && this.#options.onReset === undefined) this.#warnOfStaleState(item.reset)
           await this.#options.onReset?.(item.reset)
           this.#advanceCursor(item.reset.cursor)
         } else if (item.kind === 'state-complete') {
@@ -225,8 +227,9 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
           const { stamp } = item
           const received = this.#filterAssigned(item.batch, stamp)
           if (received !== null) {
-            const { schema, onInvalid } = this.#options
-            const batch = schema === undefined ? received : await validateBatch(received, schema, onInvalid)
+            const { schema, onInvalid, from } = this.#options
+            const batch =
+              schema === undefined ? received : await validateBatch(received, schema, onInvalid, from === 'state')
             if (this.#closing.signal.aborted) return
             yield { batch: batch as RecordBatch<T>, received, stamp }
             this.#advanceCursor(received.cursor)
@@ -250,6 +253,11 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
    */
   #advanceCursor(cursor: string): void {
     if (cursor !== '') this.#cursor = cursor
+  }
+
+  #warnOfStaleState({ topic, reason }: Reset): void {
+    const message = `The state of topic "${topic}" may be wrong after a reset (${reason}). Set "onReset" to discard it and read it again.`
+    this.#warnings.warn(new NaruError('diverged', message, { outcome: 'none', retryable: false }))
   }
 
   /** Removes records of revoked partitions from a batch. Returns null if none remain. */
@@ -490,6 +498,11 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
 
   /** Prepares a new connection after an error that is not retryable. Returns false if that would not help. */
   #recoverFrom(error: NaruError): boolean {
+    // Brokers before 0.4.0 reject `from` together with a cursor.
+    if (this.#context.followsState && error.message.includes('"cursor" and "from"')) {
+      this.#context.followsState = false
+      return true
+    }
     if (CREDENTIAL_CODES.has(error.code)) {
       this.#tickets?.discard()
       // The next credential may be valid, unless this one has just been obtained.

@@ -14,13 +14,15 @@ export async function validateBatch(
   batch: RecordBatch,
   schema: StandardSchema,
   onInvalid: InvalidRecordCallback = warnOfInvalidRecord,
+  keepsTombstones = false,
 ): Promise<RecordBatch> {
   const records: ConsumedRecord[] = []
   for (const record of batch.records) {
     const pending = validateValue(schema, record.value)
     const validation = pending instanceof Promise ? await pending : pending
-    if (validation instanceof NaruError) await onInvalid(validation, record)
-    else records.push({ ...record, value: validation.value })
+    if (!(validation instanceof NaruError)) records.push({ ...record, value: validation.value })
+    else if (keepsTombstones && record.tombstone === true) records.push(record)
+    else await onInvalid(validation, record)
   }
   return { ...batch, records }
 }

@@ -41,7 +41,7 @@ export interface ConsumerOptions<T = unknown> extends GroupOptions, ValueOptions
    * `none`. With `none`, such a partition causes an error.
    */
   from?: string | undefined
-  /** Resumes from a saved `consumer.cursor`. Cannot be used with `from` or `group`. */
+  /** Resumes from a saved `consumer.cursor`. Cannot be used with `group`, or with a `from` other than `state`. */
   cursor?: string | undefined
   /** Receives only records that have at least one of these tags. The broker applies the filter. */
   tags?: readonly string[] | undefined
@@ -54,7 +54,8 @@ export interface ConsumerOptions<T = unknown> extends GroupOptions, ValueOptions
   isolation?: 'committed' | 'uncommitted' | undefined
   /**
    * A Standard Schema, such as a zod schema. The consumer validates each value and delivers the schema's output. It
-   * skips records that do not match. A tombstone is validated as `undefined`. Default: no validation.
+   * skips records that do not match. A tombstone is validated as `undefined`, but with `from: 'state'` it is never
+   * skipped. Default: no validation.
    */
   schema?: StandardSchema<unknown, T> | undefined
   /**
@@ -141,6 +142,7 @@ export function checkConsumerOptions(given: ConsumerOptions, warnings: ClientWar
   const rules = { ...READER_RULES, ...Object.fromEntries(groupRules) }
   const options = checkOptions(given, rules, warnings) as CheckedConsumerOptions
   for (const [one, other] of CONFLICTS) {
+    if (one === 'from' && options.from === 'state') continue
     if (options[one] !== undefined && options[other] !== undefined)
       throw new TypeError(`The "${one}" option cannot be used with "${other}"`)
   }

@@ -20,6 +20,8 @@ export interface ConsumerTransportContext {
   readonly partition: number | null
   /** The start position, used until the prefetch buffer has a cursor. */
   readonly from: string
+  /** If true, `from` accompanies the cursor, so that the broker reports missed tombstones. */
+  followsState: boolean
   readonly tags: readonly string[] | null
   /** The record keys to receive, or null for all. */
   readonly keys: string[] | null
@@ -128,6 +130,9 @@ export function bufferOffsetResets(
 }
 
 /** Returns the resume position as the `cursor` or `from` parameter of a fetch or subscription. */
-export function resumePosition({ inbox, from }: ConsumerTransportContext): { cursor: string } | { from: string } {
-  return inbox.cursor === null ? { from } : { cursor: inbox.cursor }
+export function resumePosition({ inbox, from, followsState }: ConsumerTransportContext): {
+  cursor?: string
+  from?: string
+} {
+  return inbox.cursor === null ? { from } : { cursor: inbox.cursor, ...(followsState && { from }) }
 }

@@ -69,6 +69,8 @@ test('the order status page shows the current state and then follows changes and
   await setStatus('a', '<b>shipped</b>')
   await page.getByText('shipped').waitFor()
   expect(await page.locator('li').allTextContents()).toEqual(['a: <b>shipped</b>'])
+  await broker.call('DELETE', '/v1/topics/orders')
+  await page.getByText('Offline').waitFor()
 })
 
 test('the manual is searchable, accessible, and loads nothing from other hosts', async () => {
