@@ -22,7 +22,13 @@ export interface JwksRefreshListener {
 
 /** Identifies a public key by its RSA modulus or curve point, because an issuer may reuse or omit key ids. */
 export function fingerprintOf({ n, x }: JWK): string {
-  return n ?? x ?? ''
+  const encoded = n ?? x
+  // Some issuers pad the base64 text, or write the modulus with a leading zero byte.
+  return typeof encoded === 'string'
+    ? Buffer.from(encoded, 'base64')
+        .toString('hex')
+        .replace(/^(00)+/, '')
+    : ''
 }
 
 /** An immutable set of public keys. */

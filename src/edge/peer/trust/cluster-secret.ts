@@ -59,7 +59,8 @@ export class ClusterSecrets {
 }
 
 function readSecrets(path: string, isExposed: boolean): readonly string[] {
-  const file = readSecretFile(path, { allowsWorldAccess: true })
+  // Brokers of every version must derive the same secret from a file.
+  const file = readSecretFile(path, { allowsWorldAccess: true, allowsUtf16: false })
   if (file.kind === 'unusable') throw new Error(file.why)
   const secrets = parseSecrets(file.text)
   if (secrets[0].length < SECRET_CHARS_MIN) {
