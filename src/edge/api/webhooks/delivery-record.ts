@@ -12,6 +12,7 @@ import {
   CLOUD_EVENT_BATCH_MEDIA_TYPE,
   CLOUD_EVENT_MEDIA_TYPE,
   CONTENT_TYPE_HEADER,
+  decodeHeaderValue,
   type JsonPointerPath,
   JsonValueReader,
   type KeyAndTagJsonPointers,
@@ -159,7 +160,9 @@ export class WebhookDeliveryReader {
   /** Returns the value of a header, unless it contains the URL secret: a proxy may copy the URL into any header. */
   #storableValue(name: string | null): string | null {
     const { urlSecret, headers } = this.#delivery
-    return name !== null && Object.hasOwn(headers, name) && !headers[name]!.includes(urlSecret) ? headers[name]! : null
+    return name !== null && Object.hasOwn(headers, name) && !headers[name]!.includes(urlSecret)
+      ? decodeHeaderValue(headers[name]!)
+      : null
   }
 
   #warnOfInvalidEvent({ detail }: Problem): void {
