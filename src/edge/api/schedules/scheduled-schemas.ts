@@ -9,7 +9,7 @@ import { DelayedRecordSchema, FetchedRecordSchema } from '../../wire/index.ts'
  */
 export const ScheduledRecordIdSchema = z
   .string()
-  .regex(/^(~[0-9a-z]{1,11}|(~debounce-)?[A-Za-z0-9._-]{1,249})$/)
+  .regex(/^(~[0-9a-z]{1,11}|(~debounce-)?[A-Za-z0-9._-]{1,249}|~debounce-[A-Za-z0-9._:-]{1,200})$/)
   .openapi({ example: 'reminder-17' })
 
 export const ScheduledRecordSchema = FetchedRecordSchema.omit({ offset: true, timestamp: true, appendedAt: true })
