@@ -55,15 +55,18 @@ const fraction = z.coerce
 const flag = z
   .union([z.boolean(), z.enum(['true', 'false', ''])])
   .transform((value) => value === true || value === 'true' || value === '')
-const list = z.union([
-  z.array(z.string()),
-  z.string().transform((text) =>
-    text
-      .split(',')
-      .map((part) => part.trim())
-      .filter((part) => part !== ''),
-  ),
-])
+const list = z.union(
+  [
+    z.array(z.string()),
+    z.string().transform((text) =>
+      text
+        .split(',')
+        .map((part) => part.trim())
+        .filter((part) => part !== ''),
+    ),
+  ],
+  { error: 'must be an array of strings or a comma-separated string. Write a pair as "name=value"' },
+)
 
 /** Converts an origin to the form in which browsers send it: lower case, without a default port or a trailing slash. */
 function normalizeOrigin(text: string): string {

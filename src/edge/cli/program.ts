@@ -11,6 +11,7 @@ import { CommandError, EXIT_CODES, OUTPUT_FORMATS, UsageError, setOutputFormat, 
 import { parseDurationOption } from './duration.ts'
 import { BrokerResponseError, profileOf } from './api-client.ts'
 import { loadCommands } from './command-modules.ts'
+import { warnOfRepeatedOptions } from './repeated-options.ts'
 
 /**
  * Builds the Commander program. If `commandName` is a top-level command, the program may lack the other commands.
@@ -63,6 +64,7 @@ Exit codes:
     applyTlsFlags({ ...(ca !== undefined && { ca }), ...tlsFlags })
     if (quiet === true) setQuiet()
   })
+  warnOfRepeatedOptions(program)
   overrideExit(program)
   return program
 }
