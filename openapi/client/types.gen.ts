@@ -4776,9 +4776,9 @@ export type Produced = {
      */
     warnings?: Array<{
         /**
-         * `keyPointer` or `tagPointer` selected no value in some records, or a CSV body had only a header row.
+         * `keyPointer` or `tagPointer` selected no value in some records, a CSV body had only a header row or one that looks like data, or `If-None-Match` was ignored.
          */
-        code: 'key-missing' | 'tag-missing' | 'rows-missing';
+        code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored';
         /**
          * Number of affected records.
          */
@@ -4918,9 +4918,9 @@ export type ProducedLine = (PartitionResult & {
      */
     warnings?: Array<{
         /**
-         * `keyPointer` or `tagPointer` selected no value in some records, or a CSV body had only a header row.
+         * `keyPointer` or `tagPointer` selected no value in some records, a CSV body had only a header row or one that looks like data, or `If-None-Match` was ignored.
          */
-        code: 'key-missing' | 'tag-missing' | 'rows-missing';
+        code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored';
         /**
          * Number of affected records.
          */
@@ -5405,9 +5405,9 @@ export type ProducedTopics = {
          */
         warnings?: Array<{
             /**
-             * `keyPointer` or `tagPointer` selected no value in some records, or a CSV body had only a header row.
+             * `keyPointer` or `tagPointer` selected no value in some records, a CSV body had only a header row or one that looks like data, or `If-None-Match` was ignored.
              */
-            code: 'key-missing' | 'tag-missing' | 'rows-missing';
+            code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored';
             /**
              * Number of affected records.
              */
@@ -14602,6 +14602,10 @@ export type ProduceData = {
          * Line number of the header row for `format=csv`. Earlier lines are skipped. By default, the broker skips blank lines and title lines, and rejects the body if a line could be either a title or data.
          */
         headerLine?: number;
+        /**
+         * Comma-separated column names for `format=csv`, if the body has no header row. The response then reports `headerLine` as 0.
+         */
+        columns?: string;
     };
     url: '/v1/topics/{topic}/records';
 };
@@ -14950,6 +14954,10 @@ export type ProduceToPartitionData = {
          * Line number of the header row for `format=csv`. Earlier lines are skipped. By default, the broker skips blank lines and title lines, and rejects the body if a line could be either a title or data.
          */
         headerLine?: number;
+        /**
+         * Comma-separated column names for `format=csv`, if the body has no header row. The response then reports `headerLine` as 0.
+         */
+        columns?: string;
     };
     url: '/v1/topics/{topic}/partitions/{partition}/records';
 };
@@ -16116,6 +16124,14 @@ export type DeleteKeyValueData = {
          * How long to wait for the acknowledgement, such as 30s. After this time the request fails with `outcome-unknown`.
          */
         timeout?: string;
+        /**
+         * Comma-separated tags of the record. Not allowed if the body contains record objects, which have their own `tags` field.
+         */
+        tags?: string;
+        /**
+         * A tag to attach to the record. The tag may contain commas. Repeat the parameter for more tags. Not allowed if the body contains record objects.
+         */
+        tag?: Array<string>;
     };
     url: '/v1/topics/{topic}/keys/{recordKey}';
 };

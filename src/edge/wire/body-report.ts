@@ -1,6 +1,12 @@
 // What the parsers detected or could not find in a body. Produce responses and `naru produce` report it.
 
-export const BODY_WARNING_CODES = ['key-missing', 'tag-missing', 'rows-missing'] as const
+export const BODY_WARNING_CODES = [
+  'key-missing',
+  'tag-missing',
+  'rows-missing',
+  'header-suspect',
+  'condition-ignored',
+] as const
 
 interface BodyWarning<Code = (typeof BODY_WARNING_CODES)[number]> {
   readonly code: Code
@@ -24,18 +30,31 @@ const ROWS_MISSING: BodyWarning = {
     'removes line breaks',
 }
 
+const CONDITION_IGNORED: BodyWarning = {
+  code: 'condition-ignored',
+  count: 0,
+  detail:
+    'If-None-Match has no effect on a produce request. For a conditional write, use PUT /v1/topics/{topic}/keys/{key}',
+}
+
 export class BodyReport {
   csv: CsvReport | null = null
   /** The number of fields in the header row of a CSV file. */
   csvColumnCount = 0
   /** Whether a CSV file ended after its header row. */
   isCsvHeaderOnly = false
+  /** The warning about a CSV header row that looks like data, or null. */
+  csvHeaderDoubt: string | null = null
+  isConditionIgnored = false
   /** The number of records in which the key pointer or the tag pointer selected no value. */
   missingKeyCount = 0
   missingTagCount = 0
 
   get warnings(): BodyWarning[] {
-    return this.isCsvHeaderOnly ? [ROWS_MISSING] : this.pointerWarnings
+    const warnings: BodyWarning[] = this.isCsvHeaderOnly ? [ROWS_MISSING] : this.pointerWarnings
+    if (this.csvHeaderDoubt !== null) warnings.push({ code: 'header-suspect', count: 1, detail: this.csvHeaderDoubt })
+    if (this.isConditionIgnored) warnings.push(CONDITION_IGNORED)
+    return warnings
   }
 
   get pointerWarnings(): BodyWarning<'key-missing' | 'tag-missing'>[] {

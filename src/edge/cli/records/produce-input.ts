@@ -29,6 +29,7 @@ export interface InputOptions extends LineFormatOptions {
   readonly splitPointer?: string
   readonly delimiter?: CsvDelimiterName
   readonly headerLine?: number
+  readonly columns?: string
   readonly quoting?: CsvQuoteName
   readonly charset?: string
 }
@@ -41,6 +42,7 @@ const CSV_OPTION_NAMES = {
   encoding: '--charset',
   delimiter: '--delimiter',
   headerLine: '--header-line',
+  columns: '--columns',
   quote: '--quoting',
 }
 
@@ -57,7 +59,9 @@ export function reportInputs(inputs: readonly ProduceInput[], { json }: { json?:
     if (csv !== null) {
       const { delimiter, headerLine, skippedLines } = csv
       const columns = csvColumnCount === 1 ? 'one column' : `delimiter ${delimiter}`
-      const layout = input.describe(`${columns}, header row on line ${headerLine}`)
+      const layout = input.describe(
+        `${columns}, ${headerLine === 0 ? 'no header row' : `header row on line ${headerLine}`}`,
+      )
       if (skippedLines.length > 0)
         warn(`${layout}, skipped ${skippedLines.length === 1 ? 'line' : 'lines'} ${skippedLines.join(', ')}`)
       else if (json !== true) printSummary(layout)
@@ -148,7 +152,8 @@ export class ProduceInput {
 }
 
 function createConverter(options: InputOptions, report: BodyReport): ChunkDecoder | null {
-  const { format, delimiter = null, headerLine = null, quoting: quote = null, charset } = options
+  const { format, delimiter = null, headerLine = null, quoting: quote = null, charset, columns } = options
+  if (format !== 'csv' && columns !== undefined) throw new UsageError('--columns requires --format csv')
   if (format !== 'csv' && (delimiter !== null || headerLine !== null || charset !== undefined))
     throw new UsageError('--delimiter, --header-line and --charset require --format csv')
   if (format !== 'csv' && quote !== null) throw new UsageError('--quoting requires --format csv')
@@ -158,7 +163,7 @@ function createConverter(options: InputOptions, report: BodyReport): ChunkDecode
   if (format !== 'csv') return null
   const encoding = charset === undefined ? null : findEncoding(charset)
   if (charset !== undefined && encoding === null) throw new UsageError(`--charset ${charset} is not a known encoding`)
-  return createCsvDecoder({ encoding, delimiter, headerLine, quote, optionNames: CSV_OPTION_NAMES }, report)
+  return createCsvDecoder({ encoding, delimiter, headerLine, quote, columns, optionNames: CSV_OPTION_NAMES }, report)
 }
 
 /** Creates a decoder that validates one JSON document and then writes each of its record values on a line. */

@@ -16,6 +16,7 @@ import {
   QUIET_OPTION,
   printSummary,
   formatRecordCount,
+  warn,
 } from '../output.ts'
 import { ApiClient, exitCodeForStatus } from '../api-client.ts'
 import { addConnectionOptions } from '../remote-command.ts'
@@ -55,6 +56,7 @@ export function addProduceCommand(program: Command): void {
     .option('--split-pointer <pointer>', 'with --format json, split the array at this JSON Pointer, such as /items')
     .addOption(new Option('--delimiter <name>', 'CSV field delimiter (default: detected)').choices(CSV_DELIMITER_NAMES))
     .option('--header-line <number>', 'line number of the CSV header row (default: detected)', parseHeaderLineOption)
+    .option('--columns <names>', 'comma-separated column names of a CSV file that has no header row')
     .addOption(
       new Option(
         '--quoting <name>',
@@ -100,7 +102,19 @@ export function addProduceCommand(program: Command): void {
       '\nExamples:\n  tail -f app.log | naru produce log\n  naru produce orders --key-pointer /customer < orders.ndjson' +
         '\n  naru produce orders --format csv --key-pointer /customer orders.csv.gz',
     )
-    .action((topic: string, files: string[], options: ProduceOptions) => produce(topic, files, options))
+    .action((topic: string, files: string[], options: ProduceOptions) => {
+      const hasPointer = (options.keyPointer ?? options.tagPointer) !== undefined
+      if (command.getOptionValueSource('format') === 'default' && !hasPointer) files.forEach(warnOfUnparsedFile)
+      return produce(topic, files, options)
+    })
+}
+
+/** Warns if the name of a file suggests another format than lines of text. */
+function warnOfUnparsedFile(file: string): void {
+  const extension = /\.(json|csv|tsv)(?:\.gz|\.zst)?$/i.exec(file)?.[1].toLowerCase()
+  if (extension === undefined) return
+  const flags = extension === 'json' ? '--format json (with --split array for an array)' : '--format csv'
+  warn(`${file}: each line is stored as text. Pass ${flags} to parse the file, or --format text to keep the lines`)
 }
 
 function parseHeaderLineOption(text: string): number {

@@ -24,14 +24,19 @@ export interface CsvOptions {
   readonly headerLine: number | null
   /** How fields are quoted. Null means `double`, except that rows that can be read both ways are rejected. */
   readonly quote: CsvQuoteName | null
+  /** The comma-separated column names of a file that has no header row. */
+  readonly columns?: string | undefined
   /** The user-facing names of these options. Error messages use them. */
-  readonly optionNames: Readonly<Record<'encoding' | 'delimiter' | 'headerLine' | 'quote', string>>
+  readonly optionNames: Readonly<Record<'encoding' | 'delimiter' | 'headerLine' | 'quote' | 'columns', string>>
 }
 
 export interface CsvLayout {
   readonly name: CsvDelimiterName
   readonly delimiter: string
+  /** 0 if the file has no header row. */
   readonly headerLine: number
+  /** True if the detected header row looks like data. */
+  readonly isHeaderSuspect?: boolean
 }
 
 export interface CsvRow {
@@ -123,6 +128,7 @@ export function detectCsvLayout(papa: typeof Papa, sample: string, isLast: boole
     const { rows } = parseCsvRows(papa, text, { delimiter, quote: options.quote }, firstLine, isLast)
     return { name, delimiter, rows }
   })
+  if (options.columns !== undefined) return chooseHeaderlessLayout(readings, options.columns.split(',').length, options)
   const candidates = readings.flatMap((reading): Candidate[] => {
     const { rows } = reading
     const at = options.headerLine === null ? rows.findIndex((row) => !isTitle(row)) : 0
@@ -139,10 +145,46 @@ export function detectCsvLayout(papa: typeof Papa, sample: string, isLast: boole
     options.headerLine === null
       ? (doubtTitles({ name, delimiter, rows }, at, readings) ?? doubtHeader(rows.slice(at)))
       : null
-  if (doubt === null) return { name, delimiter, headerLine }
+  if (doubt === null)
+    return {
+      name,
+      delimiter,
+      headerLine,
+      isHeaderSuspect: options.headerLine === null && startsWithData(rows.slice(at)),
+    }
   throw csvError(
     doubt.line,
     `${doubt.reason}. Set ${options.optionNames.headerLine} to the line number of the header row.`,
+  )
+}
+
+/** Chooses the delimiter that gives the first row one field for each named column. */
+function chooseHeaderlessLayout(readings: readonly Reading[], width: number, options: CsvOptions): CsvLayout {
+  const { columns, headerLine } = options.optionNames
+  if (options.headerLine !== null)
+    throw csvError(1, `${columns} is for a file without a header row, and cannot be used with ${headerLine}`)
+  const fits = (row: CsvRow): boolean => row.fields.length === width
+  const candidates = readings
+    .filter(({ rows }) => rows.slice(0, 1).every(fits))
+    .map((reading): Candidate => ({ ...reading, at: 0, headerLine: 1, isConsistent: reading.rows.every(fits) }))
+  if (candidates.length === 0)
+    throw csvError(1, `${columns} names ${width} columns, but the first row has another number of fields`)
+  const { name, delimiter } =
+    width === 1 || candidates[0].rows.length === 0
+      ? (candidates.find(isTable) ?? candidates[0])
+      : chooseCandidate(candidates, options)
+  return { name, delimiter, headerLine: 0 }
+}
+
+/** Returns true if a field of the first row is a number or an address, or occurs again in its column. */
+function startsWithData(rows: readonly CsvRow[]): boolean {
+  if (rows.length < 2 || namesNumericColumn(rows)) return false
+  const [first, ...others] = rows
+  return first.fields.some(
+    (field, column) =>
+      isNumeric(field) ||
+      /\w@\w|:\/\//.test(field) ||
+      (hasText(field) && others.some(({ fields }) => fields[column] === field)),
   )
 }
 

@@ -93,7 +93,7 @@ class CsvConverter {
       if (error !== null) throw error
     }
     if (output !== '') yield encoder.encode(output)
-    if (isLast) this.#report.isCsvHeaderOnly = this.#columns !== null && this.#outputLine === 1
+    if (isLast) this.#report.isCsvHeaderOnly = headerLine > 0 && this.#columns !== null && this.#outputLine === 1
     if (rest.length > limits.LINE_BYTES_MAX)
       throw csvError(nextLine, `the row exceeds the limit of ${limits.LINE_BYTES_MAX} bytes, or a quote is not closed`)
   }
@@ -139,6 +139,12 @@ class CsvConverter {
     const sample = isCut ? `${head.slice(0, lines).join('\n')}\n` : this.#pending
     const layout = detectCsvLayout(this.#papa, sample, isLast && !isCut, this.#options)
     this.#report.csv = { delimiter: layout.name, headerLine: layout.headerLine, skippedLines: [] }
+    const { columns, optionNames } = this.#options
+    if (columns !== undefined) this.#convertRow({ line: 1, fields: columns.split(','), hasQuoteError: false })
+    if (layout.isHeaderSuspect === true)
+      this.#report.csvHeaderDoubt =
+        `line ${layout.headerLine} looks like data, but was read as the header row and not stored. If the file has no ` +
+        `header row, name its columns with ${optionNames.columns}. Otherwise set ${optionNames.headerLine}`
     return (this.#layout = layout)
   }
 
@@ -174,6 +180,8 @@ class CsvConverter {
         ? fields.slice(columns.length).every(isBlank)
         : fields.length >= columns.requiredCount
     if (isPadded) return null
+    if (headerLine === 0)
+      return csvError(line, `the field count is ${fields.length} in this row but ${columns.length} in ${names.columns}`)
     return csvError(
       line,
       `the field count is ${fields.length} in this row but ${columns.length} in the header row (line ${headerLine}). ` +

@@ -50,7 +50,7 @@ const PARAMETERS_BY_KIND: Readonly<Record<BodyParserKind, readonly string[]>> = 
   'json-or-raw': RAW,
   raw: RAW,
   form: RAW,
-  csv: [...COMMON, ...RECORD_FIELDS, ...POINTERS, 'delimiter', 'headerLine', 'quoting'],
+  csv: [...COMMON, ...RECORD_FIELDS, ...POINTERS, 'delimiter', 'headerLine', 'quoting', 'columns'],
   cloudevent: [...COMMON, ...RECORD_FIELDS],
   'cloudevent-batch': [...COMMON, ...RECORD_FIELDS],
 }
@@ -64,6 +64,7 @@ const CSV_OPTION_NAMES = {
   encoding: 'the charset in Content-Type',
   delimiter: 'the "delimiter" parameter',
   headerLine: 'the "headerLine" parameter',
+  columns: 'the "columns" parameter',
   quote: 'the "quoting" parameter',
 }
 const ENTIRE_BODY: JsonPointerPath = { text: '', steps: [] }
@@ -143,7 +144,10 @@ function parseCsvFormat(query: QueryParams, contentType: string | undefined): Bo
   if (charset !== undefined && encoding === null)
     return new Problem('unsupported-media-type', `The charset ${charset.slice(0, 32)} is not supported`)
   const report = new BodyReport()
-  const csv = createCsvDecoder({ encoding, delimiter, headerLine, quote, optionNames: CSV_OPTION_NAMES }, report)
+  const csv = createCsvDecoder(
+    { encoding, delimiter, headerLine, quote, columns: query.get('columns'), optionNames: CSV_OPTION_NAMES },
+    report,
+  )
   return { ...createFormat('csv', 'values'), csv, report }
 }
 

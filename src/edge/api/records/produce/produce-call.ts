@@ -135,7 +135,8 @@ export function parseProduceRequest(
   if (delay instanceof Problem) return delay
   const decoders =
     decompressor === null && format.csv === null ? null : [decompressor, format.csv].filter((one) => one !== null)
-  const report = format.report ?? (keyPointer === null && tagPointer === null ? null : new BodyReport())
+  let report = format.report ?? (keyPointer === null && tagPointer === null ? null : new BodyReport())
+  if (headers['if-none-match'] !== undefined) (report ??= new BodyReport()).isConditionIgnored = true
   return { request, format, decoders, given, parameters, keyPointer, tagPointer, report, delay }
 }
 

@@ -120,4 +120,7 @@ export const PRODUCE_QUERY = {
       'blank lines and title lines, and rejects the body if a line could be either a title or data.',
     z.int().min(1).max(CSV_HEADER_LINE_MAX),
   ),
+  columns: textParameter(
+    'Comma-separated column names for `format=csv`, if the body has no header row. The response then reports `headerLine` as 0.',
+  ),
 }
