@@ -18,6 +18,13 @@ export async function buildClient(): Promise<void> {
     format: 'esm',
     sourcemap: 'linked',
   })
+  await Bun.build({
+    entrypoints: [join(ROOT, 'src/client/index.ts')],
+    outdir: OUTPUT_DIR,
+    target: 'browser',
+    format: 'cjs',
+    naming: 'index.cjs',
+  })
   await buildTypes()
   const manifest = {
     name: 'naru-client',
@@ -30,7 +37,17 @@ export async function buildClient(): Promise<void> {
     // For TypeScript's `moduleResolution: node10` and bundlers that do not read `exports`.
     main: './index.js',
     types: './types/src/client/index.d.ts',
-    exports: { '.': { types: './types/src/client/index.d.ts', default: './index.js' } },
+    // Runtimes and bundlers that can require an ES module get that one, so that each class exists once.
+    exports: {
+      '.': {
+        types: './types/src/client/index.d.ts',
+        bun: './index.js',
+        module: './index.js',
+        'module-sync': './index.js',
+        require: './index.cjs',
+        default: './index.js',
+      },
+    },
   }
   await Bun.write(join(OUTPUT_DIR, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`)
   for (const [from, to] of [['src/client/README.md', 'README.md'] as const, ['LICENSE', 'LICENSE'] as const])
