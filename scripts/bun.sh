@@ -62,7 +62,8 @@ bun_package() {
     aarch64 | arm64) cpu=aarch64 ;;
     *) echo "no Bun for $(uname -m)" >&2; exit 1 ;;
   esac
-  if [ $os = linux ] && ldd --version 2>&1 | grep -qi musl; then suffix=-musl; fi
+  # musl's ldd exits with 1, which would fail a pipeline.
+  if [ $os = linux ] && [[ $(ldd --version 2>&1) == *musl* ]]; then suffix=-musl; fi
   if [ $os-$cpu = linux-x64 ] && ! grep -qw avx2 /proc/cpuinfo; then suffix=$suffix-baseline; fi
   echo "@oven/bun-$os-$cpu$suffix"
 }

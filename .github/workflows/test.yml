@@ -29,3 +29,19 @@ jobs:
       # Without this package, the script skips the steps that need a Python environment.
       - run: apt-get update -qq && apt-get install -qq -y python3-venv
       - run: ./scripts/test --full --part ${{ matrix.part }}
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    # macOS is a platform for development only, so a failure here does not block a change.
+    continue-on-error: true
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+        with:
+          cache: test-macos
+      # macOS has only one loopback address by default. The tests that need a second one are otherwise skipped.
+      - run: sudo ifconfig lo0 alias 127.0.0.2
+      - run: ./scripts/test

@@ -14,6 +14,7 @@ const BROWSER_NAMES = ['chromium', 'chromium-browser', 'google-chrome-stable', '
 
 /** The checks for requirements that are more than a program on the PATH. */
 const CAPABILITIES: Readonly<Record<string, () => boolean>> = {
+  '127.0.0.2': () => canListenOn('127.0.0.2'),
   // Some hosts forbid user namespaces, or a new /proc inside one.
   bubblewrap: () =>
     succeeds('bwrap', '--unshare-user', '--unshare-pid', '--ro-bind', '/', '/', '--proc', '/proc', 'true'),
@@ -52,4 +53,13 @@ export function findChromium(): string | null {
 
 function succeeds(program: string, ...args: string[]): boolean {
   return findProgram(program) !== null && Bun.spawnSync([program, ...args], { stderr: 'ignore' }).success
+}
+
+function canListenOn(hostname: string): boolean {
+  try {
+    Bun.listen({ hostname, port: 0, socket: { data() {} } }).stop()
+    return true
+  } catch {
+    return false
+  }
 }

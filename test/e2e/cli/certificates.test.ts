@@ -6,7 +6,7 @@ import { TestCertificateAuthority } from '../http/certificate-authority.ts'
 import { runShellScript } from '../../support/shell.ts'
 import { testRequiring } from '../../support/requirements.ts'
 
-const test = testRequiring('openssl')
+const test = testRequiring('openssl', '127.0.0.2')
 
 async function runHealthCommand(server: string, environment: Record<string, string> = {}): Promise<[number, string]> {
   const { code, out, err } = await runCli(['cluster', 'health', '--server', server], { environment })

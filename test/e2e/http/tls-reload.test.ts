@@ -40,6 +40,10 @@ function fetchServedCommonName({ port }: BrokerProcess, ca: string): Promise<str
 }
 
 function countListeners({ port }: BrokerProcess): number {
+  if (process.platform !== 'linux') {
+    const { stdout } = Bun.spawnSync(['lsof', '-nP', `-iTCP:${port}`, '-sTCP:LISTEN'])
+    return stdout.toString().split('(LISTEN)').length - 1
+  }
   const isListener = new RegExp(`:${port.toString(16).toUpperCase().padStart(4, '0')} \\S+ 0A `)
   const sockets = readFileSync('/proc/net/tcp', 'utf8').split('\n')
   return sockets.filter((line) => isListener.test(line)).length

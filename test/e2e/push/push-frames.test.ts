@@ -181,6 +181,8 @@ for (const [what, flood] of [
 }
 
 function residentBytes(): number {
+  if (process.platform !== 'linux')
+    return Number(Bun.spawnSync(['ps', '-o', 'rss=', '-p', `${broker.pid}`]).stdout.toString()) * 1024
   const status = readFileSync(`/proc/${broker.pid}/status`, 'utf8')
   return Number(/VmRSS:\s+(\d+) kB/.exec(status)![1]) * 1024
 }

@@ -11,7 +11,7 @@ import { waitForCondition, withPeerNodes } from './peer-rig.ts'
 
 const NAME = 'naru-1.localhost'
 
-test('a broker connects to the new address of a peer whose old address no longer responds', () =>
+testRequiring('127.0.0.2')('a broker connects to the new address of a peer whose old address no longer responds', () =>
   withPeerNodes(async (make) => {
     let addresses: string[] | null = null
     const resolver = new PeerResolver(async () => addresses ?? Promise.reject(new Error('ENOTFOUND')))
@@ -30,7 +30,8 @@ test('a broker connects to the new address of a peer whose old address no longer
     addresses = ['127.0.0.1']
     await waitForCondition(() => one.transport.isUp(2), 20_000)
     expect(one.news[0]).toBe('up 2')
-  }))
+  }),
+)
 
 test('the address resolver keeps using the previous address while DNS lookups hang', async () => {
   let lookups = 0
@@ -42,29 +43,32 @@ test('the address resolver keeps using the previous address while DNS lookups ha
   }
 })
 
-testRequiring('openssl')('a forwarded request goes to the resolved address and verifies the host name', async () => {
-  const { folder, remove } = createScratchFolder('changed-address')
-  try {
-    const authority = await TestCertificateAuthority.make(folder, 'ca')
-    const key = '-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout key.pem'
-    const subject = `-subj /CN=broker -addext subjectAltName=DNS:${NAME}`
-    await runShellScript(`openssl req -x509 ${key} -CA ca.pem -CAkey ca.key ${subject} -out cert.pem 2>&1`, folder)
-    using server = Bun.serve({
-      hostname: '127.0.0.2',
-      port: 0,
-      tls: { cert: Bun.file(`${folder}/cert.pem`), key: Bun.file(`${folder}/key.pem`) },
-      fetch: (request) => new Response(request.headers.get('host')),
-    })
-    const client = new PeerHttpClient(new PeerResolver(async () => ['127.0.0.2']))
-    const tls = { ca: await Bun.file(authority.path).text() }
-    const send = (name: string): Promise<unknown> =>
-      client.fetch(new URL(`https://${name}:${server.port}`), { tls }).then(
-        (response) => response.text(),
-        (error: { code: string }) => error.code,
-      )
-    expect(await send(NAME)).toBe(`${NAME}:${server.port}`)
-    expect(await send('other.localhost')).toBe('ERR_TLS_CERT_ALTNAME_INVALID')
-  } finally {
-    remove()
-  }
-})
+testRequiring('openssl', '127.0.0.2')(
+  'a forwarded request goes to the resolved address and verifies the host name',
+  async () => {
+    const { folder, remove } = createScratchFolder('changed-address')
+    try {
+      const authority = await TestCertificateAuthority.make(folder, 'ca')
+      const key = '-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout key.pem'
+      const subject = `-subj /CN=broker -addext subjectAltName=DNS:${NAME}`
+      await runShellScript(`openssl req -x509 ${key} -CA ca.pem -CAkey ca.key ${subject} -out cert.pem 2>&1`, folder)
+      using server = Bun.serve({
+        hostname: '127.0.0.2',
+        port: 0,
+        tls: { cert: Bun.file(`${folder}/cert.pem`), key: Bun.file(`${folder}/key.pem`) },
+        fetch: (request) => new Response(request.headers.get('host')),
+      })
+      const client = new PeerHttpClient(new PeerResolver(async () => ['127.0.0.2']))
+      const tls = { ca: await Bun.file(authority.path).text() }
+      const send = (name: string): Promise<unknown> =>
+        client.fetch(new URL(`https://${name}:${server.port}`), { tls }).then(
+          (response) => response.text(),
+          (error: { code: string }) => error.code,
+        )
+      expect(await send(NAME)).toBe(`${NAME}:${server.port}`)
+      expect(await send('other.localhost')).toBe('ERR_TLS_CERT_ALTNAME_INVALID')
+    } finally {
+      remove()
+    }
+  },
+)
