@@ -58,6 +58,7 @@ export class PushGroupMember implements ActiveSubscription {
   #isAtMostOnce = false
   #joinedGeneration = 0
   #pollMs = 0
+  #heartbeatWaitMs = HEARTBEAT_WAIT_MS
   #poll: MemberPoll | null = null
   #reader: ChunkReader | null = null
   /** True while the member is waiting for records. All records before the reader's cursor have then been sent. */
@@ -104,6 +105,8 @@ export class PushGroupMember implements ActiveSubscription {
     if (!('settings' in joined)) return this.#problemOf(joined)
     this.#isAtMostOnce = joined.settings.delivery === 'at-most-once'
     this.#pollMs = joined.member.pollMs
+    // A commit or a poll restarts the session timer without the heartbeat's wait, so the wait must fit in one session.
+    this.#heartbeatWaitMs = Math.min(HEARTBEAT_WAIT_MS, Math.floor((joined.member.sessionMs * 2) / 3))
     this.#joinedGeneration = joined.member.joinedGeneration
     return joined.member.generation
   }
@@ -406,12 +409,12 @@ export class PushGroupMember implements ActiveSubscription {
   // --- Group membership ---
 
   /**
-   * Keeps one heartbeat request pending at the coordinator. It returns when the membership changes, or after 30
-   * seconds.
+   * Keeps one heartbeat request pending at the coordinator. It returns when the membership changes, or after at most
+   * 30 seconds.
    */
   async #runHeartbeats(): Promise<void> {
     while (!this.#isClosed) {
-      const status = await this.#groups.heartbeat(this.group, this.member, HEARTBEAT_WAIT_MS, (cancel) => {
+      const status = await this.#groups.heartbeat(this.group, this.member, this.#heartbeatWaitMs, (cancel) => {
         this.#cancelHeartbeat = cancel
       })
       if (!('settings' in status)) await this.#handleGroupError(status)

@@ -405,3 +405,12 @@ test('a graceful broker shutdown closes member sockets with 1012 but keeps their
     'ann',
   ])
 })
+
+test('a member with a short session stays in the group while it is idle after a commit', () => {
+  const rig = createTwoPartitionRig()
+  const socket = joinGroup(rig, 'ann', { sessionMs: 10_000 })
+  commitAll(rig, socket)
+  rig.pass(25_000)
+  expect(JSON.stringify(socket.messages)).not.toContain('fenced')
+  expect([...rig.broker.groups.localGroups()][0].members.size).toBe(1)
+})
