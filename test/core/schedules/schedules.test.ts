@@ -168,6 +168,20 @@ test('chooses the partition of a delayed record at delivery time and skips retir
   expect(later.flat().toSorted()).toEqual([...records.map(({ value }) => value), 'chosen'].toSorted())
 })
 
+test('delivers delayed records once and in order if they become due during a resize', () => {
+  const rig = new BrokerRig().start().create('t', 2)
+  const records = Array.from({ length: 100 }, (_, i) => ({ value: `${i}`, key: 'k', delayMs: 1_000 + 30 * i }))
+  schedule(rig, records)
+  rig.pass(1_500)
+  // Prolong the sealing, so that the delivery to the old partition is backing off when it ends.
+  for (const replica of rig.broker.route(rig.broker.image.topicNamed('t')!.id)!.replicas)
+    replica.isRetiring = replica.isSealing = true
+  rig.pass(1_000)
+  rig.submit({ kind: 'resize-topic', name: 't', count: 3 })
+  rig.pass(30_000)
+  expect(rig.values('t')).toEqual(records.map(({ value }) => value))
+})
+
 test("validates a schedule's record against the topic's configuration at the time of each run", () => {
   const rig = new BrokerRig().start().create('t')
   const { crons } = rig.broker.schedules
