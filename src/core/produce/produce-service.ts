@@ -47,6 +47,9 @@ import { writerNameOf } from './writer-policy.ts'
 /** How long a new request waits for a resize, unless the client's timeout is shorter. */
 const RESIZE_WAIT_TIMEOUT_MS = 5_000
 const RESIZE_POLL_INTERVAL_MS = 10
+/** How long a lookup of record keys is repeated while leaders change or open new partitions. */
+const LOOKUP_RETRY_TIMEOUT_MS = 1_000
+const LOOKUP_RETRY_INTERVAL_MS = 50
 
 interface ProducePathContext {
   readonly codec: Codec
@@ -391,18 +394,31 @@ export class ProduceService implements ProduceSessionDependencies {
   // --- ProduceHost ---
 
   async findRecordKeys(
-    { id, name }: TopicImage,
+    topic: TopicImage,
     keyHashes: readonly Uint8Array[],
     timeoutMs: number | null,
+  ): Promise<FoundRecordKey[] | ProduceRefusal> {
+    const byMs = this.#waitDeadlineMs(timeoutMs)
+    const retryUntilMs = Math.min(byMs, this.monotonicMs() + LOOKUP_RETRY_TIMEOUT_MS)
+    for (;;) {
+      const found = await this.#findRecordKeysOnce(topic, keyHashes, byMs)
+      if (!('kind' in found) || found.kind !== 'not-leader' || this.monotonicMs() >= retryUntilMs) return found
+      if (!this.#context.isReady()) return { kind: 'closing' }
+      await this.#context.timers.sleep(LOOKUP_RETRY_INTERVAL_MS)
+    }
+  }
+
+  async #findRecordKeysOnce(
+    { id, name }: TopicImage,
+    keyHashes: readonly Uint8Array[],
+    byMs: number,
   ): Promise<FoundRecordKey[] | ProduceRefusal> {
     const route = this.route(id)
     if (route === null) return { kind: 'not-leader', topic: name, leader: null }
     const isRemote = (partition: number): boolean => route.replica(partition) === null
     const [local, remote] = await Promise.all([
       findLocalRecordKeys(route.replicas, keyHashes),
-      route.hasRemotePartitions
-        ? this.#context.keys.findRecordKeys(route.topic, isRemote, keyHashes, this.#waitDeadlineMs(timeoutMs))
-        : [],
+      route.hasRemotePartitions ? this.#context.keys.findRecordKeys(route.topic, isRemote, keyHashes, byMs) : [],
     ])
     if ('kind' in local) return local
     if (route.replicas.some(({ isRemoved }) => isRemoved)) return { kind: 'not-leader', topic: name, leader: null }
