@@ -372,13 +372,16 @@ export class ProduceService implements ProduceSessionDependencies {
     // The attempt went through a broker with newer metadata.
     if (attempt.partitionCount > current.topic.nextPartition)
       return { kind: 'topic-resizing', topic: current.topic.name }
-    const route = current.asOf(attempt.partitionCount, Math.max(sinceMs, attempt.firstAppendedAt))
+    const retiredAtOf = (partition: number) => findPartition(current.topic, partition)?.retirement?.retiredAt
+    // A partition that holds records of the attempt was active, even if its leader's clock says otherwise.
+    const latestMs = Math.min(...attempt.results().map(({ partition }) => retiredAtOf(partition) ?? Infinity))
+    const route = current.asOf(attempt.partitionCount, Math.min(latestMs, Math.max(sinceMs, attempt.firstAppendedAt)))
     for (const partition of new Set(route.active).difference(new Set(current.active))) {
       const keyHash = this.codec
         .sha256(Uint8Array.of(...attempt.keyHash, partition >> 8, partition & 0xff))
         .slice(0, 16)
       const found = await this.#findPreviousAttempt(current, { keyHash, byMs }, undefined)
-      const closedAt = findPartition(current.topic, partition)?.retirement?.retiredAt ?? sinceMs
+      const closedAt = retiredAtOf(partition) ?? sinceMs
       const successor = 'kind' in found ? found : await this.#routeAttempt(current, found, byMs, closedAt + 1)
       if ('kind' in successor) return successor
       attempt.successors.set(partition, successor)
