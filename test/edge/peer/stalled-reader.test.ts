@@ -21,7 +21,8 @@ test('an unread response counts against the budget, does not delay a shutdown, a
     send: async (_, { kind }) => void sent.push(kind),
     sendHeader: (_, { kind }) => void sent.push(kind),
   })
-  server.handler = (request) => budget.reserve({ request, connection: null, caller }).send(BODY, 'text/plain', {})
+  server.handler = (request) =>
+    budget.reserve({ request, headers: {}, connection: null, caller }).send(BODY, 'text/plain', {})
   server.onMessage(
     { nodeId: 1 } as Peer,
     { kind: 'ask', id: 1, method: 'GET', target: '/', headers: [], more: false },
