@@ -89,3 +89,10 @@ test('inflate rejects a zstd frame whose header declares a huge window or conten
   const size = new Uint8Array([0x28, 0xb5, 0x2f, 0xfd, 0xe0, 0, 0, 0, 0, 0, 1, 0, 0, 0x01, 0x00, 0x00])
   expect(bunCodec.inflate('zstd', size, 100)).toBeNull()
 })
+
+test.each([0, 1, 1_000, 199_999])('rejects a zstd frame of 200,000 bytes that declares %d', (declared) => {
+  const frame = Buffer.from(Bun.zstdCompressSync(new Uint8Array(200_000)))
+  expect(frame.readUInt32LE(5)).toBe(200_000)
+  frame.writeUInt32LE(declared, 5)
+  expect(bunCodec.inflate('zstd', frame, 1 << 20)).toBeNull()
+})
