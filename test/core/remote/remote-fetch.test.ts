@@ -113,6 +113,35 @@ describe('fetching from a remote leader', () => {
     expect(rig.wire.refused).toEqual([])
   })
 
+  test.each([500, 50_000])(
+    'a fetch for a small page receives little at first, and more as it reads %d-byte records',
+    (size) => {
+      const rig = new RemotePartitionRig().create('t')
+      const partition = rig.leader.routes.route(rig.topic('t').id)!.replica(0)!
+      const count = 1_000_000 / size
+      for (let i = 0; i < count; i++) partition.append(buildValueBatch(['x'.repeat(size)]), null)
+      rig.pass(10)
+      const session = opened(rig, { expectedRecords: 10 })
+      const roundBytes: number[] = []
+      for (let round = 0; round < 12; round++) {
+        rig.pass(100)
+        let bytes = 0
+        for (let position = session.ready(); position !== null; position = session.ready()) {
+          void position.reader.readBorrowed(position.offset, Infinity, (batches, nextOffset): undefined => {
+            bytes += batches.length
+            position.offset = nextOffset
+          })
+        }
+        roundBytes.push(bytes)
+      }
+      expect(session.positions[0].offset).toBe(count)
+      expect(roundBytes[0]).toBeLessThan(5_000 + size)
+      expect(Math.max(...roundBytes)).toBeLessThan(limits.PLACE_CREDIT_BYTES_MAX + 2 * size)
+      session.close()
+      expect([rig.reads.usedBytes, rig.wire.refused]).toEqual([0, []])
+    },
+  )
+
   test('a copy of a remote fetch session made with fork() keeps reading after the original session is closed', () => {
     const rig = new RemotePartitionRig().create('t')
     write(rig, 0, 3)
