@@ -55,7 +55,7 @@ async function consume(deadline: number): Promise<number> {
   let records = 0
   while (performance.now() < deadline) {
     const end = records + spec.records
-    const consumer = new Consumer<Uint8Array>({
+    const consumer = new Consumer<Uint8Array | string>({
       brokers,
       topics: topic,
       prefetchRecords: 10_000,
@@ -65,6 +65,9 @@ async function consume(deadline: number): Promise<number> {
     for await (const batch of consumer.batches()) {
       for (const record of batch.records) {
         if (record.value.length !== spec.recordBytes) fail(`Record ${record.offset} has the wrong length`)
+        // The runtime creates a substring lazily, so its length alone would hide part of the cost.
+        const first = typeof record.value === 'string' ? record.value.charCodeAt(0) : record.value[0]
+        if (first === 0) fail(`Record ${record.offset} has the wrong content`)
       }
       records += batch.records.length
       if (records >= end || performance.now() >= deadline) break

@@ -1,13 +1,22 @@
 // Entry point of `scripts/compare`. Measures Naru and other systems in turn on one machine, and prints Markdown tables.
 // `scripts/bench --targets` runs it with an earlier version of Naru as the only other system.
 
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { availableParallelism, cpus, totalmem } from 'node:os'
 import { basename, join, resolve } from 'node:path'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { binaryPath } from '../support/broker-process.ts'
+import { measureSyncedWriteRate } from './disk-floor.ts'
 import { drawChart } from './peers/chart.ts'
-import { installTools, type Peer } from './peers/install.ts'
+import { compareFeeds } from './peers/feeds.ts'
+import {
+  compareBalancedCluster,
+  compareClusterPages,
+  compareCompression,
+  comparePolls,
+  compareSmallReads,
+} from './peers/http.ts'
+import { buildLoadGenerator, installTools, type Peer } from './peers/install.ts'
 import { compareFailover, compareManyPartitions, compareStartup } from './peers/lifecycle.ts'
 import { killChildren } from './peers/processes.ts'
 import type { Results } from './peers/results.ts'
@@ -25,6 +34,7 @@ import {
   compareLatency,
   compareReplication,
   compareSingleRecords,
+  compareSlowSyncLatency,
   compareWorkers,
 } from './peers/throughput.ts'
 
@@ -40,16 +50,25 @@ const SCENARIO_GROUPS: Record<string, (run: ComparisonRun) => Promise<void>>[] =
     keys: compareKeys,
     sustained: compareSustainedBatches,
   },
+  { 'slow-syncs': compareSlowSyncLatency },
+  { feeds: compareFeeds },
+  { 'small-reads': compareSmallReads, polls: comparePolls, compression: compareCompression },
+  { pages: compareClusterPages, balanced: compareBalancedCluster },
   { replication: compareReplication, failover: compareFailover },
   { start: compareStartup },
   { brokers: compareBrokerCounts },
   { partitions: compareManyPartitions },
 ]
 const SCENARIOS = SCENARIO_GROUPS.flatMap((group) => Object.keys(group))
+/** The scenarios that need no load generator, so that nothing has to be downloaded for them. */
+const IN_PROCESS_SCENARIOS = ['feeds', 'small-reads', 'polls', 'compression', 'pages', 'balanced']
+/** The scenarios that mean something only beside another version of Naru. */
+const VERSION_SCENARIOS = ['small-reads', 'polls', 'compression']
 const PEERS: Peer[] = ['kafka', 'nats', 'redis']
 /** The defaults with `--targets`. Many short rounds give steadier ratios than a few long ones. */
 const TARGET_DEFAULTS = {
-  only: ['single', 'batches', 'consume', 'jobs', 'replication', 'start', 'partitions'],
+  only: [...VERSION_SCENARIOS, 'pages'],
+  warmup: 7,
   peers: [],
   rounds: 5,
   seconds: 1,
@@ -105,9 +124,14 @@ function parseExistingFile(path: string): string {
 const program = new Command('scripts/compare')
   .description(
     'Measure dist/naru (or NARU_BINARY) beside Kafka, NATS JetStream, Redis and BullMQ. Run it on an idle Linux ' +
-      'machine that has Go, Java 17, Maven, micromamba and npm. Relative paths start at the repository root.',
+      'machine that has Go, Java 17, Maven, strace, micromamba and npm. Relative paths start at the repository root.',
   )
-  .option('--only <names>', 'scenarios to run, separated by commas', parseNames(SCENARIOS), SCENARIOS)
+  .option(
+    '--only <names>',
+    `scenarios to run, separated by commas; also ${VERSION_SCENARIOS.join(', ')}`,
+    parseNames(SCENARIOS),
+    SCENARIOS.filter((name) => !VERSION_SCENARIOS.includes(name)),
+  )
   .option('--peers <names>', 'systems to compare with, separated by commas', parseNames(PEERS), PEERS)
   .option('--beside <file>', 'a second Naru executable to compare with', parseExistingFile)
   .option('--beside-client <folder>', 'the built client package to use with that executable', parseExistingFile)
@@ -139,14 +163,20 @@ const options = program.opts<Options>()
 async function measure(): Promise<Results> {
   const executable = resolve(binaryPath())
   const tools = await installTools(resolve(options.cache), options.peers)
+  if (options.only.some((name) => !IN_PROCESS_SCENARIOS.includes(name))) await buildLoadGenerator(tools)
   const naru = defineNaru('Naru', executable, SOURCE_CLIENT)
   const besideClient = options.besideClient === undefined ? SOURCE_CLIENT : join(options.besideClient, 'index.js')
   const beside =
     options.beside === undefined ? null : defineNaru(`\`${basename(options.beside)}\``, options.beside, besideClient)
   const peers = options.peers.map((peer) => definePeer(peer, tools))
   const { rounds, seconds, warmup: warmupSeconds, peerFailoverRounds = rounds } = options
+  const dataParent = resolve(options.data ?? options.cache)
+  mkdirSync(dataParent, { recursive: true })
+  const dataFolder = mkdtempSync(join(dataParent, 'run-'))
+  const page = new Uint8Array(4_096)
   const results: Results = {
     machine: `${availableParallelism()} cores (${cpus()[0].model}) and ${Math.round(totalmem() / 2 ** 30)} GiB of memory`,
+    syncMs: (1_000 * page.length) / measureSyncedWriteRate(dataFolder, page, 1, 0.5),
     rounds,
     seconds,
     systems: [naru, ...peers].map(({ name, durability }) => ({ name, ...durability })),
@@ -154,9 +184,6 @@ async function measure(): Promise<Results> {
     rows: [],
     failures: [],
   }
-  const dataParent = resolve(options.data ?? options.cache)
-  mkdirSync(dataParent, { recursive: true })
-  const dataFolder = mkdtempSync(join(dataParent, 'run-'))
   const memoryFolder = mkdtempSync('/dev/shm/naru-compare-')
   // Removing the folders of 10,000 partitions is slow, so it happens after the results have been reported.
   process.on('exit', () => {
@@ -197,9 +224,8 @@ function readResults(files: readonly string[]): Results {
 }
 
 /** Prints the table of targets. Returns false if one is missed. */
-function reportTargets(results: Results, beside: string): boolean {
-  const megabytes = [binaryPath(), beside].map((path) => statSync(path).size / 1e6)
-  const { table, isMet } = formatTargets(results, megabytes)
+function reportTargets(results: Results): boolean {
+  const { table, isMet } = formatTargets(results)
   console.log(`Measured on ${results.machine}, with ${results.rounds} rounds of ${results.seconds} s.\n\n${table}`)
   for (const failure of results.failures) console.error(failure)
   return isMet
@@ -221,11 +247,11 @@ function report(results: Results): void {
 if (options.page !== undefined && !PAGE_SECTION.test(readFileSync(options.page, 'utf8'))) {
   program.error(`error: ${options.page} has no section between <!-- comparison --> and <!-- /comparison -->`)
 }
-if (options.targets && (options.beside === undefined || options.besideClient === undefined)) {
-  program.error('error: --targets needs --beside and --beside-client')
+if (options.targets && options.beside === undefined) {
+  program.error('error: --targets needs --beside')
 }
 const results = options.from === undefined ? await measure() : readResults(options.from)
 if (options.json !== undefined) writeFileSync(options.json, `${JSON.stringify(results, null, 2)}\n`)
 if (!options.targets) report(results)
-const isMissed = options.targets && !reportTargets(results, options.beside!) && options.strict
+const isMissed = options.targets && !reportTargets(results) && options.strict
 process.exit(results.failures.length > 0 || isMissed ? 1 : 0)

@@ -96,7 +96,7 @@ const ABSOLUTE_BENCHMARKS: Record<string, (short: boolean, startup: StartupBench
 }
 const HELP = `scripts/bench [OPTIONS]
 
-  --targets    as the first option: measure the release targets beside version 0.2.0; see --targets --help
+  --targets    as the first option: measure the release targets beside version 0.3.0; see --targets --help
   --cluster    compare three brokers with a standalone broker (leader on core 0, followers and load on core 1)
   --short      use 3 rounds of 0.25 s and skip the benchmarks without a baseline; takes under a minute
   --only       run only these benchmarks: ${[...Object.keys(BASELINE_BENCHMARKS), ...Object.keys(ABSOLUTE_BENCHMARKS), 'cpu'].join(' ')}

@@ -9,6 +9,7 @@ import { binaryPath, type BrokerProcess, createScratchFolder, pollUntilTrue } fr
 import { ClusterProcesses } from '../support/cluster.ts'
 import { PendingLongPolls } from './parked-polls.ts'
 import { cpuSeconds, pinToCore, SERVER_CORE, startBroker } from './servers.ts'
+import { Deliveries, NATS_CONNECT, openNatsPublishers, openSockets, VALUE } from './subscriber-sockets.ts'
 
 const { values: flags } = parseArgs({
   options: { only: { type: 'string' }, binary: { type: 'string' }, nats: { type: 'string' } },
@@ -16,9 +17,7 @@ const { values: flags } = parseArgs({
 const USERS = 9_000
 const PRODUCERS = 16
 const SLICE_MS = 1_500
-const CONNECT_CONCURRENCY = 100
 const RECORDS_PATH = '/v1/topics/t/records'
-const VALUE = `${'x'.repeat(99)}~`
 const scratch = createScratchFolder('private-feeds')
 let brokerCount = 0
 
@@ -34,53 +33,6 @@ async function withBroker<T>(measure: (broker: BrokerProcess) => Promise<T>, con
   } finally {
     await broker.kill()
   }
-}
-
-/** Counts deliveries, and lets one caller wait for a total. */
-class Deliveries {
-  count = 0
-  #wanted = Infinity
-  #resolve = (): void => {}
-
-  add(count: number): void {
-    this.count += count
-    if (this.count >= this.#wanted) this.#resolve()
-  }
-
-  async reach(total: number): Promise<void> {
-    this.#wanted = total
-    if (this.count < total) await new Promise<void>((resolve) => (this.#resolve = resolve))
-    if (this.count > total) throw new Error(`${this.count} records were delivered instead of ${total}`)
-  }
-}
-
-/** Opens a socket for each user, and waits for the text that confirms its subscription. */
-async function openSockets(
-  url: string,
-  count: number,
-  subscribe: (user: number) => string,
-  confirmation: string,
-): Promise<Deliveries & Disposable> {
-  const deliveries = new Deliveries()
-  const sockets: WebSocket[] = []
-  const connect = async (): Promise<void> => {
-    while (sockets.length < count) {
-      const socket = new WebSocket(url)
-      const message = subscribe(sockets.push(socket) - 1)
-      await new Promise<void>((resolve, reject) => {
-        let isConfirmed = false
-        socket.addEventListener('open', () => socket.send(message))
-        socket.addEventListener('error', () => reject(new Error('a subscriber could not connect')))
-        socket.addEventListener('message', ({ data }) => {
-          const text = String(data)
-          if (!isConfirmed && (isConfirmed = text.includes(confirmation))) resolve()
-          for (let at = text.indexOf('~'); at >= 0; at = text.indexOf('~', at + 1)) deliveries.add(1)
-        })
-      })
-    }
-  }
-  await Promise.all(range(CONNECT_CONCURRENCY).map(connect))
-  return Object.assign(deliveries, { [Symbol.dispose]: () => sockets.forEach((socket) => socket.close()) })
 }
 
 function subscribe({ port }: BrokerProcess, count: number, fields: object): ReturnType<typeof openSockets> {
@@ -140,7 +92,7 @@ async function measureRate(
   return run()
 }
 
-/** Measures core NATS, which stores nothing, with a subject per user. A ping stands in for the acknowledgement. */
+/** Measures core NATS, which stores nothing, with a subject per user. */
 async function measureNats(binary: string): Promise<void> {
   const config = join(scratch.folder, 'nats.conf')
   writeFileSync(config, 'listen: "127.0.0.1:-1"\nwebsocket { host: "127.0.0.1", port: -1, no_tls: true }\n')
@@ -150,22 +102,8 @@ async function measureNats(binary: string): Promise<void> {
   while (!(await Bun.file(log).text()).includes('Server is ready')) await Bun.sleep(50)
   pinToCore(server, SERVER_CORE)
   const url = /ws:\/\/\S+/.exec(await Bun.file(log).text())![0]
-  const hello = 'CONNECT {"verbose":false}\r\n'
-  using deliveries = await openSockets(url, USERS, (user) => `${hello}SUB u${user} 1\r\nPING\r\n`, 'PONG')
-  const pongs: (() => void)[] = []
-  const producers = await Promise.all(
-    range(PRODUCERS).map(async (i) => {
-      const socket = new WebSocket(url)
-      socket.addEventListener('message', ({ data }) => String(data).includes('PONG') && pongs[i]())
-      await new Promise((resolve) => socket.addEventListener('open', resolve))
-      socket.send(hello)
-      return socket
-    }),
-  )
-  const publish = (users: number[], i: number): Promise<void> => {
-    producers[i].send(`${users.map((user) => `PUB u${user} ${VALUE.length}\r\n${VALUE}\r\n`).join('')}PING\r\n`)
-    return new Promise((resolve) => (pongs[i] = resolve))
-  }
+  using deliveries = await openSockets(url, USERS, (user) => `${NATS_CONNECT}SUB u${user} 1\r\nPING\r\n`, 'PONG')
+  const publish = await openNatsPublishers(url, PRODUCERS)
   for (const size of [1, 100])
     report(`NATS, batches of ${size}`, await measureRate(server.pid, size, deliveries, publish))
 }

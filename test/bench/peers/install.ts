@@ -45,9 +45,12 @@ export async function installTools(cache: string, peers: readonly Peer[]): Promi
   }
   const installers = { kafka: installKafka, nats: installNats, redis: installRedisAndBullMq }
   for (const peer of peers) await installers[peer](paths)
-  const source = join(import.meta.dir, 'loadgen')
-  await install('the load generator', ['go', 'build', '-C', source, '-o', paths.loadGenerator], goEnvironment(cache))
   return paths
+}
+
+export async function buildLoadGenerator({ cache, loadGenerator }: ToolPaths): Promise<void> {
+  const source = join(import.meta.dir, 'loadgen')
+  await install('the load generator', ['go', 'build', '-C', source, '-o', loadGenerator], goEnvironment(cache))
 }
 
 async function installKafka({ cache, kafkaLibraries }: ToolPaths): Promise<void> {

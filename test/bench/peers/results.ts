@@ -17,6 +17,8 @@ export interface Row extends Metric {
 
 export interface Results {
   readonly machine: string
+  /** The time to append 4 KiB to a file in the data folder and sync it. */
+  readonly syncMs: number
   readonly rounds: number
   readonly seconds: number
   /** The durability settings of each system. */
@@ -25,6 +27,13 @@ export interface Results {
   readonly beside: string | null
   readonly rows: Row[]
   readonly failures: string[]
+}
+
+export function rateAndCpuMetrics(section: string, label: string, item: string): Metric[] {
+  return [
+    { section, label, unit: `${item}s/s`, better: 'higher', isCharted: false },
+    { section, label, unit: `server CPU µs per ${item}`, better: 'lower', isCharted: false },
+  ]
 }
 
 export function median(values: readonly number[]): number {

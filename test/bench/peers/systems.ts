@@ -134,6 +134,30 @@ function defineNats({ natsServer }: ToolPaths): System {
   }
 }
 
+/** NATS without JetStream. The node's port accepts WebSockets. */
+export function defineCoreNats(tools: ToolPaths): System {
+  return {
+    ...defineNats(tools),
+    name: `Core NATS ${VERSIONS.nats}, not stored`,
+    configure({ folder, port, clusterPort }) {
+      const file = join(folder, 'nats.conf')
+      const settings = { listen: `${HOST}:${clusterPort}`, websocket: { host: HOST, port, no_tls: true } }
+      writeFileSync(file, JSON.stringify(settings, null, 2))
+      return [tools.natsServer, '--config', file]
+    },
+  }
+}
+
+/** Delays each sync of a system. Go bypasses the C library, so this uses `strace`, which stops only at syncs. */
+export function withSlowSyncs(system: System, delayMs: number): System {
+  // A new thread stops at every call until its first traced one, so trace the calls with which C and Go threads start.
+  const traced = 'fsync,fdatasync,set_robust_list,sigaltstack'
+  const injection = ['-e', `trace=${traced}`, '-e', `inject=fsync,fdatasync:delay_enter=${delayMs}ms`]
+  // With -D, the server remains the child process, so that it receives the signals.
+  const strace = ['strace', '-Dfqq', '--seccomp-bpf', '-o', '/dev/null', ...injection]
+  return { ...system, configure: async (...setup) => [...strace, ...(await system.configure(...setup))] }
+}
+
 function defineRedis({ redisServer }: ToolPaths): System {
   return {
     name: `Redis ${VERSIONS.redis}`,

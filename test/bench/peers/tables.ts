@@ -10,9 +10,9 @@ export function formatRatio(ratio: number): string {
 }
 
 export function formatTables(results: Results): string {
-  const { machine, rounds, seconds, systems, rows, failures } = results
+  const { machine, syncMs, rounds, seconds, systems, rows, failures } = results
   const blocks = [
-    `Measured on ${machine}, with ${rounds} rounds and \`--seconds ${seconds}\`.`,
+    `Measured on ${machine}, with ${rounds} rounds and \`--seconds ${seconds}\`. A synced append of 4 KiB took ${syncMs.toFixed(2)} ms.`,
     formatTable(
       ['System', 'Synced', 'Unsynced'],
       systems.map(({ name, synced, unsynced }) => [name, synced, unsynced]),

@@ -5,7 +5,7 @@ import { VERSIONS } from './install.ts'
 import type { LoadResult, LoadSpec } from './load.ts'
 import type { Metric } from './results.ts'
 import type { ComparisonRun, Contender, Samples } from './run.ts'
-import type { Durability, System } from './systems.ts'
+import { type Durability, type System, withSlowSyncs } from './systems.ts'
 import { BenchTopic } from './topic.ts'
 
 const RECORD_SIZES = [
@@ -20,6 +20,9 @@ const CONSUMED_RECORDS_PER_S_MAX = 1_000_000
 /** A longer measurement reads the topic more often instead, because filling it takes the slowest system a long time. */
 const CONSUMED_SECONDS_MAX = 1.5
 const LATENCY_RATE_PER_S = 1_000
+const SLOW_SYNC_MS = 5
+/** A rate that even a system that syncs each record separately can sustain. */
+const SLOW_SYNC_RATE_PER_S = 100
 /** The number of jobs to add for each second of a measurement. A measurement ends early if the queue runs empty. */
 const JOBS_PER_S = { naru: 100_000, bullmq: 15_000 }
 const KEYS_PER_S = 10_000
@@ -195,7 +198,7 @@ export async function compareConsumers(run: ComparisonRun): Promise<void> {
 }
 
 export async function compareKeys(run: ComparisonRun): Promise<void> {
-  const systems = run.select('nats')
+  const systems = run.select('beside', 'nats')
   const load = { concurrency: 32, records: Math.ceil(KEYS_PER_S * run.options.seconds) }
   const keys = `${load.records.toLocaleString('en-US')} keys, ${load.concurrency} connections`
   for (const workload of ['key-reads', 'key-writes'] as const) {
@@ -218,14 +221,27 @@ export async function compareKeys(run: ComparisonRun): Promise<void> {
 }
 
 export async function compareLatency(run: ComparisonRun): Promise<void> {
-  const systems = run.select('kafka', 'nats', 'redis')
+  await measureLatency(run, run.select('kafka', 'nats', 'redis'), LATENCY_RATE_PER_S, 'synced')
+}
+
+export async function compareSlowSyncLatency(run: ComparisonRun): Promise<void> {
+  const systems = run.select('kafka', 'nats', 'redis').map((system) => withSlowSyncs(system, SLOW_SYNC_MS))
+  await measureLatency(run, systems, SLOW_SYNC_RATE_PER_S, `${SLOW_SYNC_MS} ms syncs`)
+}
+
+async function measureLatency(
+  run: ComparisonRun,
+  systems: readonly System[],
+  ratePerS: number,
+  syncs: string,
+): Promise<void> {
   await run.warmUp(systems, async (system, seconds) => {
     await using topic = await run.createTopic(system, 1, 'unsynced')
     await topic.run('latency', { ratePerS: 5 * LATENCY_RATE_PER_S, seconds: seconds / 3, warmupSeconds: 0 })
   })
   const metrics = ['p50', 'p99'].map((percentile): Metric => ({
     section: 'Latency',
-    label: `End-to-end ${percentile} at 1,000 records/s, synced`,
+    label: `End-to-end ${percentile} at ${ratePerS.toLocaleString('en-US')} records/s, ${syncs}`,
     unit: 'ms',
     better: 'lower',
     isCharted: true,
@@ -235,7 +251,7 @@ export async function compareLatency(run: ComparisonRun): Promise<void> {
   await run.interleave(metrics, contenders, async ({ system }) => {
     await using topic = await run.createTopic(system, 1, 'synced')
     const { p50Ms, p99Ms } = await topic.run('latency', {
-      ratePerS: LATENCY_RATE_PER_S,
+      ratePerS,
       seconds: latencySamples / LATENCY_RATE_PER_S,
     })
     return [p50Ms, p99Ms]

@@ -1,0 +1,81 @@
+// Compares delivery to WebSocket subscribers with core NATS, which stores nothing. Naru syncs each record first.
+
+import { JSON_CONTENT_TYPE } from '../payloads.ts'
+import { type Deliveries, NATS_CONNECT, openNatsPublishers, openSockets, VALUE } from '../subscriber-sockets.ts'
+import type { Deployment } from './deployment.ts'
+import { rateAndCpuMetrics } from './results.ts'
+import type { ComparisonRun } from './run.ts'
+import { defineCoreNats, HOST, type System } from './systems.ts'
+import { measureLoad, repeatFor, type TimedLoad } from './timed-load.ts'
+
+const SUBSCRIBERS = 1_000
+const PRODUCERS = 16
+
+interface Feed {
+  readonly deployment: Deployment
+  readonly deliveries: Deliveries & Disposable
+  readonly publish: (users: number[], producer: number) => Promise<void>
+}
+
+async function openNaruFeed(run: ComparisonRun, system: System, isPrivate: boolean): Promise<Feed> {
+  const { name, deployment } = await run.createTopic(system, 1, 'synced')
+  const subscribe = (user: number): string =>
+    JSON.stringify({ op: 'subscribe', id: 's', topics: [name], ...(isPrivate && { keys: [`u${user}`] }) })
+  const deliveries = await openSockets(
+    `ws://${HOST}:${deployment.nodes[0].port}/v1/ws`,
+    SUBSCRIBERS,
+    subscribe,
+    'subscribed',
+  )
+  const publish = async (users: number[]): Promise<void> => {
+    const body = JSON.stringify({ records: users.map((user) => ({ key: `u${user}`, value: VALUE })) })
+    const response = await fetch(`${deployment.url}/v1/topics/${name}/records`, {
+      method: 'POST',
+      headers: JSON_CONTENT_TYPE,
+      body,
+    })
+    const text = await response.text()
+    if (!response.ok) throw new Error(text)
+  }
+  return { deployment, deliveries, publish }
+}
+
+async function openNatsFeed(run: ComparisonRun, isPrivate: boolean): Promise<Feed> {
+  const deployment = await run.deploy(defineCoreNats(run.options.tools), 1, 'unsynced')
+  const url = `ws://${HOST}:${deployment.nodes[0].port}`
+  const subscribe = (user: number): string => `${NATS_CONNECT}SUB ${isPrivate ? `u${user}` : '*'} 1\r\nPING\r\n`
+  const deliveries = await openSockets(url, SUBSCRIBERS, subscribe, 'PONG')
+  return { deployment, deliveries, publish: await openNatsPublishers(url, PRODUCERS) }
+}
+
+export async function compareFeeds(run: ComparisonRun): Promise<void> {
+  for (const isPrivate of [true, false]) {
+    using sockets = new DisposableStack()
+    const contenders: { name: string; deployment: Deployment; load: TimedLoad }[] = []
+    for (const system of run.select('nats')) {
+      const { deployment, deliveries, publish } = await (system.protocol === 'naru'
+        ? openNaruFeed(run, system, isPrivate)
+        : openNatsFeed(run, isPrivate))
+      sockets.use(deliveries)
+      let sent = 0
+      const send = (producer: number): Promise<void> => publish([sent++ % SUBSCRIBERS], producer)
+      // A broadcast waits for its deliveries, because the producers would otherwise outrun the subscribers.
+      const produce = isPrivate
+        ? repeatFor(PRODUCERS, send)
+        : repeatFor(1, () => send(0).then(() => deliveries.reach(sent * SUBSCRIBERS)))
+      const load: TimedLoad = async (seconds) => {
+        const count = await produce(seconds)
+        if (isPrivate) await deliveries.reach(sent)
+        return count
+      }
+      await run.warmUp([system], (_, seconds) => load(seconds))
+      contenders.push({ name: deployment.system.name, deployment, load })
+    }
+    const label = `${isPrivate ? 'Private feeds' : 'Broadcast'}, ${SUBSCRIBERS.toLocaleString('en-US')} subscribers`
+    await run.interleave(
+      rateAndCpuMetrics('WebSocket subscribers', label, 'record'),
+      contenders,
+      ({ deployment, load }) => measureLoad(deployment, load, run.options.seconds),
+    )
+  }
+}
