@@ -2,7 +2,7 @@
 // only web APIs. `harness.ts` bundles it with a list of promises, and serves the control requests that it sends.
 
 import { Consumer, type ConsumerOptions, type NaruError, Producer, type Transport } from '../../../src/client/index.ts'
-import { KEY_ROLES } from '../../../src/edge/cli/key-roles.ts'
+import { KEY_ROLES } from '../../../src/core/access/key-roles.ts'
 
 /** One combination of the conditions under which every promise must hold. */
 export interface Cell {
@@ -104,7 +104,12 @@ export class Stage {
 
   /** Creates a key with the narrowest grants that the manual names for the role. */
   createKey(role: Role): Promise<{ id: string; key: string }> {
-    const resources = { topics: [this.topic, this.output], groups: [this.group], outputTopics: [this.output] }
+    const resources = {
+      topics: [this.topic, this.output],
+      groups: [this.group],
+      resultsTopics: [],
+      outputTopics: [this.output],
+    }
     const grants = {
       producer: KEY_ROLES.producer.grants(resources),
       reader: [{ actions: ['read'], topics: resources.topics }],

@@ -65,7 +65,9 @@ test('applies a file once, exports it for another broker, and resets the setting
     flags: [...flags, '--apply', file],
     environment: SECRETS,
   })
-  expect((await copy.cli('export').finally(() => copy.kill())).out).toBe(exported)
+  const { out: copied } = await copy.cli('export')
+  await copy.kill()
+  expect(copied).toBe(exported)
 
   const bare = 'topics: {orders: {queues: {charge: {}, notify: {}}, webhooks: {github: {}}}}'
   writeFileSync(file, bare)
