@@ -68,6 +68,11 @@ test.each([
   ['queues: {q: {}}', 'queues: {q: {tags: [a]}}', true],
   ['queues: {q: {tags: [a]}}', 'queues: {q: {tags: [b, a]}}', false],
   ['webhooks: {w: {}}', '', false],
+  ['config: {keyIndex: on}', '', true],
+  ['', 'config: {keyIndex: on}', false],
+  ['queues: {q: {deadLetterExpired: true}}', 'queues: {q: {}}', true],
+  ['queues: {q: {results: u}}', 'queues: {q: {}}', true],
+  ['queues: {q: {}}', 'queues: {q: {results: u, deadLetterExpired: true}}', false],
 ])('a change from %j to %j needs a confirmation: %p', (before, after, expected) => {
   expect(planChanges(readTopic(after), readTopic(before), true).some(({ losses }) => losses.length > 0)).toBe(expected)
 })

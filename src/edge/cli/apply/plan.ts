@@ -136,6 +136,12 @@ function describeLoss({ setting, from, to }: Difference, isNew: boolean): string
       return from === 'both' ? null : 'the new cleanup policy may delete records'
     case 'config.archive':
       return to === 'copy' || from === 'off' ? null : 'records that are only in the archive may become unreadable'
+    case 'config.keyIndex':
+      return from === 'on' ? 'keys can no longer be read, and queues that store their results here stop' : null
+    case 'results':
+      return to === null ? 'the results of further jobs are discarded' : null
+    case 'deadLetterExpired':
+      return to === false ? 'expired jobs are discarded' : null
     case 'keepDead':
       return to === false ? 'dead jobs are removed from the queue' : null
     case 'tags': {
