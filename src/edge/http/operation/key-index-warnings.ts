@@ -20,7 +20,7 @@ export async function findKeyIndexWarnings(
   if (config.cleanup !== 'compact' && limits.length > 0)
     warnings.push(
       `A key of topic "${topic.name}" disappears when retention (${limits.join(', ')}) deletes its newest record. ` +
-        'To keep every key, set cleanup=compact.',
+        'To keep every key, set cleanup=compact. Do not set it for job results, which must expire.',
     )
   if (isNew || !changed.includes('keyIndex')) return warnings
   const [queue, misplaced] = await Promise.all([
