@@ -410,6 +410,10 @@ export type Topic = {
         };
     };
     /**
+     * True if the topic was created as an SQS queue. Otherwise omitted.
+     */
+    sqs?: boolean;
+    /**
      * Side effects of the change, such as keys that move. Present only in the response to a change.
      */
     warnings?: Array<string>;

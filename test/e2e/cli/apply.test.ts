@@ -110,6 +110,15 @@ test('applies a changed secret and keeps the URL of the webhook', async () => {
   expect((await fetch(url, { method: 'POST', headers, body: '{}' })).ok).toBe(true)
 })
 
+test('exports an SQS queue only by name, and warns that a manifest cannot create it', async () => {
+  const headers = { 'content-type': 'application/x-amz-json-1.0', 'x-amz-target': 'AmazonSQS.CreateQueue' }
+  expect((await fetch(broker.url, { method: 'POST', headers, body: '{"QueueName":"mail"}' })).ok).toBe(true)
+  const [all, named] = [await broker.cli('export'), await broker.cli('export', 'mail')]
+  expect(all.out).not.toContain('mail:')
+  expect(named.out).toContain('mail:')
+  for (const { err } of [all, named]) expect(err).toContain('CreateQueue')
+})
+
 test('serves the schema with the ranges of the topic and queue settings', async () => {
   const schema = JSON.stringify(await broker.call('GET', '/manifest.schema.json'))
   expect(schema).toMatch(/"segmentBytes":\{[^}]*"minimum":65536.*"leaseMs":\{[^}]*"minimum"/)

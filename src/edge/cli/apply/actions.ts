@@ -91,7 +91,16 @@ export async function exportManifest(given: readonly string[], options: ExportOp
     if (given.length === 0 && !found.has(resource.topic))
       warn(`${labelOf(resource)} is omitted, because its topic ${resource.topic} does not exist`)
   }
-  const manifest = buildManifest(resources, options.pushUrls === true)
+  // A manifest would create an ordinary topic, whose name `CreateQueue` then rejects.
+  const sqsQueues = new Set(topicNames(resources.filter(({ isSqsQueue }) => isSqsQueue)))
+  for (const name of sqsQueues)
+    warn(
+      given.length === 0
+        ? `SQS queue ${name} is omitted, because only CreateQueue can create it`
+        : `${name} is an SQS queue. Create it with CreateQueue before you apply this file to another cluster.`,
+    )
+  const exported = resources.filter(({ topic }) => given.length > 0 || !sqsQueues.has(topic))
+  const manifest = buildManifest(exported, options.pushUrls === true)
   await (options.json ? printJson(manifest) : print(formatYaml(manifest)))
 }
 

@@ -79,7 +79,14 @@ async function readTopic(api: ApiClient, topic: string): Promise<Resource[]> {
     config: selectConfig(true),
   }
   return [
-    { kind: 'topic', topic, name: topic, settings, inheritedConfig: selectConfig(false) },
+    {
+      kind: 'topic',
+      topic,
+      name: topic,
+      settings,
+      inheritedConfig: selectConfig(false),
+      isSqsQueue: view.sqs === true,
+    },
     ...queues.map(toQueueResource),
     ...webhooks.map(({ name, verify, ...rest }) =>
       withoutStatus({

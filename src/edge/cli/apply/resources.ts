@@ -19,6 +19,8 @@ export interface Resource extends ResourceName {
   readonly settings: Settings
   /** The values that a topic in a cluster takes from the defaults of the brokers. */
   readonly inheritedConfig?: Settings
+  /** True for a topic in a cluster that was created through the SQS API. */
+  readonly isSqsQueue?: boolean
 }
 
 /** Returns the name of a resource in messages. It is unique in a cluster. */

@@ -245,6 +245,7 @@ export const TopicSchema = z
           .describe('Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.'),
       )
       .describe('Effective value of each topic setting and its source.'),
+    sqs: z.boolean().optional().describe('True if the topic was created as an SQS queue. Otherwise omitted.'),
     warnings: z
       .array(z.string())
       .optional()
@@ -329,6 +330,7 @@ export function topicView(
     replicationFactor: topic.replicationFactor,
     partitions: topic.partitions.map((one) => partitionView(cluster, topic, one, statuses.get(one.partition) ?? null)),
     config,
+    ...(topic.sqs !== undefined && { sqs: true }),
   }
 }
 
