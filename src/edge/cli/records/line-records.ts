@@ -100,6 +100,7 @@ function copyRecord(spans: RecordFieldSpans): ProducerRecord {
   if (timestamp !== NO_TIMESTAMP) record.timestamp = timestamp
   if (tags.length > 0) record.tags = [...tags]
   if (spans.ttlMs > 0) record.ttlMs = spans.ttlMs
+  if (spans.idempotencyKey !== null) record.idempotencyKey = spans.idempotencyKey
   if (spans.headerCount > 0) record.headers = Object.fromEntries(decodeRecordHeaders(spans))
   return record
 }
