@@ -44,7 +44,7 @@ export interface ClusterConnection {
   readonly transport: PeerTransport
   /** Verifies the signatures of requests that other brokers forward. */
   readonly marks: ForwardingSigner
-  /** Forwards client requests over the peer link if HTTP between the brokers is not encrypted. */
+  /** Forwards client requests over the peer link. */
   readonly requests: ForwardedRequestChannel
 }
 
