@@ -113,8 +113,16 @@ export async function expectContents(broker: BrokerProcess, { key, revokedKey, l
   await expectEventually(get('/v1/schedules/yearly'), { state: 'active', cron: '0 3 1 1 *', timeZone: 'Asia/Seoul' })
   await expectEventually(get('/v1/schedules/paused'), { state: 'paused', record: { value: 'tick' } })
 
-  const whoami = (text: string) => fetch(`${broker.url}/v1/whoami`, { headers: { authorization: `Bearer ${text}` } })
-  expect([(await whoami(key)).status, (await whoami(revokedKey)).status]).toEqual([200, 401])
+  const whoami = async (text: string): Promise<number> => {
+    let status = 0
+    // A broker rejects a key only after the controller has confirmed its metadata, and returns 503 until then.
+    await pollUntilTrue(Date.now() + WITHIN_MS, async () => {
+      status = (await fetch(`${broker.url}/v1/whoami`, { headers: { authorization: `Bearer ${text}` } })).status
+      return status !== 503
+    })
+    return status
+  }
+  expect([await whoami(key), await whoami(revokedKey)]).toEqual([200, 401])
   const reader = { name: 'reader', grants: [{ actions: ['read'], topics: ['orders'] }] }
   await expectEventually(
     async () => {
