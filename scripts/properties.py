@@ -422,6 +422,7 @@ BEYOND_OPENAPI = [
     "does not exist in the calendar",
     "the level cannot be lowered",
     "at least the current partition count",
+    "existing partitions count toward the limit",
     "The controller supports feature levels up to",
     "must differ from the topic of the queue",
     "is denied by the push address policy",
