@@ -85,6 +85,8 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
    */
   readonly #rateLimiters = new Map<string, DeliveryRateLimiter>()
   readonly #keyRateLimiters = new Map<string, KeyRateLimiter>()
+  /** The state of a new rate limiter. A dispatcher can request one before the load has ended. */
+  #initialTokens: 'empty' | 'full' = 'empty'
   /** A recreated or reloaded queue has a new state object, and therefore a new tracker. */
   readonly #trackers = new WeakMap<QueueState, ReceiverTracker>()
   readonly #results: JobResultWriter
@@ -128,6 +130,7 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
             this.#keyRateLimiters.set(queueKey(view), new KeyRateLimiter('empty', timers.nowMs()))
           this.bulk.resume(view)
         }
+        this.#initialTokens = 'full'
         this.#wakeReady()
         this.refresh()
       },
@@ -280,7 +283,10 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
   #rateLimiterOf(key: string): DeliveryRateLimiter {
     let limiter = this.#rateLimiters.get(key)
     if (limiter === undefined)
-      this.#rateLimiters.set(key, (limiter = new DeliveryRateLimiter('full', this.#context.timers.nowMs())))
+      this.#rateLimiters.set(
+        key,
+        (limiter = new DeliveryRateLimiter(this.#initialTokens, this.#context.timers.nowMs())),
+      )
     return limiter
   }
 
@@ -289,7 +295,7 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
     if (limiter === undefined)
       this.#keyRateLimiters.set(
         queueKey(queue.name),
-        (limiter = new KeyRateLimiter('full', this.#context.timers.nowMs())),
+        (limiter = new KeyRateLimiter(this.#initialTokens, this.#context.timers.nowMs())),
       )
     return limiter
   }

@@ -75,6 +75,15 @@ test(
 )
 
 test(
+  'a receive request that reaches a loading coordinator does not exceed the rate limit',
+  () => {
+    const workloads = { queues: true, queueControls: true, queueBatches: true, results: true, deleteDone: true }
+    expect(runClusterSim(159, { ...workloads, resizes: true }).failure).toBeNull()
+  },
+  TIMEOUT_MS,
+)
+
+test(
   'batches of one key stay ordered and purged records stay gone while brokers fail',
   () => expect(runClusterSim(1, { queueBatches: true }).failure).toBeNull(),
   TIMEOUT_MS,
