@@ -8,7 +8,7 @@ import { Admin } from '../../src/client/index.ts'
 import { limits } from '../../src/core/base/index.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
 
-const FAILURES = 1_000_000
+const FAILURES = Number(process.env['NARU_FAILURES'] ?? 1_000_000)
 const QUEUES = 64
 const JOBS_PER_NACK = 40
 const PARTITIONS = 16
@@ -83,7 +83,7 @@ function topicDiskBytes(folder: string, topicId: string): number {
   return paths.reduce((sum, path) => sum + (statSync(join(folder, path), { throwIfNoEntry: false })?.size ?? 0), 0)
 }
 
-test('a million failures keep the attempt history within its bounds', async () => {
+test(`${FAILURES} failures keep the attempt history within its bounds`, async () => {
   const without = await flood(false)
   const { disk, stored, rss } = await flood(true)
   const inMiB = (bytes: number): string => `${Math.round(bytes / MIB)} MiB`

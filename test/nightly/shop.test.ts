@@ -13,10 +13,10 @@ import { NPM_INSTALL, NpmProject } from '../support/npm-project.ts'
 import { hasValidSignature, PushEndpoint } from '../support/push-endpoint.ts'
 
 const ROOT = join(import.meta.dir, '../..')
-const ORDERS = 10_000
-const ROUNDS = 9
+const ROUNDS = Number(process.env['NARU_ROUNDS'] ?? 9)
+const ORDERS_PER_ROUND = 1_111
 /** One more order is placed from the page. */
-const ORDERS_PER_ROUND = (ORDERS - 1) / ROUNDS
+const ORDERS = 1 + ROUNDS * ORDERS_PER_ROUND
 
 const until = (probe: () => Promise<boolean>) => pollUntilTrue(Date.now() + 120_000, probe, 100)
 

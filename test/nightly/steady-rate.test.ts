@@ -9,7 +9,7 @@ import { testRequiring } from '../support/requirements.ts'
 
 const MINUTE_MS = 60_000
 const RECORDS_PER_MINUTE = 500 * 60
-const MINUTES = 5
+const MINUTES = Number(process.env['NARU_MINUTES'] ?? 5)
 const RECORDS = MINUTES * RECORDS_PER_MINUTE
 const KEYS = 500
 /** Consecutive records share a key, so that the queue has to hold some back. */
