@@ -54,11 +54,37 @@ test('a reader with a tag filter and a schema sees every write of a key store in
 describe('after compaction has passed an unread tombstone', () => {
   let topic: string
   let cursor: string
+  let socket: WebSocket
+  const messages: { op: string; sub?: string; records?: { key: string }[] }[] = []
+  const send = (op: object): void => socket.send(JSON.stringify(op))
+  const STALLED = {
+    fresh: { from: 'state' },
+    filtered: { from: 'state', keys: ['a', 'end'] },
+    log: { from: 'earliest' },
+  }
+
+  async function waitForKey(id: string, key: string): Promise<void> {
+    while (!messages.some(({ sub, records }) => sub === id && records?.some((one) => one.key === key)))
+      await Bun.sleep(10)
+  }
+
+  afterAll(() => socket.close())
 
   beforeAll(async () => {
     const created = await newTopic({ keyIndex: 'on', cleanup: 'compact', deleteRetentionMs: 0, segmentBytes: 1 << 20 })
     topic = created.topic
     await created.store.put('a', 1)
+    socket = new WebSocket(`${broker.url.replace('http', 'ws')}/v1/ws`, 'naru.v1.json')
+    socket.onmessage = ({ data }) => messages.push(JSON.parse(data))
+    await new Promise((resolve) => (socket.onopen = resolve))
+    for (const [id, start] of Object.entries(STALLED)) {
+      send({ op: 'subscribe', id, topics: [topic], credit: { records: 2, bytes: 1e7 }, ...start })
+      await waitForKey(id, 'a')
+    }
+    while (messages.filter(({ op }) => op === 'state-complete').length < 2) await Bun.sleep(10)
+    // This record uses up the credit.
+    await created.store.put('a', 2)
+    while (messages.filter(({ op }) => op === 'records').length < 6) await Bun.sleep(10)
     cursor = (await call('GET', `${topic}/records?from=state`)).cursor
     await created.store.delete('a')
     for (let i = 0; i < 5; i++) await created.store.put('filler', crypto.getRandomValues(new Uint8Array(600_000)))
@@ -71,6 +97,19 @@ describe('after compaction has passed an unread tombstone', () => {
     const latest = await call('GET', `${topic}/records?from=latest`)
     await call('PUT', `${topic}/keys/b`, {})
     expect((await call('GET', `${topic}/records?from=state&cursor=${latest.cursor}`)).records).toHaveLength(1)
+  })
+
+  test('an open subscription to the state gets one reset before its next record, and one to the log gets none', async () => {
+    // A lag of under a second is not checked.
+    await Bun.sleep(1_000)
+    await call('PUT', `${topic}/keys/end`, {})
+    messages.length = 0
+    for (const [id, { from }] of Object.entries(STALLED)) {
+      send({ op: 'credit', sub: id, records: 100, bytes: 0 })
+      await waitForKey(id, 'end')
+      const ops = messages.filter(({ sub, op }) => sub === id && op !== 'position').map(({ op }) => op)
+      expect([id, ops.lastIndexOf('reset')]).toEqual([id, from === 'state' ? 0 : -1])
+    }
   })
 
   test.each<Transport>(['websocket', 'events', 'poll'])(

@@ -10,6 +10,7 @@ export {
   toFetchRefusal,
   type FetchReadOutcome,
 } from './session.ts'
+export { StateLagGuard } from './state-lag-guard.ts'
 export { openFetchOrState, StateSession } from './state-session.ts'
 export {
   type UnreadOffsetWithAppendTime,

@@ -2,6 +2,7 @@
 // pages from their leaders. When it is complete, an ordinary fetch from its positions returns all later changes.
 
 import { type BorrowedBytesCallback, limits } from '../base/index.ts'
+import type { TopicConfig } from '../cluster/index.ts'
 import {
   type FetchPosition,
   type FetchRefusal,
@@ -9,6 +10,7 @@ import {
   type KeyStatePage,
   type KeyStateRange,
   lastReadEpoch,
+  type OutOfRangeOffsetReset,
   type ProduceRefusal,
   type RecordFilter,
   type StateBasis,
@@ -23,7 +25,7 @@ const PAGE_RECORDS_MAX = 1_000
 const PAGE_BYTES_MAX = 256 * 1024
 
 /** The broker's key service and fetch path. */
-interface SessionSource {
+export interface SessionSource {
   readonly keys: {
     routeOf(topic: string): Promise<TopicRoutingTable | ProduceRefusal>
     readState(request: KeyStateRange & { topic: string; partition: number }): Promise<KeyStatePage | ProduceRefusal>
@@ -55,22 +57,31 @@ async function openChanges(
   if (!(session instanceof FetchSession)) return session
   const check = async (position: FetchPosition): Promise<FetchRefusal | ProduceRefusal | null> => {
     const { topic, reader, offset, problem, jump } = position
-    const config = session.host.route(topic.id)?.config
-    if (config?.keyIndex !== 'on' || config.cleanup === 'delete' || problem !== null || jump !== null) return null
-    if (offset === 0 || (reader.isPositioned && offset === reader.highWatermark)) return null
-    const address = { topic: topic.name, partition: reader.partition }
-    const since = { offset, endOffset: offset, epoch: null }
-    const range = { from: offset, since, keys: null, recordsMax: 1, bytesMax: 1, withValues: false }
-    const page = await source.keys.readState({ ...address, ...range })
-    if (page.kind !== 'state') return page
-    if (!page.isRestarted) return null
-    const refusal = staleStateRefusal(position)
-    position.jump = { ...address, from: offset, to: offset, refusal }
-    return request.clamp ? null : refusal
+    if (problem !== null || jump !== null || (reader.isPositioned && offset === reader.highWatermark)) return null
+    const stale = await findStaleState(source, session.host.route(topic.id)?.config, position)
+    if (stale === null || 'kind' in stale) return stale
+    position.jump = stale
+    return request.clamp ? null : stale.refusal
   }
   const refusal = (await Promise.all(session.positions.map(check))).find((one) => one !== null)
   if (refusal !== undefined) session.close()
   return refusal ?? session
+}
+
+/** Returns a reset if compaction may have removed a tombstone at or after the position. */
+export async function findStaleState(
+  source: SessionSource,
+  config: TopicConfig | undefined,
+  position: FetchPosition,
+): Promise<OutOfRangeOffsetReset | ProduceRefusal | null> {
+  const { topic, reader, offset } = position
+  if (config?.keyIndex !== 'on' || config.cleanup === 'delete' || offset === 0) return null
+  const address = { topic: topic.name, partition: reader.partition }
+  const since = { offset, endOffset: offset, epoch: null }
+  const range = { from: offset, since, keys: null, recordsMax: 1, bytesMax: 1, withValues: false }
+  const page = await source.keys.readState({ ...address, ...range })
+  if (page.kind !== 'state') return page
+  return page.isRestarted ? { ...address, from: offset, to: offset, refusal: staleStateRefusal(position) } : null
 }
 
 function staleStateRefusal({ topic, reader: { partition }, offset }: FetchPosition): FetchRefusal {

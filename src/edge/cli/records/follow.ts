@@ -51,7 +51,11 @@ export async function followTopic(topic: string, remote: ApiClient, options: Fol
     ...(options.recordKey === undefined ? null : { recordKeys: options.recordKey }),
     isolation: options.isolation === 'uncommitted' ? 'uncommitted' : 'committed',
     onReset: ({ partition: of, from: gone, to }) =>
-      warn(`records ${gone ?? '?'} to ${to ?? '?'} of partition ${of ?? '?'} no longer exist; skipping them`),
+      warn(
+        from === 'state'
+          ? `the printed state of partition ${of ?? '?'} may include deleted keys. Run the command again to read the current state`
+          : `records ${gone ?? '?'} to ${to ?? '?'} of partition ${of ?? '?'} no longer exist; skipping them`,
+      ),
     onWarning: ({ message }) => consumer.connections === 0 && warn(message),
     onInterrupted: () => {
       if (!isWaiting && consumer.connections > 0)
