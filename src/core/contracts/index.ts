@@ -15,7 +15,12 @@ export {
   nearestReadableOffset,
   type ReadMode,
 } from './fetch-request.ts'
-export type { PartitionIdempotencyKeyState, FoundRecordKey } from './stored-key-part.ts'
+export type {
+  PartitionIdempotencyKeyState,
+  FoundRecordKey,
+  RecordKeyQuery,
+  RecordKeyReport,
+} from './stored-key-part.ts'
 export type {
   PartitionWriter,
   PartitionReadResult,

@@ -18,3 +18,16 @@ export interface FoundRecordKey {
   readonly offset: number
   readonly appendedAt: number
 }
+
+/** An idempotency key in a lookup. `partition` is where its record will be appended, or null if that is not known. */
+export interface RecordKeyQuery {
+  readonly keyHash: Uint8Array
+  readonly partition: number | null
+}
+
+/** One leader's response to a lookup of record keys. */
+export interface RecordKeyReport {
+  readonly found: readonly FoundRecordKey[]
+  /** The indexes of the keys that another request may be appending to a different partition. */
+  readonly contested: readonly number[]
+}

@@ -202,6 +202,7 @@ export class AppendQueue {
       this.postponed = this.#continueAfter(deduplicator.lookUp(this.#topic).then(check))
       return false
     }
+    deduplicator.dequeue(record)
     const original = deduplicator.findOriginal(record)
     if (original === undefined) {
       const topic = this.#host.route(this.#topic.id)?.topic ?? this.#topic

@@ -38,8 +38,15 @@ import {
 } from './idempotency.ts'
 import { OptimisticProduceSession } from './optimistic-session.ts'
 import { findLocalRecordKeys } from './record-deduplicator.ts'
+import { CLAIM_LIFETIME_MS, RecordKeyClaims } from './record-key-claims.ts'
 import { TransactionalPartitionWriter } from './transactional-writer.ts'
-import type { ProduceSessionDependencies, ProduceOutcome, ProduceRequest, IdempotencyKeyInfo } from './request.ts'
+import type {
+  ProduceSessionDependencies,
+  ProduceOutcome,
+  ProduceRequest,
+  IdempotencyKeyInfo,
+  RoutedRecordKey,
+} from './request.ts'
 import { ProduceSession } from './session.ts'
 import { addWriterHeaderToBatches } from './writer-batches.ts'
 import { writerNameOf } from './writer-policy.ts'
@@ -84,6 +91,7 @@ export class ProduceService implements ProduceSessionDependencies {
   readonly joiner: BatchJoiner
   readonly #context: ProducePathContext
   readonly keyLocks = new IdempotencyKeyLocks()
+  readonly recordKeyClaims = new RecordKeyClaims()
   #stickyCounter = 0
 
   constructor(context: ProducePathContext) {
@@ -398,14 +406,16 @@ export class ProduceService implements ProduceSessionDependencies {
 
   async findRecordKeys(
     topic: TopicImage,
-    keyHashes: readonly Uint8Array[],
+    keys: readonly RoutedRecordKey[],
     timeoutMs: number | null,
   ): Promise<FoundRecordKey[] | ProduceRefusal> {
     const byMs = this.#waitDeadlineMs(timeoutMs)
     const retryUntilMs = Math.min(byMs, this.monotonicMs() + LOOKUP_RETRY_TIMEOUT_MS)
+    const claimByMs = Math.min(byMs, this.monotonicMs() + CLAIM_LIFETIME_MS + LOOKUP_RETRY_TIMEOUT_MS)
     for (;;) {
-      const found = await this.#findRecordKeysOnce(topic, keyHashes, byMs)
-      if (!('kind' in found) || found.kind !== 'not-leader' || this.monotonicMs() >= retryUntilMs) return found
+      const found = await this.#findRecordKeysOnce(topic, keys, byMs)
+      if (!('kind' in found) || (found.kind !== 'not-leader' && found.kind !== 'busy')) return found
+      if (this.monotonicMs() >= (found.kind === 'busy' ? claimByMs : retryUntilMs)) return found
       if (!this.#context.isReady()) return { kind: 'closing' }
       await this.#context.timers.sleep(LOOKUP_RETRY_INTERVAL_MS)
     }
@@ -413,19 +423,27 @@ export class ProduceService implements ProduceSessionDependencies {
 
   async #findRecordKeysOnce(
     { id, name }: TopicImage,
-    keyHashes: readonly Uint8Array[],
+    keys: readonly RoutedRecordKey[],
     byMs: number,
   ): Promise<FoundRecordKey[] | ProduceRefusal> {
     const route = this.route(id)
     if (route === null) return { kind: 'not-leader', topic: name, leader: null }
     const isRemote = (partition: number): boolean => route.replica(partition) === null
+    const { nextPartition } = route.topic
+    // A record that was routed before the topic grew will be rejected, and must not hold up its retry.
+    const queries = keys.map((key) => (key.partitionCount === nextPartition ? key : { ...key, partition: null }))
     const [local, remote] = await Promise.all([
-      findLocalRecordKeys(route.replicas, keyHashes),
-      route.hasRemotePartitions ? this.#context.keys.findRecordKeys(route.topic, isRemote, keyHashes, byMs) : [],
+      findLocalRecordKeys(this, route.topic, route.replicas, nextPartition, queries),
+      route.hasRemotePartitions ? this.#context.keys.findRecordKeys(route.topic, isRemote, queries, byMs) : [],
     ])
     if ('kind' in local) return local
     if (route.replicas.some(({ isRemoved }) => isRemoved)) return { kind: 'not-leader', topic: name, leader: null }
-    return 'kind' in remote ? remote : [...local, ...remote]
+    if ('kind' in remote) return remote
+    const reports = [local, ...remote]
+    const found = reports.flatMap((report) => report.found)
+    const contested = new Set(reports.flatMap((report) => report.contested))
+    for (const { key } of found) contested.delete(key)
+    return contested.size === 0 ? found : { kind: 'busy', topic: name }
   }
 
   route(topicId: TopicId): TopicRoutingTable | null {

@@ -4,18 +4,25 @@
 // step as the append. The batches are appended together and share a sync. A repeat goes to the same partition unless the
 // partitions or the record's key have changed, so a request to a topic with several partitions first asks all leaders.
 //
-// No lock is needed. A leader answers only once it knows of the partitions that the request was routed with, and from then
-// on it rejects records that were routed with fewer.
+// A leader answers only once it knows of the partitions that the request was routed with, and from then on it rejects
+// records that were routed with fewer. See record-key-claims.ts for simultaneous repeats.
 
 import { limits } from '../base/index.ts'
 import { type TopicImage, V0_4_FEATURE_LEVEL } from '../cluster/index.ts'
-import type { FoundRecordKey, PartitionProduceResult, ProduceRefusal } from '../contracts/index.ts'
+import type {
+  FoundRecordKey,
+  PartitionProduceResult,
+  ProduceRefusal,
+  RecordKeyQuery,
+  RecordKeyReport,
+} from '../contracts/index.ts'
 import { findIdempotencyEntry } from '../partition/index.ts'
 import type { Codec } from '../ports/index.ts'
 import { type IdempotencyEntry, readIdempotencyEntry } from '../record/index.ts'
 import type { Replica } from '../replicas/index.ts'
 import { findRecordsByIdempotencyKey } from './idempotency.ts'
-import type { ProduceRequest, ProduceSessionDependencies, RecordPosition } from './request.ts'
+import type { PartitionBuffer } from './partition-buffers.ts'
+import type { ProduceRequest, ProduceSessionDependencies, RecordPosition, RoutedRecordKey } from './request.ts'
 
 const NO_BYTES = new Uint8Array(0)
 const encoder = new TextEncoder()
@@ -30,9 +37,11 @@ export class RecordDeduplicator {
   readonly #request: ProduceRequest
   readonly #prefix: string
   readonly #digest: bigint
+  readonly #buffersByKey = new Map<string, PartitionBuffer>()
   // These collections are keyed by a record's index within the request.
+  readonly #queuedKeys = new Map<number, string>()
   readonly #unacknowledged = new Set<number>()
-  readonly #unchecked = new Map<number, { readonly keyHash: Uint8Array; readonly bytes: number }>()
+  readonly #unchecked = new Map<number, RoutedRecordKey & { readonly bytes: number }>()
   readonly #found = new Map<number, PartitionProduceResult>()
 
   constructor(host: ProduceSessionDependencies, request: ProduceRequest) {
@@ -60,10 +69,30 @@ export class RecordDeduplicator {
     return { keyHash, firstOrdinal: 0, partitionCount: nextPartition, digest: this.#digest }
   }
 
-  add(record: number, { keyHash, partitionCount }: IdempotencyEntry, bytes: number): void {
+  /** Returns the buffer in which a record with this key is queued. A repeat must follow it, because no lookup finds it yet. */
+  bufferOf(key: string): PartitionBuffer | undefined {
+    return this.#buffersByKey.get(key)
+  }
+
+  /** Called when a batch leaves its buffer, with the index of its first record. */
+  dequeue(record: number): void {
+    const key = this.#queuedKeys.get(record)
+    if (key !== undefined) this.#buffersByKey.delete(key)
+    this.#queuedKeys.delete(record)
+  }
+
+  add(
+    record: number,
+    key: string,
+    { keyHash, partitionCount }: IdempotencyEntry,
+    buffer: PartitionBuffer,
+    bytes: number,
+  ): void {
     this.#unacknowledged.add(record)
     if (partitionCount === 1) return
-    this.#unchecked.set(record, { keyHash, bytes })
+    this.#queuedKeys.set(record, key)
+    this.#buffersByKey.set(key, buffer)
+    this.#unchecked.set(record, { keyHash, partition: buffer.writer.partition, partitionCount, bytes })
     this.uncheckedBytes += bytes
   }
 
@@ -74,8 +103,8 @@ export class RecordDeduplicator {
   /** Asks the topic's leaders about the oldest keys that have not been looked up. */
   async lookUp(topic: TopicImage): Promise<ProduceRefusal | null> {
     const asked = [...this.#unchecked.entries().take(limits.IDEMPOTENCY_LOOKUP_KEYS_MAX)]
-    const keyHashes = asked.map(([, { keyHash }]) => keyHash)
-    const found = await this.#host.findRecordKeys(topic, keyHashes, this.#request.timeoutMs)
+    const keys = asked.map(([, key]) => key)
+    const found = await this.#host.findRecordKeys(topic, keys, this.#request.timeoutMs)
     if ('kind' in found) return found
     for (const [record, { bytes }] of asked) {
       this.#unchecked.delete(record)
@@ -100,12 +129,17 @@ export class RecordDeduplicator {
   }
 }
 
-/** Returns the committed records that the replicas store under the given keys. */
+/** Claims the keys, and returns the committed records that the local leaders store under them. */
 export async function findLocalRecordKeys(
+  host: ProduceSessionDependencies,
+  topic: TopicImage,
   replicas: readonly Replica[],
-  keyHashes: readonly Uint8Array[],
-): Promise<FoundRecordKey[] | ProduceRefusal> {
-  const results = await Promise.all(keyHashes.map((keyHash) => findRecordsByIdempotencyKey(replicas, keyHash)))
+  partitionCount: number,
+  keys: readonly RecordKeyQuery[],
+): Promise<RecordKeyReport | ProduceRefusal> {
+  const leadsLowest = replicas.some(({ partition }) => partition === topic.partitions[0].partition)
+  const contested = leadsLowest ? host.recordKeyClaims.claim(topic, partitionCount, keys, host.monotonicMs()) : []
+  const results = await Promise.all(keys.map(({ keyHash }) => findRecordsByIdempotencyKey(replicas, keyHash)))
   const found: FoundRecordKey[] = []
   for (const [key, parts] of results.entries()) {
     if ('kind' in parts) return parts
@@ -113,7 +147,7 @@ export async function findLocalRecordKeys(
     const { baseOffset, appendedAt } = parts[0].held.ranges[0]
     found.push({ key, partition: parts[0].partition, offset: baseOffset, appendedAt })
   }
-  return found
+  return { found, contested }
 }
 
 /** Returns an error if the batch is a record with its own idempotency key that was routed before the topic grew. */

@@ -16,6 +16,7 @@ import type { UnusedKeyCondition } from '../remote/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 import type { BatchJoiner } from './batch-joiner.ts'
 import type { BatchBuilderPool } from './builder-pool.ts'
+import type { RecordKeyClaims } from './record-key-claims.ts'
 
 export interface ProduceRequest {
   topic: string
@@ -108,6 +109,13 @@ export interface ProduceOutcome {
   deduplicated?: { duplicates: number; records?: RecordPosition[] }
 }
 
+/** A record's own idempotency key, its partition, and the partition count with which that was chosen. */
+export interface RoutedRecordKey {
+  readonly keyHash: Uint8Array
+  readonly partition: number
+  readonly partitionCount: number
+}
+
 /** The position of a record that has its own idempotency key. For a duplicate, it is the position of the original. */
 export interface RecordPosition {
   /** The index of the record within the request. */
@@ -131,6 +139,7 @@ export interface ProduceSessionDependencies {
   readonly featureLevel: number
   readonly builders: BatchBuilderPool
   readonly joiner: BatchJoiner
+  readonly recordKeyClaims: RecordKeyClaims
   /** Returns the topic's current route, or null if the topic was deleted. */
   route(topicId: TopicId): TopicRoutingTable | null
   /**
@@ -141,7 +150,7 @@ export interface ProduceSessionDependencies {
   /** Looks up the idempotency keys of single records in all partitions of the topic. */
   findRecordKeys(
     topic: TopicImage,
-    keyHashes: readonly Uint8Array[],
+    keys: readonly RoutedRecordKey[],
     timeoutMs: number | null,
   ): Promise<FoundRecordKey[] | ProduceRefusal>
   /** Opens a writer to a remote partition for one request. Returns null if the topic has no such partition. */

@@ -229,6 +229,8 @@ const REQUEST_SCHEMAS = {
     keyHashes: listOf(isKeyHash, limits.IDEMPOTENCY_LOOKUP_KEYS_MAX),
     partitionCount: isCount,
     activeCount: isCount,
+    /** The partition for which each key is claimed. */
+    targets: listOf(nullable(isPartitionNumber), limits.IDEMPOTENCY_LOOKUP_KEYS_MAX),
   },
   /** Requests the status of the topic's partitions that the receiver leads. */
   'ask-status': { id: isCount, topicId: isTopicIdField },
@@ -267,6 +269,7 @@ const RESPONSE_SCHEMAS = {
   },
   'record-keys-told': {
     id: isCount,
+    contested: listOf(isCount, limits.IDEMPOTENCY_LOOKUP_KEYS_MAX),
     partitions: listOf(isPartitionNumber, limits.PARTITIONS_PER_TOPIC_MAX),
     found: listOf(
       objectWith({ key: isCount, partition: isPartitionNumber, offset: isCount, appendedAt: isTimestampMs }),

@@ -8,7 +8,12 @@
 
 import type { TopicImage } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { FoundRecordKey, ProduceRefusal, PartitionIdempotencyKeyState } from '../contracts/index.ts'
+import type {
+  ProduceRefusal,
+  PartitionIdempotencyKeyState,
+  RecordKeyQuery,
+  RecordKeyReport,
+} from '../contracts/index.ts'
 import type { LeaderLocator } from './locator.ts'
 import type { PeerResponseItem, PeerRequestItem, WireIdempotencyKeyRecords } from './message.ts'
 import type { PeerDataTransport } from './peer-data-transport.ts'
@@ -87,10 +92,11 @@ export class RemoteIdempotencyKeys {
   findRecordKeys(
     topic: TopicImage,
     isRemote: (partition: number) => boolean,
-    hashes: readonly Uint8Array[],
+    keys: readonly RecordKeyQuery[],
     byMs: number,
-  ): Promise<FoundRecordKey[] | ProduceRefusal> {
-    const keyHashes = hashes.map((hash) => hash.toHex())
+  ): Promise<RecordKeyReport[] | ProduceRefusal> {
+    const keyHashes = keys.map(({ keyHash }) => keyHash.toHex())
+    const targets = keys.map(({ partition }) => partition)
     const activeCount = topic.partitions.filter(({ state }) => state === 'active').length
     return this.#queryLeaders(topic, isRemote, async (partitions) => {
       const result = await this.#requestWithRetry(topic, partitions[0], { withinMs: LOOKUP_TIMEOUT_MS, byMs }, (id) => {
@@ -101,12 +107,13 @@ export class RemoteIdempotencyKeys {
           keyHashes,
           partitionCount: topic.nextPartition,
           activeCount,
+          targets,
         }
       })
       if ('kind' in result) return result
       const { answer } = result
       return answer.kind === 'record-keys-told' && partitions.every((one) => answer.partitions.includes(one))
-        ? answer.found.filter(({ key }) => key < hashes.length)
+        ? [{ found: answer.found.filter(({ key }) => key < keys.length), contested: answer.contested }]
         : this.#context.locator.notLeaderRefusal(topic.id, topic.name, partitions[0])
     })
   }

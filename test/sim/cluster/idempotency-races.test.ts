@@ -3,6 +3,7 @@
 import { expect, test } from 'bun:test'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import type { ProduceRequest, ProduceSession } from '../../../src/core/produce/index.ts'
+import { CLAIM_LIFETIME_MS, RecordKeyClaims } from '../../../src/core/produce/record-key-claims.ts'
 import { RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { hashIdempotencyKey } from '../../../src/edge/wire/index.ts'
 import { addRecordsToSession, buildIdempotencyKey, buildProduceRequest } from '../../support/broker-rig.ts'
@@ -95,6 +96,51 @@ async function fillRows(broker: Broker): Promise<ProduceSession> {
   addRecordsToSession(session, ROWS)
   return session
 }
+
+function startWithThreePartitions() {
+  const cluster = startHealthyCluster()
+  const brokers = cluster.brokers.map(({ life }) => life!.broker!)
+  cluster.finish(brokers[0].submit({ kind: 'create-topic', name: 't', partitions: 3 }))
+  cluster.pass(3_000)
+  return { cluster, brokers }
+}
+
+test('simultaneous repeats of a record key are stored once although they go to different partitions', () => {
+  const { cluster, brokers } = startWithThreePartitions()
+  Object.assign(cluster.links.times, { delayMsMean: 2 })
+  for (let round = 0; round < 50; round++) {
+    const outcomes = brokers.map(async (broker, i) => {
+      await new Promise<void>((resolve) => cluster.world.after(cluster.random.between(0, round / 2), resolve))
+      const session = (await broker.openProduce(
+        buildProduceRequest('t', { partition: (round + i) % 3 }),
+      )) as ProduceSession
+      addRecordsToSession(session, [{ value: 'a', idempotencyKey: `${round}` }])
+      return finish(session)
+    })
+    expect(cluster.finish(Promise.all(outcomes)).sort()).toEqual(['replayed 1', 'replayed 1', 'stored 1'])
+  }
+})
+
+test.each([false, true])('a request stores its own repeats once, whatever their keys (streaming: %p)', (streaming) => {
+  const { cluster, brokers } = startWithThreePartitions()
+  const session = cluster.finish(
+    Promise.resolve(brokers[0].openProduce(buildProduceRequest('t', { streaming }))),
+  ) as ProduceSession
+  addRecordsToSession(
+    session,
+    [...ROWS, ...ROWS].map((row, i) => ({ ...row, key: `${i}` })),
+  )
+  expect(cluster.finish(session.finish())).toMatchObject({ refusal: null, deduplicated: { duplicates: 20 } })
+})
+
+test('a claim of a record key ends when it expires or the topic grows, and a retry does not extend it', () => {
+  const topic = startWithThreePartitions().cluster.image!.topicNamed('t')!
+  const claims = new RecordKeyClaims()
+  const wins = (partition: number, nowMs: number, count = 3): boolean =>
+    claims.claim(topic, count, [{ keyHash: new Uint8Array(16), partition }], nowMs).length === 0
+  expect([wins(0, 0), wins(1, 1), wins(0, 2), wins(1, CLAIM_LIFETIME_MS)]).toEqual([true, false, true, true])
+  expect([wins(2, CLAIM_LIFETIME_MS), wins(2, CLAIM_LIFETIME_MS, 4)]).toEqual([false, true])
+})
 
 test('records with their own keys that were routed before the topic grew are not stored again', () => {
   const { cluster, leader, other } = startWithOnePartition()

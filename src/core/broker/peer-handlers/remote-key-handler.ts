@@ -3,7 +3,12 @@
 
 import { limits } from '../../base/index.ts'
 import { V0_4_FEATURE_LEVEL } from '../../cluster/index.ts'
-import { findLocalRecordKeys, findRecordsByIdempotencyKey, type IdempotencyKeyLocks } from '../../produce/index.ts'
+import {
+  findLocalRecordKeys,
+  findRecordsByIdempotencyKey,
+  type IdempotencyKeyLocks,
+  type ProduceSessionDependencies,
+} from '../../produce/index.ts'
 import type { ProduceRefusal, PartitionIdempotencyKeyState } from '../../contracts/index.ts'
 import type { TopicRouter } from '../../replicas/index.ts'
 import type {
@@ -17,6 +22,7 @@ import type {
 export interface RemoteKeyHandlerContext {
   readonly peers: PeerDataTransport
   readonly routes: TopicRouter
+  readonly host: ProduceSessionDependencies
   readonly keysUnderWay: IdempotencyKeyLocks
   /** Returns true between the end of startup and the start of shutdown. */
   isReady(): boolean
@@ -38,6 +44,10 @@ export class RemoteKeyHandler {
 
   constructor(context: RemoteKeyHandlerContext) {
     this.#context = context
+  }
+
+  get lockCounts(): number[] {
+    return Array.from(this.#locks.values(), ({ size }) => size)
   }
 
   lock(from: number, { id, topicId, partition, keyHash, partitionCount }: PeerIdempotencyKeyLockRequest): void {
@@ -90,11 +100,16 @@ export class RemoteKeyHandler {
       topic.nextPartition < partitionCount ||
       (topic.nextPartition === partitionCount && active.size > activeCount) ||
       route.replicas.some(({ partition, isRetiring }) => !isRetiring && !active.has(partition))
-    const keyHashes = item.keyHashes.map((hash) => Uint8Array.fromHex(hash))
-    const found = isBehind ? NOT_LEADER : await findLocalRecordKeys(route.replicas, keyHashes)
-    if ('kind' in found) return peers.send(from, { kind: 'refused', id, refusal: found })
+    const keys = item.keyHashes.map((hash, i) => ({
+      keyHash: Uint8Array.fromHex(hash),
+      partition: item.targets[i] ?? null,
+    }))
+    const report = isBehind
+      ? NOT_LEADER
+      : await findLocalRecordKeys(this.#context.host, topic, route.replicas, partitionCount, keys)
+    if ('kind' in report) return peers.send(from, { kind: 'refused', id, refusal: report })
     const partitions = route.replicas.filter(({ isRemoved }) => !isRemoved).map(({ partition }) => partition)
-    peers.send(from, { kind: 'record-keys-told', id, partitions, found })
+    peers.send(from, { kind: 'record-keys-told', id, partitions, ...report })
   }
 
   onPeerLost(from: number): void {
