@@ -3,6 +3,7 @@
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { NaruError, Producer, type ProducerOptions } from '../../src/client/index.ts'
+import { runCli } from '../support/broker-process.ts'
 import { hashSlotOfKey, HashSlotToPartitionTable } from '../../src/core/record/index.ts'
 import { pollUntilTrue, type StoredRecord } from '../support/broker-process.ts'
 import { BrokerFixture } from './broker-fixture.ts'
@@ -460,6 +461,32 @@ describe('records with idempotency keys', () => {
     ])
     expect(await fixture.stored(topic)).toHaveLength(21)
   })
+
+  test('batches records that alternate between partitions, without overtaking one that the broker routes', async () => {
+    const topic = await newTopic(3)
+    await withProducer({ lingerMs: 60_000 }, async (producer) => {
+      const sends = range(61).map((n) =>
+        producer.send(topic, { value: { n }, idempotencyKey: `${n}`, partition: n === 30 ? undefined : n % 3 }),
+      )
+      await producer.flush()
+      expect(producer.metrics.requests).toBe(7)
+      expect((await sends[30]).offset).toBe(10)
+    })
+  })
+
+  test.each([[[]], [['--idempotency-key', 'k']]])(
+    'naru produce %j does not count a repeat as stored',
+    async (flags) => {
+      const topic = await newTopic(3)
+      const input = ['a', 'b', 'a']
+        .map((idempotencyKey) => `${JSON.stringify({ value: 1, idempotencyKey })}\n`)
+        .join('')
+      const { err } = await runCli(['produce', topic, '--format', 'record', '--server', fixture.url, ...flags], {
+        input,
+      })
+      expect(err).toBe(`2 records stored in ${topic}, 1 already stored\n`)
+    },
+  )
 
   test('keeps the order of records with and without idempotency keys', async () => {
     const topic = await newTopic(3)

@@ -26,7 +26,10 @@ export class DeduplicatedSendQueue {
   readonly #topic: string
   readonly #flushEarlier: () => Promise<unknown>
   readonly #queue: JsonBatch[] = []
-  #open: JsonBatch | null = null
+  /** The batch that is being filled for each partition. `ANY_PARTITION` excludes all others, so that no record overtakes. */
+  readonly #open = new Map<number, JsonBatch>()
+  /** The batch of the latest record that has an idempotency key. */
+  #lastKeyed: PendingBatch | null = null
   #linger: ReturnType<typeof setTimeout> | undefined
   #isSending = false
 
@@ -46,11 +49,15 @@ export class DeduplicatedSendQueue {
   }
 
   /**
-   * Whether the record can be added. One without an idempotency key can only join the open batch, so that a mix of records
-   * is still batched, and other records return to the binary format.
+   * Whether the record can be added. One without an idempotency key is accepted only while the batch of the latest key is
+   * open, so that a mix of records is still batched, and other records return to the binary format.
    */
   accepts(record: ProducerRecord): boolean {
-    return typeof record?.idempotencyKey === 'string' || this.#open !== null
+    return typeof record?.idempotencyKey === 'string' || (this.#lastKeyed !== null && this.#isOpen(this.#lastKeyed))
+  }
+
+  #isOpen(batch: PendingBatch): boolean {
+    return this.#open.get(batch.partition)?.batch === batch
   }
 
   /** Appends a record and returns its batch. The record is the last one in that batch. */
@@ -59,20 +66,18 @@ export class DeduplicatedSendQueue {
     const { partition = ANY_PARTITION } = record
     const key = JSON.stringify(spans.idempotencyKey ?? generateRandomId())
     if (this.isEmpty) this.#linger = setTimeout(() => this.endLinger(), lingerMs)
-    if (
-      this.#open?.batch.partition !== partition ||
-      deadlineMs - this.#open.batch.deadlineMs > deliveryTimeoutMs * BATCH_AGE_SPREAD
-    ) {
-      this.#open = {
-        batch: new PendingBatch(this.#topic, partition, deadlineMs + lingerMs, !this.isEmpty),
-        records: [],
-      }
-      this.#queue.push(this.#open)
+    if (this.#open.has(ANY_PARTITION) !== (partition === ANY_PARTITION)) this.#open.clear()
+    let open = this.#open.get(partition)
+    if (open === undefined || deadlineMs - open.batch.deadlineMs > deliveryTimeoutMs * BATCH_AGE_SPREAD) {
+      open = { batch: new PendingBatch(this.#topic, partition, deadlineMs + lingerMs, !this.isEmpty), records: [] }
+      this.#open.set(partition, open)
+      this.#queue.push(open)
     }
-    const { batch, records } = this.#open
+    const { batch, records } = open
+    if (spans.idempotencyKey !== null) this.#lastKeyed = batch
     batch.recordCount = records.push(`{"idempotencyKey":${key}${formatRecordJsonFields(record, spans)}}`)
     if (batch.recordCount >= BATCH_RECORDS_MAX || batch.costBytes + spans.payloadBytes >= batchBytes) {
-      this.#open = null
+      this.#open.delete(partition)
       this.endLinger()
     }
     return batch
@@ -89,7 +94,8 @@ export class DeduplicatedSendQueue {
       await this.#flushEarlier()
       clearTimeout(this.#linger)
       const { batch, records } = this.#queue[0]
-      if (this.#open?.batch === batch) this.#open = null
+      if (this.#isOpen(batch)) this.#open.delete(batch.partition)
+      if (this.#lastKeyed === batch) this.#lastKeyed = null
       batch.bytes = encoder.encode(`[${records.splice(0).join(',')}]`)
       let failure: NaruError | null = null
       try {
@@ -115,7 +121,7 @@ export class DeduplicatedSendQueue {
       deadlineMs,
       requested: (isRetry: boolean) => this.#context.sent(batch, isRetry),
     }
-    const { records } = await sendWithRetries(context, 'request', (signal) => {
+    const { records, duplicates = 0 } = await sendWithRetries(context, 'request', (signal) => {
       // The body is already serialized.
       const body = batch.bytes as unknown as ProduceBody
       const request = { client: brokers.client(), query: { acks: settings.acks }, body, bodySerializer: null, signal }
@@ -123,6 +129,7 @@ export class DeduplicatedSendQueue {
         ? produce({ ...request, path: { topic } })
         : produceToPartition({ ...request, path: { topic, partition } })
     })
+    batch.duplicateCount = duplicates
     batch.succeed({ ...UNKNOWN_POSITION, records })
   }
 }

@@ -29,6 +29,8 @@ export class PendingBatch {
   /** Whether earlier batches were still waiting to be sent when this one was opened. */
   readonly hasBacklog: boolean
   recordCount = 0
+  /** The number of records whose idempotency key was already stored. */
+  duplicateCount = 0
   /** The number of bytes that the batch counts against the producer buffer. */
   costBytes = 0
   /** The encoded batch. Empty while the batch is still open. */

@@ -109,6 +109,8 @@ export interface ProducerMetrics {
   readonly recordsAccepted: number
   /** Records that the broker acknowledged. */
   readonly recordsAcknowledged: number
+  /** Acknowledged records that were not stored again, because their `idempotencyKey` was already stored. */
+  readonly recordsDeduplicated: number
   /** Records that failed after they were accepted. */
   readonly recordsFailed: number
   /** Bytes of acknowledged batches, after compression. Excludes transactions. */
@@ -191,6 +193,7 @@ export class Producer<T = unknown> {
   #isClosed = false
   #recordsAccepted = 0
   #recordsAcknowledged = 0
+  #recordsDeduplicated = 0
   #recordsFailed = 0
   #bytesAcknowledged = 0
   #batchesAcknowledged = 0
@@ -373,6 +376,7 @@ export class Producer<T = unknown> {
     return {
       recordsAccepted: this.#recordsAccepted,
       recordsAcknowledged: this.#recordsAcknowledged,
+      recordsDeduplicated: this.#recordsDeduplicated,
       recordsFailed: this.#recordsFailed,
       bytesAcknowledged: this.#bytesAcknowledged,
       batchesAcknowledged: this.#batchesAcknowledged,
@@ -449,6 +453,7 @@ export class Producer<T = unknown> {
     this.#budget.usedBytes -= batch.costBytes
     if (error === null) {
       this.#recordsAcknowledged += batch.recordCount
+      this.#recordsDeduplicated += batch.duplicateCount
       this.#bytesAcknowledged += batch.bytes.length
       this.#batchesAcknowledged++
     } else {

@@ -20,6 +20,7 @@ export interface UploadOptions extends ApiClientOptions {
 /** One line of the streamed response. */
 interface ResponseLine {
   count?: number
+  duplicates?: number
   done?: boolean
   warnings?: { code: string; count: number }[]
   problem?: { detail?: string; title?: string; outcome?: string; status?: number }
@@ -94,7 +95,14 @@ export async function uploadWithIdempotencyKey(
       exitCodeForStatus(end.problem.status),
     )
   }
-  if (options.json !== true) printSummary(`${formatRecordCount(end.count ?? stored)} stored in ${topic}`)
+  const { count = stored, duplicates = 0 } = end
+  if (options.json !== true)
+    printSummary(`${formatRecordCount(count - duplicates)} stored in ${topic}${formatDuplicates(duplicates)}`)
+}
+
+/** Formats the part of a summary that counts the records with a repeated `idempotencyKey`. */
+export function formatDuplicates(count: number): string {
+  return count === 0 ? '' : `, ${count} already stored`
 }
 
 /** Parses an NDJSON response, skipping the blank keep-alive lines. */

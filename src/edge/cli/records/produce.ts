@@ -23,7 +23,7 @@ import { addConnectionOptions } from '../remote-command.ts'
 import { LineRecordParser } from './line-records.ts'
 import { type DelayedProduceOptions, produceDelayed } from './produce-delayed.ts'
 import { type InputOptions, openInputs, type ProduceInput, reportInputs } from './produce-input.ts'
-import { uploadWithIdempotencyKey } from './produce-upload.ts'
+import { formatDuplicates, uploadWithIdempotencyKey } from './produce-upload.ts'
 import { produceInTransaction } from './produce-transactional.ts'
 
 interface ProduceOptions extends DelayedProduceOptions, Omit<InputOptions, keyof DelayedProduceOptions> {
@@ -305,7 +305,13 @@ class ProduceRun {
    */
   async #reportResult(inputs: readonly ProduceInput[]): Promise<void> {
     const reports = reportInputs(inputs, this.#options)
-    const { recordsAcknowledged: count, recordsFailed, requests, retries: repeats } = this.#producer.metrics
+    const {
+      recordsAcknowledged: count,
+      recordsDeduplicated: duplicates,
+      recordsFailed,
+      requests,
+      retries: repeats,
+    } = this.#producer.metrics
     const error = this.#failure
     if (this.#options.json === true) {
       const result = {
@@ -316,6 +322,7 @@ class ProduceRun {
         requests,
         repeats,
         ...reports,
+        ...(duplicates > 0 && { duplicates }),
       }
       await printJson(error === null ? result : { ...result, error })
     }
@@ -323,11 +330,12 @@ class ProduceRun {
       const outcome = this.#isUncertain ? 'with unknown outcome' : 'not stored'
       const failed = recordsFailed === 0 ? '' : `, ${recordsFailed} ${outcome}`
       throw new CommandError(
-        `${error} (${formatRecordCount(count)} stored${failed})`,
+        `${error} (${formatRecordCount(count - duplicates)} stored${formatDuplicates(duplicates)}${failed})`,
         exitCodeForStatus(this.#failureStatus),
       )
     }
     if (this.#options.json === true) return
-    printSummary(`${formatRecordCount(count)} ${this.#options.acks === '0' ? 'sent to' : 'stored in'} ${this.#topic}`)
+    const verb = this.#options.acks === '0' ? 'sent to' : 'stored in'
+    printSummary(`${formatRecordCount(count - duplicates)} ${verb} ${this.#topic}${formatDuplicates(duplicates)}`)
   }
 }
