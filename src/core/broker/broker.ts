@@ -143,6 +143,11 @@ export class Broker {
     return this.#parts.peerRequestHandler.readCounts
   }
 
+  /** For each other broker, the number of its open pipes and that of its key locks. Each has the same limit. */
+  get servedProduceCounts(): number[] {
+    return this.#parts.peerRequestHandler.produceCounts
+  }
+
   /** The limits that follow this broker's memory. */
   get budgets(): BrokerComponents['budgets'] {
     return this.#parts.budgets

@@ -109,8 +109,8 @@ export class GroupCoordinator implements TimerListener {
     })
   }
 
-  pendingCounts(): Iterable<readonly [group: string, count: number]> {
-    return this.#machine?.pendingCounts() ?? []
+  transactionCounts(): Iterable<{ group: string; pending: number; settled: number }> {
+    return this.#machine?.transactionCounts() ?? []
   }
 
   /** Number of groups in the state machine, including uncommitted ones. */

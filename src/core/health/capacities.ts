@@ -213,8 +213,19 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     remedy: 'End transactions sooner, or split the group.',
     *measure({ groups }) {
       for (const coordinator of groups.coordinators.all())
-        for (const [group, used] of coordinator.pendingCounts())
+        for (const { group, pending: used } of coordinator.transactionCounts())
           yield { used, max: limits.PENDING_OFFSETS_MAX, subject: { group } }
+    },
+  },
+  settledTransactionsMax: {
+    counts: 'producer ids of ended transactions',
+    per: 'group',
+    atLimit: 'The oldest ids are forgotten before 15 minutes have passed, so their late commits are not rejected.',
+    remedy: 'Reuse transaction names or omit them.',
+    *measure({ groups }) {
+      for (const coordinator of groups.coordinators.all())
+        for (const { group, settled: used } of coordinator.transactionCounts())
+          yield { used, max: limits.SETTLED_TRANSACTIONS_MAX, subject: { group } }
     },
   },
   queuesMax: {
@@ -325,6 +336,13 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     atLimit: 'Further fetches through that broker are rejected.',
     remedy: 'Send fetches to the broker in the `Naru-Leader` header.',
     measure: ({ servedReadCounts }) => servedReadCounts.map((used) => ({ used, max: limits.PLACE_READS_MAX })),
+  },
+  placePipesMax: {
+    counts: 'multi-batch or idempotent produce requests from one other broker',
+    per: 'broker',
+    atLimit: 'Further such requests through that broker fail with a retryable error.',
+    remedy: 'Send records to the broker in the `Naru-Leader` header.',
+    measure: ({ servedProduceCounts }) => servedProduceCounts.map((used) => ({ used, max: limits.PLACE_PIPES_MAX })),
   },
   forwardedRequestsMax: {
     counts: 'forwarded requests in flight',

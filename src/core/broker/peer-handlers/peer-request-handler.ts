@@ -43,6 +43,10 @@ export class PeerRequestHandler implements PeerRequestServer {
     return Array.from(this.#reads.values(), ({ size }) => size)
   }
 
+  get produceCounts(): number[] {
+    return [...this.#appends.pipeCounts, ...this.#keys.lockCounts]
+  }
+
   /** Total size of the forwarded batches that have not received a response yet. */
   get usedBytes(): number {
     return this.#appends.usedBytes

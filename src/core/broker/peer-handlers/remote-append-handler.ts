@@ -62,6 +62,10 @@ export class RemoteAppendHandler {
     return this.#budget.used
   }
 
+  get pipeCounts(): number[] {
+    return Array.from(this.#pipes.values(), ({ size }) => size)
+  }
+
   handleAppend(from: number, item: PeerAppendRequest, bytes: Uint8Array): void {
     const { routes, host } = this.#context
     if (!isForwardableBatch(bytes, host))

@@ -70,9 +70,10 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
     this.#context = { ...options, draftBytesMax }
   }
 
-  /** Yields the number of offsets that open transactions have pending in each group. */
-  *pendingCounts(): Iterable<readonly [group: string, count: number]> {
-    for (const { name, pending } of this.#groups.values()) yield [name, pending.count]
+  /** Yields each group's number of pending offsets and of settled transactions. */
+  *transactionCounts(): Iterable<{ group: string; pending: number; settled: number }> {
+    for (const { name, pending, settled } of this.#groups.values())
+      yield { group: name, pending: pending.count, settled: settled.size }
   }
 
   /** Number of groups in this state machine. It contributes to `groupCount`. */
