@@ -8,6 +8,7 @@ export interface TopicLayout {
   readonly nextPartition: number
   readonly resizes?: readonly { readonly firstPartition: number }[]
   readonly finalOffsets?: Readonly<Record<number, number>>
+  readonly removalTimes?: Readonly<Record<number, number>>
 }
 
 export function partitionSetOf({ resizes }: TopicLayout, partition: number): number {
@@ -53,10 +54,14 @@ export interface MissedRange {
 
 /**
  * Returns what a reader has missed in removed partitions. `offsets` maps partitions to its positions. A partition
- * without a position counts only if the reader has one in an earlier set, and none in a later set. Otherwise the reader
- * has started after the removal, or has been told already.
+ * without a position counts if it was removed after `readsSinceMs`, or if all positions are in earlier sets. Otherwise
+ * the reader may have started after the removal, or have been told already.
  */
-export function findMissedRanges(topic: TopicLayout, offsets: ReadonlyMap<number, number>): MissedRange[] {
+export function findMissedRanges(
+  topic: TopicLayout,
+  offsets: ReadonlyMap<number, number>,
+  readsSinceMs = Infinity,
+): MissedRange[] {
   const missed: MissedRange[] = []
   const check = (partition: number, from: number): void => {
     const to = finalOffsetOf(topic, partition) ?? 0
@@ -68,7 +73,11 @@ export function findMissedRanges(topic: TopicLayout, offsets: ReadonlyMap<number
     highest = Math.max(highest, partition)
   }
   const unseen = highest < 0 ? undefined : topic.resizes?.at(partitionSetOf(topic, highest))
-  for (let partition = unseen?.firstPartition ?? Infinity; partition < topic.nextPartition; partition++)
-    check(partition, 0)
+  const firstUnseen = unseen?.firstPartition ?? Infinity
+  for (const [key, removedAt] of Object.entries(topic.removalTimes ?? {})) {
+    const partition = Number(key)
+    if (removedAt > readsSinceMs && partition < firstUnseen && !offsets.has(partition)) check(partition, 0)
+  }
+  for (let partition = firstUnseen; partition < topic.nextPartition; partition++) check(partition, 0)
   return missed
 }

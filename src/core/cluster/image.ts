@@ -147,6 +147,8 @@ export interface TopicImage {
   readonly resizes?: readonly TopicResize[]
   /** The final offsets of retiring and removed partitions, by partition. Requires feature level 8. */
   readonly finalOffsets?: Readonly<Record<number, number>>
+  /** When the partitions with a final offset were removed, by partition. Backups do not store it. */
+  readonly removalTimes?: Readonly<Record<number, number>>
   /** Present if the topic is an SQS queue. */
   readonly sqs?: SqsQueueMetadata
   /** Fields written by a newer version, preserved unchanged. */

@@ -8,6 +8,10 @@ export function partitionEndsOf({ finalOffsets = {} }: TopicImage): PartitionEnd
   return Object.entries(finalOffsets).map(([partition, finalOffset]) => ({ partition: Number(partition), finalOffset }))
 }
 
+export function partitionRemovedRecord(id: TopicId, partition: number, removedAt: number | null): ClusterRecord {
+  return { kind: 'partition-removed', id, partition, ...(removedAt !== null && { removedAt }) }
+}
+
 export function* partitionEndRecords(id: TopicId, ends: readonly PartitionEnd[]): Iterable<ClusterRecord> {
   for (let at = 0; at < ends.length; at += limits.PARTITIONS_PER_TOPIC_MAX)
     yield { kind: 'partitions-ended', id, ends: ends.slice(at, at + limits.PARTITIONS_PER_TOPIC_MAX) }

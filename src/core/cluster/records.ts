@@ -275,7 +275,8 @@ const RECORD_SCHEMAS = {
   /** Sets the final offsets of partitions (level 8). */
   'partitions-ended': { id: isTopicIdField, ends: isPartitionEndList },
   /** Removes a partition and its data. */
-  'partition-removed': { id: isTopicIdField, partition: isCount },
+  /** `removedAt` requires feature level 8. */
+  'partition-removed': { id: isTopicIdField, partition: isCount, removedAt: optional(isCount) },
   /**
    * Registers a broker that has started. The effect depends on the feature level at this point in the log.
    *

@@ -7,7 +7,7 @@ import type { ClusterImage, PartitionImage, TopicImage } from './image.ts'
 import { replicasChangedRecord } from './placement/alter-partition.ts'
 import { REPLICATION_FEATURE_LEVEL } from './placement/in-sync.ts'
 import type { ClusterRecord } from './records.ts'
-import { partitionEndsOf, partitionEndRecords } from './partition-ends.ts'
+import { partitionEndsOf, partitionEndRecords, partitionRemovedRecord } from './partition-ends.ts'
 
 /** Yields the snapshot records. The image is immutable, so the caller may iterate across event-loop ticks. */
 export function* clusterSnapshotRecords(image: ClusterImage): Iterable<ClusterRecord> {
@@ -38,7 +38,7 @@ function* recordsOfTopic(topic: TopicImage, featureLevel: number): Iterable<Clus
   yield { kind: 'topic-created', ...created, ...restored, ...(topic.sqs && { sqs: topic.sqs }), ...extra }
   const existing = new Set(partitions.map(({ partition }) => partition))
   for (let partition = 0; partition < nextPartition; partition++) {
-    if (!existing.has(partition)) yield { kind: 'partition-removed', id, partition }
+    if (!existing.has(partition)) yield partitionRemovedRecord(id, partition, topic.removalTimes?.[partition] ?? null)
   }
   for (const one of partitions) {
     const { retirement, partition } = one

@@ -1,7 +1,7 @@
 // Tests consumer groups on a topic that is resized or loses a partition.
 
 import { expect, test } from 'bun:test'
-import type { JoinCommand, MemberPoll } from '../../../src/core/groups/index.ts'
+import type { JoinCommand, MemberPoll, OffsetCommit } from '../../../src/core/groups/index.ts'
 import { GroupRig } from './group-rig.ts'
 
 /** Partition 0 has the records a and b, and is sealed together with the empty partition 1. Partition 2 has c. */
@@ -16,9 +16,9 @@ function startResized(settings: Partial<JoinCommand> = {}, members = ['m']): Gro
   return rig
 }
 
-function takeResets(rig: GroupRig) {
+function takeResets(rig: GroupRig, commit: OffsetCommit[] = []) {
   const poll = rig.run(
-    rig.broker.groups.poll({ group: 'g', member: 'm', generation: null, commit: [], waitMs: 0 }),
+    rig.broker.groups.poll({ group: 'g', member: 'm', generation: null, commit, waitMs: 0 }),
   ) as MemberPoll
   const resets = poll.session.takeJumps()
   rig.run(poll.end())
@@ -72,4 +72,35 @@ test.each(['removed', 'emptied'])('a group gets one reset for a partition that w
   expect(takeResets(rig)).toMatchObject([{ topic: 't', partition: 0, from: 0, to: 2 }])
   expect(takeResets(rig)).toEqual([])
   expect(rig.poll('g', 'm').read).toEqual({ 2: ['c'] })
+})
+
+/** Partition 1 has two records, and is removed after `prepare`. */
+function startWithRemoval(prepare: (rig: GroupRig) => unknown): GroupRig {
+  const rig = new GroupRig({ metadataSnapshotBytes: 500 }).start().create('t', 2).create('other', 1)
+  rig.produce('t', ['a', 'b'], { partition: 1 })
+  prepare(rig)
+  rig.submit({ kind: 'retire-partition', name: 't', partition: 1, afterMs: 100 })
+  rig.pass(1_000)
+  return rig
+}
+
+test.each([
+  ['had a member', 1, (rig: GroupRig) => rig.joined('g', 'm', ['t'])],
+  ['had an offset in another partition', 1, (rig: GroupRig) => rig.commit('g', null, [rig.at('t', 0, 0)])],
+  ['read only another topic', 0, (rig: GroupRig) => rig.joined('g', 'm', ['other'])],
+  ['did not exist', 0, () => {}],
+])('a group that %s when an untouched partition was removed gets %d resets', (_, count, prepare) => {
+  const rig = startWithRemoval(prepare)
+  for (let i = 0; i < 10; i++) rig.create(`snapshot-filler-${i}`, 1)
+  rig.restart().joined('g', 'm', ['t'])
+  expect(takeResets(rig)).toMatchObject([{ partition: 1, from: 0, to: 2 }].slice(0, count))
+  expect(takeResets(rig)).toEqual([])
+})
+
+test('a poll that commits the end of a removed partition gets no reset for it', () => {
+  const rig = startWithRemoval((before) => {
+    before.commit('g', null, [before.at('t', 1, 1)])
+    before.joined('g', 'm', ['t'])
+  })
+  expect(takeResets(rig, [rig.at('t', 1, 2)])).toEqual([])
 })

@@ -12,7 +12,7 @@ import {
 } from '../../../base/index.ts'
 import type { MissedOffsets } from '../commands.ts'
 import type { ConsumerGroupState } from '../state/group.ts'
-import type { GroupRecord } from '../state/records.ts'
+import type { CommittedOffsetRecord, GroupRecord, MemberStateRecord } from '../state/records.ts'
 import type { GroupTopicLookup } from '../state/topics.ts'
 
 /** Maximum number of removed partitions that one poll reports. The report may have to fit in a response header. */
@@ -58,18 +58,25 @@ export function hasReadEarlierSet(
   return start > 0 && Iterator.from(group.offsets.all(topicId)).some((offset) => offset.partition < start)
 }
 
-/** Returns the offsets that the group had not committed when their partition was removed. */
+/** Returns the offsets in removed partitions that neither the group's stored offsets nor `commits` have passed. */
 export function findMissedOffsets(
   group: ConsumerGroupState,
-  subscribed: readonly string[],
+  member: MemberStateRecord,
+  commits: readonly CommittedOffsetRecord[],
   topics: GroupTopicLookup,
 ): MissedOffsets[] {
   const missed: MissedOffsets[] = []
-  for (const topicId of group.offsets.topicIds()) {
-    const image = topics.imageOf?.(topicId)
-    if (image?.finalOffsets === undefined || !subscribed.includes(image.name)) continue
-    const offsets = new Map(Array.from(group.offsets.all(topicId), (one) => [one.partition, one.nextOffset]))
-    for (const range of findMissedRanges(image, offsets).slice(0, MISSED_PER_POLL_MAX - missed.length))
+  for (const name of member.topics) {
+    const topic = topics.topicNamed(name)
+    const image = topic && topics.imageOf?.(topic.id)
+    if (topic === null || image?.finalOffsets === undefined) continue
+    const known = [...group.offsets.all(topic.id), ...commits.filter(({ topicId }) => topicId === topic.id)]
+    const offsets = new Map(known.map((one) => [one.partition, one.nextOffset]))
+    const readsSinceMs = known.reduce(
+      (ms, one) => Math.min(ms, one.committedAt),
+      member.subscribedAt ?? member.joinedAt,
+    )
+    for (const range of findMissedRanges(image, offsets, readsSinceMs).slice(0, MISSED_PER_POLL_MAX - missed.length))
       missed.push({ topic: image.name, ...range })
   }
   return missed

@@ -90,6 +90,8 @@ export function decideJoin(
     ...(group.record === null ? groupStartTimeField(now, context) : null),
   }
   const isChanged = addMember(draft, join, params, holder, now)
+  if (addsTopicWithRemovals(holder ?? own, params, context))
+    draft.put({ ...draft.members.get(join.member)!, subscribedAt: now })
   if (isChanged || settings !== record.settings) {
     draft.nextEpoch()
     draft.computeTargets()
@@ -98,6 +100,18 @@ export function decideJoin(
   const records = [...pins.records, ...draft.records()]
   const timers = renewSessionTimers(draft.members.get(join.member)!, 0, true)
   return { records, reply: { kind: 'joined', ...buildMembershipFromChangeSet(draft, join.member) }, timers }
+}
+
+/** Whether an existing member adds a topic that has removed partitions, which it must not be reported to have missed. */
+function addsTopicWithRemovals(
+  previous: MemberStateRecord | null,
+  params: MemberJoinParameters,
+  { topics }: GroupDecisionContext,
+): boolean {
+  return params.topics.some((name) => {
+    const added = previous?.topics.includes(name) === false ? topics.topicNamed(name) : null
+    return added !== null && topics.imageOf?.(added.id)?.removalTimes !== undefined
+  })
 }
 
 /**

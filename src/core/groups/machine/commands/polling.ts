@@ -94,6 +94,6 @@ function resolvePositions(
       positions.push({ topicId, partition, nextOffset: isContinued ? 0 : nextOffset, leaderEpoch })
     }
   }
-  const missed = findMissedOffsets(group, member.record.topics, topics)
+  const missed = findMissedOffsets(group, member.record, commits, topics)
   return { positions, undecided, ...(missed.length > 0 && { missed }) }
 }

@@ -73,6 +73,8 @@ const MEMBER_SCHEMA = {
   pollMs: isCount,
   rebalanceMs: isCount,
   joinedAt: isCount,
+  /** When the member last added a topic with `removalTimes` to its subscription. Stored at feature level 8 and above. */
+  subscribedAt: optional(isCount),
   /**
    * The first generation of this membership. A command with a lower generation belongs to an earlier member with the
    * same id.
