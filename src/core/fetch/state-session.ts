@@ -173,7 +173,7 @@ export class StateSession extends FetchSession {
   }
 
   get progress(): StateProgress {
-    const partition = this.positions.at(this.#index)?.reader.partition ?? limits.PARTITIONS_PER_TOPIC_MAX
+    const partition = this.positions.at(this.#index)?.reader.partition ?? limits.LIFETIME_PARTITIONS_MAX
     return { partition, since: this.#since }
   }
 

@@ -105,7 +105,7 @@ function parsePosition(part: string, topicId: TopicId | null): CursorEntry | nul
   const found = POSITION_PATTERN.exec(part)
   if (found === null) return null
   const [partition, offset, read, epoch] = found.slice(1).map((text) => (text === undefined ? null : Number(text)))
-  if (!Number.isSafeInteger(offset) || partition! >= limits.PARTITIONS_PER_TOPIC_MAX || read! > offset!) return null
+  if (!Number.isSafeInteger(offset) || partition! >= limits.LIFETIME_PARTITIONS_MAX || read! > offset!) return null
   return { topicId, partition: partition!, offset: offset!, epoch, ...(read !== null && { read }) }
 }
 

@@ -1,8 +1,8 @@
 // Encodes the positions of a topic with many partitions in a few characters each, so that the cursor fits in a URL:
 //
-//   p.<offsetBase>.<offsetDigits>.<epochBase>.<epochDigits>.<partitions>.<digits>
+//   p.[f<first>.]<offsetBase>.<offsetDigits>.<epochBase>.<epochDigits>.<partitions>.<digits>
 //
-// `digits` has two fixed-width base-64 numbers for each partition, starting at partition 0. The first is
+// `digits` has two fixed-width base-64 numbers for each partition, starting at `first` or 0. The first is
 // `offset - offsetBase + 1`, or 0 if the cursor omits the partition. The second is `epoch - epochBase + 1`, or 0 if the
 // epoch is unknown. The header determines the length of `digits`, so a truncated cursor is always detected.
 
@@ -11,7 +11,7 @@ import type { CursorEntry } from '../../core/contracts/index.ts'
 
 export const PACKED_CURSOR_PREFIX = 'p.'
 const DIGITS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-.'
-const PACKED_PATTERN = /^p\.(\d{1,16})\.([1-9])\.(\d{1,16})\.([1-9])\.(\d{1,4})\.([A-Za-z0-9.-]+)$/
+const PACKED_PATTERN = /^p\.(?:f(\d{1,5})\.)?(\d{1,16})\.([1-9])\.(\d{1,16})\.([1-9])\.(\d{1,5})\.([A-Za-z0-9.-]+)$/
 
 type PartitionPosition = Pick<CursorEntry, 'partition' | 'offset' | 'epoch'>
 
@@ -19,35 +19,39 @@ type PartitionPosition = Pick<CursorEntry, 'partition' | 'offset' | 'epoch'>
 export function encodePackedCursorPositions(positions: readonly PartitionPosition[]): string {
   const offsets = measureRange(positions.map(({ offset }) => offset))
   const epochs = measureRange(positions.map(({ epoch }) => epoch).filter((epoch) => epoch !== null))
-  const count = Math.max(...positions.map(({ partition }) => partition)) + 1
+  const numbers = positions.map(({ partition }) => partition)
+  const end = Math.max(...numbers) + 1
+  // Older brokers cannot read `first`, so it is used only for partition numbers that they reject anyway.
+  const first = end > limits.PARTITIONS_PER_TOPIC_MAX ? Math.min(...numbers) : 0
+  const count = end - first
   const cells = new Array<string>(count).fill(encodeNumber(0, offsets.digits + epochs.digits))
   for (const { partition, offset, epoch } of positions) {
-    cells[partition] =
+    cells[partition - first] =
       encodeNumber(offset - offsets.base + 1, offsets.digits) +
       encodeNumber(epoch === null ? 0 : epoch - epochs.base + 1, epochs.digits)
   }
-  return (
-    PACKED_CURSOR_PREFIX + [offsets.base, offsets.digits, epochs.base, epochs.digits, count, cells.join('')].join('.')
-  )
+  const prefix = first === 0 ? PACKED_CURSOR_PREFIX : `${PACKED_CURSOR_PREFIX}f${first}.`
+  return prefix + [offsets.base, offsets.digits, epochs.base, epochs.digits, count, cells.join('')].join('.')
 }
 
 /** Decodes the positions of one topic. Returns null if the text is invalid or contains no position. */
 export function decodePackedCursorPositions(text: string, topicId: TopicId): CursorEntry[] | null {
   const found = PACKED_PATTERN.exec(text)
   if (found === null) return null
-  const [offsetBase, offsetDigits, epochBase, epochDigits, count] = found.slice(1, 6).map(Number)
-  const digits = found[6]
+  const [offsetBase, offsetDigits, epochBase, epochDigits, count] = found.slice(2, 7).map(Number)
+  const first = Number(found.at(1) ?? 0)
+  const digits = found[7]
   const width = offsetDigits + epochDigits
-  if (count > limits.PARTITIONS_PER_TOPIC_MAX || digits.length !== count * width) return null
+  if (first + count > limits.LIFETIME_PARTITIONS_MAX || digits.length !== count * width) return null
   const entries: CursorEntry[] = []
-  for (let partition = 0; partition < count; partition++) {
-    const offsetCode = decodeNumber(digits, partition * width, offsetDigits)
+  for (let i = 0; i < count; i++) {
+    const offsetCode = decodeNumber(digits, i * width, offsetDigits)
     if (offsetCode === 0) continue
-    const epochCode = decodeNumber(digits, partition * width + offsetDigits, epochDigits)
+    const epochCode = decodeNumber(digits, i * width + offsetDigits, epochDigits)
     const offset = offsetBase + (offsetCode - 1)
     const epoch = epochCode === 0 ? null : epochBase + (epochCode - 1)
     if (!Number.isSafeInteger(offset) || !Number.isSafeInteger(epoch ?? 0)) return null
-    entries.push({ topicId, partition, offset, epoch })
+    entries.push({ topicId, partition: first + i, offset, epoch })
   }
   return entries.length === 0 ? null : entries
 }

@@ -5,7 +5,7 @@ import { type CursorPosition, Problem, readCursor, writeCursor } from '../../../
 
 const topicId = fc.uint8Array({ minLength: 20, maxLength: 20 }).map(topicIdFromRandomBytes)
 const positionArbitrary = fc.record({
-  partition: fc.integer({ min: 0, max: 1_023 }),
+  partition: fc.integer({ min: 0, max: 65_534 }),
   offset: fc.integer({ min: 1, max: Number.MAX_SAFE_INTEGER }),
   epoch: fc.option(fc.nat(), { nil: null }),
 })
@@ -100,4 +100,15 @@ test('a packed cursor omits partitions at offset 0, and needs 6 characters per p
   const text = writeCursor(positions)
   expect(text.length).toBeLessThan(6 * 1_024 + 64)
   expect(readCursor(text)).toEqual(positions.filter(({ offset }) => offset > 0))
+})
+
+test.each([1, 1_024, 64_511])('a cursor of 1,024 partitions round-trips if their numbers start at %d', (first) => {
+  const id = topicIdFromRandomBytes(new Uint8Array(20))
+  const positions = Array.from({ length: 1_024 }, (_, i) => ({
+    topicId: id,
+    partition: first + i,
+    offset: 1 + i * 1_000_000,
+    epoch: 1_000 + i,
+  }))
+  expect(readCursor(writeCursor(positions))).toEqual(positions)
 })

@@ -74,7 +74,7 @@ const ABSOLUTE_TIME = [
 const TIME = `-(0|[1-9][0-9]{0,7})(ms|s|m|h|d)|${ABSOLUTE_TIME}`
 
 const TOPIC_ID = '[a-z2-7]{20}'
-const POSITION = `${integerRangePattern(0, limits.PARTITIONS_PER_TOPIC_MAX - 1)}\\.${SAFE}(-${SAFE})?(\\.${SAFE})?`
+const POSITION = `${integerRangePattern(0, limits.LIFETIME_PARTITIONS_MAX - 1)}\\.${SAFE}(-${SAFE})?(\\.${SAFE})?`
 const PACKED_POSITIONS = 'p\\.[A-Za-z0-9.-]+'
 const TOPIC_POSITIONS = `${TOPIC_ID}((_${POSITION})+|_${PACKED_POSITIONS})`
 const NAMED_CURSOR = `${TOPIC_POSITIONS}(_${TOPIC_POSITIONS})*`
