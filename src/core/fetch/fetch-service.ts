@@ -152,7 +152,10 @@ export class FetchService implements FetchSessionDependencies {
       if (topic.finalOffsets === undefined || start.kind !== 'cursor' || request.partition !== null) continue
       const entries = start.entries.filter(({ topicId }) => (topicId ?? topic.id) === topic.id)
       const offsets = new Map(entries.map(({ partition, offset }) => [partition, offset]))
-      for (const range of findMissedRanges(topic, offsets)) session.noteMissed(topic.name, range)
+      // A cursor that was issued after a resize lists the partitions of the new set.
+      const highest = offsets.size === 0 ? Infinity : Math.max(...offsets.keys())
+      const issuedBeforeMs = topic.resizes?.find(({ firstPartition }) => firstPartition > highest)?.resizedAt
+      for (const range of findMissedRanges(topic, offsets, issuedBeforeMs)) session.noteMissed(topic.name, range)
     }
     return session
   }

@@ -33,6 +33,8 @@ export interface CursorPosition {
   readonly epoch: number | null
   /** The number of offsets that the response covered. Present only in the cursor of a poll. */
   readonly read?: number
+  /** True if the entry is written even at offset 0. */
+  readonly isRequired?: boolean
 }
 
 /**
@@ -44,7 +46,7 @@ export function writeCursor(positions: Iterable<CursorPosition>, prefersPacked =
   for (const position of positions) {
     const current = topics.at(-1)
     if (current?.[0].topicId !== position.topicId) topics.push([position])
-    else if (position.offset !== 0) current.push(position)
+    else if (position.offset !== 0 || position.isRequired === true) current.push(position)
   }
   const plain = prefersPacked ? null : topics.map(writePlainTopic).join('_')
   return plain !== null && plain.length <= PLAIN_CURSOR_BYTES_MAX ? plain : topics.map(writeShortestTopic).join('_')

@@ -34,13 +34,22 @@ export function changesCursor({ positions }: StateSession): string {
   return writeCursor(entries, entries.length > PLAIN_CURSOR_PARTITIONS_MAX)
 }
 
-function cursorPositions({ positions }: FetchSession, startOffsets: readonly number[] | null): CursorPosition[] {
+function cursorPositions(session: FetchSession, startOffsets: readonly number[] | null): CursorPosition[] {
+  const { positions } = session
   const entries: CursorPosition[] = []
   for (let i = 0; i < positions.length; i++) {
     const { topic, reader, offset } = positions[i]
     // Omit a partition whose leader has not responded yet. It starts at the position given in the request.
     if (!reader.isPositioned) continue
-    const entry = { topicId: topic.id, partition: reader.partition, offset, epoch: lastReadEpoch(positions[i]) }
+    // The entries tell the next fetch which removed partitions the client has not been told about.
+    const isRequired = offset === 0 && session.hasEndedPartitions(topic.id)
+    const entry = {
+      topicId: topic.id,
+      partition: reader.partition,
+      offset,
+      epoch: lastReadEpoch(positions[i]),
+      isRequired,
+    }
     entries.push(startOffsets === null ? entry : { ...entry, read: offset - startOffsets[i] })
   }
   return entries

@@ -2,8 +2,10 @@
 
 import { expect, spyOn, test } from 'bun:test'
 import { SEALING_TIMEOUT_MS } from '../../../src/core/cluster/index.ts'
+import type { CursorEntry } from '../../../src/core/contracts/index.ts'
 import type { FetchSession } from '../../../src/core/fetch/index.ts'
 import { Replica } from '../../../src/core/replicas/replica.ts'
+import { fetchSessionCursor, readCursor } from '../../../src/edge/wire/index.ts'
 import { BrokerRig, decodeBatchRecords } from '../../support/broker-rig.ts'
 
 const resize = (rig: BrokerRig, count: number): string => rig.submit({ kind: 'resize-topic', name: 't', count })
@@ -119,6 +121,28 @@ test('a cursor gets a reset for a set that was created and removed since its las
   rig.submit({ kind: 'retire-partition', name: 't', partition: 2, afterMs: 0 })
   rig.pass(100)
   expect(rig.fetch('t', cursorAt({ 0: 3, 1: 0 })).takeJumps()).toMatchObject([{ partition: 2, from: 0, to: 1 }])
+})
+
+test.each([
+  ['before', 1],
+  ['after', 1],
+  ['before', 2],
+  ['after', 2],
+])('an encoded cursor from %s two resizes gets one reset for the untouched partition %d', (when, partition) => {
+  const rig = startRig()
+  let cursor = fetchSessionCursor(rig.fetch('t'))
+  for (const written of [1, 2]) {
+    rig.produce('t', ['d'], { partition: written })
+    resize(rig, written)
+  }
+  if (when === 'after') cursor = fetchSessionCursor(rig.fetch('t'))
+  rig.submit({ kind: 'retire-partition', name: 't', partition, afterMs: 10 })
+  rig.pass(100)
+  for (const resets of [[{ partition, from: 0, to: 1 }], []]) {
+    const session = rig.fetch('t', { start: { kind: 'cursor', entries: readCursor(cursor) as CursorEntry[] } })
+    expect(session.takeJumps()).toMatchObject(resets)
+    cursor = fetchSessionCursor(session)
+  }
 })
 
 test('a final offset is lowered if the restored log is shorter', () => {
