@@ -37,17 +37,28 @@ async function deadLetterWarningsAbout(broker: Broker, command: TopicCommand): P
   ]
 }
 
-/** Returns the warnings about a command that moves keys to other partitions. */
+/** Returns the warnings about a command that moves keys to other partitions, or deletes idempotency keys early. */
 function warningsAbout(broker: Broker, command: TopicCommand): string[] | undefined {
   if (command.kind !== 'add-partitions' && command.kind !== 'retire-partition') return undefined
   const topic = broker.image.topicNamed(command.name)
   if (topic === null) return undefined
-  const isCompacted = broker.metadataRouteOf(topic).config.cleanup !== 'delete'
+  const { cleanup, idempotencyMs } = broker.metadataRouteOf(topic).config
+  const isCompacted = cleanup !== 'delete'
   const isGrowing = command.kind === 'add-partitions'
   const movesKeys = isGrowing
     ? command.count > topic.partitions.filter(({ state }) => state === 'active').length
     : isCompacted || findPartition(topic, command.partition)?.state === 'active'
-  return movesKeys ? [partitionChangeWarning(isGrowing ? 'grow' : 'retire', isCompacted)] : undefined
+  const warnings = movesKeys ? [partitionChangeWarning(isGrowing ? 'grow' : 'retire', isCompacted)] : []
+  if (!isGrowing) {
+    const nowMs = broker.nowMs()
+    const retiredAt = findPartition(topic, command.partition)?.retirement?.retiredAt ?? nowMs
+    if (nowMs + command.afterMs < retiredAt + idempotencyMs)
+      warnings.push(
+        `The partition and its idempotency keys will be deleted before idempotencyMs (${idempotencyMs}) has passed. ` +
+          'After that, a retry of an earlier write to this topic may be stored again or fail with key-conflict.',
+      )
+  }
+  return warnings.length > 0 ? warnings : undefined
 }
 
 /**
