@@ -77,6 +77,33 @@ test('a resize without reports blocks other partition changes, and then reopens 
   expect(rig.produce('t', ['d'], { partition: 0 }).refusal).toBeNull()
 })
 
+test.each([
+  ['an abandoned resize', 1, 0, false],
+  ['an earlier leader', 0, 1, false],
+  ['the current resize and leader', 0, 0, true],
+])('a resize completes only with current final offsets: a report of %s', (_, sealingAge, leaderAge, isResized) => {
+  const rig = startRig()
+  using _sync = spyOn(Replica.prototype, 'syncAndSettle').mockReturnValue(new Promise(() => {}))
+  void rig.broker.submit({ kind: 'resize-topic', name: 't', count: 1 })
+  rig.pass(100)
+  const { id, sealing, partitions } = rig.broker.image.topicNamed('t')!
+  rig.run(
+    rig.broker.member.forwarding.submit({
+      kind: 'end-partitions',
+      nodeId: partitions[0].leader!,
+      topicId: id,
+      sealingEpoch: sealing!.epoch - sealingAge,
+      partitions: partitions.map(({ partition, leaderEpoch }) => ({
+        partition,
+        leaderEpoch: leaderEpoch - leaderAge,
+        finalOffset: 0,
+        isEmpty: false,
+      })),
+    }),
+  )
+  expect(rig.broker.image.topicNamed('t')!.resizes !== undefined).toBe(isResized)
+})
+
 test('rejects resizing a compacted or indexed topic, too many partitions, and compacting sealed partitions', () => {
   for (const config of [{ cleanup: 'compact' }, { keyIndex: 'on' }] as const)
     expect(resize(new BrokerRig().start().create('t', 1, config), 2)).toBe('invalid-topic')
