@@ -3,6 +3,7 @@
 
 import { limits } from '../base/index.ts'
 import { DeliveryRateLimiter } from './delivery-rate-limiter.ts'
+import { NO_KEY_HASH } from './machine/key-index.ts'
 
 export class KeyRateLimiter {
   /** The buckets by key hash, least recently used first. */
@@ -43,6 +44,8 @@ export class KeyRateLimiter {
   }
 
   consume(keyHash: number, ratePerS: number, nowMs: number): void {
+    // Records without a key have no limit. Their bucket would be overdrawn, and keep all later ones from being dropped.
+    if (keyHash === NO_KEY_HASH) return
     const bucket = this.#buckets.get(keyHash) ?? new DeliveryRateLimiter(this.#initially, this.#startedAtMs)
     bucket.available(ratePerS, nowMs)
     bucket.consume(1)

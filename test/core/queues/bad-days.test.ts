@@ -257,6 +257,21 @@ test('each key has its own rate, which a restart does not reset', () => {
   expect(rig.restart().receive(10, { waitMs: 9_000 })).toEqual([])
 })
 
+test('a burst of jobs without a key does not stop the new keys of a queue with a rate per key', () => {
+  withLimits({ QUEUE_RATE_LIMITED_KEYS_MAX: 3 }, () => {
+    const rig = start({ fair: true, ratePerKeyPerS: 1 })
+    add(rig, 1)
+    drain(rig)
+    rig.produce('jobs', Array<string>(500).fill('no key'))
+    expect(drain(rig)).toBe(500)
+    for (let i = 0; i < 5; i++) {
+      rig.pass(2_000)
+      add(rig, 1, () => `key${i}`)
+      expect(drain(rig)).toBe(1)
+    }
+  })
+})
+
 test('the in-flight limit per key applies to the renewal of an expired lease, and rejects conflicting requests', () => {
   const rig = start({ fair: true, inFlightPerKeyMax: 1, backoffMs: [HOUR_MS] })
   add(rig, 3)
