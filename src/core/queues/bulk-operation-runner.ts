@@ -12,6 +12,7 @@ import { isAwaitingDeadLetterCopy, type QueueState } from './machine/queue.ts'
 import type { BulkOperation } from './machine/totals.ts'
 import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
 import type { BulkResult, QueueServiceRefusal } from './requests.ts'
+import { StaleFailureDeleter } from './stale-failure-deleter.ts'
 
 /**
  * How long a request waits for an operation, or for dead records to be copied to the dead-letter topic. It must stay below
@@ -21,6 +22,7 @@ export const BULK_WAIT_MS = 10_000
 export const DEAD_LETTER_POLL_INTERVAL_MS = 20
 const COPY_WAIT_MS = 200
 const MEMORY_WAIT_MS = 200
+const DELETION_WAIT_MS = 1_000
 const RESUME_DELAY_MS = 1_000
 const RECORDS_PER_STEP = 250
 /** Maximum number of reads in one step of a redrive. */
@@ -36,11 +38,11 @@ export interface BulkOperationContext {
 export class BulkOperationRunner {
   readonly #coordinator: QueueOperationsForDispatcher
   readonly #context: BulkOperationContext
-  readonly #results: JobResultWriter
+  readonly #staleFailures: StaleFailureDeleter
   readonly #runningIds = new Set<string>()
 
   constructor(coordinator: QueueOperationsForDispatcher, context: BulkOperationContext, results: JobResultWriter) {
-    this.#results = results
+    this.#staleFailures = new StaleFailureDeleter(coordinator, context.timers, results)
     this.#coordinator = coordinator
     this.#context = context
   }
@@ -60,6 +62,7 @@ export class BulkOperationRunner {
   /** Continues the stored operations of a queue that are not running. */
   resume(name: QueueId): void {
     const queue = this.#coordinator.queue(name)
+    if (queue !== null) void this.#staleFailures.deleteAll(queue)
     for (const operation of queue?.totals?.operations ?? [])
       if (operation.ranges.length > 0 && !this.#runningIds.has(operation.id)) void this.#run(queue!, operation)
   }
@@ -117,17 +120,19 @@ export class BulkOperationRunner {
         if (blockedAt >= 0) step = endStepAt(step, blockedAt, 'copies')
         const fullAt = needsMemory ? findFirstWithoutRoom(queue, partition, step.offsets) : -1
         if (fullAt >= 0) step = endStepAt(step, fullAt, 'memory')
-        const failures =
-          first.action === 'redrive' ? await this.#results.readFailures(queue, partition, step.offsets) : []
         const reply =
           this.#coordinator.queue(queue.name) === queue
             ? await this.#coordinator.submit(step)
             : ({ kind: 'coordinator-loading' } as const)
         // Other errors would tell the caller that nothing was changed.
         if (reply.kind !== 'bulk-stepped') return operation === first ? reply : { kind: 'unknown-outcome' }
-        await this.#results.deleteFailures(failures.filter(({ offset }) => reply.changed.includes(offset)))
         operation = reply.operation
         waitsForCopies &&= isStored()
+        if (first.action === 'redrive') {
+          const isBlocked = operation.waitingFor === 'results'
+          if (isBlocked && !isStored() && timers.nowMs() >= deadlineMs) return { kind: 'unknown-outcome' }
+          await this.#waitForDeletions(queue, isBlocked && isStored() ? Infinity : timers.nowMs() + DELETION_WAIT_MS)
+        }
         if (waitsForCopies && blockedAt >= 0) await timers.sleep(COPY_WAIT_MS)
         if (operation.waitingFor === 'topic') {
           if (!isStored() && timers.nowMs() >= deadlineMs) return { kind: 'unknown-outcome' }
@@ -143,12 +148,23 @@ export class BulkOperationRunner {
           return { kind: 'unknown-outcome' }
         if (operation.ranges.length > 0) await fetchPath.waiting.yieldToEventLoop()
       }
+      if (first.action === 'redrive' && !(await this.#waitForDeletions(queue, deadlineMs)))
+        return { kind: 'unknown-outcome' }
       const { count, ranges } = operation
       if (uncopied === 0 || count >= limit) return { count, isMore: ranges.length > 0 }
       if (timers.nowMs() >= deadlineMs) return { kind: 'uncopied', queue: queue.name.queue, uncopied, count }
       await timers.sleep(DEAD_LETTER_POLL_INTERVAL_MS)
       only = skipped
     }
+  }
+
+  /** Waits until the stale failures are deleted or the deadline passes. Returns false if the queue is unloaded first. */
+  async #waitForDeletions(queue: QueueState, deadlineMs: number): Promise<boolean> {
+    if (queue.totals?.staleFailures === undefined) return true
+    const { timers } = this.#context
+    const deleting = this.#staleFailures.deleteAll(queue)
+    if (deadlineMs === Infinity) return deleting
+    return (await timers.within(Math.max(0, deadlineMs - timers.nowMs()), deleting)) ?? true
   }
 
   /** Waits until a redrive has room or the queue is unloaded. Returns false if the deadline passes first. */

@@ -27,7 +27,6 @@ export interface JobResultWriterContext {
   readonly results: ResultsMonitor
   readonly codec: Codec
   readonly events: EventLogger
-  readonly hasLevel8: () => boolean
   isUpToDate(): Promise<boolean>
 }
 
@@ -41,13 +40,6 @@ interface JobResult extends Job {
   readonly status: 'completed' | 'failed'
   readonly value: Uint8Array
   readonly run: JobRun
-}
-
-/** The result of the dead job at `offset`. */
-interface StoredFailure extends Job {
-  readonly offset: number
-  readonly topic: string
-  readonly etag: string
 }
 
 /** Maximum number of concurrent requests to the results topic for one batch of jobs. */
@@ -132,38 +124,34 @@ export class JobResultWriter {
     return true
   }
 
-  /** Reads the failures of jobs that are about to be redriven. It omits those that are currently unreadable. */
-  async readFailures(queue: QueueState, partition: number, offsets: readonly number[]): Promise<StoredFailure[]> {
-    const { keys, codec, hasLevel8 } = this.#context
+  /** Deletes the failures of redriven jobs that have not ended again. Resolves to false if that must be retried. */
+  async deleteFailures(queue: QueueState, positions: readonly RecordLocation[]): Promise<boolean> {
+    const { keys, codec } = this.#context
     const topic = queue.record?.settings.results ?? null
-    // Below level 8, a new failure has no time and does not replace the old one, so it could be deleted in its place.
-    if (topic === null || !hasLevel8()) return []
-    const jobs = await this.#readJobs(
-      queue,
-      offsets.map((offset) => ({ partition, offset })),
-    )
-    const reads = (jobs ?? []).map(async (job, index): Promise<StoredFailure[]> => {
-      if (job === null) return []
+    if (topic === null) return true
+    const jobs = await this.#readJobs(queue, positions)
+    if (jobs === null) return false
+    const failures: (Job & { readonly etag: string })[] = []
+    const readRefusal = await this.#forEach(queue, [...jobs.entries()], async ([index, job]) => {
+      if (job === null) return null
       const read = await keys.read({ topic, key: job.key })
-      if (read.kind !== 'found') return []
+      if (read.kind !== 'found') return read.kind === 'absent' || read.kind === 'unknown-topic' ? null : read
       const stored = decodeJobResult(read.batch, codec)
-      return stored?.isFailure
-        ? [{ key: job.key, tags: stored.tags, offset: offsets[index], topic, etag: read.etag }]
-        : []
+      const record = queue.partitions.get(positions[index].partition)?.at(positions[index].offset)
+      if (stored?.isFailure === true && record !== undefined && record.state !== 'dead')
+        failures.push({ key: job.key, tags: stored.tags, etag: read.etag })
+      return null
     })
-    return (await Promise.all(reads)).flat()
-  }
-
-  /**
-   * Deletes the failures of jobs whose redrive is committed, so that callers wait for the new outcome. A failure that
-   * cannot be deleted stays until that outcome replaces it.
-   */
-  async deleteFailures(failures: readonly StoredFailure[]): Promise<void> {
-    const deletions = failures.map(({ topic, key, tags, etag }) => {
+    if (readRefusal !== null) return false
+    // The redrive may be uncommitted, or another coordinator may have stored a new failure.
+    if ((await this.#coordinator.submit({ kind: 'describe', ...queue.name })).kind !== 'described') return false
+    const refusal = await this.#forEach(queue, failures, async ({ key, tags, etag }) => {
       const record = Object.assign(new RecordFieldSpans(), { attributes: RecordAttribute.tombstone, tags })
-      return this.#context.keys.put({ topic, key, record, condition: ifUnchanged(etag), isCopy: true })
+      const put = await keys.put({ topic, key, record, condition: ifUnchanged(etag), isCopy: true })
+      return put.kind === 'written' || put.kind === 'precondition-failed' ? null : put
     })
-    await Promise.all(deletions)
+    if (refusal === null && failures.length > 0) this.#context.results.reportSuccess(queue)
+    return refusal === null
   }
 
   /**

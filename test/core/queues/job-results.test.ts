@@ -32,6 +32,7 @@ function add(rig: QueueRig, ...jobs: RecordFieldSpans[]): void {
   expect(rig.run(session.finish()).refusal).toBeNull()
 }
 
+const totalsOf = ({ broker }: QueueRig) => [...broker.queues.localQueues()][0].totals
 const resultsOf = (rig: QueueRig): unknown[] => rig.records('out')[0].map(({ key, value }) => [key, JSON.parse(value)])
 const completed = (id: string, value: unknown): unknown => [`jobs:q:${id}`, { status: 'completed', value }]
 const failed = (id: string, reason: string, attempts = 1): unknown => [
@@ -78,6 +79,61 @@ test('a redrive deletes the failures of the jobs that it returns, which then get
   rig.settle(rig.receive(1), REJECT)
   rig.pass(1_000)
   expect(ids.map((id) => find(rig, id))).toEqual([['finished', 1, { status: 'completed', value: 1 }], dead, dead])
+})
+
+/** Redrives all dead jobs while the results topic rejects deletions. Returns a function that ends this outage. */
+function redriveDuringOutage(rig: QueueRig, count: number): () => void {
+  const { keys, queues } = rig.broker
+  const put = keys.put.bind(keys)
+  keys.put = async (write) => (write.record.valueEnd > 0 ? put(write) : { kind: 'loading' })
+  expect(rig.run(queues.settleDead(JOBS_QUEUE, 'redrive', Infinity))).toMatchObject({ count })
+  return () => void (keys.put = put)
+}
+
+test.each(['crash', 'outage'])('a redrive deletes a failure after the %s that prevented it', (fault) => {
+  const rig = start()
+  add(rig, jobOf('a'), jobOf('b'))
+  const [a, b] = rig.receive()
+  rig.settle([a], REJECT)
+  const endOutage = redriveDuringOutage(rig, 1)
+  rig.settle([b])
+  if (fault === 'crash') rig.crash()
+  else endOutage()
+  rig.pass(1_000)
+  expect(find(rig, 'a')).toEqual(['waiting', 0, null])
+  expect(totalsOf(rig)?.staleFailures).toBeUndefined()
+})
+
+test('a large redrive waits while its failures cannot be deleted, and then continues', () => {
+  const rig = start({ deadLetter: null })
+  add(rig, ...Array.from({ length: 1_001 }, (_, i) => jobOf(String(i))))
+  for (const count of [1_000, 1]) rig.settle(rig.receive(count), REJECT)
+  rig.pass(2_000)
+  rig.submit({ kind: 'alter-topic', name: 'out', config: { keyIndex: 'off' } })
+  rig.run(rig.broker.queues.settleDead(JOBS_QUEUE, 'redrive', Infinity))
+  expect(totalsOf(rig)?.operations).toMatchObject([{ count: 1_000, waitingFor: 'results' }])
+  rig.submit({ kind: 'alter-topic', name: 'out', config: INDEXED })
+  rig.pass(5_000)
+  for (const id of ['0', '1000']) expect(find(rig, id)).toEqual(['waiting', 0, null])
+})
+
+test.each([true, false])('a slow redrive keeps the failure of a job that has died again (keepDead: %p)', (keepDead) => {
+  const rig = start()
+  add(rig, jobOf('a'))
+  rig.settle(rig.receive(), REJECT)
+  rig.pass(1_000)
+  const { keys, queues } = rig.put({ keepDead }).broker
+  const read = keys.read.bind(keys)
+  const gate = Promise.withResolvers<void>()
+  keys.read = (request) => gate.promise.then(() => read(request))
+  void queues.settleDead(JOBS_QUEUE, 'redrive', Infinity)
+  rig.pass(100)
+  keys.read = read
+  rig.settle(rig.receive(), { ...REJECT, reason: 'again' })
+  rig.pass(1_000)
+  gate.resolve()
+  rig.pass(1_000)
+  expect(find(rig, 'a')[2]).toMatchObject({ reason: 'again' })
 })
 
 test('a later outcome under the same id replaces a failure, but nothing replaces or deletes a success', () => {

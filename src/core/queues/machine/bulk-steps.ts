@@ -11,6 +11,8 @@ import { readyState, type UnacknowledgedRecord } from './unacknowledged-record.t
 
 /** Maximum number of stored operations per queue. A further one ends with its coordinator. */
 const STORED_OPERATIONS_MAX = 4
+/** A redrive waits while this many failures have yet to be deleted. */
+const STALE_FAILURES_MAX = 1_000
 
 export function stateSelectedBy(action: BulkOperation['action']): 'waiting' | 'dead' {
   return action === 'retry' ? 'waiting' : 'dead'
@@ -29,13 +31,18 @@ export function decideBulkStep(
   let { count } = step.operation
   let { end: from, waitingFor } = step
   const evicted = action === 'retry' ? undefined : queue.partitions.get(partition)?.evicted
+  const totalsBefore = queue.totals ?? ZERO_QUEUE_TOTALS
+  const { operations: before = [], staleFailures = [] } = totalsBefore
+  const deletesFailures = action === 'redrive' && hasLevel8 && queue.record!.settings.results !== null
+  const waitsForResults =
+    deletesFailures && staleFailures.reduce((sum, { offsets }) => sum + offsets.length, 0) >= STALE_FAILURES_MAX
   for (const offset of step.offsets) {
     const isEvicted = evicted?.has(offset) === true
     const isRestored = isEvicted && action === 'redrive' && !step.gone.has(offset)
     const isUnread = isRestored && step.keyHashes?.has(offset) !== true
-    if (draft.isFull || count === limit || isUnread) {
+    if (draft.isFull || count === limit || isUnread || waitsForResults) {
       from = offset
-      waitingFor = isUnread ? 'topic' : undefined
+      waitingFor = isUnread ? 'topic' : waitsForResults ? 'results' : undefined
       break
     }
     if (isEvicted) {
@@ -59,16 +66,25 @@ export function decideBulkStep(
   if (from < until) ranges.unshift({ partition, from, until })
   const operation = { ...step.operation, count, ranges, waitingFor: count < limit ? waitingFor : undefined }
   const records = draft.records()
-  const { operations: before = [], ...totals } = queue.totals ?? ZERO_QUEUE_TOTALS
+  let totals = totalsBefore
+  if (deletesFailures && changed.length > 0)
+    totals = { ...totals, staleFailures: [...staleFailures, { partition, offsets: changed }] }
   const isRunning = ranges.length > 0 && count < limit
   const wasStored = before.some((other) => other.id === id)
   // An operation that has ended stays until the next one starts, so that its caller can look up the result.
   const others = before.filter((other) => other.id !== id && (wasStored || other.ranges.length > 0))
   if (step.isStored && hasLevel8 && (wasStored || (isRunning && others.length < STORED_OPERATIONS_MAX))) {
     const operations = [...others, isRunning ? operation : { ...operation, ranges: [] }]
-    records.push({ kind: 'totals', ...queue.name, totals: { ...totals, operations } })
+    totals = { ...totals, operations }
   }
-  return { records, reply: { kind: 'bulk-stepped', operation, changed, uncopied } }
+  if (totals !== totalsBefore) records.push({ kind: 'totals', ...queue.name, totals })
+  return { records, reply: { kind: 'bulk-stepped', operation, uncopied } }
+}
+
+export function decideFailuresDeleted(queue: QueueState, count: number): QueueDecision<'failures-deleted'> {
+  const left = queue.totals?.staleFailures?.slice(count) ?? []
+  const totals = { ...(queue.totals ?? ZERO_QUEUE_TOTALS), staleFailures: left.length > 0 ? left : undefined }
+  return { records: [{ kind: 'totals', ...queue.name, totals }], reply: { kind: 'failures-forgotten' } }
 }
 
 function restoredState({ record }: QueueState, keyHash: number | null): UnacknowledgedRecord {

@@ -236,6 +236,8 @@ export type QueueCommand =
   | TruncateCommand
   | SettleReceiptsCommand
   | BulkStepCommand
+  /** Removes the first `count` entries of `staleFailures`. */
+  | (QueueId & { readonly kind: 'failures-deleted'; readonly count: number })
   | (QueueId & { readonly kind: 'delete-queue' | 'describe' | 'continue-purge' | 'end-pause' })
   /** Expires the leases and backoffs that belong to this timer. */
   | (QueueId & { readonly kind: 'time-up'; readonly timer: string })
@@ -357,7 +359,6 @@ export type QueueReply =
       readonly kind: 'bulk-stepped'
       readonly operation: BulkOperation
       readonly uncopied: readonly number[]
-      readonly changed: readonly number[]
     }
   | { readonly kind: 'deleted' }
   /** Only part of the queue's state was deleted, so the command must be submitted again. */
@@ -370,6 +371,7 @@ export type QueueReply =
   | { readonly kind: 'refreshed'; readonly isMore: boolean }
   | { readonly kind: 'time-taken'; readonly failed?: FailedDeliveries }
   | { readonly kind: 'grouped' }
+  | { readonly kind: 'failures-forgotten' }
   | { readonly kind: 'copies-kept' }
 
 /** The kinds of reply that each command can get, apart from errors. */
@@ -386,6 +388,7 @@ interface ReplyKindByCommand {
   'group-dead': 'grouped'
   'dead-copied': 'copies-kept'
   'bulk-step': 'bulk-stepped'
+  'failures-deleted': 'failures-forgotten'
   truncate: 'moved'
   purge: 'purged' | 'moved'
   'continue-purge': 'purged'

@@ -25,7 +25,7 @@ import {
   decideSettleReceipts,
   decideQueueTimerExpiry,
 } from './settling.ts'
-import { decideBulkStep } from './bulk-steps.ts'
+import { decideBulkStep, decideFailuresDeleted } from './bulk-steps.ts'
 import { decideResumeKeys } from './deferring.ts'
 import { decideLeaseRecords } from './leasing.ts'
 import { countRemovedRecords, missingPositionRecords } from './removed-partitions.ts'
@@ -205,6 +205,8 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         return decideDeadLetterCopied(queue, command, context)
       case 'bulk-step':
         return decideBulkStep(queue, command, context)
+      case 'failures-deleted':
+        return decideFailuresDeleted(queue, command.count)
       case 'truncate': {
         const known = queue.partitions.get(command.partition)
         if (known?.nextOffset !== command.from) return { records: [], reply: { kind: 'moved' } }
@@ -233,6 +235,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       lostAt: lost > 0 ? now : before.lostAt,
       lostBy,
       operations: before.operations,
+      staleFailures: before.staleFailures,
     }
     return { ...decision, records: [...decision.records, { kind: 'totals', ...queue.name, totals }] }
   }

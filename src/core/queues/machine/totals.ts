@@ -12,8 +12,8 @@ const BULK_OPERATION_SCHEMA = {
   limit: optional(isCount),
   /** Number of records that the operation has changed so far. */
   count: isCount,
-  /** What the operation needs before its next step: free memory, copies in the dead-letter topic, or a readable topic. */
-  waitingFor: optional(oneOf('memory', 'copies', 'topic')),
+  /** What the operation needs before its next step: free memory, copies in the dead-letter topic, or an available topic. */
+  waitingFor: optional(oneOf('memory', 'copies', 'topic', 'results')),
   /** The offsets that remain to be searched. The operation has ended if there are none. */
   ranges: listOf(strictObject({ partition: isCount, from: isCount, until: isCount })),
 }
@@ -34,6 +34,8 @@ export const QUEUE_TOTALS_SCHEMA = {
   lostBy: optional(oneOf('recovery')),
   /** The latest bulk operations that took more than one step. Requires feature level 8. */
   operations: optional(listOf(strictObject(BULK_OPERATION_SCHEMA))),
+  /** The redriven jobs whose failures have yet to be deleted from the results topic. Requires feature level 8. */
+  staleFailures: optional(listOf(strictObject({ partition: isCount, offsets: listOf(isCount) }))),
 }
 
 /** The running totals of a queue. */

@@ -293,6 +293,7 @@ const OPERATION_WAITS = {
   memory: 'memory, which workers free by finishing jobs (the limit is --queue-state-bytes-max)',
   copies: 'dead jobs to be copied to the dead-letter topic',
   topic: 'a partition of the topic to become readable',
+  results: 'the failures of redriven jobs to be deleted from the results topic',
 }
 
 const BulkOperationSchema = z
