@@ -1,7 +1,7 @@
-// Finds a job by its id. Ids have no index, but the result of a job names its position. Any other job is searched for
-// backward from the end of each partition, for a limited time.
+// Finds the newest job with an id. Ids have no index, but the result of a job names its position. Any other job is
+// searched for backward from the end of each partition, for a limited time.
 
-import { formatJobId, jobResultKey, limits } from '../base/index.ts'
+import { formatJobId, type JobPosition, jobResultKey, limits } from '../base/index.ts'
 import type { FetchSessionDependencies } from '../fetch/index.ts'
 import { fetchOffsetBounds } from '../groups/index.ts'
 import type { KeyService } from '../keys/index.ts'
@@ -10,6 +10,7 @@ import { readRecordsFrom } from '../redelivery/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 import { identifyJob } from './job-identity.ts'
 import { decodeJobResult, type StoredJobResult } from './job-result-record.ts'
+import type { QueuePartitionPosition } from './machine/commands.ts'
 import type { QueueSettings } from './machine/settings.ts'
 import type { JobFindRequest, QueueServiceRefusal, RecordLocation } from './requests.ts'
 import { describeResultsRefusal } from './results-monitor.ts'
@@ -28,7 +29,7 @@ interface JobFinderContext {
   readonly keys: Pick<KeyService, 'read'>
 }
 
-interface JobRecord extends RecordLocation {
+interface JobRecord extends JobPosition {
   /** The batch may include other records. */
   readonly batch: Uint8Array
   readonly keyHash: number | null
@@ -50,6 +51,8 @@ export class JobFinder {
   readonly #request: JobFindRequest
   #deadlineMs = Infinity
   #readCount = 0
+  /** The append time of the oldest batch in the latest search. */
+  #searchedSince = Infinity
 
   constructor(context: JobFinderContext, route: TopicRoutingTable, settings: QueueSettings, request: JobFindRequest) {
     this.#context = context
@@ -69,26 +72,33 @@ export class JobFinder {
     return { kind: 'results-unavailable', queue, why: describeResultsRefusal(read.kind) }
   }
 
-  /** Returns the record of the job. `hint` is the position that its result names. */
-  async findRecord(hint: RecordLocation | null): Promise<JobRecord | null> {
+  /** Returns the newest record with the id. `hint` is the position that its result names. */
+  async findRecord(hint: RecordLocation | null, places: readonly QueuePartitionPosition[]): Promise<JobRecord | null> {
     let ranges = await this.#fetchRanges()
     this.#deadlineMs = this.#context.fetchPath.monotonicMs() + DURATION_MS_MAX
     const named = POSITION_ID.exec(this.#request.id)
     const likely = hint ?? (named && { partition: Number(named[1]), offset: Number(named[2]) })
-    if (likely && ranges.some(({ partition, until }) => partition === likely.partition && likely.offset < until)) {
-      const found = await this.#search({ partition: likely.partition, from: likely.offset, until: likely.offset + 1 })
-      if (found !== null) return found
+    let newest: JobRecord | null = null
+    if (likely && ranges.some(({ partition, until }) => partition === likely.partition && likely.offset < until))
+      newest = await this.#search({ partition: likely.partition, from: likely.offset, until: likely.offset + 1 })
+    if (newest !== null) {
+      if (formatJobId(newest) === this.#request.id) return newest
+      // The id may have been sent again. The result already accounts for the jobs that have finished.
+      const starts = new Map(places.map((place) => [place.partition, place.firstHeld ?? place.nextOffset]))
+      ranges = ranges.map((range) => ({ ...range, from: Math.max(range.from, starts.get(range.partition) ?? 0) }))
     }
     for (let size = TURN_OFFSETS_MIN; ranges.length > 0; size = Math.min(2 * size, TURN_OFFSETS_MAX)) {
       for (const range of ranges) {
         const from = Math.max(range.from, range.until - size)
         const found = await this.#search({ ...range, from })
-        if (found !== null || (!this.isComplete && this.#isAtLimit)) return found
-        range.until = from
+        if (found !== null && (newest === null || found.appendedAt >= newest.appendedAt)) newest = found
+        if (!this.isComplete && this.#isAtLimit) return newest
+        const isRestOlder = found !== null || (newest !== null && this.#searchedSince < newest.appendedAt)
+        range.until = isRestOlder ? range.from : from
       }
       ranges = ranges.filter(({ from, until }) => from < until)
     }
-    return null
+    return newest
   }
 
   get #isAtLimit(): boolean {
@@ -114,6 +124,7 @@ export class JobFinder {
     const wanted = { bytesMax: limits.FETCH_BYTES_DEFAULT, tags, offsets: null, isKeyed: true, takesExpired: true }
     const reader = new RecordReader()
     let found: JobRecord | null = null
+    this.#searchedSince = Infinity
     for (let next = from; next < until;) {
       const bounds = { ...wanted, recordsMax: Math.min(RECORDS_PER_READ, until - next) }
       const slice = this.#isAtLimit
@@ -126,12 +137,14 @@ export class JobFinder {
       }
       for (const batch of slice.batches) {
         if (!reader.open(batch, 0, codec)) continue
+        const appendedAt = appendedAtOf(batch, 0)
+        this.#searchedSince = Math.min(this.#searchedSince, appendedAt)
         for (let record = reader.next(); record !== null; record = reader.next()) {
-          const job = identifyJob(codec, this.#route.topic.id, partition, record, appendedAtOf(batch, 0))
+          const job = identifyJob(codec, this.#route.topic.id, partition, record, appendedAt)
           if (formatJobId(job) !== this.#request.id) continue
           const { offset } = record
           const keyHash = slice.keyHashes[slice.offsets.indexOf(offset)]
-          found = { partition, offset, batch, keyHash, isExpired: slice.expired.includes(offset) }
+          found = { partition, offset, appendedAt, batch, keyHash, isExpired: slice.expired.includes(offset) }
         }
       }
       next = slice.nextOffset

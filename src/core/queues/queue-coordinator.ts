@@ -346,7 +346,7 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
     const finder = new JobFinder(this.#context, route, settings, request)
     const earlier = await finder.readResult()
     if (earlier !== null && 'kind' in earlier) return earlier
-    const record = await finder.findRecord(earlier?.run ?? null)
+    const record = await finder.findRecord(earlier?.run ?? null, view.places)
     const statusOf = await this.#jobStatusLookup(view)
     const queue = this.queue(view)
     if (queue === null) return { kind: 'coordinator-loading' }
@@ -356,7 +356,7 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
     const stored = earlier?.isFailure === false ? earlier : await finder.readResult()
     if (stored !== null && 'kind' in stored) return stored
     const isDropped = state === 'waiting' && record?.isExpired === true && !settings.deadLetterExpired
-    const attempts = tracked?.attempts ?? stored?.run?.attempts ?? 0
+    const attempts = tracked?.attempts ?? (state === 'waiting' ? 0 : (stored?.run?.attempts ?? 0))
     return {
       job: record && { ...record, ...statusOf(request.id, tracked), attempts, state: isDropped ? 'finished' : state },
       position: record ?? stored?.run ?? null,

@@ -160,6 +160,28 @@ test('finds a job in every state by its id, at any distance from the end of the 
   expect(statesOf(249, 250, 749, 750, 999)).toEqual(new Array(5).fill('waiting'))
 })
 
+test.each([
+  ['out', 0, 0],
+  ['out', 1, 0],
+  [null, 0, 1],
+  [null, 1, 0],
+])(
+  'finds the newest job of an id that was sent again (results: %p, partitions %d and %d)',
+  (results, ...partitions) => {
+    const rig = new QueueRig().start().create('jobs', 2).create('out', 1, INDEXED).put({ results })
+    for (const [i, settlement] of [REJECT, undefined, undefined].entries()) {
+      const partition = partitions[i % 2]
+      const [session, job] = [rig.open('jobs', { partition }), jobOf('2026-12-28')]
+      session.add(job, job.value, 0, job.valueEnd)
+      rig.run(session.finish())
+      rig.produce('jobs', Array<string>(300).fill('other'), { partition })
+      expect(find(rig, '2026-12-28').slice(0, 2)).toEqual(['waiting', 0])
+      rig.settle(rig.receive(1_000).slice(0, 1), settlement)
+      rig.pass(1_000)
+    }
+  },
+)
+
 test('lists dead jobs by the time of their failure across pages, also after a restart', () => {
   const rig = start({ results: null, deadLetter: null })
   add(rig, ...Array.from({ length: 600 }, (_, i) => jobOf(String(i))))
