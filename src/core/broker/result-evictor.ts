@@ -14,7 +14,7 @@ import type {
 } from '../coordinator/index.ts'
 import { type KeyIndex, type KeyIndexBudget, readRecordBatches } from '../partition/index.ts'
 import { type Clock, type Codec, DiskError, type EventLogger } from '../ports/index.ts'
-import type { QueueService } from '../queues/index.ts'
+import { hasJobPosition, type QueueService } from '../queues/index.ts'
 import {
   appendedAtOf,
   holdsJobResults,
@@ -181,6 +181,8 @@ export class ResultEvictor implements CoordinatorServiceLifecycle {
     const { clock, codec, events } = this.#options
     const { live, topic, partition } = local
     const { generation } = index
+    const { featureLevel, levelRaisedAt } = this.#options.image()
+    const markedSince = featureLevel < V0_4_FEATURE_LEVEL ? Infinity : levelRaisedAt
     const mayEvict = (): boolean =>
       !this.#task.isClosed &&
       !local.isClosed &&
@@ -204,7 +206,7 @@ export class ResultEvictor implements CoordinatorServiceLifecycle {
       let indexed = 0
       for (let record = reader.next(); record !== null; record = reader.next()) {
         if (record.offset < end) continue
-        if (!isMarked && !isUnmarkedResultOrTombstone(record, prefixes)) {
+        if (!isMarked && !isUnmarkedResultOrTombstone(record, prefixes, appendedAtOf(bytes, at) < markedSince)) {
           blockedAt = record.offset
           return false
         }
@@ -244,12 +246,18 @@ function findFairCap(counts: readonly number[], total: number): number {
  * Below feature level 8, a queue stores each result without a mark, in a batch of its own and under one of `prefixes`.
  * Deleting a tombstone changes no key, because all earlier records are deleted with it.
  */
-function isUnmarkedResultOrTombstone(record: RecordFieldSpans, prefixes: ReadonlySet<string> | undefined): boolean {
+function isUnmarkedResultOrTombstone(
+  record: RecordFieldSpans,
+  prefixes: ReadonlySet<string> | undefined,
+  predatesMarks: boolean,
+): boolean {
   const { attributes, key, keyStart, keyEnd, value, valueStart, valueEnd } = record
   const prefix = keyStart < 0 ? undefined : RESULT_KEY.exec(decoder.decode(key.subarray(keyStart, keyEnd)))?.[0]
   if (prefix === undefined) return false
   if ((attributes & RecordAttribute.tombstone) !== 0) return true
   if (prefixes?.has(prefix) !== true) return false
+  // A broker omits the mark until it learns of the new feature level.
+  if (!predatesMarks && !hasJobPosition(record)) return false
   const bytes = value.subarray(valueStart, valueEnd)
   const head = decoder.decode(bytes.subarray(0, VALUE_END_BYTES))
   return RESULT_VALUE.test(head + decoder.decode(bytes.subarray(-VALUE_END_BYTES)))

@@ -41,6 +41,7 @@ import {
   unknownRecordFields,
   type BrokerConditionRecord,
   type FenceReason,
+  V0_4_FEATURE_LEVEL,
 } from './records.ts'
 import { ReplicaIndex } from './replica-index.ts'
 import type { TopicConfigPatch } from './topic-config.ts'
@@ -79,6 +80,7 @@ export class ClusterState {
   #brokers: ReadonlyMap<number, BrokerImage> = new Map()
   #nextEpoch = 1
   #featureLevel = 0
+  #levelRaisedAt = 0
   #access: AccessImage = OPEN_ACCESS_IMAGE
   #webhooks = WebhookImage.empty
   #image: ClusterImage | null = null
@@ -108,6 +110,7 @@ export class ClusterState {
       brokers: this.#brokers,
       nextEpoch: this.#nextEpoch,
       featureLevel: this.#featureLevel,
+      levelRaisedAt: this.#levelRaisedAt,
       access: this.#access,
       webhooks: this.#webhooks,
     })
@@ -303,9 +306,10 @@ export class ClusterState {
    * Raises the feature level. At level 2 and above, an ISR contains only live brokers. Reaching that level therefore
    * removes fenced brokers from every ISR.
    */
-  raiseLevel(level: number): void {
+  raiseLevel(level: number, raisedAt: number): void {
     this.#invalidateImage()
     const isFirst = this.#featureLevel < REPLICATION_FEATURE_LEVEL && level >= REPLICATION_FEATURE_LEVEL
+    if (level >= V0_4_FEATURE_LEVEL) this.#levelRaisedAt = raisedAt
     this.#featureLevel = Math.max(this.#featureLevel, level)
     if (!isFirst) return
     const epoch = this.#nextEpoch

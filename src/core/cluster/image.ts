@@ -188,6 +188,7 @@ export interface ClusterImageFields {
   brokers: ReadonlyMap<number, BrokerImage>
   nextEpoch: number
   featureLevel: number
+  levelRaisedAt: number
   access: AccessImage
   webhooks: WebhookImage
 }
@@ -228,6 +229,11 @@ export class ClusterImage {
   /** The current feature level. Formats that require a higher level are never written or sent. */
   get featureLevel(): number {
     return this.#parts.featureLevel
+  }
+
+  /** The time at which the current feature level was reached. It is 0 below level 8. */
+  get levelRaisedAt(): number {
+    return this.#parts.levelRaisedAt
   }
 
   /** The access control state. Images share this object until it changes. */
@@ -349,6 +355,7 @@ export const EMPTY_CLUSTER_IMAGE = new ClusterImage({
   brokers: new Map(),
   nextEpoch: 1,
   featureLevel: 0,
+  levelRaisedAt: 0,
   access: OPEN_ACCESS_IMAGE,
   webhooks: WebhookImage.empty,
 })

@@ -14,7 +14,7 @@ export function* clusterSnapshotRecords(image: ClusterImage): Iterable<ClusterRe
   const { featureLevel } = image
   // Write the feature level first. An older version then rejects the snapshot with an error about the level, instead of
   // an error about an unknown record.
-  if (featureLevel > 0) yield { kind: 'feature-level-raised', level: featureLevel, raisedAt: 0 }
+  if (featureLevel > 0) yield { kind: 'feature-level-raised', level: featureLevel, raisedAt: image.levelRaisedAt }
   yield* accessSnapshotRecords(image.access)
   for (const nextProducerId of image.producerIdEnds.values()) yield { kind: 'producer-ids-allocated', nextProducerId }
   yield { kind: 'epochs-drawn', nextEpoch: image.nextEpoch }

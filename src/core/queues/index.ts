@@ -16,6 +16,7 @@ export type {
   DeliveryReceipt,
   QueueSettlement,
 } from './machine/commands.ts'
+export { hasJobPosition } from './job-result-record.ts'
 export { CONNECTION_LOST_REASON } from './machine/failure-reasons.ts'
 export { buildLeaseId } from './machine/lease-name.ts'
 export {

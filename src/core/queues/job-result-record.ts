@@ -38,6 +38,11 @@ export function encodeJobResult(value: Uint8Array, tags: readonly string[], run:
   return record
 }
 
+/** Whether a record names its job, as every result does from version 0.4.0. */
+export function hasJobPosition(record: RecordFieldSpans): boolean {
+  return readRecordHeader(record, POSITION_HEADER) !== null
+}
+
 /** Decodes the batch that a read of a key has returned. Returns null if it is corrupt. */
 export function decodeJobResult(batch: Uint8Array, codec: Codec): StoredJobResult | null {
   const reader = new RecordReader()

@@ -75,9 +75,11 @@ test.each([
   ['{"status":"failed","card":"visa","attempts":2}', 96],
   ['{"status":"failed","reason":"declined","attempts":1000}', 85],
   ['{"status":"failed","reason":null,"attempts":1}', 85],
-])('deletes the unmarked %s under a key of the queue only if it has the fields of a result', (value, records) => {
+])('deletes the unmarked %s from before the upgrade only if it has the fields of a result', (value, records) => {
   const rig = start(PER_PARTITION)
   rig.produce('out', [{ key: 'jobs:q:42', value }])
+  rig.pass(10)
+  Object.defineProperty(rig.broker.image, 'levelRaisedAt', { value: rig.broker.nowMs() })
   runJobs(rig, 95, 0)
   rig.pass(65_000)
   expect(statsOf(rig, 'out').records).toBe(records)
@@ -85,6 +87,7 @@ test.each([
 
 test.each([
   ['the value of a result', [{ ...lookalikes(1)[0], key: 'order:42:payment' }]],
+  ['the key and the value of a result', lookalikes(1)],
   ['the keys and values of results', lookalikes(2)],
 ])('keeps a batch with %s, and reports it until it is trimmed', (_, records) => {
   const rig = start(PER_PARTITION)
@@ -118,4 +121,12 @@ test('deletes the results of a queue that no longer uses the topic', () => {
   rig.run(rig.broker.queues.put({ ...other, from: { kind: 'latest' } }))
   rig.pass(65_000)
   expect(statsOf(rig, 'out').records).toBe(85)
+})
+
+test('the time from which results have a mark survives a snapshot of the metadata', () => {
+  const rig = new QueueRig({ metadataSnapshotBytes: 1 }).start().create('jobs').create('out')
+  const { levelRaisedAt } = rig.broker.image
+  expect(rig.broker.nowMs() - levelRaisedAt).toBeWithin(0, 10_000)
+  rig.pass(10_000)
+  expect(rig.restart().broker.image.levelRaisedAt).toBe(levelRaisedAt)
 })

@@ -1,7 +1,8 @@
 // Tests that the leaders of a results topic make room even if another broker coordinates the queue.
 
 import { expect, test } from 'bun:test'
-import { addRecordsToSession, buildProduceRequest } from '../../support/broker-rig.ts'
+import { encodeJobResult } from '../../../src/core/queues/job-result-record.ts'
+import { buildProduceRequest } from '../../support/broker-rig.ts'
 import { ClusterSimulation } from './cluster.ts'
 import { generateClusterSwarmConfig } from './swarm.ts'
 
@@ -31,7 +32,10 @@ test('every leader deletes its oldest results, and the followers free their keys
   }
   for (let i = 0; i < 140; i++) {
     const session = cluster.finish(Promise.resolve(first.openProduce(buildProduceRequest('out'))))
-    addRecordsToSession(session, [{ key: `jobs:q:${i}`, value: '{"status":"completed","value":null}' }])
+    const key = Buffer.from(`jobs:q:${i}`)
+    const value = Buffer.from('{"status":"completed","value":null}')
+    const result = encodeJobResult(value, [], { partition: 0, offset: i, attempts: 1 })
+    session.add(Object.assign(result, { key, keyStart: 0, keyEnd: key.length }), value, 0, value.length)
     expect(cluster.finish(session.finish()).refusal).toBeNull()
     cluster.pass(1_000)
   }
