@@ -288,8 +288,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'A queue has reached its limit of unacknowledged records in a partition. Records count toward the limit if they are in flight, retrying, or dead (failed permanently). The queue delivers no new records from that partition until workers acknowledge some of the outstanding records.'
-          action: 'Run `naru queue jobs {{ $labels.topic }} {{ $labels.queue }} --state in-flight` to list the in-flight records and their lease expiry. Check that workers acknowledge the records they finish, and restart workers that hang. Unacknowledged records are redelivered when their leases expire.'
+          summary: 'A queue has too many jobs in flight in a partition, or its unfinished jobs have used up its share of the memory for jobs. It delivers no new jobs from that partition until some of them finish.'
+          action: 'Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to count the jobs in each state. If most are in flight, check that workers acknowledge the jobs they finish, and restart workers that hang. If most are retrying, fix the cause and run `naru queue retry {{ $labels.topic }} {{ $labels.queue }}`. If most are dead, check that the dead-letter topic accepts writes.'
           runbook: /docs/runbooks/queue-full
       - alert: NaruQueueRecordsLost
         expr: 'sum by (cluster_id, topic, queue) (increase(naru_queue_lost_total[1h]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'

@@ -336,14 +336,15 @@ export const HEALTH_FINDING_CATALOGUE = {
     severity: 'warning',
     scope: 'queue',
     means:
-      'A queue has reached its limit of unacknowledged records in a partition. Records count toward the limit ' +
-      'if they are in flight, retrying, or dead (failed permanently). The queue delivers no new ' +
-      'records from that partition until workers acknowledge some of the outstanding records.',
+      'A queue has too many jobs in flight in a partition, or its unfinished jobs have used up its share of the ' +
+      'memory for jobs. It delivers no new jobs from that partition until some of them finish.',
     doNext:
-      'Run `naru queue jobs TOPIC QUEUE --state in-flight` to list the in-flight records and their lease expiry. ' +
-      'Check that workers acknowledge the records they finish, and restart workers that hang. Unacknowledged ' +
-      'records are redelivered when their leases expire.',
-    prevent: 'Acknowledge each record as soon as it is processed, and give the queue a dead-letter topic.',
+      'Run `naru queue describe TOPIC QUEUE` to count the jobs in each state. If most are in flight, check that ' +
+      'workers acknowledge the jobs they finish, and restart workers that hang. If most are retrying, fix the cause ' +
+      'and run `naru queue retry TOPIC QUEUE`. If most are dead, check that the dead-letter topic accepts writes.',
+    prevent:
+      'Acknowledge each job as soon as it is processed. To leave room for more retries, raise ' +
+      '`--queue-state-bytes-max`.',
   },
   'queue-unattended': {
     severity: 'warning',
