@@ -152,6 +152,7 @@ test.each<[string, (broker: QueueRig['broker']) => Promise<unknown>]>([
     rig.run(remove(rig.broker))
     rig.pass(11_000)
     expect(rig.broker.queues.stateBytes).toBe(0)
+    expect(rig.values('jobs.q.dead')).toHaveLength(60)
     expect(describeQueue(rig.restart().put()).evictedCount).toBe(0)
   })
 })

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'bun:test'
 import { limits } from '../../../../src/core/base/index.ts'
+import { encodeEvictedPage } from '../../../../src/core/queues/machine/evicted-offsets.ts'
 import { TEST_QUEUE_NAME, QueueMachineRig, TEST_TOPIC_ID } from './queue-machine-rig.ts'
 
 const formatAttempts = (taken: { offset: number; attempt: number }[]): string =>
@@ -266,4 +267,21 @@ test('without keepDead, a queue removes a dead record once it is copied, and kee
   for (const [offset, wereCopied] of [true, false].entries())
     rig.ask({ kind: 'dead-copied', ...TEST_QUEUE_NAME, receipts: [{ partition, offset, lease }], wereCopied })
   expect(rig.machine.queue(TEST_QUEUE_NAME)!.partitions.get(0)!.offsetsIn('dead', 9)).toEqual([1, 2])
+})
+
+test('an SQS receipt from before a redrive does not delete the redriven record', () => {
+  const rig = new QueueMachineRig().put()
+  const receipts = rig.take(1)
+  rig.nack(receipts, { isDead: true })
+  rig.settleDead('redrive')
+  expect(rig.settle(receipts, { kind: 'ack', isAnyLease: true })).toEqual([0])
+})
+
+test('a redrive stops at an evicted record whose key could not be read', () => {
+  const rig = new QueueMachineRig().put({ order: 'key' })
+  rig.machine.apply({ kind: 'evicted', ...TEST_QUEUE_NAME, partition: 0, page: 0, bits: encodeEvictedPage([0, 1]) })
+  const operation = { id: 'id', action: 'redrive', count: 0, ranges: [{ partition: 0, from: 0, until: 2 }] } as const
+  const read = { offsets: [0, 1], end: 2, gone: new Set<number>(), keyHashes: new Map([[0, 7]]) }
+  const reply = rig.get({ kind: 'bulk-step', ...TEST_QUEUE_NAME, operation, isStored: true, ...read }, 'bulk-stepped')
+  expect(reply.operation).toMatchObject({ count: 1, waitingFor: 'topic', ranges: [{ from: 1 }] })
 })
