@@ -172,5 +172,5 @@ function recordKeyDigest(codec: Codec): bigint {
 function scopeOf({ author }: ProduceRequest): string {
   if (!author?.ticket) return '\0'
   const { keys, tags } = author.ticket
-  return `\0${JSON.stringify([author.writerName, keys && [...keys], tags && [...tags]])}`
+  return `\0${JSON.stringify([author.writerName, keys && [...keys].sort(), tags && [...tags].sort()])}`
 }

@@ -178,3 +178,14 @@ test('a record key matches an SQS deduplication id that version 0.3.0 stored as 
   const author = { writerName: 'ann', ticket: { keys: null, tags: null } }
   expect(cluster.finish(send({ author }, 'id'))).toBe('stored 1')
 })
+
+test('a renewed ticket keeps its record keys although it lists its keys in another order', () => {
+  const { cluster, leader } = startWithOnePartition()
+  const send = async (keys: string): Promise<string> => {
+    const author = { writerName: 'ann', ticket: { keys: new Set(keys), tags: null } }
+    const session = (await leader.openProduce(buildProduceRequest('t', { author }))) as ProduceSession
+    addRecordsToSession(session, [{ key: 'a', value: '1', idempotencyKey: 'id' }])
+    return finish(session)
+  }
+  expect(['ab', 'ba', 'ac'].map((keys) => cluster.finish(send(keys)))).toEqual(['stored 1', 'replayed 1', 'stored 1'])
+})
