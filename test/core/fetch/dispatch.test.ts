@@ -11,6 +11,7 @@ import {
 } from '../../../src/core/contracts/index.ts'
 import { DISPATCH_CACHE_BYTES_MAX } from '../../../src/core/base/limits.ts'
 import { type FetchService, FetchSession } from '../../../src/core/fetch/index.ts'
+import type { DispatchedReader } from '../../../src/core/fetch/dispatch/dispatched-reader.ts'
 import { LastMatchFinder } from '../../../src/core/fetch/last-matches.ts'
 import { Log } from '../../../src/core/log/index.ts'
 import {
@@ -330,4 +331,21 @@ test('a poll holds no credit for a partition whose leader did not respond', () =
   const reader = new Reader(rig.path, ALL, { isStanding: false })
   rig.pass(3_000)
   expect([reader.problems, rig.reads.usedBytes]).toEqual([['not-leader'], 0])
+})
+
+test('a dispatcher ends only if a recovery has lost a record that it has read', () => {
+  const rig = new DispatchRig(true)
+  const reader = new Reader(rig.path, byKey(1))
+  rig.pass(100)
+  rig.write([1, 2])
+  rig.pass(100)
+  const { dispatcher } = reader.session!.positions[0].reader as DispatchedReader
+  const topic = rig.topic('t')
+  const endsAfterLossAt = (offset: number): boolean => {
+    const partitions = [{ ...topic.partitions[0], losses: [{ epoch: 99, offset }] }]
+    spyOn(rig.path, 'route').mockReturnValueOnce({ topic: { ...topic, partitions } } as never)
+    dispatcher.checkTopic()
+    return dispatcher.hasEnded
+  }
+  expect([2, 1].map(endsAfterLossAt)).toEqual([false, true])
 })

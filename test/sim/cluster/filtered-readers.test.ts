@@ -111,6 +111,9 @@ test.each([1, 2])(
     expect(scanned).toHaveLength(54)
     for (const reader of readers)
       expect(reader.offsets).toEqual(scanned.filter(({ key }) => key === reader.key).map(({ offset }) => offset))
+    // The first leader did not write the last record, so a running dispatcher must not accept this cursor.
+    for (const reader of readers.filter(({ isNearest }) => !isNearest))
+      expect(() => reader.connect([{ ...reader.cursor[0], epoch: 0 }])).toThrow('diverged')
   },
   60_000,
 )
