@@ -14370,7 +14370,7 @@ export type FetchData = {
     };
     query?: {
         /**
-         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`, unless that is `state`.
          */
         cursor?: string;
         /**
@@ -14702,7 +14702,7 @@ export type FetchPartitionData = {
     };
     query?: {
         /**
-         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`, unless that is `state`.
          */
         cursor?: string;
         /**
@@ -15054,7 +15054,7 @@ export type FetchBatchesData = {
     };
     query?: {
         /**
-         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`, unless that is `state`.
          */
         cursor?: string;
         /**
@@ -15375,7 +15375,7 @@ export type FetchTopicsData = {
          */
         topics: string;
         /**
-         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`, unless that is `state`.
          */
         cursor?: string;
         /**
@@ -15616,7 +15616,7 @@ export type StreamData = {
     };
     query?: {
         /**
-         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`, unless that is `state`.
          */
         cursor?: string;
         /**
@@ -15720,7 +15720,7 @@ export type StreamTopicsData = {
          */
         topics: string;
         /**
-         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`, unless that is `state`.
          */
         cursor?: string;
         /**
@@ -15839,7 +15839,7 @@ export type SearchData = {
          */
         limit?: number;
         /**
-         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`, unless that is `state`.
          */
         cursor?: string;
         /**

@@ -369,7 +369,7 @@ export const ROTATED_SECRETS_MAX = 16
 
 /** Longest delay of a record. */
 export const SCHEDULE_MS_MAX = 31_536_000_000
-/** Maximum number of delayed records in one request. They are stored atomically, in one batch. */
+/** Maximum number of delayed records in one request. */
 export const SCHEDULED_PER_REQUEST_MAX = 5_000
 /** Maximum combined size of the delayed records in one request. */
 export const SCHEDULED_BYTES_PER_REQUEST_MAX = 1.5 * MIB

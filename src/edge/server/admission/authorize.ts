@@ -144,7 +144,8 @@ function plainTicketProblem(): Problem {
 function scopedTicketProblem(): Problem {
   return new Problem(
     'not-allowed',
-    'This ticket can be used only to fetch, stream or produce records on the …/records routes, or to open a WebSocket',
+    'This ticket can be used only to fetch, stream or produce records on the …/records routes, to read or ' +
+      'write a key, or to open a WebSocket',
   )
 }
 

@@ -40,7 +40,7 @@ export const BATCH_FETCH_QUERY = {
   cursor: textParameter(
     'Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by ' +
       'underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. ' +
-      'Cannot be combined with `from`.',
+      'Cannot be combined with `from`, unless that is `state`.',
     CursorTextSchema,
   ),
   from: textParameter(START_DESCRIPTION, StartPositionTextSchema.default('earliest')),
