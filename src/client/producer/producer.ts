@@ -110,7 +110,7 @@ export interface ProducerMetrics {
   /** Records that the broker acknowledged. */
   readonly recordsAcknowledged: number
   /** Acknowledged records that were not stored again, because their `idempotencyKey` was already stored. */
-  readonly recordsDeduplicated: number
+  readonly recordsDeduplicated?: number
   /** Records that failed after they were accepted. */
   readonly recordsFailed: number
   /** Bytes of acknowledged batches, after compression. Excludes transactions. */

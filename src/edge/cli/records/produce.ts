@@ -307,7 +307,7 @@ class ProduceRun {
     const reports = reportInputs(inputs, this.#options)
     const {
       recordsAcknowledged: count,
-      recordsDeduplicated: duplicates,
+      recordsDeduplicated: duplicates = 0,
       recordsFailed,
       requests,
       retries: repeats,
