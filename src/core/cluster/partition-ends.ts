@@ -8,6 +8,11 @@ export function partitionEndsOf({ finalOffsets = {} }: TopicImage): PartitionEnd
   return Object.entries(finalOffsets).map(([partition, finalOffset]) => ({ partition: Number(partition), finalOffset }))
 }
 
+/** Returns the time to store for a removal. It exceeds all earlier ones, because a queue remembers only the latest. */
+export function nextRemovalTime({ removalTimes = {} }: TopicImage, now: number): number {
+  return Object.values(removalTimes).reduce((ms, earlier) => Math.max(ms, earlier + 1), now)
+}
+
 export function partitionRemovedRecord(id: TopicId, partition: number, removedAt: number | null): ClusterRecord {
   return { kind: 'partition-removed', id, partition, ...(removedAt !== null && { removedAt }) }
 }

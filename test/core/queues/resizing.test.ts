@@ -1,6 +1,6 @@
 // Tests queues on a topic that is resized or loses a partition.
 
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
 import type { QueueSettings } from '../../../src/core/queues/index.ts'
 import { withInjectedBug } from '../../sim/injected-bugs.ts'
@@ -77,4 +77,22 @@ test('a queue counts the unfinished records of a removed partition as lost, once
   expect(rig.receive()).toEqual([])
   rig.restart().pass(1_000)
   expect([...rig.broker.queues.localQueues()][0].totals).toMatchObject({ completed: 1, lost: 3 })
+})
+
+test.each([
+  ['before', 2],
+  ['after', 0],
+])('a queue created %s a removal that its coordinator learns of late counts %d records as lost', (when, lost) => {
+  const rig = new QueueRig().start().create('jobs', 2)
+  if (when === 'before') rig.put()
+  rig.produce('jobs', ['a', 'b'], { partition: 1 })
+  spyOn(rig.broker.queues, 'topicRemoved').mockReturnValue()
+  rig.submit({ kind: 'retire-partition', name: 'jobs', partition: 1, afterMs: 10 })
+  rig.pass(1_000)
+  rig.put()
+  for (let round = 0; round < 2; round++) {
+    rig.restart().produce('jobs', ['c'])
+    rig.settle(rig.receive())
+    expect([...rig.broker.queues.localQueues()][0].totals).toMatchObject({ lost })
+  }
 })

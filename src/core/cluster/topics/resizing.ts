@@ -11,7 +11,7 @@ import { isBugInjected, limits, type TopicId, finalOffsetOf, isSealed } from '..
 import type { StateMachineDecision, TimerChange } from '../../machine/index.ts'
 import type { ClusterCommand, ClusterCommandOf } from '../command-schemas.ts'
 import { type ClusterImage, findPartition, type PartitionEnd, type TopicImage, type TopicResize } from '../image.ts'
-import { partitionEndRecords, partitionRemovedRecord } from '../partition-ends.ts'
+import { nextRemovalTime, partitionEndRecords, partitionRemovedRecord } from '../partition-ends.ts'
 import { minInSyncReplicas } from '../placement/in-sync.ts'
 import { type ClusterRecord, V0_4_FEATURE_LEVEL } from '../records.ts'
 import type { BrokerReply, TopicReply } from '../reply-schemas.ts'
@@ -112,7 +112,8 @@ export function decideEndPartitions(
     } else if (finalOffset < (finalOffsetOf(topic, partition) ?? Infinity)) {
       // A report from an abandoned resize may predate records that the partition accepted after it reopened.
       if (sealingEpoch === (sealing?.epoch ?? null)) ends.push({ partition, finalOffset })
-    } else if (isEmpty && isSealed(topic, partition)) records.push(partitionRemovedRecord(id, partition, now))
+    } else if (isEmpty && isSealed(topic, partition))
+      records.push(partitionRemovedRecord(id, partition, nextRemovalTime(topic, now)))
   }
   if (sealing !== undefined) {
     const ended = withPartitionEnds(topic, [...ends, ...reported.values()])

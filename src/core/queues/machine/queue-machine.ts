@@ -28,7 +28,7 @@ import {
 import { decideBulkStep, decideFailuresDeleted } from './bulk-steps.ts'
 import { decideResumeKeys } from './deferring.ts'
 import { decideLeaseRecords } from './leasing.ts'
-import { countRemovedRecords, missingPositionRecords } from './removed-partitions.ts'
+import { countRemovedRecords, countUntouchedRecords } from './removed-partitions.ts'
 
 export interface QueueMachineOptions extends QueueStateHost {
   readonly topics: QueueTopicLookup
@@ -223,10 +223,12 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   }
 
   /** If a decision changes the queue's counters (`totals`), adds a record with the new values to that decision. */
-  #withTotals(queue: QueueState, decision: QueueDecision, now: number): QueueDecision {
+  #withTotals(queue: QueueState, decision: QueueDecision, now: number, lastRemovalAt?: number): QueueDecision {
     const { completed = 0, failed = 0, lost = 0 } = decision.counts ?? {}
-    if (completed + failed + lost === 0 || !this.#options.supportsControls()) return decision
-    const before = queue.totals ?? ZERO_QUEUE_TOTALS
+    const isUnchanged = completed + failed + lost === 0 && lastRemovalAt === undefined
+    if (isUnchanged || !this.#options.supportsControls()) return decision
+    // A queue without totals has not noted the earlier removals, so it must never count them.
+    const before = queue.totals ?? { ...ZERO_QUEUE_TOTALS, lastRemovalAt: queue.topic?.removalTimes && now }
     const lostBy = lost > 0 ? decision.counts?.lostBy : before.lostBy
     const totals = {
       completed: before.completed + completed,
@@ -234,6 +236,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       lost: before.lost + lost,
       lostAt: lost > 0 ? now : before.lostAt,
       lostBy,
+      lastRemovalAt: lastRemovalAt ?? before.lastRemovalAt,
       operations: before.operations,
       staleFailures: before.staleFailures,
     }
@@ -380,9 +383,10 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       )
       records.push(...tombstones)
       if (!isDeleted) {
-        const counts = { lost: countRemovedRecords(queue, tombstones) }
+        const untouched = countUntouchedRecords(queue)
+        const counts = { lost: countRemovedRecords(queue, tombstones) + (untouched?.lost ?? 0) }
         records.push(
-          ...this.#withTotals(queue, { records: missingPositionRecords(queue), reply: { kind: 'moved' }, counts }, now)
+          ...this.#withTotals(queue, { records: [], reply: { kind: 'moved' }, counts }, now, untouched?.lastRemovalAt)
             .records,
         )
       }

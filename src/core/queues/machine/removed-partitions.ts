@@ -1,19 +1,24 @@
 // Counts the records that a queue loses when a partition of its topic is removed.
 
 import type { QueueState } from './queue.ts'
-import { queuePositionRecord, type QueueRecord } from './records.ts'
+import type { QueueRecord } from './records.ts'
 import { finalOffsetOf } from '../../base/index.ts'
 
 /**
- * Returns a position for each read-only partition in which the queue has none yet. Without it, the removal could not be
- * told from one that preceded the queue. A queue without totals does not know where it started.
+ * Counts the records of newly removed partitions in which the queue has no position. Returns null if no removal is new.
+ * A queue without totals does not know where it started.
  */
-export function missingPositionRecords(queue: QueueState): QueueRecord[] {
-  const { topic } = queue
-  if (topic?.finalOffsets === undefined || queue.totals === null) return []
-  return topic.partitions
-    .filter(({ partition }) => (finalOffsetOf(topic, partition) ?? 0) > 0 && !queue.partitions.has(partition))
-    .map(({ partition }) => queuePositionRecord(queue.name, partition, 0, []))
+export function countUntouchedRecords(queue: QueueState): { lost: number; lastRemovalAt: number } | null {
+  const { topic, totals, record } = queue
+  if (topic?.removalTimes === undefined || totals === null || record === null) return null
+  const sinceMs = totals.lastRemovalAt ?? record.createdAt
+  const counted = { lost: 0, lastRemovalAt: sinceMs }
+  for (const [key, removedAt] of Object.entries(topic.removalTimes)) {
+    if (removedAt <= sinceMs) continue
+    counted.lastRemovalAt = Math.max(counted.lastRemovalAt, removedAt)
+    if (!queue.partitions.has(Number(key))) counted.lost += finalOffsetOf(topic, Number(key)) ?? 0
+  }
+  return counted.lastRemovalAt > sinceMs ? counted : null
 }
 
 /** Counts the unfinished records of the partitions whose position is removed by one of `tombstones`. */

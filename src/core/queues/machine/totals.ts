@@ -32,6 +32,8 @@ export const QUEUE_TOTALS_SCHEMA = {
   lostAt: nullable(isCount),
   /** Set if an accepted data loss caused that increase. Requires feature level 7. */
   lostBy: optional(oneOf('recovery')),
+  /** The time of the latest removal of a partition that `lost` includes. Requires feature level 8. */
+  lastRemovalAt: optional(isCount),
   /** The latest bulk operations that took more than one step. Requires feature level 8. */
   operations: optional(listOf(strictObject(BULK_OPERATION_SCHEMA))),
   /** The redriven jobs whose failures have yet to be deleted from the results topic. Requires feature level 8. */
