@@ -31,6 +31,7 @@ const LIMITED = new Set([
   'ConnectionLimiter.#admitted',
   'EventLog.#retained',
   'HttpPushSender.#endpoints',
+  'IdempotencyKeyIndex.#shards',
   'MemberHistory.#entries',
   'MemberHistory.#groups',
   'PartitionTransactions.#ended',

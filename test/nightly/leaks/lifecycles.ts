@@ -19,6 +19,7 @@ export interface LifecycleSite {
 const LASTING = '/v1/topics/lasting'
 /** The lifecycles write to this topic but do not read it. */
 const SINK = '/v1/topics/sink'
+const FAIR_QUEUE = '/v1/topics/jobs/queues/fair'
 const RECORD = { key: 'k', value: 1 }
 
 export async function createLastingObjects(site: LifecycleSite) {
@@ -28,6 +29,7 @@ export async function createLastingObjects(site: LifecycleSite) {
   // Each coordinator of schedules keeps state for the topic from its first record on. Reach them all.
   for (let i = 0; i < 100; i++) await LIFECYCLES['a schedule'](site, `first${i}`)
   await call('PUT', `${LASTING}/queues/lasting`, { from: 'latest' })
+  await call('PUT', FAIR_QUEUE, { fair: true, ratePerKeyPerS: 100, backoffMs: [3_600_000], results: 'results' })
 }
 
 /** Writes the records that the lifecycles read. Call it again after they have expired. */
@@ -128,6 +130,34 @@ export const LIFECYCLES: Record<string, (site: LifecycleSite, name: string) => P
     await call('POST', `${path}/partitions/1/retire`, { afterMs: 0 })
     await call('DELETE', path)
   },
+  async 'a resized topic'(site, name) {
+    const { call } = site
+    const path = `/v1/topics/${name}`
+    await call('PUT', path, { partitions: 1 })
+    await call('POST', `${path}/records`, { records: [RECORD, { ...RECORD, idempotencyKey: name }] })
+    await useQueue(site, `${path}/queues/q`, name)
+    await call('POST', `${path}/resize`, { count: 2 })
+    await call('POST', `${path}/records`, RECORD)
+    await call('DELETE', await useGroup(site, name, 'm', name))
+    await call('DELETE', path)
+  },
+  async 'a key of a fair queue, whose job is retried, redriven and completed'({ call }, name) {
+    const settle = async (action: string, fields = {}) => {
+      const { records } = await call('POST', `${FAIR_QUEUE}/receive?limit=1&wait=20s`)
+      await call('POST', `${FAIR_QUEUE}/${action}`, { receipts: [records[0].receipt], ...fields })
+    }
+    await call('POST', '/v1/topics/jobs/records', { key: name, value: 1, idempotencyKey: name })
+    await settle('nack', { reason: name })
+    await call('POST', `${FAIR_QUEUE}/retry`, { reason: name })
+    await settle('nack', { dead: true, reason: name })
+    await pollUntilTrue(Date.now() + 60_000, async () => (await call('POST', `${FAIR_QUEUE}/redrive`, {})).count > 0)
+    await settle('ack')
+  },
+  async 'a tagged queue'({ call }, name) {
+    await call('PUT', `${LASTING}/queues/${name}`, { from: 'latest', tags: [name], deadLetter: null })
+    await call('POST', `${LASTING}/queues/${name}/receive?wait=10ms`)
+    await call('DELETE', `${LASTING}/queues/${name}`)
+  },
   async 'a queue'(site, name) {
     await useQueue(site, `${LASTING}/queues/${name}`, name)
     await site.call('DELETE', `${LASTING}/queues/${name}`)
@@ -188,13 +218,14 @@ export const LIFECYCLES: Record<string, (site: LifecycleSite, name: string) => P
     const socket = await useSocket(site, [
       { op: 'subscribe', topics: ['lasting'], from: 'earliest', tags: [name] },
       { op: 'subscribe', topics: ['lasting'], group: name, member: name },
+      { op: 'subscribe', topics: ['results'], from: 'state', tags: [name] },
       { op: 'receive', topic: 'lasting', queue: 'lasting', receiver: name },
       { op: 'produce', topic: 'sink', records: [RECORD] },
     ])
     socket.terminate()
   },
   async 'requests that the client abandons'({ url }, name) {
-    for (const path of [`records/stream?tag=${name}`, 'records?from=latest&wait=30s']) {
+    for (const path of [`records/stream?tag=${name}`, 'records?from=latest&wait=30s', `records?tag=${name}&wait=30s`]) {
       const response = fetch(`${url}${LASTING}/${path}`, { signal: AbortSignal.timeout(200) })
       await response.then(({ body }) => body.pipeTo(new WritableStream())).catch(() => {})
     }
