@@ -25,6 +25,8 @@ const CUTS: readonly Cut[] = [
 const CUT_MS = 30_000
 const WRITE_INTERVAL_MS = 200
 const WRITE_GAP_MS_MAX = 15_000 + 2 * WRITE_INTERVAL_MS
+/** The extra time for `peer-down`, which takes 8 s of silence, 10 s without a link, the next evaluation and 10 s more. */
+const REPORT_TIMEOUT_MS = 12_000
 const SETTLE_TIMEOUT_MS = 90_000
 const PADDING = 'x'.repeat(2_000)
 
@@ -83,12 +85,14 @@ async function runCut(cut: Cut, path: string): Promise<void> {
   gapMs = Math.max(gapMs, Date.now() - acknowledgedAtMs)
   await Promise.all(writes)
   const after = await partitionOf(controller, path)
-  const health = await cluster.ask<{ findings: { code: string }[] }>(controller, 'GET', '/v1/health')
-  const codes = [...new Set(health?.findings.map(({ code }) => code))]
-  console.log(`${cut.name}: longest gap ${gapMs} ms, leaders ${leaders.join()}, findings ${codes.join()}`)
+  console.log(`${cut.name}: longest gap ${gapMs} ms, leaders ${leaders.join()}`)
   assert(gapMs <= WRITE_GAP_MS_MAX, `no write was acknowledged for ${gapMs} ms`)
   assert.deepEqual(leaders, [leader, after?.leader], 'the partition must move exactly once')
-  assert(codes.includes('peer-down') || codes.includes('broker-down'), 'the health report must name the cause')
+  const namesCause = async (): Promise<boolean> => {
+    const health = await cluster.ask<{ findings: { code: string }[] }>(controller, 'GET', '/v1/health')
+    return health?.findings.some(({ code }) => code === 'peer-down' || code === 'broker-down') ?? false
+  }
+  await pollUntilTrue(Date.now() + REPORT_TIMEOUT_MS, namesCause, 500)
 
   cluster.heal()
   await waitUntil(async () => (await partitionOf(controller, path))?.isr.length === 3)
