@@ -94,14 +94,17 @@ test(
     expect([...clients.violations, ...cluster.errors]).toEqual([])
     for (const result of ['read', 'written', 'mismatch']) expect(operations[result]).toBeGreaterThan(SECONDS)
 
-    // The checker must notice a single stale read in this history: the last read of a key returns its first value.
+    // The checker must notice a single stale read in this history: a read returns an overwritten value. It is an early
+    // read, because each earlier write with an unknown outcome doubles the search.
     const doctored = Object.entries(histories).flatMap(([key, history]) => {
       const writes = history.filter(({ result }) => result === 'written')
       const first = writes.find(({ method }) => method === 'PUT')
-      if (first === undefined || !writes.some(({ start }) => start > first.end)) return []
-      return [[key, history.with(-1, { ...history.at(-1)!, seen: first.value! })] as const]
+      const second = first && writes.find(({ start }) => start > first.end)
+      if (second === undefined) return []
+      const at = history.findIndex(({ result, start }) => result === 'read' && start > second.end)
+      return [[key, history.with(at, { ...history[at], seen: first!.value! })] as const]
     })
-    const [key, history] = random.pick(doctored)
+    const [key, history] = doctored[0]
     expect(await findFailures({ [key]: history }, folder)).toEqual({ [key]: 'Illegal' })
     remove()
   },
