@@ -6,7 +6,7 @@ import { CHAOS_TOPIC, ChaosCluster } from '../../e2e/chaos/chaos-cluster.ts'
 import { createScratchFolder } from '../../support/broker-process.ts'
 
 const CLIENTS = 4
-const INCREMENTS = 250
+const INCREMENTS = Number(process.env['NARU_INCREMENTS'] ?? 250)
 /** A broker is killed whenever the counter has advanced this far. */
 const INCREMENTS_PER_KILL = 90
 const TIMEOUT_MS = 900_000
@@ -62,7 +62,7 @@ test.each([
   ['plain HTTP', overHttp],
   ['KeyStore', withKeyStore],
 ] as const)(
-  'four clients that use %s increment a counter to exactly 1,000 while brokers are killed',
+  `four clients that use %s increment a counter to exactly ${CLIENTS * INCREMENTS} while brokers are killed`,
   async (_, connect) => {
     const scratch = createScratchFolder('counter')
     const cluster = new ChaosCluster(scratch.folder)
