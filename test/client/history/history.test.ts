@@ -19,7 +19,7 @@ import { type ActorHistory, findViolations, type History } from './rules.ts'
 const SELECTED_SEEDS = process.env['NARU_HISTORY_SEEDS']?.split('-').map(Number)
 const SEEDS = SELECTED_SEEDS === undefined ? [0] : range(SELECTED_SEEDS[0], SELECTED_SEEDS.at(-1)! + 1)
 /** Each round injects every fault once, in a random order. */
-const ROUNDS = SELECTED_SEEDS === undefined ? 1 : 3
+const ROUNDS = Number(process.env['NARU_ROUNDS'] ?? (SELECTED_SEEDS === undefined ? 1 : 3))
 /** The actors at even indexes run on Bun, and the others on Node.js. */
 const ROLES: readonly Role[] = ['producer', 'member', 'member', 'worker', 'worker']
 const FAULTS = [
