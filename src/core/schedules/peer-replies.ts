@@ -42,6 +42,7 @@ export const SCHEDULE_REPLY_SCHEMAS: ReplySchemasByKind<
   'kept-scheduled': {
     places: listOf(isCount, limits.SCHEDULED_PER_REQUEST_MAX),
     moved: optional(listOf(objectWith({ index: isCount, deliverAt: isCount }), limits.SCHEDULED_PER_REQUEST_MAX)),
+    receivedAt: optional(isCount),
   },
   'scheduled-ended': { id: nullable(isBoundedPeerString), ended: nullable(isEnded) },
   'too-many-scheduled': { scheduledMax: isCount, isDebounced: optional(isBoolean) },

@@ -40,6 +40,8 @@ export interface StoreScheduledRecordsResult {
   readonly places: readonly number[]
   /** Present if debouncing changed a delivery time. */
   readonly moved?: readonly MovedDelivery[]
+  /** The time from which the coordinator measured the delays of forwarded records. Present from feature level 8. */
+  readonly receivedAt?: number
 }
 
 /** A request that counts or cancels all pending records of a topic. */

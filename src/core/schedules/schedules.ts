@@ -11,6 +11,7 @@ import {
   SCHEDULES_TOPIC,
   type TopicImage,
   V0_3_FEATURE_LEVEL,
+  V0_4_FEATURE_LEVEL,
 } from '../cluster/index.ts'
 import type { Meter } from '../ports/index.ts'
 import {
@@ -213,7 +214,9 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
     for (const { record, delayMs } of records) {
       appendEncodedScheduledRecord(buffer, Uint8Array.fromBase64(record), delayMs === null ? null : nowMs + delayMs)
     }
-    return this.remoteCoordinator(topicId) ?? this.#scheduleLocally(topicId, buffer)
+    const result = this.remoteCoordinator(topicId) ?? (await this.#scheduleLocally(topicId, buffer))
+    if (result.kind !== 'kept-scheduled' || this.#options.routes.image.featureLevel < V0_4_FEATURE_LEVEL) return result
+    return { ...result, receivedAt: Math.floor(nowMs) }
   }
 
   async #scheduleLocally(

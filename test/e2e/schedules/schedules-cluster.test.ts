@@ -64,6 +64,8 @@ test('every broker accepts delayed records from HTTP, WebSocket and group retrie
         await at(id).call('POST', post, { value: `${id} short`, ttlMs: TTL_MS })
       }
       socket.end()
+      const [told] = (await at(id).call('POST', '/v1/topics/b/records', { value: 0, delayMs: 3_600_000 })).scheduled
+      expect(await at(id).call('GET', `/v1/topics/b/scheduled/${told.id}`)).toMatchObject(told)
     }
     const lasting = cluster.up.flatMap((id) => [`${id} http`, `${id} socket`]).sort()
     for (const id of cluster.up) {

@@ -92,7 +92,7 @@ export async function scheduleDelayedRecords<Taken extends string>(
     const scheduled = key === null ? first : await scheduleRemainingRecords(broker.schedules, session, key, first)
     if (!('places' in scheduled)) return scheduled
     positions = scheduled.places
-    return { askedAt: nowMs, moved: scheduled.moved ?? [] }
+    return { askedAt: scheduled.receivedAt ?? nowMs, moved: scheduled.moved ?? [] }
   }
   const meaning = [request.partition, defaults]
   const done =

@@ -68,7 +68,7 @@ async function scheduleEach(
 
 /** Removes the changed delivery times, whose indexes refer to a copy of the records and not to the request. */
 function withoutMoved(result: ScheduleResult): ScheduleResult {
-  return result.kind === 'kept-scheduled' ? { kind: result.kind, places: result.places } : result
+  return result.kind === 'kept-scheduled' ? { ...result, moved: [] } : result
 }
 
 function copyRecords(records: readonly PartRecord[]): ScheduledRecordBuffer {
