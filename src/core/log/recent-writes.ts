@@ -8,9 +8,9 @@ import { BufferOwners, Deque } from '../base/index.ts'
 import { batchBytesOf } from '../record/index.ts'
 import type { ReadBuffer } from '../volume/index.ts'
 
-/** A run of complete batches that are contiguous in the file and in memory. */
-interface CacheEntry {
-  readonly owner: SegmentTailCache
+/** Bytes that are contiguous in the file and in memory. In a `SegmentTailCache`, they are complete batches. */
+export interface CacheEntry {
+  readonly owner: { onEvicted(entry: CacheEntry): void }
   /** Byte position in the segment file. */
   readonly position: number
   /** The cached bytes. Empty after the entry is released. */
@@ -41,7 +41,7 @@ export class RecentWritesCache {
     return this.#usedBytes
   }
 
-  /** Registers an entry and evicts the oldest ones if the budget is exceeded. Called by `SegmentTailCache`. */
+  /** Registers an entry and evicts the oldest ones if the budget is exceeded. */
   add(piece: CacheEntry): void {
     this.#buffers.retain(piece.memory)
     this.#pieces.push(piece)
@@ -49,12 +49,12 @@ export class RecentWritesCache {
     // Released entries stay in the queue with empty buffers, so the number of entries needs a limit too.
     while (this.#usedBytes > this.limitBytes || this.#pieces.count > this.limitBytes / SHARED_BYTES_MIN) {
       const first = this.#pieces.shift()!
-      first.owner.dropFirst(first)
+      first.owner.onEvicted(first)
       this.release(first)
     }
   }
 
-  /** Frees the memory of an entry. `SegmentTailCache` calls this when it is cleared. */
+  /** Frees the memory of an entry. Its owner calls this when it is cleared. */
   release(piece: CacheEntry): void {
     this.#usedBytes -= piece.memory.length
     this.#buffers.release(piece.memory)
@@ -120,7 +120,7 @@ export class SegmentTailCache {
    * Removes an entry that `RecentWritesCache` has evicted. Eviction is oldest first, so the entry is either this
    * segment's first entry or has already been removed.
    */
-  dropFirst(piece: CacheEntry): void {
+  onEvicted(piece: CacheEntry): void {
     if (this.#pieces[0] === piece) this.#pieces.shift()
   }
 

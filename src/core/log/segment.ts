@@ -3,10 +3,11 @@
 //
 // The byte range from `warmFrom` to `warmTo` was recently written or read by this process, so it is read synchronously
 // from the page cache. Other reads may wait for the device and run off the event loop. The latest writes are also
-// cached in memory (`readCached`).
+// cached in memory (`readCached`), and so are the latest point reads (`findPointRead`).
 
 import { type Codec, type Disk, DiskError, type DiskFile } from '../ports/index.ts'
 import type { ReadBuffer } from '../volume/index.ts'
+import { PointReadCache } from './point-read-cache.ts'
 import { SegmentTailCache, type RecentWritesCache } from './recent-writes.ts'
 import { SparseIndex } from './sparse-index.ts'
 
@@ -45,6 +46,7 @@ export class Segment {
   readonly #disk: Disk
   #file: DiskFile | null = null
   readonly #recent = new SegmentTailCache()
+  #pointReads: PointReadCache | null = null
 
   constructor(disk: Disk, codec: Codec, folder: string, base: number, bytes: number) {
     this.#disk = disk
@@ -95,9 +97,24 @@ export class Segment {
     return bytes
   }
 
-  /** Clears the cached writes, which may no longer match the file. */
+  /** Caches the bytes that a point read has loaded from `position`. They must not change afterwards. */
+  cachePointRead(budget: RecentWritesCache, bytes: Uint8Array, position: number): void {
+    if (this.#file !== null) (this.#pointReads ??= new PointReadCache(budget)).add(bytes, position)
+  }
+
+  /** Returns the unverified bytes of an earlier point read at `position`, or null if fewer than `bytesMin` are cached. */
+  findPointRead(position: number, bytesMin: number): Uint8Array | null {
+    const bytes = this.#pointReads?.at(position) ?? null
+    // A read that was in flight during a truncation can hold removed batches. A truncated segment stays sealed.
+    if (bytes === null || bytes.length < bytesMin || position + bytes.length > this.bytes) return null
+    this.#isUsed = true
+    return bytes
+  }
+
+  /** Clears the cached bytes, which may no longer match the file. */
   clearCache(): void {
     this.#recent.clear()
+    this.#pointReads?.clear()
   }
 
   isWarm(from: number, to: number): boolean {
@@ -129,7 +146,7 @@ export class Segment {
   }
 
   closeFile(): void {
-    this.#recent.clear()
+    this.clearCache()
     this.#file?.close()
     this.#file = null
   }

@@ -4,6 +4,7 @@ import type { Borrowed, BufferOwners } from '../../base/index.ts'
 import type { Clock, Codec } from '../../ports/index.ts'
 import type { ReadBuffer } from '../../volume/index.ts'
 import type { LogCorruption } from '../corruption.ts'
+import type { RecentWritesCache } from '../recent-writes.ts'
 import type { SegmentSet } from '../segment-set.ts'
 
 export type LogReadResult =
@@ -37,4 +38,5 @@ export interface LogReadContext {
   readonly codec: Codec
   readonly clock: Clock
   readonly commits: { readonly readBuffer: ReadBuffer; readonly buffers: BufferOwners }
+  readonly recent?: RecentWritesCache
 }

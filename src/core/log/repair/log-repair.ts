@@ -192,6 +192,7 @@ export class LogRepair {
       segment.file().write(bytes.subarray(at, at + WRITE_BYTES), position + at)
       await commits.syncNow([segment.file()], [])
     }
+    segment.clearCache()
     const addedBytes = position + bytes.length - segment.bytes
     if (addedBytes > 0) {
       space?.noteWritten(addedBytes)
