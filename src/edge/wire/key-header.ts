@@ -7,7 +7,7 @@ const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
  * encoded as `base64:<data>`.
  */
 export function encodeKeyHeader(record: RecordFieldSpans): string {
-  const bytes = record.key.subarray(record.keyStart, record.keyEnd)
+  const bytes = record.key.slice(record.keyStart, record.keyEnd)
   try {
     return encodeURIComponent(decoder.decode(bytes))
   } catch {

@@ -24,6 +24,8 @@ const fingerprints = new Int32Array(KEY_GROUP_RECORDS_MAX * WORDS_PER_FINGERPRIN
 const singleFingerprint = new Int32Array(WORDS_PER_FINGERPRINT)
 const single: KeySpans = { bytes: new Uint8Array(0), starts: new Int32Array(1), ends: new Int32Array(1), count: 1 }
 const lastBlock = new DataView(new ArrayBuffer(BLOCK_BYTES))
+const shortBytes = new Uint8Array(256)
+const shortView = new DataView(shortBytes.buffer)
 let viewed: Uint8Array | null = null
 let view: DataView = lastBlock
 
@@ -115,6 +117,11 @@ export class KeyHasher implements KeyFingerprint {
 
 /** Returns a view that reads whole words. Consecutive keys are usually in the same array, so the last view is kept. */
 function viewOf(bytes: Uint8Array): DataView {
+  // Reading `buffer` makes the runtime move a small array out of the heap, which costs more than a copy.
+  if (bytes.length <= shortBytes.length) {
+    shortBytes.set(bytes)
+    return shortView
+  }
   if (bytes !== viewed) view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
   viewed = bytes
   return view

@@ -5,6 +5,7 @@ import { decodeUtf8Span } from './json-text.ts'
 /** Decodes the headers of a record, which are stored as alternating names and values, each after its varint length. */
 export function decodeRecordHeaders(record: RecordFieldSpans): HeaderNameValuePair[] {
   const { headers, headersEnd, headerCount } = record
+  if (headerCount === 0) return []
   let at = record.headersStart
   const readText = (): string => {
     const bytes = readVarint(headers, at, headersEnd)

@@ -34,6 +34,8 @@ import { REMOTE_FETCH_TIMEOUT_MS } from './fetch.ts'
 
 /** Prevents a stored HTML or SVG document from running scripts or loading resources in the broker's origin. */
 const SANDBOX_POLICY = "sandbox; default-src 'none'; frame-ancestors 'none'"
+/** A view makes the runtime move a small array out of the heap, which costs more than a copy. */
+const COPIED_BYTES_MAX = 1_000
 
 export async function fetchRecordValue(
   path: DataPathDeps,
@@ -127,7 +129,9 @@ function recordValueResponse(
     })
   }
   const isJson = (record.attributes & RecordAttribute.json) !== 0
-  const value = record.value.subarray(record.valueStart, record.valueEnd)
+  const { value: source, valueStart, valueEnd } = record
+  const value =
+    source.length <= COPIED_BYTES_MAX ? source.slice(valueStart, valueEnd) : source.subarray(valueStart, valueEnd)
   const stored = decodeRecordHeaders(record).find(([name]) => name === CONTENT_TYPE_HEADER)?.[1]
   if (stored !== undefined && isStorableMediaType(stored))
     return share.send(value, stored, { ...headers, 'content-security-policy': SANDBOX_POLICY })
