@@ -239,6 +239,13 @@ describe('compressed requests', () => {
     expect((await sendPost(target, '/v1/records', records, headers)).status).toBe(200)
   })
 
+  test('stores a small gzip body that has several members or expands to more than one batch', async () => {
+    const headers = { 'content-encoding': 'gzip' }
+    expect(await storeValues('', Buffer.concat([gzipSync('ab'), gzipSync('cd')]), headers)).toEqual(['abcd'])
+    const { json } = await produce('split=lines', gzipSync(`${'x'.repeat(10_000)}\n`.repeat(600)), headers)
+    expect(json).toMatchObject({ count: 600 })
+  })
+
   test.each(CODINGS)('rejects truncated %s data and trailing bytes', async (coding, compress) => {
     const bytes = compress('one\ntwo\n')
     for (const body of [bytes.subarray(0, -2), Buffer.concat([bytes, Buffer.from('trailing')])]) {

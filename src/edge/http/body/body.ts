@@ -135,7 +135,7 @@ export class RequestBodyReader {
 
   /** Reads the entire body through `decoders`. `bytesMax` limits the decoded size. */
   readDecoded(
-    { body }: Request,
+    { body }: Pick<Request, 'body'>,
     decoders: readonly ChunkDecoder[],
     bytesMax: number,
     share: BodyMemoryReservation,
