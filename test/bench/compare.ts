@@ -19,10 +19,10 @@ import {
 import { buildLoadGenerator, installTools, type Peer } from './peers/install.ts'
 import { compareFailover, compareManyPartitions, compareStartup } from './peers/lifecycle.ts'
 import { killChildren } from './peers/processes.ts'
-import type { Results } from './peers/results.ts'
+import { type Results, withoutBeside } from './peers/results.ts'
 import { ComparisonRun } from './peers/run.ts'
 import { defineNaru, definePeer } from './peers/systems.ts'
-import { formatTables } from './peers/tables.ts'
+import { formatConditions, formatTables } from './peers/tables.ts'
 import { formatTargets } from './peers/targets.ts'
 import {
   compareKeys,
@@ -133,7 +133,7 @@ const program = new Command('scripts/compare')
     SCENARIOS.filter((name) => !VERSION_SCENARIOS.includes(name)),
   )
   .option('--peers <names>', 'systems to compare with, separated by commas', parseNames(PEERS), PEERS)
-  .option('--beside <file>', 'a second Naru executable to compare with', parseExistingFile)
+  .option('--beside <file>', 'a second Naru executable to compare with; --page and --chart omit it', parseExistingFile)
   .option('--beside-client <folder>', 'the built client package to use with that executable', parseExistingFile)
   .addOption(
     new Option('--targets', 'compare only with --beside, and print the ratios with their targets').implies(
@@ -197,6 +197,9 @@ async function measure(): Promise<Results> {
   const interrupted = new Promise<void>((resolve) => {
     for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => resolve())
   }).then(() => Promise.reject(new Error('The run was interrupted')))
+  // A load that has failed can leave requests and sockets behind, whose errors must not end the run.
+  for (const event of ['uncaughtException', 'unhandledRejection'])
+    process.on(event, (error: unknown) => results.failures.push(String(error)))
   try {
     await Promise.race([runScenarios(run), interrupted])
   } catch (error) {
@@ -211,9 +214,14 @@ async function runScenarios(run: ComparisonRun): Promise<void> {
       const startedAt = performance.now()
       await scenario(run).catch((error: unknown) => run.results.failures.push(`${name}: ${String(error)}`))
       console.error(`Finished ${name} in ${Math.round((performance.now() - startedAt) / 1_000)} s`)
+      saveResults(run.results)
     }
     await run.stopDeployments()
   }
+}
+
+function saveResults(results: Results): void {
+  if (options.json !== undefined) writeFileSync(options.json, `${JSON.stringify(results, null, 2)}\n`)
 }
 
 /** Reads the results of earlier runs. The machine and the options are taken from the first file. */
@@ -226,20 +234,19 @@ function readResults(files: readonly string[]): Results {
 /** Prints the table of targets. Returns false if one is missed. */
 function reportTargets(results: Results): boolean {
   const { table, isMet } = formatTargets(results)
-  console.log(`Measured on ${results.machine}, with ${results.rounds} rounds of ${results.seconds} s.\n\n${table}`)
+  console.log(`${formatConditions(results)}\n\n${table}`)
   for (const failure of results.failures) console.error(failure)
   return isMet
 }
 
 function report(results: Results): void {
-  const tables = formatTables(results)
-  console.log(tables)
-  if (options.chart !== undefined) writeFileSync(options.chart, drawChart(results))
+  console.log(formatTables(results))
+  if (options.chart !== undefined) writeFileSync(options.chart, drawChart(withoutBeside(results)))
   if (options.page !== undefined) {
     const page = readFileSync(options.page, 'utf8')
     writeFileSync(
       options.page,
-      page.replace(PAGE_SECTION, () => `${tables}\n\n`),
+      page.replace(PAGE_SECTION, () => `${formatTables(withoutBeside(results))}\n\n`),
     )
   }
 }
@@ -247,11 +254,11 @@ function report(results: Results): void {
 if (options.page !== undefined && !PAGE_SECTION.test(readFileSync(options.page, 'utf8'))) {
   program.error(`error: ${options.page} has no section between <!-- comparison --> and <!-- /comparison -->`)
 }
-if (options.targets && options.beside === undefined) {
-  program.error('error: --targets needs --beside')
+if (options.targets && options.beside === undefined && options.from === undefined) {
+  program.error('error: --targets needs --beside or --from')
 }
 const results = options.from === undefined ? await measure() : readResults(options.from)
-if (options.json !== undefined) writeFileSync(options.json, `${JSON.stringify(results, null, 2)}\n`)
+saveResults(results)
 if (!options.targets) report(results)
 const isMissed = options.targets && !reportTargets(results) && options.strict
 process.exit(results.failures.length > 0 || isMissed ? 1 : 0)

@@ -16,12 +16,12 @@ const PIXELS_PER_DOUBLING = 32
 const DOUBLINGS_MAX = 5
 const COLORS = { better: '#0f6e84', worse: '#c2571a', grid: '#dde2e6', text: '#1c2429' }
 
-export function drawChart({ rows, beside }: Results): string {
+export function drawChart({ rows }: Results): string {
   const elements: string[] = []
   let y = HEADER_HEIGHT
   for (const row of rows.filter(({ isCharted }) => isCharted)) {
     const bars = Object.keys(row.samples).flatMap((column) => {
-      const comparison = column === beside ? null : compareColumns(row, column)
+      const comparison = compareColumns(row, column)
       return comparison === null ? [] : [{ column, advantage: comparison.advantage }]
     })
     if (bars.length === 0) continue

@@ -16,6 +16,7 @@ const PARTITIONS = 16
 const KEY_COUNT = 30_000
 const BACKLOG_RECORDS = 40_000
 const PAGE_COUNT = 20
+const KEEP_CACHED_INTERVAL_MS = 250
 /** The address that `scripts/bench --targets` adds to the only interface of its network namespace. */
 const REMOTE_ADDRESS = '192.0.2.1'
 
@@ -107,6 +108,13 @@ async function compareLoad(
   )
 }
 
+/** Reads the topics regularly. A broker would otherwise drop its cached writes while the other one is measured. */
+function keepCached(topics: BenchTopic[]): Disposable {
+  return setInterval(() => {
+    for (const topic of topics) void call(topic.deployment, 'GET', `${pathOf(topic)}/records?limit=1`)
+  }, KEEP_CACHED_INTERVAL_MS)
+}
+
 /** Reads single records shortly after they were written, and again when the broker must assume that they need the disk. */
 export async function compareSmallReads(run: ComparisonRun): Promise<void> {
   const topics = await createTopics(run, 1, { hasKeys: true, durability: 'unsynced' })
@@ -115,9 +123,11 @@ export async function compareSmallReads(run: ComparisonRun): Promise<void> {
       topic,
       range(KEY_COUNT).map((i) => encodeHttpRequest('GET', `${pathOf(topic)}/${prefix}${(i * 18_541) % KEY_COUNT}`)),
     )
-  // A broker releases a segment that has been idle for a few seconds, so all topics are filled at the same time.
-  await Promise.all(topics.map((topic) => fill([topic], KEY_COUNT, 5)))
-  await compareLoad(run, 'Key reads', topics, readRandomly('keys/k'))
+  {
+    using _ = keepCached(topics)
+    await Promise.all(topics.map((topic) => fill([topic], KEY_COUNT, 5)))
+    await compareLoad(run, 'Key reads', topics, readRandomly('keys/k'))
+  }
   for (const { deployment } of topics) {
     await deployment.stop('SIGTERM')
     await deployment.start()

@@ -29,6 +29,15 @@ export interface Results {
   readonly failures: string[]
 }
 
+/** Returns the results without the column of the second Naru executable. */
+export function withoutBeside(results: Results): Results {
+  const rows = results.rows.map((row) => {
+    const columns = Object.entries(row.samples).filter(([title]) => title !== results.beside)
+    return { ...row, samples: Object.fromEntries(columns) }
+  })
+  return { ...results, beside: null, rows }
+}
+
 export function rateAndCpuMetrics(section: string, label: string, item: string): Metric[] {
   return [
     { section, label, unit: `${item}s/s`, better: 'higher', isCharted: false },

@@ -9,10 +9,14 @@ export function formatRatio(ratio: number): string {
   return `${RATIO_FORMAT.format(ratio)}×`
 }
 
+export function formatConditions({ machine, rounds, seconds, syncMs }: Results): string {
+  return `Measured on ${machine}, with ${rounds} rounds and \`--seconds ${seconds}\`. A synced append of 4 KiB took ${syncMs.toFixed(2)} ms.`
+}
+
 export function formatTables(results: Results): string {
-  const { machine, syncMs, rounds, seconds, systems, rows, failures } = results
+  const { rounds, systems, rows, failures } = results
   const blocks = [
-    `Measured on ${machine}, with ${rounds} rounds and \`--seconds ${seconds}\`. A synced append of 4 KiB took ${syncMs.toFixed(2)} ms.`,
+    formatConditions(results),
     formatTable(
       ['System', 'Synced', 'Unsynced'],
       systems.map(({ name, synced, unsynced }) => [name, synced, unsynced]),

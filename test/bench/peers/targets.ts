@@ -11,6 +11,7 @@ const TARGETS: Readonly<Record<string, number>> = {
   'Fetches of 100 records with zstd': 1.8,
   'Posts of 100 records with gzip': 1.4,
   'Key reads': 1.4,
+  'Key reads of older records': 1.4,
   'Fetches of one older record': 2,
 }
 
