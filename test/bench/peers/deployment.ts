@@ -41,7 +41,12 @@ export class Deployment {
     await Promise.all(
       nodes.map(async (node) => deployment.#commands.set(node, await system.configure(node, nodes, durability))),
     )
-    await deployment.start()
+    try {
+      await deployment.start()
+    } catch (error) {
+      await deployment.stop('SIGKILL')
+      throw error
+    }
     return deployment
   }
 
