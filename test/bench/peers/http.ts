@@ -16,6 +16,8 @@ const PARTITIONS = 16
 const KEY_COUNT = 30_000
 const BACKLOG_RECORDS = 40_000
 const PAGE_COUNT = 20
+const ATTEMPTS_MAX = 50
+const RETRY_INTERVAL_MS = 100
 const KEEP_CACHED_INTERVAL_MS = 250
 /** The address that `scripts/bench --targets` adds to the only interface of its network namespace. */
 const REMOTE_ADDRESS = '192.0.2.1'
@@ -31,7 +33,7 @@ function orderRecord(id: number): { key: string; value: object } {
 
 let requestCount = 0
 
-/** Sends a request to the next broker, as a round-robin balancer does. */
+/** Sends a request to the next broker, as a round-robin balancer does. Retries while a broker is unavailable. */
 async function call<Result>(
   { nodes }: Deployment,
   method: string,
@@ -39,14 +41,15 @@ async function call<Result>(
   body?: object,
   headers = {},
 ): Promise<Result> {
-  const url = `http://${HOST}:${nodes[requestCount++ % nodes.length].port}${path}`
-  const response = await fetch(url, {
-    method,
-    headers: { ...JSON_CONTENT_TYPE, ...headers },
-    body: JSON.stringify(body),
-  })
-  if (!response.ok) throw new Error(`${method} ${path}: ${await response.text()}`)
-  return (await response.json()) as Result
+  const init = { method, headers: { ...JSON_CONTENT_TYPE, ...headers }, body: JSON.stringify(body) }
+  for (let attempt = 1; ; attempt++) {
+    const response = await fetch(`http://${HOST}:${nodes[requestCount++ % nodes.length].port}${path}`, init)
+    if (response.ok) return (await response.json()) as Result
+    const failure = `${method} ${path}: ${await response.text()}`
+    if (response.status !== 503 || attempt === ATTEMPTS_MAX) throw new Error(failure)
+    console.error(`Retrying ${failure}`)
+    await Bun.sleep(RETRY_INTERVAL_MS)
+  }
 }
 
 /** Returns a load that repeats `requests`, with its connections divided among the brokers. */
