@@ -67,7 +67,10 @@ test.each([
   ['queues: {q: {}}', 'queues: {q: {keepDead: false}}', true],
   ['queues: {q: {}}', 'queues: {q: {tags: [a]}}', true],
   ['queues: {q: {tags: [a]}}', 'queues: {q: {tags: [b, a]}}', false],
-  ['webhooks: {w: {}}', '', false],
+  ['webhooks: {w: {}}', '', true],
+  ['schedules: {s: {every: 1h, record: {value: 1}}}', '', false],
+  ['partitions: 3', 'partitions: 2', false],
+  ['config: {idempotencyMs: 5000}', '', true],
   ['config: {keyIndex: on}', '', true],
   ['', 'config: {keyIndex: on}', false],
   ['queues: {q: {deadLetterExpired: true}}', 'queues: {q: {}}', true],
@@ -75,6 +78,25 @@ test.each([
   ['queues: {q: {}}', 'queues: {q: {results: u, deadLetterExpired: true}}', false],
 ])('a change from %j to %j needs a confirmation: %p', (before, after, expected) => {
   expect(planChanges(readTopic(after), readTopic(before), true).some(({ losses }) => losses.length > 0)).toBe(expected)
+})
+
+test.each([
+  ['webhooks: {w: {verify: {scheme: github, secret: {env: PATH}}}}', 'webhooks: {w: {}}'],
+  ['webhooks: {w: {idHeader: X-Id}}', 'webhooks: {w: {}}'],
+  ['webhooks: {w: {ratePerS: 5}}', 'webhooks: {w: {}}'],
+  ['replicationFactor: 3', 'replicationFactor: 1'],
+  ['config: {minInSyncReplicas: 2}', 'config: {minInSyncReplicas: 1}'],
+  ['config: {flush: group}', 'config: {flush: os}'],
+  ['config: {idempotencyMs: 5000}', 'config: {idempotencyMs: 4000}'],
+  ['config: {writerHeader: on}', ''],
+  ['config: {archiveCaching: none}', 'config: {archiveCaching: public}'],
+  ['queues: {q: {}}', 'queues: {q: {deadLetter: null}}'],
+  ['queues: {q: {push: {url: "https://localhost/a"}}}', 'queues: {q: {}}'],
+  ['queues: {q: {push: {url: "https://localhost/a"}}}', 'queues: {q: {push: {url: "http://localhost/a"}}}'],
+])('weakening %j to %j needs a confirmation, and the reverse does not', (strong, weak) => {
+  const countLosses = (before: string, after: string): number =>
+    planChanges(readTopic(after), readTopic(before), false).flatMap(({ losses }) => losses).length
+  expect([countLosses(strong, weak), countLosses(weak, strong)]).toEqual([1, 0])
 })
 
 test('rejects changes that a cluster cannot make', () => {

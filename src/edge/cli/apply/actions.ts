@@ -40,7 +40,8 @@ export async function applyManifest(file: string, options: ApplyOptions): Promis
     const losses = describeLosses(steps)
     if (losses !== null && !options.yes && !isatty(0))
       throw new CommandError(`${losses}\nNothing was changed. Pass --yes to confirm.`)
-    if (losses !== null) await confirmByTypingName(options, 'discard', () => `${losses}\nThis cannot be undone.`)
+    if (losses !== null)
+      await confirmByTypingName(options, 'apply', () => `${losses}\nDiscarded data cannot be restored.`)
     await executePlan(api, steps, {
       secretsDir: options.secretsDir,
       onWarning: (message) => warn(escapeControlChars(message)),
@@ -118,5 +119,5 @@ function isChange({ action }: Step): boolean {
 
 function describeLosses(steps: readonly Step[]): string | null {
   const lines = steps.flatMap(({ resource, losses }) => losses.map((loss) => `\n  ${labelOf(resource)}: ${loss}`))
-  return lines.length === 0 ? null : `these changes may discard records or jobs:${lines.join('')}`
+  return lines.length === 0 ? null : `these changes may discard data or weaken its protection:${lines.join('')}`
 }

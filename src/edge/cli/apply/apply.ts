@@ -10,7 +10,7 @@ export function addApplyCommands(program: Command): void {
   add('apply <file>', 'create and update the topics, queues, webhooks and schedules in a YAML or JSON file')
     .option('--dry-run', 'only print the changes, and exit with code 6 if there are any')
     .option('--prune', 'delete the undeclared queues, webhooks and schedules of declared topics')
-    .option('--yes', 'confirm changes that may discard records or jobs')
+    .option('--yes', 'confirm changes that may discard data or weaken its protection')
     .option('--secrets-dir <folder>', 'save the URLs of new webhooks and the signing secrets of new push queues here')
     .option(...QUIET_OPTION)
     .addHelpText('after', '\nThe file name - means standard input.\n\nExample:\n  naru apply naru.yaml --dry-run')

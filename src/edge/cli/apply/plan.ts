@@ -1,4 +1,4 @@
-// Compares the declared resources with those of a cluster, and describes each change and the data that it may discard.
+// Compares the declared resources with those of a cluster, and describes each change and its risks.
 
 import { pushOrigin } from '../../../core/queues/index.ts'
 import { parseDurationMs } from '../../wire/index.ts'
@@ -19,8 +19,13 @@ export interface Step {
   /** The settings in the cluster, or null if the resource does not exist. */
   readonly current: Settings | null
   readonly differences: readonly Difference[]
-  /** The ways in which the step may discard records or jobs. */
+  /** The ways in which the step may discard data or weaken its protection. */
   readonly losses: readonly string[]
+}
+
+const DELETION_LOSSES: Partial<Record<Resource['kind'], readonly string[]>> = {
+  queue: ['its unfinished and dead jobs are discarded'],
+  webhook: ['its URL stops working and cannot be restored'],
 }
 
 /** Returns the steps in order. Deletions come last, so that a replacement exists before its predecessor is removed. */
@@ -39,16 +44,16 @@ export function planChanges(declared: readonly Resource[], cluster: readonly Res
     const topic = existing.get(`topic ${resource.topic}`)
     if (topic === undefined) return { action, resource, current, differences, losses: [] }
     const inherited = flatten({ config: topic.inheritedConfig })
-    const losses = differences.flatMap(
-      ({ setting, from, to }) =>
-        describeLoss({ setting, from: from ?? inherited[setting], to }, current === null) ?? [],
-    )
+    const losses = differences.flatMap(({ setting, from, to }) => {
+      const change = { setting, from: from ?? inherited[setting] ?? null, to }
+      return describeLoss(change, current === null) ?? (current && describeWeakening(change, resource)) ?? []
+    })
     return { action, resource, current, differences, losses }
   })
   const labels = new Set(declared.map(labelOf))
   for (const [label, resource] of existing) {
     if (!prunes || labels.has(label) || !labels.has(`topic ${resource.topic}`)) continue
-    const losses = resource.kind === 'queue' ? ['its unfinished and dead jobs are discarded'] : []
+    const losses = DELETION_LOSSES[resource.kind] ?? []
     steps.push({ action: 'delete', resource, current: resource.settings, differences: [], losses })
   }
   return steps
@@ -150,6 +155,38 @@ function describeLoss({ setting, from, to }: Difference, isNew: boolean): string
         ? null
         : 'jobs without the new tags are skipped'
     }
+    default:
+      return null
+  }
+}
+
+/** Describes the protection that a change to an existing resource may remove. */
+function describeWeakening({ setting, from, to }: Difference, { kind }: Resource): string | null {
+  if (from === null || from === to) return null
+  const mayBeLower = to === null || Number(to) < Number(from)
+  switch (setting) {
+    case 'replicationFactor':
+    case 'config.minInSyncReplicas':
+      return mayBeLower && from !== 1 ? `${setting} may leave records on fewer brokers` : null
+    case 'config.flush':
+      return from === 'group' ? 'a power failure may lose acknowledged records' : null
+    case 'config.idempotencyMs':
+      return mayBeLower ? 'late retries may be stored twice' : null
+    case 'config.writerHeader':
+      return from === 'on' ? 'writers may be able to forge the naru-writer header' : null
+    case 'config.archiveCaching':
+      return from === 'none' ? 'shared caches may serve archived records to anyone' : null
+    case 'deadLetter':
+      return to === null ? 'dead jobs are no longer copied to a topic' : null
+    case 'push.url':
+      if (to === null) return 'pushing stops, and the signing secret is deleted'
+      return /^https:/i.test(from as string) && /^http:/i.test(to as string) ? 'jobs are pushed without TLS' : null
+    case 'verify.scheme':
+      return to === null ? 'anyone who has the URL can post without a signature' : null
+    case 'idHeader':
+      return 'repeated deliveries may be stored twice'
+    case 'ratePerS':
+      return kind === 'webhook' && to === null ? 'deliveries are no longer limited' : null
     default:
       return null
   }
