@@ -55,6 +55,8 @@ const CREDENTIAL_CODES: ReadonlySet<string> = new Set(['token-expired', 'token-i
 const REQUEST_TIMEOUT_MS = 30_000
 /** How long `close` waits for the current record if that record's handler may be its caller. */
 const CLOSE_WAIT_MS = 2_000
+/** How long `shutdown` waits for the current record before it warns that the record's handler may be its caller. */
+const SHUTDOWN_WARNING_MS = 5_000
 const RETRY_FIRST_MS = 100
 const RETRY_LONGEST_MS = 5_000
 /** Number of failed connection attempts on one transport before falling back to the next. */
@@ -336,14 +338,28 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
 
   /**
    * Closes the consumer, and resolves when the process can exit: the current record or batch is finished and, in a group,
-   * is committed. It never rejects. Do not await it in the consumer's own loop, for which it would wait forever.
+   * is committed. It never rejects. It warns after five seconds, and stops waiting after `pollMs` (five minutes without a
+   * group). In the consumer's own loop, it would wait for itself until then, so call {@link Consumer.close} there.
    *
    * @example
    * process.on('SIGTERM', async () => { await consumer.shutdown(); process.exit(0) })
    */
   async shutdown(): Promise<void> {
-    await this.#beginClose().catch(() => {})
-    if (!this.#stopped.aborted) await new Promise<void>((resolve) => this.#stopped.addEventListener('abort', resolve))
+    // The close of an attached member reports the timeout itself.
+    const isAttached = this.#member?.isAttached === true
+    const finished = this.#beginClose().catch(() => {})
+    const pollMs = this.#membership?.settings.pollMs ?? limits.GROUP_POLL_MS_DEFAULT
+    const warn = (message: string): void =>
+      this.#warnings.warn(new NaruError('close-incomplete', message, { outcome: 'unknown', retryable: false }))
+    const hint =
+      `shutdown() is waiting up to ${pollMs} ms for the current record or batch. ` +
+      "If you await it in the consumer's own loop, call close() there instead."
+    const timer = setTimeout(() => warn(hint), SHUTDOWN_WARNING_MS)
+    await sleep(pollMs, this.#stopped)
+    clearTimeout(timer)
+    if (!this.#stopped.aborted && !isAttached)
+      warn(`shutdown() stopped waiting for the current record or batch after ${pollMs} ms.`)
+    await finished
   }
 
   /**
@@ -353,7 +369,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
    * In a group, the promise resolves when all of that is done, provided that a signal listener or timer on Node.js or
    * Bun calls `close` before its first `await`. Any other caller may be the handler of the current record, so it waits
    * at most two seconds for that record. The promise then resolves once the earlier records are committed, and
-   * `onWarning` receives `close-incomplete`. Before an exit, use {@link Consumer.shutdown}, which always waits.
+   * `onWarning` receives `close-incomplete`. Before an exit, use {@link Consumer.shutdown}, which waits for any caller.
    *
    * The promise never rejects, so `close` is safe to call from any listener. If processed records could not be
    * committed, `onWarning` receives `commit-failed` before the promise resolves.

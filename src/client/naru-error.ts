@@ -12,7 +12,7 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  * Error codes raised by the client itself. All other codes come from the broker.
  *
  * - `buffer-full`: too many records are waiting for space in the producer's buffer.
- * - `close-incomplete`: `close` stopped waiting for a consumer's current record. This code is used only for warnings.
+ * - `close-incomplete`: a closing consumer has not finished its current record. This code is used only for warnings.
  * - `closed`: the producer, consumer or transaction is closed.
  * - `commit-failed`: a group member could not commit processed records, so they will be delivered again.
  * - `delay-shortened`: a handler asked for a delay of more than 24 hours. This code is used only for warnings.

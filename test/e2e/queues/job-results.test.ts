@@ -259,6 +259,22 @@ test('Consumer.shutdown waits for the current record after its caller has awaite
   expect(await Promise.all(checks)).toEqual(['a', 'b'])
 })
 
+test.each([undefined, 'g'])('Consumer.shutdown in its own loop warns and stops waiting (group: %p)', async (group) => {
+  const topics = `own-loop-${group}`
+  await createQueue(topics, ['a'])
+  const warnings: string[] = []
+  const onWarning = ({ message }: Error) => warnings.push(message)
+  const consumer = new Consumer({ brokers: broker.url, key: adminKey, topics, group, onWarning })
+  await consumer.run(async () => {
+    const original = setTimeout
+    const timers = spyOn(globalThis, 'setTimeout').mockImplementation((run, ms) => original(run, ms / 1_000))
+    const stopping = consumer.shutdown()
+    timers.mockRestore()
+    await stopping
+  })
+  expect(warnings.join('\n')).toMatch(/call close\(\) there.*stopped waiting/s)
+})
+
 test('a Worker whose slow handler has lost its lease does not replace the result of the next attempt', async () => {
   const path = await createQueue('slow', ['a'], { backoffMs: [0], attemptsMax: 0 })
   const connection = { brokers: broker.url, key: adminKey }
