@@ -4847,6 +4847,10 @@ export type PartitionResult = {
  */
 export type ProducedLine = (PartitionResult & {
     /**
+     * Present if the record repeated an `idempotencyKey` and was not stored again.
+     */
+    duplicate?: true;
+    /**
      * Zero-based index, within the streaming upload, of the first record that this result line reports on.
      */
     firstRecord: number;

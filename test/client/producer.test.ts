@@ -488,6 +488,14 @@ describe('records with idempotency keys', () => {
     },
   )
 
+  test('a failed upload does not count a repeat as stored', async () => {
+    const topic = await newTopic(3)
+    const input = `${'{"value":1,"idempotencyKey":"a"}\n'.repeat(3)}{"value":\n`
+    const flags = ['--format', 'record', '--idempotency-key', 'k', '--server', fixture.url]
+    const { err } = await runCli(['produce', topic, ...flags], { input })
+    expect(err).toContain('(1 record stored, 2 already stored)')
+  })
+
   test('keeps the order of records with and without idempotency keys', async () => {
     const topic = await newTopic(3)
     await withProducer({ batchBytes: 300 }, async (producer) => {

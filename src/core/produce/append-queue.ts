@@ -347,8 +347,8 @@ export class AppendQueue {
   #recordStored(result: PartitionProduceResult, firstRecord: number, isDuplicate: boolean): void {
     this.storedCount += result.count
     addPartitionResult(this.results, result)
-    this.deduplicator?.acknowledge(firstRecord, result, isDuplicate)
-    this.onBatch?.({ ...result, firstRecord })
+    const hasOwnKey = this.deduplicator?.acknowledge(firstRecord, result, isDuplicate)
+    this.onBatch?.({ ...result, firstRecord, ...(hasOwnKey && isDuplicate && { duplicate: true }) })
   }
 
   #addPending(unsettled: PendingCommit): void {

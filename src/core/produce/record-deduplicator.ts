@@ -120,12 +120,17 @@ export class RecordDeduplicator {
     return this.#found.get(record)
   }
 
-  /** Called for each acknowledged batch of the request, with the index of its first record. */
-  acknowledge(record: number, { partition, baseOffset, appendedAt }: PartitionProduceResult, duplicate: boolean): void {
-    if (!this.#unacknowledged.delete(record)) return
+  /** Called for each acknowledged batch, with the index of its first record. Returns whether that record has its own key. */
+  acknowledge(
+    record: number,
+    { partition, baseOffset, appendedAt }: PartitionProduceResult,
+    duplicate: boolean,
+  ): boolean {
+    if (!this.#unacknowledged.delete(record)) return false
     this.#found.delete(record)
     if (duplicate) this.duplicateCount++
     if (!this.#request.streaming) this.positions.push({ record, partition, offset: baseOffset, appendedAt, duplicate })
+    return true
   }
 }
 

@@ -129,6 +129,8 @@ export interface RecordPosition {
 export interface AppendedBatch extends PartitionProduceResult {
   /** Index within the request of the batch's first record. */
   firstRecord: number
+  /** Present if the batch is a record whose own idempotency key was already stored. */
+  duplicate?: true
 }
 
 /** The broker services that a produce session depends on. */

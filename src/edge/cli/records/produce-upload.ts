@@ -20,7 +20,7 @@ export interface UploadOptions extends ApiClientOptions {
 /** One line of the streamed response. */
 interface ResponseLine {
   count?: number
-  duplicates?: number
+  duplicate?: true
   done?: boolean
   warnings?: { code: string; count: number }[]
   problem?: { detail?: string; title?: string; outcome?: string; status?: number }
@@ -60,9 +60,11 @@ export async function uploadWithIdempotencyKey(
   const progress = new ProgressDisplay()
   const started = performance.now()
   let stored = 0
+  let duplicates = 0
   const line = (): string => {
     const seconds = (performance.now() - started) / 1000
-    return `${stored} records  ${Math.round(stored / seconds)} records/s  ${input.formatProgress()}`
+    const count = stored + duplicates
+    return `${count} records  ${Math.round(count / seconds)} records/s  ${input.formatProgress()}`
   }
   const body = input.stream(() => progress.show(line))
   const response = await new ApiClient(options).send(produceLinesPath(topic, options, { acks: options.acks }), {
@@ -77,6 +79,7 @@ export async function uploadWithIdempotencyKey(
   let end: ResponseLine | null = null
   for await (const responseLine of parseResponseLines(response)) {
     if (responseLine.done === true || responseLine.problem !== undefined) end = responseLine
+    else if (responseLine.duplicate) duplicates++
     else stored += responseLine.count ?? 0
     progress.show(line)
   }
@@ -90,12 +93,13 @@ export async function uploadWithIdempotencyKey(
   const reports = reportInputs([input], options)
   if (options.json === true) await printJson({ ...end, ...reports })
   if (end.problem !== undefined) {
+    const reason = end.problem.detail ?? end.problem.title ?? 'request rejected'
     throw new CommandError(
-      `${end.problem.detail ?? end.problem.title ?? 'request rejected'} (${formatRecordCount(stored)} stored)`,
+      `${reason} (${formatRecordCount(stored)} stored${formatDuplicates(duplicates)})`,
       exitCodeForStatus(end.problem.status),
     )
   }
-  const { count = stored, duplicates = 0 } = end
+  const { count = stored + duplicates } = end
   if (options.json !== true)
     printSummary(`${formatRecordCount(count - duplicates)} stored in ${topic}${formatDuplicates(duplicates)}`)
 }

@@ -231,6 +231,10 @@ export const ProduceResponseSchema = z
 export const StreamingProduceResponseLineSchema = z
   .union([
     PartitionResultSchema.extend({
+      duplicate: z
+        .literal(true)
+        .optional()
+        .describe('Present if the record repeated an `idempotencyKey` and was not stored again.'),
       firstRecord: z
         .int()
         .describe(
