@@ -160,6 +160,9 @@ export class AppendQueue {
   /** Appends the finished batches of all partition buffers. */
   start(): void {
     let indexWork = 0
+    // The next lookup starts after all earlier records are appended. Their keys are claimed, so two requests that held
+    // them back could wait for each other.
+    let firstUnchecked = Infinity
     for (const buffer of this.#buffers) {
       const index = buffer.writer instanceof Replica ? buffer.writer.keyIndex : null
       while (buffer.batches !== null && buffer.batches.length > 0) {
@@ -171,7 +174,12 @@ export class AppendQueue {
           buffer.firstRecords!.length = 0
           break
         }
-        if (this.deduplicator !== null && !this.#mayAppendNext(buffer, this.deduplicator)) continue
+        if (this.deduplicator !== null) {
+          const record = buffer.firstRecords![0]
+          if (this.deduplicator.needsLookup(record)) firstUnchecked = Math.min(firstUnchecked, record)
+          if (record >= firstUnchecked) break
+          if (!this.#mayAppendNext(buffer, this.deduplicator)) continue
+        }
         const batch = buffer.batches[0]
         if (index !== null && exceedsIndexStep(indexWork, batch, 0)) {
           this.postponed = this.#continueAfter(index.nextStep())
@@ -190,23 +198,23 @@ export class AppendQueue {
         this.#handleLocalResult(buffer, batch, appended)
       }
     }
+    if (firstUnchecked !== Infinity) this.postponed = this.#continueAfter(this.#lookUpKeys(firstUnchecked))
   }
 
-  /** Returns false if the buffer's next batch must wait for a lookup, was dropped as a duplicate, or was rejected. */
+  async #lookUpKeys(firstRecord: number): Promise<void> {
+    const refusal = this.refusal ?? (await this.deduplicator!.lookUp(this.#topic))
+    if (refusal !== null) this.refuse(refusal, firstRecord)
+  }
+
+  /** Returns false if the buffer's next batch was dropped as a duplicate, or was rejected. */
   #mayAppendNext(buffer: PartitionBuffer, deduplicator: RecordDeduplicator): boolean {
     const record = buffer.firstRecords![0]
-    const check = (refusal: ProduceRefusal | null): void => {
-      if (refusal !== null) this.refuse(refusal, record)
-    }
-    if (deduplicator.needsLookup(record)) {
-      this.postponed = this.#continueAfter(deduplicator.lookUp(this.#topic).then(check))
-      return false
-    }
     deduplicator.dequeue(record)
     const original = deduplicator.findOriginal(record)
     if (original === undefined) {
       const topic = this.#host.route(this.#topic.id)?.topic ?? this.#topic
-      check(validateRecordKeyRouting(this.#host, buffer.batches![0], topic))
+      const refusal = validateRecordKeyRouting(this.#host, buffer.batches![0], topic)
+      if (refusal !== null) this.refuse(refusal, record)
       return this.refusal === null
     }
     buffer.batches!.shift()

@@ -1,6 +1,7 @@
 // Tests requests that reach different brokers at about the same time with one Idempotency-Key.
 
 import { expect, test } from 'bun:test'
+import { limits } from '../../../src/core/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import type { ProduceRequest, ProduceSession } from '../../../src/core/produce/index.ts'
 import { CLAIM_LIFETIME_MS, RecordKeyClaims } from '../../../src/core/produce/record-key-claims.ts'
@@ -119,6 +120,22 @@ test('simultaneous repeats of a record key are stored once although they go to d
     })
     expect(cluster.finish(Promise.all(outcomes)).sort()).toEqual(['replayed 1', 'replayed 1', 'stored 1'])
   }
+})
+
+test('two requests that each need several lookups store the same keys in opposite orders once', () => {
+  const { cluster, brokers } = startWithThreePartitions()
+  const ids = Array.from({ length: 2 * limits.IDEMPOTENCY_LOOKUP_KEYS_MAX }, (_, i) => `${i}`)
+  const outcomes = [ids, ids.toReversed()].map(async (ordered, at) => {
+    const session = (await brokers[at].openProduce(buildProduceRequest('t'))) as ProduceSession
+    addRecordsToSession(
+      session,
+      ordered.map((idempotencyKey, i) => ({ key: `${i}`, value: 'a', idempotencyKey })),
+    )
+    return session.finish()
+  })
+  const [first, second] = cluster.finish(Promise.all(outcomes))
+  expect([first.refusal, second.refusal]).toEqual([null, null])
+  expect(first.deduplicated!.duplicates + second.deduplicated!.duplicates).toBe(ids.length)
 })
 
 test.each([false, true])('a request stores its own repeats once, whatever their keys (streaming: %p)', (streaming) => {
