@@ -174,6 +174,30 @@ test('the Keys tab pages through the keys of an indexed topic, and looks up the 
 })
 
 // This test must run last, because it makes the broker require API keys.
+test('the resize dialog replaces the partitions of a topic, and only adds partitions to a compacted topic', async () => {
+  const dialog = page.getByRole('dialog')
+  for (const [cleanup, button, states] of [
+    ['delete', 'Resize', ['retiring', 'active', 'active', 'active']],
+    ['compact', 'Add partitions', ['active', 'active', 'active']],
+  ] as const) {
+    const topic = `resized-${cleanup}`
+    await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1, config: { cleanup } })
+    await open(`topics/${topic}/partitions`)
+    await page.getByText('0 records in 1 partition').waitFor()
+    await page.getByRole('button', { name: 'Resize…' }).click()
+    await dialog.getByLabel('New partition count').fill('3')
+    if (cleanup === 'delete') await expectAccessibleLayout(page, 'resize')
+    await dialog.getByRole('button', { name: button, exact: true }).click()
+    await dialog.waitFor({ state: 'detached' })
+    await rows()
+      .nth(states.length - 1)
+      .waitFor()
+    expect(await broker.call('GET', `/v1/topics/${topic}`)).toMatchObject({
+      partitions: states.map((state) => ({ state })),
+    })
+  }
+})
+
 test("the console checks a key's permissions and hides the settings page from a key that may only monitor the cluster", async () => {
   const make = (name: string, grant: object) =>
     broker.call<{ id: string; key: string }>('POST', '/v1/keys', { name, grants: [grant] })
