@@ -32,8 +32,8 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: 'Two brokers have both reported being the controller for more than a minute. Only one of them can change metadata. The other is cut off from the quorum or belongs to a different cluster.'
-          action: 'Run `naru cluster status` against each broker (with `--server`) and compare the cluster ID and the controller. Restart the broker that disagrees with the majority of the voters.'
+          summary: 'Two brokers with the same cluster ID have both reported being the controller for more than a minute. One of them is cut off from the quorum or runs on a copy of a data directory.'
+          action: 'Run `naru cluster status` against each broker (with `--server`) and compare the controllers. Stop any broker that runs on a copy. Otherwise restart the broker that disagrees with the majority of the voters.'
           runbook: /docs/runbooks/two-controllers
       - alert: NaruControllerChanges
         expr: 'max by (cluster_id) (changes(naru_raft_term[1h]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 5'

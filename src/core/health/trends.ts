@@ -7,11 +7,11 @@ export const METRIC_ALERT_CATALOGUE = {
   'two-controllers': {
     severity: 'critical',
     means:
-      'Two brokers have both reported being the controller for more than a minute. Only one of them can change ' +
-      'metadata. The other is cut off from the quorum or belongs to a different cluster.',
+      'Two brokers with the same cluster ID have both reported being the controller for more than a minute. One of ' +
+      'them is cut off from the quorum or runs on a copy of a data directory.',
     doNext:
-      'Run `naru cluster status` against each broker (with `--server`) and compare the cluster ID and the ' +
-      'controller. Restart the broker that disagrees with the majority of the voters.',
+      'Run `naru cluster status` against each broker (with `--server`) and compare the controllers. Stop any ' +
+      'broker that runs on a copy. Otherwise restart the broker that disagrees with the majority of the voters.',
     prevent: "Never start a broker on a copy of another broker's data directory, and give each cluster its own secret.",
   },
   'unclean-election': {
