@@ -313,15 +313,27 @@ test(
 )
 
 test(
-  'the mixed-versions alert fires after a partial upgrade, and the two-controllers alert fires if an empty broker forms its own cluster',
+  'the mixed-versions alert fires after a partial upgrade',
   async () => {
     const newer = await buildBinaryWithVersion('99.0.0', join(scratch.folder, 'newer'))
     expect(await findActiveAlerts(['mixed-versions'])).toEqual([])
     await cluster.stop(3)
     await cluster.startBroker(3, [], newer)
     await expectAlertsTriggered(['mixed-versions'])
-    await cluster.stop(3)
-    await cluster.startBroker(3, ['--data', join(scratch.folder, 'empty'), '--join', ''])
+  },
+  TEST_TIMEOUT_MS,
+)
+
+test(
+  'the two-controllers alert fires if brokers run on copies of one data directory',
+  async () => {
+    await prometheus.end()
+    await cluster.end()
+    cluster = await FailoverCluster.start(1)
+    await cluster.stop(1)
+    for (const id of [2, 3]) await Bun.$`cp -a 1 ${id}`.cwd(cluster.folder)
+    for (const id of IDS) await cluster.startBroker(id, ['--node-id', '1', '--join', ''])
+    await startScraping()
     await expectAlertsTriggered(['two-controllers'])
   },
   TEST_TIMEOUT_MS,
@@ -384,7 +396,9 @@ test(
   'the replica-stalled alert fires if the disk of a follower hangs and the follower stays in sync',
   async () => {
     await replaceCluster([])
-    await call('PUT', '/v1/topics/patient', { partitions: 3, config: { replicaLagMsMax: 3_600_000 } })
+    // An impaired follower stays in sync only if the minimum needs it.
+    const config = { replicaLagMsMax: 3_600_000, minInSyncReplicas: 3 }
+    await call('PUT', '/v1/topics/patient', { partitions: 3, config })
     const produce = (partition: number): Promise<unknown> =>
       call('POST', `/v1/topics/patient/partitions/${partition}/records`, { value: 1 })
     await Promise.all([0, 1, 2].map(produce))
@@ -441,6 +455,57 @@ test(
     )
     expect((await runBackup('restore', backup, '--server', proxy.url.href)).code).toBe(1)
     await expectAlertsTriggered(['restore-unfinished'])
+  },
+  TEST_TIMEOUT_MS,
+)
+
+test(
+  'the queue and webhook alerts fire if a worker, an endpoint, a results topic, a job or a signature is missing',
+  async () => {
+    await replaceCluster(['--push-allow', '127.0.0.1'])
+    using endpoint = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: () => new Response(null, { status: 503 }) })
+    const records = Array.from({ length: 20 }, (_, value) => ({ value }))
+    const queues = { idle: {}, pushed: { push: { url: endpoint.url.href } }, blocked: { results: 'out' }, trimmed: {} }
+    for (const [topic, settings] of Object.entries(queues)) {
+      await call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
+      await call('PUT', `/v1/topics/${topic}/queues/q`, settings)
+      await call('POST', `/v1/topics/${topic}/records`, { records })
+    }
+    await call('DELETE', '/v1/topics/out')
+    // Prometheus must scrape the counter before it rises.
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
+      async () => (await prometheus.valuesOf('naru_queue_lost_total{topic="trimmed"}')).length > 0,
+    )
+    const trim = await cluster.broker(1).cli('topic', 'trim', 'trimmed', '--partition', '0', '--before', '3', '--yes')
+    expect(trim).toMatchObject({ code: 0 })
+    const verify = { scheme: 'stripe', secret: crypto.randomUUID() }
+    const { url } = await call<{ url: string }>('PUT', '/v1/topics/idle/webhooks/signed', { verify })
+    await expectAlertsTriggered(
+      ['queue-unattended', 'push-endpoint-down', 'queue-results-blocked', 'queue-records-lost', 'webhook-rejecting'],
+      async () => {
+        await fetch(cluster.urlOf(1) + url, { method: 'POST', body: '{}', proxy: '' })
+        await Bun.sleep(1_000)
+      },
+    )
+  },
+  TEST_TIMEOUT_MS,
+)
+
+test(
+  'the placement alerts fire if two voters share a host or a rack, or a voter is removed',
+  async () => {
+    await replaceCluster([])
+    const restart = async (id: number, ...flags: string[]): Promise<void> => {
+      await cluster.stop(id)
+      await cluster.startBroker(id, flags)
+    }
+    await restart(3, '--advertise', `http://localhost:${cluster.broker(3).port}`)
+    await expectAlertsTriggered(['host-loss-stops-writes'])
+    for (const id of [2, 3]) await restart(id, '--rack', 'shared')
+    await expectAlertsTriggered(['rack-loss-stops-writes'])
+    await cluster.stop(3)
+    await expectAlertsTriggered(['voter-count-mismatch'], () => cluster.broker(1).cli('cluster', 'remove-voter', '3'))
   },
   TEST_TIMEOUT_MS,
 )
