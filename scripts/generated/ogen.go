@@ -32,7 +32,7 @@ func main() {
 
 	records := []naru.RecordIn{}
 	for i := 0; i < 3; i++ {
-		records = append(records, naru.RecordIn{Key: naru.NewOptString(fmt.Sprintf("k%d", i)), Value: fmt.Appendf(nil, `{"n":%d}`, i)})
+		records = append(records, naru.RecordIn{Key: naru.NewOptNilString(fmt.Sprintf("k%d", i)), Value: fmt.Appendf(nil, `{"n":%d}`, i)})
 	}
 	_, err = client.Produce(ctx, &naru.ProduceBody{Records: records}, naru.ProduceParams{Topic: name})
 	must(err == nil, err)

@@ -26,7 +26,7 @@ func main() {
 
 	records := []naru.RecordIn{}
 	for i := 0; i < 3; i++ {
-		records = append(records, naru.RecordIn{Key: naru.PtrString(fmt.Sprintf("k%d", i)), Value: fmt.Sprintf("v%d", i)})
+		records = append(records, naru.RecordIn{Key: *naru.NewNullableString(naru.PtrString(fmt.Sprintf("k%d", i))), Value: fmt.Sprintf("v%d", i)})
 	}
 	produced, _, err := client.RecordsAPI.Produce(ctx, name).ProduceBody(naru.ProduceBody{Records: records}).Execute()
 	must(err == nil && produced.Count == 3, err, produced)

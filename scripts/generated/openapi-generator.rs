@@ -10,7 +10,7 @@ const NAME: &str = "generator-rust";
 fn main() {
     let client = Configuration { base_path: std::env::args().nth(1).unwrap(), ..Configuration::new() };
 
-    let record = |i| RecordIn { key: Some(format!("k{i}")), value: Some(Some(json!({ "n": i }))), ..RecordIn::new() };
+    let record = |i| RecordIn { key: Some(Some(format!("k{i}"))), value: Some(Some(json!({ "n": i }))), ..RecordIn::new() };
     let body = ProduceBody::new((0..3).map(record).collect());
     let produced = records_api::produce(
         &client, NAME, body, None, None, None, None, None, None, None, None, None, None, None, None, None, None, None, None, None,
