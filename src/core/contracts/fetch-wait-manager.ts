@@ -98,6 +98,11 @@ export class FetchWaitManager {
     return this.#waiters.size
   }
 
+  /** True once the broker is stopping. Every wait then ends at once, so a loop of waits would block the event loop. */
+  get isClosing(): boolean {
+    return this.#closing
+  }
+
   /**
    * Waits until one of the wait lists is woken. `deadlineMs` is a monotonic time, or infinity for no deadline.
    * `onRegistered` receives a function that cancels the wait.

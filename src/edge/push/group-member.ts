@@ -325,8 +325,9 @@ export class PushGroupMember implements ActiveSubscription {
     if (this.#owesPosition) this.beat()
     // Check for available records before waiting, so that only records that arrive afterwards end the wait.
     session.ready()
-    await session.wait(this.#nextPollAtMs)
+    const wake = await session.wait(this.#nextPollAtMs)
     this.#isIdle = false
+    if (wake === 'closing') this.close()
   }
 
   /**
@@ -419,6 +420,7 @@ export class PushGroupMember implements ActiveSubscription {
       })
       if (!('settings' in status)) await this.#handleGroupError(status)
       else if (status.member.joinedGeneration !== this.#joinedGeneration) this.replaced()
+      else if (this.#context.broker.waiting.isClosing) this.close()
     }
   }
 

@@ -1,6 +1,6 @@
 // Tests WebSockets as group members: partition assignment, handover and offset commits.
 
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
 import { type FakeSocket, PushRig } from './push-rig.ts'
 
 interface JoinOptions {
@@ -404,6 +404,24 @@ test('a graceful broker shutdown closes member sockets with 1012 but keeps their
   expect('group' in described && typeof described.group === 'object' && [...described.group.members.keys()]).toEqual([
     'ann',
   ])
+})
+
+test.each([
+  ['waits for records', ['ann']],
+  ['has a revoked partition', ['ann', 'bob']],
+])('a member that %s stops waiting if its socket is still open during a shutdown', (_, members) => {
+  const rig = createTwoPartitionRig()
+  for (const member of members) joinGroup(rig, member)
+  rig.pass(5_000)
+  // Every wait of a stopping broker ends at once, so a loop that repeats it would block the event loop forever.
+  const waitsMax = 100
+  let waits = 0
+  spyOn(rig.broker.waiting, 'wait').mockImplementation(() =>
+    ++waits < waitsMax ? Promise.resolve('closing') : new Promise(() => {}),
+  )
+  rig.broker.stopTakingWork()
+  rig.pass(1_000)
+  expect(waits).toBeLessThan(waitsMax)
 })
 
 test('a member with a short session stays in the group while it is idle after a commit', () => {
