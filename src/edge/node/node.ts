@@ -9,6 +9,7 @@ import {
   ACCESS_CONTROL_FEATURE_LEVEL,
   isBrokerAwaitingReplacement,
   NEWEST_FEATURE_LEVEL,
+  V0_4_FEATURE_LEVEL,
 } from '../../core/cluster/index.ts'
 import { isSegmentPath } from '../../core/log/index.ts'
 import type { ArchiveStorage, Disk, EventLogger, Meter, PushSender } from '../../core/ports/index.ts'
@@ -266,7 +267,10 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     counts: new HttpRequestMetrics(metrics, loop),
     meter: metrics,
     metrics: (accept) => metrics.scrape(accept),
-    sendPeerRequest: link === null ? undefined : (url, init) => link.requests.fetch(url, init),
+    sendPeerRequest:
+      link === null
+        ? undefined
+        : (url, init) => link.requests.fetch(url, init, broker.image.featureLevel < V0_4_FEATURE_LEVEL),
     tracer: spans && new Tracer(spans, config.traceRatio),
   })
   reloads.add(

@@ -1,5 +1,4 @@
-// Sends HTTP requests to brokers of the first release, whose peer link cannot carry them, during a rolling upgrade. It
-// uses their current IP address and never a proxy.
+// Sends HTTP requests to other brokers during a rolling upgrade. It uses their current IP address and never a proxy.
 
 import { needsDnsLookup, type PeerResolver } from '../resolver.ts'
 

@@ -3,6 +3,7 @@
 
 import type { Peer, PeerListener } from '../../../core/ports/index.ts'
 import type { PeerTransport } from '../peer-transport.ts'
+import { isTlsOrLoopback } from '../trust/hello.ts'
 import { PeerHttpClient } from './http-client.ts'
 import { type ForwardedRequestHandler, ForwardedRequestServer } from './request-server.ts'
 import { ForwardedRequestClient } from './request-client.ts'
@@ -38,11 +39,14 @@ export class ForwardedRequestChannel implements PeerListener, ForwardingMessageS
     this.#server.handler = handler
   }
 
-  /** Forwards a request to the broker at the origin of `url`. */
-  fetch(url: URL, init: RequestInit): Promise<Response> {
+  /**
+   * Forwards a request to the broker at the origin of `url`. If that broker may be older than 0.4.0, TLS and loopback
+   * addresses use HTTP, because its link can send a reused response buffer and does not drain at shutdown.
+   */
+  fetch(url: URL, init: RequestInit, mayBeOlder: boolean): Promise<Response> {
     const link = this.#transport.linkAt(url.origin)
     // Only the first release sends no process id. It closes a link that carries a request.
-    if (link?.processId === null) {
+    if (link !== null && (link.processId === null || (mayBeOlder && isTlsOrLoopback(url.href)))) {
       const { tls } = this.#transport
       const options = { redirect: 'manual', decompress: false, timeout: false } as const
       return this.#http.fetch(url, { ...init, ...options, ...(tls && { tls }) })
