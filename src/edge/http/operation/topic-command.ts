@@ -8,6 +8,10 @@ import { jsonResponse, problemResponse } from '../responses.ts'
 import { findKeyIndexWarnings } from './key-index-warnings.ts'
 import type { ControlPathDeps } from './table.ts'
 
+const RESIZE_WARNING =
+  'TypeScript producers of version 0.3.0 and earlier fail the sends that meet a sealed partition. ' +
+  'Send those records again.'
+
 export async function submitTopicCommand(path: ControlPathDeps, command: TopicCommand): Promise<Response> {
   const warnings = warningsAbout(path.broker, command) ?? (await deadLetterWarningsAbout(path.broker, command))
   const reply = await path.broker.submit(command)
@@ -39,14 +43,17 @@ async function deadLetterWarningsAbout(broker: Broker, command: TopicCommand): P
 
 /** Returns the warnings about a command that moves keys to other partitions, or deletes idempotency keys early. */
 function warningsAbout(broker: Broker, command: TopicCommand): string[] | undefined {
-  if (command.kind !== 'add-partitions' && command.kind !== 'retire-partition') return undefined
+  if (command.kind !== 'add-partitions' && command.kind !== 'retire-partition' && command.kind !== 'resize-topic')
+    return undefined
   const topic = broker.image.topicNamed(command.name)
   if (topic === null) return undefined
+  const activeCount = topic.partitions.filter(({ state }) => state === 'active').length
+  if (command.kind === 'resize-topic') return command.count === activeCount ? undefined : [RESIZE_WARNING]
   const { cleanup, idempotencyMs } = broker.metadataRouteOf(topic).config
   const isCompacted = cleanup !== 'delete'
   const isGrowing = command.kind === 'add-partitions'
   const movesKeys = isGrowing
-    ? command.count > topic.partitions.filter(({ state }) => state === 'active').length
+    ? command.count > activeCount
     : isCompacted || findPartition(topic, command.partition)?.state === 'active'
   const warnings = movesKeys ? [partitionChangeWarning(isGrowing ? 'grow' : 'retire', isCompacted)] : []
   if (!isGrowing) {
