@@ -70,7 +70,8 @@ export type ProduceRefusal =
   | { kind: 'producer-unknown' }
   /** The producer id was issued to another client. */
   | { kind: 'foreign-producer'; producerId: number }
-  | { kind: 'key-conflict'; first: readonly PartitionProduceResult[] }
+  /** `mayBeSameBody` is set if a removed partition may have changed how the records are routed. */
+  | { kind: 'key-conflict'; first: readonly PartitionProduceResult[]; mayBeSameBody?: true }
   /** The operation needs a key index, and the topic has none. */
   | { kind: 'key-index-off'; topic: string }
   /** The partition has so many keys that its index was discarded. */

@@ -1,7 +1,7 @@
 // Finds the records that a topic already stores under an Idempotency-Key. They are used to return the original result
 // for a retry, to complete an interrupted attempt, and to reject a different body with the same key.
 
-import { readU32, type TopicId } from '../base/index.ts'
+import { readU32, setStartOf, type TopicId, type TopicLayout } from '../base/index.ts'
 import type { IdempotencyKeyState } from '../partition/index.ts'
 import type { PartitionProduceResult, ProduceRefusal, PartitionIdempotencyKeyState } from '../contracts/index.ts'
 import type { Replica, TopicRoutingTable } from '../replicas/index.ts'
@@ -94,6 +94,14 @@ export class PreviousProduceAttempt {
   isCoveredBy(reached: (attempt: PreviousProduceAttempt, partition: number) => number): boolean {
     for (const [partition, stored] of this.#byPartition) if (reached(this, partition) < stored.nextOrdinal) return false
     return this.successors.values().every(({ attempt }) => attempt.isCoveredBy(reached))
+  }
+
+  /** Whether a partition that this attempt could have used is removed, so that a retry may be routed differently. */
+  mayPredateRemovalIn(topic: TopicLayout): boolean {
+    const existing = new Set(topic.partitions.map(({ partition }) => partition))
+    for (let partition = setStartOf(topic, this.partitionCount - 1); partition < this.partitionCount; partition++)
+      if (!existing.has(partition) && (topic.removalTimes?.[partition] ?? Infinity) >= this.firstAppendedAt) return true
+    return false
   }
 
   resultOf(partition: number): PartitionProduceResult | null {

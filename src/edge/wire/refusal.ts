@@ -206,11 +206,14 @@ const rows: Rows = {
       'expired. Get a new id from POST /v1/producers.'
     return new Problem('not-allowed', detail, { producerId })
   },
-  'key-conflict': ({ first }) =>
+  'key-conflict': ({ first, mayBeSameBody }) =>
     new Problem(
       'key-conflict',
-      'This Idempotency-Key was already used with a different body. Use a new key. The `first` field of this error ' +
-        'has the result of the earlier request.',
+      mayBeSameBody === true
+        ? 'This Idempotency-Key was already used. The bodies cannot be compared, because a partition of the topic was ' +
+            'removed. The `first` field lists the records that are still stored. A new key would store them again.'
+        : 'This Idempotency-Key was already used with a different body. Use a new key. The `first` field of this error ' +
+            'has the result of the earlier request.',
       {
         first: { partitions: first },
       },

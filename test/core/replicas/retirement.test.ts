@@ -5,6 +5,7 @@ import { describe, expect, test } from 'bun:test'
 import type { ProduceRefusal } from '../../../src/core/contracts/index.ts'
 import type { ProduceRequest } from '../../../src/core/produce/index.ts'
 import type { TopicRoutingTable } from '../../../src/core/replicas/index.ts'
+import { refusalToProblem } from '../../../src/edge/wire/index.ts'
 import { loseAllUnsynced } from '../../sim/disk.ts'
 import {
   addRecordsToSession,
@@ -200,6 +201,17 @@ describe('retries during partition retirement', () => {
     expect(upload(20)).toMatchObject({ replayed: true, partitions: whole.partitions })
     expect(produceError(rig, { idempotency: buildIdempotencyKey('upload') })).toMatchObject({ kind: 'key-conflict' })
     expect(rig.values('t').sort()).toEqual(records.map(({ value }) => value).sort())
+  })
+
+  test('a conflict blames the body only if no partition was removed since the first attempt', () => {
+    const rig = createRigWithPartitions(3)
+    const send = (key: string, body = records) => produceError(rig, { idempotency: buildIdempotencyKey(key) }, body)
+    send('before')
+    retire(rig, 1, 10)
+    rig.pass(1_000)
+    expect(refusalToProblem(send('before')!).detail).toContain('cannot be compared')
+    send('after')
+    expect(refusalToProblem(send('after', records.slice(1))!).detail).toContain('a different body')
   })
 
   test('a request with a new Idempotency-Key writes no records to a retiring partition', () => {
