@@ -103,8 +103,8 @@ export class GroupMember {
   #isEnding = false
   #answeredAtMs = 0
   #generation = -1
-  /** True if a response was lost under at-most-once delivery. Its records are not redelivered, so offsets may skip. */
-  #mayHaveLost = false
+  /** The partitions without a record since a response was lost under at-most-once delivery. Their offsets may skip. */
+  #mayHaveLost = new Set<number>()
   readonly #gone = new AbortController()
   readonly #running: Promise<void>
 
@@ -161,7 +161,6 @@ export class GroupMember {
   async #poll(): Promise<PollResponse | null> {
     const { wait, pollRecordsMax, ledger } = this.#world
     const path = `/members/${this.name}/poll?wait=${wait}&limit=${pollRecordsMax}&commit=${this.#cursor}`
-    this.#mayHaveLost = false
     const committed = [...ledger.acknowledged]
     try {
       const polled = (await this.#say('POST', path)) as PollResponse | null
@@ -189,7 +188,7 @@ export class GroupMember {
     this.polls++
     for (const { partition, offset } of records) {
       const due = this.#next.get(partition)
-      const mayJump = generation !== due?.generation || this.#mayHaveLost
+      const mayJump = generation !== due?.generation || this.#mayHaveLost.has(partition)
       const isInOrder = due === undefined || offset === due.offset || (offset > due.offset && mayJump)
       if (!isInOrder) {
         throw new Error(
@@ -199,6 +198,7 @@ export class GroupMember {
       this.#world.ledger.handled(partition, offset, this.name)
       this.#next.set(partition, { offset: offset + 1, generation })
     }
+    for (const { partition } of records) this.#mayHaveLost.delete(partition)
     if (cursor === '') return
     this.#cursor = cursor
     const held = new Set(partitions.map(({ partition }) => partition))
@@ -234,7 +234,7 @@ export class GroupMember {
       } catch (error) {
         if (error instanceof MemberRequestError) throw error
       }
-      this.#mayHaveLost = this.#world.join['delivery'] === 'at-most-once'
+      if (this.#world.join['delivery'] === 'at-most-once') this.#mayHaveLost = new Set(this.#next.keys())
       if (!signal.aborted) await Bun.sleep(RETRY_DELAY_MS)
     }
     return null
