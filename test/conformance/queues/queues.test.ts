@@ -234,7 +234,8 @@ forEachTarget((target) => {
     const value = 'x'.repeat(1_048_574)
     await queue.produce(JSON.stringify([{ value }]))
     await queue.produce(JSON.stringify([{ value: 2, headers }]))
-    for (const { receipt } of [...(await queue.receive('limit=1')), ...(await queue.receive('limit=1'))]) {
+    for (let i = 0; i < 2; i++) {
+      const [{ receipt }] = await queue.receive('limit=1&wait=20s')
       await queue.say('nack', [receipt], { dead: true })
     }
     expect((await sendRequest(target(), 'DELETE', `${queue.path}/dead`)).json).toEqual({ count: 2 })

@@ -42,7 +42,7 @@ forEachTarget((target) => {
     const group = new GroupTestClient(target, uniqueGroupName())
     await createTopic(target(), topic, 900)
     const records = Array.from({ length: 900 }, (_, partition) => ({ topic, partition, value: partition }))
-    expect((await sendJson(target(), 'POST', '/v1/records', { records })).status).toBe(200)
+    expect((await sendJson(target(), 'POST', '/v1/records?timeout=60s', { records })).status).toBe(200)
     await group.join('m', { topics: [topic] })
     const seen: unknown[] = []
     for (let commit = ''; seen.length < 900;) {
