@@ -5,7 +5,13 @@
 import { yieldToEventLoop, type TopicId } from '../base/index.ts'
 import { GROUPS_TOPIC, type TopicImage } from '../cluster/index.ts'
 import type { TimerListener, Timers } from '../timers/index.ts'
-import type { GroupCommand, GroupReply, Membership, PartitionWithPendingOffset } from './machine/commands.ts'
+import type {
+  GroupCommand,
+  GroupReply,
+  JoinCommand,
+  Membership,
+  PartitionWithPendingOffset,
+} from './machine/commands.ts'
 import { firstUnreadOffset } from './machine/commands/rewinding.ts'
 import { GroupMachine } from './machine/group-machine.ts'
 import { type GroupRecord, groupRecordCodec } from './machine/state/records.ts'
@@ -73,6 +79,8 @@ export class GroupCoordinator implements TimerListener {
   #view: GroupsView | null = null
   /** Groups that still have to be reconciled with the topic metadata. */
   readonly #stale = new Set<string>()
+  /** The joins in flight. They may have been decided before a topic changed, but are not in the view yet. */
+  readonly #joins = new Set<JoinCommand>()
   #isRefreshing = false
   /** The partition of `__groups` that this coordinator leads. */
   readonly partition: number
@@ -120,7 +128,9 @@ export class GroupCoordinator implements TimerListener {
 
   /** Submits a command and resolves to its reply once the result is committed. */
   async submit(command: GroupCommand): Promise<GroupReply | CoordinatorRefusal> {
+    if (command.kind === 'join') this.#joins.add(command)
     const reply = await this.#coordinator.submit(command)
+    if (command.kind === 'join') this.#joins.delete(command)
     this.#context.traffic.recordReply(command, reply)
     if (reply.kind === 'settled' && this.#view !== null) this.#checkWatchers(command.group, this.#view)
     if (command.kind !== 'refresh' && this.#view?.groups.has(command.group) === true) {
@@ -204,6 +214,7 @@ export class GroupCoordinator implements TimerListener {
     for (const { name, members } of this.#view.groups.values()) {
       for (const { topics } of members.values()) if (topics.includes(topic)) this.#stale.add(name)
     }
+    for (const { group, topics } of this.#joins) if (topics.includes(topic)) this.#stale.add(group)
     this.#refresh()
   }
 
@@ -216,6 +227,7 @@ export class GroupCoordinator implements TimerListener {
   /** Reconciles every group with the topic metadata. */
   refreshAll(): void {
     for (const name of this.#view?.groups.keys() ?? []) this.#stale.add(name)
+    if (this.#view !== null) for (const { group } of this.#joins) this.#stale.add(group)
     this.#refresh()
   }
 

@@ -30,6 +30,19 @@ describe('consumer group with one member', () => {
     expect(rig.poll('g', 'm').read).toEqual({ 0: ['0c'] })
   })
 
+  test('a member is assigned a topic that is created while its join is being committed', () => {
+    for (let delayMs = 0; delayMs < 100; delayMs += 5) {
+      const rig = new GroupRig({ syncMs: () => 10 }).start()
+      rig.joined('g', 'other', ['unused'])
+      const creating = rig.broker.submit({ kind: 'create-topic', name: 'orders', partitions: 2, config: {} })
+      rig.pass(delayMs)
+      rig.joined('g', 'm', ['orders'])
+      rig.run(creating)
+      rig.pass(1_000)
+      expect([delayMs, formatMemberAssignment(rig, rig.standing('g', 'm'))]).toEqual([delayMs, 'orders 0,1'])
+    }
+  })
+
   test('a member with from=latest skips records produced before it joined, also after a broker restart', () => {
     const rig = startRigWithOrders(1)
     rig.joined('g', 'm', ['orders'], { from: 'latest' })
