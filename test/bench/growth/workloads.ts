@@ -48,6 +48,7 @@ const QUERIES = {
   '/v1/groups': ['', '?stats=true'],
   '/v1/schedules': ['', '?limit=100'],
   '/v1/topics/{topic}/search': ['?key=k&limit=1'],
+  '/v1/topics/{topic}/queues/{queue}/job': ['?id=d'],
 }
 /** The routes that stream, return no JSON or need a backup, an archive, a transaction or API keys. */
 const SKIPPED_ROUTES = /\/stream$|\/batches$|^\/v1\/(archive|keys)|\{transaction\}/
