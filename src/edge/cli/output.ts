@@ -2,14 +2,17 @@
 // Progress and warnings go to standard error, so that a pipe receives only results. External text (names, records and
 // broker messages) is escaped wherever a terminal could interpret it.
 
+import { write } from 'node:fs'
 import { constants } from 'node:os'
 import { isatty } from 'node:tty'
+import { promisify } from 'node:util'
 import { escapeControlChars, escapeControlCharsPerLine } from '../../core/base/index.ts'
 import { inspectOutputPipe } from '../host/index.ts'
 
 const STANDARD_OUTPUT = 1
 /** Interval at which the command checks whether the output pipe still has a reader. */
 const READER_CHECK_INTERVAL_MS = 200
+const FULL_PIPE_RETRY_INTERVAL_MS = 5
 
 /**
  * True if standard output is a terminal. This checks the file descriptor and avoids `process.stdout`, because accessing
@@ -30,8 +33,31 @@ export async function print(output: string | Uint8Array): Promise<void> {
 export async function tryPrint(output: string | Uint8Array): Promise<boolean> {
   // If standard output is a file, Bun would truncate it on an empty write.
   if (output.length === 0) return true
+  return tryWrite(() => Bun.write(Bun.stdout, output))
+}
+
+/**
+ * Like `tryPrint`, for a command that must send heartbeats while the pipe is full. `Bun.write` blocks the event loop
+ * unless the output is large.
+ */
+export function tryPrintInBackground(output: string | Uint8Array): Promise<boolean> {
+  return tryWrite(() => writeInThreadPool(typeof output === 'string' ? Buffer.from(output) : output))
+}
+
+async function writeInThreadPool(bytes: Uint8Array): Promise<void> {
+  for (let at = 0; at < bytes.length;) {
+    try {
+      at += (await promisify(write)(STANDARD_OUTPUT, bytes.subarray(at))).bytesWritten
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') throw error
+      await Bun.sleep(FULL_PIPE_RETRY_INTERVAL_MS)
+    }
+  }
+}
+
+async function tryWrite(writeAll: () => Promise<unknown>): Promise<boolean> {
   try {
-    await Bun.write(Bun.stdout, output)
+    await writeAll()
     return true
   } catch (error) {
     if (error instanceof Error && 'code' in error && error.code === 'EPIPE') return false

@@ -3,7 +3,7 @@
 import { NonRetryableError } from '../../../client/index.ts'
 import { limits } from '../../../core/base/index.ts'
 import { parseJsonLossless } from '../exact-json.ts'
-import { tryPrint } from '../output.ts'
+import { tryPrintInBackground } from '../output.ts'
 
 export class JobOutput {
   readonly #chunks: Uint8Array[] = []
@@ -14,7 +14,7 @@ export class JobOutput {
   /** Passes the output through, and keeps as much as a result can hold. */
   async forward(stream: ReadableStream<Uint8Array>): Promise<void> {
     for await (const chunk of stream) {
-      this.printed = this.printed.then(() => tryPrint(chunk)).catch(() => {})
+      this.printed = this.printed.then(() => tryPrintInBackground(chunk)).catch(() => {})
       // A slow reader must not delay the output that belongs to the result.
       if ((this.#bytes += chunk.length) <= limits.RECORD_BYTES_MAX) this.#chunks.push(chunk)
       else await this.printed

@@ -7,7 +7,13 @@
 // A poll requests about as many records as the reader consumes in a second, so that commits keep up with a slow reader.
 
 import { type OutputPipeStatus, inspectOutputPipe } from '../../host/index.ts'
-import { tryPrint, onStdoutClosed, escapeRecordsForTerminal, warn, warnIfBlockedByTransaction } from '../output.ts'
+import {
+  tryPrintInBackground,
+  onStdoutClosed,
+  escapeRecordsForTerminal,
+  warn,
+  warnIfBlockedByTransaction,
+} from '../output.ts'
 import { BrokerResponseError, type ApiClient } from '../api-client.ts'
 
 export interface GroupConsumeOptions {
@@ -179,7 +185,7 @@ class ConsumingMember {
    */
   async #writeAndAwaitRead(lines: Uint8Array): Promise<boolean> {
     if (lines.length === 0) return true
-    if (!(await tryPrint(escapeRecordsForTerminal(lines)))) return false
+    if (!(await tryPrintInBackground(escapeRecordsForTerminal(lines)))) return false
     for (let delayMs = PIPE_CHECK_INTERVAL_MS; this.#pipe !== null && this.#pipe.unreadBytes > 0; delayMs *= 2) {
       // The process that reads the pipe may have read the remaining bytes just before it exited, so check the unread
       // count again.
