@@ -7,31 +7,35 @@ use serde_json::json;
 
 const NAME: &str = "generator-rust";
 
-fn main() {
+#[tokio::main(flavor = "current_thread")]
+async fn main() {
     let client = Configuration { base_path: std::env::args().nth(1).unwrap(), ..Configuration::new() };
 
     let record = |i| RecordIn { key: Some(Some(format!("k{i}"))), value: Some(Some(json!({ "n": i }))), ..RecordIn::new() };
     let body = ProduceBody::new((0..3).map(record).collect());
     let produced = records_api::produce(
-        &client, NAME, body, None, None, None, None, None, None, None, None, None, None, None, None, None, None, None, None, None,
+        &client, NAME, body,
+        None, None, None, None, None, None, None, None, None, None, None, None, None, None, None, None,
+        None, None, None, None, None, None, None, None,
     );
-    assert_eq!(produced.unwrap().count, 3);
+    assert_eq!(produced.await.unwrap().count, 3);
 
     let fetched = records_api::fetch(
-        &client, NAME, None, None, None, None, None, None, None, None, None, None, None, None, None, None, None,
+        &client, NAME,
+        None, None, None, None, None, None, None, None, None, None, None, None, None, None, None, None,
     );
-    let last = &fetched.unwrap().records[2];
+    let last = &fetched.await.unwrap().records[2];
     assert_eq!(last.value, Some(Some(json!({ "n": 2 }))));
     assert!(i64::from(last.appended_at) > 1 << 32);
 
-    groups_api::join_group(&client, NAME, "m", GroupJoin::new(vec![NAME.into()])).unwrap();
-    let poll = |commit, wait| groups_api::poll(&client, NAME, "m", commit, None, None, None, wait, None, None, None).unwrap();
-    let polled = poll(None, Some("10s"));
+    groups_api::join_group(&client, NAME, "m", GroupJoin::new(vec![NAME.into()])).await.unwrap();
+    let poll = |commit, wait| groups_api::poll(&client, NAME, "m", commit, None, None, None, wait, None, None, None);
+    let polled = poll(None, Some("10s")).await.unwrap();
     assert_eq!(polled.records.len(), 3);
-    assert!(poll(Some(&polled.cursor), None).records.is_empty());
+    assert!(poll(Some(&polled.cursor), None).await.unwrap().records.is_empty());
 
-    assert_eq!(topics_api::get_topic(&client, NAME).unwrap().topic, NAME);
-    let Err(Error::ResponseError(refused)) = topics_api::get_topic(&client, "none") else { panic!("not refused") };
+    assert_eq!(topics_api::get_topic(&client, NAME).await.unwrap().topic, NAME);
+    let Err(Error::ResponseError(refused)) = topics_api::get_topic(&client, "none").await else { panic!("not refused") };
     let Some(topics_api::GetTopicError::DefaultResponse(problem)) = refused.entity else { panic!("{}", refused.content) };
     assert_eq!(problem.code, Code::UnknownTopic);
 }
