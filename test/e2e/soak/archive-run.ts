@@ -199,7 +199,7 @@ async function verify(broker: BrokerProcess, damaged: number): Promise<string> {
   const command = [binaryPath(), 'archive', 'verify', TOPIC, '--server', broker.url]
   const child = Bun.spawn(command, { stdout: 'pipe', stderr: 'pipe' })
   const told = (await Promise.all([child.stdout, child.stderr].map((stream) => new Response(stream).text()))).join('')
-  if (!told.includes(`: ${damaged} damaged`) || ((await child.exited) === 0) !== (damaged === 0)) {
+  if (!told.includes(`: ${damaged} missing or corrupt`) || ((await child.exited) === 0) !== (damaged === 0)) {
     throw new Error(`${damaged} objects are corrupt, but naru archive verify printed: ${told}`)
   }
   return told
