@@ -21,6 +21,8 @@ forEachTarget((target) => {
   async function grouped(partitions: number): Promise<{ topic: string; group: GroupTestClient }> {
     const topic = uniqueTopicName()
     await createTopic(target(), topic, partitions)
+    // The fetch waits until the leaders have opened the partitions. An earlier join would be followed by a rebalance.
+    if (isClusterOnly) await sendGet(target(), `/v1/topics/${topic}/records`)
     return { topic, group: new GroupTestClient(target, uniqueGroupName()) }
   }
 

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { createTopic, uniqueTopicName, sendGet, sendPost, sendJson } from '../client.ts'
-import { fillPartition, uniqueGroupName, GroupTestClient } from '../groups/group-client.ts'
+import { expectOk, fillPartition, uniqueGroupName, GroupTestClient } from '../groups/group-client.ts'
 import { forEachTarget } from '../target.ts'
 
 forEachTarget((target) => {
@@ -42,7 +42,7 @@ forEachTarget((target) => {
     const group = new GroupTestClient(target, uniqueGroupName())
     await createTopic(target(), topic, 900)
     const records = Array.from({ length: 900 }, (_, partition) => ({ topic, partition, value: partition }))
-    expect((await sendJson(target(), 'POST', '/v1/records?timeout=60s', { records })).status).toBe(200)
+    expectOk(await sendJson(target(), 'POST', '/v1/records?timeout=60s', { records }))
     await group.join('m', { topics: [topic] })
     const seen: unknown[] = []
     for (let commit = ''; seen.length < 900;) {
