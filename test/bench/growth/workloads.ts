@@ -52,8 +52,8 @@ const QUERIES = {
 }
 /** The routes that stream, return no JSON or need a backup, an archive, a transaction or API keys. */
 const SKIPPED_ROUTES = /\/stream$|\/batches$|^\/v1\/(archive|keys)|\{transaction\}/
-/** The routes that aggregate all objects, or select a page from an unsorted table. */
-const SURVEY_ROUTES = /^\/metrics$|^\/v1\/(health|cluster|brokers|reassignments|groups$|queues$|schedules$)/
+/** The routes that aggregate or search all objects, or select a page from an unsorted table. */
+const SURVEY_ROUTES = /^\/metrics$|\/job$|^\/v1\/(health|cluster|brokers|reassignments|groups$|queues$|schedules$)/
 
 const batchOf = (first: number, fields = {}) => ({
   records: Array.from({ length: BATCH }, (_, i) => ({ key: `k${first + i}`, value: i, ...fields })),
