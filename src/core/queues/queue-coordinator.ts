@@ -208,6 +208,8 @@ export class QueueCoordinator implements QueueOperationsForDispatcher, TimerList
       for (const { partition } of settings.deleteDone ? partitions : [])
         lowest.add(partition, await this.#truncatedAt(view, partition))
     }
+    // Without its state, an ended coordinator finds no truncation.
+    if (this.#coordinator.hasEnded) return { kind: 'coordinator-loading' }
     const queues = listed.views.map(({ queue, settings }) => ({ queue, deletesDone: settings.deleteDone }))
     return { kind: 'needed', offsets: lowest.all(), queues }
   }

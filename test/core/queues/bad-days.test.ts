@@ -355,6 +355,30 @@ test.each([false, true])('delivers the jobs that reuse offsets after a power los
   expect(drain(rig)).toBe(80)
 })
 
+test('jobs that reuse offsets never count as done, at whatever moment the coordinator closes', () => {
+  for (let steps = 0, isAnswered = false; !isAnswered; steps++) {
+    const rig = new QueueRig().start().create('jobs', 1, { flush: 'os' }).put({ deleteDone: true })
+    add(rig, 5)
+    drain(rig)
+    add(rig.crash(loseAllUnsynced), 8)
+    const { queues, image } = rig.broker
+    const topicId = image.topicNamed('jobs')!.id
+    const close = async () => {
+      for (let step = 0; step < steps; step++) await Promise.resolve()
+      await queues.close()
+    }
+    describeQueue(rig)
+    const asking = image
+      .topicNamed('__queues')!
+      .partitions.map(({ partition }) => queues.localMinRequiredOffsets({ coordinator: partition, topicId }))
+    for (const answer of rig.run(Promise.all([Promise.all(asking), close()]))[0]) {
+      if (answer.kind !== 'needed' || answer.queues.length === 0) continue
+      expect(answer.offsets).toEqual([{ partition: 0, offset: 0 }])
+      isAnswered = true
+    }
+  }
+})
+
 test('a job that was acknowledged once completes when its results topic accepts writes again', () => {
   const rig = new QueueRig()
     .start()

@@ -60,6 +60,26 @@ test.each([null, 'letters'])('every way to die stores a failure if the dead-lett
   if (deadLetter !== null) expect(rig.values(deadLetter)).toHaveLength(5)
 })
 
+test('a delivery asks for its results and counts the backlog, at whatever moment the coordinator closes', () => {
+  let racingCount = 0
+  for (let steps = 0, isLate = false; !isLate; steps++) {
+    const rig = start()
+    add(rig, jobOf('a'), jobOf('b'))
+    let isDelivered = false
+    const receiving = rig.receiving(1).finally(() => (isDelivered = true))
+    const close = async () => {
+      for (let step = 0; step < steps; step++) await (step < 100 ? null : rig.broker.queues.describe(JOBS_QUEUE))
+      isLate = isDelivered
+      await rig.broker.queues.close()
+    }
+    const [delivery] = rig.run(Promise.all([receiving, close()]))
+    if (delivery.kind !== 'delivery' || delivery.parts.length === 0) continue
+    expect(delivery).toMatchObject({ storesResults: true, ready: 1 })
+    if (!isLate) racingCount++
+  }
+  expect(racingCount).toBeGreaterThan(0)
+})
+
 function find(rig: QueueRig, id: string) {
   const found = rig.run(rig.broker.queues.findJob({ ...JOBS_QUEUE, id }))
   if ('kind' in found) throw new Error(found.kind)

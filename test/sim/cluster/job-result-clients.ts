@@ -5,6 +5,7 @@
 //   J2  Every job ends with a result in each queue, whether it is acknowledged or dead.
 //   J3  The first success of a job is its last result, and every later read returns it.
 //   J4  A result belongs to the job and the queue under whose key it is stored, even if an offset was reused.
+//   J5  Every delivery tells its worker that the queue stores results. A worker otherwise sends no value.
 
 import { JOB_ID_HEADER, jobResultKey, lossEpochOf } from '../../../src/core/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
@@ -126,6 +127,7 @@ export class JobResultClients {
     if (delivery.kind === 'unknown-queue')
       await queues.put({ ...address, settings: QUEUES[queue], deadLetterIfNew: null, from: { kind: 'earliest' } })
     if (delivery.kind !== 'delivery' || delivery.parts.length === 0 || site.isDead) return
+    assertGuarantee(delivery.storesResults === true, `J5: a delivery of ${queue} asks for no result`)
     const receipts = decodeDelivery(delivery)
     const fate = this.#cluster.isCalm
       ? 'ack'
