@@ -71,6 +71,7 @@ const FORBIDDEN_EVENTS = [
   'stray-topic-folder',
   'partition-stale-epoch',
 ]
+const DISK_FLIPS = ['flip', 'flip-everywhere', 'flip-metadata'] as const
 
 export function runClusterSim(seed: number, options: ClusterSimOptions = {}): ClusterSimResult {
   const cluster = new ClusterSimulation(generateClusterSwarmConfig(seed, options), options)
@@ -369,6 +370,9 @@ export class ClusterSimulation {
 
   #note(nodeId: number, event: string, fields: unknown): void {
     this.say(`${nodeId} ${event}${fields === undefined ? '' : ` ${JSON.stringify(fields)}`}`)
+    // A repair would hide this from the final comparison of the replicas.
+    if (event === 'log-damaged' && this.hasSeen('flip-on-the-way') && !DISK_FLIPS.some((fault) => this.hasSeen(fault)))
+      this.fail(`broker ${nodeId} stored a batch that was corrupted in transit: ${JSON.stringify(fields)}`)
     if (event === 'replica-answer-refused' && this.hasSeen('flip-on-the-way')) return
     if (FORBIDDEN_EVENTS.includes(event)) this.fail(`broker ${nodeId}: ${event} ${JSON.stringify(fields)}`)
   }
