@@ -3,7 +3,7 @@
 // renders only visible rows. On a phone, each row becomes a card in which the cells wrap and carry their column's title.
 
 import type { ComponentChildren } from 'preact'
-import { useRef } from 'preact/hooks'
+import { useMemo, useRef } from 'preact/hooks'
 import { navigateTo } from '../router.ts'
 import { isNarrowScreen } from './narrow-screen.ts'
 import { useVirtualRows } from './virtual-rows.ts'
@@ -88,7 +88,7 @@ function VirtualTable<Row>(props: TableProps<Row> & { rowPx: number }) {
         <tbody>
           <Gap px={view.abovePx} />
           {view.rows.map(({ index }) => (
-            <TableRow key={keyOf(rows[index])} {...props} row={rows[index]} index={index} />
+            <VirtualRow key={keyOf(rows[index])} table={props} row={rows[index]} index={index} />
           ))}
           <Gap px={view.belowPx} />
         </tbody>
@@ -96,6 +96,11 @@ function VirtualTable<Row>(props: TableProps<Row> & { rowPx: number }) {
       {props.foot}
     </div>
   )
+}
+
+/** Scrolling leaves the table's props unchanged, so it renders only the rows that come into view. */
+function VirtualRow<Row>({ table, row, index }: { table: TableProps<Row>; row: Row; index: number }) {
+  return useMemo(() => <TableRow {...table} row={row} index={index} />, [table, row, index])
 }
 
 function Head<Row>({ columns }: { columns: readonly TableColumn<Row>[] }) {
