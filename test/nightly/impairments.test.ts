@@ -94,8 +94,9 @@ test(`no broker is called impaired during ${SATURATION_S} s at saturation`, () =
     await cluster.broker(other).call('PUT', '/v1/topics/flood', { partitions: 6, config })
     const server = cluster.broker(other).url
     for (const id of cluster.up) cluster.host(id).set({ clientRoundTripMs: 0 })
-    const load =
-      await Bun.$`${binaryPath()} bench produce --server ${server} --topic flood --clients 32 --duration ${SATURATION_S}s`.nothrow()
+    // Fewer clients would mostly wait for the profile's delays, and leave the cores idle.
+    const options = ['--clients', '256', '--batch', '100', '--duration', `${SATURATION_S}s`]
+    const load = await Bun.$`${binaryPath()} bench produce --server ${server} --topic flood ${options}`.nothrow()
     await Bun.$`${binaryPath()} cluster events --server ${server}`
     expect(await subjectsOf(run, 'broker-impaired')).toEqual([])
     expect(load.exitCode).toBe(0)
