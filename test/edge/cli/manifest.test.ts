@@ -7,6 +7,8 @@ import { readManifest } from '../../../src/edge/cli/apply/manifest.ts'
 import { planChanges } from '../../../src/edge/cli/apply/plan.ts'
 import { createScratchFolder } from '../../support/broker-process.ts'
 
+process.env.MANIFEST_TEST_SECRET = 'a-secret-for-the-manifest-tests'
+
 const { folder, remove } = createScratchFolder('manifest')
 afterAll(remove)
 
@@ -81,7 +83,7 @@ test.each([
 })
 
 test.each([
-  ['webhooks: {w: {verify: {scheme: github, secret: {env: PATH}}}}', 'webhooks: {w: {}}'],
+  ['webhooks: {w: {verify: {scheme: github, secret: {env: MANIFEST_TEST_SECRET}}}}', 'webhooks: {w: {}}'],
   ['webhooks: {w: {idHeader: X-Id}}', 'webhooks: {w: {}}'],
   ['webhooks: {w: {ratePerS: 5}}', 'webhooks: {w: {}}'],
   ['replicationFactor: 3', 'replicationFactor: 1'],
