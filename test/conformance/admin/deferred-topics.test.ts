@@ -83,7 +83,8 @@ async function sendAll(target: ConformanceTarget, operations: typeof OPERATIONS)
   return Object.fromEntries(await Promise.all(outcomes))
 }
 
-test.each([...Map.groupBy(OPERATIONS, ({ method }) => method)])(
+// A backup cut can get a retryable 503 on any broker while other requests make changes, so it runs alone.
+test.each([...Map.groupBy(OPERATIONS, ({ method, path }) => (path === '/v1/backup/cut' ? 'backup cut' : method))])(
   'responds to %s requests as if the topics had been open',
   async (_, operations) => {
     const expected = await withRestartedBroker(false, (target) => sendAll(target, operations))
