@@ -4,6 +4,10 @@ import type { Broker } from '../broker/index.ts'
 import { CAPACITIES, CAPACITY_NOTICE_SHARE, type CapacityUse, type ForwardedCounts } from './capacities.ts'
 import { FINDINGS_PER_CODE_MAX, type HealthFinding } from './finding.ts'
 
+const PARTITION_CAPACITIES = Object.entries(CAPACITIES).flatMap(([limit, capacity]) =>
+  'measurePartition' in capacity ? [{ limit, capacity }] : [],
+)
+
 export class CapacityMonitor {
   /** The highest use of each limit in the last measurement. A limit is absent if it applies to nothing here. */
   fullest: ReadonlyMap<string, CapacityUse> = new Map()
@@ -21,10 +25,18 @@ export class CapacityMonitor {
     const broker = this.#broker
     const fullest = new Map<string, CapacityUse>()
     const near = new Map<string, CapacityUse[]>()
-    await broker.inSlices(this.#uses(), ([limit, use]) => {
+    const record = (limit: string, use: CapacityUse): void => {
       const known = fullest.get(limit)
       if (known === undefined || shareOf(use) > shareOf(known)) fullest.set(limit, use)
       if (shareOf(use) >= CAPACITY_NOTICE_SHARE || use.obstacle) near.getOrInsertComputed(limit, () => []).push(use)
+    }
+    await broker.inSlices(this.#uses(), ([limit, use]) => record(limit, use))
+    await broker.inSlices(broker.localPartitions(), ({ live, replica, topic, partition }) => {
+      if (replica === null) return
+      for (const { limit, capacity } of PARTITION_CAPACITIES) {
+        const use = capacity.measurePartition(live, broker)
+        record(limit, use.used === 0 ? use : { ...use, subject: { topic: topic.name, partitions: [partition] } })
+      }
     })
     this.fullest = fullest
     this.findings = [...near].flatMap(([limit, uses]) => {
@@ -40,17 +52,10 @@ export class CapacityMonitor {
     const broker = this.#broker
     const isController = broker.member.controller === broker.identity.nodeId
     for (const [limit, capacity] of Object.entries(CAPACITIES)) {
-      if ('measure' in capacity) {
-        // Every broker has the metadata, so only one reports on it.
-        if (!isController && (capacity.per === 'cluster' || capacity.per === 'topic')) continue
-        for (const use of capacity.measure(broker, this.#forwarded())) yield [limit, use]
-        continue
-      }
-      for (const { live, replica, topic, partition } of broker.localPartitions()) {
-        if (replica === null) continue
-        const use = capacity.measurePartition(live, broker)
-        yield [limit, use.used === 0 ? use : { ...use, subject: { topic: topic.name, partitions: [partition] } }]
-      }
+      if (!('measure' in capacity)) continue
+      // Every broker has the metadata, so only one reports on it.
+      if (!isController && (capacity.per === 'cluster' || capacity.per === 'topic')) continue
+      for (const use of capacity.measure(broker, this.#forwarded())) yield [limit, use]
     }
   }
 }
