@@ -2,6 +2,7 @@
 // member reports as processed are committed.
 
 import { expect, test } from 'bun:test'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import {
   sendRequest,
   createTopic,
@@ -91,8 +92,11 @@ forEachTarget((target) => {
     expect((await waiting).records).toMatchObject([{ partition: 1, offset: 0 }])
 
     await group.poll('a', `commit=${(await group.poll('a')).cursor}`)
-    const started = performance.now()
     const parked = group.poll('a', 'wait=20s')
+    // Over sockets, the join could overtake the poll, which would then complete the revocation and wait for records.
+    const isParked = async () => /^naru_fetch_waiting [1-9]/m.test((await sendGet(target(), '/metrics')).text)
+    if (target().port !== 0) await pollUntilTrue(Date.now() + 15_000, isParked)
+    const started = performance.now()
     const other = await group.join('b', { topics: [topic] })
     expect(other).toMatchObject({ state: 'waiting', assignment: [] })
     const woken = await parked
