@@ -11,7 +11,8 @@ import type { BenchTopic } from './topic.ts'
 const WIDE_TOPICS = 10
 const PARTITIONS_PER_WIDE_TOPIC = 1_000
 const IDLE_BEFORE_MEMORY_READING_MS = 5_000
-const IDLE_CPU_SECONDS_MAX = 2
+/** One round of maintenance and one health check. */
+const IDLE_CPU_SECONDS_MAX = 10
 const SECTION = 'Startup and idle cost'
 
 function costMetric(section: string, label: string, unit: string, isCharted = false): Metric {
@@ -116,8 +117,9 @@ export async function compareManyPartitions(run: ComparisonRun): Promise<void> {
     await (await fetch(`${deployment.url}/v1/topics`)).bytes()
     const openMs = performance.now() - startedAt
 
-    const idleSeconds = Math.min(2 * run.options.seconds, IDLE_CPU_SECONDS_MAX)
-    await Bun.sleep(500 * idleSeconds)
+    const idleSeconds = Math.min(10 * run.options.seconds, IDLE_CPU_SECONDS_MAX)
+    // The first rounds after a restart open and close the files of every partition.
+    await Bun.sleep(3_000 * idleSeconds)
     const cpuSecondsBefore = deployment.cpuSeconds
     await Bun.sleep(1_000 * idleSeconds)
     const idlePercent = (100 * (deployment.cpuSeconds - cpuSecondsBefore)) / idleSeconds
