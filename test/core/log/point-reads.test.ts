@@ -1,6 +1,8 @@
 // Tests small borrowed reads, which skip earlier batches without verifying them and cache the ranges that they load.
 
 import { expect, test } from 'bun:test'
+import { RecentWritesCache } from '../../../src/core/log/index.ts'
+import { PointReadCache } from '../../../src/core/log/point-read-cache.ts'
 import { decodeBatchValues, LogRig, TEST_LOG_CONFIG } from './log-rig.ts'
 
 const CACHE_BYTES = 1_000_000
@@ -66,4 +68,57 @@ test('a point read does not return cached batches that a truncation has replaced
   for (const value of ['x', 'y', 'z']) rig.append(value)
   rig.settle()
   expect([1, 2].map((offset) => readPoint(rig, offset, 1_000).found)).toEqual(['b', 'x,y,z'])
+})
+
+test('a segment ignores the bytes of a point read that was in flight during a truncation', () => {
+  const rig = openColdLog(['a', 'b', 'c', 'd'])
+  const [segment] = rig.log.segments.list
+  const loaded = rig.disk.contentOf(segment.path).slice()
+  rig.clock.run(rig.log.truncateTo(2))
+  segment.cachePointRead(rig.world.recent!, loaded, 0)
+  for (const value of ['x', 'y']) rig.append(value)
+  rig.settle()
+  expect(readPoint(rig, 1, 1_000).found).toBe('b')
+})
+
+test('a segment does not cache a point read that completes after its deletion', () => {
+  const rig = openColdLog(['a'])
+  const [segment] = rig.log.segments.list
+  const loaded = rig.disk.contentOf(segment.path).slice()
+  segment.remove()
+  segment.cachePointRead(rig.world.recent!, loaded, 0)
+  expect(segment.findPointRead(0, 1)).toBeNull()
+})
+
+test('a point read does not cache a large batch', () => {
+  const rig = openColdLog(['v'.repeat(200_000)])
+  expect(readPoint(rig, 0).found).toHaveLength(200_000)
+  expect(rig.world.recent!.usedBytes).toBeLessThan(200_000)
+})
+
+test('a point read does not cache a range that the file returned only in part', () => {
+  const rig = openColdLog(['a', 'b'])
+  const [segment] = rig.log.segments.list
+  segment.file().truncate(segment.bytes - 1)
+  expect(readPoint(rig, 0).found).toBe('a')
+  expect(rig.world.recent!.usedBytes).toBe(0)
+})
+
+test('a point read does not skip to an intact batch that has the wrong base offset', () => {
+  const rig = openColdLog(['a', 'b', 'c', 'd'])
+  const [segment] = rig.log.segments.list
+  const batchBytes = segment.bytes / 4
+  segment.file().write(rig.disk.contentOf(segment.path).slice(3 * batchBytes), batchBytes)
+  expect(readPoint(rig, 1).found).toBe('damaged')
+})
+
+test('replacing a cached range frees the old entry, whose eviction then keeps the new entry', () => {
+  const budget = new RecentWritesCache(8_192)
+  const cache = new PointReadCache(budget)
+  cache.add(new Uint8Array(100), 0)
+  cache.add(new Uint8Array(200), 0)
+  expect(budget.usedBytes).toBe(200)
+  // This budget holds two entries, so the third evicts the replaced one.
+  cache.add(new Uint8Array(100), 200)
+  expect(cache.at(0)).toHaveLength(200)
 })

@@ -32,6 +32,16 @@ test('verification reads the disk even if the batches are cached in memory', () 
   expect(verify(rig)).toBe(1)
 })
 
+test('log repair drops the corrupt bytes that a point read has cached', () => {
+  const rig = createReplica({ recentBytesMax: 1 << 20 })
+  const [segment] = rig.log.segments.list
+  rig.disk.flip(segment.path, 85, 0)
+  expect(verify(rig)).toBe(1)
+  segment.cachePointRead(rig.world.recent!, rig.disk.contentOf(segment.path).slice(), 0)
+  expect(repair(rig, createReplica())).toBe(true)
+  expect(segment.findPointRead(0, 1)).toBeNull()
+})
+
 test('log repair copies intact batches from a partly corrupt replica and gets the remaining batch from a second replica', () => {
   const [rig, first, second] = [createReplica(), createReplica(), createReplica()]
   const [a, b] = segmentsOf(rig)
