@@ -2,7 +2,6 @@
 // member reports as processed are committed.
 
 import { expect, test } from 'bun:test'
-import { pollUntilTrue } from '../../support/broker-process.ts'
 import {
   sendRequest,
   createTopic,
@@ -15,6 +14,7 @@ import {
 } from '../client.ts'
 import { expectOk, fillPartition, uniqueGroupName, GroupTestClient, listAssignedPartitions } from './group-client.ts'
 import { forEachTarget, isClusterOnly } from '../target.ts'
+import { untilWaiting } from '../waiting-requests.ts'
 
 const HEARTBEAT_MS = 5_000
 
@@ -93,9 +93,7 @@ forEachTarget((target) => {
 
     await group.poll('a', `commit=${(await group.poll('a')).cursor}`)
     const parked = group.poll('a', 'wait=20s')
-    // Over sockets, the join could overtake the poll, which would then complete the revocation and wait for records.
-    const isParked = async () => /^naru_fetch_waiting [1-9]/m.test((await sendGet(target(), '/metrics')).text)
-    if (target().port !== 0) await pollUntilTrue(Date.now() + 15_000, isParked)
+    await untilWaiting(target(), 'some')
     const started = performance.now()
     const other = await group.join('b', { topics: [topic] })
     expect(other).toMatchObject({ state: 'waiting', assignment: [] })
@@ -113,29 +111,27 @@ forEachTarget((target) => {
     expect(listAssignedPartitions(assignment)).not.toContain(`${topic}/${settled.partitions[0].partition}`)
   })
 
-  // Skipped in a cluster, where the join may overtake the heartbeat, which then waits for the next change.
-  test.skipIf(isClusterOnly)(
-    'a waiting heartbeat returns revoked partitions, which are reassigned once the member releases them',
-    async () => {
-      const { topic, group } = await grouped(2)
-      const { generation } = await group.join('a', { topics: [topic] })
-      const held = group.heartbeat('a', { generation }, 'wait=20s')
-      await group.join('b', { topics: [topic] })
-      const told = await held
-      expect(told).toMatchObject({ state: 'revoking', generation })
-      expect(told.revoke?.length).toBe(1)
-      const waiting = group.heartbeat('b', {}, 'wait=20s')
-      const dropped = await group.heartbeat('a', { generation, owned: told.assignment })
-      expect(dropped).toMatchObject({ state: 'stable', assignment: told.assignment })
-      expect(dropped.generation).toBeGreaterThan(generation)
-      const assigned = await waiting
-      expect(listAssignedPartitions(assigned.assignment)).toEqual(listAssignedPartitions(told.revoke))
-      // A member that claims a reassigned partition has missed the rebalance and is fenced.
-      const late = await sendJson(target(), 'POST', `${group.member('a')}/heartbeat`, { owned: told.revoke })
-      expectProblem(late, 409, 'fenced')
-      expect(late.json['detail']).toContain('not assigned to it')
-    },
-  )
+  test('a waiting heartbeat returns revoked partitions, which are reassigned once the member releases them', async () => {
+    const { topic, group } = await grouped(2)
+    const { generation } = await group.join('a', { topics: [topic] })
+    const held = group.heartbeat('a', { generation }, 'wait=20s')
+    await untilWaiting(target(), 'some')
+    await group.join('b', { topics: [topic] })
+    const told = await held
+    expect(told).toMatchObject({ state: 'revoking', generation })
+    expect(told.revoke?.length).toBe(1)
+    const waiting = group.heartbeat('b', {}, 'wait=20s')
+    await untilWaiting(target(), 'some')
+    const dropped = await group.heartbeat('a', { generation, owned: told.assignment })
+    expect(dropped).toMatchObject({ state: 'stable', assignment: told.assignment })
+    expect(dropped.generation).toBeGreaterThan(generation)
+    const assigned = await waiting
+    expect(listAssignedPartitions(assigned.assignment)).toEqual(listAssignedPartitions(told.revoke))
+    // A member that claims a reassigned partition has missed the rebalance and is fenced.
+    const late = await sendJson(target(), 'POST', `${group.member('a')}/heartbeat`, { owned: told.revoke })
+    expectProblem(late, 409, 'fenced')
+    expect(late.json['detail']).toContain('not assigned to it')
+  })
 
   test('when a member leaves, another takes over its partition immediately at the committed offset', async () => {
     const { topic, group } = await grouped(1)

@@ -5,6 +5,7 @@ import { expect, test } from 'bun:test'
 import { uniqueTopicName, sendGet, sendPost, fetchRecords } from '../client.ts'
 import { hasCompleteBody, RawSocket, parseResponseStatus } from '../raw-socket.ts'
 import { BODY_TIMEOUT_MS, forEachTarget } from '../target.ts'
+import { untilWaiting } from '../waiting-requests.ts'
 
 const CHUNKED = 'Transfer-Encoding: chunked\r\n'
 
@@ -137,11 +138,10 @@ forEachTarget(
       const following = await open()
       following.send(ask('follow=true', 'application/x-ndjson'))
       await following.until((received) => received.length > 100_000)
-      const busy = await waitForWaitingFetchCount(target, topic, 1)
+      await untilWaiting(target(), 'some')
       waiting.destroy()
       following.destroy()
-      expect(busy).toBe(true)
-      expect(await waitForWaitingFetchCount(target, topic, 0)).toBe(true)
+      await expect(untilWaiting(target(), 'none')).resolves.toBeUndefined()
     })
 
     test('serves cleartext HTTP/2 on the same port as HTTP/1.1', async () => {
@@ -154,27 +154,3 @@ forEachTarget(
   },
   { needsPort: true },
 )
-
-/**
- * Returns true once the broker reports at least `count` waiting fetches, or none if `count` is 0. Returns false on
- * timeout.
- */
-async function waitForWaitingFetchCount(
-  target: () => Parameters<typeof sendGet>[0],
-  topic: string,
-  count: number,
-): Promise<boolean> {
-  // The broker caches the metrics page for one second, so poll until the deadline.
-  for (const deadline = Date.now() + 10_000; Date.now() < deadline;) {
-    const parked = await readWaitingFetchCount(target())
-    if (count === 0 ? parked === 0 : parked >= count) return true
-    // Use a fetch that returns immediately, because a long poll would itself be counted as waiting.
-    await sendGet(target(), `/v1/topics/${topic}/records?limit=1`)
-  }
-  return false
-}
-
-async function readWaitingFetchCount(target: Parameters<typeof sendGet>[0]): Promise<number> {
-  const { text } = await sendGet(target, '/metrics')
-  return Number(/^naru_fetch_waiting (\d+)$/m.exec(text)?.[1] ?? 'NaN')
-}
