@@ -25,7 +25,7 @@
 // traces have only the time and the event.
 
 import { parseArgs } from 'node:util'
-import { DiskError } from '../src/core/ports/index.ts'
+import { DiskError } from '../src/core/foundation/ports/index.ts'
 import { type BackupSimResult, runBackupSim } from '../test/sim/cluster/backup/run.ts'
 import * as cluster from '../test/sim/cluster/cluster.ts'
 import * as disaster from '../test/sim/cluster/disasters.ts'

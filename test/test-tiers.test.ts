@@ -6,7 +6,7 @@ import { DEFAULT_TIER_FILE_MS_MAX, isInTier, PARTS } from '../scripts/test-tiers
 const SLOW_MS = DEFAULT_TIER_FILE_MS_MAX + 1
 
 test.each([
-  ['test/core/log/a.test.ts', SLOW_MS, 'quick default full'],
+  ['test/core/storage/log/a.test.ts', SLOW_MS, 'quick default full'],
   ['test/a.test.ts', undefined, 'quick default full'],
   ['test/sim/a.test.ts', DEFAULT_TIER_FILE_MS_MAX, 'default full'],
   ['test/sim/a.test.ts', SLOW_MS, 'full'],

@@ -97,7 +97,7 @@ const RULES: readonly Rule[] = [
   },
   {
     name: 'platform API in core',
-    advice: 'use an interface from src/core/ports',
+    advice: 'use an interface from src/core/foundation/ports',
     isViolatedBy: (path, text) =>
       path.startsWith('src/core/') && !path.endsWith('.d.ts') && PLATFORM_API.test(stripCommentsAndStrings(text)),
   },
@@ -121,7 +121,7 @@ describe('source conventions', () => {
   test('each rule detects an example violation', () => {
     const examples: Record<string, [string, string]> = {
       'long line': ['src/a.ts', 'x'.repeat(LINE_CHARS_MAX + 1)],
-      'catch-all file name': ['src/core/log/utils.ts', ''],
+      'catch-all file name': ['src/core/storage/log/utils.ts', ''],
       'missing header comment': ['src/a.ts', 'let x\n'.repeat(LINES_WITHOUT_HEADER_MAX)],
       'leftover reminder comment': ['src/a.ts', '// TODO more'],
       'suppressed check': ['src/a.ts', '// @ts-ignore'],
@@ -150,18 +150,18 @@ describe('layers', () => {
   })
 
   test.each([
-    ['core/log/a.ts', "import type { A } from '../broker/index.ts'", 'may not import core/broker'],
-    ['core/groups/a.ts', "import { a } from '../raft/index.ts'", 'may not import core/raft'],
-    ['core/log/a.ts', "import { a } from '../record/b.ts'", 'through its entry point'],
-    ['core/log/a.ts', "export { readFileSync } from 'node:fs'", 'may not use the package node'],
-    ['core/log/a.ts', "import { a } from '../../../test/b.ts'", 'not in any module'],
+    ['core/storage/log/a.ts', "import type { A } from '../../broker/index.ts'", 'may not import core/broker'],
+    ['core/services/groups/a.ts', "import { a } from '../../cluster/raft/index.ts'", 'may not import core/cluster/raft'],
+    ['core/storage/log/a.ts', "import { a } from '../record/b.ts'", 'through its entry point'],
+    ['core/storage/log/a.ts', "export { readFileSync } from 'node:fs'", 'may not use the package node'],
+    ['core/storage/log/a.ts', "import { a } from '../../../../test/b.ts'", 'not in any module'],
     ['core/broker/a.ts', "const { Hono } = await import('hono')", 'may not use the package hono'],
     ['edge/wire/a.ts', "import { a } from '../http/index.ts'", 'may not import edge/http'],
     ['edge/server/a.ts', "import 'prom-client'", 'may not use the package prom-client'],
     ['edge/api/records/a.ts', "import { a } from '../groups/index.ts'", 'may not import edge/api/groups'],
     ['edge/api/groups/a.ts', "import { a } from '../records/b.ts'", 'through its entry point'],
-    ['core/queues/machine/a.ts', "import type { A } from '../../cluster/index.ts'", 'a state machine may import only'],
-    ['core/queues/machine/a.ts', "import type { A } from '../b.ts'", 'a state machine may import only'],
+    ['core/services/queues/machine/a.ts', "import type { A } from '../../../cluster/metadata/index.ts'", 'a state machine may import only'],
+    ['core/services/queues/machine/a.ts', "import type { A } from '../b.ts'", 'a state machine may import only'],
     ['core/thing/a.ts', '', 'not in any module'],
     ['edge/api/thing/a.ts', '', 'not in any module'],
   ])('rejects %s containing "%s"', (path, source, reason) => {
@@ -169,19 +169,19 @@ describe('layers', () => {
   })
 
   test.each([
-    ['core/log/a.ts', "import { a } from './b.ts'"],
-    ['core/log/a.ts', "import { a } from '../base/index.ts'"],
-    ['core/queues/machine/in/a.ts', "import { a } from '../b.ts'"],
-    ['core/queues/machine/a.ts', "import { a } from '../../machine/index.ts'"],
+    ['core/storage/log/a.ts', "import { a } from './b.ts'"],
+    ['core/storage/log/a.ts', "import { a } from '../../foundation/base/index.ts'"],
+    ['core/services/queues/machine/in/a.ts', "import { a } from '../b.ts'"],
+    ['core/services/queues/machine/a.ts', "import { a } from '../../../foundation/machine/index.ts'"],
     ['edge/node/a.ts', "import { a } from '../config.ts'"],
     ['main.ts', "import { a } from './edge/cli/index.ts'"],
   ])('the import check accepts the file %s if it contains "%s"', (path, source) => {
     expect(checkImports(path, source)).toEqual([])
   })
 
-  /** Builds a tree inside `core/log` in which each file has a type import of one other file. */
+  /** Builds a tree inside `core/storage/log` in which each file has a type import of one other file. */
   function treeWith(imports: Record<string, string>): Map<string, string> {
-    return new Map(Object.entries(imports).map(([path, to]) => [`core/log/${path}`, `import type { A } from '${to}'`]))
+    return new Map(Object.entries(imports).map(([path, to]) => [`core/storage/log/${path}`, `import type { A } from '${to}'`]))
   }
 
   test.each<[string, Record<string, string>, string[]]>([
@@ -190,7 +190,7 @@ describe('layers', () => {
     ['folders', { 'x/a.ts': '../y/a.ts', 'y/a.ts': 'p', 'y/b.ts': '../x/b.ts', 'x/b.ts': 'p' }, ['x/', 'y/']],
     ['a file and a folder', { 'a.ts': './x/a.ts', 'x/a.ts': 'p', 'x/b.ts': '../a.ts' }, ['a.ts', 'x/']],
   ])('finds an import cycle between %s', (_, imports, members) => {
-    expect(findCycles(treeWith(imports))).toEqual([members.map((member) => `core/log/${member}`)])
+    expect(findCycles(treeWith(imports))).toEqual([members.map((member) => `core/storage/log/${member}`)])
     expect(checkTree(treeWith(imports))).toContainEqual(expect.stringContaining('import cycle between'))
   })
 
@@ -206,7 +206,7 @@ describe('layers', () => {
 
   test('the module table in src/README.md is up to date', () => {
     const readme = readText('src/README.md')
-    expect(readme).toContain('| `core/log` |')
+    expect(readme).toContain('| `core/storage/log` |')
     expect(readme, 'run bun scripts/layers.ts --write').toBe(withModuleTable(readme))
     expect(withModuleTable('<!-- modules -->\n\n<!-- /modules -->')).toContain('| `edge/api/queues` |')
   })

@@ -2,7 +2,7 @@
 
 import { ReceiverNameSchema } from '../../src/edge/api/queues/index.ts'
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../src/core/base/index.ts'
+import { limits } from '../../src/core/foundation/base/index.ts'
 import type { QueryParameter } from '../../src/edge/http/index.ts'
 import { ReadCursorSchema } from '../../src/edge/wire/index.ts'
 

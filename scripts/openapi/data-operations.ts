@@ -12,7 +12,7 @@ import {
   PartitionReadStartSchema,
   PartitionStartPositionSchema,
 } from '../../src/edge/wire/index.ts'
-import { ServerSentEventSchema } from '../../src/edge/push/index.ts'
+import { ServerSentEventSchema } from '../../src/edge/subscriptions/index.ts'
 import { GroupPollResponseSchema, POLL_QUERY } from '../../src/edge/api/groups/index.ts'
 import {
   PEEK_QUERY,

@@ -1,6 +1,6 @@
 // The reference pages for error codes, metrics and log events.
 
-import { LOG_EVENT_CATALOGUE } from '../../src/core/ports/index.ts'
+import { LOG_EVENT_CATALOGUE } from '../../src/core/foundation/ports/index.ts'
 import { METRIC_CATALOGUE } from '../../src/edge/metrics/catalogue.ts'
 import { problemCodes } from '../../src/edge/wire/problems/problem-code.ts'
 import { joinMarkdownBlocks, inlineCode, toMarkdownSentence, markdownTable } from './markdown.ts'

@@ -1,13 +1,13 @@
-// The reference page for limits. Descriptions come from the doc comments of core/base/limits.ts.
+// The reference page for limits. Descriptions come from the doc comments of core/foundation/base/limits.ts.
 
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { STATE_BUDGETS } from '../../src/core/base/index.ts'
+import { STATE_BUDGETS } from '../../src/core/foundation/base/index.ts'
 import { CAPACITIES, CAPACITY_NOTICE_SHARE } from '../../src/core/health/index.ts'
 import { limitsView } from '../../src/edge/wire/index.ts'
 import { formatWithUnit, joinMarkdownBlocks, inlineCode, markdownTable } from './markdown.ts'
 
-const SOURCE = join(import.meta.dir, '../../src/core/base/limits.ts')
+const SOURCE = join(import.meta.dir, '../../src/core/foundation/base/limits.ts')
 const SECTION = /^\/\/ --- (.+) ---$/m
 const LIMIT = /(?:\/\*\*((?:(?!\*\/)[^])*)\*\/\n)?export const (\w+)/g
 

@@ -1,6 +1,6 @@
 // The reference pages for the settings of the server, of topics and of queues.
 
-import { TOPIC_SETTINGS } from '../../src/core/cluster/index.ts'
+import { TOPIC_SETTINGS } from '../../src/core/cluster/metadata/index.ts'
 import { settingFlagName, SETTINGS, settingEnvVarName } from '../../src/edge/config.ts'
 import { routes } from '../../src/edge/server/index.ts'
 import { generateOpenApiDocument } from '../openapi/openapi-document.ts'

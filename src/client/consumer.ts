@@ -11,7 +11,7 @@
 // is committed, when the application requests the next one.
 
 import { getTopic } from '../../openapi/client/index.ts'
-import { limits } from '../core/base/index.ts'
+import { limits } from '../core/foundation/base/index.ts'
 import { Backoff, sleep } from './backoff.ts'
 import { BrokerSelector } from './brokers.ts'
 import { runEventStreamTransport } from './feeds/feed-events.ts'

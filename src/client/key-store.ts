@@ -2,7 +2,7 @@
 
 import type { Client } from '../../openapi/client/client/index.ts'
 import type { Problem, RecordKeyList } from '../../openapi/client/index.ts'
-import { isValidJobId, type JobPosition, jobResultKey, limits } from '../core/base/index.ts'
+import { isValidJobId, type JobPosition, jobResultKey, limits } from '../core/foundation/base/index.ts'
 import { sleep } from './backoff.ts'
 import { type ApiKeySource, BrokerSelector } from './brokers.ts'
 import { KeyWatcher } from './key-watcher.ts'

@@ -1,7 +1,7 @@
 // Waits for many keys of an indexed topic over few connections. Each group of keys shares a subscription to their state.
 // The filter of a subscription is fixed, so a group subscribes again when it gains a key.
 
-import { limits } from '../core/base/index.ts'
+import { limits } from '../core/foundation/base/index.ts'
 import { sleep } from './backoff.ts'
 import { Consumer } from './consumer.ts'
 import type { ConsumerOptions } from './consumer/options.ts'

@@ -1,11 +1,11 @@
 // Defines every broker setting: its flag, environment variable, default, bounds and description. Topic settings are
-// defined in `core/cluster`, and only their defaults are configured here.
+// defined in `core/cluster/metadata`, and only their defaults are configured here.
 //
 // The precedence is flag, environment variable, `--config` file (JSON, keyed by setting name), default. The result is
 // frozen, and no other code reads the environment. `naru serve --help` prints this table.
 
 import { z } from 'zod'
-import { BROKER_SESSION_TIMEOUT_MS, BROKER_SESSION_TIMEOUT_MS_MAX } from '../core/cluster/index.ts'
+import { BROKER_SESSION_TIMEOUT_MS, BROKER_SESSION_TIMEOUT_MS_MAX } from '../core/cluster/metadata/index.ts'
 
 const SECOND_MS = 1_000
 const HOUR_MS = 3_600 * SECOND_MS

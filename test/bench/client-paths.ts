@@ -3,7 +3,7 @@
 // retries.
 
 import { Producer } from '../../src/client/index.ts'
-import { BatchBuilder, RecordAttribute, RecordFieldSpans } from '../../src/core/record/index.ts'
+import { BatchBuilder, RecordAttribute, RecordFieldSpans } from '../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../src/edge/host/index.ts'
 import { type BenchContext, createBenchTopic, type BenchResultRow, trimTopic } from './bench-world.ts'
 import type { BenchMeasurement } from './comparison.ts'

@@ -4,12 +4,12 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { Log, type LogConfig, type LogContext } from '../../src/core/log/index.ts'
-import { type BatchCompression, writeLeaderAssignedFields } from '../../src/core/record/index.ts'
-import { GroupCommit } from '../../src/core/volume/index.ts'
+import { Log, type LogConfig, type LogContext } from '../../src/core/storage/log/index.ts'
+import { type BatchCompression, writeLeaderAssignedFields } from '../../src/core/storage/record/index.ts'
+import { GroupCommit } from '../../src/core/storage/volume/index.ts'
 import { systemClock, bunCodec, FileSystemDisk } from '../../src/edge/host/index.ts'
-import { buildKeyedBatch } from '../core/log/keyed-log-model.ts'
-import { noopMeter } from '../core/log/log-rig.ts'
+import { buildKeyedBatch } from '../core/storage/log/keyed-log-model.ts'
+import { noopMeter } from '../core/storage/log/log-rig.ts'
 
 const MB = 1e6
 const LOG_BYTES = 100 * MB

@@ -8,7 +8,7 @@
 // Run with `bun test/bench/json.ts`. The two sides of a ratio alternate, so that other load on the host affects both
 // equally.
 
-import { BatchBuilder, type RecordFieldSpans, writeLeaderAssignedFields } from '../../src/core/record/index.ts'
+import { BatchBuilder, type RecordFieldSpans, writeLeaderAssignedFields } from '../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../src/edge/host/index.ts'
 import {
   NdjsonValueParser,

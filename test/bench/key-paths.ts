@@ -1,7 +1,7 @@
 // Key index benchmarks with a million keys. Reads are compared with fetching one record by offset, and produce requests
 // with a topic that has no index.
 
-import { BatchBuilder, RecordFieldSpans } from '../../src/core/record/index.ts'
+import { BatchBuilder, RecordFieldSpans } from '../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../src/edge/host/index.ts'
 import { type BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { type BenchContext, type BenchResultRow, createBenchTopic } from './bench-world.ts'

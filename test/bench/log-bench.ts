@@ -3,12 +3,12 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { Log, type LogConfig, type LogContext } from '../../src/core/log/index.ts'
-import type { Disk } from '../../src/core/ports/index.ts'
-import { baseOffsetOf, writeLeaderAssignedFields } from '../../src/core/record/index.ts'
-import { GroupCommit } from '../../src/core/volume/index.ts'
+import { Log, type LogConfig, type LogContext } from '../../src/core/storage/log/index.ts'
+import type { Disk } from '../../src/core/foundation/ports/index.ts'
+import { baseOffsetOf, writeLeaderAssignedFields } from '../../src/core/storage/record/index.ts'
+import { GroupCommit } from '../../src/core/storage/volume/index.ts'
 import { systemClock, bunCodec, FileSystemDisk } from '../../src/edge/host/index.ts'
-import { buildLogBatch, noopMeter } from '../core/log/log-rig.ts'
+import { buildLogBatch, noopMeter } from '../core/storage/log/log-rig.ts'
 
 const MIB = 1024 * 1024
 const CONFIG: LogConfig = {

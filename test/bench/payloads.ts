@@ -1,6 +1,6 @@
 // Request payloads. All variants of a benchmark send the same records.
 
-import { BatchBuilder, RecordFieldSpans } from '../../src/core/record/index.ts'
+import { BatchBuilder, RecordFieldSpans } from '../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../src/edge/host/index.ts'
 import { encodeHttpRequest } from './load.ts'
 

@@ -9,7 +9,7 @@
 import assert from 'node:assert'
 import { parseArgs } from 'node:util'
 import type { Queue } from '../../openapi/client/types.gen.ts'
-import { limits } from '../../src/core/base/index.ts'
+import { limits } from '../../src/core/foundation/base/index.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
 import { FailoverCluster } from '../support/cluster.ts'
 import { measureBullMqFailures } from './bullmq-bad-day.ts'

@@ -15,7 +15,7 @@ import {
   medianMeasurement,
   inRoundOrder,
 } from './comparison.ts'
-import { recordCountOf } from '../../src/core/record/index.ts'
+import { recordCountOf } from '../../src/core/storage/record/index.ts'
 import { encodeHttpRequest } from './load.ts'
 import { BATCH_CONTENT_TYPE, buildBatchOfSize, RAW_RECORD_BYTES, encodeRawProduceRequest } from './payloads.ts'
 import { PendingLongPolls } from './parked-polls.ts'

@@ -2,7 +2,7 @@
 // and post to an endpoint in this process.
 
 import { join } from 'node:path'
-import { recordCountOf } from '../../src/core/record/index.ts'
+import { recordCountOf } from '../../src/core/storage/record/index.ts'
 import { type BenchContext, type BenchResultRow, createBenchTopic } from './bench-world.ts'
 import { type BenchMeasurement, medianMeasurement, toDeliveryMeasurement } from './comparison.ts'
 import { BATCH_CONTENT_TYPE, buildBatchOfSize, RAW_RECORD_BYTES } from './payloads.ts'

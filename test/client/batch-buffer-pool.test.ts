@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { BatchBufferPool } from '../../src/client/producer/batch-buffer-pool.ts'
-import { BatchBuilder, RecordFieldSpans } from '../../src/core/record/index.ts'
+import { BatchBuilder, RecordFieldSpans } from '../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../src/edge/host/index.ts'
 
 function buildBatch(valueBytes: number, pool: BatchBufferPool | null): Uint8Array {

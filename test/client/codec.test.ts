@@ -11,7 +11,7 @@ import {
   setProducerSequence,
   producerIdOf,
   RecordFieldSpans,
-} from '../../src/core/record/index.ts'
+} from '../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../src/edge/host/index.ts'
 
 test('the table-based CRC-32 matches the native one, including when computed incrementally', () => {

@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { createTopic, fetch_, fetchBatches, produce, produceBatches, stream } from '../../openapi/client/index.ts'
 import { createClient } from '../../openapi/client/client/index.ts'
-import { BatchBuilder, RecordFieldSpans } from '../../src/core/record/index.ts'
+import { BatchBuilder, RecordFieldSpans } from '../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../src/edge/host/index.ts'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 

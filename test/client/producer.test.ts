@@ -4,7 +4,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { NaruError, Producer, type ProducerOptions } from '../../src/client/index.ts'
 import { runCli } from '../support/broker-process.ts'
-import { hashSlotOfKey, HashSlotToPartitionTable } from '../../src/core/record/index.ts'
+import { hashSlotOfKey, HashSlotToPartitionTable } from '../../src/core/storage/record/index.ts'
 import { pollUntilTrue, type StoredRecord } from '../support/broker-process.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { diskLowResponse, FaultyProxy, isBatchesRequest, shuttingDownResponse } from './faulty-proxy.ts'

@@ -5,7 +5,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Consumer, type ConsumerOptions, Producer, type Reset, type Transport } from '../../src/client/index.ts'
-import { batchBytesOf } from '../../src/core/record/index.ts'
+import { batchBytesOf } from '../../src/core/storage/record/index.ts'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 
 let scratch: ReturnType<typeof createScratchFolder>

@@ -3,7 +3,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Consumer, type ConsumerOptions, Producer } from '../../src/client/index.ts'
-import { limits } from '../../src/core/base/index.ts'
+import { limits } from '../../src/core/foundation/base/index.ts'
 import { binaryPath } from '../support/broker-process.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 

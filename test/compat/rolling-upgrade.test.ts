@@ -1,7 +1,7 @@
 // Tests a rolling upgrade of three brokers from each release to this build while clients use every broker.
 
 import { expect } from 'bun:test'
-import { NEWEST_FEATURE_LEVEL } from '../../src/core/cluster/index.ts'
+import { NEWEST_FEATURE_LEVEL } from '../../src/core/cluster/metadata/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 import { releasedBinary } from '../support/released.ts'

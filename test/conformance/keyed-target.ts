@@ -2,7 +2,7 @@
 
 import { expect } from 'bun:test'
 import { randomFillSync } from 'node:crypto'
-import type { Grant } from '../../src/core/access/index.ts'
+import type { Grant } from '../../src/core/foundation/access/index.ts'
 import { parseApiKey, generateApiKey, type QuotaRegistry } from '../../src/edge/auth/index.ts'
 import { type TestResponse, sendRequest } from './client.ts'
 import { startInProcessTarget } from './target.ts'

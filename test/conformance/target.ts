@@ -5,7 +5,7 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe } from 'bun:test'
 import { Broker, type BrokerSettings } from '../../src/core/broker/index.ts'
-import { NO_PUSH_SENDER } from '../../src/core/ports/index.ts'
+import { NO_PUSH_SENDER } from '../../src/core/foundation/ports/index.ts'
 import { type Config, resolveConfig } from '../../src/edge/config.ts'
 import {
   systemClock,
@@ -32,7 +32,7 @@ import {
 } from '../../src/edge/metrics/index.ts'
 import type { ServerConnectionControls } from '../../src/edge/http/index.ts'
 import { startMonitoring } from '../../src/edge/node/monitoring.ts'
-import { PushServer, type PushServerOptions } from '../../src/edge/push/index.ts'
+import { PushServer, type PushServerOptions } from '../../src/edge/subscriptions/index.ts'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 

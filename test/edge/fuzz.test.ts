@@ -2,9 +2,9 @@
 // must be parsed or rejected without an unexpected exception, must not gain access, and must not leak memory.
 
 import { expect, test } from 'bun:test'
-import { PEER_MESSAGE_SUBJECTS, InvalidPeerMessageError } from '../../src/core/ports/index.ts'
-import { forwardMessageCodec } from '../../src/core/control/forward-codec.ts'
-import { OPEN_ACCESS_IMAGE } from '../../src/core/cluster/index.ts'
+import { PEER_MESSAGE_SUBJECTS, InvalidPeerMessageError } from '../../src/core/foundation/ports/index.ts'
+import { forwardMessageCodec } from '../../src/core/cluster/membership/forward-codec.ts'
+import { OPEN_ACCESS_IMAGE } from '../../src/core/cluster/metadata/index.ts'
 import {
   AuthenticatedCaller,
   RequestAuthenticator,
@@ -25,7 +25,7 @@ import { FUZZ_RUNS } from '../fast-check.ts'
 import { SimClock } from '../sim/clock.ts'
 import { TEST_SEED } from '../sim/seeds.ts'
 import { InputMutator } from './input-mutator.ts'
-import { type FakeSocket, PushRig } from './push/push-rig.ts'
+import { type FakeSocket, PushRig } from './subscriptions/push-rig.ts'
 
 const SECRET = 'correct horse battery staple'
 const HEAP_GROWTH_BYTES_MAX = 64 * 1024 * 1024

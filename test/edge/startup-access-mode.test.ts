@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import type { Broker } from '../../src/core/broker/index.ts'
-import type { AccessCommand, AccessMode } from '../../src/core/cluster/index.ts'
+import type { AccessCommand, AccessMode } from '../../src/core/cluster/metadata/index.ts'
 import { parseApiKey, generateApiKey } from '../../src/edge/auth/index.ts'
 import { resolveConfig } from '../../src/edge/config.ts'
 import { initializeAccessMode } from '../../src/edge/node/access.ts'

@@ -5,7 +5,7 @@ import { expect, test } from 'bun:test'
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { Admin } from '../../src/client/index.ts'
-import { limits } from '../../src/core/base/index.ts'
+import { limits } from '../../src/core/foundation/base/index.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
 
 const FAILURES = Number(process.env['NARU_FAILURES'] ?? 1_000_000)

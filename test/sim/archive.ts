@@ -2,7 +2,7 @@
 // and passed to `onCall` before it takes effect. The hook may crash the process, or throw an error to make the call
 // fail.
 
-import { type ArchiveStorage, ArchiveError, type ListedObject } from '../../src/core/ports/index.ts'
+import { type ArchiveStorage, ArchiveError, type ListedObject } from '../../src/core/foundation/ports/index.ts'
 import type { SimClock } from './clock.ts'
 
 export interface ArchiveCall {

@@ -1,7 +1,7 @@
 // Replaces the freeing of buffers in tests. Every adopted buffer is overwritten when it is freed, whatever its size, so
 // code that still uses it stores or returns wrong bytes.
 
-import type { BufferFreeing } from '../../src/core/base/index.ts'
+import type { BufferFreeing } from '../../src/core/foundation/base/index.ts'
 
 const POISON = 0xdb
 

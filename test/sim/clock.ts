@@ -2,7 +2,7 @@
 // drains the microtask queue after each. No real time passes.
 
 import { drainMicrotasks } from 'bun:jsc'
-import type { Clock } from '../../src/core/ports/index.ts'
+import type { Clock } from '../../src/core/foundation/ports/index.ts'
 import { SimWorld } from './world.ts'
 
 const WALL_START_MS = Date.UTC(2026, 0, 1)

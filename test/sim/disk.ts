@@ -13,8 +13,8 @@
 // that call. Any further writes before its next await are discarded, and its clock stops, so it never resumes. Synced
 // bytes never change spontaneously; tests corrupt them with `flip`.
 
-import { concatBytes } from '../../src/core/base/index.ts'
-import { type Disk, DiskError, type DiskFile } from '../../src/core/ports/index.ts'
+import { concatBytes } from '../../src/core/foundation/base/index.ts'
+import { type Disk, DiskError, type DiskFile } from '../../src/core/foundation/ports/index.ts'
 import type { SimClock } from './clock.ts'
 import { SimInode } from './disk-inode.ts'
 import type { PowerLossPolicy } from './disk-outcome.ts'

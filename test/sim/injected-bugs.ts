@@ -1,7 +1,7 @@
 // Lists the bugs that can be injected into `src/core`. `scripts/sim --world NAME --seeds 1..1000 --search` reports how
 // many seeds it takes to detect each one.
 
-import { type InjectedBug, injectBug } from '../../src/core/base/index.ts'
+import { type InjectedBug, injectBug } from '../../src/core/foundation/base/index.ts'
 
 type Simulation = 'raft' | 'group' | 'queue' | 'cluster' | 'disaster' | 'backup'
 

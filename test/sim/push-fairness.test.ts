@@ -8,8 +8,8 @@
 // `NARU_PUSH_SEEDS` sets the number of seeds.
 
 import { expect, test } from 'bun:test'
-import type { PushResult } from '../../src/core/ports/index.ts'
-import { PushRig, response, UNREACHABLE } from '../core/queues/push-rig.ts'
+import type { PushResult } from '../../src/core/foundation/ports/index.ts'
+import { PushRig, response, UNREACHABLE } from '../core/services/queues/push-rig.ts'
 import { SimRandom } from './random.ts'
 
 const SEED_COUNT = Number(process.env['NARU_PUSH_SEEDS'] ?? 8)

@@ -2,7 +2,7 @@
 // from the seed, so adding a call to one stream does not shift the others. The generator is sfc32, seeded with a hash
 // of the seed and the concern's name.
 
-import type { Random } from '../../src/core/ports/index.ts'
+import type { Random } from '../../src/core/foundation/ports/index.ts'
 
 export class SimRandom implements Random {
   #a: number

@@ -1,13 +1,13 @@
 // Lowers the broker's limits for one seed, so that a short simulation reaches them.
 
 import { mock } from 'bun:test'
-import { limits } from '../../src/core/base/index.ts'
+import { limits } from '../../src/core/foundation/base/index.ts'
 import { SimRandom } from './random.ts'
 
 type LimitValues = { [Name in keyof typeof limits]?: number }
 
 const REAL_LIMITS = { ...limits }
-const LIMITS_MODULE = Bun.resolveSync('../../src/core/base/limits.ts', import.meta.dir)
+const LIMITS_MODULE = Bun.resolveSync('../../src/core/foundation/base/limits.ts', import.meta.dir)
 
 /** The broker must read these limits where it uses them. A copy that is made at import time keeps the real value. */
 const SMALL_VALUES = {

@@ -1,8 +1,8 @@
 // Makes a simulated broker lose the newest records of a topic, and recovers it as `recover-quorum` does.
 
 import { expect } from 'bun:test'
-import { recoverQuorum } from '../../src/core/control/index.ts'
-import { GroupCommit } from '../../src/core/volume/index.ts'
+import { recoverQuorum } from '../../src/core/cluster/membership/index.ts'
+import { GroupCommit } from '../../src/core/storage/volume/index.ts'
 import { bunCodec } from '../../src/edge/host/index.ts'
 import { SimRandom } from '../sim/random.ts'
 import type { BrokerRig } from './broker-rig.ts'

@@ -2,21 +2,21 @@
 // never wait in real time.
 
 import { Broker, type BrokerSettings } from '../../src/core/broker/index.ts'
-import type { FetchRequest, ProduceRefusal } from '../../src/core/contracts/index.ts'
-import { FetchSession } from '../../src/core/fetch/index.ts'
-import { type ProduceOutcome, type ProduceRequest, ProduceSession } from '../../src/core/produce/index.ts'
-import { TopicRoutingTable } from '../../src/core/replicas/index.ts'
-import type { TopicCommand, TopicConfigPatch } from '../../src/core/cluster/index.ts'
-import { isSegmentPath } from '../../src/core/log/index.ts'
+import type { FetchRequest, ProduceRefusal } from '../../src/core/data/contracts/index.ts'
+import { FetchSession } from '../../src/core/data/fetch/index.ts'
+import { type ProduceOutcome, type ProduceRequest, ProduceSession } from '../../src/core/data/produce/index.ts'
+import { TopicRoutingTable } from '../../src/core/data/replicas/index.ts'
+import type { TopicCommand, TopicConfigPatch } from '../../src/core/cluster/metadata/index.ts'
+import { isSegmentPath } from '../../src/core/storage/log/index.ts'
 import {
   type Disk,
   type EventLogger,
   type Meter,
   NO_PEER_NETWORK,
   type PushSender,
-} from '../../src/core/ports/index.ts'
-import { batchBytesOf, RecordAttribute, RecordReader, RecordFieldSpans } from '../../src/core/record/index.ts'
-import { JournaledDisk } from '../../src/core/volume/index.ts'
+} from '../../src/core/foundation/ports/index.ts'
+import { batchBytesOf, RecordAttribute, RecordReader, RecordFieldSpans } from '../../src/core/storage/record/index.ts'
+import { JournaledDisk } from '../../src/core/storage/volume/index.ts'
 import { bunCodec } from '../../src/edge/host/index.ts'
 import { POISONING } from '../sim/buffer-poisoning.ts'
 import { SimClock } from '../sim/clock.ts'

@@ -1,6 +1,6 @@
 // A fake partition replica for testing a coordinator in isolation.
 
-import { recordCountOf } from '../../src/core/record/index.ts'
+import { recordCountOf } from '../../src/core/storage/record/index.ts'
 
 /** A partition that commits every append immediately while `hasFollowers` is true. */
 export class FakeReplica {

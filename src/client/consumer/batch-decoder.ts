@@ -2,7 +2,7 @@
 // produces the same records as the broker's JSON encoding.
 
 import type { Record as WireRecord } from '../../../openapi/client/index.ts'
-import { readVarint, varintEnd } from '../../core/base/index.ts'
+import { readVarint, varintEnd } from '../../core/foundation/base/index.ts'
 import {
   appendedAtOf,
   type BatchFrameSection,
@@ -15,7 +15,7 @@ import {
   splitBatchFrame,
   ttlMsOf,
   validateStoredBatch,
-} from '../../core/record/index.ts'
+} from '../../core/storage/record/index.ts'
 import { createTableCrc32, nativeCrc32 } from '../producer/crc32.ts'
 import { type ConsumedRecord, toConsumedRecord } from './consumed-record.ts'
 import type { RecordBatch } from './prefetch-buffer.ts'

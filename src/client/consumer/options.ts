@@ -1,6 +1,6 @@
 // The options of the consumer, and their validation.
 
-import { limits } from '../../core/base/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
 import { checkOptions, CONNECTION_RULES, CREDENTIAL_RULE, type OptionRules, rule } from '../option-rules.ts'
 import type { ApiKeySource } from '../brokers.ts'
 import { SCHEMA_RULE, type StandardSchema } from '../schema.ts'

@@ -1,7 +1,7 @@
 // The consumer's prefetch buffer: records that were received but not yet delivered, in order. The prefetch limits bound
 // its size. It outlives connections, so a new connection resumes after the last buffered batch.
 
-import { Deque } from '../../core/base/index.ts'
+import { Deque } from '../../core/foundation/base/index.ts'
 import type { StopSignal } from '../stop.ts'
 import type { ConsumedRecord } from './consumed-record.ts'
 

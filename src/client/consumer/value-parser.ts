@@ -8,7 +8,7 @@ import {
   skipJsonSpace,
   skipJsonString,
   skipJsonValue,
-} from '../../core/record/index.ts'
+} from '../../core/storage/record/index.ts'
 import { rule } from '../option-rules.ts'
 
 export type RecordValueParser = (json: string) => unknown

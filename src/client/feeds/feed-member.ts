@@ -2,7 +2,7 @@
 // processed all received records. In the meantime, heartbeats keep it in the group and report rebalances.
 
 import type { Fetched } from '../../../openapi/client/index.ts'
-import { limits } from '../../core/base/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
 import type { GroupMember, MemberChannel } from '../consumer/group-member.ts'
 import type { PendingCommit, GroupPartition, Membership } from '../consumer/membership.ts'

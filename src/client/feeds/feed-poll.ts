@@ -1,7 +1,7 @@
 // Receives records by long polling, which works on networks that block WebSockets and event streams.
 
 import type { Fetched } from '../../../openapi/client/index.ts'
-import { limits } from '../../core/base/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
 import type { BrokerResponse } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import { bufferResponseRecords, type ConsumerTransportContext, resumePosition, bufferOffsetResets } from './feed.ts'

@@ -2,8 +2,8 @@
 // as records are consumed. A slow consumer therefore buffers no more than its prefetch limit. If the broker misses a
 // heartbeat, the client sends a ping. If the ping times out, the client closes the socket.
 
-import { limits } from '../../core/base/index.ts'
-import { BATCHES_SUBPROTOCOL } from '../../core/record/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
+import { BATCHES_SUBPROTOCOL } from '../../core/storage/record/index.ts'
 import { errorMessageOf, isProblem, toBrokerResponse } from '../brokers.ts'
 import { decodeBatchFrame } from '../consumer/batch-decoder.ts'
 import type { GroupPartition } from '../consumer/membership.ts'

@@ -5,7 +5,7 @@ import {
   type BatchWriterCodec,
   metaBytesOf,
   withCompressedRecords,
-} from '../../core/record/index.ts'
+} from '../../core/storage/record/index.ts'
 import { nativeCrc32, createTableCrc32 } from './crc32.ts'
 
 type Copy = (this: Uint8Array, into: Uint8Array, at: number, start: number, end: number) => unknown

@@ -2,7 +2,7 @@
 // partitions. One request is in flight at a time, which preserves their order, and the next batch fills meanwhile.
 
 import { produce, type ProduceBody, produceToPartition } from '../../../openapi/client/index.ts'
-import type { RecordFieldSpans } from '../../core/record/index.ts'
+import type { RecordFieldSpans } from '../../core/storage/record/index.ts'
 import { NaruError } from '../naru-error.ts'
 import { generateRandomId } from '../random-name.ts'
 import { PendingBatch } from './pending-batch.ts'

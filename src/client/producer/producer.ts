@@ -9,7 +9,7 @@
 //   await producer.transaction((tx) => { tx.add('orders', record) })   commits atomically
 
 import { createProducer } from '../../../openapi/client/index.ts'
-import { limits } from '../../core/base/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
 import { BrokerSelector, type ApiKeySource } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'

@@ -1,8 +1,8 @@
-// Validates and encodes a producer record for a batch. It applies the same `core/record` rules as the broker, so that
+// Validates and encodes a producer record for a batch. It applies the same `core/storage/record` rules as the broker, so that
 // one invalid record cannot fail a batch of valid ones. Types are checked at run time, because many callers use
 // JavaScript. One encoder serves all records and reuses a buffer that grows to fit the largest record.
 
-import { limits, writeVarint } from '../../core/base/index.ts'
+import { limits, writeVarint } from '../../core/foundation/base/index.ts'
 import {
   isJson,
   exceedsRecordSize,
@@ -14,7 +14,7 @@ import {
   validateRecordTimestamp,
   validateRecordTtl,
   validateRecordIdempotencyKey,
-} from '../../core/record/index.ts'
+} from '../../core/storage/record/index.ts'
 import { errorMessageOf } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 

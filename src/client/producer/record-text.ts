@@ -1,6 +1,6 @@
 // Serializes a record as JSON, for requests that do not use the binary batch format.
 
-import { RecordAttribute, type RecordFieldSpans } from '../../core/record/index.ts'
+import { RecordAttribute, type RecordFieldSpans } from '../../core/storage/record/index.ts'
 import type { ProducerRecord } from './record-encoder.ts'
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })

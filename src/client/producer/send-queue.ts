@@ -14,7 +14,7 @@ import {
   type BatchWriterCodec,
   setProducerSequence,
   type RecordFieldSpans,
-} from '../../core/record/index.ts'
+} from '../../core/storage/record/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
 import { type BrokerResponse, toBrokerResponse, type BrokerSelector, errorMessageOf } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'

@@ -5,14 +5,14 @@
 // then routed again ahead of them, which keeps each key in order.
 
 import { getTopic, produce, type Topic } from '../../../openapi/client/index.ts'
-import { assert, Deque } from '../../core/base/index.ts'
+import { assert, Deque } from '../../core/foundation/base/index.ts'
 import {
   RecordReader,
   ttlMsOf,
   hashSlotOfKey,
   HashSlotToPartitionTable,
   type RecordFieldSpans,
-} from '../../core/record/index.ts'
+} from '../../core/storage/record/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
 import { type BrokerResponse, toBrokerResponse } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'

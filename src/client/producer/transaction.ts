@@ -3,7 +3,7 @@
 // retried until its outcome is known and is applied only once.
 
 import { produce, produceTopics, type TopicsBody, type TransactionOffsets } from '../../../openapi/client/index.ts'
-import type { RecordFieldSpans } from '../../core/record/index.ts'
+import type { RecordFieldSpans } from '../../core/storage/record/index.ts'
 import { NaruError } from '../naru-error.ts'
 import { generateRandomId } from '../random-name.ts'
 import type { ProducedValueCheck } from '../schema.ts'

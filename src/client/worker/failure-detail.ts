@@ -1,6 +1,6 @@
 // Builds the `detail` of a failed attempt, which the queue keeps in its attempt history.
 
-import { limits } from '../../core/base/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
 import { errorMessageOf } from '../brokers.ts'
 
 const CAUSES_MAX = 5

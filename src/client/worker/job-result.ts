@@ -1,6 +1,6 @@
 // Encodes the return values of handlers for a queue that stores results.
 
-import { limits } from '../../core/base/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
 import { errorMessageOf } from '../brokers.ts'
 import { NonRetryableError } from './job-errors.ts'
 

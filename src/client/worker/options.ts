@@ -1,6 +1,6 @@
 // The public types of the queue worker, and the validation of its options.
 
-import { limits } from '../../core/base/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
 import type { ApiKeySource } from '../brokers.ts'
 import type { ConsumedRecord } from '../consumer/consumed-record.ts'
 import { VALUE_RULES, type ValueOptions, valueParserOf } from '../consumer/value-parser.ts'

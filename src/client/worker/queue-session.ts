@@ -2,7 +2,7 @@
 // acknowledgements.
 
 import type { Received } from '../../../openapi/client/index.ts'
-import { limits } from '../../core/base/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
 import { errorMessageOf } from '../brokers.ts'
 import { toConsumedRecord } from '../consumer/consumed-record.ts'
 import { NaruError } from '../naru-error.ts'

@@ -1,6 +1,6 @@
 // The default name under which a worker appears among the receivers of its queues.
 
-import { limits } from '../../core/base/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
 
 const { process } = globalThis as {
   process?: { pid?: number; getBuiltinModule?: (name: string) => { hostname?: () => string } | undefined }

@@ -1,9 +1,9 @@
 // The current status of a broker, collected on demand for readiness checks and metrics.
 
-import type { MetadataService } from '../control/index.ts'
-import type { DiskSpaceMonitor } from '../volume/index.ts'
-import type { FetchWaitManager } from '../contracts/index.ts'
-import type { ReplicaManager } from '../replicas/index.ts'
+import type { MetadataService } from '../cluster/membership/index.ts'
+import type { DiskSpaceMonitor } from '../storage/volume/index.ts'
+import type { FetchWaitManager } from '../data/contracts/index.ts'
+import type { ReplicaManager } from '../data/replicas/index.ts'
 
 /** The broker's lifecycle phase. All components share one instance. */
 export class BrokerLifecycle {

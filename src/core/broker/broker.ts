@@ -1,13 +1,13 @@
 // The broker's public interface for the edge layer and for tests: a facade over the components that start.ts creates.
 
-import { forEachTimeSliced, type TopicId } from '../base/index.ts'
-import { type ClusterImage, RECOVERY_FEATURE_LEVEL, type TopicCommand, type TopicImage } from '../cluster/index.ts'
-import type { ClusterMember, MetadataReply, ProducerIdResult } from '../control/index.ts'
-import type { PartitionStatus } from '../partition/index.ts'
-import type { Codec } from '../ports/index.ts'
-import type { DataFolderIdentity } from '../volume/index.ts'
-import type { ArchiveService } from '../archive/index.ts'
-import type { BackupService } from '../backup/index.ts'
+import { forEachTimeSliced, type TopicId } from '../foundation/base/index.ts'
+import { type ClusterImage, RECOVERY_FEATURE_LEVEL, type TopicCommand, type TopicImage } from '../cluster/metadata/index.ts'
+import type { ClusterMember, MetadataReply, ProducerIdResult } from '../cluster/membership/index.ts'
+import type { PartitionStatus } from '../storage/partition/index.ts'
+import type { Codec } from '../foundation/ports/index.ts'
+import type { DataFolderIdentity } from '../storage/volume/index.ts'
+import type { ArchiveService } from '../services/archive/index.ts'
+import type { BackupService } from '../services/backup/index.ts'
 import type {
   FetchRequest,
   FetchWaitManager,
@@ -15,29 +15,29 @@ import type {
   RoutingRefusal,
   ProduceRefusal,
   PartitionLimitRefusal,
-} from '../contracts/index.ts'
-import { countLocalRecords, type FetchSession } from '../fetch/index.ts'
-import type { GroupService } from '../groups/index.ts'
-import type { GroupRetryService } from '../redelivery/index.ts'
-import type { AttemptHistory } from '../attempts/index.ts'
-import type { QueueService } from '../queues/index.ts'
+} from '../data/contracts/index.ts'
+import { countLocalRecords, type FetchSession } from '../data/fetch/index.ts'
+import type { GroupService } from '../services/groups/index.ts'
+import type { GroupRetryService } from '../services/redelivery/index.ts'
+import type { AttemptHistory } from '../services/attempts/index.ts'
+import type { QueueService } from '../services/queues/index.ts'
 import type { DeadLetterUsage } from './dead-letter-usage.ts'
-import type { ScheduleService } from '../schedules/index.ts'
-import type { BatchBuilderPool, ProduceOutcome, ProduceRequest, ProduceSession } from '../produce/index.ts'
+import type { ScheduleService } from '../services/schedules/index.ts'
+import type { BatchBuilderPool, ProduceOutcome, ProduceRequest, ProduceSession } from '../data/produce/index.ts'
 import {
   type TopicRoutingTable,
   type TopicStats,
   computeTopicStats,
   type BrokerThroughputMetrics,
   type LocalPartition,
-} from '../replicas/index.ts'
-import type { KeyService } from '../keys/index.ts'
-import type { ReplicationStatus } from '../replication/index.ts'
-import type { ReplicaRepairManager } from '../repair/index.ts'
+} from '../data/replicas/index.ts'
+import type { KeyService } from '../services/keys/index.ts'
+import type { ReplicationStatus } from '../data/replication/index.ts'
+import type { ReplicaRepairManager } from '../data/repair/index.ts'
 import { type InitialSyncBlocker, InitialSyncTracker } from './initial-sync.ts'
 import { type BrokerOptions, type BrokerComponents, startBrokerComponents } from './start.ts'
 import { type BrokerStatus, collectBrokerStatus } from './broker-lifecycle.ts'
-import type { TransactionService } from '../transactions/index.ts'
+import type { TransactionService } from '../services/transactions/index.ts'
 
 /** A local partition replica that contains batches with an invalid checksum. */
 export interface CorruptPartition {

@@ -4,17 +4,17 @@
 // Only the settings of a queue identify a results topic, so the leader asks every broker for them. It never deletes a
 // record that is not a result, nor any record of a topic without retention. Results carry a mark from feature level 8.
 
-import { forEachTimeSliced, jobResultKey, schema, TimeSlicer } from '../base/index.ts'
-import { type ClusterImage, V0_4_FEATURE_LEVEL } from '../cluster/index.ts'
+import { forEachTimeSliced, jobResultKey, schema, TimeSlicer } from '../foundation/base/index.ts'
+import { type ClusterImage, V0_4_FEATURE_LEVEL } from '../cluster/metadata/index.ts'
 import type {
   CoordinatorRefusal,
   CoordinatorServiceLifecycle,
   PeerProtocol,
   RemoteCoordinatorCall,
-} from '../coordinator/index.ts'
-import { type KeyIndex, type KeyIndexBudget, readRecordBatches } from '../partition/index.ts'
-import { type Clock, type Codec, DiskError, type EventLogger } from '../ports/index.ts'
-import { hasJobPosition, type QueueService } from '../queues/index.ts'
+} from '../services/coordinator/index.ts'
+import { type KeyIndex, type KeyIndexBudget, readRecordBatches } from '../storage/partition/index.ts'
+import { type Clock, type Codec, DiskError, type EventLogger } from '../foundation/ports/index.ts'
+import { hasJobPosition, type QueueService } from '../services/queues/index.ts'
 import {
   appendedAtOf,
   holdsJobResults,
@@ -25,9 +25,9 @@ import {
   type RecordFieldSpans,
   RecordReader,
   lastOffsetOf,
-} from '../record/index.ts'
-import type { LocalPartition } from '../replicas/index.ts'
-import { PeriodicTask, type Timers } from '../timers/index.ts'
+} from '../storage/record/index.ts'
+import type { LocalPartition } from '../data/replicas/index.ts'
+import { PeriodicTask, type Timers } from '../foundation/timers/index.ts'
 
 const CHECK_INTERVAL_MS = 1_000
 /** Results may use this share of the keys that other topics leave free. The rest absorbs writes between two checks. */

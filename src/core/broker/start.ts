@@ -11,8 +11,8 @@ import {
   type StateBudgets,
   stateBudgetsFor,
   yieldToEventLoop,
-} from '../base/index.ts'
-import { type ClusterImage, type InternalTopic, RECOVERY_FEATURE_LEVEL, type TopicDefaults } from '../cluster/index.ts'
+} from '../foundation/base/index.ts'
+import { type ClusterImage, type InternalTopic, RECOVERY_FEATURE_LEVEL, type TopicDefaults } from '../cluster/metadata/index.ts'
 import {
   type BrokerClusterOptions,
   CleanShutdownMarker,
@@ -22,9 +22,9 @@ import {
   type FeatureUpgradePolicy,
   ClusterTimeline,
   VitalsMeter,
-} from '../control/index.ts'
-import { Timers } from '../timers/index.ts'
-import { type LogContext, RecentWritesCache } from '../log/index.ts'
+} from '../cluster/membership/index.ts'
+import { Timers } from '../foundation/timers/index.ts'
+import { type LogContext, RecentWritesCache } from '../storage/log/index.ts'
 import {
   type Clock,
   type Codec,
@@ -37,14 +37,14 @@ import {
   NO_PUSH_SENDER,
   type PushSender,
   type Random,
-} from '../ports/index.ts'
-import { replicaIdOf } from '../raft/index.ts'
-import { DataFolder, type DataFolderIdentity, DiskSpaceMonitor, GroupCommit } from '../volume/index.ts'
-import { type ArchiveStorageOptions, ArchiveService, ARCHIVE_PROTOCOL } from '../archive/index.ts'
-import { BACKUP_PROTOCOL, BackupService } from '../backup/index.ts'
-import { FetchService } from '../fetch/index.ts'
-import { ARCHIVE_READER_PACING, ReaderScheduler, FetchWaitManager } from '../contracts/index.ts'
-import { GroupService, GROUP_PROTOCOL } from '../groups/index.ts'
+} from '../foundation/ports/index.ts'
+import { replicaIdOf } from '../cluster/raft/index.ts'
+import { DataFolder, type DataFolderIdentity, DiskSpaceMonitor, GroupCommit } from '../storage/volume/index.ts'
+import { type ArchiveStorageOptions, ArchiveService, ARCHIVE_PROTOCOL } from '../services/archive/index.ts'
+import { BACKUP_PROTOCOL, BackupService } from '../services/backup/index.ts'
+import { FetchService } from '../data/fetch/index.ts'
+import { ARCHIVE_READER_PACING, ReaderScheduler, FetchWaitManager } from '../data/contracts/index.ts'
+import { GroupService, GROUP_PROTOCOL } from '../services/groups/index.ts'
 import {
   AppendSendWindows,
   LeaderLocator,
@@ -52,12 +52,12 @@ import {
   RemoteIdempotencyKeys,
   RemoteFetchManager,
   RemotePartitionAdmin,
-} from '../remote/index.ts'
+} from '../data/forwarding/index.ts'
 import { PeerRequestHandler } from './peer-handlers/peer-request-handler.ts'
-import { KeyService } from '../keys/index.ts'
-import { IdempotencyKeyPool, KeyIndexBudget } from '../partition/index.ts'
-import { ProduceService } from '../produce/index.ts'
-import { ReplicaRepairManager, Scrubber, type ScrubSettings } from '../repair/index.ts'
+import { KeyService } from '../services/keys/index.ts'
+import { IdempotencyKeyPool, KeyIndexBudget } from '../storage/partition/index.ts'
+import { ProduceService } from '../data/produce/index.ts'
+import { ReplicaRepairManager, Scrubber, type ScrubSettings } from '../data/repair/index.ts'
 import {
   ReplicaMaintenance,
   PartitionLimitEnforcer,
@@ -67,12 +67,12 @@ import {
   BrokerStartHistory,
   TopicRouter,
   BrokerThroughputMetrics,
-} from '../replicas/index.ts'
-import { GroupRetryService } from '../redelivery/index.ts'
-import { ATTEMPT_PROTOCOL, AttemptHistory } from '../attempts/index.ts'
-import { createQueueTopicLookup, QueueService, QUEUE_PROTOCOL } from '../queues/index.ts'
-import { ScheduleService, SCHEDULE_PROTOCOL } from '../schedules/index.ts'
-import { ReplicationManager } from '../replication/index.ts'
+} from '../data/replicas/index.ts'
+import { GroupRetryService } from '../services/redelivery/index.ts'
+import { ATTEMPT_PROTOCOL, AttemptHistory } from '../services/attempts/index.ts'
+import { createQueueTopicLookup, QueueService, QUEUE_PROTOCOL } from '../services/queues/index.ts'
+import { ScheduleService, SCHEDULE_PROTOCOL } from '../services/schedules/index.ts'
+import { ReplicationManager } from '../data/replication/index.ts'
 import { BrokerLifecycle } from './broker-lifecycle.ts'
 import { ClusterClock } from './cluster-clock.ts'
 import { DEFERRED_PARTITIONS_MIN, DeferredTopics, shouldDeferTopics } from './deferred-topics.ts'
@@ -88,8 +88,8 @@ import {
   DeferredTransactionHandle,
   TransactionService,
   TRANSACTION_PROTOCOL,
-} from '../transactions/index.ts'
-import { type CoordinatorServiceLifecycle, PeerCommandRegistry } from '../coordinator/index.ts'
+} from '../services/transactions/index.ts'
+import { type CoordinatorServiceLifecycle, PeerCommandRegistry } from '../services/coordinator/index.ts'
 
 export interface BrokerOptions {
   disk: Disk

@@ -1,9 +1,9 @@
 // The limits that state accumulates toward. The notice `limit-near`, its alert, the metrics `naru_limit_*` and the
 // limits reference are derived from this table. Memory pools for requests in flight are reported as `budget-full`.
 
-import { limits } from '../base/index.ts'
+import { limits } from '../foundation/base/index.ts'
 import type { Broker } from '../broker/index.ts'
-import type { Partition } from '../partition/index.ts'
+import type { Partition } from '../storage/partition/index.ts'
 import type { HealthFindingSubject } from './finding.ts'
 
 /** The fraction of a limit from which its use is reported. */

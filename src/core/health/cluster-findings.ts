@@ -1,6 +1,6 @@
 // Cluster-wide health findings, which any broker can derive from its metadata image.
 
-import { isResuming } from '../base/index.ts'
+import { isResuming } from '../foundation/base/index.ts'
 import {
   type ClusterImage,
   partitionHealth,
@@ -10,7 +10,7 @@ import {
   IMPAIRMENT_DESCRIPTIONS,
   type ImpairmentCause,
   quietPeriodMs,
-} from '../cluster/index.ts'
+} from '../cluster/metadata/index.ts'
 import type { Broker } from '../broker/index.ts'
 import type { HealthFindingCode } from './catalogue.ts'
 import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'

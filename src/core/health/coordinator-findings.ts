@@ -1,8 +1,8 @@
 // Health findings for the groups, queues and transactions that this broker coordinates.
 
 import type { Broker } from '../broker/index.ts'
-import type { TopicConfig } from '../cluster/index.ts'
-import type { UnreadOffsetWithAppendTime } from '../fetch/index.ts'
+import type { TopicConfig } from '../cluster/metadata/index.ts'
+import type { UnreadOffsetWithAppendTime } from '../data/fetch/index.ts'
 import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
 
 /** An open transaction is reported once it reaches this age. Most transactions end within their one-minute timeout. */

@@ -1,7 +1,7 @@
 // A finding is one detected problem, with its code, subject and observed values. The catalogue defines its severity and
 // remedy.
 
-import type { DescribedTransaction } from '../transactions/index.ts'
+import type { DescribedTransaction } from '../services/transactions/index.ts'
 import type { HealthFindingCode } from './catalogue.ts'
 
 /** The resource that a finding concerns. No field is set if it concerns the entire cluster. */

@@ -3,7 +3,7 @@
 //
 // Health is evaluated on request and also every few seconds, so that each finding has a start time.
 
-import { type ClusterImage, isImpaired } from '../cluster/index.ts'
+import { type ClusterImage, isImpaired } from '../cluster/metadata/index.ts'
 import type { Broker } from '../broker/index.ts'
 import { collectBrokerFindings, type HostMeasurements } from './broker-findings.ts'
 import type { ForwardedCounts } from './capacities.ts'

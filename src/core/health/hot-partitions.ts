@@ -2,8 +2,8 @@
 // topic, the end offsets of all partitions, including remote ones, are compared periodically. The leader of the hot
 // partition reports it.
 
-import type { TopicId } from '../base/index.ts'
-import type { TopicImage } from '../cluster/index.ts'
+import type { TopicId } from '../foundation/base/index.ts'
+import type { TopicImage } from '../cluster/metadata/index.ts'
 import type { Broker } from '../broker/index.ts'
 import type { HealthFinding } from './finding.ts'
 

@@ -1,8 +1,8 @@
 // Health findings for poor placement of voters and replicas. They are reported if the cluster tolerates fewer failures
 // than it could with the same brokers, racks and hosts.
 
-import { type BrokerLocation, type ClusterImage, hostOfBroker, minInSyncReplicas } from '../cluster/index.ts'
-import { targetVoterCount } from '../control/index.ts'
+import { type BrokerLocation, type ClusterImage, hostOfBroker, minInSyncReplicas } from '../cluster/metadata/index.ts'
+import { targetVoterCount } from '../cluster/membership/index.ts'
 import type { Broker } from '../broker/index.ts'
 import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
 

@@ -2,7 +2,7 @@
 // Some senders, such as GitHub, never retry, so a wrong signing secret loses events until someone notices.
 
 import type { Broker } from '../broker/index.ts'
-import type { Webhook } from '../cluster/index.ts'
+import type { Webhook } from '../cluster/metadata/index.ts'
 import { FINDINGS_PER_CODE_MAX, type HealthFinding } from './finding.ts'
 
 /**

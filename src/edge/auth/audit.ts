@@ -3,7 +3,7 @@
 // metric, and requests continue.
 
 import { closeSync, constants, openSync, writeSync } from 'node:fs'
-import type { Meter } from '../../core/ports/index.ts'
+import type { Meter } from '../../core/foundation/ports/index.ts'
 
 export interface AuditEntry {
   readonly principal: string

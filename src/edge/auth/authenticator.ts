@@ -5,8 +5,8 @@
 // connections are notified of each change and stop any activity that is no longer allowed.
 
 import { randomBytes } from 'node:crypto'
-import { ALL_GRANTS, isTopicActionAllowed } from '../../core/access/index.ts'
-import { isBugInjected } from '../../core/base/index.ts'
+import { ALL_GRANTS, isTopicActionAllowed } from '../../core/foundation/access/index.ts'
+import { isBugInjected } from '../../core/foundation/base/index.ts'
 import {
   ACCESS_CONTROL_FEATURE_LEVEL,
   type AccessImage,
@@ -17,8 +17,8 @@ import {
   RECOVERY_FEATURE_LEVEL,
   TOKEN_PRINCIPAL_PREFIX,
   type ApiKeyImage,
-} from '../../core/cluster/index.ts'
-import type { Clock } from '../../core/ports/index.ts'
+} from '../../core/cluster/metadata/index.ts'
+import type { Clock } from '../../core/foundation/ports/index.ts'
 import { Problem } from '../wire/index.ts'
 import { AuthenticatedCaller, type CallerPermissions, credentialProblem } from './caller.ts'
 import type { ForwardingSigner, SignedRequestTarget } from './forwarding-signer.ts'

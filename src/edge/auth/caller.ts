@@ -13,9 +13,9 @@ import {
   isTopicActionAllowed,
   type Quota,
   type TopicAction,
-} from '../../core/access/index.ts'
-import type { TopicId } from '../../core/base/index.ts'
-import { ANONYMOUS_PRINCIPAL, type ClusterImage, MEMBER_OWNERSHIP_FEATURE_LEVEL } from '../../core/cluster/index.ts'
+} from '../../core/foundation/access/index.ts'
+import type { TopicId } from '../../core/foundation/base/index.ts'
+import { ANONYMOUS_PRINCIPAL, type ClusterImage, MEMBER_OWNERSHIP_FEATURE_LEVEL } from '../../core/cluster/metadata/index.ts'
 import { deriveProducerEpoch, deriveOwnershipProof } from './proof.ts'
 import { isSameHash } from './key-text.ts'
 import { type ResourceOwner, Problem } from '../wire/index.ts'

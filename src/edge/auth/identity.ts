@@ -2,8 +2,8 @@
 // principal suffices, because keys are in the metadata. JWT claims are not stored, so they are serialized with the
 // principal.
 
-import { type Grant, validateGrants, isGrantList } from '../../core/access/index.ts'
-import { TOKEN_PRINCIPAL_PREFIX } from '../../core/cluster/index.ts'
+import { type Grant, validateGrants, isGrantList } from '../../core/foundation/access/index.ts'
+import { TOKEN_PRINCIPAL_PREFIX } from '../../core/cluster/metadata/index.ts'
 
 /** The identity and claims of a caller that authenticated with a JWT. */
 export interface TokenIdentity {

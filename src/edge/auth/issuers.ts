@@ -11,7 +11,7 @@ import { readFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { z } from 'zod'
 import { parseJsonFile } from '../wire/index.ts'
-import type { Grant } from '../../core/access/index.ts'
+import type { Grant } from '../../core/foundation/access/index.ts'
 import { isValidGrantList } from './identity.ts'
 import { JwtPublicKeySet } from './key-set.ts'
 

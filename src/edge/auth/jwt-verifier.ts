@@ -2,9 +2,9 @@
 // the token, so shared-secret and unsigned tokens are rejected.
 
 import { decodeJwt, errors, exportJWK, type JWTPayload, jwtVerify, type JWTVerifyOptions } from 'jose'
-import type { Grant } from '../../core/access/index.ts'
-import { isPrincipal, TOKEN_PRINCIPAL_PREFIX } from '../../core/cluster/index.ts'
-import type { EventLogger } from '../../core/ports/index.ts'
+import type { Grant } from '../../core/foundation/access/index.ts'
+import { isPrincipal, TOKEN_PRINCIPAL_PREFIX } from '../../core/cluster/metadata/index.ts'
+import type { EventLogger } from '../../core/foundation/ports/index.ts'
 import { Problem } from '../wire/index.ts'
 import { credentialProblem } from './caller.ts'
 import { isRoleList, isValidGrantList, type TokenIdentity } from './identity.ts'

@@ -3,7 +3,7 @@
 // because an attacker must send a request to test each guess.
 
 import { createHmac } from 'node:crypto'
-import { toBase32Letters } from '../../core/base/index.ts'
+import { toBase32Letters } from '../../core/foundation/base/index.ts'
 
 const PROOF_LENGTH = 8
 

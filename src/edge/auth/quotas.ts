@@ -5,7 +5,7 @@
 // Each token bucket holds two seconds of quota to allow bursts. Usage is known only afterwards, so a bucket can go
 // negative. Nothing is admitted until it is positive again.
 
-import type { Quota } from '../../core/access/index.ts'
+import type { Quota } from '../../core/foundation/access/index.ts'
 import { Problem } from '../wire/index.ts'
 
 export type QuotaDimension = 'requests' | 'produceBytes' | 'fetchBytes'

@@ -8,7 +8,7 @@
 // and clients do not receive. Revoking or rotating the key therefore invalidates its tickets too.
 
 import { createHmac, timingSafeEqual } from 'node:crypto'
-import { schema } from '../../core/base/index.ts'
+import { schema } from '../../core/foundation/base/index.ts'
 
 export interface Ticket {
   /** The serialized identity of the issuer. See identity.ts. */

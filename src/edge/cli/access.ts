@@ -3,7 +3,7 @@
 
 import type { Command } from 'commander'
 import type { AccessTold } from '../../../openapi/client/types.gen.ts'
-import { escapeControlChars } from '../../core/base/index.ts'
+import { escapeControlChars } from '../../core/foundation/base/index.ts'
 import { EXIT_CODES, print, printJson } from './output.ts'
 import { ApiClient, type ApiClientOptions } from './api-client.ts'
 import { addConnectionOptions } from './remote-command.ts'

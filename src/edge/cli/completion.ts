@@ -3,7 +3,7 @@
 // or fails, it prints nothing.
 
 import type { Command, Option } from 'commander'
-import { isValidResourceName } from '../../core/base/index.ts'
+import { isValidResourceName } from '../../core/foundation/base/index.ts'
 import type { GroupListView } from '../api/groups/index.ts'
 import type { TopicListView } from '../wire/index.ts'
 import { CommandError, EXIT_CODES, print } from './output.ts'

@@ -4,7 +4,7 @@
 import { fchmodSync, fstatSync, fsyncSync } from 'node:fs'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { KeyList, KeyRemoved, KeyResources, NewKey } from '../../../openapi/client/types.gen.ts'
-import { type Grant, KEY_ROLES, type KeyRoleName } from '../../core/access/index.ts'
+import { type Grant, KEY_ROLES, type KeyRoleName } from '../../core/foundation/access/index.ts'
 import { generateApiKey } from '../auth/index.ts'
 import { cryptoRandom } from '../host/index.ts'
 import type { ApiKeyView, WhoAmIView } from '../wire/index.ts'

@@ -6,7 +6,7 @@ import { write } from 'node:fs'
 import { constants } from 'node:os'
 import { isatty } from 'node:tty'
 import { promisify } from 'node:util'
-import { escapeControlChars, escapeControlCharsPerLine } from '../../core/base/index.ts'
+import { escapeControlChars, escapeControlCharsPerLine } from '../../core/foundation/base/index.ts'
 import { inspectOutputPipe } from '../host/index.ts'
 
 const STANDARD_OUTPUT = 1

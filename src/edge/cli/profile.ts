@@ -8,7 +8,7 @@ import { mkdirSync, renameSync, writeFileSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import type { Command } from 'commander'
-import { isValidResourceName } from '../../core/base/index.ts'
+import { isValidResourceName } from '../../core/foundation/base/index.ts'
 import { CommandError, EXIT_CODES, print, printTable } from './output.ts'
 import { readTextFile } from '../host/index.ts'
 

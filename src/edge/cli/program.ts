@@ -5,7 +5,7 @@
 // unreachable, 6 a dry run found changes, 78 invalid settings or data directory, 130 interrupted.
 
 import { Command, CommanderError } from 'commander'
-import { escapeControlChars, escapeControlCharsPerLine } from '../../core/base/index.ts'
+import { escapeControlChars, escapeControlCharsPerLine } from '../../core/foundation/base/index.ts'
 import { addTlsOptions, applyTlsFlags, type TlsFlags } from './tls-options.ts'
 import { CommandError, EXIT_CODES, OUTPUT_FORMATS, UsageError, setOutputFormat, setQuiet, warn } from './output.ts'
 import { parseDurationOption } from './duration.ts'

@@ -3,7 +3,7 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { Webhook, WebhookList, WebhookRejectionList } from '../../../openapi/client/types.gen.ts'
-import { WEBHOOK_SCHEMES } from '../../core/cluster/index.ts'
+import { WEBHOOK_SCHEMES } from '../../core/cluster/metadata/index.ts'
 import { ApiClient } from './api-client.ts'
 import { parseDurationOption } from './duration.ts'
 import { parseNonNegativeIntegerOption } from './non-negative-integer.ts'

@@ -1,8 +1,8 @@
 // A Bun macro that embeds the descriptions of the topic and queue settings in the console, so that the console explains
 // each setting in the same words as the reference.
 
-import { TOPIC_SETTINGS } from '../../core/cluster/index.ts'
-import { PUSH_SETTINGS, QUEUE_SETTINGS, type SettingTable } from '../../core/queues/index.ts'
+import { TOPIC_SETTINGS } from '../../core/cluster/metadata/index.ts'
+import { PUSH_SETTINGS, QUEUE_SETTINGS, type SettingTable } from '../../core/services/queues/index.ts'
 
 interface SettingDescription {
   readonly explanation: string

@@ -1,6 +1,6 @@
 // Frees large buffers without waiting for the garbage collector.
 
-import type { BufferFreeing } from '../../core/base/index.ts'
+import type { BufferFreeing } from '../../core/foundation/base/index.ts'
 
 export const bunBufferFreeing: BufferFreeing = {
   bytesMin: 16 * 1024,

@@ -1,6 +1,6 @@
 // The `Clock` implementation that uses the operating system's time and timers.
 
-import type { Clock } from '../../core/ports/index.ts'
+import type { Clock } from '../../core/foundation/ports/index.ts'
 
 /** Longer delays overflow the 32-bit timer and would fire immediately, so they are split into steps. */
 const DELAY_MS_MAX = 0x7fff_ffff

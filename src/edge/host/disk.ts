@@ -6,8 +6,8 @@
 
 import * as fs from 'node:fs'
 import { join, sep } from 'node:path'
-import { assert, WeightedSemaphore } from '../../core/base/index.ts'
-import { type Disk, DiskError, type DiskFile } from '../../core/ports/index.ts'
+import { assert, WeightedSemaphore } from '../../core/foundation/base/index.ts'
+import { type Disk, DiskError, type DiskFile } from '../../core/foundation/ports/index.ts'
 import {
   descriptorLimit,
   maxOpenFilesForDescriptorLimit,

@@ -4,8 +4,8 @@
 // comes from other hosts, so both formats escape control characters and bidirectional marks to prevent terminal and log
 // injection.
 
-import { escapeControlChars } from '../../core/base/index.ts'
-import type { EventFields, EventLevel, EventSink } from '../../core/ports/index.ts'
+import { escapeControlChars } from '../../core/foundation/base/index.ts'
+import type { EventFields, EventLevel, EventSink } from '../../core/foundation/ports/index.ts'
 
 /** The log format. `coloured` is text with ANSI escape sequences, for terminals only. */
 export type EventFormat = 'text' | 'coloured' | 'json'

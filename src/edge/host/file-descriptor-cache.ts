@@ -9,7 +9,7 @@
 // out, an idle file or a spare is closed, so clients cannot make opening a file fail.
 
 import * as fs from 'node:fs'
-import { limits } from '../../core/base/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
 
 export interface EvictableFile {
   /** Whether a read or sync in progress needs the descriptor. */

@@ -4,8 +4,8 @@
 
 import * as fs from 'node:fs'
 import { dirname, join } from 'node:path'
-import { forEachTimeSliced } from '../../core/base/index.ts'
-import type { Clock } from '../../core/ports/index.ts'
+import { forEachTimeSliced } from '../../core/foundation/base/index.ts'
+import type { Clock } from '../../core/foundation/ports/index.ts'
 import { VOLUME_SYSTEM_ENTRIES } from './volume.ts'
 
 const FILE_MODE = 0o600

@@ -1,5 +1,5 @@
 import { randomFillSync } from 'node:crypto'
-import type { Random } from '../../core/ports/index.ts'
+import type { Random } from '../../core/foundation/ports/index.ts'
 
 export const cryptoRandom: Random = {
   u32: () => randomFillSync(new Uint32Array(1))[0],

@@ -1,6 +1,6 @@
 // The types of a route table entry: its method, path parameters, serving broker and required permissions.
 
-import type { ClusterAction, GroupAction, TopicAction } from '../../core/access/index.ts'
+import type { ClusterAction, GroupAction, TopicAction } from '../../core/foundation/access/index.ts'
 
 export type HttpMethod = 'GET' | 'HEAD' | 'POST' | 'PUT' | 'PATCH' | 'DELETE'
 

@@ -1,8 +1,8 @@
 // The per-request context and shared dependencies that every data-path handler receives.
 
-import type { WeightedSemaphore } from '../../core/base/index.ts'
+import type { WeightedSemaphore } from '../../core/foundation/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
-import type { FetchStart, ReadMode } from '../../core/contracts/index.ts'
+import type { FetchStart, ReadMode } from '../../core/data/contracts/index.ts'
 import type { AuthenticatedCaller, RecordFilter, RequestAuthenticator } from '../auth/index.ts'
 import type { Problem, RecordsJsonWriter } from '../wire/index.ts'
 import type { BodyMemoryBudget } from './body/body-memory-budget.ts'

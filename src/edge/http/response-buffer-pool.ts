@@ -1,7 +1,7 @@
 // A pool of buffers for encoding responses. They can be reused because a `Response` copies its body. A request that is
 // waiting for records holds no buffer.
 
-import { limits } from '../../core/base/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
 import { ByteWriter } from '../wire/index.ts'
 
 /** Maximum total size of pooled buffers. The limit ensures that memory is released after a burst of large responses. */

@@ -2,7 +2,7 @@
 // the local metadata, and only those that fail pay for a round trip to the controller.
 
 import type { Broker } from '../../core/broker/index.ts'
-import type { ClusterImage } from '../../core/cluster/index.ts'
+import type { ClusterImage } from '../../core/cluster/metadata/index.ts'
 import { Problem, type ProblemCode, refusalToProblem } from '../wire/index.ts'
 
 /** The errors that creating, growing or reconfiguring a topic can end. Clients do not retry them. */

@@ -1,6 +1,6 @@
 // Parses and formats the `traceparent` and `tracestate` headers of W3C Trace Context.
 
-import { type HeaderNameValuePair, encodeSharedHeaders } from '../../core/record/index.ts'
+import { type HeaderNameValuePair, encodeSharedHeaders } from '../../core/storage/record/index.ts'
 import type { RequestHeaderMap } from './call.ts'
 
 export interface TraceContext {

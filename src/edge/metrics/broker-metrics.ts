@@ -2,8 +2,8 @@
 // cost nothing between scrapes.
 
 import type { Broker } from '../../core/broker/index.ts'
-import { DELIVERY_MODES } from '../../core/replicas/index.ts'
-import type { MetricLabels } from '../../core/ports/index.ts'
+import { DELIVERY_MODES } from '../../core/data/replicas/index.ts'
+import type { MetricLabels } from '../../core/foundation/ports/index.ts'
 import { registerGroupMetrics } from './coordinators/group-metrics.ts'
 import { registerQueueMetrics } from './coordinators/queue-metrics.ts'
 import { PartitionStateCounter } from './partition-counts.ts'

@@ -5,7 +5,7 @@
 // by one that is twice as busy, because series that appear and disappear are hard to compare over time.
 
 import type { Broker } from '../../core/broker/index.ts'
-import type { MetricLabels } from '../../core/ports/index.ts'
+import type { MetricLabels } from '../../core/foundation/ports/index.ts'
 import type { MetricsRegistry } from './registry.ts'
 
 type Sample = readonly [MetricLabels, number]

@@ -10,7 +10,7 @@ import {
   createEventLogger,
   type Meter,
   TIMELINE_EVENTS,
-} from '../../core/ports/index.ts'
+} from '../../core/foundation/ports/index.ts'
 
 export interface RetainedLogEvent {
   /** Has the form `<process start time in base 36>-<sequence number>`. */

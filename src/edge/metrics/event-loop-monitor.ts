@@ -5,7 +5,7 @@
 // due are not measured, which keeps the overhead low. Work that does not call `beginTask` is attributed to the
 // preceding task.
 
-import type { Clock, Codec, Histogram, Meter } from '../../core/ports/index.ts'
+import type { Clock, Codec, Histogram, Meter } from '../../core/foundation/ports/index.ts'
 
 const TIMER_INTERVAL_MS = 100
 const STALL_THRESHOLD_MS = 50

@@ -2,7 +2,7 @@
 // its first request. Routes, status classes and error codes are fixed sets, so clients cannot create an unbounded
 // number of series.
 
-import type { Counter, Histogram, Meter } from '../../core/ports/index.ts'
+import type { Counter, Histogram, Meter } from '../../core/foundation/ports/index.ts'
 import type { EventLoopMonitor } from './event-loop-monitor.ts'
 
 /** The metrics for one route and status class. */

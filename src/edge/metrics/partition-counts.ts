@@ -2,7 +2,7 @@
 // the event loop between slices and runs only if the metadata has changed.
 
 import type { Broker } from '../../core/broker/index.ts'
-import { type ClusterImage, partitionHealth, type TopicImage } from '../../core/cluster/index.ts'
+import { type ClusterImage, partitionHealth, type TopicImage } from '../../core/cluster/metadata/index.ts'
 
 interface PartitionStateCounts {
   held: number

@@ -5,7 +5,7 @@
 // scrapers. prom-client only formats the Prometheus and OpenMetrics text; it stores no values.
 
 import type { Metric } from 'prom-client'
-import type { Counter, Histogram, Meter, MetricLabels } from '../../core/ports/index.ts'
+import type { Counter, Histogram, Meter, MetricLabels } from '../../core/foundation/ports/index.ts'
 import { DEPRECATED_METRIC_ALIASES, METRIC_CATALOGUE, type MetricFamily, getMetricFamily } from './catalogue.ts'
 
 const RESPONSE_CACHE_MS = 1_000

@@ -2,9 +2,9 @@
 // once per scrape on the leader, because a follower that is down cannot report its own lag.
 
 import type { Broker } from '../../core/broker/index.ts'
-import { ELECTION_KINDS } from '../../core/replicas/index.ts'
-import type { ReplicationStatus } from '../../core/replication/index.ts'
-import type { MetricLabels } from '../../core/ports/index.ts'
+import { ELECTION_KINDS } from '../../core/data/replicas/index.ts'
+import type { ReplicationStatus } from '../../core/data/replication/index.ts'
+import type { MetricLabels } from '../../core/foundation/ports/index.ts'
 import type { MetricsRegistry } from './registry.ts'
 
 export function registerReplicationMetrics(registry: MetricsRegistry, broker: Broker): void {

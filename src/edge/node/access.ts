@@ -3,8 +3,8 @@
 // an access mode has been chosen.
 
 import type { Broker } from '../../core/broker/index.ts'
-import { type AccessMode, ADMIN_PRINCIPAL, ANONYMOUS_PRINCIPAL } from '../../core/cluster/index.ts'
-import type { Clock, EventLogger, Meter } from '../../core/ports/index.ts'
+import { type AccessMode, ADMIN_PRINCIPAL, ANONYMOUS_PRINCIPAL } from '../../core/cluster/metadata/index.ts'
+import type { Clock, EventLogger, Meter } from '../../core/foundation/ports/index.ts'
 import {
   type ParsedApiKey,
   AuditLog,

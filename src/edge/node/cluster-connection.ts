@@ -1,7 +1,7 @@
 // Determines, before the broker starts, which cluster its data directory belongs to and how it reaches the other
 // brokers.
 //
-// A broker with an empty directory joins or forms a cluster, as decided by `discoverOrFormCluster` in core/control. A
+// A broker with an empty directory joins or forms a cluster, as decided by `discoverOrFormCluster` in core/cluster/membership. A
 // directory that has an identity stays with its cluster, and brokers of another cluster reject it.
 
 import { createHash } from 'node:crypto'
@@ -11,10 +11,10 @@ import {
   discoverOrFormCluster,
   type ClusterFormationDecision,
   type SeedBrokerProbeResult,
-} from '../../core/control/index.ts'
-import { isRecoveredClusterId } from '../../core/base/index.ts'
-import type { Disk, EventLogger, Meter } from '../../core/ports/index.ts'
-import { DataFolder } from '../../core/volume/index.ts'
+} from '../../core/cluster/membership/index.ts'
+import { isRecoveredClusterId } from '../../core/foundation/base/index.ts'
+import type { Disk, EventLogger, Meter } from '../../core/foundation/ports/index.ts'
+import { DataFolder } from '../../core/storage/volume/index.ts'
 import { ForwardingSigner } from '../auth/index.ts'
 import type { Config } from '../config.ts'
 import { readBootId, systemClock, bunCodec, cryptoRandom } from '../host/index.ts'

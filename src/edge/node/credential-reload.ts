@@ -1,7 +1,7 @@
 // Reloads the files that an operator can replace while the broker runs: TLS certificates, JWT issuers, the admin key
 // and the cluster secret. They are checked on SIGHUP and also periodically, because renewal tools rarely send a signal.
 
-import type { EventLogger } from '../../core/ports/index.ts'
+import type { EventLogger } from '../../core/foundation/ports/index.ts'
 import { type RequestAuthenticator, type ParsedApiKey, readAdminKey, type JwtVerifier } from '../auth/index.ts'
 import type { Config } from '../config.ts'
 import { TlsCertificateStore } from '../host/index.ts'

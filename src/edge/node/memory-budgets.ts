@@ -1,6 +1,6 @@
 // Sizes the broker's largest memory pools so that they fit the memory of its host or container.
 
-import { limits, RESERVED_MEMORY_BYTES } from '../../core/base/index.ts'
+import { limits, RESERVED_MEMORY_BYTES } from '../../core/foundation/base/index.ts'
 
 const MIB = 1024 * 1024
 /**

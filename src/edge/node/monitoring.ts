@@ -8,7 +8,7 @@ import {
   WEBHOOK_OUTCOMES,
   WEBHOOK_WARNING_CODES,
 } from '../../core/health/index.ts'
-import { targetVoterCount } from '../../core/control/index.ts'
+import { targetVoterCount } from '../../core/cluster/membership/index.ts'
 import type { Config } from '../config.ts'
 import type { ProcessMonitor } from '../http/index.ts'
 import { type EventLog, collectHostMeasurements, type MetricsRegistry, StatsHistory } from '../metrics/index.ts'

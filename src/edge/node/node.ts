@@ -10,10 +10,10 @@ import {
   isBrokerAwaitingReplacement,
   NEWEST_FEATURE_LEVEL,
   V0_4_FEATURE_LEVEL,
-} from '../../core/cluster/index.ts'
-import { isSegmentPath } from '../../core/log/index.ts'
-import type { ArchiveStorage, Disk, EventLogger, Meter, PushSender } from '../../core/ports/index.ts'
-import { JOURNAL_PATH, JournaledDisk } from '../../core/volume/index.ts'
+} from '../../core/cluster/metadata/index.ts'
+import { isSegmentPath } from '../../core/storage/log/index.ts'
+import type { ArchiveStorage, Disk, EventLogger, Meter, PushSender } from '../../core/foundation/ports/index.ts'
+import { JOURNAL_PATH, JournaledDisk } from '../../core/storage/volume/index.ts'
 import type { Config } from '../config.ts'
 import {
   type TlsCertificateStore,
@@ -48,7 +48,7 @@ import {
 } from '../metrics/index.ts'
 import { ADDRESS_BOOK_FILES, PEER_PATH } from '../peer/index.ts'
 import { createNetworkPushSender } from '../outbound/index.ts'
-import { PushServer, type PushServerOptions } from '../push/index.ts'
+import { PushServer, type PushServerOptions } from '../subscriptions/index.ts'
 import { type ClusterConnection, type ClusterConnectionHooks, connectToCluster } from './cluster-connection.ts'
 import {
   loadAdminKey,

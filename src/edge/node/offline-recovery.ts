@@ -2,10 +2,10 @@
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { type QuorumRecoveryReport, recoverQuorum } from '../../core/control/index.ts'
-import { isSegmentPath } from '../../core/log/index.ts'
-import { createEventLogger } from '../../core/ports/index.ts'
-import { GroupCommit, JournaledDisk } from '../../core/volume/index.ts'
+import { type QuorumRecoveryReport, recoverQuorum } from '../../core/cluster/membership/index.ts'
+import { isSegmentPath } from '../../core/storage/log/index.ts'
+import { createEventLogger } from '../../core/foundation/ports/index.ts'
+import { GroupCommit, JournaledDisk } from '../../core/storage/volume/index.ts'
 import {
   systemClock,
   bunCodec,

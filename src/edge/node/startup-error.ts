@@ -1,8 +1,8 @@
 // The error for a failed broker start. Its exit code indicates whether a supervisor should retry.
 
-import { DiskError } from '../../core/ports/index.ts'
-import { StartupRefusedError } from '../../core/quorum/index.ts'
-import { StorageRefusal } from '../../core/volume/index.ts'
+import { DiskError } from '../../core/foundation/ports/index.ts'
+import { StartupRefusedError } from '../../core/cluster/raft-store/index.ts'
+import { StorageRefusal } from '../../core/storage/volume/index.ts'
 
 /** The exit code for a configuration error, from sysexits.h. Supervisors can be configured not to restart after it. */
 const EX_CONFIG = 78

@@ -1,5 +1,5 @@
 import type { Broker } from '../../core/broker/index.ts'
-import { checkTopicConfig } from '../../core/cluster/index.ts'
+import { checkTopicConfig } from '../../core/cluster/metadata/index.ts'
 import type { Config } from '../config.ts'
 import { StartupError, NON_RETRYABLE_STARTUP_ERROR_OPTIONS } from './startup-error.ts'
 

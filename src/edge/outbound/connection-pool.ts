@@ -6,7 +6,7 @@
 import type { Buffer } from 'node:buffer'
 import { connect as connectTcp, isIP, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
-import { limits } from '../../core/base/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
 import { type HttpResponseHead, HttpResponseParser, type HttpResponseParseStatus } from './response-parser.ts'
 
 export interface HttpDestination {

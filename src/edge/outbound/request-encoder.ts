@@ -1,8 +1,8 @@
 // Builds the bytes of a signed HTTP/1.1 push request from a stored record.
 
 import { Buffer } from 'node:buffer'
-import type { Codec, PushRequest } from '../../core/ports/index.ts'
-import { RecordAttribute, type RecordFieldSpans, RecordReader } from '../../core/record/index.ts'
+import type { Codec, PushRequest } from '../../core/foundation/ports/index.ts'
+import { RecordAttribute, type RecordFieldSpans, RecordReader } from '../../core/storage/record/index.ts'
 import {
   ByteWriter,
   CLOUD_EVENT_MEDIA_TYPE,

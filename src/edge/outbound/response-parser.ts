@@ -2,7 +2,7 @@
 // interest. The rest of the body is skipped, so that the connection can be reused.
 
 import type { Buffer } from 'node:buffer'
-import { concatBytes, limits } from '../../core/base/index.ts'
+import { concatBytes, limits } from '../../core/foundation/base/index.ts'
 
 const STATUS_LINE = /^HTTP\/1\.([01]) ([1-9]\d\d)(?: |$)/
 const CHUNK_SIZE = /^([0-9a-f]{1,8})[ \t]*(?:;|$)/i

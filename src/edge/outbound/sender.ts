@@ -2,7 +2,7 @@
 
 import { lookup } from 'node:dns/promises'
 import { networkInterfaces } from 'node:os'
-import type { Clock, Codec, PushRequest, PushResult, PushSender } from '../../core/ports/index.ts'
+import type { Clock, Codec, PushRequest, PushResult, PushSender } from '../../core/foundation/ports/index.ts'
 import {
   type AddressDecision,
   AddressPolicy,

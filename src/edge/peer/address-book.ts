@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto'
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { z } from 'zod'
-import type { EventLogger } from '../../core/ports/index.ts'
+import type { EventLogger } from '../../core/foundation/ports/index.ts'
 import { isPeerAddress } from './trust/hello.ts'
 
 /** The digests of the broker's own address and seeds have their own file, because old versions dial every entry of `peers`. */

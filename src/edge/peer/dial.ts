@@ -1,6 +1,6 @@
 // Opens outgoing WebSocket connections to other brokers.
 
-import type { Clock, Random } from '../../core/ports/index.ts'
+import type { Clock, Random } from '../../core/foundation/ports/index.ts'
 import { classifyTlsError } from '../host/index.ts'
 import { DialerHandshake } from './trust/handshake.ts'
 import { type RequestedPeerChannel, isTlsOrLoopback, type KnownPeerAddress, type PeerIdentity } from './trust/hello.ts'

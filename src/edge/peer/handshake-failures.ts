@@ -1,7 +1,7 @@
 // Counts and logs failed incoming handshakes by reason. Unauthenticated clients can cause them at any rate, so each
 // reason is logged at most once every ten seconds, with the number of failures since its last log line.
 
-import type { Clock, Meter, EventLogger } from '../../core/ports/index.ts'
+import type { Clock, Meter, EventLogger } from '../../core/foundation/ports/index.ts'
 import { closeCodeName, type PeerCloseReason } from './close-reason.ts'
 
 const LOG_INTERVAL_MS = 10_000

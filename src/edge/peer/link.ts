@@ -2,7 +2,7 @@
 // one is lost, the other is closed too, so that no message arrives after its sender has treated it as lost. A new
 // connection for an existing channel means that the peer has lost the old one.
 
-import type { PeerChannelName, Peer } from '../../core/ports/index.ts'
+import type { PeerChannelName, Peer } from '../../core/foundation/ports/index.ts'
 import { PeerCloseCode } from './close-reason.ts'
 import { LIVENESS_WINDOW_MS, type PeerSocket } from './socket.ts'
 

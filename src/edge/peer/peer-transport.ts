@@ -14,7 +14,7 @@ import {
   InvalidPeerMessageError,
   type PeerNetwork,
   type PeerMessageSubject,
-} from '../../core/ports/index.ts'
+} from '../../core/foundation/ports/index.ts'
 import type { PeerAddressBook } from './address-book.ts'
 import { PeerRetryScheduler } from './retry-scheduler.ts'
 import { dialPeer, type PeerDialDeps, exchangePeerIdentities, isConnectionRefused, generateNonce } from './dial.ts'

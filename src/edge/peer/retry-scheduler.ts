@@ -1,7 +1,7 @@
 // Schedules connection retries per peer, with exponential backoff starting at 100 ms. Random jitter prevents brokers
 // that were disconnected at the same time from retrying in lockstep.
 
-import type { Clock, Random } from '../../core/ports/index.ts'
+import type { Clock, Random } from '../../core/foundation/ports/index.ts'
 
 const INITIAL_RETRY_DELAY_MS = 100
 /**

@@ -2,8 +2,8 @@
 // fails while too much data is buffered. The socket is closed if it drops a frame, stays silent or receives an invalid
 // frame.
 
-import { totalByteLength } from '../../core/base/index.ts'
-import type { PeerMessageSubject } from '../../core/ports/index.ts'
+import { totalByteLength } from '../../core/foundation/base/index.ts'
+import type { PeerMessageSubject } from '../../core/foundation/ports/index.ts'
 import { freeUnsharedBytes } from '../host/index.ts'
 import { KEEPALIVE_FRAME, PeerMessageAssembler, encodePeerFrames } from './peer-message-assembler.ts'
 import type { PeerHandshake, HandshakeStep } from './trust/handshake.ts'

@@ -1,6 +1,6 @@
 // Handles WebSocket upgrades on /v1/peer, and routes the events of each accepted socket to its `PeerSocket`.
 
-import type { Clock } from '../../core/ports/index.ts'
+import type { Clock } from '../../core/foundation/ports/index.ts'
 import { PEER_PROTOCOL } from './dial.ts'
 import type { PeerSocket, RawPeerSocket } from './socket.ts'
 

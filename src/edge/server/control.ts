@@ -1,7 +1,7 @@
 // Adapts a control operation to a route handler. The handler reads the query and body as the operation declares them,
 // rejects invalid requests and runs the operation.
 
-import { limits } from '../../core/base/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
 import { transcodeToUtf8ByBom, Problem } from '../wire/index.ts'
 import {
   problemResponse,

@@ -3,7 +3,7 @@
 // A client can supply its own id. Otherwise, error responses and logged requests get an id of the form
 // `<broker>-<start>-<number>`. Other successful requests get none, to avoid the overhead.
 
-import type { EventLogger } from '../../core/ports/index.ts'
+import type { EventLogger } from '../../core/foundation/ports/index.ts'
 import { redactWebhookUrl } from '../api/webhooks/index.ts'
 import type { Config } from '../config.ts'
 import type { HttpRequestContext } from '../http/index.ts'

@@ -5,9 +5,9 @@
 // The port opens before the broker is ready, because other brokers use the same port during startup. Until then,
 // clients receive a `loading` error.
 
-import { InvariantViolationError } from '../../core/base/index.ts'
+import { InvariantViolationError } from '../../core/foundation/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
-import type { EventLogger, Meter } from '../../core/ports/index.ts'
+import type { EventLogger, Meter } from '../../core/foundation/ports/index.ts'
 import { convertUnavailableResponse, isSqsRequest } from '../api/sqs/index.ts'
 import type { Config } from '../config.ts'
 import { type LimitsView, Problem } from '../wire/index.ts'

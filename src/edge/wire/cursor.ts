@@ -10,8 +10,8 @@
 // first of each topic. `read` is the number of offsets that the response covered. It lets the broker reject a
 // transactional commit of the cursor if the group has since advanced.
 
-import { isTopicId, limits, type TopicId } from '../../core/base/index.ts'
-import type { CursorEntry } from '../../core/contracts/index.ts'
+import { isTopicId, limits, type TopicId } from '../../core/foundation/base/index.ts'
+import type { CursorEntry } from '../../core/data/contracts/index.ts'
 import { PACKED_CURSOR_PREFIX, encodePackedCursorPositions, decodePackedCursorPositions } from './packed-cursor.ts'
 import { Problem } from './problems/problem.ts'
 

@@ -1,4 +1,4 @@
-import type { RecordFieldSpans } from '../../core/record/index.ts'
+import type { RecordFieldSpans } from '../../core/storage/record/index.ts'
 
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 

@@ -6,8 +6,8 @@
 // `offset - offsetBase + 1`, or 0 if the cursor omits the partition. The second is `epoch - epochBase + 1`, or 0 if the
 // epoch is unknown. The header determines the length of `digits`, so a truncated cursor is always detected.
 
-import { limits, type TopicId } from '../../core/base/index.ts'
-import type { CursorEntry } from '../../core/contracts/index.ts'
+import { limits, type TopicId } from '../../core/foundation/base/index.ts'
+import type { CursorEntry } from '../../core/data/contracts/index.ts'
 
 export const PACKED_CURSOR_PREFIX = 'p.'
 const DIGITS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-.'

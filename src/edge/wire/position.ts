@@ -7,8 +7,8 @@
 // Query decoding may turn the `+` of a zone offset into a space, so a space is read as `+`. A number small enough to be
 // Unix seconds and a time without a zone are both rejected, with a suggested correction.
 
-import { limits } from '../../core/base/index.ts'
-import type { FetchStart, FetchEndBound } from '../../core/contracts/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
+import type { FetchStart, FetchEndBound } from '../../core/data/contracts/index.ts'
 import { readCursor } from './cursor.ts'
 import { parseDurationMs } from './duration-size.ts'
 import { Problem } from './problems/problem.ts'

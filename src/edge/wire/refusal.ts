@@ -4,9 +4,9 @@
 // All transports use this table, so a refusal has the same code, fields and outcome over HTTP, WebSocket and event
 // streams. The `detail` text is for people. Clients should switch on the code and use the extension fields.
 
-import { limits } from '../../core/base/index.ts'
-import type { FetchRefusal, ProduceRefusal } from '../../core/contracts/index.ts'
-import { type InvalidField, type TopicRefusal, V0_4_FEATURE_LEVEL } from '../../core/cluster/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
+import type { FetchRefusal, ProduceRefusal } from '../../core/data/contracts/index.ts'
+import { type InvalidField, type TopicRefusal, V0_4_FEATURE_LEVEL } from '../../core/cluster/metadata/index.ts'
 import type { BodyValidationError } from './problems/body-error.ts'
 import type { ProblemCode } from './problems/problem-code.ts'
 import { Problem } from './problems/problem.ts'

@@ -3,8 +3,8 @@
 // `meaning`, which describes how the body is parsed, because the same bytes with another content type count as a
 // different body.
 
-import type { ProduceRequest, IdempotencyKeyInfo } from '../../core/produce/index.ts'
-import type { Codec } from '../../core/ports/index.ts'
+import type { ProduceRequest, IdempotencyKeyInfo } from '../../core/data/produce/index.ts'
+import type { Codec } from '../../core/foundation/ports/index.ts'
 
 const encoder = new TextEncoder()
 

@@ -2,7 +2,7 @@
 // the nearest available offset. HTTP responses list resets next to the records, and push transports send them as
 // separate messages.
 
-import type { OutOfRangeOffsetReset } from '../../core/contracts/index.ts'
+import type { OutOfRangeOffsetReset } from '../../core/data/contracts/index.ts'
 import type { ProblemCode } from './problems/problem-code.ts'
 import { refusalToProblem } from './refusal.ts'
 

@@ -1,7 +1,7 @@
 // Encodes the position of a fetch session as a cursor for its client.
 
-import { lastReadEpoch } from '../../core/contracts/index.ts'
-import { type FetchSession, StateSession } from '../../core/fetch/index.ts'
+import { lastReadEpoch } from '../../core/data/contracts/index.ts'
+import { type FetchSession, StateSession } from '../../core/data/fetch/index.ts'
 import { writeStateSuffix } from './state-start.ts'
 import { type CursorPosition, PLAIN_CURSOR_BYTES_MAX, writeCursor } from './cursor.ts'
 

@@ -2,7 +2,7 @@
 // complete, its cursor is an ordinary cursor followed by `_s.<partition>`. After the partition's first page, the
 // fields of its `StateBasis` follow: `.<offset>.<endOffset>`, and `.<epoch>` if it is known.
 
-import type { FetchRequest, FetchStart, StateProgress } from '../../core/contracts/index.ts'
+import type { FetchRequest, FetchStart, StateProgress } from '../../core/data/contracts/index.ts'
 import { readCursor } from './cursor.ts'
 import { parseStartParameter } from './position.ts'
 import { Problem } from './problems/problem.ts'

@@ -2,7 +2,7 @@
 // followed by an ownership proof. Listings show a short id without the token, which only allows an operator to inspect
 // or abort the transaction.
 
-import type { TransactionHandle } from '../../core/contracts/index.ts'
+import type { TransactionHandle } from '../../core/data/contracts/index.ts'
 import { type ResourceOwner, notOwnerProblem, OWNERSHIP_PROOF_PATTERN } from './holder.ts'
 import { Problem } from './problems/problem.ts'
 

@@ -1,6 +1,6 @@
 // Converts transaction refusals to problems for clients. These rows are part of the table in refusal.ts.
 
-import type { ProduceRefusal } from '../../core/contracts/index.ts'
+import type { ProduceRefusal } from '../../core/data/contracts/index.ts'
 import { formatShortTransactionId } from './transaction-handle.ts'
 import { Problem } from './problems/problem.ts'
 

@@ -2,7 +2,7 @@
 // only web APIs. `harness.ts` bundles it with a list of promises, and serves the control requests that it sends.
 
 import { Consumer, type ConsumerOptions, type NaruError, Producer, type Transport } from '../../../src/client/index.ts'
-import { KEY_ROLES } from '../../../src/core/access/key-roles.ts'
+import { KEY_ROLES } from '../../../src/core/foundation/access/key-roles.ts'
 
 /** One combination of the conditions under which every promise must hold. */
 export interface Cell {

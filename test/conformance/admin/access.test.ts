@@ -3,9 +3,9 @@
 // route, and a simple reference model of the grants determines the expected result.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import type { Grant } from '../../../src/core/access/index.ts'
+import type { Grant } from '../../../src/core/foundation/access/index.ts'
 import { routes } from '../../../src/edge/server/index.ts'
-import { isAllowedByReference, type RequestedPermission } from '../../core/access/reference-grants.ts'
+import { isAllowedByReference, type RequestedPermission } from '../../core/foundation/access/reference-grants.ts'
 import { type TestResponse, sendRequest, expectProblem, createChunkedBody, sendPost } from '../client.ts'
 import { ADMIN_API_KEY, AuthenticatedTarget } from '../keyed-target.ts'
 import { EXPECTED_ROUTE_PERMISSIONS } from './expected-access.ts'

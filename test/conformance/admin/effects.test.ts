@@ -3,8 +3,8 @@
 // which permission a route declares, so it covers new routes and fields without a change.
 
 import { expect, test } from 'bun:test'
-import type { Action, Grant } from '../../../src/core/access/index.ts'
-import { isAllowedByReference } from '../../core/access/reference-grants.ts'
+import type { Action, Grant } from '../../../src/core/foundation/access/index.ts'
+import { isAllowedByReference } from '../../core/foundation/access/reference-grants.ts'
 import { ADMIN_API_KEY, AuthenticatedTarget } from '../keyed-target.ts'
 import { generateRequests, type KnownValues, OPERATIONS, type RequestVariant } from './request-variants.ts'
 

@@ -1,7 +1,7 @@
 // Tests that no response reveals a topic that the caller's key is not allowed to describe.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import type { Grant } from '../../../src/core/access/index.ts'
+import type { Grant } from '../../../src/core/foundation/access/index.ts'
 import { type TestResponse, expectProblem } from '../client.ts'
 import { ADMIN_API_KEY, AuthenticatedTarget } from '../keyed-target.ts'
 

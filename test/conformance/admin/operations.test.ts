@@ -1,7 +1,7 @@
 // Tests the operational endpoints, the health probes and the served API documents.
 
 import { expect, test } from 'bun:test'
-import { limits } from '../../../src/core/base/index.ts'
+import { limits } from '../../../src/core/foundation/base/index.ts'
 import { sendRequest, sendGet, JSON_CONTENT_TYPE } from '../client.ts'
 import { forEachTarget, isClusterOnly } from '../target.ts'
 

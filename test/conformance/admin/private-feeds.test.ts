@@ -1,13 +1,13 @@
 // Scoped tickets and the `naru-writer` header, on a broker that requires API keys.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { limits } from '../../../src/core/base/index.ts'
+import { limits } from '../../../src/core/foundation/base/index.ts'
 import {
   BatchBuilder,
   encodeSharedHeaders,
   RecordFieldSpans,
   setRecordHeaders,
-} from '../../../src/core/record/index.ts'
+} from '../../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { expectProblem, sendRequest, type TestResponse } from '../client.ts'
 import { ADMIN_API_KEY, AuthenticatedTarget } from '../keyed-target.ts'

@@ -3,7 +3,7 @@
 // so it finds a new one.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { BatchBuilder, RecordFieldSpans } from '../../../src/core/record/index.ts'
+import { BatchBuilder, RecordFieldSpans } from '../../../src/core/storage/record/index.ts'
 import { QuotaRegistry } from '../../../src/edge/auth/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { pollUntilTrue } from '../../support/broker-process.ts'

@@ -1,7 +1,7 @@
 // Tests the `push` permission, which controls where a queue sends its records.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import type { Grant } from '../../../src/core/access/index.ts'
+import type { Grant } from '../../../src/core/foundation/access/index.ts'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ADMIN_API_KEY, AuthenticatedTarget } from '../keyed-target.ts'
 

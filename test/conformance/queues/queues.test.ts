@@ -1,7 +1,7 @@
 // Tests queues: each record is leased to one receiver at a time until it is acknowledged.
 
 import { expect, test } from 'bun:test'
-import { limits } from '../../../src/core/base/index.ts'
+import { limits } from '../../../src/core/foundation/base/index.ts'
 import {
   type TestResponse,
   sendRequest,

@@ -2,9 +2,9 @@
 // copied into each of its records. test/nightly/intake-memory.test.ts runs the worst cases under a kernel memory limit.
 
 import { afterAll, beforeAll, expect, spyOn, test } from 'bun:test'
-import { limits } from '../../../src/core/base/index.ts'
+import { limits } from '../../../src/core/foundation/base/index.ts'
 import { Intake } from '../../../src/edge/http/index.ts'
-import { ProduceSession } from '../../../src/core/produce/index.ts'
+import { ProduceSession } from '../../../src/core/data/produce/index.ts'
 import { fc } from '../../fast-check.ts'
 import {
   createChunkedBody,

@@ -3,7 +3,7 @@
 // client's topic, and every produce route must store exactly the client's records at the offsets that it returned.
 
 import { expect, test } from 'bun:test'
-import { BatchBuilder, RecordAttribute, RecordFieldSpans } from '../../../src/core/record/index.ts'
+import { BatchBuilder, RecordAttribute, RecordFieldSpans } from '../../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import {
   sendRequest,

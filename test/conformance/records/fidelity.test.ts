@@ -2,7 +2,7 @@
 
 import { gzipSync } from 'node:zlib'
 import { expect, test } from 'bun:test'
-import { limits } from '../../../src/core/base/index.ts'
+import { limits } from '../../../src/core/foundation/base/index.ts'
 import { fc } from '../../fast-check.ts'
 import {
   createChunkedBody,

@@ -2,8 +2,8 @@
 // must return the same records in order.
 
 import { expect, test } from 'bun:test'
-import { limits } from '../../../src/core/base/index.ts'
-import { BatchBuilder, RecordFieldSpans } from '../../../src/core/record/index.ts'
+import { limits } from '../../../src/core/foundation/base/index.ts'
+import { BatchBuilder, RecordFieldSpans } from '../../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import {
   sendRequest,

@@ -1,7 +1,7 @@
 // Tests broker-side topic search and truncated previews of large values.
 
 import { expect, test } from 'bun:test'
-import { limits } from '../../../src/core/base/index.ts'
+import { limits } from '../../../src/core/foundation/base/index.ts'
 import { createTopic, expectProblem, uniqueTopicName, sendGet, ACCEPT_NDJSON, sendJson } from '../client.ts'
 import { forEachTarget, startInProcessTarget } from '../target.ts'
 

@@ -2,7 +2,7 @@
 // seeds, set NARU_SQS_SEEDS to their number.
 
 import { expect, test } from 'bun:test'
-import type { ReceivedQueueRecord } from '../../core/queues/queue-rig.ts'
+import type { ReceivedQueueRecord } from '../../core/services/queues/queue-rig.ts'
 import { ATTEMPTS_MAX, type Job, QueueModel } from '../../sim/queue/model.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { drawWorkloadShape, WORKLOAD_SHAPE_NAMES, type WorkloadShape } from '../../sim/workload-shapes.ts'

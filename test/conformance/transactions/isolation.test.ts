@@ -1,7 +1,7 @@
 // Tests isolation levels: consumers see only committed records unless they request `isolation=uncommitted`.
 
 import { expect, test } from 'bun:test'
-import { batchBytesOf, RecordReader } from '../../../src/core/record/index.ts'
+import { batchBytesOf, RecordReader } from '../../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import {
   sendRequest,

@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { randomFillSync } from 'node:crypto'
-import type { Grant } from '../../../src/core/access/index.ts'
+import type { Grant } from '../../../src/core/foundation/access/index.ts'
 import { parseApiKey, generateApiKey } from '../../../src/edge/auth/index.ts'
 import { type TestResponse, sendRequest, expectProblem } from '../client.ts'
 import { startInProcessTarget } from '../target.ts'

@@ -1,9 +1,9 @@
 // Tests transactions through the API: their records become visible atomically, and each transaction ends exactly once.
 
 import { describe, expect, test } from 'bun:test'
-import { BatchAttribute, NO_SEQUENCE } from '../../../src/core/record/index.ts'
-import { buildBatchFromRecords } from '../../core/record/batch-draft.ts'
-import { createPlainRecord } from '../../core/record/plain-record.ts'
+import { BatchAttribute, NO_SEQUENCE } from '../../../src/core/storage/record/index.ts'
+import { buildBatchFromRecords } from '../../core/storage/record/batch-draft.ts'
+import { createPlainRecord } from '../../core/storage/record/plain-record.ts'
 import {
   type TestResponse,
   sendRequest,

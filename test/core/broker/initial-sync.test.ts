@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { InitialSyncTracker } from '../../../src/core/broker/initial-sync.ts'
-import type { ClusterImage, PartitionImage } from '../../../src/core/cluster/index.ts'
+import type { ClusterImage, PartitionImage } from '../../../src/core/cluster/metadata/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
 const IN_SYNC = { leader: 1, replicas: [1, 2, 3], isr: [1, 2, 3] }

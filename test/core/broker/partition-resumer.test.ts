@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { PartitionResumer, type PartitionResumerContext } from '../../../src/core/broker/partition-resumer.ts'
 import { loseAllUnsynced } from '../../sim/disk.ts'
-import { PartitionRig } from '../partition/partition-bench.ts'
+import { PartitionRig } from '../storage/partition/partition-bench.ts'
 
 /** Runs the first attempt to resume the partition. `offsets` collects the offsets that are sent to the controller. */
 function startResumer(

@@ -3,10 +3,10 @@
 
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { limits } from '../../../src/core/base/index.ts'
-import type { DescribedQueue, QueueSettlement } from '../../../src/core/queues/index.ts'
+import { limits } from '../../../src/core/foundation/base/index.ts'
+import type { DescribedQueue, QueueSettlement } from '../../../src/core/services/queues/index.ts'
 import type { TestRecordInput } from '../../support/broker-rig.ts'
-import { JOBS_QUEUE, QueueRig } from '../queues/queue-rig.ts'
+import { JOBS_QUEUE, QueueRig } from '../services/queues/queue-rig.ts'
 
 const TOPIC = JOBS_QUEUE.topic
 const PARTITIONS = [0, 1]

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { CapacityMonitor } from '../../../src/core/health/capacity-monitor.ts'
-import { QueueRig } from '../queues/queue-rig.ts'
+import { QueueRig } from '../services/queues/queue-rig.ts'
 
 const PER_PARTITION = { indexedKeysPerPartitionMax: 100 }
 const PER_BROKER = { indexedKeysMax: 130 }

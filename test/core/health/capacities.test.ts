@@ -1,12 +1,12 @@
 // Tests the table of limits that state accumulates toward, and the budgets that follow the memory limit.
 
 import { expect, test } from 'bun:test'
-import { RESERVED_MEMORY_BYTES, STATE_BUDGETS, stateBudgetsFor } from '../../../src/core/base/index.ts'
+import { RESERVED_MEMORY_BYTES, STATE_BUDGETS, stateBudgetsFor } from '../../../src/core/foundation/base/index.ts'
 import { CapacityMonitor } from '../../../src/core/health/capacity-monitor.ts'
 import { CAPACITIES } from '../../../src/core/health/index.ts'
 import { limitsView } from '../../../src/edge/wire/index.ts'
 import { BrokerRig } from '../../support/broker-rig.ts'
-import { QueueRig } from '../queues/queue-rig.ts'
+import { QueueRig } from '../services/queues/queue-rig.ts'
 
 const keyed = (length: number) => Array.from({ length }, (_, i) => ({ key: `k${i}`, value: '1' }))
 

@@ -4,8 +4,8 @@
 import { expect, test } from 'bun:test'
 import { HealthMonitor, type HostMeasurements } from '../../../src/core/health/index.ts'
 import { collectBrokerFindings } from '../../../src/core/health/broker-findings.ts'
-import { GroupRig } from '../groups/group-rig.ts'
-import { QueueRig } from '../queues/queue-rig.ts'
+import { GroupRig } from '../services/groups/group-rig.ts'
+import { QueueRig } from '../services/queues/queue-rig.ts'
 
 const MINUTE_MS = 60_000
 const HEALTHY_HOST: HostMeasurements = {

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { collectQuorumFindings } from '../../../src/core/health/quorum-findings.ts'
-import { ClusterMachineRig } from '../cluster/cluster-bench.ts'
+import { ClusterMachineRig } from '../cluster/metadata/cluster-bench.ts'
 
 const broker = { inSlices: async (items, visit) => [...items].forEach(visit) }
 

@@ -3,7 +3,7 @@
 
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { batchBytesOf, lastOffsetOf } from '../../../src/core/record/index.ts'
+import { batchBytesOf, lastOffsetOf } from '../../../src/core/storage/record/index.ts'
 import type { ChaosCluster } from './chaos-cluster.ts'
 
 /** Stops all brokers and returns a message for each replica that differs from the first replica of its partition. */

@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { KEY_ROLES, type KeyRoleName, type Grant } from '../../../src/core/access/index.ts'
+import { KEY_ROLES, type KeyRoleName, type Grant } from '../../../src/core/foundation/access/index.ts'
 import { SecuredBrokers } from '../../client/contract/harness.ts'
 import { createScratchFolder, runCli } from '../../support/broker-process.ts'
 import { readMarkedDocSection } from '../../support/doc-examples.ts'

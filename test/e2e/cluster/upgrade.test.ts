@@ -3,7 +3,7 @@
 
 import { expect } from 'bun:test'
 import { join } from 'node:path'
-import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
+import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/metadata/index.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { releasedBinary, stopReleasedBroker } from '../../support/released.ts'

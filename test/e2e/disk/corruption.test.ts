@@ -5,7 +5,7 @@
 import { afterEach, beforeEach, describe, expect, test } from 'bun:test'
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { baseOffsetOf, batchBytesOf, lastOffsetOf } from '../../../src/core/record/index.ts'
+import { baseOffsetOf, batchBytesOf, lastOffsetOf } from '../../../src/core/storage/record/index.ts'
 import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 
 const RECORDS = 600

@@ -2,8 +2,8 @@
 // If time limits are not enforced, it uses little data and checks only that all requests complete.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { limits } from '../../../src/core/base/index.ts'
-import { BatchBuilder, RecordFieldSpans } from '../../../src/core/record/index.ts'
+import { limits } from '../../../src/core/foundation/base/index.ts'
+import { BatchBuilder, RecordFieldSpans } from '../../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { encodeHttpRequest } from '../../bench/load.ts'
 import { PendingLongPolls } from '../../bench/parked-polls.ts'

@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import { closeSync, openSync, readdirSync, readFileSync, rmSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
-import { BATCH_HEADER_BYTES, batchBytesOf } from '../../../src/core/record/index.ts'
+import { BATCH_HEADER_BYTES, batchBytesOf } from '../../../src/core/storage/record/index.ts'
 import type { HealthReportView, TopicView } from '../../../src/edge/wire/index.ts'
 import { readRecordNumbers } from '../archive/archived-topic.ts'
 import { pollUntilTrue, runCliCombined } from '../../support/broker-process.ts'

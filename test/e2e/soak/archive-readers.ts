@@ -9,7 +9,7 @@ import {
   isBatchBodyIntact,
   isLeaderHeaderIntact,
   lastOffsetOf,
-} from '../../../src/core/record/index.ts'
+} from '../../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 
 const TEXT_CHARS_MIN = 5_000

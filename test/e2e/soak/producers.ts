@@ -1,7 +1,7 @@
 // The soak test's producers, one class for each way of producing. Each sends one request at a time until it is stopped.
 // Idempotent producers retry the same bytes until they are acknowledged.
 
-import { BatchBuilder, RecordFieldSpans } from '../../../src/core/record/index.ts'
+import { BatchBuilder, RecordFieldSpans } from '../../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { attemptProduce, type ProduceAttemptOutcome } from './produce-attempt.ts'
 import type { AckedOffsetRange, ProducerLedger } from './ledger.ts'

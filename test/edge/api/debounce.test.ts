@@ -1,7 +1,7 @@
 // Tests debounced records on one broker in virtual time, from the request to the delivery.
 
 import { expect, test } from 'bun:test'
-import { batchBytesOf, lastOffsetOf } from '../../../src/core/record/index.ts'
+import { batchBytesOf, lastOffsetOf } from '../../../src/core/storage/record/index.ts'
 import { scheduleDelayedRecords } from '../../../src/edge/api/schedules/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { BodyMemoryBudget, DeadlineList, Intake } from '../../../src/edge/http/index.ts'

@@ -2,8 +2,8 @@
 // key, so they can exist even if that transaction does not commit.
 
 import { expect, test } from 'bun:test'
-import { RecordFieldSpans } from '../../../src/core/record/index.ts'
-import { ScheduledRecordBuffer } from '../../../src/core/schedules/index.ts'
+import { RecordFieldSpans } from '../../../src/core/storage/record/index.ts'
+import { ScheduledRecordBuffer } from '../../../src/core/services/schedules/index.ts'
 import { scheduleDelayedRecords } from '../../../src/edge/api/schedules/index.ts'
 import { BodyMemoryBudget, DeadlineList, Intake } from '../../../src/edge/http/index.ts'
 import { BrokerRig, buildProduceRequest, buildIdempotencyKey } from '../../support/broker-rig.ts'

@@ -4,8 +4,8 @@ import { expect, test } from 'bun:test'
 import { RequestAuthenticator } from '../../../src/edge/auth/index.ts'
 import { createHttpApp, HostOriginGuard, HostAllowlist, RequestLog } from '../../../src/edge/server/index.ts'
 import type { ProcessMonitor } from '../../../src/edge/http/index.ts'
-import type { PushServer } from '../../../src/edge/push/index.ts'
-import { GroupRig } from '../../core/groups/group-rig.ts'
+import type { PushServer } from '../../../src/edge/subscriptions/index.ts'
+import { GroupRig } from '../../core/services/groups/group-rig.ts'
 
 function rigWithApp() {
   const rig = new GroupRig()

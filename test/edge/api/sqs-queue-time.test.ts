@@ -1,8 +1,8 @@
 // The behaviour of SQS queues over several minutes, on the virtual clock.
 
 import { expect, test } from 'bun:test'
-import { configureQueue } from '../../../src/edge/push/coordinator/sqs-queue-calls.ts'
-import { decodeDelivery } from '../../core/queues/queue-rig.ts'
+import { configureQueue } from '../../../src/edge/subscriptions/coordinator/sqs-queue-calls.ts'
+import { decodeDelivery } from '../../core/services/queues/queue-rig.ts'
 import { BrokerRig } from '../../support/broker-rig.ts'
 
 function startWithMessage(name: string) {

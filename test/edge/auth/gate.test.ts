@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { type AccessImage, type ApiKeyImage, OPEN_ACCESS_IMAGE } from '../../../src/core/cluster/index.ts'
+import { type AccessImage, type ApiKeyImage, OPEN_ACCESS_IMAGE } from '../../../src/core/cluster/metadata/index.ts'
 import {
   type AuthenticatedCaller,
   RequestAuthenticator,

@@ -1,8 +1,8 @@
 // Tests the due times of recurring schedules across time zones, daylight saving changes and downtime.
 
 import { expect, test } from 'bun:test'
-import { dueCronOccurrences, nextCronOccurrences } from '../../../src/core/schedules/cron-rules.ts'
-import type { CronRule } from '../../../src/core/schedules/index.ts'
+import { dueCronOccurrences, nextCronOccurrences } from '../../../src/core/services/schedules/cron-rules.ts'
+import type { CronRule } from '../../../src/core/services/schedules/index.ts'
 import { cachingCronEvaluator } from '../../../src/edge/host/index.ts'
 
 const buildRule = (rule: Partial<CronRule>): CronRule => ({

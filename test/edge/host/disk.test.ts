@@ -2,8 +2,8 @@ import { afterAll, describe, expect, spyOn, test } from 'bun:test'
 import * as fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { concatBytes } from '../../../src/core/base/index.ts'
-import { DiskError } from '../../../src/core/ports/index.ts'
+import { concatBytes } from '../../../src/core/foundation/base/index.ts'
+import { DiskError } from '../../../src/core/foundation/ports/index.ts'
 import { FileSystemDisk } from '../../../src/edge/host/index.ts'
 
 const root = fs.mkdtempSync(join(tmpdir(), 'naru-disk-'))

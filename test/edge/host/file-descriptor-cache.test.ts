@@ -5,7 +5,7 @@ import { afterAll, expect, test } from 'bun:test'
 import { mkdtempSync, readdirSync, readlinkSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { DiskFile } from '../../../src/core/ports/index.ts'
+import type { DiskFile } from '../../../src/core/foundation/ports/index.ts'
 import { FileSystemDisk } from '../../../src/edge/host/index.ts'
 import { SimRandom } from '../../sim/random.ts'
 

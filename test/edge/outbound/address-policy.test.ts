@@ -2,7 +2,7 @@
 // connection is opened.
 
 import { expect, test } from 'bun:test'
-import type { PushResult } from '../../../src/core/ports/index.ts'
+import type { PushResult } from '../../../src/core/foundation/ports/index.ts'
 import { systemClock, bunCodec } from '../../../src/edge/host/index.ts'
 import { loadPushAllowlist } from '../../../src/edge/node/push-allowlist.ts'
 import type { HttpDestination } from '../../../src/edge/outbound/connection-pool.ts'

@@ -1,4 +1,4 @@
-import type { PushRequest } from '../../../src/core/ports/index.ts'
+import type { PushRequest } from '../../../src/core/foundation/ports/index.ts'
 import { generateSigningSecret } from '../../../src/edge/outbound/index.ts'
 import { buildBatchOfSize } from '../../bench/payloads.ts'
 

@@ -7,8 +7,8 @@ import {
   PEER_MESSAGE_BYTES_MAX,
   type PeerMessageSubject,
   PEER_MESSAGE_SUBJECTS,
-} from '../../../src/core/ports/index.ts'
-import { CLUSTER_DISCOVERY_WAIT_MS } from '../../../src/core/control/index.ts'
+} from '../../../src/core/foundation/ports/index.ts'
+import { CLUSTER_DISCOVERY_WAIT_MS } from '../../../src/core/cluster/membership/index.ts'
 import { PeerRetryScheduler, PEER_RECONNECT_INTERVAL_MS_MAX } from '../../../src/edge/peer/retry-scheduler.ts'
 import {
   KEEPALIVE_FRAME,

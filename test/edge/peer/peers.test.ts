@@ -1,7 +1,7 @@
 // Tests peer discovery, messaging and reconnection between brokers over real sockets.
 
 import { describe, expect, test } from 'bun:test'
-import { PEER_MESSAGE_BYTES_MAX } from '../../../src/core/ports/index.ts'
+import { PEER_MESSAGE_BYTES_MAX } from '../../../src/core/foundation/ports/index.ts'
 import { PeerNode, waitForCondition, withPeerNodes } from './peer-rig.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 

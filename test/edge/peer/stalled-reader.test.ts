@@ -1,7 +1,7 @@
 // Tests forwarded responses that the client stops reading.
 
 import { afterEach, expect, jest, test } from 'bun:test'
-import type { Peer } from '../../../src/core/ports/index.ts'
+import type { Peer } from '../../../src/core/foundation/ports/index.ts'
 import type { AuthenticatedCaller } from '../../../src/edge/auth/index.ts'
 import { ResponseBufferPool, ResponseMemoryBudget } from '../../../src/edge/http/index.ts'
 import { ForwardedRequestServer } from '../../../src/edge/peer/requests/request-server.ts'

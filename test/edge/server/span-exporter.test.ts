@@ -1,7 +1,7 @@
 // Tests the trace exporter against the rules of the OTLP specification, with a collector on loopback.
 
 import { expect, test } from 'bun:test'
-import { createEventLogger } from '../../../src/core/ports/index.ts'
+import { createEventLogger } from '../../../src/core/foundation/ports/index.ts'
 import { MetricsRegistry } from '../../../src/edge/metrics/index.ts'
 import { resolveOtlpSettings, SpanExporter } from '../../../src/edge/server/index.ts'
 import { pollUntilTrue } from '../../support/broker-process.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { type TopicId, topicIdFromRandomBytes } from '../../../src/core/base/index.ts'
+import { type TopicId, topicIdFromRandomBytes } from '../../../src/core/foundation/base/index.ts'
 import { type CursorPosition, Problem, readCursor, writeCursor } from '../../../src/edge/wire/index.ts'
 
 const topicId = fc.uint8Array({ minLength: 20, maxLength: 20 }).map(topicIdFromRandomBytes)

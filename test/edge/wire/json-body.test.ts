@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { limits } from '../../../src/core/base/index.ts'
+import { limits } from '../../../src/core/foundation/base/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { readJsonBody } from '../../../src/edge/wire/bodies/body-parsers.ts'
 import { RecordList } from './record-list.ts'

@@ -1,8 +1,8 @@
 // A record sink for the body reader tests. It copies each record into a plain object, because the reader's spans are
 // valid only during the call.
 
-import { readVarint, varintEnd } from '../../../src/core/base/index.ts'
-import { NO_TIMESTAMP, RecordAttribute, type RecordFieldSpans } from '../../../src/core/record/index.ts'
+import { readVarint, varintEnd } from '../../../src/core/foundation/base/index.ts'
+import { NO_TIMESTAMP, RecordAttribute, type RecordFieldSpans } from '../../../src/core/storage/record/index.ts'
 import type { RecordSink } from '../../../src/edge/wire/bodies/body-parsers.ts'
 
 export interface CapturedRecord {

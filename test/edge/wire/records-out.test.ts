@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { concatBytes } from '../../../src/core/base/index.ts'
+import { concatBytes } from '../../../src/core/foundation/base/index.ts'
 import {
   BatchAttribute,
   BatchBuilder,
@@ -8,7 +8,7 @@ import {
   RecordAttribute,
   RecordFieldSpans,
   writeLeaderAssignedFields,
-} from '../../../src/core/record/index.ts'
+} from '../../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { encodeHeaders } from '../../../src/edge/wire/bodies/record-headers.ts'
 import { ByteWriter } from '../../../src/edge/wire/json/byte-writer.ts'

@@ -3,12 +3,12 @@
 // restarts and retry them if that is safe. One further client reads, and another creates, alters, trims and deletes
 // topics.
 
-import type { TopicId } from '../../../src/core/base/index.ts'
+import type { TopicId } from '../../../src/core/foundation/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { FetchSession } from '../../../src/core/fetch/index.ts'
-import { type ProduceOutcome, type ProduceRequest, ProduceSession } from '../../../src/core/produce/index.ts'
-import { TopicRoutingTable } from '../../../src/core/replicas/index.ts'
-import type { TopicImage } from '../../../src/core/cluster/index.ts'
+import { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import { type ProduceOutcome, type ProduceRequest, ProduceSession } from '../../../src/core/data/produce/index.ts'
+import { TopicRoutingTable } from '../../../src/core/data/replicas/index.ts'
+import type { TopicImage } from '../../../src/core/cluster/metadata/index.ts'
 import {
   addRecordsToSession,
   buildFetchRequest,

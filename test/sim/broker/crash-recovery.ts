@@ -2,8 +2,8 @@
 // and the disk may fill up or fail a sync. The process then stops cleanly, or is killed or loses power at a random disk
 // call. After each restart, the ledger checks that every guarantee still holds.
 
-import { DiskError } from '../../../src/core/ports/index.ts'
-import { StartupRefusedError } from '../../../src/core/quorum/index.ts'
+import { DiskError } from '../../../src/core/foundation/ports/index.ts'
+import { StartupRefusedError } from '../../../src/core/cluster/raft-store/index.ts'
 import { BrokerRig } from '../../support/broker-rig.ts'
 import { SimDeadlockError } from '../clock.ts'
 import { keepAllUnsynced, loseAllUnsynced, type PowerLossPolicy, randomPowerLossPolicy } from '../disk.ts'

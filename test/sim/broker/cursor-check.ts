@@ -1,9 +1,9 @@
 // Checks that a cursor contains the leader epoch of the last record read. With any other epoch, the broker would
 // conclude that the log has diverged and reject the cursor.
 
-import { lastReadEpoch, type FetchPosition } from '../../../src/core/contracts/index.ts'
-import type { FetchSession, FetchedBatches } from '../../../src/core/fetch/index.ts'
-import { batchBytesOf, leaderEpochOf } from '../../../src/core/record/index.ts'
+import { lastReadEpoch, type FetchPosition } from '../../../src/core/data/contracts/index.ts'
+import type { FetchSession, FetchedBatches } from '../../../src/core/data/fetch/index.ts'
+import { batchBytesOf, leaderEpochOf } from '../../../src/core/storage/record/index.ts'
 import { assertGuarantee } from './ledger.ts'
 
 export class CursorEpochChecker {

@@ -2,10 +2,10 @@
 // lost, no offset may be committed that was not requested, and the groups must continue after the restart.
 
 import { describe, expect, test } from 'bun:test'
-import { MemberPoll } from '../../../src/core/groups/index.ts'
-import { ProduceSession } from '../../../src/core/produce/index.ts'
+import { MemberPoll } from '../../../src/core/services/groups/index.ts'
+import { ProduceSession } from '../../../src/core/data/produce/index.ts'
 import { addRecordsToSession, buildProduceRequest } from '../../support/broker-rig.ts'
-import { GroupRig } from '../../core/groups/group-rig.ts'
+import { GroupRig } from '../../core/services/groups/group-rig.ts'
 import { keepAllUnsynced, loseAllUnsynced, type PowerLossPolicy, randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
 import { sampledCrashPoints } from '../seeds.ts'

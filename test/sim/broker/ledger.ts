@@ -10,12 +10,12 @@
 // - An acknowledged create, alter, add-partitions, trim or delete is durable.
 // - An unacknowledged change may or may not take effect, but the state that a restart recovers is final.
 
-import { isInternalName, type TopicId } from '../../../src/core/base/index.ts'
+import { isInternalName, type TopicId } from '../../../src/core/foundation/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { FetchSession } from '../../../src/core/fetch/index.ts'
-import type { PartitionProduceResult } from '../../../src/core/contracts/index.ts'
-import type { ProduceRequest } from '../../../src/core/produce/index.ts'
-import type { TopicConfigPatch, TopicImage } from '../../../src/core/cluster/index.ts'
+import { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import type { PartitionProduceResult } from '../../../src/core/data/contracts/index.ts'
+import type { ProduceRequest } from '../../../src/core/data/produce/index.ts'
+import type { TopicConfigPatch, TopicImage } from '../../../src/core/cluster/metadata/index.ts'
 import {
   buildFetchRequest,
   type TestRecordInput,

@@ -2,15 +2,15 @@
 // broker. After a revocation is acknowledged, no broker may accept the key for longer than one lease. At least one key
 // must always be able to change access, whichever keys the operators revoke.
 
-import { type Grant, isClusterActionAllowed } from '../../../src/core/access/index.ts'
+import { type Grant, isClusterActionAllowed } from '../../../src/core/foundation/access/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import {
   type AccessCommand,
   type AccessImage,
   ANONYMOUS_PRINCIPAL,
   BROKER_SESSION_TIMEOUT_MS,
-} from '../../../src/core/cluster/index.ts'
-import type { Clock } from '../../../src/core/ports/index.ts'
+} from '../../../src/core/cluster/metadata/index.ts'
+import type { Clock } from '../../../src/core/foundation/ports/index.ts'
 import { RequestAuthenticator } from '../../../src/edge/auth/index.ts'
 import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
 import { assertGuarantee } from '../broker/ledger.ts'

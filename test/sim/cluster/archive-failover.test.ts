@@ -4,10 +4,10 @@
 
 import { expect, test } from 'bun:test'
 import type { Broker } from '../../../src/core/broker/index.ts'
-import type { FetchSession } from '../../../src/core/fetch/index.ts'
-import { ProduceSession } from '../../../src/core/produce/index.ts'
-import type { TopicCommand } from '../../../src/core/cluster/index.ts'
-import { ArchiveRig } from '../../core/archive/archive-rig.ts'
+import type { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import { ProduceSession } from '../../../src/core/data/produce/index.ts'
+import type { TopicCommand } from '../../../src/core/cluster/metadata/index.ts'
+import { ArchiveRig } from '../../core/services/archive/archive-rig.ts'
 import {
   addRecordsToSession,
   buildFetchRequest,

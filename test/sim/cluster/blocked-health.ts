@@ -3,7 +3,7 @@
 
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { type HealthFinding, HealthMonitor, type HostMeasurements } from '../../../src/core/health/index.ts'
-import { ProduceSession } from '../../../src/core/produce/index.ts'
+import { ProduceSession } from '../../../src/core/data/produce/index.ts'
 import { addRecordsToSession, buildProduceRequest } from '../../support/broker-rig.ts'
 import type { ClusterSimulation } from './cluster.ts'
 import { ClusterInvariantError } from './replication-checker.ts'

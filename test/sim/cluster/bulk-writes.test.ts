@@ -1,7 +1,7 @@
 // Tests that new segments in many partitions do not hold the event loop of a leader or a follower.
 
 import { expect, test } from 'bun:test'
-import type { ProduceSession } from '../../../src/core/produce/index.ts'
+import type { ProduceSession } from '../../../src/core/data/produce/index.ts'
 import { addRecordsToSession, buildProduceRequest } from '../../support/broker-rig.ts'
 import { startHealthyCluster } from './healthy-cluster.ts'
 

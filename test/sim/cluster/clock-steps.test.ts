@@ -2,8 +2,8 @@
 
 import { expect, test } from 'bun:test'
 import type { Broker } from '../../../src/core/broker/index.ts'
-import type { FetchSession } from '../../../src/core/fetch/index.ts'
-import type { ProduceOutcome, ProduceSession } from '../../../src/core/produce/index.ts'
+import type { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import type { ProduceOutcome, ProduceSession } from '../../../src/core/data/produce/index.ts'
 import {
   addRecordsToSession,
   buildFetchRequest,

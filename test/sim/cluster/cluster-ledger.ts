@@ -1,7 +1,7 @@
 // The guarantee ledger for a cluster. Unlike the standalone ledger, it treats only `acks=all` responses as durable.
 
-import type { TopicId } from '../../../src/core/base/index.ts'
-import type { ProduceRequest } from '../../../src/core/produce/index.ts'
+import type { TopicId } from '../../../src/core/foundation/base/index.ts'
+import type { ProduceRequest } from '../../../src/core/data/produce/index.ts'
 import type { DecodedTestRecord } from '../../support/broker-rig.ts'
 import { GuaranteeLedger } from '../broker/ledger.ts'
 import type { ReplicationInvariantChecker } from './replication-checker.ts'

@@ -2,7 +2,7 @@
 // 1..1000`. To trace one seed, pass `--seed 17`.
 
 import { expect, test } from 'bun:test'
-import type { InjectedBug } from '../../../src/core/base/index.ts'
+import type { InjectedBug } from '../../../src/core/foundation/base/index.ts'
 import { runClusterSim } from './cluster.ts'
 import { generateClusterSwarmConfig } from './swarm.ts'
 

@@ -3,8 +3,8 @@
 // guarantee to clients must hold.
 
 import { drainMicrotasks } from 'bun:jsc'
-import { type InjectedBug, isClusterIdRecoveredFrom } from '../../../src/core/base/index.ts'
-import { type ClusterImage, NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
+import { type InjectedBug, isClusterIdRecoveredFrom } from '../../../src/core/foundation/base/index.ts'
+import { type ClusterImage, NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/metadata/index.ts'
 import { BurstSender, createSimClients, type SimBrokerClient, type SimClientContext } from '../broker/clients.ts'
 import { withInjectedBug } from '../injected-bugs.ts'
 import { SimRandom } from '../random.ts'

@@ -1,8 +1,8 @@
 // Checks the cluster after all faults are healed: it must converge, and the replicas of each partition must be
 // byte-identical and have the same producer state and idempotency keys.
 
-import type { PartitionImage, TopicImage } from '../../../src/core/cluster/index.ts'
-import type { Partition } from '../../../src/core/partition/index.ts'
+import type { PartitionImage, TopicImage } from '../../../src/core/cluster/metadata/index.ts'
+import type { Partition } from '../../../src/core/storage/partition/index.ts'
 import { decodeBatchRecords } from '../../support/broker-rig.ts'
 import type { ClusterSimulation } from './cluster.ts'
 import { ClusterInvariantError, formatPartitionImage } from './replication-checker.ts'

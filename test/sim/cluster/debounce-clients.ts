@@ -8,8 +8,8 @@
 // the change's maximum delay. Both have the same partition and suffer the same outages, so the marker must come second.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { RecordFieldSpans } from '../../../src/core/record/index.ts'
-import { DelayedProduceSession } from '../../../src/core/schedules/index.ts'
+import { RecordFieldSpans } from '../../../src/core/storage/record/index.ts'
+import { DelayedProduceSession } from '../../../src/core/services/schedules/index.ts'
 import { buildProduceRequest } from '../../support/broker-rig.ts'
 import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
 import { assertGuarantee } from '../broker/ledger.ts'

@@ -5,9 +5,9 @@
 //   D2  Once no queue needs any job, the topic becomes empty without further requests.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { ProduceSession } from '../../../src/core/produce/index.ts'
-import { RecordFieldSpans } from '../../../src/core/record/index.ts'
-import { decodeDelivery } from '../../core/queues/queue-rig.ts'
+import { ProduceSession } from '../../../src/core/data/produce/index.ts'
+import { RecordFieldSpans } from '../../../src/core/storage/record/index.ts'
+import { decodeDelivery } from '../../core/services/queues/queue-rig.ts'
 import { buildProduceRequest } from '../../support/broker-rig.ts'
 import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
 import { assertGuarantee } from '../broker/ledger.ts'

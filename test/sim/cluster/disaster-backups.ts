@@ -1,8 +1,8 @@
 // Takes the backups of the disaster simulation, and restores one of them into another simulated cluster.
 
-import { BackupError, BackupRun, openBackup, RestoreRun } from '../../../src/core/backup/index.ts'
-import { lossEpochOf } from '../../../src/core/base/index.ts'
-import type { ClusterImage } from '../../../src/core/cluster/index.ts'
+import { BackupError, BackupRun, openBackup, RestoreRun } from '../../../src/core/services/backup/index.ts'
+import { lossEpochOf } from '../../../src/core/foundation/base/index.ts'
+import type { ClusterImage } from '../../../src/core/cluster/metadata/index.ts'
 import { SimClock } from '../clock.ts'
 import type { SimRandom } from '../random.ts'
 import { connectTool, createToolContext, MemoryBackupFiles, requesterFor } from './backup/tool.ts'

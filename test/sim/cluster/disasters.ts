@@ -13,13 +13,13 @@
 // Some seeds also run the workload of `key-index-clients.ts`, in which only a reported loss may turn a key back.
 // Some run that of `job-result-clients.ts`, which continues in the restored cluster.
 
-import { isResuming } from '../../../src/core/base/index.ts'
+import { isResuming } from '../../../src/core/foundation/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { type ClusterImage, isLastEligibleReplica, type PartitionImage } from '../../../src/core/cluster/index.ts'
-import { INTERNAL_TOPICS } from '../../../src/core/cluster/internal-names.ts'
-import { recoverQuorum, replaceBroker } from '../../../src/core/control/index.ts'
-import { FetchSession } from '../../../src/core/fetch/index.ts'
-import { GroupCommit } from '../../../src/core/volume/index.ts'
+import { type ClusterImage, isLastEligibleReplica, type PartitionImage } from '../../../src/core/cluster/metadata/index.ts'
+import { INTERNAL_TOPICS } from '../../../src/core/cluster/metadata/internal-names.ts'
+import { recoverQuorum, replaceBroker } from '../../../src/core/cluster/membership/index.ts'
+import { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import { GroupCommit } from '../../../src/core/storage/volume/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { buildFetchRequest, drainFetchSession } from '../../support/broker-rig.ts'
 import { withInjectedBug } from '../injected-bugs.ts'

@@ -4,15 +4,15 @@
 //   E2  No record is dead-lettered twice, or both received and dead-lettered.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { FetchSession } from '../../../src/core/fetch/index.ts'
-import { ProduceSession } from '../../../src/core/produce/index.ts'
+import { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import { ProduceSession } from '../../../src/core/data/produce/index.ts'
 import {
   addRecordsToSession,
   buildFetchRequest,
   buildProduceRequest,
   drainFetchSession,
 } from '../../support/broker-rig.ts'
-import { decodeDelivery } from '../../core/queues/queue-rig.ts'
+import { decodeDelivery } from '../../core/services/queues/queue-rig.ts'
 import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'

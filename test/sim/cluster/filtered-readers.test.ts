@@ -1,9 +1,9 @@
 // Filtered readers on every broker follow a partition while its leader fails repeatedly.
 
 import { expect, test } from 'bun:test'
-import { type CursorEntry, lastReadEpoch } from '../../../src/core/contracts/index.ts'
-import { FetchSession } from '../../../src/core/fetch/index.ts'
-import { ProduceSession } from '../../../src/core/produce/index.ts'
+import { type CursorEntry, lastReadEpoch } from '../../../src/core/data/contracts/index.ts'
+import { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import { ProduceSession } from '../../../src/core/data/produce/index.ts'
 import {
   addRecordsToSession,
   buildFetchRequest,

@@ -2,8 +2,8 @@
 // one cluster.
 
 import { expect, test } from 'bun:test'
-import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
-import { CLUSTER_DISCOVERY_WAIT_MS } from '../../../src/core/control/index.ts'
+import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/metadata/index.ts'
+import { CLUSTER_DISCOVERY_WAIT_MS } from '../../../src/core/cluster/membership/index.ts'
 import { randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
 import { ClusterSimulation } from './cluster.ts'

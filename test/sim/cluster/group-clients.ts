@@ -6,8 +6,8 @@
 //   G4  The generation of a member never decreases.
 //   T   Transactional offsets become visible when the transaction commits, and never if it aborts.
 
-import type { TopicId } from '../../../src/core/base/index.ts'
-import { MemberPoll, type Membership, type MemberView } from '../../../src/core/groups/index.ts'
+import type { TopicId } from '../../../src/core/foundation/base/index.ts'
+import { MemberPoll, type Membership, type MemberView } from '../../../src/core/services/groups/index.ts'
 import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'

@@ -1,11 +1,11 @@
 // Tests requests that reach different brokers at about the same time with one Idempotency-Key.
 
 import { expect, test } from 'bun:test'
-import { limits } from '../../../src/core/base/index.ts'
+import { limits } from '../../../src/core/foundation/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
-import type { ProduceRequest, ProduceSession } from '../../../src/core/produce/index.ts'
-import { CLAIM_LIFETIME_MS, RecordKeyClaims } from '../../../src/core/produce/record-key-claims.ts'
-import { RecordFieldSpans } from '../../../src/core/record/index.ts'
+import type { ProduceRequest, ProduceSession } from '../../../src/core/data/produce/index.ts'
+import { CLAIM_LIFETIME_MS, RecordKeyClaims } from '../../../src/core/data/produce/record-key-claims.ts'
+import { RecordFieldSpans } from '../../../src/core/storage/record/index.ts'
 import { hashIdempotencyKey } from '../../../src/edge/wire/index.ts'
 import { addRecordsToSession, buildIdempotencyKey, buildProduceRequest } from '../../support/broker-rig.ts'
 import { startHealthyCluster } from './healthy-cluster.ts'

@@ -3,8 +3,8 @@
 
 import { expect, test } from 'bun:test'
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { isImpaired } from '../../../src/core/cluster/index.ts'
-import type { FetchSession } from '../../../src/core/fetch/index.ts'
+import { isImpaired } from '../../../src/core/cluster/metadata/index.ts'
+import type { FetchSession } from '../../../src/core/data/fetch/index.ts'
 import { buildFetchRequest, drainFetchSession } from '../../support/broker-rig.ts'
 import { ClusterSimulation } from './cluster.ts'
 import { ImpairmentScenario, LASTING_FAULTS } from './impairments.ts'

@@ -6,7 +6,7 @@
 //   M3  An impaired broker is not the controller, and is in no ISR that can do without it.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { isImpaired, QUEUES_TOPIC } from '../../../src/core/cluster/index.ts'
+import { isImpaired, QUEUES_TOPIC } from '../../../src/core/cluster/metadata/index.ts'
 import { HealthMonitor } from '../../../src/core/health/index.ts'
 import { SimRandom } from '../random.ts'
 import { HEALTHY_HOST } from './blocked-health.ts'

@@ -7,18 +7,18 @@
 //   J4  A result belongs to the job and the queue under whose key it is stored, even if an offset was reused.
 //   J5  Every delivery tells its worker that the queue stores results. A worker otherwise sends no value.
 
-import { JOB_ID_HEADER, jobResultKey, lossEpochOf } from '../../../src/core/base/index.ts'
+import { JOB_ID_HEADER, jobResultKey, lossEpochOf } from '../../../src/core/foundation/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
-import type { ClusterImage } from '../../../src/core/cluster/index.ts'
-import { FetchSession } from '../../../src/core/fetch/index.ts'
-import { ProduceSession } from '../../../src/core/produce/index.ts'
+import type { ClusterImage } from '../../../src/core/cluster/metadata/index.ts'
+import { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import { ProduceSession } from '../../../src/core/data/produce/index.ts'
 import {
   hashSlotOfKey,
   HashSlotToPartitionTable,
   RecordFieldSpans,
   setRecordHeaders,
-} from '../../../src/core/record/index.ts'
-import { decodeDelivery } from '../../core/queues/queue-rig.ts'
+} from '../../../src/core/storage/record/index.ts'
+import { decodeDelivery } from '../../core/services/queues/queue-rig.ts'
 import {
   buildFetchRequest,
   buildProduceRequest,

@@ -8,14 +8,14 @@
 // `state-followers.ts` checks `from=state` on the same topics.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { IF_ABSENT } from '../../../src/core/keys/index.ts'
-import { ProduceSession } from '../../../src/core/produce/index.ts'
+import { IF_ABSENT } from '../../../src/core/services/keys/index.ts'
+import { ProduceSession } from '../../../src/core/data/produce/index.ts'
 import {
   HashSlotToPartitionTable,
   hashSlotOfKey,
   RecordAttribute,
   RecordFieldSpans,
-} from '../../../src/core/record/index.ts'
+} from '../../../src/core/storage/record/index.ts'
 import {
   addRecordsToSession,
   buildIdempotencyKey,

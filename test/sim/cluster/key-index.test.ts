@@ -2,7 +2,7 @@
 // the seeds of `scripts/sim --world cluster` run the workload under random faults.
 
 import { expect, test } from 'bun:test'
-import type { InjectedBug } from '../../../src/core/base/index.ts'
+import type { InjectedBug } from '../../../src/core/foundation/base/index.ts'
 import { withInjectedBug } from '../injected-bugs.ts'
 import { linksBetween } from '../nemesis.ts'
 import { SimRandom } from '../random.ts'

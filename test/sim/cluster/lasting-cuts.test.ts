@@ -2,7 +2,7 @@
 // run random cuts, use `scripts/sim --world cluster --cuts --seeds 1..200`.
 
 import { expect, test } from 'bun:test'
-import type { PartitionImage } from '../../../src/core/cluster/index.ts'
+import type { PartitionImage } from '../../../src/core/cluster/metadata/index.ts'
 import { withInjectedBug } from '../injected-bugs.ts'
 import { ClusterSimulation } from './cluster.ts'
 import { type LastingCut, LastingCutScenario, PROBE_TOPIC } from './lasting-cuts.ts'

@@ -8,10 +8,10 @@
 //   N3  If writes or deliveries stay blocked for a minute, the health report is not ok and names the cause.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { type PartitionImage, QUEUES_TOPIC } from '../../../src/core/cluster/index.ts'
+import { type PartitionImage, QUEUES_TOPIC } from '../../../src/core/cluster/metadata/index.ts'
 import { HealthMonitor } from '../../../src/core/health/index.ts'
-import { ProduceSession } from '../../../src/core/produce/index.ts'
-import { decodeDelivery } from '../../core/queues/queue-rig.ts'
+import { ProduceSession } from '../../../src/core/data/produce/index.ts'
+import { decodeDelivery } from '../../core/services/queues/queue-rig.ts'
 import { addRecordsToSession, buildProduceRequest } from '../../support/broker-rig.ts'
 import { SimRandom } from '../random.ts'
 import { HEALTHY_HOST } from './blocked-health.ts'

@@ -2,8 +2,8 @@
 // left the ISR and lacks committed records. The controller must not add that follower back.
 
 import { afterEach, expect, test } from 'bun:test'
-import { injectBug } from '../../../src/core/base/index.ts'
-import type { ProduceSession } from '../../../src/core/produce/index.ts'
+import { injectBug } from '../../../src/core/foundation/base/index.ts'
+import type { ProduceSession } from '../../../src/core/data/produce/index.ts'
 import { addRecordsToSession, buildProduceRequest } from '../../support/broker-rig.ts'
 import { ClusterSimulation } from './cluster.ts'
 import { generateStaleIsrProposals } from './late-proposals.ts'

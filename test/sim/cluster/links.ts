@@ -7,8 +7,8 @@
 // A process that exits resets its connections. If its host fails too, peers see only silence, and new connections are
 // not refused.
 
-import { concatBytes } from '../../../src/core/base/index.ts'
-import { decodeReplicaMessage, encodeReplicaMessage } from '../../../src/core/replication/fetch-codec.ts'
+import { concatBytes } from '../../../src/core/foundation/base/index.ts'
+import { decodeReplicaMessage, encodeReplicaMessage } from '../../../src/core/data/replication/fetch-codec.ts'
 import {
   type PeerChannelName,
   type Peer,
@@ -16,7 +16,7 @@ import {
   type PeerNetwork,
   type PeerMessageSubject,
   PEER_MESSAGE_SUBJECTS,
-} from '../../../src/core/ports/index.ts'
+} from '../../../src/core/foundation/ports/index.ts'
 import type { SimClock } from '../clock.ts'
 import type { SimRandom } from '../random.ts'
 import type { SimWorld } from '../world.ts'

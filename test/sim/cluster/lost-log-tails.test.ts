@@ -3,8 +3,8 @@
 // complete copy.
 
 import { expect, test } from 'bun:test'
-import type { FetchSession } from '../../../src/core/fetch/index.ts'
-import type { ProduceSession } from '../../../src/core/produce/index.ts'
+import type { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import type { ProduceSession } from '../../../src/core/data/produce/index.ts'
 import {
   addRecordsToSession,
   buildFetchRequest,

@@ -1,8 +1,8 @@
 // Injects and counts the faults that the seed's swarm configuration enables. Each fault is healed after a random delay.
 
-import type { TopicId } from '../../../src/core/base/index.ts'
-import type { ClusterImage, OperatorCommand } from '../../../src/core/cluster/index.ts'
-import { replaceBroker } from '../../../src/core/control/index.ts'
+import type { TopicId } from '../../../src/core/foundation/base/index.ts'
+import type { ClusterImage, OperatorCommand } from '../../../src/core/cluster/metadata/index.ts'
+import { replaceBroker } from '../../../src/core/cluster/membership/index.ts'
 import type { PowerLossPolicy } from '../disk.ts'
 import { linksBetween, Nemesis } from '../nemesis.ts'
 import type { ClusterSimulation } from './cluster.ts'

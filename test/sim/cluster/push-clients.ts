@@ -7,9 +7,9 @@
 //   W4  A dead record has used all of its attempts.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { FetchSession } from '../../../src/core/fetch/index.ts'
-import type { PushRequest, PushResult, PushSender } from '../../../src/core/ports/index.ts'
-import { ProduceSession } from '../../../src/core/produce/index.ts'
+import { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import type { PushRequest, PushResult, PushSender } from '../../../src/core/foundation/ports/index.ts'
+import { ProduceSession } from '../../../src/core/data/produce/index.ts'
 import {
   addRecordsToSession,
   buildFetchRequest,

@@ -8,13 +8,13 @@
 //   B5  At the end, each stored record is finished or purged, and each dead one is only in the dead-letter topic, once.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { QUEUES_TOPIC } from '../../../src/core/cluster/index.ts'
-import { FetchSession } from '../../../src/core/fetch/index.ts'
-import { ProduceSession } from '../../../src/core/produce/index.ts'
-import type { QueueSettlement } from '../../../src/core/queues/index.ts'
-import { RecordFieldSpans } from '../../../src/core/record/index.ts'
-import { DelayedProduceSession } from '../../../src/core/schedules/index.ts'
-import { decodeDelivery, type ReceivedQueueRecord } from '../../core/queues/queue-rig.ts'
+import { QUEUES_TOPIC } from '../../../src/core/cluster/metadata/index.ts'
+import { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import { ProduceSession } from '../../../src/core/data/produce/index.ts'
+import type { QueueSettlement } from '../../../src/core/services/queues/index.ts'
+import { RecordFieldSpans } from '../../../src/core/storage/record/index.ts'
+import { DelayedProduceSession } from '../../../src/core/services/schedules/index.ts'
+import { decodeDelivery, type ReceivedQueueRecord } from '../../core/services/queues/queue-rig.ts'
 import {
   addRecordsToSession,
   buildFetchRequest,

@@ -11,12 +11,12 @@
 //   Q7  In a key-ordered queue, a record is delivered only if all earlier ones with its key are acknowledged or dead.
 //   Q8  The attempt history shows a `nack` at most once for each record, and only for the deliveries that it named.
 
-import type { AttemptEntry } from '../../../src/core/attempts/index.ts'
+import type { AttemptEntry } from '../../../src/core/services/attempts/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { QUEUES_TOPIC } from '../../../src/core/cluster/index.ts'
-import type { QueueSettlement } from '../../../src/core/queues/index.ts'
-import { FetchSession } from '../../../src/core/fetch/index.ts'
-import { ProduceSession } from '../../../src/core/produce/index.ts'
+import { QUEUES_TOPIC } from '../../../src/core/cluster/metadata/index.ts'
+import type { QueueSettlement } from '../../../src/core/services/queues/index.ts'
+import { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import { ProduceSession } from '../../../src/core/data/produce/index.ts'
 import {
   addRecordsToSession,
   buildFetchRequest,
@@ -25,7 +25,7 @@ import {
   drainFetchSession,
   decodeBatchRecords,
 } from '../../support/broker-rig.ts'
-import { decodeDelivery, type ReceivedQueueRecord } from '../../core/queues/queue-rig.ts'
+import { decodeDelivery, type ReceivedQueueRecord } from '../../core/services/queues/queue-rig.ts'
 import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'

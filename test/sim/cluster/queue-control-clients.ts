@@ -11,10 +11,10 @@
 // In some runs, all records have one key, and the same limits are set per key on a fair queue.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { QUEUES_TOPIC } from '../../../src/core/cluster/index.ts'
-import { ProduceSession } from '../../../src/core/produce/index.ts'
-import type { QueueReceiveRequest, QueueSettlement } from '../../../src/core/queues/index.ts'
-import { decodeDelivery } from '../../core/queues/queue-rig.ts'
+import { QUEUES_TOPIC } from '../../../src/core/cluster/metadata/index.ts'
+import { ProduceSession } from '../../../src/core/data/produce/index.ts'
+import type { QueueReceiveRequest, QueueSettlement } from '../../../src/core/services/queues/index.ts'
+import { decodeDelivery } from '../../core/services/queues/queue-rig.ts'
 import { addRecordsToSession, buildProduceRequest } from '../../support/broker-rig.ts'
 import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
 import { assertGuarantee } from '../broker/ledger.ts'

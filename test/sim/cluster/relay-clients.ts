@@ -5,8 +5,8 @@
 //   O2  The topic contains each row once, at that position.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { FetchSession } from '../../../src/core/fetch/index.ts'
-import { ProduceSession } from '../../../src/core/produce/index.ts'
+import { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import { ProduceSession } from '../../../src/core/data/produce/index.ts'
 import {
   addRecordsToSession,
   buildFetchRequest,

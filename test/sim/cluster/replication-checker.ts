@@ -10,14 +10,14 @@
 //   P11  No consumer reads uncommitted records.
 //   P12  A read never reports "caught up" below an offset acknowledged before it began (see `checkCaughtUp`).
 
-import type { TopicId } from '../../../src/core/base/index.ts'
-import type { LocalPartition } from '../../../src/core/replicas/local-partition.ts'
+import type { TopicId } from '../../../src/core/foundation/base/index.ts'
+import type { LocalPartition } from '../../../src/core/data/replicas/local-partition.ts'
 import {
   type ClusterImage,
   isEligibleReplica,
   type PartitionImage,
   type TopicImage,
-} from '../../../src/core/cluster/index.ts'
+} from '../../../src/core/cluster/metadata/index.ts'
 import type { ClusterSimulation } from './cluster.ts'
 import type { SimBrokerProcess, SimBroker } from './sim-broker.ts'
 

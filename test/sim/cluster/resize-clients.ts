@@ -7,13 +7,13 @@
 //   Z4  A group never owns partitions of two sets.
 //   Z5  Once faults stop, the topic accepts writes, and every reader receives each record.
 
-import { limits, partitionSetOf, setStartOf, isSealed } from '../../../src/core/base/index.ts'
+import { limits, partitionSetOf, setStartOf, isSealed } from '../../../src/core/foundation/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { type CursorEntry, lastReadEpoch } from '../../../src/core/contracts/index.ts'
-import { FetchSession } from '../../../src/core/fetch/index.ts'
-import { MemberPoll } from '../../../src/core/groups/index.ts'
-import { type ProduceRequest, ProduceSession } from '../../../src/core/produce/index.ts'
-import { decodeDelivery } from '../../core/queues/queue-rig.ts'
+import { type CursorEntry, lastReadEpoch } from '../../../src/core/data/contracts/index.ts'
+import { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import { MemberPoll } from '../../../src/core/services/groups/index.ts'
+import { type ProduceRequest, ProduceSession } from '../../../src/core/data/produce/index.ts'
+import { decodeDelivery } from '../../core/services/queues/queue-rig.ts'
 import {
   addRecordsToSession,
   buildFetchRequest,
@@ -27,7 +27,7 @@ import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
 import type { ClusterSimulation } from './cluster.ts'
 import { requestAtAny } from './backup/tool.ts'
-import { findPartition } from '../../../src/core/cluster/index.ts'
+import { findPartition } from '../../../src/core/cluster/metadata/index.ts'
 
 const TOPIC = 'resized'
 const GROUP = 'resized-readers'

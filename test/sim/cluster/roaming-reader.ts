@@ -2,8 +2,8 @@
 // reads only committed records, so no broker may reject its cursor as diverged or beyond the log end, even if that
 // broker lags or has stale leader metadata.
 
-import { type CursorEntry, lastReadEpoch } from '../../../src/core/contracts/index.ts'
-import { FetchSession } from '../../../src/core/fetch/index.ts'
+import { type CursorEntry, lastReadEpoch } from '../../../src/core/data/contracts/index.ts'
+import { FetchSession } from '../../../src/core/data/fetch/index.ts'
 import { buildFetchRequest, decodeBatchRecords } from '../../support/broker-rig.ts'
 import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
 import { CursorEpochChecker } from '../broker/cursor-check.ts'

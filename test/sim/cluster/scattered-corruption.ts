@@ -1,9 +1,9 @@
 // The `flip-everywhere` fault: corrupts a different committed batch on every replica of one partition. Afterwards no
 // replica is intact, but every batch has an intact copy.
 
-import type { PartitionImage, TopicImage } from '../../../src/core/cluster/index.ts'
-import { isSegmentPath } from '../../../src/core/log/index.ts'
-import { BATCH_HEADER_BYTES, baseOffsetOf, batchBytesOf, lastOffsetOf } from '../../../src/core/record/index.ts'
+import type { PartitionImage, TopicImage } from '../../../src/core/cluster/metadata/index.ts'
+import { isSegmentPath } from '../../../src/core/storage/log/index.ts'
+import { BATCH_HEADER_BYTES, baseOffsetOf, batchBytesOf, lastOffsetOf } from '../../../src/core/storage/record/index.ts'
 import type { SimDisk } from '../disk.ts'
 import type { SimRandom } from '../random.ts'
 import type { ClusterSimulation } from './cluster.ts'

@@ -5,11 +5,11 @@
 //   S3  A rejected, cancelled or replaced record is never delivered.
 //   S4  No record is delivered twice, whatever the responses were.
 
-import { limits, type TopicId } from '../../../src/core/base/index.ts'
+import { limits, type TopicId } from '../../../src/core/foundation/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { FetchSession } from '../../../src/core/fetch/index.ts'
-import { DelayedProduceSession } from '../../../src/core/schedules/index.ts'
-import { RecordFieldSpans } from '../../../src/core/record/index.ts'
+import { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import { DelayedProduceSession } from '../../../src/core/services/schedules/index.ts'
+import { RecordFieldSpans } from '../../../src/core/storage/record/index.ts'
 import {
   buildFetchRequest,
   buildProduceRequest,

@@ -1,12 +1,12 @@
 // Simulates the probes that a broker with an empty disk sends to its seeds. They replace the introduction messages of
 // `edge/peer`. The real `discoverOrFormCluster` decides whether to join or form a cluster.
 
-import { isBrokerAwaitingReplacement } from '../../../src/core/cluster/index.ts'
+import { isBrokerAwaitingReplacement } from '../../../src/core/cluster/metadata/index.ts'
 import {
   discoverOrFormCluster,
   type ClusterFormationDecision,
   type SeedBrokerProbeResult,
-} from '../../../src/core/control/index.ts'
+} from '../../../src/core/cluster/membership/index.ts'
 import type { SimRandom } from '../random.ts'
 import type { SimBrokerEnvironment, SimBrokerProcess, SimBroker } from './sim-broker.ts'
 

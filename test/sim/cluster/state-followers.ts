@@ -4,10 +4,10 @@
 //   K4  The state and the changes up to a cursor give the newest committed record of each key below that cursor.
 //   K5  The changes skip no record that is still in the log.
 
-import type { PartitionLoss } from '../../../src/core/base/index.ts'
-import type { FetchPosition, FetchStart } from '../../../src/core/contracts/index.ts'
-import { FetchSession, openFetchOrState, StateSession } from '../../../src/core/fetch/index.ts'
-import { batchBytesOf, leaderEpochOf } from '../../../src/core/record/index.ts'
+import type { PartitionLoss } from '../../../src/core/foundation/base/index.ts'
+import type { FetchPosition, FetchStart } from '../../../src/core/data/contracts/index.ts'
+import { FetchSession, openFetchOrState, StateSession } from '../../../src/core/data/fetch/index.ts'
+import { batchBytesOf, leaderEpochOf } from '../../../src/core/storage/record/index.ts'
 import { changesCursor, fetchSessionCursor, parseFromOrState, readStartCursor } from '../../../src/edge/wire/index.ts'
 import { buildFetchRequest, decodeBatchRecords } from '../../support/broker-rig.ts'
 import type { SimClientContext } from '../broker/clients.ts'

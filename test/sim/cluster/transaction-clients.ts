@@ -1,12 +1,12 @@
 // Transaction workload that sends requests through any broker: workers that process a sequence of jobs exactly once,
 // single-request transactions, and read-committed consumers. `transaction-history.ts` lists the invariants.
 
-import { isBugInjected } from '../../../src/core/base/index.ts'
+import { isBugInjected } from '../../../src/core/foundation/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { FetchSession } from '../../../src/core/fetch/index.ts'
-import { DeferredTransactionHandle, runSingleRequestTransaction } from '../../../src/core/transactions/index.ts'
-import { ProduceSession } from '../../../src/core/produce/index.ts'
-import type { TransactionHandle } from '../../../src/core/contracts/index.ts'
+import { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import { DeferredTransactionHandle, runSingleRequestTransaction } from '../../../src/core/services/transactions/index.ts'
+import { ProduceSession } from '../../../src/core/data/produce/index.ts'
+import type { TransactionHandle } from '../../../src/core/data/contracts/index.ts'
 import {
   addRecordsToSession,
   buildFetchRequest,

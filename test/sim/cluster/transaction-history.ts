@@ -8,7 +8,7 @@
 // Reading a record before its commit was requested fails immediately. This also rules out read cycles (G1c): if two
 // transactions read each other's records, the commit of one would have to be requested before itself.
 
-import type { TopicId } from '../../../src/core/base/index.ts'
+import type { TopicId } from '../../../src/core/foundation/base/index.ts'
 import {
   baseOffsetOf,
   batchBytesOf,
@@ -17,7 +17,7 @@ import {
   isTransactional,
   producerEpochOf,
   producerIdOf,
-} from '../../../src/core/record/index.ts'
+} from '../../../src/core/storage/record/index.ts'
 import { type DecodedTestRecord, decodeBatchRecords } from '../../support/broker-rig.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 

@@ -1,7 +1,7 @@
 // Workload that creates, rotates and deletes inbound webhooks while brokers fail. Once the faults are healed, every
 // broker must accept each acknowledged URL and reject each revoked one.
 
-import type { TopicId } from '../../../src/core/base/index.ts'
+import type { TopicId } from '../../../src/core/foundation/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import type { SimClientContext } from '../broker/clients.ts'
 import { assertGuarantee } from '../broker/ledger.ts'

@@ -5,7 +5,7 @@
 // - `smart` sends heartbeats with its owned partitions while it works, and fetches and commits separately.
 // - `transactor` begins a named transaction, polls, writes, and commits its output together with its offsets.
 
-import type { TopicId } from '../../../src/core/base/index.ts'
+import type { TopicId } from '../../../src/core/foundation/base/index.ts'
 import type {
   Assignment,
   GroupCommand,
@@ -13,7 +13,7 @@ import type {
   JoinCommand,
   Membership,
   OffsetCommit,
-} from '../../../src/core/groups/index.ts'
+} from '../../../src/core/services/groups/index.ts'
 import type { SimClock } from '../clock.ts'
 import type { SimRandom } from '../random.ts'
 import { type ConsumerSelfView, type GroupInvariantChecker, assertGroupInvariant } from './checker.ts'

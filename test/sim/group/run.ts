@@ -2,7 +2,7 @@
 // event. After the faults are healed, the groups must stabilize and process every record within a time limit.
 
 import { drainMicrotasks } from 'bun:jsc'
-import { InvariantViolationError } from '../../../src/core/base/index.ts'
+import { InvariantViolationError } from '../../../src/core/foundation/base/index.ts'
 import { type BugDetectedBy, withInjectedBug } from '../injected-bugs.ts'
 import { SimClock } from '../clock.ts'
 import { SimRandom } from '../random.ts'

@@ -1,7 +1,7 @@
 // The simulated group coordinator: the real state machine and runtime on a log that survives crashes, with simulated
 // topics. Requests may be delayed, duplicated or lost, and responses may be lost.
 
-import type { TopicId } from '../../../src/core/base/index.ts'
+import type { TopicId } from '../../../src/core/foundation/base/index.ts'
 import {
   type GroupCommand,
   GroupMachine,
@@ -15,8 +15,8 @@ import {
   type AssignedPosition,
   type Membership,
   type PollCommand,
-} from '../../../src/core/groups/index.ts'
-import { type StateMachine, StateMachineRuntime, type SubmitResult } from '../../../src/core/machine/index.ts'
+} from '../../../src/core/services/groups/index.ts'
+import { type StateMachine, StateMachineRuntime, type SubmitResult } from '../../../src/core/foundation/machine/index.ts'
 import type { SimClock } from '../clock.ts'
 import type { SimRandom } from '../random.ts'
 import type { GroupInvariantChecker } from './checker.ts'

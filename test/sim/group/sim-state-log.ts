@@ -7,7 +7,7 @@ import type {
   StateLogListener,
   StateLogRefusal,
   StoredRecord,
-} from '../../../src/core/machine/index.ts'
+} from '../../../src/core/foundation/machine/index.ts'
 import type { SimClock } from '../clock.ts'
 import type { SimRandom } from '../random.ts'
 

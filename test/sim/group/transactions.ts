@@ -2,7 +2,7 @@
 // sends the outcome to the group until the group acknowledges it. Each name has one transaction at a time; the next
 // begins after the previous one is settled.
 
-import type { GroupTransaction } from '../../../src/core/groups/index.ts'
+import type { GroupTransaction } from '../../../src/core/services/groups/index.ts'
 import type { SimClock } from '../clock.ts'
 import type { SimRandom } from '../random.ts'
 import type { GroupInvariantChecker } from './checker.ts'

@@ -5,8 +5,8 @@
 //   M3  The attempt number is one more than the number of failed attempts.
 //   M4  A response respects `recordsMax` and `perKeyMax`, and no key exceeds `inFlightPerKeyMax`.
 
-import type { QueueReceiveRequest, QueueSettlement } from '../../../src/core/queues/index.ts'
-import type { ReceivedQueueRecord } from '../../core/queues/queue-rig.ts'
+import type { QueueReceiveRequest, QueueSettlement } from '../../../src/core/services/queues/index.ts'
+import type { ReceivedQueueRecord } from '../../core/services/queues/queue-rig.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 
 export const ATTEMPTS_MAX = 3

@@ -1,7 +1,7 @@
 // Compares a queue with its model. To run more seeds, use `scripts/sim --world queue --seeds 1..1000`.
 
 import { expect, test } from 'bun:test'
-import { limits } from '../../../src/core/base/index.ts'
+import { limits } from '../../../src/core/foundation/base/index.ts'
 import { WORKLOAD_SHAPE_NAMES } from '../workload-shapes.ts'
 import { runQueueSim } from './run.ts'
 

@@ -7,9 +7,9 @@
 //   M8  A fair queue serves a key with the fewest leased jobs.
 //   M9  The counts of the queue, of a redrive and of a retry are exact.
 
-import { type InjectedBug, limits } from '../../../src/core/base/index.ts'
-import type { QueueDelivery, QueueSettlement } from '../../../src/core/queues/index.ts'
-import { decodeDelivery, JOBS_QUEUE, QueueRig, type ReceivedQueueRecord } from '../../core/queues/queue-rig.ts'
+import { type InjectedBug, limits } from '../../../src/core/foundation/base/index.ts'
+import type { QueueDelivery, QueueSettlement } from '../../../src/core/services/queues/index.ts'
+import { decodeDelivery, JOBS_QUEUE, QueueRig, type ReceivedQueueRecord } from '../../core/services/queues/queue-rig.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 import { withInjectedBug } from '../injected-bugs.ts'
 import { SimRandom } from '../random.ts'

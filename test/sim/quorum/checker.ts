@@ -6,8 +6,8 @@
 //
 // In addition, brokers that have applied the log up to the same offset must have identical metadata images.
 
-import type { ClusterImage } from '../../../src/core/cluster/index.ts'
-import type { RaftMessage, ReplicaId } from '../../../src/core/raft/index.ts'
+import type { ClusterImage } from '../../../src/core/cluster/metadata/index.ts'
+import type { RaftMessage, ReplicaId } from '../../../src/core/cluster/raft/index.ts'
 import type { SimQuorumNode } from './sim-node.ts'
 
 interface ObservedRaftState {

@@ -5,8 +5,8 @@
 // - Register: a new broker epoch is higher than every epoch that the broker received earlier.
 // - Heartbeat (writes nothing): it must be rejected if a newer epoch was granted before the request began.
 
-import type { BrokerCommand, TopicCommand } from '../../../src/core/cluster/index.ts'
-import type { ControllerCommandResult } from '../../../src/core/control/metadata.ts'
+import type { BrokerCommand, TopicCommand } from '../../../src/core/cluster/metadata/index.ts'
+import type { ControllerCommandResult } from '../../../src/core/cluster/membership/metadata.ts'
 import { SimRandom } from '../random.ts'
 import type { SimWorld } from '../world.ts'
 import type { SimQuorumNode } from './sim-node.ts'

@@ -1,7 +1,7 @@
 // Injects and counts the faults that the seed's swarm configuration enables. Each fault is healed after a random delay.
 // A majority of the voters always keeps its data.
 
-import { majorityQuorumSize, nodeIdOf } from '../../../src/core/raft/index.ts'
+import { majorityQuorumSize, nodeIdOf } from '../../../src/core/cluster/raft/index.ts'
 import { Nemesis } from '../nemesis.ts'
 import type { QuorumSimulation } from './quorum.ts'
 import type { SimQuorumNode } from './sim-node.ts'

@@ -3,8 +3,8 @@
 // acknowledged change.
 
 import { drainMicrotasks } from 'bun:jsc'
-import { InvariantViolationError } from '../../../src/core/base/index.ts'
-import type { ReplicaId } from '../../../src/core/raft/index.ts'
+import { InvariantViolationError } from '../../../src/core/foundation/base/index.ts'
+import type { ReplicaId } from '../../../src/core/cluster/raft/index.ts'
 import { withInjectedBug } from '../injected-bugs.ts'
 import { SimWorld } from '../world.ts'
 import { QuorumInvariantChecker, serializeClusterImage } from './checker.ts'

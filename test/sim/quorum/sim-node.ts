@@ -1,10 +1,10 @@
 // The production metadata stack of one broker (log, vote, snapshots, driver, runtime and cluster state machine) on a
 // simulated disk, clock and network. The node can be killed, lose power or its data folder, and restart.
 
-import { MetadataService } from '../../../src/core/control/metadata.ts'
-import type { Meter, Peer } from '../../../src/core/ports/index.ts'
-import { type ReplicaId, replicaIdOf } from '../../../src/core/raft/index.ts'
-import { GroupCommit } from '../../../src/core/volume/index.ts'
+import { MetadataService } from '../../../src/core/cluster/membership/metadata.ts'
+import type { Meter, Peer } from '../../../src/core/foundation/ports/index.ts'
+import { type ReplicaId, replicaIdOf } from '../../../src/core/cluster/raft/index.ts'
+import { GroupCommit } from '../../../src/core/storage/volume/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../clock.ts'
 import { type PowerLossPolicy, SimDisk } from '../disk.ts'

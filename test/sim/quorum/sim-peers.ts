@@ -1,9 +1,9 @@
 // Implements the peers port on a simulated network. Two running nodes connect after a delay and disconnect when either
 // stops. Channels deliver in order, but drop messages at the configured loss rate and during partitions.
 
-import { concatBytes } from '../../../src/core/base/index.ts'
-import type { PeerChannelName, PeerListener, PeerNetwork, PeerMessageSubject } from '../../../src/core/ports/index.ts'
-import { decodeRaftMessage, type RaftMessage } from '../../../src/core/raft/index.ts'
+import { concatBytes } from '../../../src/core/foundation/base/index.ts'
+import type { PeerChannelName, PeerListener, PeerNetwork, PeerMessageSubject } from '../../../src/core/foundation/ports/index.ts'
+import { decodeRaftMessage, type RaftMessage } from '../../../src/core/cluster/raft/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimPacketNetwork } from '../network.ts'
 import { SimRandom } from '../random.ts'

@@ -1,7 +1,7 @@
 // Derives the configuration of a quorum simulation from its seed (swarm testing): the number of brokers, the disk and
 // network latencies, the enabled faults and their frequencies.
 
-import { defaultRaftOptions, type RaftOptions } from '../../../src/core/raft/index.ts'
+import { defaultRaftOptions, type RaftOptions } from '../../../src/core/cluster/raft/index.ts'
 import type { PacketNetworkRates } from '../network.ts'
 import { SimRandom } from '../random.ts'
 

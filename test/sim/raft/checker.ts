@@ -19,7 +19,7 @@ import {
   majorityQuorumSize,
   type RaftMessage,
   type ReplicaId,
-} from '../../../src/core/raft/index.ts'
+} from '../../../src/core/cluster/raft/index.ts'
 import type { SimRaftLog } from './log-image.ts'
 import type { SimRaftReplica } from './sim-replica.ts'
 

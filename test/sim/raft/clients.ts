@@ -2,7 +2,7 @@
 // the leader. A write is acknowledged when the proposing node applies its entry. A read must see every write that was
 // acknowledged before it.
 
-import { writeU32 } from '../../../src/core/base/index.ts'
+import { writeU32 } from '../../../src/core/foundation/base/index.ts'
 import { SimRandom } from '../random.ts'
 import type { SimRaftCluster } from './sim-cluster.ts'
 

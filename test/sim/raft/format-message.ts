@@ -1,6 +1,6 @@
 // Formats a Raft message as one line of a trace or transcript. Entries are written as index/term.
 
-import { type RaftEntry, lastIndexOf, type RaftMessage } from '../../../src/core/raft/index.ts'
+import { type RaftEntry, lastIndexOf, type RaftMessage } from '../../../src/core/cluster/raft/index.ts'
 
 export function formatRaftMessage(message: RaftMessage): string {
   const head = `${message.to} ${message.kind} T${message.term}`

@@ -2,7 +2,7 @@
 // stored atomically. A simulated disk has two images, one of the written state and one of the durable state. `chain` is
 // a hash over an entry and all its predecessors, so one number shows whether two logs are equal up to an index.
 
-import { assert } from '../../../src/core/base/index.ts'
+import { assert } from '../../../src/core/foundation/base/index.ts'
 import {
   type RaftEntry,
   entryBytes,
@@ -10,7 +10,7 @@ import {
   type RaftMembership,
   type RaftSnapshotMetadata,
   type RaftWrite,
-} from '../../../src/core/raft/index.ts'
+} from '../../../src/core/cluster/raft/index.ts'
 
 export interface SimRaftSnapshot {
   readonly head: RaftSnapshotMetadata

@@ -1,7 +1,7 @@
 // Injects and counts the faults that the seed's swarm configuration enables. Each fault heals after a random delay. A
 // fault is skipped if it would leave no majority with intact data, because the run would then prove nothing.
 
-import { majorityQuorumSize } from '../../../src/core/raft/index.ts'
+import { majorityQuorumSize } from '../../../src/core/cluster/raft/index.ts'
 import { Nemesis } from '../nemesis.ts'
 import type { SimRaftCluster } from './sim-cluster.ts'
 import type { SimRaftReplica } from './sim-replica.ts'

@@ -2,7 +2,7 @@
 // process kill loses none of them. A power loss or a failed sync keeps only a prefix of the unsynced writes. The vote
 // uses the real state file format, and a copy that is being written may end up old, new or torn.
 
-import { assert } from '../../../src/core/base/index.ts'
+import { assert } from '../../../src/core/foundation/base/index.ts'
 import {
   VOTE_STATE_COPY_BYTES,
   VOTE_STATE_COPY_POSITIONS,
@@ -13,7 +13,7 @@ import {
   type ReplicaId,
   VOTE_STATE_FILE_BYTES,
   type VoteState,
-} from '../../../src/core/raft/index.ts'
+} from '../../../src/core/cluster/raft/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import type { SimRandom } from '../random.ts'
 import { SimRaftLog, type SimRaftSnapshot } from './log-image.ts'

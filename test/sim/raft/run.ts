@@ -2,7 +2,7 @@
 // except a random core that is a majority of every voter set that may be in effect. The healed core must elect a
 // leader, commit and serve reads. The other replicas then restart, and all must converge to the same state.
 
-import { InvariantViolationError } from '../../../src/core/base/index.ts'
+import { InvariantViolationError } from '../../../src/core/foundation/base/index.ts'
 import { withInjectedBug } from '../injected-bugs.ts'
 import { SimRandom } from '../random.ts'
 import { RaftInvariantError } from './checker.ts'

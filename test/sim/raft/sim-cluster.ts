@@ -1,7 +1,7 @@
 // The replicas of one Raft simulation and the network between them, with the cluster-wide queries that fault injection
 // and the liveness check use.
 
-import { majorityQuorumSize, nodeIdOf, type ReplicaId, replicaIdOf } from '../../../src/core/raft/index.ts'
+import { majorityQuorumSize, nodeIdOf, type ReplicaId, replicaIdOf } from '../../../src/core/cluster/raft/index.ts'
 import { SimPacketNetwork } from '../network.ts'
 import { SimRandom } from '../random.ts'
 import { SimWorld } from '../world.ts'

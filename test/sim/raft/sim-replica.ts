@@ -1,8 +1,8 @@
 // One simulated Raft process: the state machine, its disk, and a driver that executes each `RaftReady` in the required
 // order, with syncs that take time. It can be killed, lose power, be paused, and restart from its disk. In production,
-// the broker's driver over `core/log` implements the same contract.
+// the broker's driver over `core/storage/log` implements the same contract.
 
-import { assert } from '../../../src/core/base/index.ts'
+import { assert } from '../../../src/core/foundation/base/index.ts'
 import {
   type RaftEntry,
   lastIndexOf,
@@ -15,7 +15,7 @@ import {
   type RaftSnapshotMetadata,
   type VoteState,
   type RaftWrite,
-} from '../../../src/core/raft/index.ts'
+} from '../../../src/core/cluster/raft/index.ts'
 import { SimRandom } from '../random.ts'
 import type { SimWorld } from '../world.ts'
 import type { RaftInvariantChecker } from './checker.ts'

@@ -2,7 +2,7 @@
 // frequencies, the number of replicas, the tick rate and the limits. Each seed enables only some faults, because
 // enabling all of them would hide bugs that need a quiet cluster.
 
-import { defaultRaftOptions, type RaftOptions } from '../../../src/core/raft/index.ts'
+import { defaultRaftOptions, type RaftOptions } from '../../../src/core/cluster/raft/index.ts'
 import { type BugDetectedBy, bugsDetectedBy } from '../injected-bugs.ts'
 import type { PacketNetworkRates } from '../network.ts'
 import { SimRandom } from '../random.ts'

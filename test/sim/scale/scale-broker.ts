@@ -2,13 +2,13 @@
 // broker runs only the production control plane: the quorum, the controller, heartbeats and the metadata image. In
 // place of replication, it proposes a returning follower for the ISR of each partition that it leads.
 
-import { topicIdFromRandomBytes } from '../../../src/core/base/index.ts'
-import type { ClusterImage } from '../../../src/core/cluster/index.ts'
-import { ClusterMember, MetadataService } from '../../../src/core/control/index.ts'
-import type { Meter } from '../../../src/core/ports/index.ts'
-import { replicaIdOf } from '../../../src/core/raft/index.ts'
-import { Timers } from '../../../src/core/timers/index.ts'
-import { type DataFolderIdentity, GroupCommit } from '../../../src/core/volume/index.ts'
+import { topicIdFromRandomBytes } from '../../../src/core/foundation/base/index.ts'
+import type { ClusterImage } from '../../../src/core/cluster/metadata/index.ts'
+import { ClusterMember, MetadataService } from '../../../src/core/cluster/membership/index.ts'
+import type { Meter } from '../../../src/core/foundation/ports/index.ts'
+import { replicaIdOf } from '../../../src/core/cluster/raft/index.ts'
+import { Timers } from '../../../src/core/foundation/timers/index.ts'
+import { type DataFolderIdentity, GroupCommit } from '../../../src/core/storage/volume/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../clock.ts'
 import { type NetworkedProcess, type SimPeerNetwork, SimPeers } from '../cluster/links.ts'

@@ -2,7 +2,7 @@
 // virtual, and computation takes no virtual time, so they show only timeouts, syncs and network delays.
 
 import { drainMicrotasks } from 'bun:jsc'
-import type { ClusterImage, PartitionImage } from '../../../src/core/cluster/index.ts'
+import type { ClusterImage, PartitionImage } from '../../../src/core/cluster/metadata/index.ts'
 import { SimPeerNetwork } from '../cluster/links.ts'
 import { SimRandom } from '../random.ts'
 import { SimWorld } from '../world.ts'

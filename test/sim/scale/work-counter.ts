@@ -1,7 +1,7 @@
 // Counts the work of the metadata state machine from outside, so that the counts do not depend on its implementation.
 // A partition counts as examined if the machine reads its replicas, ISR or leader.
 
-import { type ClusterImage, ClusterMachine, type PartitionImage } from '../../../src/core/cluster/index.ts'
+import { type ClusterImage, ClusterMachine, type PartitionImage } from '../../../src/core/cluster/metadata/index.ts'
 
 type WatchedFields = Pick<PartitionImage, 'replicas' | 'isr' | 'leader'>
 

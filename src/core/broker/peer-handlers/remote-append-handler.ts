@@ -8,13 +8,13 @@
 // one leader epoch. After one batch is rejected, all later batches of the pipe are rejected too, so a request never
 // leaves a gap.
 
-import { WeightedSemaphore, limits } from '../../base/index.ts'
-import { V0_4_FEATURE_LEVEL } from '../../cluster/index.ts'
-import type { CommitOutcome, CommitWaiter } from '../../partition/index.ts'
-import type { TimerHandle, Timers } from '../../timers/index.ts'
-import { InvalidPeerMessageError } from '../../ports/index.ts'
-import { isControlBatch, recordsBytesOf } from '../../record/index.ts'
-import type { PartitionAppendResult, ProduceRefusal } from '../../contracts/index.ts'
+import { WeightedSemaphore, limits } from '../../foundation/base/index.ts'
+import { V0_4_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'
+import type { CommitOutcome, CommitWaiter } from '../../storage/partition/index.ts'
+import type { TimerHandle, Timers } from '../../foundation/timers/index.ts'
+import { InvalidPeerMessageError } from '../../foundation/ports/index.ts'
+import { isControlBatch, recordsBytesOf } from '../../storage/record/index.ts'
+import type { PartitionAppendResult, ProduceRefusal } from '../../data/contracts/index.ts'
 import {
   appendInSequence,
   appendResultToRefusal,
@@ -22,9 +22,9 @@ import {
   isForwardableBatch,
   type ProduceSessionDependencies,
   validateRecordKeyRouting,
-} from '../../produce/index.ts'
-import type { Replica, TopicRoutingTable, TopicRouter } from '../../replicas/index.ts'
-import type { PeerResponseItem, PeerAppendRequest, PeerDataTransport } from '../../remote/index.ts'
+} from '../../data/produce/index.ts'
+import type { Replica, TopicRoutingTable, TopicRouter } from '../../data/replicas/index.ts'
+import type { PeerResponseItem, PeerAppendRequest, PeerDataTransport } from '../../data/forwarding/index.ts'
 
 export interface RemoteAppendHandlerContext {
   readonly peers: PeerDataTransport

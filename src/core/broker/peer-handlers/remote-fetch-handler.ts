@@ -2,17 +2,17 @@
 // limited by that broker's credit. An idle fetch waits on the replica's wait list, like a fetch session, and uses no
 // CPU.
 
-import type { Borrowed } from '../../base/index.ts'
-import { type TopicImage, V0_4_FEATURE_LEVEL } from '../../cluster/index.ts'
-import { resolveReplicaPosition, applyFetchEndTimestamp, toFetchRefusal } from '../../fetch/index.ts'
-import { lastReadEpoch, type FetchPosition, type FetchWaitManager, type FetchRefusal } from '../../contracts/index.ts'
-import type { ReadableReplica } from '../../replicas/index.ts'
+import type { Borrowed } from '../../foundation/base/index.ts'
+import { type TopicImage, V0_4_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'
+import { resolveReplicaPosition, applyFetchEndTimestamp, toFetchRefusal } from '../../data/fetch/index.ts'
+import { lastReadEpoch, type FetchPosition, type FetchWaitManager, type FetchRefusal } from '../../data/contracts/index.ts'
+import type { ReadableReplica } from '../../data/replicas/index.ts'
 import type {
   PeerRequestItem,
   ReportedPartitionOffsets,
   PeerOpenFetchRequest,
   PeerDataTransport,
-} from '../../remote/index.ts'
+} from '../../data/forwarding/index.ts'
 
 /** Maximum size of one read. A single larger batch is still read in full. */
 const READ_CHUNK_BYTES = 256 * 1024

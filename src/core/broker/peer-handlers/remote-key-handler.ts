@@ -1,23 +1,23 @@
 // Handles Idempotency-Key requests from other brokers. A request locks a key, unlocks it, or looks up the records that
 // were stored under it in the partitions that this broker leads.
 
-import { limits } from '../../base/index.ts'
-import { V0_4_FEATURE_LEVEL } from '../../cluster/index.ts'
+import { limits } from '../../foundation/base/index.ts'
+import { V0_4_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'
 import {
   findLocalRecordKeys,
   findRecordsByIdempotencyKey,
   type IdempotencyKeyLocks,
   type ProduceSessionDependencies,
-} from '../../produce/index.ts'
-import type { ProduceRefusal, PartitionIdempotencyKeyState } from '../../contracts/index.ts'
-import type { TopicRouter } from '../../replicas/index.ts'
+} from '../../data/produce/index.ts'
+import type { ProduceRefusal, PartitionIdempotencyKeyState } from '../../data/contracts/index.ts'
+import type { TopicRouter } from '../../data/replicas/index.ts'
 import type {
   PeerIdempotencyKeyLookupRequest,
   WireIdempotencyKeyRecords,
   PeerIdempotencyKeyLockRequest,
   PeerDataTransport,
   PeerRecordKeyLookupRequest,
-} from '../../remote/index.ts'
+} from '../../data/forwarding/index.ts'
 
 export interface RemoteKeyHandlerContext {
   readonly peers: PeerDataTransport

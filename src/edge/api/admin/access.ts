@@ -11,15 +11,15 @@ import {
   GROUP_ACTIONS,
   isActionIn,
   TOPIC_ACTIONS,
-} from '../../../core/access/index.ts'
-import { limits } from '../../../core/base/index.ts'
+} from '../../../core/foundation/access/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import {
   type AccessCommand,
   type ApiKeyImage,
   isKeyId,
   PRIVATE_FEEDS_FEATURE_LEVEL,
   RECOVERY_FEATURE_LEVEL,
-} from '../../../core/cluster/index.ts'
+} from '../../../core/cluster/metadata/index.ts'
 import { type AuthenticatedCaller, deriveSigningHash, parseApiKey, generateApiKey } from '../../auth/index.ts'
 import {
   AccessCheckRequestSchema,

@@ -1,9 +1,9 @@
 // Cluster operations: brokers, controller, voters and feature level. Reads use this broker's metadata image, and
 // changes are sent to the controller.
 
-import { unreachable } from '../../../core/base/index.ts'
-import { partitionHealth, NEWEST_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
-import type { QuorumReply, FeatureLevelUpgradeReply, VoterChangeRefusalReason } from '../../../core/control/index.ts'
+import { unreachable } from '../../../core/foundation/base/index.ts'
+import { partitionHealth, NEWEST_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
+import type { QuorumReply, FeatureLevelUpgradeReply, VoterChangeRefusalReason } from '../../../core/cluster/membership/index.ts'
 import {
   BrokerListSchema,
   type BrokerListView,

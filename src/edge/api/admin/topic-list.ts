@@ -4,8 +4,8 @@
 // and periodically yields to the event loop.
 
 import { z } from '@hono/zod-openapi'
-import { isInternalName, isSealed } from '../../../core/base/index.ts'
-import type { TopicImage } from '../../../core/cluster/index.ts'
+import { isInternalName, isSealed } from '../../../core/foundation/base/index.ts'
+import type { TopicImage } from '../../../core/cluster/metadata/index.ts'
 import {
   mergeTopicStats,
   Problem,

@@ -1,8 +1,8 @@
 // Operations on topics and their partitions under /v1/topics. Reads use this broker's metadata image, and the
 // controller decides changes.
 
-import type { TopicRoutingTable } from '../../../core/replicas/index.ts'
-import { REPLICATION_UPGRADE_REQUIRED_MESSAGE, REPLICATION_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
+import type { TopicRoutingTable } from '../../../core/data/replicas/index.ts'
+import { REPLICATION_UPGRADE_REQUIRED_MESSAGE, REPLICATION_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
 import {
   RetirePartitionRequestSchema,
   AddPartitionsRequestSchema,

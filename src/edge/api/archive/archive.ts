@@ -1,7 +1,7 @@
 // Archive operations: report each broker's object storage status, verify archived objects and restore a lost cluster.
 
-import type { ArchiveStatus, RestoreProgress } from '../../../core/archive/index.ts'
-import { ArchiveError } from '../../../core/ports/index.ts'
+import type { ArchiveStatus, RestoreProgress } from '../../../core/services/archive/index.ts'
+import { ArchiveError } from '../../../core/foundation/ports/index.ts'
 import {
   ArchiveStatusSchema,
   type ArchiveStatusView,

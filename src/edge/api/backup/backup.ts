@@ -3,8 +3,8 @@
 // cluster.
 
 import { z } from '@hono/zod-openapi'
-import type { BackupRefusal } from '../../../core/backup/index.ts'
-import { limits, schema, type TopicId } from '../../../core/base/index.ts'
+import type { BackupRefusal } from '../../../core/services/backup/index.ts'
+import { limits, schema, type TopicId } from '../../../core/foundation/base/index.ts'
 import {
   bodyResponse,
   type ControlOperation,

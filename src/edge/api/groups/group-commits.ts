@@ -1,7 +1,7 @@
 // Converts a cursor into offset commits, one for each partition in the cursor.
 
-import type { ClusterImage } from '../../../core/cluster/index.ts'
-import type { OffsetCommit } from '../../../core/groups/index.ts'
+import type { ClusterImage } from '../../../core/cluster/metadata/index.ts'
+import type { OffsetCommit } from '../../../core/services/groups/index.ts'
 import { readCursor, Problem } from '../../wire/index.ts'
 
 export function parseCursorCommits(cursor: string, parameter: string): OffsetCommit[] | Problem {

@@ -2,7 +2,7 @@
 // own groups, and the receiving broker merges these pages and truncates the result to the limit.
 
 import { z } from '@hono/zod-openapi'
-import type { GroupServiceRefusal } from '../../../core/groups/index.ts'
+import type { GroupServiceRefusal } from '../../../core/services/groups/index.ts'
 import { GROUP_SORT_ORDERS, GroupListSchema, type GroupListView } from './schemas.ts'
 import { groupRefusalToProblem } from './group-problems.ts'
 import {

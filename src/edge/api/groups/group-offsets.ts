@@ -1,7 +1,7 @@
 // Operations that read, commit, reset and delete the offsets of a consumer group. A member can commit offsets for its
 // assigned partitions. An operator can change the offsets of a partition only while no member consumes it.
 
-import type { OffsetResetRequest, OffsetCommit } from '../../../core/groups/index.ts'
+import type { OffsetResetRequest, OffsetCommit } from '../../../core/services/groups/index.ts'
 import { parseCursorCommits, withoutDeletedPartitions } from './group-commits.ts'
 import {
   OffsetCommitResponseSchema,

@@ -4,10 +4,10 @@
 // A member that receives `fenced` must rejoin and continue with the assignment in the join response. Records that it
 // had not committed are delivered to another member.
 
-import type { TopicId } from '../../../core/base/index.ts'
-import type { GroupServiceRefusal, AssignmentPlanError } from '../../../core/groups/index.ts'
-import type { RetryRefusal } from '../../../core/redelivery/index.ts'
-import type { ClusterImage } from '../../../core/cluster/index.ts'
+import type { TopicId } from '../../../core/foundation/base/index.ts'
+import type { GroupServiceRefusal, AssignmentPlanError } from '../../../core/services/groups/index.ts'
+import type { RetryRefusal } from '../../../core/services/redelivery/index.ts'
+import type { ClusterImage } from '../../../core/cluster/metadata/index.ts'
 import { formatShortTransactionId, Problem, refusalToProblem } from '../../wire/index.ts'
 
 type TopicNameResolver = (topicId: TopicId) => string

@@ -1,7 +1,7 @@
 // Converts consumer group state to API views, with topic names instead of ids and ISO 8601 times. A recently deleted
 // topic no longer has a name, so any state that a group still has for it is omitted.
 
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import type {
   DescribedGroup,
   GroupPartitionPosition,
@@ -11,8 +11,8 @@ import type {
   MemberView,
   PendingOffset,
   LeaderAssignmentPlanRequest,
-} from '../../../core/groups/index.ts'
-import type { ClusterImage } from '../../../core/cluster/index.ts'
+} from '../../../core/services/groups/index.ts'
+import type { ClusterImage } from '../../../core/cluster/metadata/index.ts'
 import { writeCursor } from '../../wire/index.ts'
 import type {
   AssignmentView,

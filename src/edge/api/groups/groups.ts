@@ -1,9 +1,9 @@
 // Operations on consumer groups and their members under /v1/groups. Polling is in group-poll.ts, and the offset
 // operations are in group-offsets.ts.
 
-import { limits } from '../../../core/base/index.ts'
-import type { GroupServiceRefusal, LongPollOptions, MembershipResult, Assignment } from '../../../core/groups/index.ts'
-import { retryTopicsOf } from '../../../core/redelivery/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
+import type { GroupServiceRefusal, LongPollOptions, MembershipResult, Assignment } from '../../../core/services/groups/index.ts'
+import { retryTopicsOf } from '../../../core/services/redelivery/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { Problem, parseJsonWithSchema } from '../../wire/index.ts'
 import {

@@ -2,7 +2,7 @@
 // validates the bounds of timeouts and counts, and reports them in its errors.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import {
   ProblemSchema,
   FetchedRecordSchema,

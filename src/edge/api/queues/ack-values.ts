@@ -1,9 +1,9 @@
 // Reads the `values` of an acknowledgement as JSON text. Parsing them would round large numbers, and would apply the
 // limits for request fields to the users' data.
 
-import { limits } from '../../../core/base/index.ts'
-import type { QueueSettlement } from '../../../core/queues/index.ts'
-import { skipJsonName, skipJsonSpace, skipJsonString, skipJsonValue } from '../../../core/record/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
+import type { QueueSettlement } from '../../../core/services/queues/index.ts'
+import { skipJsonName, skipJsonSpace, skipJsonString, skipJsonValue } from '../../../core/storage/record/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { iterateJsonArray, jsonStringEquals, parseJsonWithSchema, Problem } from '../../wire/index.ts'
 import type { QueueAckRequestSchema, QueueReceiveRequestSchema } from './schemas.ts'

@@ -1,8 +1,8 @@
 // Request and response schemas of a queue's attempt history and of manual push requests.
 
 import { z } from '@hono/zod-openapi'
-import { ATTEMPT_OUTCOMES, PUSH_TRIGGERS } from '../../../core/attempts/index.ts'
-import { limits } from '../../../core/base/index.ts'
+import { ATTEMPT_OUTCOMES, PUSH_TRIGGERS } from '../../../core/services/attempts/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import { PartitionNumberSchema } from '../../wire/index.ts'
 
 export const AttemptOffsetSchema = z.int().min(0).max(Number.MAX_SAFE_INTEGER)

@@ -1,7 +1,7 @@
 // The operations that list the attempts of a queue, and that send a test event or a record to its endpoint.
 
 import { z } from '@hono/zod-openapi'
-import type { AttemptEntry } from '../../../core/attempts/index.ts'
+import type { AttemptEntry } from '../../../core/services/attempts/index.ts'
 import {
   type ControlOperation,
   type ControlPathDeps,

@@ -1,8 +1,8 @@
 // Request and response schemas of the settings with which a queue pushes its records to a URL.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../core/base/index.ts'
-import { PUSH_SETTINGS } from '../../../core/queues/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
+import { PUSH_SETTINGS } from '../../../core/services/queues/index.ts'
 import { settingRequestFields, settingResponseFields } from './setting-schemas.ts'
 
 const HEADER_NAME = /^[A-Za-z0-9_-]{1,64}$/

@@ -1,7 +1,7 @@
 // Validates the push settings of a queue and rotates the signing secret.
 
-import { limits } from '../../../core/base/index.ts'
-import type { PushUpdate } from '../../../core/queues/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
+import type { PushUpdate } from '../../../core/services/queues/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import {
   type ControlPathDeps,

@@ -1,8 +1,8 @@
 // Operations that list and search the jobs of a queue by state, find a job by its id, and group dead jobs by reason.
 
 import { z } from '@hono/zod-openapi'
-import { isValidJobId, limits } from '../../../core/base/index.ts'
-import { JOB_STATES, type JobStatus } from '../../../core/queues/index.ts'
+import { isValidJobId, limits } from '../../../core/foundation/base/index.ts'
+import { JOB_STATES, type JobStatus } from '../../../core/services/queues/index.ts'
 import {
   type ControlOperation,
   type ControlPathDeps,

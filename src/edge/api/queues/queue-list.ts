@@ -2,7 +2,7 @@
 // the receiving broker merges these pages and truncates the result to the limit.
 
 import { z } from '@hono/zod-openapi'
-import type { QueueServiceRefusal } from '../../../core/queues/index.ts'
+import type { QueueServiceRefusal } from '../../../core/services/queues/index.ts'
 import {
   type ControlOperation,
   type ControlPathDeps,

@@ -1,6 +1,6 @@
 // Maps each kind of queue refusal to an API error.
 
-import type { QueueServiceRefusal } from '../../../core/queues/index.ts'
+import type { QueueServiceRefusal } from '../../../core/services/queues/index.ts'
 import { Problem, refusalToProblem } from '../../wire/index.ts'
 
 /** Converts a queue refusal to an API error. `topic` is the topic name from the request. */

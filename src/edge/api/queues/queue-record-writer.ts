@@ -1,6 +1,6 @@
 // Serializes queue records for clients. Each stored record is extended with its delivery state in the queue.
 
-import type { LeasedPartitionRecords } from '../../../core/queues/index.ts'
+import type { LeasedPartitionRecords } from '../../../core/services/queues/index.ts'
 import type { ResourceOwner, ByteWriter, RecordsJsonWriter } from '../../wire/index.ts'
 import { formatLeaseToken, formatReceipt } from './receipt.ts'
 

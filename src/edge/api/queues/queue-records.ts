@@ -3,8 +3,8 @@
 // not acknowledged.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../core/base/index.ts'
-import type { QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from '../../../core/queues/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
+import type { QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from '../../../core/services/queues/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { parseAckBody } from './ack-values.ts'
 import { toQueueOutputBatches, writeQueueRecords } from './queue-record-writer.ts'

@@ -1,6 +1,6 @@
 // Builds the API view of a queue for one caller, including the push settings and the state of the endpoint.
 
-import { type DescribedQueue, pushOrigin } from '../../../core/queues/index.ts'
+import { type DescribedQueue, pushOrigin } from '../../../core/services/queues/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import type { ControlPathDeps } from '../../http/index.ts'
 import { type QueueView, queueView } from './schemas.ts'

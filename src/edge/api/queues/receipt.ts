@@ -1,7 +1,7 @@
 // Text encoding of queue receipts. A receipt contains the partition, the offset, the lease id and a proof that binds it
 // to the receiver. It can be used in a URL path without escaping.
 
-import type { DeliveryReceipt } from '../../../core/queues/index.ts'
+import type { DeliveryReceipt } from '../../../core/services/queues/index.ts'
 import { type ResourceOwner, notOwnerProblem, OWNERSHIP_PROOF_PATTERN, Problem } from '../../wire/index.ts'
 
 const OFFSET_DIGITS_MAX = 15

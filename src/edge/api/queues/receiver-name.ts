@@ -1,7 +1,7 @@
 // The name under which a receiver appears in the description of a queue.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import type { RequestHeaderMap } from '../../http/index.ts'
 import { Problem } from '../../wire/index.ts'
 

@@ -1,6 +1,6 @@
 // Checks the results topic of a queue when it is set, and creates it if it is missing.
 
-import { V0_3_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
+import { V0_3_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
 import { type ControlPathDeps, problemResponse, topicCommandReplyToResponse } from '../../http/index.ts'
 import { Problem } from '../../wire/index.ts'
 

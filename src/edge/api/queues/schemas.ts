@@ -1,14 +1,14 @@
 // Request and response schemas of the queue API.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import {
   type DescribedQueue,
   QUEUE_SETTINGS,
   KEY_LIMITS,
   RECEIVER_TRANSPORTS,
   type UnacknowledgedState,
-} from '../../../core/queues/index.ts'
+} from '../../../core/services/queues/index.ts'
 import { PushRequestSchema, QueuePushSchema } from './push-schemas.ts'
 import { RECEIPT_PATTERN } from './receipt.ts'
 import { ReceiverNameSchema } from './receiver-name.ts'

@@ -1,8 +1,8 @@
 // Derives the request fields, the response fields and the response values of a table of queue or push settings.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../core/base/index.ts'
-import type { QueueSetting, SettingTable, SettingValues } from '../../../core/queues/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
+import type { QueueSetting, SettingTable, SettingValues } from '../../../core/services/queues/index.ts'
 import { TopicNameSchema } from '../../wire/index.ts'
 
 type RequestFields<Table extends SettingTable> = {

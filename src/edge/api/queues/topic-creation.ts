@@ -1,7 +1,7 @@
 // Creates the topic of a new queue under the same conditions as a produce request: automatic creation is enabled, and
 // the caller has the `create` permission.
 
-import { isInternalName, isValidResourceName } from '../../../core/base/index.ts'
+import { isInternalName, isValidResourceName } from '../../../core/foundation/base/index.ts'
 import {
   type ControlPathDeps,
   type ControlRequestContext,

@@ -3,9 +3,9 @@
 // long-running ones.
 
 import type { Broker } from '../../../core/broker/index.ts'
-import type { PartitionStatus } from '../../../core/partition/index.ts'
-import type { DrainMode, OperatorCommand, PartitionImage } from '../../../core/cluster/index.ts'
-import { replaceBroker } from '../../../core/control/index.ts'
+import type { PartitionStatus } from '../../../core/storage/partition/index.ts'
+import type { DrainMode, OperatorCommand, PartitionImage } from '../../../core/cluster/metadata/index.ts'
+import { replaceBroker } from '../../../core/cluster/membership/index.ts'
 import {
   BalanceRequestSchema,
   BalanceResultSchema,

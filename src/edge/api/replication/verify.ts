@@ -1,6 +1,6 @@
 // Verifies the checksums of every replica of a partition on demand, and repairs the corruption that it finds.
 
-import type { ReplicaVerification } from '../../../core/repair/index.ts'
+import type { ReplicaVerification } from '../../../core/data/repair/index.ts'
 import { Problem, parseJsonWithSchema } from '../../wire/index.ts'
 import { TopicVerificationSchema, type TopicVerificationView, VerifyTopicRequestSchema } from './verify-schema.ts'
 import {

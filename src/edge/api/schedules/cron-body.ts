@@ -1,16 +1,16 @@
 // Parses the body of PUT /v1/schedules/{name}. The `record` field is parsed from the original bytes, in the same way as
 // the records of a produce request.
 
-import { limits } from '../../../core/base/index.ts'
-import type { Codec } from '../../../core/ports/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
+import type { Codec } from '../../../core/foundation/ports/index.ts'
 import {
   createInt32ViewForJsonScan,
   skipJsonSpace,
   skipJsonString,
   skipJsonValue,
   validateRecordTimestamp,
-} from '../../../core/record/index.ts'
-import type { CronRule, MissedOccurrencePolicy } from '../../../core/schedules/index.ts'
+} from '../../../core/storage/record/index.ts'
+import type { CronRule, MissedOccurrencePolicy } from '../../../core/services/schedules/index.ts'
 import {
   type RecordSink,
   readJsonBody,

@@ -1,8 +1,8 @@
 // Request and response schemas of recurring schedules.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../core/base/index.ts'
-import type { CronScheduleView } from '../../../core/schedules/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
+import type { CronScheduleView } from '../../../core/services/schedules/index.ts'
 import {
   type RecordsJsonWriter,
   NonDelayedRecordSchema,

@@ -2,12 +2,12 @@
 // permission on that topic.
 
 import { z } from '@hono/zod-openapi'
-import { isValidResourceName, limits } from '../../../core/base/index.ts'
+import { isValidResourceName, limits } from '../../../core/foundation/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
-import { V0_4_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
-import type { CronScheduleRefusal, CronScheduleView } from '../../../core/schedules/index.ts'
-import { ProduceSession } from '../../../core/produce/index.ts'
-import type { RecordFieldSpans } from '../../../core/record/index.ts'
+import { V0_4_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
+import type { CronScheduleRefusal, CronScheduleView } from '../../../core/services/schedules/index.ts'
+import { ProduceSession } from '../../../core/data/produce/index.ts'
+import type { RecordFieldSpans } from '../../../core/storage/record/index.ts'
 import {
   CronDeletedSchema,
   CronListSchema,

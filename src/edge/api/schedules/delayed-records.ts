@@ -1,20 +1,20 @@
 // Schedules the delayed records of a produce request, for any transport. Each record can set its own delivery time, and
 // the request can set a default for the others.
 
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
-import { SCHEDULES_TOPIC } from '../../../core/cluster/index.ts'
-import { DeferredTransactionHandle, runSingleRequestTransaction } from '../../../core/transactions/index.ts'
-import type { ProduceRefusal } from '../../../core/contracts/index.ts'
-import type { ProduceRequest } from '../../../core/produce/index.ts'
+import { SCHEDULES_TOPIC } from '../../../core/cluster/metadata/index.ts'
+import { DeferredTransactionHandle, runSingleRequestTransaction } from '../../../core/services/transactions/index.ts'
+import type { ProduceRefusal } from '../../../core/data/contracts/index.ts'
+import type { ProduceRequest } from '../../../core/data/produce/index.ts'
 import {
   type Debounce,
   V0_3_FEATURE_LEVEL,
   type MovedDelivery,
   type ScheduleServiceRefusal,
   DelayedProduceSession,
-} from '../../../core/schedules/index.ts'
-import type { RecordFieldSpans } from '../../../core/record/index.ts'
+} from '../../../core/services/schedules/index.ts'
+import type { RecordFieldSpans } from '../../../core/storage/record/index.ts'
 import {
   type RecordDelayFields,
   type RecordSink,

@@ -1,10 +1,10 @@
 // A dry-run replacement for `DelayedProduceSession`, used if the topic does not exist yet. It applies the checks that are
 // common to all topics and stores nothing.
 
-import { limits, type TopicId } from '../../../core/base/index.ts'
-import type { Codec } from '../../../core/ports/index.ts'
-import type { RecordFieldSpans } from '../../../core/record/index.ts'
-import { type Debounce, type ScheduledRecordBuffer, ScheduledRecordWriter } from '../../../core/schedules/index.ts'
+import { limits, type TopicId } from '../../../core/foundation/base/index.ts'
+import type { Codec } from '../../../core/foundation/ports/index.ts'
+import type { RecordFieldSpans } from '../../../core/storage/record/index.ts'
+import { type Debounce, type ScheduledRecordBuffer, ScheduledRecordWriter } from '../../../core/services/schedules/index.ts'
 import { RecordSizeCheckSink, type Problem } from '../../wire/index.ts'
 import { scheduleRefusalToProblem } from './schedule-problems.ts'
 

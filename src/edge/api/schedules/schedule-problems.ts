@@ -1,7 +1,7 @@
 // Maps each kind of refusal for delayed records and recurring schedules to an API error.
 
-import type { CronScheduleRefusal, ScheduleServiceRefusal } from '../../../core/schedules/index.ts'
-import type { ProduceRefusal } from '../../../core/contracts/index.ts'
+import type { CronScheduleRefusal, ScheduleServiceRefusal } from '../../../core/services/schedules/index.ts'
+import type { ProduceRefusal } from '../../../core/data/contracts/index.ts'
 import { Problem, refusalToProblem } from '../../wire/index.ts'
 
 /** Converts a schedule refusal to an API error. `topic` is the topic name from the request. */

@@ -4,13 +4,13 @@
 // interrupted the first request between two batches. Batches are appended in order, so all records up to the last
 // finished one were stored. The records after it are scheduled again and replace any pending copies.
 
-import type { TopicId } from '../../../core/base/index.ts'
+import type { TopicId } from '../../../core/foundation/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
 import {
   type DelayedProduceSession,
   ScheduledRecordBuffer,
   type ScheduledRecordChunk,
-} from '../../../core/schedules/index.ts'
+} from '../../../core/services/schedules/index.ts'
 
 type ScheduleResult = Awaited<ReturnType<DelayedProduceSession['finish']>>
 

@@ -11,8 +11,8 @@ import {
   type PendingScheduledRecord,
   type ScheduledRecordRef,
   type ScheduledRecordChunk,
-} from '../../../core/schedules/index.ts'
-import { isValidResourceName } from '../../../core/base/index.ts'
+} from '../../../core/services/schedules/index.ts'
+import { isValidResourceName } from '../../../core/foundation/base/index.ts'
 import { ByteWriter, writeDecimal, type RecordsJsonWriter } from '../../wire/index.ts'
 
 /** The delayed records of a request after they have been stored. */

@@ -1,7 +1,7 @@
 // Operations that list, count, get and cancel the delayed records of a topic.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import {
   formatScheduledPageToken,
   isDelayedRetryId,

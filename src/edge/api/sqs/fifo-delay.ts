@@ -1,7 +1,7 @@
 // `DelaySeconds` of a FIFO queue. A message is appended at once, because that fixes its order, its sequence number and
 // its deduplication. A receive postpones the messages that are not due, which blocks their groups and costs no attempt.
 
-import type { DeliveryReceipt, QueueDelivery } from '../../../core/queues/index.ts'
+import type { DeliveryReceipt, QueueDelivery } from '../../../core/services/queues/index.ts'
 import { queueRefusalToProblem } from '../queues/index.ts'
 import { SqsError } from './errors.ts'
 import { readDelivery } from './message-record.ts'

@@ -2,15 +2,15 @@
 // not have the expected form is ignored.
 
 import { isUtf8 } from 'node:buffer'
-import { limits, schema } from '../../../core/base/index.ts'
+import { limits, schema } from '../../../core/foundation/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
-import type { TopicImage } from '../../../core/cluster/index.ts'
+import type { TopicImage } from '../../../core/cluster/metadata/index.ts'
 import {
   type QueueDelivery,
   SQS_DEDUPLICATION_HEADER,
   SQS_ID_HEADER,
   sqsMessageIdOf,
-} from '../../../core/queues/index.ts'
+} from '../../../core/services/queues/index.ts'
 import {
   appendedAtOf,
   batchBytesOf,
@@ -19,7 +19,7 @@ import {
   RecordFieldSpans,
   RecordReader,
   setRecordHeaders,
-} from '../../../core/record/index.ts'
+} from '../../../core/storage/record/index.ts'
 import { asSqsError, SqsError } from './errors.ts'
 import { isSqsText, type MessageAttributes, parseMessageAttributes } from './message-attributes.ts'
 import { Parameters } from './parameters.ts'

@@ -2,10 +2,10 @@
 // each task. A message is appended to its destination before it is acknowledged, under an idempotency key, so the next
 // coordinator can continue a task without losing a message.
 
-import type { TopicId } from '../../../core/base/index.ts'
-import type { ClusterImage, SqsMoveTask } from '../../../core/cluster/index.ts'
-import type { DeliveryReceipt } from '../../../core/queues/index.ts'
-import { RecordFieldSpans, setRecordHeaders } from '../../../core/record/index.ts'
+import type { TopicId } from '../../../core/foundation/base/index.ts'
+import type { ClusterImage, SqsMoveTask } from '../../../core/cluster/metadata/index.ts'
+import type { DeliveryReceipt } from '../../../core/services/queues/index.ts'
+import { RecordFieldSpans, setRecordHeaders } from '../../../core/storage/record/index.ts'
 import { BATCH_ENTRIES_MAX } from './batch.ts'
 import { asSqsError, SqsError } from './errors.ts'
 import { deadLetterSourceOf, type DeliveredRecord, readDelivery } from './message-record.ts'

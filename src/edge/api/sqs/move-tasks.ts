@@ -1,8 +1,8 @@
 // The actions that start, list and cancel the tasks that move messages out of a dead-letter queue. A task is stored in
 // the metadata of that queue, and `MoveTaskRunner` performs it.
 
-import { limits } from '../../../core/base/index.ts'
-import type { SqsMoveTask } from '../../../core/cluster/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
+import type { SqsMoveTask } from '../../../core/cluster/metadata/index.ts'
 import { invalidParameter, SqsError } from './errors.ts'
 import type { Parameters } from './parameters.ts'
 import { alterQueue, countMessages, sourcesOf } from './queue-actions.ts'

@@ -1,7 +1,7 @@
 // Reads the parameters of a request, which both protocols decode to the structure of the JSON protocol. A null value is
 // treated as absent, and unknown parameters are ignored, as in SQS.
 
-import { schema } from '../../../core/base/index.ts'
+import { schema } from '../../../core/foundation/base/index.ts'
 import { invalidParameter, missingParameter, SqsError } from './errors.ts'
 
 /** Maximum number of elements in a list or map. */

@@ -1,7 +1,7 @@
 // Converts between the Query protocol and the structures of the JSON protocol. A request is a form with names such as
 // `Attribute.1.Name`, and a response is an XML document.
 
-import { schema } from '../../../core/base/index.ts'
+import { schema } from '../../../core/foundation/base/index.ts'
 import { shorten, SqsError } from './errors.ts'
 
 /** A form field whose name has further segments. A map keeps the client's names away from object prototypes. */

@@ -1,12 +1,12 @@
 // The actions that create, list, configure, tag, purge and delete queues.
 
-import { isInternalName, limits } from '../../../core/base/index.ts'
+import { isInternalName, limits } from '../../../core/foundation/base/index.ts'
 import {
   type TopicCommand,
   type TopicImage,
   V0_3_FEATURE_LEVEL,
   V0_4_FEATURE_LEVEL,
-} from '../../../core/cluster/index.ts'
+} from '../../../core/cluster/metadata/index.ts'
 import { refusalToProblem } from '../../wire/index.ts'
 import { scheduleRefusalToProblem } from '../schedules/index.ts'
 import { invalidParameter, missingParameter, SqsError } from './errors.ts'

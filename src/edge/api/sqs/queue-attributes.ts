@@ -1,7 +1,7 @@
 // Validates the attributes of a queue, and reads them from the metadata of its topic.
 
-import { schema } from '../../../core/base/index.ts'
-import type { TopicConfigPatch } from '../../../core/cluster/index.ts'
+import { schema } from '../../../core/foundation/base/index.ts'
+import type { TopicConfigPatch } from '../../../core/cluster/metadata/index.ts'
 import { shorten, SqsError } from './errors.ts'
 import { isFifoName, parseQueueArn, type SqsQueue } from './sqs-call.ts'
 

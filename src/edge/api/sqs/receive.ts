@@ -1,9 +1,9 @@
 // ReceiveMessage.
 
 import { hash } from 'node:crypto'
-import { limits } from '../../../core/base/index.ts'
-import type { DeliveryReceipt, QueueDelivery } from '../../../core/queues/index.ts'
-import { readRecordHeader } from '../../../core/record/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
+import type { DeliveryReceipt, QueueDelivery } from '../../../core/services/queues/index.ts'
+import { readRecordHeader } from '../../../core/storage/record/index.ts'
 import { formatLeaseToken, formatReceipt } from '../queues/index.ts'
 import { BATCH_ENTRIES_MAX } from './batch.ts'
 import { throwIfProblem } from './errors.ts'

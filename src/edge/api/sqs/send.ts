@@ -1,10 +1,10 @@
 // SendMessage and SendMessageBatch.
 
 import { hash } from 'node:crypto'
-import { V0_4_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
-import type { ProduceOutcome, ProduceRequest, RecordPosition } from '../../../core/produce/index.ts'
-import { deriveSqsMessageId } from '../../../core/queues/index.ts'
-import { RecordFieldSpans } from '../../../core/record/index.ts'
+import { V0_4_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
+import type { ProduceOutcome, ProduceRequest, RecordPosition } from '../../../core/data/produce/index.ts'
+import { deriveSqsMessageId } from '../../../core/services/queues/index.ts'
+import { RecordFieldSpans } from '../../../core/storage/record/index.ts'
 import { Intake } from '../../http/index.ts'
 import { bodyErrorToProblem, hashIdempotencyKey, Problem, type RecordSink, refusalToProblem } from '../../wire/index.ts'
 import { scheduleDelayedRecords } from '../schedules/index.ts'

@@ -1,7 +1,7 @@
 // DeleteMessage, ChangeMessageVisibility and their batch forms.
 
-import { V0_4_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
-import type { DeliveryReceipt, QueueSettlement } from '../../../core/queues/index.ts'
+import { V0_4_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
+import type { DeliveryReceipt, QueueSettlement } from '../../../core/services/queues/index.ts'
 import { Problem } from '../../wire/index.ts'
 import { parseReceipts, queueRefusalToProblem } from '../queues/index.ts'
 import { parseEntries, runBatch, runSingle } from './batch.ts'

@@ -3,8 +3,8 @@
 
 import { parseReceiverName } from '../queues/index.ts'
 import { hash } from 'node:crypto'
-import { limits, schema } from '../../../core/base/index.ts'
-import type { Counter, Meter } from '../../../core/ports/index.ts'
+import { limits, schema } from '../../../core/foundation/base/index.ts'
+import type { Counter, Meter } from '../../../core/foundation/ports/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import {
   type DataPathDeps,

@@ -1,14 +1,14 @@
 // The context in which an SQS action runs: the caller, the queue lookup, and the retries that hide a failover.
 
 import type { Broker } from '../../../core/broker/index.ts'
-import type { SqsQueueMetadata, TopicImage } from '../../../core/cluster/index.ts'
-import type { TopicAction } from '../../../core/access/index.ts'
+import type { SqsQueueMetadata, TopicImage } from '../../../core/cluster/metadata/index.ts'
+import type { TopicAction } from '../../../core/foundation/access/index.ts'
 import type {
   QueueDelivery,
   QueueReceiveRequest,
   QueueService,
   QueueServiceRefusal,
-} from '../../../core/queues/index.ts'
+} from '../../../core/services/queues/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import type { DataPathDeps } from '../../http/index.ts'
 import { type Problem, refusalToProblem } from '../../wire/index.ts'

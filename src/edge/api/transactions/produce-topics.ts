@@ -2,16 +2,16 @@
 // the offsets of a consumer group.
 
 import { z } from '@hono/zod-openapi'
-import { isInternalName, isValidResourceName, limits } from '../../../core/base/index.ts'
+import { isInternalName, isValidResourceName, limits } from '../../../core/foundation/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
 import {
   DeferredTransactionHandle,
   type SingleRequestTransactionOutcome,
   type TransactionOffsetsRefusal,
   runSingleRequestTransaction,
-} from '../../../core/transactions/index.ts'
-import { type ProduceOutcome, ProduceSession } from '../../../core/produce/index.ts'
-import type { ProduceRefusal } from '../../../core/contracts/index.ts'
+} from '../../../core/services/transactions/index.ts'
+import { type ProduceOutcome, ProduceSession } from '../../../core/data/produce/index.ts'
+import type { ProduceRefusal } from '../../../core/data/contracts/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import {
   parseJsonWithSchema,

@@ -1,7 +1,7 @@
 // Request and response schemas of the transaction API.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import { GroupNameSchema, TransactionOffsetsOpenApiSchema } from '../groups/index.ts'
 import {
   ProduceResponseSchema,

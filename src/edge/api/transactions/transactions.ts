@@ -1,10 +1,10 @@
 // Operations under /v1/transactions. Records are added to a transaction with `?transaction=` on the produce routes.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../core/base/index.ts'
-import { PRINCIPAL_BINDING_FEATURE_LEVEL, type PartitionImage } from '../../../core/cluster/index.ts'
-import type { DescribedTransaction } from '../../../core/transactions/index.ts'
-import type { TransactionServiceRefusal } from '../../../core/contracts/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
+import { PRINCIPAL_BINDING_FEATURE_LEVEL, type PartitionImage } from '../../../core/cluster/metadata/index.ts'
+import type { DescribedTransaction } from '../../../core/services/transactions/index.ts'
+import type { TransactionServiceRefusal } from '../../../core/data/contracts/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import {
   parseOwnedTransactionId,

@@ -2,7 +2,7 @@
 // events. The response headers grant the permission, and the status has no meaning. The broker never calls the
 // sender's `WebHook-Request-Callback` URL.
 
-import type { WebhookSettings } from '../../../core/cluster/index.ts'
+import type { WebhookSettings } from '../../../core/cluster/metadata/index.ts'
 import type { RequestHeaderMap } from '../../http/index.ts'
 import { WEBHOOK_PATH_PREFIX } from './url-secret.ts'
 

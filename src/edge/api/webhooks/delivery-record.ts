@@ -1,8 +1,8 @@
 // Converts the headers and body of a webhook delivery to records.
 
-import type { WebhookSettings } from '../../../core/cluster/index.ts'
+import type { WebhookSettings } from '../../../core/cluster/metadata/index.ts'
 import type { WebhookWarningCode } from '../../../core/health/index.ts'
-import type { Codec } from '../../../core/ports/index.ts'
+import type { Codec } from '../../../core/foundation/ports/index.ts'
 import { isStorableMediaType, mediaTypeOf, parseContentEncoding, type RequestHeaderMap } from '../../http/index.ts'
 import {
   addBinaryCloudEventAttributes,

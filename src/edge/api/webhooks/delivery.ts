@@ -1,12 +1,12 @@
 // POST /hooks/{secret}: receives one delivery of an inbound webhook and appends it as one record. The URL is the only
 // credential, and the query string is ignored. Deliveries are deduplicated by the mechanism behind `Idempotency-Key`.
 
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
-import type { Webhook } from '../../../core/cluster/index.ts'
-import type { PartitionProduceResult } from '../../../core/contracts/index.ts'
+import type { Webhook } from '../../../core/cluster/metadata/index.ts'
+import type { PartitionProduceResult } from '../../../core/data/contracts/index.ts'
 import type { WebhookMonitor, WebhookOutcome } from '../../../core/health/index.ts'
-import type { ProduceRequest } from '../../../core/produce/index.ts'
+import type { ProduceRequest } from '../../../core/data/produce/index.ts'
 import { AuthenticatedCaller } from '../../auth/index.ts'
 import {
   bodyResponse,

@@ -1,7 +1,7 @@
 // Enforces the `ratePerS` setting of inbound webhooks. As with the quota of an API key, each broker counts on its own.
 
 import type { Broker } from '../../../core/broker/index.ts'
-import type { Webhook, WebhookSettings } from '../../../core/cluster/index.ts'
+import type { Webhook, WebhookSettings } from '../../../core/cluster/metadata/index.ts'
 import { PrincipalQuota } from '../../auth/index.ts'
 import type { Problem } from '../../wire/index.ts'
 

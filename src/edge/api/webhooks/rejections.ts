@@ -2,9 +2,9 @@
 // rejection, so an entry contains no part of the body and only two short headers.
 
 import { z } from '@hono/zod-openapi'
-import { truncateText } from '../../../core/attempts/index.ts'
+import { truncateText } from '../../../core/services/attempts/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
-import type { Webhook } from '../../../core/cluster/index.ts'
+import type { Webhook } from '../../../core/cluster/metadata/index.ts'
 import {
   type ControlOperation,
   defineQueryParamHandler,

@@ -1,13 +1,13 @@
 // API schemas for inbound webhooks.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import {
   KEY_ROTATION_OVERLAP_MS_MAX,
   WEBHOOK_ORIGINS_MAX,
   WEBHOOK_SCHEMES,
   WEBHOOK_TEXT_CHARS_MAX,
-} from '../../../core/cluster/index.ts'
+} from '../../../core/cluster/metadata/index.ts'
 import { WEBHOOK_WARNING_CODES } from '../../../core/health/index.ts'
 
 const Scheme = z.enum(WEBHOOK_SCHEMES).describe('The signature scheme of the sender.')

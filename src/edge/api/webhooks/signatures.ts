@@ -8,7 +8,7 @@
 // Svix sends the Standard Webhooks headers with the prefix `svix-`.
 
 import { createHash, createHmac, timingSafeEqual } from 'node:crypto'
-import type { WebhookScheme } from '../../../core/cluster/index.ts'
+import type { WebhookScheme } from '../../../core/cluster/metadata/index.ts'
 import type { RequestHeaderMap } from '../../http/index.ts'
 import { Problem } from '../../wire/index.ts'
 

@@ -2,7 +2,7 @@
 // after the caller's own credential has expired or been revoked. Creating or changing a webhook therefore requires both
 // the `alter` and the `write` permission.
 
-import { isValidResourceName, limits } from '../../../core/base/index.ts'
+import { isValidResourceName, limits } from '../../../core/foundation/base/index.ts'
 import {
   findLevel7WebhookSetting,
   V0_3_FEATURE_LEVEL,
@@ -11,7 +11,7 @@ import {
   type WebhookRefusalReason,
   WEBHOOKS_FEATURE_LEVEL,
   type WebhookSettings,
-} from '../../../core/cluster/index.ts'
+} from '../../../core/cluster/metadata/index.ts'
 import {
   type ControlOperation,
   type ControlPathDeps,

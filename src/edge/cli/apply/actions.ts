@@ -1,7 +1,7 @@
 // Runs `naru apply`, `naru export` and `naru serve --apply`.
 
 import { isatty } from 'node:tty'
-import { escapeControlChars, escapeControlCharsPerLine } from '../../../core/base/index.ts'
+import { escapeControlChars, escapeControlCharsPerLine } from '../../../core/foundation/base/index.ts'
 import type { Config } from '../../config.ts'
 import type { StartupTask } from '../../node/index.ts'
 import { ApiClient, type ApiClientOptions } from '../api-client.ts'

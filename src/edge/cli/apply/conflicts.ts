@@ -1,6 +1,6 @@
 // Finds the declarations that contradict each other or the cluster, so that they are reported before the first change.
 
-import { isInternalName } from '../../../core/base/index.ts'
+import { isInternalName } from '../../../core/foundation/base/index.ts'
 import { groupOf, labelOf, type Resource, type Settings } from './resources.ts'
 
 /** Returns one message for each conflict. `existing` has the resources of the cluster by label. */

@@ -2,8 +2,8 @@
 
 import { readFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
-import { isInternalName } from '../../../core/base/index.ts'
-import { checkTopicConfig } from '../../../core/cluster/index.ts'
+import { isInternalName } from '../../../core/foundation/base/index.ts'
+import { checkTopicConfig } from '../../../core/cluster/metadata/index.ts'
 import { parsePushTarget, QueuePutRequestSchema } from '../../api/queues/index.ts'
 import { parseCronBody } from '../../api/schedules/index.ts'
 import { parseWebhookSettings, PutWebhookRequestSchema } from '../../api/webhooks/index.ts'

@@ -1,6 +1,6 @@
 // Compares the declared resources with those of a cluster, and describes each change and its risks.
 
-import { pushOrigin } from '../../../core/queues/index.ts'
+import { pushOrigin } from '../../../core/services/queues/index.ts'
 import { parseDurationMs } from '../../wire/index.ts'
 import { CommandError, EXIT_CODES } from '../output.ts'
 import { findConflicts } from './conflicts.ts'

@@ -1,7 +1,7 @@
 // The schema of a manifest, the file that `naru apply` reads. Its settings are the fields of the API's requests.
 
 import { z } from '@hono/zod-openapi'
-import { TOPIC_SETTINGS } from '../../../core/cluster/index.ts'
+import { TOPIC_SETTINGS } from '../../../core/cluster/metadata/index.ts'
 import { PushRequestSchema, QueuePutOpenApiSchema } from '../../api/queues/index.ts'
 import { CronPutOpenApiSchema } from '../../api/schedules/index.ts'
 import { PutWebhookRequestSchema } from '../../api/webhooks/index.ts'

@@ -9,7 +9,7 @@ import {
   openBackup,
   RestoreRun,
   verifyBackup,
-} from '../../../core/backup/index.ts'
+} from '../../../core/services/backup/index.ts'
 import { bunCodec, cryptoRandom, systemClock } from '../../host/index.ts'
 import type { ApiClientOptions } from '../api-client.ts'
 import {

@@ -7,8 +7,8 @@ import {
   type BackupReadResult,
   type ClusterBackupPoint,
   type RestoreAppendRequest,
-} from '../../../core/backup/index.ts'
-import { batchBytesOf, validateStoredBatch } from '../../../core/record/index.ts'
+} from '../../../core/services/backup/index.ts'
+import { batchBytesOf, validateStoredBatch } from '../../../core/storage/record/index.ts'
 import type { RestoreAppendResultView, RestoreStepResultView } from '../../api/backup/index.ts'
 import { bunCodec } from '../../host/index.ts'
 import { ApiClient, type ApiClientOptions, BrokerResponseError } from '../api-client.ts'

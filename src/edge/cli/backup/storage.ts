@@ -3,9 +3,9 @@
 
 import { resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { BACKUP_MANIFEST_FILE_NAME, type BackupFiles } from '../../../core/backup/index.ts'
-import { concatBytes } from '../../../core/base/index.ts'
-import { ArchiveError, type ArchiveStorage } from '../../../core/ports/index.ts'
+import { BACKUP_MANIFEST_FILE_NAME, type BackupFiles } from '../../../core/services/backup/index.ts'
+import { concatBytes } from '../../../core/foundation/base/index.ts'
+import { ArchiveError, type ArchiveStorage } from '../../../core/foundation/ports/index.ts'
 import { openArchive } from '../../host/index.ts'
 import { CommandError, EXIT_CODES, UsageError, warn } from '../output.ts'
 

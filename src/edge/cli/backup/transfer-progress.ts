@@ -1,6 +1,6 @@
 // The progress bar of the commands that copy a backup.
 
-import type { TransferObserver } from '../../../core/backup/index.ts'
+import type { TransferObserver } from '../../../core/services/backup/index.ts'
 import { formatBytes, formatTransferRate, ProgressDisplay } from '../output.ts'
 
 const BAR_CHARS = 24

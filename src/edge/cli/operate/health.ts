@@ -1,7 +1,7 @@
 // `naru cluster health`: prints the report of `GET /v1/health`, grouped by cause. Exits with code 3 if there are
 // findings, so that a script can continue only when the cluster is healthy.
 
-import { escapeControlChars, escapeControlCharsPerLine } from '../../../core/base/index.ts'
+import { escapeControlChars, escapeControlCharsPerLine } from '../../../core/foundation/base/index.ts'
 import type { HealthEntryView, HealthFindingView, HealthReportView } from '../../wire/index.ts'
 import { CommandError, EXIT_CODES, print, printJson, warn } from '../output.ts'
 import { ApiClient, type ApiClientOptions } from '../api-client.ts'

@@ -1,6 +1,6 @@
 // Fetches the data for `naru top` and renders it as text lines: all lists, one list, or the details of one row.
 
-import { escapeControlChars } from '../../../core/base/index.ts'
+import { escapeControlChars } from '../../../core/foundation/base/index.ts'
 import type { BrokerListView, HealthReportView, StatsView, TopicListView, TopicView } from '../../wire/index.ts'
 import type { BrokerView } from '../../api/replication/index.ts'
 import type { GroupListView, GroupDetailsView } from '../../api/groups/index.ts'

@@ -3,7 +3,7 @@
 // it prints one snapshot.
 
 import type { Command } from 'commander'
-import { escapeControlChars } from '../../../core/base/index.ts'
+import { escapeControlChars } from '../../../core/foundation/base/index.ts'
 import { CommandError, EXIT_CODES, isTerminal, print, printJson, tableWidthMax } from '../output.ts'
 import { BrokerResponseError, ApiClient, type ApiClientOptions } from '../api-client.ts'
 import { addConnectionOptions, CLUSTER_SERVER_OPTION_HELP } from '../remote-command.ts'

@@ -3,7 +3,7 @@
 
 import { type Command, Option } from 'commander'
 import type { Attempt, AttemptPage, Settled } from '../../../../openapi/client/types.gen.ts'
-import { escapeControlChars, escapeControlCharsPerLine } from '../../../core/base/index.ts'
+import { escapeControlChars, escapeControlCharsPerLine } from '../../../core/foundation/base/index.ts'
 import { ApiClient } from '../api-client.ts'
 import { parseDurationOption } from '../duration.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'

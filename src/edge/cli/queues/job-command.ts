@@ -3,7 +3,7 @@
 // of the job.
 
 import { type Job, NonRetryableError, PostponeError, RetryAfterError, StopWorkerError } from '../../../client/index.ts'
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import { inspectOutputPipe } from '../../host/index.ts'
 import { exitCodeForSignal } from '../output.ts'
 import { failureReasonOf } from './failure-reason.ts'

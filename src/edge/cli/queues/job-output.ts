@@ -1,7 +1,7 @@
 // Turns the standard output of a command of `naru work` into the result of its job.
 
 import { NonRetryableError } from '../../../client/index.ts'
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 import { tryPrintInBackground } from '../output.ts'
 

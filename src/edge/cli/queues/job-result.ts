@@ -2,7 +2,7 @@
 
 import type { Queue } from '../../../../openapi/client/types.gen.ts'
 import type { JobResult } from '../../../client/index.ts'
-import { escapeControlChars, isValidJobId, jobResultKey, limits } from '../../../core/base/index.ts'
+import { escapeControlChars, isValidJobId, jobResultKey, limits } from '../../../core/foundation/base/index.ts'
 import { ApiClient, type ApiClientOptions, BrokerResponseError } from '../api-client.ts'
 import { parseDurationOption } from '../duration.ts'
 import { parseJsonLossless } from '../exact-json.ts'

@@ -2,8 +2,8 @@
 
 import { Option } from 'commander'
 import type { DeadReasons, JobSearch } from '../../../../openapi/client/types.gen.ts'
-import { escapeControlChars, limits } from '../../../core/base/index.ts'
-import { JOB_STATES } from '../../../core/queues/index.ts'
+import { escapeControlChars, limits } from '../../../core/foundation/base/index.ts'
+import { JOB_STATES } from '../../../core/services/queues/index.ts'
 import { ApiClient } from '../api-client.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'

@@ -1,8 +1,8 @@
 // Derives the flags of a table of queue or push settings, and converts their values to the fields of a request.
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { QUEUE_CONTROLS_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
-import { gatedSettingsInUse, type QueueSetting, type SettingTable } from '../../../core/queues/index.ts'
+import { QUEUE_CONTROLS_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
+import { gatedSettingsInUse, type QueueSetting, type SettingTable } from '../../../core/services/queues/index.ts'
 import { settingFlagName } from '../../config.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 

@@ -7,7 +7,7 @@
 import { isatty } from 'node:tty'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { type Job, type QueueAddress, NonRetryableError, StopWorkerError, Worker } from '../../../client/index.ts'
-import { escapeControlChars, limits } from '../../../core/base/index.ts'
+import { escapeControlChars, limits } from '../../../core/foundation/base/index.ts'
 import { isSignalIgnored } from '../../host/index.ts'
 import { CommandError, exitCodeForSignal, warn } from '../output.ts'
 import { ApiClient, BrokerResponseError, type ApiClientOptions } from '../api-client.ts'

@@ -25,7 +25,7 @@ import {
   recordCountOf,
   RecordReader,
   validateStoredBatch,
-} from '../../../core/record/index.ts'
+} from '../../../core/storage/record/index.ts'
 import { bunCodec } from '../../host/index.ts'
 import { formatBytes, CommandError, print, printJson, ProgressDisplay, QUIET_OPTION, isTerminal } from '../output.ts'
 

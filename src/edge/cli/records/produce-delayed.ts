@@ -2,7 +2,7 @@
 // atomically. A request with an unknown outcome ends the command, because a retry could schedule duplicates.
 
 import type { Produced } from '../../../../openapi/client/types.gen.ts'
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import { Utf8Transcoder } from '../../wire/index.ts'
 import { CommandError, appendOutcomeToError, printJson, printSummary, formatRecordCount } from '../output.ts'
 import { ApiClient } from '../api-client.ts'

@@ -2,7 +2,7 @@
 // converted to NDJSON, so the code that sends records handles only lines.
 
 import { accessSync, constants, fstatSync, statSync } from 'node:fs'
-import type { RecordFieldSpans } from '../../../core/record/index.ts'
+import type { RecordFieldSpans } from '../../../core/storage/record/index.ts'
 import { bunCodec } from '../../host/index.ts'
 import {
   bodyErrorToProblem,

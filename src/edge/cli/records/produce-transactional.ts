@@ -2,7 +2,7 @@
 // transaction, which is committed when the last input ends. An earlier failure or signal aborts the transaction.
 
 import type { Produced, TransactionBegun } from '../../../../openapi/client/types.gen.ts'
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import {
   CommandError,
   appendOutcomeToError,

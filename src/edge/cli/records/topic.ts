@@ -2,7 +2,7 @@
 // settings is left to the broker, so that the CLI and the API report the same errors.
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { TOPIC_CONFIG_KEYS } from '../../../core/cluster/index.ts'
+import { TOPIC_CONFIG_KEYS } from '../../../core/cluster/metadata/index.ts'
 import {
   TOPIC_LIST_SORT_KEYS,
   type TopicListView,

@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander'
 import type { ScheduledAllCancelled, ScheduleList } from '../../../../openapi/client/types.gen.ts'
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import type { CronScheduleResponse, ScheduledRecordListView } from '../../api/schedules/index.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'

@@ -1,7 +1,7 @@
 // Selects the `ArchiveStorage` implementation for the configured archive URL.
 
 import { fileURLToPath } from 'node:url'
-import type { ArchiveStorage } from '../../../core/ports/index.ts'
+import type { ArchiveStorage } from '../../../core/foundation/ports/index.ts'
 import { FolderArchive } from './folder-archive.ts'
 import { S3Archive, type S3Settings } from './s3-archive.ts'
 

@@ -4,7 +4,7 @@
 
 import { readFileSync } from 'node:fs'
 import { z } from 'zod'
-import { ArchiveError } from '../../../core/ports/index.ts'
+import { ArchiveError } from '../../../core/foundation/ports/index.ts'
 import { readSecretFile } from '../secret-file.ts'
 import { type AwsEnvironment, awsDomainOf, parseXml, readAwsError } from './aws-http.ts'
 

@@ -5,8 +5,8 @@
 import * as fs from 'node:fs/promises'
 import { dirname, join, relative, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { WeightedSemaphore } from '../../../core/base/index.ts'
-import { type ArchiveStorage, ArchiveError, type ListedObject } from '../../../core/ports/index.ts'
+import { WeightedSemaphore } from '../../../core/foundation/base/index.ts'
+import { type ArchiveStorage, ArchiveError, type ListedObject } from '../../../core/foundation/ports/index.ts'
 
 /** Only the broker's user may read archived records. */
 const FILE_MODE = 0o600

@@ -6,7 +6,7 @@
 import { createHash } from 'node:crypto'
 import { setImmediate } from 'node:timers/promises'
 import { z } from 'zod'
-import { type ArchiveStorage, ArchiveError, type ListedObject } from '../../../core/ports/index.ts'
+import { type ArchiveStorage, ArchiveError, type ListedObject } from '../../../core/foundation/ports/index.ts'
 import { classifyTlsError } from '../tls-errors.ts'
 import { AwsCredentialProvider } from './aws-credentials.ts'
 import { type AwsEnvironment, awsDomainOf, createAwsSession, parseXml, readAwsError } from './aws-http.ts'

@@ -3,7 +3,7 @@
 // follow elapsed time.
 
 import { Cron } from 'croner'
-import type { CronEvaluator } from '../../../core/ports/index.ts'
+import type { CronEvaluator } from '../../../core/foundation/ports/index.ts'
 
 /** Maximum number of cached parsed expressions. Schedules evaluate the same expression repeatedly. */
 const CACHE_ENTRIES_MAX = 1_000

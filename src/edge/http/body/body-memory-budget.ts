@@ -5,7 +5,7 @@
 // Part of the budget is reserved for small bodies. Otherwise a few stalled large bodies could occupy all of it until
 // their deadlines, and many quick small requests would be rejected.
 
-import { WeightedSemaphore, limits } from '../../../core/base/index.ts'
+import { WeightedSemaphore, limits } from '../../../core/foundation/base/index.ts'
 import { type DecoderMemory, DecodingError, Problem } from '../../wire/index.ts'
 import { Deadline, type DeadlineList } from './deadlines.ts'
 

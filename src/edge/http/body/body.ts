@@ -4,7 +4,7 @@
 // The remainder of a rejected body is briefly drained, because an HTTP/2 client that is still sending would otherwise
 // see a reset instead of the response. If draining takes too long, the response has `Connection: close`.
 
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import { type ChunkDecoder, type DecoderMemory, Problem } from '../../wire/index.ts'
 import { problemResponse } from '../responses.ts'
 import type { BodyMemoryReservation } from './body-memory-budget.ts'

@@ -2,7 +2,7 @@
 // parameter, so the document and the broker use the same bounds and defaults.
 
 import { z } from '@hono/zod-openapi'
-import { assert } from '../../../core/base/index.ts'
+import { assert } from '../../../core/foundation/base/index.ts'
 import {
   durationTextSchema,
   parseDurationMs,

@@ -1,7 +1,7 @@
 // Submits a topic command to the controller and converts the reply to a topic description or a problem.
 
 import type { Broker } from '../../../core/broker/index.ts'
-import { type TopicCommand, type TopicImage, findPartition } from '../../../core/cluster/index.ts'
+import { type TopicCommand, type TopicImage, findPartition } from '../../../core/cluster/metadata/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { type Problem, refusalToProblem, topicView, partitionChangeWarning } from '../../wire/index.ts'
 import { jsonResponse, problemResponse } from '../responses.ts'

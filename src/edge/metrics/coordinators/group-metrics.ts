@@ -2,7 +2,7 @@
 // their own series. See the README of core/broker/groups.
 
 import type { Broker } from '../../../core/broker/index.ts'
-import type { MetricLabels } from '../../../core/ports/index.ts'
+import type { MetricLabels } from '../../../core/foundation/ports/index.ts'
 import type { MetricsRegistry } from '../registry.ts'
 
 type Sample = readonly [MetricLabels, number]

@@ -2,7 +2,7 @@
 // with their own series is limited.
 
 import type { Broker } from '../../../core/broker/index.ts'
-import type { MetricLabels } from '../../../core/ports/index.ts'
+import type { MetricLabels } from '../../../core/foundation/ports/index.ts'
 import type { MetricsRegistry } from '../registry.ts'
 
 /** Maximum number of partitions to measure per scrape. Each needs an end offset from its leader. */

@@ -1,7 +1,7 @@
 // Forwards client requests between brokers over the peer link. `fetch` is unsuitable, because Bun runs at most 256
 // requests at a time in a process, and long polls would use them all.
 
-import type { Peer, PeerListener } from '../../../core/ports/index.ts'
+import type { Peer, PeerListener } from '../../../core/foundation/ports/index.ts'
 import type { PeerTransport } from '../peer-transport.ts'
 import { isTlsOrLoopback } from '../trust/hello.ts'
 import { PeerHttpClient } from './http-client.ts'

@@ -1,7 +1,7 @@
 // Forwards client requests to another broker over the peer link and receives the responses.
 
-import { PendingRequests } from '../../../core/base/index.ts'
-import type { Peer } from '../../../core/ports/index.ts'
+import { PendingRequests } from '../../../core/foundation/base/index.ts'
+import type { Peer } from '../../../core/foundation/ports/index.ts'
 import { type ForwardedBody, BODY_CHUNK_BYTES_MAX, IncomingBodyChunks, OutgoingBodyChunks } from './body-chunks.ts'
 import {
   FORWARDED_HEADERS_MAX,

@@ -2,7 +2,7 @@
 // bytes.
 
 import { z } from 'zod'
-import { InvalidPeerMessageError } from '../../../core/ports/index.ts'
+import { InvalidPeerMessageError } from '../../../core/foundation/ports/index.ts'
 
 export const FORWARDED_HEADERS_MAX = 256
 

@@ -1,7 +1,7 @@
 // Serves client requests that other brokers forward over the peer link, by passing them to the local HTTP handler.
 
-import { limits } from '../../../core/base/index.ts'
-import type { Peer } from '../../../core/ports/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
+import type { Peer } from '../../../core/foundation/ports/index.ts'
 import { IncomingBodyChunks, OutgoingBodyChunks } from './body-chunks.ts'
 import type { ForwardingHeader, ForwardingHeaderOfKind, ForwardingMessageSender } from './request-message.ts'
 

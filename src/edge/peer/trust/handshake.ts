@@ -19,7 +19,7 @@
 // is encrypted (see `FrameCipher`). Removing the keys invalidates the proofs.
 
 import { createHmac, timingSafeEqual } from 'node:crypto'
-import { isClusterIdRecoveredFrom } from '../../../core/base/index.ts'
+import { isClusterIdRecoveredFrom } from '../../../core/foundation/base/index.ts'
 import {
   PeerChallengeSchema,
   type PeerHello,

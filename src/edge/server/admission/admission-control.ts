@@ -2,7 +2,7 @@
 // auditing. A request that cannot be admitted synchronously, for example because its credential is new to this broker,
 // is checked again asynchronously.
 
-import { ADMIN_PRINCIPAL } from '../../../core/cluster/index.ts'
+import { ADMIN_PRINCIPAL } from '../../../core/cluster/metadata/index.ts'
 import type {
   AuditLog,
   RequestAuthenticator,

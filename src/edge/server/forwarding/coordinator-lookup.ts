@@ -2,7 +2,7 @@
 // recurring schedule.
 
 import type { Broker } from '../../../core/broker/index.ts'
-import { GROUPS_TOPIC, QUEUES_TOPIC, SCHEDULES_TOPIC } from '../../../core/cluster/index.ts'
+import { GROUPS_TOPIC, QUEUES_TOPIC, SCHEDULES_TOPIC } from '../../../core/cluster/metadata/index.ts'
 import { groupRefusalToProblem } from '../../api/groups/index.ts'
 import { queueRefusalToProblem } from '../../api/queues/index.ts'
 import { scheduleRefusalToProblem } from '../../api/schedules/index.ts'

@@ -5,7 +5,7 @@
 // A request is never sent twice. If it fails before it is sent, it had no effect. If it fails later, its outcome is
 // unknown.
 
-import { assert } from '../../../core/base/index.ts'
+import { assert } from '../../../core/foundation/base/index.ts'
 import type { RequestAuthenticator } from '../../auth/index.ts'
 import { parseDurationMs, Problem } from '../../wire/index.ts'
 import {

@@ -1,7 +1,7 @@
 // Rewrites a request that is about to be forwarded to a broker that may run an earlier version. Such a broker rejects
 // unknown fields, so the optional fields that it does not know are removed from the body.
 
-import { limits, schema } from '../../../core/base/index.ts'
+import { limits, schema } from '../../../core/foundation/base/index.ts'
 import { type HttpRequestContext, parseContentLength } from '../../http/index.ts'
 import { Problem, transcodeToUtf8ByBom } from '../../wire/index.ts'
 import type { ForwardedRequestDeps } from './forwarded-request.ts'

@@ -5,7 +5,7 @@
 // is forwarded at most once: a broker that receives a forwarded request and is not the leader returns an error.
 
 import type { Broker } from '../../../core/broker/index.ts'
-import { type ClusterImage, V0_3_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
+import { type ClusterImage, V0_3_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { refusalToProblem } from '../../wire/index.ts'
 import {

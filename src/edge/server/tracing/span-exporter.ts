@@ -2,7 +2,7 @@
 // up to a limit and sent in batches. Spans that exceed the buffer or that the collector does not accept in time are
 // dropped and counted. Retries and partial successes follow the OTLP specification.
 
-import type { Counter, EventLogger, Meter } from '../../../core/ports/index.ts'
+import type { Counter, EventLogger, Meter } from '../../../core/foundation/ports/index.ts'
 import type { OtlpSettings } from './otlp-settings.ts'
 
 const BUFFERED_SPANS_MAX = 2_048

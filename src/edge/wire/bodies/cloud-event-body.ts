@@ -1,8 +1,8 @@
 // Parses CloudEvents in the JSON event format, as one event or as a batch. Each event becomes one record. The event's
 // data is the value, its attributes are headers, and its `partitionkey` attribute is the default key.
 
-import { limits } from '../../../core/base/index.ts'
-import type { Codec } from '../../../core/ports/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
+import type { Codec } from '../../../core/foundation/ports/index.ts'
 import {
   type HeaderNameValuePair,
   RecordAttribute,
@@ -12,7 +12,7 @@ import {
   skipJsonString,
   skipJsonValue,
   validateSurrogatePairs,
-} from '../../../core/record/index.ts'
+} from '../../../core/storage/record/index.ts'
 import {
   cloudEventAttributesToHeaders,
   type CloudEventAttributes,

@@ -2,8 +2,8 @@
 // to the sink as soon as it is parsed, so the sink may have received records before an error. A caller that needs
 // atomicity must discard them.
 
-import type { Codec } from '../../../core/ports/index.ts'
-import { createInt32ViewForJsonScan, skipJsonSpace, skipJsonString, skipJsonValue } from '../../../core/record/index.ts'
+import type { Codec } from '../../../core/foundation/ports/index.ts'
+import { createInt32ViewForJsonScan, skipJsonSpace, skipJsonString, skipJsonValue } from '../../../core/storage/record/index.ts'
 import { jsonStringEquals, parseJsonStringSpan } from '../json/json-text.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-error.ts'

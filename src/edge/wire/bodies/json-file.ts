@@ -1,7 +1,7 @@
 // Parses a JSON file that a person edits, such as the config file. Errors give the line and the column.
 
 import { isUtf8 } from 'node:buffer'
-import { skipJsonSpace, skipJsonValue } from '../../../core/record/index.ts'
+import { skipJsonSpace, skipJsonValue } from '../../../core/storage/record/index.ts'
 import { decodeUtf8Span } from '../json/json-text.ts'
 import { transcodeToUtf8ByBom } from './utf8-transcoder.ts'
 

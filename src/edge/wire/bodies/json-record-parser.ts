@@ -7,7 +7,7 @@
 //
 // `read` fills `record`. Its spans point into the input or a scratch buffer, and are valid until the next `read`.
 
-import { isValidResourceName, limits } from '../../../core/base/index.ts'
+import { isValidResourceName, limits } from '../../../core/foundation/base/index.ts'
 import {
   RecordAttribute,
   RecordFieldSpans,
@@ -15,7 +15,7 @@ import {
   validateRecordTimestamp,
   validateRecordTtl,
   validateRecordIdempotencyKey,
-} from '../../../core/record/index.ts'
+} from '../../../core/storage/record/index.ts'
 import { ByteWriter } from '../json/byte-writer.ts'
 import { parseJsonSpan, parseJsonStringSpan, decodeUtf8Span } from '../json/json-text.ts'
 import { removeJsonLineBreaks } from '../json/line-breaks.ts'

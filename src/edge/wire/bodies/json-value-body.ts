@@ -1,8 +1,8 @@
 // Parses a JSON body that contains application data without a record envelope (`format=value`). Either the entire body
 // becomes one record value, or one array in the body is split into a record per element.
 
-import type { Codec } from '../../../core/ports/index.ts'
-import { createInt32ViewForJsonScan, skipJsonSpace, skipJsonValue } from '../../../core/record/index.ts'
+import type { Codec } from '../../../core/foundation/ports/index.ts'
+import { createInt32ViewForJsonScan, skipJsonSpace, skipJsonValue } from '../../../core/storage/record/index.ts'
 import { JsonPointerResolver } from '../json/json-pointer.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { type BodyValidationError, createBodyError, jsonSyntaxError } from '../problems/body-error.ts'

@@ -1,7 +1,7 @@
 // Converts JSON values into records. JSON Pointers can select a key and a tag from each value. A string is used as is,
 // and a number is used as its source text. If the field is missing or null, the record gets no key or tag from it.
 
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import {
   createInt32ViewForJsonScan,
   RecordAttribute,
@@ -9,7 +9,7 @@ import {
   skipJsonValue,
   skipUnescapedJsonText,
   validateSurrogatePairs,
-} from '../../../core/record/index.ts'
+} from '../../../core/storage/record/index.ts'
 import { ByteWriter } from '../json/byte-writer.ts'
 import { JsonPointerResolver } from '../json/json-pointer.ts'
 import { parseJsonStringSpan, decodeUtf8Span } from '../json/json-text.ts'

@@ -6,8 +6,8 @@
 //
 // Lines are parsed in place, and only a line that spans chunks is copied. Subclasses interpret each line.
 
-import { limits } from '../../../core/base/index.ts'
-import { createInt32ViewForJsonScan } from '../../../core/record/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
+import { createInt32ViewForJsonScan } from '../../../core/storage/record/index.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
 import { mayStartByteOrderMark, Utf8Transcoder } from './utf8-transcoder.ts'

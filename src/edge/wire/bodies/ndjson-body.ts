@@ -1,8 +1,8 @@
 // Parses an `application/x-ndjson` body as it arrives. Each line is one JSON value, or one record with `format=record`.
 // Blank lines are skipped.
 
-import type { Codec } from '../../../core/ports/index.ts'
-import { isJson, skipJsonSpace } from '../../../core/record/index.ts'
+import type { Codec } from '../../../core/foundation/ports/index.ts'
+import { isJson, skipJsonSpace } from '../../../core/storage/record/index.ts'
 import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-error.ts'
 import { LineBodyParser } from './line-body-parser.ts'
 import { JsonRecordParser } from './json-record-parser.ts'

@@ -1,13 +1,13 @@
 // Record fields for a request body that contains only values. The query and the request headers supply the key, tags,
 // timestamp and record headers. These fields are validated once and then copied into each record.
 
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import {
   RecordAttribute,
   RecordFieldSpans,
   validateRecordTag,
   validateRecordTimestamp,
-} from '../../../core/record/index.ts'
+} from '../../../core/storage/record/index.ts'
 import { ByteWriter } from '../json/byte-writer.ts'
 import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
 import { encodeHeader, encodeHeaders } from './record-headers.ts'

@@ -1,14 +1,14 @@
 // Parses produce bodies with a non-JSON content type, as one value or as one value per line (`split=lines`). `curl -d`
 // labels every body as a form, so a form body that is a JSON object or array is treated as JSON.
 
-import type { Codec } from '../../../core/ports/index.ts'
+import type { Codec } from '../../../core/foundation/ports/index.ts'
 import {
   isJson,
   createInt32ViewForJsonScan,
   RecordAttribute,
   RecordFieldSpans,
   skipJsonSpace,
-} from '../../../core/record/index.ts'
+} from '../../../core/storage/record/index.ts'
 import { ByteWriter } from '../json/byte-writer.ts'
 import { JsonPointerResolver } from '../json/json-pointer.ts'
 import { removeJsonLineBreaks } from '../json/line-breaks.ts'

@@ -7,7 +7,7 @@ import {
   skipJsonString,
   skipJsonValue,
   skipUnescapedJsonText,
-} from '../../../core/record/index.ts'
+} from '../../../core/storage/record/index.ts'
 import { JsonPointerResolver } from '../json/json-pointer.ts'
 import { parseJsonStringSpan } from '../json/json-text.ts'
 import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-error.ts'

@@ -1,7 +1,7 @@
 // Encodes the string headers of a produced record into the caller's buffer. The storage format is `varint length · name
 // · varint length · value` for each header, in the given order.
 
-import { limits, writeVarint } from '../../../core/base/index.ts'
+import { limits, writeVarint } from '../../../core/foundation/base/index.ts'
 import {
   type RecordFieldSpans,
   skipJsonName,
@@ -10,7 +10,7 @@ import {
   skipJsonValue,
   skipUnescapedJsonText,
   validateSurrogatePairs,
-} from '../../../core/record/index.ts'
+} from '../../../core/storage/record/index.ts'
 import type { ByteWriter } from '../json/byte-writer.ts'
 import { parseJsonSpan } from '../json/json-text.ts'
 import { createBodyError, type BodyValidationError, jsonPointerSegment } from '../problems/body-error.ts'

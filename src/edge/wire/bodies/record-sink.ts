@@ -1,4 +1,4 @@
-import type { RecordFieldSpans } from '../../../core/record/index.ts'
+import type { RecordFieldSpans } from '../../../core/storage/record/index.ts'
 
 /** Receives the records that a body parser produces. Implemented by produce sessions and by validation-only passes. */
 export interface RecordSink {

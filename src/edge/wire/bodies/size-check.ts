@@ -2,8 +2,8 @@
 // exist, the body is first parsed into this sink to find syntax errors and records too large for any topic. Limits that
 // depend on topic settings are checked after creation.
 
-import { limits } from '../../../core/base/index.ts'
-import { estimateEncodedRecordBytes, exceedsRecordSize, type RecordFieldSpans } from '../../../core/record/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
+import { estimateEncodedRecordBytes, exceedsRecordSize, type RecordFieldSpans } from '../../../core/storage/record/index.ts'
 import type { Problem } from '../problems/problem.ts'
 import { refusalToProblem } from '../refusal.ts'
 import type { RecordSink } from './record-sink.ts'

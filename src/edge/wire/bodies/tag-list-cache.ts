@@ -2,8 +2,8 @@
 // are therefore compared with the most recent lists first, and then looked up as text in the cache. They are parsed
 // only if neither step finds a match.
 
-import { limits } from '../../../core/base/index.ts'
-import { validateRecordTag } from '../../../core/record/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
+import { validateRecordTag } from '../../../core/storage/record/index.ts'
 import { decodeUtf8Span } from '../json/json-text.ts'
 import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
 

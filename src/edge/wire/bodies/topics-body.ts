@@ -1,14 +1,14 @@
 // Parses the body of a single-request transaction: `{"records": [{"topic": …, "value": …}, …], "offsets": {…}}`.
 // Records have the usual fields, plus a topic and an optional partition.
 
-import type { Codec } from '../../../core/ports/index.ts'
+import type { Codec } from '../../../core/foundation/ports/index.ts'
 import {
   createInt32ViewForJsonScan,
   type RecordFieldSpans,
   skipJsonSpace,
   skipJsonString,
   skipJsonValue,
-} from '../../../core/record/index.ts'
+} from '../../../core/storage/record/index.ts'
 import { parseJsonStringSpan } from '../json/json-text.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-error.ts'

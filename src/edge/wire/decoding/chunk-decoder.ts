@@ -1,7 +1,7 @@
 // A chunk decoder converts a byte stream, such as gzip or CSV, before records are parsed from it. It works in steps of
 // bounded size and reads more input only when its output has been consumed.
 
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import { Problem } from '../problems/problem.ts'
 
 export type ChunkDecoder = (chunks: AsyncIterable<Uint8Array>, reserve?: DecoderMemory) => AsyncIterable<Uint8Array>

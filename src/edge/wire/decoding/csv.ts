@@ -2,7 +2,7 @@
 // Each object is written on the line on which its row starts, so later errors report line numbers of the CSV file.
 
 import type Papa from 'papaparse'
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import type { BodyReport } from '../body-report.ts'
 import { Utf8Transcoder } from '../bodies/utf8-transcoder.ts'
 import type { ChunkDecoder, DecodingError } from './chunk-decoder.ts'

@@ -1,7 +1,7 @@
 // Maps CloudEvents attributes to record headers, as the Kafka protocol binding does in its binary content mode. The
 // attribute `datacontenttype` is the header `content-type`, and every other attribute is a header with the prefix `ce_`.
 
-import type { HeaderNameValuePair } from '../../../core/record/index.ts'
+import type { HeaderNameValuePair } from '../../../core/storage/record/index.ts'
 import { type BodyValidationError, createBodyError, jsonPointerSegment } from '../problems/body-error.ts'
 
 export const CLOUD_EVENT_MEDIA_TYPE = 'application/cloudevents+json'

@@ -2,7 +2,7 @@
 // attributes. For any other record, the required attributes are derived from the record's position.
 
 import { isUtf8 } from 'node:buffer'
-import { RecordAttribute, type RecordFieldSpans } from '../../../core/record/index.ts'
+import { RecordAttribute, type RecordFieldSpans } from '../../../core/storage/record/index.ts'
 import { decodeRecordHeaders } from './stored-headers.ts'
 import type { ByteWriter } from './byte-writer.ts'
 import { decodeUtf8Span } from './json-text.ts'

@@ -1,15 +1,15 @@
 // Evaluates JSON Pointers (RFC 6901) on raw bytes, in the same pass that checks the JSON syntax. If a field occurs more
-// than once, the last occurrence is used, as in `JSON.parse`. As in core/record/json.ts, a negative result encodes the
+// than once, the last occurrence is used, as in `JSON.parse`. As in core/storage/record/json.ts, a negative result encodes the
 // position of a syntax error.
 
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import {
   isUnescapedJsonByte,
   skipJsonName,
   skipJsonSpace,
   skipJsonString,
   skipJsonValue,
-} from '../../../core/record/index.ts'
+} from '../../../core/storage/record/index.ts'
 import { parseJsonStringSpan } from './json-text.ts'
 
 const COMMA = 0x2c

@@ -1,8 +1,8 @@
 // Writes stored UTF-8 bytes as JSON strings, escaping only where JSON requires it. The caller must encode other bytes
 // as base64.
 
-import type { Codec } from '../../../core/ports/index.ts'
-import { skipUnescapedJsonText } from '../../../core/record/index.ts'
+import type { Codec } from '../../../core/foundation/ports/index.ts'
+import { skipUnescapedJsonText } from '../../../core/storage/record/index.ts'
 import type { ByteWriter } from './byte-writer.ts'
 
 const QUOTE = 0x22
@@ -92,7 +92,7 @@ export function skipPlainAscii(bytes: Uint8Array, at: number, end: number, words
 
 /**
  * Finds the first byte in `word` that needs an escape or is not ASCII, and sets its high bit in the result. It uses the
- * same technique as core/record/json.ts, but also detects bytes of 0x80 and above.
+ * same technique as core/storage/record/json.ts, but also detects bytes of 0x80 and above.
  */
 function stopBits(word: number): number {
   return (((word ^ 0x02020202) - 0x21212121) | ((word ^ 0x5c5c5c5c) - 0x01010101) | word) & HIGH_BITS

@@ -1,7 +1,7 @@
 // Decodes strings and other values from syntax-checked JSON. Used only by the few callers that need a value instead of
 // its bytes.
 
-import { createInt32ViewForJsonScan, skipJsonSpace, skipJsonValue } from '../../../core/record/index.ts'
+import { createInt32ViewForJsonScan, skipJsonSpace, skipJsonValue } from '../../../core/storage/record/index.ts'
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 const ZERO = 0x30

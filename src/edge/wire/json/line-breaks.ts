@@ -1,7 +1,7 @@
 // Removes line breaks from produced JSON values, because NDJSON and event streams send each value on one line. This is
 // the only change made to a value.
 
-import type { RecordFieldSpans } from '../../../core/record/index.ts'
+import type { RecordFieldSpans } from '../../../core/storage/record/index.ts'
 import type { ByteWriter } from './byte-writer.ts'
 
 const LINE_FEED = 0x0a

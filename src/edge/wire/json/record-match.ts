@@ -4,7 +4,7 @@
 import { parseJsonPointer, JsonPointerResolver } from './json-pointer.ts'
 import { parseJsonSpan } from './json-text.ts'
 import { Problem } from '../problems/problem.ts'
-import { RecordAttribute, type RecordFieldSpans, RecordKeySet } from '../../../core/record/index.ts'
+import { RecordAttribute, type RecordFieldSpans, RecordKeySet } from '../../../core/storage/record/index.ts'
 
 /** The conditions of a record search. Undefined conditions are ignored. */
 export interface RecordSearchCriteria {

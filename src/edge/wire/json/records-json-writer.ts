@@ -10,8 +10,8 @@
 // and otherwise base64 (`valueBase64`, `keyBase64`, or the line `{"valueBase64":"…"}`). Control batches, and batches
 // without a requested tag, are skipped without decompression. Batch checksums must already be verified.
 
-import { readVarint, varintEnd } from '../../../core/base/index.ts'
-import type { Codec } from '../../../core/ports/index.ts'
+import { readVarint, varintEnd } from '../../../core/foundation/base/index.ts'
+import type { Codec } from '../../../core/foundation/ports/index.ts'
 import {
   appendedAtOf,
   baseOffsetOf,
@@ -34,7 +34,7 @@ import {
   type TagBitmask,
   TagReader,
   ttlMsOf,
-} from '../../../core/record/index.ts'
+} from '../../../core/storage/record/index.ts'
 import { writeCloudEvent } from './cloud-event-writer.ts'
 import { type ByteWriter, copyBytes } from './byte-writer.ts'
 import { skipPlainAscii, writeJsonStringContent } from './json-string.ts'

@@ -1,5 +1,5 @@
-import { readVarint, varintEnd } from '../../../core/base/index.ts'
-import type { HeaderNameValuePair, RecordFieldSpans } from '../../../core/record/index.ts'
+import { readVarint, varintEnd } from '../../../core/foundation/base/index.ts'
+import type { HeaderNameValuePair, RecordFieldSpans } from '../../../core/storage/record/index.ts'
 import { decodeUtf8Span } from './json-text.ts'
 
 /** Decodes the headers of a record, which are stored as alternating names and values, each after its varint length. */

@@ -1,7 +1,7 @@
 // Encodes the `,"tags":[…]` field of records, and caches it for each distinct tag set in a batch. A record's tags are a
 // bit mask over the batch's dictionary, so equal masks produce equal text.
 
-import type { TagReader } from '../../../core/record/index.ts'
+import type { TagReader } from '../../../core/storage/record/index.ts'
 
 const encoder = new TextEncoder()
 const CACHE_ENTRIES_MAX = 1024

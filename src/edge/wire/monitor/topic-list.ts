@@ -1,8 +1,8 @@
 // The schema and views of the topic list, with optional statistics.
 
 import { z } from '@hono/zod-openapi'
-import type { TopicStats } from '../../../core/replicas/index.ts'
-import { partitionHealth, type TopicImage } from '../../../core/cluster/index.ts'
+import type { TopicStats } from '../../../core/data/replicas/index.ts'
+import { partitionHealth, type TopicImage } from '../../../core/cluster/metadata/index.ts'
 import { TopicNameSchema } from '../schemas/topics.ts'
 
 /** Topic health values, ordered from worst to best. */

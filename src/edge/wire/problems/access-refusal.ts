@@ -1,6 +1,6 @@
 // Converts rejected changes to API keys or the access mode into problems for the client.
 
-import type { AccessReply, AccessRefusalReason } from '../../../core/cluster/index.ts'
+import type { AccessReply, AccessRefusalReason } from '../../../core/cluster/metadata/index.ts'
 import type { ProblemCode } from './problem-code.ts'
 import { Problem } from './problem.ts'
 

@@ -1,8 +1,8 @@
 // A validation error in a request body. Parsers stop at the first error. The caller decides whether to keep the records
 // parsed before it (streamed bodies) or discard them (buffered bodies).
 
-import { limits } from '../../../core/base/index.ts'
-import { skipJsonString } from '../../../core/record/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
+import { skipJsonString } from '../../../core/storage/record/index.ts'
 
 export interface BodyValidationError {
   /**

@@ -1,9 +1,9 @@
-// API schemas for keys, grants, access checks and tickets. `core/access` validates the meaning of grants and reports
+// API schemas for keys, grants, access checks and tickets. `core/foundation/access` validates the meaning of grants and reports
 // their errors.
 
 import { z } from '@hono/zod-openapi'
-import { ACTIONS, GRANTS_MAX, GRANT_PATTERNS_MAX, QUOTA_MAX } from '../../../core/access/index.ts'
-import { limits } from '../../../core/base/index.ts'
+import { ACTIONS, GRANTS_MAX, GRANT_PATTERNS_MAX, QUOTA_MAX } from '../../../core/foundation/access/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import { TopicNameSchema } from './topics.ts'
 
 const Patterns = z

@@ -2,7 +2,7 @@
 // texts become the API documentation.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 
 export const LivenessResponseSchema = z.object({ status: z.literal('ok').describe('Always `ok`.') }).openapi('Health')
 export const ReadinessResponseSchema = z

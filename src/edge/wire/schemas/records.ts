@@ -2,9 +2,9 @@
 // because record bodies have dedicated byte-level parsers and writers (see bodies/).
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import { DEBOUNCE_ID_PATTERN } from '../bodies/debounce-id.ts'
-import { TIMESTAMP_IN_SECONDS_MAX, TIMESTAMP_IN_SECONDS_MIN } from '../../../core/record/index.ts'
+import { TIMESTAMP_IN_SECONDS_MAX, TIMESTAMP_IN_SECONDS_MIN } from '../../../core/storage/record/index.ts'
 import { BODY_WARNING_CODES } from '../body-report.ts'
 import { CSV_DELIMITER_NAMES } from '../decoding/csv-layout.ts'
 import { ProblemSchema } from './problem-schema.ts'

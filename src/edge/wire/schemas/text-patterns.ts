@@ -3,7 +3,7 @@
 // that a pattern cannot express, such as duplicates in a list or leap years.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 
 /** Matches an integer of up to fifteen digits. A JavaScript number represents all such integers exactly. */
 const SAFE = '(0|[1-9][0-9]{0,14})'

@@ -1,10 +1,10 @@
 // API schemas and views for topics. The names, bounds and descriptions of settings come from the table in
-// `core/cluster`.
+// `core/cluster/metadata`.
 
 import { z } from '@hono/zod-openapi'
-import { limits, finalOffsetOf, partitionSetOf } from '../../../core/base/index.ts'
-import type { PartitionStatus } from '../../../core/partition/index.ts'
-import type { TopicRoutingTable } from '../../../core/replicas/index.ts'
+import { limits, finalOffsetOf, partitionSetOf } from '../../../core/foundation/base/index.ts'
+import type { PartitionStatus } from '../../../core/storage/partition/index.ts'
+import type { TopicRoutingTable } from '../../../core/data/replicas/index.ts'
 import {
   type ClusterImage,
   partitionHealth,
@@ -13,7 +13,7 @@ import {
   TOPIC_SETTINGS,
   type TopicConfigKey,
   type TopicImage,
-} from '../../../core/cluster/index.ts'
+} from '../../../core/cluster/metadata/index.ts'
 import { ResourceNameSchema } from './text-patterns.ts'
 
 export const TopicNameSchema = ResourceNameSchema.openapi({ example: 'orders' }).describe('Name of the topic.')

@@ -5,10 +5,10 @@ import {
   BackupRun,
   type BackupSummary,
   type ClusterBackupPoint,
-} from '../../../../src/core/backup/index.ts'
-import { isInternalName } from '../../../../src/core/base/index.ts'
-import type { TopicPartitionId } from '../../../../src/core/cluster/index.ts'
-import { FetchSession } from '../../../../src/core/fetch/index.ts'
+} from '../../../../src/core/services/backup/index.ts'
+import { isInternalName } from '../../../../src/core/foundation/base/index.ts'
+import type { TopicPartitionId } from '../../../../src/core/cluster/metadata/index.ts'
+import { FetchSession } from '../../../../src/core/data/fetch/index.ts'
 import { buildFetchRequest, type DecodedTestRecord, drainFetchSession } from '../../../support/broker-rig.ts'
 import { assertGuarantee } from '../../broker/ledger.ts'
 import { SimClock } from '../../clock.ts'

@@ -1,9 +1,9 @@
 // Restores a backup into a new simulated cluster, and compares that cluster with what the source served at the cut.
 
-import { BackupError, openBackup, RestoreRun, verifyBackup } from '../../../../src/core/backup/index.ts'
-import { isInternalName } from '../../../../src/core/base/index.ts'
+import { BackupError, openBackup, RestoreRun, verifyBackup } from '../../../../src/core/services/backup/index.ts'
+import { isInternalName } from '../../../../src/core/foundation/base/index.ts'
 import type { Broker } from '../../../../src/core/broker/index.ts'
-import type { TopicPartitionId } from '../../../../src/core/cluster/index.ts'
+import type { TopicPartitionId } from '../../../../src/core/cluster/metadata/index.ts'
 import { decodeBatchRecords, type DecodedTestRecord } from '../../../support/broker-rig.ts'
 import { SimArchive } from '../../archive.ts'
 import { assertGuarantee } from '../../broker/ledger.ts'

@@ -9,7 +9,7 @@
 //   B5  Queues, groups and delayed records continue where they were at the cut.
 //   B6  A healthy cluster can be backed up, and the restored cluster serves reads and writes.
 
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/core/cluster/index.ts'
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/core/cluster/metadata/index.ts'
 import { assertGuarantee } from '../../broker/ledger.ts'
 import { withInjectedBug } from '../../injected-bugs.ts'
 import { SimRandom } from '../../random.ts'

@@ -6,9 +6,9 @@ import {
   type BackupFiles,
   type BackupRefusal,
   type BackupToolContext,
-} from '../../../../src/core/backup/index.ts'
+} from '../../../../src/core/services/backup/index.ts'
 import type { Broker } from '../../../../src/core/broker/index.ts'
-import type { TopicPartitionId } from '../../../../src/core/cluster/index.ts'
+import type { TopicPartitionId } from '../../../../src/core/cluster/metadata/index.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
 import type { SimClock } from '../../clock.ts'
 import type { SimRandom } from '../../random.ts'

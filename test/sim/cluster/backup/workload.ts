@@ -2,9 +2,9 @@
 // deleted, an archived topic, a topic that is trimmed and has retiring partitions, and a queue with a consumer group.
 
 import type { Broker } from '../../../../src/core/broker/index.ts'
-import type { TopicCommand } from '../../../../src/core/cluster/index.ts'
-import { ProduceSession } from '../../../../src/core/produce/index.ts'
-import { decodeDelivery } from '../../../core/queues/queue-rig.ts'
+import type { TopicCommand } from '../../../../src/core/cluster/metadata/index.ts'
+import { ProduceSession } from '../../../../src/core/data/produce/index.ts'
+import { decodeDelivery } from '../../../core/services/queues/queue-rig.ts'
 import { addRecordsToSession, buildProduceRequest, type TestRecordInput } from '../../../support/broker-rig.ts'
 import type { SimRandom } from '../../random.ts'
 import type { ClusterSimulation } from '../cluster.ts'

@@ -1,8 +1,8 @@
 // Parses a fetch request from its path, query and headers: the range, size limits, wait time and response format. The
 // broker checks later whether the topics and offsets exist.
 
-import { limits } from '../../../../core/base/index.ts'
-import type { FetchRequest, FetchStart, FetchEndBound, ReadMode } from '../../../../core/contracts/index.ts'
+import { limits } from '../../../../core/foundation/base/index.ts'
+import type { FetchRequest, FetchStart, FetchEndBound, ReadMode } from '../../../../core/data/contracts/index.ts'
 import type { AuthenticatedCaller, RecordFilter } from '../../../auth/index.ts'
 import {
   checkStateStart,

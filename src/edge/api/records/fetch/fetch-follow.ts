@@ -3,7 +3,7 @@
 // disconnects or the broker stops. If a partition becomes unreadable, the stream is aborted, because the line format
 // cannot carry an error.
 
-import type { FetchSession } from '../../../../core/fetch/index.ts'
+import type { FetchSession } from '../../../../core/data/fetch/index.ts'
 import type { PrincipalQuota } from '../../../auth/index.ts'
 import { refusalToProblem } from '../../../wire/index.ts'
 import {

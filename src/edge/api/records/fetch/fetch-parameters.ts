@@ -2,7 +2,7 @@
 // here.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../../core/base/index.ts'
+import { limits } from '../../../../core/foundation/base/index.ts'
 import {
   durationParameter,
   enumParameter,

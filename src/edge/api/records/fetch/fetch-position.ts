@@ -1,7 +1,7 @@
 // Serializes the position that a fetch has reached, either as the end of a JSON response or as response headers.
 
-import type { FetchPosition, FetchRefusal } from '../../../../core/contracts/index.ts'
-import { type FetchSession, StateSession } from '../../../../core/fetch/index.ts'
+import type { FetchPosition, FetchRefusal } from '../../../../core/data/contracts/index.ts'
+import { type FetchSession, StateSession } from '../../../../core/data/fetch/index.ts'
 import {
   changesCursor,
   fetchSessionCursor,

@@ -5,8 +5,8 @@
 // The NDJSON response contains the matching records, periodic `{"progress":…}` lines and a final `{"done":…}` line with
 // a cursor for continuing the search.
 
-import { limits } from '../../../../core/base/index.ts'
-import { FetchSession } from '../../../../core/fetch/index.ts'
+import { limits } from '../../../../core/foundation/base/index.ts'
+import { FetchSession } from '../../../../core/data/fetch/index.ts'
 import { checkStateStart, fetchSessionCursor, Problem, refusalToProblem, RecordMatcher } from '../../../wire/index.ts'
 import {
   bodyResponse,

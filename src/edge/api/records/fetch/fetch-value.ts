@@ -1,8 +1,8 @@
 // GET …/records/{offset}: returns the value of one record exactly as it was produced, with its metadata in response
 // headers.
 
-import { FetchSession } from '../../../../core/fetch/index.ts'
-import type { Codec } from '../../../../core/ports/index.ts'
+import { FetchSession } from '../../../../core/data/fetch/index.ts'
+import type { Codec } from '../../../../core/foundation/ports/index.ts'
 import {
   appendedAtOf,
   batchBytesOf,
@@ -12,7 +12,7 @@ import {
   RecordAttribute,
   RecordReader,
   type RecordFieldSpans,
-} from '../../../../core/record/index.ts'
+} from '../../../../core/storage/record/index.ts'
 import {
   COMMON_RESPONSE_HEADERS,
   CONTENT_TYPE_HEADER,

@@ -1,7 +1,7 @@
 // Implements long polling for a fetch. Waits for enough data, and stops early if the client disconnects or loses its
 // read permission.
 
-import type { FetchSession } from '../../../../core/fetch/index.ts'
+import type { FetchSession } from '../../../../core/data/fetch/index.ts'
 import type { Problem } from '../../../wire/index.ts'
 import {
   type HttpRequestContext,

@@ -1,7 +1,7 @@
 // Parses the parts of a request that all routes of a single key share: the key and the conditional headers.
 
-import { limits } from '../../../../core/base/index.ts'
-import type { EtagSet, KeyCondition } from '../../../../core/contracts/index.ts'
+import { limits } from '../../../../core/foundation/base/index.ts'
+import type { EtagSet, KeyCondition } from '../../../../core/data/contracts/index.ts'
 import { Problem } from '../../../wire/index.ts'
 import { type HttpRequestContext, QueryParams, type RouteParams } from '../../../http/index.ts'
 import { KEY_READ_QUERY } from './key-parameters.ts'

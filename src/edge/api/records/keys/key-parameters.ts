@@ -1,7 +1,7 @@
 // The query parameters of the key routes. The parsers and the OpenAPI document take names and bounds from here.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../../core/base/index.ts'
+import { limits } from '../../../../core/foundation/base/index.ts'
 import { enumParameter, integerParameter, optionalDurationParameter, textParameter } from '../../../http/index.ts'
 import { PRODUCE_QUERY } from '../produce/produce-parameters.ts'
 

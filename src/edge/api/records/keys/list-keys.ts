@@ -1,9 +1,9 @@
 // GET …/keys: lists the keys of a topic, one partition after another, in the order of their latest writes.
 
 import { z } from '@hono/zod-openapi'
-import { etagOf } from '../../../../core/keys/index.ts'
-import type { Codec } from '../../../../core/ports/index.ts'
-import { appendedAtOf, batchBytesOf, RecordAttribute, RecordReader } from '../../../../core/record/index.ts'
+import { etagOf } from '../../../../core/services/keys/index.ts'
+import type { Codec } from '../../../../core/foundation/ports/index.ts'
+import { appendedAtOf, batchBytesOf, RecordAttribute, RecordReader } from '../../../../core/storage/record/index.ts'
 import { Problem, refusalToProblem } from '../../../wire/index.ts'
 import {
   type DataPathDeps,

@@ -1,8 +1,8 @@
 // GET …/keys/{key}: returns the newest value of a key, and can wait for it to change.
 
-import type { KeyReadResult, KeyWaitCondition, ProduceRefusal } from '../../../../core/contracts/index.ts'
-import { Cancellation, isConditionMet } from '../../../../core/keys/index.ts'
-import { baseOffsetOf } from '../../../../core/record/index.ts'
+import type { KeyReadResult, KeyWaitCondition, ProduceRefusal } from '../../../../core/data/contracts/index.ts'
+import { Cancellation, isConditionMet } from '../../../../core/services/keys/index.ts'
+import { baseOffsetOf } from '../../../../core/storage/record/index.ts'
 import { COMMON_RESPONSE_HEADERS, Problem, refusalToProblem } from '../../../wire/index.ts'
 import {
   type DataPathDeps,

@@ -1,14 +1,14 @@
 // POST …/batches: appends one or more batches that the client built in the storage format. All batches are validated
 // before any is appended. They are stored byte for byte, except for the header fields that the leader assigns.
 
-import type { ProduceRequest } from '../../../../core/produce/index.ts'
+import type { ProduceRequest } from '../../../../core/data/produce/index.ts'
 import {
   baseSequenceOf,
   BATCH_HEADER_BYTES,
   batchBytesOf,
   producerEpochOf,
   producerIdOf,
-} from '../../../../core/record/index.ts'
+} from '../../../../core/storage/record/index.ts'
 import { Problem, refusalToProblem } from '../../../wire/index.ts'
 import {
   Intake,

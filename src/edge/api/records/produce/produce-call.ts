@@ -1,11 +1,11 @@
 // Parses a produce request from its path, query and headers. This runs first, so that an invalid request is rejected
 // without parsing its body.
 
-import { isValidResourceName, limits } from '../../../../core/base/index.ts'
-import type { ProduceRequest } from '../../../../core/produce/index.ts'
-import type { TransactionHandle } from '../../../../core/contracts/index.ts'
-import type { Codec } from '../../../../core/ports/index.ts'
-import { encodeSharedHeaders, validateRecordTimestamp } from '../../../../core/record/index.ts'
+import { isValidResourceName, limits } from '../../../../core/foundation/base/index.ts'
+import type { ProduceRequest } from '../../../../core/data/produce/index.ts'
+import type { TransactionHandle } from '../../../../core/data/contracts/index.ts'
+import type { Codec } from '../../../../core/foundation/ports/index.ts'
+import { encodeSharedHeaders, validateRecordTimestamp } from '../../../../core/storage/record/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import {
   addBinaryCloudEventAttributes,

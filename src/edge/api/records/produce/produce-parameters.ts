@@ -1,7 +1,7 @@
 // The query parameters of the produce routes. The parsers and the OpenAPI document take names and bounds from here.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../../core/base/index.ts'
+import { limits } from '../../../../core/foundation/base/index.ts'
 import {
   enumParameter,
   flagParameter,

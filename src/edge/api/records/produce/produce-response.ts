@@ -2,7 +2,7 @@
 // before the failure.
 
 import type { Broker } from '../../../../core/broker/index.ts'
-import type { ProduceOutcome } from '../../../../core/produce/index.ts'
+import type { ProduceOutcome } from '../../../../core/data/produce/index.ts'
 import {
   type BodyReport,
   formatProduceResultJsonFields,

@@ -3,8 +3,8 @@
 // pauses above a backlog limit until the appended records are committed. With `Accept: application/x-ndjson`, each
 // committed batch is reported immediately as one line.
 
-import { type AppendedBatch, type ProduceOutcome, ProduceSession } from '../../../../core/produce/index.ts'
-import type { RecordFieldSpans } from '../../../../core/record/index.ts'
+import { type AppendedBatch, type ProduceOutcome, ProduceSession } from '../../../../core/data/produce/index.ts'
+import type { RecordFieldSpans } from '../../../../core/storage/record/index.ts'
 import {
   type BodyValidationError,
   JsonArrayParser,

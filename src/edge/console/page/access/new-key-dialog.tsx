@@ -3,7 +3,7 @@
 
 import { useState } from 'preact/hooks'
 import type { Grant, NewKey } from '../../../../../openapi/client/types.gen.ts'
-import { KEY_ROLES, type KeyRoleName, type RoleResources } from '../../../../core/access/index.ts'
+import { KEY_ROLES, type KeyRoleName, type RoleResources } from '../../../../core/foundation/access/index.ts'
 import { FULL_ACCESS_GRANTS } from '../api/access.ts'
 import { sendJson } from '../api/request.ts'
 import { buildJsonCurlCommand } from '../api/curl.ts'

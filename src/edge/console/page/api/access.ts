@@ -1,5 +1,5 @@
 // Tracks the current user's identity and permissions, so that the console can hide actions that the broker would
-// reject. The broker still authorizes every request. This module only mirrors the grant rules of `core/access`.
+// reject. The broker still authorizes every request. This module only mirrors the grant rules of `core/foundation/access`.
 
 import { signal } from '@preact/signals'
 import type { Grant, WhoAmI } from '../../../../../openapi/client/types.gen.ts'

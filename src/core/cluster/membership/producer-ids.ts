@@ -1,0 +1,77 @@
+// Issues producer ids from blocks that the controller allocates, so that a new producer rarely waits for a commit. Also
+// checks that the id in a produce request has been allocated.
+
+import type { ClusterImage } from '../metadata/index.ts'
+import type { CommandForwarder } from './command-forwarder.ts'
+import type { MetadataBarrier } from './metadata-barrier.ts'
+import type { MetadataReply } from './metadata.ts'
+
+const IDS_PER_BLOCK = 1_000
+/**
+ * The producer epoch that is used if no principal owns the producer id. If the id has an owner, the HTTP layer uses the
+ * epoch to identify that owner.
+ */
+const UNOWNED_PRODUCER_EPOCH = 0
+
+export type ProducerIdResult = { producerId: number; producerEpoch: number } | MetadataReply
+
+/** `not-known` means that another broker may have issued the id and no controller is available to confirm it. */
+export type ProducerIdStatus = 'granted' | 'not-granted' | 'not-known'
+
+interface ProducerIdsContext {
+  readonly forwarding: Pick<CommandForwarder, 'submit'>
+  readonly barrier: Pick<MetadataBarrier, 'pass'>
+  readonly metadata: { readonly image: ClusterImage }
+  /** True for a standalone broker, whose image always contains every allocation. */
+  readonly isAlone: boolean
+}
+
+export class ProducerIdAllocator {
+  readonly #context: ProducerIdsContext
+  #nextId = 0
+  #endId = 0
+  #block: Promise<MetadataReply> | null = null
+
+  constructor(context: ProducerIdsContext) {
+    this.#context = context
+  }
+
+  async next(): Promise<ProducerIdResult> {
+    while (this.#nextId >= this.#endId) {
+      this.#block ??= this.#context.forwarding.submit({ kind: 'allocate-producer-ids', count: IDS_PER_BLOCK })
+      const block = this.#block
+      const reply = await block
+      if (this.#block === block) {
+        this.#block = null
+        if (reply.kind === 'producer-ids') {
+          this.#nextId = reply.firstId
+          this.#endId = reply.firstId + reply.count
+        }
+      }
+      if (reply.kind !== 'producer-ids') return reply
+    }
+    return { producerId: this.#nextId++, producerEpoch: UNOWNED_PRODUCER_EPOCH }
+  }
+
+  /**
+   * Checks whether the cluster has issued this producer id, so that a client cannot use an id that a later producer
+   * will receive. If the local metadata image lacks the id, the image is first brought up to date, because another
+   * broker may have just allocated it.
+   *
+   * Brokers issue ids from preallocated blocks. Ids in this broker's block are accepted only once they are issued. All
+   * ids in another broker's block are accepted, because this broker cannot know which of them are issued.
+   */
+  checkIssued(producerId: number): ProducerIdStatus | Promise<ProducerIdStatus> {
+    if (producerId >= this.#nextId && producerId < this.#endId) return 'not-granted'
+    const { metadata, isAlone } = this.#context
+    if (metadata.image.isProducerId(producerId)) return 'granted'
+    return isAlone ? 'not-granted' : this.#checkAfterCatchUp(producerId)
+  }
+
+  async #checkAfterCatchUp(producerId: number): Promise<ProducerIdStatus> {
+    const { barrier, metadata } = this.#context
+    const refusal = await barrier.pass()
+    if (metadata.image.isProducerId(producerId)) return 'granted'
+    return refusal === null ? 'not-granted' : 'not-known'
+  }
+}

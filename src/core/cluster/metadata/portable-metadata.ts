@@ -1,0 +1,54 @@
+// Exports and restores portable metadata, such as API keys, which does not depend on a cluster's brokers or topics.
+// Backups contain this metadata. It includes secrets, so it must never be written to the archive.
+
+import { type StateMachineDecision, UnreadableRecordError } from '../../foundation/machine/index.ts'
+import type { ClusterReply } from './reply-schemas.ts'
+import type { ClusterCommandOf } from './command-schemas.ts'
+import { requiredFeatureLevel } from './feature-level.ts'
+import type { ClusterImage } from './image.ts'
+import { type ClusterRecord, clusterRecordCodec } from './records.ts'
+import { clusterSnapshotRecords } from './snapshot.ts'
+
+/**
+ * Matches the record kinds that describe brokers, topics and their placement. All other kinds are portable, so a new
+ * kind of metadata is backed up by default.
+ */
+const CLUSTER_SPECIFIC_KIND = /^(?:broker|topic|partitions?|replicas|replication|epochs|feature-level)-/
+
+const encoder = new TextEncoder()
+
+/** Yields the portable records of the image as JSON text. */
+export function* exportPortableMetadata(image: ClusterImage): Iterable<string> {
+  for (const record of clusterSnapshotRecords(image)) {
+    if (!CLUSTER_SPECIFIC_KIND.test(record.kind)) yield JSON.stringify(record)
+  }
+}
+
+/** Parses one result of `exportPortableMetadata`. Returns null if it is invalid or not portable. */
+export function parsePortableRecord(text: string): ClusterRecord | null {
+  try {
+    const record = clusterRecordCodec.decode(encoder.encode(text))
+    return CLUSTER_SPECIFIC_KIND.test(record.kind) ? null : record
+  } catch (error) {
+    if (error instanceof UnreadableRecordError) return null
+    throw error
+  }
+}
+
+/**
+ * Appends the portable records of a backup. The access mode never changes. A restore must not disable authentication on
+ * a protected cluster, or lock out the operator who runs the restore. Anonymous grants are restored only if both
+ * clusters require keys.
+ */
+export function decideRestoreMetadata(
+  image: ClusterImage,
+  command: ClusterCommandOf<'restore-metadata'>,
+): StateMachineDecision<ClusterRecord, ClusterReply> {
+  const records = command.records
+    .flatMap((text) => parsePortableRecord(text) ?? [])
+    .filter((record) => requiredFeatureLevel(record) <= image.featureLevel)
+    .filter(
+      (record) => record.kind !== 'access-set' || (record.mode === 'required' && image.access.mode === 'required'),
+    )
+  return { records, reply: { kind: 'done' } }
+}

@@ -1,0 +1,365 @@
+// The records of the metadata log. Each is one JSON object that starts with `kind` and describes the resulting state,
+// so applying it is idempotent. Kinds and fields are persisted: new ones may be added, but existing ones never change
+// their meaning.
+//
+// An unknown kind belongs to a feature level that this version cannot read (feature-level.ts), so the log is rejected.
+// An unknown field is optional: it is preserved in the image's `extra` and written back to snapshots. Only kinds whose
+// image has `extra` may gain fields: topic-created, partition-changed, replicas-changed and broker-registered.
+
+import { type InferByKind, limits, schema, type TopicId } from '../../foundation/base/index.ts'
+import { UnreadableRecordError } from '../../foundation/machine/index.ts'
+import { BROKER_CONDITION_SCHEMA, isFenceReason } from './broker-condition.ts'
+import { isStoredTopicConfig } from './topic-config-check.ts'
+import { isSqsQueueMetadata } from './sqs-metadata.ts'
+import { isSessionTimeout } from './session-timeout.ts'
+import { ACCESS_RECORD_SCHEMAS } from './access/access-records.ts'
+import { WEBHOOK_RECORD_SCHEMAS } from './webhooks/webhook-records.ts'
+import { isPartitionEndList, RESIZE_SCHEMA } from './partition-set-schemas.ts'
+
+const {
+  findInvalidFieldByKind,
+  integerBetween,
+  isBoolean,
+  isCount,
+  isObject,
+  isPositiveInteger,
+  isResourceName,
+  isString,
+  isTopicIdField,
+  listOf,
+  nonEmptyListOf,
+  nullable,
+  objectWith,
+  oneOf,
+  optional,
+  parseJson,
+} = schema
+
+/** The highest feature level that this version supports. See feature-level.ts. */
+export const NEWEST_FEATURE_LEVEL = 8
+
+/** The feature level that enables every stored format and peer message that version 0.4.0 introduces. */
+export const V0_4_FEATURE_LEVEL = 8
+
+/** The feature level that enables every stored format and peer message that version 0.3.0 introduces. */
+export const V0_3_FEATURE_LEVEL = 7
+
+/**
+ * The feature level that enables detection of rolled-back data folders, recovery of a lost quorum and repair of corrupt
+ * batches.
+ */
+export const RECOVERY_FEATURE_LEVEL = 6
+
+/**
+ * The feature level that enables these queue features: pausing, rate limits, in-flight limits, totals and deferred
+ * keys.
+ */
+export const QUEUE_CONTROLS_FEATURE_LEVEL = 6
+
+/** The feature level that enables queues that push to a URL, and grants with the `push` action. */
+export const PUSH_FEATURE_LEVEL = 6
+
+/** The feature level at which any broker serves a WebSocket that joins a group or receives from a queue. */
+export const SUBSCRIBER_ROUTING_FEATURE_LEVEL = 6
+
+/** The feature level that enables the topic setting `writerHeader` and scoped tickets. */
+export const PRIVATE_FEEDS_FEATURE_LEVEL = 6
+
+/** The feature level that enables transactions, whose batches, markers and snapshots older versions cannot read. */
+export const TRANSACTIONS_FEATURE_LEVEL = 3
+
+/** The feature level that enables queues and their internal topic. */
+export const QUEUES_FEATURE_LEVEL = 3
+
+/** The feature level that enables the archive settings of topics and the `__archive` topic. */
+export const ARCHIVE_FEATURE_LEVEL = 4
+
+/** The feature level that enables scheduled records and their internal topic. */
+export const SCHEDULES_FEATURE_LEVEL = 4
+/**
+ * The feature level that lets queues preserve per-key order and delete acknowledged records from the topic
+ * (`deleteDone`).
+ */
+export const ORDERED_QUEUES_FEATURE_LEVEL = 4
+
+/** The feature level from which each group member belongs to the principal that sent its join request. */
+export const MEMBER_OWNERSHIP_FEATURE_LEVEL = 4
+
+/** The feature level that allows a batch to carry a time to live for its records. */
+export const TTL_FEATURE_LEVEL = 5
+
+/** The feature level that lets a broker forward scheduled records to a coordinator on another broker. */
+export const REMOTE_SCHEDULING_FEATURE_LEVEL = 5
+
+/**
+ * The feature level that binds resources, such as producer ids, to principals. A resource can then be used only by the
+ * principal that received it.
+ */
+export const PRINCIPAL_BINDING_FEATURE_LEVEL = 5
+
+/** The feature level at which a group stores the time when it started consuming. */
+export const GROUP_START_TIME_FEATURE_LEVEL = 5
+
+/** The feature level from which a single-request transaction stores the id of the broker that runs it. */
+export const BROKER_OWNED_TRANSACTIONS_FEATURE_LEVEL = 5
+
+/**
+ * The feature level from which the cursor of a group poll also contains the offsets at which that poll started reading.
+ */
+export const CURSOR_START_OFFSETS_FEATURE_LEVEL = 5
+
+/**
+ * The feature level from which the transaction coordinator run-length encodes outcomes. For each producer id, it stores
+ * the number of consecutive transactions that had the same outcome.
+ */
+export const TRANSACTION_OUTCOME_COUNT_FEATURE_LEVEL = 5
+
+/** The feature level that allows a batch to carry headers shared by all of its records. */
+export const SHARED_HEADERS_FEATURE_LEVEL = 5
+
+export interface TopicPartitionId {
+  readonly topicId: TopicId
+  readonly partition: number
+}
+
+/** Record fields that a newer version wrote and that this version does not recognize. */
+export type UnknownRecordFields = Readonly<Record<string, unknown>>
+
+/**
+ * Validates a partition count. It is bounded because applying the record allocates every partition, and partition
+ * numbers must fit in 16 bits.
+ */
+const isPartitionCount = integerBetween(1, limits.LIFETIME_PARTITIONS_MAX)
+const isNodes = listOf(isPositiveInteger)
+const isAssignment = listOf(nonEmptyListOf(isPositiveInteger))
+
+/** The fields of each kind of record. */
+const RECORD_SCHEMAS = {
+  'topic-created': {
+    id: isTopicIdField,
+    name: isResourceName,
+    partitionCount: isPartitionCount,
+    replicationFactor: isPositiveInteger,
+    config: isStoredTopicConfig,
+    createdAt: isCount,
+    /**
+     * The initial offset of each partition of a topic restored from an archive (level 4). If absent, all logs start at
+     * 0.
+     */
+    begins: optional(listOf(isCount)),
+    /** The id of the backup from which the topic is being restored (level 6). `topic-restored` removes it. */
+    restoreId: optional(isString),
+    /** Present if the topic is an SQS queue (level 7). */
+    sqs: optional(isSqsQueueMetadata),
+  },
+  /** Replaces the metadata of an SQS queue (level 7). */
+  'topic-sqs-changed': { id: isTopicIdField, sqs: isSqsQueueMetadata },
+  /** Completes the restore of a topic from a backup, so that the topic accepts writes (level 6). */
+  'topic-restored': { id: isTopicIdField },
+  'topic-altered': {
+    id: isTopicIdField,
+    /** All of the topic's own settings. They replace the previous ones. */
+    config: isStoredTopicConfig,
+  },
+  'replication-factor-changed': { id: isTopicIdField, replicationFactor: isPositiveInteger },
+  'partitions-added': {
+    id: isTopicIdField,
+    /** The new partition count, including removed partitions. It is also the number of the next partition. */
+    partitionCount: isPartitionCount,
+  },
+  'topic-deleted': { id: isTopicIdField, name: isResourceName, deletedAt: isCount },
+  'producer-ids-allocated': {
+    /**
+     * The first producer id that is not allocated yet. Each producer id prefix has its own counter. This value updates
+     * the counter for its own prefix. If the value has no prefix, it updates the counter for ids without a prefix.
+     */
+    nextProducerId: isPositiveInteger,
+  },
+  /**
+   * Assigns replicas to a topic's new partitions, starting at partition number `first`. This record follows the record
+   * that creates those partitions, in the same batch.
+   */
+  'partitions-placed': {
+    id: isTopicIdField,
+    first: isCount,
+    /** The node ids for each partition. The first is the leader and the only in-sync replica. */
+    replicas: isAssignment,
+    epoch: isPositiveInteger,
+  },
+  /** Assigns replicas to new partitions (level 2). All replicas are empty, so every unfenced one is in sync. */
+  'partitions-assigned': {
+    id: isTopicIdField,
+    first: isCount,
+    /** The node ids for each partition, with the preferred leader first. */
+    replicas: isAssignment,
+    /** The node ids in `replicas` that were fenced at the time of the assignment. */
+    fenced: isNodes,
+    epoch: isPositiveInteger,
+  },
+  /** Replaces the replica and leader state of a partition below feature level 2. */
+  'partition-changed': {
+    id: isTopicIdField,
+    partition: isCount,
+    replicas: isNodes,
+    adding: isNodes,
+    isr: isNodes,
+    leader: nullable(isPositiveInteger),
+    leaderEpoch: isCount,
+    partitionEpoch: isCount,
+  },
+  /** Replaces the replica and leader state of a partition (level 2). */
+  'replicas-changed': {
+    id: isTopicIdField,
+    partition: isCount,
+    replicas: isNodes,
+    /**
+     * The replica count that an operator chose for this partition. If absent, the partition keeps its previous value.
+     */
+    replicasWanted: optional(isPositiveInteger),
+    adding: isNodes,
+    removing: isNodes,
+    isr: isNodes,
+    elr: isNodes,
+    leader: nullable(isPositiveInteger),
+    lastKnownLeader: nullable(isPositiveInteger),
+    /**
+     * The leader epoch at which an operator last accepted data loss. If absent, the partition keeps its previous value.
+     * Requires feature level 6.
+     */
+    lossAcceptedEpoch: optional(isPositiveInteger),
+    /** The accepted data losses. If absent, the partition keeps its previous history. Requires feature level 7. */
+    losses: optional(
+      listOf(objectWith({ epoch: isPositiveInteger, offset: nullable(isCount), lostFrom: optional(isCount) })),
+    ),
+    leaderEpoch: isCount,
+    partitionEpoch: isCount,
+  },
+  /** Removes a broker's corrupt or lost replicas from the ISR and ELR of their partitions (level 2). */
+  'replicas-lost': {
+    nodeId: isPositiveInteger,
+    epoch: isPositiveInteger,
+    partitions: listOf(objectWith({ topicId: isTopicIdField, partition: isCount })),
+  },
+  /** Sets a broker's drain mode and moves its leaderships to other in-sync replicas where possible (level 2). */
+  'broker-draining': {
+    nodeId: isPositiveInteger,
+    drains: oneOf('none', 'leaders', 'replicas'),
+    epoch: isPositiveInteger,
+  },
+  /** Sets the session timeout of a broker until it registers again (level 8). */
+  'broker-session-set': { nodeId: isPositiveInteger, sessionTimeoutMs: isSessionTimeout },
+  /**
+   * Sets the condition of a broker until it registers again (level 8). If the broker becomes impaired, its leaderships
+   * move to fitter in-sync replicas, and it leaves every ISR that meets its minimum without it.
+   */
+  'broker-condition-set': {
+    nodeId: isPositiveInteger,
+    condition: objectWith(BROKER_CONDITION_SCHEMA),
+    epoch: isPositiveInteger,
+  },
+  /** Removes a broker that no partition refers to any more (level 2). */
+  'broker-forgotten': { nodeId: isPositiveInteger },
+  'partition-retiring': {
+    id: isTopicIdField,
+    partition: isCount,
+    /** The time at which the partition stopped accepting records. */
+    retiredAt: isCount,
+    removeAt: isCount,
+  },
+  /** Starts a resize, or stores its progress (level 8). */
+  'topic-sealing': { id: isTopicIdField, count: isPositiveInteger, epoch: isPositiveInteger, ends: isPartitionEndList },
+  /** Abandons a resize (level 8). */
+  'topic-reopened': { id: isTopicIdField },
+  /** Completes a resize by sealing the partitions below `firstPartition` (level 8). */
+  'topic-resized': { id: isTopicIdField, ...RESIZE_SCHEMA },
+  /** Sets the final offsets of partitions (level 8). */
+  'partitions-ended': { id: isTopicIdField, ends: isPartitionEndList },
+  /** Removes a partition and its data. */
+  /** `removedAt` requires feature level 8. */
+  'partition-removed': { id: isTopicIdField, partition: isCount, removedAt: optional(isCount) },
+  /**
+   * Registers a broker that has started. The effect depends on the feature level at this point in the log.
+   *
+   * Below level 2, a fenced broker's partitions go offline. An unfenced broker leads the partitions that it led before
+   * or that were waiting for it, with the broker epoch as leader epoch. From level 2 on, the broker first leaves every
+   * ISR as if it had been fenced, and other in-sync replicas take over its leaderships.
+   */
+  'broker-registered': {
+    nodeId: isPositiveInteger,
+    incarnationId: isString,
+    /** The id of the broker incarnation that this registration replaces. This field is used from feature level 6. */
+    previousIncarnationId: optional(isString),
+    directoryId: isString,
+    rack: nullable(isString),
+    address: isString,
+    brokerEpoch: isPositiveInteger,
+    isFenced: isBoolean,
+  },
+  /**
+   * Fences a broker. Below feature level 2, its partitions go offline. From level 2 on, it leaves every ISR, and each
+   * partition that it led elects the next in-sync replica with leader epoch `epoch`. One record covers all of its
+   * partitions. `why` requires level 8.
+   */
+  'broker-fenced': { nodeId: isPositiveInteger, epoch: isPositiveInteger, why: optional(isFenceReason) },
+  /** Unfences a broker. The broker becomes the leader of each offline partition that it is eligible to lead. */
+  'broker-unfenced': { nodeId: isPositiveInteger, epoch: isPositiveInteger },
+  'epochs-drawn': {
+    /** The next epoch to assign. All lower epochs have been used. */
+    nextEpoch: isPositiveInteger,
+  },
+  /** Raises the feature level. Records that require `level` may follow it. */
+  'feature-level-raised': { level: isPositiveInteger, raisedAt: isCount },
+  ...ACCESS_RECORD_SCHEMAS,
+  ...WEBHOOK_RECORD_SCHEMAS,
+}
+
+export type ClusterRecord = InferByKind<typeof RECORD_SCHEMAS>
+export type TopicCreatedRecord = InferByKind<typeof RECORD_SCHEMAS, 'topic-created'>
+export type TopicDeletedRecord = InferByKind<typeof RECORD_SCHEMAS, 'topic-deleted'>
+export type LegacyPartitionsAssignedRecord = InferByKind<typeof RECORD_SCHEMAS, 'partitions-placed'>
+export type PartitionsAssignedRecord = InferByKind<typeof RECORD_SCHEMAS, 'partitions-assigned'>
+export type LegacyPartitionChangedRecord = InferByKind<typeof RECORD_SCHEMAS, 'partition-changed'>
+export type ReplicasChangedRecord = InferByKind<typeof RECORD_SCHEMAS, 'replicas-changed'>
+export type ReplicasLostRecord = InferByKind<typeof RECORD_SCHEMAS, 'replicas-lost'>
+export type BrokerDrainingRecord = InferByKind<typeof RECORD_SCHEMAS, 'broker-draining'>
+export type BrokerConditionRecord = InferByKind<typeof RECORD_SCHEMAS, 'broker-condition-set'>
+export type FenceReason = NonNullable<InferByKind<typeof RECORD_SCHEMAS, 'broker-fenced'>['why']>
+export type PartitionRetiringRecord = InferByKind<typeof RECORD_SCHEMAS, 'partition-retiring'>
+export type BrokerRegisteredRecord = InferByKind<typeof RECORD_SCHEMAS, 'broker-registered'>
+
+const encoder = new TextEncoder()
+
+export const clusterRecordCodec = {
+  encode(record: ClusterRecord): Uint8Array {
+    return encoder.encode(JSON.stringify(record))
+  },
+
+  /** Parses and validates a record. Throws `UnreadableRecordError` if it is invalid or unsupported. */
+  decode(bytes: Uint8Array): ClusterRecord {
+    const value = parseJson(bytes)
+    if (value === undefined) throw new UnreadableRecordError('invalid JSON')
+    if (!isObject(value) || !('kind' in value)) throw new UnreadableRecordError('the kind field is missing')
+    const { kind } = value
+    if (typeof kind !== 'string' || !Object.hasOwn(RECORD_SCHEMAS, kind)) {
+      throw new UnreadableRecordError(`kind ${JSON.stringify(kind)} is not known to this version`)
+    }
+    const invalid = findInvalidFieldByKind(value, RECORD_SCHEMAS)
+    if (invalid !== null) throw new UnreadableRecordError(`field ${invalid} is invalid or unsupported by this version`)
+    const record = value as ClusterRecord
+    if (record.kind === 'feature-level-raised' && record.level > NEWEST_FEATURE_LEVEL) {
+      throw new UnreadableRecordError(
+        `the cluster is at feature level ${record.level}, but this version supports only levels up to ` +
+          `${NEWEST_FEATURE_LEVEL}. Upgrade Naru on this broker`,
+      )
+    }
+    return record
+  },
+}
+
+/** Returns the fields of a record that this version does not recognize, or undefined if there are none. */
+export function unknownRecordFields(record: ClusterRecord): UnknownRecordFields | undefined {
+  const known = RECORD_SCHEMAS[record.kind]
+  const unknown = Object.keys(record).filter((name) => name !== 'kind' && !Object.hasOwn(known, name))
+  if (unknown.length === 0) return undefined
+  return Object.fromEntries(Object.entries(record).filter(([name]) => unknown.includes(name)))
+}

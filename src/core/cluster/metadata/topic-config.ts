@@ -1,0 +1,281 @@
+// Defines every topic setting with its unit, default, bounds and description. A topic stores only its explicit settings
+// (the patch). The effective configuration is computed on demand: the patch overrides the broker's defaults, which
+// override the defaults here.
+
+import { limits } from '../../foundation/base/index.ts'
+
+export interface TopicConfig {
+  retentionMs: number
+  retentionBytes: number
+  segmentBytes: number
+  segmentMs: number
+  cleanup: 'delete' | 'compact' | 'both'
+  deleteRetentionMs: number
+  minInSyncReplicas: number
+  recordBytesMax: number
+  replicaLagMessagesMax: number
+  replicaLagMsMax: number
+  flush: 'group' | 'os'
+  compression: 'producer' | 'none' | 'gzip' | 'zstd'
+  idempotencyMs: number
+  archive: 'off' | 'copy'
+  archiveRetentionMs: number
+  archiveRetentionBytes: number
+  archiveCaching: 'none' | 'public'
+  writerHeader: 'off' | 'on'
+  keyIndex: 'off' | 'on'
+}
+
+export type TopicConfigKey = keyof TopicConfig
+export type TopicConfigPatch = Partial<TopicConfig>
+export type TopicConfigSource = 'topic' | 'broker' | 'default'
+
+export interface IntegerTopicSetting {
+  kind: 'integer'
+  unit: 'ms' | 'bytes' | 'records' | 'replicas'
+  default: number
+  min: number
+  max: number
+  /** Whether -1 is also allowed, meaning no limit. */
+  orNone: boolean
+  /** The description shown to users. */
+  about: string
+}
+
+export interface EnumTopicSetting<Choice extends string> {
+  kind: 'choice'
+  default: Choice
+  choices: readonly Choice[]
+  about: string
+}
+
+type SettingOf<Value> = [Value] extends [number]
+  ? IntegerTopicSetting
+  : [Value] extends [string]
+    ? EnumTopicSetting<Value>
+    : never
+type TopicSettings = { readonly [Key in TopicConfigKey]: SettingOf<TopicConfig[Key]> }
+
+const SECOND_MS = 1_000
+const DAY_MS = 24 * 60 * 60 * SECOND_MS
+const KIB = 1024
+const MIB = 1024 * KIB
+const YEARS_MS = 100 * 365 * DAY_MS
+
+export const TOPIC_SETTINGS: TopicSettings = {
+  retentionMs: {
+    kind: 'integer',
+    unit: 'ms',
+    default: 7 * DAY_MS,
+    min: SECOND_MS,
+    max: YEARS_MS,
+    orNone: true,
+    about:
+      'How long records are retained. A segment is deleted once its newest record is older than this limit, ' +
+      'measured from the append time. A value of -1 retains records forever.',
+  },
+  retentionBytes: {
+    kind: 'integer',
+    unit: 'bytes',
+    default: -1,
+    min: 0,
+    max: 2 ** 50,
+    orNone: true,
+    about:
+      'Size to retain per partition. The oldest segment is deleted when the remaining segments alone exceed ' +
+      'this size. -1 means no size limit.',
+  },
+  segmentBytes: {
+    kind: 'integer',
+    unit: 'bytes',
+    default: 64 * MIB,
+    min: 64 * KIB,
+    max: 1024 * MIB,
+    orNone: false,
+    about:
+      'Size at which the active segment is closed and a new one starts. Retention deletes entire segments, so ' +
+      'smaller segments free space sooner but need more files.',
+  },
+  segmentMs: {
+    kind: 'integer',
+    unit: 'ms',
+    default: DAY_MS,
+    min: SECOND_MS,
+    max: YEARS_MS,
+    orNone: false,
+    about: 'Age at which the active segment is closed. Records can outlive retentionMs by up to this time.',
+  },
+  cleanup: {
+    kind: 'choice',
+    default: 'delete',
+    choices: ['delete', 'compact', 'both'],
+    about:
+      'Cleanup policy. "delete" removes old segments by age and size, "compact" keeps the latest record of each ' +
+      'key, and "both" does both. With compaction, new records must have a key and no ttl; existing records ' +
+      'without a key are retained.',
+  },
+  deleteRetentionMs: {
+    kind: 'integer',
+    unit: 'ms',
+    default: DAY_MS,
+    min: 0,
+    max: YEARS_MS,
+    orNone: false,
+    about: 'How long compaction retains a tombstone. A consumer that lags by more than this can miss the deletion.',
+  },
+  minInSyncReplicas: {
+    kind: 'integer',
+    unit: 'replicas',
+    default: 2,
+    min: 1,
+    max: 7,
+    orNone: false,
+    about:
+      'Minimum number of in-sync replicas required to accept a write with acks=all. The default is 2, or the ' +
+      'number of replicas if that is lower. A value that you set explicitly applies even if the topic has ' +
+      'fewer replicas.',
+  },
+  recordBytesMax: {
+    kind: 'integer',
+    unit: 'bytes',
+    default: limits.RECORD_BYTES_MAX,
+    min: 1,
+    max: limits.RECORD_BYTES_MAX,
+    orNone: false,
+    about: 'Maximum size of one record, counting its key, value and headers.',
+  },
+  replicaLagMessagesMax: {
+    kind: 'integer',
+    unit: 'records',
+    default: -1,
+    min: 1,
+    max: Number.MAX_SAFE_INTEGER,
+    orNone: true,
+    about:
+      'Maximum lag of a follower, in records. A follower that stays above this limit for the time set in ' +
+      '"replicaLagMsMax" is removed from the in-sync replicas. -1 disables this check.',
+  },
+  replicaLagMsMax: {
+    kind: 'integer',
+    unit: 'ms',
+    default: 10 * SECOND_MS,
+    min: SECOND_MS,
+    max: 60 * 60 * SECOND_MS,
+    orNone: false,
+    about: 'A follower that has not caught up with the leader for this long is removed from the in-sync replicas.',
+  },
+  flush: {
+    kind: 'choice',
+    default: 'group',
+    choices: ['group', 'os'],
+    about:
+      'Controls when a replica acknowledges a write. With "group", the replica waits for an fsync, which ' +
+      'concurrent writes share. With "os", it waits only until the operating system has the data, so a power ' +
+      'failure can lose acknowledged records.',
+  },
+  compression: {
+    kind: 'choice',
+    default: 'producer',
+    choices: ['producer', 'none', 'gzip', 'zstd'],
+    about:
+      'Compression of the batches that the broker builds from JSON or raw records. With the value "producer" ' +
+      'or "none", the broker leaves these batches uncompressed. Binary batches from clients are always stored ' +
+      'as sent, unless writerHeader is "on".',
+  },
+  idempotencyMs: {
+    kind: 'integer',
+    unit: 'ms',
+    default: DAY_MS,
+    min: SECOND_MS,
+    max: 30 * DAY_MS,
+    orNone: false,
+    about:
+      'Deduplication window. Within this time, the broker recognizes a retried request by its ' +
+      'Idempotency-Key or producer sequence number.',
+  },
+  archive: {
+    kind: 'choice',
+    default: 'off',
+    choices: ['off', 'copy'],
+    about:
+      'Tiered storage. With "copy", the broker uploads closed segments to the archive. After retention deletes ' +
+      'a local segment, the broker reads its records from the archive. A segment is not deleted locally until ' +
+      'it is archived. Not available for compacted topics.',
+  },
+  archiveRetentionMs: {
+    kind: 'integer',
+    unit: 'ms',
+    default: -1,
+    min: SECOND_MS,
+    max: YEARS_MS,
+    orNone: true,
+    about:
+      'How long the archive retains records. Older records are deleted from the archive once they are no ' +
+      'longer on local disk. -1 retains them forever.',
+  },
+  archiveRetentionBytes: {
+    kind: 'integer',
+    unit: 'bytes',
+    default: -1,
+    min: 0,
+    max: 2 ** 50,
+    orNone: true,
+    about:
+      'Maximum size of the archived records of each partition. Above this size, the oldest records are deleted ' +
+      'from the archive, but only once they are no longer on local disk. -1 means no size limit.',
+  },
+  archiveCaching: {
+    kind: 'choice',
+    default: 'none',
+    choices: ['none', 'public'],
+    about:
+      'HTTP caching of archived batches. "public" lets shared caches such as a CDN store them indefinitely and ' +
+      'serve them to any client, without checking its permissions.',
+  },
+  writerHeader: {
+    kind: 'choice',
+    default: 'off',
+    choices: ['off', 'on'],
+    about:
+      'With "on", the broker sets the header naru-writer of each new record to the authenticated writer, and ' +
+      'replaces any value that the client sent.',
+  },
+  keyIndex: {
+    kind: 'choice',
+    default: 'off',
+    choices: ['off', 'on'],
+    about:
+      'With "on", the broker indexes the newest record of each key, so that clients can read a key and write it ' +
+      'conditionally. An indexed topic does not support transactions, archiving or changes to its partition count.',
+  },
+}
+
+export const TOPIC_CONFIG_KEYS = Object.keys(TOPIC_SETTINGS) as TopicConfigKey[]
+
+export interface ResolvedTopicConfig {
+  config: Readonly<TopicConfig>
+  sources: Readonly<Record<TopicConfigKey, TopicConfigSource>>
+}
+
+export function resolveTopicConfig(
+  patch: TopicConfigPatch,
+  brokerDefaults: TopicConfigPatch = {},
+): ResolvedTopicConfig {
+  const config: Partial<Record<TopicConfigKey, number | string>> = {}
+  const sources: Partial<Record<TopicConfigKey, TopicConfigSource>> = {}
+  for (const key of TOPIC_CONFIG_KEYS) {
+    const source = patch[key] !== undefined ? 'topic' : brokerDefaults[key] !== undefined ? 'broker' : 'default'
+    sources[key] = source
+    config[key] = patch[key] ?? brokerDefaults[key] ?? TOPIC_SETTINGS[key].default
+  }
+  return { config: config as TopicConfig, sources: sources as Record<TopicConfigKey, TopicConfigSource> }
+}
+
+/**
+ * Returns the effective `minInSyncReplicas` of a topic. The built-in default is capped by the replica count. A
+ * configured value is returned unchanged.
+ */
+export function effectiveMinInSyncReplicas(resolved: ResolvedTopicConfig, replicasInForce: number): number {
+  const wanted = resolved.config.minInSyncReplicas
+  return resolved.sources.minInSyncReplicas === 'default' ? Math.min(wanted, replicasInForce) : wanted
+}

@@ -1,0 +1,262 @@
+// Sends and receives data items between brokers. Outgoing items are batched into messages in order. Incoming items go
+// to the request handler or to the waiting requester.
+//
+// Items queued in one event-loop tick are sent together at its end. A message with an `append` is delayed until a tick
+// adds no new `append`, for at most four ticks, because each such message costs a replication round and a sync on every
+// replica regardless of its size.
+//
+// A message is sent at most once. If a connection fails, its pending requests receive `onLost` and its queue is
+// dropped. A broker is also its own peer, so a partition whose leadership moves to this broker needs no special
+// handling.
+
+import { assert, Deque, type Schema, type SchemasByKind, PendingRequests } from '../../foundation/base/index.ts'
+import type { Timers } from '../../foundation/timers/index.ts'
+import {
+  type Clock,
+  type Peer,
+  type PeerListener,
+  InvalidPeerMessageError,
+  type PeerNetwork,
+  type Random,
+} from '../../foundation/ports/index.ts'
+import { peerDataCodec } from './message-codec.ts'
+import {
+  type PeerResponseItem,
+  type PeerRequestItem,
+  type PeerItemWithPayload,
+  isRequestItem,
+  type PeerDataItem,
+} from './message.ts'
+
+/** A message accepts no more items once it reaches this size or the item limit below. */
+const MESSAGE_BYTES = 512 * 1024
+const MESSAGE_ITEMS = 500
+/** Replies are part of the header, whose size the receiver limits. */
+const MESSAGE_REPLY_CHARS = 256 * 1024
+/** Maximum number of event-loop ticks during which batches are collected for one message. */
+const BATCHING_TICKS_MAX = 4
+/** Delay before retrying a send if the channel's buffer is full. */
+const SEND_RETRY_INTERVAL_MS = 5
+/** Maximum time that a non-urgent item waits to share a message with other items. */
+const LOW_PRIORITY_DELAY_MS = 50
+
+const NO_BYTES = new Uint8Array(0)
+
+/** Receives the responses to one request. */
+export interface PeerResponseListener {
+  onResponse(item: PeerResponseItem, bytes: Uint8Array): void
+  /** Called if the connection fails. No more responses will arrive. */
+  onLost(): void
+}
+
+/** Handles the requests of other brokers. */
+export interface PeerRequestServer {
+  handleRequest(from: number, item: PeerRequestItem, bytes: Uint8Array): void
+  /** Called if the connection to a broker fails, so that its requests can be cancelled. */
+  onPeerLost(from: number): void
+}
+
+export interface PeerDataTransportContext {
+  readonly nodeId: number
+  readonly peers: PeerNetwork
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly random: Random
+}
+
+interface PendingRequest {
+  readonly to: number
+  readonly listener: PeerResponseListener
+}
+
+/** The send queue for one connection to a broker. */
+class Outbox {
+  readonly to: number
+  readonly queue = new Deque<PeerItemWithPayload>()
+  /** True if a flush is scheduled. */
+  isDue = false
+  /** True if a timer will flush the queue within `LOW_PRIORITY_DELAY_MS`. */
+  isTimed = false
+  /** True if a batch was queued in the current tick. */
+  hasNewBatch = false
+
+  constructor(to: number) {
+    this.to = to
+  }
+}
+
+export class PeerDataTransport implements PeerListener {
+  readonly #context: PeerDataTransportContext
+  /** The send queues of the connected brokers. */
+  readonly #outboxes = new Map<number, Outbox>()
+  readonly #pendingRequests: PendingRequests<PendingRequest>
+  readonly #replies: Record<string, Schema> = {}
+  #server: PeerRequestServer | null = null
+
+  constructor(context: PeerDataTransportContext) {
+    this.#context = context
+    // The first id is below 2^30, because the runtime handles numbers from 2^31 upwards more slowly.
+    this.#pendingRequests = new PendingRequests(context.random.u32() >>> 2)
+    this.#outboxes.set(context.nodeId, new Outbox(context.nodeId))
+    context.peers.listen('place', this)
+  }
+
+  serveWith(server: PeerRequestServer): void {
+    this.#server = server
+  }
+
+  /**
+   * Registers additional kinds of coordinator reply as valid. A peer that sends an unregistered kind is disconnected.
+   */
+  acceptReplies(replies: SchemasByKind): void {
+    for (const [kind, schema] of Object.entries(replies)) {
+      assert(!Object.hasOwn(this.#replies, kind), `the reply ${kind} is registered twice`)
+      this.#replies[kind] = schema
+    }
+  }
+
+  isUp(nodeId: number): boolean {
+    return this.#outboxes.has(nodeId)
+  }
+
+  /** Number of requests that are in progress. */
+  get pendingRequestCount(): number {
+    return this.#pendingRequests.size
+  }
+
+  /**
+   * Registers a listener for responses from broker `to`, and returns the request id. It stays registered until
+   * `forget`.
+   */
+  registerRequest(to: number, listener: PeerResponseListener): number {
+    const id = this.#pendingRequests.allocateId()
+    this.#pendingRequests.add(id, { to, listener })
+    return id
+  }
+
+  forget(id: number): void {
+    this.#pendingRequests.remove(id)
+  }
+
+  /** Sends a request that has a single response. Resolves to null on timeout or if the connection fails. */
+  request(
+    to: number,
+    withinMs: number,
+    itemOf: (id: number) => PeerRequestItem,
+    bytes: Uint8Array = NO_BYTES,
+  ): Promise<PeerResponseItem | null> {
+    const { timers } = this.#context
+    return new Promise((resolve) => {
+      const settle = (request: PeerResponseItem | null): void => {
+        this.forget(id)
+        timers.cancel(timer)
+        resolve(request)
+      }
+      const id = this.registerRequest(to, { onResponse: settle, onLost: () => settle(null) })
+      const timer = timers.at(timers.nowMs() + withinMs, { expire: () => settle(null) })
+      this.send(to, itemOf(id), bytes)
+    })
+  }
+
+  newId(): number {
+    return this.#pendingRequests.allocateId()
+  }
+
+  /**
+   * Queues an item. If the broker is not connected, the item is dropped. In that case, `onLost` has already been called
+   * for earlier requests.
+   */
+  send(to: number, item: PeerDataItem, bytes: Uint8Array = NO_BYTES): void {
+    const outbox = this.#outboxes.get(to)
+    if (outbox === undefined) return
+    outbox.queue.push({ item, bytes })
+    if (item.kind === 'append') outbox.hasNewBatch = true
+    this.#flushSoon(outbox)
+  }
+
+  /** Queues a non-urgent item. The item is sent with the next message or after a short delay, and is not reordered. */
+  sendLowPriority(to: number, item: PeerDataItem): void {
+    const outbox = this.#outboxes.get(to)
+    if (outbox === undefined) return
+    outbox.queue.push({ item, bytes: NO_BYTES })
+    if (outbox.isTimed) return
+    outbox.isTimed = true
+    const { timers } = this.#context
+    const expire = (): void => {
+      outbox.isTimed = false
+      this.#flushSoon(outbox)
+    }
+    timers.at(timers.nowMs() + LOW_PRIORITY_DELAY_MS, { expire })
+  }
+
+  onUp({ nodeId }: Peer): void {
+    if (!this.#outboxes.has(nodeId)) this.#outboxes.set(nodeId, new Outbox(nodeId))
+  }
+
+  onDown({ nodeId }: Peer): void {
+    this.#outboxes.delete(nodeId)
+    this.#server?.onPeerLost(nodeId)
+    for (const { listener } of this.#pendingRequests.removeLost((to) => to === nodeId)) listener.onLost()
+  }
+
+  onMessage({ nodeId }: Peer, bytes: Uint8Array): void {
+    const decoded = peerDataCodec.decode(bytes, this.#replies)
+    if (decoded.kind === 'malformed') throw new InvalidPeerMessageError(decoded.why)
+    for (const { item, bytes: payload } of decoded.items) this.#deliver(nodeId, item, payload)
+  }
+
+  #deliver(from: number, item: PeerDataItem, bytes: Uint8Array): void {
+    if (isRequestItem(item)) return this.#server?.handleRequest(from, item, bytes)
+    this.#pendingRequests.matchResponse(from, item.id)?.listener.onResponse(item, bytes)
+  }
+
+  #flushSoon(outbox: Outbox): void {
+    if (outbox.isDue) return
+    outbox.isDue = true
+    this.#gather(outbox, 1)
+  }
+
+  #gather(outbox: Outbox, turn: number): void {
+    this.#context.clock.yieldToEventLoop(() => {
+      const { hasNewBatch } = outbox
+      outbox.hasNewBatch = false
+      if (hasNewBatch && turn < BATCHING_TICKS_MAX) this.#gather(outbox, turn + 1)
+      else this.#flush(outbox)
+    })
+  }
+
+  #flush(outbox: Outbox): void {
+    const { to, queue } = outbox
+    outbox.isDue = false
+    // The connection has failed in the meantime, and the requesters have already been notified.
+    if (this.#outboxes.get(to) !== outbox) return
+    if (to === this.#context.nodeId) {
+      // Items queued by these deliveries are handled in a later tick.
+      for (let left = queue.count; left > 0; left--) {
+        const { item, bytes } = queue.shift()!
+        this.#deliver(to, item, bytes)
+      }
+      return
+    }
+    while (queue.count > 0) {
+      const items: PeerItemWithPayload[] = []
+      let payloadBytes = 0
+      let replyChars = 0
+      while (items.length < queue.count && items.length < MESSAGE_ITEMS && payloadBytes < MESSAGE_BYTES) {
+        const carried = queue.at(items.length)
+        if (items.length > 0 && payloadBytes + carried.bytes.length > 2 * MESSAGE_BYTES) break
+        if (carried.item.kind === 'reply') replyChars += JSON.stringify(carried.item.reply).length
+        if (items.length > 0 && replyChars > MESSAGE_REPLY_CHARS) break
+        items.push(carried)
+        payloadBytes += carried.bytes.length
+      }
+      if (!this.#context.peers.send(to, 'bulk', 'place', peerDataCodec.encode(items))) {
+        const { timers } = this.#context
+        outbox.isDue = true
+        timers.at(timers.nowMs() + SEND_RETRY_INTERVAL_MS, { expire: () => this.#flush(outbox) })
+        return
+      }
+      for (let left = items.length; left > 0; left--) queue.shift()
+    }
+  }
+}

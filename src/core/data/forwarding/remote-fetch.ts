@@ -1,0 +1,526 @@
+// A streaming fetch of one partition from another broker.
+//
+// The leader sends batches as they are committed, as long as it has credit, and consumed bytes are granted as new
+// credit. A stalled reader therefore buffers no more than its credit, and an active reader never runs out. Batches stay
+// buffered until the session has moved past them. A fetch for a small page starts with a small window of credit, which
+// grows as it is consumed. The budget is charged for the largest window from the start.
+//
+// After a connection failure or a leader change, the fetch reopens at the end of the stream with the epoch of the last
+// record, so that a divergent log is detected. It retries until the session ends, and the session decides how long a
+// request waits. If the position moves (a reset, a commit beyond the records read, or a fork), the fetch sends a seek
+// to the leader.
+
+import { limits, type TopicId, type BorrowedBytesCallback } from '../../foundation/base/index.ts'
+import type { TopicImage } from '../../cluster/metadata/index.ts'
+import type { TimerListener, TimerHandle, Timers } from '../../foundation/timers/index.ts'
+import { type BorrowedLogReadResult, type LogClockShift, toWallMs } from '../../storage/log/index.ts'
+import {
+  type FetchPosition,
+  type FetchRequest,
+  type FetchStart,
+  type FetchEndBound,
+  type OutOfRangeOffsetReset,
+  type ReadMode,
+  type FetchWaitManager,
+  FetchWaitList,
+  type PartitionReader,
+  type FetchRefusal,
+  type RoutingRefusal,
+} from '../contracts/index.ts'
+import { RemoteFetchBuffer } from './fetch-buffer.ts'
+import type { LeaderLocator, TopicChangeListener } from './locator.ts'
+import type {
+  PeerResponseItem,
+  PeerFetchBatchesResponse,
+  ReportedPartitionOffsets,
+  PeerFetchPositionResponse,
+  PeerFetchStoppedResponse,
+} from './message.ts'
+import type { PeerResponseListener, PeerDataTransport } from './peer-data-transport.ts'
+
+/** Interval between attempts to find a leader. */
+const LEADER_RETRY_INTERVAL_MS = 50
+/**
+ * Initial timeout for opening the fetch. It doubles with each retry, because resolving the start offset can be slow.
+ */
+const INITIAL_OPEN_TIMEOUT_MS = 1_000
+const WINDOW_GROWTH_FACTOR = 4
+const NOTHING: BorrowedLogReadResult = { kind: 'nothing' }
+const BORROWED_RESULT: BorrowedLogReadResult = { kind: 'lent' }
+
+export interface RemoteFetchContext {
+  readonly peers: PeerDataTransport
+  readonly locator: LeaderLocator
+  readonly timers: Timers
+  readonly waiting: FetchWaitManager
+  /** Creates another fetch of the partition with the same read mode. */
+  fork(topic: TopicImage, partition: number, mode: ReadMode): RemoteFetch
+  /** Called when the fetch ends, to return its credit to the shared budget. */
+  onEnd(): void
+}
+
+/** The options of a fetch for one partition. */
+export type RemoteFetchOptions = Pick<FetchRequest, 'start' | 'until' | 'clamp'> &
+  ReadMode & {
+    /** The initial credit. Default: the maximum. */
+    readonly windowBytes?: number
+  }
+
+/** The fields of a fetch position that are set from the leader's response. */
+type ResolvedPositionFields = Pick<FetchPosition, 'offset' | 'untilOffset' | 'jump'>
+
+/** The start and end offsets of the fetch, as determined by the leader. */
+export type ResolvedFetchRange = Readonly<Pick<FetchPosition, 'offset' | 'untilOffset'>>
+
+export class RemoteFetch implements PartitionReader, PeerResponseListener, TopicChangeListener, TimerListener {
+  readonly topicId: TopicId
+  readonly partition: number
+  readonly waitList = new FetchWaitList()
+  startOffset = 0
+  highWatermark = 0
+  visibleEnd = 0
+  sealedEnd = 0
+  #readableEnd = 0
+  #clockShift: LogClockShift | null = null
+  /**
+   * True while the high watermark of a new leader is only a lower bound. During that time, committed records may exist
+   * beyond `#readableEnd`.
+   */
+  #isEndUnknown = false
+  readonly #context: RemoteFetchContext
+  readonly #topic: string
+  readonly #until: FetchEndBound | null
+  #clamp: boolean
+  /**
+   * Whether to read from an in-sync replica in this broker's rack. Cleared if that replica cannot serve the fetch, so
+   * that the leader is used.
+   */
+  #isNearest: boolean
+  readonly #isUncommitted: boolean
+  #start: FetchStart
+  /** In the `stopped` state the leader has rejected the start offset. The fetch reopens after a seek. */
+  #state: 'seeking' | 'opening' | 'open' | 'stopped' | 'ended' = 'seeking'
+  #id = -1
+  #leader = -1
+  #retry: TimerHandle | null = null
+  #openTimeoutMs = INITIAL_OPEN_TIMEOUT_MS
+  /**
+   * Resolves the promise that `open` returned, using the leader's first response. The field is null after that
+   * response.
+   */
+  #onPositioned: ((placed: ResolvedFetchRange | FetchRefusal) => void) | null = null
+  /** The session's position, which is updated with the offsets that the leader resolves. */
+  #position: ResolvedPositionFields | null = null
+  #jump: OutOfRangeOffsetReset | null = null
+  readonly #buffer = new RemoteFetchBuffer()
+  /** The offset at which the leader's next batches start. Negative until the start offset is known. */
+  #streamOffset = -1
+  /** The resolved start offset. */
+  #beginOffset = 0
+  #untilOffset = Infinity
+  #seekGeneration = 0
+  /** Bytes that were consumed but not yet granted as new credit. */
+  #readBytes = 0
+  #windowBytes: number
+  #failure: { readonly offset: number; readonly refusal: FetchRefusal } | null = null
+
+  constructor(context: RemoteFetchContext, { id, name }: TopicImage, partition: number, options: RemoteFetchOptions) {
+    this.#context = context
+    this.topicId = id
+    this.#topic = name
+    this.partition = partition
+    this.#start = options.start
+    this.#until = options.until
+    this.#clamp = options.clamp
+    this.#isNearest = options.isNearest
+    this.#isUncommitted = options.isUncommitted
+    this.#windowBytes = options.windowBytes ?? limits.PLACE_CREDIT_BYTES_MAX
+    context.locator.addListener(this)
+  }
+
+  /**
+   * Opens the fetch. Resolves when a leader responds or `timeOutOpen` is called. In the latter case the fetch keeps
+   * trying.
+   */
+  open(): Promise<ResolvedFetchRange | FetchRefusal> {
+    return new Promise((resolve) => {
+      this.#onPositioned = resolve
+      this.#findLeader()
+    })
+  }
+
+  /** Resolves a pending `open` with a timeout error. */
+  timeOutOpen(): void {
+    this.#settle(this.timeoutRefusal())
+  }
+
+  /** Opens the fetch at a known offset without waiting. `epoch` is that of the preceding record. */
+  openAt(offset: number, epoch: number | null): void {
+    this.assumeStart(offset, epoch)
+    this.#findLeader()
+  }
+
+  /**
+   * Binds a position to this fetch. The position receives the resolved offsets immediately if they are known, and
+   * otherwise when the leader responds.
+   */
+  bindPosition(position: ResolvedPositionFields): void {
+    this.#position = position
+    if (this.#streamOffset >= 0) position.offset = this.#beginOffset
+    position.untilOffset = this.#untilOffset
+    position.jump = this.#jump
+  }
+
+  /** Sets a provisional start offset while the leader is unavailable. */
+  assumeStart(offset: number, epoch: number | null): void {
+    if (this.#streamOffset >= 0) return
+    this.#buffer.beginAt(offset, epoch)
+    this.#resumeAt(offset, epoch)
+    if (this.#position !== null) this.#position.offset = offset
+  }
+
+  get servedBy(): number | null {
+    return this.#leader < 0 ? null : this.#leader
+  }
+
+  get isPositioned(): boolean {
+    return this.#streamOffset >= 0
+  }
+
+  timeoutRefusal(): RoutingRefusal {
+    if (this.#state === 'open' && this.#isEndUnknown) return { kind: 'loading' }
+    return this.#context.locator.notLeaderRefusal(this.topicId, this.#topic, this.partition)
+  }
+
+  // --- Partition reader interface ---
+
+  get isRemoved(): boolean {
+    return this.#deletionRefusal() !== null
+  }
+
+  get isRetired(): boolean {
+    return this.#deletionRefusal()?.kind === 'unknown-partition'
+  }
+
+  removal(): RoutingRefusal | null {
+    return this.#deletionRefusal()
+  }
+
+  problemAt(offset: number): FetchRefusal | null {
+    return this.#failure !== null && this.#failure.offset === offset && !this.isAvailable(offset)
+      ? this.#failure.refusal
+      : null
+  }
+
+  isAvailable(offset: number): boolean {
+    this.#align(offset)
+    return this.#buffer.includesOffset(offset)
+  }
+
+  isPending(offset: number): boolean {
+    if (this.isAvailable(offset) || this.#state === 'ended') return false
+    if (this.#state === 'seeking' || this.#state === 'opening') return true
+    return this.#failure === null && (offset < this.#readableEnd || this.#isEndUnknown)
+  }
+
+  /** Returns the readable end that the leader reported for this fetch's isolation level. */
+  readableEnd(): number {
+    return this.#readableEnd
+  }
+
+  epochAt(offset: number): number {
+    return this.#buffer.epochAt(offset) ?? -1
+  }
+
+  bytesBetween(from: number, to: number): number {
+    return this.#buffer.bytesBetween(from, to)
+  }
+
+  wallMsOf(appendedAt: number): number {
+    return toWallMs(appendedAt, this.#clockShift)
+  }
+
+  readBorrowed(from: number, bytesMax: number, use: BorrowedBytesCallback<Uint8Array>): BorrowedLogReadResult {
+    if (!this.isAvailable(from)) return NOTHING
+    this.#buffer.readBorrowed(from, bytesMax, use)
+    return BORROWED_RESULT
+  }
+
+  fork(topic: TopicImage, offset: number): RemoteFetch {
+    const fork = this.#context.fork(topic, this.partition, {
+      isNearest: this.#isNearest,
+      isUncommitted: this.#isUncommitted,
+    })
+    fork.startOffset = this.startOffset
+    fork.highWatermark = this.highWatermark
+    fork.visibleEnd = this.visibleEnd
+    fork.#readableEnd = this.#readableEnd
+    fork.openAt(offset, this.#buffer.epochAt(offset - 1))
+    return fork
+  }
+
+  leave(): void {
+    if (this.#state === 'ended') return
+    const { timers, locator } = this.#context
+    if (this.#state === 'opening' || this.#state === 'open') this.#endAtLeader()
+    if (this.#retry !== null) timers.cancel(this.#retry)
+    this.#retry = null
+    locator.removeListener(this)
+    this.#state = 'ended'
+    this.#buffer.clear()
+    this.#settle({ kind: 'closing' })
+    this.#context.onEnd()
+  }
+
+  // --- Leader communication ---
+
+  onResponse(item: PeerResponseItem, bytes: Uint8Array): void {
+    switch (item.kind) {
+      case 'placed':
+        return this.#handlePositioned(item)
+      case 'batches':
+        return this.#handleBatches(item, bytes)
+      case 'stopped':
+        return this.#handleStopped(item)
+      case 'ends':
+        this.#updateOffsets(item)
+        return this.#wake()
+      default:
+    }
+  }
+
+  onLost(): void {
+    if (this.#state !== 'ended') this.#reconnect()
+  }
+
+  topicChanged(): void {
+    if (this.#state === 'ended') return
+    const location = this.#locate()
+    if (location.kind === 'gone') {
+      this.#settle(location.refusal)
+      return this.#wake()
+    }
+    if (this.#state === 'seeking') return this.#findLeader()
+    if (this.#state === 'stopped' || (location.kind === 'led' && location.nodeId === this.#leader)) return
+    this.#endAtLeader()
+    this.#reconnect()
+  }
+
+  #endAtLeader(): void {
+    const { peers } = this.#context
+    peers.forget(this.#id)
+    peers.send(this.#leader, { kind: 'end', id: this.#id })
+  }
+
+  #reconnect(): void {
+    this.#state = 'seeking'
+    this.#wake()
+    this.#findLeader()
+  }
+
+  #findLeader(): void {
+    const { peers } = this.#context
+    const location = this.#locate()
+    if (location.kind === 'gone') return this.#settle(location.refusal)
+    if (location.kind === 'led' && peers.isUp(location.nodeId)) return this.#openAt(location.nodeId)
+    this.#scheduleRetry(LEADER_RETRY_INTERVAL_MS)
+  }
+
+  #scheduleRetry(ms: number): void {
+    const { timers } = this.#context
+    if (this.#retry !== null) timers.cancel(this.#retry)
+    this.#retry = timers.at(timers.nowMs() + ms, this)
+  }
+
+  expire(): void {
+    this.#retry = null
+    if (this.#state === 'opening') {
+      // Retry, because the request may have been dropped. A starting broker accepts connections before it serves
+      // fetches, and it drops the requests that arrive in between.
+      this.#openTimeoutMs *= 2
+      this.#endAtLeader()
+      this.#state = 'seeking'
+    }
+    if (this.#state === 'seeking') this.#findLeader()
+  }
+
+  #openAt(nodeId: number): void {
+    const { peers } = this.#context
+    this.#state = 'opening'
+    this.#leader = nodeId
+    this.#id = peers.registerRequest(nodeId, this)
+    this.#seekGeneration = 0
+    this.#readBytes = 0
+    peers.send(nodeId, {
+      kind: 'open',
+      id: this.#id,
+      topicId: this.topicId,
+      partition: this.partition,
+      start: this.#start,
+      until: this.#until,
+      clamp: this.#clamp,
+      creditBytes: this.#creditBytes,
+      isNearest: this.#isNearest,
+      isUncommitted: this.#isUncommitted,
+    })
+    this.#scheduleRetry(this.#openTimeoutMs)
+  }
+
+  /**
+   * The flow-control credit to grant the leader when the fetch is opened. Bytes that are still buffered are deducted
+   * from it.
+   */
+  get #creditBytes(): number {
+    return Math.max(1, this.#windowBytes - this.#buffer.bytes)
+  }
+
+  #handlePositioned({ offset, untilOffset, epoch, jump, ...ends }: PeerFetchPositionResponse): void {
+    this.#state = 'open'
+    this.#openTimeoutMs = INITIAL_OPEN_TIMEOUT_MS
+    this.#updateOffsets(ends)
+    if (!this.isPositioned) {
+      this.#buffer.beginAt(offset, epoch)
+      this.#resumeAt(offset, epoch)
+      if (jump !== null) this.#jump = { topic: this.#topic, partition: this.partition, to: offset, ...jump }
+      if (this.#position !== null) this.bindPosition(this.#position)
+    } else if (offset !== this.#streamOffset) {
+      // The session's position moved while the leader was determining the start offset.
+      this.#seek(this.#streamOffset)
+    }
+    this.#setEndOffset(untilOffset)
+    this.#settle({ offset, untilOffset: untilOffset ?? Infinity })
+    this.#wake()
+  }
+
+  #handleBatches(
+    { turn, fromOffset, nextOffset, untilOffset, ...ends }: PeerFetchBatchesResponse,
+    bytes: Uint8Array,
+  ): void {
+    this.#updateOffsets(ends)
+    if (turn !== this.#seekGeneration || fromOffset !== this.#streamOffset) return
+    if (!this.#buffer.add(bytes, fromOffset, nextOffset)) return
+    this.#streamOffset = nextOffset
+    this.#start = this.#cursorAt(nextOffset, this.#buffer.epochAt(nextOffset - 1))
+    this.#setEndOffset(untilOffset)
+    this.#wake()
+  }
+
+  #handleStopped({ turn, offset, refusal }: PeerFetchStoppedResponse): void {
+    if (turn !== this.#seekGeneration) return
+    if (refusal.kind === 'not-leader' || refusal.kind === 'loading' || refusal.kind === 'closing') {
+      this.#context.peers.forget(this.#id)
+      this.#state = 'seeking'
+      this.#isNearest = false
+      this.#wake()
+      return this.#scheduleRetry(LEADER_RETRY_INTERVAL_MS)
+    }
+    if (offset === null) {
+      // The fetch could not start or resume. A later seek reopens it.
+      this.#context.peers.forget(this.#id)
+      this.#state = 'stopped'
+    }
+    this.#failure = { offset: offset ?? Math.max(0, this.#streamOffset), refusal }
+    this.#settle(refusal)
+    this.#wake()
+  }
+
+  #updateOffsets({
+    highWatermark,
+    readableEnd = highWatermark,
+    visibleEnd = readableEnd,
+    ...ends
+  }: ReportedPartitionOffsets): void {
+    this.startOffset = ends.startOffset
+    this.sealedEnd = ends.sealedEnd ?? 0
+    this.#clockShift = ends.clockShift ?? null
+    this.#isEndUnknown = ends.isEndUnknown === true
+    // A new leader may report lower offsets than its predecessor, so never move them backwards.
+    this.highWatermark = Math.max(this.highWatermark, highWatermark)
+    this.#readableEnd = Math.max(this.#readableEnd, readableEnd)
+    this.visibleEnd = Math.max(this.visibleEnd, visibleEnd)
+  }
+
+  #setEndOffset(untilOffset: number | null): void {
+    if (untilOffset === null) return
+    this.#untilOffset = untilOffset
+    if (this.#position !== null) this.#position.untilOffset = untilOffset
+  }
+
+  #wake(): void {
+    this.#context.waiting.wake(this.waitList)
+  }
+
+  #settle(placed: ResolvedFetchRange | FetchRefusal): void {
+    this.#onPositioned?.(placed)
+    this.#onPositioned = null
+  }
+
+  // --- Position and flow control ---
+
+  /** Discards buffered batches before `offset`, and seeks if the offset is outside the stream. */
+  #align(offset: number): void {
+    if (this.#streamOffset < 0 || this.#state === 'ended') return
+    this.#readBytes += this.#buffer.dropBelow(offset)
+    const expected = this.#buffer.fromOffset ?? this.#streamOffset
+    const isWithin = this.#buffer.isEmpty ? offset === expected : offset >= expected
+    if (!isWithin) this.#seek(offset)
+    else if (this.#state === 'open') this.#grant()
+  }
+
+  /**
+   * Grants the leader new credit for the bytes that the reader has consumed. A batch can be larger than the maximum
+   * grant, so several grants may be needed to resume the stream.
+   */
+  #grant(): void {
+    if (this.#readBytes < this.#windowBytes / 2) return
+    const grownBytes = Math.min(WINDOW_GROWTH_FACTOR * this.#windowBytes, limits.PLACE_CREDIT_BYTES_MAX)
+    this.#readBytes += grownBytes - this.#windowBytes
+    this.#windowBytes = grownBytes
+    while (this.#readBytes >= this.#windowBytes / 2) {
+      const bytes = Math.min(this.#readBytes, limits.PLACE_CREDIT_BYTES_MAX)
+      this.#readBytes -= bytes
+      this.#context.peers.send(this.#leader, { kind: 'grant', id: this.#id, bytes })
+    }
+  }
+
+  #seek(offset: number): void {
+    this.#buffer.clear()
+    this.#failure = null
+    this.#resumeAt(offset, this.#buffer.epochAt(offset - 1))
+    this.#readBytes = 0
+    if (this.#state === 'stopped') return this.#reconnect()
+    if (this.#state !== 'open') return
+    const creditBytes = this.#windowBytes
+    this.#context.peers.send(this.#leader, {
+      kind: 'seek',
+      id: this.#id,
+      offset,
+      creditBytes,
+      turn: ++this.#seekGeneration,
+    })
+  }
+
+  #resumeAt(offset: number, epoch: number | null): void {
+    if (this.#streamOffset < 0) this.#beginOffset = offset
+    this.#streamOffset = offset
+    this.#start = this.#cursorAt(offset, epoch)
+    this.#clamp = false
+  }
+
+  #cursorAt(offset: number, epoch: number | null): FetchStart {
+    return { kind: 'cursor', entries: [{ topicId: this.topicId, partition: this.partition, offset, epoch }] }
+  }
+
+  #locate(): ReturnType<LeaderLocator['locate']> {
+    const { locator, peers } = this.#context
+    const location = locator.locate(this.topicId, this.#topic, this.partition)
+    if (!this.#isNearest || location.kind === 'gone') return location
+    const nodeId = locator.nearest(this.topicId, this.partition, (one) => peers.isUp(one))
+    return nodeId === null ? location : { kind: 'led', nodeId }
+  }
+
+  #deletionRefusal(): RoutingRefusal | null {
+    const location = this.#locate()
+    return location.kind === 'gone' ? location.refusal : null
+  }
+}

@@ -1,0 +1,66 @@
+// Rules that depend on who produces a record. A ticket may write only certain keys and tags, and topics with
+// `writerHeader: on` add a `naru-writer` header. If neither rule applies to a request, it has no policy and skips these
+// steps.
+
+import type { TopicConfig } from '../../cluster/metadata/index.ts'
+import type { ProduceRefusal } from '../contracts/index.ts'
+import { RecordFieldSpans, RecordKeySet, setRecordHeaders } from '../../storage/record/index.ts'
+import type { ProduceRequest, RecordAuthor } from './request.ts'
+
+export const WRITER_HEADER = 'naru-writer'
+/**
+ * The writer name for records that the broker copies, such as dead letters. The writer header of the original record is
+ * not trusted, because that record may contain any header.
+ */
+const BROKER_WRITER = 'broker'
+
+export class WriterHeaderPolicy {
+  readonly #writerName: string | null
+  readonly #keys: RecordKeySet | null
+  readonly #tags: ReadonlySet<string> | null
+  /** True if the ticket is limited only to tags, and a record would replace its key's value, whatever tags that has. */
+  readonly #forbidsKeys: boolean
+  readonly #stamped = new RecordFieldSpans()
+
+  private constructor(writerName: string | null, ticket: RecordAuthor['ticket'], keysReplace: boolean) {
+    this.#writerName = writerName
+    this.#keys = ticket?.keys ? new RecordKeySet(ticket.keys) : null
+    this.#tags = ticket?.tags ?? null
+    this.#forbidsKeys = keysReplace && this.#tags !== null && this.#keys === null
+  }
+
+  /**
+   * Returns the policy for a request. Returns null if the topic has `writerHeader` disabled and the request has no
+   * ticket.
+   */
+  static of(request: ProduceRequest, { writerHeader, keyIndex, cleanup }: TopicConfig): WriterHeaderPolicy | null {
+    const ticket = request.author?.ticket ?? null
+    if (writerHeader === 'off' && ticket === null) return null
+    const keysReplace = keyIndex === 'on' || cleanup !== 'delete'
+    return new WriterHeaderPolicy(writerHeader === 'on' ? writerNameOf(request) : null, ticket, keysReplace)
+  }
+
+  /** Returns an error if the ticket does not allow the key or the tags of the record at `index`. */
+  validate(record: RecordFieldSpans, index: number): Extract<ProduceRefusal, { kind: 'outside-ticket' }> | null {
+    if (this.#keys?.hasKeyOf(record) === false || (this.#forbidsKeys && record.keyStart >= 0))
+      return { kind: 'outside-ticket', field: 'key', record: index }
+    const allowed = this.#tags
+    if (allowed === null || (record.tags.length > 0 && record.tags.every((tag) => allowed.has(tag)))) return null
+    return { kind: 'outside-ticket', field: 'tags', record: index }
+  }
+
+  /**
+   * Returns the record to store. If the topic has `writerHeader` enabled, the result is a copy with the broker's writer
+   * header, which replaces any that the client set. The copy is valid until the next call.
+   */
+  withWriter(record: RecordFieldSpans): RecordFieldSpans {
+    if (this.#writerName === null) return record
+    const stamped = Object.assign(this.#stamped, record)
+    setRecordHeaders(stamped, [[WRITER_HEADER, this.#writerName]])
+    return stamped
+  }
+}
+
+export function writerNameOf({ author }: ProduceRequest): string {
+  return author?.writerName ?? BROKER_WRITER
+}

@@ -1,0 +1,71 @@
+// Sends repair requests to other brokers, pairs the responses with them, and passes incoming requests to a handler.
+
+import { PendingRequests } from '../../foundation/base/index.ts'
+import type { Timers } from '../../foundation/timers/index.ts'
+import { type Peer, type PeerListener, InvalidPeerMessageError, type PeerNetwork } from '../../foundation/ports/index.ts'
+import { decodeRepairMessage, encodeRepairMessage, type RepairRequest, type RepairResponse } from './repair-codec.ts'
+
+export interface RepairReply {
+  readonly body: RepairResponse
+  readonly payload: Uint8Array
+}
+
+export const NO_PAYLOAD = new Uint8Array(0)
+export const REPAIR_UNAVAILABLE_REPLY: RepairReply = { body: { kind: 'unavailable' }, payload: NO_PAYLOAD }
+
+export class RepairTransport implements PeerListener {
+  readonly #peers: PeerNetwork
+  readonly #timers: Timers
+  readonly #handle: (request: RepairRequest) => Promise<RepairReply>
+  readonly #pending: PendingRequests<{ readonly to: number; readonly resolve: (reply: RepairReply) => void }>
+  #isClosed = false
+
+  /** `firstId` differs between restarts, so that a late response to the previous process matches no new request. */
+  constructor(
+    peers: PeerNetwork,
+    timers: Timers,
+    firstId: number,
+    handle: (request: RepairRequest) => Promise<RepairReply>,
+  ) {
+    this.#peers = peers
+    this.#timers = timers
+    this.#pending = new PendingRequests(firstId)
+    this.#handle = handle
+  }
+
+  start(): void {
+    this.#peers.listen('repair', this)
+  }
+
+  close(): void {
+    this.#isClosed = true
+    for (const { resolve } of this.#pending.removeLost(() => true)) resolve(REPAIR_UNAVAILABLE_REPLY)
+  }
+
+  /** Sends a repair request. Resolves to `unavailable` if the broker is down or does not respond in time. */
+  async request(nodeId: number, body: RepairRequest, timeoutMs: number): Promise<RepairReply> {
+    const id = this.#pending.allocateId()
+    const parts = encodeRepairMessage({ id, body, payload: NO_PAYLOAD })
+    if (this.#isClosed || !this.#peers.send(nodeId, 'bulk', 'repair', parts)) return REPAIR_UNAVAILABLE_REPLY
+    const response = new Promise<RepairReply>((resolve) => this.#pending.add(id, { to: nodeId, resolve }))
+    const reply = await this.#timers.within(timeoutMs, response)
+    this.#pending.remove(id)
+    return reply ?? REPAIR_UNAVAILABLE_REPLY
+  }
+
+  async onMessage({ nodeId }: Peer, bytes: Uint8Array): Promise<void> {
+    const message = decodeRepairMessage(bytes)
+    if (message === null) throw new InvalidPeerMessageError('malformed repair message')
+    const { id, body, payload } = message
+    if ('topicId' in body && (body.kind === 'read' || body.kind === 'verify')) {
+      const reply = await this.#handle(body)
+      if (!this.#isClosed) this.#peers.send(nodeId, 'bulk', 'repair', encodeRepairMessage({ id, ...reply }))
+      return
+    }
+    this.#pending.matchResponse(nodeId, id)?.resolve({ body: body as RepairResponse, payload })
+  }
+
+  onDown({ nodeId }: Peer): void {
+    for (const { resolve } of this.#pending.removeLost((to) => to === nodeId)) resolve(REPAIR_UNAVAILABLE_REPLY)
+  }
+}

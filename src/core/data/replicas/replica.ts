@@ -1,0 +1,420 @@
+// The leader replica of a partition, as used by the produce and fetch paths. Requests may keep a reference after
+// leadership has ended. They detect that through `removal` and through the result of each append.
+
+import { isInternalName, isBugInjected, lossEpochOf, type TopicId, type BorrowedBytesCallback } from '../../foundation/base/index.ts'
+import { findPartition, type TopicImage } from '../../cluster/metadata/index.ts'
+import type {
+  AppendSuccess,
+  AppendRefusal,
+  CommitOutcome,
+  CommitWaiter,
+  IdempotencyKeyState,
+  KeyIndex,
+  Partition,
+  PartitionStatus,
+} from '../../storage/partition/index.ts'
+import { isControlBatch, recordCountOf } from '../../storage/record/index.ts'
+import type { DiskSpaceMonitor } from '../../storage/volume/index.ts'
+import type {
+  PartitionWriter,
+  PartitionReadResult,
+  ProduceRefusal,
+  ReplicaUnavailableRefusal,
+} from '../contracts/index.ts'
+import type { TopicThroughputMetrics, BrokerThroughputMetrics } from './traffic.ts'
+import { ReadableReplica } from './read-replica.ts'
+import type { ArchiveTier } from './archive-tier.ts'
+
+export interface ReplicaContext {
+  /** The id of this broker. */
+  readonly nodeId: number
+  readonly traffic: BrokerThroughputMetrics
+  readonly space: DiskSpaceMonitor
+  /**
+   * Called when the high watermark advances, when appended batches are rolled back, or when the replica stops serving
+   * requests.
+   */
+  readonly onAdvance: (replica: ReadableReplica) => void
+  /**
+   * Whether this broker may still act as a leader. If it has not reached the controller for almost a session timeout,
+   * another leader may have replaced it. Records that it then acknowledged with acks=1 would later be truncated.
+   */
+  readonly hasLease: () => boolean
+  /** Checks with the controller whether this broker currently leads the partition. */
+  readonly leadsNow: (topicId: TopicId, partition: number) => Promise<boolean>
+}
+
+export class Replica extends ReadableReplica implements PartitionWriter {
+  /**
+   * Called when the high watermark advances, when appended batches are rolled back, or when the replica stops serving
+   * requests.
+   */
+  onMove: (() => void) | null = null
+  readonly #context: ReplicaContext
+  /**
+   * The batch to which the records of produce requests are still being added, or null. It is appended before any later
+   * batch, and before the replica stops accepting records.
+   */
+  openBatch: { append(): void } | null = null
+  #isRetiring = false
+  /** True while `isRetiring` is due to an unfinished resize, so that the partition may reopen. */
+  isSealing = false
+  /** True while the topic is being restored from a backup and accepts no other writes. */
+  isRestoring = false
+  /** The archived part of the partition. Null if nothing is archived and archiving is disabled. */
+  archive: ArchiveTier | null = null
+  readonly isInternal: boolean
+  /** The epoch of the partition's latest accepted data loss, or 0 if there has been none. */
+  readonly lossEpoch: number
+  readonly #topicMetrics: TopicThroughputMetrics
+
+  constructor(topic: TopicImage, partition: number, live: Partition, context: ReplicaContext) {
+    super(topic, partition, live, context.nodeId)
+    this.isInternal = isInternalName(topic.name)
+    this.lossEpoch = lossEpochOf(findPartition(topic, partition)?.losses)
+    this.#context = context
+    this.#topicMetrics = context.traffic.topic(topic.name)
+    live.hasOlderArchived = () => this.archive?.mayAdjoin ?? false
+  }
+
+  /** True while the partition is retiring and accepts no new records. */
+  get isRetiring(): boolean {
+    return this.#isRetiring
+  }
+
+  set isRetiring(isRetiring: boolean) {
+    if (isRetiring) this.openBatch?.append()
+    this.#isRetiring = isRetiring
+  }
+
+  /** Appends a batch. `requestCount` is the number of produce requests whose records were combined into `batch`. */
+  append(
+    batch: Uint8Array,
+    expectOffset: number | null,
+    requestCount = 1,
+  ): AppendSuccess | AppendRefusal | ReplicaUnavailableRefusal {
+    this.openBatch?.append()
+    if (this.endReason !== null) return { kind: this.endReason }
+    if (!this.#context.hasLease()) return { kind: 'lead-ended' }
+    if (this.isRestoring) return { kind: 'loading' }
+    // A retiring partition still accepts transaction markers.
+    const isRetiring = this.isRetiring && !isControlBatch(batch, 0)
+    const offer = expectOffset === null ? { isRetiring } : { isRetiring, expectOffset }
+    const appended = this.live.append(batch, offer)
+    if (appended.kind === 'retiring' && this.isSealing) return { kind: 'sealing' }
+    // A retry will succeed after the corrupt log is repaired, or after another replica has become the leader.
+    if (appended.kind === 'damaged' && (this.repairing !== null || !this.isLastCopy)) return { kind: 'loading' }
+    if (!this.isInternal) this.#count(appended, batch, requestCount)
+    return appended
+  }
+
+  #count({ kind }: AppendSuccess | AppendRefusal, batch: Uint8Array, requestCount: number): void {
+    const { traffic } = this.#context
+    if (kind === 'duplicate') traffic.replayedBySequence++
+    if (kind !== 'appended') return
+    traffic.producedBatches += requestCount
+    const records = recordCountOf(batch, 0)
+    traffic.producedRecords += records
+    traffic.producedBytes += batch.length
+    this.#topicMetrics.producedRecords += records
+    this.#topicMetrics.producedBytes += batch.length
+  }
+
+  /** Notifies the listeners that the high watermark advanced or appended batches were rolled back. */
+  moved(): void {
+    this.onMove?.()
+    this.#context.onAdvance(this)
+  }
+
+  /** Stops accepting appends and wakes all waiting readers. */
+  stopServing(end: ReplicaUnavailableRefusal['kind']): void {
+    this.openBatch?.append()
+    this.endReason ??= end
+    this.archive?.end()
+    this.live.keyIndex?.wakeAll()
+    this.moved()
+  }
+
+  get mayBeBehind(): boolean {
+    return false
+  }
+
+  isConfirmed(): Promise<boolean> {
+    return this.#context.leadsNow(this.topicId, this.partition)
+  }
+
+  get leaderEpoch(): number {
+    return this.live.leaderEpoch
+  }
+
+  // --- Reads, including archived records ---
+
+  override get startOffset(): number {
+    return this.archive?.startOffset ?? this.live.startOffset
+  }
+
+  override get startOffsetLoad(): Promise<boolean> | null {
+    return this.archive === null || this.archive.isKnown ? null : this.archive.known()
+  }
+
+  override get status(): PartitionStatus {
+    const { status } = this.live
+    return this.archive === null
+      ? status
+      : { ...status, startOffset: this.startOffset, localStartOffset: status.startOffset }
+  }
+
+  protected override readBorrowedFromAnyTier(
+    from: number,
+    bytesMax: number,
+    use: BorrowedBytesCallback<Uint8Array>,
+    isUncommitted: boolean,
+  ): PartitionReadResult | Promise<PartitionReadResult> {
+    const { archive } = this
+    if (archive === null) return super.readBorrowedFromAnyTier(from, bytesMax, use, isUncommitted)
+    if (from < this.live.startOffset) return archive.readBorrowed(from, bytesMax, use)
+    const readResult = this.live.readBorrowed(from, bytesMax, use, isUncommitted)
+    // Retention may have deleted the local segment during the read.
+    const withArchiveFallback = (one: PartitionReadResult): PartitionReadResult | Promise<PartitionReadResult> =>
+      one.kind === 'below-start' ? archive.readBorrowed(from, bytesMax, use) : one
+    return readResult instanceof Promise ? readResult.then(withArchiveFallback) : withArchiveFallback(readResult)
+  }
+
+  override offsetAtTime(ms: number): number | Promise<number | null> {
+    const local = this.live.offsetAtTime(ms)
+    return this.archive === null ? local : this.#archivedAtTime(this.archive, ms, local)
+  }
+
+  async #archivedAtTime(archive: ArchiveTier, ms: number, local: number | Promise<number>): Promise<number | null> {
+    return archive.offsetAtTime(this.live.stampOf(ms), await local)
+  }
+
+  override offsetOfLast(count: number, isUncommitted: boolean): number | Promise<number> {
+    const local = this.live.offsetOfLast(count, isUncommitted)
+    return this.archive === null ? local : this.#archivedLast(this.archive, count, local, isUncommitted)
+  }
+
+  /**
+   * Returns the offset at which the last `count` records begin. Also counts archived records if the local log has too
+   * few. Offsets can have gaps, so the local log may contain fewer records than its offset range suggests.
+   */
+  async #archivedLast(
+    archive: ArchiveTier,
+    count: number,
+    late: number | Promise<number>,
+    isUncommitted: boolean,
+  ): Promise<number> {
+    const local = await late
+    const { startOffset } = this.live
+    const missing = count - (this.live.readableEnd(isUncommitted) - local)
+    const isLocal = local > startOffset || missing <= 0
+    return isLocal || !(await archive.known()) ? local : archive.offsetOfLast(missing)
+  }
+
+  override bytesBetween(from: number, to: number): number {
+    const local = this.live.bytesBetween(from, to)
+    const { startOffset } = this.live
+    return this.archive === null || from >= startOffset
+      ? local
+      : local + this.archive.bytesBetween(from, Math.min(to, startOffset))
+  }
+
+  // --- Archive source ---
+
+  override get sealedEnd(): number {
+    return this.archive?.endOffset ?? 0
+  }
+
+  get archivableEnd(): number {
+    return this.live.archivableEnd
+  }
+
+  localBytesBetween(from: number, to: number): number {
+    return this.live.bytesBetween(from, to)
+  }
+
+  /** Reads the batches that are visible to consumers. Reads only the local disk, not the archive. */
+  readBorrowedFromLocalLog(
+    from: number,
+    bytesMax: number,
+    use: BorrowedBytesCallback<Uint8Array>,
+  ): PartitionReadResult | Promise<PartitionReadResult> {
+    return this.live.readBorrowed(from, bytesMax, use)
+  }
+
+  /** Marks all offsets below `endOffset` as archived, which allows retention to delete them locally. */
+  markArchived(endOffset: number): void {
+    this.live.archivedEnd = endOffset
+  }
+
+  // --- Backup and restore ---
+
+  /** Exposes the properties and methods of the partition that backups and restores need. */
+  get backupAccess(): Pick<
+    Partition,
+    'backupOffset' | 'compactedEnd' | 'openTransactions' | 'isAborted' | 'appendRestored'
+  > {
+    return this.live
+  }
+
+  // --- Key index ---
+
+  get keyIndex(): KeyIndex | null {
+    return this.live.keyIndex
+  }
+
+  /** A log start offset that every in-sync replica is known to have reached. */
+  get confirmedStartOffset(): number {
+    return this.live.confirmedStartOffset
+  }
+
+  /** Resolves when the current log start offset is durable on this replica. */
+  startOffsetSynced(): Promise<void> {
+    return this.live.startOffsetSynced()
+  }
+
+  // --- Partition writer interface ---
+
+  get isLocal(): boolean {
+    return true
+  }
+
+  end(): void {}
+
+  // --- Producers and commits ---
+
+  /** True while the producer and idempotency key state is being reloaded. */
+  get isLoading(): boolean {
+    return this.live.isLoading
+  }
+
+  findStoredKey(keyHash: Uint8Array): IdempotencyKeyState | null {
+    return this.live.lookupIdempotencyKey(keyHash)
+  }
+
+  /** True until this broker learns of another leader. */
+  get isLeading(): boolean {
+    return this.live.isLeading
+  }
+
+  /** Whether this broker is the leader and the partition has followers. */
+  get isReplicated(): boolean {
+    return this.live.inSync?.hasFollowers ?? false
+  }
+
+  /** The size of the ISR, including this replica. */
+  get inSyncCount(): number {
+    return this.live.inSync?.isr.length ?? 1
+  }
+
+  /** The minimum ISR size required to commit records. */
+  get minInSync(): number {
+    return this.live.inSync?.assignment.minInSync ?? 1
+  }
+
+  /**
+   * Whether the high watermark may be stale. That is the case if this leader has lost its lease or has not yet
+   * committed a record in its own epoch.
+   */
+  get isCommitUnknown(): boolean {
+    return this.live.isCommitUnknown || !this.#context.hasLease()
+  }
+
+  whenCommitted(lastOffset: number): 'committed' | Promise<CommitOutcome> {
+    return this.live.whenCommitted(lastOffset)
+  }
+
+  /** Whether a batch has the durability that `acks` requires: committed for `all`, and synced locally otherwise. */
+  isAcknowledged(lastOffset: number, acks: 'all' | '1' | '0'): boolean {
+    return lastOffset < (waitsForAllReplicas(acks) ? this.live.highWatermark : this.live.syncedEnd)
+  }
+
+  /**
+   * Notifies `waiter` when the outcome of a batch is known. Call this only if the batch has not yet reached the
+   * durability that `acks` requires.
+   */
+  notifyWhenAcknowledged(waiter: CommitWaiter, acks: 'all' | '1' | '0'): void {
+    if (waitsForAllReplicas(acks)) this.live.notifyWhenCommitted(waiter)
+    else this.live.notifyWhenSynced(waiter)
+  }
+
+  forget(waiter: CommitWaiter, acks: 'all' | '1' | '0'): void {
+    if (waitsForAllReplicas(acks)) this.live.cancelCommitWaiter(waiter)
+    else this.live.cancelSyncWaiter(waiter)
+  }
+
+  /** Number of requests that are waiting for a commit. */
+  get waiterCount(): number {
+    return this.live.waiterCount
+  }
+
+  /**
+   * Resolves when all batches appended so far are committed or rolled back. Resolves immediately if the replica has
+   * stopped serving requests.
+   */
+  async settled(): Promise<void> {
+    const { endOffset } = this.live
+    if (endOffset > 0 && this.endReason === null) await this.live.whenCommitted(endOffset - 1)
+  }
+
+  /** Like `settled`, but also syncs the local log, whatever the topic's `flush` setting is. */
+  async syncAndSettle(): Promise<void> {
+    if (this.endReason === null && !this.live.isOffline) await this.live.syncAll()
+    await this.settled()
+  }
+
+  /**
+   * Whether every replica that may become the leader has exactly this log. The high watermark does not show that,
+   * because a follower that has not fetched yet may have further records from an earlier leader.
+   */
+  get isEndSettled(): boolean {
+    const { endOffset, highWatermark, inSync, isOffline, isLoading } = this.live
+    if (this.endReason !== null || this.isRestoring || isOffline || isLoading || this.damage !== null) return false
+    return highWatermark === endOffset && (inSync === null || inSync.committedEnd(endOffset) === endOffset)
+  }
+
+  /** Returns the error for a batch that was appended but not acknowledged. */
+  refusalOf(outcome: Exclude<CommitOutcome, 'committed'>): ProduceRefusal {
+    if (outcome === 'disk-full') return this.diskLow()
+    return { kind: 'commit-unknown', reason: outcome === 'lead-ended' ? outcome : 'not-enough-replicas' }
+  }
+
+  diskLow(): ProduceRefusal {
+    return {
+      kind: 'disk-low',
+      freeBytes: this.#context.space.freeBytes,
+      freeBytesMin: this.#context.space.freeBytesMin,
+    }
+  }
+
+  /**
+   * Advances the log start offset. The archive is trimmed first, because future leaders take their start offset from
+   * it.
+   */
+  async trim(beforeOffset: number): ReturnType<Partition['trim']> {
+    if (this.archive !== null && !(await this.archive.raiseStart(beforeOffset))) return 'uncommitted'
+    return this.live.trim(beforeOffset)
+  }
+
+  /**
+   * Notifies `waiter` when every in-sync replica has persisted a log start offset above the waiter's offset, or when
+   * this replica loses leadership.
+   */
+  notifyWhenTrimmed(waiter: CommitWaiter): void {
+    this.live.notifyWhenTrimmed(waiter)
+  }
+
+  forgetTrimmed(waiter: CommitWaiter): void {
+    this.live.cancelTrimWaiter(waiter)
+  }
+
+  /** Runs one round of housekeeping on this replica. */
+  maintain(): Promise<void> {
+    return this.live.maintain()
+  }
+}
+
+/** Whether the acknowledgement must wait for all in-sync replicas instead of only the local disk. */
+function waitsForAllReplicas(acks: 'all' | '1' | '0'): boolean {
+  return acks === 'all' && !(NARU_INJECT_BUGS && isBugInjected('answer-before-watermark'))
+}

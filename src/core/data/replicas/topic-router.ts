@@ -1,0 +1,147 @@
+// Resolves a topic name or id to its route or to a routing error. The produce and fetch paths, groups and the edge
+// layer all use it, so that they agree on where a topic is served.
+
+import { isValidResourceName, type TopicId } from '../../foundation/base/index.ts'
+import { type ClusterImage, mayTopicBeArchived, type TopicDefaults, type TopicImage } from '../../cluster/metadata/index.ts'
+import type { RoutingRefusal } from '../contracts/index.ts'
+import type { FollowerReplica } from './follower-replica.ts'
+import { checkLocalLeadershipOfTopics, checkLocalLeadershipOfTopic } from './leaders.ts'
+import type { ReplicaManager } from './replicas.ts'
+import { TopicRoutingTable } from './routing.ts'
+
+export interface TopicRouterContext {
+  readonly nodeId: number
+  /** True if this is a standalone broker. */
+  readonly isStandalone: boolean
+  readonly topicDefaults: TopicDefaults
+  readonly replicas: ReplicaManager
+  /** The current metadata. `followed` resolves once the image has been applied to the local replicas. */
+  readonly metadata: { readonly image: ClusterImage; readonly followed: Promise<unknown> }
+  /** Resolves when the topics that were deferred at startup are open. Null if there is nothing to wait for. */
+  readonly startup: { readonly allOpened: Promise<unknown> | null }
+}
+
+/**
+ * At this feature level and above, brokers forward reads and writes separately for each partition. At lower levels,
+ * they forward entire requests.
+ */
+const PARTITION_FORWARDING_LEVEL = 2
+
+export class TopicRouter {
+  readonly #context: TopicRouterContext
+  /**
+   * Caches each topic's full route, which includes local and remote partitions. Each entry also stores the local route
+   * from which it was built.
+   */
+  readonly #spanning = new WeakMap<
+    TopicImage,
+    { readonly local: TopicRoutingTable | null; readonly route: TopicRoutingTable }
+  >()
+
+  constructor(context: TopicRouterContext) {
+    this.#context = context
+  }
+
+  get image(): ClusterImage {
+    return this.#context.metadata.image
+  }
+
+  /** Resolves once the current metadata image has been applied to the local replicas. */
+  get opened(): Promise<unknown> {
+    const { startup, metadata } = this.#context
+    return startup.allOpened?.then(() => metadata.followed) ?? metadata.followed
+  }
+
+  route(topicId: TopicId): TopicRoutingTable | null {
+    return this.#context.replicas.route(topicId)
+  }
+
+  /** Returns the local follower replica for nearest-replica reads, or null if there is no usable one. */
+  followerReplica(topicId: TopicId, partition: number): FollowerReplica | null {
+    const localPartition = this.#context.replicas.localPartition(topicId, partition)
+    const followerReplica = localPartition?.followed ?? null
+    // Do not use a follower if the topic may be archived. Only the leader knows the archived range, which determines
+    // the log start offset.
+    if (
+      localPartition !== null &&
+      mayTopicBeArchived(localPartition.topic.config, this.metadataRouteOf(localPartition.topic).config)
+    )
+      return null
+    return followerReplica === null || followerReplica.isCommitUnknown || followerReplica.damage !== null
+      ? null
+      : followerReplica
+  }
+
+  /**
+   * Returns a route that contains the partitions of the topic that this broker leads. Returns an error if it leads
+   * none.
+   */
+  routeOf(topic: string): TopicRoutingTable | RoutingRefusal {
+    const { image } = this
+    const found = image.topicNamed(topic)
+    const route = found === null ? null : this.route(found.id)
+    if (route !== null) return route
+    if (found !== null)
+      return checkLocalLeadershipOfTopic(image, this.#context.nodeId, found, null) ?? { kind: 'loading' }
+    if (!isValidResourceName(topic)) return { kind: 'invalid-name', topic }
+    return { kind: 'unknown-topic', topic, recentlyDeleted: false }
+  }
+
+  /**
+   * Whether this broker forwards the reads and writes of each remote partition separately to that partition's leader.
+   */
+  get forwardsPerPartition(): boolean {
+    return !this.#context.isStandalone && this.image.featureLevel >= PARTITION_FORWARDING_LEVEL
+  }
+
+  /** Returns the route over all local and remote partitions of the named topic, or an error. */
+  dataRouteOf(topic: string): TopicRoutingTable | RoutingRefusal {
+    const found = this.forwardsPerPartition ? this.image.topicNamed(topic) : null
+    return found === null ? this.routeOf(topic) : this.#spanningRoute(found)
+  }
+
+  /** Returns the route over all local and remote partitions of the topic, or null if there is none. */
+  dataRoute(topicId: TopicId): TopicRoutingTable | null {
+    const found = this.forwardsPerPartition ? this.image.topicById(topicId) : null
+    return found === null ? this.route(topicId) : this.#spanningRoute(found)
+  }
+
+  #spanningRoute(topic: TopicImage): TopicRoutingTable {
+    const local = this.route(topic.id)
+    if (local !== null && local.replicas.length === topic.partitions.length) return local
+    const known = this.#spanning.get(topic)
+    if (known !== undefined && known.local === local) return known.route
+    const route = new TopicRoutingTable(topic, this.#context.topicDefaults.config, local?.replicas ?? [])
+    this.#spanning.set(topic, { local, route })
+    return route
+  }
+
+  /** Like `dataRouteOf`, but waits for the partitions of a newly created topic to open. */
+  async openedRouteOf(topic: string): Promise<TopicRoutingTable | RoutingRefusal> {
+    const route = this.dataRouteOf(topic)
+    if (route instanceof TopicRoutingTable || route.kind !== 'loading') return route
+    await this.opened
+    return this.dataRouteOf(topic)
+  }
+
+  /** Returns a route for describing a topic. It contains the locally led replicas, which may be none. */
+  metadataRouteOf(topic: TopicImage): TopicRoutingTable {
+    return this.route(topic.id) ?? new TopicRoutingTable(topic, this.#context.topicDefaults.config, [])
+  }
+
+  /**
+   * Returns the topic's name if all of its partitions have the same leader, and that leader is another broker.
+   * Otherwise returns null.
+   */
+  remoteTopicName(topicId: TopicId): string | null {
+    const topic = this.image.topicById(topicId)
+    const other = topic === null ? null : this.checkLocalLeadership([topic.name], null)
+    return other?.kind === 'not-leader' && other.leader !== null ? other.topic : null
+  }
+
+  /** Returns null if this broker leads all the requested partitions. Otherwise returns the routing error. */
+  checkLocalLeadership(topics: readonly string[], partition: number | null): RoutingRefusal | null {
+    const { isStandalone: isAlone, nodeId } = this.#context
+    return isAlone ? null : checkLocalLeadershipOfTopics(this.image, nodeId, topics, partition)
+  }
+}

@@ -1,0 +1,19 @@
+// Field validators for the replies that an archive coordinator sends to other brokers. `peer-commands.ts` defines the
+// commands.
+
+import { schema } from '../../foundation/base/index.ts'
+import type { ReplySchemasByKind } from '../coordinator/index.ts'
+import type { ArchivedLogReply } from './machine/commands.ts'
+import { isArchivedObjectMetadata } from './machine/records.ts'
+
+const { isBoolean, isCount, listOf } = schema
+
+export const ARCHIVE_REPLY_SCHEMAS: ReplySchemasByKind<ArchivedLogReply> = {
+  'archive-read': { startOffset: isCount, parts: listOf(isArchivedObjectMetadata, 1_000), isMore: isBoolean },
+  'upload-begun': {},
+  'part-added': {},
+  'archive-raised': { isMore: isBoolean },
+  'stale-leader': { leaderEpoch: isCount },
+  'not-next': { nextOffset: isCount },
+  'not-begun': {},
+}

@@ -1,0 +1,166 @@
+// The state machine for the attempt history in one partition of `__attempts`. It keeps all its entries in memory. When
+// the partition is full, the largest stream loses its oldest batch, so a flood evicts only its own entries until it is
+// no larger than the other streams.
+
+import { limits, type TopicId } from '../../../foundation/base/index.ts'
+import { NO_TIMERS, type StateMachine, type StateMachineDecision, type TimerChange } from '../../../foundation/machine/index.ts'
+import type { AddAttemptsCommand, AttemptCommand, AttemptReply } from './commands.ts'
+import { entryBatchBytes } from './entry-batch.ts'
+import { listEntries } from './listing.ts'
+import type { AttemptRecord, StoredBatch } from './records.ts'
+import { kindOfStream, STREAM_KINDS, topicIdOfStream } from './stream.ts'
+
+export interface AttemptMachineOptions {
+  /** The maximum total size of the batches. Defaults to `ATTEMPT_HISTORY_BYTES_MAX`. */
+  readonly bytesMax?: number
+  readonly isTopicDeleted: (topicId: TopicId) => boolean
+  /** Returns the size of the partition's log, or infinity if the disk is too full to let it grow. */
+  readonly logBytes: () => number
+}
+
+type AttemptDecision = StateMachineDecision<AttemptRecord, AttemptReply, AttemptCommand>
+
+interface KeptBatch extends StoredBatch {
+  readonly slot: number
+  readonly bytes: number
+}
+
+interface Stream {
+  /** Oldest first. */
+  readonly batches: KeptBatch[]
+  bytes: number
+}
+
+/** A stream as it will be after a decision. */
+interface StreamDraft extends Stream {
+  evictedCount: number
+}
+
+/** If compaction falls this far behind, only small streams may still grow. */
+const LONG_LOG_BYTES = (limits.ATTEMPT_LOG_BYTES_MAX * 2) / 3
+const SMALL_STREAM_BYTES = 64 << 10
+const EXPIRY_TIMER: TimerChange<AttemptCommand> = { timer: 'expire', afterMs: 10 * 60_000, command: { kind: 'expire' } }
+const TOMBSTONES_PER_EXPIRY_MAX = 2_000
+
+export class AttemptMachine implements StateMachine<AttemptCommand, AttemptRecord, AttemptReply, null> {
+  readonly #options: AttemptMachineOptions
+  readonly #streams = new Map<string, Stream>()
+  readonly #slots = new Map<number, KeptBatch>()
+  #bytes = 0
+
+  constructor(options: AttemptMachineOptions) {
+    this.#options = options
+  }
+
+  /** The total size of the stored batches. */
+  get bytes(): number {
+    return this.#bytes
+  }
+
+  decide(command: AttemptCommand, now: number, nextOffset: number): AttemptDecision {
+    if (command.kind === 'add-attempts') return this.#decideAdd(command, nextOffset)
+    if (command.kind === 'expire') return this.#decideExpire(now)
+    return { records: [], reply: listEntries(command, (stream) => this.#streams.get(stream)?.batches ?? [], now) }
+  }
+
+  #decideAdd({ batches }: AddAttemptsCommand, nextOffset: number): AttemptDecision {
+    const logBytes = this.#options.logBytes()
+    const drafts = new Map<string, StreamDraft>()
+    const draftOf = (name: string): StreamDraft =>
+      drafts.get(name) ??
+      drafts.set(name, { batches: [], bytes: 0, ...this.#streams.get(name), evictedCount: 0 }).get(name)!
+    const freedSlots: number[] = []
+    let totalBytes = this.#bytes
+    const evictOldest = (draft: StreamDraft): void => {
+      const { slot, bytes } = draft.batches[draft.evictedCount++]
+      freedSlots.push(slot)
+      draft.bytes -= bytes
+      totalBytes -= bytes
+    }
+
+    const dropped: number[] = []
+    const added = batches.filter((batch, i) => {
+      const draft = draftOf(batch.stream)
+      const logBytesMax = draft.bytes < SMALL_STREAM_BYTES ? limits.ATTEMPT_LOG_BYTES_MAX : LONG_LOG_BYTES
+      if (logBytes >= logBytesMax) return void dropped.push(i)
+      const bytes = entryBatchBytes(batch)
+      draft.bytes += bytes
+      totalBytes += bytes
+      const { bytesMax } = STREAM_KINDS[kindOfStream(batch.stream)]
+      while (draft.bytes > bytesMax && canEvict(draft)) evictOldest(draft)
+      return true
+    })
+    const totalBytesMax = this.#options.bytesMax ?? limits.ATTEMPT_HISTORY_BYTES_MAX
+    const all = totalBytes > totalBytesMax ? Array.from(this.#streams.keys(), draftOf) : []
+    while (totalBytes > totalBytesMax) {
+      let largest: StreamDraft | null = null
+      for (const draft of all) if (draft.bytes > (largest?.bytes ?? 0) && canEvict(draft)) largest = draft
+      if (largest === null) break
+      evictOldest(largest)
+    }
+
+    const unusedSlots = this.#unusedSlots()
+    const records: AttemptRecord[] = added.map((batch, i) => ({
+      slot: freedSlots.pop() ?? unusedSlots.next().value,
+      batch: { id: nextOffset + i, ...batch },
+    }))
+    for (const slot of freedSlots) records.push({ slot, batch: null })
+    return { records, reply: { kind: 'attempts-added', dropped } }
+  }
+
+  *#unusedSlots(): Generator<number, never> {
+    for (let slot = 0; ; slot++) if (!this.#slots.has(slot)) yield slot
+  }
+
+  #decideExpire(now: number): AttemptDecision {
+    const expired: AttemptRecord[] = []
+    for (const [name, { batches }] of this.#streams) {
+      const isDeleted = this.#options.isTopicDeleted(topicIdOfStream(name))
+      for (const { slot, entries } of batches) {
+        if (isDeleted || now - (entries.at(-1)?.at ?? 0) >= limits.ATTEMPT_HISTORY_MS_MAX)
+          expired.push({ slot, batch: null })
+      }
+    }
+    const records = expired.slice(0, TOMBSTONES_PER_EXPIRY_MAX)
+    return { records, reply: { kind: 'expired' }, timers: records.length < this.#slots.size ? [EXPIRY_TIMER] : [] }
+  }
+
+  apply({ slot, batch }: AttemptRecord): readonly TimerChange<AttemptCommand>[] {
+    const wasEmpty = this.#slots.size === 0
+    const replaced = this.#slots.get(slot)
+    if (replaced !== undefined) this.#remove(replaced)
+    if (batch === null) return NO_TIMERS
+    const kept = { ...batch, slot, bytes: entryBatchBytes(batch) }
+    let stream = this.#streams.get(batch.stream)
+    if (stream === undefined) this.#streams.set(batch.stream, (stream = { batches: [], bytes: 0 }))
+    stream.batches.splice(stream.batches.findLastIndex(({ id }) => id < batch.id) + 1, 0, kept)
+    stream.bytes += kept.bytes
+    this.#slots.set(slot, kept)
+    this.#bytes += kept.bytes
+    return wasEmpty ? [EXPIRY_TIMER] : NO_TIMERS
+  }
+
+  #remove(kept: KeptBatch): void {
+    const stream = this.#streams.get(kept.stream)!
+    stream.batches.splice(stream.batches.indexOf(kept), 1)
+    stream.bytes -= kept.bytes
+    if (stream.batches.length === 0) this.#streams.delete(kept.stream)
+    this.#slots.delete(kept.slot)
+    this.#bytes -= kept.bytes
+  }
+
+  view(): null {
+    return null
+  }
+
+  snapshot(): Iterable<AttemptRecord> {
+    return Array.from(this.#slots.values(), ({ slot, id, stream, texts, entries }) => ({
+      slot,
+      batch: { id, stream, texts, entries },
+    }))
+  }
+}
+
+function canEvict({ batches, evictedCount }: StreamDraft): boolean {
+  return evictedCount < batches.length
+}

@@ -1,0 +1,26 @@
+// Defines the commands that write and read the attempt history at a coordinator on another broker.
+
+import type { CoordinatorRefusal } from '../../data/contracts/index.ts'
+import type { PeerProtocol, RemoteCoordinatorCall } from '../coordinator/index.ts'
+import {
+  type AddAttemptsCommand,
+  ATTEMPT_COMMAND_SCHEMAS,
+  ATTEMPT_REPLY_SCHEMAS,
+  type AttemptsAdded,
+  type AttemptsListed,
+  type ListAttemptsCommand,
+} from './machine/commands.ts'
+
+export type AttemptPeerCommand = AddAttemptsCommand | ListAttemptsCommand
+
+export type AttemptPeerReplies = {
+  'add-attempts': AttemptsAdded | CoordinatorRefusal
+  'list-attempts': AttemptsListed | CoordinatorRefusal
+}
+
+export type AttemptCommandSender = RemoteCoordinatorCall<AttemptPeerCommand, AttemptPeerReplies>
+
+export const ATTEMPT_PROTOCOL: PeerProtocol<AttemptPeerCommand> = {
+  commands: ATTEMPT_COMMAND_SCHEMAS,
+  replies: ATTEMPT_REPLY_SCHEMAS,
+}

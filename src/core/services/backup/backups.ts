@@ -1,0 +1,133 @@
+// The backup and restore service that the HTTP layer calls. Any broker can take a cut, which is a consistent view of
+// the metadata and of every partition's offset range. Any broker can also run a restore step. Batches are read and
+// appended only on the leader of their partition.
+
+import { RECOVERY_FEATURE_LEVEL, type TopicPartitionId } from '../../cluster/metadata/index.ts'
+import type { Clock, Random } from '../../foundation/ports/index.ts'
+import {
+  type BackupReadRequest,
+  type BackupReadResult,
+  BackupSource,
+  type BackupSourceContext,
+} from './backup-source.ts'
+import { BackupOffsetCapturer } from './backup-offset-capturer.ts'
+import type { ClusterBackupPoint } from './cut.ts'
+import type { BackupCommand, BackupCommandSender, BackupReply } from './peer-commands.ts'
+import { ReadPacer } from './read-pacer.ts'
+import { type BackupRefusal, backupConflictRefusal, backupUnavailableRefusal } from './refusal.ts'
+import {
+  type RestoreAppendRequest,
+  type RestoreStep,
+  type RestoreStepResult,
+  RestoreTarget,
+  type RestoreTargetContext,
+} from './restore-target.ts'
+
+export interface BackupServiceContext extends BackupSourceContext, RestoreTargetContext {
+  readonly nodeId: number
+  readonly clusterId: string
+  readonly clock: Clock
+  readonly random: Random
+  readonly callRemoteBroker: BackupCommandSender
+  /** Resolves to true once the local metadata includes every change that was acknowledged before the call. */
+  readonly isUpToDate: () => Promise<boolean>
+  /** The batches and bytes that producers have appended on this broker since it started. */
+  readonly traffic: { readonly producedBatches: number; readonly producedBytes: number }
+}
+
+export class BackupService {
+  readonly #context: BackupServiceContext
+  readonly #source: BackupSource
+  readonly #target: RestoreTarget
+  readonly #pacer: ReadPacer
+
+  constructor(context: BackupServiceContext) {
+    this.#context = context
+    this.#source = new BackupSource(context)
+    this.#target = new RestoreTarget(context)
+    this.#pacer = new ReadPacer(context.timers, context.traffic)
+  }
+
+  /**
+   * Whether a backup is running. During a backup, records are not deleted even if queues have finished processing them.
+   */
+  get hasRunningBackup(): boolean {
+    return this.#source.hasRunningBackup
+  }
+
+  handlePeerCommand(command: BackupCommand): Promise<BackupReply> {
+    return this.#source.handle(command)
+  }
+
+  /**
+   * Takes a consistent cut of the cluster: its metadata and the offset range of every partition. Also starts the
+   * backup's lease. An earlier cut of the same backup becomes invalid.
+   */
+  async takeCut(backup: string): Promise<ClusterBackupPoint | BackupRefusal> {
+    const { routes, random } = this.#context
+    const refusal = await this.#checkCluster()
+    if (refusal !== null) return refusal
+    for (const { restoreId } of routes.image.topics()) {
+      if (restoreId !== undefined)
+        return backupConflictRefusal('restoring', 'a restore into this cluster has not finished')
+    }
+    const attempt = new Uint32Array(1)
+    random.fill(new Uint8Array(attempt.buffer))
+    const send = (nodeId: number, command: BackupCommand): Promise<BackupReply> => this.#send(nodeId, command)
+    return new BackupOffsetCapturer({ ...this.#context, image: () => routes.image, send }, backup, attempt[0]).take()
+  }
+
+  /** Extends or ends the backup's lease on every broker. On an unreachable broker, the lease expires instead. */
+  async updateLease(backup: string, isReleased: boolean): Promise<void> {
+    const { image } = this.#context.routes
+    if (image.featureLevel < RECOVERY_FEATURE_LEVEL) return
+    const command = { kind: 'backup-lease', backup, isReleased } as const
+    await Promise.all(Array.from(image.brokers(), ({ nodeId }) => this.#send(nodeId, command)))
+  }
+
+  /** Returns the address of the partition's leader, or null if there is none or this broker is the leader. */
+  async remoteLeaderAddress({ topicId, partition }: TopicPartitionId): Promise<string | null> {
+    const { routes, nodeId, isUpToDate } = this.#context
+    // Another broker may have just created the topic.
+    if (routes.image.topicById(topicId) === null) await isUpToDate()
+    const leader =
+      routes.image.topicById(topicId)?.partitions.find((one) => one.partition === partition)?.leader ?? null
+    return leader === null || leader === nodeId ? null : (routes.image.broker(leader)?.address ?? null)
+  }
+
+  async read(request: BackupReadRequest): Promise<BackupReadResult | BackupRefusal> {
+    const { timers } = this.#context
+    const startedAtMs = timers.nowMs()
+    const result = await this.#source.read(request)
+    if (result.kind === 'batches') await this.#pacer.pace(result.bytes.length, timers.nowMs() - startedAtMs)
+    return result
+  }
+
+  async restore(step: RestoreStep): Promise<RestoreStepResult | BackupRefusal> {
+    return (await this.#checkCluster()) ?? this.#target.run(step)
+  }
+
+  append(request: RestoreAppendRequest): ReturnType<RestoreTarget['append']> {
+    return this.#target.append(request)
+  }
+
+  async #checkCluster(): Promise<BackupRefusal | null> {
+    const { routes, isUpToDate } = this.#context
+    if (!(await isUpToDate())) return backupUnavailableRefusal('the cluster has no controller')
+    const { featureLevel } = routes.image
+    if (featureLevel >= RECOVERY_FEATURE_LEVEL) return null
+    return backupConflictRefusal(
+      'level-too-low',
+      `the cluster is at feature level ${featureLevel}, but backups need level ${RECOVERY_FEATURE_LEVEL}. ` +
+        'Run naru cluster upgrade',
+    )
+  }
+
+  async #send(nodeId: number, command: BackupCommand): Promise<BackupReply> {
+    if (nodeId === this.#context.nodeId) return this.#source.handle(command)
+    const broker = { kind: 'not-coordinator', leader: { nodeId, address: '' } } as const
+    const reply = await this.#context.callRemoteBroker(broker, command)
+    if (reply.kind === 'backup-done' || reply.kind === 'backup-captured' || reply.kind === 'backup-failed') return reply
+    return { kind: 'backup-failed', detail: `broker ${nodeId} does not respond` }
+  }
+}

@@ -1,0 +1,246 @@
+// One run of `naru backup restore`. It verifies the entire backup before it changes the cluster. Every request is
+// idempotent, so a second run continues an interrupted one. `../restore-target.ts` describes the steps.
+
+import { isInternalName, limits, type TopicId } from '../../../foundation/base/index.ts'
+import { GROUPS_TOPIC, NEWEST_FEATURE_LEVEL, resolveTopicConfig, V0_3_FEATURE_LEVEL } from '../../../cluster/metadata/index.ts'
+import { appendedAtOf, batchBytesOf } from '../../../storage/record/index.ts'
+import type { TopicDefinition } from '../cut.ts'
+import { GroupLogRepair } from '../group-log-repair.ts'
+import { describePartition } from '../refusal.ts'
+import type { RestoredTopic, RestoreStep } from '../restore-target.ts'
+import { forEachConcurrently } from './concurrency.ts'
+import { type BackupCluster, BackupError, type BackupToolContext, type TransferObserver } from './context.ts'
+import { type Manifest, type PartitionBackupManifest, topicPartitionMapKey } from './manifest.ts'
+import { isBatchLive, retentionPeriodMs, withArchivedRecordsRetained, withoutExpiry } from './restored-topics.ts'
+import { type BackupSummary, countRecords, summarizeBackup, totalFileBytes } from './summary.ts'
+import { damagedBackupError, readDataFile, verifyBackup } from './verify.ts'
+
+const TOPICS_PER_STEP = 20
+const ITEMS_PER_STEP = 500
+/**
+ * A restore step is full once its JSON has this many characters. This keeps each step well below the size limits of a
+ * request and of a metadata batch.
+ */
+const STEP_CHARS = 128 * 1024
+
+export interface RestoreSummary extends BackupSummary {
+  /**
+   * The records that have outlived their TTL, their topic's retention time or their retiring partition. `records` does
+   * not count them.
+   */
+  readonly expiredRecords: number
+}
+
+export class RestoreRun {
+  readonly #context: BackupToolContext
+  readonly #cluster: BackupCluster
+  readonly #manifest: Manifest
+  readonly #copies: ReadonlyMap<string, PartitionBackupManifest>
+  /** The topics with the settings that they are restored with. */
+  readonly #topics: Map<TopicId, TopicDefinition>
+  /** The number of records in the backup, and how many of them have not expired. */
+  readonly #records = { all: 0, live: 0 }
+
+  constructor(context: BackupToolContext, cluster: BackupCluster, manifest: Manifest, keepsExpired: boolean) {
+    this.#context = context
+    this.#cluster = cluster
+    this.#manifest = manifest
+    this.#copies = new Map(manifest.partitions.map((copy) => [topicPartitionMapKey(copy), copy]))
+    const ageMs = context.clock.now() - manifest.createdAt
+    this.#topics = new Map(manifest.topics.map((one) => [one.id, keepsExpired ? withoutExpiry(one, ageMs) : one]))
+  }
+
+  /** Checks the cluster and verifies the backup. Changes nothing. */
+  async prepare(): Promise<void> {
+    const { featureLevel } = this.#manifest
+    if (featureLevel > NEWEST_FEATURE_LEVEL) {
+      throw new BackupError(`the backup has feature level ${featureLevel}. Upgrade Naru to restore it`)
+    }
+    // Send a restore step without content, to check that the cluster can receive the backup.
+    // Version 0.2.0 rejects the field `featureLevel`, and every cluster that can restore has the older levels.
+    await this.#step(featureLevel < V0_3_FEATURE_LEVEL ? {} : { featureLevel })
+    const oldest = new Map<TopicId, number>()
+    const { damaged, records } = await verifyBackup(this.#context, this.#manifest, ({ topicId }, bytes) => {
+      oldest.set(topicId, Math.min(oldest.get(topicId) ?? Infinity, appendedAtOf(bytes, 0)))
+    })
+    if (damaged.length > 0) throw damagedBackupError(this.#context.files, damaged)
+    this.#records.all = records
+    this.#retainArchivedRecords(oldest)
+    this.#warnIfExpired()
+  }
+
+  #retainArchivedRecords(oldest: ReadonlyMap<TopicId, number>): void {
+    const copies = Map.groupBy(this.#manifest.partitions, ({ topicId }) => topicId)
+    for (const [id, topic] of this.#topics) {
+      const changed = withArchivedRecordsRetained(
+        topic,
+        this.#manifest,
+        copies.get(id) ?? [],
+        oldest.get(id) ?? Infinity,
+      )
+      if (changed === topic) continue
+      this.#topics.set(id, changed)
+      const { retentionMs, retentionBytes } = changed.config
+      this.#context.warn(
+        `topic "${topic.name}" now has retentionMs=${retentionMs} and retentionBytes=${retentionBytes}, because its ` +
+          'archiving is off and its archived records are restored to local disks',
+      )
+    }
+  }
+
+  /** Warns if the backup is so old that all restored records of a topic or partition will be deleted. */
+  #warnIfExpired(): void {
+    const { clock, warn } = this.#context
+    const remedy = 'To keep them, restore into a new cluster with --keep-expired'
+    const topics = [...this.#topics.values()]
+    const expired = topics.filter((topic) => this.#manifest.createdAt + this.#retentionPeriodMs(topic) < clock.now())
+    if (expired.length > 0) {
+      const others = expired.length === 1 ? '' : ` and ${expired.length - 1} more`
+      warn(
+        `the backup is older than the retention time of topic "${expired[0].name}"${others}, so retention will delete ` +
+          `the restored records. ${remedy}`,
+      )
+    }
+    for (const { name, retiring } of topics) {
+      for (const { partition } of retiring.filter(({ removeAt }) => removeAt <= clock.now())) {
+        warn(
+          `${describePartition(name, partition)} is past its removal time, so its records will be deleted. ${remedy}`,
+        )
+      }
+    }
+  }
+
+  #retentionPeriodMs({ config }: TopicDefinition): number {
+    return retentionPeriodMs(resolveTopicConfig(config, this.#manifest.topicDefaults).config)
+  }
+
+  /** Restores the backup. `prepare` must have succeeded. */
+  async restore(): Promise<RestoreSummary> {
+    const { metadata, partitions } = this.#manifest
+    const topics = [...this.#topics.values()]
+    const internal = topics.filter(({ name }) => isInternalName(name))
+    const others = topics.filter(({ name }) => !isInternalName(name))
+    // Create the internal topics first, so that a client request cannot auto-create them. Finish their restore last.
+    const definitions = [...internal, ...others].map((topic) => this.#define(topic))
+    for (const page of paginate(definitions, TOPICS_PER_STEP)) await this.#step({ topics: page })
+    for (const page of paginate(metadata, ITEMS_PER_STEP)) await this.#step({ metadata: page })
+    const progress = this.#context.startTransfer('Restoring', totalFileBytes(this.#manifest))
+    const groupsId = internal.find(({ name }) => name === GROUPS_TOPIC)?.id
+    await forEachConcurrently(partitions, (copy, throwIfFailed) =>
+      this.#restorePartition(
+        copy,
+        copy.topicId === groupsId ? this.#createGroupRepair() : null,
+        progress,
+        throwIfFailed,
+      ),
+    ).finally(() => progress.end())
+    for (const list of [others, internal]) {
+      for (const page of paginate(list, ITEMS_PER_STEP)) await this.#step({ finish: page.map(({ id }) => id) })
+    }
+    const { all, live } = this.#records
+    return { ...summarizeBackup(this.#context, this.#manifest, live), expiredRecords: all - live }
+  }
+
+  #define(topic: TopicDefinition): RestoredTopic {
+    const { topicDefaults: defaults, nextEpoch } = this.#manifest
+    const copies = Array.from({ length: topic.partitionCount }, (_, partition) =>
+      this.#copies.get(topicPartitionMapKey({ topicId: topic.id, partition })),
+    )
+    const begins = copies.map((copy) => copy?.files[0]?.offset ?? copy?.endOffset ?? 0)
+    const losses = copies.map((copy) => copy?.losses ?? [])
+    return { ...topic, begins, defaults, nextEpoch, ...(losses.some(({ length }) => length > 0) && { losses }) }
+  }
+
+  #createGroupRepair(): GroupLogRepair {
+    return new GroupLogRepair(
+      this.#context.codec,
+      this.#context.clock,
+      (topicId, partition) => this.#copies.get(topicPartitionMapKey({ topicId, partition }))?.endOffset ?? Infinity,
+    )
+  }
+
+  async #step(content: Partial<RestoreStep>): Promise<void> {
+    for (const warning of await this.#cluster.restore({ backup: this.#manifest.id, ...content })) {
+      this.#context.warn(warning)
+    }
+  }
+
+  async #restorePartition(
+    copy: PartitionBackupManifest,
+    repair: GroupLogRepair | null,
+    progress: TransferObserver,
+    throwIfFailed: () => void,
+  ): Promise<void> {
+    let endOffset = await this.#append(copy, null)
+    for (const file of copy.files) {
+      throwIfFailed()
+      // A file that an earlier run has restored is read too, to count its records.
+      const bytes = await readDataFile(this.#context, copy, file)
+      if (typeof bytes === 'string') throw damagedBackupError(this.#context.files, [bytes])
+      this.#countLiveRecords(copy, bytes)
+      repair?.read(bytes)
+      for (const batches of splitIntoRequests(bytes)) {
+        if (endOffset === null || file.endOffset <= endOffset) {
+          progress.skip(batches.length)
+          continue
+        }
+        endOffset = await this.#append(copy, batches)
+        progress.add(batches.length)
+      }
+    }
+    if (endOffset === null) return
+    if (endOffset < copy.endOffset) {
+      throw new BackupError(
+        `partition ${topicPartitionMapKey(copy)} ends at offset ${endOffset} instead of ${copy.endOffset}`,
+      )
+    }
+    for (const batch of repair?.batches() ?? []) await this.#append(copy, batch)
+    if (copy.startOffset > (copy.files[0]?.offset ?? Infinity)) await this.#append(copy, null, copy.startOffset)
+  }
+
+  #countLiveRecords({ topicId, partition, startOffset }: PartitionBackupManifest, bytes: Uint8Array): void {
+    const topic = this.#topics.get(topicId)!
+    const nowMs = this.#context.clock.now()
+    const isRemoved = topic.retiring.some((one) => one.partition === partition && one.removeAt <= nowMs)
+    if (isInternalName(topic.name) || isRemoved) return
+    const periodMs = this.#retentionPeriodMs(topic)
+    const isLive = (at: number): boolean => isBatchLive(bytes, at, periodMs, nowMs)
+    this.#records.live += countRecords(bytes, startOffset, this.#context.codec, isLive)
+  }
+
+  /** Appends batches, if any. Resolves to the partition's end offset, or to null if it needs no batches. */
+  #append(
+    { topicId, partition }: PartitionBackupManifest,
+    batches: Uint8Array | null,
+    startOffset = 0,
+  ): Promise<number | null> {
+    const bytes = batches ?? new Uint8Array(0)
+    return this.#cluster.append({ backup: this.#manifest.id, topicId, partition, bytes, startOffset })
+  }
+}
+
+/** Splits batches into pieces that each fit one request. */
+function* splitIntoRequests(bytes: Uint8Array): Iterable<Uint8Array> {
+  let start = 0
+  for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
+    if (at + batchBytesOf(bytes, at) - start <= limits.RESTORE_REQUEST_BYTES_MAX) continue
+    yield bytes.subarray(start, at)
+    start = at
+  }
+  yield bytes.subarray(start)
+}
+
+/** Splits items into pages of at most `countMax` items. A page also ends once its JSON exceeds `STEP_CHARS`. */
+function* paginate<Item>(items: readonly Item[], countMax: number): Iterable<Item[]> {
+  let page: Item[] = []
+  let chars = 0
+  for (const item of items) {
+    page.push(item)
+    chars += JSON.stringify(item).length
+    if (page.length < countMax && chars < STEP_CHARS) continue
+    yield page
+    page = []
+    chars = 0
+  }
+  if (page.length > 0) yield page
+}

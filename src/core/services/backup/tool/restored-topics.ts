@@ -1,0 +1,68 @@
+// Decides the settings with which a topic is restored, and which of its records have expired since the backup.
+
+import { isBugInjected, isInternalName } from '../../../foundation/base/index.ts'
+import {
+  isArchived,
+  mayTopicBeArchived,
+  resolveTopicConfig,
+  TOPIC_SETTINGS,
+  type TopicConfig,
+} from '../../../cluster/metadata/index.ts'
+import { appendedAtOf, ttlMsOf } from '../../../storage/record/index.ts'
+import type { TopicDefinition } from '../cut.ts'
+import { longerRetention } from '../restore-target.ts'
+import type { Manifest, PartitionBackupManifest } from './manifest.ts'
+
+/**
+ * Returns the topic as it is restored with `--keep-expired`. Time does not delete its records, and a retiring partition
+ * stays for as long as it had left when the backup was taken.
+ */
+export function withoutExpiry(topic: TopicDefinition, ageMs: number): TopicDefinition {
+  if (isInternalName(topic.name)) return topic
+  return {
+    ...topic,
+    config: { ...topic.config, retentionMs: -1, archiveRetentionMs: -1 },
+    retiring: topic.retiring.map((one) => ({ ...one, removeAt: one.removeAt + Math.max(0, ageMs) })),
+  }
+}
+
+/**
+ * Extends the local retention of a topic that no longer archives, but whose archive still held records. A restore
+ * writes these records to local disks, from which they are never uploaded. Returns the same topic if nothing changes.
+ */
+export function withArchivedRecordsRetained(
+  topic: TopicDefinition,
+  manifest: Manifest,
+  copies: readonly PartitionBackupManifest[],
+  oldestAppendedAt: number,
+): TopicDefinition {
+  if (NARU_INJECT_BUGS && isBugInjected('expire-restored-archive')) return topic
+  const { config } = resolveTopicConfig(topic.config, manifest.topicDefaults)
+  if (isArchived(config) || config.cleanup === 'compact' || !mayTopicBeArchived(topic.config, config)) return topic
+  // Version 0.2.0 did not record where the archive ends. Assume that it held the records beyond the local limits.
+  const exceedsRetention = ({ files }: PartitionBackupManifest): boolean =>
+    (config.retentionMs >= 0 && manifest.createdAt - oldestAppendedAt > config.retentionMs) ||
+    (config.retentionBytes >= 0 && files.reduce((sum, { bytes }) => sum + bytes, 0) > config.retentionBytes)
+  const hasArchivedRecords = copies.some((copy) =>
+    copy.archivedOffset === undefined ? exceedsRetention(copy) : copy.archivedOffset > copy.startOffset,
+  )
+  const retentionMs = longerRetention(config.retentionMs, config.archiveRetentionMs)
+  // The archive and the local log hold different records, so their sizes add up.
+  const sizes = [config.retentionBytes, config.archiveRetentionBytes]
+  const retentionBytes = sizes.includes(-1) ? -1 : Math.min(sizes[0] + sizes[1], TOPIC_SETTINGS.retentionBytes.max)
+  if (!hasArchivedRecords || (retentionMs === config.retentionMs && retentionBytes === config.retentionBytes))
+    return topic
+  return { ...topic, config: { ...topic.config, retentionMs, retentionBytes } }
+}
+
+/** Returns how long a topic keeps its records in any tier, or infinity if time does not delete them. */
+export function retentionPeriodMs(config: Readonly<TopicConfig>): number {
+  if (config.cleanup === 'compact') return Infinity
+  const ms = isArchived(config) ? longerRetention(config.retentionMs, config.archiveRetentionMs) : config.retentionMs
+  return ms < 0 ? Infinity : ms
+}
+
+/** Whether a batch has outlived neither its TTL nor the retention period. */
+export function isBatchLive(bytes: Uint8Array, at: number, periodMs: number, nowMs: number): boolean {
+  return nowMs - appendedAtOf(bytes, at) < Math.min(ttlMsOf(bytes, at) || Infinity, periodMs)
+}

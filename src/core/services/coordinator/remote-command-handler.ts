@@ -1,0 +1,44 @@
+// Runs the commands that other brokers send to local coordinators, within a memory limit.
+
+import { limits } from '../../foundation/base/index.ts'
+import type { PeerCoordinatorCommandRequest, PeerDataTransport, CoordinatorCommandReply } from '../../data/forwarding/index.ts'
+import type { PeerCommandRegistry } from './peer-command-registry.ts'
+import type { CoordinatorRefusal } from '../../data/contracts/index.ts'
+
+/** Maximum length of the `why` text in a reply. */
+const REASON_CHARS_MAX = 1_000
+
+export interface RemoteCommandHandlerContext {
+  readonly peers: PeerDataTransport
+  readonly commands: PeerCommandRegistry
+  readonly onFailure: (error: unknown) => void
+}
+
+/** Runs coordinator commands from other brokers and tracks the memory that they use. */
+export class RemoteCommandHandler {
+  readonly #context: RemoteCommandHandlerContext
+  #usedBytes = 0
+
+  constructor(context: RemoteCommandHandlerContext) {
+    this.#context = context
+  }
+
+  handleCommand(from: number, { id, command: kind }: PeerCoordinatorCommandRequest, bytes: Uint8Array): void {
+    const { peers, commands, onFailure } = this.#context
+    const run = commands.decode(kind, bytes)
+    const { length } = bytes
+    if (this.#usedBytes + length > limits.COMMANDS_SERVED_BYTES_MAX) {
+      const reply: CoordinatorRefusal = { kind: 'coordinator-loading' }
+      return peers.send(from, { kind: 'reply', id, reply })
+    }
+    this.#usedBytes += length
+    void this.#replyTo(run)
+      .finally(() => (this.#usedBytes -= length))
+      .then((reply) => peers.send(from, { kind: 'reply', id, reply }), onFailure)
+  }
+
+  async #replyTo(run: () => Promise<CoordinatorCommandReply>): Promise<CoordinatorCommandReply & { why?: string }> {
+    const reply: CoordinatorCommandReply & { why?: string } = await run()
+    return reply.why === undefined ? reply : { ...reply, why: reply.why.slice(0, REASON_CHARS_MAX) }
+  }
+}

@@ -1,0 +1,60 @@
+// Provides topic information to the group state machines. It comes from the metadata image and from the offsets of
+// locally open partitions. A partition is omitted if this broker leads it but has not opened it yet. A long poll that
+// waited on such a partition would miss its records.
+
+import { isInternalName, type TopicId } from '../../foundation/base/index.ts'
+import type { TopicImage } from '../../cluster/metadata/index.ts'
+import type { GroupTopicLookup } from './machine/state/topics.ts'
+import type { Replica, TopicRouter } from '../../data/replicas/index.ts'
+import { leaderEpochBeforeOffset } from './fetch-positions.ts'
+
+/** Creates the topic lookup that group state machines use to decide commands. `nodeId` is the id of this broker. */
+export function createGroupTopicLookup(routes: TopicRouter, nodeId: number): GroupTopicLookup {
+  return {
+    topicNamed(name) {
+      const topic = isInternalName(name) ? null : routes.image.topicNamed(name)
+      if (topic === null) return null
+      return {
+        id: topic.id,
+        // Computed lazily, because a commit needs only the id and a topic may have a thousand partitions.
+        get partitions() {
+          return assignablePartitions(routes, nodeId, topic)
+        },
+        get isOpening() {
+          return assignablePartitions(routes, nodeId, topic).length < topic.partitions.length
+        },
+      }
+    },
+    imageOf: (topicId) => routes.image.topicById(topicId),
+    isDeleted: (topicId) => routes.image.isDeleted(topicId),
+    hasPartition(topicId, partition) {
+      const topic = routes.image.topicById(topicId)
+      return topic !== null && topic.partitions.some((known) => known.partition === partition)
+    },
+    losses: (topicId, partition) => routes.image.losses(topicId, partition),
+    endOffset: (topicId, partition) => replicaWithKnownCommit(routes, topicId, partition)?.visibleEnd ?? null,
+    highWatermark: (topicId, partition) => replicaWithKnownCommit(routes, topicId, partition)?.highWatermark ?? null,
+    leaderEpochBefore(topicId, partition, nextOffset) {
+      const replica = routes.route(topicId)?.replica(partition) ?? null
+      return replica === null ? null : leaderEpochBeforeOffset(replica, nextOffset)
+    },
+  }
+}
+
+/**
+ * Returns the local leader replica. Returns null if there is none, or if it is a new leader that does not yet know the
+ * previous high watermark.
+ */
+function replicaWithKnownCommit(routes: TopicRouter, topicId: TopicId, partition: number): Replica | null {
+  const replica = routes.route(topicId)?.replica(partition) ?? null
+  return replica?.isCommitUnknown === true ? null : replica
+}
+
+/** Returns the assignable partitions: those that are open locally and those that other brokers lead. */
+function assignablePartitions(routes: TopicRouter, nodeId: number, topic: TopicImage): number[] {
+  const opened = routes.route(topic.id)
+  const known = topic.partitions.filter(({ partition, leader }) => {
+    return leader !== nodeId || (opened?.replica(partition) ?? null) !== null
+  })
+  return known.map(({ partition }) => partition)
+}

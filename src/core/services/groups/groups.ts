@@ -1,0 +1,669 @@
+// Implements `broker.groups`, the consumer group API used by the edge. Each call goes to the group's coordinator, which
+// runs a state machine on one partition of `__groups`. A reply is returned only after its result is committed.
+//
+// A call for a group that another broker coordinates fails with `not-coordinator`, which identifies that broker. The
+// edge is responsible for forwarding the request.
+
+import { isValidResourceName, limits, type TopicId } from '../../foundation/base/index.ts'
+import {
+  GROUP_START_TIME_FEATURE_LEVEL,
+  GROUPS_TOPIC,
+  TRANSACTIONS_FEATURE_LEVEL,
+  LossObserver,
+  findPartition,
+} from '../../cluster/metadata/index.ts'
+import type { Timers } from '../../foundation/timers/index.ts'
+import type { Assignment, GroupView } from './machine/view.ts'
+import type {
+  ClaimOffsetsCommand,
+  GroupCommand,
+  GroupReply,
+  HeartbeatCommand,
+  JoinCommand,
+  Membership,
+  PollCommand,
+  SubmitAssignmentPlanCommand,
+} from './machine/commands.ts'
+import type { GroupTopicLookup } from './machine/state/topics.ts'
+import type { Clock, Codec, EventLogger } from '../../foundation/ports/index.ts'
+import {
+  type CoordinatorServiceLifecycle,
+  CoordinatorRegistry,
+  type CoordinatorRegistryContext,
+  type CoordinatorRefusal,
+  type NotCoordinatorRefusal,
+  type MinRequiredOffsets,
+  queryMinRequiredOffsets,
+  type MinRequiredOffsetsRequest,
+  StateBatchEncoder,
+} from '../coordinator/index.ts'
+import {
+  type FetchSessionDependencies,
+  FetchSession,
+  OldestUnreadTimestampCache,
+  RecordCounter,
+} from '../../data/fetch/index.ts'
+import type { TopicRouter } from '../../data/replicas/index.ts'
+import type {
+  OffsetCommitRequest,
+  DescribedGroup,
+  GroupServiceRefusal,
+  GroupSummary,
+  TransactionalOffsetCommitRequest,
+  GroupMemberRequest,
+  OffsetResetRequest,
+  PartitionResetResult,
+  ResolvePendingOffsetsRequest,
+  MembershipResult,
+} from './requests.ts'
+import { GroupCoordinator } from './group-coordinator.ts'
+import { type CommittedOffsetSource, GroupLagTracker } from './group-lag.ts'
+import { createGroupTopicLookup } from './group-topics.ts'
+import { GroupMetrics } from './group-metrics.ts'
+import { MemberPoll, type MemberPollDependencies, type PollWatcher } from './member-poll.ts'
+import { fetchOffsetBounds, fetchRemoteEndOffsets } from './end-offsets.ts'
+import { listGroupPositions, resolveResetOffsets, addRemoteEndOffsets, countLagRecords } from './group-positions.ts'
+import { RemoteEndCache } from './remote-end-cache.ts'
+import { PollLossCheck } from './poll-loss-check.ts'
+import {
+  type AssignedFetchPositions,
+  type GroupPollReply,
+  openAssignedPositions,
+  finishingCommits,
+} from './fetch-positions.ts'
+import { type TransactionResolver, PendingOffsetResolver } from './pending-offset-resolver.ts'
+import type { GroupCommandSender, GroupPeerCommand, GroupPeerReplies } from './peer-commands.ts'
+import { SealedTailSkipper } from './sealed-tail-skipper.ts'
+
+/** The broker services and settings that the group service depends on. */
+export interface GroupServiceOptions extends CoordinatorRegistryContext, TransactionResolver {
+  nodeId: number
+  fetchPath: FetchSessionDependencies
+  clock: Clock
+  codec: Codec
+  events: EventLogger
+  timers: Timers
+  /** Retention period for the offsets of a group that has no members. */
+  offsetsRetentionMs: number
+  /** Whether this broker holds the lease that allows it to respond as a leader. */
+  hasLease: () => boolean
+  /** Maximum number of groups that get their own metric series. */
+  trackedGroupsMax: number
+  /** Sends a command to a coordinator on another broker. */
+  callRemoteCoordinator: GroupCommandSender
+}
+
+/** The deadline and the cancellation hook of a long-polling heartbeat. */
+export interface LongPollOptions {
+  /** Deadline on the monotonic clock. */
+  deadlineMs: number
+  /** Called once with a function that ends the wait early, for use when the client disconnects. */
+  onPark: (cancel: () => void) => void
+}
+
+type GroupPollRequest = GroupMemberRequest & Pick<PollCommand, 'commit' | 'owned' | 'transaction' | 'waitMs'>
+
+/** The successful state machine reply of the given kind. */
+type ReplyOf<Kind extends GroupReply['kind']> = Extract<GroupReply, { kind: Kind }>
+
+interface OpenPollOptions {
+  readonly isUncommitted: boolean
+  readonly isParked: boolean
+  /** The metadata from before the poll's positions were decided. Defaults to the current metadata. */
+  readonly image?: TopicRouter['image']
+}
+
+export class GroupService implements CoordinatorServiceLifecycle {
+  readonly #routes: TopicRouter
+  readonly #isUpToDate: () => Promise<boolean>
+  readonly #losses = new LossObserver()
+  readonly #hasLease: () => boolean
+  readonly #fetchPath: FetchSessionDependencies
+  readonly #timers: Timers
+  readonly #topics: GroupTopicLookup
+  readonly coordinators: CoordinatorRegistry<GroupCoordinator>
+  readonly #callRemoteCoordinator: GroupCommandSender
+  readonly #undecided: PendingOffsetResolver
+  readonly #remoteEnds: RemoteEndCache
+  readonly #tailSkipper: SealedTailSkipper
+  /** Request counters for the metrics endpoint. */
+  readonly metrics = new GroupMetrics()
+  readonly lag: GroupLagTracker
+
+  constructor(options: GroupServiceOptions) {
+    const { nodeId, routes, fetchPath, clock, codec, events, timers, offsetsRetentionMs } = options
+    this.#routes = routes
+    this.#isUpToDate = () => options.isUpToDate()
+    this.#hasLease = options.hasLease
+    this.#fetchPath = fetchPath
+    this.#timers = timers
+    this.#callRemoteCoordinator = options.callRemoteCoordinator
+    this.#undecided = new PendingOffsetResolver(options, (group, { producerId, producerEpoch }) =>
+      this.settleLocally({ group, producerId, producerEpoch, isCommitted: false }),
+    )
+    const topics = createGroupTopicLookup(routes, nodeId)
+    this.#topics = topics
+    this.#remoteEnds = new RemoteEndCache({
+      isRemote: (topicId, partition) => routes.forwardsPerPartition && topics.endOffset(topicId, partition) === null,
+      endOf: (topicId, partition) => fetchOffsetBounds(fetchPath, topicId, partition),
+      nowMs: () => timers.nowMs(),
+    })
+    this.#tailSkipper = new SealedTailSkipper({
+      routes,
+      fetchPath,
+      timers,
+      coordinators: () => this.coordinators.all(),
+    })
+    const { waiting } = fetchPath
+    const times = new OldestUnreadTimestampCache(fetchPath)
+    this.lag = new GroupLagTracker({
+      createCounter: () => new RecordCounter(fetchPath),
+      agesOf: (unread) => times.lookUp(unread),
+      routes,
+      coordinators: () => this.coordinators.all(),
+      endOf: (topicId, partition) =>
+        routes.forwardsPerPartition
+          ? fetchOffsetBounds(fetchPath, topicId, partition)
+          : Promise.resolve({ kind: 'loading' }),
+      clock,
+      nowMs: () => timers.nowMs(),
+      namesMax: options.trackedGroupsMax,
+    })
+    const batchEncoder = new StateBatchEncoder(codec, clock)
+    const context = {
+      clock,
+      events,
+      timers,
+      waiting,
+      pen: batchEncoder,
+      topics,
+      offsetsRetentionMs,
+      traffic: this.metrics,
+      lag: this.lag,
+      canStoreStartTime: () => routes.image.featureLevel >= GROUP_START_TIME_FEATURE_LEVEL,
+      groupCount: () => this.#groupCount(),
+      hasLease: options.hasLease,
+      notCoordinator: (partition: number) => this.coordinators.notCoordinator(partition),
+    }
+    this.coordinators = new CoordinatorRegistry(
+      options,
+      GROUPS_TOPIC,
+      (replica) => new GroupCoordinator(replica, context),
+    )
+  }
+
+  /**
+   * Starts loading the groups of all `__groups` partitions that this broker leads. Calls for a group wait until it is
+   * loaded.
+   */
+  start(): void {
+    this.coordinators.start()
+  }
+
+  /**
+   * Called when a topic is created, gains or retires partitions, or changes leaders. Rebalances the subscribing groups
+   * as needed.
+   */
+  topicChanged(topic: string): void {
+    if (topic === GROUPS_TOPIC) this.coordinators.syncWithMetadata()
+    else for (const coordinator of this.coordinators.all()) coordinator.refreshSubscribers(topic)
+    this.#tailSkipper.topicChanged(topic)
+    // A group without members may also have offsets that a data loss has made invalid.
+    if (this.#losses.hasNewLoss(this.#routes.image.topicNamed(topic))) this.topicRemoved()
+  }
+
+  /**
+   * Called when a topic is deleted. Every group removes its offsets for the topic, even if it no longer subscribes to
+   * it.
+   */
+  topicRemoved(): void {
+    for (const coordinator of this.coordinators.all()) coordinator.refreshAll()
+  }
+
+  close(): Promise<void> {
+    this.#tailSkipper.close()
+    return this.coordinators.close()
+  }
+
+  /**
+   * Returns a `not-coordinator` error if another broker coordinates the group. Returns null if this broker does, or if
+   * `__groups` does not exist yet.
+   */
+  remoteCoordinator(group: string): NotCoordinatorRefusal | null {
+    return this.coordinators.remoteCoordinator(group)
+  }
+
+  /** Returns the addresses of the other brokers that coordinate groups. */
+  otherCoordinators(): { readonly addresses: readonly string[] } | NotCoordinatorRefusal {
+    return this.coordinators.remoteAddresses()
+  }
+
+  /**
+   * Lists the partitions of `__groups`. If another broker coordinates a partition, the entry identifies that broker.
+   */
+  coordinated(): ReturnType<CoordinatorRegistry<GroupCoordinator>['partitions']> {
+    return this.coordinators.partitions()
+  }
+
+  /**
+   * Returns the lowest offsets of a topic that groups still require. It covers the groups in one partition of
+   * `__groups`, which this broker must coordinate.
+   */
+  localMinRequiredOffsets(request: MinRequiredOffsetsRequest): Promise<MinRequiredOffsets | CoordinatorRefusal> {
+    return queryMinRequiredOffsets(this.coordinators, this.#routes, request)
+  }
+
+  /** Creates `__groups` if it does not exist. Resolves to null on success. */
+  ensureTopic(): Promise<GroupServiceRefusal | null> {
+    return this.coordinators.ensureTopic()
+  }
+
+  // --- members -------------------------------------------------------------------------------------------------------
+
+  /**
+   * Adds a member to a group, creating the group if necessary. With `from: latest`, first fetches the end offsets of
+   * remote partitions.
+   */
+  async join(request: Omit<JoinCommand, 'kind'>): Promise<MembershipResult> {
+    // A group with an invalid name has no coordinator, so reject the request here instead of redirecting it.
+    if (!isValidResourceName(request.group)) return { kind: 'invalid-name', field: 'group', name: request.group }
+    const coordinator = await this.coordinators.of(request.group, true)
+    if (coordinator !== null && 'kind' in coordinator) return coordinator
+    for (const name of request.topics) {
+      const topic = this.#unreadableRemoteTopic(this.#routes.image.topicNamed(name)?.id)
+      if (topic !== null) return { kind: 'held-elsewhere', group: request.group, topic }
+    }
+    const from = request.from ?? coordinator?.groups.get(request.group)?.settings.from
+    const ends =
+      from === 'latest' && this.#routes.forwardsPerPartition
+        ? await fetchRemoteEndOffsets(this.#fetchPath, this.#topics, request.topics)
+        : null
+    if (ends !== null && 'kind' in ends) return ends
+    for (;;) {
+      const reply = await this.#submit({ kind: 'join', ...request, ...(ends === null ? null : { ends }) }, true)
+      if (reply.kind !== 'pinning') return reply as MembershipResult
+    }
+  }
+
+  /**
+   * Keeps a member alive without polling. With `parking`, the response is delayed until the membership changes, the
+   * deadline passes or the client disconnects. The member counts as alive while it waits.
+   */
+  async heartbeat(
+    request: GroupMemberRequest & { owned: Assignment | null },
+    parking: LongPollOptions | null,
+  ): Promise<MembershipResult> {
+    const waitMs = parking === null ? 0 : Math.max(0, Math.ceil(parking.deadlineMs - this.#timers.nowMs()))
+    const membership = await this.#submitHeartbeat({ ...request, waitMs })
+    if (membership.kind !== 'alive' || parking === null || waitMs === 0) return membership
+    // Respond immediately if the member has not seen the current generation.
+    if (request.generation !== null && request.generation !== membership.member.generation) {
+      this.touch(membership)
+      return membership
+    }
+    const coordinator = this.coordinators.localCoordinator(request.group)
+    if (coordinator === null) return membership
+    const watcher = coordinator.watch(membership)
+    if (!watcher.isChanged) await this.#fetchPath.waiting.wait([watcher.waitList], parking.deadlineMs, parking.onPark)
+    watcher.end()
+    if (watcher.isChanged || !this.#hasLease()) return this.refreshMembership(membership)
+    this.touch(membership)
+    return membership
+  }
+
+  /**
+   * Renews the member's session, commits its offsets and completes its revocations in one decision. Resolves to a poll
+   * whose fetch session starts at the committed offset of each assigned partition. The caller must end the poll.
+   */
+  async poll(request: GroupPollRequest, isUncommitted = false): Promise<MemberPoll | GroupServiceRefusal> {
+    const { image } = this.#routes
+    const reply = await this.submitPoll(request)
+    if (reply.kind !== 'polled') return reply
+    const coordinator = this.coordinators.localCoordinator(request.group)
+    if (coordinator === null) return this.coordinators.refusalOf(request.group)
+    const watcher = coordinator.watch(reply, reply.undecided)
+    return this.openPoll(reply, watcher, this, { isUncommitted, isParked: request.waitMs > 0, image })
+  }
+
+  /** Runs the coordinator's part of a poll. Resolves to the membership and the position in each assigned partition. */
+  async submitPoll(request: GroupPollRequest): Promise<GroupPollReply | GroupServiceRefusal> {
+    const reply = await this.#request({ kind: 'poll', ...request }, 'polled')
+    if (reply.kind !== 'polled') return reply
+    for (const { topicId } of reply.positions) {
+      const topic = this.#unreadableRemoteTopic(topicId)
+      if (topic !== null) return { kind: 'held-elsewhere', group: request.group, topic }
+    }
+    for (const { transaction, isOwn } of reply.undecided)
+      void this.#undecided.forceResolution(request.group, transaction, isOwn)
+    return reply
+  }
+
+  /**
+   * Opens the fetch session for a result of `submitPoll`. This works on any broker, because all calls to the group's
+   * coordinator go through `coordinator`. Ends `watcher` on failure.
+   */
+  async openPoll(
+    polled: GroupPollReply,
+    watcher: PollWatcher,
+    coordinator: MemberPollDependencies,
+    { isUncommitted, isParked, image = this.#routes.image }: OpenPollOptions,
+  ): Promise<MemberPoll | GroupServiceRefusal> {
+    const losses = new PollLossCheck(image, this.#routes)
+    const assigned = await this.#openPositions(polled, coordinator, isUncommitted, losses)
+    if (!('positions' in assigned)) {
+      watcher.end()
+      return assigned
+    }
+    const session = new FetchSession(this.#fetchPath, assigned.positions, [], false, watcher.waitList)
+    for (const missed of polled.missed ?? []) session.noteMissed(missed.topic, missed)
+    session.onJumpsTaken = (jumps) => {
+      const offsets = finishingCommits(this.#routes.image, polled, jumps)
+      const { member, generation } = polled.member
+      // If the commit fails, the next poll reports the resets again.
+      if (offsets.length > 0) void coordinator.commit({ group: polled.group, member, generation, offsets })
+    }
+    return new MemberPoll(coordinator, polled, watcher, session, isParked, losses)
+  }
+
+  /**
+   * Waits until a member's status differs from `reported`, or until the pending offset of a partition in `undecided` is
+   * resolved. Also resolves to `changed` if this broker is not the coordinator or may have lost that role.
+   */
+  async waitForChange(
+    reported: Membership,
+    undecided: GroupPollReply['undecided'],
+    { deadlineMs, onPark }: LongPollOptions,
+  ): Promise<{ kind: 'changed' | 'unchanged' }> {
+    const watcher = this.coordinators.localCoordinator(reported.group)?.watch(reported, undecided)
+    if (watcher === undefined) return { kind: 'changed' }
+    const reason = watcher.isChanged ? null : await this.#fetchPath.waiting.wait([watcher.waitList], deadlineMs, onPark)
+    watcher.end()
+    return { kind: watcher.isChanged || reason === 'closing' || !this.#hasLease() ? 'changed' : 'unchanged' }
+  }
+
+  /**
+   * Opens the fetch positions of a poll. If a log was truncated below the committed offset, first commits the
+   * truncation offset.
+   */
+  async #openPositions(
+    polled: GroupPollReply,
+    coordinator: MemberPollDependencies,
+    isUncommitted: boolean,
+    losses: PollLossCheck,
+  ): Promise<AssignedFetchPositions | GroupServiceRefusal> {
+    const assigned = await openAssignedPositions(this.#fetchPath, polled, isUncommitted)
+    if (!('positions' in assigned) || assigned.cut.length === 0) return assigned
+    const { group, member } = polled
+    const { member: name, generation } = member
+    const offsets = assigned.cut.filter(({ topicId, partition }) => !losses.isUnsafe(topicId, partition))
+    const reply = await coordinator.commit({ group, member: name, generation, offsets })
+    return reply.kind === 'committed' ? assigned : reply
+  }
+
+  /** Removes a member. A static member keeps its assignment until its session expires. */
+  leave(
+    group: string,
+    member: string,
+    more: Pick<JoinCommand, 'by'> & { generation?: number } = {},
+  ): Promise<{ kind: 'left' } | GroupServiceRefusal> {
+    return this.#request({ kind: 'leave', group, member, ...more }, 'left')
+  }
+
+  /** Submits the assignment plan that the group leader computed. */
+  plan(
+    request: Omit<SubmitAssignmentPlanCommand, 'kind'>,
+  ): Promise<{ kind: 'planned'; epoch: number } | GroupServiceRefusal> {
+    return this.#request({ kind: 'put-plan', ...request }, 'planned')
+  }
+
+  /** Returns the current membership of a member by sending a heartbeat for it. */
+  refreshMembership({ group, member: { member } }: Membership): Promise<MembershipResult> {
+    return this.#submitHeartbeat({ group, member, generation: null, owned: null, waitMs: 0 })
+  }
+
+  async #submitHeartbeat(request: Omit<HeartbeatCommand, 'kind'>): Promise<ReplyOf<'alive'> | GroupServiceRefusal> {
+    const reply = await this.#request({ kind: 'heartbeat', ...request, remoteEndOf: this.#remoteEnds.endOf }, 'alive')
+    if (reply.kind === 'alive') this.#remoteEnds.refresh(reply.member.assignment)
+    return reply
+  }
+
+  /** Whether this broker may still respond as the coordinator. Polls check this after waiting. */
+  hasLease(): boolean {
+    return this.#hasLease()
+  }
+
+  /**
+   * Restarts the session timer of a member. Called when the response to a long poll or a waiting heartbeat is sent.
+   * Does not wait for the result.
+   */
+  touch({ group, member: { member } }: Membership): void {
+    void this.#request({ kind: 'touch', group, member }, 'touched')
+  }
+
+  // --- offsets -------------------------------------------------------------------------------------------------------
+
+  /**
+   * Commits offsets for a member. If `member` is null, commits for a group without members and creates the group if
+   * necessary.
+   */
+  commit(request: OffsetCommitRequest): Promise<{ kind: 'committed' } | GroupServiceRefusal> {
+    return this.#request({ kind: 'commit', ...request }, 'committed', request.member === null)
+  }
+
+  /**
+   * Adds offsets to a transaction. They are validated as in `commit`, and stay pending until the group applies the
+   * outcome of the transaction. The group must be registered in the transaction first, so that it receives the outcome
+   * even if this call fails.
+   */
+  async commitPendingOffsets(
+    request: TransactionalOffsetCommitRequest,
+  ): Promise<{ kind: 'held' } | GroupServiceRefusal> {
+    if (!isValidResourceName(request.group)) return { kind: 'invalid-name', field: 'group', name: request.group }
+    if (!this.#supportsTransactions) return { kind: 'coordinator-loading' }
+    // The group's coordinator is known only after `__groups` exists.
+    const creationError = request.member === null ? await this.ensureTopic() : null
+    if (creationError !== null) return creationError
+    const remoteCoordinator = this.remoteCoordinator(request.group)
+    return remoteCoordinator === null
+      ? this.commitPendingOffsetsLocally(request)
+      : this.#callRemoteCoordinator(remoteCoordinator, { ...request, kind: 'hold' })
+  }
+
+  /**
+   * Commits or discards the group's pending offsets for a transaction that has ended. The call is idempotent and must
+   * be retried until it succeeds.
+   */
+  async settle(request: ResolvePendingOffsetsRequest): Promise<{ kind: 'settled' } | GroupServiceRefusal> {
+    if (!this.#supportsTransactions) return { kind: 'coordinator-loading' }
+    const remoteCoordinator = this.remoteCoordinator(request.group)
+    return remoteCoordinator === null
+      ? this.settleLocally(request)
+      : this.#callRemoteCoordinator(remoteCoordinator, { ...request, kind: 'settle' })
+  }
+
+  /** Handles a command from another broker. */
+  handlePeerCommand(command: GroupPeerCommand): Promise<GroupPeerReplies[GroupPeerCommand['kind']]> {
+    return command.kind === 'hold' ? this.commitPendingOffsetsLocally(command) : this.settleLocally(command)
+  }
+
+  /**
+   * Adds offsets to a transaction for a group that this broker coordinates. Unlike `commitPendingOffsets`, it never
+   * forwards the request. It also serves requests from other brokers.
+   */
+  async commitPendingOffsetsLocally(
+    request: TransactionalOffsetCommitRequest,
+  ): Promise<{ kind: 'held' } | GroupServiceRefusal> {
+    if (!this.#supportsTransactions) return { kind: 'coordinator-loading' }
+    // The broker that sent the request may have newer metadata.
+    const { image } = this.#routes
+    const isKnown = request.offsets.every(({ topicId, partition }) =>
+      findPartition(image.topicById(topicId), partition),
+    )
+    if (!isKnown && !(await this.#isUpToDate())) return { kind: 'coordinator-loading' }
+    return this.#request({ ...request, kind: 'commit' }, 'held', request.member === null)
+  }
+
+  settleLocally(request: ResolvePendingOffsetsRequest): Promise<{ kind: 'settled' } | GroupServiceRefusal> {
+    return this.#request({ ...request, kind: 'settle' }, 'settled', true)
+  }
+
+  /** Commits offsets before a poll sends the corresponding records. This implements at-most-once delivery. */
+  claim(command: ClaimOffsetsCommand): Promise<{ kind: 'claimed' } | GroupServiceRefusal> {
+    return this.#request(command, 'claimed')
+  }
+
+  /** Resets the offsets of a group without members. A dry run returns the new offsets without committing them. */
+  async reset(request: OffsetResetRequest): Promise<{ places: readonly PartitionResetResult[] } | GroupServiceRefusal> {
+    const { group } = request
+    const reply = await this.#request({ kind: 'describe', group }, 'described')
+    if (reply.kind !== 'described') return reply
+    const members = reply.group.members.size
+    if (members > 0) return { kind: 'group-not-empty', group, members }
+    for (const { topicId } of request.only ?? reply.offsets) {
+      const topic = this.#unreadableRemoteTopic(topicId)
+      if (topic !== null) return { kind: 'held-elsewhere', group, topic }
+    }
+    const { isMeant = () => true } = request
+    const known = listGroupPositions(this.#routes, this.#topics, reply).filter(({ topic }) => isMeant(topic))
+    if (request.only === null && known.length === 0) return { kind: 'nothing-to-reset', group }
+    const places = await resolveResetOffsets(this.#fetchPath, known, request)
+    if ('kind' in places) return places
+    if (request.dryRun) return { places }
+    for (let at = 0; at < places.length; at += limits.COMMIT_OFFSETS_MAX) {
+      const offsets = places.slice(at, at + limits.COMMIT_OFFSETS_MAX)
+      const committed = await this.commit({ group, member: null, generation: null, offsets })
+      if (committed.kind !== 'committed') return committed
+    }
+    return { places }
+  }
+
+  /**
+   * Deletes the group's offsets for a topic. No member may be subscribed to that topic. If `partition` is null, deletes
+   * the offsets of all partitions. Resolves to the number of deleted offsets.
+   */
+  async deleteOffsets(
+    group: string,
+    topicId: TopicId,
+    partition: number | null,
+  ): Promise<{ kind: 'offsets-deleted'; count: number } | GroupServiceRefusal> {
+    for (let count = 0; ;) {
+      const reply = await this.#request({ kind: 'delete-offsets', group, topicId, partition }, 'offsets-deleted')
+      if (reply.kind !== 'offsets-deleted') return reply
+      count += reply.count
+      if (reply.offsetsLeft === 0) return { kind: 'offsets-deleted', count }
+    }
+  }
+
+  /** Yields the current views of the groups that this broker coordinates. */
+  *localGroups(): Iterable<GroupView> {
+    for (const { groups } of this.coordinators.all()) yield* groups.values()
+  }
+
+  // --- groups --------------------------------------------------------------------------------------------------------
+
+  /**
+   * Lists the groups that this broker coordinates, sorted by name. If `topic` is given, lists only the groups that
+   * subscribe to it or have a committed offset in it.
+   */
+  async list(topic?: string): Promise<readonly GroupSummary[] | GroupServiceRefusal> {
+    const summaries: GroupSummary[] = []
+    const coordinators = [...this.coordinators.all()]
+    for (const [i, read] of (await Promise.all(coordinators.map((coordinator) => coordinator.view()))).entries()) {
+      if (!('view' in read)) return read
+      const committers = topic === undefined ? null : this.#groupsWithOffsetsIn(coordinators[i].committed(), topic)
+      for (const { name, state, members } of read.view.groups.values()) {
+        const isListed =
+          committers === null || committers.has(name) || members.values().some(({ topics }) => topics.includes(topic!))
+        if (isListed) summaries.push({ group: name, state, members: members.size })
+      }
+    }
+    return summaries.sort((a, b) => (a.group < b.group ? -1 : 1))
+  }
+
+  #groupsWithOffsetsIn(committed: ReturnType<CommittedOffsetSource['committed']>, topic: string): ReadonlySet<string> {
+    const id = this.#routes.image.topicNamed(topic)?.id
+    const groups = new Set<string>()
+    for (const { group, offsets } of committed) {
+      if (Iterator.from(offsets).some(({ topicId }) => topicId === id)) groups.add(group)
+    }
+    return groups
+  }
+
+  /**
+   * Describes a group, its members and its positions. A position is listed for every partition that the group
+   * subscribes to, owns or has a committed offset for.
+   */
+  async describe(group: string): Promise<DescribedGroup | GroupServiceRefusal> {
+    const reply = await this.#request({ kind: 'describe', group }, 'described')
+    if (reply.kind !== 'described') return reply
+    const places = listGroupPositions(this.#routes, this.#topics, reply)
+    return {
+      group: reply.group,
+      places: this.#routes.forwardsPerPartition
+        ? await addRemoteEndOffsets(this.#fetchPath, places, reply.group.settings)
+        : places,
+    }
+  }
+
+  /**
+   * Describes a group like `describe`, but counts the lag in records instead of offsets. Counting records requires
+   * reading the log.
+   */
+  async describeWithLag(name: string): Promise<DescribedGroup | GroupServiceRefusal> {
+    const described = await this.describe(name)
+    if ('kind' in described) return described
+    const { group, places } = described
+    return { group, places: await countLagRecords(this.#fetchPath, places, group.settings) }
+  }
+
+  /** Deletes an empty group and its offsets, using several decisions if necessary. */
+  async delete(group: string): Promise<{ kind: 'deleted' } | GroupServiceRefusal> {
+    for (;;) {
+      const reply = await this.#submit({ kind: 'delete-group', group }, false)
+      if (reply.kind !== 'deleting') return reply as { kind: 'deleted' } | GroupServiceRefusal
+    }
+  }
+
+  /**
+   * Returns the topic's name if this broker cannot read the topic, and null otherwise. A topic is unreadable if another
+   * broker leads one of its partitions and fetching from other brokers is not enabled.
+   */
+  #unreadableRemoteTopic(topicId: TopicId | undefined): string | null {
+    return topicId === undefined || this.#routes.forwardsPerPartition ? null : this.#routes.remoteTopicName(topicId)
+  }
+
+  /**
+   * Whether the feature level in the local metadata allows transactional offsets. If a transactional request arrives
+   * while this is false, the local metadata is stale.
+   */
+  get #supportsTransactions(): boolean {
+    return this.#routes.image.featureLevel >= TRANSACTIONS_FEATURE_LEVEL
+  }
+
+  #groupCount(): number {
+    let count = 0
+    for (const coordinator of this.coordinators.all()) count += coordinator.groupCount
+    return count
+  }
+
+  /** Submits a command and narrows the result to the expected reply kind or an error. */
+  async #request<Kind extends GroupReply['kind']>(
+    command: GroupCommand & { group: string },
+    _kind: Kind,
+    createIfMissing = false,
+  ): Promise<ReplyOf<Kind> | GroupServiceRefusal> {
+    return (await this.#submit(command, createIfMissing)) as ReplyOf<Kind> | GroupServiceRefusal
+  }
+
+  async #submit(
+    command: GroupCommand & { group: string },
+    createIfMissing: boolean,
+  ): Promise<GroupReply | GroupServiceRefusal> {
+    const coordinator = await this.coordinators.of(command.group, createIfMissing)
+    if (coordinator === null) return { kind: 'unknown-group', group: command.group }
+    if (!(coordinator instanceof GroupCoordinator)) return coordinator
+    const reply = await coordinator.submit(command)
+    if (reply.kind === 'offsets-pending') void this.#undecided.forceResolution(reply.group, reply.transaction, true)
+    return reply
+  }
+}

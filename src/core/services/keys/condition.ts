@@ -1,0 +1,25 @@
+// The entity tags of keys, and the conditions that compare them.
+
+import type { KeyCondition } from '../../data/contracts/index.ts'
+import { appendedAtOf, baseOffsetOf, leaderEpochOf } from '../../storage/record/index.ts'
+
+export const IF_ABSENT: KeyCondition = { ifMatch: null, ifNoneMatch: '*' }
+
+/**
+ * Returns the tag of a record, without quotes. A truncation or a recreated topic reuses an offset only in a later leader
+ * epoch. A cluster that is restored from a backup can also reuse the epoch, but only at a later time.
+ */
+export function formatEtag(offset: number, leaderEpoch: number, appendedAt: number): string {
+  return `${offset}-${leaderEpoch.toString(36)}-${appendedAt.toString(36)}`
+}
+
+/** Returns the tag of the record in a batch that holds one record. */
+export function etagOf(bytes: Uint8Array, at: number): string {
+  return formatEtag(baseOffsetOf(bytes, at), leaderEpochOf(bytes, at), appendedAtOf(bytes, at))
+}
+
+/** Evaluates a condition. `etag` is null if the key does not exist. */
+export function isConditionMet({ ifMatch, ifNoneMatch }: KeyCondition, etag: string | null): boolean {
+  const matches = (tags: '*' | readonly string[]): boolean => etag !== null && (tags === '*' || tags.includes(etag))
+  return (ifMatch === null || matches(ifMatch)) && (ifNoneMatch === null || !matches(ifNoneMatch))
+}

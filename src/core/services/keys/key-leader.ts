@@ -1,0 +1,132 @@
+// Runs key requests on the partitions that this broker leads, for its own clients and for other brokers.
+
+import { limits, schema, WeightedSemaphore } from '../../foundation/base/index.ts'
+import type { KeyOperationResult, ProduceRefusal } from '../../data/contracts/index.ts'
+import { InvalidPeerMessageError } from '../../foundation/ports/index.ts'
+import { isForwardableBatch, type ProduceSessionDependencies } from '../../data/produce/index.ts'
+import { isControlBatch } from '../../storage/record/index.ts'
+import type { PeerDataTransport, PeerKeyRequest } from '../../data/forwarding/index.ts'
+import { Cancellation, type KeyLeaderDependencies, KeyRequestContext } from './key-request-context.ts'
+import { insertKeys, readKey, writeKey } from './leader-operations.ts'
+import { readStatePage } from './state-page.ts'
+
+/** The approximate memory of a request apart from its payload. */
+const REQUEST_OVERHEAD_BYTES = 1024
+const isKeyList = schema.listOf(schema.isString)
+
+export type KeyRequest = Omit<PeerKeyRequest, 'kind' | 'id'>
+
+export function isKeyWrite({ kind }: KeyRequest['operation']): boolean {
+  return kind === 'write' || kind === 'insert'
+}
+
+export interface KeyLeaderContext extends KeyLeaderDependencies {
+  readonly peers: PeerDataTransport
+  readonly host: Pick<ProduceSessionDependencies, 'appendRefusal' | 'codec'>
+  isReady(): boolean
+  readonly onFailure: (error: unknown) => void
+}
+
+export class KeyLeader {
+  readonly #context: KeyLeaderContext
+  readonly #budget = new WeightedSemaphore('key requests forwarded here', limits.PLACE_SERVED_BYTES_MAX)
+  /** The running requests of other brokers, by broker id and then by request id. */
+  readonly #forwarded = new Map<number, Map<number, Cancellation>>()
+
+  constructor(context: KeyLeaderContext) {
+    this.#context = context
+  }
+
+  /** Runs a request. `key` and `batch` are the two parts of its payload. */
+  run(
+    { topicId, partition, timeoutMs, operation }: KeyRequest,
+    key: Uint8Array,
+    batch: Uint8Array,
+    cancellation: Cancellation,
+  ): ProduceRefusal | Promise<KeyOperationResult | ProduceRefusal> {
+    const { routes, timers, host } = this.#context
+    const route = this.#context.isReady() ? routes.route(topicId) : null
+    const replica = route?.replica(partition) ?? null
+    if (route === null || replica === null) return { kind: 'not-leader', topic: '', leader: null }
+    const nowMs = timers.nowMs()
+    const waitMs = operation.kind === 'read' ? (operation.wait?.ms ?? 0) : 0
+    const context = new KeyRequestContext(this.#context, route, replica, nowMs + waitMs + timeoutMs, cancellation)
+    switch (operation.kind) {
+      case 'read':
+        return readKey(context, key, operation.wait && { ...operation.wait, untilMs: nowMs + waitMs })
+      case 'write':
+        return (
+          route.acksRefusal('all', partition) ??
+          host.appendRefusal(replica) ??
+          writeKey(context, key, operation.condition, batch, timeoutMs)
+        )
+      case 'insert':
+        return (
+          route.acksRefusal('all', partition) ?? host.appendRefusal(replica) ?? insertKeys(context, batch, timeoutMs)
+        )
+      case 'state': {
+        const keys = operation.isFiltered ? decodeKeyFilter(key) : null
+        return readStatePage(context, { ...operation, keys })
+      }
+    }
+  }
+
+  handleRequest(from: number, request: PeerKeyRequest, bytes: Uint8Array): void {
+    const { peers, host, onFailure } = this.#context
+    const { id, keyBytes, operation } = request
+    const batch = bytes.subarray(keyBytes)
+    if (isKeyWrite(operation) && !(isForwardableBatch(batch, host) && !isControlBatch(batch, 0)))
+      throw new InvalidPeerMessageError('a forwarded batch is incomplete or corrupt')
+    const running = this.#forwarded.get(from) ?? new Map<number, Cancellation>()
+    if (running.has(id)) return
+    const cancellation = new Cancellation()
+    const weight = bytes.length + REQUEST_OVERHEAD_BYTES
+    const key = bytes.slice(0, keyBytes)
+    if (operation.kind === 'state' && operation.isFiltered) decodeKeyFilter(key)
+    if (!this.#budget.tryTake(weight))
+      return peers.send(from, { kind: 'refused', id, refusal: { kind: 'busy', topic: '' } })
+    this.#forwarded.set(from, running.set(id, cancellation))
+    Promise.resolve(this.run(request, key, batch, cancellation))
+      .then((result) => this.#respond(from, id, result))
+      .catch(onFailure)
+      .finally(() => {
+        running.delete(id)
+        this.#budget.release(weight)
+      })
+  }
+
+  cancel(from: number, id: number): void {
+    this.#forwarded.get(from)?.get(id)?.cancel()
+  }
+
+  onPeerLost(from: number): void {
+    for (const cancellation of this.#forwarded.get(from)?.values() ?? []) cancellation.cancel()
+    this.#forwarded.delete(from)
+  }
+
+  #respond(to: number, id: number, result: KeyOperationResult | ProduceRefusal): void {
+    const { peers } = this.#context
+    switch (result.kind) {
+      case 'found': {
+        const { batch, ...found } = result
+        return peers.send(to, { kind: 'key-result', id, result: found }, batch)
+      }
+      case 'state': {
+        const { batches, ...page } = result
+        return peers.send(to, { kind: 'key-result', id, result: page }, batches)
+      }
+      case 'absent':
+      case 'written':
+        return peers.send(to, { kind: 'key-result', id, result })
+      default:
+        return peers.send(to, { kind: 'refused', id, refusal: result })
+    }
+  }
+}
+
+/** Decodes the key filter of a state request, which is a JSON array in the payload. */
+function decodeKeyFilter(bytes: Uint8Array): readonly string[] {
+  const keys = schema.parseJson(bytes)
+  if (!isKeyList(keys)) throw new InvalidPeerMessageError('the key filter is invalid')
+  return keys
+}

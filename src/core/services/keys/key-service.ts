@@ -1,0 +1,221 @@
+// The key operations of a broker. Each is routed to the leader of its partition, and is retried for a few seconds while
+// the partition has no usable leader. A write is not retried once it may have been appended.
+
+import { limits } from '../../foundation/base/index.ts'
+import { V0_4_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'
+import type {
+  KeyCondition,
+  KeyOperationResult,
+  KeyReadResult,
+  KeyStatePage,
+  KeyStateRange,
+  KeyWaitCondition,
+  KeyWriteResult,
+  ProduceRefusal,
+} from '../../data/contracts/index.ts'
+import { type ProduceService, ProduceSession } from '../../data/produce/index.ts'
+import { hashSlotOfKey, markAsJobResults } from '../../storage/record/index.ts'
+import { TopicRoutingTable } from '../../data/replicas/index.ts'
+import { IF_ABSENT } from './condition.ts'
+import { JobResultBatcher } from './job-result-batcher.ts'
+import { forwardKeyRequest, type KeyForwarderContext } from './key-forwarder.ts'
+import { isKeyWrite, KeyLeader, type KeyLeaderContext, type KeyRequest } from './key-leader.ts'
+import { Cancellation } from './key-request-context.ts'
+import { type KeyPutRequest, KeyWrite } from './key-write.ts'
+import { RecordExtractor } from './record-extractor.ts'
+
+/** How long a request waits for a leader and its index, and a read for a commit. */
+const READ_TIMEOUT_MS = 5_000
+/** How long a write waits for its commit if the request has no timeout. */
+const WRITE_TIMEOUT_MS = 15_000
+const LEADER_RETRY_INTERVAL_MS = 50
+/** The errors after which a request has had no effect and may soon succeed. */
+const RETRIED_KINDS: ReadonlySet<string> = new Set(['not-leader', 'loading', 'closing'])
+const NO_BYTES = new Uint8Array(0)
+const encoder = new TextEncoder()
+
+export interface KeyServiceContext extends KeyForwarderContext, Omit<KeyLeaderContext, 'extractor' | 'host'> {
+  readonly nodeId: number
+  readonly producePath: ProduceService
+}
+
+export interface KeyReadRequest {
+  readonly topic: string
+  readonly key: Uint8Array
+  /** Makes the read a long poll, which returns the key's state when the condition is met or after `ms`. */
+  readonly wait?: KeyWaitCondition & { readonly ms: number }
+  /** Ends the long poll early. */
+  readonly cancellation?: Cancellation
+}
+
+export class KeyService {
+  readonly leader: KeyLeader
+  readonly #context: KeyServiceContext
+  readonly #results = new JobResultBatcher((writes) => this.#putBatch(writes, true))
+
+  constructor(context: KeyServiceContext) {
+    this.#context = context
+    this.leader = new KeyLeader({
+      ...context,
+      host: context.producePath,
+      extractor: new RecordExtractor(context.codec),
+    })
+  }
+
+  /** Returns the newest committed record of a key. The read is linearizable. */
+  async read({ topic, key, wait, cancellation }: KeyReadRequest): Promise<KeyReadResult | ProduceRefusal> {
+    const route = this.#routeOf(topic) ?? (await this.routeOf(topic))
+    if (!(route instanceof TopicRoutingTable)) return route
+    const partition = route.slots.partitionOf(hashSlotOfKey(key, 0, key.length))
+    const operation = { kind: 'read', wait: wait ?? null } as const
+    const result = await this.#send(route, partition, operation, READ_TIMEOUT_MS, key, NO_BYTES, cancellation)
+    return result as KeyReadResult | ProduceRefusal
+  }
+
+  /** Returns the next page of the newest records of one partition's keys. */
+  async readState(
+    request: KeyStateRange & { readonly topic: string; readonly partition: number },
+  ): Promise<KeyStatePage | ProduceRefusal> {
+    const { topic, partition, from, since, keys, withValues } = request
+    const route = await this.routeOf(topic)
+    if (!(route instanceof TopicRoutingTable)) return route
+    const recordsMax = Math.max(1, Math.min(request.recordsMax, limits.BATCH_RECORDS_MAX))
+    const bytesMax = Math.max(1, Math.min(request.bytesMax, limits.BATCH_BYTES_MAX))
+    const isFiltered = keys !== null
+    const tags = this.#context.routes.image.featureLevel < V0_4_FEATURE_LEVEL ? undefined : request.tags
+    const operation = {
+      kind: 'state',
+      from,
+      since,
+      isFiltered,
+      recordsMax,
+      bytesMax,
+      withValues,
+      ...(tags && { tags }),
+    } as const
+    const filter = isFiltered ? encoder.encode(JSON.stringify(keys)) : NO_BYTES
+    return (await this.#send(route, partition, operation, READ_TIMEOUT_MS, filter)) as KeyStatePage | ProduceRefusal
+  }
+
+  /**
+   * Returns the `keyTarget` of a produce request whose records are appended to one key, in one batch, if the condition
+   * is met. Call `routeOf` first.
+   */
+  openWrite(key: Uint8Array, condition: KeyCondition, timeoutMs: number | null): KeyWrite {
+    return this.#openWrite(key, { kind: 'write', condition }, timeoutMs ?? WRITE_TIMEOUT_MS, false)
+  }
+
+  #openWrite(key: Uint8Array, operation: KeyRequest['operation'], timeoutMs: number, isJobResult: boolean): KeyWrite {
+    return new KeyWrite(key, async (route, partition, built) => {
+      const batch = isJobResult ? markAsJobResults(built, this.#context.codec) : built
+      return (await this.#send(route, partition, operation, timeoutMs, key, batch)) as KeyWriteResult | ProduceRefusal
+    })
+  }
+
+  /** Writes one record to a key if the condition is met. */
+  put(write: KeyPutRequest): Promise<KeyWriteResult | ProduceRefusal> {
+    const isJobResult = write.isCopy === true && this.#context.routes.image.featureLevel >= V0_4_FEATURE_LEVEL
+    const route = isJobResult && write.condition === IF_ABSENT ? this.#routeOf(write.topic) : null
+    return route === null ? this.#putBatch([write], isJobResult) : this.#results.put(route, write)
+  }
+
+  /** Writes one batch. Several keys must belong to one partition, and have the condition of `insertKeys`. */
+  async #putBatch(writes: readonly KeyPutRequest[], isJobResult: boolean): Promise<KeyWriteResult | ProduceRefusal> {
+    const [write] = writes
+    const { key, record: _, condition, idempotency = null, ...options } = write
+    const route = await this.routeOf(write.topic)
+    if (!(route instanceof TopicRoutingTable)) return route
+    const operation: KeyRequest['operation'] = writes.length === 1 ? { kind: 'write', condition } : { kind: 'insert' }
+    const keyTarget = this.#openWrite(key, operation, WRITE_TIMEOUT_MS, isJobResult)
+    const session = await this.#context.producePath.open({
+      ...options,
+      partition: null,
+      acks: 'all',
+      timeoutMs: null,
+      streaming: false,
+      expectOffset: null,
+      producer: null,
+      idempotency,
+      keyTarget,
+      mayCreate: () => false,
+    })
+    if (!(session instanceof ProduceSession)) return session
+    for (const { key: recordKey, record } of writes) {
+      // The session would copy a record to give it the key.
+      keyTarget.key = record.key = recordKey
+      record.keyStart = 0
+      record.keyEnd = recordKey.length
+      session.add(record, record.value, record.valueStart, record.valueEnd)
+    }
+    return (await session.finish()).refusal ?? keyTarget.result!
+  }
+
+  /** Returns the route of an indexed topic. Rejects a topic only after the local metadata has been brought up to date. */
+  async routeOf(topic: string): Promise<TopicRoutingTable | ProduceRefusal> {
+    const known = this.#routeOf(topic)
+    if (known !== null) return known
+    if (!this.#context.isReady()) return { kind: 'closing' }
+    if (await this.#context.barrier?.pass()) return { kind: 'loading' }
+    const route = await this.#context.routes.openedRouteOf(topic)
+    if (!(route instanceof TopicRoutingTable)) return route
+    if (route.topic.restoreId !== undefined) return { kind: 'loading', isRestoring: true }
+    return (
+      this.#routeOf(topic) ?? (route.config.keyIndex === 'on' ? { kind: 'loading' } : { kind: 'key-index-off', topic })
+    )
+  }
+
+  #routeOf(topic: string): TopicRoutingTable | null {
+    const route = this.#context.routes.dataRouteOf(topic)
+    if (!(route instanceof TopicRoutingTable) || route.config.keyIndex !== 'on' || route.topic.restoreId !== undefined)
+      return null
+    // A route omits the partitions that are not open yet, and would map keys to other partitions.
+    return route.active.length === this.#context.routes.image.topicById(route.topic.id)?.partitions.length
+      ? route
+      : null
+  }
+
+  async #send(
+    { topic: { id: topicId, name } }: TopicRoutingTable,
+    partition: number,
+    first: KeyRequest['operation'],
+    timeoutMs: number,
+    key: Uint8Array,
+    batch: Uint8Array = NO_BYTES,
+    cancellation = new Cancellation(),
+  ): Promise<KeyOperationResult | ProduceRefusal> {
+    const context = this.#context
+    const { timers, locator, peers, waiting } = context
+    const startMs = timers.nowMs()
+    const wait = first.kind === 'read' ? first.wait : null
+    const waitEndMs = startMs + (wait?.ms ?? 0)
+    const retryEndMs = waitEndMs + Math.min(timeoutMs, READ_TIMEOUT_MS)
+    for (let nowMs = startMs; ; nowMs = timers.nowMs()) {
+      if (!context.isReady()) return { kind: 'closing' }
+      const location = locator.locate(topicId, name, partition)
+      if (location.kind === 'gone') return location.refusal
+      if (context.routes.image.topicById(topicId)?.config.keyIndex !== 'on')
+        return { kind: 'key-index-off', topic: name }
+      const ms = Math.max(0, Math.ceil(waitEndMs - nowMs))
+      const request: KeyRequest = {
+        topicId,
+        partition,
+        timeoutMs: Math.max(0, Math.ceil(timeoutMs - Math.max(0, nowMs - waitEndMs))),
+        keyBytes: key.length,
+        operation: wait === null ? first : { kind: 'read', wait: { ...wait, ms } },
+      }
+      let result: KeyOperationResult | ProduceRefusal | null = null
+      if (location.kind === 'led' && location.nodeId === context.nodeId) {
+        result = await this.leader.run(request, key, batch, cancellation)
+      } else if (location.kind === 'led' && peers.isUp(location.nodeId)) {
+        result = await forwardKeyRequest(context, location.nodeId, request, [key, batch], cancellation)
+        if (result === null && isKeyWrite(first)) return { kind: 'leader-lost', topic: name, partition }
+      }
+      if (result?.kind === 'busy') return { kind: 'busy', topic: name }
+      if (result !== null && !RETRIED_KINDS.has(result.kind)) return result
+      if (timers.nowMs() + LEADER_RETRY_INTERVAL_MS >= retryEndMs || cancellation.isCancelled)
+        return result?.kind === 'loading' ? result : locator.notLeaderRefusal(topicId, name, partition)
+      if ((await waiting.wait([], timers.nowMs() + LEADER_RETRY_INTERVAL_MS, () => {})) === 'closing')
+        return { kind: 'closing' }
+    }
+  }
+}

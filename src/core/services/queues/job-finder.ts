@@ -1,0 +1,155 @@
+// Finds the newest job with an id. Ids have no index, but the result of a job names its position. Any other job is
+// searched for backward from the end of each partition, for a limited time.
+
+import { formatJobId, type JobPosition, jobResultKey, limits } from '../../foundation/base/index.ts'
+import type { FetchSessionDependencies } from '../../data/fetch/index.ts'
+import { fetchOffsetBounds } from '../groups/index.ts'
+import type { KeyService } from '../keys/index.ts'
+import { appendedAtOf, RecordReader } from '../../storage/record/index.ts'
+import { readRecordsFrom } from '../redelivery/index.ts'
+import type { TopicRoutingTable } from '../../data/replicas/index.ts'
+import { identifyJob } from './job-identity.ts'
+import { decodeJobResult, type StoredJobResult } from './job-result-record.ts'
+import type { QueuePartitionPosition } from './machine/commands.ts'
+import type { QueueSettings } from './machine/settings.ts'
+import type { JobFindRequest, QueueServiceRefusal, RecordLocation } from './requests.ts'
+import { describeResultsRefusal } from './results-monitor.ts'
+
+const DURATION_MS_MAX = 3_000
+const READS_MAX = 4_000
+const RECORDS_PER_READ = 2_000
+/** The partitions take turns, and the number of offsets in a turn doubles from the first value to the second. */
+const TURN_OFFSETS_MIN = 250
+const TURN_OFFSETS_MAX = 32_000
+const POSITION_ID = /^(\d{1,5})-(\d{1,15})-\d+$/
+const encoder = new TextEncoder()
+
+interface JobFinderContext {
+  readonly fetchPath: FetchSessionDependencies
+  readonly keys: Pick<KeyService, 'read'>
+}
+
+interface JobRecord extends JobPosition {
+  /** The batch may include other records. */
+  readonly batch: Uint8Array
+  readonly keyHash: number | null
+  readonly isExpired: boolean
+}
+
+interface OffsetRange {
+  readonly partition: number
+  readonly from: number
+  until: number
+}
+
+export class JobFinder {
+  /** False once a part of the topic was left out, because it is unreadable or a limit was reached. */
+  isComplete = true
+  readonly #context: JobFinderContext
+  readonly #route: TopicRoutingTable
+  readonly #settings: QueueSettings
+  readonly #request: JobFindRequest
+  #deadlineMs = Infinity
+  #readCount = 0
+  /** The append time of the oldest batch in the latest search. */
+  #searchedSince = Infinity
+
+  constructor(context: JobFinderContext, route: TopicRoutingTable, settings: QueueSettings, request: JobFindRequest) {
+    this.#context = context
+    this.#route = route
+    this.#settings = settings
+    this.#request = request
+  }
+
+  async readResult(): Promise<StoredJobResult | QueueServiceRefusal | null> {
+    const { keys, fetchPath } = this.#context
+    const { results } = this.#settings
+    const { topic, queue, id } = this.#request
+    if (results === null) return null
+    const read = await keys.read({ topic: results, key: encoder.encode(jobResultKey(topic, queue, id)) })
+    if (read.kind === 'found') return decodeJobResult(read.batch, fetchPath.codec)
+    if (read.kind === 'absent' || read.kind === 'unknown-topic') return null
+    return { kind: 'results-unavailable', queue, why: describeResultsRefusal(read.kind) }
+  }
+
+  /** Returns the newest record with the id. `hint` is the position that its result names. */
+  async findRecord(hint: RecordLocation | null, places: readonly QueuePartitionPosition[]): Promise<JobRecord | null> {
+    let ranges = await this.#fetchRanges()
+    this.#deadlineMs = this.#context.fetchPath.monotonicMs() + DURATION_MS_MAX
+    const named = POSITION_ID.exec(this.#request.id)
+    const likely = hint ?? (named && { partition: Number(named[1]), offset: Number(named[2]) })
+    let newest: JobRecord | null = null
+    if (likely && ranges.some(({ partition, until }) => partition === likely.partition && likely.offset < until))
+      newest = await this.#search({ partition: likely.partition, from: likely.offset, until: likely.offset + 1 })
+    if (newest !== null) {
+      if (formatJobId(newest) === this.#request.id) return newest
+      // The id may have been sent again. The result already accounts for the jobs that have finished.
+      const starts = new Map(places.map((place) => [place.partition, place.firstHeld ?? place.nextOffset]))
+      ranges = ranges.map((range) => ({ ...range, from: Math.max(range.from, starts.get(range.partition) ?? 0) }))
+    }
+    for (let size = TURN_OFFSETS_MIN; ranges.length > 0; size = Math.min(2 * size, TURN_OFFSETS_MAX)) {
+      for (const range of ranges) {
+        const from = Math.max(range.from, range.until - size)
+        const found = await this.#search({ ...range, from })
+        if (found !== null && (newest === null || found.appendedAt >= newest.appendedAt)) newest = found
+        if (!this.isComplete && this.#isAtLimit) return newest
+        const isRestOlder = found !== null || (newest !== null && this.#searchedSince < newest.appendedAt)
+        range.until = isRestOlder ? range.from : from
+      }
+      ranges = ranges.filter(({ from, until }) => from < until)
+    }
+    return newest
+  }
+
+  get #isAtLimit(): boolean {
+    return this.#readCount >= READS_MAX || this.#context.fetchPath.monotonicMs() > this.#deadlineMs
+  }
+
+  async #fetchRanges(): Promise<OffsetRange[]> {
+    const { id, partitions } = this.#route.topic
+    const ranges = partitions.map(async ({ partition }): Promise<OffsetRange[]> => {
+      const bounds = await fetchOffsetBounds(this.#context.fetchPath, id, partition)
+      if (!('kind' in bounds)) return [{ partition, from: bounds.logStartOffset, until: bounds.visibleEnd }]
+      this.isComplete = false
+      return []
+    })
+    return (await Promise.all(ranges)).flat()
+  }
+
+  /** Returns the last record with the id in a range. */
+  async #search({ partition, from, until }: OffsetRange): Promise<JobRecord | null> {
+    const { fetchPath } = this.#context
+    const { codec } = fetchPath
+    const tags = this.#settings.tags.length === 0 ? null : new Set(this.#settings.tags)
+    const wanted = { bytesMax: limits.FETCH_BYTES_DEFAULT, tags, offsets: null, isKeyed: true, takesExpired: true }
+    const reader = new RecordReader()
+    let found: JobRecord | null = null
+    this.#searchedSince = Infinity
+    for (let next = from; next < until;) {
+      const bounds = { ...wanted, recordsMax: Math.min(RECORDS_PER_READ, until - next) }
+      const slice = this.#isAtLimit
+        ? null
+        : await readRecordsFrom(fetchPath, this.#route, partition, next, bounds, until - 1)
+      this.#readCount++
+      if (slice === null) {
+        this.isComplete = false
+        break
+      }
+      for (const batch of slice.batches) {
+        if (!reader.open(batch, 0, codec)) continue
+        const appendedAt = appendedAtOf(batch, 0)
+        this.#searchedSince = Math.min(this.#searchedSince, appendedAt)
+        for (let record = reader.next(); record !== null; record = reader.next()) {
+          const job = identifyJob(codec, this.#route.topic.id, partition, record, appendedAt)
+          if (formatJobId(job) !== this.#request.id) continue
+          const { offset } = record
+          const keyHash = slice.keyHashes[slice.offsets.indexOf(offset)]
+          found = { partition, offset, appendedAt, batch, keyHash, isExpired: slice.expired.includes(offset) }
+        }
+      }
+      next = slice.nextOffset
+      await fetchPath.waiting.yieldToEventLoop()
+    }
+    return found
+  }
+}

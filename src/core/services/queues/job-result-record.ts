@@ -1,0 +1,64 @@
+// The record of a job result. Its value is the outcome, and its headers describe the run that had this outcome.
+
+import type { Codec } from '../../foundation/ports/index.ts'
+import { readRecordHeader, RecordAttribute, RecordFieldSpans, RecordReader, setRecordHeaders } from '../../storage/record/index.ts'
+import type { RecordLocation } from './requests.ts'
+
+const POSITION_HEADER = 'job-position'
+const ATTEMPTS_HEADER = 'job-attempts'
+const FAILED_AT_HEADER = 'job-failed-at'
+const FAILURE_PREFIX = '{"status":"failed",'
+const decoder = new TextDecoder()
+
+export interface JobRun extends RecordLocation {
+  readonly attempts: number
+  /** The time at which the job died. It is known from feature level 8. */
+  readonly failedAt?: number | undefined
+}
+
+export interface StoredJobResult {
+  readonly text: string
+  readonly isFailure: boolean
+  readonly tags: readonly string[]
+  /** Null if an application or a broker before 0.4.0 wrote the record. */
+  readonly run: JobRun | null
+}
+
+export function encodeJobResult(value: Uint8Array, tags: readonly string[], run: JobRun): RecordFieldSpans {
+  const record = new RecordFieldSpans()
+  record.attributes = RecordAttribute.json
+  record.tags = tags
+  record.value = value
+  record.valueEnd = value.length
+  setRecordHeaders(record, [
+    [POSITION_HEADER, `${run.partition}-${run.offset}`],
+    [ATTEMPTS_HEADER, String(run.attempts)],
+    [FAILED_AT_HEADER, run.failedAt?.toString() ?? null],
+  ])
+  return record
+}
+
+/** Whether a record names its job, as every result does from version 0.4.0. */
+export function hasJobPosition(record: RecordFieldSpans): boolean {
+  return readRecordHeader(record, POSITION_HEADER) !== null
+}
+
+/** Decodes the batch that a read of a key has returned. Returns null if it is corrupt. */
+export function decodeJobResult(batch: Uint8Array, codec: Codec): StoredJobResult | null {
+  const reader = new RecordReader()
+  const record = reader.open(batch, 0, codec) ? reader.next() : null
+  if (record === null) return null
+  const text = decoder.decode(record.value.subarray(record.valueStart, record.valueEnd))
+  const position = /^(\d{1,5})-(\d{1,15})$/.exec(readRecordHeader(record, POSITION_HEADER) ?? '')
+  const readCount = (header: string): number | undefined => {
+    const digits = readRecordHeader(record, header) ?? ''
+    return /^\d{1,15}$/.test(digits) ? Number(digits) : undefined
+  }
+  const run = position && {
+    partition: Number(position[1]),
+    offset: Number(position[2]),
+    attempts: readCount(ATTEMPTS_HEADER) ?? 0,
+    failedAt: readCount(FAILED_AT_HEADER),
+  }
+  return { text, isFailure: text.startsWith(FAILURE_PREFIX), tags: reader.tags?.tagsOf(reader.ordinal) ?? [], run }
+}

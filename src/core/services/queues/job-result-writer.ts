@@ -1,0 +1,254 @@
+// Stores the results of jobs in their queue's results topic. A result is committed before its job is settled. The first
+// success is final, so a job that runs again after a crash between the two steps keeps it. A failure gives way to any
+// later outcome, and a redrive deletes it.
+
+import { isBugInjected, jobResultKey, limits } from '../../foundation/base/index.ts'
+import type { KeyCondition, ProduceRefusal } from '../../data/contracts/index.ts'
+import type { FetchSessionDependencies } from '../../data/fetch/index.ts'
+import { IF_ABSENT, type KeyService } from '../keys/index.ts'
+import type { Codec, EventLogger } from '../../foundation/ports/index.ts'
+import { appendedAtOf, leaderEpochOf, RecordAttribute, RecordFieldSpans, RecordReader } from '../../storage/record/index.ts'
+import { readRecordsAtOffsets } from '../redelivery/index.ts'
+import { type TopicRouter, TopicRoutingTable } from '../../data/replicas/index.ts'
+import { identifyJob } from './job-identity.ts'
+import { decodeJobResult, encodeJobResult, type JobRun } from './job-result-record.ts'
+import type { QueueRefusal, SettleReceiptsCommand } from './machine/commands.ts'
+import type { DeadLetterRecordSet, QueueState } from './machine/queue.ts'
+import { hasReadLostRecords } from './machine/rewinding.ts'
+import { isHeldUnder, wasDelivered } from './machine/settling.ts'
+import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
+import type { QueueCoordinatorReply, RecordLocation } from './requests.ts'
+import { describeResultsRefusal, type ResultsMonitor } from './results-monitor.ts'
+
+export interface JobResultWriterContext {
+  readonly keys: Pick<KeyService, 'put' | 'read' | 'routeOf'>
+  readonly routes: TopicRouter
+  readonly fetchPath: FetchSessionDependencies
+  readonly results: ResultsMonitor
+  readonly codec: Codec
+  readonly events: EventLogger
+  isUpToDate(): Promise<boolean>
+}
+
+/** What a result takes from the record of its job. */
+interface Job {
+  readonly key: Uint8Array
+  readonly tags: readonly string[]
+}
+
+interface JobResult extends Job {
+  readonly status: 'completed' | 'failed'
+  readonly value: Uint8Array
+  readonly run: JobRun
+}
+
+/** Maximum number of concurrent requests to the results topic for one batch of jobs. */
+const CONCURRENT_REQUESTS_MAX = 500
+const encoder = new TextEncoder()
+
+export class JobResultWriter {
+  readonly #coordinator: QueueOperationsForDispatcher
+  readonly #context: JobResultWriterContext
+
+  constructor(coordinator: QueueOperationsForDispatcher, context: JobResultWriterContext) {
+    this.#coordinator = coordinator
+    this.#context = context
+  }
+
+  /** Stores the results of an acknowledgement in `topic`, and then settles the jobs that have a result. */
+  async acknowledge(command: SettleReceiptsCommand, topic: string): Promise<QueueCoordinatorReply<'settle'>> {
+    const { receipts, settlement } = command
+    const queue = this.#coordinator.queue(command)
+    if (queue === null) return { kind: 'coordinator-loading' }
+    const route = await this.#context.keys.routeOf(topic)
+    if (!(route instanceof TopicRoutingTable)) return this.#refuse(queue, route)
+    const jobs = await this.#readJobs(queue, receipts)
+    if (jobs === null) return { kind: 'results-unavailable', queue: command.queue, why: 'the jobs cannot be read' }
+    const values = settlement.kind === 'ack' ? settlement.values : undefined
+    const results: JobResult[] = []
+    const lost = new Set<number>()
+    const repeated: number[] = []
+    for (const [index, receipt] of receipts.entries()) {
+      const job = jobs[index]
+      const state = queue.partitions.get(receipt.partition)?.at(receipt.offset)
+      if (job !== null && isHeldUnder(queue, state, receipt, settlement)) {
+        const value = encoder.encode(`{"status":"completed","value":${values?.[index] ?? 'null'}}`)
+        const [bytes, bytesMax] = [job.key.length + value.length, route.config.recordBytesMax]
+        if (bytes > bytesMax && (values?.[index] ?? 'null') !== 'null')
+          return { kind: 'result-too-large', index, bytes, bytesMax }
+        const run = { partition: receipt.partition, offset: receipt.offset, attempts: state!.attempts }
+        results.push({ key: job.key, tags: job.tags, status: 'completed', value, run })
+      } else if (state !== undefined || !wasDelivered(queue, receipt)) lost.add(index)
+      else if (job !== null) repeated.push(index)
+      // `deleteDone` deletes a record after its acknowledgement, whose response may have been lost.
+      else if (!queue.record?.settings.deleteDone) lost.add(index)
+    }
+    const refusal =
+      (await this.#store(queue, topic, results)) ??
+      // The queue also forgets a job that is purged, which must not look like an earlier acknowledgement.
+      (await this.#forEach(queue, repeated, async (index) => {
+        const read = await this.#context.keys.read({ topic, key: jobs[index]!.key })
+        if (read.kind === 'absent') lost.add(index)
+        return read.kind === 'absent' || read.kind === 'found' ? null : read
+      }))
+    if (refusal !== null) return refusal
+    const indexes = [...receipts.keys()].filter((index) => !lost.has(index))
+    for (let at = 0; at < indexes.length;) {
+      const left = indexes.slice(at).map((index) => receipts[index])
+      const reply = await this.#coordinator.submit({ ...command, receipts: left, areResultsStored: true })
+      if (reply.kind !== 'settled') return reply
+      for (const index of reply.lost) lost.add(indexes[at + index])
+      at += reply.count
+    }
+    return { kind: 'settled', count: receipts.length, lost: [...lost].sort((a, b) => a - b) }
+  }
+
+  /** Stores the failures of jobs whose death is committed. Resolves to false if that must be retried. */
+  async storeFailures(queue: QueueState, topic: string, deaths: readonly DeadLetterRecordSet[]): Promise<boolean> {
+    for (const { partition, lease, records } of deaths) {
+      const dead = Array.from(records, ([offset, state]) => ({ ...state, partition, offset, lease }))
+      const jobs = await this.#readJobs(queue, dead)
+      if (jobs === null) return false
+      const results = dead.flatMap(({ offset, reason, attempts, dueAt }, index): JobResult[] => {
+        const job = jobs[index]
+        if (job === null || queue.partitions.get(partition)?.at(offset)?.lease !== lease) return []
+        const value = encoder.encode(JSON.stringify({ status: 'failed', reason, attempts }))
+        return [{ ...job, status: 'failed', value, run: { partition, offset, attempts, failedAt: dueAt } }]
+      })
+      if ((await this.#store(queue, topic, results)) !== null) return false
+      const count = jobs.filter((job) => job === null).length
+      const source = this.#context.routes.image.topicById(queue.name.topicId)?.name
+      if (count > 0 && source !== undefined)
+        this.#context.events.warn('job-results-gone', { topic: source, queue: queue.name.queue, partition, count })
+    }
+    return true
+  }
+
+  /** Deletes the failures of redriven jobs that have not ended again. Resolves to false if that must be retried. */
+  async deleteFailures(queue: QueueState, positions: readonly RecordLocation[]): Promise<boolean> {
+    const { keys, codec } = this.#context
+    const topic = queue.record?.settings.results ?? null
+    if (topic === null) return true
+    const jobs = await this.#readJobs(queue, positions)
+    if (jobs === null) return false
+    const failures: (Job & { readonly etag: string })[] = []
+    const readRefusal = await this.#forEach(queue, [...jobs.entries()], async ([index, job]) => {
+      if (job === null) return null
+      const read = await keys.read({ topic, key: job.key })
+      if (read.kind !== 'found') return read.kind === 'absent' || read.kind === 'unknown-topic' ? null : read
+      const stored = decodeJobResult(read.batch, codec)
+      const record = queue.partitions.get(positions[index].partition)?.at(positions[index].offset)
+      if (stored?.isFailure === true && record !== undefined && record.state !== 'dead')
+        failures.push({ key: job.key, tags: stored.tags, etag: read.etag })
+      return null
+    })
+    if (readRefusal !== null) return false
+    // The redrive may be uncommitted, or another coordinator may have stored a new failure.
+    if ((await this.#coordinator.submit({ kind: 'describe', ...queue.name })).kind !== 'described') return false
+    const refusal = await this.#forEach(queue, failures, async ({ key, tags, etag }) => {
+      const record = Object.assign(new RecordFieldSpans(), { attributes: RecordAttribute.tombstone, tags })
+      const put = await keys.put({ topic, key, record, condition: ifUnchanged(etag), isCopy: true })
+      return put.kind === 'written' || put.kind === 'precondition-failed' ? null : put
+    })
+    if (refusal === null && failures.length > 0) this.#context.results.reportSuccess(queue)
+    return refusal === null
+  }
+
+  /**
+   * Reads the job at each position, or null for a record that the topic no longer has. Resolves to null if the records
+   * are unreadable now, or if a data loss may have given their offsets to other jobs.
+   */
+  async #readJobs(queue: QueueState, positions: readonly RecordLocation[]): Promise<(Job | null)[] | null> {
+    const { fetchPath, routes, codec } = this.#context
+    const { topicId } = queue.name
+    const route = fetchPath.route(topicId)
+    if (route === null) return null
+    const jobs = new Map<string, Job>()
+    const reader = new RecordReader()
+    const partitions = Map.groupBy(positions, ({ partition }) => partition)
+    for (const [partition, wanted] of partitions) {
+      const end = queue.partitions.get(partition)?.nextOffset ?? 0
+      let left = [...new Set(wanted.map(({ offset }) => offset))].filter((one) => one < end).sort((a, b) => a - b)
+      let newestEpoch = 0
+      while (left.length > 0 && route.has(partition)) {
+        const bounds = { recordsMax: left.length, bytesMax: limits.BATCH_BYTES_MAX, takesExpired: true }
+        const slice = await readRecordsAtOffsets(fetchPath, route, partition, left, bounds)
+        if (slice === null) return null
+        for (const batch of slice.batches) {
+          newestEpoch = Math.max(newestEpoch, leaderEpochOf(batch, 0))
+          reader.open(batch, 0, codec)
+          for (let record = reader.next(); record !== null; record = reader.next()) {
+            const { offset } = record
+            const job = identifyJob(codec, topicId, partition, record, appendedAtOf(batch, 0))
+            const key = encoder.encode(jobResultKey(route.topic.name, queue.name.queue, job))
+            jobs.set(`${partition}/${offset}`, { key, tags: reader.tags?.tagsOf(reader.ordinal) ?? [] })
+          }
+        }
+        left = left.filter((offset) => offset >= slice.nextOffset)
+        if (left.length > 0) await fetchPath.waiting.yieldToEventLoop()
+      }
+      // A record from a leader that this broker does not know yet may follow a data loss that it does not know either.
+      const known = routes.image.topicById(topicId)?.partitions.find((one) => one.partition === partition)
+      if (newestEpoch > (known?.leaderEpoch ?? 0) && !(await this.#context.isUpToDate())) return null
+    }
+    for (const partition of partitions.keys())
+      if (hasReadLostRecords(queue, partition, routes.image.losses(topicId, partition))) return null
+    return positions.map(({ partition, offset }) => jobs.get(`${partition}/${offset}`) ?? null)
+  }
+
+  async #store(queue: QueueState, topic: string, results: readonly JobResult[]): Promise<QueueRefusal | null> {
+    const storing = this.#forEach(queue, results, (result) => this.#storeOne(topic, result))
+    if (NARU_INJECT_BUGS && isBugInjected('settle-before-result')) return null
+    const refusal = await storing
+    if (refusal === null && results.length > 0) this.#context.results.reportSuccess(queue)
+    return refusal
+  }
+
+  async #storeOne(topic: string, { key, tags, status, value, run }: JobResult): Promise<ProduceRefusal | null> {
+    const { keys, codec, results: monitor } = this.#context
+    const isOverwriting = NARU_INJECT_BUGS && isBugInjected('overwrite-result')
+    let condition = isOverwriting ? { ifMatch: null, ifNoneMatch: null } : IF_ABSENT
+    for (;;) {
+      // As for a dead letter, the size limit does not apply to what the broker itself has to store.
+      const put = await keys.put({ topic, key, record: encodeJobResult(value, tags, run), condition, isCopy: true })
+      if (put.kind === 'written') monitor.countResult(status)
+      if (put.kind !== 'precondition-failed') return put.kind === 'written' ? null : put
+      const read = await keys.read({ topic, key })
+      if (read.kind === 'absent') {
+        condition = IF_ABSENT
+        continue
+      }
+      if (read.kind !== 'found') return read
+      const stored = decodeJobResult(read.batch, codec)
+      const isNewer = status === 'completed' || (run.failedAt ?? 0) > (stored?.run?.failedAt ?? 0)
+      if (stored?.isFailure !== true || !isNewer) break
+      condition = ifUnchanged(read.etag)
+    }
+    monitor.countResult('repeated')
+    return null
+  }
+
+  /** Sends a request to the results topic for each item, and stops at the first error. */
+  async #forEach<Item>(
+    queue: QueueState,
+    items: readonly Item[],
+    request: (item: Item) => Promise<ProduceRefusal | null>,
+  ): Promise<QueueRefusal | null> {
+    for (let at = 0; at < items.length; at += CONCURRENT_REQUESTS_MAX) {
+      if (at > 0) await this.#context.fetchPath.waiting.yieldToEventLoop()
+      const refusals = await Promise.all(items.slice(at, at + CONCURRENT_REQUESTS_MAX).map(request))
+      for (const refusal of refusals) if (refusal !== null) return this.#refuse(queue, refusal)
+    }
+    return null
+  }
+
+  #refuse(queue: QueueState, refusal: ProduceRefusal): QueueRefusal {
+    const why = describeResultsRefusal(refusal.kind)
+    this.#context.results.reportFailure(queue, why)
+    return { kind: 'results-unavailable', queue: queue.name.queue, why }
+  }
+}
+
+function ifUnchanged(etag: string): KeyCondition {
+  return { ifMatch: [etag], ifNoneMatch: null }
+}

@@ -1,0 +1,427 @@
+// The state machine for all queues in one partition of `__queues`. Each record holds the full state of its key and
+// applies independently, so replaying a compacted log produces the same queues.
+
+import { lossEpochField, lossEpochOf, type PartitionLoss, type TopicId, unreachable } from '../../../foundation/base/index.ts'
+import { type StateMachine, NO_TIMERS, type TimerChange } from '../../../foundation/machine/index.ts'
+import type { QueueCommand, QueueId, QueueReply, QueueView } from './commands.ts'
+import { type QueueDecision, rejectQueueCommand } from './decision.ts'
+import {
+  decidePutQueue,
+  decideDeleteQueue,
+  decideEndPause,
+  decideRotatePushSecret,
+  decideSetPaused,
+  endPauseTimers,
+  queuePartitionTombstones,
+} from './lifecycle.ts'
+import { continuePurgeTimer, decideContinuePurge, decidePurge } from './purging.ts'
+import { QueueState, type QueueStateHost, type TopicLayoutLookup } from './queue.ts'
+import { queuePositionRecord, type QueueRecord } from './records.ts'
+import { hasReadLostRecords, needsRewind, rewindPartition, rewindTo } from './rewinding.ts'
+import { ZERO_QUEUE_TOTALS } from './totals.ts'
+import {
+  decideDeadLetterCopied,
+  decideGroupDeadRecords,
+  decideSettleReceipts,
+  decideQueueTimerExpiry,
+} from './settling.ts'
+import { decideBulkStep, decideFailuresDeleted } from './bulk-steps.ts'
+import { decideResumeKeys } from './deferring.ts'
+import { decideLeaseRecords } from './leasing.ts'
+import { countRemovedRecords, countUntouchedRecords } from './removed-partitions.ts'
+
+export interface QueueMachineOptions extends QueueStateHost {
+  readonly topics: QueueTopicLookup
+  /** Returns the number of queues across all state machines of this broker. */
+  readonly queueCount: () => number
+  /** Whether the cluster's feature level allows storing a queue's counters (`totals`) and its deferred record keys. */
+  readonly supportsControls: () => boolean
+  /** Whether the cluster's feature level allows storing a failed record's due time and its unexplained failures. */
+  readonly supportsFailureDetails: () => boolean
+  /** Whether the cluster has feature level 8. */
+  readonly hasLevel8: () => boolean
+}
+
+/** The local broker's view of topics. The state machine consults it only while it decides a command. */
+export interface QueueTopicLookup extends TopicLayoutLookup {
+  /**
+   * Whether the deletion of the topic is committed. A topic that is not yet in this broker's metadata does not count as
+   * deleted.
+   */
+  isDeleted(topicId: TopicId): boolean
+  /** Whether the partition existed and has been removed. */
+  isRemoved(topicId: TopicId, partition: number): boolean
+  /** Returns the data losses that an operator has accepted in the partition. */
+  losses(topicId: TopicId, partition: number): readonly PartitionLoss[]
+  partitionsWithLosses(topicId: TopicId): readonly number[]
+}
+
+const NONE: readonly string[] = []
+/** Maximum number of tombstones that one refresh writes. */
+const TOMBSTONES_PER_REFRESH_MAX = 4_000
+/** A refresh rewinds no further partition once it has this many records. */
+const REWOUND_RECORDS_PER_REFRESH_MAX = 100
+
+export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, QueueReply, null> {
+  /** Estimated memory of the unacknowledged records of all queues. */
+  bytes = 0
+  readonly #options: QueueMachineOptions
+  readonly #queues = new Map<string, QueueState>()
+  /** Queues in which records became ready since the last call to `takeWoken`. */
+  readonly #woken = new Set<string>()
+  /** Queues in which records were marked as dead since the last call to `takeDied`. */
+  readonly #died = new Map<string, QueueId>()
+
+  /** The `deleteDone` queues that have changed since the last call to `takeProgressed`, by queue key. */
+  readonly #progressed = new Map<string, QueueId>()
+  /** Queues whose settings were written or removed since the last call to `takeReconfigured`, by queue key. */
+  readonly #reconfigured = new Map<string, QueueId>()
+
+  constructor(options: QueueMachineOptions) {
+    this.#options = options
+  }
+
+  /** Number of queues in this state machine. It contributes to `queueCount`. */
+  get count(): number {
+    return this.#queues.size
+  }
+
+  /**
+   * Returns the applied state of a queue, or null if it does not exist. The state may be uncommitted, so only a `take`
+   * command decides what is delivered.
+   */
+  queue(name: QueueId): QueueState | null {
+    const queue = this.#queues.get(queueKey(name))
+    return queue === undefined || queue.record === null ? null : queue
+  }
+
+  /** Returns the keys of the queues whose waiting receivers should be woken, and clears the set. */
+  takeWoken(): readonly string[] {
+    if (this.#woken.size === 0) return NONE
+    const woken = [...this.#woken]
+    this.#woken.clear()
+    return woken
+  }
+
+  /** Returns the queues in which records were marked as dead since the last call, each with its queue key. */
+  takeDied(): readonly (readonly [string, QueueId])[] {
+    if (this.#died.size === 0) return []
+    const died = [...this.#died]
+    this.#died.clear()
+    return died
+  }
+
+  /** Returns the `deleteDone` queues that have changed since the last call. */
+  takeProgressed(): readonly QueueId[] {
+    if (this.#progressed.size === 0) return []
+    const progressed = [...this.#progressed.values()]
+    this.#progressed.clear()
+    return progressed
+  }
+
+  /** Returns the queues whose settings were written or removed since the last call. */
+  takeReconfigured(): readonly QueueId[] {
+    if (this.#reconfigured.size === 0) return []
+    const reconfigured = [...this.#reconfigured.values()]
+    this.#reconfigured.clear()
+    return reconfigured
+  }
+
+  decide(command: QueueCommand, now: number): QueueDecision {
+    if (command.kind === 'refresh') return this.#decideRefresh(now)
+    if (command.kind === 'list') return { records: [], reply: { kind: 'listed', views: this.views(command.topicId) } }
+    const queue = this.#queues.get(queueKey(command)) ?? new QueueState(command, this.#options)
+    const readsTopic =
+      queue.record !== null && (command.kind === 'take' || command.kind === 'resume-key' || command.kind === 'truncate')
+    const rewind = readsTopic ? this.#decideRewind(queue, command.partition, now) : null
+    return rewind ?? this.#withLossEpochs(queue, this.#decideFor(queue, command, now))
+  }
+
+  /** Rewinds the queue in one partition. Returns null if the queue has accounted for every data loss there. */
+  #decideRewind(queue: QueueState, partition: number, now: number): QueueDecision | null {
+    const losses = this.#options.topics.losses(queue.name.topicId, partition)
+    if (!needsRewind(queue, partition, losses)) return null
+    const { records, lostCount } = rewindPartition(queue, partition, losses)
+    const counts = { lost: lostCount, lostBy: 'recovery' } as const
+    return this.#withTotals(queue, { records, reply: { kind: 'moved' }, counts }, now)
+  }
+
+  /** Adds `lossEpoch` to the positions that a decision stores. It stays unchanged while a rewind is due. */
+  #withLossEpochs(queue: QueueState, decision: QueueDecision): QueueDecision {
+    const stamp = (record: QueueRecord): QueueRecord => {
+      if (record.kind !== 'place') return record
+      const { topicId, partition } = record
+      const losses = this.#options.topics.losses(topicId, partition)
+      const known = queue.partitions.get(partition)?.lossEpoch ?? 0
+      const isBehind = hasReadLostRecords(queue, partition, losses)
+      const field = lossEpochField(isBehind ? known : Math.max(known, lossEpochOf(losses)))
+      return field === null ? record : { ...record, ...field }
+    }
+    return { ...decision, records: decision.records.map(stamp) }
+  }
+
+  #decideFor(queue: QueueState, command: Extract<QueueCommand, QueueId>, now: number): QueueDecision {
+    const { queueCount, supportsControls } = this.#options
+    if (command.kind === 'put-queue') return decidePutQueue(queue, command, now, queueCount, supportsControls())
+    if (command.kind === 'delete-queue' && !queue.hasNoState) {
+      const uncopied = queue.record === null ? 0 : queue.uncopied
+      if (uncopied > 0) return rejectQueueCommand({ kind: 'uncopied', queue: command.queue, uncopied, count: 0 })
+      return decideDeleteQueue(queue)
+    }
+    if (queue.record === null) return rejectQueueCommand({ kind: 'unknown-queue', ...queue.name })
+    const context = {
+      now,
+      mayDefer: supportsControls(),
+      hasLevel8: this.#options.hasLevel8(),
+      canStoreDetails: this.#options.supportsFailureDetails(),
+    }
+    switch (command.kind) {
+      case 'take':
+        return this.#withTotals(queue, decideLeaseRecords(queue, command, context), now)
+      case 'resume-key':
+        return this.#withTotals(queue, decideResumeKeys(queue, command), now)
+      case 'purge':
+        // A later rewind would move the position back, and deliver the purged records that reuse lost offsets.
+        for (const partition of queue.partitions.keys()) {
+          const losses = this.#options.topics.losses(command.topicId, partition)
+          if (hasReadLostRecords(queue, partition, losses)) return this.#decideRewind(queue, partition, now)!
+        }
+        return decidePurge(queue, command)
+      case 'continue-purge':
+        return decideContinuePurge(queue)
+      case 'set-paused':
+        return decideSetPaused(queue, command)
+      case 'end-pause':
+        return decideEndPause(queue, now)
+      case 'settle':
+        return this.#withTotals(queue, decideSettleReceipts(queue, command, context), now)
+      case 'rotate-push-secret':
+        return decideRotatePushSecret(queue.record, command, now)
+      case 'time-up':
+        return this.#withTotals(queue, decideQueueTimerExpiry(queue, command.timer, context), now)
+      case 'group-dead':
+        return decideGroupDeadRecords(queue, command)
+      case 'dead-copied':
+        return decideDeadLetterCopied(queue, command, context)
+      case 'bulk-step':
+        return decideBulkStep(queue, command, context)
+      case 'failures-deleted':
+        return decideFailuresDeleted(queue, command.count)
+      case 'truncate': {
+        const known = queue.partitions.get(command.partition)
+        if (known?.nextOffset !== command.from) return { records: [], reply: { kind: 'moved' } }
+        const { records, lostCount: lost } = rewindTo(queue, command.partition, command.end, known.lossEpoch)
+        return this.#withTotals(queue, { records, reply: { kind: 'moved' }, counts: { lost } }, now)
+      }
+      case 'delete-queue':
+        return decideDeleteQueue(queue)
+      case 'describe':
+        return { records: [], reply: { kind: 'described', view: queue.view } }
+      default:
+        return unreachable(command)
+    }
+  }
+
+  /** If a decision changes the queue's counters (`totals`), adds a record with the new values to that decision. */
+  #withTotals(queue: QueueState, decision: QueueDecision, now: number, lastRemovalAt?: number): QueueDecision {
+    const { completed = 0, failed = 0, lost = 0 } = decision.counts ?? {}
+    const isUnchanged = completed + failed + lost === 0 && lastRemovalAt === undefined
+    if (isUnchanged || !this.#options.supportsControls()) return decision
+    // A queue without totals has not noted the earlier removals, so it must never count them.
+    const before = queue.totals ?? { ...ZERO_QUEUE_TOTALS, lastRemovalAt: queue.topic?.removalTimes && now }
+    const lostBy = lost > 0 ? decision.counts?.lostBy : before.lostBy
+    const totals = {
+      completed: before.completed + completed,
+      failed: before.failed + failed,
+      lost: before.lost + lost,
+      lostAt: lost > 0 ? now : before.lostAt,
+      lostBy,
+      lastRemovalAt: lastRemovalAt ?? before.lastRemovalAt,
+      operations: before.operations,
+      staleFailures: before.staleFailures,
+    }
+    return { ...decision, records: [...decision.records, { kind: 'totals', ...queue.name, totals }] }
+  }
+
+  apply(record: QueueRecord): readonly TimerChange<QueueCommand>[] {
+    const key = queueKey(record)
+    let queue = this.#queues.get(key)
+    if (queue === undefined) this.#queues.set(key, (queue = new QueueState(record, this.#options)))
+    // The removal of a queue is progress too, because the queue may be the last one that needs some records.
+    const previous = queue.record
+    const changes = this.#applyTo(queue, record)
+    if (record.kind === 'queue' || record.kind === 'queue-removed') this.#reconfigured.set(key, queue.name)
+    if ((queue.record ?? previous)?.settings.deleteDone === true) this.#progressed.set(key, queue.name)
+    if (queue.hasNoState) this.#queues.delete(key)
+    return changes
+  }
+
+  #applyTo(queue: QueueState, record: QueueRecord): readonly TimerChange<QueueCommand>[] {
+    switch (record.kind) {
+      case 'queue':
+        queue.record = record
+        queue.keys.setOrdered(record.settings.order === 'key')
+        this.#died.set(queueKey(record), queue.name)
+        this.#woken.add(queueKey(record))
+        return [...endPauseTimers(queue), ...(record.isPurging === true ? [continuePurgeTimer(queue)] : [])]
+      case 'totals':
+        queue.totals = record.totals
+        return NO_TIMERS
+      case 'totals-removed':
+        queue.totals = null
+        return NO_TIMERS
+      case 'queue-removed':
+        queue.record = null
+        this.#woken.add(queueKey(record))
+        return NO_TIMERS
+      case 'place': {
+        const partition = queue.partition(record.partition)
+        const isForward = record.nextOffset >= (partition.nextOffset ?? 0)
+        partition.nextOffset = record.nextOffset
+        partition.epoch = record.epoch
+        partition.deferred = record.deferred ?? []
+        if (isForward && partition.lossEpoch === (record.lossEpoch ?? 0)) return NO_TIMERS
+        partition.lossEpoch = record.lossEpoch ?? 0
+        queue.rewinds++
+        this.#woken.add(queueKey(record))
+        return NO_TIMERS
+      }
+      case 'place-removed':
+        queue.removePosition(record.partition)
+        // Its deferred keys may have blocked a later set.
+        if (queue.record !== null) this.#woken.add(queueKey(record))
+        return NO_TIMERS
+      case 'block': {
+        if (record.runs.some(({ state }) => state === 'ready')) this.#woken.add(queueKey(record))
+        if (record.runs.some(({ state, lease }) => state === 'dead' && lease !== null))
+          this.#died.set(queueKey(record), queue.name)
+        return this.#putBlock(queue, record)
+      }
+      case 'evicted':
+        this.bytes -= queue.bytes
+        queue.putEvictedPage(record)
+        this.bytes += queue.bytes
+        return NO_TIMERS
+      case 'block-removed':
+        return this.#putBlock(queue, { ...record, runs: [] })
+      default:
+        return unreachable(record)
+    }
+  }
+
+  /**
+   * Replaces a block of the queue's record states. Wakes receivers if the change may allow another delivery. The change
+   * may unblock the next record of a key, free capacity in a full partition, or bring the queue under its in-flight
+   * limit.
+   */
+  #putBlock(queue: QueueState, block: Parameters<QueueState['putBlock']>[0]): readonly TimerChange<QueueCommand>[] {
+    const partition = queue.partition(block.partition)
+    const wasFull = queue.isFull(block.partition)
+    const leasedBefore = partition.unacknowledgedCounts.leased
+    const bytesBefore = queue.bytes
+    const hadKeys = queue.keys.all.size > 0
+    const changes = queue.putBlock(block)
+    this.bytes += queue.bytes - bytesBefore
+    const limitsInFlight = (queue.record?.settings.inFlightMax ?? null) !== null
+    const hasFreedCapacity =
+      (wasFull && !queue.isFull(block.partition)) ||
+      (limitsInFlight && partition.unacknowledgedCounts.leased < leasedBefore)
+    const mayUnblockKey = hadKeys && (partition.deferred.length > 0 || queue.hasReady)
+    if (hasFreedCapacity || mayUnblockKey) this.#woken.add(queueKey(queue.name))
+    return changes
+  }
+
+  /** Returns null, because callers query queues directly instead of through a view. */
+  view(): null {
+    return null
+  }
+
+  snapshot(): Iterable<QueueRecord> {
+    const records: QueueRecord[] = []
+    for (const { name, record, totals, partitions } of this.#queues.values()) {
+      if (record !== null) records.push(record)
+      if (totals !== null) records.push({ kind: 'totals', ...name, totals })
+      for (const { partition, nextOffset, deferred, epoch, lossEpoch, blocks, evicted } of partitions.values()) {
+        if (nextOffset !== null)
+          records.push({
+            ...queuePositionRecord(name, partition, nextOffset, deferred, epoch),
+            ...lossEpochField(lossEpoch),
+          })
+        for (const { block, runs } of blocks.values()) records.push({ kind: 'block', ...name, partition, block, runs })
+        for (const [page, bits] of evicted.pages) records.push({ kind: 'evicted', ...name, partition, page, bits })
+      }
+    }
+    return records
+  }
+
+  /** Returns the views of one topic's queues, or of all queues if `topicId` is null. */
+  views(topicId: TopicId | null): QueueView[] {
+    const views: QueueView[] = []
+    for (const queue of this.#queues.values()) {
+      if (queue.record !== null && (topicId === null || queue.name.topicId === topicId)) views.push(queue.view)
+    }
+    return views
+  }
+
+  /**
+   * Removes the queues of deleted topics, the state of removed partitions, and the remains of interrupted deletions.
+   * Then rewinds the queues whose topics have lost data.
+   */
+  #decideRefresh(now: number): QueueDecision {
+    const { topics } = this.#options
+    const records: QueueRecord[] = []
+    for (const queue of this.#queues.values()) {
+      const { topicId } = queue.name
+      const isDeleted = queue.record === null || topics.isDeleted(topicId)
+      if (isDeleted && queue.record !== null) records.push({ kind: 'queue-removed', ...queue.name })
+      if (isDeleted && queue.totals !== null) records.push({ kind: 'totals-removed', ...queue.name })
+      const left = TOMBSTONES_PER_REFRESH_MAX - records.length
+      const tombstones = queuePartitionTombstones(
+        queue,
+        (partition) => isDeleted || topics.isRemoved(topicId, partition),
+        left,
+      )
+      records.push(...tombstones)
+      if (!isDeleted) {
+        const untouched = countUntouchedRecords(queue)
+        const counts = { lost: countRemovedRecords(queue, tombstones) + (untouched?.lost ?? 0) }
+        records.push(
+          ...this.#withTotals(queue, { records: [], reply: { kind: 'moved' }, counts }, now, untouched?.lastRemovalAt)
+            .records,
+        )
+      }
+      if (records.length > TOMBSTONES_PER_REFRESH_MAX) break
+    }
+    const rewind = this.#decideNextRewind(now)
+    if (rewind !== null && records.length === 0) return rewind
+    const isMore = rewind !== null || records.length > TOMBSTONES_PER_REFRESH_MAX
+    return { records, reply: { kind: 'refreshed', isMore } }
+  }
+
+  /** Rewinds the next queue that has read lost records. Other queues only update `lossEpoch` when they next read. */
+  #decideNextRewind(now: number): QueueDecision | null {
+    for (const queue of this.#queues.values()) {
+      const records: QueueRecord[] = []
+      let lost = 0
+      for (const partition of queue.record === null
+        ? []
+        : this.#options.topics.partitionsWithLosses(queue.name.topicId)) {
+        const losses = this.#options.topics.losses(queue.name.topicId, partition)
+        if (!hasReadLostRecords(queue, partition, losses)) continue
+        const rewind = rewindPartition(queue, partition, losses)
+        records.push(...rewind.records)
+        lost += rewind.lostCount
+        if (records.length >= REWOUND_RECORDS_PER_REFRESH_MAX) break
+      }
+      if (records.length === 0) continue
+      const counts = { lost, lostBy: 'recovery' } as const
+      return this.#withTotals(queue, { records, reply: { kind: 'refreshed', isMore: true }, counts }, now)
+    }
+    return null
+  }
+}
+
+/** Returns the queue's string key, which is also hashed to select its coordinator. */
+export function queueKey({ topicId, queue }: QueueId): string {
+  return `${topicId}/${queue}`
+}

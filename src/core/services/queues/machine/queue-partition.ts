@@ -1,0 +1,171 @@
+// The state of a queue in one partition: its position and its unacknowledged records. The blocks are indexed by the
+// kinds of record that they contain, so that a search does not visit the records in other states.
+
+import { isBugInjected } from '../../../foundation/base/index.ts'
+import type { QueuePartitionPosition, UnacknowledgedState } from './commands.ts'
+import { EvictedOffsets } from './evicted-offsets.ts'
+import type { UnacknowledgedOffsetBlock } from './offset-block.ts'
+import {
+  type DeferredKey,
+  OFFSETS_PER_QUEUE_BLOCK,
+  type UnacknowledgedOffsetRange,
+  type UnacknowledgedRecord,
+} from './records.ts'
+import { insertRange, lowerBound, removeRange } from './sorted-numbers.ts'
+import { UNGROUPED_LEASE } from './unacknowledged-record.ts'
+
+/** A state, or the ready records without a key hash, or the dead records that await their group or their group's copy. */
+export type RecordClass = UnacknowledgedState | 'unkeyed' | 'ungrouped' | 'uncopied'
+
+export interface OffsetSearch {
+  readonly from?: number
+  readonly until?: number
+  readonly isWanted?: (offset: number, unacknowledged: UnacknowledgedRecord) => boolean
+}
+
+const CLASS_BITS = { ready: 1, leased: 2, waiting: 4, dead: 8, unkeyed: 16, uncopied: 32, ungrouped: 64 }
+const CLASSES = Object.entries(CLASS_BITS) as [RecordClass, number][]
+const NO_RUNS: readonly UnacknowledgedOffsetRange[] = []
+/** Number of blocks that a long search examines before it yields to the event loop. */
+const BLOCKS_PER_STEP = 500
+
+function classesOf({ state, keyHash, lease }: UnacknowledgedRecord): number {
+  if (state === 'ready') return CLASS_BITS.ready | (keyHash === undefined ? CLASS_BITS.unkeyed : 0)
+  if (state === 'dead' && lease === UNGROUPED_LEASE) return CLASS_BITS.dead | CLASS_BITS.ungrouped
+  if (state === 'dead') return CLASS_BITS.dead | (lease === null ? 0 : CLASS_BITS.uncopied)
+  return state === 'leased' ? CLASS_BITS.leased : CLASS_BITS.waiting
+}
+
+export class QueuePartition {
+  readonly partition: number
+  /**
+   * The first unread offset. Null if the queue has not read anything yet, in which case it starts at the first record.
+   */
+  nextOffset: number | null = null
+  /** The leader epoch of the record before `nextOffset`, if it is known. */
+  epoch: number | undefined
+  /**
+   * The keys whose backlog is too long to track. Each deferred key has undelivered records below `nextOffset`, and no
+   * state is stored for those records.
+   */
+  deferred: readonly DeferredKey[] = []
+  /** The epoch of the latest data loss for which the queue has been rewound, or 0 if there has been none. */
+  lossEpoch = 0
+  readonly blocks = new Map<number, UnacknowledgedOffsetBlock>()
+  readonly unacknowledgedCounts: Record<UnacknowledgedState, number> = { ready: 0, leased: 0, waiting: 0, dead: 0 }
+  /** The dead records that are in no block and not in `unacknowledgedCounts`. */
+  readonly evicted = new EvictedOffsets()
+  uncopiedCount = 0
+  /** The number of dead records without a copy in the dead-letter topic, by lease name. */
+  readonly uncopiedByLease = new Map<string, number>()
+  /** The ascending numbers of the blocks that contain each class. */
+  readonly #index: Record<RecordClass, number[]> = {
+    ready: [],
+    leased: [],
+    waiting: [],
+    dead: [],
+    unkeyed: [],
+    uncopied: [],
+    ungrouped: [],
+  }
+
+  constructor(partition: number) {
+    this.partition = partition
+  }
+
+  get hasNoState(): boolean {
+    return this.nextOffset === null && this.blocks.size === 0 && this.evicted.pages.size === 0
+  }
+
+  get unacknowledgedCount(): number {
+    const { ready, leased, waiting, dead } = this.unacknowledgedCounts
+    return ready + leased + waiting + dead
+  }
+
+  runsOf(block: number): readonly UnacknowledgedOffsetRange[] {
+    return this.blocks.get(block)?.runs ?? NO_RUNS
+  }
+
+  /** Returns the state of a record, or undefined if it is acknowledged or was never delivered. */
+  at(offset: number): UnacknowledgedRecord | undefined {
+    return this.blocks.get(Math.floor(offset / OFFSETS_PER_QUEUE_BLOCK))?.at(offset)
+  }
+
+  /** Yields the ranges of a class that overlap the given offsets, in ascending order. The state must not change meanwhile. */
+  *runsIn(kind: RecordClass, from = 0, until = Infinity): Generator<UnacknowledgedOffsetRange, undefined> {
+    const isTwice = NARU_INJECT_BUGS && isBugInjected('lease-twice') && kind === 'ready'
+    const blocks = isTwice ? [...this.blocks.keys()].sort((a, b) => a - b) : this.#index[kind]
+    const bits = CLASS_BITS[kind] | (isTwice ? CLASS_BITS.leased : 0)
+    for (let i = lowerBound(blocks, Math.floor(from / OFFSETS_PER_QUEUE_BLOCK)); i < blocks.length; i++) {
+      for (const run of this.runsOf(blocks[i])) {
+        if (run.offset >= until) return
+        if ((classesOf(run) & bits) !== 0 && run.offset + run.count > from) yield run
+      }
+    }
+  }
+
+  /** Returns the lowest matching offsets of a class, in ascending order. */
+  offsetsIn(kind: RecordClass, limit: number, { from = 0, until = Infinity, isWanted }: OffsetSearch = {}): number[] {
+    const offsets: number[] = []
+    for (const run of this.runsIn(kind, from, until)) {
+      const end = Math.min(until, run.offset + run.count)
+      for (let offset = Math.max(from, run.offset); offset < end && offsets.length < limit; offset++)
+        if (isWanted?.(offset, run) !== false) offsets.push(offset)
+      if (offsets.length >= limit) break
+    }
+    return offsets
+  }
+
+  /** Returns the offset at which one step of a search from `from` ends, or infinity if it is the last step. */
+  stepEnd(kind: RecordClass, from: number): number {
+    const blocks = this.#index[kind]
+    const first = lowerBound(blocks, Math.floor(from / OFFSETS_PER_QUEUE_BLOCK))
+    return (blocks.at(first + BLOCKS_PER_STEP) ?? Infinity) * OFFSETS_PER_QUEUE_BLOCK
+  }
+
+  /** Replaces the ranges of a block. The caller passes each added and removed range to `count`. */
+  setRuns(block: UnacknowledgedOffsetBlock, runs: readonly UnacknowledgedOffsetRange[]): void {
+    let classes = 0
+    for (const run of runs) classes |= classesOf(run)
+    for (const [kind, bit] of classes === block.classes ? [] : CLASSES) {
+      if ((classes & bit) > (block.classes & bit)) insertRange(this.#index[kind], block.block)
+      else if ((classes & bit) < (block.classes & bit)) removeRange(this.#index[kind], block.block)
+    }
+    // Ready records with keys are read ahead for their turn, and the key index looks them up one by one.
+    block.replace(runs, (classes & CLASS_BITS.leased) === 0 && classes !== CLASS_BITS.ready)
+    block.classes = classes
+    if (runs.length === 0) this.blocks.delete(block.block)
+    else this.blocks.set(block.block, block)
+  }
+
+  count({ state, count, lease }: UnacknowledgedOffsetRange, sign: 1 | -1): void {
+    this.unacknowledgedCounts[state] += sign * count
+    if (state !== 'dead' || lease === null) return
+    this.uncopiedCount += sign * count
+    const left = (this.uncopiedByLease.get(lease) ?? 0) + sign * count
+    if (left === 0) this.uncopiedByLease.delete(lease)
+    else this.uncopiedByLease.set(lease, left)
+  }
+
+  get view(): Omit<QueuePartitionPosition, 'isFull'> {
+    const { partition, nextOffset, unacknowledgedCounts } = this
+    const firstIn = (state: UnacknowledgedState): number => this.runsIn(state).next().value?.offset ?? Infinity
+    let firstLive = Math.min(firstIn('ready'), firstIn('leased'), firstIn('waiting'))
+    let deferredCount = 0
+    for (const { offset, count } of this.deferred) {
+      firstLive = Math.min(firstLive, offset)
+      deferredCount += count
+    }
+    const positions = {
+      deferredCount,
+      firstHeld: finite(Math.min(firstLive, firstIn('dead'), ...this.evicted.lowest(1))),
+      firstLive: finite(firstLive),
+    }
+    const held = { ...unacknowledgedCounts, dead: unacknowledgedCounts.dead + this.evicted.count }
+    return { partition, nextOffset: nextOffset ?? 0, ...positions, held }
+  }
+}
+
+function finite(offset: number): number | null {
+  return offset === Infinity ? null : offset
+}

@@ -1,0 +1,277 @@
+// The records of `__queues`, stored as JSON under readable keys. Each record holds the full state of its key and is
+// independent of the order of other keys, so the topic can be compacted.
+//
+//   queue/<topic id>/<queue>                     the settings, and the credentials for push requests
+//   totals/<topic id>/<queue>                    the numbers of completed, failed and lost records
+//   place/<topic id>/<queue>/<partition>         the queue's position and deferred keys in the partition
+//   block/<topic id>/<queue>/<partition>/<n>     the unacknowledged records among the 64 offsets from n × 64
+//   evicted/<topic id>/<queue>/<partition>/<n>   the evicted dead records among the 1,024 offsets from n × 1,024
+//
+// Names never contain a slash. A record without a value is a tombstone. An unknown field was written by a newer version
+// and makes the record unreadable.
+
+import { type Infer, isTopicId, isValidResourceName, schema } from '../../../foundation/base/index.ts'
+import { type StoredRecord, parseStoredJson, UnreadableRecordError } from '../../../foundation/machine/index.ts'
+import type { QueueId } from './commands.ts'
+import { isEvictedPage } from './evicted-offsets.ts'
+import { PUSH_SETTINGS, type PushCredentials } from './push-settings.ts'
+import { storedSettings, storedSettingsSchema, withDefaults } from './setting-table.ts'
+import { QUEUE_SETTINGS, type QueueSettings } from './settings.ts'
+import { type QueueTotals, QUEUE_TOTALS_SCHEMA } from './totals.ts'
+import { PACKED_BLOCK_SCHEMA, packRuns, unpackRuns } from './packed-runs.ts'
+import { RUN_SCHEMA, type UnacknowledgedOffsetRange } from './unacknowledged-record.ts'
+
+export type { UnacknowledgedOffsetRange, UnacknowledgedRecord } from './unacknowledged-record.ts'
+
+const { isCount, isString, listOf, nullable, oneOf, optional, strictObject } = schema
+
+/** Number of offsets per block. It is small, because an acknowledgement rewrites the entire block. */
+export const OFFSETS_PER_QUEUE_BLOCK = 64
+
+const PUSH_SCHEMA = {
+  url: isString,
+  ...storedSettingsSchema(PUSH_SETTINGS),
+  headerNames: listOf(isString),
+  setBy: optional(isString),
+  pauseReason: optional(isString),
+}
+
+const isRotatedSecret = strictObject({ secret: isString, expiresAt: isCount })
+
+const PUSH_CREDENTIALS_SCHEMA = {
+  secret: isString,
+  previous: nullable(isRotatedSecret),
+  earlier: optional(listOf(isRotatedSecret)),
+  headers: listOf(strictObject({ name: isString, value: isString })),
+}
+
+const QUEUE_SCHEMA = {
+  settings: strictObject({ ...storedSettingsSchema(QUEUE_SETTINGS), push: optional(strictObject(PUSH_SCHEMA)) }),
+  createdAt: isCount,
+  isPurging: optional(oneOf(true)),
+  pushCredentials: optional(strictObject(PUSH_CREDENTIALS_SCHEMA)),
+}
+
+export interface QueueSettingsRecord extends QueueId {
+  readonly kind: 'queue'
+  readonly settings: QueueSettings
+  readonly createdAt: number
+  /** Present while a purge has not removed all tracked records. Stored from feature level 7. */
+  readonly isPurging?: true
+  /**
+   * Present if and only if `settings.push` is not null. A record that contains credentials is never returned by a fetch
+   * (see fetch/push-credentials.ts).
+   */
+  readonly pushCredentials?: PushCredentials
+}
+
+const DEFERRED_KEY_SCHEMA = {
+  keyHash: isCount,
+  /**
+   * The offset from which the queue must read this key's records again. The key's records between this offset and the
+   * queue's position have not been delivered, although the queue stores no state for them.
+   */
+  offset: isCount,
+  /**
+   * Number of records with this key that the queue has skipped. Each record is counted at the time when it is skipped.
+   */
+  count: isCount,
+}
+
+/** A key with a long backlog. The queue skips its records for now and reads them again when they can be delivered. */
+export type DeferredKey = Infer<typeof DEFERRED_KEY_SCHEMA>
+
+const POSITION_SCHEMA = {
+  nextOffset: isCount,
+  deferred: optional(listOf(strictObject(DEFERRED_KEY_SCHEMA))),
+  /** The epoch of the latest data loss for which the queue has been rewound. Stored from feature level 7 on. */
+  lossEpoch: optional(isCount),
+  /** The leader epoch of the record before `nextOffset`, which reveals a truncated log. Stored from feature level 8. */
+  epoch: optional(isCount),
+}
+
+export interface QueuePositionRecord extends QueueId, Infer<typeof POSITION_SCHEMA> {
+  readonly kind: 'place'
+  readonly partition: number
+}
+
+const BLOCK_SCHEMA = {
+  /** The block's ranges of consecutive offsets that have the same state, in ascending offset order. */
+  runs: listOf(strictObject(RUN_SCHEMA)),
+}
+
+export interface QueueBlockRecord extends QueueId, Infer<typeof BLOCK_SCHEMA> {
+  readonly kind: 'block'
+  readonly partition: number
+  readonly block: number
+}
+
+/** A page of `EvictedOffsets`, or its tombstone if `bits` is null. Stored from feature level 8. */
+export interface EvictedPageRecord extends QueueId {
+  readonly kind: 'evicted'
+  readonly partition: number
+  readonly page: number
+  readonly bits: string | null
+}
+
+export type QueueRecord =
+  | EvictedPageRecord
+  | QueueSettingsRecord
+  | QueuePositionRecord
+  | QueueBlockRecord
+  | (QueueId & { readonly kind: 'totals'; readonly totals: QueueTotals })
+  | (QueueId & { readonly kind: 'queue-removed' })
+  | (QueueId & { readonly kind: 'totals-removed' })
+  | (QueueId & { readonly kind: 'place-removed'; readonly partition: number })
+  | (QueueId & { readonly kind: 'block-removed'; readonly partition: number; readonly block: number })
+
+/** Builds a position record. It has no `deferred` field if the list is empty, so that earlier versions can read it. */
+export function queuePositionRecord(
+  { topicId, queue }: QueueId,
+  partition: number,
+  nextOffset: number,
+  deferred: readonly DeferredKey[],
+  epoch?: number,
+): QueuePositionRecord {
+  return {
+    kind: 'place',
+    topicId,
+    queue,
+    partition,
+    nextOffset,
+    epoch,
+    ...(deferred.length === 0 ? null : { deferred }),
+  }
+}
+
+const encoder = new TextEncoder()
+const decoder = new TextDecoder('utf-8', { fatal: true })
+const PACKED_PREFIX = encoder.encode('{"packed"')
+const NUMBER = /^\d{1,15}$/
+
+export const queueRecordCodec = {
+  /** `isPacked` selects the compact form of blocks, which requires feature level 8. */
+  encode(record: QueueRecord, isPacked = false): StoredRecord {
+    return { key: encoder.encode(keyOf(record)), value: valueOf(record, isPacked) }
+  },
+
+  /** Decodes a stored record. Throws `UnreadableRecordError` if its key or value is invalid. */
+  decode({ key, value }: StoredRecord): QueueRecord {
+    const names = key === null ? [] : decoder.decode(key).split('/')
+    const [kind, topicId, queue, ...numbers] = names
+    if (topicId === undefined || !isTopicId(topicId) || queue === undefined || !isValidResourceName(queue)) {
+      throw new UnreadableRecordError('the key contains no queue name')
+    }
+    if (!numbers.every((number) => NUMBER.test(number)))
+      throw new UnreadableRecordError('the key contains no valid position')
+    const [partition, block] = numbers.map(Number)
+    if (kind === 'queue' && numbers.length === 0) {
+      if (value === null) return { kind: 'queue-removed', topicId, queue }
+      const { settings, createdAt, isPurging, pushCredentials } = parseStoredJson(kind, value, QUEUE_SCHEMA)
+      const { push: stored } = settings
+      const push = stored && {
+        url: stored.url,
+        ...withDefaults(PUSH_SETTINGS, stored),
+        headerNames: stored.headerNames,
+        ...(stored.setBy !== undefined && { setBy: stored.setBy }),
+        ...(stored.pauseReason !== undefined && { pauseReason: stored.pauseReason }),
+      }
+      const complete = { ...withDefaults(QUEUE_SETTINGS, settings), push: push ?? null }
+      if ((complete.push === null) !== (pushCredentials === undefined))
+        throw new UnreadableRecordError('the push settings and their credentials are not stored together')
+      return {
+        kind,
+        topicId,
+        queue,
+        settings: complete,
+        createdAt,
+        ...(isPurging && { isPurging }),
+        ...(pushCredentials && { pushCredentials }),
+      }
+    }
+    if (kind === 'totals' && numbers.length === 0) {
+      if (value === null) return { kind: 'totals-removed', topicId, queue }
+      return { kind, topicId, queue, totals: parseStoredJson(kind, value, QUEUE_TOTALS_SCHEMA) }
+    }
+    if (kind === 'place' && numbers.length === 1) {
+      if (value === null) return { kind: 'place-removed', topicId, queue, partition }
+      return { kind, topicId, queue, partition, ...parseStoredJson(kind, value, POSITION_SCHEMA) }
+    }
+    if (kind === 'block' && numbers.length === 2) {
+      if (value === null) return { kind: 'block-removed', topicId, queue, partition, block }
+      const runs = PACKED_PREFIX.every((byte, i) => value[i] === byte)
+        ? unpackRuns(parseStoredJson(kind, value, PACKED_BLOCK_SCHEMA))
+        : parseStoredJson(kind, value, BLOCK_SCHEMA).runs
+      if (!areWithin(runs, block)) throw new UnreadableRecordError('the offset ranges do not match their block')
+      return { kind, topicId, queue, partition, block, runs }
+    }
+    if (kind === 'evicted' && numbers.length === 2) {
+      const bits = value === null ? null : parseStoredJson(kind, value, { bits: isEvictedPage }).bits
+      return { kind, topicId, queue, partition, page: block, bits }
+    }
+    throw new UnreadableRecordError(`key ${JSON.stringify(names.join('/'))} is not known to this version`)
+  },
+}
+
+function keyOf(record: QueueRecord): string {
+  const name = `${record.topicId}/${record.queue}`
+  switch (record.kind) {
+    case 'queue':
+    case 'queue-removed':
+      return `queue/${name}`
+    case 'totals':
+    case 'totals-removed':
+      return `totals/${name}`
+    case 'place':
+    case 'place-removed':
+      return `place/${name}/${record.partition}`
+    case 'block':
+    case 'block-removed':
+      return `block/${name}/${record.partition}/${record.block}`
+    case 'evicted':
+      return `evicted/${name}/${record.partition}/${record.page}`
+  }
+}
+
+function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
+  switch (record.kind) {
+    case 'queue-removed':
+    case 'totals-removed':
+    case 'place-removed':
+    case 'block-removed':
+      return null
+    case 'evicted':
+      return record.bits === null ? null : encoder.encode(JSON.stringify({ bits: record.bits }))
+    case 'totals':
+      return encoder.encode(JSON.stringify(record.totals))
+    case 'queue': {
+      const { settings, createdAt, isPurging, pushCredentials } = record
+      return encoder.encode(
+        JSON.stringify({ settings: storedQueueSettings(settings), createdAt, isPurging, pushCredentials }),
+      )
+    }
+    case 'place': {
+      const { nextOffset, deferred, lossEpoch, epoch } = record
+      return encoder.encode(JSON.stringify({ nextOffset, deferred, lossEpoch, epoch }))
+    }
+    case 'block':
+      return encoder.encode(JSON.stringify(isPacked ? packRuns(record.runs) : { runs: record.runs }))
+  }
+}
+
+function storedQueueSettings({ push, ...settings }: QueueSettings): object {
+  const stored = storedSettings(QUEUE_SETTINGS, settings)
+  if (push === null) return stored
+  const { url, headerNames, setBy, pauseReason, ...rest } = push
+  return { ...stored, push: { url, ...storedSettings(PUSH_SETTINGS, rest), headerNames, setBy, pauseReason } }
+}
+
+function areWithin(runs: readonly UnacknowledgedOffsetRange[], block: number): boolean {
+  let end = block * OFFSETS_PER_QUEUE_BLOCK
+  const blockEnd = end + OFFSETS_PER_QUEUE_BLOCK
+  for (const { offset, count } of runs) {
+    if (offset < end || count === 0) return false
+    end = offset + count
+  }
+  return end <= blockEnd
+}

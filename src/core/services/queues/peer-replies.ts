@@ -1,0 +1,14 @@
+// Validates the replies to the commands in `peer-commands.ts`.
+
+import { limits, schema } from '../../foundation/base/index.ts'
+import type { ReplySchemasByKind, MinRequiredOffsets } from '../coordinator/index.ts'
+import { isBoundedPeerString } from '../../data/forwarding/index.ts'
+
+const { isBoolean, isCount, isPartitionNumber, listOf, objectWith } = schema
+
+export const QUEUE_REPLY_SCHEMAS: ReplySchemasByKind<MinRequiredOffsets> = {
+  needed: {
+    offsets: listOf(objectWith({ partition: isPartitionNumber, offset: isCount }), limits.PARTITIONS_PER_TOPIC_MAX),
+    queues: listOf(objectWith({ queue: isBoundedPeerString, deletesDone: isBoolean }), limits.QUEUES_MAX),
+  },
+}

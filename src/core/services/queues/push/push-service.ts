@@ -1,0 +1,148 @@
+// Implements `broker.queues.push`. It runs one pusher for each queue that has push settings and is coordinated by this
+// broker.
+
+import type { Counter, Meter, PushSender } from '../../../foundation/ports/index.ts'
+import type { TopicRouter } from '../../../data/replicas/index.ts'
+import type { QueueId } from '../machine/commands.ts'
+import { queueKey } from '../machine/queue-machine.ts'
+import type { PushOutcome } from './endpoint-monitor.ts'
+import { ManualPushSender } from './manual-push.ts'
+import {
+  QueuePusher,
+  type QueuePusherContext,
+  type QueueOperationsForPusher,
+  type QueuePushStatus,
+} from './queue-pusher.ts'
+
+export interface QueuePushServiceOptions extends Pick<
+  QueuePusherContext,
+  'attempts' | 'clock' | 'codec' | 'events' | 'random' | 'timers'
+> {
+  readonly pushSender: PushSender
+  readonly meter: Meter
+  readonly routes: TopicRouter
+}
+
+/** The push status of a queue that this broker coordinates, with the origin of the push URL. */
+export interface LocalQueuePushStatus extends QueuePushStatus {
+  readonly topic: string
+  readonly queue: string
+  readonly origin: string
+  /** Why the endpoint keeps the queue from delivering, or null if it does not. */
+  readonly obstacle: string | null
+}
+
+/** A shorter `Retry-After` is ordinary flow control, which health checks do not report. */
+const ORDINARY_RETRY_AFTER_MS_MAX = 60_000
+
+export class QueuePushService {
+  /** The requests that this broker has in flight, and the size of their records. */
+  readonly usage = { requests: 0, bytes: 0 }
+  readonly manual: ManualPushSender
+  readonly #context: QueuePusherContext
+  /** The pushers and their coordinators, by queue key. */
+  readonly #running = new Map<
+    string,
+    { readonly pusher: QueuePusher; readonly coordinator: QueueOperationsForPusher }
+  >()
+  #isDraining = false
+
+  constructor({ attempts, pushSender, meter, routes, clock, codec, events, random, timers }: QueuePushServiceOptions) {
+    const counter = (outcome: PushOutcome): Counter => meter.counter('naru_queue_push_requests_total', { outcome })
+    const brokerUsage = this.usage
+    meter.gauge('naru_queue_push_in_flight', () => brokerUsage.requests)
+    this.#context = {
+      sender: pushSender,
+      attempts,
+      clock,
+      codec,
+      events,
+      random,
+      timers,
+      brokerUsage,
+      requestCounters: {
+        delivered: counter('delivered'),
+        rejected: counter('rejected'),
+        failed: counter('failed'),
+        unavailable: counter('unavailable'),
+        denied: counter('denied'),
+      },
+      requestSeconds: meter.histogram('naru_queue_push_seconds'),
+      brokerUrls: () => Array.from(routes.image.brokers(), ({ address }) => address),
+      topicName: ({ topicId }) => routes.image.topicById(topicId)?.name ?? null,
+      lossesOf: (topicId, partition) => routes.image.losses(topicId, partition),
+    }
+    this.manual = new ManualPushSender(this.#context)
+  }
+
+  /**
+   * Checks `url` against the address policy of this broker. Resolves to the reason if the URL is denied, and to null
+   * otherwise.
+   */
+  checkUrl(url: string): Promise<string | null> {
+    return this.#context.sender.check(url, this.#context.brokerUrls())
+  }
+
+  /** Returns the status of a queue's pusher, or null if this broker does not run one. */
+  status(name: QueueId): QueuePushStatus | null {
+    return this.#running.get(queueKey(name))?.pusher.status ?? null
+  }
+
+  /** Ends the waits of a queue's pusher, including one that the endpoint has requested with `Retry-After`. */
+  resume(name: QueueId): void {
+    this.#running.get(queueKey(name))?.pusher.resume()
+  }
+
+  *localStatuses(): Iterable<LocalQueuePushStatus> {
+    for (const { pusher } of this.#running.values()) {
+      const topic = this.#context.topicName(pusher.name)
+      const { status, name, origin } = pusher
+      if (topic !== null) yield { ...status, topic, queue: name.queue, origin, obstacle: this.#obstacleOf(status) }
+    }
+  }
+
+  #obstacleOf({ pauseReason, retryAfterUntil, downSince, lastFailure }: QueuePushStatus): string | null {
+    if (pauseReason !== null) return `the queue is paused because ${pauseReason}`
+    const waitMs = (retryAfterUntil ?? 0) - this.#context.clock.now()
+    if (waitMs > ORDINARY_RETRY_AFTER_MS_MAX)
+      return `${lastFailure} with Retry-After stops the queue for another ${Math.ceil(waitMs / 60_000)} minutes`
+    return downSince === null ? null : lastFailure
+  }
+
+  /** Starts, reconfigures or stops the pusher of a queue whose settings were written or removed. */
+  sync(coordinator: QueueOperationsForPusher, name: QueueId): void {
+    const key = queueKey(name)
+    const running = this.#running.get(key)
+    const record = coordinator.queue(name)?.record ?? null
+    const isOwn = running?.coordinator === coordinator
+    if (record === null || record.settings.push === null) {
+      if (isOwn) this.#stop(key)
+    } else if (isOwn) {
+      running.pusher.reconfigure(record)
+    } else if (!this.#isDraining) {
+      this.#stop(key)
+      this.#running.set(key, { pusher: new QueuePusher(record, coordinator, this.#context), coordinator })
+    }
+  }
+
+  /** Stops the pushers of a coordinator that has ended. */
+  stopAll(coordinator: QueueOperationsForPusher): void {
+    for (const [key, running] of this.#running) if (running.coordinator === coordinator) this.#stop(key)
+  }
+
+  #stop(key: string): void {
+    this.#running.get(key)?.pusher.stop()
+    this.#running.delete(key)
+  }
+
+  /**
+   * Stops pushing before a shutdown. Waits up to `waitMs` for the requests in flight and their acknowledgements, so that
+   * the next coordinator does not repeat them.
+   */
+  async drain(waitMs: number): Promise<void> {
+    this.#isDraining = true
+    const pushers = Array.from(this.#running.values(), ({ pusher }) => pusher)
+    for (const pusher of pushers) pusher.stop()
+    await this.#context.timers.within(waitMs, Promise.all(pushers.map(({ finished }) => finished)))
+  }
+}

@@ -1,0 +1,511 @@
+// Coordinates the queues in one partition of `__queues`. It runs the queue state machine and the feeds that deliver
+// records to receivers. The state of deleted topics and removed partitions is cleaned up after a load and after topic
+// changes.
+
+import { QUEUES_TOPIC, type TopicImage } from '../../cluster/metadata/index.ts'
+import type { TimerListener, TimerHandle } from '../../foundation/timers/index.ts'
+import type { EventLogger } from '../../foundation/ports/index.ts'
+import type { QueueState } from './machine/queue.ts'
+import type { QueueCommand, QueueId, QueueReply, QueueView, SettleReceiptsCommand } from './machine/commands.ts'
+import { queueKey, QueueMachine, type QueueMachineOptions } from './machine/queue-machine.ts'
+import { type QueueRecord, queueRecordCodec, type UnacknowledgedRecord } from './machine/records.ts'
+import {
+  Coordinator,
+  type CoordinatorRefusal,
+  type NotCoordinatorRefusal,
+  MinOffsetTracker,
+  type MinRequiredOffsets,
+  type StateBatchEncoder,
+} from '../coordinator/index.ts'
+import type { Replica, TopicRoutingTable } from '../../data/replicas/index.ts'
+import type {
+  JobFindRequest,
+  JobListRequest,
+  JobPage,
+  JobSearchResult,
+  JobStatus,
+  QueueCoordinatorReply,
+  QueueDelivery,
+  UnacknowledgedPartitionRecords,
+  UnacknowledgedRecordStatus,
+  QueuePeekRequest,
+  QualifiedQueueName,
+  QueueServiceRefusal,
+  QueueReceiveRequest,
+} from './requests.ts'
+import { AcknowledgementRetrier } from './acknowledgement-retrier.ts'
+import { BulkOperationRunner } from './bulk-operation-runner.ts'
+import { type BusyKey, findBusiestKeys } from './busiest-keys.ts'
+import { KeyRateLimiter } from './key-rate-limiter.ts'
+import { DeliveryRateLimiter } from './delivery-rate-limiter.ts'
+import { JobFinder } from './job-finder.ts'
+import { JobLister, jobStateOf } from './job-lister.ts'
+import { JobResultWriter, type JobResultWriterContext } from './job-result-writer.ts'
+import { type ReceiverId, ReceiverTracker } from './receiver-tracker.ts'
+import { type FailureRecordingContext, recordFailedDeliveries } from './failed-deliveries.ts'
+import { DeadLetterWriter, type DeadLetterWriterContext } from './dead-letters.ts'
+import type { AcknowledgedRecordTrimmer } from './acknowledged-record-trimmer.ts'
+import type { QueuePushService } from './push/push-service.ts'
+import { TrimmedRecordSweeper } from './trimmed-record-sweeper.ts'
+import { fetchRequestAtOffset, readRecordsAtOffsets } from '../redelivery/index.ts'
+import { type QueueOperationsForDispatcher, QueueDispatcher, type QueueDispatcherContext } from './queue-dispatcher.ts'
+
+/** Dependencies shared by all queue coordinators of a broker. */
+export interface QueueCoordinatorContext
+  extends
+    QueueDispatcherContext,
+    DeadLetterWriterContext,
+    FailureRecordingContext,
+    JobResultWriterContext,
+    QueueMachineOptions {
+  readonly events: EventLogger
+  readonly pen: StateBatchEncoder
+  readonly push: QueuePushService
+  readonly trimmer: AcknowledgedRecordTrimmer
+  readonly notCoordinator: (partition: number) => NotCoordinatorRefusal
+  readonly hasLease: () => boolean
+}
+
+/** Stands for a receiver whose request came from a broker of an earlier version, which only WebSockets do. */
+const UNNAMED_RECEIVER: ReceiverId = { name: 'unnamed', transport: 'websocket' }
+const REFRESH_RETRY_MS = 1_000
+/** Interval at which feeds without receivers are closed to release their partition readers. */
+const IDLE_FEED_CHECK_MS = 30_000
+
+export class QueueCoordinator implements QueueOperationsForDispatcher, TimerListener {
+  readonly bulk: BulkOperationRunner
+  readonly #context: QueueCoordinatorContext
+  readonly #coordinator: Coordinator<QueueCommand, QueueRecord, QueueReply, null>
+  /** The most recently loaded state machine. */
+  #machine: QueueMachine | null = null
+  readonly #feeds = new Map<string, QueueDispatcher>()
+  /**
+   * The rate limiters by queue key. They are retained after an idle dispatcher closes, because at a low rate the pauses
+   * between deliveries are long.
+   */
+  readonly #rateLimiters = new Map<string, DeliveryRateLimiter>()
+  readonly #keyRateLimiters = new Map<string, KeyRateLimiter>()
+  /** The state of a new rate limiter. A dispatcher can request one before the load has ended. */
+  #initialTokens: 'empty' | 'full' = 'empty'
+  /** A recreated or reloaded queue has a new state object, and therefore a new tracker. */
+  readonly #trackers = new WeakMap<QueueState, ReceiverTracker>()
+  readonly #results: JobResultWriter
+  readonly #acknowledgements: AcknowledgementRetrier
+  readonly #deadLetters: DeadLetterWriter
+  readonly #trimmedRecordSweeper: TrimmedRecordSweeper
+  #idleTimer: TimerHandle | null = null
+  #isRefreshing = false
+  /** Whether topics have changed since the current refresh started. */
+  #isStale = false
+
+  constructor(replica: Replica, context: QueueCoordinatorContext) {
+    this.#context = context
+    this.#results = new JobResultWriter(this, context)
+    this.#acknowledgements = new AcknowledgementRetrier(this, context, this.#results)
+    this.bulk = new BulkOperationRunner(this, context, this.#results)
+    this.#deadLetters = new DeadLetterWriter(this, context, this.#results)
+    this.#trimmedRecordSweeper = new TrimmedRecordSweeper(this, context, () => this.views())
+    const { clock, timers, events, pen, notCoordinator, hasLease } = context
+    this.#coordinator = new Coordinator({
+      topic: QUEUES_TOPIC,
+      offlineEvent: 'queues-unreadable',
+      replica,
+      clock,
+      timers,
+      events,
+      batchEncoder: pen,
+      hasLease,
+      loadsLatestOnly: true,
+      create: () => (this.#machine = new QueueMachine(context)),
+      records: { ...queueRecordCodec, encode: (record) => queueRecordCodec.encode(record, context.hasLevel8()) },
+      onView: () => this.#wakeReady(),
+      onTimerReply: (command, reply) => void this.#recordFailures(command, reply),
+      onLoaded: () => {
+        // The previous coordinator may have just used up a queue's rate limit, so each rate limiter starts without
+        // tokens.
+        for (const view of this.views()) {
+          if (view.settings.ratePerS !== null)
+            this.#rateLimiters.set(queueKey(view), new DeliveryRateLimiter('empty', timers.nowMs()))
+          if (view.settings.ratePerKeyPerS !== null)
+            this.#keyRateLimiters.set(queueKey(view), new KeyRateLimiter('empty', timers.nowMs()))
+          this.bulk.resume(view)
+        }
+        this.#initialTokens = 'full'
+        this.#wakeReady()
+        this.refresh()
+      },
+      onEnded: () => this.#wakeAll(),
+      notCoordinator: () => notCoordinator(replica.partition),
+    })
+  }
+
+  /** Number of queues in the state machine, including uncommitted ones. */
+  get queueCount(): number {
+    return this.#machine?.count ?? 0
+  }
+
+  /** Estimated memory of the unacknowledged records of all queues. */
+  get stateBytes(): number {
+    return this.#machine?.bytes ?? 0
+  }
+
+  /** Submits a command and resolves to its reply once the result is committed. */
+  submit<Command extends QueueCommand>(command: Command): Promise<QueueCoordinatorReply<Command['kind']>>
+  submit(command: QueueCommand): Promise<QueueReply | CoordinatorRefusal> {
+    const submitted = this.#coordinator.submit(command)
+    if (command.kind === 'settle' && command.settlement.kind !== 'ack')
+      return submitted.then((reply) => this.#recordFailures(command, reply))
+    if (command.kind === 'settle')
+      return submitted.then((reply) => (reply.kind === 'results-due' ? this.#acknowledge(command, reply.topic) : reply))
+    const mayFindLoss =
+      command.kind === 'resume-key' ||
+      (command.kind === 'take' &&
+        (command.gone.length > 0 || (command.next?.from ?? Infinity) < command.logStartOffset))
+    return mayFindLoss ? submitted.then((reply) => this.#logLoss(command, reply)) : submitted
+  }
+
+  async #acknowledge(command: SettleReceiptsCommand, topic: string): Promise<QueueCoordinatorReply<'settle'>> {
+    const reply = await this.#results.acknowledge(command, topic)
+    if (reply.kind === 'results-unavailable') this.#acknowledgements.keep(command)
+    return reply
+  }
+
+  #recordFailures(command: QueueCommand, reply: QueueReply | CoordinatorRefusal): QueueReply | CoordinatorRefusal {
+    if ('failed' in reply && 'queue' in command) {
+      const settlement = command.kind === 'settle' ? command.settlement : null
+      recordFailedDeliveries(this.#context, command, reply.failed, settlement, this.receiversOf(command))
+    }
+    return reply
+  }
+
+  #logLoss(
+    { topicId, queue, partition }: QueueId & { readonly partition: number },
+    reply: QueueReply | CoordinatorRefusal,
+  ): QueueReply | CoordinatorRefusal {
+    if (reply.kind !== 'taken' || reply.lostCount === 0) return reply
+    const topic = this.#context.fetchPath.route(topicId)?.topic.name ?? topicId
+    this.#context.events.warn('queue-records-lost', { topic, queue, partition, count: reply.lostCount })
+    return reply
+  }
+
+  /** Returns the applied state of all queues. It may be uncommitted, which is acceptable for metrics. */
+  views(): readonly QueueView[] {
+    return this.#machine?.views(null) ?? []
+  }
+
+  /**
+   * Returns, for each partition of a topic, the lowest offset that is still unacknowledged in at least one of the
+   * topic's queues. Dead records count as unacknowledged, because they can be redriven.
+   */
+  async needed({ id, partitions }: TopicImage): Promise<MinRequiredOffsets | CoordinatorRefusal> {
+    const listed = await this.submit({ kind: 'list', topicId: id })
+    if (listed.kind !== 'listed') return listed
+    const lowest = new MinOffsetTracker()
+    for (const view of listed.views) {
+      const { places, settings } = view
+      const begun = new Map(places.map((position) => [position.partition, position.firstHeld ?? position.nextOffset]))
+      for (const { partition } of partitions) lowest.add(partition, begun.get(partition) ?? 0)
+      for (const { partition } of settings.deleteDone ? partitions : [])
+        lowest.add(partition, await this.#truncatedAt(view, partition))
+    }
+    // Without its state, an ended coordinator finds no truncation.
+    if (this.#coordinator.hasEnded) return { kind: 'coordinator-loading' }
+    const queues = listed.views.map(({ queue, settings }) => ({ queue, deletesDone: settings.deleteDone }))
+    return { kind: 'needed', offsets: lowest.all(), queues }
+  }
+
+  /** Returns the offset from which a crash has cut off records that the queue had read, or infinity. New records reuse it. */
+  async #truncatedAt(name: QueueId, partition: number): Promise<number> {
+    const { fetchPath } = this.#context
+    const { nextOffset = null, epoch } = this.queue(name)?.partitions.get(partition) ?? {}
+    const route = fetchPath.route(name.topicId)
+    if (nextOffset === null || epoch === undefined || route?.has(partition) !== true) return Infinity
+    const position = await fetchPath.positionIn(
+      route,
+      partition,
+      fetchRequestAtOffset(route, partition, nextOffset, epoch),
+    )
+    if (!('reader' in position)) return Infinity
+    position.reader.leave()
+    return position.offset < nextOffset ? position.offset : Infinity
+  }
+
+  queue(name: QueueId): QueueState | null {
+    return this.#coordinator.hasEnded ? null : (this.#machine?.queue(name) ?? null)
+  }
+
+  /** Resolves when records are available and their leases are committed, or when the receiver's deadline passes. */
+  async receive(name: QueueId, request: QueueReceiveRequest): Promise<QueueDelivery | QueueServiceRefusal> {
+    if (this.queue(name) === null) {
+      // The queue may still be loading, and its tracker exists only afterwards.
+      const known = await this.submit({ kind: 'describe', ...name })
+      if (known.kind !== 'described') return known
+    }
+    const { timers } = this.#context
+    const tracker = this.receiversOf(name)
+    const receiver = tracker?.beginRequest(request.receiver ?? UNNAMED_RECEIVER, timers.nowMs())
+    const delivery = await this.#dispatch(name, request)
+    const leases = delivery.kind === 'delivery' && !request.isDone ? delivery.parts : []
+    tracker?.endRequest(receiver!, leases, timers.nowMs())
+    return delivery
+  }
+
+  /** Returns the tracker of a queue's receivers, or null if the queue does not exist. */
+  receiversOf(name: QueueId): ReceiverTracker | null {
+    const queue = this.queue(name)
+    if (queue === null) return null
+    let tracker = this.#trackers.get(queue)
+    if (tracker === undefined)
+      this.#trackers.set(queue, (tracker = new ReceiverTracker(queue, this.#context.timers.nowMs())))
+    return tracker
+  }
+
+  #dispatch(name: QueueId, request: QueueReceiveRequest): Promise<QueueDelivery | QueueServiceRefusal> {
+    const key = queueKey(name)
+    let feed = this.#feeds.get(key)
+    if (feed === undefined)
+      this.#feeds.set(
+        key,
+        (feed = new QueueDispatcher(name, this, this.#context, {
+          total: () => this.#rateLimiterOf(key),
+          perKey: (queue) => this.#keyRateLimiterOf(queue),
+        })),
+      )
+    const { timers } = this.#context
+    this.#idleTimer ??= timers.at(timers.nowMs() + IDLE_FEED_CHECK_MS, this)
+    return feed.receive(request)
+  }
+
+  wakeDispatcher(name: QueueId): boolean {
+    const feed = this.#feeds.get(queueKey(name))
+    feed?.wake()
+    return feed?.isIdle === false
+  }
+
+  #rateLimiterOf(key: string): DeliveryRateLimiter {
+    let limiter = this.#rateLimiters.get(key)
+    if (limiter === undefined)
+      this.#rateLimiters.set(
+        key,
+        (limiter = new DeliveryRateLimiter(this.#initialTokens, this.#context.timers.nowMs())),
+      )
+    return limiter
+  }
+
+  #keyRateLimiterOf(queue: QueueState): KeyRateLimiter {
+    let limiter = this.#keyRateLimiters.get(queueKey(queue.name))
+    if (limiter === undefined)
+      this.#keyRateLimiters.set(
+        queueKey(queue.name),
+        (limiter = new KeyRateLimiter(this.#initialTokens, this.#context.timers.nowMs())),
+      )
+    return limiter
+  }
+
+  rateLimitedKeyCounts(): (QueueId & { readonly count: number })[] {
+    return (this.#keyRateLimiters.size === 0 ? [] : this.views()).flatMap(({ topicId, queue }) => {
+      const count = this.#keyRateLimiters.get(queueKey({ topicId, queue }))?.bucketCount
+      return count === undefined ? [] : [{ topicId, queue, count }]
+    })
+  }
+
+  async busiestKeys(name: QueueId): Promise<BusyKey[]> {
+    const queue = this.queue(name)
+    if (queue === null) return []
+    const { fetchPath, timers } = this.#context
+    const rate = queue.record!.settings.ratePerKeyPerS
+    return findBusiestKeys(
+      fetchPath,
+      queue,
+      (keyHash) => rate !== null && this.#keyRateLimiterOf(queue).available(keyHash, rate, timers.nowMs()) === 0,
+    )
+  }
+
+  /** Returns one page of the jobs in one state. */
+  async listJobs(
+    route: TopicRoutingTable,
+    name: QueueId,
+    request: JobListRequest,
+  ): Promise<JobPage | QueueServiceRefusal> {
+    const queue = this.queue(name)
+    if (queue === null) return { kind: 'coordinator-loading' }
+    const listed = await new JobLister(this.#context.fetchPath, route, queue, request).list()
+    if ('kind' in listed) return listed
+    const statusOf = await this.#jobStatusLookup(name)
+    const parts = listed.parts.map(({ jobs, ...part }) => ({
+      ...part,
+      jobs: new Map(Array.from(jobs, ([offset, { id, tracked }]) => [offset, statusOf(id, tracked)])),
+    }))
+    return { parts, next: listed.next }
+  }
+
+  async findJob(
+    route: TopicRoutingTable,
+    view: QueueView,
+    request: JobFindRequest,
+  ): Promise<JobSearchResult | QueueServiceRefusal> {
+    const { settings } = view
+    const finder = new JobFinder(this.#context, route, settings, request)
+    const earlier = await finder.readResult()
+    if (earlier !== null && 'kind' in earlier) return earlier
+    const record = await finder.findRecord(earlier?.run ?? null, view.places)
+    const statusOf = await this.#jobStatusLookup(view)
+    const queue = this.queue(view)
+    if (queue === null) return { kind: 'coordinator-loading' }
+    const tracked = record === null ? undefined : queue.partitions.get(record.partition)?.at(record.offset)
+    const state = record === null ? 'finished' : jobStateOf(queue, record, record.keyHash)
+    // The job may have finished during the search.
+    const stored = earlier?.isFailure === false ? earlier : await finder.readResult()
+    if (stored !== null && 'kind' in stored) return stored
+    const isDropped = state === 'waiting' && record?.isExpired === true && !settings.deadLetterExpired
+    const attempts = tracked?.attempts ?? (state === 'waiting' ? 0 : (stored?.run?.attempts ?? 0))
+    return {
+      job: record && { ...record, ...statusOf(request.id, tracked), attempts, state: isDropped ? 'finished' : state },
+      position: record ?? stored?.run ?? null,
+      result: stored && { topic: settings.results!, text: stored.text },
+      isComplete: record !== null || finder.isComplete,
+    }
+  }
+
+  async #jobStatusLookup(name: QueueId): Promise<(id: string, job: UnacknowledgedRecord | undefined) => JobStatus> {
+    const endOf = await this.#timerExpiryLookup(name)
+    const tracker = this.receiversOf(name)
+    return (id, job) => {
+      const { attempts = 0, reason = null, timer = null, dueAt = null } = job ?? {}
+      const receiver = job?.state === 'leased' ? (tracker?.holderOf(job.lease!) ?? null) : null
+      return { id, attempts, reason, until: endOf(timer), failedAt: job?.state === 'dead' ? dueAt : null, receiver }
+    }
+  }
+
+  /** Reads unacknowledged records without changing their state, lowest offsets first within each partition. */
+  async peek(
+    route: TopicRoutingTable,
+    name: QueueId,
+    request: Omit<QueuePeekRequest, keyof QualifiedQueueName>,
+  ): Promise<UnacknowledgedPartitionRecords[]> {
+    const { fetchPath } = this.#context
+    const parts: UnacknowledgedPartitionRecords[] = []
+    let { recordsMax } = request
+    // Always allow at least one record.
+    let bytesMax = Math.max(1, request.bytesMax)
+    const endOf = await this.#timerExpiryLookup(name)
+    for (const at of [...(this.queue(name)?.partitions.values() ?? [])]) {
+      const { partition } = at
+      if ((request.partition ?? partition) !== partition) continue
+      const offsets = at.offsetsIn(request.state, recordsMax, { from: request.firstOffset ?? 0 })
+      while (offsets.length > 0 && recordsMax > 0 && bytesMax > 0) {
+        const bounds = { recordsMax, bytesMax, takesExpired: true }
+        const slicer = await readRecordsAtOffsets(fetchPath, route, partition, offsets, bounds)
+        if (slicer === null) break
+        recordsMax -= slicer.offsets.length
+        bytesMax -= slicer.bytes
+        const behind = offsets.findIndex((offset) => offset >= slicer.nextOffset)
+        offsets.splice(0, behind < 0 ? offsets.length : behind)
+        const unacknowledged = new Map<number, UnacknowledgedRecordStatus>()
+        for (const offset of slicer.offsets) {
+          const known = at.at(offset)
+          if (known?.state === request.state) unacknowledged.set(offset, { ...known, until: endOf(known.timer) })
+        }
+        parts.push({ partition, held: unacknowledged, batches: slicer.batches })
+      }
+    }
+    return parts
+  }
+
+  /**
+   * Returns the wall-clock time at which the earliest lease or backoff in these partitions ends, or null if there is
+   * none.
+   */
+  async earliestTimerExpiry(name: QueueId, partitions: readonly number[]): Promise<number | null> {
+    const endOf = await this.#timerExpiryLookup(name)
+    let first = Infinity
+    for (const [timer, { blocks }] of this.queue(name)?.timers ?? []) {
+      if (blocks.keys().some(({ partition }) => partitions.includes(partition))) {
+        first = Math.min(first, endOf(timer) ?? Infinity)
+      }
+    }
+    return first === Infinity ? null : first
+  }
+
+  async #timerExpiryLookup(name: QueueId): Promise<(timer: string | null) => number | null> {
+    const times = await this.#coordinator.timerTimes()
+    const queue = this.queue(name)
+    return (timer) => (timer === null || queue === null ? null : times(queue.timerName(timer)))
+  }
+
+  /** Timer callback that drops unused rate limiters and closes idle feeds. */
+  expire(): void {
+    this.#idleTimer = null
+    for (const [key, feed] of this.#feeds) {
+      if (!feed.isIdle) continue
+      feed.close()
+      this.#feeds.delete(key)
+    }
+    this.#dropUnusedLimiters(this.#rateLimiters, 'ratePerS')
+    this.#dropUnusedLimiters(this.#keyRateLimiters, 'ratePerKeyPerS')
+    const { timers } = this.#context
+    if (this.#feeds.size > 0) this.#idleTimer = timers.at(timers.nowMs() + IDLE_FEED_CHECK_MS, this)
+  }
+
+  #dropUnusedLimiters(limiters: Map<string, unknown>, setting: 'ratePerS' | 'ratePerKeyPerS'): void {
+    if (limiters.size === 0) return
+    const limited = new Set(
+      this.views()
+        .filter(({ settings }) => settings[setting] !== null)
+        .map(queueKey),
+    )
+    for (const key of limiters.keys()) if (!limited.has(key)) limiters.delete(key)
+  }
+
+  /** Removes the state of deleted topics and removed partitions. */
+  refresh(): void {
+    this.#isStale = true
+    if (!this.#isRefreshing) void this.#refresh()
+  }
+
+  async #refresh(): Promise<void> {
+    const { timers } = this.#context
+    this.#isRefreshing = true
+    while (this.#isStale && !this.#coordinator.hasEnded) {
+      this.#isStale = false
+      const reply = await this.submit({ kind: 'refresh' })
+      if (reply.kind === 'refreshed') this.#isStale ||= reply.isMore
+      else {
+        // The failure is temporary, such as a full disk or a disconnected broker, so retry.
+        this.#isStale = true
+        await timers.sleep(REFRESH_RETRY_MS)
+      }
+    }
+    this.#isRefreshing = false
+  }
+
+  #wakeReady(): void {
+    if (this.#machine === null) return
+    for (const key of this.#machine.takeWoken()) this.#feeds.get(key)?.wake()
+    for (const [key, name] of this.#machine.takeDied()) {
+      this.#deadLetters.copy(key, name)
+    }
+    for (const name of this.#machine.takeReconfigured()) {
+      // The time without a receiver counts from the moment at which the queue is created or loaded.
+      this.receiversOf(name)
+      this.#context.push.sync(this, name)
+    }
+    this.#trimmedRecordSweeper.watch()
+    for (const { topicId } of this.#machine.takeProgressed()) this.#context.trimmer.progressed(topicId)
+  }
+
+  /** Completes the waiting receive calls and stops pushing, after the coordinator has ended. */
+  #wakeAll(): void {
+    this.#context.push.stopAll(this)
+    for (const feed of this.#feeds.values()) feed.wake()
+  }
+
+  /** Stops accepting commands. Resolves when every appended record is committed or lost. */
+  async close(): Promise<void> {
+    if (this.#idleTimer !== null) this.#context.timers.cancel(this.#idleTimer)
+    this.#trimmedRecordSweeper.close()
+    await this.#coordinator.close()
+    this.#wakeAll()
+    for (const feed of this.#feeds.values()) feed.close()
+  }
+}

@@ -1,0 +1,160 @@
+// Builds queue descriptions for the API and for metrics. A queue's committed view lacks the backlog of each partition,
+// the append time of the oldest unacknowledged record, the number of delayed records and the receivers.
+
+import { limits } from '../../foundation/base/index.ts'
+import { type FetchSessionDependencies, OldestUnreadTimestampCache, RecordCounter } from '../../data/fetch/index.ts'
+import { fetchOffsetBounds } from '../groups/index.ts'
+import type { TopicRouter } from '../../data/replicas/index.ts'
+import type { ScheduleService } from '../schedules/index.ts'
+import type { QueueId, QueueView } from './machine/commands.ts'
+import type { QueueReceivers } from './receiver-tracker.ts'
+import type { DescribedQueue, QueuePartitionDescription } from './requests.ts'
+
+interface CountedPartition extends QueuePartitionDescription {
+  /**
+   * An offset within the batch that contains the oldest outstanding record. A record is outstanding if it is neither
+   * acknowledged nor dead. Null if there is no such record.
+   */
+  readonly oldestOffset: number | null
+}
+
+interface CountedQueue extends QueueView {
+  readonly places: readonly CountedPartition[]
+}
+
+const QUEUES_PER_YIELD = 200
+const NO_UNACKNOWLEDGED_RECORDS = {
+  isFull: false,
+  deferredCount: 0,
+  firstHeld: null,
+  firstLive: null,
+  held: { ready: 0, leased: 0, waiting: 0, dead: 0 },
+}
+
+export interface QueueDescriberContext {
+  readonly routes: TopicRouter
+  readonly fetchPath: FetchSessionDependencies
+  readonly schedules: Pick<ScheduleService, 'estimatePending'>
+  readonly receiversOf: (name: QueueId) => QueueReceivers
+}
+
+/** Whether a queue that could deliver records has had no receiver for long enough to count as unattended. */
+export function lacksReceivers({ settings, places }: QueueView, silentMs: number): boolean {
+  if (settings.paused || settings.push !== null || silentMs < limits.QUEUE_RECEIVER_IDLE_MS) return false
+  // The holder of a lease may be busy, or may have received it from an earlier coordinator.
+  return places.every(({ held }) => held.leased === 0)
+}
+
+export class QueueDescriber {
+  readonly #context: QueueDescriberContext
+  readonly #routes: TopicRouter
+  readonly #fetchPath: FetchSessionDependencies
+  /** Caches append times for metrics, which request the same offsets repeatedly. */
+  readonly #times: OldestUnreadTimestampCache
+
+  constructor(context: QueueDescriberContext) {
+    const { routes, fetchPath } = context
+    this.#context = context
+    this.#routes = routes
+    this.#fetchPath = fetchPath
+    this.#times = new OldestUnreadTimestampCache(fetchPath)
+  }
+
+  /**
+   * Describes queues, using the cached append times. Stops before the total number of partitions would exceed
+   * `partitionsMax`.
+   */
+  async measure(
+    views: Iterable<QueueView>,
+    partitionsMax: number,
+  ): Promise<readonly (DescribedQueue & { readonly topic: string })[]> {
+    const measured: (CountedQueue & { readonly topic: string })[] = []
+    const counter = new RecordCounter(this.#fetchPath)
+    let partitions = 0
+    for (const view of views) {
+      const topic = this.#routes.image.topicById(view.topicId)
+      if (topic === null) continue
+      partitions += topic.partitions.length
+      if (partitions > partitionsMax) break
+      measured.push({ ...(await this.#withBacklog(view, counter)), topic: topic.name })
+    }
+    return this.#withActivity(await this.#withOldestTime(measured, this.#times))
+  }
+
+  /** Describes one queue without using cached append times. */
+  async describe(view: QueueView): Promise<DescribedQueue> {
+    return (await this.describeAll([view]))[0]
+  }
+
+  /**
+   * Describes queues without using the cached append times. All queues share one read budget for counting their
+   * backlogs.
+   */
+  async describeAll(views: readonly QueueView[]): Promise<DescribedQueue[]> {
+    const counter = new RecordCounter(this.#fetchPath)
+    const counted: CountedQueue[] = []
+    for (const view of views) {
+      counted.push(await this.#withBacklog(view, counter))
+      if (counted.length % QUEUES_PER_YIELD === 0) await this.#fetchPath.waiting.yieldToEventLoop()
+    }
+    return this.#withActivity(await this.#withOldestTime(counted, new OldestUnreadTimestampCache(this.#fetchPath)))
+  }
+
+  /** Adds the receivers and the number of delayed records. */
+  async #withActivity<Timed extends CountedQueue & Pick<DescribedQueue, 'oldestAt'>>(
+    queues: readonly Timed[],
+  ): Promise<(Timed & DescribedQueue)[]> {
+    const { schedules, receiversOf, fetchPath } = this.#context
+    const delayed = await schedules.estimatePending(queues.map(({ topicId }) => topicId))
+    return queues.map((queue) => {
+      const receivers = receiversOf(queue)
+      const isOld = queue.oldestAt !== null && fetchPath.nowMs() - queue.oldestAt >= limits.QUEUE_RECEIVER_IDLE_MS
+      const hasWaiting = queue.places.some(({ backlog, held }) => (backlog ?? 0) + held.ready > 0)
+      const isUnattended = isOld && hasWaiting && lacksReceivers(queue, receivers.silentMs)
+      return { ...queue, delayedCount: delayed.get(queue.topicId) ?? null, receivers, isUnattended }
+    })
+  }
+
+  /** Adds the backlog of each partition to a view, including partitions that the queue has not read yet. */
+  async #withBacklog(view: QueueView, counter: RecordCounter): Promise<CountedQueue> {
+    const { topicId, settings } = view
+    const filters = { tags: settings.tags, includesExpired: settings.deadLetterExpired }
+    const topic = this.#routes.image.topicById(topicId)
+    const known = new Map(view.places.map((position) => [position.partition, position]))
+    const positions = (topic?.partitions ?? []).map(async ({ partition }): Promise<CountedPartition> => {
+      const position = known.get(partition) ?? { partition, nextOffset: 0, ...NO_UNACKNOWLEDGED_RECORDS }
+      const { nextOffset, deferredCount, firstLive } = position
+      const bounds = await fetchOffsetBounds(this.#fetchPath, topicId, partition)
+      if ('kind' in bounds) return { ...position, backlog: null, isEstimate: false, oldestOffset: firstLive }
+      const from = Math.max(nextOffset, bounds.logStartOffset)
+      const unread = await counter.count({ topicId, partition, from, end: bounds.visibleEnd, ...filters })
+      // Records of deferred keys may have expired or been deleted since they were counted.
+      const isEstimate = unread.isEstimate || deferredCount > 0
+      return {
+        ...position,
+        backlog: unread.count + deferredCount,
+        isEstimate,
+        oldestOffset: firstLive ?? unread.firstOffset,
+      }
+    })
+    return { ...view, places: await Promise.all(positions) }
+  }
+
+  /**
+   * Adds to each queue's description the append time of its oldest outstanding record. A record is outstanding if it is
+   * neither acknowledged nor dead.
+   */
+  async #withOldestTime<Counted extends CountedQueue>(
+    queues: readonly Counted[],
+    times: OldestUnreadTimestampCache,
+  ): Promise<(Counted & Pick<DescribedQueue, 'oldestAt'>)[]> {
+    const oldest = queues.flatMap(({ topicId, places }, queue) =>
+      places.flatMap(({ partition, oldestOffset: nextOffset }) => {
+        return nextOffset === null ? [] : [{ queue, topicId, partition, nextOffset }]
+      }),
+    )
+    const ages: number[] = queues.map(() => Infinity)
+    for (const { queue, appendedAt } of await times.lookUp(oldest)) ages[queue] = Math.min(ages[queue], appendedAt)
+    return queues.map((queue, i) => ({ ...queue, oldestAt: ages[i] === Infinity ? null : ages[i] }))
+  }
+}

@@ -1,0 +1,730 @@
+// Implements `broker.queues`, the queue API used by the edge. A queue belongs to one topic and is coordinated by the
+// leader of the `__queues` partition that its name hashes to. That broker reads the topic, locally or remotely, and
+// delivers its records.
+//
+// A call for a queue that another broker coordinates fails with `not-coordinator`, which identifies that broker. The
+// edge is responsible for forwarding the request.
+
+import { WeightedSemaphore, isInternalName, isValidResourceName, limits } from '../../foundation/base/index.ts'
+import {
+  ORDERED_QUEUES_FEATURE_LEVEL,
+  PUSH_FEATURE_LEVEL,
+  QUEUE_CONTROLS_FEATURE_LEVEL,
+  QUEUES_FEATURE_LEVEL,
+  QUEUES_TOPIC,
+  V0_3_FEATURE_LEVEL,
+  V0_4_FEATURE_LEVEL,
+} from '../../cluster/metadata/index.ts'
+import type { Timers } from '../../foundation/timers/index.ts'
+import type { Clock, Codec, EventLogger, Random } from '../../foundation/ports/index.ts'
+import type { QueueCommand, QueueCommandKind, QueueId, QueueView } from './machine/commands.ts'
+import type { QueueState } from './machine/queue.ts'
+import { PUSH_SETTINGS, pushOrigin } from './machine/push-settings.ts'
+import { queueKey } from './machine/queue-machine.ts'
+import { requiredFeatureLevel } from './machine/setting-table.ts'
+import { QUEUE_SETTINGS } from './machine/settings.ts'
+import {
+  type CoordinatorServiceLifecycle,
+  CoordinatorRegistry,
+  type CoordinatorRegistryContext,
+  type CoordinatorRefusal,
+  type NotCoordinatorRefusal,
+  type MinRequiredOffsets,
+  queryMinRequiredOffsets,
+  type MinRequiredOffsetsRequest,
+  StateBatchEncoder,
+} from '../coordinator/index.ts'
+import type { FetchService, FetchSessionDependencies } from '../../data/fetch/index.ts'
+import type { KeyService } from '../keys/index.ts'
+import { TopicRoutingTable, type TopicRouter } from '../../data/replicas/index.ts'
+import type { ProduceService } from '../../data/produce/index.ts'
+import type { ScheduleService } from '../schedules/index.ts'
+import type { TransactionService } from '../transactions/index.ts'
+import {
+  type BulkResult,
+  type DeadRecordSelection,
+  type JobFindRequest,
+  type JobListRequest,
+  type JobPage,
+  type JobSearchResult,
+  type RecordLocation,
+  type QueueCoordinatorReply,
+  type QueueDelivery,
+  type DescribedQueue,
+  type UnacknowledgedPartitionRecords,
+  type QueuePeekRequest,
+  type PutQueueRequest,
+  type PutQueueResult,
+  type QualifiedQueueName,
+  type QueueStartPosition,
+  type QueueServiceRefusal,
+  type QueueReceiveRequest,
+  type QueueSettleRequest,
+  isLevel7Settlement,
+  queueUpgradeRefusal,
+} from './requests.ts'
+import { type MinRequiredOffsetProviders, AcknowledgedRecordTrimmer } from './acknowledged-record-trimmer.ts'
+import { BULK_WAIT_MS, DEAD_LETTER_POLL_INTERVAL_MS } from './bulk-operation-runner.ts'
+import type { BusyKey } from './busiest-keys.ts'
+import { stateSelectedBy } from './machine/bulk-steps.ts'
+import type { BulkOperation } from './machine/totals.ts'
+import { countDeadReasons, type DeadReasonCounts } from './dead-reasons.ts'
+import { generateLeaseId } from './lease-name.ts'
+import { QueueAttemptService } from './queue-attempts.ts'
+import { QueueCoordinator } from './queue-coordinator.ts'
+import { lacksReceivers, QueueDescriber } from './queue-describer.ts'
+import type { ReceiverTracker } from './receiver-tracker.ts'
+import { ResultsMonitor } from './results-monitor.ts'
+import { QueuePushService, type QueuePushServiceOptions } from './push/push-service.ts'
+import { createQueueTopicLookup } from './queue-topics.ts'
+import type { QueueCommandSender } from './peer-commands.ts'
+
+/** The broker services that the queue service depends on. */
+export interface QueueServiceOptions
+  extends CoordinatorRegistryContext, Pick<QueuePushServiceOptions, 'attempts' | 'pushSender' | 'meter'> {
+  readonly producePath: ProduceService
+  readonly keys: KeyService
+  readonly transactions: TransactionService
+  readonly schedules: ScheduleService
+  readonly createTopic: (name: string) => Promise<unknown>
+  readonly fetchPath: FetchSessionDependencies & Pick<FetchService, 'trim'>
+  readonly groups: MinRequiredOffsetProviders
+  /**
+   * Whether a backup is running. The queue state in the backup may refer to records that the `deleteDone` setting would
+   * delete in the meantime.
+   */
+  readonly hasRunningBackup: () => boolean
+  readonly callRemoteCoordinator: QueueCommandSender
+  readonly clock: Clock
+  readonly codec: Codec
+  readonly events: EventLogger
+  readonly timers: Timers
+  readonly random: Random
+  /** The memory budget for the unacknowledged records of all queues that this broker coordinates. */
+  readonly stateBytesMax: number
+  /** Whether this broker holds the lease that allows it to respond as a leader. */
+  readonly hasLease: () => boolean
+}
+
+type ReplyTo<Kind extends QueueCommandKind> = QueueCoordinatorReply<Kind> | QueueServiceRefusal
+
+export class QueueService implements CoordinatorServiceLifecycle {
+  readonly push: QueuePushService
+  readonly attempts: QueueAttemptService
+  readonly results: ResultsMonitor
+  readonly #routes: TopicRouter
+  readonly #fetchPath: FetchSessionDependencies
+  readonly #random: Random
+  readonly #timers: Timers
+  readonly #coordinators: CoordinatorRegistry<QueueCoordinator>
+  readonly #trimmer: AcknowledgedRecordTrimmer
+  readonly #describer: QueueDescriber
+
+  constructor(options: QueueServiceOptions) {
+    const { routes, fetchPath, clock, codec } = options
+    this.#routes = routes
+    this.#fetchPath = fetchPath
+    this.#random = options.random
+    this.#timers = options.timers
+    this.#describer = new QueueDescriber({
+      ...options,
+      receiversOf: (name) =>
+        this.#receiversOf(name)?.status(this.#timers.nowMs(), clock.now()) ?? { active: [], silentMs: 0 },
+    })
+    this.#trimmer = new AcknowledgedRecordTrimmer({
+      queues: this,
+      groups: options.groups,
+      callRemoteCoordinator: options.callRemoteCoordinator,
+      timers: options.timers,
+      isDeleted: (topicId) => routes.image.isDeleted(topicId),
+      trim: async (topicId, partition, beforeOffset) => {
+        if (options.hasRunningBackup()) return false
+        const topic = routes.image.topicById(topicId)
+        if (topic === null) return true
+        let offset = beforeOffset
+        // A backup has a deduplication id only if it has the message, so keep FIFO messages until their ids expire.
+        if (topic.sqs !== undefined && topic.name.endsWith('.fifo')) {
+          const start = { kind: 'time', ms: clock.now() - (topic.config.idempotencyMs ?? 0) } as const
+          const recent = await this.#offsetsAt({ topic: topic.name, queue: topic.name }, start)
+          if ('kind' in recent) return false
+          offset = Math.min(offset, recent.get(partition) ?? 0)
+        }
+        return 'logStartOffset' in (await fetchPath.trim(topic.name, partition, offset)) && offset === beforeOffset
+      },
+    })
+    this.push = new QueuePushService(options)
+    this.attempts = new QueueAttemptService({
+      ...options,
+      manualPush: this.push.manual,
+      stateOf: (address) => this.#stateOf(address),
+    })
+    this.results = new ResultsMonitor(routes, options.timers)
+    const hasLevel8 = (): boolean => routes.image.featureLevel >= V0_4_FEATURE_LEVEL
+    const context = {
+      ...options,
+      results: this.results,
+      push: this.push,
+      trimmer: this.#trimmer,
+      pen: new StateBatchEncoder(codec, clock),
+      readAhead: new WeightedSemaphore('records read ahead by queues', limits.QUEUE_AHEAD_BYTES_MAX),
+      topics: createQueueTopicLookup(routes),
+      queueCount: () => this.#queueCount(),
+      supportsControls: () => routes.image.featureLevel >= QUEUE_CONTROLS_FEATURE_LEVEL,
+      supportsFailureDetails: () => routes.image.featureLevel >= V0_3_FEATURE_LEVEL,
+      hasLevel8,
+      // An earlier version could not cope with a larger state.
+      freeBytes: () => (hasLevel8() ? options.stateBytesMax - this.stateBytes : 0),
+      now: () => clock.now(),
+      notCoordinator: (partition: number) => this.#coordinators.notCoordinator(partition),
+    }
+    this.#coordinators = new CoordinatorRegistry(
+      options,
+      QUEUES_TOPIC,
+      (replica) => new QueueCoordinator(replica, context),
+    )
+  }
+
+  /**
+   * Starts loading the queues of all `__queues` partitions that this broker leads. Calls for a queue wait until it is
+   * loaded.
+   */
+  start(): void {
+    this.#coordinators.start()
+  }
+
+  /** Called when a topic is created, gains or retires partitions, or changes leaders. */
+  topicChanged(topic: string): void {
+    if (topic === QUEUES_TOPIC) this.#coordinators.syncWithMetadata()
+    else this.topicRemoved()
+  }
+
+  topicRemoved(): void {
+    for (const coordinator of this.#coordinators.all()) coordinator.refresh()
+  }
+
+  close(): Promise<void> {
+    this.#trimmer.close()
+    return this.#coordinators.close()
+  }
+
+  /**
+   * Returns a `not-coordinator` error if another broker coordinates the queue. Returns null if this broker does, or if
+   * the topic or `__queues` does not exist.
+   */
+  remoteCoordinator(address: QualifiedQueueName): NotCoordinatorRefusal | null {
+    const name = this.#nameOf(address)
+    return 'kind' in name ? null : this.#coordinators.remoteCoordinator(queueKey(name))
+  }
+
+  /** Returns the addresses of the other brokers that coordinate queues. */
+  otherCoordinators(): { readonly addresses: readonly string[] } | NotCoordinatorRefusal {
+    return this.#coordinators.remoteAddresses()
+  }
+
+  /** Lists the partitions of `__queues`, each with its coordinator if that is another broker. */
+  coordinated(): ReturnType<CoordinatorRegistry<QueueCoordinator>['partitions']> {
+    return this.#coordinators.partitions()
+  }
+
+  /**
+   * For each partition of a topic, returns the lowest offset that the topic's queues still require. Considers only the
+   * queues that are stored in one partition of `__queues`. This broker must be the coordinator of that partition.
+   */
+  localMinRequiredOffsets(request: MinRequiredOffsetsRequest): Promise<MinRequiredOffsets | CoordinatorRefusal> {
+    return queryMinRequiredOffsets(this.#coordinators, this.#routes, request)
+  }
+
+  /** Creates `__queues` if it does not exist. Resolves to null on success. */
+  async ensureTopic(): Promise<QueueServiceRefusal | null> {
+    const { featureLevel } = this.#routes.image
+    return featureLevel < QUEUES_FEATURE_LEVEL
+      ? queueUpgradeRefusal(featureLevel, QUEUES_FEATURE_LEVEL)
+      : this.#coordinators.ensureTopic()
+  }
+
+  // --- queues --------------------------------------------------------------------------------------------------------
+
+  /** Creates a queue. If the queue already exists, updates the settings that the request specifies. */
+  async put(request: PutQueueRequest): Promise<PutQueueResult | QueueServiceRefusal> {
+    const name = this.#nameOf(request)
+    if ('kind' in name) return name
+    if (!isValidResourceName(name.queue)) return { kind: 'invalid-name', field: 'queue', name: name.queue }
+    const { featureLevel } = this.#routes.image
+    const required = Math.max(
+      requiredFeatureLevel(QUEUE_SETTINGS, { ...request.settings, paused: request.isPausedIfNew }),
+      request.push ? Math.max(PUSH_FEATURE_LEVEL, requiredFeatureLevel(PUSH_SETTINGS, { ...request.push })) : 0,
+    )
+    if (featureLevel < required) return queueUpgradeRefusal(featureLevel, required)
+    // Workers declare their queue on every start. Read the current settings first, so that no other broker is contacted
+    // if they are unchanged.
+    const known = await this.#submit(name, { kind: 'describe', ...name })
+    const previousDeleteDone = known.kind === 'described' ? known.view.settings.deleteDone : null
+    const unfit = await this.#validateSettings(name, request.settings, previousDeleteDone)
+    if (unfit !== null) return unfit
+    const starts = await this.#startsOf(request, known.kind !== 'described')
+    if ('kind' in starts) return starts
+    const creationError = await this.ensureTopic()
+    if (creationError !== null) return creationError
+    const { settings, mayChangePushQueue, deadLetterIfNew, isPausedIfNew } = request
+    // Older brokers cannot read who set the URL.
+    const push =
+      request.push && featureLevel < V0_3_FEATURE_LEVEL ? { ...request.push, setBy: undefined } : request.push
+    const put = {
+      kind: 'put-queue',
+      ...name,
+      settings,
+      push,
+      mayChangePushQueue,
+      deadLetterIfNew,
+      isPausedIfNew,
+      starts,
+    } as const
+    for (;;) {
+      const reply = await this.#submit(name, put)
+      if (reply.kind === 'put') {
+        const { isNew, isPushNew, isPushChanged, view } = reply
+        const { deleteDone } = view.settings
+        const isChecked = this.#routes.image.featureLevel >= ORDERED_QUEUES_FEATURE_LEVEL
+        const isOther = isChecked && (isNew || (previousDeleteDone !== null && previousDeleteDone !== deleteDone))
+        const differing = isOther ? await this.#trimmer.checkDeleteDoneConflict(name, deleteDone) : null
+        const readWithOldTags = known.kind === 'described' ? countReadWithOldTags(known.view, view) : 0
+        if (differing?.kind !== 'queue-differs')
+          return { isNew, isPushNew, isPushChanged, readWithOldTags, queue: await this.#describer.describe(view) }
+        // Another coordinator concurrently gave a queue of this topic a different `deleteDone` setting. Each
+        // coordinator checks again after its own write, so at least one of them sees the conflict and undoes its
+        // change.
+        if (isNew) await this.delete(request)
+        else if (previousDeleteDone !== null)
+          await this.#submit(name, { ...put, settings: { deleteDone: previousDeleteDone } })
+        return differing
+      }
+      if (reply.kind !== 'deleting' && reply.kind !== 'deleted') return reply
+    }
+  }
+
+  /** Checks the settings against the topic's other queues. Returns null if they are valid. */
+  async #validateSettings(
+    name: QueueId,
+    { deleteDone }: PutQueueRequest['settings'],
+    previousDeleteDone: boolean | null,
+  ): Promise<QueueServiceRefusal | null> {
+    if (this.#routes.image.featureLevel < ORDERED_QUEUES_FEATURE_LEVEL) return null
+    if (previousDeleteDone !== null && (deleteDone ?? previousDeleteDone) === previousDeleteDone) return null
+    return this.#trimmer.checkDeleteDoneConflict(name, deleteDone ?? false)
+  }
+
+  /**
+   * Replaces the signing secret of a push queue. For the next `graceMs`, requests are also signed with the old secret.
+   */
+  rotatePushSecret(
+    address: QualifiedQueueName,
+    secret: string,
+    graceMs: number,
+  ): Promise<ReplyTo<'rotate-push-secret'>> {
+    const keepsEarlier = this.#routes.image.featureLevel >= V0_3_FEATURE_LEVEL
+    const rotation = { kind: 'rotate-push-secret', secret, graceMs, keepsEarlier } as const
+    return this.#request(address, (name) => ({ ...rotation, ...name }))
+  }
+
+  /**
+   * Pauses or resumes a queue. Once a pause has resolved, no further record is leased. The pause ends by itself at the
+   * wall-clock time `until`, if that is given.
+   */
+  async setPaused(
+    address: QualifiedQueueName,
+    paused: boolean,
+    until?: number,
+  ): Promise<DescribedQueue | QueueServiceRefusal> {
+    const { featureLevel } = this.#routes.image
+    const required = requiredFeatureLevel(QUEUE_SETTINGS, { paused, pausedUntil: until })
+    if (featureLevel < required) return queueUpgradeRefusal(featureLevel, required)
+    const reply = await this.#request(address, (name) => ({ kind: 'set-paused', ...name, paused, until }))
+    if (reply.kind === 'described' && !paused) this.push.resume(reply.view)
+    return reply.kind === 'described' ? this.#describer.describe(reply.view) : reply
+  }
+
+  async describe(address: QualifiedQueueName): Promise<DescribedQueue | QueueServiceRefusal> {
+    const reply = await this.#request(address, (name) => ({ kind: 'describe', ...name }))
+    return reply.kind === 'described' ? this.#describer.describe(reply.view) : reply
+  }
+
+  /** Returns a queue of the topic that has `deleteDone`. Returns null if there is none or a coordinator is unavailable. */
+  async findDeletingQueue(topicId: QueueId['topicId']): Promise<string | null> {
+    const conflict = await this.#trimmer.checkDeleteDoneConflict({ topicId, queue: '' }, false)
+    return conflict?.kind === 'queue-differs' ? conflict.queue : null
+  }
+
+  /** Lists the queues of a topic that this broker coordinates, sorted by name. */
+  async list(topic: string): Promise<readonly DescribedQueue[] | QueueServiceRefusal> {
+    const name = this.#nameOf({ topic, queue: '' })
+    if ('kind' in name) return name
+    const views = await this.#committedViews(name.topicId)
+    if ('kind' in views) return views
+    return this.#describer.describeAll(views.sort((a, b) => (a.queue < b.queue ? -1 : 1)))
+  }
+
+  /**
+   * Lists the queues that this broker coordinates and for which `isWanted` returns true. Returns the first `limit` of
+   * them, sorted by `<topic>/<queue>`.
+   */
+  async listAll(
+    isWanted: (name: QualifiedQueueName) => boolean,
+    limit: number,
+  ): Promise<readonly (DescribedQueue & { readonly topic: string })[] | QueueServiceRefusal> {
+    const views = await this.#committedViews(null)
+    if ('kind' in views) return views
+    const wanted = views.flatMap((view) => {
+      const topic = this.#routes.image.topicById(view.topicId)?.name
+      const { queue } = view
+      return topic !== undefined && isWanted({ topic, queue }) ? [{ view, topic, key: `${topic}/${queue}` }] : []
+    })
+    const page = wanted.sort((a, b) => (a.key < b.key ? -1 : 1)).slice(0, limit)
+    const described = await this.#describer.describeAll(page.map(({ view }) => view))
+    return described.map((queue, i) => ({ ...queue, topic: page[i].topic }))
+  }
+
+  /** Lists the queues that this broker coordinates and whose push URL was set by `principal`. */
+  async listPushQueuesSetBy(
+    principal: string,
+  ): Promise<readonly (QualifiedQueueName & { readonly origin: string })[] | QueueServiceRefusal> {
+    const views = await this.#committedViews(null)
+    if ('kind' in views) return views
+    return views.flatMap(({ topicId, queue, settings: { push } }) => {
+      const topic = this.#routes.image.topicById(topicId)?.name
+      return topic !== undefined && push?.setBy === principal ? [{ topic, queue, origin: pushOrigin(push.url) }] : []
+    })
+  }
+
+  async #committedViews(topicId: QueueId['topicId'] | null): Promise<QueueView[] | QueueServiceRefusal> {
+    const views: QueueView[] = []
+    for (const coordinator of this.#coordinators.all()) {
+      const reply = await coordinator.submit({ kind: 'list', topicId })
+      if (reply.kind !== 'listed') return reply
+      views.push(...reply.views)
+    }
+    return views
+  }
+
+  /** Number of queues that this broker coordinates. */
+  get count(): number {
+    return this.#queueCount()
+  }
+
+  /** Estimated memory of the unacknowledged records of the queues that this broker coordinates. */
+  get stateBytes(): number {
+    let bytes = 0
+    for (const coordinator of this.#coordinators.all()) bytes += coordinator.stateBytes
+    return bytes
+  }
+
+  /** Yields the number of keys whose rate is being tracked, for each local queue with `ratePerKeyPerS`. */
+  *rateLimitedKeyCounts(): Iterable<QueueId & { readonly count: number }> {
+    for (const coordinator of this.#coordinators.all()) yield* coordinator.rateLimitedKeyCounts()
+  }
+
+  /** Returns the keys with the most unfinished records in a local queue. */
+  async busiestKeys(name: QueueId): Promise<BusyKey[]> {
+    return (await this.#coordinators.localCoordinator(queueKey(name))?.busiestKeys(name)) ?? []
+  }
+
+  /** Yields the current views of the queues that this broker coordinates. */
+  *localQueues(): Iterable<QueueView> {
+    for (const coordinator of this.#coordinators.all()) yield* coordinator.views()
+  }
+
+  /**
+   * Returns the time at which the earliest lease or backoff in these partitions ends. Returns null if there is none or
+   * the queue is not coordinated locally.
+   */
+  async earliestTimerExpiry(name: QueueId, partitions: readonly number[]): Promise<number | null> {
+    return (await this.#coordinators.localCoordinator(queueKey(name))?.earliestTimerExpiry(name, partitions)) ?? null
+  }
+
+  /** Describes local queues for metrics. The described queues have at most `partitionsMax` partitions in total. */
+  measure(partitionsMax: number): Promise<readonly (DescribedQueue & { readonly topic: string })[]> {
+    return this.#describer.measure(this.localQueues(), partitionsMax)
+  }
+
+  /** Describes the local queues that are unattended. It examines queues with at most `partitionsMax` partitions in total. */
+  async findUnattended(partitionsMax: number): Promise<readonly (DescribedQueue & { readonly topic: string })[]> {
+    const silent = [...this.localQueues()].filter((view) => this.lacksReceivers(view))
+    return (await this.#describer.measure(silent, partitionsMax)).filter(({ isUnattended }) => isUnattended)
+  }
+
+  /** Whether a local queue would be unattended if it had old records. */
+  lacksReceivers(name: QueueId): boolean {
+    const queue = this.#coordinators.localCoordinator(queueKey(name))?.queue(name) ?? null
+    return queue !== null && lacksReceivers(queue.view, this.#receiversOf(name)!.silentMs(this.#timers.nowMs()))
+  }
+
+  /** Returns why a local queue cannot store the results of its jobs, or null if nothing prevents it. */
+  resultsObstacleOf(name: QueueId): string | null {
+    const queue = this.#coordinators.localCoordinator(queueKey(name))?.queue(name) ?? null
+    return queue === null ? null : this.results.obstacleOf(queue)
+  }
+
+  #receiversOf(name: QueueId): ReceiverTracker | null {
+    return this.#coordinators.localCoordinator(queueKey(name))?.receiversOf(name) ?? null
+  }
+
+  /** Deletes a queue, after waiting for its dead records to be copied to the dead-letter topic. */
+  async delete(address: QualifiedQueueName): Promise<{ kind: 'deleted' } | QueueServiceRefusal> {
+    const deadlineMs = this.#timers.nowMs() + BULK_WAIT_MS
+    for (;;) {
+      const reply = await this.#request(address, (name) => ({ kind: 'delete-queue', ...name }))
+      if (reply.kind === 'uncopied' && (await this.#waitForCopies(deadlineMs))) continue
+      if (reply.kind !== 'deleting') return reply
+    }
+  }
+
+  /**
+   * Drops all records of a queue, including leased and dead ones, after waiting for dead records to be copied to the
+   * dead-letter topic. The records stay in the topic. Once a purge has started, it ends even if this call fails.
+   */
+  async purge(address: QualifiedQueueName): Promise<DescribedQueue | QueueServiceRefusal> {
+    const { featureLevel } = this.#routes.image
+    if (featureLevel < V0_3_FEATURE_LEVEL) return queueUpgradeRefusal(featureLevel, V0_3_FEATURE_LEVEL)
+    const ends = await this.#offsetsAt(address, { kind: 'latest' })
+    if ('kind' in ends) return ends
+    const deadlineMs = this.#timers.nowMs() + BULK_WAIT_MS
+    let reply: ReplyTo<'purge'>
+    do reply = await this.#request(address, (name) => ({ kind: 'purge', ...name, ends }))
+    while (reply.kind === 'moved' || (reply.kind === 'uncopied' && (await this.#waitForCopies(deadlineMs))))
+    if (reply.kind !== 'purged') return reply
+    while (reply.kind === 'purged' && reply.isMore)
+      reply = await this.#request(address, (name) => ({ kind: 'continue-purge', ...name }))
+    const described = reply.kind === 'purged' ? await this.describe(address) : reply
+    // Other errors would tell the caller that nothing was changed.
+    return 'kind' in described ? { kind: 'unknown-outcome' } : described
+  }
+
+  // --- records -------------------------------------------------------------------------------------------------------
+
+  /** Leases records to a receiver. Resolves when the leases are committed or the wait times out. */
+  async receive(
+    address: QualifiedQueueName,
+    request: QueueReceiveRequest,
+  ): Promise<QueueDelivery | QueueServiceRefusal> {
+    const name = this.#nameOf(address)
+    if ('kind' in name) return name
+    const coordinator = await this.#coordinators.of(queueKey(name), false)
+    if (coordinator === null) return { kind: 'unknown-queue', ...name }
+    return coordinator instanceof QueueCoordinator ? coordinator.receive(name, request) : coordinator
+  }
+
+  /** Reads unacknowledged records without leasing them. */
+  async peek(
+    request: QueuePeekRequest,
+  ): Promise<{ readonly parts: readonly UnacknowledgedPartitionRecords[] } | QueueServiceRefusal> {
+    const found = await this.#locate(request)
+    return 'kind' in found ? found : { parts: await found.coordinator.peek(found.route, found.view, request) }
+  }
+
+  /** Lists or searches the jobs in one state, without leasing them. */
+  async listJobs(request: JobListRequest): Promise<JobPage | QueueServiceRefusal> {
+    const found = await this.#locate(request)
+    return 'kind' in found ? found : found.coordinator.listJobs(found.route, found.view, request)
+  }
+
+  /** Finds a job and its result by the id of the job. */
+  async findJob(request: JobFindRequest): Promise<JobSearchResult | QueueServiceRefusal> {
+    const found = await this.#locate(request)
+    return 'kind' in found ? found : found.coordinator.findJob(found.route, found.view, request)
+  }
+
+  /** Counts the dead records by reason, and returns the `limit` most frequent reasons. */
+  async countDeadReasons(address: QualifiedQueueName, limit: number): Promise<DeadReasonCounts | QueueServiceRefusal> {
+    const queue = await this.#stateOf(address)
+    return 'kind' in queue ? queue : countDeadReasons(queue, limit, () => this.#fetchPath.waiting.yieldToEventLoop())
+  }
+
+  async #stateOf(address: QualifiedQueueName): Promise<QueueState | QueueServiceRefusal> {
+    const found = await this.#locate(address)
+    return 'kind' in found ? found : (found.coordinator.queue(found.view) ?? { kind: 'coordinator-loading' })
+  }
+
+  /** Waits until the queue is loaded and its earlier changes are committed, and returns what is needed to read it. */
+  async #locate(
+    address: QualifiedQueueName,
+  ): Promise<{ view: QueueView; coordinator: QueueCoordinator; route: TopicRoutingTable } | QueueServiceRefusal> {
+    const described = await this.#request(address, (name) => ({ kind: 'describe', ...name }))
+    if (described.kind !== 'described') return described
+    const { view } = described
+    const coordinator = this.#coordinators.localCoordinator(queueKey(view))
+    const route = this.#fetchPath.route(view.topicId)
+    if (coordinator === null) return this.#coordinators.refusalOf(queueKey(view))
+    if (route === null) return { kind: 'unreadable', refusal: { kind: 'loading' } }
+    return { view, coordinator, route }
+  }
+
+  /**
+   * Settles the leased records that the receipts identify. Resolves to the indexes of the receipts that failed because
+   * their lease was lost. All other records were settled.
+   */
+  async settle(request: QueueSettleRequest): Promise<{ readonly lost: readonly number[] } | QueueServiceRefusal> {
+    const { receipts, settlement } = request
+    const { featureLevel } = this.#routes.image
+    if (featureLevel < V0_3_FEATURE_LEVEL && isLevel7Settlement(settlement))
+      return queueUpgradeRefusal(featureLevel, V0_3_FEATURE_LEVEL)
+    const known = this.#nameOf(request)
+    if (!('kind' in known) && receipts.length > 0)
+      this.#receiversOf(known)?.settled(receipts[0].lease, this.#timers.nowMs())
+    const lost: number[] = []
+    // Submit even an empty list, so that the request fails if the queue does not exist.
+    let at = 0
+    do {
+      const settling = { timer: generateLeaseId(this.#random), receipts: receipts.slice(at), settlement }
+      const reply = await this.#request(request, (name) => ({ kind: 'settle', ...name, ...settling }))
+      if (reply.kind !== 'settled') return reply
+      for (const i of reply.lost) lost.push(at + i)
+      at += reply.count
+    } while (at < receipts.length)
+    return { lost }
+  }
+
+  /**
+   * Redrives or discards dead records after they have been copied to the dead-letter topic. A redrive resets their
+   * attempt counts. The result contains the number of affected records, and reports whether more dead records remain.
+   */
+  settleDead(
+    address: QualifiedQueueName,
+    kind: 'redrive' | 'discard-dead',
+    limit: number,
+    selection: DeadRecordSelection = {},
+  ): Promise<BulkResult | QueueServiceRefusal> {
+    return this.#runBulkOperation(address, kind, limit, selection)
+  }
+
+  /** Ends the wait of the records that are postponed or waiting for a retry. They keep their attempt counts. */
+  retryNow(
+    address: QualifiedQueueName,
+    selection: DeadRecordSelection = {},
+  ): Promise<BulkResult | QueueServiceRefusal> {
+    return this.#runBulkOperation(address, 'retry', Infinity, selection)
+  }
+
+  async #runBulkOperation(
+    address: QualifiedQueueName,
+    action: BulkOperation['action'],
+    limit: number,
+    selection: DeadRecordSelection,
+  ): Promise<BulkResult | QueueServiceRefusal> {
+    const starts = selection.from === undefined ? ALL_OFFSETS : await this.#offsetsAt(address, selection.from)
+    if ('kind' in starts) return starts
+    const ends = selection.until === undefined ? ALL_OFFSETS : await this.#offsetsAt(address, selection.until)
+    if ('kind' in ends) return ends
+    const found = await this.#locate(address)
+    if ('kind' in found) return found
+    const { coordinator, view } = found
+    const queue = coordinator.queue(view)
+    if (queue === null) return { kind: 'coordinator-loading' }
+    const ranges = view.places
+      .filter(({ held }) => held[stateSelectedBy(action)] > 0)
+      .map(({ partition, nextOffset }) => ({
+        partition,
+        from: starts.get(partition) ?? 0,
+        until: Math.min(nextOffset, ends.get(partition) ?? Infinity),
+      }))
+    const { records } = selection
+    // A longer reason matches no record either, and must not enlarge the stored operation.
+    const reason = selection.reason?.slice(0, limits.QUEUE_REASON_CHARS_MAX + 1)
+    const operation = {
+      id: generateLeaseId(this.#random),
+      action,
+      reason,
+      limit: limit === Infinity ? undefined : limit,
+      count: 0,
+      ranges,
+    }
+    const result = await coordinator.bulk.start(queue, operation, records && groupOffsetsByPartition(records))
+    const skipsEvicted = action !== 'retry' && reason !== undefined && queue.evictedCount > 0
+    return 'kind' in result || !skipsEvicted ? result : { ...result, deadEvicted: queue.evictedCount }
+  }
+
+  /** Pauses while dead-letter copies are in progress. Returns false if the deadline has passed. */
+  async #waitForCopies(deadlineMs: number): Promise<boolean> {
+    const timers = this.#timers
+    if (timers.nowMs() >= deadlineMs) return false
+    await timers.sleep(DEAD_LETTER_POLL_INTERVAL_MS)
+    return true
+  }
+
+  // --- coordinators --------------------------------------------------------------------------------------------------
+
+  #queueCount(): number {
+    let count = 0
+    for (const coordinator of this.#coordinators.all()) count += coordinator.queueCount
+    return count
+  }
+
+  #nameOf({ topic, queue }: QualifiedQueueName): QueueId | QueueServiceRefusal {
+    if (isInternalName(topic)) return { kind: 'unreadable', refusal: { kind: 'internal-topic', topic } }
+    const image = this.#routes.image.topicNamed(topic)
+    if (image !== null) return { topicId: image.id, queue }
+    return { kind: 'unreadable', refusal: { kind: 'unknown-topic', topic, recentlyDeleted: false } }
+  }
+
+  /** Resolves the name of a queue and submits a command for it. */
+  async #request<Command extends QueueCommand>(
+    address: QualifiedQueueName,
+    commandFor: (name: QueueId) => Command,
+  ): Promise<ReplyTo<Command['kind']>> {
+    const name = this.#nameOf(address)
+    return 'kind' in name ? name : await this.#submit(name, commandFor(name))
+  }
+
+  async #submit<Command extends QueueCommand>(name: QueueId, command: Command): Promise<ReplyTo<Command['kind']>> {
+    const coordinator = await this.#coordinators.of(queueKey(name), command.kind === 'put-queue')
+    if (coordinator === null) return { kind: 'unknown-queue', ...name }
+    return coordinator instanceof QueueCoordinator ? coordinator.submit(command) : coordinator
+  }
+
+  // --- positions -----------------------------------------------------------------------------------------------------
+
+  /** Resolves the start offsets of a new queue. Unlisted partitions start at their first record. */
+  async #startsOf(
+    request: PutQueueRequest,
+    mayBeNew: boolean,
+  ): Promise<{ partition: number; nextOffset: number }[] | QueueServiceRefusal> {
+    const isEarliest = request.from.kind === 'earliest'
+    if (isEarliest && !mayBeNew) return []
+    const offsets = await this.#offsetsAt(request, request.from)
+    // If the queue starts at the earliest offsets, create it even if the offset lookup fails. It uses those offsets
+    // only to avoid counting previously deleted records as lost.
+    if ('kind' in offsets) return isEarliest ? [] : offsets
+    const starts = Array.from(offsets, ([partition, nextOffset]) => ({ partition, nextOffset }))
+    return isEarliest ? starts.filter(({ nextOffset }) => nextOffset > 0) : starts
+  }
+
+  /** Resolves a start position to an offset in each partition. */
+  async #offsetsAt(
+    { topic }: QualifiedQueueName,
+    start: QueueStartPosition,
+  ): Promise<Map<number, number> | QueueServiceRefusal> {
+    const route = this.#routes.dataRouteOf(topic)
+    if (!(route instanceof TopicRoutingTable)) return { kind: 'unreadable', refusal: route }
+    const offsets = new Map<number, number>()
+    for (const { partition } of route.topic.partitions) {
+      const request = { topics: [topic], partition, start, until: null, clamp: true }
+      const position = await this.#fetchPath.positionIn(route, partition, request)
+      if (!('reader' in position)) return { kind: 'unreadable', refusal: position }
+      position.reader.leave()
+      offsets.set(partition, position.offset)
+    }
+    return offsets
+  }
+}
+
+function groupOffsetsByPartition(records: readonly RecordLocation[]): Map<number, Set<number>> {
+  const offsets = new Map<number, Set<number>>()
+  for (const { partition, offset } of records)
+    offsets.set(partition, (offsets.get(partition) ?? new Set<number>()).add(offset))
+  return offsets
+}
+
+const ALL_OFFSETS: ReadonlyMap<number, number> = new Map()
+
+function countReadWithOldTags(before: QueueView, after: QueueView): number {
+  if (new Set(before.settings.tags).symmetricDifference(new Set(after.settings.tags)).size === 0) return 0
+  return after.places.reduce((sum, { held, deferredCount }) => sum + held.ready + deferredCount, 0)
+}

@@ -1,0 +1,150 @@
+// Tracks the receivers of one queue on its coordinator: who is waiting for records, who holds each lease, and when each
+// was last active. The state is in memory only, so it starts empty after a failover and fills as receivers reconnect.
+
+import { limits } from '../../foundation/base/index.ts'
+import type { QueueState } from './machine/queue.ts'
+import { pushOrigin } from './machine/push-settings.ts'
+
+export const RECEIVER_TRANSPORTS = ['http', 'websocket', 'sqs', 'push'] as const
+
+/** Identifies a receiver. Requests with the same name and transport count as one receiver. */
+export interface ReceiverId {
+  readonly name: string
+  readonly transport: (typeof RECEIVER_TRANSPORTS)[number]
+}
+
+export interface ReceiverStatus extends ReceiverId {
+  readonly inFlight: number
+  readonly lastActiveAt: number
+}
+
+export interface QueueReceivers {
+  /** The receivers that hold leases or were active within `QUEUE_RECEIVER_IDLE_MS`, sorted by name. */
+  readonly active: readonly ReceiverStatus[]
+  /** How long no receiver has been active. It is at most the time for which this coordinator has known the queue. */
+  readonly silentMs: number
+}
+
+export interface TrackedReceiver extends ReceiverId {
+  /** Number of receive requests in progress. */
+  requestCount: number
+  /** Monotonic time of the latest request, response or settlement. */
+  activeAtMs: number
+}
+
+interface LeaseHolder {
+  readonly receiver: TrackedReceiver
+  readonly leasedAtMs: number
+  /** Whether the previous sweep found no leased record. The holder is kept until the next one for late lookups. */
+  hasEnded: boolean
+}
+
+const LEASES_PER_SWEEP_MIN = 256
+
+export class ReceiverTracker {
+  readonly #queue: QueueState
+  readonly #receivers = new Map<string, TrackedReceiver>()
+  readonly #holders = new Map<string, LeaseHolder>()
+  #sweepAtSize = LEASES_PER_SWEEP_MIN
+  /** Number of receive requests in progress, including those of receivers that are not listed. */
+  #requestCount = 0
+  #activeAtMs: number
+
+  constructor(queue: QueueState, nowMs: number) {
+    this.#queue = queue
+    this.#activeAtMs = nowMs
+  }
+
+  /** Registers the start of a receive request. Pass the result to `endRequest`. */
+  beginRequest({ name, transport }: ReceiverId, nowMs: number): TrackedReceiver {
+    const key = `${transport}/${name}`
+    let receiver = this.#receivers.get(key)
+    if (receiver === undefined) {
+      receiver = { name, transport, requestCount: 0, activeAtMs: nowMs }
+      if (this.#receivers.size >= limits.QUEUE_RECEIVERS_MAX) this.#evictLeastActive()
+      if (this.#receivers.size < limits.QUEUE_RECEIVERS_MAX) this.#receivers.set(key, receiver)
+    }
+    receiver.requestCount++
+    this.#requestCount++
+    return receiver
+  }
+
+  /** Registers the end of a receive request, and the leases that the receiver got. */
+  endRequest(receiver: TrackedReceiver, leases: readonly { readonly lease: string }[], nowMs: number): void {
+    receiver.requestCount--
+    this.#requestCount--
+    receiver.activeAtMs = this.#activeAtMs = nowMs
+    if (this.#holders.size >= this.#sweepAtSize) this.#sweepHolders()
+    for (const { lease } of leases) this.#holders.set(lease, { receiver, leasedAtMs: nowMs, hasEnded: false })
+  }
+
+  /** Registers a settlement of records of this lease. */
+  settled(lease: string, nowMs: number): void {
+    this.#activeAtMs = nowMs
+    const holder = this.#holders.get(lease)
+    if (holder !== undefined) holder.receiver.activeAtMs = nowMs
+  }
+
+  /** Returns the holder of a current or recent lease, or null if an earlier coordinator granted the lease. */
+  holderOf(lease: string): ReceiverId | null {
+    return this.#holders.get(lease)?.receiver ?? null
+  }
+
+  /** Returns the monotonic time at which a lease was granted, under the same conditions as `holderOf`. */
+  leasedAtMs(lease: string): number | null {
+    return this.#holders.get(lease)?.leasedAtMs ?? null
+  }
+
+  /** `nowMs` is the monotonic time, and `wallMs` is the same moment on the wall clock. */
+  status(nowMs: number, wallMs: number): QueueReceivers {
+    const inFlight = new Map<TrackedReceiver, number>()
+    for (const [lease, count] of this.#leasedCounts()) {
+      const receiver = this.#holders.get(lease)?.receiver
+      if (receiver !== undefined) inFlight.set(receiver, (inFlight.get(receiver) ?? 0) + count)
+    }
+    const push = this.#queue.record?.settings.push ?? null
+    const active: ReceiverStatus[] = []
+    for (const receiver of this.#receivers.values()) {
+      const { name, transport } = receiver
+      const idleMs = receiver.requestCount > 0 ? 0 : nowMs - receiver.activeAtMs
+      // A pusher does not ask for records while its endpoint is down, but it remains the queue's receiver.
+      const isPresent =
+        transport === 'push' ? push !== null && pushOrigin(push.url) === name : idleMs < limits.QUEUE_RECEIVER_IDLE_MS
+      if (isPresent || inFlight.has(receiver))
+        active.push({ name, transport, inFlight: inFlight.get(receiver) ?? 0, lastActiveAt: wallMs - idleMs })
+    }
+    active.sort((a, b) => Number(a.name > b.name) - Number(a.name < b.name))
+    return { active, silentMs: this.silentMs(nowMs) }
+  }
+
+  /** See `QueueReceivers.silentMs`. */
+  silentMs(nowMs: number): number {
+    return this.#requestCount > 0 ? 0 : nowMs - this.#activeAtMs
+  }
+
+  #evictLeastActive(): void {
+    let oldest: string | null = null
+    let oldestAtMs = Infinity
+    for (const [key, { requestCount, activeAtMs }] of this.#receivers)
+      if (requestCount === 0 && activeAtMs < oldestAtMs) [oldest, oldestAtMs] = [key, activeAtMs]
+    if (oldest !== null) this.#receivers.delete(oldest)
+  }
+
+  #sweepHolders(): void {
+    const leased = this.#leasedCounts()
+    for (const [lease, holder] of this.#holders) {
+      const hasEnded = !leased.has(lease)
+      if (hasEnded && holder.hasEnded) this.#holders.delete(lease)
+      holder.hasEnded = hasEnded
+    }
+    this.#sweepAtSize = this.#holders.size + Math.max(LEASES_PER_SWEEP_MIN, leased.size)
+  }
+
+  /** Returns the number of records of each lease. */
+  #leasedCounts(): Map<string, number> {
+    const counts = new Map<string, number>()
+    for (const partition of this.#queue.partitions.values())
+      for (const { lease, count } of partition.runsIn('leased')) counts.set(lease!, (counts.get(lease!) ?? 0) + count)
+    return counts
+  }
+}

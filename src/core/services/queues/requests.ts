@@ -1,0 +1,277 @@
+// Request and response types of the queue service. The queue state machine defines the record lifecycle. This file adds
+// the record data and the errors of an unavailable coordinator.
+
+import type { UnacknowledgedRecord } from './machine/records.ts'
+import type {
+  UnacknowledgedState,
+  PutQueueCommand,
+  QueuePartitionPosition,
+  QueueCommandKind,
+  QueueRefusal,
+  QueueReplyTo,
+  QueueView,
+  DeliveryReceipt,
+  QueueSettlement,
+} from './machine/commands.ts'
+import type { QueueReceivers, ReceiverId } from './receiver-tracker.ts'
+import type { CoordinatorRefusal } from '../coordinator/index.ts'
+import type { FetchStart, FetchRefusal } from '../../data/contracts/index.ts'
+
+/** All errors that a queue request can return. The edge maps each to a problem response in one table. */
+export type QueueServiceRefusal =
+  | QueueRefusal
+  | CoordinatorRefusal
+  /** The topic does not exist or is currently unreadable. */
+  | { readonly kind: 'unreadable'; readonly refusal: FetchRefusal }
+  /** The cluster's feature level is too low for queues or for the requested queue feature. */
+  | { readonly kind: 'queues-need-upgrade'; readonly featureLevel: number; readonly needed: number }
+
+/** The coordinator's reply to a command. The coordinator handles `results-due` itself. */
+export type QueueCoordinatorReply<Kind extends QueueCommandKind> =
+  Exclude<QueueReplyTo<Kind>, { kind: 'results-due' }> | CoordinatorRefusal
+
+export function queueUpgradeRefusal(featureLevel: number, needed: number): QueueServiceRefusal {
+  return { kind: 'queues-need-upgrade', featureLevel, needed }
+}
+
+export function isLevel7Settlement(settlement: QueueSettlement): boolean {
+  if (settlement.kind === 'ack') return settlement.values !== undefined
+  return settlement.kind === 'set-visibility' || settlement.kind === 'postpone'
+}
+
+/** Identifies a queue by topic name and queue name. */
+export interface QualifiedQueueName {
+  readonly topic: string
+  readonly queue: string
+}
+
+/**
+ * The position at which a queue starts. It is resolved separately in each partition of the topic. An explicit offset
+ * applies to every partition.
+ */
+export type QueueStartPosition = Exclude<FetchStart, { kind: 'cursor' }>
+
+/** Identifies a record in the topic of a queue. */
+export type RecordLocation = Pick<DeliveryReceipt, 'partition' | 'offset'>
+
+/** Selects the records appended from `from` up to but excluding `until`. Both bounds are optional. */
+interface AppendTimeRange {
+  readonly from?: QueueStartPosition
+  readonly until?: QueueStartPosition
+}
+
+/** Selects the dead records that match all given conditions. */
+export interface DeadRecordSelection extends AppendTimeRange {
+  readonly records?: readonly RecordLocation[]
+  /** The reason of the last failure. The empty string selects the records without one. */
+  readonly reason?: string
+}
+
+export interface BulkResult {
+  /** Number of records that were changed. */
+  readonly count: number
+  /** Whether some records have not been examined. */
+  readonly isMore: boolean
+  /** The id of the operation, if it continues in the background. */
+  readonly operation?: string
+  /** Number of dead records that a selection by reason has skipped, because their reasons were evicted. */
+  readonly deadEvicted?: number | undefined
+}
+
+export interface PutQueueRequest extends QualifiedQueueName {
+  readonly settings: PutQueueCommand['settings']
+  /** Changes the push settings. Null stops pushing. */
+  readonly push?: PutQueueCommand['push']
+  readonly mayChangePushQueue?: PutQueueCommand['mayChangePushQueue']
+  /** The dead-letter topic to use if the queue is new and the settings do not specify one. */
+  readonly deadLetterIfNew: string | null
+  readonly isPausedIfNew?: boolean | undefined
+  /** The start position to use if the queue is new. */
+  readonly from: QueueStartPosition
+}
+
+export interface PutQueueResult {
+  readonly isNew: boolean
+  /** Whether this request enabled push. If so, the request's `secretIfNew` is now the signing secret. */
+  readonly isPushNew: boolean
+  /** Whether this request changed a setting of a queue that was already pushing. */
+  readonly isPushChanged: boolean
+  /** Number of ready and deferred records at the time that this request changed the tags, or 0 if it did not. */
+  readonly readWithOldTags: number
+  readonly queue: DescribedQueue
+}
+
+export interface QueueReceiveRequest {
+  /** Who is asking, for the queue's description. */
+  readonly receiver?: ReceiverId | undefined
+  readonly recordsMax: number
+  readonly bytesMax: number
+  /**
+   * Maximum number of consecutive records of one key that a key-ordered queue delivers, under one lease. The key stays
+   * blocked while any of them is leased. Defaults to 1.
+   */
+  readonly perKeyMax?: number
+  /** Lease duration. Defaults to the queue's setting. */
+  readonly leaseMs?: number
+  /** Acknowledges records as they are delivered, for at-most-once delivery. */
+  readonly isDone: boolean
+  /** Monotonic time until which to wait for a record. */
+  readonly deadlineMs: number
+  /**
+   * Called once to pass the caller a function that cancels the wait. The caller uses it if the client disconnects. Any
+   * records that were already leased for that client are then released.
+   */
+  readonly onPark: (cancel: () => void) => void
+  /** Ready records that the queue passes over while this request waits. */
+  readonly skipped?: SkippedRecords
+}
+
+export interface SkippedRecords {
+  readonly has: (partition: number, offset: number) => boolean
+  /** Called whenever the queue could deliver a record, but has found none that is not skipped. */
+  readonly onNoOthers: () => void
+}
+
+/** Records of one partition that are delivered under one lease. */
+export interface LeasedPartitionRecords {
+  readonly partition: number
+  readonly lease: string
+  /** Expiry time of the lease, by the coordinator's clock. */
+  readonly leasedUntil: number
+  /** The attempt number of each delivered record, by offset. */
+  readonly attempts: ReadonlyMap<number, number>
+  /** The batches that contain the records. Records that are not listed in `attempts` must not be delivered. */
+  readonly batches: readonly Uint8Array[]
+}
+
+export interface QueueDelivery {
+  readonly kind: 'delivery'
+  readonly parts: readonly LeasedPartitionRecords[]
+  /**
+   * The partitions that have reached the maximum number of leased, waiting and dead records. They deliver no new
+   * records.
+   */
+  readonly full: readonly number[]
+  /**
+   * Number of records currently available to other receivers. For records that were never delivered, the number is
+   * calculated from their offset range.
+   */
+  readonly ready: number
+  /** Number of records that are waiting for their next attempt. */
+  readonly waiting: number
+  /**
+   * Whether the delivery consists of a single record that may crash its receiver. The receiver
+   * should process no other record at the same time.
+   */
+  readonly isAlone: boolean
+  /** Present if the queue has a results topic. */
+  readonly storesResults?: true
+}
+
+export interface QueuePeekRequest extends QualifiedQueueName {
+  readonly state: UnacknowledgedState
+  /** If set, only this partition is read. */
+  readonly partition?: number | undefined
+  /** If set, records at lower offsets are left out. */
+  readonly firstOffset?: number
+  readonly recordsMax: number
+  readonly bytesMax: number
+}
+
+/** The states of the jobs in a queue's topic. A delayed job is still in `__schedules`. */
+export const JOB_STATES = ['waiting', 'in-flight', 'retrying', 'dead'] as const
+export type JobState = (typeof JOB_STATES)[number]
+
+export interface JobListRequest extends QualifiedQueueName, Pick<DeadRecordSelection, 'reason'> {
+  readonly state: JobState
+  /** Selects the jobs whose id, reason, key or value contains this text, ignoring case. */
+  readonly text?: string
+  /** The position at which the page starts. */
+  readonly from: RecordLocation | DeadJobPosition
+  /** Orders dead jobs by the time of their failure. A `from` without a time then selects the first page. */
+  readonly isNewestFirst?: boolean
+  readonly limit: number
+}
+
+export interface DeadJobPosition extends RecordLocation {
+  /** The time at which the job died, or 0 if that was below feature level 8. */
+  readonly failedAt: number
+}
+
+export interface JobFindRequest extends QualifiedQueueName {
+  readonly id: string
+}
+
+export interface JobSearchResult {
+  /** A job is `finished` if the queue no longer tracks it. Its batch may include other records. */
+  readonly job:
+    (RecordLocation & JobStatus & { readonly state: JobState | 'finished'; readonly batch: Uint8Array }) | null
+  /** The position of the job, which its result still names after its record is deleted. */
+  readonly position: RecordLocation | null
+  readonly result: { readonly topic: string; readonly text: string } | null
+  /** False if the job may be in a part of the topic that was not searched. */
+  readonly isComplete: boolean
+}
+
+export interface JobStatus {
+  readonly id: string
+  /** The wall-clock time at which a dead job died, if it is known. */
+  readonly failedAt: number | null
+  readonly attempts: number
+  readonly reason: string | null
+  /** The wall-clock time at which the job's lease or backoff ends. */
+  readonly until: number | null
+  /** The receiver of a job in flight, if it is known. */
+  readonly receiver: ReceiverId | null
+}
+
+export interface JobPage {
+  /** The jobs by offset, with the batches that contain them. The batches may include other records. */
+  readonly parts: readonly {
+    readonly partition: number
+    readonly jobs: ReadonlyMap<number, JobStatus>
+    readonly batches: readonly Uint8Array[]
+  }[]
+  /** The position at which the next page starts, or null if there are no more jobs. */
+  readonly next: RecordLocation | DeadJobPosition | null
+}
+
+/** The state of an unacknowledged record, with the wall-clock time at which its lease or backoff ends. */
+export interface UnacknowledgedRecordStatus extends UnacknowledgedRecord {
+  readonly until: number | null
+}
+
+/** The delivered but unacknowledged records of one partition, with their current state. */
+export interface UnacknowledgedPartitionRecords {
+  readonly partition: number
+  readonly held: ReadonlyMap<number, UnacknowledgedRecordStatus>
+  /** The batches that contain the records. They may include records that are not listed in `held`. */
+  readonly batches: readonly Uint8Array[]
+}
+
+export interface QueueSettleRequest extends QualifiedQueueName {
+  readonly receipts: readonly DeliveryReceipt[]
+  readonly settlement: QueueSettlement
+}
+
+/** A queue's position and backlog in one partition. */
+export interface QueuePartitionDescription extends QueuePartitionPosition {
+  /** Number of records that are still to be delivered for the first time, or null if the leader is unavailable. */
+  readonly backlog: number | null
+  /** Whether `backlog` is an upper bound. */
+  readonly isEstimate: boolean
+}
+
+export interface DescribedQueue extends QueueView {
+  readonly places: readonly QueuePartitionDescription[]
+  /**
+   * Append time of the oldest record that is neither acknowledged nor dead. Null if there is none or no leader
+   * responds.
+   */
+  readonly oldestAt: number | null
+  /** A recent number of the topic's delayed records, or null if their coordinator is unavailable. */
+  readonly delayedCount: number | null
+  readonly receivers: QueueReceivers
+  /** Whether old records are waiting although the queue could deliver them, because it has no receiver. */
+  readonly isUnattended: boolean
+}

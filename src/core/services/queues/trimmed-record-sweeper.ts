@@ -1,0 +1,190 @@
+// Periodically removes a queue's state for records that no longer exist or have expired. Records cease to exist through
+// trimming or compaction, and can then no longer be delivered. Without the sweep, these records would stay in the
+// queue's counts, block later records with the same key and count toward the limit of unacknowledged records. The sweep
+// also moves the queue's position and deferred keys to the log start offset if retention has passed them. The state
+// machine counts trimmed records as lost.
+
+import type { TimerListener, TimerHandle, Timers } from '../../foundation/timers/index.ts'
+import type { QueueId, QueueView } from './machine/commands.ts'
+import type { QueuePartition } from './machine/queue-partition.ts'
+import type { QueueState } from './machine/queue.ts'
+import type { FetchSessionDependencies } from '../../data/fetch/index.ts'
+import { fetchOffsetBounds } from '../groups/index.ts'
+import { readRecordsAtOffsets } from '../redelivery/index.ts'
+import type { TopicRoutingTable } from '../../data/replicas/index.ts'
+import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
+
+export interface TrimmedRecordSweeperContext {
+  readonly fetchPath: FetchSessionDependencies
+  readonly timers: Timers
+}
+
+interface QueueOperationsForSweeper extends QueueOperationsForDispatcher {
+  /** Wakes the dispatcher of a queue. Returns false if no receiver is waiting. */
+  wakeDispatcher(name: QueueId): boolean
+}
+
+/** Time for a woken dispatcher to store its position. */
+const POSITION_WAIT_MS = 10
+const SWEEP_INTERVAL_MS = 10_000
+/**
+ * One in this many sweeps is a full sweep. A full sweep also checks partitions in which a queue has no ready, waiting
+ * or dead records.
+ */
+const SWEEPS_PER_FULL_SWEEP = 3
+/**
+ * Maximum number of full reads in one search for compacted and expired records. A sweep runs one search per partition and
+ * record state.
+ */
+const READS_MAX = 4
+/** Maximum number of offsets in one search. */
+const OFFSETS_MAX = 10_000
+const OFFSETS_PER_READ = 1_000
+/** The states to sweep. Leased records are left for their receiver to settle. */
+const SWEPT_STATES = ['ready', 'waiting', 'dead'] as const
+
+export class TrimmedRecordSweeper implements TimerListener {
+  readonly #coordinator: QueueOperationsForSweeper
+  readonly #context: TrimmedRecordSweeperContext
+  readonly #views: () => readonly QueueView[]
+  #timer: TimerHandle | null = null
+  #isClosed = false
+  #isSweeping = false
+  #sweepCount = 0
+
+  /** `views` returns the views of the coordinator's queues. */
+  constructor(
+    coordinator: QueueOperationsForSweeper,
+    context: TrimmedRecordSweeperContext,
+    views: () => readonly QueueView[],
+  ) {
+    this.#coordinator = coordinator
+    this.#context = context
+    this.#views = views
+  }
+
+  /** Schedules a sweep. Called whenever a queue changes. */
+  watch(): void {
+    const { timers } = this.#context
+    if (!this.#isClosed) this.#timer ??= timers.at(timers.nowMs() + SWEEP_INTERVAL_MS, this)
+  }
+
+  expire(): void {
+    this.#timer = null
+    if (!this.#isSweeping) void this.#sweepAll()
+  }
+
+  close(): void {
+    this.#isClosed = true
+    if (this.#timer !== null) this.#context.timers.cancel(this.#timer)
+  }
+
+  async #sweepAll(): Promise<void> {
+    const { fetchPath } = this.#context
+    const isFull = ++this.#sweepCount % SWEEPS_PER_FULL_SWEEP === 0
+    const views = this.#views()
+    this.#isSweeping = true
+    try {
+      for (const view of views) {
+        const route = fetchPath.route(view.topicId)
+        if (route === null) continue
+        for (const { partition } of route.topic.partitions) {
+          const state = this.#coordinator.queue(view)?.partitions.get(partition)
+          const isDue = isFull || SWEPT_STATES.some((one) => (state?.unacknowledgedCounts[one] ?? 0) > 0)
+          if (!isDue || this.#isClosed) continue
+          while (await this.#sweep(view, route, partition)) await fetchPath.waiting.yieldToEventLoop()
+          await fetchPath.waiting.yieldToEventLoop()
+        }
+      }
+    } finally {
+      this.#isSweeping = false
+      if (views.length > 0) this.watch()
+    }
+  }
+
+  /** Resolves to true if it has removed records, in which case there may be more. */
+  async #sweep(name: QueueId, route: TopicRoutingTable, partition: number): Promise<boolean> {
+    const bounds = await fetchOffsetBounds(this.#context.fetchPath, name.topicId, partition)
+    const queue = this.#coordinator.queue(name)
+    if (queue === null || 'kind' in bounds) return false
+    const { logStartOffset } = bounds
+    // A queue with tags may have skipped the deleted records without storing its position yet.
+    const mayLag =
+      queue.record!.settings.tags.length > 0 && (queue.partitions.get(partition)?.nextOffset ?? 0) < logStartOffset
+    if (mayLag && this.#coordinator.wakeDispatcher(name)) await this.#context.timers.sleep(POSITION_WAIT_MS)
+    const deferred = queue.partitions.get(partition)?.deferred.find(({ offset }) => offset < logStartOffset)
+    if (deferred !== undefined) {
+      const skipped = { from: deferred.offset, nextOffset: logStartOffset, offsets: [], keyHashes: [] }
+      await this.#coordinator.submit({ kind: 'resume-key', ...queue.name, partition, ...skipped, logStartOffset })
+    }
+    if (queue.record === null) return false
+    const state = queue.partitions.get(partition)
+    const gone = state === undefined ? [] : await this.#findGone(queue, state, route, logStartOffset)
+    const from = state?.nextOffset ?? 0
+    const next = from < logStartOffset ? { from, nextOffset: logStartOffset, offsets: [], keyHashes: [] } : null
+    // The queue may have been deleted and created again during the reads.
+    if ((gone.length === 0 && next === null) || this.#coordinator.queue(name) !== queue) return false
+    // With `recordsMax: 0`, this command leases nothing.
+    const noLease = { lease: '', leaseMs: 0, isDone: false, recordsMax: 0, redeliveries: [], expired: [] }
+    const reply = await this.#coordinator.submit({
+      kind: 'take',
+      ...queue.name,
+      partition,
+      ...noLease,
+      gone,
+      next,
+      logStartOffset,
+    })
+    return (
+      reply.kind === 'taken' && gone.some((offset) => state!.at(offset) === undefined && !state!.evicted.has(offset))
+    )
+  }
+
+  /** Returns the offsets of tracked records that can no longer be delivered. */
+  async #findGone(
+    queue: QueueState,
+    state: QueuePartition,
+    route: TopicRoutingTable,
+    logStartOffset: number,
+  ): Promise<number[]> {
+    const { deadLetterExpired } = queue.record!.settings
+    const isCompacted = route.config.cleanup !== 'delete'
+    const gone = state.evicted.lowest(OFFSETS_MAX, 0, logStartOffset)
+    for (const one of SWEPT_STATES) {
+      const offsets = state.offsetsIn(one, OFFSETS_MAX)
+      gone.push(...offsets.filter((offset) => offset < logStartOffset))
+      // Keep an expired record if it is dead or will be marked as dead, so that users can inspect it.
+      const takesExpired = one === 'dead' || deadLetterExpired
+      if (takesExpired && !isCompacted) continue
+      const stored = offsets.filter((offset) => offset >= logStartOffset)
+      gone.push(...(await this.#findMissing(route, state.partition, stored, takesExpired)))
+    }
+    return gone
+  }
+
+  /**
+   * Returns the offsets at which the topic has no record. `offsets` must be ascending. The number of reads is limited,
+   * so only the lowest offsets may be checked.
+   */
+  async #findMissing(
+    route: TopicRoutingTable,
+    partition: number,
+    offsets: number[],
+    takesExpired: boolean,
+  ): Promise<number[]> {
+    const { fetchPath } = this.#context
+    const bounds = { recordsMax: OFFSETS_MAX, bytesMax: Infinity, takesExpired }
+    const missing: number[] = []
+    for (let reads = 0; reads < READS_MAX && offsets.length > 0;) {
+      const some = offsets.slice(0, OFFSETS_PER_READ)
+      const slice = await readRecordsAtOffsets(fetchPath, route, partition, some, bounds)
+      if (slice === null) break
+      const found = new Set(slice.offsets)
+      const covered = offsets.splice(0, some.filter((offset) => offset < slice.nextOffset).length)
+      if (covered.length < some.length) reads++
+      missing.push(...covered.filter((offset) => !found.has(offset)))
+      await fetchPath.waiting.yieldToEventLoop()
+    }
+    return missing
+  }
+}

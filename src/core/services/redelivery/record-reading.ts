@@ -1,0 +1,118 @@
+// Reads records from a local or remote partition. It can perform a single read at a fetch position, or read the records
+// at a list of offsets, which need not be consecutive.
+
+import { isBatchExpired, type FetchSessionDependencies, FetchSession } from '../../data/fetch/index.ts'
+import type { FetchPosition, FetchRequest } from '../../data/contracts/index.ts'
+import { baseOffsetOf, batchBytesOf } from '../../storage/record/index.ts'
+import type { TopicRoutingTable } from '../../data/replicas/index.ts'
+import { type RecordSlice, type BatchExpiryCheck, RecordSlicer, type RecordSliceOptions } from './record-slicer.ts'
+
+const READ_BYTES = 256 * 1024
+/** How long to wait for records from another broker. */
+const REMOTE_READ_TIMEOUT_MS = 1_000
+const BASE_FETCH_REQUEST: Omit<FetchRequest, 'start'> = {
+  topics: [],
+  partition: null,
+  until: null,
+  clamp: true,
+  isStanding: true,
+}
+
+/**
+ * Builds a fetch request that starts at `offset`, or at the first record if the log starts after it. Given the leader
+ * epoch of the preceding record, it starts earlier if the log has since been truncated.
+ */
+export function fetchRequestAtOffset(
+  { topic: { id: topicId } }: TopicRoutingTable,
+  partition: number,
+  offset: number,
+  epoch: number | null = null,
+): FetchRequest {
+  return { ...BASE_FETCH_REQUEST, start: { kind: 'cursor', entries: [{ topicId, partition, offset, epoch }] } }
+}
+
+/**
+ * Performs one read at a fetch position, which must be ready for reading. Returns null if there are no records or the
+ * position has an error. The batches that start after `lastOffset` are left out, apart from the first batch.
+ */
+export async function readIntoRecordSlicer(
+  host: FetchSessionDependencies,
+  session: FetchSession,
+  position: FetchPosition,
+  lastOffset = Infinity,
+): Promise<RecordSlicer | null> {
+  const { offset, reader } = position
+  const hasExpired: BatchExpiryCheck = (batches, at) => isBatchExpired(batches, at, reader, host.nowMs())
+  let slicer: RecordSlicer | null = null
+  const taken = session.read(position, READ_BYTES, (bytes): undefined => {
+    let end = lastOffset === Infinity ? bytes.length : 0
+    while (end < bytes.length && (end === 0 || baseOffsetOf(bytes, end) <= lastOffset)) end += batchBytesOf(bytes, end)
+    slicer = new RecordSlicer(bytes.slice(0, end), offset, host.codec, hasExpired)
+    slicer.readAtMs = host.monotonicMs()
+  })
+  if (taken instanceof Promise) await taken
+  return slicer
+}
+
+export interface RecordRead extends RecordSlice {
+  readonly nextOffset: number
+  /** Extracts further records from the same read. */
+  readonly slicer?: RecordSlicer
+}
+
+const emptySlice = (): RecordSlice => ({ offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0 })
+
+/**
+ * Performs one read that starts at the first of `offsets`, which must be in ascending order. Returns the requested
+ * records that were found, and the offset at which the read ended. Returns null if the records are currently
+ * unreadable.
+ */
+export function readRecordsAtOffsets(
+  host: FetchSessionDependencies,
+  route: TopicRoutingTable,
+  partition: number,
+  offsets: readonly number[],
+  bounds: Pick<RecordSliceOptions, 'recordsMax' | 'bytesMax' | 'takesExpired'>,
+): Promise<RecordRead | null> {
+  const wanted = { ...bounds, tags: null, offsets: new Set(offsets), isKeyed: false }
+  return readRecordsFrom(host, route, partition, offsets[0], wanted, offsets.at(-1))
+}
+
+/**
+ * Performs one read from an offset and extracts the requested records. The result includes the offset at which the read
+ * ended. Returns null if the records are currently unreadable.
+ */
+export async function readRecordsFrom(
+  host: FetchSessionDependencies,
+  route: TopicRoutingTable,
+  partition: number,
+  from: number,
+  wanted: RecordSliceOptions,
+  lastOffset = Infinity,
+): Promise<RecordRead | null> {
+  const position = await host.positionIn(route, partition, fetchRequestAtOffset(route, partition, from))
+  if (!('reader' in position)) return null
+  const session = new FetchSession(host, [position], [route], false)
+  session.includesExpired = true
+  try {
+    for (;;) {
+      if (session.ready() === null) {
+        if (session.skipUnreadable()) continue
+        // The part of the log that contained these offsets has been trimmed.
+        if (position.offset > from) return { ...emptySlice(), nextOffset: position.offset }
+        if (!session.isPending || !(await session.waitForInFlight(host.monotonicMs() + REMOTE_READ_TIMEOUT_MS)))
+          return null
+        continue
+      }
+      const slicer = await readIntoRecordSlicer(host, session, position, lastOffset)
+      if (slicer === null && position.problem === null) return null
+      if (slicer === null) continue
+      const part = await slicer.take(wanted)
+      const { corruptUntilOffset, nextOffset } = slicer
+      // Do not skip corrupt records, because another leader may have an intact copy.
+      return corruptUntilOffset >= 0 && part.offsets.length === 0 ? null : { ...part, nextOffset, slicer }
+    }
+  } finally {
+    session.close()
+  }
+}

@@ -1,0 +1,27 @@
+export type {
+  ScheduledRecordListCursor,
+  PendingScheduledRecord,
+  ScheduledRecordRef,
+  ScheduleServiceRefusal,
+} from './requests.ts'
+export type { CronScheduleRefusal, CronScheduleView } from './cron-schedules.ts'
+export type { ScheduleCommand, ScheduleReply } from './machine/commands.ts'
+export { type Debounce, ScheduledRecordBuffer, ScheduledRecordChunk } from './machine/scheduled-record-buffer.ts'
+export {
+  type CronRule,
+  type MissedOccurrencePolicy,
+  type ScheduleRecord,
+  scheduleRecordCodec,
+} from './machine/records.ts'
+export { DEBOUNCE_ID_PREFIX, type MovedDelivery } from './machine/debounce.ts'
+export { ScheduleMachine } from './machine/schedule-machine.ts'
+export {
+  decodeScheduledRecord,
+  decodeScheduledRecordMetadata,
+  ScheduledRecordWriter,
+} from './machine/scheduled-record.ts'
+export { DelayedProduceSession } from './delayed-produce-session.ts'
+export { DELAYED_COPY_ID_PREFIX } from './pending-records.ts'
+export { ScheduleService } from './schedules.ts'
+export { SCHEDULE_PROTOCOL } from './peer-commands.ts'
+export { V0_3_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'

@@ -1,0 +1,49 @@
+// Validates the replies to the commands in `peer-commands.ts`.
+
+import { limits, schema } from '../../foundation/base/index.ts'
+import type { ReplySchemasByKind } from '../coordinator/index.ts'
+import { isBoundedPeerString } from '../../data/forwarding/index.ts'
+import type {
+  PendingEstimates,
+  ScheduledRecordCount,
+  StoreScheduledRecordsResult,
+  ScheduleServiceRefusal,
+} from './requests.ts'
+
+const {
+  isBoolean,
+  isCount,
+  isPartitionNumber,
+  isTimestampMs,
+  isTopicIdField,
+  listOf,
+  nullable,
+  objectWith,
+  oneOf,
+  optional,
+} = schema
+
+const isEnded = objectWith({
+  kind: oneOf('ended'),
+  place: isCount,
+  topicId: isTopicIdField,
+  id: nullable(isBoundedPeerString),
+  endedAt: isTimestampMs,
+  isCancelled: isBoolean,
+  partition: nullable(isPartitionNumber),
+  offset: nullable(isCount),
+})
+
+export const SCHEDULE_REPLY_SCHEMAS: ReplySchemasByKind<
+  PendingEstimates | StoreScheduledRecordsResult | ScheduledRecordCount | ScheduleServiceRefusal
+> = {
+  'scheduled-count': { count: isCount },
+  'scheduled-estimates': { counts: listOf(nullable(isCount), limits.QUEUES_MAX) },
+  'kept-scheduled': {
+    places: listOf(isCount, limits.SCHEDULED_PER_REQUEST_MAX),
+    moved: optional(listOf(objectWith({ index: isCount, deliverAt: isCount }), limits.SCHEDULED_PER_REQUEST_MAX)),
+    receivedAt: optional(isCount),
+  },
+  'scheduled-ended': { id: nullable(isBoundedPeerString), ended: nullable(isEnded) },
+  'too-many-scheduled': { scheduledMax: isCount, isDebounced: optional(isBoolean) },
+}

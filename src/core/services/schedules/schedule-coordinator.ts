@@ -1,0 +1,113 @@
+// Coordinates the scheduled records in one partition of `__schedules`. It runs the state machine and the deliveries of
+// each topic. If an append is lost, the state machine is reloaded. The deliveries then restart and resume unfinished
+// work from the reloaded state.
+
+import { yieldToEventLoop } from '../../foundation/base/index.ts'
+import { SCHEDULES_TOPIC } from '../../cluster/metadata/index.ts'
+import type { Disk } from '../../foundation/ports/index.ts'
+import type { ScheduleCommand, ScheduleReply } from './machine/commands.ts'
+import { ScheduleMachine } from './machine/schedule-machine.ts'
+import { type ScheduleRecord, scheduleRecordCodec } from './machine/records.ts'
+import {
+  BackupCommandBarrier,
+  Coordinator,
+  type CoordinatorRefusal,
+  type NotCoordinatorRefusal,
+  type StateBatchEncoder,
+} from '../coordinator/index.ts'
+import type { Replica } from '../../data/replicas/index.ts'
+import type { ScheduledDeliveryContext } from './delivery-host.ts'
+import { ScheduledDeliveries } from './deliveries.ts'
+import { ScheduledRecordReader } from './scheduled-record-reader.ts'
+
+/** Dependencies shared by all schedule coordinators of a broker. */
+export interface ScheduleCoordinatorContext extends ScheduledDeliveryContext {
+  readonly batchEncoder: StateBatchEncoder
+  readonly disk: Disk
+  /** Number of appended bytes after which a new snapshot is written. */
+  readonly snapshotBytes: number
+  readonly notCoordinator: (partition: number) => NotCoordinatorRefusal
+  readonly hasLease: () => boolean
+}
+
+export class ScheduleCoordinator {
+  readonly stored: ScheduledRecordReader
+  readonly #context: ScheduleCoordinatorContext
+  readonly #coordinator: Coordinator<ScheduleCommand, ScheduleRecord, ScheduleReply, null>
+  /** The most recent state machine, which may still be loading. */
+  #machine: ScheduleMachine
+  #deliveries: ScheduledDeliveries | null = null
+  readonly #bindGate = new BackupCommandBarrier()
+
+  constructor(replica: Replica, context: ScheduleCoordinatorContext) {
+    this.#context = context
+    const { clock, timers, codec, events, batchEncoder, disk, snapshotBytes, notCoordinator, hasLease } = context
+    this.stored = new ScheduledRecordReader(replica, codec, () => yieldToEventLoop(clock))
+    this.#machine = new ScheduleMachine(clock.now())
+    this.#coordinator = new Coordinator({
+      topic: SCHEDULES_TOPIC,
+      offlineEvent: 'schedules-unreadable',
+      replica,
+      clock,
+      timers,
+      events,
+      batchEncoder,
+      hasLease,
+      create: () =>
+        (this.#machine = new ScheduleMachine(clock.now(), replica.lossEpoch, (...of) =>
+          context.routes.image.losses(...of),
+        )),
+      records: scheduleRecordCodec,
+      snapshots: { disk, everyBytes: snapshotBytes },
+      onView: () => this.#wake(),
+      onLoaded: () => this.#wake(),
+      onEnded: () => this.#deliveries?.end(),
+      notCoordinator: () => notCoordinator(replica.partition),
+    })
+  }
+
+  /** Submits a command and resolves to its reply once the result is committed. */
+  submit(command: ScheduleCommand): Promise<ScheduleReply | CoordinatorRefusal> {
+    if (command.kind !== 'hand-over') return this.#coordinator.submit(command)
+    return this.#bindGate.pass(() => this.#coordinator.submit(command))
+  }
+
+  /**
+   * Stops assigning new batches to target partitions until `released` resolves. Any batch that is delivered during the
+   * pause is therefore already recorded in the log. Resolves to whether the earlier assignments are committed.
+   */
+  async pauseDeliveries(released: Promise<void>): Promise<boolean> {
+    this.#bindGate.closeUntil(released)
+    return (await this.#coordinator.confirmLeadership()) === null
+  }
+
+  /** The state machine with all applied records, including uncommitted ones. */
+  get machine(): ScheduleMachine {
+    return this.#machine
+  }
+
+  get dueCount(): number {
+    return this.#deliveries?.dueCount ?? 0
+  }
+
+  /** Wakes all deliveries so that they discard the records of deleted topics. */
+  topicRemoved(): void {
+    this.#deliveries?.wakeAll()
+  }
+
+  #wake(): void {
+    if (this.#deliveries?.machine !== this.#machine) {
+      this.#deliveries?.end()
+      this.#deliveries = new ScheduledDeliveries(this.#context, this.#machine, this.stored, (command) =>
+        this.submit(command),
+      )
+    }
+    this.#deliveries.wake()
+  }
+
+  /** Stops accepting commands. Resolves when every appended record is committed or lost. */
+  async close(): Promise<void> {
+    this.#deliveries?.end()
+    await this.#coordinator.close()
+  }
+}

@@ -1,0 +1,491 @@
+// Implements `broker.schedules`, the API for delayed records. A topic's records are stored and delivered by the leader
+// of the `__schedules` partition that the topic id hashes to.
+//
+// Any broker can store, count or cancel all records. Other calls fail with `not-coordinator` if another broker coordinates the topic, and
+// the edge is responsible for forwarding them.
+
+import { isBugInjected, limits, TimeSlicer, type TopicId, yieldToEventLoop } from '../../foundation/base/index.ts'
+import {
+  REMOTE_SCHEDULING_FEATURE_LEVEL,
+  SCHEDULES_FEATURE_LEVEL,
+  SCHEDULES_TOPIC,
+  type TopicImage,
+  V0_3_FEATURE_LEVEL,
+  V0_4_FEATURE_LEVEL,
+} from '../../cluster/metadata/index.ts'
+import type { Meter } from '../../foundation/ports/index.ts'
+import {
+  appendEncodedScheduledRecord,
+  buildScheduledRecordBatch,
+  decodeScheduledRecordMetadata,
+} from './machine/scheduled-record.ts'
+import { ScheduledRecordBuffer, NO_DELAY, ScheduledRecordBufferPool } from './machine/scheduled-record-buffer.ts'
+import type { MovedDelivery } from './machine/debounce.ts'
+import { ScheduleMachine } from './machine/schedule-machine.ts'
+import { type ScheduleRecord, scheduleRecordCodec } from './machine/records.ts'
+import {
+  type CoordinatorServiceLifecycle,
+  CoordinatorRegistry,
+  type CoordinatorRegistryContext,
+  type NotCoordinatorRefusal,
+  FollowerSnapshotter,
+  StateBatchEncoder,
+} from '../coordinator/index.ts'
+import { type ProduceService, type ProduceRequest, ProduceSession } from '../../data/produce/index.ts'
+import type { ProduceRefusal } from '../../data/contracts/index.ts'
+import type {
+  ScheduledRecordListCursor,
+  EstimatePendingRequest,
+  PendingEstimates,
+  PendingRecordsRequest,
+  PendingScheduledRecord,
+  ScheduledRecordCount,
+  StoreScheduledRecordsRequest,
+  StoreScheduledRecordsResult,
+  ScheduledRecordRef,
+  ScheduledRecordPage,
+  ScheduleServiceRefusal,
+} from './requests.ts'
+import { CronSchedules } from './cron-schedules.ts'
+import { ScheduleCoordinator, type ScheduleCoordinatorContext } from './schedule-coordinator.ts'
+import { DelayedProduceSession } from './delayed-produce-session.ts'
+import { PendingCountCache } from './pending-count-cache.ts'
+import { cancelPendingRecords, countPendingRecords } from './pending-records.ts'
+import { ScheduleMetrics } from './schedule-metrics.ts'
+import type { ScheduleCommandSender } from './peer-commands.ts'
+
+export interface ScheduleServiceOptions
+  extends
+    CoordinatorRegistryContext,
+    Omit<ScheduleCoordinatorContext, 'batchEncoder' | 'notCoordinator' | 'traffic' | 'slices'> {
+  readonly meter: Meter
+  readonly producePath: ProduceService
+  readonly callRemoteCoordinator: ScheduleCommandSender
+}
+
+const LISTED_BYTES = limits.FETCH_BYTES_DEFAULT
+/**
+ * Maximum number of records to read at a time when listing. It is small, because each record may have the maximum size.
+ */
+const RECORDS_PER_LIST_READ = 16
+/** How long a queue description waits for the number of delayed records. */
+const ESTIMATE_TIMEOUT_MS = 1_000
+const TOPICS_PER_ESTIMATE_STEP = 20
+
+export class ScheduleService implements CoordinatorServiceLifecycle {
+  /** Delivery counters for the metrics endpoint. */
+  readonly metrics: ScheduleMetrics
+  readonly #options: ScheduleServiceOptions
+  readonly crons: CronSchedules
+  readonly #coordinators: CoordinatorRegistry<ScheduleCoordinator>
+  readonly #followed: FollowerSnapshotter<ScheduleRecord>
+  readonly #spare = new ScheduledRecordBufferPool()
+  readonly #pendingCounts: PendingCountCache
+
+  constructor(options: ScheduleServiceOptions) {
+    const { codec, clock } = options
+    this.#options = options
+    this.#pendingCounts = new PendingCountCache(clock)
+    this.metrics = new ScheduleMetrics(options.meter)
+    const context: ScheduleCoordinatorContext = {
+      ...options,
+      traffic: this.metrics,
+      slices: new TimeSlicer(clock),
+      batchEncoder: new StateBatchEncoder(codec, clock),
+      notCoordinator: (partition) => this.#coordinators.notCoordinator(partition),
+    }
+    this.#coordinators = new CoordinatorRegistry(
+      options,
+      SCHEDULES_TOPIC,
+      (replica) => new ScheduleCoordinator(replica, context),
+    )
+    this.#followed = new FollowerSnapshotter({
+      ...context,
+      followed: () => this.#coordinators.followed(),
+      create: () => new ScheduleMachine(clock.now()),
+      records: scheduleRecordCodec,
+    })
+    this.crons = new CronSchedules({
+      ...options,
+      coordinators: this.#coordinators,
+      ensureTopic: () => this.ensureTopic(),
+    })
+  }
+
+  /** Starts loading and delivering the scheduled records of the `__schedules` partitions that this broker leads. */
+  start(): void {
+    this.#coordinators.start()
+    this.#followed.start()
+  }
+
+  /** Called when a topic is created or its leaders change. */
+  topicChanged(topic: string): void {
+    if (topic === SCHEDULES_TOPIC) this.#coordinators.syncWithMetadata()
+  }
+
+  topicRemoved(): void {
+    for (const coordinator of this.#coordinators.all()) coordinator.topicRemoved()
+  }
+
+  close(): Promise<void> {
+    return this.#coordinators.close()
+  }
+
+  /** Pauses the deliveries of one local coordinator for a backup. See `ScheduleCoordinator.pauseDeliveries`. */
+  async pauseDeliveries(partition: number, released: Promise<void>): Promise<boolean> {
+    const coordinator = await this.#coordinators.at(partition)
+    return coordinator instanceof ScheduleCoordinator && coordinator.pauseDeliveries(released)
+  }
+
+  /** Creates `__schedules` if it does not exist. Resolves to null on success. */
+  async ensureTopic(): Promise<ScheduleServiceRefusal | null> {
+    const { featureLevel } = this.#options.routes.image
+    if (featureLevel < SCHEDULES_FEATURE_LEVEL)
+      return { kind: 'schedules-need-upgrade', featureLevel, needed: SCHEDULES_FEATURE_LEVEL }
+    return this.#coordinators.ensureTopic()
+  }
+
+  /**
+   * Starts a produce request with delayed records on any broker. The topic is auto-created as for an ordinary produce.
+   */
+  async open(request: ProduceRequest): Promise<DelayedProduceSession | ProduceRefusal | ScheduleServiceRefusal> {
+    const { producePath, routes, clock, codec } = this.#options
+    const opened = await producePath.open(request)
+    if (!(opened instanceof ProduceSession)) return opened
+    opened.abandon()
+    const { topic, created } = opened
+    const refusal = await this.ensureTopic()
+    if (refusal !== null) return refusal
+    const route = routes.dataRoute(topic.id)
+    if (route === null) return { kind: 'loading' }
+    const { partition } = request
+    if (partition !== null && !route.active.includes(partition)) {
+      return route.has(partition)
+        ? { kind: 'partition-retiring', topic: topic.name, partition }
+        : route.missingPartitionRefusal(partition)
+    }
+    const host = {
+      codec,
+      spare: this.#spare,
+      featureLevel: routes.image.featureLevel,
+      expired: (promise: Promise<unknown>, timeoutMs: number) => producePath.timesOut(promise, timeoutMs),
+      schedule: ({ id }: TopicImage, records: ScheduledRecordBuffer) => this.schedule(id, records),
+    }
+    return new DelayedProduceSession(host, route, request, created, clock.now())
+  }
+
+  /**
+   * Returns a `not-coordinator` error if another broker coordinates the topic's scheduled records. Returns null if this
+   * broker does, or if `__schedules` does not exist yet.
+   */
+  remoteCoordinator(topicId: TopicId): NotCoordinatorRefusal | null {
+    return this.#coordinators.remoteCoordinator(topicId)
+  }
+
+  /**
+   * Stores the delayed records at the topic's schedule coordinator, which may be another broker. All are stored or
+   * none. Resolves when they are committed.
+   */
+  async schedule(
+    topicId: TopicId,
+    records: ScheduledRecordBuffer,
+  ): Promise<StoreScheduledRecordsResult | ScheduleServiceRefusal> {
+    const refusal = await this.ensureTopic()
+    if (refusal !== null) return refusal
+    const remoteCoordinator = this.remoteCoordinator(topicId)
+    if (remoteCoordinator === null) return this.#scheduleLocally(topicId, records)
+    const { callRemoteCoordinator, routes } = this.#options
+    if (routes.image.featureLevel < REMOTE_SCHEDULING_FEATURE_LEVEL) return remoteCoordinator
+    const sent = records.parts.flatMap((part) =>
+      part.delays.map((delayMs, i) => {
+        return { record: part.stored(i).toBase64(), delayMs: delayMs === NO_DELAY ? null : delayMs }
+      }),
+    )
+    return callRemoteCoordinator(remoteCoordinator, { kind: 'keep-scheduled', topicId, records: sent })
+  }
+
+  /** Stores delayed records that another broker has forwarded. */
+  async scheduleForwarded({
+    topicId,
+    records,
+  }: StoreScheduledRecordsRequest): Promise<StoreScheduledRecordsResult | ScheduleServiceRefusal> {
+    const nowMs = this.#options.clock.now()
+    const buffer = new ScheduledRecordBuffer()
+    for (const { record, delayMs } of records) {
+      appendEncodedScheduledRecord(buffer, Uint8Array.fromBase64(record), delayMs === null ? null : nowMs + delayMs)
+    }
+    const result = this.remoteCoordinator(topicId) ?? (await this.#scheduleLocally(topicId, buffer))
+    if (result.kind !== 'kept-scheduled' || this.#options.routes.image.featureLevel < V0_4_FEATURE_LEVEL) return result
+    return { ...result, receivedAt: Math.floor(nowMs) }
+  }
+
+  async #scheduleLocally(
+    topicId: TopicId,
+    { parts }: ScheduledRecordBuffer,
+  ): Promise<StoreScheduledRecordsResult | ScheduleServiceRefusal> {
+    const coordinator = await this.#coordinators.of(topicId, true)
+    if (!(coordinator instanceof ScheduleCoordinator)) return coordinator ?? { kind: 'coordinator-loading' }
+    const requestIds = parts.length === 1 ? [] : parts.flatMap(({ ids }) => ids.filter((id) => id !== null))
+    const replies = await Promise.all(
+      parts.map((part) => coordinator.submit({ kind: 'schedule', topicId, parts: [part], requestIds })),
+    )
+    const positions: number[] = []
+    const moved: MovedDelivery[] = []
+    for (const [i, reply] of replies.entries()) {
+      if (reply.kind !== 'scheduled') continue
+      for (const { index, deliverAt } of reply.moved ?? []) moved.push({ index: positions.length + index, deliverAt })
+      for (let at = 0; at < parts[i].count; at++) positions.push(reply.firstPlace + at)
+    }
+    const refused = replies.find(({ kind }) => kind !== 'scheduled')
+    if (refused === undefined) return { kind: 'kept-scheduled', places: positions, ...(moved.length > 0 && { moved }) }
+    const isOpen = replies.some(({ kind }) => kind === 'unknown-outcome')
+    // Roll back a partly stored request, for example after the disk filled up. If the request replaced earlier records,
+    // those cannot be restored. The new records then stay, and the outcome is reported as unknown.
+    const hasReplaced = replies.some((reply) => reply.kind === 'scheduled' && reply.hasReplaced)
+    const areWaiting = !hasReplaced && positions.every((position) => coordinator.machine.isWaiting(position))
+    const isUndone =
+      areWaiting && (await coordinator.submit({ kind: 'drop', topicId, places: positions })).kind === 'done'
+    return isOpen || !isUndone ? { kind: 'unknown-outcome' } : (refused as ScheduleServiceRefusal)
+  }
+
+  async find(topicId: TopicId, name: ScheduledRecordRef): Promise<PendingScheduledRecord | ScheduleServiceRefusal> {
+    const coordinator = await this.#coordinators.of(topicId, false)
+    if (coordinator === null) return { kind: 'unknown-scheduled' }
+    if (!(coordinator instanceof ScheduleCoordinator)) return coordinator
+    const settled = await coordinator.submit({ kind: 'settle' })
+    if (settled.kind !== 'done') return settled as ScheduleServiceRefusal
+    const { machine } = coordinator
+    const position = 'id' in name ? machine.positionOfId(topicId, name.id) : name.place
+    if (position === undefined || machine.isLost(position)) return { kind: 'unknown-scheduled' }
+    const id = 'id' in name ? name.id : null
+    const isBoundToo = NARU_INJECT_BUGS && isBugInjected('cancel-bound') && machine.isBound(position)
+    const isWaiting = machine.isWaiting(position) || isBoundToo
+    const ended = machine.outcomeAt(position)
+    if (ended !== null && ended.topicId === topicId) return { kind: 'scheduled-ended', id, ended }
+    const values = await this.#readCommitted(coordinator, [position])
+    if ('kind' in values) return values
+    const [value] = values
+    if (value === null) return { kind: 'unknown-scheduled' }
+    const fields = decodeScheduledRecordMetadata(value)
+    if (fields.topicId !== topicId || (id === null && fields.id !== null)) return { kind: 'unknown-scheduled' }
+    // A debounced record without an id leaves no outcome, so it may have been either delivered or replaced.
+    if (fields.debounce !== undefined && !isWaiting && !machine.isBound(position)) return { kind: 'unknown-scheduled' }
+    return isWaiting ? this.#toPendingRecord(position, value) : { kind: 'scheduled-ended', id, ended: null }
+  }
+
+  /** Cancels a scheduled record, which is then never delivered. The call is idempotent. */
+  async cancel(topicId: TopicId, name: ScheduledRecordRef): Promise<{ kind: 'cancelled' } | ScheduleServiceRefusal> {
+    if ('place' in name) {
+      // First validate the log position that the client supplied. It may refer to a record of another topic, or to a
+      // record that must be addressed by its id.
+      const found = await this.find(topicId, name)
+      if (!('place' in found)) {
+        const isCancelled = found.kind === 'scheduled-ended' && found.ended?.isCancelled === true
+        return isCancelled ? { kind: 'cancelled' } : found
+      }
+    }
+    const coordinator = await this.#coordinators.of(topicId, false)
+    if (!(coordinator instanceof ScheduleCoordinator)) return coordinator ?? { kind: 'unknown-scheduled' }
+    const named = 'id' in name ? { id: name.id, place: 0 } : { id: null, place: name.place }
+    return (await coordinator.submit({ kind: 'cancel', topicId, ...named })) as
+      { kind: 'cancelled' } | ScheduleServiceRefusal
+  }
+
+  /** Counts the pending records of a topic. */
+  countPending(topicId: TopicId): Promise<ScheduledRecordCount | ScheduleServiceRefusal> {
+    return this.#scanPending({ kind: 'count-scheduled', topicId })
+  }
+
+  /**
+   * Returns a recent number of pending records for each topic, with one request to each other broker. A topic is
+   * missing if its coordinator does not respond in time.
+   */
+  async estimatePending(topicIds: Iterable<TopicId>): Promise<ReadonlyMap<TopicId, number | null>> {
+    const { callRemoteCoordinator, routes, timers } = this.#options
+    const counts = new Map<TopicId, number | null>()
+    const byBroker = Map.groupBy(new Set(topicIds), (id) => {
+      const remote = this.remoteCoordinator(id)
+      return remote === null ? 'local' : remote.leader?.nodeId
+    })
+    const requests = Array.from(byBroker.values(), async (ids) => {
+      const remote = this.remoteCoordinator(ids[0])
+      if (remote !== null && routes.image.featureLevel < V0_3_FEATURE_LEVEL) return
+      const reply = await (remote === null
+        ? this.#estimatePendingLocally(ids)
+        : callRemoteCoordinator(remote, { kind: 'estimate-scheduled', topicIds: ids }))
+      if (reply.kind === 'scheduled-estimates') for (const [i, id] of ids.entries()) counts.set(id, reply.counts[i])
+    })
+    await timers.within(ESTIMATE_TIMEOUT_MS, Promise.all(requests))
+    return counts
+  }
+
+  /** Returns the estimates for topics that this broker coordinates. */
+  async #estimatePendingLocally(topicIds: readonly TopicId[]): Promise<PendingEstimates> {
+    const loaded = new Set<ScheduleCoordinator>()
+    const counts: (number | null)[] = []
+    for (const topicId of topicIds) {
+      const coordinator = await this.#coordinators.of(topicId, false)
+      if (!(coordinator instanceof ScheduleCoordinator)) {
+        counts.push(coordinator === null ? 0 : null)
+        continue
+      }
+      if (!loaded.has(coordinator) && (await coordinator.submit({ kind: 'settle' })).kind === 'done')
+        loaded.add(coordinator)
+      const { machine } = coordinator
+      counts.push(loaded.has(coordinator) ? await this.#pendingCounts.count(machine, machine.topic(topicId)) : null)
+      if (counts.length % TOPICS_PER_ESTIMATE_STEP === 0) await yieldToEventLoop(this.#options.clock)
+    }
+    return { kind: 'scheduled-estimates', counts }
+  }
+
+  /** Cancels the pending records of a topic, except the retries of consumer groups. Repeat the call after an error. */
+  cancelAll(topicId: TopicId): Promise<ScheduledRecordCount | ScheduleServiceRefusal> {
+    return this.#scanPending({ kind: 'cancel-all-scheduled', topicId })
+  }
+
+  async #scanPending(request: PendingRecordsRequest): Promise<ScheduledRecordCount | ScheduleServiceRefusal> {
+    const { callRemoteCoordinator, routes } = this.#options
+    const remoteCoordinator = this.remoteCoordinator(request.topicId)
+    if (remoteCoordinator === null) return this.#countOrCancelLocally(request)
+    if (routes.image.featureLevel < V0_3_FEATURE_LEVEL) return remoteCoordinator
+    return callRemoteCoordinator(remoteCoordinator, request)
+  }
+
+  /** Counts or cancels pending records for another broker. */
+  scanPendingLocally(
+    request: PendingRecordsRequest | EstimatePendingRequest,
+  ): Promise<ScheduledRecordCount | PendingEstimates | ScheduleServiceRefusal> {
+    return request.kind === 'estimate-scheduled'
+      ? this.#estimatePendingLocally(request.topicIds)
+      : this.#countOrCancelLocally(request)
+  }
+
+  /** Counts or cancels the pending records of a topic that this broker coordinates. */
+  async #countOrCancelLocally({
+    kind,
+    topicId,
+  }: PendingRecordsRequest): Promise<ScheduledRecordCount | ScheduleServiceRefusal> {
+    const coordinator = await this.#coordinators.of(topicId, false)
+    if (!(coordinator instanceof ScheduleCoordinator)) return coordinator ?? { kind: 'scheduled-count', count: 0 }
+    const scan = kind === 'count-scheduled' ? countPendingRecords : cancelPendingRecords
+    return scan(coordinator, topicId, () => yieldToEventLoop(this.#options.clock))
+  }
+
+  /**
+   * Reads records in their stored format. Waits for them to commit first, because the state machine may be ahead of the
+   * readable log.
+   */
+  async #readCommitted(
+    coordinator: ScheduleCoordinator,
+    positions: readonly number[],
+  ): Promise<(Uint8Array | null)[] | ScheduleServiceRefusal> {
+    const { stored } = coordinator
+    if (positions.some((position) => position >= stored.committedEnd)) {
+      const settled = await coordinator.submit({ kind: 'settle' })
+      if (settled.kind !== 'done') return settled as ScheduleServiceRefusal
+    }
+    return stored.read(positions)
+  }
+
+  /**
+   * Lists the pending records of a topic that are due before `untilMs`, earliest first. The list resumes at the record
+   * that follows `after`. A page is limited to `LISTED_BYTES`, but always includes its first record.
+   */
+  async list(
+    topicId: TopicId,
+    untilMs: number,
+    limit: number,
+    after: ScheduledRecordListCursor | null = null,
+  ): Promise<ScheduledRecordPage | ScheduleServiceRefusal> {
+    const coordinator = await this.#coordinators.of(topicId, false)
+    if (coordinator === null) return { scheduled: [], after: null }
+    if (!(coordinator instanceof ScheduleCoordinator)) return coordinator
+    const settled = await coordinator.submit({ kind: 'settle' })
+    if (settled.kind !== 'done') return settled as ScheduleServiceRefusal
+    const waiting = await this.#earliest(coordinator, topicId, untilMs, limit + 1, after)
+    const listed = waiting.slice(0, limit)
+    const scheduled: PendingScheduledRecord[] = []
+    let bytes = 0
+    for (let at = 0; at < listed.length; at += RECORDS_PER_LIST_READ) {
+      const some = listed.slice(at, at + RECORDS_PER_LIST_READ).map(({ place }) => place)
+      const values = await this.#readCommitted(coordinator, some)
+      if ('kind' in values) return values
+      for (const [i, value] of values.entries()) {
+        if (value === null) continue
+        bytes += value.length
+        if (bytes > LISTED_BYTES && scheduled.length > 0) return { scheduled, after: listed[at + i - 1] }
+        scheduled.push(this.#toPendingRecord(some[i], value))
+      }
+    }
+    return { scheduled, after: waiting.length > limit ? listed.at(-1)! : null }
+  }
+
+  async #earliest(
+    { machine }: ScheduleCoordinator,
+    topicId: TopicId,
+    untilMs: number,
+    limit: number,
+    after: ScheduledRecordListCursor | null,
+  ): Promise<readonly ScheduledRecordListCursor[]> {
+    let waiting: ScheduledRecordListCursor[] = []
+    const sort = (): void => {
+      waiting = waiting.sort(compareByDueTime).slice(0, limit)
+    }
+    const steps = machine.topic(topicId)?.due.scanRange(after?.dueMs ?? 0, untilMs, limit, (dueMs, position) => {
+      const one = { dueMs, place: position }
+      if (!machine.isWaiting(position) || (after !== null && compareByDueTime(one, after) <= 0)) return false
+      waiting.push(one)
+      if (waiting.length >= limit * 2 + 1_000) sort()
+      return true
+    })
+    for (const _ of steps ?? []) await yieldToEventLoop(this.#options.clock)
+    sort()
+    return waiting
+  }
+
+  #toPendingRecord(position: number, value: Uint8Array): PendingScheduledRecord {
+    return {
+      ...decodeScheduledRecordMetadata(value),
+      place: position,
+      batch: buildScheduledRecordBatch(value, this.#options.codec),
+    }
+  }
+
+  /**
+   * Number of records that are due but not yet delivered. The number stays high only while a partition rejects appends.
+   */
+  get dueCount(): number {
+    let count = 0
+    for (const coordinator of this.#coordinators.all()) count += coordinator.dueCount
+    return count
+  }
+
+  /** The state machines of the `__schedules` partitions that this broker leads. */
+  get machines(): readonly ScheduleMachine[] {
+    return Array.from(this.#coordinators.all(), ({ machine }) => machine)
+  }
+
+  /** Returns how far back a local topic's ids are recognized, or null if the limit on outcomes has not shortened that. */
+  shortenedIdWindowMs(topicId: TopicId): number | null {
+    const outcomes = this.#coordinators.localCoordinator(topicId)?.machine.outcomes
+    return outcomes?.shortenedWindowMs(topicId, this.#options.clock.now()) ?? null
+  }
+
+  /** Number of pending records in the `__schedules` partitions that this broker leads. */
+  get count(): number {
+    let count = 0
+    for (const { machine } of this.#coordinators.all()) count += machine.count
+    return count
+  }
+
+  /** Number of these records that have a debounce id. */
+  get debouncedCount(): number {
+    let count = 0
+    for (const { machine } of this.#coordinators.all()) count += machine.debouncedCount
+    return count
+  }
+}
+
+function compareByDueTime(a: ScheduledRecordListCursor, b: ScheduledRecordListCursor): number {
+  return a.dueMs - b.dueMs || a.place - b.place
+}

@@ -1,0 +1,77 @@
+// The commands that a broker sends to a transaction coordinator, on the same broker or another one.
+
+import { schema } from '../../foundation/base/index.ts'
+import type { RemoteCoordinatorCall, PeerProtocol } from '../coordinator/index.ts'
+import type { TransactionServiceRefusal } from '../../data/contracts/index.ts'
+import type {
+  BeginTransactionRequest,
+  TransactionBeginResult,
+  DescribedTransaction,
+  EndTransactionRequest,
+  TransactionEndResult,
+  JoinTransactionRequest,
+} from './requests.ts'
+import { TRANSACTION_REPLY_SCHEMAS } from './peer-replies.ts'
+
+const { isBoolean, isCount, isString, isTopicIdField, listOf, nullable, oneOf, optional, strictObject } = schema
+
+/** Addresses a command to the coordinator of one partition of `__transactions`. */
+interface CoordinatorAddress {
+  readonly coordinator: number
+}
+
+export type TransactionPeerCommand =
+  | ({ readonly kind: 'begin-transaction' } & CoordinatorAddress & BeginTransactionRequest)
+  | ({ readonly kind: 'join-transaction' } & CoordinatorAddress & JoinTransactionRequest)
+  | ({ readonly kind: 'end-transaction' } & CoordinatorAddress & EndTransactionRequest)
+  | ({ readonly kind: 'describe-transaction' } & CoordinatorAddress & Pick<EndTransactionRequest, 'id'>)
+
+interface Replies {
+  'begin-transaction': TransactionBeginResult | TransactionServiceRefusal
+  'join-transaction': { kind: 'joined' } | TransactionServiceRefusal
+  'end-transaction': TransactionEndResult | TransactionServiceRefusal
+  'describe-transaction': { kind: 'described'; transaction: DescribedTransaction } | TransactionServiceRefusal
+}
+
+export type TransactionPeerReply<Command extends TransactionPeerCommand> = Replies[Command['kind']]
+
+export type TransactionCommandSender = RemoteCoordinatorCall<TransactionPeerCommand, Replies>
+
+const areJoined = listOf(strictObject({ topicId: isTopicIdField, partition: isCount }))
+const transactionId = { producerId: isCount, producerEpoch: isCount, token: isString }
+const isAnyId = strictObject({ ...transactionId, token: nullable(isString) })
+
+export const TRANSACTION_PROTOCOL: PeerProtocol<TransactionPeerCommand> = {
+  commands: {
+    'begin-transaction': {
+      coordinator: isCount,
+      name: nullable(isString),
+      timeoutMs: isCount,
+      waitMs: isCount,
+      partitions: areJoined,
+      groups: optional(listOf(isString)),
+      request: nullable(strictObject({ keyHash: isString, digest: isString })),
+      // Sent only at feature levels at which transactions have owners.
+      owner: optional(isString),
+      // Identifies the broker that runs a single-request transaction. Sent only if the cluster's feature level supports
+      // this field.
+      runner: optional(strictObject({ nodeId: isCount, epoch: isCount, attempt: optional(isCount) })),
+    },
+    'join-transaction': {
+      coordinator: isCount,
+      id: strictObject(transactionId),
+      partitions: areJoined,
+      groups: listOf(isString),
+    },
+    'end-transaction': {
+      coordinator: isCount,
+      id: isAnyId,
+      by: oneOf('holder', 'successor', 'operator'),
+      isCommitted: isBoolean,
+      result: nullable(isString),
+      waitMs: isCount,
+    },
+    'describe-transaction': { coordinator: isCount, id: isAnyId },
+  },
+  replies: TRANSACTION_REPLY_SCHEMAS,
+}

@@ -1,0 +1,64 @@
+// Validators for the replies to the commands in `peer-commands.ts`.
+
+import { limits, schema } from '../../foundation/base/index.ts'
+import type { ReplySchemasByKind } from '../coordinator/index.ts'
+import { isBoundedPeerString } from '../../data/forwarding/index.ts'
+import type { TransactionServiceRefusal } from '../../data/contracts/index.ts'
+import type { TransactionBeginResult, TransactionEndResult } from './requests.ts'
+
+const {
+  isBoolean,
+  isCount,
+  isPartitionNumber,
+  isString,
+  isTimestampMs,
+  isTopicIdField,
+  listOf,
+  nullable,
+  objectWith,
+  oneOf,
+  stringMatching,
+} = schema
+
+const isToken = stringMatching(/^[0-9a-f]{16}$/)
+const isHandle = objectWith({
+  producerId: isCount,
+  producerEpoch: isCount,
+  token: isToken,
+  coordinator: isPartitionNumber,
+})
+const ENDINGS = [null, 'holder', 'successor', 'time-out', 'operator', 'broker-gone']
+const isDescribed = objectWith({
+  producerId: isCount,
+  producerEpoch: isCount,
+  coordinator: isPartitionNumber,
+  name: nullable(isBoundedPeerString),
+  state: oneOf('open', 'committing', 'aborting', 'committed', 'aborted'),
+  by: oneOf(...ENDINGS),
+  partitions: listOf(
+    objectWith({ topicId: isTopicIdField, partitions: listOf(isPartitionNumber, limits.TRANSACTION_PARTITIONS_MAX) }),
+    limits.TRANSACTION_PARTITIONS_MAX,
+  ),
+  groups: listOf(isBoundedPeerString, limits.TRANSACTION_GROUPS_MAX),
+  startedAt: isTimestampMs,
+  timeoutMs: isCount,
+})
+
+export const TRANSACTION_REPLY_SCHEMAS: ReplySchemasByKind<
+  TransactionBeginResult | TransactionEndResult | { kind: 'joined' | 'described' } | TransactionServiceRefusal
+> = {
+  begun: { handle: isHandle, expiresAt: isTimestampMs },
+  'request-kept': { result: isString },
+  joined: {},
+  ended: { isCommitted: isBoolean, isVisible: isBoolean },
+  described: { transaction: isDescribed },
+  'unknown-transaction': {},
+  'transaction-fenced': { currentEpoch: isCount },
+  'transaction-ended': { isCommitted: isBoolean, by: oneOf(...ENDINGS) },
+  'transaction-expired': {},
+  'transaction-pending': { producerId: isCount, producerEpoch: isCount },
+  'transaction-too-large': { what: oneOf('partitions', 'groups'), max: isCount },
+  'too-many-transactions': { transactionsMax: isCount },
+  'request-conflict': {},
+  'request-lost': { lossEpoch: isCount },
+}

@@ -1,0 +1,83 @@
+// The cleaner checkpoint records compaction progress: keys are unique below `end`, and tombstones can next be removed
+// at `nextHorizon`. File `compacted`, little-endian:
+//
+//   0 u32 CRC of the remaining bytes · 4 u64 end · 12 i64 nextHorizon, ms
+//
+// The file is not synced. If it is lost or corrupt, the next compaction starts at the beginning of the log. It is
+// durably removed before a truncation, so that it never applies to records that were appended afterwards.
+
+import { readI64, readU32, readU64, writeU32, writeU64 } from '../../../foundation/base/index.ts'
+import { type Codec, type Disk, DiskError } from '../../../foundation/ports/index.ts'
+import type { GroupCommit } from '../../volume/index.ts'
+
+export interface CleanerCheckpointFields {
+  readonly end: number
+  /** The earliest time at which a tombstone below `end` may be removed, or `NO_DELETE_HORIZON` if there is none. */
+  readonly nextHorizon: number
+}
+
+export const NO_DELETE_HORIZON = Number.MAX_SAFE_INTEGER
+
+const FILE_NAME = 'compacted'
+const FILE_BYTES = 20
+const EMPTY_CHECKPOINT: CleanerCheckpointFields = { end: 0, nextHorizon: NO_DELETE_HORIZON }
+
+export class CleanerCheckpoint {
+  readonly #disk: Disk
+  readonly #codec: Codec
+  readonly #folder: string
+  #fields: CleanerCheckpointFields | null = null
+
+  constructor({ disk, codec }: { disk: Disk; codec: Codec }, folder: string) {
+    this.#disk = disk
+    this.#codec = codec
+    this.#folder = folder
+  }
+
+  get fields(): CleanerCheckpointFields {
+    return (this.#fields ??= this.#read())
+  }
+
+  write(fields: CleanerCheckpointFields): void {
+    this.#fields = fields
+    const bytes = new Uint8Array(FILE_BYTES)
+    writeU64(bytes, 4, fields.end)
+    writeU64(bytes, 12, fields.nextHorizon)
+    writeU32(bytes, 0, this.#codec.crc32(bytes.subarray(4)))
+    try {
+      const file = this.#disk.open(this.#path, 'create')
+      file.write(bytes, 0)
+      file.close()
+    } catch (error) {
+      // The checkpoint is optional. Without it, the next compaction starts at the beginning of the log.
+      if (!(error instanceof DiskError)) throw error
+    }
+  }
+
+  /** Deletes the checkpoint. Resolves when the deletion is durable. */
+  async forget(commits: GroupCommit): Promise<void> {
+    this.#fields = EMPTY_CHECKPOINT
+    if (!this.#disk.exists(this.#path)) return
+    this.#disk.remove(this.#path)
+    await commits.syncNow([], [this.#folder])
+  }
+
+  get #path(): string {
+    return `${this.#folder}/${FILE_NAME}`
+  }
+
+  #read(): CleanerCheckpointFields {
+    if (!this.#disk.exists(this.#path)) return EMPTY_CHECKPOINT
+    const bytes = new Uint8Array(FILE_BYTES)
+    let count = 0
+    try {
+      const file = this.#disk.open(this.#path, 'read')
+      count = file.read(bytes, 0)
+      file.close()
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error
+    }
+    if (count < FILE_BYTES || readU32(bytes, 0) !== this.#codec.crc32(bytes.subarray(4))) return EMPTY_CHECKPOINT
+    return { end: readU64(bytes, 4), nextHorizon: readI64(bytes, 12) }
+  }
+}

@@ -1,0 +1,431 @@
+// One compaction run. For each key below `upTo`, it retains the latest record and removes the older ones.
+//
+//   ─ clean (below `from`) ─┼─ dirty ────────────────┼─ … ─┼─ active segment ─
+//                            1 build the offset map
+//   ─ 2 rewrite from the log start ──────────────────┤ `to`: the map is full here, and the next pass continues
+//
+// A removed record is superseded by a later record below `upTo`, which is durable and never truncated. The log is
+// therefore valid after each segment swap, even if a crash interrupts the run. Segments are rewritten oldest first, so
+// when a tombstone receives its delete horizon, the records that it deletes are durably gone. The tombstone may be
+// removed after that horizon.
+//
+// An emptied batch keeps its header while its producer sequence or Idempotency-Key is needed to detect duplicates.
+// Records without a key and control batches are retained.
+//
+// All transactions below `upTo` are decided. Aborted records are removed, and committed batches become
+// non-transactional. Markers are then unnecessary on this replica, but expire like tombstones, because another replica
+// may have the transaction's records without the marker.
+
+import { assert, limits } from '../../../foundation/base/index.ts'
+import { type Clock, DiskError } from '../../../foundation/ports/index.ts'
+import {
+  appendedAtOf,
+  baseOffsetOf,
+  BATCH_HEADER_BYTES,
+  batchBytesOf,
+  CompressionCodecId,
+  BatchRecordFilter,
+  compressionCodecIdOf,
+  findMetaEntry,
+  inflateRecordsAsync,
+  isControlBatch,
+  isTransactionMarker,
+  hasProducerSequence,
+  isTransactional,
+  lastOffsetOf,
+  clearTransactionalFlag,
+  metaBytesOf,
+  MetaEntryType,
+  RecordAttribute,
+  recordCountOf,
+  recordsBytesOf,
+  type RecordFieldSpans,
+  recomputeBatchChecksums,
+  withCompressedRecords,
+} from '../../record/index.ts'
+import type { LogContext } from '../log-context.ts'
+import type { SealedSegment } from '../segment-set.ts'
+import { Segment } from '../segment.ts'
+import { BufferedBatchReader } from './buffered-batch-reader.ts'
+import { CompactedSegmentWriter } from './compacted-segment-writer.ts'
+import { type CleanerCheckpointFields, NO_DELETE_HORIZON } from './cleaner-checkpoint.ts'
+import { KeyOffsetMap } from './key-offset-map.ts'
+import { compactionTempFilePath } from './segment-swap.ts'
+
+/** The log operations that a compaction run needs. */
+export interface CompactionTarget {
+  readonly folder: string
+  /** Returns the sealed segments that end at or below `end`, in order. The last segment of the log is excluded. */
+  sealedBelow(end: number): readonly SealedSegment[]
+  /** Groups adjacent segments that may be merged into one. */
+  groupForMerge(sealed: readonly SealedSegment[]): Promise<readonly (readonly SealedSegment[])[]>
+  /** Replaces `group` with `fresh`. Returns false if the segments no longer belong to the log. */
+  replace(group: readonly SealedSegment[], fresh: Segment): Promise<boolean>
+  compacted(fields: CleanerCheckpointFields): void
+  /** Reports that the batch at `offset` is unreadable. */
+  noteUnreadable(offset: number): Promise<void>
+}
+
+export interface CompactionPlan {
+  /** Keys are already unique below this offset. */
+  readonly from: number
+  /** The end offset of a sealed segment. All records below it are durable and will not be truncated. */
+  readonly upTo: number
+  /**
+   * Tombstones at or above this offset are retained. Another replica may not have received them yet, and would
+   * otherwise keep the deleted records forever.
+   */
+  readonly stableEnd: number
+  readonly nowMs: number
+  readonly deleteRetentionMs: number
+  /** Compaction may remove the producer id and idempotency key from batches that were appended before this time. */
+  readonly identityFromMs: number
+  /** A transaction marker may be removed if it was appended before this time and its offset is below `markersEnd`. */
+  readonly markersFromMs: number
+  readonly markersEnd: number
+  /** Returns true if a batch below `upTo` belongs to an aborted transaction. */
+  readonly isAborted: (bytes: Uint8Array, at: number) => boolean
+  /** Limits the number of slots in the offset map. For tests. */
+  readonly slotsMax?: number
+}
+
+/** The outcome of a compaction run. `too-large` means that a rewritten batch would exceed the batch size limit. */
+export type CompactionOutcome = 'done' | 'stopped' | 'no-space' | 'unreadable' | 'too-large'
+
+/** Compaction alternates between working for `SLICE_MS` and pausing for `REST_MS`. */
+const SLICE_MS = 2
+const REST_MS = 2
+const CLOCK_CHECK_INTERVAL_RECORDS = 128
+/** If the clock is set back by less than this, existing delete horizons stay unchanged. */
+const HORIZON_SLACK_MS = 60 * 60_000
+/** Record data above this size is compressed and decompressed off the event loop. */
+const INLINE_BYTES = 128 * 1024
+
+type BatchOutcome = 'as-is' | 'changed' | 'empty'
+
+class CompactionAborted extends Error {
+  constructor(readonly end: CompactionOutcome) {
+    super(end)
+  }
+}
+
+export class Compaction {
+  readonly #log: CompactionTarget
+  readonly #context: LogContext
+  readonly #plan: CompactionPlan
+  readonly #windows: BufferedBatchReader
+  readonly #sieve = new BatchRecordFilter()
+  readonly #throttle: CompactionThrottle
+  #latest: KeyOffsetMap
+  /** End offset of the current pass. Every key below this offset is either in `#latest` or occurs only once. */
+  #to: number
+  #nextHorizon = NO_DELETE_HORIZON
+  /** The delete horizon to write into the current batch, or null if it needs no new one. */
+  #horizonToSet: number | null = null
+  #recordsUntilClockCheck = CLOCK_CHECK_INTERVAL_RECORDS
+  #isStopped = false
+
+  constructor(log: CompactionTarget, context: LogContext, plan: CompactionPlan) {
+    this.#log = log
+    this.#context = context
+    this.#plan = plan
+    this.#windows = new BufferedBatchReader(context.codec)
+    this.#throttle = new CompactionThrottle(context.clock)
+    this.#to = plan.from
+    this.#latest = this.#newTable(0)
+  }
+
+  /** Stops the run at its next step. */
+  stop(): void {
+    this.#isStopped = true
+  }
+
+  async run(): Promise<CompactionOutcome> {
+    try {
+      do {
+        await this.#pass()
+      } while (this.#to < this.#plan.upTo)
+      return 'done'
+    } catch (error) {
+      if (error instanceof CompactionAborted) return error.end
+      if (!(error instanceof DiskError)) throw error
+      // The log was trimmed or reset concurrently.
+      if (error.code === 'not-found') return 'stopped'
+      return error.code === 'no-space' ? 'no-space' : 'unreadable'
+    }
+  }
+
+  async #pass(): Promise<void> {
+    const { upTo } = this.#plan
+    const from = this.#to
+    this.#latest = this.#newTable(upTo - from)
+    if (from < upTo) await this.#buildOffsetMap(from)
+    assert(from === upTo || this.#to > from, 'a pass takes a batch at least')
+    this.#nextHorizon = NO_DELETE_HORIZON
+    for (const group of await this.#groups()) {
+      if (group.length > 1 || (await this.#hasChanges(group[0].segment))) await this.#rewrite(group)
+    }
+    // Segments that have shrunk may now be small enough to merge.
+    for (const group of await this.#groups()) if (group.length > 1) await this.#rewrite(group)
+    // A stopped run must not write a checkpoint, because the log may be about to be truncated.
+    this.#throwIfStopped()
+    this.#log.compacted({ end: this.#to, nextHorizon: this.#nextHorizon })
+  }
+
+  #groups(): Promise<readonly (readonly SealedSegment[])[]> {
+    return this.#log.groupForMerge(
+      this.#log.sealedBelow(this.#plan.upTo).filter(({ segment }) => segment.base < this.#to),
+    )
+  }
+
+  #newTable(keys: number): KeyOffsetMap {
+    const { clock, codec } = this.#context
+    return new KeyOffsetMap(keys, Math.floor(clock.monotonic() * 1000) | 0, codec, this.#plan.slotsMax)
+  }
+
+  // --- Phase 1: build the offset map ---
+
+  async #buildOffsetMap(from: number): Promise<void> {
+    const { upTo } = this.#plan
+    for (const { segment, end } of this.#log.sealedBelow(upTo)) {
+      if (end <= from) continue
+      for (this.#windows.open(segment); await this.#nextWindow();) {
+        for (let at = 0; at < this.#windows.end; at += batchBytesOf(this.#windows.bytes, at)) {
+          const { bytes } = this.#windows
+          if (lastOffsetOf(bytes, at) < from) continue
+          if (!(await this.#addKeys(bytes, at))) return
+          this.#to = lastOffsetOf(bytes, at) + 1
+        }
+      }
+    }
+    this.#to = upTo
+  }
+
+  /**
+   * Adds the keys of a batch to the offset map. Returns false if the map fills up, in which case the next pass
+   * processes the batch. Keys of the batch that were already added can safely stay in the map.
+   */
+  async #addKeys(bytes: Uint8Array, at: number): Promise<boolean> {
+    if (isControlBatch(bytes, at) || recordCountOf(bytes, at) === 0 || this.#plan.isAborted(bytes, at)) return true
+    await this.#open(bytes, at)
+    for (let record = this.#sieve.next(); record !== null; record = this.#sieve.next()) {
+      if (record.keyStart >= 0) {
+        if (!this.#latest.hasCapacity) return false
+        this.#latest.put(record.key, record.keyStart, record.keyEnd, record.offset)
+      }
+      if (this.#isRestDue()) await this.#rest()
+    }
+    this.#checkAllRecordsRead()
+    return true
+  }
+
+  // --- Phase 2: rewrite segments ---
+
+  async #hasChanges(segment: Segment): Promise<boolean> {
+    for (this.#windows.open(segment); await this.#nextWindow();) {
+      for (let at = 0; at < this.#windows.end; at += batchBytesOf(this.#windows.bytes, at)) {
+        const { bytes } = this.#windows
+        const outcome = await this.#filterBatch(bytes, at)
+        if (outcome === 'changed') return true
+        // An already empty batch needs a rewrite only if its producer id or idempotency key has expired.
+        if (outcome === 'empty' && (recordCountOf(bytes, at) > 0 || this.#hasExpiredIdentity(bytes, at))) return true
+      }
+    }
+    return false
+  }
+
+  async #rewrite(group: readonly SealedSegment[]): Promise<void> {
+    const { disk, codec } = this.#context
+    const { folder } = this.#log
+    const first = group[0].segment
+    const oldBytes = group.reduce((bytes, { segment }) => bytes + segment.bytes, 0)
+    // Require free space of twice the size of the old segments. Half of it is for the compacted copy, and half is for
+    // concurrent appends.
+    if (disk.space().freeBytes < oldBytes * 2) throw new CompactionAborted('no-space')
+    const fresh = new Segment(disk, codec, folder, first.base, 0)
+    fresh.setPath(compactionTempFilePath(folder, first.base))
+    const file = new CompactedSegmentWriter(fresh, this.#context)
+    let isInPlace = false
+    try {
+      for (const { segment } of group) await this.#copy(segment, file)
+      await file.finish()
+      isInPlace = await this.#log.replace(group, fresh)
+    } finally {
+      file.close()
+      if (!isInPlace) disk.remove(compactionTempFilePath(folder, first.base))
+    }
+    if (!isInPlace) throw new CompactionAborted('stopped')
+  }
+
+  async #copy(segment: Segment, file: CompactedSegmentWriter): Promise<void> {
+    for (this.#windows.open(segment); await this.#nextWindow();) {
+      for (let at = 0; at < this.#windows.end; at += batchBytesOf(this.#windows.bytes, at)) {
+        const { bytes } = this.#windows
+        const outcome = await this.#filterBatch(bytes, at)
+        if (outcome === 'as-is') file.put(bytes, at)
+        else if (outcome === 'changed') file.put(await this.#encodeRetained(bytes, at), 0)
+        else if (!hasDeduplicationId(bytes, at) || this.#hasExpiredIdentity(bytes, at)) file.omit(bytes, at)
+        else if (recordCountOf(bytes, at) === 0) file.put(bytes, at)
+        else file.put(await this.#encodeRetained(bytes, at), 0)
+      }
+      await file.syncIfNeeded()
+    }
+  }
+
+  /** Decides the outcome for a batch. If the batch changes, `#sieve` holds its retained records. */
+  async #filterBatch(bytes: Uint8Array, at: number): Promise<BatchOutcome> {
+    const isEnd = isTransactionMarker(bytes, at)
+    if (isControlBatch(bytes, at) && !isEnd) return 'as-is'
+    if (recordCountOf(bytes, at) === 0) return 'empty'
+    await this.#open(bytes, at)
+    const sieve = this.#sieve
+    const isAborted = !isEnd && this.#plan.isAborted(bytes, at)
+    const { markersFromMs, markersEnd } = this.#plan
+    const isRemovable = !isEnd || (appendedAtOf(bytes, at) < markersFromMs && baseOffsetOf(bytes, at) < markersEnd)
+    /** Number of tombstones and markers that are retained until their delete horizon. */
+    let passing = 0
+    for (let record = sieve.next(); record !== null; record = sieve.next()) {
+      const isPassing = isEnd || (record.attributes & RecordAttribute.tombstone) !== 0
+      if (isAborted || this.#isSuperseded(record) || (isPassing && isRemovable && this.#isOverdue(record))) sieve.drop()
+      else if (isPassing) passing++
+      if (this.#isRestDue()) await this.#rest()
+    }
+    this.#checkAllRecordsRead()
+    this.#horizonToSet = null
+    if (sieve.retainedCount === 0) return 'empty'
+    if (passing > 0 && baseOffsetOf(bytes, at) < this.#to) {
+      const { nowMs, deleteRetentionMs } = this.#plan
+      const newHorizon = nowMs + deleteRetentionMs
+      const horizon = sieve.deleteHorizon
+      const isSet = horizon !== null && !isDeleteHorizonTooFarInFuture(horizon, nowMs, deleteRetentionMs)
+      if (!isSet) this.#horizonToSet = newHorizon
+      // A transaction marker may have to be kept after its delete horizon, until newer batches are appended. Do not
+      // schedule a compaction for such a marker, because those appends will trigger one.
+      const isWaiting = !isRemovable && isSet && horizon <= nowMs
+      if (!isWaiting) this.#nextHorizon = Math.min(this.#nextHorizon, isSet ? horizon : newHorizon)
+    }
+    const isSettled = isEnd || !isTransactional(bytes, at)
+    return sieve.droppedCount > 0 || this.#horizonToSet !== null || !isSettled ? 'changed' : 'as-is'
+  }
+
+  #isSuperseded(record: RecordFieldSpans): boolean {
+    if (record.keyStart < 0) return false
+    return this.#latest.offsetOf(record.key, record.keyStart, record.keyEnd) > record.offset
+  }
+
+  /** Returns true if a tombstone or marker is past its delete horizon and is stored on every replica. */
+  #isOverdue(record: RecordFieldSpans): boolean {
+    const horizon = this.#sieve.deleteHorizon
+    const { nowMs, stableEnd } = this.#plan
+    return horizon !== null && horizon <= nowMs && record.offset < stableEnd
+  }
+
+  /** Returns true if the batch has a producer id or idempotency key that has expired. */
+  #hasExpiredIdentity(bytes: Uint8Array, at: number): boolean {
+    return hasDeduplicationId(bytes, at) && appendedAtOf(bytes, at) < this.#plan.identityFromMs
+  }
+
+  /** Encodes the retained records as a batch that is ready to be stored. */
+  async #encodeRetained(bytes: Uint8Array, at: number): Promise<Uint8Array> {
+    const { codec } = this.#context
+    const sieve = this.#sieve
+    const isSame = sieve.droppedCount === 0 && this.#horizonToSet === null
+    const plain = isSame ? bytes.slice(at, at + batchBytesOf(bytes, at)) : sieve.finish(this.#horizonToSet)
+    const codecId = compressionCodecIdOf(bytes, at)
+    let batch = plain
+    if (!isSame && codecId !== CompressionCodecId.none && sieve.retainedCount > 0) {
+      batch = await this.#compressed(plain, codecId === CompressionCodecId.gzip ? 'gzip' : 'zstd')
+    }
+    if (batch.length > limits.BATCH_BYTES_MAX) batch = await this.#compressed(plain, 'zstd')
+    if (batch.length > limits.BATCH_BYTES_MAX) throw new CompactionAborted('too-large')
+    if (isTransactional(bytes, at) && !isTransactionMarker(bytes, at)) clearTransactionalFlag(batch)
+    recomputeBatchChecksums(batch, codec)
+    return batch
+  }
+
+  async #compressed(plain: Uint8Array, compression: 'gzip' | 'zstd'): Promise<Uint8Array> {
+    const { codec } = this.#context
+    const records = plain.subarray(BATCH_HEADER_BYTES + metaBytesOf(plain, 0))
+    const isSmall = records.length <= INLINE_BYTES
+    const stored = isSmall ? codec.compress(compression, records) : await codec.compressAsync(compression, records)
+    return withCompressedRecords(plain, stored, codec, compression)
+  }
+
+  // --- Time-sliced reading ---
+
+  async #nextWindow(): Promise<boolean> {
+    this.#throwIfStopped()
+    if (this.#throttle.isOver) await this.#rest()
+    const windows = this.#windows
+    if (await windows.next()) return true
+    if (windows.error === null) return false
+    await this.#log.noteUnreadable(windows.offset)
+    throw new CompactionAborted('unreadable')
+  }
+
+  async #open(bytes: Uint8Array, at: number): Promise<void> {
+    const { codec } = this.#context
+    let records: Uint8Array | null = null
+    if (compressionCodecIdOf(bytes, at) !== CompressionCodecId.none && recordsBytesOf(bytes, at) > INLINE_BYTES) {
+      const inflated = await inflateRecordsAsync(bytes, at, codec)
+      if (!(inflated instanceof Uint8Array)) throw new CompactionAborted('unreadable')
+      records = inflated
+    }
+    if (!this.#sieve.open(bytes, at, codec, records)) throw new CompactionAborted('unreadable')
+  }
+
+  /** Aborts the run if fewer records were decoded than the header declares, because a rewrite would lose the rest. */
+  #checkAllRecordsRead(): void {
+    if (!this.#sieve.isExhausted) throw new CompactionAborted('unreadable')
+  }
+
+  #isRestDue(): boolean {
+    if (--this.#recordsUntilClockCheck > 0) return false
+    this.#recordsUntilClockCheck = CLOCK_CHECK_INTERVAL_RECORDS
+    return this.#throttle.isOver
+  }
+
+  async #rest(): Promise<void> {
+    await this.#throttle.rest()
+    this.#throwIfStopped()
+  }
+
+  #throwIfStopped(): void {
+    if (this.#isStopped) throw new CompactionAborted('stopped')
+  }
+}
+
+/**
+ * Returns true if a delete horizon is too far in the future. This happens if the clock was ahead when the horizon was
+ * set, or if the retention was reduced later.
+ */
+export function isDeleteHorizonTooFarInFuture(horizon: number, nowMs: number, deleteRetentionMs: number): boolean {
+  return horizon > nowMs + deleteRetentionMs + HORIZON_SLACK_MS
+}
+
+/** Returns true if the batch has an Idempotency-Key or a producer sequence number. */
+function hasDeduplicationId(bytes: Uint8Array, at: number): boolean {
+  const metaAt = at + BATCH_HEADER_BYTES
+  const hasKey = findMetaEntry(bytes, metaAt, metaAt + metaBytesOf(bytes, at), MetaEntryType.idempotency) >= 0
+  return hasKey || hasProducerSequence(bytes, at)
+}
+
+/** Limits compaction to half of the event loop's time, in short slices, so that requests are served in between. */
+class CompactionThrottle {
+  readonly #clock: Clock
+  #endMs: number
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+    this.#endMs = clock.monotonic() + SLICE_MS
+  }
+
+  get isOver(): boolean {
+    return this.#clock.monotonic() >= this.#endMs
+  }
+
+  async rest(): Promise<void> {
+    await new Promise<void>((resolve) => this.#clock.wakeAt(this.#clock.monotonic() + REST_MS, resolve))
+    this.#endMs = this.#clock.monotonic() + SLICE_MS
+  }
+}

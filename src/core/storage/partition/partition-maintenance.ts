@@ -1,0 +1,152 @@
+// Runs the maintenance tasks of a partition sequentially: segment rolling by age, retention, trimming and closing.
+// Producer state must remain after its source records are deleted, so a snapshot is synced before any deletion. Only
+// `Partition` uses this class.
+
+import { SerialExecutor } from '../../foundation/base/index.ts'
+import type { Log, LogConfig, LogContext } from '../log/index.ts'
+import type { CommitOutcome } from './high-watermark.ts'
+import type { ProducerStateManager } from './producer-state-manager.ts'
+
+export interface PartitionConfig extends LogConfig {
+  idempotencyMs: number
+  /** If set to `copy`, retention deletes a record only after it has been archived. Ignored for compacted topics. */
+  archive?: 'off' | 'copy'
+}
+
+export type TrimOutcome = 'trimmed' | 'closed' | 'uncommitted'
+
+type WhenCommitted = (lastOffset: number) => 'committed' | Promise<CommitOutcome>
+
+/** Safety margin for predicting retention, because the log reads the clock slightly later than the partition does. */
+const RETENTION_MARGIN_MS = 60_000
+/**
+ * Maximum time that maintenance waits for a commit. The wait is limited because it blocks the maintenance of other
+ * partitions, and a follower may be disconnected from its leader for hours.
+ */
+const COMMIT_TIMEOUT_MS = 10_000
+
+export class PartitionMaintenance {
+  readonly #log: Log
+  readonly #keeper: ProducerStateManager
+  readonly #context: LogContext
+  readonly #whenCommitted: WhenCommitted
+  readonly #exclusive = new SerialExecutor()
+  #sealedEnd: number
+  /** All aborted records below this offset had already been deleted at the previous maintenance run. */
+  #settledEnd = 0
+  #isClosed = false
+
+  constructor(log: Log, keeper: ProducerStateManager, context: LogContext, whenCommitted: WhenCommitted) {
+    this.#log = log
+    this.#keeper = keeper
+    this.#context = context
+    this.#whenCommitted = whenCommitted
+    this.#sealedEnd = log.segments.list.length > 1 ? log.endOffset : 0
+  }
+
+  /** Called when the log rolls to a new segment. `end` is the offset after the last record of the sealed segment. */
+  rolled(end: number): void {
+    this.#sealedEnd = end
+  }
+
+  /**
+   * Runs retention and expires old producer state. Only offsets below `deletableBelow` may be deleted. Followers pass
+   * `appliesRetention: false`, because they delete only up to the leader's log start offset.
+   */
+  async maintain(config: PartitionConfig, deletableBelow: number, appliesRetention: boolean): Promise<void> {
+    await this.#runExclusive(async () => {
+      const { clock, appendedAtMax } = this.#log
+      if (this.#keeper.state === null) await this.#keeper.reload()
+      // Retention may delete records only after the producer state derived from them has been saved in a snapshot.
+      const isSaved = this.#keeper.savedEnd >= this.#retentionLimit(config, deletableBelow)
+      const mayDelete = appliesRetention && (isSaved || (await this.#save()))
+      await this.#log.maintain(mayDelete ? deletableBelow : 0)
+      this.#keeper.expire(clock.stampMs(appendedAtMax) - config.idempotencyMs)
+      await this.#saveAfterDeletion()
+      if (this.#keeper.transactions.abortedCount > 0) this.#forgetAborted()
+    })
+  }
+
+  /**
+   * Durably deletes the records below `beforeOffset`. If necessary, it first saves a snapshot of the producer state,
+   * which requires all appended batches to be committed. If they do not commit in time, or if the log is offline, it
+   * deletes nothing and resolves to `uncommitted`.
+   */
+  async trim(beforeOffset: number): Promise<TrimOutcome> {
+    let outcome: TrimOutcome = 'trimmed'
+    const wasOpen = await this.#runExclusive(async () => {
+      if (beforeOffset <= this.#log.startOffset) return
+      if (this.#log.isClosed || (beforeOffset > this.#keeper.savedEnd && !(await this.#save()))) {
+        outcome = 'uncommitted'
+        return
+      }
+      await this.#log.trim(beforeOffset)
+      await this.#saveAfterDeletion()
+    })
+    return wasOpen ? outcome : 'closed'
+  }
+
+  /** Runs `close` after the current job has finished, and prevents new jobs from starting. */
+  async close(close: () => Promise<void>): Promise<void> {
+    const closed = this.#exclusive.run(close)
+    this.#isClosed = true
+    await closed
+  }
+
+  idle(): Promise<void> {
+    return this.#exclusive.idle()
+  }
+
+  /**
+   * Removes the state of aborted transactions whose records had already been deleted at the previous maintenance run.
+   * The delay lets reads in progress finish.
+   */
+  #forgetAborted(): void {
+    this.#keeper.transactions.forgetAborted(this.#settledEnd)
+    this.#settledEnd = Math.max(this.#log.startOffset, this.#log.compactor.cleanEnd)
+  }
+
+  /**
+   * Saves a producer snapshot after records were deleted, because the disk may have been too full for a snapshot
+   * before.
+   */
+  async #saveAfterDeletion(): Promise<void> {
+    if (this.#log.startOffset > this.#keeper.savedEnd) await this.#save()
+  }
+
+  #save(): Promise<boolean> {
+    return this.#keeper.saveNow((lastOffset) => this.#waitForCommit(lastOffset))
+  }
+
+  async #waitForCommit(lastOffset: number): Promise<boolean> {
+    const { clock } = this.#context
+    let cancel!: () => void
+    const late = new Promise<null>((resolve) => {
+      cancel = clock.wakeAt(clock.monotonic() + COMMIT_TIMEOUT_MS, () => resolve(null))
+    })
+    const outcome = await Promise.race([this.#whenCommitted(lastOffset), late])
+    cancel()
+    return outcome === 'committed'
+  }
+
+  /**
+   * Returns the offset below which retention may delete records. This is normally the end of the sealed segments. It is
+   * `deletableBelow` if even the last record is about to expire.
+   */
+  #retentionLimit({ cleanup, retentionMs, retentionBytes }: PartitionConfig, deletableBelow: number): number {
+    if (cleanup === 'compact') return 0
+    const { clock, appendedAtMax } = this.#log
+    const ageMs = this.#context.clock.now() - clock.wallMsOf(appendedAtMax)
+    if (retentionMs >= 0 && ageMs >= retentionMs - RETENTION_MARGIN_MS) return deletableBelow
+    return retentionMs >= 0 || retentionBytes >= 0 ? Math.min(this.#sealedEnd, deletableBelow) : 0
+  }
+
+  /** Runs `job` exclusively. Resolves to false if the partition was closed before the job could start. */
+  #runExclusive(job: () => Promise<void>): Promise<boolean> {
+    return this.#exclusive.run(async () => {
+      if (this.#isClosed) return false
+      await job()
+      return true
+    })
+  }
+}

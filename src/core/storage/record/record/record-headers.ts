@@ -1,0 +1,71 @@
+// Reads and changes the headers of a decoded record. Each header is stored as a name and a value, both prefixed with
+// their length as a varint.
+
+import { readVarint, varintBytes, varintEnd, writeVarint } from '../../../foundation/base/index.ts'
+import type { RecordFieldSpans } from './record.ts'
+
+/** Headers to set on a record. A null value removes the header. */
+export type RecordHeaderChanges = readonly (readonly [name: string, value: string | null])[]
+
+const encoder = new TextEncoder()
+const decoder = new TextDecoder()
+
+/** Returns the value of the first header with this ASCII name, or null if the record has no such header. */
+export function readRecordHeader(
+  { headers, headersStart, headersEnd, headerCount }: RecordFieldSpans,
+  name: string,
+): string | null {
+  for (let i = 0, at = headersStart; i < headerCount; i++) {
+    const nameBytes = readVarint(headers, at, headersEnd)
+    const nameStart = varintEnd
+    const valueBytes = readVarint(headers, nameStart + nameBytes, headersEnd)
+    const valueStart = varintEnd
+    at = valueStart + valueBytes
+    if (isName(headers, nameStart, nameBytes, name)) return decoder.decode(headers.subarray(valueStart, at))
+  }
+  return null
+}
+
+/**
+ * Sets headers with ASCII names on a record, and removes existing headers with the same names. Header limits apply only
+ * to clients, so the result may exceed them. The record's previous bytes are not modified.
+ */
+export function setRecordHeaders(record: RecordFieldSpans, changes: RecordHeaderChanges): void {
+  const { headers, headersStart, headersEnd, headerCount } = record
+  const parts: Uint8Array[] = []
+  for (let i = 0, at = headersStart; i < headerCount; i++) {
+    const start = at
+    const nameBytes = readVarint(headers, at, headersEnd)
+    const nameStart = varintEnd
+    const valueBytes = readVarint(headers, nameStart + nameBytes, headersEnd)
+    at = varintEnd + valueBytes
+    if (!changes.some(([name]) => isName(headers, nameStart, nameBytes, name))) parts.push(headers.subarray(start, at))
+  }
+  for (const [name, value] of changes) if (value !== null) parts.push(encodeRecordHeader(name, value))
+  record.headers = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0))
+  record.headersStart = 0
+  record.headersEnd = 0
+  record.headerCount = parts.length
+  for (const part of parts) {
+    record.headers.set(part, record.headersEnd)
+    record.headersEnd += part.length
+  }
+}
+
+export function encodeRecordHeader(name: string, value: string): Uint8Array {
+  const parts = [encoder.encode(name), encoder.encode(value)]
+  const bytes = new Uint8Array(parts.reduce((sum, part) => sum + varintBytes(part.length) + part.length, 0))
+  let at = 0
+  for (const part of parts) {
+    at = writeVarint(bytes, at, part.length)
+    bytes.set(part, at)
+    at += part.length
+  }
+  return bytes
+}
+
+function isName(bytes: Uint8Array, start: number, length: number, name: string): boolean {
+  if (length !== name.length) return false
+  for (let i = 0; i < length; i++) if (bytes[start + i] !== name.charCodeAt(i)) return false
+  return true
+}

@@ -1,0 +1,170 @@
+import { expect, test } from 'bun:test'
+import { ACTIONS, type Grant } from '../../../../src/core/foundation/access/index.ts'
+import { ADMIN_PRINCIPAL, ANONYMOUS_PRINCIPAL, type AccessCommand } from '../../../../src/core/cluster/metadata/index.ts'
+import { ClusterMachineRig, serializeClusterImage } from './cluster-bench.ts'
+
+const LEVEL_3_ACTIONS = ACTIONS.filter((action) => action !== 'push' && action !== 'work')
+const ADMIN_GRANTS: readonly Grant[] = [{ actions: LEVEL_3_ACTIONS, topics: ['*'], groups: ['*'], cluster: true }]
+const READER_GRANTS: readonly Grant[] = [{ actions: ['read'], topics: ['orders'] }]
+const hash = (letter: string): string => letter.repeat(64)
+const id = (letter: string): string => letter.repeat(12)
+
+function createBenchAtLevel3(): ClusterMachineRig {
+  const bench = new ClusterMachineRig()
+  bench.put({ kind: 'feature-level-raised', level: 3, raisedAt: 0 })
+  return bench
+}
+
+const createKeyCommand = (letter: string, grants: readonly Grant[], by: string): AccessCommand => ({
+  kind: 'create-key',
+  by,
+  id: id(letter),
+  hash: hash(letter),
+  name: letter,
+  grants,
+  expiresAt: null,
+})
+
+test('creating an API key is rejected and writes no metadata if the cluster feature level is too low', () => {
+  const bench = new ClusterMachineRig()
+  expect(bench.submit(createKeyCommand('a', ADMIN_GRANTS, ANONYMOUS_PRINCIPAL))).toEqual({
+    kind: 'access-refused',
+    why: 'level-too-low',
+  })
+  expect(bench.writes).toBe(0)
+})
+
+test.each([
+  ['push', 6],
+  ['work', 8],
+] as const)('a grant with the %s action is rejected below feature level %i', (action, level) => {
+  const bench = createBenchAtLevel3()
+  bench.put({ kind: 'feature-level-raised', level: level - 1, raisedAt: 0 })
+  const grants: readonly Grant[] = [{ actions: [action], topics: ['orders'], groups: ['mail'] }]
+  const by = ANONYMOUS_PRINCIPAL
+  bench.submit(createKeyCommand('a', READER_GRANTS, by))
+  const commands: AccessCommand[] = [
+    createKeyCommand('b', grants, by),
+    { kind: 'alter-key', by, id: id('a'), grants },
+    { kind: 'set-access', by, anonymous: grants },
+  ]
+  for (const command of commands)
+    expect(bench.submit(command)).toEqual({ kind: 'access-refused', why: 'level-too-low' })
+  bench.put({ kind: 'feature-level-raised', level, raisedAt: 0 })
+  expect(commands.map((command) => bench.submit(command).kind)).toEqual(['key', 'key', 'access'])
+})
+
+test('only a key with the access permission can make authentication required', () => {
+  const bench = createBenchAtLevel3()
+  expect(bench.submit(createKeyCommand('a', ADMIN_GRANTS, ANONYMOUS_PRINCIPAL))).toMatchObject({
+    kind: 'key',
+    key: { createdBy: ANONYMOUS_PRINCIPAL },
+  })
+  expect(bench.submit(createKeyCommand('b', READER_GRANTS, ANONYMOUS_PRINCIPAL))).toMatchObject({ kind: 'key' })
+  const close = { kind: 'set-access', mode: 'required' } as const
+  const lockOut = { kind: 'access-refused', why: 'would-lock-out' } as const
+  expect(bench.submit({ ...close, by: ANONYMOUS_PRINCIPAL })).toEqual(lockOut)
+  expect(bench.submit({ ...close, by: `key:${id('b')}` })).toEqual(lockOut)
+  expect(bench.submit({ ...close, by: `key:${id('a')}` })).toMatchObject({ kind: 'access', mode: 'required' })
+  expect(bench.image.access.mode).toBe('required')
+  // From now on, only a key with the `access` permission can change access.
+  for (const by of [ANONYMOUS_PRINCIPAL, `key:${id('b')}`, `key:${id('x')}`]) {
+    expect(bench.submit(createKeyCommand('c', READER_GRANTS, by))).toEqual({
+      kind: 'access-refused',
+      why: 'not-allowed',
+    })
+  }
+})
+
+test('only the admin key from the key file can remove, downgrade or expire the last API key that has the "access" permission', () => {
+  const bench = createBenchAtLevel3()
+  bench.submit(createKeyCommand('a', ADMIN_GRANTS, ADMIN_PRINCIPAL))
+  bench.submit({ kind: 'set-access', mode: 'required', by: ADMIN_PRINCIPAL })
+  const by = `key:${id('a')}`
+  const lockOut = { kind: 'access-refused', why: 'would-lock-out' } as const
+  expect(bench.submit({ kind: 'remove-key', id: id('a'), by })).toEqual(lockOut)
+  expect(bench.submit({ kind: 'alter-key', id: id('a'), grants: READER_GRANTS, by })).toEqual(lockOut)
+  expect(bench.submit({ kind: 'alter-key', id: id('a'), expiresAt: bench.nowMs, by })).toEqual(lockOut)
+  // An expired key does not count as a remaining key.
+  bench.submit({ ...createKeyCommand('b', ADMIN_GRANTS, by), expiresAt: bench.nowMs + 1_000 } as AccessCommand)
+  bench.nowMs += 1_000
+  expect(bench.submit({ kind: 'remove-key', id: id('a'), by })).toEqual(lockOut)
+  expect(bench.submit({ kind: 'remove-key', id: id('a'), by: ADMIN_PRINCIPAL })).toEqual({
+    kind: 'key-gone',
+    id: id('a'),
+  })
+  expect(bench.submit(createKeyCommand('c', ADMIN_GRANTS, by))).toEqual({ kind: 'access-refused', why: 'not-allowed' })
+})
+
+test('rotate-key keeps the previous secret valid for overlapMs', () => {
+  const bench = createBenchAtLevel3()
+  bench.submit(createKeyCommand('a', READER_GRANTS, ANONYMOUS_PRINCIPAL))
+  const rotate = { kind: 'rotate-key', id: id('a'), by: ANONYMOUS_PRINCIPAL } as const
+  bench.submit({ ...rotate, hash: hash('b'), overlapMs: 5_000 })
+  const { nowMs } = bench
+  expect(bench.image.access.keys.get(id('a'))?.secrets).toEqual([
+    { hash: hash('b'), until: null },
+    { hash: hash('a'), until: nowMs + 5_000 },
+  ])
+  bench.submit({ ...rotate, hash: hash('c'), overlapMs: 0 })
+  expect(bench.image.access.keys.get(id('a'))?.secrets).toEqual([{ hash: hash('c'), until: null }])
+})
+
+test('a key rotation that includes a proofKey is rejected below feature level 6, and each secret keeps its own proofKey across rotations', () => {
+  const bench = createBenchAtLevel3()
+  bench.submit(createKeyCommand('a', READER_GRANTS, ANONYMOUS_PRINCIPAL))
+  const rotate = (letter: string, proofKey: string) =>
+    bench.submit({
+      kind: 'rotate-key',
+      id: id('a'),
+      by: ANONYMOUS_PRINCIPAL,
+      hash: hash(letter),
+      proofKey,
+      overlapMs: 5_000,
+    })
+  const proofKeys = () => bench.image.access.keys.get(id('a'))?.secrets.map(({ proofKey }) => proofKey)
+  expect(rotate('b', hash('1'))).toEqual({ kind: 'access-refused', why: 'level-too-low' })
+  bench.put({ kind: 'feature-level-raised', level: 6, raisedAt: 0 })
+  rotate('b', hash('1'))
+  expect(proofKeys()).toEqual([hash('1'), undefined])
+  rotate('c', hash('2'))
+  expect(proofKeys()).toEqual([hash('2'), hash('1')])
+})
+
+test('a snapshot restores the keys, the access mode and the anonymous grants', () => {
+  const bench = createBenchAtLevel3()
+  bench.submit(createKeyCommand('a', ADMIN_GRANTS, ANONYMOUS_PRINCIPAL))
+  bench.submit(createKeyCommand('b', READER_GRANTS, ANONYMOUS_PRINCIPAL))
+  bench.submit({ kind: 'remove-key', id: id('b'), by: ANONYMOUS_PRINCIPAL })
+  bench.submit({ kind: 'set-access', mode: 'required', anonymous: READER_GRANTS, by: `key:${id('a')}` })
+  expect(serializeClusterImage(bench.replayed(bench.machine.snapshot()).view())).toBe(
+    serializeClusterImage(bench.image),
+  )
+  expect(serializeClusterImage(bench.replayed().view())).toContain('"mode":"required"')
+})
+
+test('a command that sets the initial authentication mode has no effect if the mode is already set', () => {
+  const bench = createBenchAtLevel3()
+  const first = { kind: 'set-access', isFirst: true, by: ADMIN_PRINCIPAL } as const
+  expect(bench.submit({ ...first, mode: 'required' })).toMatchObject({ mode: 'required' })
+  expect(bench.submit({ ...first, mode: 'open' })).toMatchObject({ mode: 'required' })
+  expect(bench.image.access.mode).toBe('required')
+})
+
+test('rejects granting the access permission to anonymous clients', () => {
+  const anonymous = [{ actions: ['access'], cluster: true }] as const
+  expect(createBenchAtLevel3().submit({ kind: 'set-access', anonymous, by: ADMIN_PRINCIPAL })).toEqual({
+    kind: 'access-refused',
+    why: 'bad-grants',
+  })
+})
+
+test('from feature level 7, a second rotate-key keeps the overlap of the first', () => {
+  const bench = createBenchAtLevel3()
+  bench.put({ kind: 'feature-level-raised', level: 7, raisedAt: 0 })
+  bench.submit(createKeyCommand('a', READER_GRANTS, ANONYMOUS_PRINCIPAL))
+  for (const letter of 'bc')
+    bench.submit({ kind: 'rotate-key', id: id('a'), by: ANONYMOUS_PRINCIPAL, hash: hash(letter), overlapMs: 5_000 })
+  const { secrets } = bench.replayed(bench.machine.snapshot()).view().access.keys.get(id('a'))!
+  expect(secrets.map((secret) => secret.hash[0])).toEqual(['c', 'b', 'a'])
+})

@@ -1,0 +1,55 @@
+import { expect, test } from 'bun:test'
+import {
+  checkTopicConfig,
+  effectiveMinInSyncReplicas,
+  resolveTopicConfig,
+  TOPIC_CONFIG_KEYS,
+  TOPIC_SETTINGS,
+} from '../../../../src/core/cluster/metadata/index.ts'
+
+test('the topic config keys are exactly those of the public API', () => {
+  expect<string[]>([...TOPIC_CONFIG_KEYS].sort()).toEqual(
+    (
+      'retentionMs retentionBytes segmentBytes segmentMs cleanup deleteRetentionMs minInSyncReplicas recordBytesMax ' +
+      'replicaLagMessagesMax replicaLagMsMax flush compression idempotencyMs archive archiveCaching archiveRetentionMs ' +
+      'archiveRetentionBytes writerHeader keyIndex'
+    )
+      .split(' ')
+      .sort(),
+  )
+})
+
+test.each(TOPIC_CONFIG_KEYS)(
+  'the topic setting %s has a description and a valid default, and enforces its bounds',
+  (key) => {
+    const setting = TOPIC_SETTINGS[key]
+    expect(setting.about.length).toBeGreaterThan(30)
+    expect(checkTopicConfig({ [key]: setting.default }, '', false).errors).toEqual([])
+    if (setting.kind !== 'integer') return
+    for (const value of [setting.min, setting.max, ...(setting.orNone ? [-1] : [])]) {
+      expect(checkTopicConfig({ [key]: value }, '', false).patch).toEqual({ [key]: value })
+    }
+    for (const value of [setting.min - (setting.min === 0 ? 2 : 1), setting.max + 1, Number.NaN, Infinity]) {
+      if (value === -1 && setting.orNone) continue
+      expect(checkTopicConfig({ [key]: value }, '', false).errors).toHaveLength(1)
+    }
+  },
+)
+
+test('a topic setting overrides the broker setting, which overrides the default', () => {
+  const resolved = resolveTopicConfig({ retentionMs: 5_000, flush: 'os' }, { retentionMs: 9_000, segmentMs: 7_000 })
+  expect(resolved.config).toMatchObject({ retentionMs: 5_000, flush: 'os', segmentMs: 7_000, retentionBytes: -1 })
+  expect(resolved.sources).toMatchObject({
+    retentionMs: 'topic',
+    flush: 'topic',
+    segmentMs: 'broker',
+    retentionBytes: 'default',
+  })
+})
+
+test('the default minInSyncReplicas is capped at the replica count, but an explicit value is not', () => {
+  expect(effectiveMinInSyncReplicas(resolveTopicConfig({}), 1)).toBe(1)
+  expect(effectiveMinInSyncReplicas(resolveTopicConfig({}), 3)).toBe(2)
+  expect(effectiveMinInSyncReplicas(resolveTopicConfig({ minInSyncReplicas: 2 }), 1)).toBe(2)
+  expect(effectiveMinInSyncReplicas(resolveTopicConfig({}, { minInSyncReplicas: 2 }), 1)).toBe(2)
+})

@@ -1,0 +1,24 @@
+// Tests a leader's response to another broker's lookup of record idempotency keys.
+
+import { expect, test } from 'bun:test'
+import { RemoteKeyHandler } from '../../../../src/core/broker/peer-handlers/remote-key-handler.ts'
+import { RemotePartitionRig } from './remote-partition-rig.ts'
+
+test.each([
+  [2, 2, 'record-keys-told'],
+  [3, 3, 'refused'],
+  [2, 1, 'refused'],
+])(
+  'a leader of two partitions answers a sender that knows of %d, with %d active: %s',
+  (partitionCount, activeCount, kind) => {
+    const rig = new RemotePartitionRig()
+    rig.create('t', 2)
+    const sent: object[] = []
+    const peers = { send: (_: number, item: object) => sent.push(item) }
+    const { routes, producePath: host } = rig.leader
+    const handler = new RemoteKeyHandler({ peers, routes, host, isReady: () => true } as never)
+    const lookup = { id: 1, topicId: rig.topic('t').id, keyHashes: [], targets: [], partitionCount, activeCount }
+    rig.run(handler.lookUpRecordKeys(2, { kind: 'ask-record-keys', ...lookup }))
+    expect(sent).toMatchObject([{ kind }])
+  },
+)
