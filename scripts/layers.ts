@@ -30,7 +30,12 @@ export type Tree = ReadonlyMap<string, string>
 const GENERATED_CLIENT = 'openapi/client'
 
 /** A state machine must replay identically on every broker, so it may not depend on the rest of the broker. */
-const MACHINE_IMPORTS = ['core/foundation/base', 'core/foundation/ports', 'core/storage/record', 'core/foundation/machine']
+const MACHINE_IMPORTS = [
+  'core/foundation/base',
+  'core/foundation/ports',
+  'core/storage/record',
+  'core/foundation/machine',
+]
 
 /** Lowest layer first. */
 const LAYERS: readonly Layer[] = [
@@ -83,7 +88,15 @@ const LAYERS: readonly Layer[] = [
   {
     'core/cluster/raft-store': {
       summary: 'Storage for the Raft log, vote and snapshots',
-      imports: ['core/foundation/base', 'core/foundation/ports', 'core/storage/record', 'core/storage/volume', 'core/storage/log', 'core/foundation/machine', 'core/cluster/raft'],
+      imports: [
+        'core/foundation/base',
+        'core/foundation/ports',
+        'core/storage/record',
+        'core/storage/volume',
+        'core/storage/log',
+        'core/foundation/machine',
+        'core/cluster/raft',
+      ],
     },
     'core/storage/partition': {
       summary: 'One replica: its log, producer state, ISR and high watermark',
@@ -166,7 +179,14 @@ const LAYERS: readonly Layer[] = [
     },
     'core/data/repair': {
       summary: 'The background scrub and the repair of corrupt batches',
-      imports: ['core/foundation/base', 'core/foundation/ports', 'core/foundation/timers', 'core/storage/log', 'core/cluster/metadata', 'core/data/replicas'],
+      imports: [
+        'core/foundation/base',
+        'core/foundation/ports',
+        'core/foundation/timers',
+        'core/storage/log',
+        'core/cluster/metadata',
+        'core/data/replicas',
+      ],
     },
     'core/data/fetch': {
       summary: 'The read path: fetch sessions and positions',
@@ -474,14 +494,28 @@ const LAYERS: readonly Layer[] = [
     },
     'edge/metrics': {
       summary: 'The metric catalogue, collectors and statistics',
-      imports: ['core/foundation/ports', 'core/cluster/metadata', 'core/data/replicas', 'core/data/replication', 'core/broker', 'core/health'],
+      imports: [
+        'core/foundation/ports',
+        'core/cluster/metadata',
+        'core/data/replicas',
+        'core/data/replication',
+        'core/broker',
+        'core/health',
+      ],
       packages: ['bun', 'node', 'prom-client'],
     },
   },
   {
     'edge/auth': {
       summary: 'Authentication and authorization',
-      imports: ['core/foundation/base', 'core/foundation/ports', 'core/foundation/access', 'core/cluster/metadata', 'edge/host', 'edge/wire'],
+      imports: [
+        'core/foundation/base',
+        'core/foundation/ports',
+        'core/foundation/access',
+        'core/cluster/metadata',
+        'edge/host',
+        'edge/wire',
+      ],
       packages: ['jose', 'node', 'zod'],
     },
     'edge/outbound': {

@@ -151,7 +151,11 @@ describe('layers', () => {
 
   test.each([
     ['core/storage/log/a.ts', "import type { A } from '../../broker/index.ts'", 'may not import core/broker'],
-    ['core/services/groups/a.ts', "import { a } from '../../cluster/raft/index.ts'", 'may not import core/cluster/raft'],
+    [
+      'core/services/groups/a.ts',
+      "import { a } from '../../cluster/raft/index.ts'",
+      'may not import core/cluster/raft',
+    ],
     ['core/storage/log/a.ts', "import { a } from '../record/b.ts'", 'through its entry point'],
     ['core/storage/log/a.ts', "export { readFileSync } from 'node:fs'", 'may not use the package node'],
     ['core/storage/log/a.ts', "import { a } from '../../../../test/b.ts'", 'not in any module'],
@@ -160,7 +164,11 @@ describe('layers', () => {
     ['edge/server/a.ts', "import 'prom-client'", 'may not use the package prom-client'],
     ['edge/api/records/a.ts', "import { a } from '../groups/index.ts'", 'may not import edge/api/groups'],
     ['edge/api/groups/a.ts', "import { a } from '../records/b.ts'", 'through its entry point'],
-    ['core/services/queues/machine/a.ts', "import type { A } from '../../../cluster/metadata/index.ts'", 'a state machine may import only'],
+    [
+      'core/services/queues/machine/a.ts',
+      "import type { A } from '../../../cluster/metadata/index.ts'",
+      'a state machine may import only',
+    ],
     ['core/services/queues/machine/a.ts', "import type { A } from '../b.ts'", 'a state machine may import only'],
     ['core/thing/a.ts', '', 'not in any module'],
     ['edge/api/thing/a.ts', '', 'not in any module'],
@@ -181,7 +189,9 @@ describe('layers', () => {
 
   /** Builds a tree inside `core/storage/log` in which each file has a type import of one other file. */
   function treeWith(imports: Record<string, string>): Map<string, string> {
-    return new Map(Object.entries(imports).map(([path, to]) => [`core/storage/log/${path}`, `import type { A } from '${to}'`]))
+    return new Map(
+      Object.entries(imports).map(([path, to]) => [`core/storage/log/${path}`, `import type { A } from '${to}'`]),
+    )
   }
 
   test.each<[string, Record<string, string>, string[]]>([

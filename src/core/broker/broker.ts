@@ -1,7 +1,12 @@
 // The broker's public interface for the edge layer and for tests: a facade over the components that start.ts creates.
 
 import { forEachTimeSliced, type TopicId } from '../foundation/base/index.ts'
-import { type ClusterImage, RECOVERY_FEATURE_LEVEL, type TopicCommand, type TopicImage } from '../cluster/metadata/index.ts'
+import {
+  type ClusterImage,
+  RECOVERY_FEATURE_LEVEL,
+  type TopicCommand,
+  type TopicImage,
+} from '../cluster/metadata/index.ts'
 import type { ClusterMember, MetadataReply, ProducerIdResult } from '../cluster/membership/index.ts'
 import type { PartitionStatus } from '../storage/partition/index.ts'
 import type { Codec } from '../foundation/ports/index.ts'

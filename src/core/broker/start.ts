@@ -12,7 +12,12 @@ import {
   stateBudgetsFor,
   yieldToEventLoop,
 } from '../foundation/base/index.ts'
-import { type ClusterImage, type InternalTopic, RECOVERY_FEATURE_LEVEL, type TopicDefaults } from '../cluster/metadata/index.ts'
+import {
+  type ClusterImage,
+  type InternalTopic,
+  RECOVERY_FEATURE_LEVEL,
+  type TopicDefaults,
+} from '../cluster/metadata/index.ts'
 import {
   type BrokerClusterOptions,
   CleanShutdownMarker,

@@ -15,7 +15,11 @@ import {
   type TopicAction,
 } from '../../core/foundation/access/index.ts'
 import type { TopicId } from '../../core/foundation/base/index.ts'
-import { ANONYMOUS_PRINCIPAL, type ClusterImage, MEMBER_OWNERSHIP_FEATURE_LEVEL } from '../../core/cluster/metadata/index.ts'
+import {
+  ANONYMOUS_PRINCIPAL,
+  type ClusterImage,
+  MEMBER_OWNERSHIP_FEATURE_LEVEL,
+} from '../../core/cluster/metadata/index.ts'
 import { deriveProducerEpoch, deriveOwnershipProof } from './proof.ts'
 import { isSameHash } from './key-text.ts'
 import { type ResourceOwner, Problem } from '../wire/index.ts'

@@ -5,7 +5,11 @@
 //   u8 subject (255: keepalive)   u8 flags (1: last frame of the message)   payload
 
 import { limits } from '../../core/foundation/base/index.ts'
-import { PEER_MESSAGE_BYTES_MAX, type PeerMessageSubject, PEER_MESSAGE_SUBJECTS } from '../../core/foundation/ports/index.ts'
+import {
+  PEER_MESSAGE_BYTES_MAX,
+  type PeerMessageSubject,
+  PEER_MESSAGE_SUBJECTS,
+} from '../../core/foundation/ports/index.ts'
 
 /**
  * Maximum size of a peer frame. It is below the server's WebSocket frame limit, so that the broker can reject an

@@ -3,7 +3,13 @@
 
 import { InvariantViolationError, limits, yieldToEventLoop } from '../../core/foundation/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
-import { type Clock, type EventLogger, type Meter, NO_PEER_NETWORK, type PeerNetwork } from '../../core/foundation/ports/index.ts'
+import {
+  type Clock,
+  type EventLogger,
+  type Meter,
+  NO_PEER_NETWORK,
+  type PeerNetwork,
+} from '../../core/foundation/ports/index.ts'
 import { BATCHES_SUBPROTOCOL } from '../../core/storage/record/index.ts'
 import type { AuditLog, AuthenticatedCaller, RequestAuthenticator, TrustedProxies } from '../auth/index.ts'
 import {

@@ -3,7 +3,13 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { EventLogger, PeerChannelName, Meter, Peer, PeerMessageSubject } from '../../../src/core/foundation/ports/index.ts'
+import type {
+  EventLogger,
+  PeerChannelName,
+  Meter,
+  Peer,
+  PeerMessageSubject,
+} from '../../../src/core/foundation/ports/index.ts'
 import { systemClock, cryptoRandom } from '../../../src/edge/host/index.ts'
 import {
   PeerAddressBook,

@@ -8,7 +8,10 @@ import {
   type PeerNetwork,
 } from '../../../src/core/foundation/ports/index.ts'
 import { systemClock } from '../../../src/edge/host/index.ts'
-import { type CoordinatorCallHandler, CoordinatorCallChannel } from '../../../src/edge/subscriptions/coordinator/call-channel.ts'
+import {
+  type CoordinatorCallHandler,
+  CoordinatorCallChannel,
+} from '../../../src/edge/subscriptions/coordinator/call-channel.ts'
 import {
   decodeCoordinatorCall,
   decodeCoordinatorCallReply,

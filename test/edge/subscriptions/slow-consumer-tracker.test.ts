@@ -2,7 +2,10 @@
 // disconnected first.
 
 import { expect, test } from 'bun:test'
-import { type SlowConsumerConnection, SlowConsumerTracker } from '../../../src/edge/subscriptions/slow-consumer-tracker.ts'
+import {
+  type SlowConsumerConnection,
+  SlowConsumerTracker,
+} from '../../../src/edge/subscriptions/slow-consumer-tracker.ts'
 
 class FakeSlowReader implements SlowConsumerConnection {
   isGone = false

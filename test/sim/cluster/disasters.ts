@@ -15,7 +15,11 @@
 
 import { isResuming } from '../../../src/core/foundation/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { type ClusterImage, isLastEligibleReplica, type PartitionImage } from '../../../src/core/cluster/metadata/index.ts'
+import {
+  type ClusterImage,
+  isLastEligibleReplica,
+  type PartitionImage,
+} from '../../../src/core/cluster/metadata/index.ts'
 import { INTERNAL_TOPICS } from '../../../src/core/cluster/metadata/internal-names.ts'
 import { recoverQuorum, replaceBroker } from '../../../src/core/cluster/membership/index.ts'
 import { FetchSession } from '../../../src/core/data/fetch/index.ts'

@@ -6,7 +6,14 @@ import { Broker } from '../../../src/core/broker/index.ts'
 import { type BrokerOptions, type BrokerComponents, startBrokerComponents } from '../../../src/core/broker/start.ts'
 import type { SeedBrokerProbeResult } from '../../../src/core/cluster/membership/index.ts'
 import { isSegmentPath } from '../../../src/core/storage/log/index.ts'
-import type { ArchiveStorage, Disk, EventLogger, Meter, Peer, PushSender } from '../../../src/core/foundation/ports/index.ts'
+import type {
+  ArchiveStorage,
+  Disk,
+  EventLogger,
+  Meter,
+  Peer,
+  PushSender,
+} from '../../../src/core/foundation/ports/index.ts'
 import { DataFolder, JournaledDisk } from '../../../src/core/storage/volume/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { POISONING } from '../buffer-poisoning.ts'

@@ -4,7 +4,10 @@
 import { isBugInjected } from '../../../src/core/foundation/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { FetchSession } from '../../../src/core/data/fetch/index.ts'
-import { DeferredTransactionHandle, runSingleRequestTransaction } from '../../../src/core/services/transactions/index.ts'
+import {
+  DeferredTransactionHandle,
+  runSingleRequestTransaction,
+} from '../../../src/core/services/transactions/index.ts'
 import { ProduceSession } from '../../../src/core/data/produce/index.ts'
 import type { TransactionHandle } from '../../../src/core/data/contracts/index.ts'
 import {

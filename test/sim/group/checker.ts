@@ -10,7 +10,13 @@
 //   C   At least once: no unprocessed record is committed. At most once: no record is processed twice. Exactly once:
 //       both hold, and a record counts as processed when its transaction commits.
 
-import type { GroupCommand, GroupRecord, GroupReply, GroupsView, GroupView } from '../../../src/core/services/groups/index.ts'
+import type {
+  GroupCommand,
+  GroupRecord,
+  GroupReply,
+  GroupsView,
+  GroupView,
+} from '../../../src/core/services/groups/index.ts'
 import type { StateMachineDecision } from '../../../src/core/foundation/machine/index.ts'
 
 export class GroupInvariantError extends Error {}

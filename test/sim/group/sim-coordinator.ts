@@ -16,7 +16,11 @@ import {
   type Membership,
   type PollCommand,
 } from '../../../src/core/services/groups/index.ts'
-import { type StateMachine, StateMachineRuntime, type SubmitResult } from '../../../src/core/foundation/machine/index.ts'
+import {
+  type StateMachine,
+  StateMachineRuntime,
+  type SubmitResult,
+} from '../../../src/core/foundation/machine/index.ts'
 import type { SimClock } from '../clock.ts'
 import type { SimRandom } from '../random.ts'
 import type { GroupInvariantChecker } from './checker.ts'

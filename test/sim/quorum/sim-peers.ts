@@ -2,7 +2,12 @@
 // stops. Channels deliver in order, but drop messages at the configured loss rate and during partitions.
 
 import { concatBytes } from '../../../src/core/foundation/base/index.ts'
-import type { PeerChannelName, PeerListener, PeerNetwork, PeerMessageSubject } from '../../../src/core/foundation/ports/index.ts'
+import type {
+  PeerChannelName,
+  PeerListener,
+  PeerNetwork,
+  PeerMessageSubject,
+} from '../../../src/core/foundation/ports/index.ts'
 import { decodeRaftMessage, type RaftMessage } from '../../../src/core/cluster/raft/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimPacketNetwork } from '../network.ts'

@@ -7,7 +7,12 @@ import type { FetchService } from '../../data/fetch/index.ts'
 import type { KeyService } from '../../services/keys/index.ts'
 import type { FetchWaitManager, FetchRefusal } from '../../data/contracts/index.ts'
 import type { ReadableReplica } from '../../data/replicas/index.ts'
-import type { PeerRequestItem, PeerOpenFetchRequest, PeerTrimRequest, PeerRequestServer } from '../../data/forwarding/index.ts'
+import type {
+  PeerRequestItem,
+  PeerOpenFetchRequest,
+  PeerTrimRequest,
+  PeerRequestServer,
+} from '../../data/forwarding/index.ts'
 import { RemoteAppendHandler, type RemoteAppendHandlerContext } from './remote-append-handler.ts'
 import { RemoteKeyHandler, type RemoteKeyHandlerContext } from './remote-key-handler.ts'
 import { RemoteFetchHandler } from './remote-fetch-handler.ts'

@@ -5,7 +5,12 @@
 import type { Borrowed } from '../../foundation/base/index.ts'
 import { type TopicImage, V0_4_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'
 import { resolveReplicaPosition, applyFetchEndTimestamp, toFetchRefusal } from '../../data/fetch/index.ts'
-import { lastReadEpoch, type FetchPosition, type FetchWaitManager, type FetchRefusal } from '../../data/contracts/index.ts'
+import {
+  lastReadEpoch,
+  type FetchPosition,
+  type FetchWaitManager,
+  type FetchRefusal,
+} from '../../data/contracts/index.ts'
 import type { ReadableReplica } from '../../data/replicas/index.ts'
 import type {
   PeerRequestItem,

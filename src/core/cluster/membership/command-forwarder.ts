@@ -27,7 +27,13 @@ import type {
   WebhookReply,
 } from '../metadata/index.ts'
 import { NODE_ID_MAX } from '../metadata/index.ts'
-import { type Peer, type PeerListener, InvalidPeerMessageError, type PeerNetwork, type Random } from '../../foundation/ports/index.ts'
+import {
+  type Peer,
+  type PeerListener,
+  InvalidPeerMessageError,
+  type PeerNetwork,
+  type Random,
+} from '../../foundation/ports/index.ts'
 import { forwardMessageCodec } from './forward-codec.ts'
 import type { MetadataService, MetadataRefusal } from './metadata.ts'
 import { replicaIdOf } from '../raft/index.ts'

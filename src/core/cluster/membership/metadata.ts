@@ -18,7 +18,12 @@ import {
   type TopicReply,
 } from '../metadata/index.ts'
 import type { LogContext } from '../../storage/log/index.ts'
-import { StateMachineRuntime, RecordReplayError, type SubmitResult, createUnkeyedCodec } from '../../foundation/machine/index.ts'
+import {
+  StateMachineRuntime,
+  RecordReplayError,
+  type SubmitResult,
+  createUnkeyedCodec,
+} from '../../foundation/machine/index.ts'
 import type { Clock, PeerNetwork, Random } from '../../foundation/ports/index.ts'
 import { RaftStateLog, StartupRefusedError } from '../raft-store/index.ts'
 import { nodeIdOf, type RaftDriver, type RaftOptions, type ReplicaId } from '../raft/index.ts'

@@ -2,7 +2,12 @@
 // `ClusterState`.
 
 import { assert, type PersistentMapOperationStats, type TopicId, unreachable } from '../../foundation/base/index.ts'
-import { type StateMachineDecision, type StateMachine, NO_TIMERS, type TimerChange } from '../../foundation/machine/index.ts'
+import {
+  type StateMachineDecision,
+  type StateMachine,
+  NO_TIMERS,
+  type TimerChange,
+} from '../../foundation/machine/index.ts'
 import { decideAccessCommand } from './access.ts'
 import { decideFenceBroker, decideHeartbeat, decideRegisterBroker, brokerSessionTimer } from './brokers/brokers.ts'
 import {

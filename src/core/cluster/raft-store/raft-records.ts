@@ -3,7 +3,12 @@
 
 import { assert } from '../../foundation/base/index.ts'
 import type { StoredRecord } from '../../foundation/machine/index.ts'
-import { type BatchBuilder, RecordAttribute, RecordFieldSpans, writeLeaderAssignedFields } from '../../storage/record/index.ts'
+import {
+  type BatchBuilder,
+  RecordAttribute,
+  RecordFieldSpans,
+  writeLeaderAssignedFields,
+} from '../../storage/record/index.ts'
 
 /** The header fields that the leader assigns to a batch. */
 export interface RaftBatchHeader {

@@ -19,7 +19,13 @@ import {
   type RaftSnapshotMetadata,
   parseVoters,
 } from '../raft/index.ts'
-import { BatchBuilder, batchBytesOf, isControlBatch, RecordReader, validateStoredBatch } from '../../storage/record/index.ts'
+import {
+  BatchBuilder,
+  batchBytesOf,
+  isControlBatch,
+  RecordReader,
+  validateStoredBatch,
+} from '../../storage/record/index.ts'
 import { encodeRecordsBatch, copyStoredRecord } from './raft-records.ts'
 
 const WRITING_SUFFIX = '.new'

@@ -2,7 +2,13 @@
 // so that a cursor can be built without another request.
 
 import { Deque, type BorrowedBytesCallback } from '../../foundation/base/index.ts'
-import { BATCH_HEADER_BYTES, baseOffsetOf, batchBytesOf, lastOffsetOf, leaderEpochOf } from '../../storage/record/index.ts'
+import {
+  BATCH_HEADER_BYTES,
+  baseOffsetOf,
+  batchBytesOf,
+  lastOffsetOf,
+  leaderEpochOf,
+} from '../../storage/record/index.ts'
 
 /** The assumed record size when estimating data that has not arrived yet. */
 const RECORD_BYTES_GUESS = 100

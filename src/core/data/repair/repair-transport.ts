@@ -2,7 +2,12 @@
 
 import { PendingRequests } from '../../foundation/base/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
-import { type Peer, type PeerListener, InvalidPeerMessageError, type PeerNetwork } from '../../foundation/ports/index.ts'
+import {
+  type Peer,
+  type PeerListener,
+  InvalidPeerMessageError,
+  type PeerNetwork,
+} from '../../foundation/ports/index.ts'
 import { decodeRepairMessage, encodeRepairMessage, type RepairRequest, type RepairResponse } from './repair-codec.ts'
 
 export interface RepairReply {

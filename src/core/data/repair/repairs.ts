@@ -2,7 +2,12 @@
 // and verifies replicas on request. The README in this folder describes the policy.
 
 import { Backoff, WeightedSemaphore, type TopicId, yieldToEventLoop } from '../../foundation/base/index.ts'
-import { type ClusterImage, isEligibleReplica, type PartitionImage, RECOVERY_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'
+import {
+  type ClusterImage,
+  isEligibleReplica,
+  type PartitionImage,
+  RECOVERY_FEATURE_LEVEL,
+} from '../../cluster/metadata/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import type { RepairSourceReplica } from '../../storage/log/index.ts'
 import type { Clock, Counter, EventLogger, Meter, PeerNetwork } from '../../foundation/ports/index.ts'

@@ -1,7 +1,13 @@
 // The leader replica of a partition, as used by the produce and fetch paths. Requests may keep a reference after
 // leadership has ended. They detect that through `removal` and through the result of each append.
 
-import { isInternalName, isBugInjected, lossEpochOf, type TopicId, type BorrowedBytesCallback } from '../../foundation/base/index.ts'
+import {
+  isInternalName,
+  isBugInjected,
+  lossEpochOf,
+  type TopicId,
+  type BorrowedBytesCallback,
+} from '../../foundation/base/index.ts'
 import { findPartition, type TopicImage } from '../../cluster/metadata/index.ts'
 import type {
   AppendSuccess,

@@ -15,7 +15,12 @@ import {
   type TopicImage,
 } from '../../cluster/metadata/index.ts'
 import type { LogContext } from '../../storage/log/index.ts'
-import { IdempotencyKeyBudget, type IdempotencyKeyPool, type KeyIndexBudget, Partition } from '../../storage/partition/index.ts'
+import {
+  IdempotencyKeyBudget,
+  type IdempotencyKeyPool,
+  type KeyIndexBudget,
+  Partition,
+} from '../../storage/partition/index.ts'
 import { DiskError } from '../../foundation/ports/index.ts'
 import { HashSlotToPartitionTable } from '../../storage/record/index.ts'
 import { LocalPartition, isAssignedToBroker, type ReplicationListener } from './local-partition.ts'

@@ -2,7 +2,12 @@
 // layer all use it, so that they agree on where a topic is served.
 
 import { isValidResourceName, type TopicId } from '../../foundation/base/index.ts'
-import { type ClusterImage, mayTopicBeArchived, type TopicDefaults, type TopicImage } from '../../cluster/metadata/index.ts'
+import {
+  type ClusterImage,
+  mayTopicBeArchived,
+  type TopicDefaults,
+  type TopicImage,
+} from '../../cluster/metadata/index.ts'
 import type { RoutingRefusal } from '../contracts/index.ts'
 import type { FollowerReplica } from './follower-replica.ts'
 import { checkLocalLeadershipOfTopics, checkLocalLeadershipOfTopic } from './leaders.ts'

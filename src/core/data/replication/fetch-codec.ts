@@ -21,7 +21,11 @@
 // This is the only decoder for these messages. A message that violates the layout is `malformed` and closes the
 // sender's channel. An unknown kind or version is ignored, because it comes from a newer broker.
 
-import { type LeaderLogOffsets, PRODUCER_SNAPSHOT_BYTES_MAX, type ProducerSnapshotChunk } from '../../storage/partition/index.ts'
+import {
+  type LeaderLogOffsets,
+  PRODUCER_SNAPSHOT_BYTES_MAX,
+  type ProducerSnapshotChunk,
+} from '../../storage/partition/index.ts'
 import {
   isTopicId,
   totalByteLength,

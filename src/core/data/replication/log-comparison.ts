@@ -8,7 +8,12 @@
 // their fetch requests.
 
 import { firstReusedOffset, isBugInjected } from '../../foundation/base/index.ts'
-import { type ClusterImage, isEligibleReplica, type PartitionImage, RECOVERY_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'
+import {
+  type ClusterImage,
+  isEligibleReplica,
+  type PartitionImage,
+  RECOVERY_FEATURE_LEVEL,
+} from '../../cluster/metadata/index.ts'
 import type { ReplicaLogEnd } from '../../storage/partition/index.ts'
 import type { LocalPartition } from '../replicas/index.ts'
 

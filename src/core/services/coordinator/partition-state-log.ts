@@ -12,7 +12,13 @@ import {
   type StoredRecord,
   UnreadableRecordError,
 } from '../../foundation/machine/index.ts'
-import { baseOffsetOf, isControlBatch, lastOffsetOf, RecordAttribute, RecordReader } from '../../storage/record/index.ts'
+import {
+  baseOffsetOf,
+  isControlBatch,
+  lastOffsetOf,
+  RecordAttribute,
+  RecordReader,
+} from '../../storage/record/index.ts'
 import type { Clock, Codec } from '../../foundation/ports/index.ts'
 import type { BatchVisitor } from '../../storage/log/index.ts'
 import type { ReadableReplica, Replica } from '../../data/replicas/index.ts'

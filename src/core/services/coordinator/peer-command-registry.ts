@@ -9,7 +9,11 @@ import { assert, type Schema, schema } from '../../foundation/base/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../../data/contracts/index.ts'
 import { parseStoredJson, UnreadableRecordError } from '../../foundation/machine/index.ts'
 import { InvalidPeerMessageError } from '../../foundation/ports/index.ts'
-import { type CoordinatorCommandReply, isBoundedPeerString, type PeerDataTransport } from '../../data/forwarding/index.ts'
+import {
+  type CoordinatorCommandReply,
+  isBoundedPeerString,
+  type PeerDataTransport,
+} from '../../data/forwarding/index.ts'
 
 const { isCount, isPartitionNumber, nullable, objectWith } = schema
 

@@ -1,7 +1,11 @@
 // Runs the commands that other brokers send to local coordinators, within a memory limit.
 
 import { limits } from '../../foundation/base/index.ts'
-import type { PeerCoordinatorCommandRequest, PeerDataTransport, CoordinatorCommandReply } from '../../data/forwarding/index.ts'
+import type {
+  PeerCoordinatorCommandRequest,
+  PeerDataTransport,
+  CoordinatorCommandReply,
+} from '../../data/forwarding/index.ts'
 import type { PeerCommandRegistry } from './peer-command-registry.ts'
 import type { CoordinatorRefusal } from '../../data/contracts/index.ts'
 

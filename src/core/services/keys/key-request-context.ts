@@ -2,7 +2,12 @@
 
 import { isBugInjected } from '../../foundation/base/index.ts'
 import { findPartition } from '../../cluster/metadata/index.ts'
-import { FetchWaitList, type FetchWaitManager, type ProduceRefusal, type WakeReason } from '../../data/contracts/index.ts'
+import {
+  FetchWaitList,
+  type FetchWaitManager,
+  type ProduceRefusal,
+  type WakeReason,
+} from '../../data/contracts/index.ts'
 import type { CommitOutcome, CommitWaiter, KeyIndex } from '../../storage/partition/index.ts'
 import type { Replica, TopicRouter, TopicRoutingTable } from '../../data/replicas/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'

@@ -1,7 +1,13 @@
 // The record of a job result. Its value is the outcome, and its headers describe the run that had this outcome.
 
 import type { Codec } from '../../foundation/ports/index.ts'
-import { readRecordHeader, RecordAttribute, RecordFieldSpans, RecordReader, setRecordHeaders } from '../../storage/record/index.ts'
+import {
+  readRecordHeader,
+  RecordAttribute,
+  RecordFieldSpans,
+  RecordReader,
+  setRecordHeaders,
+} from '../../storage/record/index.ts'
 import type { RecordLocation } from './requests.ts'
 
 const POSITION_HEADER = 'job-position'

@@ -7,7 +7,13 @@ import type { KeyCondition, ProduceRefusal } from '../../data/contracts/index.ts
 import type { FetchSessionDependencies } from '../../data/fetch/index.ts'
 import { IF_ABSENT, type KeyService } from '../keys/index.ts'
 import type { Codec, EventLogger } from '../../foundation/ports/index.ts'
-import { appendedAtOf, leaderEpochOf, RecordAttribute, RecordFieldSpans, RecordReader } from '../../storage/record/index.ts'
+import {
+  appendedAtOf,
+  leaderEpochOf,
+  RecordAttribute,
+  RecordFieldSpans,
+  RecordReader,
+} from '../../storage/record/index.ts'
 import { readRecordsAtOffsets } from '../redelivery/index.ts'
 import { type TopicRouter, TopicRoutingTable } from '../../data/replicas/index.ts'
 import { identifyJob } from './job-identity.ts'

@@ -3,7 +3,11 @@
 
 import { unreachable } from '../../../core/foundation/base/index.ts'
 import { partitionHealth, NEWEST_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
-import type { QuorumReply, FeatureLevelUpgradeReply, VoterChangeRefusalReason } from '../../../core/cluster/membership/index.ts'
+import type {
+  QuorumReply,
+  FeatureLevelUpgradeReply,
+  VoterChangeRefusalReason,
+} from '../../../core/cluster/membership/index.ts'
 import {
   BrokerListSchema,
   type BrokerListView,

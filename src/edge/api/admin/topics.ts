@@ -2,7 +2,10 @@
 // controller decides changes.
 
 import type { TopicRoutingTable } from '../../../core/data/replicas/index.ts'
-import { REPLICATION_UPGRADE_REQUIRED_MESSAGE, REPLICATION_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
+import {
+  REPLICATION_UPGRADE_REQUIRED_MESSAGE,
+  REPLICATION_FEATURE_LEVEL,
+} from '../../../core/cluster/metadata/index.ts'
 import {
   RetirePartitionRequestSchema,
   AddPartitionsRequestSchema,

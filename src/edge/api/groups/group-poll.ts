@@ -3,9 +3,19 @@
 // changes. The response ends with that status.
 
 import { z } from '@hono/zod-openapi'
-import type { FetchPosition, FetchRefusal, FetchRequest, TransactionHandle } from '../../../core/data/contracts/index.ts'
+import type {
+  FetchPosition,
+  FetchRefusal,
+  FetchRequest,
+  TransactionHandle,
+} from '../../../core/data/contracts/index.ts'
 import type { FetchSession } from '../../../core/data/fetch/index.ts'
-import { type GroupServiceRefusal, MemberPoll, type Membership, type OffsetCommit } from '../../../core/services/groups/index.ts'
+import {
+  type GroupServiceRefusal,
+  MemberPoll,
+  type Membership,
+  type OffsetCommit,
+} from '../../../core/services/groups/index.ts'
 import { CURSOR_START_OFFSETS_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
 import { parseCursorCommits, withoutDeletedPartitions } from './group-commits.ts'
 import {

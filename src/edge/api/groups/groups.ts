@@ -2,7 +2,12 @@
 // operations are in group-offsets.ts.
 
 import { limits } from '../../../core/foundation/base/index.ts'
-import type { GroupServiceRefusal, LongPollOptions, MembershipResult, Assignment } from '../../../core/services/groups/index.ts'
+import type {
+  GroupServiceRefusal,
+  LongPollOptions,
+  MembershipResult,
+  Assignment,
+} from '../../../core/services/groups/index.ts'
 import { retryTopicsOf } from '../../../core/services/redelivery/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { Problem, parseJsonWithSchema } from '../../wire/index.ts'

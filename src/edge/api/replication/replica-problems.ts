@@ -1,6 +1,10 @@
 // Converts the controller's rejections of replica and broker operations to API errors.
 
-import type { OperationRefusalReason, OperatorReply, TopicNameAndPartition } from '../../../core/cluster/metadata/index.ts'
+import type {
+  OperationRefusalReason,
+  OperatorReply,
+  TopicNameAndPartition,
+} from '../../../core/cluster/metadata/index.ts'
 import type { ControlPathDeps } from '../../http/index.ts'
 import { Problem, refusalToProblem } from '../../wire/index.ts'
 

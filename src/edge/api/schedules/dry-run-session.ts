@@ -4,7 +4,11 @@
 import { limits, type TopicId } from '../../../core/foundation/base/index.ts'
 import type { Codec } from '../../../core/foundation/ports/index.ts'
 import type { RecordFieldSpans } from '../../../core/storage/record/index.ts'
-import { type Debounce, type ScheduledRecordBuffer, ScheduledRecordWriter } from '../../../core/services/schedules/index.ts'
+import {
+  type Debounce,
+  type ScheduledRecordBuffer,
+  ScheduledRecordWriter,
+} from '../../../core/services/schedules/index.ts'
 import { RecordSizeCheckSink, type Problem } from '../../wire/index.ts'
 import { scheduleRefusalToProblem } from './schedule-problems.ts'
 

@@ -1,6 +1,11 @@
 // The common form of the resources in a manifest and in a cluster, and the defaults of their settings.
 
-import { DEFAULT_PUSH_RETRIES, PUSH_SETTINGS, QUEUE_SETTINGS, type SettingTable } from '../../../core/services/queues/index.ts'
+import {
+  DEFAULT_PUSH_RETRIES,
+  PUSH_SETTINGS,
+  QUEUE_SETTINGS,
+  type SettingTable,
+} from '../../../core/services/queues/index.ts'
 import { PutWebhookRequestSchema } from '../../api/webhooks/index.ts'
 
 /** The kinds of resources, in the order in which they are created. */

@@ -2,7 +2,12 @@
 // copied, because a parser's buffer is valid only until its next call and the producer may queue the record.
 
 import type { ProducerRecord } from '../../../client/index.ts'
-import { exceedsRecordSize, NO_TIMESTAMP, RecordAttribute, type RecordFieldSpans } from '../../../core/storage/record/index.ts'
+import {
+  exceedsRecordSize,
+  NO_TIMESTAMP,
+  RecordAttribute,
+  type RecordFieldSpans,
+} from '../../../core/storage/record/index.ts'
 import { bunCodec } from '../../host/index.ts'
 import {
   type BodyReport,

@@ -3,7 +3,12 @@
 // atomicity must discard them.
 
 import type { Codec } from '../../../core/foundation/ports/index.ts'
-import { createInt32ViewForJsonScan, skipJsonSpace, skipJsonString, skipJsonValue } from '../../../core/storage/record/index.ts'
+import {
+  createInt32ViewForJsonScan,
+  skipJsonSpace,
+  skipJsonString,
+  skipJsonValue,
+} from '../../../core/storage/record/index.ts'
 import { jsonStringEquals, parseJsonStringSpan } from '../json/json-text.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-error.ts'

@@ -3,7 +3,11 @@
 // depend on topic settings are checked after creation.
 
 import { limits } from '../../../core/foundation/base/index.ts'
-import { estimateEncodedRecordBytes, exceedsRecordSize, type RecordFieldSpans } from '../../../core/storage/record/index.ts'
+import {
+  estimateEncodedRecordBytes,
+  exceedsRecordSize,
+  type RecordFieldSpans,
+} from '../../../core/storage/record/index.ts'
 import type { Problem } from '../problems/problem.ts'
 import { refusalToProblem } from '../refusal.ts'
 import type { RecordSink } from './record-sink.ts'

@@ -6,7 +6,11 @@ import type { ClusterCommand } from '../../../../src/core/cluster/metadata/index
 import { CommandForwarder } from '../../../../src/core/cluster/membership/command-forwarder.ts'
 import type { ControllerCommandResult } from '../../../../src/core/cluster/membership/metadata.ts'
 import { Timers } from '../../../../src/core/foundation/timers/timers.ts'
-import { type PeerListener, InvalidPeerMessageError, type PeerNetwork } from '../../../../src/core/foundation/ports/index.ts'
+import {
+  type PeerListener,
+  InvalidPeerMessageError,
+  type PeerNetwork,
+} from '../../../../src/core/foundation/ports/index.ts'
 import { SimClock } from '../../../sim/clock.ts'
 import { SimRandom } from '../../../sim/random.ts'
 

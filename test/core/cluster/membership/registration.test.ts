@@ -1,7 +1,10 @@
 import { expect, test } from 'bun:test'
 import { REPLICATION_FEATURE_LEVEL, V0_4_FEATURE_LEVEL } from '../../../../src/core/cluster/metadata/index.ts'
 import { Timers } from '../../../../src/core/foundation/timers/index.ts'
-import { BrokerRegistration, type BrokerRegistrationDeps } from '../../../../src/core/cluster/membership/registration.ts'
+import {
+  BrokerRegistration,
+  type BrokerRegistrationDeps,
+} from '../../../../src/core/cluster/membership/registration.ts'
 import { SimClock } from '../../../sim/clock.ts'
 import { SimRandom } from '../../../sim/random.ts'
 

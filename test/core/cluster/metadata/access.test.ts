@@ -1,6 +1,10 @@
 import { expect, test } from 'bun:test'
 import { ACTIONS, type Grant } from '../../../../src/core/foundation/access/index.ts'
-import { ADMIN_PRINCIPAL, ANONYMOUS_PRINCIPAL, type AccessCommand } from '../../../../src/core/cluster/metadata/index.ts'
+import {
+  ADMIN_PRINCIPAL,
+  ANONYMOUS_PRINCIPAL,
+  type AccessCommand,
+} from '../../../../src/core/cluster/metadata/index.ts'
 import { ClusterMachineRig, serializeClusterImage } from './cluster-bench.ts'
 
 const LEVEL_3_ACTIONS = ACTIONS.filter((action) => action !== 'push' && action !== 'work')

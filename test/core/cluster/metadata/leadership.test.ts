@@ -2,7 +2,11 @@
 // that lost its disk.
 
 import { describe as group, expect, test } from 'bun:test'
-import { type ClusterReply, type PartitionImage, RECOVERY_FEATURE_LEVEL } from '../../../../src/core/cluster/metadata/index.ts'
+import {
+  type ClusterReply,
+  type PartitionImage,
+  RECOVERY_FEATURE_LEVEL,
+} from '../../../../src/core/cluster/metadata/index.ts'
 import { ClusterMachineRig, serializeClusterImage } from './cluster-bench.ts'
 
 function createCluster(

@@ -1,7 +1,12 @@
 // Tests operator commands on partitions and brokers in the cluster state machine at feature level 2.
 
 import { describe as group, expect, test } from 'bun:test'
-import type { ClusterCommand, ClusterReply, OperatorCommand, PartitionImage } from '../../../../src/core/cluster/metadata/index.ts'
+import type {
+  ClusterCommand,
+  ClusterReply,
+  OperatorCommand,
+  PartitionImage,
+} from '../../../../src/core/cluster/metadata/index.ts'
 import { runAllSteps } from '../../../../src/core/cluster/metadata/placement/placement.ts'
 import { planReplicaBalance } from '../../../../src/core/cluster/metadata/placement/replica-balance.ts'
 import { ClusterMachineRig, serializeClusterImage } from './cluster-bench.ts'

@@ -2,7 +2,11 @@
 
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../../fast-check.ts'
-import { nodeIdsOf, placeReplicas, type BrokerLocation } from '../../../../src/core/cluster/metadata/placement/placement.ts'
+import {
+  nodeIdsOf,
+  placeReplicas,
+  type BrokerLocation,
+} from '../../../../src/core/cluster/metadata/placement/placement.ts'
 import { ClusterMachineRig } from './cluster-bench.ts'
 
 const rack = fc.constantFrom(null, 'a', 'b', 'c')

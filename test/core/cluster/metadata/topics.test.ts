@@ -1,7 +1,12 @@
 import { describe as group, expect, test } from 'bun:test'
 import { fc } from '../../../fast-check.ts'
 import { limits, topicIdFromRandomBytes } from '../../../../src/core/foundation/base/index.ts'
-import type { ClusterCommand, ClusterReply, TopicImage, ClusterCommandOf } from '../../../../src/core/cluster/metadata/index.ts'
+import type {
+  ClusterCommand,
+  ClusterReply,
+  TopicImage,
+  ClusterCommandOf,
+} from '../../../../src/core/cluster/metadata/index.ts'
 import { ClusterMachineRig, serializeClusterImage } from './cluster-bench.ts'
 
 function topicOf(reply: ClusterReply): TopicImage {

@@ -1,7 +1,11 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../../fast-check.ts'
 import { isReplicaId, nodeIdOf, type ReplicaId, replicaIdOf } from '../../../../src/core/cluster/raft/index.ts'
-import { applyMembershipChange, voterSetDistance, MembershipHistory } from '../../../../src/core/cluster/raft/membership.ts'
+import {
+  applyMembershipChange,
+  voterSetDistance,
+  MembershipHistory,
+} from '../../../../src/core/cluster/raft/membership.ts'
 import { majorityQuorumSize } from '../../../../src/core/cluster/raft/replica/vote-tracker.ts'
 
 const ids = (...nodes: number[]): ReplicaId[] => nodes.map((node) => replicaIdOf(node, 'a'))

@@ -12,7 +12,12 @@
 //   keep-inbox 1 · return-inbox 1   delays the messages in an inbox and later puts them back
 
 import { assert } from '../../../../src/core/foundation/base/index.ts'
-import { lastIndexOf, type RaftMessage, type RaftOptions, type RaftReady } from '../../../../src/core/cluster/raft/index.ts'
+import {
+  lastIndexOf,
+  type RaftMessage,
+  type RaftOptions,
+  type RaftReady,
+} from '../../../../src/core/cluster/raft/index.ts'
 import { formatRaftEntry, formatRaftMessage } from '../../../sim/raft/format-message.ts'
 import { RaftClusterRig, testReplicaIdOf } from './raft-rig.ts'
 

@@ -5,7 +5,10 @@
 import { drainMicrotasks } from 'bun:jsc'
 import { concatBytes } from '../../../../src/core/foundation/base/index.ts'
 import { AppendSendWindows } from '../../../../src/core/data/forwarding/append-windows.ts'
-import { RemoteAppendStream, type RemoteAppendStreamOptions } from '../../../../src/core/data/forwarding/remote-append-stream.ts'
+import {
+  RemoteAppendStream,
+  type RemoteAppendStreamOptions,
+} from '../../../../src/core/data/forwarding/remote-append-stream.ts'
 import { LeaderLocator } from '../../../../src/core/data/forwarding/locator.ts'
 import { PeerDataTransport } from '../../../../src/core/data/forwarding/peer-data-transport.ts'
 import { PeerRequestHandler } from '../../../../src/core/broker/peer-handlers/peer-request-handler.ts'

@@ -8,7 +8,12 @@ import type { ProduceOutcome, ProduceRequest } from '../../../../src/core/data/p
 import { batchBytesOf, encodeSharedHeaders, RecordReader, ttlMsOf } from '../../../../src/core/storage/record/index.ts'
 import { TopicRoutingTable } from '../../../../src/core/data/replicas/index.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
-import { addRecordsToSession, BrokerRig, buildIdempotencyKey, type TestRecordInput } from '../../../support/broker-rig.ts'
+import {
+  addRecordsToSession,
+  BrokerRig,
+  buildIdempotencyKey,
+  type TestRecordInput,
+} from '../../../support/broker-rig.ts'
 
 const HOUR_MS = 3_600_000
 const decoder = new TextDecoder()

@@ -3,7 +3,11 @@
 import { expect, test } from 'bun:test'
 import type { LocalPartition } from '../../../../src/core/data/replicas/local-partition.ts'
 import { type LogComparisonResult, compareLogs } from '../../../../src/core/data/replication/log-comparison.ts'
-import { type ClusterImage, type PartitionImage, RECOVERY_FEATURE_LEVEL } from '../../../../src/core/cluster/metadata/index.ts'
+import {
+  type ClusterImage,
+  type PartitionImage,
+  RECOVERY_FEATURE_LEVEL,
+} from '../../../../src/core/cluster/metadata/index.ts'
 import { InSyncReplicaTracker } from '../../../../src/core/storage/partition/in-sync-replica-tracker.ts'
 
 interface ComparisonScenario {

@@ -1,6 +1,13 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../../fast-check.ts'
-import { readVarint, unzigzag, varintBytes, varintEnd, writeVarint, zigzag } from '../../../../src/core/foundation/base/index.ts'
+import {
+  readVarint,
+  unzigzag,
+  varintBytes,
+  varintEnd,
+  writeVarint,
+  zigzag,
+} from '../../../../src/core/foundation/base/index.ts'
 
 const EDGES = [0, 1, 2 ** 7, 2 ** 14, 2 ** 21, 2 ** 28, 2 ** 31, 2 ** 32, 2 ** 35, 2 ** 42, 2 ** 49, 2 ** 53]
 const values = fc.oneof(

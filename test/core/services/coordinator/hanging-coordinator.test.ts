@@ -2,7 +2,10 @@
 // coordinator.
 
 import { expect, test } from 'bun:test'
-import { TransactionService, type TransactionServiceOptions } from '../../../../src/core/services/transactions/transactions.ts'
+import {
+  TransactionService,
+  type TransactionServiceOptions,
+} from '../../../../src/core/services/transactions/transactions.ts'
 import { TRANSACTIONS_TOPIC } from '../../../../src/core/cluster/metadata/index.ts'
 import { Timers } from '../../../../src/core/foundation/timers/index.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'

@@ -7,7 +7,12 @@ import { IF_ABSENT } from '../../../../src/core/services/keys/index.ts'
 import { RecordFieldSpans } from '../../../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { loseAllUnsynced } from '../../../sim/disk.ts'
-import { addRecordsToSession, BrokerRig, type BrokerRigOptions, decodeBatchRecords } from '../../../support/broker-rig.ts'
+import {
+  addRecordsToSession,
+  BrokerRig,
+  type BrokerRigOptions,
+  decodeBatchRecords,
+} from '../../../support/broker-rig.ts'
 
 const encoder = new TextEncoder()
 const ALWAYS = { ifMatch: null, ifNoneMatch: null }

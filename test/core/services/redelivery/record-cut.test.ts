@@ -1,7 +1,11 @@
 // Tests splitting a stored batch into slices for delivery.
 
 import { expect, test } from 'bun:test'
-import { type RecordSlice, RecordSlicer, type RecordSliceOptions } from '../../../../src/core/services/redelivery/record-slicer.ts'
+import {
+  type RecordSlice,
+  RecordSlicer,
+  type RecordSliceOptions,
+} from '../../../../src/core/services/redelivery/record-slicer.ts'
 import { BatchBuilder, RecordFieldSpans } from '../../../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { decodeBatchRecords } from '../../../support/broker-rig.ts'

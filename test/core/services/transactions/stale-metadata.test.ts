@@ -1,7 +1,10 @@
 // Tests a broker that receives a transaction request before its metadata contains the transactions topic.
 
 import { expect, test } from 'bun:test'
-import { TransactionService, type TransactionServiceOptions } from '../../../../src/core/services/transactions/transactions.ts'
+import {
+  TransactionService,
+  type TransactionServiceOptions,
+} from '../../../../src/core/services/transactions/transactions.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
 
 const id = { producerId: 7, producerEpoch: 1, token: null }

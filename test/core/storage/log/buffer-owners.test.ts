@@ -1,7 +1,12 @@
 // Tests the early freeing of received buffers. A buffer must be freed after its last use, and never before it.
 
 import { expect, spyOn, test } from 'bun:test'
-import { BufferOwners, concatBytes, InvariantViolationError, RetainedBuffers } from '../../../../src/core/foundation/base/index.ts'
+import {
+  BufferOwners,
+  concatBytes,
+  InvariantViolationError,
+  RetainedBuffers,
+} from '../../../../src/core/foundation/base/index.ts'
 import { ProduceService } from '../../../../src/core/data/produce/produce-service.ts'
 import { TopicRoutingTable } from '../../../../src/core/data/replicas/index.ts'
 import { isPoisoned, POISONING } from '../../../sim/buffer-poisoning.ts'

@@ -1,6 +1,10 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../../fast-check.ts'
-import { type CommitOutcome, type CommitWaiter, HighWatermark } from '../../../../src/core/storage/partition/high-watermark.ts'
+import {
+  type CommitOutcome,
+  type CommitWaiter,
+  HighWatermark,
+} from '../../../../src/core/storage/partition/high-watermark.ts'
 
 test('every caller that waits for an offset to commit is notified of the success or failure, unless its wait has timed out', () => {
   const step = fc.oneof(

@@ -1,6 +1,10 @@
 import { expect, test } from 'bun:test'
 import type { DiskFile } from '../../../../src/core/foundation/ports/index.ts'
-import { type GroupCommitMember, GroupCommit, type GroupCommitRound } from '../../../../src/core/storage/volume/index.ts'
+import {
+  type GroupCommitMember,
+  GroupCommit,
+  type GroupCommitRound,
+} from '../../../../src/core/storage/volume/index.ts'
 import { SimClock } from '../../../sim/clock.ts'
 import { SimDisk } from '../../../sim/disk.ts'
 import { noopMeter } from '../log/log-rig.ts'

@@ -1,7 +1,14 @@
 // The access control records of the metadata log (feature level 3). Each record replaces the entire state of one API
 // key, or the access mode.
 
-import { type Infer, type InferByKind, limits, retainRotatedSecrets, schema, type Validator } from '../../../foundation/base/index.ts'
+import {
+  type Infer,
+  type InferByKind,
+  limits,
+  retainRotatedSecrets,
+  schema,
+  type Validator,
+} from '../../../foundation/base/index.ts'
 import { isGrantList, isQuota } from '../../../foundation/access/index.ts'
 
 const { isCount, nonEmptyListOf, nullable, objectWith, oneOf, optional, stringMatching, stringUpTo } = schema

@@ -1,6 +1,13 @@
 // Controller decisions for topic commands. Each reads the image and returns either the records to append or a refusal.
 
-import { assert, isInternalName, isValidResourceName, limits, type TopicId, isSealed } from '../../../foundation/base/index.ts'
+import {
+  assert,
+  isInternalName,
+  isValidResourceName,
+  limits,
+  type TopicId,
+  isSealed,
+} from '../../../foundation/base/index.ts'
 import type { StateMachineDecision } from '../../../foundation/machine/index.ts'
 import type { TopicSettingMismatch, TopicReply } from '../reply-schemas.ts'
 import type { ClusterCommandOf } from '../command-schemas.ts'

@@ -3,7 +3,12 @@
 // no larger than the other streams.
 
 import { limits, type TopicId } from '../../../foundation/base/index.ts'
-import { NO_TIMERS, type StateMachine, type StateMachineDecision, type TimerChange } from '../../../foundation/machine/index.ts'
+import {
+  NO_TIMERS,
+  type StateMachine,
+  type StateMachineDecision,
+  type TimerChange,
+} from '../../../foundation/machine/index.ts'
 import type { AddAttemptsCommand, AttemptCommand, AttemptReply } from './commands.ts'
 import { entryBatchBytes } from './entry-batch.ts'
 import { listEntries } from './listing.ts'

@@ -2,7 +2,12 @@
 // idempotent, so a second run continues an interrupted one. `../restore-target.ts` describes the steps.
 
 import { isInternalName, limits, type TopicId } from '../../../foundation/base/index.ts'
-import { GROUPS_TOPIC, NEWEST_FEATURE_LEVEL, resolveTopicConfig, V0_3_FEATURE_LEVEL } from '../../../cluster/metadata/index.ts'
+import {
+  GROUPS_TOPIC,
+  NEWEST_FEATURE_LEVEL,
+  resolveTopicConfig,
+  V0_3_FEATURE_LEVEL,
+} from '../../../cluster/metadata/index.ts'
 import { appendedAtOf, batchBytesOf } from '../../../storage/record/index.ts'
 import type { TopicDefinition } from '../cut.ts'
 import { GroupLogRepair } from '../group-log-repair.ts'

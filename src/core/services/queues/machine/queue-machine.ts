@@ -1,7 +1,13 @@
 // The state machine for all queues in one partition of `__queues`. Each record holds the full state of its key and
 // applies independently, so replaying a compacted log produces the same queues.
 
-import { lossEpochField, lossEpochOf, type PartitionLoss, type TopicId, unreachable } from '../../../foundation/base/index.ts'
+import {
+  lossEpochField,
+  lossEpochOf,
+  type PartitionLoss,
+  type TopicId,
+  unreachable,
+} from '../../../foundation/base/index.ts'
 import { type StateMachine, NO_TIMERS, type TimerChange } from '../../../foundation/machine/index.ts'
 import type { QueueCommand, QueueId, QueueReply, QueueView } from './commands.ts'
 import { type QueueDecision, rejectQueueCommand } from './decision.ts'

@@ -3,7 +3,12 @@
 
 import type { AttemptEntry } from '../../attempts/index.ts'
 import type { Codec } from '../../../foundation/ports/index.ts'
-import { BatchBuilder, RecordAttribute, RecordFieldSpans, writeLeaderAssignedFields } from '../../../storage/record/index.ts'
+import {
+  BatchBuilder,
+  RecordAttribute,
+  RecordFieldSpans,
+  writeLeaderAssignedFields,
+} from '../../../storage/record/index.ts'
 import { generateLeaseId } from '../lease-name.ts'
 import { queueKey } from '../machine/queue-machine.ts'
 import type { QueueSettingsRecord } from '../machine/records.ts'

@@ -4,8 +4,22 @@
 // wait for a lease to be committed.
 
 import type { AttemptHistory } from '../../attempts/index.ts'
-import { isBugInjected, limits, type PartitionLoss, type TopicId, yieldToEventLoop } from '../../../foundation/base/index.ts'
-import type { Clock, Codec, Counter, EventLogger, Histogram, PushResult, PushSender } from '../../../foundation/ports/index.ts'
+import {
+  isBugInjected,
+  limits,
+  type PartitionLoss,
+  type TopicId,
+  yieldToEventLoop,
+} from '../../../foundation/base/index.ts'
+import type {
+  Clock,
+  Codec,
+  Counter,
+  EventLogger,
+  Histogram,
+  PushResult,
+  PushSender,
+} from '../../../foundation/ports/index.ts'
 import { RecordReader } from '../../../storage/record/index.ts'
 import type { TimerHandle } from '../../../foundation/timers/index.ts'
 import type { DeliveryReceipt, QueueId } from '../machine/commands.ts'

@@ -19,7 +19,12 @@ import {
   type TopicId,
   unreachable,
 } from '../../../foundation/base/index.ts'
-import { type StateMachineDecision, type StateMachine, NO_TIMERS, type TimerChange } from '../../../foundation/machine/index.ts'
+import {
+  type StateMachineDecision,
+  type StateMachine,
+  NO_TIMERS,
+  type TimerChange,
+} from '../../../foundation/machine/index.ts'
 import type {
   CancelScheduledRecordCommand,
   CancelScheduledRecordsCommand,

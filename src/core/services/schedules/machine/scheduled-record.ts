@@ -10,7 +10,15 @@
 // All other values in `__schedules` are JSON objects, which start with a different byte. The `naru-scheduled-at` header
 // is added when the record is stored, so that delivery only has to copy it.
 
-import { isTopicId, limits, readU32, readU64, type TopicId, writeU32, writeU64 } from '../../../foundation/base/index.ts'
+import {
+  isTopicId,
+  limits,
+  readU32,
+  readU64,
+  type TopicId,
+  writeU32,
+  writeU64,
+} from '../../../foundation/base/index.ts'
 import { UnreadableRecordError } from '../../../foundation/machine/index.ts'
 import type { Codec } from '../../../foundation/ports/index.ts'
 import {

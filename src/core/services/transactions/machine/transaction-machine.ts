@@ -21,7 +21,12 @@ import {
   type TransactionRefusal,
   type TransactionEndCause,
 } from '../../../foundation/base/index.ts'
-import { type StateMachineDecision, type StateMachine, NO_TIMERS, type TimerChange } from '../../../foundation/machine/index.ts'
+import {
+  type StateMachineDecision,
+  type StateMachine,
+  NO_TIMERS,
+  type TimerChange,
+} from '../../../foundation/machine/index.ts'
 import type {
   BeginTransactionCommand,
   EndTransactionCommand,

@@ -10,7 +10,12 @@
 // A point read is a small borrowed read, such as that of one key. It verifies only the batches that it returns, and
 // caches what it loads. Other reads also verify the batches that they scan past, which the Raft store relies on.
 
-import { type Borrowed, type BorrowedBytesCallback, type RetainedBuffers, yieldToEventLoop } from '../../../foundation/base/index.ts'
+import {
+  type Borrowed,
+  type BorrowedBytesCallback,
+  type RetainedBuffers,
+  yieldToEventLoop,
+} from '../../../foundation/base/index.ts'
 import { type Codec, DiskError } from '../../../foundation/ports/index.ts'
 import {
   appendedAtOf,

@@ -9,7 +9,16 @@
 // themselves. The salt is secret and regenerated at each startup, so neither entries from an earlier run nor client
 // data can be mistaken for a current entry.
 
-import { assert, equalBytes, readU16, readU32, readU64, writeU16, writeU32, writeU64 } from '../../../foundation/base/index.ts'
+import {
+  assert,
+  equalBytes,
+  readU16,
+  readU32,
+  readU64,
+  writeU16,
+  writeU32,
+  writeU64,
+} from '../../../foundation/base/index.ts'
 import type { Codec } from '../../../foundation/ports/index.ts'
 
 /**

@@ -3,7 +3,12 @@
 
 import { beforeEach, describe, expect, test } from 'bun:test'
 import { limits, type TopicId } from '../../../../../src/core/foundation/base/index.ts'
-import type { GroupCommand, GroupReply, GroupTransaction, OffsetCommit } from '../../../../../src/core/services/groups/index.ts'
+import type {
+  GroupCommand,
+  GroupReply,
+  GroupTransaction,
+  OffsetCommit,
+} from '../../../../../src/core/services/groups/index.ts'
 import { GroupMachineRig, START_TIME_MS, topicIdFromLetter } from './group-machine-rig.ts'
 
 const ORDERS = topicIdFromLetter('o')
