@@ -1,12 +1,7 @@
 // The broker's public interface for the edge layer and for tests: a facade over the components that start.ts creates.
 
 import { forEachTimeSliced, type TopicId } from '../foundation/base/index.ts'
-import {
-  type ClusterImage,
-  RECOVERY_FEATURE_LEVEL,
-  type TopicCommand,
-  type TopicImage,
-} from '../cluster/metadata/index.ts'
+import { type ClusterImage, hasFeature, type TopicCommand, type TopicImage } from '../cluster/metadata/index.ts'
 import type { ClusterMember, MetadataReply, ProducerIdResult } from '../cluster/membership/index.ts'
 import type { PartitionStatus } from '../storage/partition/index.ts'
 import type { Codec } from '../foundation/ports/index.ts'
@@ -282,7 +277,7 @@ export class Broker {
     const isComplete = !replicas.hasUnverified
     await replicas.close()
     await commits.idle()
-    if (isComplete && metadata.image.featureLevel >= RECOVERY_FEATURE_LEVEL) await starts?.recordCleanStop()
+    if (isComplete && hasFeature(metadata.image, 'recovery')) await starts?.recordCleanStop()
     await cleanStop?.end()
   }
 

@@ -8,7 +8,7 @@
 // A message consists of little-endian doubles. A request holds the sender's monotonic time. The response repeats it,
 // and adds the time of the host and the agreed time, which is NaN while the broker is starting.
 
-import { type ClusterImage, V0_4_FEATURE_LEVEL } from '../cluster/metadata/index.ts'
+import { type ClusterImage, hasFeature } from '../cluster/metadata/index.ts'
 import {
   type Clock,
   type EventLogger,
@@ -149,8 +149,7 @@ export class ClusterClock implements Clock, PeerListener {
   #poll(): number {
     const image = this.#deps.image()
     const ids = Array.from(image.brokers(), ({ nodeId }) => nodeId).sort((a, b) => a - b)
-    const clocks =
-      image.featureLevel < V0_4_FEATURE_LEVEL || ids.length < CLOCKS_MIN ? 1 : Math.min(ids.length, CLOCKS_MAX)
+    const clocks = !hasFeature(image, 'clusterClock') || ids.length < CLOCKS_MIN ? 1 : Math.min(ids.length, CLOCKS_MAX)
     this.#majority = Math.floor(clocks / 2) + 1
     // Readings are not reused, because the local monotonic clock may have stood still while the host was suspended.
     this.#readings.clear()

@@ -2,7 +2,7 @@
 // asked about the queues that it coordinates.
 
 import { forEachTimeSliced, schema } from '../foundation/base/index.ts'
-import { type ClusterImage, V0_4_FEATURE_LEVEL } from '../cluster/metadata/index.ts'
+import { type ClusterImage, hasFeature } from '../cluster/metadata/index.ts'
 import type { CoordinatorRefusal, PeerProtocol, RemoteCoordinatorCall } from '../services/coordinator/index.ts'
 import type { Clock } from '../foundation/ports/index.ts'
 import type { QueueService } from '../services/queues/index.ts'
@@ -49,7 +49,7 @@ export class DeadLetterUsage {
   async isUsed(topic: string): Promise<boolean> {
     const { nodeId, image, timers, callRemoteBroker } = this.#options
     const command = { kind: 'count-dead-letter-queues', topic } as const
-    const brokers = image().featureLevel < V0_4_FEATURE_LEVEL ? [] : [...image().liveBrokers()]
+    const brokers = !hasFeature(image(), 'deadLetterUsage') ? [] : [...image().liveBrokers()]
     const requests = brokers
       .filter((broker) => broker.nodeId !== nodeId)
       .map((leader) => timers.within(REPLY_TIMEOUT_MS, callRemoteBroker({ kind: 'not-coordinator', leader }, command)))

@@ -2,7 +2,7 @@
 // It keeps watching a sealed partition, so that the controller can remove it once it is empty.
 
 import { type TopicId, finalOffsetOf, isSealed } from '../foundation/base/index.ts'
-import { type ClusterCommandOf, findPartition, V0_4_FEATURE_LEVEL } from '../cluster/metadata/index.ts'
+import { type ClusterCommandOf, findPartition, hasFeature } from '../cluster/metadata/index.ts'
 import type { ClusterMember } from '../cluster/membership/index.ts'
 import type { CoordinatorServiceLifecycle } from '../services/coordinator/index.ts'
 import { type Clock, DiskError } from '../foundation/ports/index.ts'
@@ -60,7 +60,7 @@ export class PartitionSealer implements CoordinatorServiceLifecycle {
   /** Returns the topic's local route, or null if this broker leads none of its read-only partitions. */
   #routeOf(id: TopicId): TopicRoutingTable | null {
     const { routes } = this.#context
-    const route = routes.image.featureLevel < V0_4_FEATURE_LEVEL ? null : routes.route(id)
+    const route = !hasFeature(routes.image, 'resizing') ? null : routes.route(id)
     return route?.replicas.some(({ isRetiring }) => isRetiring) === true ? route : null
   }
 

@@ -5,7 +5,7 @@
 // record that is not a result, nor any record of a topic without retention. Results carry a mark from feature level 8.
 
 import { forEachTimeSliced, jobResultKey, schema, TimeSlicer } from '../foundation/base/index.ts'
-import { type ClusterImage, V0_4_FEATURE_LEVEL } from '../cluster/metadata/index.ts'
+import { type ClusterImage, hasFeature } from '../cluster/metadata/index.ts'
 import type {
   CoordinatorRefusal,
   CoordinatorServiceLifecycle,
@@ -130,7 +130,7 @@ export class ResultEvictor implements CoordinatorServiceLifecycle {
 
   async #refreshNames(): Promise<void> {
     const { nodeId, image, callRemoteBroker, timers } = this.#options
-    const brokers = image().featureLevel < V0_4_FEATURE_LEVEL ? [] : [...image().liveBrokers()]
+    const brokers = !hasFeature(image(), 'markedResults') ? [] : [...image().liveBrokers()]
     const requests = brokers
       .filter((broker) => broker.nodeId !== nodeId)
       .map((leader) => callRemoteBroker({ kind: 'not-coordinator', leader }, { kind: 'list-results-topics' }))
@@ -182,7 +182,7 @@ export class ResultEvictor implements CoordinatorServiceLifecycle {
     const { live, topic, partition } = local
     const { generation } = index
     const { featureLevel, levelRaisedAt } = this.#options.image()
-    const markedSince = featureLevel < V0_4_FEATURE_LEVEL ? Infinity : levelRaisedAt
+    const markedSince = !hasFeature(featureLevel, 'markedResults') ? Infinity : levelRaisedAt
     const mayEvict = (): boolean =>
       !this.#task.isClosed &&
       !local.isClosed &&

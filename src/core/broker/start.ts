@@ -12,12 +12,7 @@ import {
   stateBudgetsFor,
   yieldToEventLoop,
 } from '../foundation/base/index.ts'
-import {
-  type ClusterImage,
-  type InternalTopic,
-  RECOVERY_FEATURE_LEVEL,
-  type TopicDefaults,
-} from '../cluster/metadata/index.ts'
+import { type ClusterImage, hasFeature, type InternalTopic, type TopicDefaults } from '../cluster/metadata/index.ts'
 import {
   type BrokerClusterOptions,
   CleanShutdownMarker,
@@ -295,7 +290,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   const starts = isStandalone ? null : new BrokerStartHistory(logContext, member.incarnationId)
   if (starts?.exists === true) await starts.recordStart()
   await member.register()
-  if (metadata.image.featureLevel >= RECOVERY_FEATURE_LEVEL) await starts?.recordStart()
+  if (hasFeature(metadata.image, 'recovery')) await starts?.recordStart()
   const previous = metadata.image.broker(nodeId)?.previousIncarnationId
   const isNew = !isUsed && previous === undefined
   const folderState: DataFolderRollbackStatus = starts === null || isNew ? 'current' : starts.classifyFolder(previous)

@@ -2,12 +2,12 @@
 // low on disk space or at its partition limit. All other commands are forwarded to the controller.
 
 import {
+  hasFeature,
   type InternalTopic,
-  type TopicCommand,
   RESIZE_LEVEL_MESSAGE,
   SEALING_TIMEOUT_MS,
+  type TopicCommand,
   type TopicImage,
-  V0_4_FEATURE_LEVEL,
 } from '../cluster/metadata/index.ts'
 import type { ClusterMember, MetadataService, MetadataReply } from '../cluster/membership/index.ts'
 import type { DiskSpaceMonitor } from '../storage/volume/index.ts'
@@ -91,7 +91,7 @@ export class TopicCommandService {
   async #resize(command: TopicCommand): Promise<MetadataReply> {
     const { metadata, forwarding } = this.#context
     // An older controller would not respond to the command.
-    if (metadata.image.featureLevel < V0_4_FEATURE_LEVEL)
+    if (!hasFeature(metadata.image, 'resizing'))
       return { kind: 'invalid-topic', errors: [{ pointer: '/count', code: 'bounds', message: RESIZE_LEVEL_MESSAGE }] }
     const reply = await forwarding.submit(command)
     return reply.kind === 'altered' && reply.topic.sealing !== undefined ? this.#awaitResize(reply.topic) : reply

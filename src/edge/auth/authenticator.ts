@@ -8,15 +8,13 @@ import { randomBytes } from 'node:crypto'
 import { ALL_GRANTS, isTopicActionAllowed } from '../../core/foundation/access/index.ts'
 import { isBugInjected } from '../../core/foundation/base/index.ts'
 import {
-  ACCESS_CONTROL_FEATURE_LEVEL,
   type AccessImage,
   ADMIN_PRINCIPAL,
   ANONYMOUS_PRINCIPAL,
-  grantsOf,
-  PRINCIPAL_BINDING_FEATURE_LEVEL,
-  RECOVERY_FEATURE_LEVEL,
-  TOKEN_PRINCIPAL_PREFIX,
   type ApiKeyImage,
+  grantsOf,
+  hasFeature,
+  TOKEN_PRINCIPAL_PREFIX,
 } from '../../core/cluster/metadata/index.ts'
 import type { Clock } from '../../core/foundation/ports/index.ts'
 import { Problem } from '../wire/index.ts'
@@ -283,7 +281,7 @@ export class RequestAuthenticator {
     // Proofs that were issued below level 6 remain valid. A client cannot compute new proofs itself, because the shared
     // secrets never leave the brokers.
     const own = shared.map((secret) => derivePrincipalSecret(secret, principal))
-    return this.#source.image.featureLevel >= RECOVERY_FEATURE_LEVEL ? [...own, ...shared] : [...shared, ...own]
+    return hasFeature(this.#source.image, 'proofKeys') ? [...own, ...shared] : [...shared, ...own]
   }
 
   /**
@@ -292,7 +290,7 @@ export class RequestAuthenticator {
   authenticateForwarded(mark: string, request: SignedRequestTarget): AuthenticatedCaller | Problem {
     // Older brokers do not sign forwarded requests. They can run only at lower feature levels, at which access is
     // always open.
-    if (this.#source.image.featureLevel < ACCESS_CONTROL_FEATURE_LEVEL) return this.#anonymous
+    if (!hasFeature(this.#source.image, 'accessControl')) return this.#anonymous
     const identity = this.#marks?.verify(mark, request) ?? null
     if (identity === null)
       return new Problem(
@@ -327,7 +325,7 @@ export class RequestAuthenticator {
 
   /** Returns the forwarding signature to send to another broker with this caller's request. */
   signForwarded({ identity }: AuthenticatedCaller, request: SignedRequestTarget): string {
-    const isKnown = this.#source.image.featureLevel >= ACCESS_CONTROL_FEATURE_LEVEL
+    const isKnown = hasFeature(this.#source.image, 'accessControl')
     return isKnown && this.#marks !== null ? this.#marks.sign(identity, request) : 'true'
   }
 
@@ -449,7 +447,7 @@ export class RequestAuthenticator {
     }
     const secrets = (): readonly string[] => {
       const { access, featureLevel } = source.image
-      const isDistinguished = principal !== ANONYMOUS_PRINCIPAL && featureLevel >= PRINCIPAL_BINDING_FEATURE_LEVEL
+      const isDistinguished = principal !== ANONYMOUS_PRINCIPAL && hasFeature(featureLevel, 'principalBinding')
       return isDistinguished ? this.#proofSecretsOf(access, principal, identity) : []
     }
     return new AuthenticatedCaller({ principal, identity, secrets, ticketScope }, currentPermissions)

@@ -15,11 +15,7 @@ import {
   type TopicAction,
 } from '../../core/foundation/access/index.ts'
 import type { TopicId } from '../../core/foundation/base/index.ts'
-import {
-  ANONYMOUS_PRINCIPAL,
-  type ClusterImage,
-  MEMBER_OWNERSHIP_FEATURE_LEVEL,
-} from '../../core/cluster/metadata/index.ts'
+import { ANONYMOUS_PRINCIPAL, type ClusterImage, hasFeature } from '../../core/cluster/metadata/index.ts'
 import { deriveProducerEpoch, deriveOwnershipProof } from './proof.ts'
 import { isSameHash } from './key-text.ts'
 import { type ResourceOwner, Problem } from '../wire/index.ts'
@@ -175,7 +171,7 @@ export class AuthenticatedCaller implements ResourceOwner {
    * cluster does not identify individual clients.
    */
   memberOwnerAt(featureLevel: number): { readonly by?: string } {
-    return featureLevel < MEMBER_OWNERSHIP_FEATURE_LEVEL || this.isAnonymous || this.#currentPermissions().isFree
+    return !hasFeature(featureLevel, 'memberOwnership') || this.isAnonymous || this.#currentPermissions().isFree
       ? {}
       : { by: this.principal }
   }

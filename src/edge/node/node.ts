@@ -5,12 +5,7 @@
 // lets running ones finish. It then syncs and closes all files, closes the peer connections and releases the lock.
 
 import { Broker } from '../../core/broker/index.ts'
-import {
-  ACCESS_CONTROL_FEATURE_LEVEL,
-  isBrokerAwaitingReplacement,
-  NEWEST_FEATURE_LEVEL,
-  V0_4_FEATURE_LEVEL,
-} from '../../core/cluster/metadata/index.ts'
+import { hasFeature, isBrokerAwaitingReplacement, NEWEST_FEATURE_LEVEL } from '../../core/cluster/metadata/index.ts'
 import { isSegmentPath } from '../../core/storage/log/index.ts'
 import type { ArchiveStorage, Disk, EventLogger, Meter, PushSender } from '../../core/foundation/ports/index.ts'
 import { JOURNAL_PATH, JournaledDisk } from '../../core/storage/volume/index.ts'
@@ -194,7 +189,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
       const registered = broker?.image.broker(nodeId) ?? null
       return registered === null || isBrokerAwaitingReplacement(registered) ? null : registered.directoryId
     },
-    acceptsLegacyHandshake: () => (broker?.image.featureLevel ?? 0) < ACCESS_CONTROL_FEATURE_LEVEL,
+    acceptsLegacyHandshake: () => !hasFeature(broker?.image.featureLevel ?? 0, 'accessControl'),
   }
   const tls = certificates && (() => certificates.clientTls)
   const link = await wrapStartupErrors(() =>
@@ -270,7 +265,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     sendPeerRequest:
       link === null
         ? undefined
-        : (url, init) => link.requests.fetch(url, init, broker.image.featureLevel < V0_4_FEATURE_LEVEL),
+        : (url, init) => link.requests.fetch(url, init, !hasFeature(broker.image, 'peerRequestChannel')),
     tracer: spans && new Tracer(spans, config.traceRatio),
   })
   reloads.add(

@@ -6,7 +6,7 @@
 
 import { limits } from '../../core/foundation/base/index.ts'
 import type { FetchRefusal, ProduceRefusal } from '../../core/data/contracts/index.ts'
-import { type InvalidField, type TopicRefusal, V0_4_FEATURE_LEVEL } from '../../core/cluster/metadata/index.ts'
+import { FEATURE_LEVELS, type InvalidField, type TopicRefusal } from '../../core/cluster/metadata/index.ts'
 import type { BodyValidationError } from './problems/body-error.ts'
 import type { ProblemCode } from './problems/problem-code.ts'
 import { Problem } from './problems/problem.ts'
@@ -126,8 +126,8 @@ const rows: Rows = {
     reason === 'feature-level'
       ? new Problem(
           'unsupported',
-          `An idempotencyKey on a record requires feature level ${V0_4_FEATURE_LEVEL}. Run \`naru cluster upgrade\`.`,
-          { record, needed: V0_4_FEATURE_LEVEL },
+          `An idempotencyKey on a record requires feature level ${FEATURE_LEVELS.recordIdempotency}. Run \`naru cluster upgrade\`.`,
+          { record, needed: FEATURE_LEVELS.recordIdempotency },
         )
       : Problem.at(`/records/${record}/idempotencyKey`, RECORD_KEY_MESSAGES[reason]),
   'record-too-large': ({ record, bytes, bytesMax }) => {

@@ -9,7 +9,7 @@
 // leaves a gap.
 
 import { WeightedSemaphore, limits } from '../../foundation/base/index.ts'
-import { V0_4_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'
+import { hasFeature } from '../../cluster/metadata/index.ts'
 import type { CommitOutcome, CommitWaiter } from '../../storage/partition/index.ts'
 import type { TimerHandle, Timers } from '../../foundation/timers/index.ts'
 import { InvalidPeerMessageError } from '../../foundation/ports/index.ts'
@@ -235,7 +235,7 @@ class ForwardedAppend implements CommitWaiter {
     }
     const { baseOffset, lastOffset, count, appendedAt } = appended
     this.lastOffset = lastOffset
-    const isDuplicate = appended.kind === 'duplicate' && this.#context.host.featureLevel >= V0_4_FEATURE_LEVEL
+    const isDuplicate = appended.kind === 'duplicate' && hasFeature(this.#context.host, 'leaderDeduplication')
     this.#successResponse = {
       kind: 'kept',
       id: item.id,

@@ -3,7 +3,7 @@
 // CPU.
 
 import type { Borrowed } from '../../foundation/base/index.ts'
-import { type TopicImage, V0_4_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'
+import { hasFeature, type TopicImage } from '../../cluster/metadata/index.ts'
 import { resolveReplicaPosition, applyFetchEndTimestamp, toFetchRefusal } from '../../data/fetch/index.ts'
 import {
   lastReadEpoch,
@@ -264,7 +264,7 @@ export class RemoteFetchHandler {
   }
 
   #snapshotOffsets(): ReportedPartitionOffsets {
-    const clockShift = this.#context.featureLevel() < V0_4_FEATURE_LEVEL ? null : this.#replica.clockShift
+    const clockShift = !hasFeature(this.#context.featureLevel(), 'clusterClock') ? null : this.#replica.clockShift
     const { startOffset, highWatermark, visibleEnd, sealedEnd, isEndUnknown } = this.#replica
     const readableEnd = this.#replica.readableEnd(this.#isUncommitted)
     this.#reportedOffsets = {

@@ -2,7 +2,7 @@
 // were stored under it in the partitions that this broker leads.
 
 import { limits } from '../../foundation/base/index.ts'
-import { V0_4_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'
+import { hasFeature } from '../../cluster/metadata/index.ts'
 import {
   findLocalRecordKeys,
   findRecordsByIdempotencyKey,
@@ -69,7 +69,7 @@ export class RemoteKeyHandler {
       if (lock.isOver) return release()
       lock.release = release
       const leaderEpoch = routes.route(topicId)?.replica(partition)?.leaderEpoch
-      if (leaderEpoch === undefined || routes.image.featureLevel < V0_4_FEATURE_LEVEL)
+      if (leaderEpoch === undefined || !hasFeature(routes.image, 'leaderDeduplication'))
         return peers.send(from, { kind: 'key-held', id })
       peers.send(from, { kind: 'key-held', id, history: { leaderEpoch, ...keysUnderWay.historyOf(hash) } })
     })

@@ -6,13 +6,7 @@
 //
 // Brokers are fenced this way only from feature level 2 on, when another replica can take over.
 
-import {
-  type BrokerImage,
-  type ClusterCommand,
-  type ClusterImage,
-  RECOVERY_FEATURE_LEVEL,
-  REPLICATION_FEATURE_LEVEL,
-} from '../metadata/index.ts'
+import { type BrokerImage, type ClusterCommand, type ClusterImage, hasFeature } from '../metadata/index.ts'
 import type { EventLogger, PeerNetwork } from '../../foundation/ports/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 
@@ -86,7 +80,7 @@ export class BrokerFailureDetector {
     if (metadata.isController && !metadata.isImageOfCurrentTerm) return true
     const { image } = metadata
     const known = image.broker(nodeId)
-    if (image.featureLevel < RECOVERY_FEATURE_LEVEL || known === null) return false
+    if (!hasFeature(image, 'recovery') || known === null) return false
     if (known.isFenced || known.incarnationId === incarnationId) return false
     const isAbsent = (id: number): boolean => id !== nodeId && id !== ownId && !connected.has(id)
     if (![...image.liveBrokers()].some((broker) => isAbsent(broker.nodeId))) return false
@@ -101,11 +95,7 @@ export class BrokerFailureDetector {
     const { metadata } = this.#context
     if (metadata.controller === nodeId) return true
     const { image } = metadata
-    return (
-      metadata.isController &&
-      image.featureLevel >= REPLICATION_FEATURE_LEVEL &&
-      image.broker(nodeId)?.isFenced === false
-    )
+    return metadata.isController && hasFeature(image, 'replication') && image.broker(nodeId)?.isFenced === false
   }
 
   async #probeAndFence(nodeId: number): Promise<void> {

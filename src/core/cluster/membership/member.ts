@@ -4,15 +4,15 @@
 import {
   type AccessCommand,
   type AccessReply,
-  featureLevelOfGrants,
   BROKER_SESSION_TIMEOUT_MS,
+  featureLevelOfGrants,
+  hasFeature,
+  type ImpairmentCause,
   type OperatorCommand,
   type OperatorReply,
   type TopicPartitionId,
-  V0_4_FEATURE_LEVEL,
   type WebhookCommand,
   type WebhookReply,
-  type ImpairmentCause,
 } from '../metadata/index.ts'
 import type { EventLogger, PeerNetwork, Random } from '../../foundation/ports/index.ts'
 import { StartupRefusedError } from '../raft-store/index.ts'
@@ -179,7 +179,7 @@ export class ClusterMember {
 
   async #readMetadata(): Promise<MetadataRefusal | null> {
     const { image, quorum } = this.#deps.metadata
-    const term = image.featureLevel < V0_4_FEATURE_LEVEL ? undefined : termForRead(quorum.raft)
+    const term = !hasFeature(image, 'readTerms') ? undefined : termForRead(quorum.raft)
     const reply = await this.forwarding.submit({ kind: 'look', ...(term !== undefined && { term }) })
     if (reply.kind === 'no-controller' || reply.kind === 'closing') return reply
     return reply.kind === 'done' ? null : { kind: 'no-controller' }
@@ -260,7 +260,7 @@ export class ClusterMember {
     const { cluster, metadata, events } = this.#deps
     if (cluster === null) return
     const { sessionTimeoutMs = BROKER_SESSION_TIMEOUT_MS } = cluster
-    if (sessionTimeoutMs !== BROKER_SESSION_TIMEOUT_MS && metadata.image.featureLevel < V0_4_FEATURE_LEVEL)
+    if (sessionTimeoutMs !== BROKER_SESSION_TIMEOUT_MS && !hasFeature(metadata.image, 'brokerSessions'))
       events.warn('session-timeout-deferred', { sessionTimeoutMs })
     this.#registration.start()
     this.#monitor?.start()

@@ -11,9 +11,9 @@ import {
   clusterRecordCodec,
   type ClusterReply,
   EMPTY_CLUSTER_IMAGE,
+  hasFeature,
   planReplicaBalance,
   ProducerIdPrefixAllocator,
-  RECOVERY_FEATURE_LEVEL,
   type TopicDefaults,
   type TopicReply,
 } from '../metadata/index.ts'
@@ -359,7 +359,7 @@ export class MetadataService {
   #followImage(image: ClusterImage): void {
     const before = this.#image
     this.#image = image
-    if (image.featureLevel >= RECOVERY_FEATURE_LEVEL) this.quorum.reportToWitnesses()
+    if (hasFeature(image, 'recovery')) this.quorum.reportToWitnesses()
     if (image.access !== before.access) this.onAccess?.()
     if (image.haveBrokersChangedSince(before)) this.onBrokers?.()
     this.onImage?.(before, image)

@@ -7,17 +7,16 @@
 
 import { isBugInjected, topicIdFromRandomBytes } from '../../foundation/base/index.ts'
 import {
-  type BrokerReply,
-  NEWEST_FEATURE_LEVEL,
-  isEligibleReplica,
-  type TopicPartitionId,
-  REPLICATION_FEATURE_LEVEL,
   BROKER_SESSION_TIMEOUT_MS,
-  leaderLeaseMs,
-  V0_4_FEATURE_LEVEL,
+  type BrokerReply,
+  hasFeature,
   type ImpairmentCause,
+  isEligibleReplica,
   isImpaired,
+  leaderLeaseMs,
   mayBecomeImpaired,
+  NEWEST_FEATURE_LEVEL,
+  type TopicPartitionId,
 } from '../metadata/index.ts'
 import type { Random } from '../../foundation/ports/index.ts'
 import type { FeatureLevelManager } from './feature-levels.ts'
@@ -89,13 +88,13 @@ export class BrokerRegistration {
   get hasLease(): boolean {
     const { metadata, timers } = this.#deps
     if (NARU_INJECT_BUGS && isBugInjected('ignore-lease')) return true
-    return metadata.image.featureLevel < REPLICATION_FEATURE_LEVEL || timers.nowMs() < this.#leaseEndMs
+    return !hasFeature(metadata.image, 'replication') || timers.nowMs() < this.#leaseEndMs
   }
 
   /** The session timeout that a heartbeat requests. Controllers of older versions always apply the default. */
   get #sessionTimeoutMs(): number {
     const { metadata, sessionTimeoutMs } = this.#deps
-    return metadata.image.featureLevel < V0_4_FEATURE_LEVEL ? BROKER_SESSION_TIMEOUT_MS : sessionTimeoutMs
+    return !hasFeature(metadata.image, 'brokerSessions') ? BROKER_SESSION_TIMEOUT_MS : sessionTimeoutMs
   }
 
   async register(): Promise<BrokerReply | MetadataRefusal> {
@@ -136,7 +135,7 @@ export class BrokerRegistration {
     if (isWell && this.#pendingResignations === 0) this.#leaseEndMs = sentMs + leaseMs
     void quorum.grow()
     void levels.maybeAutoUpgrade()
-    const replicates = metadata.image.featureLevel >= REPLICATION_FEATURE_LEVEL
+    const replicates = hasFeature(metadata.image, 'replication')
     const heartbeatMs = replicates ? HEARTBEAT_INTERVAL_MS : LEGACY_HEARTBEAT_INTERVAL_MS
     timers.at(timers.nowMs() + (isWell ? heartbeatMs : FENCED_HEARTBEAT_INTERVAL_MS), {
       expire: () => void this.#heartbeatLoop(),
@@ -178,8 +177,7 @@ export class BrokerRegistration {
   /** Returns the unusable local replicas that the metadata still lists as leader, in sync or eligible. */
   #corruptReplicas(): readonly TopicPartitionId[] {
     const { metadata, nodeId } = this.#deps
-    if (metadata.image.featureLevel < REPLICATION_FEATURE_LEVEL || (NARU_INJECT_BUGS && isBugInjected('hide-damage')))
-      return []
+    if (!hasFeature(metadata.image, 'replication') || (NARU_INJECT_BUGS && isBugInjected('hide-damage'))) return []
     const named: TopicPartitionId[] = []
     for (const name of this.#deps.damaged()) {
       if (named.length === CORRUPT_REPLICAS_MAX) break

@@ -6,13 +6,8 @@ import { isBugInjected, limits } from '../../foundation/base/index.ts'
 import type { StateMachineDecision } from '../../foundation/machine/index.ts'
 import type { AccessCommand, ClusterCommandOf } from './command-schemas.ts'
 import type { AccessRefusalReason, AccessReply } from './reply-schemas.ts'
-import {
-  type ClusterRecord,
-  PUSH_FEATURE_LEVEL,
-  RECOVERY_FEATURE_LEVEL,
-  V0_3_FEATURE_LEVEL,
-  V0_4_FEATURE_LEVEL,
-} from './records.ts'
+import { type ClusterRecord } from './records.ts'
+import { FEATURE_LEVELS, hasFeature } from './features.ts'
 import {
   applyAccessRecord,
   type AccessImage,
@@ -23,8 +18,6 @@ import {
   TOKEN_PRINCIPAL_PREFIX,
 } from './access/access-image.ts'
 import {
-  ACCESS_CONTROL_FEATURE_LEVEL,
-  API_KEY_QUOTAS_FEATURE_LEVEL,
   type ApiKeySecret,
   type ApiKeyUpsertedRecord,
   type ApiKeyRemovedRecord,
@@ -36,7 +29,7 @@ type AccessDecision = StateMachineDecision<ClusterRecord, AccessReply>
 /** Returns the lowest feature level at which all brokers can read the actions that a command grants. */
 export function featureLevelOfGrants(command: AccessCommand): number {
   const actions = grantsIn(command).flatMap((grant) => grant.actions)
-  return actions.includes('work') ? V0_4_FEATURE_LEVEL : actions.includes('push') ? PUSH_FEATURE_LEVEL : 0
+  return actions.includes('work') ? FEATURE_LEVELS.workPermission : actions.includes('push') ? FEATURE_LEVELS.push : 0
 }
 
 export function decideAccessCommand(
@@ -46,11 +39,11 @@ export function decideAccessCommand(
   now: number,
 ): AccessDecision {
   const hasQuota = 'quota' in command && command.quota !== undefined
-  if (featureLevel < (hasQuota ? API_KEY_QUOTAS_FEATURE_LEVEL : ACCESS_CONTROL_FEATURE_LEVEL))
+  if (featureLevel < (hasQuota ? FEATURE_LEVELS.keyQuotas : FEATURE_LEVELS.accessControl))
     return refused('level-too-low')
   if (featureLevel < featureLevelOfGrants(command)) return refused('level-too-low')
-  if ('proofKey' in command && featureLevel < RECOVERY_FEATURE_LEVEL) return refused('level-too-low')
-  if ('signingHash' in command && featureLevel < V0_3_FEATURE_LEVEL) return refused('level-too-low')
+  if ('proofKey' in command && !hasFeature(featureLevel, 'proofKeys')) return refused('level-too-low')
+  if ('signingHash' in command && !hasFeature(featureLevel, 'sqs')) return refused('level-too-low')
   if (!canChangeAccess(access, command.by, now)) return refused('not-allowed')
   if ('grants' in command && command.grants !== undefined && validateGrants(command.grants).length > 0) {
     return refused('bad-grants')
@@ -81,7 +74,7 @@ export function decideAccessCommand(
       const { id, hash, proofKey, signingHash, overlapMs } = command
       const known = access.keys.get(id)
       if (known === undefined) return refused('unknown-key')
-      const before = retireSecrets(known.secrets, overlapMs, now, featureLevel >= V0_3_FEATURE_LEVEL)
+      const before = retireSecrets(known.secrets, overlapMs, now, hasFeature(featureLevel, 'overlappingSecrets'))
       return keyPut({ ...known, secrets: [newSecret(hash, proofKey, signingHash), ...before] })
     }
     case 'remove-key': {

@@ -22,7 +22,6 @@ import {
   electLeader,
   type ElectionContext,
   minInSyncReplicas,
-  REPLICATION_FEATURE_LEVEL,
   clearElrIfMinIsrMet,
   removeFromIsr,
   transferLeadershipFrom,
@@ -30,6 +29,7 @@ import {
   avoidsLeading,
   transferLeadershipToFitter,
 } from './placement/in-sync.ts'
+import { hasFeature } from './features.ts'
 import { reinstateLeader, clearFencedLeader } from './placement/partitions.ts'
 import {
   type BrokerDrainingRecord,
@@ -41,7 +41,6 @@ import {
   unknownRecordFields,
   type BrokerConditionRecord,
   type FenceReason,
-  V0_4_FEATURE_LEVEL,
 } from './records.ts'
 import { ReplicaIndex } from './replica-index.ts'
 import type { TopicConfigPatch } from './topic-config.ts'
@@ -136,7 +135,7 @@ export class ClusterState {
   reconfigureTopic(id: TopicId, config: TopicConfigPatch): void {
     this.changeTopic(id, (topic) => {
       const changed = { ...topic, config }
-      if (this.#featureLevel < REPLICATION_FEATURE_LEVEL) return changed
+      if (!hasFeature(this.#featureLevel, 'replication')) return changed
       const partitions = topic.partitions.map((one) => clearElrIfMinIsrMet(one, minInSyncReplicas(changed, one)))
       return { ...changed, partitions }
     })
@@ -213,7 +212,7 @@ export class ClusterState {
     const previous = previousIncarnationId === undefined ? null : { previousIncarnationId }
     this.#putBroker({ ...broker, ...previous, ...(drains && { drains }), ...(extra && { extra }) })
     // A restarted broker first loses leadership of all its partitions, even if it is re-elected immediately.
-    if (!record.isFenced && this.#featureLevel >= REPLICATION_FEATURE_LEVEL) this.setFenced(nodeId, true, brokerEpoch)
+    if (!record.isFenced && hasFeature(this.#featureLevel, 'replication')) this.setFenced(nodeId, true, brokerEpoch)
     return this.setFenced(nodeId, record.isFenced, brokerEpoch)
   }
 
@@ -226,7 +225,7 @@ export class ClusterState {
     this.#putBroker(broker)
     // The broker can be elected only where it has a replica, and all other partitions already have a leader if they can.
     this.#changePartitionsOn(nodeId, epoch, (partition, election) => {
-      if (this.#featureLevel < REPLICATION_FEATURE_LEVEL) {
+      if (!hasFeature(this.#featureLevel, 'replication')) {
         return isFenced ? clearFencedLeader(partition, nodeId, epoch) : reinstateLeader(partition, nodeId, epoch)
       }
       return isFenced ? removeFromIsr(partition, nodeId, election) : electLeader(partition, election)
@@ -308,8 +307,8 @@ export class ClusterState {
    */
   raiseLevel(level: number, raisedAt: number): void {
     this.#invalidateImage()
-    const isFirst = this.#featureLevel < REPLICATION_FEATURE_LEVEL && level >= REPLICATION_FEATURE_LEVEL
-    if (level >= V0_4_FEATURE_LEVEL) this.#levelRaisedAt = raisedAt
+    const isFirst = !hasFeature(this.#featureLevel, 'replication') && hasFeature(level, 'replication')
+    if (hasFeature(level, 'markedResults')) this.#levelRaisedAt = raisedAt
     this.#featureLevel = Math.max(this.#featureLevel, level)
     if (!isFirst) return
     const epoch = this.#nextEpoch

@@ -13,15 +13,8 @@ import type { StateMachineDecision } from '../../foundation/machine/index.ts'
 import type { BrokerReply } from './reply-schemas.ts'
 import type { BrokerFeatureLevel, ClusterCommand, ClusterCommandOf } from './command-schemas.ts'
 import type { ClusterImage } from './image.ts'
-import { ACCESS_CONTROL_FEATURE_LEVEL } from './access/access-records.ts'
-import {
-  type ClusterRecord,
-  NEWEST_FEATURE_LEVEL,
-  RECOVERY_FEATURE_LEVEL,
-  V0_3_FEATURE_LEVEL,
-  V0_4_FEATURE_LEVEL,
-} from './records.ts'
-import { WEBHOOKS_FEATURE_LEVEL } from './webhooks/webhook-records.ts'
+import { FEATURE_LEVELS, NEWEST_FEATURE_LEVEL } from './features.ts'
+import { type ClusterRecord } from './records.ts'
 
 /**
  * The minimum feature level of each record kind. Unlisted kinds have level 0. That includes the record that raises the
@@ -34,24 +27,24 @@ const LEVEL_OF_KIND: Partial<Record<ClusterRecord['kind'], number>> = {
   'replicas-lost': 2,
   'broker-draining': 2,
   'broker-forgotten': 2,
-  'topic-restored': RECOVERY_FEATURE_LEVEL,
-  'topic-sqs-changed': V0_3_FEATURE_LEVEL,
-  'key-put': ACCESS_CONTROL_FEATURE_LEVEL,
-  'key-removed': ACCESS_CONTROL_FEATURE_LEVEL,
-  'access-set': ACCESS_CONTROL_FEATURE_LEVEL,
-  'broker-session-set': V0_4_FEATURE_LEVEL,
-  'broker-condition-set': V0_4_FEATURE_LEVEL,
-  'topic-sealing': V0_4_FEATURE_LEVEL,
-  'topic-reopened': V0_4_FEATURE_LEVEL,
-  'topic-resized': V0_4_FEATURE_LEVEL,
-  'partitions-ended': V0_4_FEATURE_LEVEL,
-  'webhook-put': WEBHOOKS_FEATURE_LEVEL,
-  'webhook-removed': WEBHOOKS_FEATURE_LEVEL,
+  'topic-restored': FEATURE_LEVELS.backups,
+  'topic-sqs-changed': FEATURE_LEVELS.sqs,
+  'key-put': FEATURE_LEVELS.accessControl,
+  'key-removed': FEATURE_LEVELS.accessControl,
+  'access-set': FEATURE_LEVELS.accessControl,
+  'broker-session-set': FEATURE_LEVELS.brokerSessions,
+  'broker-condition-set': FEATURE_LEVELS.impairment,
+  'topic-sealing': FEATURE_LEVELS.resizing,
+  'topic-reopened': FEATURE_LEVELS.resizing,
+  'topic-resized': FEATURE_LEVELS.resizing,
+  'partitions-ended': FEATURE_LEVELS.resizing,
+  'webhook-put': FEATURE_LEVELS.webhooks,
+  'webhook-removed': FEATURE_LEVELS.webhooks,
 }
 
 /** The level a cluster must have reached for this record to be written. */
 export function requiredFeatureLevel(record: ClusterRecord): number {
-  if (record.kind === 'topic-created' && record.sqs !== undefined) return V0_3_FEATURE_LEVEL
+  if (record.kind === 'topic-created' && record.sqs !== undefined) return FEATURE_LEVELS.sqs
   return LEVEL_OF_KIND[record.kind] ?? 0
 }
 

@@ -40,7 +40,7 @@ export {
   OPEN_ACCESS_IMAGE,
   TOKEN_PRINCIPAL_PREFIX,
 } from './access/access-image.ts'
-export { ACCESS_CONTROL_FEATURE_LEVEL, type AccessMode, isKeyId, isPrincipal } from './access/access-records.ts'
+export { type AccessMode, isKeyId, isPrincipal } from './access/access-records.ts'
 export { isBrokerAwaitingReplacement } from './brokers/brokers.ts'
 export { BROKER_SESSION_TIMEOUT_MS, BROKER_SESSION_TIMEOUT_MS_MAX, leaderLeaseMs } from './session-timeout.ts'
 export {
@@ -65,7 +65,6 @@ export {
   isLastEligibleReplica,
   minInSyncReplicas,
   type PartitionHealth,
-  REPLICATION_FEATURE_LEVEL,
 } from './placement/in-sync.ts'
 export { planReplicaBalance } from './placement/replica-balance.ts'
 export { REPLICATION_UPGRADE_REQUIRED_MESSAGE } from './placement/replication-factor.ts'
@@ -80,33 +79,7 @@ export {
   findPartition,
 } from './image.ts'
 export { LossObserver } from './loss-observer.ts'
-export {
-  ARCHIVE_FEATURE_LEVEL,
-  type ClusterRecord,
-  clusterRecordCodec,
-  CURSOR_START_OFFSETS_FEATURE_LEVEL,
-  GROUP_START_TIME_FEATURE_LEVEL,
-  REMOTE_SCHEDULING_FEATURE_LEVEL,
-  NEWEST_FEATURE_LEVEL,
-  RECOVERY_FEATURE_LEVEL,
-  PRINCIPAL_BINDING_FEATURE_LEVEL,
-  TRANSACTION_OUTCOME_COUNT_FEATURE_LEVEL,
-  MEMBER_OWNERSHIP_FEATURE_LEVEL,
-  type TopicPartitionId,
-  ORDERED_QUEUES_FEATURE_LEVEL,
-  PRIVATE_FEEDS_FEATURE_LEVEL,
-  PUSH_FEATURE_LEVEL,
-  SUBSCRIBER_ROUTING_FEATURE_LEVEL,
-  QUEUE_CONTROLS_FEATURE_LEVEL,
-  QUEUES_FEATURE_LEVEL,
-  BROKER_OWNED_TRANSACTIONS_FEATURE_LEVEL,
-  SCHEDULES_FEATURE_LEVEL,
-  TRANSACTIONS_FEATURE_LEVEL,
-  SHARED_HEADERS_FEATURE_LEVEL,
-  TTL_FEATURE_LEVEL,
-  V0_3_FEATURE_LEVEL,
-  V0_4_FEATURE_LEVEL,
-} from './records.ts'
+export { type ClusterRecord, clusterRecordCodec, type TopicPartitionId } from './records.ts'
 export {
   ARCHIVE_TOPIC,
   ATTEMPTS_TOPIC,
@@ -143,10 +116,10 @@ export {
   WEBHOOK_ORIGINS_MAX,
   WEBHOOK_SCHEMES,
   WEBHOOK_TEXT_CHARS_MAX,
-  WEBHOOKS_FEATURE_LEVEL,
   type WebhookScheme,
   type WebhookSettings,
 } from './webhooks/webhook-records.ts'
 export { partitionEndsOf } from './partition-ends.ts'
 export { RESIZE_LEVEL_MESSAGE, SEALING_TIMEOUT_MS } from './topics/resizing.ts'
 export { PARTITION_SETS_SCHEMA } from './partition-set-schemas.ts'
+export { type Feature, FEATURE_LEVELS, hasFeature, NEWEST_FEATURE_LEVEL } from './features.ts'

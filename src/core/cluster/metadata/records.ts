@@ -6,6 +6,7 @@
 // An unknown field is optional: it is preserved in the image's `extra` and written back to snapshots. Only kinds whose
 // image has `extra` may gain fields: topic-created, partition-changed, replicas-changed and broker-registered.
 
+import { NEWEST_FEATURE_LEVEL } from './features.ts'
 import { type InferByKind, limits, schema, type TopicId } from '../../foundation/base/index.ts'
 import { UnreadableRecordError } from '../../foundation/machine/index.ts'
 import { BROKER_CONDITION_SCHEMA, isFenceReason } from './broker-condition.ts'
@@ -34,88 +35,6 @@ const {
   optional,
   parseJson,
 } = schema
-
-/** The highest feature level that this version supports. See feature-level.ts. */
-export const NEWEST_FEATURE_LEVEL = 8
-
-/** The feature level that enables every stored format and peer message that version 0.4.0 introduces. */
-export const V0_4_FEATURE_LEVEL = 8
-
-/** The feature level that enables every stored format and peer message that version 0.3.0 introduces. */
-export const V0_3_FEATURE_LEVEL = 7
-
-/**
- * The feature level that enables detection of rolled-back data folders, recovery of a lost quorum and repair of corrupt
- * batches.
- */
-export const RECOVERY_FEATURE_LEVEL = 6
-
-/**
- * The feature level that enables these queue features: pausing, rate limits, in-flight limits, totals and deferred
- * keys.
- */
-export const QUEUE_CONTROLS_FEATURE_LEVEL = 6
-
-/** The feature level that enables queues that push to a URL, and grants with the `push` action. */
-export const PUSH_FEATURE_LEVEL = 6
-
-/** The feature level at which any broker serves a WebSocket that joins a group or receives from a queue. */
-export const SUBSCRIBER_ROUTING_FEATURE_LEVEL = 6
-
-/** The feature level that enables the topic setting `writerHeader` and scoped tickets. */
-export const PRIVATE_FEEDS_FEATURE_LEVEL = 6
-
-/** The feature level that enables transactions, whose batches, markers and snapshots older versions cannot read. */
-export const TRANSACTIONS_FEATURE_LEVEL = 3
-
-/** The feature level that enables queues and their internal topic. */
-export const QUEUES_FEATURE_LEVEL = 3
-
-/** The feature level that enables the archive settings of topics and the `__archive` topic. */
-export const ARCHIVE_FEATURE_LEVEL = 4
-
-/** The feature level that enables scheduled records and their internal topic. */
-export const SCHEDULES_FEATURE_LEVEL = 4
-/**
- * The feature level that lets queues preserve per-key order and delete acknowledged records from the topic
- * (`deleteDone`).
- */
-export const ORDERED_QUEUES_FEATURE_LEVEL = 4
-
-/** The feature level from which each group member belongs to the principal that sent its join request. */
-export const MEMBER_OWNERSHIP_FEATURE_LEVEL = 4
-
-/** The feature level that allows a batch to carry a time to live for its records. */
-export const TTL_FEATURE_LEVEL = 5
-
-/** The feature level that lets a broker forward scheduled records to a coordinator on another broker. */
-export const REMOTE_SCHEDULING_FEATURE_LEVEL = 5
-
-/**
- * The feature level that binds resources, such as producer ids, to principals. A resource can then be used only by the
- * principal that received it.
- */
-export const PRINCIPAL_BINDING_FEATURE_LEVEL = 5
-
-/** The feature level at which a group stores the time when it started consuming. */
-export const GROUP_START_TIME_FEATURE_LEVEL = 5
-
-/** The feature level from which a single-request transaction stores the id of the broker that runs it. */
-export const BROKER_OWNED_TRANSACTIONS_FEATURE_LEVEL = 5
-
-/**
- * The feature level from which the cursor of a group poll also contains the offsets at which that poll started reading.
- */
-export const CURSOR_START_OFFSETS_FEATURE_LEVEL = 5
-
-/**
- * The feature level from which the transaction coordinator run-length encodes outcomes. For each producer id, it stores
- * the number of consecutive transactions that had the same outcome.
- */
-export const TRANSACTION_OUTCOME_COUNT_FEATURE_LEVEL = 5
-
-/** The feature level that allows a batch to carry headers shared by all of its records. */
-export const SHARED_HEADERS_FEATURE_LEVEL = 5
 
 export interface TopicPartitionId {
   readonly topicId: TopicId

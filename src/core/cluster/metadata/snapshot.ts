@@ -5,7 +5,7 @@ import type { TopicId } from '../../foundation/base/index.ts'
 import { accessSnapshotRecords } from './access/access-image.ts'
 import type { ClusterImage, PartitionImage, TopicImage } from './image.ts'
 import { replicasChangedRecord } from './placement/alter-partition.ts'
-import { REPLICATION_FEATURE_LEVEL } from './placement/in-sync.ts'
+import { hasFeature } from './features.ts'
 import type { ClusterRecord } from './records.ts'
 import { partitionEndsOf, partitionEndRecords, partitionRemovedRecord } from './partition-ends.ts'
 
@@ -42,7 +42,7 @@ function* recordsOfTopic(topic: TopicImage, featureLevel: number): Iterable<Clus
   }
   for (const one of partitions) {
     const { retirement, partition } = one
-    yield featureLevel < REPLICATION_FEATURE_LEVEL
+    yield !hasFeature(featureLevel, 'replication')
       ? partitionChanged(id, one)
       : { ...replicasChangedRecord(id, one), ...one.extra }
     if (retirement?.removeAt !== undefined)

@@ -6,14 +6,10 @@ import type { StateMachineDecision } from '../../foundation/machine/index.ts'
 import { retireSecrets } from './access/access-records.ts'
 import type { WebhookCommand } from './command-schemas.ts'
 import type { ClusterImage } from './image.ts'
-import { type ClusterRecord, V0_3_FEATURE_LEVEL } from './records.ts'
+import { type ClusterRecord } from './records.ts'
+import { hasFeature } from './features.ts'
 import type { WebhookRefusalReason, WebhookReply } from './reply-schemas.ts'
-import {
-  findLevel7WebhookSetting,
-  type Webhook,
-  WEBHOOKS_FEATURE_LEVEL,
-  type WebhookSettings,
-} from './webhooks/webhook-records.ts'
+import { findLevel7WebhookSetting, type Webhook, type WebhookSettings } from './webhooks/webhook-records.ts'
 
 type WebhookDecision = StateMachineDecision<ClusterRecord, WebhookReply>
 
@@ -27,14 +23,14 @@ const DEFAULT_SETTINGS: WebhookSettings = {
 }
 
 export function decideWebhookCommand(image: ClusterImage, command: WebhookCommand, now: number): WebhookDecision {
-  if (image.featureLevel < WEBHOOKS_FEATURE_LEVEL) return refuse('level-too-low')
+  if (!hasFeature(image, 'webhooks')) return refuse('level-too-low')
   if (isInternalName(command.topic)) return refuse('internal-topic')
   const topic = image.topicNamed(command.topic)
   if (topic === null) return refuse('unknown-topic')
   const { webhooks } = image
   const { name } = command
   const known = webhooks.named(topic.id, name)
-  const isAtLevel7 = image.featureLevel >= V0_3_FEATURE_LEVEL
+  const isAtLevel7 = hasFeature(image, 'webhookOptions')
   if (command.kind === 'put-webhook') {
     const settings = { ...(known?.settings ?? DEFAULT_SETTINGS), ...(command.settings as Partial<WebhookSettings>) }
     if (!isAtLevel7 && findLevel7WebhookSetting(settings) !== null) return refuse('level-too-low')

@@ -3,7 +3,7 @@
 // requests that share an Idempotency-Key. It also implements `ProduceSessionDependencies` for its sessions.
 
 import { isInternalName, type TopicId, yieldToEventLoop } from '../../foundation/base/index.ts'
-import { findPartition, type TopicCommand, type TopicImage, V0_4_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'
+import { findPartition, hasFeature, type TopicCommand, type TopicImage } from '../../cluster/metadata/index.ts'
 import type { ProducerIdStatus, MetadataReply, ProducerIdAllocator } from '../../cluster/membership/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import type { Clock, Codec } from '../../foundation/ports/index.ts'
@@ -195,7 +195,7 @@ export class ProduceService implements ProduceSessionDependencies {
 
   #maySkipKeyLookup(route: TopicRoutingTable, { refill, streaming, transaction = null }: ProduceRequest): boolean {
     if (refill === undefined || streaming || transaction !== null) return false
-    return route.hasRemotePartitions && route.topic.nextPartition === 1 && this.featureLevel >= V0_4_FEATURE_LEVEL
+    return route.hasRemotePartitions && route.topic.nextPartition === 1 && hasFeature(this, 'leaderDeduplication')
   }
 
   /**

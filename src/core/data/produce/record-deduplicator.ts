@@ -8,7 +8,7 @@
 // records that were routed with fewer. See record-key-claims.ts for simultaneous repeats.
 
 import { limits } from '../../foundation/base/index.ts'
-import { type TopicImage, V0_4_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'
+import { hasFeature, type TopicImage } from '../../cluster/metadata/index.ts'
 import type {
   FoundRecordKey,
   PartitionProduceResult,
@@ -55,7 +55,7 @@ export class RecordDeduplicator {
   validate(record: number): Extract<ProduceRefusal, { kind: 'record-key-unsupported' }> | null {
     const kind = 'record-key-unsupported'
     const { transaction = null, producer, expectOffset, keyTarget, streaming } = this.#request
-    if (this.#host.featureLevel < V0_4_FEATURE_LEVEL) return { kind, record, reason: 'feature-level' }
+    if (!hasFeature(this.#host, 'recordIdempotency')) return { kind, record, reason: 'feature-level' }
     // The key of an aborted record would suppress its retry.
     if (transaction !== null) return { kind, record, reason: 'transaction' }
     if (producer !== null || expectOffset !== null || keyTarget !== undefined)
@@ -162,7 +162,7 @@ export function validateRecordKeyRouting(
   topic: TopicImage,
 ): ProduceRefusal | null {
   const at = topic.nextPartition === 1 ? -1 : findIdempotencyEntry(batch, 0)
-  if (at < 0 || featureLevel < V0_4_FEATURE_LEVEL) return null
+  if (at < 0 || !hasFeature(featureLevel, 'recordIdempotency')) return null
   const { partitionCount, digest } = readIdempotencyEntry(batch, at)
   const isStale = partitionCount < topic.nextPartition && digest === recordKeyDigest(codec)
   return isStale ? { kind: 'topic-resizing', topic: topic.name } : null

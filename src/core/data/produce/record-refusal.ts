@@ -1,6 +1,6 @@
 // Checks a well-formed record against its topic's configuration, for both immediate and delayed delivery.
 
-import { TTL_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'
+import { hasFeature } from '../../cluster/metadata/index.ts'
 import { exceedsRecordSize, hashSlotOfKey, type RecordFieldSpans } from '../../storage/record/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
@@ -34,7 +34,7 @@ export function validateTtlSupport(
   // Compacted topics do not support TTLs. Once a record had expired, readers would mistake the previous record for the
   // key's latest value.
   if (cleanup !== 'delete') return { kind: 'ttl-unsupported', topic, record, reason: 'compacted' }
-  return featureLevel < TTL_FEATURE_LEVEL ? { kind: 'ttl-unsupported', topic, record, reason: 'feature-level' } : null
+  return !hasFeature(featureLevel, 'ttl') ? { kind: 'ttl-unsupported', topic, record, reason: 'feature-level' } : null
 }
 
 /** Returns an error if the topic has a key index and the record's key does not belong to the chosen partition. */

@@ -2,12 +2,7 @@
 // and verifies replicas on request. The README in this folder describes the policy.
 
 import { Backoff, WeightedSemaphore, type TopicId, yieldToEventLoop } from '../../foundation/base/index.ts'
-import {
-  type ClusterImage,
-  isEligibleReplica,
-  type PartitionImage,
-  RECOVERY_FEATURE_LEVEL,
-} from '../../cluster/metadata/index.ts'
+import { type ClusterImage, hasFeature, isEligibleReplica, type PartitionImage } from '../../cluster/metadata/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import type { RepairSourceReplica } from '../../storage/log/index.ts'
 import type { Clock, Counter, EventLogger, Meter, PeerNetwork } from '../../foundation/ports/index.ts'
@@ -144,7 +139,7 @@ export class ReplicaRepairManager {
   // --- Repairing local replicas ---
 
   get #hasLevel(): boolean {
-    return this.#context.image().featureLevel >= RECOVERY_FEATURE_LEVEL
+    return hasFeature(this.#context.image(), 'recovery')
   }
 
   #isRepairable(replica: LocalPartition): boolean {

@@ -7,9 +7,8 @@ import {
   type ClusterDelta,
   type ClusterImage,
   type CorruptReplica,
+  hasFeature,
   type PartitionImage,
-  RECOVERY_FEATURE_LEVEL,
-  REPLICATION_FEATURE_LEVEL,
   resolveTopicConfig,
   type TopicConfigPatch,
   type TopicImage,
@@ -229,7 +228,7 @@ export class ReplicaManager {
   async checkpoint(): Promise<void> {
     // The file would lose the entries of the deferred partitions.
     if (this.hasDeferred) return
-    if (this.#options.featureLevel() >= RECOVERY_FEATURE_LEVEL) await this.#checkpoint.save(this.localPartitions())
+    if (hasFeature(this.#options.featureLevel(), 'recovery')) await this.#checkpoint.save(this.localPartitions())
   }
 
   /** Applies a metadata change to the local replicas. */
@@ -328,7 +327,7 @@ export class ReplicaManager {
   }
 
   #canRebuild(one: LocalPartition): boolean {
-    return one.canBeRebuilt(this.#options.nodeId, this.#options.featureLevel() >= RECOVERY_FEATURE_LEVEL)
+    return one.canBeRebuilt(this.#options.nodeId, hasFeature(this.#options.featureLevel(), 'recovery'))
   }
 
   async #rebuild(one: LocalPartition): Promise<void> {
@@ -362,7 +361,7 @@ export class ReplicaManager {
 
   #planUpdate(topic: TopicImage): TopicUpdate {
     const { nodeId } = this.#options
-    const replicates = this.#options.featureLevel() >= REPLICATION_FEATURE_LEVEL
+    const replicates = hasFeature(this.#options.featureLevel(), 'replication')
     const wanted = topic.partitions.filter((image) => isAssignedToBroker(nodeId, image, replicates))
     let localPartitions = this.#partitions.get(topic.id)
     if (localPartitions === undefined) this.#partitions.set(topic.id, (localPartitions = new Map()))
@@ -469,7 +468,7 @@ export class ReplicaManager {
    * deletions.
    */
   async #removeMoved(image: ClusterImage): Promise<void> {
-    if (this.#options.featureLevel() < REPLICATION_FEATURE_LEVEL) return
+    if (!hasFeature(this.#options.featureLevel(), 'replication')) return
     const assigned = new Map<TopicId, Set<number>>()
     const findAssigned = (topicId: TopicId): Set<number> => {
       const mine = image

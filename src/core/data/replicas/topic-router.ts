@@ -4,6 +4,7 @@
 import { isValidResourceName, type TopicId } from '../../foundation/base/index.ts'
 import {
   type ClusterImage,
+  hasFeature,
   mayTopicBeArchived,
   type TopicDefaults,
   type TopicImage,
@@ -25,12 +26,6 @@ export interface TopicRouterContext {
   /** Resolves when the topics that were deferred at startup are open. Null if there is nothing to wait for. */
   readonly startup: { readonly allOpened: Promise<unknown> | null }
 }
-
-/**
- * At this feature level and above, brokers forward reads and writes separately for each partition. At lower levels,
- * they forward entire requests.
- */
-const PARTITION_FORWARDING_LEVEL = 2
 
 export class TopicRouter {
   readonly #context: TopicRouterContext
@@ -96,7 +91,7 @@ export class TopicRouter {
    * Whether this broker forwards the reads and writes of each remote partition separately to that partition's leader.
    */
   get forwardsPerPartition(): boolean {
-    return !this.#context.isStandalone && this.image.featureLevel >= PARTITION_FORWARDING_LEVEL
+    return !this.#context.isStandalone && hasFeature(this.image, 'partitionForwarding')
   }
 
   /** Returns the route over all local and remote partitions of the named topic, or an error. */

@@ -15,7 +15,7 @@
 //   partition  20 bytes of topic id · u16 partition number
 //
 // In version 1 each fetch gets one response with the same number. In version 2, used from
-// `STREAMING_REPLICATION_FEATURE_LEVEL`, the leader streams responses. Each has a running count and the number of the last
+// `FEATURE_LEVELS.streamingReplication`, the leader streams responses. Each has a running count and the number of the last
 // fetch that the leader processed.
 //
 // This is the only decoder for these messages. A message that violates the layout is `malformed` and closes the
@@ -105,9 +105,6 @@ export type DecodedReplicaMessage = ReplicaMessage | { readonly kind: 'passed-ov
 
 /** Maximum number of entries per message. A follower with more partitions sends the rest in later fetches. */
 export const REPLICA_FETCH_ENTRIES_MAX = 4_096
-
-/** The feature level from which all brokers support protocol version 2. */
-export const STREAMING_REPLICATION_FEATURE_LEVEL = 4
 
 const VERSION = 1
 const STREAMED_VERSION = 2

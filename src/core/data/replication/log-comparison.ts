@@ -8,12 +8,7 @@
 // their fetch requests.
 
 import { firstReusedOffset, isBugInjected } from '../../foundation/base/index.ts'
-import {
-  type ClusterImage,
-  isEligibleReplica,
-  type PartitionImage,
-  RECOVERY_FEATURE_LEVEL,
-} from '../../cluster/metadata/index.ts'
+import { type ClusterImage, hasFeature, isEligibleReplica, type PartitionImage } from '../../cluster/metadata/index.ts'
 import type { ReplicaLogEnd } from '../../storage/partition/index.ts'
 import type { LocalPartition } from '../replicas/index.ts'
 
@@ -51,7 +46,7 @@ export function compareLogs(
   const hasWitness = !eligible.every(isSilent)
   // Below feature level 6, a broker cannot prove that it stopped cleanly, and an operator cannot end the wait for other
   // replicas. The leader therefore waits only for a limited time.
-  const needsWitness = localPartition.isUnverified && cluster.featureLevel >= RECOVERY_FEATURE_LEVEL
+  const needsWitness = localPartition.isUnverified && hasFeature(cluster, 'recovery')
   const isLossAccepted = partition.lossAcceptedEpoch === partition.leaderEpoch
 
   // If crash recovery truncated this log, it may have truncated the logs of other replicas too, so a report from one

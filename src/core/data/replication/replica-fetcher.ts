@@ -8,7 +8,7 @@
 // An unexpected event, such as a mismatched batch or a truncation, stops the partition's stream until it sends a new
 // position. Stale responses are recognized by the number of the last fetch that the leader processed, and are ignored.
 //
-// Below `STREAMING_REPLICATION_FEATURE_LEVEL` each fetch has one response. Only the response to the latest fetch is applied,
+// Below `FEATURE_LEVELS.streamingReplication` each fetch has one response. Only the response to the latest fetch is applied,
 // and the leader resends the data of the others. A partition sends its new position once the response is synced.
 
 import type { TimerHandle, Timers } from '../../foundation/timers/index.ts'

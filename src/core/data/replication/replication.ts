@@ -2,7 +2,7 @@
 // per leader. As a leader, it has one `FollowerFetchSession` per follower and proposes ISR changes to the controller.
 
 import { forEachTimeSliced } from '../../foundation/base/index.ts'
-import { type ClusterImage, leaderLeaseMs, V0_3_FEATURE_LEVEL, isDispensable } from '../../cluster/metadata/index.ts'
+import { type ClusterImage, hasFeature, isDispensable, leaderLeaseMs } from '../../cluster/metadata/index.ts'
 import type { ClusterMember } from '../../cluster/membership/index.ts'
 import { PeriodicTask, type Timers } from '../../foundation/timers/index.ts'
 import type { IsrChangeProposal, IsrProposalOutcome } from '../../storage/partition/index.ts'
@@ -18,12 +18,7 @@ import {
 import type { GroupCommit } from '../../storage/volume/index.ts'
 import type { LocalPartition, ReplicationListener } from '../replicas/index.ts'
 import { CatchUpThrottle } from './catch-up-throttle.ts'
-import {
-  decodeReplicaMessage,
-  encodeReplicaMessage,
-  type ReplicaFetchResponse,
-  STREAMING_REPLICATION_FEATURE_LEVEL,
-} from './fetch-codec.ts'
+import { decodeReplicaMessage, encodeReplicaMessage, type ReplicaFetchResponse } from './fetch-codec.ts'
 import { FollowerFetchSession, type FollowerFetchSessionContext } from './follower-fetch-session.ts'
 import { LeadershipClaims } from './leadership-claims.ts'
 import { PeerReachability } from './peer-reachability.ts'
@@ -92,7 +87,7 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
     this.#context = context
     this.#hadLeaseMs = context.clock.monotonic()
     const { nodeId, peers, timers, clock, random } = context
-    const mayProbe = (): boolean => context.image().featureLevel >= V0_3_FEATURE_LEVEL
+    const mayProbe = (): boolean => hasFeature(context.image(), 'cutOffFailover')
     this.reachability = new PeerReachability({ peers, clock, mayProbe })
     this.#claims = new LeadershipClaims(context, this.reachability)
     this.#isrChecks = new PeriodicTask(timers, ISR_CHECK_INTERVAL_MS, () => this.#check())
@@ -108,7 +103,7 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
       },
       onInvalidResponse: (localPartition, why) => this.#logInvalidResponse(localPartition, why),
       onBehind: (localPartition) => this.#propose(localPartition),
-      mayStream: () => context.image().featureLevel >= STREAMING_REPLICATION_FEATURE_LEVEL,
+      mayStream: () => hasFeature(context.image(), 'streamingReplication'),
     }
   }
 
@@ -323,7 +318,7 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
     const epochMs = this.#epochMs(localPartition)
     const mayStillLead = (nodeId: number): boolean => {
       const broker = image.broker(nodeId)
-      if (broker === null || broker.isFenced || image.featureLevel < V0_3_FEATURE_LEVEL) return false
+      if (broker === null || broker.isFenced || !hasFeature(image, 'cutOffFailover')) return false
       return (
         epochMs < leaderLeaseMs(broker.sessionTimeoutMs) * LEASE_DRIFT_FACTOR && inSync.brokerEpochOf(nodeId) === null
       )

@@ -12,10 +12,9 @@ import { archivedPartitionKey, type ArchivedPartitionId } from './machine/names.
 import type { ArchivedLogCommand, ArchivedLogReply } from './machine/commands.ts'
 import type { ArchiveTopicLookup } from './machine/archive-machine.ts'
 import {
-  ARCHIVE_FEATURE_LEVEL,
-  V0_3_FEATURE_LEVEL,
   ARCHIVE_TOPIC,
   type ClusterImage,
+  hasFeature,
   isArchived,
   LossObserver,
   mayTopicBeArchived,
@@ -421,8 +420,8 @@ export class ArchiveService implements CoordinatorServiceLifecycle {
 
   async #callCoordinator(command: ArchivedLogCommand): Promise<ArchivedLogReply | CoordinatorRefusal> {
     const { featureLevel } = this.#options.routes.image
-    if (featureLevel < ARCHIVE_FEATURE_LEVEL) return EMPTY_ARCHIVE_REPLY
-    if (command.kind === 'begin-upload' && featureLevel < V0_3_FEATURE_LEVEL) {
+    if (!hasFeature(featureLevel, 'archive')) return EMPTY_ARCHIVE_REPLY
+    if (command.kind === 'begin-upload' && !hasFeature(featureLevel, 'lossHistory')) {
       const { followsPart: _, ...older } = command
       command = older
     }
@@ -439,7 +438,7 @@ export class ArchiveService implements CoordinatorServiceLifecycle {
 
   *#archivedReplicas(): Iterable<ArchiveEnabledReplica> {
     const { image } = this.#options.routes
-    if (image.featureLevel < ARCHIVE_FEATURE_LEVEL) return
+    if (!hasFeature(image, 'archive')) return
     for (const { id } of image.topics()) yield* this.#archivedReplicasOf(id)
   }
 

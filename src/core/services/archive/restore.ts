@@ -23,11 +23,11 @@ import type { ArchivedObjectMetadata } from './machine/records.ts'
 import type { ArchivedStartOffset } from './machine/archive-machine.ts'
 import { parseArchivedObjectFooter, ARCHIVED_OBJECT_FOOTER_BYTES } from './machine/archived-object.ts'
 import {
-  ARCHIVE_FEATURE_LEVEL,
-  type ClusterImage,
-  parseTopicBackup,
-  type ClusterMetadataBackup,
   type BackedUpTopic,
+  type ClusterImage,
+  type ClusterMetadataBackup,
+  hasFeature,
+  parseTopicBackup,
   type TopicCommand,
   type TopicReply,
 } from '../../cluster/metadata/index.ts'
@@ -199,7 +199,7 @@ export class ArchiveRestoreJob {
 
   async #readLostCluster(): Promise<ClusterMetadataBackup> {
     const { store, codec, clusterId, image } = this.#context
-    if (image().featureLevel < ARCHIVE_FEATURE_LEVEL) {
+    if (!hasFeature(image(), 'archive')) {
       throw new RestoreError('level-too-low', 'the feature level is too low. Run `naru cluster upgrade` first')
     }
     const owner = await this.#storage.retry(`read ${ARCHIVE_OWNER_OBJECT_NAME}`, () => this.#context.ownership.owner())

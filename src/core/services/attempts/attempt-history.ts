@@ -2,7 +2,7 @@
 // deliveries. The history has its own internal topic, so it adds nothing to the logs that settlements wait for and that
 // a queue's failover replays. Any broker can record and read entries. Below feature level 7, the history is empty.
 
-import { ATTEMPTS_TOPIC, V0_3_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'
+import { ATTEMPTS_TOPIC, hasFeature } from '../../cluster/metadata/index.ts'
 import {
   Coordinator,
   type CoordinatorRefusal,
@@ -127,7 +127,7 @@ export class AttemptHistory implements CoordinatorServiceLifecycle {
   }
 
   get #isEnabled(): boolean {
-    return this.#options.routes.image.featureLevel >= V0_3_FEATURE_LEVEL
+    return hasFeature(this.#options.routes.image, 'attemptHistory')
   }
 
   /** Records `count` entries in the background. `build` is called at once for each entry that is not dropped. */

@@ -2,7 +2,7 @@
 // the metadata and of every partition's offset range. Any broker can also run a restore step. Batches are read and
 // appended only on the leader of their partition.
 
-import { RECOVERY_FEATURE_LEVEL, type TopicPartitionId } from '../../cluster/metadata/index.ts'
+import { FEATURE_LEVELS, hasFeature, type TopicPartitionId } from '../../cluster/metadata/index.ts'
 import type { Clock, Random } from '../../foundation/ports/index.ts'
 import {
   type BackupReadRequest,
@@ -80,7 +80,7 @@ export class BackupService {
   /** Extends or ends the backup's lease on every broker. On an unreachable broker, the lease expires instead. */
   async updateLease(backup: string, isReleased: boolean): Promise<void> {
     const { image } = this.#context.routes
-    if (image.featureLevel < RECOVERY_FEATURE_LEVEL) return
+    if (!hasFeature(image, 'backups')) return
     const command = { kind: 'backup-lease', backup, isReleased } as const
     await Promise.all(Array.from(image.brokers(), ({ nodeId }) => this.#send(nodeId, command)))
   }
@@ -115,10 +115,10 @@ export class BackupService {
     const { routes, isUpToDate } = this.#context
     if (!(await isUpToDate())) return backupUnavailableRefusal('the cluster has no controller')
     const { featureLevel } = routes.image
-    if (featureLevel >= RECOVERY_FEATURE_LEVEL) return null
+    if (hasFeature(featureLevel, 'backups')) return null
     return backupConflictRefusal(
       'level-too-low',
-      `the cluster is at feature level ${featureLevel}, but backups need level ${RECOVERY_FEATURE_LEVEL}. ` +
+      `the cluster is at feature level ${featureLevel}, but backups need level ${FEATURE_LEVELS.backups}. ` +
         'Run naru cluster upgrade',
     )
   }

@@ -19,6 +19,8 @@ import {
 } from '../../foundation/base/index.ts'
 import {
   type ClusterImage,
+  FEATURE_LEVELS,
+  hasFeature,
   isStoredTopicConfig,
   parsePortableRecord,
   resolveTopicConfig,
@@ -26,7 +28,6 @@ import {
   type TopicCommand,
   type TopicConfigPatch,
   type TopicPartitionId,
-  V0_3_FEATURE_LEVEL,
 } from '../../cluster/metadata/index.ts'
 import type { Codec } from '../../foundation/ports/index.ts'
 import {
@@ -149,10 +150,10 @@ export class RestoreTarget {
     }
     const { id, name, partitionCount, replicationFactor, createdAt, removed, begins } = given
     const losses = given.losses?.map((history) => history.map(({ epoch, offset }) => ({ epoch, offset })))
-    if (losses !== undefined && routes.image.featureLevel < V0_3_FEATURE_LEVEL) {
+    if (losses !== undefined && !hasFeature(routes.image, 'lossHistory')) {
       return backupConflictRefusal(
         'level-too-low',
-        `topic "${name}" has accepted data losses, so its restore requires feature level ${V0_3_FEATURE_LEVEL}. ` +
+        `topic "${name}" has accepted data losses, so its restore requires feature level ${FEATURE_LEVELS.lossHistory}. ` +
           'Run naru cluster upgrade',
       )
     }

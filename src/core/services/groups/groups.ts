@@ -5,13 +5,7 @@
 // edge is responsible for forwarding the request.
 
 import { isValidResourceName, limits, type TopicId } from '../../foundation/base/index.ts'
-import {
-  GROUP_START_TIME_FEATURE_LEVEL,
-  GROUPS_TOPIC,
-  TRANSACTIONS_FEATURE_LEVEL,
-  LossObserver,
-  findPartition,
-} from '../../cluster/metadata/index.ts'
+import { findPartition, GROUPS_TOPIC, hasFeature, LossObserver } from '../../cluster/metadata/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import type { Assignment, GroupView } from './machine/view.ts'
 import type {
@@ -180,7 +174,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
       offsetsRetentionMs,
       traffic: this.metrics,
       lag: this.lag,
-      canStoreStartTime: () => routes.image.featureLevel >= GROUP_START_TIME_FEATURE_LEVEL,
+      canStoreStartTime: () => hasFeature(routes.image, 'groupStartTime'),
       groupCount: () => this.#groupCount(),
       hasLease: options.hasLease,
       notCoordinator: (partition: number) => this.coordinators.notCoordinator(partition),
@@ -637,7 +631,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
    * while this is false, the local metadata is stale.
    */
   get #supportsTransactions(): boolean {
-    return this.#routes.image.featureLevel >= TRANSACTIONS_FEATURE_LEVEL
+    return hasFeature(this.#routes.image, 'transactions')
   }
 
   #groupCount(): number {

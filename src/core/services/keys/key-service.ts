@@ -2,7 +2,7 @@
 // the partition has no usable leader. A write is not retried once it may have been appended.
 
 import { limits } from '../../foundation/base/index.ts'
-import { V0_4_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'
+import { hasFeature } from '../../cluster/metadata/index.ts'
 import type {
   KeyCondition,
   KeyOperationResult,
@@ -82,7 +82,7 @@ export class KeyService {
     const recordsMax = Math.max(1, Math.min(request.recordsMax, limits.BATCH_RECORDS_MAX))
     const bytesMax = Math.max(1, Math.min(request.bytesMax, limits.BATCH_BYTES_MAX))
     const isFiltered = keys !== null
-    const tags = this.#context.routes.image.featureLevel < V0_4_FEATURE_LEVEL ? undefined : request.tags
+    const tags = !hasFeature(this.#context.routes.image, 'stateTagFilter') ? undefined : request.tags
     const operation = {
       kind: 'state',
       from,
@@ -114,7 +114,7 @@ export class KeyService {
 
   /** Writes one record to a key if the condition is met. */
   put(write: KeyPutRequest): Promise<KeyWriteResult | ProduceRefusal> {
-    const isJobResult = write.isCopy === true && this.#context.routes.image.featureLevel >= V0_4_FEATURE_LEVEL
+    const isJobResult = write.isCopy === true && hasFeature(this.#context.routes.image, 'markedResults')
     const route = isJobResult && write.condition === IF_ABSENT ? this.#routeOf(write.topic) : null
     return route === null ? this.#putBatch([write], isJobResult) : this.#results.put(route, write)
   }

@@ -6,15 +6,7 @@
 // edge is responsible for forwarding the request.
 
 import { WeightedSemaphore, isInternalName, isValidResourceName, limits } from '../../foundation/base/index.ts'
-import {
-  ORDERED_QUEUES_FEATURE_LEVEL,
-  PUSH_FEATURE_LEVEL,
-  QUEUE_CONTROLS_FEATURE_LEVEL,
-  QUEUES_FEATURE_LEVEL,
-  QUEUES_TOPIC,
-  V0_3_FEATURE_LEVEL,
-  V0_4_FEATURE_LEVEL,
-} from '../../cluster/metadata/index.ts'
+import { FEATURE_LEVELS, hasFeature, QUEUES_TOPIC } from '../../cluster/metadata/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import type { Clock, Codec, EventLogger, Random } from '../../foundation/ports/index.ts'
 import type { QueueCommand, QueueCommandKind, QueueId, QueueView } from './machine/commands.ts'
@@ -159,7 +151,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
       stateOf: (address) => this.#stateOf(address),
     })
     this.results = new ResultsMonitor(routes, options.timers)
-    const hasLevel8 = (): boolean => routes.image.featureLevel >= V0_4_FEATURE_LEVEL
+    const hasLevel8 = (): boolean => hasFeature(routes.image, 'queueBlocks')
     const context = {
       ...options,
       results: this.results,
@@ -169,8 +161,8 @@ export class QueueService implements CoordinatorServiceLifecycle {
       readAhead: new WeightedSemaphore('records read ahead by queues', limits.QUEUE_AHEAD_BYTES_MAX),
       topics: createQueueTopicLookup(routes),
       queueCount: () => this.#queueCount(),
-      supportsControls: () => routes.image.featureLevel >= QUEUE_CONTROLS_FEATURE_LEVEL,
-      supportsFailureDetails: () => routes.image.featureLevel >= V0_3_FEATURE_LEVEL,
+      supportsControls: () => hasFeature(routes.image, 'queueControls'),
+      supportsFailureDetails: () => hasFeature(routes.image, 'settlementDetails'),
       hasLevel8,
       // An earlier version could not cope with a larger state.
       freeBytes: () => (hasLevel8() ? options.stateBytesMax - this.stateBytes : 0),
@@ -237,8 +229,8 @@ export class QueueService implements CoordinatorServiceLifecycle {
   /** Creates `__queues` if it does not exist. Resolves to null on success. */
   async ensureTopic(): Promise<QueueServiceRefusal | null> {
     const { featureLevel } = this.#routes.image
-    return featureLevel < QUEUES_FEATURE_LEVEL
-      ? queueUpgradeRefusal(featureLevel, QUEUES_FEATURE_LEVEL)
+    return !hasFeature(featureLevel, 'queues')
+      ? queueUpgradeRefusal(featureLevel, FEATURE_LEVELS.queues)
       : this.#coordinators.ensureTopic()
   }
 
@@ -252,7 +244,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const { featureLevel } = this.#routes.image
     const required = Math.max(
       requiredFeatureLevel(QUEUE_SETTINGS, { ...request.settings, paused: request.isPausedIfNew }),
-      request.push ? Math.max(PUSH_FEATURE_LEVEL, requiredFeatureLevel(PUSH_SETTINGS, { ...request.push })) : 0,
+      request.push ? Math.max(FEATURE_LEVELS.push, requiredFeatureLevel(PUSH_SETTINGS, { ...request.push })) : 0,
     )
     if (featureLevel < required) return queueUpgradeRefusal(featureLevel, required)
     // Workers declare their queue on every start. Read the current settings first, so that no other broker is contacted
@@ -268,7 +260,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const { settings, mayChangePushQueue, deadLetterIfNew, isPausedIfNew } = request
     // Older brokers cannot read who set the URL.
     const push =
-      request.push && featureLevel < V0_3_FEATURE_LEVEL ? { ...request.push, setBy: undefined } : request.push
+      request.push && !hasFeature(featureLevel, 'pushAuthor') ? { ...request.push, setBy: undefined } : request.push
     const put = {
       kind: 'put-queue',
       ...name,
@@ -284,7 +276,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
       if (reply.kind === 'put') {
         const { isNew, isPushNew, isPushChanged, view } = reply
         const { deleteDone } = view.settings
-        const isChecked = this.#routes.image.featureLevel >= ORDERED_QUEUES_FEATURE_LEVEL
+        const isChecked = hasFeature(this.#routes.image, 'orderedQueues')
         const isOther = isChecked && (isNew || (previousDeleteDone !== null && previousDeleteDone !== deleteDone))
         const differing = isOther ? await this.#trimmer.checkDeleteDoneConflict(name, deleteDone) : null
         const readWithOldTags = known.kind === 'described' ? countReadWithOldTags(known.view, view) : 0
@@ -308,7 +300,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
     { deleteDone }: PutQueueRequest['settings'],
     previousDeleteDone: boolean | null,
   ): Promise<QueueServiceRefusal | null> {
-    if (this.#routes.image.featureLevel < ORDERED_QUEUES_FEATURE_LEVEL) return null
+    if (!hasFeature(this.#routes.image, 'orderedQueues')) return null
     if (previousDeleteDone !== null && (deleteDone ?? previousDeleteDone) === previousDeleteDone) return null
     return this.#trimmer.checkDeleteDoneConflict(name, deleteDone ?? false)
   }
@@ -321,7 +313,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
     secret: string,
     graceMs: number,
   ): Promise<ReplyTo<'rotate-push-secret'>> {
-    const keepsEarlier = this.#routes.image.featureLevel >= V0_3_FEATURE_LEVEL
+    const keepsEarlier = hasFeature(this.#routes.image, 'overlappingSecrets')
     const rotation = { kind: 'rotate-push-secret', secret, graceMs, keepsEarlier } as const
     return this.#request(address, (name) => ({ ...rotation, ...name }))
   }
@@ -483,7 +475,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
    */
   async purge(address: QualifiedQueueName): Promise<DescribedQueue | QueueServiceRefusal> {
     const { featureLevel } = this.#routes.image
-    if (featureLevel < V0_3_FEATURE_LEVEL) return queueUpgradeRefusal(featureLevel, V0_3_FEATURE_LEVEL)
+    if (!hasFeature(featureLevel, 'queuePurge')) return queueUpgradeRefusal(featureLevel, FEATURE_LEVELS.queuePurge)
     const ends = await this.#offsetsAt(address, { kind: 'latest' })
     if ('kind' in ends) return ends
     const deadlineMs = this.#timers.nowMs() + BULK_WAIT_MS
@@ -564,8 +556,8 @@ export class QueueService implements CoordinatorServiceLifecycle {
   async settle(request: QueueSettleRequest): Promise<{ readonly lost: readonly number[] } | QueueServiceRefusal> {
     const { receipts, settlement } = request
     const { featureLevel } = this.#routes.image
-    if (featureLevel < V0_3_FEATURE_LEVEL && isLevel7Settlement(settlement))
-      return queueUpgradeRefusal(featureLevel, V0_3_FEATURE_LEVEL)
+    if (!hasFeature(featureLevel, 'settlementDetails') && isLevel7Settlement(settlement))
+      return queueUpgradeRefusal(featureLevel, FEATURE_LEVELS.settlementDetails)
     const known = this.#nameOf(request)
     if (!('kind' in known) && receipts.length > 0)
       this.#receiversOf(known)?.settled(receipts[0].lease, this.#timers.nowMs())

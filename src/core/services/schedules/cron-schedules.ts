@@ -2,7 +2,7 @@
 // the `__schedules` partition that its name hashes to, which also delivers its records.
 
 import { forEachTimeSliced, type TopicId, yieldToEventLoop } from '../../foundation/base/index.ts'
-import { RECOVERY_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'
+import { FEATURE_LEVELS, hasFeature } from '../../cluster/metadata/index.ts'
 import type { Clock, Codec, CronEvaluator, EventLogger } from '../../foundation/ports/index.ts'
 import type { RecordFieldSpans } from '../../storage/record/index.ts'
 import type { CronScheduleRecord, CronRule, MissedOccurrencePolicy } from './machine/records.ts'
@@ -80,12 +80,8 @@ export class CronSchedules {
 
   /** Validates the cron expression and time zone of a rule. Returns null if they are valid. */
   validateRule({ cron, timeZone }: CronRule): ReturnType<CronEvaluator['validate']> {
-    if (
-      cron !== null &&
-      OPEN_ENDED_STEP.test(cron) &&
-      this.#context.routes.image.featureLevel < RECOVERY_FEATURE_LEVEL
-    ) {
-      const message = `a step such as 0/15 requires feature level ${RECOVERY_FEATURE_LEVEL}. Write it as 0-59/15.`
+    if (cron !== null && OPEN_ENDED_STEP.test(cron) && !hasFeature(this.#context.routes.image, 'cronSteps')) {
+      const message = `a step such as 0/15 requires feature level ${FEATURE_LEVELS.cronSteps}. Write it as 0-59/15.`
       return { of: 'cron', message }
     }
     return this.#context.cronTimes.validate(cron ?? '* * * * *', timeZone)

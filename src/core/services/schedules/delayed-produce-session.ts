@@ -2,7 +2,7 @@
 // because errors cannot be reported to the client at delivery time.
 
 import { assert, limits } from '../../foundation/base/index.ts'
-import { type TopicImage, V0_3_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'
+import { hasFeature, type TopicImage } from '../../cluster/metadata/index.ts'
 import type { Codec } from '../../foundation/ports/index.ts'
 import { SharedHeaderMerger, type RecordFieldSpans } from '../../storage/record/index.ts'
 import type { Debounce, ScheduledRecordBuffer, ScheduledRecordBufferPool } from './machine/scheduled-record-buffer.ts'
@@ -73,10 +73,7 @@ export class DelayedProduceSession {
    * which the record arrives at the coordinator. If it is `NO_DELAY`, `deliverAt` applies instead.
    */
   add(record: RecordFieldSpans, id: string | null, deliverAt: number, delayMs?: number, debounce?: Debounce): void {
-    assert(
-      debounce === undefined || this.#host.featureLevel >= V0_3_FEATURE_LEVEL,
-      'the feature level allows debouncing',
-    )
+    assert(debounce === undefined || hasFeature(this.#host, 'debouncing'), 'the feature level allows debouncing')
     if (this.refusal !== null) return
     const { records } = this
     if (record.ttlMs === 0) record.ttlMs = this.#request.ttlMs ?? 0

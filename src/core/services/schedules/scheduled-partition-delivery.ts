@@ -18,7 +18,7 @@ import {
   readScheduledRecordTtlMs,
 } from './machine/scheduled-record.ts'
 import type { DeliveryPartitionRecord, DeliveryPartitionId } from './machine/records.ts'
-import { RECOVERY_FEATURE_LEVEL } from '../../cluster/metadata/index.ts'
+import { hasFeature } from '../../cluster/metadata/index.ts'
 import type { PartitionWriter } from '../../data/contracts/index.ts'
 import { RemoteAppendStream } from '../../data/forwarding/index.ts'
 import { awaitCommittedAppend } from '../../data/produce/index.ts'
@@ -202,7 +202,7 @@ export class ScheduledPartitionDelivery {
    * after a failover, because it would send only the first batch.
    */
   get #allowsSeveralBatches(): boolean {
-    return this.#host.routes.image.featureLevel >= RECOVERY_FEATURE_LEVEL
+    return hasFeature(this.#host.routes.image, 'recovery')
   }
 
   /**

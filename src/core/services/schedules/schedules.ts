@@ -5,14 +5,7 @@
 // the edge is responsible for forwarding them.
 
 import { isBugInjected, limits, TimeSlicer, type TopicId, yieldToEventLoop } from '../../foundation/base/index.ts'
-import {
-  REMOTE_SCHEDULING_FEATURE_LEVEL,
-  SCHEDULES_FEATURE_LEVEL,
-  SCHEDULES_TOPIC,
-  type TopicImage,
-  V0_3_FEATURE_LEVEL,
-  V0_4_FEATURE_LEVEL,
-} from '../../cluster/metadata/index.ts'
+import { FEATURE_LEVELS, hasFeature, SCHEDULES_TOPIC, type TopicImage } from '../../cluster/metadata/index.ts'
 import type { Meter } from '../../foundation/ports/index.ts'
 import {
   appendEncodedScheduledRecord,
@@ -140,8 +133,8 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
   /** Creates `__schedules` if it does not exist. Resolves to null on success. */
   async ensureTopic(): Promise<ScheduleServiceRefusal | null> {
     const { featureLevel } = this.#options.routes.image
-    if (featureLevel < SCHEDULES_FEATURE_LEVEL)
-      return { kind: 'schedules-need-upgrade', featureLevel, needed: SCHEDULES_FEATURE_LEVEL }
+    if (!hasFeature(featureLevel, 'schedules'))
+      return { kind: 'schedules-need-upgrade', featureLevel, needed: FEATURE_LEVELS.schedules }
     return this.#coordinators.ensureTopic()
   }
 
@@ -195,7 +188,7 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
     const remoteCoordinator = this.remoteCoordinator(topicId)
     if (remoteCoordinator === null) return this.#scheduleLocally(topicId, records)
     const { callRemoteCoordinator, routes } = this.#options
-    if (routes.image.featureLevel < REMOTE_SCHEDULING_FEATURE_LEVEL) return remoteCoordinator
+    if (!hasFeature(routes.image, 'remoteScheduling')) return remoteCoordinator
     const sent = records.parts.flatMap((part) =>
       part.delays.map((delayMs, i) => {
         return { record: part.stored(i).toBase64(), delayMs: delayMs === NO_DELAY ? null : delayMs }
@@ -215,7 +208,7 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
       appendEncodedScheduledRecord(buffer, Uint8Array.fromBase64(record), delayMs === null ? null : nowMs + delayMs)
     }
     const result = this.remoteCoordinator(topicId) ?? (await this.#scheduleLocally(topicId, buffer))
-    if (result.kind !== 'kept-scheduled' || this.#options.routes.image.featureLevel < V0_4_FEATURE_LEVEL) return result
+    if (result.kind !== 'kept-scheduled' || !hasFeature(this.#options.routes.image, 'clusterClock')) return result
     return { ...result, receivedAt: Math.floor(nowMs) }
   }
 
@@ -309,7 +302,7 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
     })
     const requests = Array.from(byBroker.values(), async (ids) => {
       const remote = this.remoteCoordinator(ids[0])
-      if (remote !== null && routes.image.featureLevel < V0_3_FEATURE_LEVEL) return
+      if (remote !== null && !hasFeature(routes.image, 'remoteScheduleCounts')) return
       const reply = await (remote === null
         ? this.#estimatePendingLocally(ids)
         : callRemoteCoordinator(remote, { kind: 'estimate-scheduled', topicIds: ids }))
@@ -347,7 +340,7 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
     const { callRemoteCoordinator, routes } = this.#options
     const remoteCoordinator = this.remoteCoordinator(request.topicId)
     if (remoteCoordinator === null) return this.#countOrCancelLocally(request)
-    if (routes.image.featureLevel < V0_3_FEATURE_LEVEL) return remoteCoordinator
+    if (!hasFeature(routes.image, 'remoteScheduleCounts')) return remoteCoordinator
     return callRemoteCoordinator(remoteCoordinator, request)
   }
 

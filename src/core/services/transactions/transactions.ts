@@ -2,14 +2,7 @@
 // idempotency key is hashed to a partition of `__transactions`, and the leader of that partition is its coordinator. A
 // transaction that has neither can use any partition. Calls for a remote coordinator are forwarded.
 
-import {
-  TRANSACTION_OUTCOME_COUNT_FEATURE_LEVEL,
-  BROKER_OWNED_TRANSACTIONS_FEATURE_LEVEL,
-  TRANSACTIONS_FEATURE_LEVEL,
-  TRANSACTIONS_TOPIC,
-  V0_3_FEATURE_LEVEL,
-  V0_4_FEATURE_LEVEL,
-} from '../../cluster/metadata/index.ts'
+import { FEATURE_LEVELS, hasFeature, TRANSACTIONS_TOPIC } from '../../cluster/metadata/index.ts'
 import { isTransactionComplete } from './machine/transaction-machine.ts'
 import type { TransactionPartition } from './machine/commands.ts'
 import type { TransactionOwnerBroker } from './machine/records.ts'
@@ -69,8 +62,8 @@ export class TransactionService implements CoordinatorServiceLifecycle {
       notCoordinator: (partition) => this.#coordinators.notCoordinator(partition),
       isBrokerGone: (runner) => this.#isBrokerGone(runner),
       machine: {
-        countsRows: () => options.routes.image.featureLevel >= TRANSACTION_OUTCOME_COUNT_FEATURE_LEVEL,
-        storesResultPartitions: () => options.routes.image.featureLevel >= V0_3_FEATURE_LEVEL,
+        countsRows: () => hasFeature(options.routes.image, 'transactionOutcomeCounts'),
+        storesResultPartitions: () => hasFeature(options.routes.image, 'transactionResultPartitions'),
         lossesOf: (topicId, partition) => options.routes.image.losses(topicId, partition),
       },
     }
@@ -90,7 +83,7 @@ export class TransactionService implements CoordinatorServiceLifecycle {
 
   /** Whether `begin` accepts groups. */
   get beginsWithGroups(): boolean {
-    return this.#options.routes.image.featureLevel >= V0_4_FEATURE_LEVEL
+    return hasFeature(this.#options.routes.image, 'beginWithGroups')
   }
 
   /** Called when a topic is created or its leaders change. */
@@ -120,7 +113,7 @@ export class TransactionService implements CoordinatorServiceLifecycle {
     const { nodeId, routes, random } = this.#options
     const { featureLevel, nextEpoch } = routes.image
     const isUp = routes.image.broker(nodeId)?.isFenced === false
-    return isUp && featureLevel >= BROKER_OWNED_TRANSACTIONS_FEATURE_LEVEL
+    return isUp && hasFeature(featureLevel, 'brokerOwnedTransactions')
       ? { nodeId, epoch: nextEpoch, attempt: random.u32() }
       : undefined
   }
@@ -140,8 +133,8 @@ export class TransactionService implements CoordinatorServiceLifecycle {
 
   async begin(handleLocally: BeginTransactionRequest): Promise<TransactionBeginResult | TransactionServiceRefusal> {
     const { featureLevel } = this.#options.routes.image
-    if (featureLevel < TRANSACTIONS_FEATURE_LEVEL) {
-      return { kind: 'transactions-need-upgrade', featureLevel, needed: TRANSACTIONS_FEATURE_LEVEL }
+    if (!hasFeature(featureLevel, 'transactions')) {
+      return { kind: 'transactions-need-upgrade', featureLevel, needed: FEATURE_LEVELS.transactions }
     }
     const refusal = await this.#coordinators.ensureTopic()
     if (refusal !== null) return refusal

@@ -13,13 +13,7 @@ import {
   TOPIC_ACTIONS,
 } from '../../../core/foundation/access/index.ts'
 import { limits } from '../../../core/foundation/base/index.ts'
-import {
-  type AccessCommand,
-  type ApiKeyImage,
-  isKeyId,
-  PRIVATE_FEEDS_FEATURE_LEVEL,
-  RECOVERY_FEATURE_LEVEL,
-} from '../../../core/cluster/metadata/index.ts'
+import { type AccessCommand, type ApiKeyImage, hasFeature, isKeyId } from '../../../core/cluster/metadata/index.ts'
 import { type AuthenticatedCaller, deriveSigningHash, parseApiKey, generateApiKey } from '../../auth/index.ts'
 import {
   AccessCheckRequestSchema,
@@ -292,7 +286,7 @@ function createTicket(
     if (denied !== null) return problemResponse(denied)
   }
   const isScoped = actions.includes('write') || keys !== null || tags !== null || subject !== null
-  if (isScoped && broker.image.featureLevel < PRIVATE_FEEDS_FEATURE_LEVEL)
+  if (isScoped && !hasFeature(broker.image, 'privateFeeds'))
     return problemResponse(accessRefusalToProblem({ kind: 'access-refused', why: 'level-too-low' }))
   // Different strings with unpaired surrogates have the same UTF-8 encoding.
   if (![...(keys ?? []), ...(tags ?? []), subject ?? ''].every((text) => text.isWellFormed()))
@@ -396,7 +390,7 @@ async function removeKey(path: ControlPathDeps, call: ControlRequestContext): Pr
 
 /** Generates the key for a new secret's ownership proofs, if the cluster's feature level can store it. */
 function generateProofKey({ broker }: ControlPathDeps): { proofKey?: string } {
-  return broker.image.featureLevel < RECOVERY_FEATURE_LEVEL ? {} : { proofKey: randomBytes(32).toString('hex') }
+  return !hasFeature(broker.image, 'proofKeys') ? {} : { proofKey: randomBytes(32).toString('hex') }
 }
 
 /**

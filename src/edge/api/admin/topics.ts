@@ -2,10 +2,7 @@
 // controller decides changes.
 
 import type { TopicRoutingTable } from '../../../core/data/replicas/index.ts'
-import {
-  REPLICATION_UPGRADE_REQUIRED_MESSAGE,
-  REPLICATION_FEATURE_LEVEL,
-} from '../../../core/cluster/metadata/index.ts'
+import { hasFeature, REPLICATION_UPGRADE_REQUIRED_MESSAGE } from '../../../core/cluster/metadata/index.ts'
 import {
   RetirePartitionRequestSchema,
   AddPartitionsRequestSchema,
@@ -211,7 +208,7 @@ async function alterTopic(path: ControlPathDeps, { address, body }: ControlReque
   const { config = {}, replicationFactor } = given
   const factor = replicationFactor === undefined ? null : { replicationFactor }
   // An older controller would ignore `replicationFactor` and still report success.
-  if (factor !== null && path.broker.image.featureLevel < REPLICATION_FEATURE_LEVEL) {
+  if (factor !== null && !hasFeature(path.broker.image, 'replication')) {
     return problemResponse(Problem.at('/replicationFactor', REPLICATION_UPGRADE_REQUIRED_MESSAGE))
   }
   return submitTopicCommand(path, { kind: 'alter-topic', name: address.topic, config, ...factor })

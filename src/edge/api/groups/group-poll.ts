@@ -16,7 +16,7 @@ import {
   type Membership,
   type OffsetCommit,
 } from '../../../core/services/groups/index.ts'
-import { CURSOR_START_OFFSETS_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
+import { hasFeature } from '../../../core/cluster/metadata/index.ts'
 import { parseCursorCommits, withoutDeletedPartitions } from './group-commits.ts'
 import {
   fetchSessionCursor,
@@ -272,7 +272,7 @@ async function tryBuildPollResponse(
   if (!share.admits(out.length)) return await busyResponse(poll, share)
   // Serialize the session's positions before the poll ends, because ending it closes the remote partition readers.
   const isComplete = poll.undecided === null
-  const includesStartOffsets = path.broker.image.featureLevel >= CURSOR_START_OFFSETS_FEATURE_LEVEL
+  const includesStartOffsets = hasFeature(path.broker.image, 'cursorStartOffsets')
   const cursor = fetchSessionCursor(session, includesStartOffsets ? poll.initialOffsets : null)
   const headers = fetchRequest.form === 'json' ? null : fetchPositionHeaders(session, isComplete, cursor)
   const positionJson = headers === null ? formatFetchPositionJson(session, true, isComplete, cursor) : ''

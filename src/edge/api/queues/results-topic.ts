@@ -1,6 +1,6 @@
 // Checks the results topic of a queue when it is set, and creates it if it is missing.
 
-import { V0_3_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
+import { hasFeature } from '../../../core/cluster/metadata/index.ts'
 import { type ControlPathDeps, problemResponse, topicCommandReplyToResponse } from '../../http/index.ts'
 import { Problem } from '../../wire/index.ts'
 
@@ -11,7 +11,7 @@ import { Problem } from '../../wire/index.ts'
 export async function prepareResultsTopic(path: ControlPathDeps, name: string): Promise<Response | null> {
   const { broker } = path
   // The queue service rejects the setting.
-  if (broker.image.featureLevel < V0_3_FEATURE_LEVEL) return null
+  if (!hasFeature(broker.image, 'jobResults')) return null
   if (broker.image.topicNamed(name)?.config.keyIndex !== 'on') await broker.member.catchUp()
   const topic = broker.image.topicNamed(name)
   if (topic === null) {

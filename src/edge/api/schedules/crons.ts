@@ -4,7 +4,7 @@
 import { z } from '@hono/zod-openapi'
 import { isValidResourceName, limits } from '../../../core/foundation/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
-import { V0_4_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
+import { hasFeature } from '../../../core/cluster/metadata/index.ts'
 import type { CronScheduleRefusal, CronScheduleView } from '../../../core/services/schedules/index.ts'
 import { ProduceSession } from '../../../core/data/produce/index.ts'
 import type { RecordFieldSpans } from '../../../core/storage/record/index.ts'
@@ -172,8 +172,9 @@ async function listSchedules(
   const isMatch = (name: string): boolean => name > after && name.toLowerCase().includes(q)
   // Brokers of earlier versions reject the parameters, so they are asked for all their schedules.
   const { url, headers, signal } = call.request
-  const request =
-    broker.image.featureLevel < V0_4_FEATURE_LEVEL ? new Request(url.split('?')[0], { headers, signal }) : call.request
+  const request = !hasFeature(broker.image, 'cronListParameters')
+    ? new Request(url.split('?')[0], { headers, signal })
+    : call.request
   const listed = await listAcrossCoordinators(
     path,
     { ...call, request },

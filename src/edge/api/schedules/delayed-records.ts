@@ -3,13 +3,12 @@
 
 import { limits } from '../../../core/foundation/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
-import { SCHEDULES_TOPIC } from '../../../core/cluster/metadata/index.ts'
+import { FEATURE_LEVELS, hasFeature, SCHEDULES_TOPIC } from '../../../core/cluster/metadata/index.ts'
 import { DeferredTransactionHandle, runSingleRequestTransaction } from '../../../core/services/transactions/index.ts'
 import type { ProduceRefusal } from '../../../core/data/contracts/index.ts'
 import type { ProduceRequest } from '../../../core/data/produce/index.ts'
 import {
   type Debounce,
-  V0_3_FEATURE_LEVEL,
   type MovedDelivery,
   type ScheduleServiceRefusal,
   DelayedProduceSession,
@@ -270,11 +269,11 @@ class DelayedRecordSink implements RecordSink {
     if (this.#debounceIds.has(id)) return invalid('duplicates the debounce id of another record in this request')
     this.#debounceIds.add(id)
     const featureLevel = this.#featureLevel
-    if (featureLevel < V0_3_FEATURE_LEVEL) {
+    if (!hasFeature(featureLevel, 'debouncing')) {
       const detail =
-        `Debouncing requires feature level ${V0_3_FEATURE_LEVEL}, but the cluster is at level ${featureLevel}. Run ` +
+        `Debouncing requires feature level ${FEATURE_LEVELS.debouncing}, but the cluster is at level ${featureLevel}. Run ` +
         '`naru cluster upgrade`.'
-      return new Problem('unsupported', detail, { featureLevel, needed: V0_3_FEATURE_LEVEL })
+      return new Problem('unsupported', detail, { featureLevel, needed: FEATURE_LEVELS.debouncing })
     }
     return { id, deadline: this.#session.nowMs + (delayMaxMs ?? limits.SCHEDULE_MS_MAX) }
   }

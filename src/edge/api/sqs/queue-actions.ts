@@ -1,12 +1,7 @@
 // The actions that create, list, configure, tag, purge and delete queues.
 
 import { isInternalName, limits } from '../../../core/foundation/base/index.ts'
-import {
-  type TopicCommand,
-  type TopicImage,
-  V0_3_FEATURE_LEVEL,
-  V0_4_FEATURE_LEVEL,
-} from '../../../core/cluster/metadata/index.ts'
+import { FEATURE_LEVELS, hasFeature, type TopicCommand, type TopicImage } from '../../../core/cluster/metadata/index.ts'
 import { refusalToProblem } from '../../wire/index.ts'
 import { scheduleRefusalToProblem } from '../schedules/index.ts'
 import { invalidParameter, missingParameter, SqsError } from './errors.ts'
@@ -70,7 +65,7 @@ export async function createQueue(call: SqsCall, parameters: Parameters): Promis
   const attributes = parseQueueAttributes(name, given)
   const tags = parseTags([...parameters.stringMap('tags'), ...parameters.stringMap('Tags')])
   await call.findQueue(name, 'create', true)
-  call.requireFeatureLevel(V0_3_FEATURE_LEVEL, 'The SQS API')
+  call.requireFeatureLevel(FEATURE_LEVELS.sqs, 'The SQS API')
   checkFeatureLevel(call, name, attributes)
   await checkDeadLetterQueue(call, name, attributes)
   const topic = call.broker.image.topicNamed(name) ?? (await createTopic(call, name, attributes, tags))
@@ -136,7 +131,7 @@ export function alterQueue(call: SqsCall, { id, name }: SqsQueue, change: QueueC
 function configure(call: SqsCall, queue: SqsQueue, policy: ReturnType<typeof redrivePolicyOf>): Promise<void> {
   const hasTarget = policy !== null && isSqsQueue(call.broker.image.topicNamed(policy.target))
   const isFifo = isFifoName(queue.name)
-  const isFair = !isFifo && !queue.sqs.isComplete && call.broker.image.featureLevel >= V0_4_FEATURE_LEVEL
+  const isFair = !isFifo && !queue.sqs.isComplete && hasFeature(call.broker.image, 'queueBlocks')
   const request = {
     ...addressOf(queue),
     isFifo,
@@ -150,9 +145,9 @@ function configure(call: SqsCall, queue: SqsQueue, policy: ReturnType<typeof red
 
 /** Rejects the attributes that an older broker would not enforce. */
 function checkFeatureLevel(call: SqsCall, name: string, { RedriveAllowPolicy, DelaySeconds }: QueueAttributes): void {
-  if (RedriveAllowPolicy) call.requireFeatureLevel(V0_4_FEATURE_LEVEL, 'RedriveAllowPolicy')
+  if (RedriveAllowPolicy) call.requireFeatureLevel(FEATURE_LEVELS.sqsOptions, 'RedriveAllowPolicy')
   if (isFifoName(name) && Number(DelaySeconds) > 0)
-    call.requireFeatureLevel(V0_4_FEATURE_LEVEL, 'DelaySeconds on a FIFO queue')
+    call.requireFeatureLevel(FEATURE_LEVELS.sqsOptions, 'DelaySeconds on a FIFO queue')
 }
 
 async function checkDeadLetterQueue(call: SqsCall, name: string, attributes: QueueAttributes): Promise<void> {

@@ -1,7 +1,7 @@
 // SendMessage and SendMessageBatch.
 
 import { hash } from 'node:crypto'
-import { V0_4_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
+import { FEATURE_LEVELS, hasFeature } from '../../../core/cluster/metadata/index.ts'
 import type { ProduceOutcome, ProduceRequest, RecordPosition } from '../../../core/data/produce/index.ts'
 import { deriveSqsMessageId } from '../../../core/services/queues/index.ts'
 import { RecordFieldSpans } from '../../../core/storage/record/index.ts'
@@ -148,7 +148,7 @@ async function appendTogether(
   messages: readonly OutgoingMessage[],
   keyOf: (message: OutgoingMessage) => string,
 ): Promise<RecordPosition[] | SqsError | null> {
-  if (messages.length === 0 || call.broker.image.featureLevel < V0_4_FEATURE_LEVEL) return null
+  if (messages.length === 0 || !hasFeature(call.broker.image, 'recordIdempotency')) return null
   const records = messages.map((one) =>
     Object.assign(new RecordFieldSpans(), one.record, { idempotencyKey: keyOf(one) }),
   )
@@ -167,7 +167,7 @@ function parseMessage(call: SqsCall, queue: SqsQueue, entry: Parameters): Outgoi
   }
   const attributes = parseMessageAttributes(entry.map('MessageAttributes'))
   if (attributes.some(([name]) => Buffer.byteLength(name) > name.length))
-    call.requireFeatureLevel(V0_4_FEATURE_LEVEL, 'A message attribute name that is not ASCII')
+    call.requireFeatureLevel(FEATURE_LEVELS.sqsOptions, 'A message attribute name that is not ASCII')
   const bytes = Buffer.byteLength(body) + measureAttributes(attributes)
   const bytesMax = Number(attributeOf(queue, 'MaximumMessageSize'))
   if (bytes > bytesMax)

@@ -1,6 +1,6 @@
 // DeleteMessage, ChangeMessageVisibility and their batch forms.
 
-import { V0_4_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
+import { hasFeature } from '../../../core/cluster/metadata/index.ts'
 import type { DeliveryReceipt, QueueSettlement } from '../../../core/services/queues/index.ts'
 import { Problem } from '../../wire/index.ts'
 import { parseReceipts, queueRefusalToProblem } from '../queues/index.ts'
@@ -50,7 +50,7 @@ async function settleEntries(
   const valid = parsed.filter((one): one is Exclude<typeof one, SqsError> => !(one instanceof SqsError))
   const results = parsed.map((one): object => (one instanceof SqsError ? one : {}))
   // A job that outlasts the visibility timeout would run forever if only the latest handle could delete it.
-  const isAnyLease = !isFifoName(queue.name) && call.broker.image.featureLevel >= V0_4_FEATURE_LEVEL
+  const isAnyLease = !isFifoName(queue.name) && hasFeature(call.broker.image, 'sqsOptions')
   const ack: QueueSettlement = { kind: 'ack', ...(isAnyLease && { isAnyLease }) }
   await Promise.all(
     Array.from(

@@ -2,7 +2,7 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/foundation/base/index.ts'
-import { PRINCIPAL_BINDING_FEATURE_LEVEL, type PartitionImage } from '../../../core/cluster/metadata/index.ts'
+import { hasFeature, type PartitionImage } from '../../../core/cluster/metadata/index.ts'
 import type { DescribedTransaction } from '../../../core/services/transactions/index.ts'
 import type { TransactionServiceRefusal } from '../../../core/data/contracts/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
@@ -207,7 +207,7 @@ async function beginTransaction(path: ControlPathDeps, { body, caller }: Control
 function ownerField({ broker }: ControlPathDeps, caller: AuthenticatedCaller): { readonly owner?: string } {
   const { featureLevel } = broker.image
   const { by } = caller.memberOwnerAt(featureLevel)
-  return featureLevel < PRINCIPAL_BINDING_FEATURE_LEVEL || by === undefined ? {} : { owner: by }
+  return !hasFeature(featureLevel, 'principalBinding') || by === undefined ? {} : { owner: by }
 }
 
 async function endTransaction(

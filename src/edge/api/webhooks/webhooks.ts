@@ -4,12 +4,12 @@
 
 import { isValidResourceName, limits } from '../../../core/foundation/base/index.ts'
 import {
+  FEATURE_LEVELS,
   findLevel7WebhookSetting,
-  V0_3_FEATURE_LEVEL,
+  hasFeature,
   type Webhook,
   type WebhookCommand,
   type WebhookRefusalReason,
-  WEBHOOKS_FEATURE_LEVEL,
   type WebhookSettings,
 } from '../../../core/cluster/metadata/index.ts'
 import {
@@ -177,7 +177,7 @@ async function rotateWebhook(
 
 /** Returns an error if the cluster's feature level is too low for a setting of level 7, otherwise null. */
 async function requireLevel7({ broker }: ControlPathDeps, setting: string): Promise<Problem | null> {
-  const needed = V0_3_FEATURE_LEVEL
+  const needed = FEATURE_LEVELS.webhookOptions
   if (broker.image.featureLevel < needed) await broker.member.catchUp()
   const { featureLevel } = broker.image
   if (featureLevel >= needed) return null
@@ -222,8 +222,8 @@ async function submit({ broker }: ControlPathDeps, command: WebhookCommand): Pro
     return problemResponse(new Problem('invalid', detail, { name: command.name.slice(0, 256) }))
   }
   // An older controller does not respond to a command that it does not know.
-  if (broker.image.featureLevel < WEBHOOKS_FEATURE_LEVEL) await broker.member.catchUp()
-  if (broker.image.featureLevel < WEBHOOKS_FEATURE_LEVEL) return refusalResponse('level-too-low', command.topic)
+  if (!hasFeature(broker.image, 'webhooks')) await broker.member.catchUp()
+  if (!hasFeature(broker.image, 'webhooks')) return refusalResponse('level-too-low', command.topic)
   const reply = await broker.member.changeWebhook(command)
   if (reply.kind === 'webhook') return reply.webhook
   return reply.kind === 'webhook-refused'

@@ -1,7 +1,7 @@
 // Derives the flags of a table of queue or push settings, and converts their values to the fields of a request.
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { QUEUE_CONTROLS_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
+import { FEATURE_LEVELS } from '../../../core/cluster/metadata/index.ts'
 import { gatedSettingsInUse, type QueueSetting, type SettingTable } from '../../../core/services/queues/index.ts'
 import { settingFlagName } from '../../config.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
@@ -43,7 +43,7 @@ export function settingsFromOptions(table: SettingTable, options: object): Recor
 /** Lists the changed settings that are newer than the queue controls, for the end of a summary line. */
 export function formatNewerSettings(table: SettingTable, view: Readonly<Record<string, unknown>>): string {
   return gatedSettingsInUse(table, view)
-    .filter(([, setting]) => setting.featureLevel! > QUEUE_CONTROLS_FEATURE_LEVEL)
+    .filter(([, setting]) => setting.featureLevel! > FEATURE_LEVELS.queueControls)
     .map(([name]) => `, ${name} ${String(view[name])}`)
     .join('')
 }

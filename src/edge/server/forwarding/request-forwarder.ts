@@ -5,7 +5,7 @@
 // is forwarded at most once: a broker that receives a forwarded request and is not the leader returns an error.
 
 import type { Broker } from '../../../core/broker/index.ts'
-import { type ClusterImage, V0_3_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
+import { type ClusterImage, hasFeature } from '../../../core/cluster/metadata/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { refusalToProblem } from '../../wire/index.ts'
 import {
@@ -175,7 +175,7 @@ export class RequestForwarder {
     if (leader === null || call.headers[FORWARDED_HEADER] !== undefined) return problemResponse(toProblem(remote))
     const send = (sent: HttpRequestContext): Promise<Response> =>
       this.#send(sent, leader.address, () => findRemote()?.leader?.address === leader.address)
-    const isOlder = this.#broker.image.featureLevel < V0_3_FEATURE_LEVEL
+    const isOlder = !hasFeature(this.#broker.image, 'settlementDetails')
     return isOlder && operation !== null && 'level7Fields' in operation
       ? sendWithoutFields(this.#context, call, operation.level7Fields, send)
       : send(call)

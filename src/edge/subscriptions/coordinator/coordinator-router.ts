@@ -4,7 +4,7 @@
 
 import { limits } from '../../../core/foundation/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
-import { SUBSCRIBER_ROUTING_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
+import { hasFeature } from '../../../core/cluster/metadata/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../../../core/data/contracts/index.ts'
 import type { Clock, PeerNetwork } from '../../../core/foundation/ports/index.ts'
 import { CoordinatorCallChannel, type CancelCallbackRegistrar } from './call-channel.ts'
@@ -51,7 +51,7 @@ export class CoordinatorRouter {
    * coordinators on this broker.
    */
   get isEnabled(): boolean {
-    return this.#broker.image.featureLevel >= SUBSCRIBER_ROUTING_FEATURE_LEVEL
+    return hasFeature(this.#broker.image, 'subscriberRouting')
   }
 
   get servedCount(): number {

@@ -1,7 +1,7 @@
 // The queue operations of a WebSocket receiver, routed to the queue's coordinator.
 
 import type { Broker } from '../../../core/broker/index.ts'
-import { V0_3_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
+import { hasFeature } from '../../../core/cluster/metadata/index.ts'
 import type { NotCoordinatorRefusal } from '../../../core/data/contracts/index.ts'
 import {
   isLevel7Settlement,
@@ -61,7 +61,7 @@ export class QueueCoordinatorClient {
   }
 
   settle(request: QueueSettleRequest): Promise<SettleResult> {
-    if (this.#broker.image.featureLevel < V0_3_FEATURE_LEVEL) {
+    if (!hasFeature(this.#broker.image, 'settlementDetails')) {
       const { settlement } = request
       // An older coordinator cannot decode these settlements, so let the local service reject them.
       if (isLevel7Settlement(settlement)) return this.#broker.queues.settle(request)

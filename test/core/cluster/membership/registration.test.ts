@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { REPLICATION_FEATURE_LEVEL, V0_4_FEATURE_LEVEL } from '../../../../src/core/cluster/metadata/index.ts'
+import { FEATURE_LEVELS } from '../../../../src/core/cluster/metadata/index.ts'
 import { Timers } from '../../../../src/core/foundation/timers/index.ts'
 import {
   BrokerRegistration,
@@ -17,7 +17,7 @@ const UNFENCED_REPLY = { kind: 'heard', isFenced: false } as const
 function startRegistration(
   clock: SimClock,
   answer: () => Promise<unknown>,
-  featureLevel = REPLICATION_FEATURE_LEVEL,
+  featureLevel = FEATURE_LEVELS.replication,
 ): { registration: BrokerRegistration; sent: boolean[] } {
   const sent: boolean[] = []
   const registration = new BrokerRegistration({
@@ -45,8 +45,8 @@ function startRegistration(
 }
 
 test.each([
-  [V0_4_FEATURE_LEVEL - 1, 2_000],
-  [V0_4_FEATURE_LEVEL, 20_000],
+  [FEATURE_LEVELS.brokerSessions - 1, 2_000],
+  [FEATURE_LEVELS.brokerSessions, 20_000],
 ])('at feature level %d, a session timeout of 30 s gives a lease of %d ms', (level, leaseMs) => {
   const clock = new SimClock()
   const replies = [Promise.resolve(UNFENCED_REPLY)]

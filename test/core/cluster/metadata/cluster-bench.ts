@@ -11,9 +11,10 @@ import {
   type ClusterRecord,
   clusterRecordCodec,
   type ClusterReply,
+  hasFeature,
   ProducerIdPrefixAllocator,
 } from '../../../../src/core/cluster/metadata/index.ts'
-import { electLeader, REPLICATION_FEATURE_LEVEL } from '../../../../src/core/cluster/metadata/placement/in-sync.ts'
+import { electLeader } from '../../../../src/core/cluster/metadata/placement/in-sync.ts'
 import { targetReplicas } from '../../../../src/core/cluster/metadata/placement/placement.ts'
 import type { TimerChange } from '../../../../src/core/foundation/machine/index.ts'
 
@@ -136,7 +137,7 @@ function checkReplicaIndex(image: ClusterImage): void {
     expect(load).toEqual({ replicas: targets.length, leaders: targets.filter(([first]) => first === nodeId).length })
   }
   expect(all.every(({ replicas }) => replicas.every((id) => loads.has(id)))).toBe(true)
-  if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return
+  if (!hasFeature(image, 'replication')) return
   const election = { epoch: image.nextEpoch, minInSync: 1, isLive, isDraining: () => false }
   expect(all.filter((partition) => electLeader(partition, election) !== partition)).toEqual([])
 }

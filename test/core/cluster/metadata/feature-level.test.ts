@@ -4,11 +4,9 @@ import {
   ClusterMachine,
   type ClusterRecord,
   clusterRecordCodec,
+  FEATURE_LEVELS,
   NEWEST_FEATURE_LEVEL,
   ProducerIdPrefixAllocator,
-  REPLICATION_FEATURE_LEVEL,
-  TRANSACTIONS_FEATURE_LEVEL,
-  V0_3_FEATURE_LEVEL,
 } from '../../../../src/core/cluster/metadata/index.ts'
 import { UnreadableRecordError } from '../../../../src/core/foundation/machine/index.ts'
 import { RELEASES } from '../../../support/releases.ts'
@@ -32,7 +30,7 @@ function decodeRecord(record: object): ClusterRecord {
 }
 
 test('the feature levels for replication and transactions keep their persisted values', () => {
-  expect([REPLICATION_FEATURE_LEVEL, TRANSACTIONS_FEATURE_LEVEL]).toEqual([2, 3])
+  expect([FEATURE_LEVELS.replication, FEATURE_LEVELS.transactions]).toEqual([2, 3])
 })
 
 describe('raising the feature level', () => {
@@ -136,6 +134,6 @@ describe('metadata records written by a newer version', () => {
 })
 
 test('the formats of version 0.3.0 have a level that this build supports and version 0.2.0 does not', () => {
-  expect(V0_3_FEATURE_LEVEL).toBeGreaterThan(RELEASES.find(({ version }) => version === '0.2.0')!.featureLevel)
-  expect(V0_3_FEATURE_LEVEL).toBeLessThanOrEqual(NEWEST_FEATURE_LEVEL)
+  expect(FEATURE_LEVELS.sqs).toBeGreaterThan(RELEASES.find(({ version }) => version === '0.2.0')!.featureLevel)
+  expect(FEATURE_LEVELS.sqs).toBeLessThanOrEqual(NEWEST_FEATURE_LEVEL)
 })

@@ -2,17 +2,13 @@
 // that lost its disk.
 
 import { describe as group, expect, test } from 'bun:test'
-import {
-  type ClusterReply,
-  type PartitionImage,
-  RECOVERY_FEATURE_LEVEL,
-} from '../../../../src/core/cluster/metadata/index.ts'
+import { type ClusterReply, FEATURE_LEVELS, type PartitionImage } from '../../../../src/core/cluster/metadata/index.ts'
 import { ClusterMachineRig, serializeClusterImage } from './cluster-bench.ts'
 
 function createCluster(
   brokers: number,
   partitions: number,
-  level = RECOVERY_FEATURE_LEVEL,
+  level = FEATURE_LEVELS.recovery,
   replicationFactor = 3,
 ): ClusterMachineRig {
   const bench = new ClusterMachineRig({}, Array<null>(brokers).fill(null))
@@ -69,7 +65,7 @@ function register(bench: ClusterMachineRig, nodeId: number, directoryId: string)
     address: 'http://replacement',
     isCaughtUp: true,
     epochAtLeast: 1,
-    featureLevel: RECOVERY_FEATURE_LEVEL,
+    featureLevel: FEATURE_LEVELS.recovery,
   })
 }
 
@@ -167,7 +163,7 @@ group('replacing a broker', () => {
   })
 
   test('replacing a broker requires acceptDataLoss if it held the last good replica', () => {
-    const bench = createCluster(3, 3, RECOVERY_FEATURE_LEVEL, 1)
+    const bench = createCluster(3, 3, FEATURE_LEVELS.recovery, 1)
     fence(bench, 2)
     expect(bench.submit(replace)).toMatchObject({ why: 'last-replica' })
     expect(bench.submit({ ...replace, acceptDataLoss: true })).toMatchObject({ kind: 'forgotten' })
@@ -175,7 +171,7 @@ group('replacing a broker', () => {
   })
 
   test('below feature level 6, replacing a broker removes it from the metadata, and its replacement still leads an equal share of partitions', () => {
-    const bench = createCluster(3, 12, RECOVERY_FEATURE_LEVEL - 1)
+    const bench = createCluster(3, 12, FEATURE_LEVELS.recovery - 1)
     fence(bench, 2)
     bench.submit(replace)
     expect(bench.image.broker(2)).toBeNull()

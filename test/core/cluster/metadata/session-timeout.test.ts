@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { type ClusterRecord, V0_4_FEATURE_LEVEL } from '../../../../src/core/cluster/metadata/index.ts'
+import { type ClusterRecord, FEATURE_LEVELS } from '../../../../src/core/cluster/metadata/index.ts'
 import { ClusterMachineRig } from './cluster-bench.ts'
 
 /** Registers broker 2, which then requests each of the timeouts in a heartbeat. */
@@ -18,19 +18,19 @@ function sessionAfterFailover(rig: ClusterMachineRig, records: Iterable<ClusterR
 }
 
 test('a new controller applies the session timeout of a broker, from the log and from a snapshot', () => {
-  const rig = requestTimeouts(V0_4_FEATURE_LEVEL, [30_000, 30_000])
+  const rig = requestTimeouts(FEATURE_LEVELS.brokerSessions, [30_000, 30_000])
   expect(rig.log.filter(({ kind }) => kind === 'broker-session-set')).toHaveLength(1)
   expect(sessionAfterFailover(rig)).toBe(30_000)
   expect(sessionAfterFailover(rig, rig.replayed().snapshot())).toBe(30_000)
 })
 
 test('shortens a session timeout only when the broker registers again', () => {
-  const rig = requestTimeouts(V0_4_FEATURE_LEVEL, [30_000, 3_000])
+  const rig = requestTimeouts(FEATURE_LEVELS.brokerSessions, [30_000, 3_000])
   expect(sessionAfterFailover(rig)).toBe(30_000)
   rig.join(2)
   expect(sessionAfterFailover(rig)).toBe(3_000)
 })
 
 test('keeps the default session timeout below feature level 8', () => {
-  expect(sessionAfterFailover(requestTimeouts(V0_4_FEATURE_LEVEL - 1, [30_000]))).toBe(3_000)
+  expect(sessionAfterFailover(requestTimeouts(FEATURE_LEVELS.brokerSessions - 1, [30_000]))).toBe(3_000)
 })

@@ -3,11 +3,7 @@
 import { expect, test } from 'bun:test'
 import type { LocalPartition } from '../../../../src/core/data/replicas/local-partition.ts'
 import { type LogComparisonResult, compareLogs } from '../../../../src/core/data/replication/log-comparison.ts'
-import {
-  type ClusterImage,
-  type PartitionImage,
-  RECOVERY_FEATURE_LEVEL,
-} from '../../../../src/core/cluster/metadata/index.ts'
+import { type ClusterImage, FEATURE_LEVELS, type PartitionImage } from '../../../../src/core/cluster/metadata/index.ts'
 import { InSyncReplicaTracker } from '../../../../src/core/storage/partition/in-sync-replica-tracker.ts'
 
 interface ComparisonScenario {
@@ -26,7 +22,7 @@ function compare({
   elr = [2],
   resumedAt,
   hasWaited = false,
-  featureLevel = RECOVERY_FEATURE_LEVEL,
+  featureLevel = FEATURE_LEVELS.recovery,
 }: ComparisonScenario): LogComparisonResult {
   const assignment = { leaderEpoch: 9, partitionEpoch: 9, replicas: [1, 2, 3], isr: [1], minInSync: 2 }
   const inSync = new InSyncReplicaTracker(1, assignment, 50, 0)

@@ -13,12 +13,6 @@ import { isGrantList, isQuota } from '../../../foundation/access/index.ts'
 
 const { isCount, nonEmptyListOf, nullable, objectWith, oneOf, optional, stringMatching, stringUpTo } = schema
 
-/** The feature level that allows API keys and the access mode in the metadata. Older versions would ignore them. */
-export const ACCESS_CONTROL_FEATURE_LEVEL = 3
-
-/** The feature level that allows per-key quotas. */
-export const API_KEY_QUOTAS_FEATURE_LEVEL = 5
-
 /**
  * With `open`, any client that reaches the port may do everything. With `required`, every request is authorized against
  * the caller's grants.

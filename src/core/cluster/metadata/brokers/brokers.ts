@@ -10,14 +10,9 @@ import type { StateMachineDecision, TimerChange } from '../../../foundation/mach
 import type { BrokerReply } from '../reply-schemas.ts'
 import type { ClusterCommand, ClusterCommandOf } from '../command-schemas.ts'
 import { type BrokerImage, type ClusterImage, findPartition } from '../image.ts'
-import { isEligibleReplica, isLastEligibleReplica, REPLICATION_FEATURE_LEVEL } from '../placement/in-sync.ts'
-import {
-  type ClusterRecord,
-  type TopicPartitionId,
-  RECOVERY_FEATURE_LEVEL,
-  V0_4_FEATURE_LEVEL,
-  type FenceReason,
-} from '../records.ts'
+import { isEligibleReplica, isLastEligibleReplica } from '../placement/in-sync.ts'
+import { hasFeature } from '../features.ts'
+import { type ClusterRecord, type TopicPartitionId, type FenceReason } from '../records.ts'
 import { BROKER_SESSION_TIMEOUT_MS } from '../session-timeout.ts'
 import { recordsForExpiredSession, recordsForReportedCause } from './impairment.ts'
 
@@ -68,7 +63,7 @@ export function decideRegisterBroker(
   const brokerEpoch = Math.max(image.nextEpoch + lost.length, command.epochAtLeast)
   const isFenced = !isCaughtUp
   const previous =
-    known !== null && level >= RECOVERY_FEATURE_LEVEL ? { previousIncarnationId: known.incarnationId } : null
+    known !== null && hasFeature(level, 'recovery') ? { previousIncarnationId: known.incarnationId } : null
   return {
     records: [
       ...lost,
@@ -121,7 +116,7 @@ function sessionTimeoutChange(
   { nodeId, sessionTimeoutMs = BROKER_SESSION_TIMEOUT_MS }: ClusterCommandOf<'broker-heartbeat'>,
 ): readonly ClusterRecord[] {
   const isLonger = sessionTimeoutMs > (broker.sessionTimeoutMs ?? BROKER_SESSION_TIMEOUT_MS)
-  if (!isLonger || image.featureLevel < V0_4_FEATURE_LEVEL) return []
+  if (!isLonger || !hasFeature(image, 'brokerSessions')) return []
   return [{ kind: 'broker-session-set', nodeId, sessionTimeoutMs }]
 }
 
@@ -134,7 +129,7 @@ function unsyncedReplicas(
   image: ClusterImage,
   { nodeId, uncleanFlush }: ClusterCommandOf<'register-broker'>,
 ): readonly ClusterRecord[] {
-  if (uncleanFlush === undefined || image.featureLevel < REPLICATION_FEATURE_LEVEL) return []
+  if (uncleanFlush === undefined || !hasFeature(image, 'replication')) return []
   const partitions: TopicPartitionId[] = []
   for (const [{ id: topicId, config }, one] of image.partitionsOn(nodeId)) {
     if ((config.flush ?? uncleanFlush) === 'os' && one.replicas.length > 1 && isEligibleReplica(one, nodeId))
@@ -151,7 +146,7 @@ function lostReplicas(
   image: ClusterImage,
   { nodeId, damaged = [] }: ClusterCommandOf<'broker-heartbeat'>,
 ): readonly ClusterRecord[] {
-  if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return []
+  if (!hasFeature(image, 'replication')) return []
   const partitions = damaged.flatMap(({ topicId, partition, keepIfLast }) => {
     const known = findPartition(image.topicById(topicId), partition)
     if (known === undefined || !isEligibleReplica(known, nodeId)) return []
@@ -187,7 +182,7 @@ function brokerFencedRecord(image: ClusterImage, nodeId: number, why: FenceReaso
     kind: 'broker-fenced',
     nodeId,
     epoch: image.nextEpoch,
-    ...(image.featureLevel >= V0_4_FEATURE_LEVEL && { why }),
+    ...(hasFeature(image, 'impairment') && { why }),
   }
 }
 
@@ -198,6 +193,6 @@ export function brokerSessionTimer(
 ): TimerChange<ClusterCommand> {
   const timer = `broker/${nodeId}`
   if (isFenced) return { timer, afterMs: null }
-  const afterMs = featureLevel < REPLICATION_FEATURE_LEVEL ? LEGACY_SESSION_TIMEOUT_MS : sessionTimeoutMs
+  const afterMs = !hasFeature(featureLevel, 'replication') ? LEGACY_SESSION_TIMEOUT_MS : sessionTimeoutMs
   return { timer, afterMs, command: { kind: 'fence-broker', nodeId, brokerEpoch } }
 }

@@ -16,11 +16,11 @@ import {
   electLeader,
   isEligibleReplica,
   minInSyncReplicas,
-  REPLICATION_FEATURE_LEVEL,
   clearElrIfMinIsrMet,
   markReplicaLost,
   transferLeadershipToElr,
 } from '../placement/in-sync.ts'
+import { hasFeature } from '../features.ts'
 import { acceptsReplicas, nodeIdsOf, placeReplicasInCluster, targetReplicas } from '../placement/placement.ts'
 import {
   buildElectionContext,
@@ -28,7 +28,7 @@ import {
   type OperatorDecision,
   refuseOperation,
 } from '../placement/reassignment.ts'
-import { type ClusterRecord, RECOVERY_FEATURE_LEVEL, V0_3_FEATURE_LEVEL } from '../records.ts'
+import { type ClusterRecord } from '../records.ts'
 import { PENDING_REPLACEMENT_DIRECTORY_ID } from './brokers.ts'
 
 const DRAIN_STEP_INTERVAL_MS = 1_000
@@ -43,7 +43,7 @@ export function decideDrainBroker(
   image: ClusterImage,
   { nodeId, drains }: ClusterCommandOf<'drain-broker'>,
 ): OperatorDecision {
-  if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return refuseOperation('level-too-low')
+  if (!hasFeature(image, 'replication')) return refuseOperation('level-too-low')
   const broker = image.broker(nodeId)
   if (broker === null) return refuseOperation('unknown-broker', { nodeIds: [nodeId] })
   const reply = { kind: 'draining', nodeId, drains } as const
@@ -69,7 +69,7 @@ export function decideDrainBroker(
  */
 function transfersToElr(image: ClusterImage, nodeId: number): ClusterRecord[] {
   const records: ClusterRecord[] = []
-  if (image.featureLevel < V0_3_FEATURE_LEVEL) return records
+  if (!hasFeature(image, 'cutOffFailover')) return records
   for (const [topic, known] of image.partitionsOn(nodeId)) {
     if (records.length === PARTITIONS_PER_STEP) break
     if (known.leader !== nodeId || known.isr.length > 1) continue
@@ -114,8 +114,7 @@ export function decideRebuildStep(
   { nodeId }: ClusterCommandOf<'rebuild-step'>,
 ): StateMachineDecision<ClusterRecord, BrokerReply, ClusterCommand> {
   const reply = { kind: 'done' } as const
-  if (image.featureLevel < REPLICATION_FEATURE_LEVEL || image.broker(nodeId)?.isFenced !== true)
-    return { records: [], reply }
+  if (!hasFeature(image, 'replication') || image.broker(nodeId)?.isFenced !== true) return { records: [], reply }
   const candidates = nodeIdsOf([...candidateBrokers(image, nodeId)].filter((broker) => !isImpaired(broker)))
   const rackOf = (id: number): string | number => image.broker(id)?.rack ?? id
   const keepsRacks = (known: PartitionImage): boolean => {
@@ -180,7 +179,7 @@ export function decideUnregisterBroker(
   command: ClusterCommandOf<'forget-broker'>,
 ): OperatorDecision {
   const { nodeId, isLost, acceptDataLoss } = command
-  if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return refuseOperation('level-too-low')
+  if (!hasFeature(image, 'replication')) return refuseOperation('level-too-low')
   const broker = image.broker(nodeId)
   if (broker === null) return refuseOperation('unknown-broker', { nodeIds: [nodeId] })
   if (!broker.isFenced) return refuseOperation('broker-is-live', { nodeIds: [nodeId] })
@@ -190,7 +189,7 @@ export function decideUnregisterBroker(
   const last = hosted.filter(([, known]) => !hasOtherEligibleReplica(known, nodeId))
   if (last.length > 0 && !acceptDataLoss)
     return refuseOperation('last-replica', { nodeIds: [nodeId], partitions: namesOf(last) })
-  if (command.isReplaced === true && image.featureLevel >= RECOVERY_FEATURE_LEVEL) return decideVacate(image, broker)
+  if (command.isReplaced === true && hasFeature(image, 'recovery')) return decideVacate(image, broker)
   const step = hosted.slice(0, PARTITIONS_PER_STEP)
   const left = hosted.length - step.length
   const fresh = placeEmptyReplicas(image, nodeId)

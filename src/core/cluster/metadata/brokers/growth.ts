@@ -20,7 +20,7 @@ import {
   targetReplicas,
 } from '../placement/placement.ts'
 import { replicasChangedRecord } from '../placement/alter-partition.ts'
-import { REPLICATION_FEATURE_LEVEL } from '../placement/in-sync.ts'
+import { hasFeature } from '../features.ts'
 import { startReassignment } from '../placement/reassignment.ts'
 import type { ClusterRecord } from '../records.ts'
 
@@ -55,7 +55,7 @@ export function decideAddMissingReplicas(
         continue
       }
       const retained = targetReplicas(partition)
-      if (image.featureLevel >= REPLICATION_FEATURE_LEVEL) {
+      if (hasFeature(image, 'replication')) {
         const ordered = preferred.order(replicas, replicas.slice(retained.length))
         if (ordered[0] !== replicas[0]) promoted.add(ordered[0])
         records.push(replicasChangedRecord(topic.id, startReassignment(image, topic, partition, ordered)))

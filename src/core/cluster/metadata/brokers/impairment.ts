@@ -19,7 +19,8 @@ import type { BrokerImage, ClusterImage } from '../image.ts'
 import { replicasChangedRecord } from '../placement/alter-partition.ts'
 import { transferLeadershipToFitter } from '../placement/in-sync.ts'
 import { restorePreferredLeadersTimer } from '../placement/leader-restore.ts'
-import { type ClusterRecord, V0_4_FEATURE_LEVEL } from '../records.ts'
+import { type ClusterRecord } from '../records.ts'
+import { hasFeature } from '../features.ts'
 import type { BrokerReply } from '../reply-schemas.ts'
 
 /** Incidents are forgotten after the broker has been healthy for this long. */
@@ -28,7 +29,7 @@ const TRANSFERS_PER_HEARTBEAT = 500
 
 /** Whether the broker can be declared impaired, which requires a healthy broker to take its roles. */
 export function mayBecomeImpaired(image: ClusterImage, nodeId: number): boolean {
-  if (image.featureLevel < V0_4_FEATURE_LEVEL) return false
+  if (!hasFeature(image, 'impairment')) return false
   return [...image.liveBrokers()].some((other) => other.nodeId !== nodeId && !isImpaired(other))
 }
 

@@ -8,13 +8,8 @@ import type { BrokerReply } from '../reply-schemas.ts'
 import type { ClusterCommand, ClusterCommandOf } from '../command-schemas.ts'
 import { type ClusterImage, findPartition, type PartitionImage } from '../image.ts'
 import type { ClusterRecord, ReplicasChangedRecord } from '../records.ts'
-import {
-  avoidsLeading,
-  withIsr,
-  minInSyncReplicas,
-  REPLICATION_FEATURE_LEVEL,
-  completeReassignment,
-} from './in-sync.ts'
+import { avoidsLeading, withIsr, minInSyncReplicas, completeReassignment } from './in-sync.ts'
+import { hasFeature } from '../features.ts'
 
 type AlterDecision = StateMachineDecision<ClusterRecord, BrokerReply, ClusterCommand>
 
@@ -31,7 +26,7 @@ export function decideAlterPartition(image: ClusterImage, command: ClusterComman
     return refused({ kind: 'stale-partition' })
   }
   const wrong = findIneligibleReplicas(image, partition, command)
-  if (image.featureLevel < REPLICATION_FEATURE_LEVEL || wrong.length > 0 || !isr.includes(nodeId)) {
+  if (!hasFeature(image, 'replication') || wrong.length > 0 || !isr.includes(nodeId)) {
     return refused({ kind: 'not-eligible', nodeIds: wrong })
   }
   const inOrder = partition.replicas.filter((replica) => isr.includes(replica))

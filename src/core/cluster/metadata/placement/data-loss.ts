@@ -8,13 +8,14 @@ import { isResuming, LOSSES_MAX, NO_LOSSES } from '../../../foundation/base/inde
 import type { StateMachineDecision } from '../../../foundation/machine/index.ts'
 import type { ClusterCommandOf } from '../command-schemas.ts'
 import { type ClusterImage, findPartition, type PartitionImage } from '../image.ts'
-import { type ClusterRecord, V0_3_FEATURE_LEVEL } from '../records.ts'
+import { type ClusterRecord } from '../records.ts'
+import { hasFeature } from '../features.ts'
 import type { BrokerReply } from '../reply-schemas.ts'
 import { replicasChangedRecord } from './alter-partition.ts'
 
 /** Returns the partition with a loss that is accepted in its current leader epoch. */
 export function withAcceptedLoss(image: ClusterImage, partition: PartitionImage): PartitionImage {
-  if (image.featureLevel < V0_3_FEATURE_LEVEL) return partition
+  if (!hasFeature(image, 'lossHistory')) return partition
   const earlier = (partition.losses ?? NO_LOSSES).filter(({ offset }) => offset !== null).slice(1 - LOSSES_MAX)
   return { ...partition, losses: [...earlier, { epoch: partition.leaderEpoch, offset: null }] }
 }

@@ -10,9 +10,6 @@ import { impairmentRank, isImpaired } from '../broker-condition.ts'
 import { type BrokerImage, NO_NODES, type PartitionImage, type TopicImage } from '../image.ts'
 import { TOPIC_SETTINGS } from '../topic-config.ts'
 
-/** The feature level from which all assigned replicas replicate data and can be elected leader. */
-export const REPLICATION_FEATURE_LEVEL = 2
-
 /** The inputs of a leader election, other than the partition. */
 export interface ElectionContext {
   /**

@@ -10,7 +10,8 @@ import type { ClusterCommand, ClusterCommandOf } from '../command-schemas.ts'
 import type { ClusterImage } from '../image.ts'
 import type { ClusterRecord } from '../records.ts'
 import { replicasChangedRecord } from './alter-partition.ts'
-import { avoidsLeading, REPLICATION_FEATURE_LEVEL } from './in-sync.ts'
+import { avoidsLeading } from './in-sync.ts'
+import { hasFeature } from '../features.ts'
 
 /** A broker must stay up this long before it takes leadership back, so that a crash loop does not move leaders. */
 const RESTORE_DELAY_MS = 10_000
@@ -42,7 +43,7 @@ export function decideRestorePreferredLeaders(
   const records: ClusterRecord[] = []
   const broker = image.broker(nodeId)
   const mayLead = broker !== null && !broker.isFenced && !avoidsLeading(broker)
-  if (image.featureLevel < REPLICATION_FEATURE_LEVEL || !mayLead) return { records, reply }
+  if (!hasFeature(image, 'replication') || !mayLead) return { records, reply }
   const epoch = image.nextEpoch
   let isCatchingUp = false
   for (const [topic, partition] of image.partitionsOn(nodeId)) {

@@ -15,7 +15,8 @@ import type {
 } from '../reply-schemas.ts'
 import type { ClusterCommand, ClusterCommandOf } from '../command-schemas.ts'
 import { type ClusterImage, findPartition, type PartitionImage, type TopicImage } from '../image.ts'
-import { type ClusterRecord, RECOVERY_FEATURE_LEVEL, V0_3_FEATURE_LEVEL } from '../records.ts'
+import { type ClusterRecord } from '../records.ts'
+import { hasFeature } from '../features.ts'
 import { replicasChangedRecord } from './alter-partition.ts'
 import { withAcceptedLoss } from './data-loss.ts'
 import {
@@ -23,7 +24,6 @@ import {
   withIsr,
   type ElectionContext,
   minInSyncReplicas,
-  REPLICATION_FEATURE_LEVEL,
   transferLeadershipFrom,
   transferLeadershipToElr,
   completeReassignment,
@@ -111,7 +111,7 @@ export function decideMoveLeader(
   if (leaderEpoch !== undefined && leaderEpoch !== known.leaderEpoch)
     return partitionChangeDecision(topic, known, known)
   const election = buildElectionContext(image, topic, known)
-  if (image.featureLevel >= V0_3_FEATURE_LEVEL && known.elr.includes(nodeId) && election.isLive(nodeId))
+  if (hasFeature(image, 'cutOffFailover') && known.elr.includes(nodeId) && election.isLive(nodeId))
     return partitionChangeDecision(topic, known, transferLeadershipToElr(known, nodeId, election))
   if (!known.isr.includes(nodeId)) return refuseOperation('not-in-sync', { nodeIds: [nodeId] })
   return partitionChangeDecision(topic, known, withNewLeader(image, known, nodeId))
@@ -131,7 +131,7 @@ export function decideRecoverPartition(
   if ('records' in found) return found
   const { topic, known } = found
   const epoch = image.nextEpoch
-  const accepted = image.featureLevel >= RECOVERY_FEATURE_LEVEL ? { lossAcceptedEpoch: epoch } : null
+  const accepted = hasFeature(image, 'recovery') ? { lossAcceptedEpoch: epoch } : null
   // If the ISR is incomplete, an operator may also run recovery on the current leader. That leader may be waiting for
   // an absent replica, or may lack records that a follower has. Accepting the data loss unblocks the leader.
   if (accepted !== null && known.leader === nodeId && known.isr.length < known.replicas.length) {
@@ -183,7 +183,7 @@ function decideLeaderMoves(
   movesMax: number,
   moved: (topic: TopicImage, known: PartitionImage) => PartitionImage,
 ): OperatorDecision {
-  if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return refuseOperation('level-too-low')
+  if (!hasFeature(image, 'replication')) return refuseOperation('level-too-low')
   const records: ClusterRecord[] = []
   const moves: LeaderMove[] = []
   let left = 0
@@ -209,7 +209,7 @@ export function decideAutoBalance(
 ): StateMachineDecision<ClusterRecord, BrokerReply, ClusterCommand> {
   const reply = { kind: 'done' } as const
   const timers = [autoBalanceTimer]
-  if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return { records: [], reply, timers }
+  if (!hasFeature(image, 'replication')) return { records: [], reply, timers }
   let partitions = 0
   for (const topic of image.topics()) partitions += topic.partitions.length
   const { records, reply: balanced } = decideBalanceLeaders(image, { isDryRun: false })
@@ -246,7 +246,7 @@ function partitionOf(
   name: string,
   partition: number,
 ): { topic: TopicImage; known: PartitionImage } | OperatorDecision {
-  if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return refuseOperation('level-too-low')
+  if (!hasFeature(image, 'replication')) return refuseOperation('level-too-low')
   const topic = image.topicNamed(name)
   const known = findPartition(topic, partition)
   if (topic === null || known === undefined) {

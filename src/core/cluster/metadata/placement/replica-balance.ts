@@ -11,7 +11,7 @@ import type { LeaderMove } from '../reply-schemas.ts'
 import type { ClusterCommandOf } from '../command-schemas.ts'
 import type { ClusterRecord } from '../records.ts'
 import { replicasChangedRecord } from './alter-partition.ts'
-import { REPLICATION_FEATURE_LEVEL } from './in-sync.ts'
+import { hasFeature } from '../features.ts'
 import {
   forEachInSteps,
   nodeIdsOf,
@@ -64,7 +64,7 @@ export function* planReplicaBalance(
 
 /** Starts the planned moves. A move is left for the next plan if its partition or a target broker has changed since. */
 export function decideMoveReplicas(image: ClusterImage, command: ReplicaMovesCommand): OperatorDecision {
-  if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return refuseOperation('level-too-low')
+  if (!hasFeature(image, 'replication')) return refuseOperation('level-too-low')
   const candidates = candidatesOf(image)
   const records: ClusterRecord[] = []
   const moves: LeaderMove[] = []

@@ -1,14 +1,14 @@
 // Validates the topic setting `keyIndex`. Each key must stay in one partition, and its newest record on local disk.
 
 import type { TopicImage } from '../image.ts'
-import { V0_3_FEATURE_LEVEL } from '../records.ts'
+import { hasFeature } from '../features.ts'
 import type { InvalidField } from '../topic-config-check.ts'
 import { resolveTopicConfig, type TopicConfigPatch } from '../topic-config.ts'
 import { isArchived } from './archiving.ts'
 
 /** Older brokers cannot read a topic that has the `keyIndex` setting. */
 export function validateKeyIndexLevel(featureLevel: number, { keyIndex }: TopicConfigPatch): InvalidField[] {
-  if (keyIndex === undefined || featureLevel >= V0_3_FEATURE_LEVEL) return []
+  if (keyIndex === undefined || hasFeature(featureLevel, 'keyIndex')) return []
   const message = 'requires feature level 7. Upgrade all brokers, then run `naru cluster upgrade`.'
   return [{ pointer: '/config/keyIndex', code: 'unknown', message }]
 }

@@ -13,7 +13,8 @@ import type { ClusterCommand, ClusterCommandOf } from '../command-schemas.ts'
 import { type ClusterImage, findPartition, type PartitionEnd, type TopicImage, type TopicResize } from '../image.ts'
 import { nextRemovalTime, partitionEndRecords, partitionRemovedRecord } from '../partition-ends.ts'
 import { minInSyncReplicas } from '../placement/in-sync.ts'
-import { type ClusterRecord, V0_4_FEATURE_LEVEL } from '../records.ts'
+import { type ClusterRecord } from '../records.ts'
+import { hasFeature } from '../features.ts'
 import type { BrokerReply, TopicReply } from '../reply-schemas.ts'
 import { resolveTopicConfig } from '../topic-config.ts'
 import {
@@ -59,7 +60,7 @@ export function decideResizeTopic(
 export const RESIZE_LEVEL_MESSAGE = 'requires feature level 8. Upgrade all brokers, then run `naru cluster upgrade`.'
 
 function whyInvalid(image: ClusterImage, topic: TopicImage, count: number, defaults: TopicDefaults): string | null {
-  if (image.featureLevel < V0_4_FEATURE_LEVEL) return RESIZE_LEVEL_MESSAGE
+  if (!hasFeature(image, 'resizing')) return RESIZE_LEVEL_MESSAGE
   const { cleanup, keyIndex } = resolveTopicConfig(topic.config, defaults.config).config
   if (cleanup !== 'delete' || keyIndex === 'on')
     return 'cannot change for a compacted or indexed topic, because each key must stay in one partition'
@@ -99,7 +100,7 @@ export function decideEndPartitions(
 ): StateMachineDecision<ClusterRecord, BrokerReply> {
   const reply = { kind: 'done' } as const
   const topic = image.topicById(id)
-  if (topic === null || image.featureLevel < V0_4_FEATURE_LEVEL) return { records: [], reply }
+  if (topic === null || !hasFeature(image, 'resizing')) return { records: [], reply }
   const { sealing } = topic
   const records: ClusterRecord[] = []
   const ends: PartitionEnd[] = []

@@ -7,7 +7,8 @@ import type { ClusterReply, TopicReply } from '../reply-schemas.ts'
 import type { ClusterCommandOf } from '../command-schemas.ts'
 import type { ClusterImage } from '../image.ts'
 import { replicasChangedRecord } from '../placement/alter-partition.ts'
-import { type ClusterRecord, clusterRecordCodec, V0_3_FEATURE_LEVEL, V0_4_FEATURE_LEVEL } from '../records.ts'
+import { type ClusterRecord, clusterRecordCodec } from '../records.ts'
+import { hasFeature } from '../features.ts'
 import { clusterSnapshotRecords } from '../snapshot.ts'
 import { validateKeyIndexLevel } from './key-indexing.ts'
 import { topicCreationDecision, validateSqsLevel } from './topics.ts'
@@ -85,13 +86,13 @@ export function decideRestoreTopic(
   const existing = image.topicById(id) ?? image.topicNamed(name)
   if (existing !== null) return { records: [], reply: { kind: 'exists', topic: existing } }
   const errors = [...validateSqsLevel(image, topic), ...validateKeyIndexLevel(image.featureLevel, topic.config)]
-  const hasSets = image.featureLevel >= V0_4_FEATURE_LEVEL
+  const hasSets = hasFeature(image, 'resizing')
   if (resizes.length > 0 && !hasSets)
     errors.push({ pointer: '/resizes', code: 'unknown', message: RESIZE_LEVEL_MESSAGE })
   if (errors.length > 0) return { records: [], reply: { kind: 'invalid-topic', errors } }
   const { records, reply } = topicCreationDecision(image, { kind: 'topic-created', ...topic })
   const epoch = Math.max(image.nextEpoch, epochAtLeast)
-  const partitions = 'topic' in reply && image.featureLevel >= V0_3_FEATURE_LEVEL ? reply.topic.partitions : []
+  const partitions = 'topic' in reply && hasFeature(image, 'lossHistory') ? reply.topic.partitions : []
   const histories = partitions
     .filter(({ partition }) => losses[partition]?.length > 0)
     .map((one) =>

@@ -17,7 +17,7 @@ import {
   assignReplicasWithLeaderInSync,
   createPartitionWithoutReplicas,
 } from '../placement/partitions.ts'
-import { REPLICATION_FEATURE_LEVEL } from '../placement/in-sync.ts'
+import { hasFeature } from '../features.ts'
 import { validateReplicationFactor, replicationFactorRecords } from '../placement/replication-factor.ts'
 import {
   acceptsReplicas,
@@ -28,14 +28,11 @@ import {
   targetReplicas,
 } from '../placement/placement.ts'
 import {
-  ARCHIVE_FEATURE_LEVEL,
   type ClusterRecord,
-  PRIVATE_FEEDS_FEATURE_LEVEL,
   type PartitionsAssignedRecord,
   type LegacyPartitionsAssignedRecord,
   type TopicCreatedRecord,
   unknownRecordFields,
-  V0_3_FEATURE_LEVEL,
 } from '../records.ts'
 import { validateArchiveSettings, isArchived } from './archiving.ts'
 import { validateKeyIndex, validateKeyIndexLevel, validatePartitionChange } from './key-indexing.ts'
@@ -104,10 +101,9 @@ export function decideCreateTopic(
     name,
     partitionCount,
     replicationFactor,
-    config:
-      image.featureLevel >= REPLICATION_FEATURE_LEVEL
-        ? withBrokerMinIsr(config.patch, defaults, replicationFactor)
-        : config.patch,
+    config: hasFeature(image, 'replication')
+      ? withBrokerMinIsr(config.patch, defaults, replicationFactor)
+      : config.patch,
     createdAt: now,
     ...(command.sqs && { sqs: command.sqs }),
   }
@@ -277,7 +273,7 @@ export function placePartitions(
   topic: TopicImage,
   first: number,
 ): LegacyPartitionsAssignedRecord | PartitionsAssignedRecord | null {
-  if (image.featureLevel >= REPLICATION_FEATURE_LEVEL) return assignPartitions(image, topic, first)
+  if (hasFeature(image, 'replication')) return assignPartitions(image, topic, first)
   const ring = interleaveByRack(image.liveBrokers())
   if (ring.length === 0) return null
   const leader = topic.partitions[0]?.leader ?? null
@@ -377,14 +373,14 @@ export function validateSqsLevel(
   { featureLevel }: ClusterImage,
   { sqs }: { readonly sqs?: object | undefined },
 ): InvalidField[] {
-  if (sqs === undefined || featureLevel >= V0_3_FEATURE_LEVEL) return []
+  if (sqs === undefined || hasFeature(featureLevel, 'sqs')) return []
   const message = 'requires feature level 7. Upgrade all brokers, then run `naru cluster upgrade`.'
   return [{ pointer: '/sqs', code: 'unknown', message }]
 }
 
 /** Older brokers cannot read a topic that has the `writerHeader` setting. */
 function validateWriterHeader({ featureLevel }: ClusterImage, given: TopicConfigPatch): InvalidField[] {
-  if (given.writerHeader === undefined || featureLevel >= PRIVATE_FEEDS_FEATURE_LEVEL) return []
+  if (given.writerHeader === undefined || hasFeature(featureLevel, 'privateFeeds')) return []
   const message = 'requires feature level 6. Upgrade all brokers, then run `naru cluster upgrade`.'
   return [{ pointer: '/config/writerHeader', code: 'unknown', message }]
 }
@@ -404,7 +400,7 @@ function validateArchiveChange(
   // If the request changes `cleanup`, validate the topic's existing `archive` setting too, so that compaction cannot be
   // enabled on an archived topic.
   const requested = given.cleanup === undefined || archive === undefined ? given : { ...given, archive }
-  return validateArchiveSettings(requested, config, featureLevel >= ARCHIVE_FEATURE_LEVEL)
+  return validateArchiveSettings(requested, config, hasFeature(featureLevel, 'archive'))
 }
 
 /** Compares the fields specified in the request with the existing topic's effective values. */

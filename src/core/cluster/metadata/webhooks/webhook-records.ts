@@ -17,9 +17,6 @@ const {
   stringUpTo,
 } = schema
 
-/** The feature level that enables inbound webhooks. */
-export const WEBHOOKS_FEATURE_LEVEL = 6
-
 export const WEBHOOK_SCHEMES = ['github', 'stripe', 'standard-webhooks', 'slack'] as const
 export type WebhookScheme = (typeof WEBHOOK_SCHEMES)[number]
 

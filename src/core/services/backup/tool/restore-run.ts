@@ -2,12 +2,7 @@
 // idempotent, so a second run continues an interrupted one. `../restore-target.ts` describes the steps.
 
 import { isInternalName, limits, type TopicId } from '../../../foundation/base/index.ts'
-import {
-  GROUPS_TOPIC,
-  NEWEST_FEATURE_LEVEL,
-  resolveTopicConfig,
-  V0_3_FEATURE_LEVEL,
-} from '../../../cluster/metadata/index.ts'
+import { GROUPS_TOPIC, hasFeature, NEWEST_FEATURE_LEVEL, resolveTopicConfig } from '../../../cluster/metadata/index.ts'
 import { appendedAtOf, batchBytesOf } from '../../../storage/record/index.ts'
 import type { TopicDefinition } from '../cut.ts'
 import { GroupLogRepair } from '../group-log-repair.ts'
@@ -63,7 +58,7 @@ export class RestoreRun {
     }
     // Send a restore step without content, to check that the cluster can receive the backup.
     // Version 0.2.0 rejects the field `featureLevel`, and every cluster that can restore has the older levels.
-    await this.#step(featureLevel < V0_3_FEATURE_LEVEL ? {} : { featureLevel })
+    await this.#step(!hasFeature(featureLevel, 'restoreLevelCheck') ? {} : { featureLevel })
     const oldest = new Map<TopicId, number>()
     const { damaged, records } = await verifyBackup(this.#context, this.#manifest, ({ topicId }, bytes) => {
       oldest.set(topicId, Math.min(oldest.get(topicId) ?? Infinity, appendedAtOf(bytes, 0)))

@@ -1,0 +1,142 @@
+// The features that change a stored format or a message between brokers, and the level that enables each.
+// feature-level.ts explains how a cluster raises its level.
+
+/** The highest feature level that this version supports. */
+export const NEWEST_FEATURE_LEVEL = 8
+
+/** The level of each feature. A level is frozen once it is released, so a new feature takes the newest level. */
+export const FEATURE_LEVELS = {
+  /** Replicated partitions. */
+  replication: 2,
+  /** Appends and fetches that are forwarded to a partition's leader. */
+  partitionForwarding: 2,
+
+  /** API keys and access modes. */
+  accessControl: 3,
+  /** Transactions, whose batches, markers and snapshots older versions cannot read. */
+  transactions: 3,
+  /** Queues and their internal topic. */
+  queues: 3,
+
+  /** The archive settings of topics and the `__archive` topic. */
+  archive: 4,
+  /** Scheduled records and their internal topic. */
+  schedules: 4,
+  /** Queues preserve per-key order and delete acknowledged records from the topic (`deleteDone`). */
+  orderedQueues: 4,
+  /** Each group member belongs to the principal that sent its join request. */
+  memberOwnership: 4,
+  /** A leader streams several responses to one fetch of a follower. */
+  streamingReplication: 4,
+
+  /** Quotas of API keys. */
+  keyQuotas: 5,
+  /** A batch carries a time to live for its records. */
+  ttl: 5,
+  /** A broker forwards scheduled records to a coordinator on another broker. */
+  remoteScheduling: 5,
+  /** A resource, such as a producer id, can be used only by the principal that received it. */
+  principalBinding: 5,
+  /** A group stores the time when it started consuming. */
+  groupStartTime: 5,
+  /** A single-request transaction stores the id of the broker that runs it. */
+  brokerOwnedTransactions: 5,
+  /** The cursor of a group poll also contains the offsets at which that poll started reading. */
+  cursorStartOffsets: 5,
+  /** For each producer id, the coordinator stores the number of consecutive transactions with the same outcome. */
+  transactionOutcomeCounts: 5,
+  /** A batch carries headers shared by all of its records. */
+  sharedHeaders: 5,
+
+  /** Detection of rolled-back data folders, recovery of a lost quorum and repair of corrupt batches. */
+  recovery: 6,
+  /** Online backups and their restore. */
+  backups: 6,
+  /** An API key has a proof key of its own. */
+  proofKeys: 6,
+  /** A step such as `0/15` in a cron expression. */
+  cronSteps: 6,
+  /** Pausing, rate limits, in-flight limits, totals and deferred keys of queues. */
+  queueControls: 6,
+  /** Queues that push to a URL, and grants with the `push` action. */
+  push: 6,
+  /** Any broker serves a WebSocket that joins a group or receives from a queue. */
+  subscriberRouting: 6,
+  /** The topic setting `writerHeader` and scoped tickets. */
+  privateFeeds: 6,
+  /** Inbound webhooks. */
+  webhooks: 6,
+
+  /** The SQS API and the signing hashes of API keys. */
+  sqs: 7,
+  /** The topic setting `keyIndex`. */
+  keyIndex: 7,
+  /** The results topics of queues. */
+  jobResults: 7,
+  /** Debounced records. */
+  debouncing: 7,
+  /** A broker counts and cancels the delayed records of a coordinator on another broker. */
+  remoteScheduleCounts: 7,
+  /** The history of failed deliveries. */
+  attemptHistory: 7,
+  /** Failure details, postponements and visibility changes when a job is settled. */
+  settlementDetails: 7,
+  /** A queue stores who set its push URL. */
+  pushAuthor: 7,
+  /** A rotation keeps every earlier secret until it expires. */
+  overlappingSecrets: 7,
+  /** Purging a queue. */
+  queuePurge: 7,
+  /** Rate limits of webhooks, and Slack and CloudEvents webhooks. */
+  webhookOptions: 7,
+  /** A partition stores its accepted data losses, and backups and the archive account for them. */
+  lossHistory: 7,
+  /** A restore states the feature level of its backup. */
+  restoreLevelCheck: 7,
+  /** The stored result of a transaction lists its partitions. */
+  transactionResultPartitions: 7,
+  /** Failover from a leader that is cut off from its followers, also to an eligible replica outside the ISR. */
+  cutOffFailover: 7,
+
+  /** Resizing topics, and reporting the unread records of a removed partition. */
+  resizing: 8,
+  /** Failover from impaired brokers, and the reason why a broker was fenced. */
+  impairment: 8,
+  /** The setting `--broker-session-ms`. */
+  brokerSessions: 8,
+  /** A read of the metadata states the Raft term of the broker that asks. */
+  readTerms: 8,
+  /** Brokers compare their clocks, and report their own time in responses. */
+  clusterClock: 8,
+  /** Requests to TLS and loopback addresses are forwarded over the request channel too. */
+  peerRequestChannel: 8,
+  /** An `idempotencyKey` on a record. */
+  recordIdempotency: 8,
+  /** A partition's leader reports duplicates, and the epoch in which it holds an idempotency key. */
+  leaderDeduplication: 8,
+  /** The queue engine that stores jobs in blocks, with fair queues and redrives of evicted jobs. */
+  queueBlocks: 8,
+  /** Brokers ask each other which queues use a dead-letter topic. */
+  deadLetterUsage: 8,
+  /** Job results are marked as such, so that any broker can delete the oldest. */
+  markedResults: 8,
+  /** The leader applies the tag filter of `from=state`. */
+  stateTagFilter: 8,
+  /** FIFO delays, `RedriveAllowPolicy`, accented attribute names and deletes with older handles. */
+  sqsOptions: 8,
+  /** The query parameters of the list of recurring schedules. */
+  cronListParameters: 8,
+  /** The refusal of a loading coordinator says whether a restore is the reason. */
+  restoringRefusal: 8,
+  /** A transaction names its groups when it begins. */
+  beginWithGroups: 8,
+  /** Grants with the `work` action. */
+  workPermission: 8,
+} as const
+
+export type Feature = keyof typeof FEATURE_LEVELS
+
+/** Returns true if a feature may be used at a level, or at the level of a cluster. */
+export function hasFeature(cluster: number | { readonly featureLevel: number }, feature: Feature): boolean {
+  return (typeof cluster === 'number' ? cluster : cluster.featureLevel) >= FEATURE_LEVELS[feature]
+}
