@@ -6,6 +6,7 @@ import { STATE_BUDGETS } from '../../src/core/foundation/base/index.ts'
 import { CAPACITIES, CAPACITY_NOTICE_SHARE } from '../../src/core/health/index.ts'
 import { limitsView } from '../../src/edge/wire/index.ts'
 import { formatWithUnit, joinMarkdownBlocks, inlineCode, markdownTable } from './markdown.ts'
+import { EXPIRIES } from './expiries.ts'
 
 const SOURCE = join(import.meta.dir, '../../src/core/foundation/base/limits.ts')
 const SECTION = /^\/\/ --- (.+) ---$/m
@@ -44,6 +45,18 @@ export function renderLimitsPage(): string {
         ['Attempt history', 'The oldest entries are deleted.', '`naru_attempt_history_bytes`'],
         ['Caches', 'The oldest entries are read from the log again.', 'None, because a full cache is normal'],
       ],
+    ),
+    '## What expires',
+    'Each period is a limit on this page, a [topic setting](topic-and-queue-settings.md) or a field of a request. ' +
+      'Topics, queues, committed offsets, delayed records and schedules do not expire. Leases, open transactions and ' +
+      'credentials end at the time that their request sets.',
+    markdownTable(
+      ['Period', 'When it ends', 'While the broker is off'],
+      Object.entries(EXPIRIES).map(([name, { effect, countsDowntime }]) => [
+        inlineCode(name),
+        effect,
+        countsDowntime ? 'It runs' : 'It starts again with the broker',
+      ]),
     ),
     ...sections,
   )

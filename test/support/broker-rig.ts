@@ -147,8 +147,10 @@ export class BrokerRig {
     await this.#journaled?.close()
   }
 
-  restart(): this {
+  /** Stops the broker gracefully, and starts it again after `offMs`. */
+  restart(offMs = 0): this {
     this.run(this.stopping())
+    this.clock.wallOffsetMs += offMs
     this.disk = this.disk.kill()
     return this.start()
   }

@@ -129,8 +129,6 @@ export interface BrokerSettings {
   topicDefaults: TopicDefaults
   /** Files in the data folder that belong to the edge layer, such as the lock file. */
   foreignFiles: readonly string[]
-  /** How long the offsets of an empty group are retained. Defaults to 7 days. */
-  offsetsRetentionMs?: number
   /** Maximum number of groups with their own metric series. Defaults to 100. */
   trackedGroupsMax?: number
   /** Maximum number of open partitions on this broker. Defaults to 50,000. */
@@ -204,7 +202,6 @@ export interface BrokerComponents {
   readonly starts: BrokerStartHistory | null
 }
 
-const OFFSETS_RETENTION_MS = 7 * 24 * 60 * 60_000
 const TRACKED_GROUPS_MAX = 100
 const METADATA_SNAPSHOT_BYTES = 16 << 20
 /**
@@ -447,7 +444,6 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     codec,
     events,
     timers,
-    offsetsRetentionMs: settings.offsetsRetentionMs ?? OFFSETS_RETENTION_MS,
     hasLease: () => member.hasLease,
     trackedGroupsMax: settings.trackedGroupsMax ?? TRACKED_GROUPS_MAX,
     callRemoteCoordinator: commands.register(GROUP_PROTOCOL, (command) => groups.handlePeerCommand(command)),

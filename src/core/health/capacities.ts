@@ -185,13 +185,13 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
       softKeysMax < keysMax ? [{ used: keys, max: softKeysMax }] : [],
   },
   groupsMax: {
-    counts: 'consumer groups',
+    counts: 'consumer groups in use',
     per: 'broker',
-    atLimit: 'New groups are rejected.',
+    atLimit: 'New groups are rejected. Before that, each new group replaces the oldest idle one.',
     remedy: 'Delete unused groups. A reader that needs no stored position needs no group.',
     measure: ({ groups }) => [
       {
-        used: [...groups.coordinators.all()].reduce((sum, { groupCount }) => sum + groupCount, 0),
+        used: [...groups.coordinators.all()].reduce((sum, one) => sum + one.groupCount - one.idleGroups().size, 0),
         max: limits.GROUPS_MAX,
       },
     ],

@@ -183,6 +183,12 @@ export const PUSH_BUFFERED_BYTES_MAX = 256 * MIB
 
 /** Maximum number of consumer groups that one broker coordinates. */
 export const GROUPS_MAX = 5_000
+/** Time without members and commits after which a group is idle. An idle group gives way to a new one at `GROUPS_MAX`. */
+export const GROUP_IDLE_MS = 604_800_000
+/** How long an idle group still keeps its unread records from being deleted as finished. It restarts with the broker. */
+export const GROUP_IDLE_GRACE_MS = 86_400_000
+/** How long a group without members and offsets is retained, so that its generations are not reused immediately. */
+export const UNUSED_GROUP_RETENTION_MS = 3_600_000
 /** Maximum number of members in a group. */
 export const GROUP_MEMBERS_MAX = 1_000
 /** Maximum number of topics that a member subscribes to. */
@@ -380,6 +386,8 @@ export const SCHEDULED_MAX = 20_000_000
  * 250 bytes.
  */
 export const SCHEDULED_ENDED_MAX = 50_000
+/** How long the id and the outcome of a delivered or cancelled record are retained. */
+export const SCHEDULED_ENDED_RETENTION_MS = 86_400_000
 /** Maximum number of pending records with a debounce id in each schedule coordinator. */
 export const DEBOUNCED_MAX = 200_000
 /** Maximum number of recurring schedules in each schedule coordinator. */
@@ -399,6 +407,12 @@ export const TRANSACTION_MS_MIN = 1_000
 export const TRANSACTION_MS_DEFAULT = 60_000
 /** Longest transaction timeout. Partitions remember an ended transaction this long, to reject late batches. */
 export const TRANSACTION_MS_MAX = 900_000
+/** How long the outcome of an unnamed transaction is retained, unless later transactions displace it. */
+export const UNNAMED_TRANSACTION_RETENTION_MS = 600_000
+/** How long the name and the outcome of a named transaction are retained. */
+export const NAMED_TRANSACTION_RETENTION_MS = 604_800_000
+/** How long the `Idempotency-Key` of a single-request transaction is retained. */
+export const TRANSACTION_REQUEST_RETENTION_MS = 86_400_000
 /** Maximum number of partitions that one transaction writes to. */
 export const TRANSACTION_PARTITIONS_MAX = 1_000
 /** Maximum number of groups for which one transaction commits offsets. */

@@ -509,6 +509,11 @@ export const LOG_EVENT_CATALOGUE = {
   ),
 
   // --- Groups, queues, schedules and transactions ---
+  'group-evicted': warn(
+    'The broker reached its limit of consumer groups, and deleted the group that had been idle the longest, ' +
+      'including its offsets.',
+    'group usedAt',
+  ),
   'groups-unreadable': error(
     'The broker cannot read a partition of the internal topic __groups, so the consumer groups stored in that ' +
       'partition are offline. See `/docs/runbooks/damaged`.',

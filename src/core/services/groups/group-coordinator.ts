@@ -2,7 +2,7 @@
 // responses to long polls and heartbeats until the member's status changes. After loading and after every topic change,
 // it reconciles the groups with the topic metadata.
 
-import { yieldToEventLoop, type TopicId } from '../../foundation/base/index.ts'
+import { yieldToEventLoop, type TopicId, limits } from '../../foundation/base/index.ts'
 import { GROUPS_TOPIC, type TopicImage } from '../../cluster/metadata/index.ts'
 import type { TimerListener, Timers } from '../../foundation/timers/index.ts'
 import type {
@@ -42,7 +42,8 @@ export interface GroupCoordinatorContext {
   readonly topics: GroupTopicLookup
   /** Returns the total number of groups in all coordinators of this broker. This number is limited. */
   readonly groupCount: () => number
-  readonly offsetsRetentionMs: number
+  /** The monotonic time at which the broker started. */
+  readonly startedAtMs: number
   /** Whether the cluster's feature level allows `begunAt`, the group's start time, to be stored in group records. */
   readonly canStoreStartTime: () => boolean
   readonly notCoordinator: (partition: number) => NotCoordinatorRefusal
@@ -89,8 +90,7 @@ export class GroupCoordinator implements TimerListener {
   constructor(replica: Replica, context: GroupCoordinatorContext) {
     this.#context = context
     this.partition = replica.partition
-    const { clock, timers, events, pen, topics, groupCount, offsetsRetentionMs, canStoreStartTime, notCoordinator } =
-      context
+    const { clock, timers, events, pen, topics, groupCount, canStoreStartTime, notCoordinator } = context
     const onMemberExpired = this.history.recordExpiry.bind(this.history)
     this.#coordinator = new Coordinator({
       topic: GROUPS_TOPIC,
@@ -104,7 +104,6 @@ export class GroupCoordinator implements TimerListener {
         (this.#machine = new GroupMachine({
           topics,
           groupCount,
-          offsetsRetentionMs,
           canStoreStartTime,
           onMemberExpired,
         })),
@@ -149,6 +148,18 @@ export class GroupCoordinator implements TimerListener {
     return this.#machine?.committed() ?? []
   }
 
+  /** Returns the idle groups, each with the time of its last use. */
+  idleGroups(): ReadonlyMap<string, number> {
+    return this.#machine?.idleGroups(this.#context.clock.now()) ?? new Map()
+  }
+
+  /** Returns the groups that hold no records any more. After downtime, their members first get time to return. */
+  #abandonedGroups(): ReadonlyMap<string, number> {
+    const { clock, timers, startedAtMs } = this.#context
+    if (this.#machine === null || timers.nowMs() - startedAtMs < limits.GROUP_IDLE_GRACE_MS) return new Map()
+    return this.#machine.idleGroups(clock.now() - limits.GROUP_IDLE_GRACE_MS)
+  }
+
   committedOffset(group: string, topicId: TopicId, partition: number): number | null {
     return this.#machine?.committedOffset(group, topicId, partition) ?? null
   }
@@ -176,7 +187,9 @@ export class GroupCoordinator implements TimerListener {
       const isReader = [...group.members.values()].some(({ topics }) => topics.includes(name))
       if (isReader) committedIn.set(group.name, new Set())
     }
+    const abandoned = this.#abandonedGroups()
     for (const { group, offsets } of this.committed()) {
+      if (abandoned.has(group)) continue
       for (const offset of offsets) {
         const { topicId, partition } = offset
         if (topicId !== id) continue

@@ -2,7 +2,7 @@
 // are read, and the measurement yields to the event loop between steps.
 //
 // Clients choose group names, so only a limited number of recently used groups get their own series. The number of
-// untracked groups is reported separately, and the total covers all groups.
+// untracked groups is reported separately, and the total covers all groups that are not idle.
 
 import { TimeSlicer, type TopicId } from '../../foundation/base/index.ts'
 import type { CommittedOffset } from './machine/commands.ts'
@@ -46,6 +46,7 @@ export interface GroupLagTotal {
 /** Provides the groups of one coordinator and their committed offsets. */
 export interface CommittedOffsetSource {
   readonly groups: ReadonlyMap<string, GroupView>
+  idleGroups(): ReadonlyMap<string, number>
   committed(): Iterable<{ readonly group: string; readonly offsets: Iterable<CommittedOffset> }>
 }
 
@@ -182,6 +183,7 @@ export class GroupLagTracker {
     let unmeasured = 0
     const slices = new TimeSlicer(this.#context.clock)
     for (const coordinator of this.#context.coordinators()) {
+      for (const group of coordinator.idleGroups().keys()) sums.idle.add(group)
       for (const position of this.#positionsOf(coordinator)) {
         const replica = this.#context.routes.route(position.topicId)?.replica(position.partition) ?? null
         if (replica !== null && !replica.isEndUnknown) {
@@ -268,7 +270,7 @@ export class GroupLagTracker {
     }
   }
 
-  async #publish({ byGroup, estimated }: LagSums, slices: TimeSlicer): Promise<void> {
+  async #publish({ byGroup, estimated, idle }: LagSums, slices: TimeSlicer): Promise<void> {
     const lags: TopicLag[] = []
     const behind = new Map<string, GroupLagTotal>()
     let totalRecords = 0
@@ -277,6 +279,7 @@ export class GroupLagTracker {
       await slices.pause()
       const records = byTopic.values().reduce((sum, one) => sum + one, 0)
       behind.set(group, { topics: byTopic.size, records, isEstimate: estimated.has(group) })
+      if (idle.has(group)) continue
       totalRecords += records
       if (!this.isTracked(group)) continue
       for (const [topicId, ofTopic] of byTopic) {
@@ -298,6 +301,8 @@ class LagSums {
 
   /** The groups whose lag is an upper bound. */
   readonly estimated = new Set<string>()
+  /** The idle groups. Their lag is left out of metrics and warnings, so that an abandoned group alerts nobody forever. */
+  readonly idle = new Set<string>()
   readonly unread: GroupFirstUnreadOffset[] = []
   readonly #counter: RecordCounter
 
@@ -316,7 +321,7 @@ class LagSums {
       firstOffset,
     } = await this.#counter.count({ topicId, partition, from, end, tags })
     if (isEstimate) this.estimated.add(group)
-    if (firstOffset !== null && this.unread.length < UNREAD_MAX)
+    if (firstOffset !== null && !this.idle.has(group) && this.unread.length < UNREAD_MAX)
       this.unread.push({ group, topicId, partition, nextOffset: firstOffset, committedAt })
     let byTopic = this.byGroup.get(group)
     if (byTopic === undefined) this.byGroup.set(group, (byTopic = new Map()))

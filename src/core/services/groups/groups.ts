@@ -68,6 +68,7 @@ import {
 import { type TransactionResolver, PendingOffsetResolver } from './pending-offset-resolver.ts'
 import type { GroupCommandSender, GroupPeerCommand, GroupPeerReplies } from './peer-commands.ts'
 import { SealedTailSkipper } from './sealed-tail-skipper.ts'
+import { evictIdleGroup } from './idle-group-eviction.ts'
 
 /** The broker services and settings that the group service depends on. */
 export interface GroupServiceOptions extends CoordinatorRegistryContext, TransactionResolver {
@@ -77,8 +78,6 @@ export interface GroupServiceOptions extends CoordinatorRegistryContext, Transac
   codec: Codec
   events: EventLogger
   timers: Timers
-  /** Retention period for the offsets of a group that has no members. */
-  offsetsRetentionMs: number
   /** Whether this broker holds the lease that allows it to respond as a leader. */
   hasLease: () => boolean
   /** Maximum number of groups that get their own metric series. */
@@ -114,6 +113,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
   readonly #hasLease: () => boolean
   readonly #fetchPath: FetchSessionDependencies
   readonly #timers: Timers
+  readonly #events: EventLogger
   readonly #topics: GroupTopicLookup
   readonly coordinators: CoordinatorRegistry<GroupCoordinator>
   readonly #callRemoteCoordinator: GroupCommandSender
@@ -125,12 +125,13 @@ export class GroupService implements CoordinatorServiceLifecycle {
   readonly lag: GroupLagTracker
 
   constructor(options: GroupServiceOptions) {
-    const { nodeId, routes, fetchPath, clock, codec, events, timers, offsetsRetentionMs } = options
+    const { nodeId, routes, fetchPath, clock, codec, events, timers } = options
     this.#routes = routes
     this.#isUpToDate = () => options.isUpToDate()
     this.#hasLease = options.hasLease
     this.#fetchPath = fetchPath
     this.#timers = timers
+    this.#events = events
     this.#callRemoteCoordinator = options.callRemoteCoordinator
     this.#undecided = new PendingOffsetResolver(options, (group, { producerId, producerEpoch }) =>
       this.settleLocally({ group, producerId, producerEpoch, isCommitted: false }),
@@ -171,7 +172,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
       waiting,
       pen: batchEncoder,
       topics,
-      offsetsRetentionMs,
+      startedAtMs: timers.nowMs(),
       traffic: this.metrics,
       lag: this.lag,
       canStoreStartTime: () => hasFeature(routes.image, 'groupStartTime'),
@@ -656,7 +657,9 @@ export class GroupService implements CoordinatorServiceLifecycle {
     const coordinator = await this.coordinators.of(command.group, createIfMissing)
     if (coordinator === null) return { kind: 'unknown-group', group: command.group }
     if (!(coordinator instanceof GroupCoordinator)) return coordinator
-    const reply = await coordinator.submit(command)
+    let reply = await coordinator.submit(command)
+    while (reply.kind === 'too-many-groups' && (await evictIdleGroup(this.coordinators.all(), this.#events)))
+      reply = await coordinator.submit(command)
     if (reply.kind === 'offsets-pending') void this.#undecided.forceResolution(reply.group, reply.transaction, true)
     return reply
   }

@@ -300,8 +300,8 @@ describe('consumer group administration', () => {
     expect(rig.commit('g', null, [rig.at('orders', 0, 0)])).toBe('group-not-empty')
   })
 
-  test('deletes a group only if it is empty, and expires an empty group after the offset retention time', () => {
-    const rig = startRigWithOrders(1, { offsetsRetentionMs: 10 * MINUTE_MS })
+  test('deletes a group only if it is empty', () => {
+    const rig = startRigWithOrders(1)
     for (const group of ['a', 'b']) {
       rig.joined(group, 'm', ['orders'])
       rig.commit(group, 'm', [rig.at('orders', 0, 1)])
@@ -311,10 +311,6 @@ describe('consumer group administration', () => {
     expect(rig.run(rig.broker.groups.delete('a')).kind).toBe('deleted')
     expect(rig.groupNames()).toEqual(['b'])
     expect(rig.restart().groupNames()).toEqual(['b'])
-    rig.pass(9 * MINUTE_MS)
-    expect(rig.groupNames()).toEqual(['b'])
-    rig.pass(2 * MINUTE_MS)
-    expect(rig.groupNames()).toEqual([])
   })
 
   test('creates the __groups topic on the first join, but not on a list, poll or describe request', () => {

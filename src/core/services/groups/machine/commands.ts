@@ -269,6 +269,8 @@ export interface SubmitAssignmentPlanCommand extends CallerIdentity {
 export interface DeleteGroupCommand {
   kind: 'delete-group'
   group: string
+  /** If true, the reply is `group-not-empty` unless the group is idle. */
+  ifIdle?: boolean
 }
 
 /**

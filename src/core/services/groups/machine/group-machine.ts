@@ -47,11 +47,6 @@ export interface GroupMachineOptions {
   topics: GroupTopicLookup
   /** Returns the number of groups across all state machines of this broker. */
   groupCount: () => number
-  /**
-   * How long a group's offsets are retained. The period starts when the last member leaves or at the last commit,
-   * whichever is later.
-   */
-  offsetsRetentionMs: number
   /** Whether the cluster's feature level allows group records to store the group's start time (`begunAt`). */
   canStoreStartTime: () => boolean
   onMemberExpired?: NonNullable<GroupDecisionContext['onMemberExpired']>
@@ -89,6 +84,16 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
     for (const { name, offsets } of this.#groups.values()) {
       if (offsets.count > 0) yield { group: name, offsets: offsets.all() }
     }
+  }
+
+  /** Returns the idle groups, each with the time of its last use. */
+  idleGroups(now: number): Map<string, number> {
+    const idle = new Map<string, number>()
+    for (const group of this.#groups.values()) {
+      const usedAt = group.idleSince(now)
+      if (usedAt !== null) idle.set(group.name, usedAt)
+    }
+    return idle
   }
 
   committedOffset(group: string, topicId: TopicId, partition: number): number | null {
@@ -257,7 +262,9 @@ function decideKnown(
     case 'put-plan':
       return decideAssignmentPlan(group, command, context)
     case 'delete-group':
-      return decideDeleteGroup(group)
+      return command.ifIdle === true && group.idleSince(now) === null
+        ? rejectGroupCommand({ kind: 'group-not-empty', group: group.name, members: group.members.size })
+        : decideDeleteGroup(group)
     case 'delete-offsets':
       return decideDeleteOffsets(group, command, context)
     case 'refresh':
@@ -273,7 +280,7 @@ function decideKnown(
     case 'plan-expired':
       return decideAssignmentPlanTimeout(group, command, context)
     case 'offsets-expired':
-      return decideOffsetsExpiry(group, now, context)
+      return decideOffsetsExpiry(group, now)
     default:
       return unreachable(command)
   }

@@ -56,8 +56,6 @@ type LossLookup = (topicId: TopicId, partition: number) => readonly PartitionLos
 const SEQUENCE_MODULUS = 0x1_0000_0000
 /** The initial producer epoch and sequence. Epoch 0 is reserved for client producers. */
 const INITIAL_PRODUCER_STATE = { producerEpoch: 1, sequence: 0 }
-/** How long the outcome of a scheduled record (delivered or cancelled) is retained. */
-const OUTCOME_RETENTION_MS = 24 * 60 * 60_000
 const OUTCOMES_EXPIRED_PER_DECISION = 1_000
 const NAMES_PER_RECORD = 1_000
 const DEBOUNCED_PER_RECORD = 400
@@ -204,7 +202,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
         if (isCancelled) this.#topicOf(topicId).staleCount++
         if (id !== null) this.#topicOf(topicId).ids.set(id, place)
         this.outcomes.add(record)
-        return this.outcomes.size === 1 ? [forgetAfter(OUTCOME_RETENTION_MS)] : NO_TIMERS
+        return this.outcomes.size === 1 ? [forgetAfter(limits.SCHEDULED_ENDED_RETENTION_MS)] : NO_TIMERS
       }
       case 'removed': {
         const ended = this.outcomes.get(record.place)
@@ -507,8 +505,12 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   #decideForget(now: number): ScheduleDecision {
     const records: ScheduleRecord[] = []
     for (const { place, endedAt } of this.outcomes.values()) {
-      if (endedAt > now - OUTCOME_RETENTION_MS && endedAt <= now) {
-        return { records, reply: { kind: 'done' }, timers: [forgetAfter(endedAt + OUTCOME_RETENTION_MS - now)] }
+      if (endedAt > now - limits.SCHEDULED_ENDED_RETENTION_MS && endedAt <= now) {
+        return {
+          records,
+          reply: { kind: 'done' },
+          timers: [forgetAfter(endedAt + limits.SCHEDULED_ENDED_RETENTION_MS - now)],
+        }
       }
       records.push({ kind: 'removed', place })
       if (records.length === OUTCOMES_EXPIRED_PER_DECISION) break

@@ -71,10 +71,6 @@ export interface TransactionMachineOptions {
  */
 const EPOCHS_PER_STRETCH = 32
 const OUTCOME_RETENTION_MS = 120_000
-/** A producer id that is used for unnamed transactions expires after it has been idle for this long. */
-const UNNAMED_ID_RETENTION_MS = 10 * 60_000
-const NAMED_ID_RETENTION_MS = 7 * 24 * 60 * 60_000
-const REQUEST_RETENTION_MS = 24 * 60 * 60_000
 const TIMEOUT_CHECK_INTERVAL_MS = 5_000
 
 type TransactionDecision = StateMachineDecision<TransactionLogRecord, TransactionReply, TransactionCommand>
@@ -196,7 +192,11 @@ export class TransactionMachine implements StateMachine<
         this.#requests.set(keyHash, record)
         this.#requestTimes.set(record, this.#latest(record)?.startedAt)
         return [
-          { timer: `key/${keyHash}`, afterMs: REQUEST_RETENTION_MS, command: { kind: 'forget-request', keyHash } },
+          {
+            timer: `key/${keyHash}`,
+            afterMs: limits.TRANSACTION_REQUEST_RETENTION_MS,
+            command: { kind: 'forget-request', keyHash },
+          },
         ]
       }
       case 'request-removed':
@@ -553,7 +553,7 @@ function timerChangeFor(transaction: TransactionStateRecord): TimerChange<Transa
   const timer = `id/${producerId}`
   if (state === 'open') return timeOut(transaction, timeoutMs)
   if (!isTransactionComplete(transaction)) return { timer, afterMs: null }
-  const afterMs = name === null ? UNNAMED_ID_RETENTION_MS : NAMED_ID_RETENTION_MS
+  const afterMs = name === null ? limits.UNNAMED_TRANSACTION_RETENTION_MS : limits.NAMED_TRANSACTION_RETENTION_MS
   return { timer, afterMs, command: { kind: 'forget', producerId, producerEpoch } }
 }
 

@@ -201,7 +201,6 @@ export class GroupMachineRig {
     const machine: GroupMachine = new GroupMachine({
       topics: this.topics,
       groupCount: () => machine.count,
-      offsetsRetentionMs: 7 * 86_400_000,
       canStoreStartTime: () => true,
       ...this.#options,
     })

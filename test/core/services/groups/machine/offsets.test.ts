@@ -160,7 +160,7 @@ describe("changes to a group's topics", () => {
 })
 
 describe('group expiry and deletion', () => {
-  test('expires offsets seven days after the last member left or the last commit, whichever is later', () => {
+  test('a group is idle seven days after its last leave or commit, and only then can be evicted', () => {
     const rig = createRigWithOrders()
     rig.join('a')
     rig.commit('a', [offsetAt(0, 10)])
@@ -170,8 +170,11 @@ describe('group expiry and deletion', () => {
     rig.pass(3 * DAY_MS)
     rig.reload()
     rig.pass(4 * DAY_MS - 1)
-    expect(rig.committed()).toEqual({ 0: 20 })
+    const evict = { kind: 'delete-group', group: 'g', ifIdle: true } as const
+    expect(rig.ask(evict).kind).toBe('group-not-empty')
     rig.pass(1)
+    expect(rig.committed()).toEqual({ 0: 20 })
+    expect(rig.ask(evict).kind).toBe('deleted')
     expect(rig.ask({ kind: 'describe', group: 'g' }).kind).toBe('unknown-group')
     expect(rig.timers).toEqual([])
     rig.reload()

@@ -262,8 +262,6 @@ describe('group with a pending transactional offset', () => {
     resolvePendingOffsets(transaction(7), true)
     rig.pass(7 * DAY_MS - 60_000)
     expect(rig.committed()).toEqual({ 0: 10 })
-    rig.pass(DAY_MS)
-    expect(rig.machine.count).toBe(0)
   })
 
   test('discards the pending offset of a transaction if the topic is deleted, even if the transaction then commits', () => {

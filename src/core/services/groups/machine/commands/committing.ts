@@ -1,5 +1,5 @@
 // Handles the commands that change a group's offsets. It validates commits and sets the initial offsets for `from:
-// latest`. It also removes offsets when their group or topic is deleted or their retention expires.
+// latest`. It also removes offsets when their group or topic is deleted.
 
 import { isBugInjected, limits, finalOffsetOf, isPartitionRemoved } from '../../../../foundation/base/index.ts'
 import { scheduleOffsetsExpiry, renewSessionTimers } from '../state/timers.ts'
@@ -33,9 +33,6 @@ import {
   rejectIfTransactionEnded,
 } from './pending.ts'
 import { inCurrentLog } from './rewinding.ts'
-
-/** How long an empty group without offsets is retained, so that its generations are not reused immediately. */
-const UNUSED_GROUP_RETENTION_MS = 60 * 60_000
 
 /** Recheck interval for an expired group that cannot be deleted because of a pending transaction. */
 const PENDING_RECHECK_INTERVAL_MS = 60_000
@@ -333,21 +330,15 @@ export function decideDeleteOffsets(
 }
 
 /**
- * Handles the retention timer of an empty group. Deletes the group if it has had no members and no commits for the
- * retention time.
+ * Handles the retention timer of an empty group. Deletes the group only if it has no offsets. Time never deletes an
+ * offset: the group would repeat or skip records, and could not be told of those that retention has deleted.
  */
-export function decideOffsetsExpiry(
-  group: ConsumerGroupState,
-  now: number,
-  context: GroupDecisionContext,
-): GroupDecision {
+export function decideOffsetsExpiry(group: ConsumerGroupState, now: number): GroupDecision {
   const { emptySince } = groupRecordOf(group)
   const timed = { kind: 'timed' } as const
   if (group.members.size > 0 || emptySince === null) return { records: [], reply: timed }
-  let usedAt = emptySince
-  for (const { committedAt } of group.offsets.all()) usedAt = Math.max(usedAt, committedAt)
-  const retentionMs = group.offsets.count > 0 ? context.offsetsRetentionMs : UNUSED_GROUP_RETENTION_MS
-  const leftMs = usedAt + retentionMs - now
+  // Check a group with offsets again later, because its topics may be deleted.
+  const leftMs = group.offsets.count > 0 ? limits.GROUP_IDLE_MS : emptySince + limits.UNUSED_GROUP_RETENTION_MS - now
   if (leftMs > 0) return { records: [], reply: timed, timers: [scheduleOffsetsExpiry(group.name, leftMs)] }
   const { records, reply } = decideDeleteGroup(group)
   const timers =

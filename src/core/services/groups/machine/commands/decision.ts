@@ -28,8 +28,6 @@ export type GroupDecision = StateMachineDecision<GroupRecord, GroupReply, GroupC
 export interface GroupDecisionContext extends GroupChangeSetOptions {
   /** Returns the number of groups across all state machines of this broker, which is subject to a limit. */
   groupCount: () => number
-  /** Retention period for the offsets of a group that has no members. */
-  offsetsRetentionMs: number
   /** Whether the cluster's feature level allows `begunAt`, the group's start time, to be stored in group records. */
   canStoreStartTime: () => boolean
   /** Observes the decision to remove a member that has timed out. */

@@ -1,7 +1,7 @@
 // The in-memory state of one group, which is the latest record for each of its keys. Records are immutable, so views
 // and drafts can share them.
 
-import type { TopicId } from '../../../../foundation/base/index.ts'
+import { type TopicId, limits } from '../../../../foundation/base/index.ts'
 import { OwnedPartitions } from './owned-partitions.ts'
 import { buildGroupView, buildMemberView } from './build-views.ts'
 import type {
@@ -61,6 +61,14 @@ export class ConsumerGroupState {
   get hasNoState(): boolean {
     const { record, members, offsets, pending, settled } = this
     return record === null && members.size + offsets.count + pending.count + settled.size === 0
+  }
+
+  /** Returns the time of the last leave or commit if the group is idle (see `GROUP_IDLE_MS`), and null otherwise. */
+  idleSince(now: number): number | null {
+    let usedAt = this.record?.emptySince ?? now
+    if (this.members.size + this.pending.count > 0 || now - usedAt < limits.GROUP_IDLE_MS) return null
+    for (const { committedAt } of this.offsets.all()) usedAt = Math.max(usedAt, committedAt)
+    return now - usedAt < limits.GROUP_IDLE_MS ? null : usedAt
   }
 
   get view(): GroupView | null {
