@@ -373,8 +373,9 @@ const LAYERS: readonly Layer[] = [
   },
   {
     'core/services/queues': {
-      summary: 'Queues',
+      summary: 'Queues, with their dead letters and job results',
       imports: [
+        'core/storage/partition',
         'core/foundation/base',
         'core/foundation/ports',
         'core/foundation/timers',

@@ -70,7 +70,15 @@ import {
 } from '../data/replicas/index.ts'
 import { GroupRetryService } from '../services/redelivery/index.ts'
 import { ATTEMPT_PROTOCOL, AttemptHistory } from '../services/attempts/index.ts'
-import { createQueueTopicLookup, QueueService, QUEUE_PROTOCOL } from '../services/queues/index.ts'
+import {
+  createQueueTopicLookup,
+  QueueService,
+  QUEUE_PROTOCOL,
+  DEAD_LETTER_USAGE_PROTOCOL,
+  DeadLetterUsage,
+  ResultEvictor,
+  RESULTS_PROTOCOL,
+} from '../services/queues/index.ts'
 import { ScheduleService, SCHEDULE_PROTOCOL } from '../services/schedules/index.ts'
 import { ReplicationManager } from '../data/replication/index.ts'
 import { BrokerLifecycle } from './broker-lifecycle.ts'
@@ -79,8 +87,6 @@ import { DEFERRED_PARTITIONS_MIN, DeferredTopics, shouldDeferTopics } from './de
 import { JumpResistantClock } from './jump-resistant-clock.ts'
 import { PartitionResumer } from './partition-resumer.ts'
 import { PartitionSealer } from './partition-sealer.ts'
-import { DEAD_LETTER_USAGE_PROTOCOL, DeadLetterUsage } from './dead-letter-usage.ts'
-import { ResultEvictor, RESULTS_PROTOCOL } from './result-evictor.ts'
 import { TopicCommandService } from './topic-commands.ts'
 import {
   TransactionMarkerWriter,

@@ -1,7 +1,7 @@
 // Tests that the leaders of a results topic make room even if another broker coordinates the queue.
 
 import { expect, test } from 'bun:test'
-import { encodeJobResult } from '../../../src/core/services/queues/job-result-record.ts'
+import { encodeJobResult } from '../../../src/core/services/queues/results/job-result-record.ts'
 import { buildProduceRequest } from '../../support/broker-rig.ts'
 import { ClusterSimulation } from './cluster.ts'
 import { generateClusterSwarmConfig } from './swarm.ts'

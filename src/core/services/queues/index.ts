@@ -16,7 +16,8 @@ export type {
   DeliveryReceipt,
   QueueSettlement,
 } from './machine/commands.ts'
-export { hasJobPosition } from './job-result-record.ts'
+export { DEAD_LETTER_USAGE_PROTOCOL, DeadLetterUsage } from './dead-letters/dead-letter-usage.ts'
+export { ResultEvictor, RESULTS_PROTOCOL } from './results/result-evictor.ts'
 export { CONNECTION_LOST_REASON } from './machine/failure-reasons.ts'
 export { buildLeaseId } from './machine/lease-name.ts'
 export {
@@ -41,4 +42,4 @@ export { isLevel7Settlement, JOB_STATES } from './requests.ts'
 export { QueueService } from './queues.ts'
 export { deriveSqsMessageId, SQS_DEDUPLICATION_HEADER, SQS_ID_HEADER, sqsMessageIdOf } from './sqs-message-id.ts'
 export { QUEUE_PROTOCOL } from './peer-commands.ts'
-export { KEY_LIMITS } from './busiest-keys.ts'
+export { KEY_LIMITS } from './inspection/busiest-keys.ts'

@@ -33,22 +33,23 @@ import type {
   QueueServiceRefusal,
   QueueReceiveRequest,
 } from './requests.ts'
-import { AcknowledgementRetrier } from './acknowledgement-retrier.ts'
-import { BulkOperationRunner } from './bulk-operation-runner.ts'
-import { type BusyKey, findBusiestKeys } from './busiest-keys.ts'
-import { KeyRateLimiter } from './key-rate-limiter.ts'
-import { DeliveryRateLimiter } from './delivery-rate-limiter.ts'
-import { JobFinder } from './job-finder.ts'
-import { JobLister, jobStateOf } from './job-lister.ts'
-import { JobResultWriter, type JobResultWriterContext } from './job-result-writer.ts'
+import { AcknowledgementRetrier } from './results/acknowledgement-retrier.ts'
+import { BulkOperationRunner } from './dead-letters/bulk-operation-runner.ts'
+import { type BusyKey, findBusiestKeys } from './inspection/busiest-keys.ts'
+import { KeyRateLimiter } from './delivery/key-rate-limiter.ts'
+import { DeliveryRateLimiter } from './delivery/delivery-rate-limiter.ts'
+import { JobFinder } from './inspection/job-finder.ts'
+import { JobLister, jobStateOf } from './inspection/job-lister.ts'
+import { JobResultWriter, type JobResultWriterContext } from './results/job-result-writer.ts'
 import { type ReceiverId, ReceiverTracker } from './receiver-tracker.ts'
-import { type FailureRecordingContext, recordFailedDeliveries } from './failed-deliveries.ts'
-import { DeadLetterWriter, type DeadLetterWriterContext } from './dead-letters.ts'
-import type { AcknowledgedRecordTrimmer } from './acknowledged-record-trimmer.ts'
+import { type FailureRecordingContext, recordFailedDeliveries } from './delivery/failed-deliveries.ts'
+import { DeadLetterWriter, type DeadLetterWriterContext } from './dead-letters/dead-letters.ts'
+import type { AcknowledgedRecordTrimmer } from './cleanup/acknowledged-record-trimmer.ts'
 import type { QueuePushService } from './push/push-service.ts'
-import { TrimmedRecordSweeper } from './trimmed-record-sweeper.ts'
+import { TrimmedRecordSweeper } from './cleanup/trimmed-record-sweeper.ts'
 import { fetchRequestAtOffset, readRecordsAtOffsets } from '../redelivery/index.ts'
-import { type QueueOperationsForDispatcher, QueueDispatcher, type QueueDispatcherContext } from './queue-dispatcher.ts'
+import { QueueDispatcher, type QueueDispatcherContext } from './delivery/queue-dispatcher.ts'
+import type { QueueOperations } from './queue-operations.ts'
 
 /** Dependencies shared by all queue coordinators of a broker. */
 export interface QueueCoordinatorContext
@@ -72,7 +73,7 @@ const REFRESH_RETRY_MS = 1_000
 /** Interval at which feeds without receivers are closed to release their partition readers. */
 const IDLE_FEED_CHECK_MS = 30_000
 
-export class QueueCoordinator implements QueueOperationsForDispatcher, TimerListener {
+export class QueueCoordinator implements QueueOperations, TimerListener {
   readonly bulk: BulkOperationRunner
   readonly #context: QueueCoordinatorContext
   readonly #coordinator: Coordinator<QueueCommand, QueueRecord, QueueReply, null>

@@ -2,8 +2,11 @@
 // brokers or its disk is full.
 
 import { expect, spyOn, test } from 'bun:test'
-import { DeadLetterWriter, type DeadLetterWriterContext } from '../../../../src/core/services/queues/dead-letters.ts'
-import type { QueueOperationsForDispatcher } from '../../../../src/core/services/queues/queue-dispatcher.ts'
+import {
+  DeadLetterWriter,
+  type DeadLetterWriterContext,
+} from '../../../../src/core/services/queues/dead-letters/dead-letters.ts'
+import type { QueueOperations } from '../../../../src/core/services/queues/queue-operations.ts'
 import { RecordCopier } from '../../../../src/core/services/redelivery/record-copier.ts'
 import { Timers } from '../../../../src/core/foundation/timers/index.ts'
 import type { QueueId } from '../../../../src/core/services/queues/index.ts'
@@ -23,7 +26,7 @@ test('retries dead-letter copying if the local coordinator replies with not-coor
     },
   }
   const context = { timers: new Timers(clock), clock } as unknown as DeadLetterWriterContext
-  new DeadLetterWriter(coordinator as unknown as QueueOperationsForDispatcher, context).copy('q', name)
+  new DeadLetterWriter(coordinator as unknown as QueueOperations, context).copy('q', name)
   clock.pass(5_000)
   expect(asked).toBe(3)
 })
@@ -49,7 +52,7 @@ test('a queue backs off between dead-letter copy attempts if it cannot mark the 
   const fetchPath = { route: () => ({ topic: { name: 't' } }) }
   const context = { timers: new Timers(clock), clock, fetchPath } as unknown as DeadLetterWriterContext
   const copy = spyOn(RecordCopier.prototype, 'copy').mockResolvedValue({ kind: 'done', gone: 0, refused: [] } as never)
-  new DeadLetterWriter(coordinator as unknown as QueueOperationsForDispatcher, context).copy('q', name)
+  new DeadLetterWriter(coordinator as unknown as QueueOperations, context).copy('q', name)
   clock.pass(1_000)
   copy.mockRestore()
   expect(notes).toBeWithin(2, 10)

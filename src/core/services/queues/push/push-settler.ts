@@ -5,7 +5,7 @@ import type { Random } from '../../../foundation/ports/index.ts'
 import type { Timers } from '../../../foundation/timers/index.ts'
 import { generateLeaseId } from '../lease-name.ts'
 import type { DeliveryReceipt, QueueId, QueueSettlement } from '../machine/commands.ts'
-import type { QueueOperationsForDispatcher } from '../queue-dispatcher.ts'
+import type { QueueOperations } from '../queue-operations.ts'
 
 /**
  * How long acknowledgements are collected before they are committed together, because each commit costs a disk sync.
@@ -26,7 +26,7 @@ export interface PushSettlerContext {
 
 export class PushSettler {
   readonly #name: QueueId
-  readonly #coordinator: QueueOperationsForDispatcher
+  readonly #coordinator: QueueOperations
   readonly #context: PushSettlerContext
   readonly #onIdle: () => void
   #acknowledged: DeliveryReceipt[] = []
@@ -34,12 +34,7 @@ export class PushSettler {
   #runningCount = 0
 
   /** `onIdle` is called whenever the last running submission of an acknowledgement, failure or release ends. */
-  constructor(
-    name: QueueId,
-    coordinator: QueueOperationsForDispatcher,
-    context: PushSettlerContext,
-    onIdle: () => void,
-  ) {
+  constructor(name: QueueId, coordinator: QueueOperations, context: PushSettlerContext, onIdle: () => void) {
     this.#name = name
     this.#coordinator = coordinator
     this.#context = context

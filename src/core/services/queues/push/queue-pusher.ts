@@ -26,7 +26,6 @@ import type { DeliveryReceipt, QueueId } from '../machine/commands.ts'
 import { pushOrigin } from '../machine/push-settings.ts'
 import type { QueueSettingsRecord } from '../machine/records.ts'
 import { redeliveryBackoffMs, type QueueSettings } from '../machine/settings.ts'
-import type { QueueOperationsForDispatcher } from '../queue-dispatcher.ts'
 import type { QueueDelivery, QueueReceiveRequest, QueueServiceRefusal, SkippedRecords } from '../requests.ts'
 import {
   callsForProbing,
@@ -40,9 +39,10 @@ import {
 import { FailedPushRecords } from './failed-records.ts'
 import { buildMessageIdPrefix, buildMessageIdSuffix, buildPushRequest, describePushAttempt } from './push-request.ts'
 import { PushSettler, type PushSettlerContext } from './push-settler.ts'
+import type { QueueOperations } from '../queue-operations.ts'
 
 /** The coordinator operations that a pusher depends on. */
-export interface QueueOperationsForPusher extends QueueOperationsForDispatcher {
+export interface QueueOperationsForPusher extends QueueOperations {
   receive(name: QueueId, request: QueueReceiveRequest): Promise<QueueDelivery | QueueServiceRefusal>
 }
 

@@ -14,7 +14,7 @@ import {
   type DeliveryReceipt,
   type QueueSettlement,
 } from '../../../../../src/core/services/queues/index.ts'
-import { ReadyRecordSelector } from '../../../../../src/core/services/queues/ready-record-selector.ts'
+import { ReadyRecordSelector } from '../../../../../src/core/services/queues/delivery/ready-record-selector.ts'
 
 export const TEST_TOPIC_ID = 'o'.repeat(20) as TopicId
 export const TEST_QUEUE_NAME = { topicId: TEST_TOPIC_ID, queue: 'q' }

@@ -1,16 +1,16 @@
 // Records the failed deliveries of a queue in the attempt history, after the failure has been committed.
 
-import { type AttemptEntry, type AttemptHistory, truncateText } from '../attempts/index.ts'
-import { limits } from '../../foundation/base/index.ts'
-import type { Clock } from '../../foundation/ports/index.ts'
-import type { FailedDeliveries, QueueId, QueueSettlement } from './machine/commands.ts'
+import { type AttemptEntry, type AttemptHistory, truncateText } from '../../attempts/index.ts'
+import { limits } from '../../../foundation/base/index.ts'
+import type { Clock } from '../../../foundation/ports/index.ts'
+import type { FailedDeliveries, QueueId, QueueSettlement } from '../machine/commands.ts'
 import {
   CONNECTION_LOST_REASON,
   LEASE_ENDED_REASON,
   LEASE_EXPIRED_REASON,
   truncateReason,
-} from './machine/failure-reasons.ts'
-import type { ReceiverTracker } from './receiver-tracker.ts'
+} from '../machine/failure-reasons.ts'
+import type { ReceiverTracker } from '../receiver-tracker.ts'
 
 export interface FailureRecordingContext {
   readonly attempts: AttemptHistory

@@ -1,9 +1,9 @@
 // Enforces a queue's `ratePerKeyPerS` with a token bucket for each recently served key. A bucket is dropped only when it
 // is full again. After a load, all keys start with an empty bucket, so a failover never lets a key exceed its rate.
 
-import { limits } from '../../foundation/base/index.ts'
+import { limits } from '../../../foundation/base/index.ts'
 import { DeliveryRateLimiter } from './delivery-rate-limiter.ts'
-import { NO_KEY_HASH } from './machine/key-index.ts'
+import { NO_KEY_HASH } from '../machine/key-index.ts'
 
 export class KeyRateLimiter {
   /** The buckets by key hash, least recently used first. */

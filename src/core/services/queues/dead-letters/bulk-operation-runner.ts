@@ -1,18 +1,18 @@
 // Runs the operations that change many records of a queue: redrive, discard and retry. An operation visits each offset
 // once, in short steps. Its progress is stored with the queue, so it continues after its request or its coordinator ends.
 
-import { limits } from '../../foundation/base/index.ts'
-import type { FetchSessionDependencies } from '../../data/fetch/index.ts'
-import { readRecordsFrom } from '../redelivery/index.ts'
-import type { Timers } from '../../foundation/timers/index.ts'
-import type { JobResultWriter } from './job-result-writer.ts'
-import { stateSelectedBy } from './machine/bulk-steps.ts'
-import type { BulkStepCommand, QueueId } from './machine/commands.ts'
-import { isAwaitingDeadLetterCopy, type QueueState } from './machine/queue.ts'
-import type { BulkOperation } from './machine/totals.ts'
-import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
-import type { BulkResult, QueueServiceRefusal } from './requests.ts'
-import { StaleFailureDeleter } from './stale-failure-deleter.ts'
+import { limits } from '../../../foundation/base/index.ts'
+import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
+import { readRecordsFrom } from '../../redelivery/index.ts'
+import type { Timers } from '../../../foundation/timers/index.ts'
+import type { JobResultWriter } from '../results/job-result-writer.ts'
+import { stateSelectedBy } from '../machine/bulk-steps.ts'
+import type { BulkStepCommand, QueueId } from '../machine/commands.ts'
+import { isAwaitingDeadLetterCopy, type QueueState } from '../machine/queue.ts'
+import type { BulkOperation } from '../machine/totals.ts'
+import type { BulkResult, QueueServiceRefusal } from '../requests.ts'
+import { StaleFailureDeleter } from '../results/stale-failure-deleter.ts'
+import type { QueueOperations } from '../queue-operations.ts'
 
 /**
  * How long a request waits for an operation, or for dead records to be copied to the dead-letter topic. It must stay below
@@ -36,12 +36,12 @@ export interface BulkOperationContext {
 }
 
 export class BulkOperationRunner {
-  readonly #coordinator: QueueOperationsForDispatcher
+  readonly #coordinator: QueueOperations
   readonly #context: BulkOperationContext
   readonly #staleFailures: StaleFailureDeleter
   readonly #runningIds = new Set<string>()
 
-  constructor(coordinator: QueueOperationsForDispatcher, context: BulkOperationContext, results: JobResultWriter) {
+  constructor(coordinator: QueueOperations, context: BulkOperationContext, results: JobResultWriter) {
     this.#staleFailures = new StaleFailureDeleter(coordinator, context.timers, results)
     this.#coordinator = coordinator
     this.#context = context

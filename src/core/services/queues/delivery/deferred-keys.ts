@@ -1,13 +1,13 @@
 // Reads the next records of deferred keys. A key is deferred if its backlog is too long to track. Once few of its tracked
 // records are left, the next ones are read from the topic again.
 
-import type { FetchSessionDependencies } from '../../data/fetch/index.ts'
-import { fetchOffsetBounds } from '../groups/index.ts'
-import { readRecordsFrom } from '../redelivery/index.ts'
-import type { ResumeKeysCommand } from './machine/commands.ts'
-import { needsResuming } from './machine/deferring.ts'
-import type { QueueState } from './machine/queue.ts'
-import type { RecordLocation } from './requests.ts'
+import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
+import { fetchOffsetBounds } from '../../groups/index.ts'
+import { readRecordsFrom } from '../../redelivery/index.ts'
+import type { ResumeKeysCommand } from '../machine/commands.ts'
+import { needsResuming } from '../machine/deferring.ts'
+import type { QueueState } from '../machine/queue.ts'
+import type { RecordLocation } from '../requests.ts'
 
 /** Maximum number of records that one read examines. */
 const SCAN_RECORDS_MAX = 2_000

@@ -4,22 +4,22 @@
 // also moves the queue's position and deferred keys to the log start offset if retention has passed them. The state
 // machine counts trimmed records as lost.
 
-import type { TimerListener, TimerHandle, Timers } from '../../foundation/timers/index.ts'
-import type { QueueId, QueueView } from './machine/commands.ts'
-import type { QueuePartition } from './machine/queue-partition.ts'
-import type { QueueState } from './machine/queue.ts'
-import type { FetchSessionDependencies } from '../../data/fetch/index.ts'
-import { fetchOffsetBounds } from '../groups/index.ts'
-import { readRecordsAtOffsets } from '../redelivery/index.ts'
-import type { TopicRoutingTable } from '../../data/replicas/index.ts'
-import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
+import type { TimerListener, TimerHandle, Timers } from '../../../foundation/timers/index.ts'
+import type { QueueId, QueueView } from '../machine/commands.ts'
+import type { QueuePartition } from '../machine/queue-partition.ts'
+import type { QueueState } from '../machine/queue.ts'
+import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
+import { fetchOffsetBounds } from '../../groups/index.ts'
+import { readRecordsAtOffsets } from '../../redelivery/index.ts'
+import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
+import type { QueueOperations } from '../queue-operations.ts'
 
 export interface TrimmedRecordSweeperContext {
   readonly fetchPath: FetchSessionDependencies
   readonly timers: Timers
 }
 
-interface QueueOperationsForSweeper extends QueueOperationsForDispatcher {
+interface QueueOperationsForSweeper extends QueueOperations {
   /** Wakes the dispatcher of a queue. Returns false if no receiver is waiting. */
   wakeDispatcher(name: QueueId): boolean
 }

@@ -1,20 +1,20 @@
 // Reads a queue's ready records from its topic. A fair queue takes a few records from many places in the log. It would
 // decode a batch for each of them, so the ready records that follow are cached, within the broker's read-ahead budget.
 
-import type { WeightedSemaphore } from '../../foundation/base/index.ts'
-import type { PartitionReader } from '../../data/contracts/index.ts'
-import { type FetchSessionDependencies, isBatchExpired } from '../../data/fetch/index.ts'
-import { BatchRecordFilter } from '../../storage/record/index.ts'
+import type { WeightedSemaphore } from '../../../foundation/base/index.ts'
+import type { PartitionReader } from '../../../data/contracts/index.ts'
+import { type FetchSessionDependencies, isBatchExpired } from '../../../data/fetch/index.ts'
+import { BatchRecordFilter } from '../../../storage/record/index.ts'
 import {
   readRecordsAtOffsets,
   type RecordRead,
   type RecordSlice,
   type RecordSlicer,
   type RecordSliceOptions,
-} from '../redelivery/index.ts'
-import type { TopicRoutingTable } from '../../data/replicas/index.ts'
-import type { QueueState } from './machine/queue.ts'
-import { lowerBound } from './machine/sorted-numbers.ts'
+} from '../../redelivery/index.ts'
+import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
+import type { QueueState } from '../machine/queue.ts'
+import { lowerBound } from '../machine/sorted-numbers.ts'
 
 export type ReadBounds = Pick<RecordSliceOptions, 'recordsMax' | 'bytesMax' | 'takesExpired'>
 

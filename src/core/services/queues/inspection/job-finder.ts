@@ -1,19 +1,19 @@
 // Finds the newest job with an id. Ids have no index, but the result of a job names its position. Any other job is
 // searched for backward from the end of each partition, for a limited time.
 
-import { formatJobId, type JobPosition, jobResultKey, limits } from '../../foundation/base/index.ts'
-import type { FetchSessionDependencies } from '../../data/fetch/index.ts'
-import { fetchOffsetBounds } from '../groups/index.ts'
-import type { KeyService } from '../keys/index.ts'
-import { appendedAtOf, RecordReader } from '../../storage/record/index.ts'
-import { readRecordsFrom } from '../redelivery/index.ts'
-import type { TopicRoutingTable } from '../../data/replicas/index.ts'
-import { identifyJob } from './job-identity.ts'
-import { decodeJobResult, type StoredJobResult } from './job-result-record.ts'
-import type { QueuePartitionPosition } from './machine/commands.ts'
-import type { QueueSettings } from './machine/settings.ts'
-import type { JobFindRequest, QueueServiceRefusal, RecordLocation } from './requests.ts'
-import { describeResultsRefusal } from './results-monitor.ts'
+import { formatJobId, type JobPosition, jobResultKey, limits } from '../../../foundation/base/index.ts'
+import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
+import { fetchOffsetBounds } from '../../groups/index.ts'
+import type { KeyService } from '../../keys/index.ts'
+import { appendedAtOf, RecordReader } from '../../../storage/record/index.ts'
+import { readRecordsFrom } from '../../redelivery/index.ts'
+import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
+import { identifyJob } from '../job-identity.ts'
+import { decodeJobResult, type StoredJobResult } from '../results/job-result-record.ts'
+import type { QueuePartitionPosition } from '../machine/commands.ts'
+import type { QueueSettings } from '../machine/settings.ts'
+import type { JobFindRequest, QueueServiceRefusal, RecordLocation } from '../requests.ts'
+import { describeResultsRefusal } from '../results/results-monitor.ts'
 
 const DURATION_MS_MAX = 3_000
 const READS_MAX = 4_000

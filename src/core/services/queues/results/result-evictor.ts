@@ -4,17 +4,16 @@
 // Only the settings of a queue identify a results topic, so the leader asks every broker for them. It never deletes a
 // record that is not a result, nor any record of a topic without retention. Results carry a mark from feature level 8.
 
-import { forEachTimeSliced, jobResultKey, schema, TimeSlicer } from '../foundation/base/index.ts'
-import { type ClusterImage, hasFeature } from '../cluster/metadata/index.ts'
+import { forEachTimeSliced, jobResultKey, schema, TimeSlicer } from '../../../foundation/base/index.ts'
+import { type ClusterImage, hasFeature } from '../../../cluster/metadata/index.ts'
 import type {
   CoordinatorRefusal,
   CoordinatorServiceLifecycle,
   PeerProtocol,
   RemoteCoordinatorCall,
-} from '../services/coordinator/index.ts'
-import { type KeyIndex, type KeyIndexBudget, readRecordBatches } from '../storage/partition/index.ts'
-import { type Clock, type Codec, DiskError, type EventLogger } from '../foundation/ports/index.ts'
-import { hasJobPosition, type QueueService } from '../services/queues/index.ts'
+} from '../../coordinator/index.ts'
+import { type KeyIndex, type KeyIndexBudget, readRecordBatches } from '../../../storage/partition/index.ts'
+import { type Clock, type Codec, DiskError, type EventLogger } from '../../../foundation/ports/index.ts'
 import {
   appendedAtOf,
   holdsJobResults,
@@ -25,9 +24,11 @@ import {
   type RecordFieldSpans,
   RecordReader,
   lastOffsetOf,
-} from '../storage/record/index.ts'
-import type { LocalPartition } from '../data/replicas/index.ts'
-import { PeriodicTask, type Timers } from '../foundation/timers/index.ts'
+} from '../../../storage/record/index.ts'
+import type { LocalPartition } from '../../../data/replicas/index.ts'
+import { PeriodicTask, type Timers } from '../../../foundation/timers/index.ts'
+import type { QueueView } from '../machine/commands.ts'
+import { hasJobPosition } from './job-result-record.ts'
 
 const CHECK_INTERVAL_MS = 1_000
 /** Results may use this share of the keys that other topics leave free. The rest absorbs writes between two checks. */
@@ -71,7 +72,7 @@ interface ResultEvictorOptions {
   readonly events: EventLogger
   readonly timers: Timers
   readonly budget: KeyIndexBudget
-  readonly queues: QueueService
+  readonly queues: { localQueues(): Iterable<QueueView> }
   readonly image: () => ClusterImage
   readonly localPartitions: () => Iterable<LocalPartition>
   readonly callRemoteBroker: RemoteCoordinatorCall<

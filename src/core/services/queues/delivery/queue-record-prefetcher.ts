@@ -4,16 +4,26 @@
 //
 // Records that were read but not delivered stay buffered for later receivers, within a budget that all queues share.
 
-import { type WeightedSemaphore, setStartOf } from '../../foundation/base/index.ts'
-import type { NextDeliverableRecords, TruncateCommand } from './machine/commands.ts'
-import { needsIsolation } from './machine/failure-reasons.ts'
-import type { QueueState } from './machine/queue.ts'
-import type { QueueSettings } from './machine/settings.ts'
-import type { RecordLocation } from './requests.ts'
+import { type WeightedSemaphore, setStartOf } from '../../../foundation/base/index.ts'
+import type { NextDeliverableRecords, TruncateCommand } from '../machine/commands.ts'
+import { needsIsolation } from '../machine/failure-reasons.ts'
+import type { QueueState } from '../machine/queue.ts'
+import type { QueueSettings } from '../machine/settings.ts'
+import type { RecordLocation } from '../requests.ts'
 import { type ReadBounds, ReadyRecordReader } from './ready-record-reader.ts'
-import { type FetchPosition, type FetchWaitList, type FetchRefusal, lastReadEpoch } from '../../data/contracts/index.ts'
-import { type FetchSessionDependencies, FetchSession } from '../../data/fetch/index.ts'
-import { type RecordSlice, type RecordSlicer, readIntoRecordSlicer, fetchRequestAtOffset } from '../redelivery/index.ts'
+import {
+  type FetchPosition,
+  type FetchWaitList,
+  type FetchRefusal,
+  lastReadEpoch,
+} from '../../../data/contracts/index.ts'
+import { type FetchSessionDependencies, FetchSession } from '../../../data/fetch/index.ts'
+import {
+  type RecordSlice,
+  type RecordSlicer,
+  readIntoRecordSlicer,
+  fetchRequestAtOffset,
+} from '../../redelivery/index.ts'
 
 /** Candidate records of one partition to propose for a lease. */
 export interface LeaseCandidates {

@@ -1,14 +1,14 @@
 // Builds queue descriptions for the API and for metrics. A queue's committed view lacks the backlog of each partition,
 // the append time of the oldest unacknowledged record, the number of delayed records and the receivers.
 
-import { limits } from '../../foundation/base/index.ts'
-import { type FetchSessionDependencies, OldestUnreadTimestampCache, RecordCounter } from '../../data/fetch/index.ts'
-import { fetchOffsetBounds } from '../groups/index.ts'
-import type { TopicRouter } from '../../data/replicas/index.ts'
-import type { ScheduleService } from '../schedules/index.ts'
-import type { QueueId, QueueView } from './machine/commands.ts'
-import type { QueueReceivers } from './receiver-tracker.ts'
-import type { DescribedQueue, QueuePartitionDescription } from './requests.ts'
+import { limits } from '../../../foundation/base/index.ts'
+import { type FetchSessionDependencies, OldestUnreadTimestampCache, RecordCounter } from '../../../data/fetch/index.ts'
+import { fetchOffsetBounds } from '../../groups/index.ts'
+import type { TopicRouter } from '../../../data/replicas/index.ts'
+import type { ScheduleService } from '../../schedules/index.ts'
+import type { QueueId, QueueView } from '../machine/commands.ts'
+import type { QueueReceivers } from '../receiver-tracker.ts'
+import type { DescribedQueue, QueuePartitionDescription } from '../requests.ts'
 
 interface CountedPartition extends QueuePartitionDescription {
   /**

@@ -4,14 +4,14 @@
 // records before unread ones. Records that keep coming back would then starve the rest. So after such a record, an unread
 // record has its turn, and the ready records are served in a pass that visits each offset once.
 
-import { isRepeatedRetry } from './machine/failure-reasons.ts'
-import { type KeyBacklog, type KeyLane, NO_KEY_HASH } from './machine/key-index.ts'
-import type { QueuePartition } from './machine/queue-partition.ts'
-import type { QueueState } from './machine/queue.ts'
-import type { UnacknowledgedRecord } from './machine/records.ts'
-import { lowerBound } from './machine/sorted-numbers.ts'
-import type { RecordLocation } from './requests.ts'
-import { earlierSetTest } from './machine/set-order.ts'
+import { isRepeatedRetry } from '../machine/failure-reasons.ts'
+import { type KeyBacklog, type KeyLane, NO_KEY_HASH } from '../machine/key-index.ts'
+import type { QueuePartition } from '../machine/queue-partition.ts'
+import type { QueueState } from '../machine/queue.ts'
+import type { UnacknowledgedRecord } from '../machine/records.ts'
+import { lowerBound } from '../machine/sorted-numbers.ts'
+import type { RecordLocation } from '../requests.ts'
+import { earlierSetTest } from '../machine/set-order.ts'
 
 /** Number of consecutive redeliveries after which even first retries take turns with other records. */
 const PROMPT_REDELIVERIES_MAX = 1_000

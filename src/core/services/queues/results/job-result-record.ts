@@ -1,14 +1,14 @@
 // The record of a job result. Its value is the outcome, and its headers describe the run that had this outcome.
 
-import type { Codec } from '../../foundation/ports/index.ts'
+import type { Codec } from '../../../foundation/ports/index.ts'
 import {
   readRecordHeader,
   RecordAttribute,
   RecordFieldSpans,
   RecordReader,
   setRecordHeaders,
-} from '../../storage/record/index.ts'
-import type { RecordLocation } from './requests.ts'
+} from '../../../storage/record/index.ts'
+import type { RecordLocation } from '../requests.ts'
 
 const POSITION_HEADER = 'job-position'
 const ATTEMPTS_HEADER = 'job-attempts'

@@ -1,12 +1,12 @@
 // Finds out whether a topic is the dead-letter topic of a queue. Only the settings of the queue say so, so every broker is
 // asked about the queues that it coordinates.
 
-import { forEachTimeSliced, schema } from '../foundation/base/index.ts'
-import { type ClusterImage, hasFeature } from '../cluster/metadata/index.ts'
-import type { CoordinatorRefusal, PeerProtocol, RemoteCoordinatorCall } from '../services/coordinator/index.ts'
-import type { Clock } from '../foundation/ports/index.ts'
-import type { QueueService } from '../services/queues/index.ts'
-import type { Timers } from '../foundation/timers/index.ts'
+import { forEachTimeSliced, schema } from '../../../foundation/base/index.ts'
+import { type ClusterImage, hasFeature } from '../../../cluster/metadata/index.ts'
+import type { CoordinatorRefusal, PeerProtocol, RemoteCoordinatorCall } from '../../coordinator/index.ts'
+import type { Clock } from '../../../foundation/ports/index.ts'
+import type { Timers } from '../../../foundation/timers/index.ts'
+import type { QueueView } from '../machine/commands.ts'
 
 const REPLY_TIMEOUT_MS = 2_000
 
@@ -30,7 +30,7 @@ interface DeadLetterUsageOptions {
   readonly nodeId: number
   readonly clock: Clock
   readonly timers: Timers
-  readonly queues: QueueService
+  readonly queues: { localQueues(): Iterable<QueueView> }
   readonly image: () => ClusterImage
   readonly callRemoteBroker: RemoteCoordinatorCall<
     CountQueues,

@@ -2,7 +2,7 @@
 // are soft state of the coordinator. A coordinator that loads a rate-limited queue starts with an empty bucket, so a
 // failover or a restart never lets the queue exceed its rate.
 
-import { isBugInjected } from '../../foundation/base/index.ts'
+import { isBugInjected } from '../../../foundation/base/index.ts'
 
 /**
  * Determines the bucket's capacity, which is one token plus the tokens that accrue in this time. The extra capacity

@@ -1,12 +1,12 @@
 // Finds the keys with the most unfinished records in a key-ordered or fair queue. The queue stores only their hashes, so
 // each name is read from one of the key's records.
 
-import type { FetchSessionDependencies } from '../../data/fetch/index.ts'
-import { RecordReader } from '../../storage/record/index.ts'
-import { readRecordsAtOffsets } from '../redelivery/index.ts'
-import { hasTooManyRetries } from './machine/deferring.ts'
-import { type KeyBacklog, NO_KEY_HASH } from './machine/key-index.ts'
-import type { QueueState } from './machine/queue.ts'
+import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
+import { RecordReader } from '../../../storage/record/index.ts'
+import { readRecordsAtOffsets } from '../../redelivery/index.ts'
+import { hasTooManyRetries } from '../machine/deferring.ts'
+import { type KeyBacklog, NO_KEY_HASH } from '../machine/key-index.ts'
+import type { QueueState } from '../machine/queue.ts'
 
 const BUSIEST_KEYS_MAX = 10
 const KEYS_PER_YIELD = 50_000

@@ -1,20 +1,20 @@
 // Deletes the failed results of redriven jobs, so that callers wait for the new outcome. A redrive stores the offsets of
 // these jobs with the queue, so the deletion continues after a failover or an outage of the results topic.
 
-import type { Timers } from '../../foundation/timers/index.ts'
+import type { Timers } from '../../../foundation/timers/index.ts'
 import type { JobResultWriter } from './job-result-writer.ts'
-import type { QueueState } from './machine/queue.ts'
-import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
+import type { QueueState } from '../machine/queue.ts'
+import type { QueueOperations } from '../queue-operations.ts'
 
 const RETRY_INTERVAL_MS = 200
 
 export class StaleFailureDeleter {
-  readonly #coordinator: QueueOperationsForDispatcher
+  readonly #coordinator: QueueOperations
   readonly #timers: Timers
   readonly #results: JobResultWriter
   readonly #running = new WeakMap<QueueState, Promise<void>>()
 
-  constructor(coordinator: QueueOperationsForDispatcher, timers: Timers, results: JobResultWriter) {
+  constructor(coordinator: QueueOperations, timers: Timers, results: JobResultWriter) {
     this.#coordinator = coordinator
     this.#timers = timers
     this.#results = results

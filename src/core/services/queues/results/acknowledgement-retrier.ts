@@ -2,14 +2,14 @@
 // succeeded then neither runs again nor uses up its attempts while the results topic is unavailable. The
 // acknowledgements are kept in memory only, so their jobs run once more after a failover.
 
-import type { Random } from '../../foundation/ports/index.ts'
-import type { Timers } from '../../foundation/timers/index.ts'
+import type { Random } from '../../../foundation/ports/index.ts'
+import type { Timers } from '../../../foundation/timers/index.ts'
 import type { JobResultWriter } from './job-result-writer.ts'
-import { generateLeaseId } from './lease-name.ts'
-import type { SettleReceiptsCommand } from './machine/commands.ts'
-import { isHeldUnder } from './machine/settling.ts'
-import type { QueueState } from './machine/queue.ts'
-import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
+import { generateLeaseId } from '../lease-name.ts'
+import type { SettleReceiptsCommand } from '../machine/commands.ts'
+import { isHeldUnder } from '../machine/settling.ts'
+import type { QueueState } from '../machine/queue.ts'
+import type { QueueOperations } from '../queue-operations.ts'
 
 /** Shorter than the shortest lease, and than the time for which a failure holds back deliveries. */
 const RETRY_INTERVAL_MS = 500
@@ -24,13 +24,13 @@ interface RetrierContext {
 }
 
 export class AcknowledgementRetrier {
-  readonly #coordinator: QueueOperationsForDispatcher
+  readonly #coordinator: QueueOperations
   readonly #context: RetrierContext
   readonly #results: JobResultWriter
   readonly #kept = new Set<string>()
   #keptBytes = 0
 
-  constructor(coordinator: QueueOperationsForDispatcher, context: RetrierContext, results: JobResultWriter) {
+  constructor(coordinator: QueueOperations, context: RetrierContext, results: JobResultWriter) {
     this.#coordinator = coordinator
     this.#context = context
     this.#results = results

@@ -3,17 +3,17 @@
 // trims each partition below the minimum. Nothing is trimmed if a coordinator does not respond or if any queue of the
 // topic has `deleteDone` disabled.
 
-import type { TopicId } from '../../foundation/base/index.ts'
-import type { TimerListener, TimerHandle, Timers } from '../../foundation/timers/index.ts'
-import type { QueueId, QueueRefusal } from './machine/commands.ts'
+import type { TopicId } from '../../../foundation/base/index.ts'
+import type { TimerListener, TimerHandle, Timers } from '../../../foundation/timers/index.ts'
+import type { QueueId, QueueRefusal } from '../machine/commands.ts'
 import {
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
   MinOffsetTracker,
   type MinRequiredOffsets,
   type MinRequiredOffsetsRequest,
-} from '../coordinator/index.ts'
-import type { QueueCommandSender } from './peer-commands.ts'
+} from '../../coordinator/index.ts'
+import type { QueueCommandSender } from '../peer-commands.ts'
 
 /** The coordinators of one internal topic, which report the offsets that their consumers still require. */
 export interface MinRequiredOffsetProviders {

@@ -2,16 +2,16 @@
 // accepts only about 55 transactions per second in the long run, so a transaction for each failure could not keep up. The
 // group is stored before its copy starts, so that every attempt has the same records and idempotency key.
 
-import { limits } from '../../foundation/base/index.ts'
-import type { FetchSessionDependencies } from '../../data/fetch/index.ts'
-import type { Random } from '../../foundation/ports/index.ts'
-import { readRecordsAtOffsets } from '../redelivery/index.ts'
-import type { Timers } from '../../foundation/timers/index.ts'
-import { generateLeaseId } from './lease-name.ts'
-import type { QueuePartition } from './machine/queue-partition.ts'
-import type { QueueState } from './machine/queue.ts'
-import { lowerBound } from './machine/sorted-numbers.ts'
-import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
+import { limits } from '../../../foundation/base/index.ts'
+import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
+import type { Random } from '../../../foundation/ports/index.ts'
+import { readRecordsAtOffsets } from '../../redelivery/index.ts'
+import type { Timers } from '../../../foundation/timers/index.ts'
+import { generateLeaseId } from '../lease-name.ts'
+import type { QueuePartition } from '../machine/queue-partition.ts'
+import type { QueueState } from '../machine/queue.ts'
+import { lowerBound } from '../machine/sorted-numbers.ts'
+import type { QueueOperations } from '../queue-operations.ts'
 
 export interface DeadRecordGrouperContext {
   readonly fetchPath: FetchSessionDependencies
@@ -27,11 +27,11 @@ const PAUSE_PER_GROUP_MS = 25
 const PAUSE_MS_MAX = 1_000
 
 export class DeadRecordGrouper {
-  readonly #coordinator: QueueOperationsForDispatcher
+  readonly #coordinator: QueueOperations
   readonly #context: DeadRecordGrouperContext
   readonly #nextRoundAtMs = new WeakMap<QueueState, number>()
 
-  constructor(coordinator: QueueOperationsForDispatcher, context: DeadRecordGrouperContext) {
+  constructor(coordinator: QueueOperations, context: DeadRecordGrouperContext) {
     this.#coordinator = coordinator
     this.#context = context
   }

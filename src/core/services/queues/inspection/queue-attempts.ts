@@ -1,15 +1,15 @@
 // Implements `broker.queues.attempts`: reads the attempt history of a queue, and sends the push requests that users ask
 // for. This broker must be the queue's coordinator.
 
-import type { AttemptEntry, AttemptHistory, AttemptPage, AttemptQuery } from '../attempts/index.ts'
-import { lossEpochOf, mayBeLost } from '../../foundation/base/index.ts'
-import type { FetchSessionDependencies } from '../../data/fetch/index.ts'
-import { readRecordsFrom } from '../redelivery/index.ts'
-import { type TopicRouter, TopicRoutingTable } from '../../data/replicas/index.ts'
-import type { QueueState } from './machine/queue.ts'
-import type { QueueSettingsRecord } from './machine/records.ts'
-import type { ManualPushRefusal, ManualPushSender, ResentRecord } from './push/manual-push.ts'
-import type { QualifiedQueueName, QueueServiceRefusal, RecordLocation } from './requests.ts'
+import type { AttemptEntry, AttemptHistory, AttemptPage, AttemptQuery } from '../../attempts/index.ts'
+import { lossEpochOf, mayBeLost } from '../../../foundation/base/index.ts'
+import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
+import { readRecordsFrom } from '../../redelivery/index.ts'
+import { type TopicRouter, TopicRoutingTable } from '../../../data/replicas/index.ts'
+import type { QueueState } from '../machine/queue.ts'
+import type { QueueSettingsRecord } from '../machine/records.ts'
+import type { ManualPushRefusal, ManualPushSender, ResentRecord } from '../push/manual-push.ts'
+import type { QualifiedQueueName, QueueServiceRefusal, RecordLocation } from '../requests.ts'
 
 export interface QueueAttemptServiceContext {
   readonly attempts: AttemptHistory

@@ -2,15 +2,15 @@
 // partition and the stored name of a group of dead records. The records of a group are copied together, and the
 // queue then stores that they were copied. If the queue has a results topic, their failures are stored there first.
 
-import { Backoff, isBugInjected } from '../../foundation/base/index.ts'
-import type { Clock, EventLogger } from '../../foundation/ports/index.ts'
-import type { DeadLetterRecordSet, QueueState } from './machine/queue.ts'
-import type { QueueId } from './machine/commands.ts'
+import { Backoff, isBugInjected } from '../../../foundation/base/index.ts'
+import type { Clock, EventLogger } from '../../../foundation/ports/index.ts'
+import type { DeadLetterRecordSet, QueueState } from '../machine/queue.ts'
+import type { QueueId } from '../machine/commands.ts'
 import { DeadRecordGrouper, type DeadRecordGrouperContext } from './dead-record-grouper.ts'
-import type { JobResultWriter } from './job-result-writer.ts'
-import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
-import { SQS_ID_HEADER, sqsMessageIdOf } from './sqs-message-id.ts'
-import { type RecordCopyHeaders, RecordCopier, type RecordCopierContext } from '../redelivery/index.ts'
+import type { JobResultWriter } from '../results/job-result-writer.ts'
+import { SQS_ID_HEADER, sqsMessageIdOf } from '../sqs-message-id.ts'
+import { type RecordCopyHeaders, RecordCopier, type RecordCopierContext } from '../../redelivery/index.ts'
+import type { QueueOperations } from '../queue-operations.ts'
 
 export interface DeadLetterWriterContext extends RecordCopierContext, DeadRecordGrouperContext {
   readonly clock: Clock
@@ -29,7 +29,7 @@ const BACKOFF_MS_MIN = 10
 const BACKOFF_MS_MAX = 1_000
 
 export class DeadLetterWriter {
-  readonly #coordinator: QueueOperationsForDispatcher
+  readonly #coordinator: QueueOperations
   readonly #context: DeadLetterWriterContext
   readonly #copier: RecordCopier
   readonly #grouper: DeadRecordGrouper
@@ -39,7 +39,7 @@ export class DeadLetterWriter {
    */
   readonly #copying = new Map<string, boolean>()
 
-  constructor(coordinator: QueueOperationsForDispatcher, context: DeadLetterWriterContext, results: JobResultWriter) {
+  constructor(coordinator: QueueOperations, context: DeadLetterWriterContext, results: JobResultWriter) {
     this.#results = results
     this.#coordinator = coordinator
     this.#context = context

@@ -1,7 +1,7 @@
 // Orders the dead records of a queue by the time of their failure, newest first.
 
-import type { QueueState } from './machine/queue.ts'
-import type { DeadJobPosition } from './requests.ts'
+import type { QueueState } from '../machine/queue.ts'
+import type { DeadJobPosition } from '../requests.ts'
 
 function compareNewestFirst(a: DeadJobPosition, b: DeadJobPosition): number {
   return b.failedAt - a.failedAt || b.partition - a.partition || b.offset - a.offset

@@ -1,17 +1,17 @@
 // Lists and searches the jobs of a queue in one state, ordered by position or by death. One call reads a bounded part of
 // the topic, and returns the position from which the next call continues.
 
-import { formatJobId, limits } from '../../foundation/base/index.ts'
-import type { FetchSessionDependencies } from '../../data/fetch/index.ts'
-import { fetchOffsetBounds } from '../groups/index.ts'
-import { appendedAtOf, RecordReader } from '../../storage/record/index.ts'
-import { readRecordsAtOffsets, readRecordsFrom, type RecordSlice } from '../redelivery/index.ts'
-import type { TopicRoutingTable } from '../../data/replicas/index.ts'
-import { identifyJob } from './job-identity.ts'
-import type { UnacknowledgedState } from './machine/commands.ts'
-import { NO_KEY_HASH } from './machine/key-index.ts'
-import type { QueueState } from './machine/queue.ts'
-import type { UnacknowledgedRecord } from './machine/records.ts'
+import { formatJobId, limits } from '../../../foundation/base/index.ts'
+import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
+import { fetchOffsetBounds } from '../../groups/index.ts'
+import { appendedAtOf, RecordReader } from '../../../storage/record/index.ts'
+import { readRecordsAtOffsets, readRecordsFrom, type RecordSlice } from '../../redelivery/index.ts'
+import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
+import { identifyJob } from '../job-identity.ts'
+import type { UnacknowledgedState } from '../machine/commands.ts'
+import { NO_KEY_HASH } from '../machine/key-index.ts'
+import type { QueueState } from '../machine/queue.ts'
+import type { UnacknowledgedRecord } from '../machine/records.ts'
 import { findNewestDead } from './newest-dead.ts'
 import {
   JOB_STATES,
@@ -20,7 +20,7 @@ import {
   type JobState,
   type QueueServiceRefusal,
   type RecordLocation,
-} from './requests.ts'
+} from '../requests.ts'
 
 const TRACKED_STATES: Record<JobState, UnacknowledgedState> = {
   waiting: 'ready',

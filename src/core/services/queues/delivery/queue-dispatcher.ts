@@ -3,34 +3,34 @@
 // arrive during a round are served together in the next round, with one commit. The dispatcher waits while no records
 // are available, or while the queue is paused or at its rate or in-flight limit.
 
-import { limits } from '../../foundation/base/index.ts'
-import type { Timers } from '../../foundation/timers/index.ts'
-import type { Clock, Random } from '../../foundation/ports/index.ts'
-import { buildLeaseId } from './machine/lease-name.ts'
-import { lowerBound } from './machine/sorted-numbers.ts'
-import type { QueueState } from './machine/queue.ts'
-import type { QueueCommand, QueueId } from './machine/commands.ts'
-import { FetchWaitList } from '../../data/contracts/index.ts'
+import { limits } from '../../../foundation/base/index.ts'
+import type { Timers } from '../../../foundation/timers/index.ts'
+import type { Clock, Random } from '../../../foundation/ports/index.ts'
+import { buildLeaseId } from '../machine/lease-name.ts'
+import { lowerBound } from '../machine/sorted-numbers.ts'
+import type { QueueState } from '../machine/queue.ts'
+import type { QueueId } from '../machine/commands.ts'
+import { FetchWaitList } from '../../../data/contracts/index.ts'
 import type {
   LeasedPartitionRecords,
-  QueueCoordinatorReply,
   QueueDelivery,
   QueueServiceRefusal,
   QueueReceiveRequest,
   RecordLocation,
   SkippedRecords,
-} from './requests.ts'
+} from '../requests.ts'
 import { findResumePositions, readDeferredKeys } from './deferred-keys.ts'
 import type { KeyRateLimiter } from './key-rate-limiter.ts'
 import { ReadyRecordSelector } from './ready-record-selector.ts'
 import type { DeliveryRateLimiter } from './delivery-rate-limiter.ts'
-import { generateLeaseId } from './lease-name.ts'
+import { generateLeaseId } from '../lease-name.ts'
 import {
   type LeaseCandidates,
   QueueRecordPrefetcher,
   type QueueRecordPrefetcherContext,
 } from './queue-record-prefetcher.ts'
-import type { ResultsMonitor } from './results-monitor.ts'
+import type { ResultsMonitor } from '../results/results-monitor.ts'
+import type { QueueOperations } from '../queue-operations.ts'
 
 export interface QueueDispatcherContext extends QueueRecordPrefetcherContext {
   readonly timers: Timers
@@ -38,13 +38,6 @@ export interface QueueDispatcherContext extends QueueRecordPrefetcherContext {
   readonly random: Random
   readonly results: ResultsMonitor
   isUpToDate(): Promise<boolean>
-}
-
-/** The coordinator operations that a queue feed depends on. */
-export interface QueueOperationsForDispatcher {
-  /** Returns the applied state of a queue, or null if it does not exist. */
-  queue(name: QueueId): QueueState | null
-  submit<Command extends QueueCommand>(command: Command): Promise<QueueCoordinatorReply<Command['kind']>>
 }
 
 /** Returns the queue's rate limiters. Each is requested only while the queue has that limit. */
@@ -73,7 +66,7 @@ interface Receiver {
 export class QueueDispatcher {
   readonly #name: QueueId
   readonly #context: QueueDispatcherContext
-  readonly #coordinator: QueueOperationsForDispatcher
+  readonly #coordinator: QueueOperations
   readonly #rateLimiters: QueueRateLimiters
   #selector: ReadyRecordSelector | null = null
   /** Whether a fair queue has more to read ahead, which it does even without receivers. */
@@ -88,7 +81,7 @@ export class QueueDispatcher {
 
   constructor(
     name: QueueId,
-    coordinator: QueueOperationsForDispatcher,
+    coordinator: QueueOperations,
     context: QueueDispatcherContext,
     rateLimiters: QueueRateLimiters,
   ) {

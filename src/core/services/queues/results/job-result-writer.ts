@@ -2,29 +2,29 @@
 // success is final, so a job that runs again after a crash between the two steps keeps it. A failure gives way to any
 // later outcome, and a redrive deletes it.
 
-import { isBugInjected, jobResultKey, limits } from '../../foundation/base/index.ts'
-import type { KeyCondition, ProduceRefusal } from '../../data/contracts/index.ts'
-import type { FetchSessionDependencies } from '../../data/fetch/index.ts'
-import { IF_ABSENT, type KeyService } from '../keys/index.ts'
-import type { Codec, EventLogger } from '../../foundation/ports/index.ts'
+import { isBugInjected, jobResultKey, limits } from '../../../foundation/base/index.ts'
+import type { KeyCondition, ProduceRefusal } from '../../../data/contracts/index.ts'
+import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
+import { IF_ABSENT, type KeyService } from '../../keys/index.ts'
+import type { Codec, EventLogger } from '../../../foundation/ports/index.ts'
 import {
   appendedAtOf,
   leaderEpochOf,
   RecordAttribute,
   RecordFieldSpans,
   RecordReader,
-} from '../../storage/record/index.ts'
-import { readRecordsAtOffsets } from '../redelivery/index.ts'
-import { type TopicRouter, TopicRoutingTable } from '../../data/replicas/index.ts'
-import { identifyJob } from './job-identity.ts'
+} from '../../../storage/record/index.ts'
+import { readRecordsAtOffsets } from '../../redelivery/index.ts'
+import { type TopicRouter, TopicRoutingTable } from '../../../data/replicas/index.ts'
+import { identifyJob } from '../job-identity.ts'
 import { decodeJobResult, encodeJobResult, type JobRun } from './job-result-record.ts'
-import type { QueueRefusal, SettleReceiptsCommand } from './machine/commands.ts'
-import type { DeadLetterRecordSet, QueueState } from './machine/queue.ts'
-import { hasReadLostRecords } from './machine/rewinding.ts'
-import { isHeldUnder, wasDelivered } from './machine/settling.ts'
-import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
-import type { QueueCoordinatorReply, RecordLocation } from './requests.ts'
+import type { QueueRefusal, SettleReceiptsCommand } from '../machine/commands.ts'
+import type { DeadLetterRecordSet, QueueState } from '../machine/queue.ts'
+import { hasReadLostRecords } from '../machine/rewinding.ts'
+import { isHeldUnder, wasDelivered } from '../machine/settling.ts'
+import type { QueueCoordinatorReply, RecordLocation } from '../requests.ts'
 import { describeResultsRefusal, type ResultsMonitor } from './results-monitor.ts'
+import type { QueueOperations } from '../queue-operations.ts'
 
 export interface JobResultWriterContext {
   readonly keys: Pick<KeyService, 'put' | 'read' | 'routeOf'>
@@ -53,10 +53,10 @@ const CONCURRENT_REQUESTS_MAX = 500
 const encoder = new TextEncoder()
 
 export class JobResultWriter {
-  readonly #coordinator: QueueOperationsForDispatcher
+  readonly #coordinator: QueueOperations
   readonly #context: JobResultWriterContext
 
-  constructor(coordinator: QueueOperationsForDispatcher, context: JobResultWriterContext) {
+  constructor(coordinator: QueueOperations, context: JobResultWriterContext) {
     this.#coordinator = coordinator
     this.#context = context
   }
