@@ -2,7 +2,7 @@
 
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { STATE_BUDGETS } from '../../src/core/foundation/base/index.ts'
+import { STATE_BUDGETS, GROWING_TIMEOUTS } from '../../src/core/foundation/base/index.ts'
 import { CAPACITIES, CAPACITY_NOTICE_SHARE } from '../../src/core/health/index.ts'
 import { limitsView } from '../../src/edge/wire/index.ts'
 import { formatWithUnit, joinMarkdownBlocks, inlineCode, markdownTable } from './markdown.ts'
@@ -59,6 +59,18 @@ export function renderLimitsPage(): string {
       ]),
     ),
     ...sections,
+    '## Timeouts between brokers',
+    'These timeouts double each time that they are missed, so that a slow broker is not excluded forever. ' +
+      'So does the timeout of a [controller election](../internals/replication.md). ' +
+      'The time after which a silent broker counts as down is a [server setting](server-settings.md).',
+    markdownTable(
+      ['Waits for', 'At first', 'At most'],
+      Object.values(GROWING_TIMEOUTS).map(({ awaits, minMs, maxMs }) => [
+        awaits,
+        formatWithUnit(minMs, 'ms'),
+        formatWithUnit(maxMs, 'ms'),
+      ]),
+    ),
   )
 }
 

@@ -12,7 +12,7 @@ import {
   type ClusterFormationDecision,
   type SeedBrokerProbeResult,
 } from '../../core/cluster/membership/index.ts'
-import { isRecoveredClusterId } from '../../core/foundation/base/index.ts'
+import { isRecoveredClusterId, GROWING_TIMEOUTS, GrowingTimeout } from '../../core/foundation/base/index.ts'
 import type { Disk, EventLogger, Meter } from '../../core/foundation/ports/index.ts'
 import { DataFolder } from '../../core/storage/volume/index.ts'
 import { ForwardingSigner } from '../auth/index.ts'
@@ -35,6 +35,7 @@ import {
   PeerTransport,
   type PeerTransportOptions,
   ForwardedRequestChannel,
+  PeerCloseCode,
 } from '../peer/index.ts'
 import { advertisedAddress, resolveNodeId, seedAddresses } from './cluster-address.ts'
 import { StartupError, NON_RETRYABLE_STARTUP_ERROR_OPTIONS } from './startup-error.ts'
@@ -223,8 +224,9 @@ async function searchCluster(
   }
   const peersOfCluster = new Map<string, readonly { nodeId: number; address: string }[]>()
   const processAt = new Map<string, string>()
+  const timeout = new GrowingTimeout<string>(GROWING_TIMEOUTS.handshake, () => world.clock.monotonic())
   const probe = async (address: string): Promise<SeedBrokerProbeResult> => {
-    const result = await exchangePeerIdentities(world, self, address)
+    const result = await exchangePeerIdentities(world, self, address, timeout.ms(address))
     if (result.kind === 'met') {
       setBlocker(address, null)
       const { peer, peers } = result
@@ -235,6 +237,7 @@ async function searchCluster(
       return { kind: 'member', clusterId }
     }
     const { refused } = result
+    if (refused.code === PeerCloseCode.late) timeout.miss(address)
     const why = refused.reason
     if (isFatalRejection(refused)) throw new StartupError(`${address}: ${why}`)
     setBlocker(address, needsBrokerReplacement(refused) ? 'replacement' : 'seed')

@@ -89,7 +89,9 @@ export function exchangePeerIdentities(
   deps: PeerDialDeps,
   self: PeerIdentity,
   address: string,
+  handshakeTimeoutMs = 0,
 ): Promise<PeerIntroductionResult> {
+  const timeoutMs = Math.max(INTRODUCTION_TIMEOUT_MS, handshakeTimeoutMs)
   return new Promise((resolve) => {
     const { clock } = deps
     const socket = dialPeer(deps, self, address, 'introduce', {
@@ -103,8 +105,8 @@ export function exchangePeerIdentities(
         resolve({ kind: 'refused', refused })
       },
     })
-    const cancel = clock.wakeAt(clock.monotonic() + INTRODUCTION_TIMEOUT_MS, () => {
-      socket.close({ code: PeerCloseCode.late, reason: `no response within ${INTRODUCTION_TIMEOUT_MS} ms` })
+    const cancel = clock.wakeAt(clock.monotonic() + timeoutMs, () => {
+      socket.close({ code: PeerCloseCode.late, reason: `no response within ${timeoutMs} ms` })
     })
   })
 }
@@ -162,7 +164,11 @@ class OutgoingWebSocket implements RawPeerSocket {
  * False is inconclusive, because a host that is down or partitioned does not respond at all.
  */
 export async function isConnectionRefused(address: string, resolver = systemResolver): Promise<boolean> {
+  return (await probeAddress(address, resolver, PROBE_TIMEOUT_MS)) === 'ECONNREFUSED'
+}
+
+/** Opens and closes a TCP connection to a broker. Resolves to `connected`, or to the reason for the failure. */
+export async function probeAddress(address: string, resolver: PeerResolver, timeoutMs: number): Promise<string> {
   const url = await resolver.resolve(new URL(address)).catch(() => null)
-  if (url === null) return false
-  return (await probeTcp(url.hostname.replace(/^\[|\]$/g, ''), portOf(url), PROBE_TIMEOUT_MS)) === 'ECONNREFUSED'
+  return url === null ? 'ENOTFOUND' : probeTcp(url.hostname.replace(/^\[|\]$/g, ''), portOf(url), timeoutMs)
 }

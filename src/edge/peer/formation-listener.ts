@@ -8,9 +8,11 @@ import { PeerCloseCode, type PeerCloseReason } from './close-reason.ts'
 import { PeerSocket, type RawPeerSocket, type PeerSocketOwner } from './socket.ts'
 import { AcceptorHandshake } from './trust/handshake.ts'
 import { isLoopback, type PeerIdentity } from './trust/hello.ts'
+import { GROWING_TIMEOUTS } from '../../core/foundation/base/index.ts'
 
 const CALLERS_MAX = 64
-const SOCKET_LIFETIME_MS = 2_000
+/** Long enough for the slowest peer. `PendingHandshakes` limits the number of sockets. */
+const SOCKET_LIFETIME_MS = GROWING_TIMEOUTS.handshake.maxMs
 const STARTING: PeerCloseReason = { code: PeerCloseCode.restart, reason: 'the broker is starting' }
 
 export class ClusterFormationListener implements PeerSocketOwner {

@@ -17,4 +17,5 @@ export {
   isAdmissionDecisionPending,
   needsConfigChange,
   needsBrokerReplacement,
+  PeerCloseCode,
 } from './close-reason.ts'

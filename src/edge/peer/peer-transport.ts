@@ -17,7 +17,14 @@ import {
 } from '../../core/foundation/ports/index.ts'
 import type { PeerAddressBook } from './address-book.ts'
 import { PeerRetryScheduler } from './retry-scheduler.ts'
-import { dialPeer, type PeerDialDeps, exchangePeerIdentities, isConnectionRefused, generateNonce } from './dial.ts'
+import {
+  dialPeer,
+  type PeerDialDeps,
+  exchangePeerIdentities,
+  isConnectionRefused,
+  generateNonce,
+  probeAddress,
+} from './dial.ts'
 import { AcceptorHandshake } from './trust/handshake.ts'
 import { type PeerHello, isLoopback, isPeerAddress, type KnownPeerAddress, type PeerIdentity } from './trust/hello.ts'
 import { type PeerResolver, systemResolver } from './resolver.ts'
@@ -26,6 +33,7 @@ import { PendingHandshakes } from './pending-handshakes.ts'
 import { HandshakeFailureReporter } from './handshake-failures.ts'
 import { PeerCloseCode, needsConfigChange, needsBrokerReplacement, type PeerCloseReason } from './close-reason.ts'
 import { type CompletedHandshake, PeerSocket, type RawPeerSocket, type PeerSocketOwner } from './socket.ts'
+import { GROWING_TIMEOUTS, GrowingTimeout } from '../../core/foundation/base/index.ts'
 
 export interface PeerTransportOptions extends PeerDialDeps {
   readonly clusterId: string
@@ -72,6 +80,10 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
   readonly #dialing = new Map<PeerSocket, number>()
   readonly #pending = new PendingHandshakes<PeerSocket>()
   readonly #handshakeFailures: HandshakeFailureReporter
+  /** Keyed by the dialled address, or by the remote host of an incoming socket. */
+  readonly #handshakeTimeout = new GrowingTimeout<string>(GROWING_TIMEOUTS.handshake, () => this.#nowMs())
+  /** The latest introduction in progress to each address. */
+  readonly #introductions = new Map<string, Promise<unknown>>()
   /** The hosts of brokers that have completed a handshake. */
   readonly #provenHosts = new Set<string>()
   /** Remote address of each incoming socket whose handshake is in progress. */
@@ -179,6 +191,7 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
       generateNonce(random),
     )
     const socket = new PeerSocket(raw, accepting, this, this.#nowMs())
+    socket.handshakeTimeoutMs = this.#handshakeTimeout.ms(raw.remoteAddress)
     const evicted = this.#pending.put(socket, raw.remoteAddress, (address) => this.#isKnownHost(address))
     const busy: PeerCloseReason = { code: PeerCloseCode.busy, reason: 'too many handshakes are in progress' }
     if (evicted === socket) {
@@ -310,7 +323,13 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
     // A broker connects to itself if its own address is in the seed list. Do not count that as a failed handshake.
     if (from !== undefined && !this.#isClosed && refused.code !== PeerCloseCode.self)
       this.#handshakeFailures.add(from, refused)
-    if (wanted !== undefined && link === null) this.#logConnectionFailure(`node ${wanted}`, refused)
+    if (from !== undefined && refused.code === PeerCloseCode.late)
+      this.#handshakeTimeout.miss(from, socket.handshakeTimeoutMs)
+    if (wanted !== undefined && link === null) {
+      this.#logConnectionFailure(`node ${wanted}`, refused)
+      const address = this.#options.book.addressOf(wanted)
+      if (address !== null) void this.#adjustHandshakeTimeout(address, refused, socket.handshakeTimeoutMs)
+    }
     if (link !== null && link !== undefined) this.#onChannelClosed(link, socket, refused)
     if (wanted !== undefined) this.#scheduleReconnect(wanted)
   }
@@ -365,6 +384,8 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
     if (this.#isClosed || address === null || link?.isUp === true || this.#retries.isPending(retryKey(nodeId))) return
     if (nodeId < this.#self.nodeId) {
       this.#scheduleReconnect(nodeId)
+      // Overlapping handshakes would slow a slow broker down further.
+      if (this.#handshakeTimeout.hasGrown(address) && this.#introductions.has(address)) return
       return this.#introduce(address, `node ${nodeId}`)
     }
     if ([...this.#dialing.values()].includes(nodeId)) return
@@ -373,6 +394,7 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
     for (const channel of CHANNELS) {
       if (link?.channel(channel) !== undefined) continue
       const socket = dialPeer(this.#options, this.#self, address, channel, this)
+      socket.handshakeTimeoutMs = this.#handshakeTimeout.ms(address)
       this.#sockets.set(socket, null)
       this.#dialing.set(socket, nodeId)
     }
@@ -388,17 +410,33 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
   }
 
   #introduce(address: string, who: string, onRefused?: () => void): void {
-    void exchangePeerIdentities(this.#options, this.#self, address).then((introduction) => {
+    const timeoutMs = this.#handshakeTimeout.ms(address)
+    const exchange = exchangePeerIdentities(this.#options, this.#self, address, timeoutMs)
+    this.#introductions.set(address, exchange)
+    void exchange.then((introduction) => {
+      if (this.#introductions.get(address) === exchange) this.#introductions.delete(address)
       if (this.#isClosed) return
       if (introduction.kind === 'refused') {
         // The seed list may include this broker, so that all brokers can use the same list.
         if (introduction.refused.code === PeerCloseCode.self) return
         this.#logConnectionFailure(who, introduction.refused)
+        void this.#adjustHandshakeTimeout(address, introduction.refused, timeoutMs)
         return onRefused?.()
       }
       const { peer, peers } = introduction
       for (const { nodeId, address: at } of [...peers, peer]) this.know(nodeId, at)
     })
+  }
+
+  /**
+   * Gives a slow or busy broker more time for the next handshake. The host of such a broker still accepts TCP
+   * connections. An unreachable host keeps the short timeout, so that its return is noticed soon.
+   */
+  async #adjustHandshakeTimeout(address: string, { code }: PeerCloseReason, allowedMs: number): Promise<void> {
+    if (code !== PeerCloseCode.late && code !== PeerCloseCode.busy) return
+    const probed = await probeAddress(address, this.resolver, GROWING_TIMEOUTS.handshake.minMs)
+    if (probed === 'connected') this.#handshakeTimeout.miss(address, allowedMs)
+    else this.#handshakeTimeout.reset(address)
   }
 
   /** Logs a connection failure, unless its reason is the same as the last one logged for this peer. */

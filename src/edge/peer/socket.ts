@@ -2,7 +2,7 @@
 // fails while too much data is buffered. The socket is closed if it drops a frame, stays silent or receives an invalid
 // frame.
 
-import { totalByteLength } from '../../core/foundation/base/index.ts'
+import { totalByteLength, GROWING_TIMEOUTS } from '../../core/foundation/base/index.ts'
 import type { PeerMessageSubject } from '../../core/foundation/ports/index.ts'
 import { freeUnsharedBytes } from '../host/index.ts'
 import { KEEPALIVE_FRAME, PeerMessageAssembler, encodePeerFrames } from './peer-message-assembler.ts'
@@ -43,15 +43,12 @@ const HANDSHAKE_CHARS_MAX = 256 * 1024
 const KEEPALIVE_INTERVAL_MS = 2_000
 /** A socket is closed if it receives nothing for this long. */
 const IDLE_TIMEOUT_MS = 8_000
-/**
- * Time limit for the handshake, measured from the opening of the socket. A slow handshake occupies a slot that other
- * peers need.
- */
-const HANDSHAKE_TIMEOUT_MS = 2_000
 /** A channel counts as alive if it has received data within this time. */
 export const LIVENESS_WINDOW_MS = 2 * KEEPALIVE_INTERVAL_MS
 
 export class PeerSocket {
+  /** Time limit for the handshake, measured from the opening of the socket. The owner raises it for a slow peer. */
+  handshakeTimeoutMs: number = GROWING_TIMEOUTS.handshake.minMs
   readonly #raw: RawPeerSocket
   readonly #handshake: PeerHandshake
   readonly #owner: PeerSocketOwner
@@ -123,16 +120,17 @@ export class PeerSocket {
   /** Enforces the handshake and idle timeouts, and sends a keepalive if one is due. Must be called periodically. */
   checkTimeouts(nowMs: number): void {
     if (this.#isClosed) return
-    if (!this.#isEstablished && nowMs - this.#openedAtMs >= HANDSHAKE_TIMEOUT_MS) {
+    if (!this.#isEstablished && nowMs - this.#openedAtMs >= this.handshakeTimeoutMs) {
       return this.close({
         code: PeerCloseCode.late,
-        reason: `the handshake timed out after ${HANDSHAKE_TIMEOUT_MS} ms`,
+        reason: `the handshake timed out after ${this.handshakeTimeoutMs} ms`,
       })
     }
+    if (!this.#isEstablished) return
     if (nowMs - this.#lastReceivedAtMs >= IDLE_TIMEOUT_MS) {
       return this.close({ code: PeerCloseCode.late, reason: `no data was received for ${IDLE_TIMEOUT_MS} ms` })
     }
-    if (!this.#isEstablished || nowMs - this.#sentAtMs < KEEPALIVE_INTERVAL_MS) return
+    if (nowMs - this.#sentAtMs < KEEPALIVE_INTERVAL_MS) return
     this.#sentAtMs = nowMs
     if (!this.#raw.sendBytes(this.#encrypt(KEEPALIVE_FRAME)))
       this.close({ code: PeerCloseCode.busy, reason: 'a frame was dropped' })

@@ -93,7 +93,7 @@ export class PeerNode {
       acceptsLegacyHandshake: () => false,
       ...options,
     })
-    sockets = createPeerSocketHandler(this.transport, systemClock)
+    sockets = createPeerSocketHandler(this.transport, options.clock ?? systemClock)
     this.transport.listen('raft', {
       onMessage: (from, bytes) => {
         this.received.push({ from, subject: 'raft', bytes })

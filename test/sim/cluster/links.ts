@@ -67,6 +67,8 @@ export class SimPeerNetwork {
   times: LinkLatencies
   /** Number of upcoming replication responses in which one bit of a batch is flipped in transit, undetected by TCP. */
   flips = 0
+  /** Extra delay of each message on the bulk channel, as on a saturated link. */
+  extraBulkMs = 0
   readonly #world: SimWorld
   readonly #random: SimRandom
   readonly #running = new Map<number, NetworkedProcess>()
@@ -196,7 +198,10 @@ export class SimPeerNetwork {
   #carry(end: ConnectionEndpoint, lane: PeerChannelName, { subject, bytes }: Message): void {
     const arriving = this.flips > 0 && subject === 'replication' ? this.#flipped(bytes) : bytes
     // Probes draw no random delay, so that their number does not change the rest of a seed's history.
-    const delayMs = subject === 'probe' || subject === 'heartbeat' ? this.times.delayMsMin : this.#delay()
+    const delayMs =
+      subject === 'probe' || subject === 'heartbeat'
+        ? this.times.delayMsMin
+        : this.#delay() + (lane === 'bulk' ? this.extraBulkMs : 0)
     const at = Math.max(this.#world.now + delayMs, end.lastAt[lane])
     end.lastAt[lane] = at
     const { other } = end

@@ -27,8 +27,8 @@ const DETECTING_SEEDS: Record<RaftSimInjectedBug, number> = {
   'skip-vote-sync': 36,
   'two-changes': 184,
   'reuse-read-round': 216,
-  'vote-blindly': 447,
-  'trust-rolled-back': 61,
+  'vote-blindly': 386,
+  'trust-rolled-back': 5,
 }
 
 describe('Raft cluster simulation', () => {

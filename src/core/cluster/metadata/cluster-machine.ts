@@ -1,7 +1,14 @@
 // The cluster metadata state machine. It decides commands against the current image and applies records to
 // `ClusterState`.
 
-import { assert, type PersistentMapOperationStats, type TopicId, unreachable } from '../../foundation/base/index.ts'
+import {
+  assert,
+  type PersistentMapOperationStats,
+  type TopicId,
+  unreachable,
+  GROWING_TIMEOUTS,
+  GrowingTimeout,
+} from '../../foundation/base/index.ts'
 import {
   type StateMachineDecision,
   type StateMachine,
@@ -94,6 +101,8 @@ export interface ClusterMachineOptions {
 export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage> {
   readonly #options: ClusterMachineOptions
   readonly #state: ClusterState
+  /** Grows until a resize of the topic succeeds. It affects only a timer, so snapshots omit it. */
+  readonly #sealingTimeout = new GrowingTimeout<TopicId>(GROWING_TIMEOUTS.sealing, () => 0)
 
   constructor(options: ClusterMachineOptions) {
     this.#options = options
@@ -273,13 +282,15 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
         const isNew = state.image.topicById(id)?.sealing?.epoch !== epoch
         state.changeTopic(id, (topic) => ({ ...topic, sealing: { count, epoch, ends } }))
         state.markEpochUsed(epoch)
-        return isNew ? [sealingTimer(id, epoch)] : NO_TIMERS
+        return isNew ? [sealingTimer(id, epoch, this.#sealingTimeout.ms(id))] : NO_TIMERS
       }
       case 'topic-reopened':
         state.changeTopic(record.id, withoutSealing)
+        this.#sealingTimeout.miss(record.id)
         return NO_TIMERS
       case 'topic-resized':
         state.changeTopic(record.id, (topic) => withResize(topic, record))
+        this.#sealingTimeout.reset(record.id)
         return NO_TIMERS
       case 'partitions-ended':
         state.changeTopic(record.id, (topic) => withPartitionEnds(topic, record.ends))

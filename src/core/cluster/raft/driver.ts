@@ -449,6 +449,8 @@ export class RaftDriver implements RaftStoreListener {
       if (ready.softState.role !== 'leader') this.#failReads()
       // Non-voters take no part in an election. Without this, each would search for the new leader after a timeout.
       else for (const replica of this.#connected) raft.observe(replica)
+      const { role, term } = ready.softState
+      if (role === 'candidate' && !this.#isSoleVoter) this.#dependencies.events.info('election-started', { term })
       listener.onSoftState(ready.softState)
     }
     if (ready.vote !== null) this.#saveVote(raft, ready.vote)

@@ -1,7 +1,7 @@
 // Creates the streaming fetches that read from other brokers. All fetches take their flow-control credit from one
 // budget, which bounds the buffered bytes regardless of the number of sessions.
 
-import { WeightedSemaphore, limits } from '../../foundation/base/index.ts'
+import { WeightedSemaphore, limits, GROWING_TIMEOUTS, GrowingTimeout } from '../../foundation/base/index.ts'
 import type { TopicImage } from '../../cluster/metadata/index.ts'
 import type { ReadMode, FetchRefusal } from '../contracts/index.ts'
 import {
@@ -11,13 +11,15 @@ import {
   type RemoteFetchContext,
 } from './remote-fetch.ts'
 
-/** How long `open` waits for the leader before it returns an error. */
-const OPEN_TIMEOUT_MS = 2_000
+/** How long `open` waits for credit, or for a partition to have a reachable leader. */
+const OPEN_TIMEOUT_MS = GROWING_TIMEOUTS.remoteFetch.minMs
 const FROM_START = { start: { kind: 'earliest' }, until: null, clamp: false } as const
 
 export class RemoteFetchManager {
   readonly #context: RemoteFetchContext
   readonly #budget = new WeightedSemaphore('reads at other brokers', limits.PLACE_READ_BYTES_MAX)
+  /** How long `open` waits for the response of each leader. */
+  readonly #timeout = new GrowingTimeout<number>(GROWING_TIMEOUTS.remoteFetch, () => this.#context.timers.nowMs())
 
   constructor(context: Omit<RemoteFetchContext, 'fork' | 'onEnd'>) {
     this.#context = {
@@ -49,8 +51,21 @@ export class RemoteFetchManager {
       return { kind: 'busy', topic: topic.name }
     const read = new RemoteFetch(this.#context, topic, partition, options)
     const { timers } = this.#context
-    const timer = timers.at(timers.nowMs() + OPEN_TIMEOUT_MS, { expire: () => read.timeOutOpen() })
-    const placed = await read.open()
+    let waitedMs = 0
+    const expire = (): void => {
+      const leader = read.awaitedLeader
+      waitedMs += OPEN_TIMEOUT_MS
+      if (leader !== null && waitedMs < allowedMs) {
+        timer = timers.at(timers.nowMs() + OPEN_TIMEOUT_MS, { expire })
+        return
+      }
+      if (leader !== null) this.#timeout.miss(leader, waitedMs)
+      read.timeOutOpen()
+    }
+    const opening = read.open()
+    const allowedMs = read.awaitedLeader === null ? OPEN_TIMEOUT_MS : this.#timeout.ms(read.awaitedLeader)
+    let timer = timers.at(timers.nowMs() + OPEN_TIMEOUT_MS, { expire })
+    const placed = await opening
     timers.cancel(timer)
     return { read, placed }
   }

@@ -154,6 +154,11 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
     this.#settle(this.timeoutRefusal())
   }
 
+  /** The leader that was asked to open the fetch and has not responded yet, if any. */
+  get awaitedLeader(): number | null {
+    return this.#state === 'opening' ? this.#leader : null
+  }
+
   /** Opens the fetch at a known offset without waiting. `epoch` is that of the preceding record. */
   openAt(offset: number, epoch: number | null): void {
     this.assumeStart(offset, epoch)

@@ -1,6 +1,6 @@
 // Sends repair requests to other brokers, pairs the responses with them, and passes incoming requests to a handler.
 
-import { PendingRequests } from '../../foundation/base/index.ts'
+import { PendingRequests, GROWING_TIMEOUTS, GrowingTimeout } from '../../foundation/base/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import {
   type Peer,
@@ -23,6 +23,7 @@ export class RepairTransport implements PeerListener {
   readonly #timers: Timers
   readonly #handle: (request: RepairRequest) => Promise<RepairReply>
   readonly #pending: PendingRequests<{ readonly to: number; readonly resolve: (reply: RepairReply) => void }>
+  readonly #timeout = new GrowingTimeout<number>(GROWING_TIMEOUTS.repairRead, () => this.#timers.nowMs())
   #isClosed = false
 
   /** `firstId` differs between restarts, so that a late response to the previous process matches no new request. */
@@ -48,13 +49,15 @@ export class RepairTransport implements PeerListener {
   }
 
   /** Sends a repair request. Resolves to `unavailable` if the broker is down or does not respond in time. */
-  async request(nodeId: number, body: RepairRequest, timeoutMs: number): Promise<RepairReply> {
+  async request(nodeId: number, body: RepairRequest, timeoutMsMin = 0): Promise<RepairReply> {
+    const timeoutMs = Math.max(timeoutMsMin, this.#timeout.ms(nodeId))
     const id = this.#pending.allocateId()
     const parts = encodeRepairMessage({ id, body, payload: NO_PAYLOAD })
     if (this.#isClosed || !this.#peers.send(nodeId, 'bulk', 'repair', parts)) return REPAIR_UNAVAILABLE_REPLY
     const response = new Promise<RepairReply>((resolve) => this.#pending.add(id, { to: nodeId, resolve }))
     const reply = await this.#timers.within(timeoutMs, response)
     this.#pending.remove(id)
+    if (reply === null) this.#timeout.miss(nodeId, timeoutMs)
     return reply ?? REPAIR_UNAVAILABLE_REPLY
   }
 

@@ -22,7 +22,6 @@ const RETRY_MS_MAX = 10_000
 const CONCURRENT_REPAIRS_MAX = 4
 const CONCURRENT_REQUESTS_MAX = 32
 const READ_BYTES = 1024 * 1024
-const READ_TIMEOUT_MS = 5_000
 /**
  * Maximum number of bytes that one verify request checks. When the request reaches this limit or `VERIFY_MS`, it stops
  * reading and waits for the repair of any corruption that it found.
@@ -218,7 +217,7 @@ export class ReplicaRepairManager {
       read: async (offset, anchorOffset) => {
         if (unreachable.has(nodeId)) return null
         const request: RepairRequest = { kind: 'read', topicId, partition, offset, anchorOffset }
-        const { body, payload } = await this.#peers.request(nodeId, request, READ_TIMEOUT_MS)
+        const { body, payload } = await this.#peers.request(nodeId, request)
         if (body.kind === 'unavailable') unreachable.add(nodeId)
         return body.kind === 'batches' ? { bytes: payload, anchorEpoch: body.anchorEpoch } : null
       },

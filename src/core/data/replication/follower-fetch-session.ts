@@ -54,7 +54,7 @@ export interface FollowerFetchSessionContext {
  * How long a fetch waits for data before it gets an empty response, so that followers learn the high watermarks of idle
  * partitions.
  */
-export const REPLICA_FETCH_WAIT_MS = 500
+const REPLICA_FETCH_WAIT_MS = 500
 /** Maximum size of one response. A larger batch is sent in a response of its own. */
 const RESPONSE_BYTES_MAX = 1 << 20
 /**

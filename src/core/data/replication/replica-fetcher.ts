@@ -22,7 +22,7 @@ import {
   type ReplicaMessage,
   type UnknownSessionResponse,
 } from './fetch-codec.ts'
-import { REPLICA_FETCH_WAIT_MS } from './follower-fetch-session.ts'
+import { GROWING_TIMEOUTS, GrowingTimeout } from '../../foundation/base/index.ts'
 
 export interface ReplicaFetcherContext {
   readonly timers: Timers
@@ -46,8 +46,6 @@ export interface ReplicaFetcherContext {
  */
 const MESSAGE_NUMBER_MAX = 2 ** 31
 
-/** If the leader is silent for this long, the session or a response is assumed lost, and a new session starts. */
-const SESSION_TIMEOUT_MS = REPLICA_FETCH_WAIT_MS + 1_500
 /** Delay before retrying a failed fetch. */
 const FETCH_RETRY_INTERVAL_MS = 50
 /** Delay before retrying after the disk was full. */
@@ -70,6 +68,8 @@ export class ReplicaFetcher {
   readonly #removed: LocalPartition[] = []
   /** For each partition, the sequence number of the latest fetch request that included its position. */
   readonly #positionFetchNumbers = new Map<LocalPartition, number>()
+  /** If the leader is silent for this long, the session or a response is assumed lost, and a new session starts. */
+  readonly #timeout = new GrowingTimeout(GROWING_TIMEOUTS.replicaFetch, () => this.#context.timers.nowMs())
   #session = 0
   #isStreamed = false
   #number = 0
@@ -134,6 +134,7 @@ export class ReplicaFetcher {
 
   up(): void {
     this.#isUp = true
+    this.#timeout.reset()
     this.#restartSession()
   }
 
@@ -289,11 +290,16 @@ export class ReplicaFetcher {
       entries,
     })
     if (!isSent) return this.#scheduleSessionRestart()
-    if (!this.#isStreamed) this.#arm(SESSION_TIMEOUT_MS, () => this.#restartSession())
+    if (!this.#isStreamed) this.#arm(this.#timeout.ms(), () => this.#onTimeout())
     else if (this.#isFullFetch) this.#startWatchdog()
     this.#isFullFetch = false
     this.#isInFlight = true
     if (this.#changed.size > 0 && entries.length === REPLICA_FETCH_ENTRIES_MAX) this.#scheduleFetch()
+  }
+
+  #onTimeout(): void {
+    this.#timeout.miss()
+    this.#restartSession()
   }
 
   /** Starts a watchdog that restarts the session if the leader stays silent or does not process a fetch. */
@@ -302,11 +308,11 @@ export class ReplicaFetcher {
     let sent = this.#number
     const check = (): void => {
       const silentMs = this.#context.timers.nowMs() - this.#lastResponseAtMs
-      if (silentMs >= SESSION_TIMEOUT_MS || this.#lastResponseNumber < sent) return this.#restartSession()
+      if (silentMs >= this.#timeout.ms() || this.#lastResponseNumber < sent) return this.#onTimeout()
       sent = this.#number
-      this.#arm(SESSION_TIMEOUT_MS - silentMs, check)
+      this.#arm(this.#timeout.ms() - silentMs, check)
     }
-    this.#arm(SESSION_TIMEOUT_MS, check)
+    this.#arm(this.#timeout.ms(), check)
   }
 
   /**

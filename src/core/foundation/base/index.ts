@@ -65,3 +65,4 @@ export {
   setStartOf,
   type TopicLayout,
 } from './partition-sets.ts'
+export { GROWING_TIMEOUTS, GrowingTimeout } from './growing-timeout.ts'

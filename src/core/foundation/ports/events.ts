@@ -24,6 +24,7 @@ const error = kindsOf('error')
 
 /** The events that make up the timeline of a cluster. Every broker logs them. */
 export const TIMELINE_EVENTS = {
+  'election-started': info('This broker asked the other voters to elect it as the controller.', 'term'),
   'controller-elected': info('A broker became the controller.', 'nodeId why'),
   'broker-fenced': info('A broker counts as down. It leads no partitions and is in no ISR.', 'nodeId why'),
   'broker-unfenced': info('A broker counts as live.', 'nodeId why'),

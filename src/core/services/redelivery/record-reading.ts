@@ -90,7 +90,10 @@ export async function readRecordsFrom(
   wanted: RecordSliceOptions,
   lastOffset = Infinity,
 ): Promise<RecordRead | null> {
+  const startedMs = host.monotonicMs()
   const position = await host.positionIn(route, partition, fetchRequestAtOffset(route, partition, from))
+  // A broker that was slow to open the read is also slow to send the records.
+  const timeoutMs = REMOTE_READ_TIMEOUT_MS + 2 * (host.monotonicMs() - startedMs)
   if (!('reader' in position)) return null
   const session = new FetchSession(host, [position], [route], false)
   session.includesExpired = true
@@ -100,8 +103,7 @@ export async function readRecordsFrom(
         if (session.skipUnreadable()) continue
         // The part of the log that contained these offsets has been trimmed.
         if (position.offset > from) return { ...emptySlice(), nextOffset: position.offset }
-        if (!session.isPending || !(await session.waitForInFlight(host.monotonicMs() + REMOTE_READ_TIMEOUT_MS)))
-          return null
+        if (!session.isPending || !(await session.waitForInFlight(host.monotonicMs() + timeoutMs))) return null
         continue
       }
       const slicer = await readIntoRecordSlicer(host, session, position, lastOffset)

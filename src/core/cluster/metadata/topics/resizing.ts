@@ -7,7 +7,14 @@
 // Sealing comes first, because a leader with stale metadata could otherwise append a key's newer record to the old set.
 // If a report is missing for too long, the old partitions reopen.
 
-import { isBugInjected, limits, type TopicId, finalOffsetOf, isSealed } from '../../../foundation/base/index.ts'
+import {
+  isBugInjected,
+  limits,
+  type TopicId,
+  finalOffsetOf,
+  isSealed,
+  GROWING_TIMEOUTS,
+} from '../../../foundation/base/index.ts'
 import type { StateMachineDecision, TimerChange } from '../../../foundation/machine/index.ts'
 import type { ClusterCommand, ClusterCommandOf } from '../command-schemas.ts'
 import { type ClusterImage, findPartition, type PartitionEnd, type TopicImage, type TopicResize } from '../image.ts'
@@ -27,7 +34,7 @@ import {
   withAddedPartitions,
 } from './topics.ts'
 
-export const SEALING_TIMEOUT_MS = 10_000
+export const SEALING_TIMEOUT_MS = GROWING_TIMEOUTS.sealing.minMs
 /** Maximum number of partitions that an error message lists. */
 const LISTED_PARTITIONS_MAX = 20
 
@@ -148,8 +155,8 @@ function newSetRecords(image: ClusterImage, topic: TopicImage, count: number, no
   )
 }
 
-export function sealingTimer(id: TopicId, epoch: number): TimerChange<ClusterCommand> {
-  return { timer: `seal/${id}`, afterMs: SEALING_TIMEOUT_MS, command: { kind: 'abandon-resize', id, epoch } }
+export function sealingTimer(id: TopicId, epoch: number, afterMs: number): TimerChange<ClusterCommand> {
+  return { timer: `seal/${id}`, afterMs, command: { kind: 'abandon-resize', id, epoch } }
 }
 
 export function decideAbandonResize(

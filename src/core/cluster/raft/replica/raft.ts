@@ -55,7 +55,12 @@ export interface RaftDependencies {
 
 type State =
   | { readonly role: 'follower' }
-  | { readonly role: 'pre-candidate'; readonly ballot: VoteTracker<ReplicaId> }
+  | {
+      readonly role: 'pre-candidate'
+      readonly ballot: VoteTracker<ReplicaId>
+      /** This replica's undecided election in the current term. The votes of slow voters can still win it. */
+      readonly election: VoteTracker<ReplicaId> | null
+    }
   | { readonly role: 'candidate'; readonly ballot: VoteTracker<ReplicaId>; readonly transfer: boolean }
   | { readonly role: 'leader'; readonly leadership: RaftLeaderState }
 
@@ -73,6 +78,9 @@ const LEADER_EXIT_JITTER_TICKS = 2
 
 /** Maximum number of messages that wait for a vote to be saved. On a hung disk, they would accumulate forever. */
 const HELD_MESSAGES_MAX = 1_000
+
+/** The time allowed for an election grows to at most this many times `electionTicks`, plus the random part. */
+const ELECTION_TIMEOUT_FACTOR_MAX = 64
 
 const FOLLOWER: State = { role: 'follower' }
 
@@ -97,6 +105,9 @@ export class Raft {
   /** The tick at which this replica last received a leader's message, granted a vote or started a campaign. */
   #electionTimerStart = 0
   #randomizedElectionTimeout = 0
+  /** The number of terms that this replica has entered since it last knew a leader. */
+  #leaderlessTerms = 0
+  #voteSaveStart = 0
   /**
    * The last index known to match the current leader's log. `#ackDue` is true until this replica has acknowledged that
    * index to the leader.
@@ -352,7 +363,9 @@ export class Raft {
     const saved = this.#savingVote
     assert(saved !== null, 'no vote was being saved')
     this.#savingVote = null
+    if (this.#leader === null && saved.term > this.#savedVote.term) this.#leaderlessTerms++
     this.#savedVote = saved
+    if (this.#leader === null) this.#awaitElectionResult()
     if (this.#state.role === 'candidate' && saved.term === this.term && saved.votedFor === this.id)
       this.#onVoteCounted(this.#state.ballot.record(this.id, true))
   }
@@ -398,6 +411,8 @@ export class Raft {
       return
     }
     if (this.#now - this.#electionTimerStart < this.#randomizedElectionTimeout) return
+    // The messages of an election are held until the vote is saved, so nobody can have responded yet.
+    if (this.#leader === null && this.#vote !== this.#savedVote) return
     const lost = this.#leader === null
     this.#electionTimerStart = this.#now
     this.#hintTaken = false
@@ -438,8 +453,7 @@ export class Raft {
       case 'vote':
         return this.#onVote(message)
       case 'vote-reply':
-        if (this.#state.role === 'candidate')
-          this.#onVoteCounted(this.#state.ballot.record(message.from, message.granted))
+        if (this.#election !== null) this.#onVoteCounted(this.#election.record(message.from, message.granted))
         return
       case 'append':
         this.#acceptLeader(message.from)
@@ -488,6 +502,24 @@ export class Raft {
   }
 
   // Elections
+
+  /** The votes of this replica's undecided election in the current term, if it has one. */
+  get #election(): VoteTracker<ReplicaId> | null {
+    if (this.#state.role === 'candidate') return this.#state.ballot
+    return this.#state.role === 'pre-candidate' ? this.#state.election : null
+  }
+
+  /**
+   * Restarts the election timer after a vote was saved. Other voters must save theirs too, so the timeout allows for
+   * disks as slow as the local one, and doubles with each term that has produced no leader.
+   */
+  #awaitElectionResult(): void {
+    const { electionTicks } = this.#options
+    const saveTicks = this.#now - this.#voteSaveStart
+    const ticks = Math.max(electionTicks * 2 ** Math.max(this.#leaderlessTerms - 1, 0), Math.ceil(1.5 * saveTicks))
+    this.#electionTimerStart = this.#now
+    if (ticks > electionTicks) this.#resetElectionTimeout(Math.min(ticks, electionTicks * ELECTION_TIMEOUT_FACTOR_MAX))
+  }
 
   #onPreVote(message: RaftMessageOf<'pre-vote'>): void {
     this.#notePoll(message)
@@ -572,7 +604,7 @@ export class Raft {
 
   #becomePreCandidate(): void {
     const ballot = new VoteTracker(this.voters)
-    this.#state = { role: 'pre-candidate', ballot }
+    this.#state = { role: 'pre-candidate', ballot, election: this.#election }
     this.#leader = null
     this.#resetMatch()
     this.#electionTimerStart = this.#now
@@ -605,6 +637,7 @@ export class Raft {
     const send = (to: ReplicaId, body: RaftMessageBody) => this.#send(to, body)
     const context = { id, term, log: this.#log, options: this.#options, send }
     this.#leader = this.id
+    this.#leaderlessTerms = 0
     this.#state = { role: 'leader', leadership: new RaftLeaderState(context, this.#now) }
   }
 
@@ -615,6 +648,7 @@ export class Raft {
     assert(this.#leader === null || this.#leader === leader, 'two leaders in one term')
     if (this.#state.role !== 'follower' || this.#leader === null) this.#becomeFollower(this.term, leader)
     this.#electionTimerStart = this.#now
+    this.#leaderlessTerms = 0
     this.#hintTaken = true
   }
 
@@ -774,6 +808,7 @@ export class Raft {
 
   #voteToSave(): VoteState | null {
     if (this.#savingVote !== null || this.#vote === this.#savedVote) return null
+    this.#voteSaveStart = this.#now
     return (this.#savingVote = this.#vote)
   }
 
@@ -791,9 +826,8 @@ export class Raft {
     return (this.#softState = this.#currentSoftState())
   }
 
-  #resetElectionTimeout(): void {
-    const { electionTicks } = this.#options
-    this.#randomizedElectionTimeout = electionTicks + (this.#random.u32() % electionTicks)
+  #resetElectionTimeout(minTicks = this.#options.electionTicks): void {
+    this.#randomizedElectionTimeout = minTicks + (this.#random.u32() % minTicks)
   }
 }
 
