@@ -325,6 +325,21 @@ const LAYERS: readonly Layer[] = [
     },
   },
   {
+    'core/services/topics': {
+      summary: 'Topic commands, and the sealing and resuming of partitions',
+      imports: [
+        'core/foundation/base',
+        'core/foundation/ports',
+        'core/foundation/timers',
+        'core/storage/volume',
+        'core/cluster/metadata',
+        'core/cluster/membership',
+        'core/data/contracts',
+        'core/data/replicas',
+        'core/services/coordinator',
+        'core/services/archive',
+      ],
+    },
     'core/services/backup': {
       summary: 'Consistent cuts for online backups, and the restore of a backup',
       imports: [
@@ -419,6 +434,7 @@ const LAYERS: readonly Layer[] = [
         'core/data/fetch',
         'core/data/produce',
         'core/services/keys',
+        'core/services/topics',
         'core/services/coordinator',
         'core/services/groups',
         'core/services/transactions',

@@ -31,9 +31,8 @@ import {
   type LocalPartition,
 } from '../data/replicas/index.ts'
 import type { KeyService } from '../services/keys/index.ts'
-import type { ReplicationStatus } from '../data/replication/index.ts'
+import { type ReplicationStatus, type InitialSyncBlocker, InitialSyncTracker } from '../data/replication/index.ts'
 import type { ReplicaRepairManager } from '../data/repair/index.ts'
-import { type InitialSyncBlocker, InitialSyncTracker } from './initial-sync.ts'
 import { type BrokerOptions, type BrokerComponents, startBrokerComponents } from './start.ts'
 import { type BrokerStatus, collectBrokerStatus } from './broker-lifecycle.ts'
 import type { TransactionService } from '../services/transactions/index.ts'

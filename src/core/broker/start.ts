@@ -22,8 +22,9 @@ import {
   type FeatureUpgradePolicy,
   ClusterTimeline,
   VitalsMeter,
+  ClusterClock,
 } from '../cluster/membership/index.ts'
-import { Timers } from '../foundation/timers/index.ts'
+import { Timers, JumpResistantClock } from '../foundation/timers/index.ts'
 import { type LogContext, RecentWritesCache } from '../storage/log/index.ts'
 import {
   type Clock,
@@ -53,7 +54,7 @@ import {
   RemoteFetchManager,
   RemotePartitionAdmin,
 } from '../data/forwarding/index.ts'
-import { PeerRequestHandler } from './peer-handlers/peer-request-handler.ts'
+import { PeerRequestHandler } from './peer-request-handler.ts'
 import { KeyService } from '../services/keys/index.ts'
 import { IdempotencyKeyPool, KeyIndexBudget } from '../storage/partition/index.ts'
 import { ProduceService } from '../data/produce/index.ts'
@@ -67,6 +68,9 @@ import {
   BrokerStartHistory,
   TopicRouter,
   BrokerThroughputMetrics,
+  DEFERRED_PARTITIONS_MIN,
+  DeferredTopics,
+  shouldDeferTopics,
 } from '../data/replicas/index.ts'
 import { GroupRetryService } from '../services/redelivery/index.ts'
 import { ATTEMPT_PROTOCOL, AttemptHistory } from '../services/attempts/index.ts'
@@ -82,12 +86,6 @@ import {
 import { ScheduleService, SCHEDULE_PROTOCOL } from '../services/schedules/index.ts'
 import { ReplicationManager } from '../data/replication/index.ts'
 import { BrokerLifecycle } from './broker-lifecycle.ts'
-import { ClusterClock } from './cluster-clock.ts'
-import { DEFERRED_PARTITIONS_MIN, DeferredTopics, shouldDeferTopics } from './deferred-topics.ts'
-import { JumpResistantClock } from './jump-resistant-clock.ts'
-import { PartitionResumer } from './partition-resumer.ts'
-import { PartitionSealer } from './partition-sealer.ts'
-import { TopicCommandService } from './topic-commands.ts'
 import {
   TransactionMarkerWriter,
   LostMarkerRepair,
@@ -96,6 +94,7 @@ import {
   TRANSACTION_PROTOCOL,
 } from '../services/transactions/index.ts'
 import { type CoordinatorServiceLifecycle, PeerCommandRegistry } from '../services/coordinator/index.ts'
+import { PartitionResumer, PartitionSealer, TopicCommandService } from '../services/topics/index.ts'
 
 export interface BrokerOptions {
   disk: Disk

@@ -1,7 +1,7 @@
 // Restarts the executable with so many partitions that it opens them after it is ready.
 
 import { expect, test } from 'bun:test'
-import { DEFERRED_PARTITIONS_MIN } from '../../../src/core/broker/deferred-topics.ts'
+import { DEFERRED_PARTITIONS_MIN } from '../../../src/core/data/replicas/deferred-topics.ts'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 
 test('serves a WebSocket and delivers a delayed record after a restart with deferred topics', async () => {

@@ -17,3 +17,4 @@ export {
   type GroupFirstUnreadOffset,
   OldestUnreadTimestampCache,
 } from './unread-times.ts'
+export { RemoteFetchHandler } from './remote-fetch-handler.ts'

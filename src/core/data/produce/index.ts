@@ -16,3 +16,5 @@ export type {
 export { ProduceSession } from './session.ts'
 export { WriterHeaderPolicy } from './writer-policy.ts'
 export { findLocalRecordKeys, validateRecordKeyRouting } from './record-deduplicator.ts'
+export { RemoteAppendHandler, type RemoteAppendHandlerContext } from './remote-append-handler.ts'
+export { RemoteKeyHandler, type RemoteKeyHandlerContext } from './remote-key-handler.ts'

@@ -12,3 +12,4 @@ export { type DataFolderRollbackStatus, BrokerStartHistory } from './start-histo
 export { TopicRouter } from './topic-router.ts'
 export { computeTopicStats, type TopicStats } from './topic-stats.ts'
 export { ELECTION_KINDS, DELIVERY_MODES, type DeliveryMode, BrokerThroughputMetrics } from './traffic.ts'
+export { DEFERRED_PARTITIONS_MIN, DeferredTopics, shouldDeferTopics } from './deferred-topics.ts'

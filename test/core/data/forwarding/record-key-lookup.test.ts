@@ -1,7 +1,7 @@
 // Tests a leader's response to another broker's lookup of record idempotency keys.
 
 import { expect, test } from 'bun:test'
-import { RemoteKeyHandler } from '../../../../src/core/broker/peer-handlers/remote-key-handler.ts'
+import { RemoteKeyHandler } from '../../../../src/core/data/produce/remote-key-handler.ts'
 import { RemotePartitionRig } from './remote-partition-rig.ts'
 
 test.each([

@@ -3,7 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import { FetchWaitManager, FetchWaitList } from '../../../../src/core/data/contracts/fetch-wait-manager.ts'
-import { RemoteFetchHandler } from '../../../../src/core/broker/peer-handlers/remote-fetch-handler.ts'
+import { RemoteFetchHandler } from '../../../../src/core/data/fetch/remote-fetch-handler.ts'
 import type { Replica } from '../../../../src/core/data/replicas/replica.ts'
 import type { TopicId } from '../../../../src/core/foundation/base/index.ts'
 import type { TopicImage } from '../../../../src/core/cluster/metadata/index.ts'

@@ -11,7 +11,7 @@ import {
 } from '../../../../src/core/data/forwarding/remote-append-stream.ts'
 import { LeaderLocator } from '../../../../src/core/data/forwarding/locator.ts'
 import { PeerDataTransport } from '../../../../src/core/data/forwarding/peer-data-transport.ts'
-import { PeerRequestHandler } from '../../../../src/core/broker/peer-handlers/peer-request-handler.ts'
+import { PeerRequestHandler } from '../../../../src/core/broker/peer-request-handler.ts'
 import { RemoteFetchManager } from '../../../../src/core/data/forwarding/remote-fetch-manager.ts'
 import { RemotePartitionAdmin } from '../../../../src/core/data/forwarding/remote-partition-admin.ts'
 import { FetchWaitManager } from '../../../../src/core/data/contracts/fetch-wait-manager.ts'

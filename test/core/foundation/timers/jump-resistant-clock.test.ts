@@ -1,9 +1,9 @@
 import { expect, test } from 'bun:test'
-import { TopicRoutingTable } from '../../../src/core/data/replicas/index.ts'
-import { JumpResistantClock } from '../../../src/core/broker/jump-resistant-clock.ts'
-import { SimClock } from '../../sim/clock.ts'
-import { EventRecorder } from '../storage/log/log-rig.ts'
-import { BrokerRig } from '../../support/broker-rig.ts'
+import { TopicRoutingTable } from '../../../../src/core/data/replicas/index.ts'
+import { JumpResistantClock } from '../../../../src/core/foundation/timers/jump-resistant-clock.ts'
+import { SimClock } from '../../../sim/clock.ts'
+import { EventRecorder } from '../../storage/log/log-rig.ts'
+import { BrokerRig } from '../../../support/broker-rig.ts'
 
 const DAY_MS = 24 * 3_600_000
 const TEN_YEARS_MS = 3_650 * DAY_MS

@@ -8,19 +8,19 @@ import {
   SEALING_TIMEOUT_MS,
   type TopicCommand,
   type TopicImage,
-} from '../cluster/metadata/index.ts'
-import type { ClusterMember, MetadataService, MetadataReply } from '../cluster/membership/index.ts'
-import type { DiskSpaceMonitor } from '../storage/volume/index.ts'
-import type { InternalTopicRouteResult } from '../services/coordinator/index.ts'
+} from '../../cluster/metadata/index.ts'
+import type { ClusterMember, MetadataService, MetadataReply } from '../../cluster/membership/index.ts'
+import type { DiskSpaceMonitor } from '../../storage/volume/index.ts'
+import type { InternalTopicRouteResult } from '../coordinator/index.ts'
 import {
   type OpenPartitionCounts,
   type PartitionLimitEnforcer,
   type ReplicaManager,
   TopicRoutingTable,
   type TopicRouter,
-} from '../data/replicas/index.ts'
-import type { PartitionLimitRefusal } from '../data/contracts/index.ts'
-import type { Timers } from '../foundation/timers/index.ts'
+} from '../../data/replicas/index.ts'
+import type { PartitionLimitRefusal } from '../../data/contracts/index.ts'
+import type { Timers } from '../../foundation/timers/index.ts'
 
 const NO_ARCHIVE_STORAGE_ERROR = {
   kind: 'invalid-topic',

@@ -14,17 +14,13 @@ import type { CommitOutcome, CommitWaiter } from '../../storage/partition/index.
 import type { TimerHandle, Timers } from '../../foundation/timers/index.ts'
 import { InvalidPeerMessageError } from '../../foundation/ports/index.ts'
 import { isControlBatch, recordsBytesOf } from '../../storage/record/index.ts'
-import type { PartitionAppendResult, ProduceRefusal } from '../../data/contracts/index.ts'
-import {
-  appendInSequence,
-  appendResultToRefusal,
-  type IdempotencyKeyLocks,
-  isForwardableBatch,
-  type ProduceSessionDependencies,
-  validateRecordKeyRouting,
-} from '../../data/produce/index.ts'
-import type { Replica, TopicRoutingTable, TopicRouter } from '../../data/replicas/index.ts'
-import type { PeerResponseItem, PeerAppendRequest, PeerDataTransport } from '../../data/forwarding/index.ts'
+import type { PartitionAppendResult, ProduceRefusal } from '../contracts/index.ts'
+import type { Replica, TopicRoutingTable, TopicRouter } from '../replicas/index.ts'
+import type { PeerResponseItem, PeerAppendRequest, PeerDataTransport } from '../forwarding/index.ts'
+import { appendInSequence, appendResultToRefusal, isForwardableBatch } from './batches.ts'
+import type { IdempotencyKeyLocks } from './idempotency.ts'
+import type { ProduceSessionDependencies } from './request.ts'
+import { validateRecordKeyRouting } from './record-deduplicator.ts'
 
 export interface RemoteAppendHandlerContext {
   readonly peers: PeerDataTransport

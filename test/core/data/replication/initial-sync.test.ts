@@ -1,9 +1,9 @@
 // Tests the check that paces rolling restarts: a broker counts as in sync once it has rejoined every reachable ISR.
 
 import { expect, test } from 'bun:test'
-import { InitialSyncTracker } from '../../../src/core/broker/initial-sync.ts'
-import type { ClusterImage, PartitionImage } from '../../../src/core/cluster/metadata/index.ts'
-import { SimClock } from '../../sim/clock.ts'
+import { InitialSyncTracker } from '../../../../src/core/data/replication/initial-sync.ts'
+import type { ClusterImage, PartitionImage } from '../../../../src/core/cluster/metadata/index.ts'
+import { SimClock } from '../../../sim/clock.ts'
 
 const IN_SYNC = { leader: 1, replicas: [1, 2, 3], isr: [1, 2, 3] }
 const LAGGING = { ...IN_SYNC, isr: [1, 3] }

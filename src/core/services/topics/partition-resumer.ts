@@ -2,14 +2,14 @@
 // the end of its log, or at the end of its archive if the archive has records that the log lacks. It serves requests
 // once the controller has committed that offset (see cluster/placement/data-loss.ts).
 
-import type { ArchiveService } from '../services/archive/index.ts'
-import { isBugInjected, isResuming, limits } from '../foundation/base/index.ts'
-import type { BrokerCommand, ClusterImage } from '../cluster/metadata/index.ts'
-import type { ClusterMember } from '../cluster/membership/index.ts'
-import type { CoordinatorServiceLifecycle } from '../services/coordinator/index.ts'
-import { DiskError, type EventLogger } from '../foundation/ports/index.ts'
-import type { LocalPartition, ReplicaManager } from '../data/replicas/index.ts'
-import type { Timers } from '../foundation/timers/index.ts'
+import type { ArchiveService } from '../archive/index.ts'
+import { isBugInjected, isResuming, limits } from '../../foundation/base/index.ts'
+import type { BrokerCommand, ClusterImage } from '../../cluster/metadata/index.ts'
+import type { ClusterMember } from '../../cluster/membership/index.ts'
+import type { CoordinatorServiceLifecycle } from '../coordinator/index.ts'
+import { DiskError, type EventLogger } from '../../foundation/ports/index.ts'
+import type { LocalPartition, ReplicaManager } from '../../data/replicas/index.ts'
+import type { Timers } from '../../foundation/timers/index.ts'
 
 export interface PartitionResumerContext {
   readonly nodeId: number

@@ -1,13 +1,13 @@
 // Reports to the controller where the read-only partitions that this broker leads end (see cluster/topics/resizing.ts).
 // It keeps watching a sealed partition, so that the controller can remove it once it is empty.
 
-import { type TopicId, finalOffsetOf, isSealed } from '../foundation/base/index.ts'
-import { type ClusterCommandOf, findPartition, hasFeature } from '../cluster/metadata/index.ts'
-import type { ClusterMember } from '../cluster/membership/index.ts'
-import type { CoordinatorServiceLifecycle } from '../services/coordinator/index.ts'
-import { type Clock, DiskError } from '../foundation/ports/index.ts'
-import type { Replica, TopicRouter, TopicRoutingTable } from '../data/replicas/index.ts'
-import type { TimerHandle, Timers } from '../foundation/timers/index.ts'
+import { type TopicId, finalOffsetOf, isSealed } from '../../foundation/base/index.ts'
+import { type ClusterCommandOf, findPartition, hasFeature } from '../../cluster/metadata/index.ts'
+import type { ClusterMember } from '../../cluster/membership/index.ts'
+import type { CoordinatorServiceLifecycle } from '../coordinator/index.ts'
+import { type Clock, DiskError } from '../../foundation/ports/index.ts'
+import type { Replica, TopicRouter, TopicRoutingTable } from '../../data/replicas/index.ts'
+import type { TimerHandle, Timers } from '../../foundation/timers/index.ts'
 
 export interface PartitionSealerContext {
   readonly nodeId: number

@@ -3,21 +3,18 @@
 
 import { limits } from '../../foundation/base/index.ts'
 import { hasFeature } from '../../cluster/metadata/index.ts'
-import {
-  findLocalRecordKeys,
-  findRecordsByIdempotencyKey,
-  type IdempotencyKeyLocks,
-  type ProduceSessionDependencies,
-} from '../../data/produce/index.ts'
-import type { ProduceRefusal, PartitionIdempotencyKeyState } from '../../data/contracts/index.ts'
-import type { TopicRouter } from '../../data/replicas/index.ts'
+import type { ProduceRefusal, PartitionIdempotencyKeyState } from '../contracts/index.ts'
+import type { TopicRouter } from '../replicas/index.ts'
 import type {
   PeerIdempotencyKeyLookupRequest,
   WireIdempotencyKeyRecords,
   PeerIdempotencyKeyLockRequest,
   PeerDataTransport,
   PeerRecordKeyLookupRequest,
-} from '../../data/forwarding/index.ts'
+} from '../forwarding/index.ts'
+import { findLocalRecordKeys } from './record-deduplicator.ts'
+import { findRecordsByIdempotencyKey, type IdempotencyKeyLocks } from './idempotency.ts'
+import type { ProduceSessionDependencies } from './request.ts'
 
 export interface RemoteKeyHandlerContext {
   readonly peers: PeerDataTransport

@@ -1,9 +1,9 @@
 // Tracks whether a broker has rejoined the ISR of its partitions since it started. A rolling restart must wait for this
 // before it stops the next broker, or partitions fall below their minimum ISR size.
 
-import { forEachTimeSliced, type TopicId } from '../foundation/base/index.ts'
-import { type ClusterImage, hasFeature } from '../cluster/metadata/index.ts'
-import type { Clock } from '../foundation/ports/index.ts'
+import { forEachTimeSliced, type TopicId } from '../../foundation/base/index.ts'
+import { type ClusterImage, hasFeature } from '../../cluster/metadata/index.ts'
+import type { Clock } from '../../foundation/ports/index.ts'
 
 /** Why the broker is not in sync yet. `count` is the number of its replicas that are outside the ISR. */
 export type InitialSyncBlocker = { readonly kind: 'fenced' } | { readonly kind: 'out-of-sync'; readonly count: number }

@@ -1,8 +1,8 @@
 // Tests a standalone broker that opens its topics after it has become ready.
 
 import { expect, test } from 'bun:test'
-import { loseAllUnsynced } from '../../sim/disk-outcome.ts'
-import { BrokerRig, type BrokerRigOptions } from '../../support/broker-rig.ts'
+import { loseAllUnsynced } from '../../../sim/disk-outcome.ts'
+import { BrokerRig, type BrokerRigOptions } from '../../../support/broker-rig.ts'
 
 const WIDE_PARTITIONS = 70
 

@@ -4,10 +4,10 @@
 //
 // A broker in a cluster never defers, because it must report its corrupt replicas before it can be elected.
 
-import { isResuming, type TopicId } from '../foundation/base/index.ts'
-import { ARCHIVE_TOPIC, type ClusterImage } from '../cluster/metadata/index.ts'
-import type { Clock } from '../foundation/ports/index.ts'
-import type { ReplicaManager } from '../data/replicas/index.ts'
+import { isResuming, type TopicId } from '../../foundation/base/index.ts'
+import { ARCHIVE_TOPIC, type ClusterImage } from '../../cluster/metadata/index.ts'
+import type { Clock } from '../../foundation/ports/index.ts'
+import type { ReplicaManager } from './replicas.ts'
 
 /** Fewer partitions open in about the time that the rest of the start takes. */
 export const DEFERRED_PARTITIONS_MIN = 500

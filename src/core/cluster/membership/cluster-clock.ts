@@ -8,7 +8,7 @@
 // A message consists of little-endian doubles. A request holds the sender's monotonic time. The response repeats it,
 // and adds the time of the host and the agreed time, which is NaN while the broker is starting.
 
-import { type ClusterImage, hasFeature } from '../cluster/metadata/index.ts'
+import { type ClusterImage, hasFeature } from '../metadata/index.ts'
 import {
   type Clock,
   type EventLogger,
@@ -16,8 +16,8 @@ import {
   type Peer,
   type PeerListener,
   type PeerNetwork,
-} from '../foundation/ports/index.ts'
-import { PeriodicTask, type Timers } from '../foundation/timers/index.ts'
+} from '../../foundation/ports/index.ts'
+import { PeriodicTask, type Timers } from '../../foundation/timers/index.ts'
 
 /** Two clocks agree if they differ by at most this much. */
 export const CLOCK_SKEW_MAX_MS = 5_000

@@ -4,20 +4,16 @@
 
 import type { Borrowed } from '../../foundation/base/index.ts'
 import { hasFeature, type TopicImage } from '../../cluster/metadata/index.ts'
-import { resolveReplicaPosition, applyFetchEndTimestamp, toFetchRefusal } from '../../data/fetch/index.ts'
-import {
-  lastReadEpoch,
-  type FetchPosition,
-  type FetchWaitManager,
-  type FetchRefusal,
-} from '../../data/contracts/index.ts'
-import type { ReadableReplica } from '../../data/replicas/index.ts'
+import { lastReadEpoch, type FetchPosition, type FetchWaitManager, type FetchRefusal } from '../contracts/index.ts'
+import type { ReadableReplica } from '../replicas/index.ts'
 import type {
   PeerRequestItem,
   ReportedPartitionOffsets,
   PeerOpenFetchRequest,
   PeerDataTransport,
-} from '../../data/forwarding/index.ts'
+} from '../forwarding/index.ts'
+import { resolveReplicaPosition } from './positions.ts'
+import { applyFetchEndTimestamp, toFetchRefusal } from './session.ts'
 
 /** Maximum size of one read. A single larger batch is still read in full. */
 const READ_CHUNK_BYTES = 256 * 1024

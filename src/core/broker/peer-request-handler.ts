@@ -1,21 +1,24 @@
 // Dispatches requests from other brokers: appends, streaming fetches, trims and Idempotency-Key lookups for local
 // partitions, and commands for local coordinators.
 
-import { isInternalName, limits } from '../../foundation/base/index.ts'
-import { RemoteCommandHandler, type RemoteCommandHandlerContext } from '../../services/coordinator/index.ts'
-import type { FetchService } from '../../data/fetch/index.ts'
-import type { KeyService } from '../../services/keys/index.ts'
-import type { FetchWaitManager, FetchRefusal } from '../../data/contracts/index.ts'
-import type { ReadableReplica } from '../../data/replicas/index.ts'
+import { isInternalName, limits } from '../foundation/base/index.ts'
+import { RemoteCommandHandler, type RemoteCommandHandlerContext } from '../services/coordinator/index.ts'
+import { type FetchService, RemoteFetchHandler } from '../data/fetch/index.ts'
+import type { KeyService } from '../services/keys/index.ts'
+import type { FetchWaitManager, FetchRefusal } from '../data/contracts/index.ts'
+import type { ReadableReplica } from '../data/replicas/index.ts'
 import type {
   PeerRequestItem,
   PeerOpenFetchRequest,
   PeerTrimRequest,
   PeerRequestServer,
-} from '../../data/forwarding/index.ts'
-import { RemoteAppendHandler, type RemoteAppendHandlerContext } from './remote-append-handler.ts'
-import { RemoteKeyHandler, type RemoteKeyHandlerContext } from './remote-key-handler.ts'
-import { RemoteFetchHandler } from './remote-fetch-handler.ts'
+} from '../data/forwarding/index.ts'
+import {
+  RemoteAppendHandler,
+  type RemoteAppendHandlerContext,
+  RemoteKeyHandler,
+  type RemoteKeyHandlerContext,
+} from '../data/produce/index.ts'
 
 export interface PeerRequestHandlerContext
   extends RemoteAppendHandlerContext, RemoteKeyHandlerContext, RemoteCommandHandlerContext {

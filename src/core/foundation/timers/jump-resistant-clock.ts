@@ -7,7 +7,7 @@
 //
 // The first reading of a process is always accepted. `AppendTimeClock` handles logs whose timestamps are in the future.
 
-import type { Clock, EventLogger } from '../foundation/ports/index.ts'
+import type { Clock, EventLogger } from '../ports/index.ts'
 
 /** Maximum difference between a wall-clock reading and the value expected from the monotonic clock. */
 const JUMP_TOLERANCE_MS = 1_000

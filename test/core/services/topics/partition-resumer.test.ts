@@ -1,9 +1,12 @@
 // Tests the offset at which a partition resumes after an accepted data loss.
 
 import { expect, test } from 'bun:test'
-import { PartitionResumer, type PartitionResumerContext } from '../../../src/core/broker/partition-resumer.ts'
-import { loseAllUnsynced } from '../../sim/disk.ts'
-import { PartitionRig } from '../storage/partition/partition-bench.ts'
+import {
+  PartitionResumer,
+  type PartitionResumerContext,
+} from '../../../../src/core/services/topics/partition-resumer.ts'
+import { loseAllUnsynced } from '../../../sim/disk.ts'
+import { PartitionRig } from '../../storage/partition/partition-bench.ts'
 
 /** Runs the first attempt to resume the partition. `offsets` collects the offsets that are sent to the controller. */
 function startResumer(

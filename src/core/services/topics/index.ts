@@ -1,0 +1,3 @@
+export { PartitionResumer } from './partition-resumer.ts'
+export { PartitionSealer } from './partition-sealer.ts'
+export { TopicCommandService } from './topic-commands.ts'
