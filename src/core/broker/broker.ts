@@ -33,7 +33,8 @@ import {
 import type { KeyService } from '../services/keys/index.ts'
 import { type ReplicationStatus, type InitialSyncBlocker, InitialSyncTracker } from '../data/replication/index.ts'
 import type { ReplicaRepairManager } from '../data/repair/index.ts'
-import { type BrokerOptions, type BrokerComponents, startBrokerComponents } from './start.ts'
+import type { BrokerOptions } from './options.ts'
+import { type BrokerComponents, startBrokerComponents } from './start.ts'
 import { type BrokerStatus, collectBrokerStatus } from './broker-lifecycle.ts'
 import type { TransactionService } from '../services/transactions/index.ts'
 

@@ -1,3 +1,3 @@
 export { Broker } from './broker.ts'
-export type { BrokerSettings } from './start.ts'
+export type { BrokerSettings } from './options.ts'
 export { CLOCK_SKEW_MAX_MS } from '../cluster/membership/index.ts'

@@ -3,7 +3,8 @@
 // links are simulated.
 
 import { Broker } from '../../../src/core/broker/index.ts'
-import { type BrokerOptions, type BrokerComponents, startBrokerComponents } from '../../../src/core/broker/start.ts'
+import type { BrokerOptions } from '../../../src/core/broker/options.ts'
+import { type BrokerComponents, startBrokerComponents } from '../../../src/core/broker/start.ts'
 import type { SeedBrokerProbeResult } from '../../../src/core/cluster/membership/index.ts'
 import { isSegmentPath } from '../../../src/core/storage/log/index.ts'
 import type {

@@ -2,14 +2,7 @@ export { isBatchExpired } from './expiry.ts'
 export { FetchService } from './fetch-service.ts'
 export { countLocalRecords, RecordCounter } from './record-counter.ts'
 export { resolveReplicaPosition } from './positions.ts'
-export {
-  applyFetchEndTimestamp,
-  type FetchSessionDependencies,
-  FetchSession,
-  type FetchedBatches,
-  toFetchRefusal,
-  type FetchReadOutcome,
-} from './session.ts'
+export { type FetchSessionDependencies, FetchSession, type FetchedBatches, type FetchReadOutcome } from './session.ts'
 export { StateLagGuard } from './state-lag-guard.ts'
 export { openFetchOrState, StateSession } from './state-session.ts'
 export {

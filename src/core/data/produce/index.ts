@@ -1,4 +1,4 @@
-export { appendInSequence, appendResultToRefusal, isForwardableBatch } from './batches.ts'
+export { appendResultToRefusal, isForwardableBatch } from './batches.ts'
 export { BatchBuilderPool } from './builder-pool.ts'
 export { findRecordsByIdempotencyKey, IdempotencyKeyLocks } from './idempotency.ts'
 export { awaitCommittedAppend } from './committed-append.ts'
@@ -15,6 +15,5 @@ export type {
 } from './request.ts'
 export { ProduceSession } from './session.ts'
 export { WriterHeaderPolicy } from './writer-policy.ts'
-export { findLocalRecordKeys, validateRecordKeyRouting } from './record-deduplicator.ts'
 export { RemoteAppendHandler, type RemoteAppendHandlerContext } from './remote-append-handler.ts'
 export { RemoteKeyHandler, type RemoteKeyHandlerContext } from './remote-key-handler.ts'

@@ -1,0 +1,307 @@
+// The fourth phase of a start: the services that build on the data paths.
+
+import { yieldToEventLoop } from '../../foundation/base/index.ts'
+import type { ClusterImage, InternalTopic } from '../../cluster/metadata/index.ts'
+import { NO_CRON_EVALUATOR, NO_PUSH_SENDER } from '../../foundation/ports/index.ts'
+import { ArchiveService, ARCHIVE_PROTOCOL } from '../../services/archive/index.ts'
+import { BACKUP_PROTOCOL, BackupService } from '../../services/backup/index.ts'
+import { ARCHIVE_READER_PACING, ReaderScheduler } from '../../data/contracts/index.ts'
+import { GroupService, GROUP_PROTOCOL } from '../../services/groups/index.ts'
+import { KeyService } from '../../services/keys/index.ts'
+import { GroupRetryService } from '../../services/redelivery/index.ts'
+import { ATTEMPT_PROTOCOL, AttemptHistory } from '../../services/attempts/index.ts'
+import {
+  createQueueTopicLookup,
+  QueueService,
+  QUEUE_PROTOCOL,
+  DEAD_LETTER_USAGE_PROTOCOL,
+  DeadLetterUsage,
+  ResultEvictor,
+  RESULTS_PROTOCOL,
+} from '../../services/queues/index.ts'
+import { ScheduleService, SCHEDULE_PROTOCOL } from '../../services/schedules/index.ts'
+import {
+  TransactionMarkerWriter,
+  LostMarkerRepair,
+  TransactionService,
+  TRANSACTION_PROTOCOL,
+} from '../../services/transactions/index.ts'
+import { type CoordinatorServiceLifecycle, PeerCommandRegistry } from '../../services/coordinator/index.ts'
+import { PartitionResumer, PartitionSealer } from '../../services/topics/index.ts'
+import type { BrokerOptions } from '../options.ts'
+import type { DataComponents } from './data.ts'
+
+export interface ServiceComponents extends DataComponents {
+  readonly keys: KeyService
+  readonly groups: GroupService
+  readonly queues: QueueService
+  readonly attempts: AttemptHistory
+  readonly deadLetterUsage: DeadLetterUsage
+  readonly retries: GroupRetryService
+  readonly schedules: ScheduleService
+  readonly transactions: TransactionService
+  readonly archives: ArchiveService
+  readonly backups: BackupService
+  /** The services that follow topic changes. Most keep their state in an internal topic. */
+  readonly services: readonly CoordinatorServiceLifecycle[]
+  readonly commands: PeerCommandRegistry
+  readonly resumer: PartitionResumer
+}
+
+const TRACKED_GROUPS_MAX = 100
+/**
+ * Default log growth between two snapshots of a `__schedules` partition. Replaying this many bytes takes about a third
+ * of a second.
+ */
+const SCHEDULE_SNAPSHOT_BYTES = 32 << 20
+
+export function createServices(options: BrokerOptions, data: DataComponents): ServiceComponents {
+  const { codec, events, random, meter, settings, halt } = options
+  const { topicDefaults } = settings
+  const { identity, budgets, lifecycle, clock, timers, space, commits, metadata, member, traffic, replicas } = data
+  const { routes, keyIndexBudget, producerIds, topicCommands, peerTransport, remoteDeps, fetchPath, producePath } = data
+  const { nodeId } = identity
+  const { disk } = data.logContext
+  const { forwarding } = member
+  const barrier = options.cluster === undefined ? null : member.barrier
+  const isReady = (): boolean => lifecycle.phase === 'ready'
+  const isUpToDate = async (): Promise<boolean> => (await member.catchUp()) === null
+  const commands = new PeerCommandRegistry(peerTransport)
+  const internal = { isUpToDate, openInternal: (topic: InternalTopic) => topicCommands.openInternal(topic) }
+  const keys = new KeyService({
+    nodeId,
+    codec,
+    routes,
+    producePath,
+    ...remoteDeps,
+    isReady,
+    barrier,
+    yieldToEventLoop: () => yieldToEventLoop(clock),
+    onFailure: (error) => events.error('place-failed', { error: String(error) }),
+  })
+  const groups: GroupService = new GroupService({
+    nodeId,
+    routes,
+    fetchPath,
+    ...internal,
+    clock,
+    codec,
+    events,
+    timers,
+    hasLease: () => member.hasLease,
+    trackedGroupsMax: settings.trackedGroupsMax ?? TRACKED_GROUPS_MAX,
+    callRemoteCoordinator: commands.register(GROUP_PROTOCOL, (command) => groups.handlePeerCommand(command)),
+    abortTransaction: ({ coordinator, ...of }) => {
+      const id = { ...of, token: null }
+      void transactions.end(coordinator, { id, by: 'successor', isCommitted: false, result: null, waitMs: 0 })
+    },
+    isTransactionOver: (transaction) => transactions.isOver(transaction),
+  })
+
+  const coordinated = {
+    clock,
+    codec,
+    events,
+    random,
+    timers,
+    producerIds,
+    routes,
+    hasLease: () => member.hasLease,
+  }
+  const transactions: TransactionService = new TransactionService({
+    nodeId,
+    ...coordinated,
+    groups,
+    callRemoteCoordinator: commands.register(TRANSACTION_PROTOCOL, (command) => transactions.handleLocally(command)),
+    ...internal,
+    markerWriter: new TransactionMarkerWriter({
+      clock,
+      codec,
+      timers,
+      routes,
+      pipes: remoteDeps,
+      isUpToDate,
+      settleGroup: async (group, end) => (await groups.settle({ group, ...end })).kind === 'settled',
+    }),
+  })
+
+  const archives: ArchiveService = new ArchiveService({
+    clock,
+    codec,
+    events,
+    random,
+    timers,
+    routes,
+    callRemoteCoordinator: commands.register(ARCHIVE_PROTOCOL, (command) => archives.handleLocally(command)),
+    meter: options.meter,
+    storage: settings.archive ?? null,
+    readerScheduler: new ReaderScheduler(clock, commits, ARCHIVE_READER_PACING),
+    clusterId: identity.clusterId,
+    topicDefaults: topicDefaults.config,
+    topics: createQueueTopicLookup(routes),
+    groups,
+    isController: () => member.controller === nodeId,
+    producedBytes: () => traffic.producedBytes,
+    submit: (command) => topicCommands.submit(command),
+    ...internal,
+    hasLease: () => member.hasLease,
+  })
+
+  const schedules: ScheduleService = new ScheduleService({
+    ...coordinated,
+    producePath,
+    callRemoteCoordinator: commands.register(SCHEDULE_PROTOCOL, (command) =>
+      command.kind === 'keep-scheduled' ? schedules.scheduleForwarded(command) : schedules.scanPendingLocally(command),
+    ),
+    pipes: remoteDeps,
+    meter: options.meter,
+    disk,
+    snapshotBytes: options.scheduleSnapshotBytes ?? SCHEDULE_SNAPSHOT_BYTES,
+    cronTimes: options.cronTimes ?? NO_CRON_EVALUATOR,
+    ...internal,
+  })
+
+  const backups: BackupService = new BackupService({
+    nodeId,
+    clusterId: identity.clusterId,
+    clock,
+    codec,
+    random,
+    timers,
+    routes,
+    traffic,
+    isUpToDate,
+    topicDefaults: topicDefaults.config,
+    hasArchive: settings.archive !== undefined,
+    isDiskLow: () => space.isLow,
+    callRemoteBroker: commands.register(BACKUP_PROTOCOL, (command) => backups.handlePeerCommand(command)),
+    pauseCommits: (partition, released, waitMs) => transactions.pauseCommits(partition, released, waitMs),
+    pauseDeliveries: (partition, released) => schedules.pauseDeliveries(partition, released),
+    submit: (command) => topicCommands.submit(command),
+    trim: (topic, partition, beforeOffset) => fetchPath.trim(topic, partition, beforeOffset),
+  })
+
+  const attempts: AttemptHistory = new AttemptHistory({
+    partitionBytesMax: budgets.attemptHistoryBytesMax,
+    routes,
+    callRemoteCoordinator: commands.register(ATTEMPT_PROTOCOL, (command) => attempts.handlePeerCommand(command)),
+    clock,
+    codec,
+    events,
+    meter,
+    timers,
+    ...internal,
+    hasLease: () => member.hasLease,
+    isDiskLow: () => space.isLow,
+  })
+  /**
+   * Creates a topic that receives copies of failed records, such as a dead-letter topic. It is never compacted,
+   * regardless of the defaults, because every copy must be retained and copies can have duplicate keys or no key.
+   */
+  const createTopicOfCopies = (name: string): Promise<unknown> =>
+    topicCommands.submit({ kind: 'create-topic', name, config: { cleanup: 'delete' } })
+  const queues: QueueService = new QueueService({
+    stateBytesMax: budgets.queueStateBytesMax,
+    attempts,
+    keys,
+    hasRunningBackup: () => backups.hasRunningBackup,
+    pushSender: options.pushSender ?? NO_PUSH_SENDER,
+    meter,
+    schedules,
+    routes,
+    fetchPath,
+    producePath,
+    transactions,
+    groups,
+    callRemoteCoordinator: commands.register(QUEUE_PROTOCOL, (command) =>
+      (command.by === 'groups' ? groups : queues).localMinRequiredOffsets(command),
+    ),
+    clock,
+    codec,
+    events,
+    timers,
+    random,
+    createTopic: createTopicOfCopies,
+    ...internal,
+    hasLease: () => member.hasLease,
+  })
+
+  const image = (): ClusterImage => metadata.image
+  const resumer = new PartitionResumer({ nodeId, timers, events, image, replicas, archives, forwarding, halt })
+  const markerRepair = new LostMarkerRepair({
+    clock,
+    codec,
+    timers,
+    events,
+    routes,
+    transactions,
+    localPartitions: () => replicas.localPartitions(),
+  })
+  const deadLetterUsage: DeadLetterUsage = new DeadLetterUsage({
+    nodeId,
+    clock,
+    timers,
+    image,
+    queues,
+    callRemoteBroker: commands.register(DEAD_LETTER_USAGE_PROTOCOL, (command) =>
+      deadLetterUsage.countLocalQueues(command),
+    ),
+  })
+  const resultEvictor: ResultEvictor = new ResultEvictor({
+    nodeId,
+    clock,
+    codec,
+    events,
+    timers,
+    image,
+    queues,
+    halt,
+    budget: keyIndexBudget,
+    localPartitions: () => replicas.localPartitions(),
+    callRemoteBroker: commands.register(RESULTS_PROTOCOL, () => resultEvictor.listLocalTopics()),
+  })
+
+  // The archive service comes first, so that a topic's archived records are readable before any other service reads the
+  // topic.
+  const services: readonly CoordinatorServiceLifecycle[] = [
+    archives,
+    groups,
+    queues,
+    attempts,
+    schedules,
+    transactions,
+    resumer,
+    new PartitionSealer({ nodeId, clock, timers, routes, forwarding, halt }),
+    markerRepair,
+    resultEvictor,
+  ]
+
+  const retries = new GroupRetryService({
+    groups,
+    routes,
+    timers,
+    fetchPath,
+    producePath,
+    transactions,
+    codec,
+    schedules,
+    createTopic: createTopicOfCopies,
+  })
+
+  return {
+    ...data,
+    keys,
+    groups,
+    queues,
+    attempts,
+    deadLetterUsage,
+    retries,
+    schedules,
+    transactions,
+    archives,
+    backups,
+    services,
+    commands,
+    resumer,
+  }
+}

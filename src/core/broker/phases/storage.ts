@@ -1,0 +1,68 @@
+// The first phase of a start: the clocks, the disk and the data folder.
+
+import { BufferOwners, limits, type StateBudgets, stateBudgetsFor } from '../../foundation/base/index.ts'
+import type { ClusterImage } from '../../cluster/metadata/index.ts'
+import { VitalsMeter, ClusterClock } from '../../cluster/membership/index.ts'
+import { Timers, JumpResistantClock } from '../../foundation/timers/index.ts'
+import { type LogContext, RecentWritesCache } from '../../storage/log/index.ts'
+import type { Meter } from '../../foundation/ports/index.ts'
+import { DataFolder, type DataFolderIdentity, DiskSpaceMonitor, GroupCommit } from '../../storage/volume/index.ts'
+import { BrokerLifecycle } from '../broker-lifecycle.ts'
+import type { BrokerOptions } from '../options.ts'
+
+export interface StorageComponents {
+  readonly identity: DataFolderIdentity
+  readonly folder: DataFolder
+  readonly budgets: StateBudgets
+  readonly lifecycle: BrokerLifecycle
+  readonly clock: ClusterClock
+  readonly timers: Timers
+  readonly space: DiskSpaceMonitor
+  readonly vitals: VitalsMeter | undefined
+  readonly commits: GroupCommit
+  readonly logContext: LogContext
+}
+
+export async function openStorage(options: BrokerOptions, image: () => ClusterImage): Promise<StorageComponents> {
+  const { codec, events, random, settings, cluster, halt } = options
+  const budgets = { ...stateBudgetsFor(settings.memoryBytes ?? Infinity), ...settings.budgets }
+  const timers = new Timers(options.clock)
+  const clock: ClusterClock = new ClusterClock({
+    host: new JumpResistantClock(options.clock, events),
+    peers: cluster?.peers ?? null,
+    timers,
+    events,
+    image,
+  })
+  const space = new DiskSpaceMonitor(options.disk, events)
+  const vitals = cluster && new VitalsMeter(options.disk, options.clock, space, (...given) => commits.syncNow(...given))
+  const disk = vitals?.disk ?? options.disk
+  const commits: GroupCommit = new GroupCommit(
+    disk,
+    options.clock,
+    options.meter,
+    halt,
+    new BufferOwners(options.freeing),
+  )
+  const lifecycle = new BrokerLifecycle()
+  const folder = await DataFolder.open({ disk, codec, random, events }, {}, settings.foreignFiles)
+  const { identity } = folder
+  const recent = new RecentWritesCache(options.recentBytesMax ?? limits.RECENT_BYTES_MAX, commits.buffers)
+  registerBudgetMetrics(options.meter, 'recent-writes', recent.limitBytes, () => recent.usedBytes)
+  const logContext: LogContext = {
+    disk,
+    codec,
+    clock,
+    events,
+    commits,
+    space,
+    recent,
+    directBytesMin: options.directBytesMin,
+  }
+  return { identity, folder, budgets, lifecycle, clock, timers, space, vitals, commits, logContext }
+}
+
+export function registerBudgetMetrics(meter: Meter, pool: string, limitBytes: number, usedBytes: () => number): void {
+  meter.gauge('naru_budget_used_bytes', usedBytes, { pool })
+  meter.gauge('naru_budget_limit_bytes', () => limitBytes, { pool })
+}
