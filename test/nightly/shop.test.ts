@@ -114,8 +114,11 @@ test('each order gives one job and a true result while the relay, the worker and
       query = `cursor=${page.cursor}`
     }
   }
-  await until(async () => (await countSettled()) === ORDERS && (await sql`SELECT 1 FROM outbox LIMIT 1`).length === 0)
-  for (const queue of ['shop.payments/queues/charge', 'shop.orders/queues/ship'])
+  await until(async () => (await countSettled()) === ORDERS)
+  // A later change to a paid order must not ship it again.
+  await sql`UPDATE orders SET cents = cents + 1`
+  await until(async () => (await sql`SELECT 1 FROM outbox LIMIT 1`).length === 0)
+  for (const queue of ['shop.payments/queues/charge', 'shop.shipments/queues/ship'])
     await until(async () => Object.values((await get(queue)).jobs).every((count) => count === 0))
   const orders: { id: string; customer: string; status: string }[] = [...(await sql`SELECT * FROM orders ORDER BY id`)]
 
@@ -125,7 +128,7 @@ test('each order gives one job and a true result while the relay, the worker and
   expect(new Map((await readAll('shop.results')).map(({ key, value }) => [key, [value.status, value.value]]))).toEqual(
     new Map(orders.map(({ id, status }) => [`shop.payments:charge:${id}`, ['completed', status]])),
   )
-  const secret = readFileSync(join(folder, 'secrets/shop.orders/ship.secret'), 'utf8').trim()
+  const secret = readFileSync(join(folder, 'secrets/shop.shipments/ship.secret'), 'utf8').trim()
   expect(hasValidSignature(warehouse.requests.at(-1)!, secret)).toBe(true)
   const shipped = new Map(
     warehouse.requests.map(({ headers, body }) => [headers['webhook-id'], JSON.parse(String(body)).id as string]),
@@ -134,6 +137,8 @@ test('each order gives one job and a true result while the relay, the worker and
   const lines = orders.filter(({ customer }) => customer === 'ann').map(({ id, status }) => `${id}: ${status}`)
   await until(async () => Bun.deepEquals((await page.locator('li').allTextContents()).sort(), lines))
   await page.getByText('Live').waitFor()
+  await sql`DELETE FROM orders WHERE customer = 'ann'`
+  await until(async () => (await page.locator('li').count()) === 0)
   expect(
     (await $`${binaryPath()} apply naru.yaml --key-file deploy.key --dry-run`.cwd(folder).env(env).nothrow()).exitCode,
   ).toBe(0)

@@ -5,7 +5,8 @@ topics:
       charge: { results: shop.results, attemptsMax: 0, leaseMs: 10000 }
   shop.orders:
     config: { keyIndex: 'on', cleanup: compact }
+  # Compaction keeps only a key's latest record, so jobs have a topic of their own.
+  shop.shipments:
     queues:
       ship:
-        tags: [paid]
         push: { url: { env: WAREHOUSE_URL } }
