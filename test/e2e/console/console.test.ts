@@ -282,6 +282,10 @@ test('the overview reports dead records, and the queue page retries the selected
   await page.getByRole('button', { name: 'Retry selected (1)' }).click()
   await page.getByText('1 job queued for retry').waitFor()
   await page.getByRole('button', { name: 'Retry all (4)' }).click()
+  // This button has taken the place of the previous one, so a second click must not retry anything.
+  await page.getByText('This runs 4 dead jobs again.').waitFor()
+  expect(await broker.call('GET', queue)).toMatchObject({ dead: 4 })
+  await page.getByRole('button', { name: 'Retry jobs' }).click()
   await page.getByText('4 jobs queued for retry').waitFor()
   expect(await broker.call('GET', queue)).toMatchObject({ dead: 0, ready: 5 })
 })

@@ -143,6 +143,7 @@ test('a user searches the dead jobs, discards a selection and retries the jobs w
   await open('queues/mail/send/dead')
   await page.getByRole('link', { name: 'timeout 1' }).click()
   await click('Retry all with this reason (1)')
+  await click('Retry jobs')
   await page.getByText('1 job queued for retry').waitFor()
   const { jobs } = await broker.call<{ jobs: { key: string }[] }>('GET', `${MAIL_QUEUE}/jobs?state=dead`)
   expect(jobs.map(({ key }) => key)).toEqual(['ann', 'bob'])

@@ -195,6 +195,7 @@ test('a fair queue shows its busiest keys, retries its waiting jobs on request, 
   await call('POST', `${queue}/nack`, { receipts: [records[0].receipt] })
   await open('queues/exports/run/retrying')
   await click('Retry all now (1)')
+  await click('Retry jobs')
   await page.getByText('No jobs are retrying.').waitFor()
   await open('queues/exports/run/settings')
   await click('Edit tags')

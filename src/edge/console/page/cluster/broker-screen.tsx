@@ -8,6 +8,7 @@ import { sendJson } from '../api/request.ts'
 import { TimeSeriesChart } from '../charts/chart.tsx'
 import { buildChartSeries, useStats } from '../charts/series.ts'
 import { useAsyncAction } from '../parts/action.ts'
+import { ConfirmButton } from '../parts/confirm-button.tsx'
 import { LabeledValue } from '../parts/figure.tsx'
 import { formatBytes, formatCount, formatCountWithNoun, formatDuration } from '../parts/format.ts'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
@@ -108,42 +109,29 @@ function DrainActions({ broker, onDone }: { broker: Broker; onDone: () => void }
     await sendJson(method, at, body)
     onDone()
   }
-  const leads = useAsyncAction(act('POST', {}))
-  const data = useAsyncAction(act('POST', { replicas: true }))
   const back = useAsyncAction(act('DELETE'))
-  const isBusy = leads.isBusy || data.isBusy || back.isBusy
   return (
     <>
       {broker.drains === 'none' ? (
         <>
-          <button
-            type="button"
-            disabled={isBusy}
-            onClick={leads.run}
-            title="Move partition leadership to other brokers. The replicas stay on this broker."
-          >
-            Drain for restart
-          </button>
-          <button
-            type="button"
-            disabled={isBusy}
-            onClick={data.run}
-            title="Move partition leadership and all replicas to other brokers."
-          >
-            Drain for removal
-          </button>
+          <ConfirmButton label="Drain for restart" action="Drain broker" act={act('POST', {})}>
+            This moves the leadership of all partitions to other brokers. The replicas stay on this broker.
+          </ConfirmButton>
+          <ConfirmButton label="Drain for removal" action="Drain broker" act={act('POST', { replicas: true })}>
+            This moves partition leadership and all replicas to other brokers.
+          </ConfirmButton>
         </>
       ) : (
         <>
           <span class="warn">
             {broker.drains === 'leaders' ? 'Draining leadership' : 'Draining leadership and replicas'}
           </span>
-          <button type="button" disabled={isBusy} onClick={back.run}>
+          <button type="button" disabled={back.isBusy} onClick={back.run}>
             Cancel drain
           </button>
         </>
       )}
-      <ErrorNotice error={leads.error ?? data.error ?? back.error} />
+      <ErrorNotice error={back.error} />
     </>
   )
 }

@@ -5,6 +5,7 @@ import type { Queue, Settled } from '../../../../../../openapi/client/types.gen.
 import { buildCurlCommand, buildJsonCurlCommand } from '../../api/curl.ts'
 import { sendJson } from '../../api/request.ts'
 import { useAsyncAction } from '../../parts/action.ts'
+import { ConfirmButton } from '../../parts/confirm-button.tsx'
 import { ConfirmDialog } from '../../parts/confirm.tsx'
 import { FormDialog } from '../../parts/form-dialog.tsx'
 import { formatCount, formatCountWithNoun } from '../../parts/format.ts'
@@ -65,6 +66,7 @@ export function DeadJobActions({ queue, selected, reason, isSearching, onDone }:
     onDone()
   }
   const retry = useAsyncAction(() => settle('redrive', target))
+  const retryLabel = `Retry ${target.label} (${formatCount(target.count)})`
   return (
     <div class="tools">
       <span role="status" class="good">
@@ -72,9 +74,15 @@ export function DeadJobActions({ queue, selected, reason, isSearching, onDone }:
       </span>
       {target.count > 0 && (
         <>
-          <button type="button" class="primary" disabled={retry.isBusy} onClick={retry.run}>
-            Retry {target.label} ({formatCount(target.count)})
-          </button>
+          {target.label === 'selected' ? (
+            <button type="button" class="primary" disabled={retry.isBusy} onClick={retry.run}>
+              {retryLabel}
+            </button>
+          ) : (
+            <ConfirmButton label={retryLabel} isPrimary action="Retry jobs" act={() => settle('redrive', target)}>
+              This runs <strong>{formatCountWithNoun(target.count, 'dead job')}</strong> again.
+            </ConfirmButton>
+          )}
           <button type="button" class="danger quiet" onClick={() => setDiscarded(target)}>
             Discard {target.label}…
           </button>
