@@ -117,6 +117,7 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       panel('Queue records lost to retention', 'naru_queue_lost_total', 'topic', 'queue'),
       panel('Delayed jobs', 'naru_queue_delayed', 'topic', 'queue'),
       panel('Queue receivers', 'naru_queue_receivers', 'topic', 'queue'),
+      panel('Full queues', 'naru_queue_full', 'topic', 'queue'),
       panel('Unattended queues', 'naru_queue_unattended', 'topic', 'queue'),
       panel('Paused queues', 'naru_queue_paused', 'topic', 'queue'),
       panel('Queues', 'naru_queues', 'instance'),

@@ -2,11 +2,21 @@
 // and the texts are shared with the health findings and runbooks. `bun scripts/rules.ts` writes the file, and a test
 // checks that it is up to date.
 //
-// The rules assume that the brokers' scrape job is named `naru`.
+// The rules assume that the brokers' scrape job is named `naru`. No rule repeats a limit of the broker: it reads a
+// metric, or imports the threshold of the health finding.
 
 import { join } from 'node:path'
 import {
+  ARCHIVE_BACKLOG_AGE_MS,
+  BUDGET_SHARE_MAX,
   CAPACITY_NOTICE_SHARE,
+  CERTIFICATE_WARNING_MS,
+  CONNECTIONS_SHARE_MAX,
+  DESCRIPTORS_SHARE_MAX,
+  GROUP_STUCK_MS,
+  STALLED_MS,
+  SYNC_MS_MAX,
+  TRANSACTION_HANG_MS,
   type HealthFindingCode,
   HEALTH_FINDING_CATALOGUE,
   type HealthFindingDefinition,
@@ -43,7 +53,7 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
   'under-min-isr': { for: '2m', expr: `${perCluster('sum', 'naru_partitions_under_min_isr')} > 0` },
   'replica-stalled': {
     for: '1m',
-    expr: 'naru_replica_lag_seconds > 30 and on (namespace, instance) naru_partitions_under_replicated == 0',
+    expr: `naru_replica_lag_seconds > ${STALLED_MS / 1_000} and on (namespace, instance) naru_partitions_under_replicated == 0`,
   },
   'under-replicated': {
     for: '10m',
@@ -77,22 +87,25 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
     for: '30m',
     expr: 'predict_linear(naru_disk_free_bytes[2h], 4 * 3600) < naru_disk_refuse_below_bytes',
   },
-  'archive-stuck': { for: '5m', expr: 'naru_archive_oldest_pending_seconds > 600' },
+  'archive-stuck': { for: '5m', expr: `naru_archive_oldest_pending_seconds > ${ARCHIVE_BACKLOG_AGE_MS / 1_000}` },
   'descriptors-low': {
     for: '5m',
     expr:
-      '(process_open_fds{job="naru"} / process_max_fds{job="naru"} > 0.8) or ' +
-      '(naru_http_connections / naru_http_connections_limit > 0.9)',
+      `(process_open_fds{job="naru"} / process_max_fds{job="naru"} > ${DESCRIPTORS_SHARE_MAX}) or ` +
+      `(naru_http_connections / naru_http_connections_limit > ${CONNECTIONS_SHARE_MAX})`,
   },
   'budget-full': {
     for: '5m',
-    expr: 'naru_budget_used_bytes{pool!~"recent-writes|archive"} / naru_budget_limit_bytes{pool!~"recent-writes|archive"} > 0.9',
+    expr: `naru_budget_used_bytes{pool!~"recent-writes|archive"} / naru_budget_limit_bytes{pool!~"recent-writes|archive"} > ${BUDGET_SHARE_MAX}`,
   },
   'limit-near': { for: '5m', expr: `naru_limit_used / naru_limit_max >= ${CAPACITY_NOTICE_SHARE}` },
   'jit-off': { for: '0m', expr: 'naru_jit_enabled == 0' },
-  'certificate-expires': { for: '0m', expr: '0 < naru_tls_not_after_seconds - time() < 14 * 86400' },
+  'certificate-expires': {
+    for: '0m',
+    expr: `0 < naru_tls_not_after_seconds - time() < ${CERTIFICATE_WARNING_MS / 1_000}`,
+  },
   'certificate-expired': { for: '0m', expr: 'naru_tls_not_after_seconds < time()' },
-  'sync-slow': { for: '10m', expr: `${p99('naru_log_sync_seconds')} > 0.1` },
+  'sync-slow': { for: '10m', expr: `${p99('naru_log_sync_seconds')} > ${SYNC_MS_MAX / 1_000}` },
   'produce-errors': {
     for: '5m',
     expr:
@@ -104,13 +117,13 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
   'group-stuck': {
     for: '10m',
     expr:
-      `${perCluster('max', 'naru_group_lag_seconds', 'group')} > 600 ` +
+      `${perCluster('max', 'naru_group_lag_seconds', 'group')} > ${GROUP_STUCK_MS / 1_000} ` +
       `and on (cluster_id, group) (${perCluster('sum', 'delta(naru_group_lag_records[10m])', 'group')} >= 0)`,
   },
   'partition-hot': { for: '10m', expr: 'naru_partitions_hot > 0' },
   'queue-full': {
     for: '5m',
-    expr: `${perCluster('sum', 'naru_queue_records{state!="backlog"}', 'topic', 'queue')} >= 10000`,
+    expr: `${perCluster('max', 'naru_queue_full', 'topic', 'queue')} > 0`,
   },
   'queue-records-lost': {
     for: '0m',
@@ -124,7 +137,10 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
     expr: `${perCluster('max', 'naru_queue_results_blocked', 'topic', 'queue')} > 0`,
   },
   'webhook-rejecting': { for: '1m', expr: 'naru_webhooks_rejecting > 0' },
-  'transaction-hangs': { for: '1m', expr: `${perCluster('max', 'naru_transactions_oldest_seconds')} > 300` },
+  'transaction-hangs': {
+    for: '1m',
+    expr: `${perCluster('max', 'naru_transactions_oldest_seconds')} > ${TRANSACTION_HANG_MS / 1_000}`,
+  },
   'schedule-late': { for: '5m', expr: `${p99('naru_schedule_lateness_seconds')} > 10` },
 }
 

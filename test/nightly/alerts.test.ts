@@ -127,6 +127,25 @@ test(
 )
 
 test(
+  'no further alert fires while a fair queue delivers from 20,000 waiting jobs',
+  async () => {
+    const queue = '/v1/topics/exports/queues/run'
+    await call('PUT', queue, { fair: true })
+    const records = Array.from({ length: 2_000 }, (_, value) => ({ key: `tenant-${value}`, value }))
+    for (let i = 0; i < 16; i++) await call('POST', '/v1/topics/exports/records', { records })
+    for (let i = 0; i < 12; i++) await call('POST', `${queue}/receive?limit=1000&lease=1h&wait=10s`)
+    const isScraped = async (): Promise<boolean> =>
+      (await prometheus.valuesOf('sum(naru_queue_records{state!="backlog"}) > 10000')).length > 0
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isScraped)
+    expect(await findActiveAlerts(ALERTS.filter((alert) => !LOAD_SENSITIVE_ALERTS.includes(alert)))).toEqual([
+      'clock-off',
+    ])
+    await call('DELETE', '/v1/topics/exports')
+  },
+  TEST_TIMEOUT_MS,
+)
+
+test(
   'the queue-dead and queue-full alerts fire if a queue has a dead record and reaches its capacity',
   async () => {
     const records = Array.from({ length: 2_000 }, (_, value) => ({ value }))

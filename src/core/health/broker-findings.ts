@@ -31,18 +31,18 @@ export interface HostMeasurements {
   readonly certificateEndsAt: number | null
 }
 
-const DESCRIPTORS_SHARE_MAX = 0.8
-const CONNECTIONS_SHARE_MAX = 0.9
-const BUDGET_SHARE_MAX = 0.9
-const SYNC_MS_MAX = 100
+export const DESCRIPTORS_SHARE_MAX = 0.8
+export const CONNECTIONS_SHARE_MAX = 0.9
+export const BUDGET_SHARE_MAX = 0.9
+export const SYNC_MS_MAX = 100
 /** Memory pools that evict entries automatically. It is normal for them to be full. */
 const CACHE_POOLS = new Set(['recent-writes', 'archive'])
 /** How long the archive storage may be unavailable before it is reported. */
 const ARCHIVE_OUTAGE_MS = 60_000
-const ARCHIVE_BACKLOG_AGE_MS = 10 * 60_000
+export const ARCHIVE_BACKLOG_AGE_MS = 10 * 60_000
 const DAY_MS = 86_400_000
 const MIB = 1024 * 1024
-const CERTIFICATE_WARNING_MS = 14 * DAY_MS
+export const CERTIFICATE_WARNING_MS = 14 * DAY_MS
 
 export async function collectBrokerFindings(broker: Broker, host: HostMeasurements): Promise<HealthFinding[]> {
   const { nodeId } = broker.identity

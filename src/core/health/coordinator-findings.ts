@@ -6,11 +6,11 @@ import type { UnreadOffsetWithAppendTime } from '../data/fetch/index.ts'
 import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
 
 /** An open transaction is reported once it reaches this age. Most transactions end within their one-minute timeout. */
-const TRANSACTION_HANG_MS = 5 * 60_000
+export const TRANSACTION_HANG_MS = 5 * 60_000
 /** A transaction that has written records or offsets blocks their consumers, so it is reported after this shorter time. */
 const TRANSACTION_BLOCKING_MS = 60_000
 /** A group is reported as stuck if it has unread records and has not committed for this long. */
-const GROUP_STUCK_MS = 10 * 60_000
+export const GROUP_STUCK_MS = 10 * 60_000
 const MINUTE_MS = 60_000
 /** A group that keeps reading the same records is reported after this shorter time. */
 const GROUP_REPEATING_MS = MINUTE_MS

@@ -1,9 +1,20 @@
 export { CLOCK_SKEW_MAX_MS } from '../broker/index.ts'
-export { clockFinding, type HostMeasurements } from './broker-findings.ts'
+export {
+  ARCHIVE_BACKLOG_AGE_MS,
+  BUDGET_SHARE_MAX,
+  CERTIFICATE_WARNING_MS,
+  CONNECTIONS_SHARE_MAX,
+  DESCRIPTORS_SHARE_MAX,
+  SYNC_MS_MAX,
+  clockFinding,
+  type HostMeasurements,
+} from './broker-findings.ts'
 export { CAPACITIES, CAPACITY_NOTICE_SHARE, type ForwardedCounts } from './capacities.ts'
 export { type HealthFindingCode, type HealthFindingDefinition, HEALTH_FINDING_CATALOGUE } from './catalogue.ts'
+export { GROUP_STUCK_MS, TRANSACTION_HANG_MS } from './coordinator-findings.ts'
 export type { HealthFinding } from './finding.ts'
 export { HealthMonitor } from './health.ts'
+export { STALLED_MS } from './stalled-replicas.ts'
 export { type MetricAlertCode, METRIC_ALERT_CATALOGUE } from './trends.ts'
 export {
   WEBHOOK_OUTCOMES,

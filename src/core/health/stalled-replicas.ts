@@ -5,7 +5,7 @@ import type { Broker } from '../broker/index.ts'
 import { type HealthFinding, FINDING_PARTITIONS_MAX, FINDINGS_PER_CODE_MAX, formatPartitionList } from './finding.ts'
 
 /** How long a record may wait to be committed. By default, a lagging follower leaves the ISR much earlier. */
-const STALLED_MS = 30_000
+export const STALLED_MS = 30_000
 
 /** The records of a partition below `endOffset` had been appended, but not all committed, at `sinceMs`. */
 interface PendingCommit {

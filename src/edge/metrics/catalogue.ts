@@ -310,6 +310,11 @@ export const METRIC_CATALOGUE = {
     'Job results by kind: completed, failed, or repeated (discarded because the job already had a result).',
     'kind',
   ),
+  naru_queue_full: gauge(
+    '1 if the queue delivers no new jobs from a partition because too many are unfinished, otherwise 0.',
+    'topic',
+    'queue',
+  ),
   naru_queue_paused: gauge('1 if the queue is paused, otherwise 0.', 'topic', 'queue'),
   naru_queue_receivers: gauge(
     'Receivers of each queue that have jobs in flight or were active within the last minute.',

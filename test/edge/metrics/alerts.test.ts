@@ -125,10 +125,7 @@ const FIRING_SCENARIOS: Readonly<Record<keyof typeof ALERT_RULES, AlertScenario>
     },
     at: '30m',
   },
-  'queue-full': singleSeriesScenario(
-    'naru_queue_records{instance="a", topic="t", queue="q", state="leased"}',
-    '10000x60',
-  ),
+  'queue-full': singleSeriesScenario('naru_queue_full{instance="a", topic="t", queue="q"}', '1x60'),
   'queue-records-lost': singleSeriesScenario('naru_queue_lost_total{instance="a", topic="t", queue="q"}', '0+1x60'),
   'queue-unattended': singleSeriesScenario('naru_queue_unattended{instance="a", topic="t", queue="q"}', '1x60'),
   'queue-dead': singleSeriesScenario('naru_queue_records{instance="a", topic="t", queue="q", state="dead"}', '1x60'),
@@ -183,6 +180,11 @@ const HEALTHY_SERIES: Readonly<Record<string, string>> = {
   'naru_group_lag_records{instance="a", group="g", topic="t"}': '10000-10x150',
   'naru_queue_records{instance="a", topic="t", queue="q", state="dead"}': '0x150',
   'naru_queue_records{instance="a", topic="t", queue="q", state="backlog"}': '20000x150',
+  // A busy queue holds many jobs without being full.
+  'naru_queue_records{instance="a", topic="t", queue="q", state="ready"}': '1000000x150',
+  'naru_queue_records{instance="a", topic="t", queue="q", state="leased"}': '50000x150',
+  'naru_queue_records{instance="a", topic="t", queue="q", state="waiting"}': '1000000x150',
+  'naru_queue_full{instance="a", topic="t", queue="q"}': '0x150',
   'naru_transactions_oldest_seconds{instance="a"}': '30x150',
 }
 

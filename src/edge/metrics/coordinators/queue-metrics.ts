@@ -22,8 +22,8 @@ export function registerQueueMetrics(registry: MetricsRegistry, broker: Broker, 
   registry.beforeScrape(async () => {
     const measured = await queues.measure(MEASURED_PARTITIONS_MAX)
     const hasFailures = ({ places, totals, isUnattended }: MeasuredQueue): boolean =>
-      isUnattended || (totals?.lost ?? 0) > 0 || places.some(({ held }) => held.dead > 0)
-    // Unattended queues and those with dead or lost records come first, because alerts depend on their series.
+      isUnattended || (totals?.lost ?? 0) > 0 || places.some(({ held, isFull }) => isFull || held.dead > 0)
+    // Queues that are full, unattended or have dead or lost records come first, because alerts need their series.
     reported = [...measured.filter(hasFailures), ...measured.filter((one) => !hasFailures(one))].slice(0, namesMax)
     const nowMs = broker.nowMs()
     ages = reported.map(({ topic, queue, oldestAt }): Sample => {
@@ -40,6 +40,7 @@ export function registerQueueMetrics(registry: MetricsRegistry, broker: Broker, 
   })
   registry.gauge('naru_queues', () => queues.count)
   registry.gauges('naru_queue_records', () => samples)
+  registry.gauges('naru_queue_full', () => samplesOf(({ places }) => Number(places.some(({ isFull }) => isFull))))
   registry.gauges('naru_queue_paused', () => samplesOf(({ settings }) => Number(settings.paused)))
   registry.gauges('naru_queue_receivers', () => samplesOf(({ receivers }) => receivers.active.length))
   registry.gauges('naru_queue_unattended', () => samplesOf(({ isUnattended }) => Number(isUnattended)))
