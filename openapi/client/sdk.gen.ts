@@ -23,6 +23,8 @@ export type Options<TData extends TDataShape = TDataShape, ThrowOnError extends 
  * List topics
  *
  * Returns one page of the topics that the caller is allowed to describe. Internal topics are listed only if `prefix` starts with `__`.
+ *
+ * **Permission:** `describe` on a topic, for it to be listed.
  */
 export const listTopics = <ThrowOnError extends boolean = false>(options?: Options<ListTopicsData, ThrowOnError>): RequestResult<ListTopicsResponses, ListTopicsErrors, ThrowOnError> => (options?.client ?? client).get<ListTopicsResponses, ListTopicsErrors, ThrowOnError>({ url: '/v1/topics', ...options });
 
@@ -30,6 +32,8 @@ export const listTopics = <ThrowOnError extends boolean = false>(options?: Optio
  * Delete a topic and its records
  *
  * Deletes a topic and all its records permanently. For one minute afterwards, producing to the topic does not recreate it automatically. You can recreate it explicitly at any time.
+ *
+ * **Permission:** `delete` on the topic.
  */
 export const deleteTopic = <ThrowOnError extends boolean = false>(options: Options<DeleteTopicData, ThrowOnError>): RequestResult<DeleteTopicResponses, DeleteTopicErrors, ThrowOnError> => (options.client ?? client).delete<DeleteTopicResponses, DeleteTopicErrors, ThrowOnError>({ url: '/v1/topics/{topic}', ...options });
 
@@ -37,6 +41,8 @@ export const deleteTopic = <ThrowOnError extends boolean = false>(options: Optio
  * Get a topic
  *
  * Returns the partitions of a topic with their offsets, leaders and replicas, and the effective value of each setting. Offsets are null for a partition whose leader is unavailable.
+ *
+ * **Permission:** `describe` on the topic.
  */
 export const getTopic = <ThrowOnError extends boolean = false>(options: Options<GetTopicData, ThrowOnError>): RequestResult<GetTopicResponses, GetTopicErrors, ThrowOnError> => (options.client ?? client).get<GetTopicResponses, GetTopicErrors, ThrowOnError>({ url: '/v1/topics/{topic}', ...options });
 
@@ -44,6 +50,8 @@ export const getTopic = <ThrowOnError extends boolean = false>(options: Options<
  * Change the settings or the replication factor of a topic
  *
  * Changes the given settings and leaves the others unchanged. Set a value to null to restore its default. A new replication factor is applied in the background.
+ *
+ * **Permission:** `alter` on the topic.
  */
 export const alterTopic = <ThrowOnError extends boolean = false>(options: Options<AlterTopicData, ThrowOnError>): RequestResult<AlterTopicResponses, AlterTopicErrors, ThrowOnError> => (options.client ?? client).patch<AlterTopicResponses, AlterTopicErrors, ThrowOnError>({
     url: '/v1/topics/{topic}',
@@ -58,6 +66,8 @@ export const alterTopic = <ThrowOnError extends boolean = false>(options: Option
  * Create a topic
  *
  * Creates a topic. The body is optional, and omitted settings use the defaults of the broker. If the topic already exists with the same settings, the request succeeds. If the topic exists with different settings, the request fails with `topic-exists`.
+ *
+ * **Permission:** `create` on the topic.
  */
 export const createTopic = <ThrowOnError extends boolean = false>(options: Options<CreateTopicData, ThrowOnError>): RequestResult<CreateTopicResponses, CreateTopicErrors, ThrowOnError> => (options.client ?? client).put<CreateTopicResponses, CreateTopicErrors, ThrowOnError>({
     url: '/v1/topics/{topic}',
@@ -72,6 +82,8 @@ export const createTopic = <ThrowOnError extends boolean = false>(options: Optio
  * Change the partition count of a topic and keep each key in order
  *
  * Makes the current partitions read-only and creates `count` new ones. Readers finish the old partitions first, so the records of each key stay in order. An old partition is removed once it is empty. Nothing changes if the count already matches. Compacted and indexed topics cannot be resized.
+ *
+ * **Permission:** `alter` on the topic.
  */
 export const resizeTopic = <ThrowOnError extends boolean = false>(options: Options<ResizeTopicData, ThrowOnError>): RequestResult<ResizeTopicResponses, ResizeTopicErrors, ThrowOnError> => (options.client ?? client).post<ResizeTopicResponses, ResizeTopicErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/resize',
@@ -86,6 +98,8 @@ export const resizeTopic = <ThrowOnError extends boolean = false>(options: Optio
  * Increase the partition count of a topic
  *
  * Adds partitions until the topic has `count` of them. Existing records are not moved, so new records with an existing key may go to a different partition. The request is idempotent.
+ *
+ * **Permission:** `alter` on the topic.
  */
 export const addPartitions = <ThrowOnError extends boolean = false>(options: Options<AddPartitionsData, ThrowOnError>): RequestResult<AddPartitionsResponses, AddPartitionsErrors, ThrowOnError> => (options.client ?? client).post<AddPartitionsResponses, AddPartitionsErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions',
@@ -100,6 +114,8 @@ export const addPartitions = <ThrowOnError extends boolean = false>(options: Opt
  * Retire a partition
  *
  * Stops writes to a partition immediately. After `afterMs` milliseconds, the broker deletes the partition and its records. Consumers can read the partition until then. Consumer groups rebalance across the remaining partitions. The last writable partition cannot be retired.
+ *
+ * **Permission:** `alter` on the topic.
  */
 export const retirePartition = <ThrowOnError extends boolean = false>(options: Options<RetirePartitionData, ThrowOnError>): RequestResult<RetirePartitionResponses, RetirePartitionErrors, ThrowOnError> => (options.client ?? client).post<RetirePartitionResponses, RetirePartitionErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/retire',
@@ -114,6 +130,8 @@ export const retirePartition = <ThrowOnError extends boolean = false>(options: O
  * Delete all records that precede a given offset in a partition
  *
  * Advances the log start offset of one partition, which permanently deletes the records below `beforeOffset`. Disk space is freed when a segment contains only deleted records.
+ *
+ * **Permission:** `alter` on the topic.
  */
 export const trimTopic = <ThrowOnError extends boolean = false>(options: Options<TrimTopicData, ThrowOnError>): RequestResult<TrimTopicResponses, TrimTopicErrors, ThrowOnError> => (options.client ?? client).post<TrimTopicResponses, TrimTopicErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/trim',
@@ -128,6 +146,8 @@ export const trimTopic = <ThrowOnError extends boolean = false>(options: Options
  * Get a partition
  *
  * Returns the offsets, leader, replicas and health of one partition. The `ETag` header has the log end offset, which you can send as `If-Match` in a conditional produce request.
+ *
+ * **Permission:** `describe` on the topic.
  */
 export const getPartition = <ThrowOnError extends boolean = false>(options: Options<GetPartitionData, ThrowOnError>): RequestResult<GetPartitionResponses, GetPartitionErrors, ThrowOnError> => (options.client ?? client).get<GetPartitionResponses, GetPartitionErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}', ...options });
 
@@ -135,6 +155,8 @@ export const getPartition = <ThrowOnError extends boolean = false>(options: Opti
  * Get the offsets of a partition as response headers
  *
  * Returns the same headers as a GET request for the partition, without a body. Use this operation to check the current offsets cheaply.
+ *
+ * **Permission:** `describe` on the topic.
  */
 export const headPartition = <ThrowOnError extends boolean = false>(options: Options<HeadPartitionData, ThrowOnError>): RequestResult<HeadPartitionResponses, HeadPartitionErrors, ThrowOnError> => (options.client ?? client).head<HeadPartitionResponses, HeadPartitionErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}', ...options });
 
@@ -142,6 +164,8 @@ export const headPartition = <ThrowOnError extends boolean = false>(options: Opt
  * Create a producer id for idempotent writes
  *
  * Issues a producer id and epoch. Send the id, the epoch and a sequence number with each produce request. The broker uses these values to detect retries and does not store duplicates. Sequence numbers start at 0 in each partition.
+ *
+ * **Permission:** `write` on each topic that it uses.
  */
 export const createProducer = <ThrowOnError extends boolean = false>(options?: Options<CreateProducerData, ThrowOnError>): RequestResult<CreateProducerResponses, CreateProducerErrors, ThrowOnError> => (options?.client ?? client).post<CreateProducerResponses, CreateProducerErrors, ThrowOnError>({
     url: '/v1/producers',
@@ -156,6 +180,8 @@ export const createProducer = <ThrowOnError extends boolean = false>(options?: O
  * List consumer groups
  *
  * Returns one page of the consumer groups that the caller is allowed to describe, with the state and member count of each.
+ *
+ * **Permission:** `describe` on a group, for it to be listed.
  */
 export const listGroups = <ThrowOnError extends boolean = false>(options?: Options<ListGroupsData, ThrowOnError>): RequestResult<ListGroupsResponses, ListGroupsErrors, ThrowOnError> => (options?.client ?? client).get<ListGroupsResponses, ListGroupsErrors, ThrowOnError>({ url: '/v1/groups', ...options });
 
@@ -163,6 +189,8 @@ export const listGroups = <ThrowOnError extends boolean = false>(options?: Optio
  * Delete a consumer group and its offsets
  *
  * Deletes a group and its committed offsets. The group must have no members and no offsets pending in a transaction.
+ *
+ * **Permission:** `delete` on the group.
  */
 export const deleteGroup = <ThrowOnError extends boolean = false>(options: Options<DeleteGroupData, ThrowOnError>): RequestResult<DeleteGroupResponses, DeleteGroupErrors, ThrowOnError> => (options.client ?? client).delete<DeleteGroupResponses, DeleteGroupErrors, ThrowOnError>({ url: '/v1/groups/{group}', ...options });
 
@@ -170,6 +198,8 @@ export const deleteGroup = <ThrowOnError extends boolean = false>(options: Optio
  * Get a consumer group
  *
  * Returns the settings and members of a group, and the committed offset, lag and assigned member of each partition.
+ *
+ * **Permission:** `describe` on the group.
  */
 export const getGroup = <ThrowOnError extends boolean = false>(options: Options<GetGroupData, ThrowOnError>): RequestResult<GetGroupResponses, GetGroupErrors, ThrowOnError> => (options.client ?? client).get<GetGroupResponses, GetGroupErrors, ThrowOnError>({ url: '/v1/groups/{group}', ...options });
 
@@ -177,6 +207,8 @@ export const getGroup = <ThrowOnError extends boolean = false>(options: Options<
  * Leave a consumer group
  *
  * Removes a member and reassigns its partitions to the other members. The partitions of a static member stay reserved until its session times out.
+ *
+ * **Permission:** `consume` on the group.
  */
 export const leaveGroup = <ThrowOnError extends boolean = false>(options: Options<LeaveGroupData, ThrowOnError>): RequestResult<LeaveGroupResponses, LeaveGroupErrors, ThrowOnError> => (options.client ?? client).delete<LeaveGroupResponses, LeaveGroupErrors, ThrowOnError>({ url: '/v1/groups/{group}/members/{member}', ...options });
 
@@ -184,6 +216,8 @@ export const leaveGroup = <ThrowOnError extends boolean = false>(options: Option
  * Join a consumer group
  *
  * Adds a member under a name that the client chooses, and creates the group if necessary. The response has the current assignment of the member, which can be empty until other members release partitions. Repeating the request is safe. Joining again with different topics replaces the subscription of the member.
+ *
+ * **Permission:** `consume` on the group, and `read` on the group's topics.
  */
 export const joinGroup = <ThrowOnError extends boolean = false>(options: Options<JoinGroupData, ThrowOnError>): RequestResult<JoinGroupResponses, JoinGroupErrors, ThrowOnError> => (options.client ?? client).put<JoinGroupResponses, JoinGroupErrors, ThrowOnError>({
     url: '/v1/groups/{group}/members/{member}',
@@ -198,6 +232,8 @@ export const joinGroup = <ThrowOnError extends boolean = false>(options: Options
  * Send a heartbeat for a group member
  *
  * Keeps the session of a member alive while it processes records, and returns its current assignment. In the `owned` field, list the partitions that the member still processes. To confirm that the member has released a revoked partition, omit the partition from `owned`. If `wait` is set, the broker responds when the state or assignment of the member changes, or when `wait` expires.
+ *
+ * **Permission:** `consume` on the group.
  */
 export const heartbeat = <ThrowOnError extends boolean = false>(options: Options<HeartbeatData, ThrowOnError>): RequestResult<HeartbeatResponses, HeartbeatErrors, ThrowOnError> => (options.client ?? client).post<HeartbeatResponses, HeartbeatErrors, ThrowOnError>({
     url: '/v1/groups/{group}/members/{member}/heartbeat',
@@ -212,6 +248,8 @@ export const heartbeat = <ThrowOnError extends boolean = false>(options: Options
  * Send failed records to the retry topic of the group
  *
  * Copies records that the member could not process to the topic `{group}.retry`, so that they do not block their partition. After `attemptsMax` failures, a record goes to `{group}.dead` instead. The group must subscribe to its retry topic. Repeating the request does not create duplicates.
+ *
+ * **Permission:** `consume` on the group.
  */
 export const retryRecords = <ThrowOnError extends boolean = false>(options: Options<RetryRecordsData, ThrowOnError>): RequestResult<RetryRecordsResponses, RetryRecordsErrors, ThrowOnError> => (options.client ?? client).post<RetryRecordsResponses, RetryRecordsErrors, ThrowOnError>({
     url: '/v1/groups/{group}/members/{member}/retry',
@@ -226,6 +264,8 @@ export const retryRecords = <ThrowOnError extends boolean = false>(options: Opti
  * Submit a partition assignment as the group leader
  *
  * Submits the partition assignment of a group that uses `assignor: leader`. The group leader computes the assignment from the members, partitions and epoch that it receives in the `plan` field of a join, heartbeat or poll response. If the submitted assignment is invalid, the broker assigns the partitions itself with the sticky strategy.
+ *
+ * **Permission:** `consume` on the group.
  */
 export const putPlan = <ThrowOnError extends boolean = false>(options: Options<PutPlanData, ThrowOnError>): RequestResult<PutPlanResponses, PutPlanErrors, ThrowOnError> => (options.client ?? client).put<PutPlanResponses, PutPlanErrors, ThrowOnError>({
     url: '/v1/groups/{group}/plan',
@@ -240,6 +280,8 @@ export const putPlan = <ThrowOnError extends boolean = false>(options: Options<P
  * Delete the committed offsets of a group for one topic
  *
  * Deletes the committed offsets of a group for one topic or partition. The request fails if a current member subscribes to the topic. If the group later consumes the topic again, reading starts at the position given by the group setting `from`.
+ *
+ * **Permission:** `alter` on the group.
  */
 export const deleteGroupOffsets = <ThrowOnError extends boolean = false>(options: Options<DeleteGroupOffsetsData, ThrowOnError>): RequestResult<DeleteGroupOffsetsResponses, DeleteGroupOffsetsErrors, ThrowOnError> => (options.client ?? client).delete<DeleteGroupOffsetsResponses, DeleteGroupOffsetsErrors, ThrowOnError>({ url: '/v1/groups/{group}/offsets', ...options });
 
@@ -247,6 +289,8 @@ export const deleteGroupOffsets = <ThrowOnError extends boolean = false>(options
  * Get the committed offsets of a group
  *
  * Returns the committed offset and lag of the group for each partition, and any offsets that are pending in a transaction. The response also has a cursor that encodes all the committed offsets.
+ *
+ * **Permission:** `describe` on the group.
  */
 export const getGroupOffsets = <ThrowOnError extends boolean = false>(options: Options<GetGroupOffsetsData, ThrowOnError>): RequestResult<GetGroupOffsetsResponses, GetGroupOffsetsErrors, ThrowOnError> => (options.client ?? client).get<GetGroupOffsetsResponses, GetGroupOffsetsErrors, ThrowOnError>({ url: '/v1/groups/{group}/offsets', ...options });
 
@@ -254,6 +298,8 @@ export const getGroupOffsets = <ThrowOnError extends boolean = false>(options: O
  * Commit offsets for a group
  *
  * Sets committed offsets from a list or a cursor. Offsets can move forward or backward. While the group has members, the request must name a member and can include only partitions assigned to that member. The `consume` action allows a commit that names a member. Any other request needs `alter`.
+ *
+ * **Permission:** `consume` on the group, or `alter` on it.
  */
 export const putGroupOffsets = <ThrowOnError extends boolean = false>(options: Options<PutGroupOffsetsData, ThrowOnError>): RequestResult<PutGroupOffsetsResponses, PutGroupOffsetsErrors, ThrowOnError> => (options.client ?? client).put<PutGroupOffsetsResponses, PutGroupOffsetsErrors, ThrowOnError>({
     url: '/v1/groups/{group}/offsets',
@@ -268,6 +314,8 @@ export const putGroupOffsets = <ThrowOnError extends boolean = false>(options: O
  * Reset the offsets of a group
  *
  * Moves the committed offsets of a group to the start, the end, a time or an offset. The group must have no members. Use `dryRun` to preview the new offsets.
+ *
+ * **Permission:** `alter` on the group.
  */
 export const resetGroupOffsets = <ThrowOnError extends boolean = false>(options: Options<ResetGroupOffsetsData, ThrowOnError>): RequestResult<ResetGroupOffsetsResponses, ResetGroupOffsetsErrors, ThrowOnError> => (options.client ?? client).post<ResetGroupOffsetsResponses, ResetGroupOffsetsErrors, ThrowOnError>({
     url: '/v1/groups/{group}/offsets/reset',
@@ -282,6 +330,8 @@ export const resetGroupOffsets = <ThrowOnError extends boolean = false>(options:
  * List the queues of all topics
  *
  * Returns a page of the queues of all topics that the caller may read, with their settings and record counts.
+ *
+ * **Permission:** `read` on a topic, for it to be listed.
  */
 export const listAllQueues = <ThrowOnError extends boolean = false>(options?: Options<ListAllQueuesData, ThrowOnError>): RequestResult<ListAllQueuesResponses, ListAllQueuesErrors, ThrowOnError> => (options?.client ?? client).get<ListAllQueuesResponses, ListAllQueuesErrors, ThrowOnError>({ url: '/v1/queues', ...options });
 
@@ -289,6 +339,8 @@ export const listAllQueues = <ThrowOnError extends boolean = false>(options?: Op
  * List or search the jobs of a queue
  *
  * Returns a page of the jobs that are waiting, in flight, retrying or dead, with their attempt counts and last failure reasons. The request does not lease or change the jobs. Follow `after` until it is null.
+ *
+ * **Permission:** `read` on the topic.
  */
 export const listJobs = <ThrowOnError extends boolean = false>(options: Options<ListJobsData, ThrowOnError>): RequestResult<ListJobsResponses, ListJobsErrors, ThrowOnError> => (options.client ?? client).get<ListJobsResponses, ListJobsErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/jobs', ...options });
 
@@ -296,6 +348,8 @@ export const listJobs = <ThrowOnError extends boolean = false>(options: Options<
  * Get a job by its id
  *
  * Returns the state, the attempts and the result of a job. A job that has a result is found directly. Any other is searched for from the end of the topic, for up to three seconds. To search further, list jobs with `q`.
+ *
+ * **Permission:** `read` on the topic.
  */
 export const findJob = <ThrowOnError extends boolean = false>(options: Options<FindJobData, ThrowOnError>): RequestResult<FindJobResponses, FindJobErrors, ThrowOnError> => (options.client ?? client).get<FindJobResponses, FindJobErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/job', ...options });
 
@@ -303,6 +357,8 @@ export const findJob = <ThrowOnError extends boolean = false>(options: Options<F
  * List the reasons of dead jobs
  *
  * Groups the dead jobs of a queue by the reason of their last failure. Pass a reason to the list of jobs, a redrive or a discard to select the jobs of that group.
+ *
+ * **Permission:** `read` on the topic.
  */
 export const listDeadReasons = <ThrowOnError extends boolean = false>(options: Options<ListDeadReasonsData, ThrowOnError>): RequestResult<ListDeadReasonsResponses, ListDeadReasonsErrors, ThrowOnError> => (options.client ?? client).get<ListDeadReasonsResponses, ListDeadReasonsErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/dead/reasons', ...options });
 
@@ -310,6 +366,8 @@ export const listDeadReasons = <ThrowOnError extends boolean = false>(options: O
  * List the queues of a topic
  *
  * Returns every queue of a topic with its settings and record counts.
+ *
+ * **Permission:** `read` on the topic.
  */
 export const listQueues = <ThrowOnError extends boolean = false>(options: Options<ListQueuesData, ThrowOnError>): RequestResult<ListQueuesResponses, ListQueuesErrors, ThrowOnError> => (options.client ?? client).get<ListQueuesResponses, ListQueuesErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues', ...options });
 
@@ -317,6 +375,8 @@ export const listQueues = <ThrowOnError extends boolean = false>(options: Option
  * Delete a queue
  *
  * Deletes a queue and its delivery state. The records stay in the topic. The request fails with `copies-pending` while dead records are still being copied to the dead-letter topic.
+ *
+ * **Permission:** `alter` on the topic.
  */
 export const deleteQueue = <ThrowOnError extends boolean = false>(options: Options<DeleteQueueData, ThrowOnError>): RequestResult<DeleteQueueResponses, DeleteQueueErrors, ThrowOnError> => (options.client ?? client).delete<DeleteQueueResponses, DeleteQueueErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}', ...options });
 
@@ -324,6 +384,8 @@ export const deleteQueue = <ThrowOnError extends boolean = false>(options: Optio
  * Get a queue
  *
  * Returns the settings of a queue, its receivers, and the number of jobs that are waiting, delayed, in flight, retrying or dead. It also returns the position and record counts of the queue in each partition.
+ *
+ * **Permission:** `read` on the topic.
  */
 export const getQueue = <ThrowOnError extends boolean = false>(options: Options<GetQueueData, ThrowOnError>): RequestResult<GetQueueResponses, GetQueueErrors, ThrowOnError> => (options.client ?? client).get<GetQueueResponses, GetQueueErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}', ...options });
 
@@ -331,6 +393,8 @@ export const getQueue = <ThrowOnError extends boolean = false>(options: Options<
  * Create or update a queue
  *
  * Creates a queue on a topic, or changes the given settings of an existing queue. A queue leases each record to one receiver at a time and redelivers the record until it is acknowledged or dead-lettered. Several queues on one topic each receive every record. A missing topic is created if automatic topic creation is enabled and the caller has the `create` permission. The request is idempotent.
+ *
+ * **Permission:** `read` on the topic, and `consume` on the queue.
  */
 export const putQueue = <ThrowOnError extends boolean = false>(options: Options<PutQueueData, ThrowOnError>): RequestResult<PutQueueResponses, PutQueueErrors, ThrowOnError> => (options.client ?? client).put<PutQueueResponses, PutQueueErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}',
@@ -345,6 +409,8 @@ export const putQueue = <ThrowOnError extends boolean = false>(options: Options<
  * Rotate the signing secret of a push queue
  *
  * Replaces the signing secret of a queue that pushes to a URL, and returns the new secret once. During the grace period, each request is signed with both the old and the new secret, so that the endpoint can switch secrets without rejecting requests. A further rotation does not shorten that period, unless its `graceMs` is 0.
+ *
+ * **Permission:** `read` on the topic, and `consume` on the queue, and `push` on the topic.
  */
 export const rotatePushSecret = <ThrowOnError extends boolean = false>(options: Options<RotatePushSecretData, ThrowOnError>): RequestResult<RotatePushSecretResponses, RotatePushSecretErrors, ThrowOnError> => (options.client ?? client).post<RotatePushSecretResponses, RotatePushSecretErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/rotate-secret',
@@ -359,6 +425,8 @@ export const rotatePushSecret = <ThrowOnError extends boolean = false>(options: 
  * Pause a queue
  *
  * Stops the delivery of records to all receivers until the queue is resumed, or until the time `until`. Producers can still add records, and leased records can still be settled. The request is idempotent.
+ *
+ * **Permission:** `alter` on the topic.
  */
 export const pauseQueue = <ThrowOnError extends boolean = false>(options: Options<PauseQueueData, ThrowOnError>): RequestResult<PauseQueueResponses, PauseQueueErrors, ThrowOnError> => (options.client ?? client).post<PauseQueueResponses, PauseQueueErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/pause', ...options });
 
@@ -366,6 +434,8 @@ export const pauseQueue = <ThrowOnError extends boolean = false>(options: Option
  * Resume a paused queue
  *
  * Resumes the delivery of records from a paused queue. A push queue also stops waiting for `Retry-After` and for its next probe. The request is idempotent.
+ *
+ * **Permission:** `alter` on the topic.
  */
 export const resumeQueue = <ThrowOnError extends boolean = false>(options: Options<ResumeQueueData, ThrowOnError>): RequestResult<ResumeQueueResponses, ResumeQueueErrors, ThrowOnError> => (options.client ?? client).post<ResumeQueueResponses, ResumeQueueErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/resume', ...options });
 
@@ -373,6 +443,8 @@ export const resumeQueue = <ThrowOnError extends boolean = false>(options: Optio
  * Purge a queue
  *
  * Drops the backlog of a queue and all its leased, waiting and dead records. The records stay in the topic, and delayed records are not cancelled. The request first waits for pending copies to the dead-letter topic.
+ *
+ * **Permission:** `alter` on the topic.
  */
 export const purgeQueue = <ThrowOnError extends boolean = false>(options: Options<PurgeQueueData, ThrowOnError>): RequestResult<PurgeQueueResponses, PurgeQueueErrors, ThrowOnError> => (options.client ?? client).post<PurgeQueueResponses, PurgeQueueErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/purge', ...options });
 
@@ -380,6 +452,8 @@ export const purgeQueue = <ThrowOnError extends boolean = false>(options: Option
  * Acknowledge records
  *
  * Marks leased records as processed, so that the queue does not deliver them again. The request is safe to retry. If some leases are no longer valid, the other records are still acknowledged and the error `lease-lost` lists the invalid receipts.
+ *
+ * **Permission:** `read` on the topic, and `work` on the queue.
  */
 export const ackRecords = <ThrowOnError extends boolean = false>(options: Options<AckRecordsData, ThrowOnError>): RequestResult<AckRecordsResponses, AckRecordsErrors, ThrowOnError> => (options.client ?? client).post<AckRecordsResponses, AckRecordsErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/ack',
@@ -394,6 +468,8 @@ export const ackRecords = <ThrowOnError extends boolean = false>(options: Option
  * Acknowledge one record
  *
  * Marks one leased record as processed. It is equivalent to acknowledging a list with one receipt, but needs no request body.
+ *
+ * **Permission:** `read` on the topic, and `work` on the queue.
  */
 export const ackRecord = <ThrowOnError extends boolean = false>(options: Options<AckRecordData, ThrowOnError>): RequestResult<AckRecordResponses, AckRecordErrors, ThrowOnError> => (options.client ?? client).delete<AckRecordResponses, AckRecordErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/leases/{receipt}', ...options });
 
@@ -401,6 +477,8 @@ export const ackRecord = <ThrowOnError extends boolean = false>(options: Options
  * Report that records failed
  *
  * Counts a failed attempt for each leased record and redelivers it after the backoff delay. A record is dead-lettered instead if it has failed `attemptsMax` times, or if the request sets `dead: true`.
+ *
+ * **Permission:** `read` on the topic, and `work` on the queue.
  */
 export const nackRecords = <ThrowOnError extends boolean = false>(options: Options<NackRecordsData, ThrowOnError>): RequestResult<NackRecordsResponses, NackRecordsErrors, ThrowOnError> => (options.client ?? client).post<NackRecordsResponses, NackRecordsErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/nack',
@@ -415,6 +493,8 @@ export const nackRecords = <ThrowOnError extends boolean = false>(options: Optio
  * Return records to the queue without counting an attempt
  *
  * Ends the leases of records that the receiver has not processed, for example when it shuts down. The records can be received again immediately, and the delivery does not count as an attempt.
+ *
+ * **Permission:** `read` on the topic, and `work` on the queue.
  */
 export const releaseRecords = <ThrowOnError extends boolean = false>(options: Options<ReleaseRecordsData, ThrowOnError>): RequestResult<ReleaseRecordsResponses, ReleaseRecordsErrors, ThrowOnError> => (options.client ?? client).post<ReleaseRecordsResponses, ReleaseRecordsErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/release',
@@ -429,6 +509,8 @@ export const releaseRecords = <ThrowOnError extends boolean = false>(options: Op
  * Return records to the queue after a delay without counting an attempt
  *
  * Returns records to the queue and redelivers them after `delayMs`. The delivery does not count as an attempt, so a record can be postponed any number of times. Requires feature level 7.
+ *
+ * **Permission:** `read` on the topic, and `work` on the queue.
  */
 export const postponeRecords = <ThrowOnError extends boolean = false>(options: Options<PostponeRecordsData, ThrowOnError>): RequestResult<PostponeRecordsResponses, PostponeRecordsErrors, ThrowOnError> => (options.client ?? client).post<PostponeRecordsResponses, PostponeRecordsErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/postpone',
@@ -443,6 +525,8 @@ export const postponeRecords = <ThrowOnError extends boolean = false>(options: O
  * Extend the leases of records
  *
  * Restarts the leases of records with a new duration, counted from now. Call it before a lease expires if processing takes longer than expected.
+ *
+ * **Permission:** `read` on the topic, and `work` on the queue.
  */
 export const extendLeases = <ThrowOnError extends boolean = false>(options: Options<ExtendLeasesData, ThrowOnError>): RequestResult<ExtendLeasesResponses, ExtendLeasesErrors, ThrowOnError> => (options.client ?? client).post<ExtendLeasesResponses, ExtendLeasesErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/extend',
@@ -457,6 +541,8 @@ export const extendLeases = <ThrowOnError extends boolean = false>(options: Opti
  * Set when records become visible again
  *
  * Hides records for `leaseMs` from now without counting an attempt. It also renews an expired lease, unless the record was redelivered or is dead, or the queue is ordered by key, paused or at its in-flight limit. A `leaseMs` of 0 ends the lease as a failed attempt, and the receipt can still acknowledge the record.
+ *
+ * **Permission:** `read` on the topic, and `work` on the queue.
  */
 export const setVisibility = <ThrowOnError extends boolean = false>(options: Options<SetVisibilityData, ThrowOnError>): RequestResult<SetVisibilityResponses, SetVisibilityErrors, ThrowOnError> => (options.client ?? client).post<SetVisibilityResponses, SetVisibilityErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/visibility',
@@ -471,6 +557,8 @@ export const setVisibility = <ThrowOnError extends boolean = false>(options: Opt
  * Requeue retrying records now
  *
  * Makes postponed records and records that are waiting for their next attempt ready for delivery. They keep their attempt counts. Without a body, it applies to all of them.
+ *
+ * **Permission:** `alter` on the topic.
  */
 export const retryNow = <ThrowOnError extends boolean = false>(options: Options<RetryNowData, ThrowOnError>): RequestResult<RetryNowResponses, RetryNowErrors, ThrowOnError> => (options.client ?? client).post<RetryNowResponses, RetryNowErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/retry',
@@ -485,6 +573,8 @@ export const retryNow = <ThrowOnError extends boolean = false>(options: Options<
  * Requeue dead records
  *
  * Makes the dead (dead-lettered) records of a queue available for delivery again and resets their attempt counts. To requeue only some of them, set `records`, `reason`, `from`, `until` or `limit`. Copies that were written to a dead-letter topic stay in that topic.
+ *
+ * **Permission:** `alter` on the topic.
  */
 export const redrive = <ThrowOnError extends boolean = false>(options: Options<RedriveData, ThrowOnError>): RequestResult<RedriveResponses, RedriveErrors, ThrowOnError> => (options.client ?? client).post<RedriveResponses, RedriveErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/redrive',
@@ -499,6 +589,8 @@ export const redrive = <ThrowOnError extends boolean = false>(options: Options<R
  * Discard chosen dead records
  *
  * Removes the selected dead records from the queue, so that they can no longer be requeued. Copies that were written to a dead-letter topic stay in that topic.
+ *
+ * **Permission:** `alter` on the topic.
  */
 export const discardRecords = <ThrowOnError extends boolean = false>(options: Options<DiscardRecordsData, ThrowOnError>): RequestResult<DiscardRecordsResponses, DiscardRecordsErrors, ThrowOnError> => (options.client ?? client).post<DiscardRecordsResponses, DiscardRecordsErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/discard',
@@ -513,6 +605,8 @@ export const discardRecords = <ThrowOnError extends boolean = false>(options: Op
  * Discard dead records
  *
  * Removes all dead (dead-lettered) records from the queue, so that they can no longer be requeued. Copies that were written to a dead-letter topic stay in that topic.
+ *
+ * **Permission:** `alter` on the topic.
  */
 export const discardDead = <ThrowOnError extends boolean = false>(options: Options<DiscardDeadData, ThrowOnError>): RequestResult<DiscardDeadResponses, DiscardDeadErrors, ThrowOnError> => (options.client ?? client).delete<DiscardDeadResponses, DiscardDeadErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/dead', ...options });
 
@@ -520,6 +614,8 @@ export const discardDead = <ThrowOnError extends boolean = false>(options: Optio
  * List the failed attempts and push requests of a queue
  *
  * Returns the latest failed attempts of a queue with their reasons and details, and the latest requests of a push queue. Pass `partition` and `offset` to select one record. The history is best effort and limited in age and size, so attempts can be missing. It is empty below feature level 7.
+ *
+ * **Permission:** `read` on the topic.
  */
 export const listAttempts = <ThrowOnError extends boolean = false>(options: Options<ListAttemptsData, ThrowOnError>): RequestResult<ListAttemptsResponses, ListAttemptsErrors, ThrowOnError> => (options.client ?? client).get<ListAttemptsResponses, ListAttemptsErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/attempts', ...options });
 
@@ -527,6 +623,8 @@ export const listAttempts = <ThrowOnError extends boolean = false>(options: Opti
  * Send a test event to the endpoint of a push queue
  *
  * Sends one signed request with a fixed JSON value and the header `Naru-Trigger: test` to the URL of the queue, and waits up to 10 seconds for the response. The event is not stored in the topic and is not retried.
+ *
+ * **Permission:** `read` on the topic, and `consume` on the queue, and `push` on the topic.
  */
 export const testPush = <ThrowOnError extends boolean = false>(options: Options<TestPushData, ThrowOnError>): RequestResult<TestPushResponses, TestPushErrors, ThrowOnError> => (options.client ?? client).post<TestPushResponses, TestPushErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/push/test', ...options });
 
@@ -534,6 +632,8 @@ export const testPush = <ThrowOnError extends boolean = false>(options: Options<
  * Send a record to the endpoint of a push queue again
  *
  * Sends one record of the topic to the URL of the queue with its usual `Webhook-Id` and the header `Naru-Trigger: resend`, and waits up to 10 seconds for the response. The request is not retried, and the state of the record in the queue does not change.
+ *
+ * **Permission:** `read` on the topic, and `consume` on the queue, and `push` on the topic.
  */
 export const resendRecord = <ThrowOnError extends boolean = false>(options: Options<ResendRecordData, ThrowOnError>): RequestResult<ResendRecordResponses, ResendRecordErrors, ThrowOnError> => (options.client ?? client).post<ResendRecordResponses, ResendRecordErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/push/resend',
@@ -548,6 +648,8 @@ export const resendRecord = <ThrowOnError extends boolean = false>(options: Opti
  * Get the recent rates of a queue as time series
  *
  * Returns the completed jobs and failed attempts per second for the last hour, at intervals of 10 seconds. The coordinator of the queue keeps them in memory, so they start again after a restart or failover.
+ *
+ * **Permission:** `read` on the topic.
  */
 export const getQueueStats = <ThrowOnError extends boolean = false>(options: Options<GetQueueStatsData, ThrowOnError>): RequestResult<GetQueueStatsResponses, GetQueueStatsErrors, ThrowOnError> => (options.client ?? client).get<GetQueueStatsResponses, GetQueueStatsErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/stats', ...options });
 
@@ -555,6 +657,8 @@ export const getQueueStats = <ThrowOnError extends boolean = false>(options: Opt
  * Cancel all delayed records of a topic
  *
  * Cancels all records that are waiting for delivery to a topic, except the retries of consumer groups. The request is not atomic, so repeat it if it fails.
+ *
+ * **Permission:** `alter` on the topic.
  */
 export const cancelAllScheduled = <ThrowOnError extends boolean = false>(options: Options<CancelAllScheduledData, ThrowOnError>): RequestResult<CancelAllScheduledResponses, CancelAllScheduledErrors, ThrowOnError> => (options.client ?? client).delete<CancelAllScheduledResponses, CancelAllScheduledErrors, ThrowOnError>({ url: '/v1/topics/{topic}/scheduled', ...options });
 
@@ -562,6 +666,8 @@ export const cancelAllScheduled = <ThrowOnError extends boolean = false>(options
  * List the delayed records of a topic
  *
  * Returns one page of the records that are waiting for delivery to a topic, earliest first. To create a delayed record, produce it with the query parameter `delay` or `at`.
+ *
+ * **Permission:** `read` on the topic.
  */
 export const listScheduled = <ThrowOnError extends boolean = false>(options: Options<ListScheduledData, ThrowOnError>): RequestResult<ListScheduledResponses, ListScheduledErrors, ThrowOnError> => (options.client ?? client).get<ListScheduledResponses, ListScheduledErrors, ThrowOnError>({ url: '/v1/topics/{topic}/scheduled', ...options });
 
@@ -569,6 +675,8 @@ export const listScheduled = <ThrowOnError extends boolean = false>(options: Opt
  * Cancel a delayed record
  *
  * Cancels a delayed record so that it is never delivered. The request is idempotent. It fails with `already-delivered` if delivery has started.
+ *
+ * **Permission:** `write` on the topic.
  */
 export const cancelScheduled = <ThrowOnError extends boolean = false>(options: Options<CancelScheduledData, ThrowOnError>): RequestResult<CancelScheduledResponses, CancelScheduledErrors, ThrowOnError> => (options.client ?? client).delete<CancelScheduledResponses, CancelScheduledErrors, ThrowOnError>({ url: '/v1/topics/{topic}/scheduled/{scheduled}', ...options });
 
@@ -576,6 +684,8 @@ export const cancelScheduled = <ThrowOnError extends boolean = false>(options: O
  * Get a delayed record
  *
  * Returns a record that is waiting for delivery. If it has recently been delivered or cancelled, the request fails with `already-delivered` or `already-cancelled`.
+ *
+ * **Permission:** `read` on the topic.
  */
 export const getScheduled = <ThrowOnError extends boolean = false>(options: Options<GetScheduledData, ThrowOnError>): RequestResult<GetScheduledResponses, GetScheduledErrors, ThrowOnError> => (options.client ?? client).get<GetScheduledResponses, GetScheduledErrors, ThrowOnError>({ url: '/v1/topics/{topic}/scheduled/{scheduled}', ...options });
 
@@ -583,6 +693,8 @@ export const getScheduled = <ThrowOnError extends boolean = false>(options: Opti
  * List recurring schedules
  *
  * Returns the recurring schedules whose topics the caller is allowed to read, with the next run times of each.
+ *
+ * **Permission:** `read` on the schedule's topic.
  */
 export const listSchedules = <ThrowOnError extends boolean = false>(options?: Options<ListSchedulesData, ThrowOnError>): RequestResult<ListSchedulesResponses, ListSchedulesErrors, ThrowOnError> => (options?.client ?? client).get<ListSchedulesResponses, ListSchedulesErrors, ThrowOnError>({ url: '/v1/schedules', ...options });
 
@@ -590,6 +702,8 @@ export const listSchedules = <ThrowOnError extends boolean = false>(options?: Op
  * Delete a recurring schedule
  *
  * Deletes a recurring schedule. Records that it has already delivered stay in the topic.
+ *
+ * **Permission:** `write` on the schedule's topic.
  */
 export const deleteSchedule = <ThrowOnError extends boolean = false>(options: Options<DeleteScheduleData, ThrowOnError>): RequestResult<DeleteScheduleResponses, DeleteScheduleErrors, ThrowOnError> => (options.client ?? client).delete<DeleteScheduleResponses, DeleteScheduleErrors, ThrowOnError>({ url: '/v1/schedules/{schedule}', ...options });
 
@@ -597,6 +711,8 @@ export const deleteSchedule = <ThrowOnError extends boolean = false>(options: Op
  * Get a recurring schedule
  *
  * Returns a recurring schedule: its timing, the record that it produces, its state and its next five run times.
+ *
+ * **Permission:** `read` on the schedule's topic.
  */
 export const getSchedule = <ThrowOnError extends boolean = false>(options: Options<GetScheduleData, ThrowOnError>): RequestResult<GetScheduleResponses, GetScheduleErrors, ThrowOnError> => (options.client ?? client).get<GetScheduleResponses, GetScheduleErrors, ThrowOnError>({ url: '/v1/schedules/{schedule}', ...options });
 
@@ -604,6 +720,8 @@ export const getSchedule = <ThrowOnError extends boolean = false>(options: Optio
  * Create or replace a recurring schedule
  *
  * Creates or replaces a schedule that produces a record to a topic according to a cron expression or at a fixed interval. The caller needs the `write` permission on the topic. The request is idempotent.
+ *
+ * **Permission:** `write` on the schedule's topic.
  */
 export const putSchedule = <ThrowOnError extends boolean = false>(options: Options<PutScheduleData, ThrowOnError>): RequestResult<PutScheduleResponses, PutScheduleErrors, ThrowOnError> => (options.client ?? client).put<PutScheduleResponses, PutScheduleErrors, ThrowOnError>({
     url: '/v1/schedules/{schedule}',
@@ -618,6 +736,8 @@ export const putSchedule = <ThrowOnError extends boolean = false>(options: Optio
  * Pause a recurring schedule
  *
  * Stops a schedule from producing records until it is resumed. Runs that fall in the pause are skipped.
+ *
+ * **Permission:** `write` on the schedule's topic.
  */
 export const pauseSchedule = <ThrowOnError extends boolean = false>(options: Options<PauseScheduleData, ThrowOnError>): RequestResult<PauseScheduleResponses, PauseScheduleErrors, ThrowOnError> => (options.client ?? client).post<PauseScheduleResponses, PauseScheduleErrors, ThrowOnError>({ url: '/v1/schedules/{schedule}/pause', ...options });
 
@@ -625,6 +745,8 @@ export const pauseSchedule = <ThrowOnError extends boolean = false>(options: Opt
  * Resume a paused schedule
  *
  * Resumes a schedule at its next run time. Runs that were skipped during the pause are not delivered.
+ *
+ * **Permission:** `write` on the schedule's topic.
  */
 export const resumeSchedule = <ThrowOnError extends boolean = false>(options: Options<ResumeScheduleData, ThrowOnError>): RequestResult<ResumeScheduleResponses, ResumeScheduleErrors, ThrowOnError> => (options.client ?? client).post<ResumeScheduleResponses, ResumeScheduleErrors, ThrowOnError>({ url: '/v1/schedules/{schedule}/resume', ...options });
 
@@ -632,6 +754,8 @@ export const resumeSchedule = <ThrowOnError extends boolean = false>(options: Op
  * Run a schedule now
  *
  * Produces the record of a schedule once, immediately. The regular run times do not change.
+ *
+ * **Permission:** `write` on the schedule's topic.
  */
 export const runSchedule = <ThrowOnError extends boolean = false>(options: Options<RunScheduleData, ThrowOnError>): RequestResult<RunScheduleResponses, RunScheduleErrors, ThrowOnError> => (options.client ?? client).post<RunScheduleResponses, RunScheduleErrors, ThrowOnError>({ url: '/v1/schedules/{schedule}/run', ...options });
 
@@ -639,6 +763,8 @@ export const runSchedule = <ThrowOnError extends boolean = false>(options: Optio
  * List the inbound webhooks of a topic
  *
  * Returns the inbound webhooks of a topic with their settings. URLs and signing secrets are never included.
+ *
+ * **Permission:** `describe` on the topic.
  */
 export const listWebhooks = <ThrowOnError extends boolean = false>(options: Options<ListWebhooksData, ThrowOnError>): RequestResult<ListWebhooksResponses, ListWebhooksErrors, ThrowOnError> => (options.client ?? client).get<ListWebhooksResponses, ListWebhooksErrors, ThrowOnError>({ url: '/v1/topics/{topic}/webhooks', ...options });
 
@@ -646,6 +772,8 @@ export const listWebhooks = <ThrowOnError extends boolean = false>(options: Opti
  * Delete an inbound webhook
  *
  * Deletes a webhook and revokes its URL. The records that it has stored remain in the topic.
+ *
+ * **Permission:** `alter` on the topic.
  */
 export const deleteWebhook = <ThrowOnError extends boolean = false>(options: Options<DeleteWebhookData, ThrowOnError>): RequestResult<DeleteWebhookResponses, DeleteWebhookErrors, ThrowOnError> => (options.client ?? client).delete<DeleteWebhookResponses, DeleteWebhookErrors, ThrowOnError>({ url: '/v1/topics/{topic}/webhooks/{webhook}', ...options });
 
@@ -653,6 +781,8 @@ export const deleteWebhook = <ThrowOnError extends boolean = false>(options: Opt
  * Get an inbound webhook
  *
  * Returns the settings of one inbound webhook. Its URL and signing secret are never included.
+ *
+ * **Permission:** `describe` on the topic.
  */
 export const getWebhook = <ThrowOnError extends boolean = false>(options: Options<GetWebhookData, ThrowOnError>): RequestResult<GetWebhookResponses, GetWebhookErrors, ThrowOnError> => (options.client ?? client).get<GetWebhookResponses, GetWebhookErrors, ThrowOnError>({ url: '/v1/topics/{topic}/webhooks/{webhook}', ...options });
 
@@ -660,6 +790,8 @@ export const getWebhook = <ThrowOnError extends boolean = false>(options: Option
  * Create or update an inbound webhook
  *
  * Creates a URL that can only append to this topic, for senders that cannot send an API key. The URL is in the `url` field of this response only. If the webhook exists, the request changes the given settings and keeps the URL.
+ *
+ * **Permission:** `alter` on the topic, and `write` on the topic.
  */
 export const putWebhook = <ThrowOnError extends boolean = false>(options: Options<PutWebhookData, ThrowOnError>): RequestResult<PutWebhookResponses, PutWebhookErrors, ThrowOnError> => (options.client ?? client).put<PutWebhookResponses, PutWebhookErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/webhooks/{webhook}',
@@ -674,6 +806,8 @@ export const putWebhook = <ThrowOnError extends boolean = false>(options: Option
  * Rotate the URL of an inbound webhook
  *
  * Generates a new URL for a webhook. The URL appears only in this response. Set `overlapMs` to keep the previous URL valid while you update the sender.
+ *
+ * **Permission:** `alter` on the topic, and `write` on the topic.
  */
 export const rotateWebhook = <ThrowOnError extends boolean = false>(options: Options<RotateWebhookData, ThrowOnError>): RequestResult<RotateWebhookResponses, RotateWebhookErrors, ThrowOnError> => (options.client ?? client).post<RotateWebhookResponses, RotateWebhookErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/webhooks/{webhook}/rotate',
@@ -688,6 +822,8 @@ export const rotateWebhook = <ThrowOnError extends boolean = false>(options: Opt
  * List the recently rejected deliveries of an inbound webhook
  *
  * Returns the latest deliveries that the webhook did not store, with the cause of each. The list is best effort and limited in age and size. It is empty below feature level 7.
+ *
+ * **Permission:** `describe` on the topic.
  */
 export const listWebhookRejections = <ThrowOnError extends boolean = false>(options: Options<ListWebhookRejectionsData, ThrowOnError>): RequestResult<ListWebhookRejectionsResponses, ListWebhookRejectionsErrors, ThrowOnError> => (options.client ?? client).get<ListWebhookRejectionsResponses, ListWebhookRejectionsErrors, ThrowOnError>({ url: '/v1/topics/{topic}/webhooks/{webhook}/rejections', ...options });
 
@@ -695,6 +831,8 @@ export const listWebhookRejections = <ThrowOnError extends boolean = false>(opti
  * List transactions
  *
  * Returns the transactions that have not completed, oldest first. Use this operation to find a transaction that blocks consumers. Set the `state` parameter to list recently committed or aborted transactions.
+ *
+ * **Permission:** `monitor` on the cluster.
  */
 export const listTransactions = <ThrowOnError extends boolean = false>(options?: Options<ListTransactionsData, ThrowOnError>): RequestResult<ListTransactionsResponses, ListTransactionsErrors, ThrowOnError> => (options?.client ?? client).get<ListTransactionsResponses, ListTransactionsErrors, ThrowOnError>({ url: '/v1/transactions', ...options });
 
@@ -702,6 +840,8 @@ export const listTransactions = <ThrowOnError extends boolean = false>(options?:
  * Begin a transaction
  *
  * Opens a transaction and returns its id. Add records by producing with `?transaction=`, and offsets with `POST /v1/transactions/{transaction}/offsets`. Then commit or abort it. The broker aborts a transaction that is still open after `timeoutMs`.
+ *
+ * **Permission:** `write` on each topic that it uses.
  */
 export const beginTransaction = <ThrowOnError extends boolean = false>(options?: Options<BeginTransactionData, ThrowOnError>): RequestResult<BeginTransactionResponses, BeginTransactionErrors, ThrowOnError> => (options?.client ?? client).post<BeginTransactionResponses, BeginTransactionErrors, ThrowOnError>({
     url: '/v1/transactions',
@@ -716,6 +856,8 @@ export const beginTransaction = <ThrowOnError extends boolean = false>(options?:
  * Get a transaction
  *
  * Returns the state of a transaction and the partitions and groups that it includes. The client that opened the transaction passes the full id that it received. A caller with the `monitor` permission can instead pass the short id shown by `GET /v1/transactions`.
+ *
+ * **Permission:** any valid credential.
  */
 export const getTransaction = <ThrowOnError extends boolean = false>(options: Options<GetTransactionData, ThrowOnError>): RequestResult<GetTransactionResponses, GetTransactionErrors, ThrowOnError> => (options.client ?? client).get<GetTransactionResponses, GetTransactionErrors, ThrowOnError>({ url: '/v1/transactions/{transaction}', ...options });
 
@@ -723,6 +865,8 @@ export const getTransaction = <ThrowOnError extends boolean = false>(options: Op
  * Add consumer group offsets to a transaction
  *
  * Adds consumed offsets to an open transaction. They are committed for the group if the transaction commits, and discarded if it aborts. This provides exactly-once processing from one topic to another.
+ *
+ * **Permission:** `write` on each topic that it uses.
  */
 export const putTransactionOffsets = <ThrowOnError extends boolean = false>(options: Options<PutTransactionOffsetsData, ThrowOnError>): RequestResult<PutTransactionOffsetsResponses, PutTransactionOffsetsErrors, ThrowOnError> => (options.client ?? client).post<PutTransactionOffsetsResponses, PutTransactionOffsetsErrors, ThrowOnError>({
     url: '/v1/transactions/{transaction}/offsets',
@@ -737,6 +881,8 @@ export const putTransactionOffsets = <ThrowOnError extends boolean = false>(opti
  * Commit a transaction
  *
  * Commits a transaction, which makes its records visible and commits its offsets. The request is idempotent. If the response is lost, repeat the request to find out the outcome.
+ *
+ * **Permission:** `write` on each topic that it uses.
  */
 export const commitTransaction = <ThrowOnError extends boolean = false>(options: Options<CommitTransactionData, ThrowOnError>): RequestResult<CommitTransactionResponses, CommitTransactionErrors, ThrowOnError> => (options.client ?? client).post<CommitTransactionResponses, CommitTransactionErrors, ThrowOnError>({ url: '/v1/transactions/{transaction}/commit', ...options });
 
@@ -744,6 +890,8 @@ export const commitTransaction = <ThrowOnError extends boolean = false>(options:
  * Abort a transaction
  *
  * Aborts a transaction. Consumers with committed isolation never see its records, and its offsets are discarded. The request is idempotent. A caller with the `operate` permission can abort another client's transaction by passing the short id shown by `GET /v1/transactions`.
+ *
+ * **Permission:** any valid credential.
  */
 export const abortTransaction = <ThrowOnError extends boolean = false>(options: Options<AbortTransactionData, ThrowOnError>): RequestResult<AbortTransactionResponses, AbortTransactionErrors, ThrowOnError> => (options.client ?? client).post<AbortTransactionResponses, AbortTransactionErrors, ThrowOnError>({ url: '/v1/transactions/{transaction}/abort', ...options });
 
@@ -751,6 +899,8 @@ export const abortTransaction = <ThrowOnError extends boolean = false>(options: 
  * Check that the broker process is alive
  *
  * Liveness probe. It returns 200 whenever the process can serve HTTP, including during startup, and requires no credentials.
+ *
+ * **Permission:** none.
  */
 export const getHealth = <ThrowOnError extends boolean = false>(options?: Options<GetHealthData, ThrowOnError>): RequestResult<GetHealthResponses, GetHealthErrors, ThrowOnError> => (options?.client ?? client).get<GetHealthResponses, GetHealthErrors, ThrowOnError>({ url: '/healthz', ...options });
 
@@ -758,6 +908,8 @@ export const getHealth = <ThrowOnError extends boolean = false>(options?: Option
  * Check that the broker is ready for requests
  *
  * Readiness probe. It returns 200 if the broker has recovered its logs and the cluster has a controller, and 503 otherwise. It requires no credentials.
+ *
+ * **Permission:** none.
  */
 export const getReadiness = <ThrowOnError extends boolean = false>(options?: Options<GetReadinessData, ThrowOnError>): RequestResult<GetReadinessResponses, GetReadinessErrors, ThrowOnError> => (options?.client ?? client).get<GetReadinessResponses, GetReadinessErrors, ThrowOnError>({ url: '/readyz', ...options });
 
@@ -765,6 +917,8 @@ export const getReadiness = <ThrowOnError extends boolean = false>(options?: Opt
  * Get Prometheus metrics
  *
  * Returns the metrics of the broker that receives the request. Scrape each broker separately. See [the metrics reference](/docs/manual/metrics). The example shows only part of the response.
+ *
+ * **Permission:** `monitor` on the cluster.
  */
 export const getMetrics = <ThrowOnError extends boolean = false>(options?: Options<GetMetricsData, ThrowOnError>): RequestResult<GetMetricsResponses, GetMetricsErrors, ThrowOnError> => (options?.client ?? client).get<GetMetricsResponses, GetMetricsErrors, ThrowOnError>({ url: '/metrics', ...options });
 
@@ -772,6 +926,8 @@ export const getMetrics = <ThrowOnError extends boolean = false>(options?: Optio
  * List the limits of the broker
  *
  * Returns the size, count and time limits that this broker enforces. See [the limits reference](/docs/manual/limits). The example shows only part of the response.
+ *
+ * **Permission:** `monitor` on the cluster.
  */
 export const getLimits = <ThrowOnError extends boolean = false>(options?: Options<GetLimitsData, ThrowOnError>): RequestResult<GetLimitsResponses, GetLimitsErrors, ThrowOnError> => (options?.client ?? client).get<GetLimitsResponses, GetLimitsErrors, ThrowOnError>({ url: '/v1/limits', ...options });
 
@@ -779,6 +935,8 @@ export const getLimits = <ThrowOnError extends boolean = false>(options?: Option
  * Get the health report of the cluster
  *
  * Checks the cluster and every live broker, and returns the current problems with advice for each. The HTTP status is 200 even if the cluster is unhealthy, so check the `status` field.
+ *
+ * **Permission:** `monitor` on the cluster.
  */
 export const getHealthReport = <ThrowOnError extends boolean = false>(options?: Options<GetHealthReportData, ThrowOnError>): RequestResult<GetHealthReportResponses, GetHealthReportErrors, ThrowOnError> => (options?.client ?? client).get<GetHealthReportResponses, GetHealthReportErrors, ThrowOnError>({ url: '/v1/health', ...options });
 
@@ -786,6 +944,8 @@ export const getHealthReport = <ThrowOnError extends boolean = false>(options?: 
  * Remove a broker from the cluster
  *
  * Unregisters a stopped broker that has no replicas and is not a voter. If the broker and its data are permanently lost, set `lost=true` to unregister it even though it has replicas. Those replicas are then removed from their partitions.
+ *
+ * **Permission:** `operate` on the cluster.
  */
 export const forgetBroker = <ThrowOnError extends boolean = false>(options: Options<ForgetBrokerData, ThrowOnError>): RequestResult<ForgetBrokerResponses, ForgetBrokerErrors, ThrowOnError> => (options.client ?? client).delete<ForgetBrokerResponses, ForgetBrokerErrors, ThrowOnError>({ url: '/v1/brokers/{broker}', ...options });
 
@@ -793,6 +953,8 @@ export const forgetBroker = <ThrowOnError extends boolean = false>(options: Opti
  * Get a broker
  *
  * Returns the state and partition counts of a broker, and the memory and disk usage that it reports. Poll it to follow the progress of a drain.
+ *
+ * **Permission:** `monitor` on the cluster.
  */
 export const getBroker = <ThrowOnError extends boolean = false>(options: Options<GetBrokerData, ThrowOnError>): RequestResult<GetBrokerResponses, GetBrokerErrors, ThrowOnError> => (options.client ?? client).get<GetBrokerResponses, GetBrokerErrors, ThrowOnError>({ url: '/v1/brokers/{broker}', ...options });
 
@@ -800,6 +962,8 @@ export const getBroker = <ThrowOnError extends boolean = false>(options: Options
  * Get recent statistics as time series
  *
  * Returns recent throughput, latency and resource statistics from the memory of each broker. A broker keeps ten minutes of statistics for up to 200 active topics and 200 groups, and starts recording any other when a client first requests it. The example shows only part of the response.
+ *
+ * **Permission:** `monitor` on the cluster.
  */
 export const getStats = <ThrowOnError extends boolean = false>(options?: Options<GetStatsData, ThrowOnError>): RequestResult<GetStatsResponses, GetStatsErrors, ThrowOnError> => (options?.client ?? client).get<GetStatsResponses, GetStatsErrors, ThrowOnError>({ url: '/v1/stats', ...options });
 
@@ -807,6 +971,8 @@ export const getStats = <ThrowOnError extends boolean = false>(options?: Options
  * List recent log events of a broker
  *
  * Returns recent structured log events. Each broker keeps its last 1,000 events in memory. To follow the log, repeat the request with `after` set to the id of the last event.
+ *
+ * **Permission:** `operate` on the cluster.
  */
 export const listEvents = <ThrowOnError extends boolean = false>(options?: Options<ListEventsData, ThrowOnError>): RequestResult<ListEventsResponses, ListEventsErrors, ThrowOnError> => (options?.client ?? client).get<ListEventsResponses, ListEventsErrors, ThrowOnError>({ url: '/v1/events', ...options });
 
@@ -814,6 +980,8 @@ export const listEvents = <ThrowOnError extends boolean = false>(options?: Optio
  * Get the settings and build information of a broker
  *
  * Returns every server setting of a broker with its effective value and source, and the version of the executable. Secrets are not included. The example shows only part of the response.
+ *
+ * **Permission:** `operate` on the cluster.
  */
 export const getSettings = <ThrowOnError extends boolean = false>(options?: Options<GetSettingsData, ThrowOnError>): RequestResult<GetSettingsResponses, GetSettingsErrors, ThrowOnError> => (options?.client ?? client).get<GetSettingsResponses, GetSettingsErrors, ThrowOnError>({ url: '/v1/settings', ...options });
 
@@ -821,6 +989,8 @@ export const getSettings = <ThrowOnError extends boolean = false>(options?: Opti
  * Get an overview of the cluster
  *
  * Returns the brokers, the controller, the voters, the feature level and the number of unhealthy partitions.
+ *
+ * **Permission:** `monitor` on the cluster.
  */
 export const getCluster = <ThrowOnError extends boolean = false>(options?: Options<GetClusterData, ThrowOnError>): RequestResult<GetClusterResponses, GetClusterErrors, ThrowOnError> => (options?.client ?? client).get<GetClusterResponses, GetClusterErrors, ThrowOnError>({ url: '/v1/cluster', ...options });
 
@@ -828,6 +998,8 @@ export const getCluster = <ThrowOnError extends boolean = false>(options?: Optio
  * List the brokers
  *
  * Returns every registered broker, including stopped ones, with its address, role and partition counts.
+ *
+ * **Permission:** `monitor` on the cluster.
  */
 export const listBrokers = <ThrowOnError extends boolean = false>(options?: Options<ListBrokersData, ThrowOnError>): RequestResult<ListBrokersResponses, ListBrokersErrors, ThrowOnError> => (options?.client ?? client).get<ListBrokersResponses, ListBrokersErrors, ThrowOnError>({ url: '/v1/brokers', ...options });
 
@@ -835,6 +1007,8 @@ export const listBrokers = <ThrowOnError extends boolean = false>(options?: Opti
  * Remove a broker from the controller quorum
  *
  * Removes a broker from the Raft quorum that stores the cluster metadata. Another live broker that is not yet a voter can be promoted to replace it. The request is idempotent.
+ *
+ * **Permission:** `operate` on the cluster.
  */
 export const removeVoter = <ThrowOnError extends boolean = false>(options: Options<RemoveVoterData, ThrowOnError>): RequestResult<RemoveVoterResponses, RemoveVoterErrors, ThrowOnError> => (options.client ?? client).delete<RemoveVoterResponses, RemoveVoterErrors, ThrowOnError>({ url: '/v1/cluster/voters/{broker}', ...options });
 
@@ -842,6 +1016,8 @@ export const removeVoter = <ThrowOnError extends boolean = false>(options: Optio
  * Add a broker to the controller quorum
  *
  * Makes a broker a voter in the Raft quorum that stores the cluster metadata. The broker must be running and caught up. The request is idempotent.
+ *
+ * **Permission:** `operate` on the cluster.
  */
 export const addVoter = <ThrowOnError extends boolean = false>(options: Options<AddVoterData, ThrowOnError>): RequestResult<AddVoterResponses, AddVoterErrors, ThrowOnError> => (options.client ?? client).put<AddVoterResponses, AddVoterErrors, ThrowOnError>({ url: '/v1/cluster/voters/{broker}', ...options });
 
@@ -849,6 +1025,8 @@ export const addVoter = <ThrowOnError extends boolean = false>(options: Options<
  * Raise the feature level of the cluster
  *
  * Activates the features and storage formats of a newer level after a rolling upgrade. Every registered broker must support the level. The level cannot be lowered, and older versions cannot run in the cluster afterwards.
+ *
+ * **Permission:** `operate` on the cluster.
  */
 export const upgradeCluster = <ThrowOnError extends boolean = false>(options?: Options<UpgradeClusterData, ThrowOnError>): RequestResult<UpgradeClusterResponses, UpgradeClusterErrors, ThrowOnError> => (options?.client ?? client).post<UpgradeClusterResponses, UpgradeClusterErrors, ThrowOnError>({
     url: '/v1/cluster/upgrade',
@@ -863,6 +1041,8 @@ export const upgradeCluster = <ThrowOnError extends boolean = false>(options?: O
  * Cancel a partition reassignment
  *
  * Stops a reassignment. New replicas that have not caught up are removed, and all other replicas stay.
+ *
+ * **Permission:** `operate` on the cluster.
  */
 export const cancelReassignment = <ThrowOnError extends boolean = false>(options: Options<CancelReassignmentData, ThrowOnError>): RequestResult<CancelReassignmentResponses, CancelReassignmentErrors, ThrowOnError> => (options.client ?? client).delete<CancelReassignmentResponses, CancelReassignmentErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}/replicas', ...options });
 
@@ -870,6 +1050,8 @@ export const cancelReassignment = <ThrowOnError extends boolean = false>(options
  * Move a partition to other brokers
  *
  * Sets the brokers that have replicas of a partition. New replicas copy the data in the background, and old replicas are removed once the new ones are in sync. Follow the progress with `GET /v1/reassignments`. The request is idempotent.
+ *
+ * **Permission:** `operate` on the cluster.
  */
 export const reassignPartition = <ThrowOnError extends boolean = false>(options: Options<ReassignPartitionData, ThrowOnError>): RequestResult<ReassignPartitionResponses, ReassignPartitionErrors, ThrowOnError> => (options.client ?? client).put<ReassignPartitionResponses, ReassignPartitionErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/replicas',
@@ -884,6 +1066,8 @@ export const reassignPartition = <ThrowOnError extends boolean = false>(options:
  * Transfer the leadership of a partition
  *
  * Makes another in-sync replica the leader of a partition. If too few replicas are in sync, a running replica that still has every committed record is accepted too. No data is copied or lost.
+ *
+ * **Permission:** `operate` on the cluster.
  */
 export const movePartitionLeader = <ThrowOnError extends boolean = false>(options: Options<MovePartitionLeaderData, ThrowOnError>): RequestResult<MovePartitionLeaderResponses, MovePartitionLeaderErrors, ThrowOnError> => (options.client ?? client).post<MovePartitionLeaderResponses, MovePartitionLeaderErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/leader',
@@ -900,6 +1084,8 @@ export const movePartitionLeader = <ThrowOnError extends boolean = false>(option
  * Performs an unclean leader election for a partition that has no leader. Acknowledged records that the chosen replica does not have are lost. Force such an election only if no in-sync replica can be restarted.
  *
  * At feature level 6 or higher, this operation also applies to an under-replicated partition that still has a leader. If you choose the current leader as the replica to elect, the other replicas adopt its log. Do this if the leader is waiting for a lost replica, or if a follower refuses to replicate from the leader. Before a replica truncates committed records, it copies those records to a directory named `set-aside`.
+ *
+ * **Permission:** `operate` on the cluster.
  */
 export const recoverPartition = <ThrowOnError extends boolean = false>(options: Options<RecoverPartitionData, ThrowOnError>): RequestResult<RecoverPartitionResponses, RecoverPartitionErrors, ThrowOnError> => (options.client ?? client).post<RecoverPartitionResponses, RecoverPartitionErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/recover',
@@ -914,6 +1100,8 @@ export const recoverPartition = <ThrowOnError extends boolean = false>(options: 
  * List partition reassignments in progress
  *
  * Returns the partitions whose replicas are being moved or added, with the number of bytes that remain to be copied.
+ *
+ * **Permission:** `monitor` on the cluster.
  */
 export const listReassignments = <ThrowOnError extends boolean = false>(options?: Options<ListReassignmentsData, ThrowOnError>): RequestResult<ListReassignmentsResponses, ListReassignmentsErrors, ThrowOnError> => (options?.client ?? client).get<ListReassignmentsResponses, ListReassignmentsErrors, ThrowOnError>({ url: '/v1/reassignments', ...options });
 
@@ -921,6 +1109,8 @@ export const listReassignments = <ThrowOnError extends boolean = false>(options?
  * Balance leaders or replicas across the brokers
  *
  * Returns leadership to the preferred replicas, or moves replicas so that each broker hosts a similar number of replicas. The controller also balances leaders automatically. Use `dryRun` to preview the moves.
+ *
+ * **Permission:** `operate` on the cluster.
  */
 export const balanceCluster = <ThrowOnError extends boolean = false>(options?: Options<BalanceClusterData, ThrowOnError>): RequestResult<BalanceClusterResponses, BalanceClusterErrors, ThrowOnError> => (options?.client ?? client).post<BalanceClusterResponses, BalanceClusterErrors, ThrowOnError>({
     url: '/v1/cluster/balance',
@@ -935,6 +1125,8 @@ export const balanceCluster = <ThrowOnError extends boolean = false>(options?: O
  * Stop draining a broker
  *
  * Allows a drained broker to lead partitions and receive replicas again. Moves that the drain started and that are still in progress are stopped.
+ *
+ * **Permission:** `operate` on the cluster.
  */
 export const undrainBroker = <ThrowOnError extends boolean = false>(options: Options<UndrainBrokerData, ThrowOnError>): RequestResult<UndrainBrokerResponses, UndrainBrokerErrors, ThrowOnError> => (options.client ?? client).delete<UndrainBrokerResponses, UndrainBrokerErrors, ThrowOnError>({ url: '/v1/brokers/{broker}/drain', ...options });
 
@@ -942,6 +1134,8 @@ export const undrainBroker = <ThrowOnError extends boolean = false>(options: Opt
  * Drain a broker
  *
  * Moves partition leadership away from a broker, for example before maintenance. With `replicas: true`, the replicas on that broker also move to other brokers. Follow the progress with `GET /v1/brokers/{broker}`.
+ *
+ * **Permission:** `operate` on the cluster.
  */
 export const drainBroker = <ThrowOnError extends boolean = false>(options: Options<DrainBrokerData, ThrowOnError>): RequestResult<DrainBrokerResponses, DrainBrokerErrors, ThrowOnError> => (options.client ?? client).post<DrainBrokerResponses, DrainBrokerErrors, ThrowOnError>({
     url: '/v1/brokers/{broker}/drain',
@@ -956,6 +1150,8 @@ export const drainBroker = <ThrowOnError extends boolean = false>(options: Optio
  * Replace a broker that lost its data directory
  *
  * Prepares the id of a stopped broker for reuse after its data directory was lost. Afterwards, start the broker with the same id and an empty data directory. The broker then copies its replicas from the other brokers.
+ *
+ * **Permission:** `operate` on the cluster.
  */
 export const replaceBroker = <ThrowOnError extends boolean = false>(options: Options<ReplaceBrokerData, ThrowOnError>): RequestResult<ReplaceBrokerResponses, ReplaceBrokerErrors, ThrowOnError> => (options.client ?? client).post<ReplaceBrokerResponses, ReplaceBrokerErrors, ThrowOnError>({
     url: '/v1/brokers/{broker}/replace',
@@ -970,6 +1166,8 @@ export const replaceBroker = <ThrowOnError extends boolean = false>(options: Opt
  * Get the archive state of every broker and the amount of unarchived data
  *
  * Reports for each broker whether it can use the archive storage, and how much data is waiting to be uploaded.
+ *
+ * **Permission:** `monitor` on the cluster.
  */
 export const getArchive = <ThrowOnError extends boolean = false>(options?: Options<GetArchiveData, ThrowOnError>): RequestResult<GetArchiveResponses, GetArchiveErrors, ThrowOnError> => (options?.client ?? client).get<GetArchiveResponses, GetArchiveErrors, ThrowOnError>({ url: '/v1/archive', ...options });
 
@@ -977,6 +1175,8 @@ export const getArchive = <ThrowOnError extends boolean = false>(options?: Optio
  * Verify the checksums of a partition's archived objects, one page per request
  *
  * Downloads archived objects of a partition and verifies their checksums. One request checks a limited number of objects. To continue, repeat the request with `from` set to the returned `nextOffset`, until `nextOffset` is null.
+ *
+ * **Permission:** `operate` on the cluster.
  */
 export const verifyArchive = <ThrowOnError extends boolean = false>(options: Options<VerifyArchiveData, ThrowOnError>): RequestResult<VerifyArchiveResponses, VerifyArchiveErrors, ThrowOnError> => (options.client ?? client).post<VerifyArchiveResponses, VerifyArchiveErrors, ThrowOnError>({
     url: '/v1/archive/verify',
@@ -991,6 +1191,8 @@ export const verifyArchive = <ThrowOnError extends boolean = false>(options: Opt
  * Restore the archive of a lost cluster into an empty cluster, or check the progress of that restore
  *
  * Restores topics and consumer group offsets from the archive into an empty cluster. The restore runs in the background; repeat the request until `state` is `done`. API keys, queues, schedules and transactions are not restored.
+ *
+ * **Permission:** `operate` on the cluster.
  */
 export const restoreArchive = <ThrowOnError extends boolean = false>(options?: Options<RestoreArchiveData, ThrowOnError>): RequestResult<RestoreArchiveResponses, RestoreArchiveErrors, ThrowOnError> => (options?.client ?? client).post<RestoreArchiveResponses, RestoreArchiveErrors, ThrowOnError>({
     url: '/v1/archive/restore',
@@ -1005,6 +1207,8 @@ export const restoreArchive = <ThrowOnError extends boolean = false>(options?: O
  * Create a consistent snapshot of offsets and metadata for a backup
  *
  * Starts a backup. `naru backup create` sends this request. Transaction commits and scheduled deliveries pause while the end offsets are captured. Retention and compaction then leave the captured records in place until the lease of the backup is released or expires.
+ *
+ * **Permission:** `operate` on the cluster, and `access` on the cluster.
  */
 export const createBackupCut = <ThrowOnError extends boolean = false>(options: Options<CreateBackupCutData, ThrowOnError>): RequestResult<CreateBackupCutResponses, CreateBackupCutErrors, ThrowOnError> => (options.client ?? client).post<CreateBackupCutResponses, CreateBackupCutErrors, ThrowOnError>({
     url: '/v1/backup/cut',
@@ -1019,6 +1223,8 @@ export const createBackupCut = <ThrowOnError extends boolean = false>(options: O
  * Renew or release the lease that keeps records available to a backup
  *
  * Renews or releases the lease of a running backup. A renewed lease expires one minute after the request.
+ *
+ * **Permission:** `operate` on the cluster, and `access` on the cluster.
  */
 export const updateBackupLease = <ThrowOnError extends boolean = false>(options: Options<UpdateBackupLeaseData, ThrowOnError>): RequestResult<UpdateBackupLeaseResponses, UpdateBackupLeaseErrors, ThrowOnError> => (options.client ?? client).post<UpdateBackupLeaseResponses, UpdateBackupLeaseErrors, ThrowOnError>({
     url: '/v1/backup/lease',
@@ -1033,6 +1239,8 @@ export const updateBackupLease = <ThrowOnError extends boolean = false>(options:
  * Fetch the record batches of one partition for a running backup
  *
  * Returns record batches starting at the offset in `from`, including archived batches. Transaction markers, and records of transactions that had not committed when the backup started, are replaced by empty batches. After this request, retention may delete the records below the offset in `from`. If the requested records were deleted, the body is empty and the `Naru-Log-Start-Offset` header contains the new start offset.
+ *
+ * **Permission:** `operate` on the cluster, and `access` on the cluster.
  */
 export const readBackupBatches = <ThrowOnError extends boolean = false>(options: Options<ReadBackupBatchesData, ThrowOnError>): RequestResult<ReadBackupBatchesResponses, ReadBackupBatchesErrors, ThrowOnError> => (options.client ?? client).get<ReadBackupBatchesResponses, ReadBackupBatchesErrors, ThrowOnError>({ url: '/v1/backup/batches', ...options });
 
@@ -1040,6 +1248,8 @@ export const readBackupBatches = <ThrowOnError extends boolean = false>(options:
  * Restore one partition's batches from a backup
  *
  * Appends batches with their original offsets, and skips those that the partition already has. Without a body, returns the offset at which the restore of the partition continues.
+ *
+ * **Permission:** `operate` on the cluster, and `access` on the cluster.
  */
 export const restoreBackupBatches = <ThrowOnError extends boolean = false>(options: Options<RestoreBackupBatchesData, ThrowOnError>): RequestResult<RestoreBackupBatchesResponses, RestoreBackupBatchesErrors, ThrowOnError> => (options.client ?? client).post<RestoreBackupBatchesResponses, RestoreBackupBatchesErrors, ThrowOnError>({
     bodySerializer: null,
@@ -1055,6 +1265,8 @@ export const restoreBackupBatches = <ThrowOnError extends boolean = false>(optio
  * Restore topics or other metadata from a backup into an empty cluster
  *
  * Runs one idempotent step of a restore. `naru backup restore` sends this request. The cluster must have no topics, unless the request resumes an unfinished restore of the same backup. A restored topic rejects writes until a request lists its id in the `finish` field.
+ *
+ * **Permission:** `operate` on the cluster, and `access` on the cluster.
  */
 export const restoreBackupMetadata = <ThrowOnError extends boolean = false>(options: Options<RestoreBackupMetadataData, ThrowOnError>): RequestResult<RestoreBackupMetadataResponses, RestoreBackupMetadataErrors, ThrowOnError> => (options.client ?? client).post<RestoreBackupMetadataResponses, RestoreBackupMetadataErrors, ThrowOnError>({
     url: '/v1/backup/restore',
@@ -1069,6 +1281,8 @@ export const restoreBackupMetadata = <ThrowOnError extends boolean = false>(opti
  * Verify and repair every replica of a partition
  *
  * Each replica of the partition reads its log from disk, verifies the checksums and repairs corrupt batches using other replicas. The reads are not throttled. One request verifies up to 256 MiB per replica. To continue, repeat the request with `from` set to the returned `nextOffset`, until `nextOffset` is null. Archived segments are not included.
+ *
+ * **Permission:** `operate` on the cluster.
  */
 export const verifyTopic = <ThrowOnError extends boolean = false>(options: Options<VerifyTopicData, ThrowOnError>): RequestResult<VerifyTopicResponses, VerifyTopicErrors, ThrowOnError> => (options.client ?? client).post<VerifyTopicResponses, VerifyTopicErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/verify',
@@ -1083,6 +1297,8 @@ export const verifyTopic = <ThrowOnError extends boolean = false>(options: Optio
  * Get the identity and permissions of the caller
  *
  * Returns the principal that the credentials of the request identify, with its grants and expiry time. Use it to test a key or token.
+ *
+ * **Permission:** any valid credential.
  */
 export const whoAmI = <ThrowOnError extends boolean = false>(options?: Options<WhoAmIData, ThrowOnError>): RequestResult<WhoAmIResponses, WhoAmIErrors, ThrowOnError> => (options?.client ?? client).get<WhoAmIResponses, WhoAmIErrors, ThrowOnError>({ url: '/v1/whoami', ...options });
 
@@ -1090,6 +1306,8 @@ export const whoAmI = <ThrowOnError extends boolean = false>(options?: Options<W
  * Check whether an action is allowed
  *
  * Reports whether a principal is allowed to perform an action on a topic, a group or the cluster, without performing it.
+ *
+ * **Permission:** any valid credential.
  */
 export const checkAccess = <ThrowOnError extends boolean = false>(options: Options<CheckAccessData, ThrowOnError>): RequestResult<CheckAccessResponses, CheckAccessErrors, ThrowOnError> => (options.client ?? client).post<CheckAccessResponses, CheckAccessErrors, ThrowOnError>({
     url: '/v1/access/check',
@@ -1104,6 +1322,8 @@ export const checkAccess = <ThrowOnError extends boolean = false>(options: Optio
  * Create a short-lived ticket for a web page
  *
  * Creates a ticket that allows reading or writing the listed topics, optionally limited to record keys or tags. Pass it as the `ticket` query parameter from clients that cannot send an `Authorization` header, such as EventSource. The ticket becomes invalid when it expires or the key that created it is revoked.
+ *
+ * **Permission:** `describe` on each topic that it uses.
  */
 export const createTicket = <ThrowOnError extends boolean = false>(options: Options<CreateTicketData, ThrowOnError>): RequestResult<CreateTicketResponses, CreateTicketErrors, ThrowOnError> => (options.client ?? client).post<CreateTicketResponses, CreateTicketErrors, ThrowOnError>({
     url: '/v1/tickets',
@@ -1118,6 +1338,8 @@ export const createTicket = <ThrowOnError extends boolean = false>(options: Opti
  * Get the access mode and the permissions of anonymous clients
  *
  * Returns whether the cluster requires authentication, and the grants that apply to requests without credentials.
+ *
+ * **Permission:** `access` on the cluster.
  */
 export const getAccess = <ThrowOnError extends boolean = false>(options?: Options<GetAccessData, ThrowOnError>): RequestResult<GetAccessResponses, GetAccessErrors, ThrowOnError> => (options?.client ?? client).get<GetAccessResponses, GetAccessErrors, ThrowOnError>({ url: '/v1/access', ...options });
 
@@ -1125,6 +1347,8 @@ export const getAccess = <ThrowOnError extends boolean = false>(options?: Option
  * Change the access mode or the permissions of anonymous clients
  *
  * Turns authentication on or off, or sets the grants for requests without credentials. To turn authentication on, send the request with an API key that has the permission named `access`. This ensures that at least one key can still change the access settings afterwards. The request is idempotent.
+ *
+ * **Permission:** `access` on the cluster.
  */
 export const putAccess = <ThrowOnError extends boolean = false>(options: Options<PutAccessData, ThrowOnError>): RequestResult<PutAccessResponses, PutAccessErrors, ThrowOnError> => (options.client ?? client).put<PutAccessResponses, PutAccessErrors, ThrowOnError>({
     url: '/v1/access',
@@ -1139,6 +1363,8 @@ export const putAccess = <ThrowOnError extends boolean = false>(options: Options
  * List API keys
  *
  * Returns one page of API keys, ordered by id, with their grants and quotas. Secrets are never included.
+ *
+ * **Permission:** `access` on the cluster.
  */
 export const listKeys = <ThrowOnError extends boolean = false>(options?: Options<ListKeysData, ThrowOnError>): RequestResult<ListKeysResponses, ListKeysErrors, ThrowOnError> => (options?.client ?? client).get<ListKeysResponses, ListKeysErrors, ThrowOnError>({ url: '/v1/keys', ...options });
 
@@ -1146,6 +1372,8 @@ export const listKeys = <ThrowOnError extends boolean = false>(options?: Options
  * Create an API key
  *
  * Creates an API key with the given grants. The secret is in the `key` field of this response only, so store it now.
+ *
+ * **Permission:** `access` on the cluster.
  */
 export const createKey = <ThrowOnError extends boolean = false>(options: Options<CreateKeyData, ThrowOnError>): RequestResult<CreateKeyResponses, CreateKeyErrors, ThrowOnError> => (options.client ?? client).post<CreateKeyResponses, CreateKeyErrors, ThrowOnError>({
     url: '/v1/keys',
@@ -1160,6 +1388,8 @@ export const createKey = <ThrowOnError extends boolean = false>(options: Options
  * Revoke an API key
  *
  * Deletes an API key. After a successful response, no live broker accepts the key or any ticket (short-lived browser credential) created with the key. If the key has set up anything, the response lists it.
+ *
+ * **Permission:** `access` on the cluster.
  */
 export const removeKey = <ThrowOnError extends boolean = false>(options: Options<RemoveKeyData, ThrowOnError>): RequestResult<RemoveKeyResponses, RemoveKeyErrors, ThrowOnError> => (options.client ?? client).delete<RemoveKeyResponses, RemoveKeyErrors, ThrowOnError>({ url: '/v1/keys/{key}', ...options });
 
@@ -1167,6 +1397,8 @@ export const removeKey = <ThrowOnError extends boolean = false>(options: Options
  * Get an API key
  *
  * Returns the name, grants, quota and expiry time of an API key. The secret is not included.
+ *
+ * **Permission:** `access` on the cluster.
  */
 export const getKey = <ThrowOnError extends boolean = false>(options: Options<GetKeyData, ThrowOnError>): RequestResult<GetKeyResponses, GetKeyErrors, ThrowOnError> => (options.client ?? client).get<GetKeyResponses, GetKeyErrors, ThrowOnError>({ url: '/v1/keys/{key}', ...options });
 
@@ -1174,6 +1406,8 @@ export const getKey = <ThrowOnError extends boolean = false>(options: Options<Ge
  * Update an API key
  *
  * Changes the name, grants, quota or expiry time of an API key. Each given field replaces the previous value, and the secret stays the same.
+ *
+ * **Permission:** `access` on the cluster.
  */
 export const alterKey = <ThrowOnError extends boolean = false>(options: Options<AlterKeyData, ThrowOnError>): RequestResult<AlterKeyResponses, AlterKeyErrors, ThrowOnError> => (options.client ?? client).patch<AlterKeyResponses, AlterKeyErrors, ThrowOnError>({
     url: '/v1/keys/{key}',
@@ -1188,6 +1422,8 @@ export const alterKey = <ThrowOnError extends boolean = false>(options: Options<
  * List what an API key has set up
  *
  * Lists the push queues, inbound webhooks and API keys that an API key has set up. They keep working after the key is revoked, and can still be listed then.
+ *
+ * **Permission:** `access` on the cluster.
  */
 export const listKeyResources = <ThrowOnError extends boolean = false>(options: Options<ListKeyResourcesData, ThrowOnError>): RequestResult<ListKeyResourcesResponses, ListKeyResourcesErrors, ThrowOnError> => (options.client ?? client).get<ListKeyResourcesResponses, ListKeyResourcesErrors, ThrowOnError>({ url: '/v1/keys/{key}/resources', ...options });
 
@@ -1195,6 +1431,8 @@ export const listKeyResources = <ThrowOnError extends boolean = false>(options: 
  * Rotate the secret of an API key
  *
  * Generates a new secret for an API key and returns it once. Set `overlapMs` to keep the previous secret valid while clients switch to the new one.
+ *
+ * **Permission:** `access` on the cluster.
  */
 export const rotateKey = <ThrowOnError extends boolean = false>(options: Options<RotateKeyData, ThrowOnError>): RequestResult<RotateKeyResponses, RotateKeyErrors, ThrowOnError> => (options.client ?? client).post<RotateKeyResponses, RotateKeyErrors, ThrowOnError>({
     url: '/v1/keys/{key}/rotate',
@@ -1211,6 +1449,8 @@ export const rotateKey = <ThrowOnError extends boolean = false>(options: Options
  * Returns records from all partitions of a topic, with a cursor that marks the position after them. Pass the cursor in the next request to continue. The broker does not store this position. To have the broker store the position, use a consumer group.
  *
  * Set `wait` for long polling. With `Accept: application/x-ndjson`, the response has one line per record and the cursor is in the `Naru-Cursor` header.
+ *
+ * **Permission:** `read` on the topic.
  */
 export const fetch_ = <ThrowOnError extends boolean = false>(options: Options<FetchData, ThrowOnError>): RequestResult<FetchResponses, FetchErrors, ThrowOnError> => (options.client ?? client).get<FetchResponses, FetchErrors, ThrowOnError>({ url: '/v1/topics/{topic}/records', ...options });
 
@@ -1220,6 +1460,8 @@ export const fetch_ = <ThrowOnError extends boolean = false>(options: Options<Fe
  * Appends records to a topic, and creates the topic if automatic creation is enabled and the caller has the `create` permission. Records with the same key go to the same partition.
  *
  * Send `application/json` for one or more records, or `application/x-ndjson` to stream one value per line. For most other media types, the broker stores the body as one raw value. To store a JSON body as the record value, set `format=value`. To store each CSV row as a JSON object, set `format=csv`. CloudEvents are accepted in binary, structured and batch mode. The body may have the `Content-Encoding` `gzip`, `deflate`, `zstd` or `br`. The broker stores records in batches and appends each batch atomically. A request that spans several batches or partitions can succeed in part. Send an `Idempotency-Key` to make retries safe.
+ *
+ * **Permission:** `write` on the topic.
  */
 export const produce = <ThrowOnError extends boolean = false>(options: Options<ProduceData, ThrowOnError>): RequestResult<ProduceResponses, ProduceErrors, ThrowOnError> => (options.client ?? client).post<ProduceResponses, ProduceErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/records',
@@ -1234,6 +1476,8 @@ export const produce = <ThrowOnError extends boolean = false>(options: Options<P
  * Fetch records from a partition
  *
  * Returns records from one partition in offset order. It works like fetching from a topic, except that `from` accepts an offset such as `42` in addition to `earliest`, `latest`, a negative number or a time.
+ *
+ * **Permission:** `read` on the topic.
  */
 export const fetchPartition = <ThrowOnError extends boolean = false>(options: Options<FetchPartitionData, ThrowOnError>): RequestResult<FetchPartitionResponses, FetchPartitionErrors, ThrowOnError> => (options.client ?? client).get<FetchPartitionResponses, FetchPartitionErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}/records', ...options });
 
@@ -1241,6 +1485,8 @@ export const fetchPartition = <ThrowOnError extends boolean = false>(options: Op
  * Produce records to a partition
  *
  * Appends records to the given partition and accepts the same bodies as producing to a topic. Use `If-Match` to append only at an expected offset, or the `Producer-*` headers to detect duplicates by sequence number.
+ *
+ * **Permission:** `write` on the topic.
  */
 export const produceToPartition = <ThrowOnError extends boolean = false>(options: Options<ProduceToPartitionData, ThrowOnError>): RequestResult<ProduceToPartitionResponses, ProduceToPartitionErrors, ThrowOnError> => (options.client ?? client).post<ProduceToPartitionResponses, ProduceToPartitionErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/records',
@@ -1255,6 +1501,8 @@ export const produceToPartition = <ThrowOnError extends boolean = false>(options
  * Fetch binary record batches from a partition
  *
  * Returns the records of a partition in the binary storage format, without decoding them. Batches are not split, so the first one can contain records before the requested offset, which the client must skip. The next position is in the `Naru-Cursor` header.
+ *
+ * **Permission:** `read` on the topic.
  */
 export const fetchBatches = <ThrowOnError extends boolean = false>(options: Options<FetchBatchesData, ThrowOnError>): RequestResult<FetchBatchesResponses, FetchBatchesErrors, ThrowOnError> => (options.client ?? client).get<FetchBatchesResponses, FetchBatchesErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}/batches', ...options });
 
@@ -1262,6 +1510,8 @@ export const fetchBatches = <ThrowOnError extends boolean = false>(options: Opti
  * Produce binary record batches to a partition
  *
  * Appends record batches that the client has encoded in the binary storage format. The broker validates them and stores them as sent. Do not use this operation to copy a topic, because fetched batches can contain metadata that only a broker may write. To copy a topic, fetch and produce the records as JSON.
+ *
+ * **Permission:** `write` on the topic.
  */
 export const produceBatches = <ThrowOnError extends boolean = false>(options: Options<ProduceBatchesData, ThrowOnError>): RequestResult<ProduceBatchesResponses, ProduceBatchesErrors, ThrowOnError> => (options.client ?? client).post<ProduceBatchesResponses, ProduceBatchesErrors, ThrowOnError>({
     bodySerializer: null,
@@ -1277,6 +1527,8 @@ export const produceBatches = <ThrowOnError extends boolean = false>(options: Op
  * Deliver an event to an inbound webhook
  *
  * Stores the body as one record in the topic of the webhook. The request needs no API key, but it needs a valid signature if the webhook has `verify` set. If the request duplicates an earlier one, the broker stores nothing and returns the partition and offset of the original record. The query string is ignored. If the webhook has `cloudEvents` set, the URL also answers the CloudEvents `OPTIONS` handshake.
+ *
+ * **Permission:** none.
  */
 export const deliverWebhook = <ThrowOnError extends boolean = false>(options: Options<DeliverWebhookData, ThrowOnError>): RequestResult<DeliverWebhookResponses, DeliverWebhookErrors, ThrowOnError> => (options.client ?? client).post<DeliverWebhookResponses, DeliverWebhookErrors, ThrowOnError>({
     url: '/hooks/{secret}',
@@ -1291,6 +1543,8 @@ export const deliverWebhook = <ThrowOnError extends boolean = false>(options: Op
  * Fetch records from several topics
  *
  * Returns records from all partitions of the listed topics, with one cursor that covers them all. Records are ordered only within each partition.
+ *
+ * **Permission:** `read` on each topic.
  */
 export const fetchTopics = <ThrowOnError extends boolean = false>(options: Options<FetchTopicsData, ThrowOnError>): RequestResult<FetchTopicsResponses, FetchTopicsErrors, ThrowOnError> => (options.client ?? client).get<FetchTopicsResponses, FetchTopicsErrors, ThrowOnError>({ url: '/v1/records', ...options });
 
@@ -1298,6 +1552,8 @@ export const fetchTopics = <ThrowOnError extends boolean = false>(options: Optio
  * Produce records to several topics atomically
  *
  * Writes records to several topics in one transaction, and can commit consumer group offsets in the same transaction. Either all records and offsets are committed, or none are. Send an `Idempotency-Key` to make retries safe.
+ *
+ * **Permission:** `write` on each topic that it uses.
  */
 export const produceTopics = <ThrowOnError extends boolean = false>(options: Options<ProduceTopicsData, ThrowOnError>): RequestResult<ProduceTopicsResponses, ProduceTopicsErrors, ThrowOnError> => (options.client ?? client).post<ProduceTopicsResponses, ProduceTopicsErrors, ThrowOnError>({
     url: '/v1/records',
@@ -1312,6 +1568,8 @@ export const produceTopics = <ThrowOnError extends boolean = false>(options: Opt
  * Stream records from a topic as server-sent events
  *
  * Sends existing and new records as server-sent events until the client disconnects. The id of an event is a cursor, so a browser's EventSource resumes at the right position when it reconnects. See `/asyncapi.json` for all event types.
+ *
+ * **Permission:** `read` on the topic.
  */
 export const stream = <ThrowOnError extends boolean = false>(options: Options<StreamData, ThrowOnError, StreamResponse>): Promise<ServerSentEventsResult<StreamResponses>> => (options.client ?? client).sse.get<StreamResponses, StreamErrors, ThrowOnError>({ url: '/v1/topics/{topic}/records/stream', ...options });
 
@@ -1319,6 +1577,8 @@ export const stream = <ThrowOnError extends boolean = false>(options: Options<St
  * Stream records from several topics as server-sent events
  *
  * Sends the records of the listed topics as one stream of server-sent events. Each `records` event names its topic, and its id is a cursor that covers all the topics.
+ *
+ * **Permission:** `read` on each topic.
  */
 export const streamTopics = <ThrowOnError extends boolean = false>(options: Options<StreamTopicsData, ThrowOnError, StreamTopicsResponse>): Promise<ServerSentEventsResult<StreamTopicsResponses>> => (options.client ?? client).sse.get<StreamTopicsResponses, StreamTopicsErrors, ThrowOnError>({ url: '/v1/records/stream', ...options });
 
@@ -1326,6 +1586,8 @@ export const streamTopics = <ThrowOnError extends boolean = false>(options: Opti
  * Search a topic for matching records
  *
  * Scans a topic on the broker and streams the records that match all given filters. One request scans at most 1 GiB. If the final `done` line has `isComplete: false`, the scan stopped early. To continue, repeat the request with the cursor from that line.
+ *
+ * **Permission:** `read` on the topic.
  */
 export const search = <ThrowOnError extends boolean = false>(options: Options<SearchData, ThrowOnError>): RequestResult<SearchResponses, SearchErrors, ThrowOnError> => (options.client ?? client).get<SearchResponses, SearchErrors, ThrowOnError>({ url: '/v1/topics/{topic}/search', ...options });
 
@@ -1333,6 +1595,8 @@ export const search = <ThrowOnError extends boolean = false>(options: Options<Se
  * Get the value of one record
  *
  * Returns the value of the record at an offset as the response body, without a JSON envelope. The key and the timestamps are in the response headers.
+ *
+ * **Permission:** `read` on the topic.
  */
 export const getRecordValue = <ThrowOnError extends boolean = false>(options: Options<GetRecordValueData, ThrowOnError>): RequestResult<GetRecordValueResponses, GetRecordValueErrors, ThrowOnError> => (options.client ?? client).get<GetRecordValueResponses, GetRecordValueErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}/records/{offset}', ...options });
 
@@ -1340,6 +1604,8 @@ export const getRecordValue = <ThrowOnError extends boolean = false>(options: Op
  * List the keys of an indexed topic
  *
  * Returns one page of the keys of a topic whose `keyIndex` is `on`, by partition and in the order of their latest writes. A key that is written during the listing can appear again on a later page.
+ *
+ * **Permission:** `read` on the topic.
  */
 export const listRecordKeys = <ThrowOnError extends boolean = false>(options: Options<ListRecordKeysData, ThrowOnError>): RequestResult<ListRecordKeysResponses, ListRecordKeysErrors, ThrowOnError> => (options.client ?? client).get<ListRecordKeysResponses, ListRecordKeysErrors, ThrowOnError>({ url: '/v1/topics/{topic}/keys', ...options });
 
@@ -1347,6 +1613,8 @@ export const listRecordKeys = <ThrowOnError extends boolean = false>(options: Op
  * Delete a key
  *
  * Appends a tombstone for the key, after which reads return `key-not-found`. It accepts the same conditions as setting the value.
+ *
+ * **Permission:** `write` on the topic.
  */
 export const deleteKeyValue = <ThrowOnError extends boolean = false>(options: Options<DeleteKeyValueData, ThrowOnError>): RequestResult<DeleteKeyValueResponses, DeleteKeyValueErrors, ThrowOnError> => (options.client ?? client).delete<DeleteKeyValueResponses, DeleteKeyValueErrors, ThrowOnError>({ url: '/v1/topics/{topic}/keys/{recordKey}', ...options });
 
@@ -1354,6 +1622,8 @@ export const deleteKeyValue = <ThrowOnError extends boolean = false>(options: Op
  * Get the newest value of a key
  *
  * Returns the newest committed value of a key in a topic whose `keyIndex` is `on`. The read is linearizable through any broker. If the newest record is a tombstone, has expired or was deleted by retention, the request fails with `key-not-found`. Set `wait` to wait for a change.
+ *
+ * **Permission:** `read` on the topic.
  */
 export const getKeyValue = <ThrowOnError extends boolean = false>(options: Options<GetKeyValueData, ThrowOnError>): RequestResult<GetKeyValueResponses, GetKeyValueErrors, ThrowOnError> => (options.client ?? client).get<GetKeyValueResponses, GetKeyValueErrors, ThrowOnError>({ url: '/v1/topics/{topic}/keys/{recordKey}', ...options });
 
@@ -1361,6 +1631,8 @@ export const getKeyValue = <ThrowOnError extends boolean = false>(options: Optio
  * Set the value of a key
  *
  * Appends a record with this key, whose value is the body. For compare-and-set, send the ETag of the key as `If-Match`, or send `If-None-Match: *` to create the key. The broker responds when the record is committed. Send an `Idempotency-Key` so that a retry does not fail against its own write.
+ *
+ * **Permission:** `write` on the topic.
  */
 export const putKeyValue = <ThrowOnError extends boolean = false>(options: Options<PutKeyValueData, ThrowOnError>): RequestResult<PutKeyValueResponses, PutKeyValueErrors, ThrowOnError> => (options.client ?? client).put<PutKeyValueResponses, PutKeyValueErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/keys/{recordKey}',
@@ -1375,6 +1647,8 @@ export const putKeyValue = <ThrowOnError extends boolean = false>(options: Optio
  * Produce records to a key
  *
  * Appends several records with this key atomically, under one condition. It accepts the same bodies as producing to a topic, if the records fit in one batch. The last record becomes the value of the key.
+ *
+ * **Permission:** `write` on the topic.
  */
 export const produceToKey = <ThrowOnError extends boolean = false>(options: Options<ProduceToKeyData, ThrowOnError>): RequestResult<ProduceToKeyResponses, ProduceToKeyErrors, ThrowOnError> => (options.client ?? client).post<ProduceToKeyResponses, ProduceToKeyErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/keys/{recordKey}/records',
@@ -1391,6 +1665,8 @@ export const produceToKey = <ThrowOnError extends boolean = false>(options: Opti
  * Keeps the session of the member alive, commits the cursor given in the `commit` parameter, and returns the next records from the partitions assigned to the member. With at-least-once delivery, a poll without `commit` returns the records of the previous poll again, so a lost response loses no records.
  *
  * A waiting poll returns immediately if the state or assignment of the member changes. An NDJSON response reports the state of the member in the `Naru-Member-State` header and its generation in `Naru-Generation`.
+ *
+ * **Permission:** `consume` on the group, and `read` on the group's topics.
  */
 export const poll = <ThrowOnError extends boolean = false>(options: Options<PollData, ThrowOnError>): RequestResult<PollResponses, PollErrors, ThrowOnError> => (options.client ?? client).post<PollResponses, PollErrors, ThrowOnError>({ url: '/v1/groups/{group}/members/{member}/poll', ...options });
 
@@ -1398,6 +1674,8 @@ export const poll = <ThrowOnError extends boolean = false>(options: Options<Poll
  * Receive records from a queue
  *
  * Leases up to `limit` records to the caller. Acknowledge each record with its receipt before the lease expires; otherwise the delivery counts as failed and the record is redelivered. Set `wait` for long polling. To acknowledge processed records in the same request, pass their receipts in the body. The broker then acknowledges those records before it leases new ones, and the response is always JSON.
+ *
+ * **Permission:** `read` on the topic, and `work` on the queue.
  */
 export const receive = <ThrowOnError extends boolean = false>(options: Options<ReceiveData, ThrowOnError>): RequestResult<ReceiveResponses, ReceiveErrors, ThrowOnError> => (options.client ?? client).post<ReceiveResponses, ReceiveErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/receive',
@@ -1412,5 +1690,7 @@ export const receive = <ThrowOnError extends boolean = false>(options: Options<R
  * Inspect the dead or unacknowledged records of a queue
  *
  * Returns records in the given state with their attempt counts and last failure reasons. The request does not lease or change the records. Records that have never been delivered are not included.
+ *
+ * **Permission:** `read` on the topic.
  */
 export const getQueueRecords = <ThrowOnError extends boolean = false>(options: Options<GetQueueRecordsData, ThrowOnError>): RequestResult<GetQueueRecordsResponses, GetQueueRecordsErrors, ThrowOnError> => (options.client ?? client).get<GetQueueRecordsResponses, GetQueueRecordsErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/records', ...options });

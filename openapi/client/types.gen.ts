@@ -2633,7 +2633,7 @@ export type Schedule = {
      */
     createdAt: number;
     /**
-     * The record that each run delivers.
+     * The record that each run delivers. It is empty if the caller may not read the topic and did not send the record.
      */
     record: {
         /**

@@ -38,7 +38,7 @@ export function annotateOpenApiPaths(paths: DocumentedPaths): void {
   const headers = responseHeaderDescriptions()
   for (const operation of Object.values(paths).flatMap((methods) => Object.values(methods))) {
     const id = operation.operationId
-    operation.description = descriptions[id]
+    operation.description = descriptions[id] && `${descriptions[id]}\n\n${operation.description}`
     for (const parameter of operation.parameters ?? []) {
       if (parameter.in !== 'path') continue
       parameter.description = pathParameters[parameter.name]

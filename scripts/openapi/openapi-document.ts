@@ -18,6 +18,7 @@ import type { DataEndpoint, Route } from '../../src/edge/server/index.ts'
 import { type DataOperation, dataOperations } from './data-operations.ts'
 import { annotateOpenApiPaths, type DocumentedPaths } from './annotate.ts'
 import { HTTP_INTRODUCTION, openApiTags } from './introductions.ts'
+import { describePermissions } from './permissions.ts'
 
 type Responses = RouteConfig['responses']
 
@@ -50,7 +51,12 @@ export function generateOpenApiDocument(routes: readonly Route[]): string {
       route.method === 'HEAD',
     )
     const security = route.needs === 'open' ? { security: [] } : null
-    app.openAPIRegistry.registerPath({ ...documented, ...security, responses })
+    app.openAPIRegistry.registerPath({
+      ...documented,
+      ...security,
+      description: describePermissions(route.needs),
+      responses,
+    })
   }
   app.openAPIRegistry.registerComponent('securitySchemes', SECURITY_SCHEME_NAME, {
     type: 'http',

@@ -53,11 +53,11 @@ export type RouteTarget =
 /**
  * A required permission: an action and its resource. `topic`, `group` and `queue` refer to the resource in the path. A
  * queue is authorized like a group of the same name. `topics` refers to the topics in the query. With `listed-…`, the
- * response omits the resources that the caller may not access. With `group-topics`, the handler checks each topic
- * individually. With `group-offsets`, the `alter` action on the group is accepted too.
+ * response omits the resources that the caller may not access. With `group-topics` and `schedule-topic`, the handler
+ * checks each topic. With `group-offsets`, the `alter` action on the group is accepted too.
  */
 export type RequiredPermission =
-  | readonly [TopicAction, 'topic' | 'topics' | 'any-topic' | 'listed-topics' | 'group-topics']
+  | readonly [TopicAction, 'topic' | 'topics' | 'any-topic' | 'listed-topics' | 'group-topics' | 'schedule-topic']
   | readonly [GroupAction, 'group' | 'queue' | 'listed-groups']
   | readonly ['consume', 'group-offsets']
   | readonly [ClusterAction, 'cluster']

@@ -452,3 +452,29 @@ test('a key can check its own permissions, but checking another principal requir
   expectProblem(await as(key, 'POST', '/v1/access/check', other), 403, 'not-allowed')
   expectProblem(await as(key, 'POST', '/v1/access/check', { action: 'consume', topic: 'there' }), 422, 'invalid')
 })
+
+test('no route returns a stored record to a key that has every topic and group action except read', async () => {
+  const record = { key: 'k', value: 'classified', headers: { note: 'classified' } }
+  const topic = '/v1/topics/vault'
+  for (const [method, path, body] of [
+    ['PUT', topic, { config: { keyIndex: 'on' } }],
+    ['PUT', `${topic}/queues/vault`, {}],
+    ['POST', `${topic}/records`, { records: [record] }],
+    ['POST', `${topic}/records`, { records: [{ ...record, scheduleId: 'k', delayMs: 3_600_000 }] }],
+    ['PUT', '/v1/schedules/k', { topic: 'vault', every: '1h', record }],
+  ] as const) {
+    expect((await as(ADMIN_API_KEY, method, path, body)).json).not.toHaveProperty('code')
+  }
+  const key = await keyFor([
+    { actions: ['write', 'create', 'alter', 'delete', 'consume', 'push'], topics: ['vault'], groups: ['vault'] },
+  ])
+  // Deletions run last, and that of the topic after those of its parts.
+  const rank = ({ method, path }: (typeof routes)[number]): number => (method === 'DELETE' ? 1 / path.length : 0)
+  const leaking: string[] = []
+  for (const { method, path } of routes.filter(({ needs }) => needs !== 'open').sort((a, b) => rank(a) - rank(b))) {
+    const url = buildRouteUrl(path, 'vault').replace(/\{(schedule|scheduled|recordKey)\}/, 'k')
+    if (JSON.stringify((await as(key, method, url)).json ?? '').includes('classified'))
+      leaking.push(`${method} ${path}`)
+  }
+  expect(leaking).toEqual([])
+})

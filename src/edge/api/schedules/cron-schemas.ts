@@ -74,7 +74,9 @@ export const CronScheduleSchema = z
       offset: true,
       timestamp: true,
       appendedAt: true,
-    }).describe('The record that each run delivers.'),
+    }).describe(
+      'The record that each run delivers. It is empty if the caller may not read the topic and did not send the record.',
+    ),
   })
   .openapi('Schedule')
 
@@ -101,7 +103,8 @@ const DURATION_UNITS = [
   ['s', 1_000],
 ] as const
 
-export function formatCronScheduleJson(cron: CronScheduleView, records: RecordsJsonWriter): string {
+/** Formats a schedule. If `records` is null, its record is empty. */
+export function formatCronScheduleJson(cron: CronScheduleView, records: RecordsJsonWriter | null): string {
   const { name, rule: by, topic, missed, nextTimes, lastAt, createdAt, batch } = cron
   const [unit, unitMs] = DURATION_UNITS.find(([, ms]) => (by.everyMs ?? 0) % ms === 0) ?? ['ms', 1]
   const fields = {
@@ -117,6 +120,7 @@ export function formatCronScheduleJson(cron: CronScheduleView, records: RecordsJ
     ...(lastAt === null ? null : { lastAt }),
     createdAt,
   }
+  if (records === null) return JSON.stringify({ ...fields, record: {} })
   return `${JSON.stringify(fields).slice(0, -1)},"record":{${formatRecordContentJson(batch, records)}}`
 }
 

@@ -40,7 +40,7 @@ const SCHEDULE_PROBLEMS: readonly ProblemCode[] = [
   'outcome-unknown',
 ]
 const scheduleResponses = { 200: { about: 'The schedule with its next run times.', shape: CronScheduleSchema } }
-const scheduleRouteDefaults = { leader: 'schedule', needs: 'admitted', tag: 'schedules' } as const
+const scheduleRouteDefaults = { leader: 'schedule', needs: [['write', 'schedule-topic']], tag: 'schedules' } as const
 
 const PAGE_MAX = 1_000
 const LIST_SCHEDULES_QUERY = {
@@ -58,6 +58,7 @@ export const cronOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/schedules',
     ...scheduleRouteDefaults,
+    needs: [['read', 'schedule-topic']],
     summary: 'List recurring schedules',
     responses: {
       200: { about: 'The schedules whose topics the caller can read, ordered by name.', shape: CronListSchema },
@@ -70,6 +71,7 @@ export const cronOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: SCHEDULE_PATH,
     ...scheduleRouteDefaults,
+    needs: [['read', 'schedule-topic']],
     summary: 'Get a recurring schedule',
     responses: scheduleResponses,
     problems: SCHEDULE_PROBLEMS,
@@ -231,7 +233,10 @@ async function withAuthorizedSchedule(
   if (denied !== null) return problemResponse(denied)
   const done = await run(found.cron)
   if (done instanceof Problem) return problemResponse(done)
-  return 'cron' in done ? scheduleResponse(path, done.cron) : scheduleErrorResponse(done)
+  if (!('cron' in done)) return scheduleErrorResponse(done)
+  return caller.mayOnTopic('read', done.cron.topic)
+    ? scheduleResponse(path, done.cron)
+    : jsonTextResponse(formatCronScheduleJson(done.cron, null))
 }
 
 async function deleteSchedule(path: ControlPathDeps, { address, caller }: ControlRequestContext): Promise<Response> {

@@ -48,7 +48,7 @@ export function authorizeRequest(
   // Do not reveal which routes exist to an anonymous caller that has no grants.
   if (caller.isAnonymous && grants.length === 0) return { caller, denied: caller.refusal('describe', CLUSTER) }
   if (found !== null && found.route.tickets === undefined && caller.isTicket) {
-    const isRead = needs === 'admitted' || needs.every(([action]) => action === 'read')
+    const isRead = needs === 'admitted' || needs.every(([action, on]) => action === 'read' || on === 'schedule-topic')
     return { caller, denied: isRead ? plainTicketProblem() : readOnlyTicketProblem() }
   }
   // An unparsable path identifies no resource. The routing step reports that error.
@@ -182,6 +182,7 @@ function checkPermission(
       return caller.groupRefusal(need[0], queue)
     case 'cluster':
       return caller.clusterRefusal(need[0])
+    case 'schedule-topic':
     case 'listed-topics':
     case 'listed-groups':
       return null
