@@ -53,7 +53,9 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
   'under-min-isr': { for: '2m', expr: `${perCluster('sum', 'naru_partitions_under_min_isr')} > 0` },
   'replica-stalled': {
     for: '1m',
-    expr: `naru_replica_lag_seconds > ${STALLED_MS / 1_000} and on (namespace, instance) naru_partitions_under_replicated == 0`,
+    expr:
+      `naru_replica_lag_seconds > ${STALLED_MS / 1_000} ` +
+      'and on (namespace, instance) naru_partitions_under_replicated == 0',
   },
   'under-replicated': {
     for: '10m',
@@ -96,7 +98,9 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
   },
   'budget-full': {
     for: '5m',
-    expr: `naru_budget_used_bytes{pool!~"recent-writes|archive"} / naru_budget_limit_bytes{pool!~"recent-writes|archive"} > ${BUDGET_SHARE_MAX}`,
+    expr:
+      `naru_budget_used_bytes{pool!~"recent-writes|archive"} ` +
+      `/ naru_budget_limit_bytes{pool!~"recent-writes|archive"} > ${BUDGET_SHARE_MAX}`,
   },
   'limit-near': { for: '5m', expr: `naru_limit_used / naru_limit_max >= ${CAPACITY_NOTICE_SHARE}` },
   'jit-off': { for: '0m', expr: 'naru_jit_enabled == 0' },

@@ -77,7 +77,12 @@ export function generateOpenApiDocument(routes: readonly Route[]): string {
     tags: openApiTags(),
   })
   annotateOpenApiPaths(document.paths as DocumentedPaths)
-  return `${joinInnermostLines(JSON.stringify(document, null, '\t'))}\n`
+  return `${joinWrappers(joinWrappers(joinInnermostLines(JSON.stringify(document, null, '\t'))))}\n`
+}
+
+/** Puts each object on one line if its content is a single line. */
+function joinWrappers(json: string): string {
+  return json.replaceAll(/\{\n\t+([^\n]+)\n\t+\}/g, '{ $1 }')
 }
 
 /** Puts each object or array of indented JSON on one line if it contains no other. This saves much indentation. */
