@@ -1,6 +1,7 @@
 // Defines the layers and modules of `src`, and checks every import against them. Type imports count as imports.
 //
 // - A module imports only the modules and packages that it lists, and lists only modules in lower layers.
+// - A module lists only modules of its own group or of a lower group.
 // - Other modules are imported through their entry point: `index.ts`, or the file itself for a single-file module.
 // - A feature's `machine/` folder imports only its own files and `MACHINE_IMPORTS`.
 // - The files and folders of a module do not form an import cycle.
@@ -35,6 +36,20 @@ const MACHINE_IMPORTS = [
   'core/foundation/ports',
   'core/storage/record',
   'core/foundation/machine',
+]
+
+/** The folders that group the modules, lowest first. */
+const GROUPS = [
+  'core/foundation',
+  'core/storage',
+  'core/cluster',
+  'core/data',
+  'core/services',
+  'core/broker',
+  'core/health',
+  'client',
+  'edge',
+  'main',
 ]
 
 /** Lowest layer first. */
@@ -880,6 +895,20 @@ export function checkLayers(layers: readonly Readonly<Record<string, Pick<Module
   return violations
 }
 
+/** Reports each module that is in no group, or that lists an import from a higher group. */
+export function checkGroups(modules: ReadonlyMap<string, Pick<Module, 'imports'>> = MODULES): string[] {
+  return [...modules].flatMap(([name, { imports }]) => {
+    if (groupRank(name) < 0) return [`${name} is not in any group`]
+    const higher = imports.filter((other) => groupRank(other) > groupRank(name))
+    return higher.map((other) => `${name} lists ${other}, which is in a higher group`)
+  })
+}
+
+/** Returns the position of a module's group in `GROUPS`, or -1 if it has none. */
+function groupRank(name: string): number {
+  return GROUPS.findIndex((group) => `${name}/`.startsWith(`${group}/`))
+}
+
 /** Reports each import of one file that is not allowed. `path` is relative to `src`. */
 export function checkImports(path: string, source: string): string[] {
   const name = findModule(path)
@@ -957,6 +986,7 @@ function reachableFrom(start: string, edges: ReadonlyMap<string, ReadonlySet<str
 export function checkTree(tree: Tree): string[] {
   return [
     ...checkLayers(),
+    ...checkGroups(),
     ...[...tree].flatMap(([path, source]) => checkImports(path, source)),
     ...findCycles(tree).map((members) => `import cycle between ${members.map((node) => `src/${node}`).join(', ')}`),
   ]
@@ -983,10 +1013,10 @@ function parseImports(source: string): string[] {
 
 /** Replaces the text between the `modules` markers of src/README.md with the current module table. */
 export function withModuleTable(readme: string): string {
-  const rows = LAYERS.flatMap((layer, index) =>
-    Object.entries(layer).map(([name, { summary }]) => `| ${index} | \`${name}\` | ${summary} |`),
-  )
-  const table = ['| Layer | Module | Purpose |', '|---|---|---|', ...rows].join('\n')
+  const rows = [...MODULES]
+    .sort(([a], [b]) => groupRank(a) - groupRank(b))
+    .map(([name, { summary }]) => `| \`${name}\` | ${summary} |`)
+  const table = ['| Module | Purpose |', '|---|---|', ...rows].join('\n')
   return readme.replace(/(?<=<!-- modules -->\n)[\s\S]*?(?=\n<!-- \/modules -->)/, () => table)
 }
 

@@ -4,6 +4,7 @@ import { describe, expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { join, posix } from 'node:path'
 import {
+  checkGroups,
   checkImports,
   checkLayers,
   checkTree,
@@ -147,6 +148,15 @@ describe('layers', () => {
     expect(checkLayers([{ a: { imports: [] }, b: { imports: ['a'] } }])).toEqual([violation])
     expect(checkLayers([{ b: { imports: ['a'] } }, { a: { imports: [] } }])).toEqual([violation])
     expect(checkLayers([{ a: { imports: [] } }, { b: { imports: ['a'] } }])).toEqual([])
+  })
+
+  test.each([
+    ['core/storage/a', 'core/cluster/b', ['core/storage/a lists core/cluster/b, which is in a higher group']],
+    ['core/a', 'core/foundation/b', ['core/a is not in any group']],
+    ['core/cluster/a', 'core/storage/b', []],
+    ['core/cluster/a', 'core/cluster/b', []],
+  ])('the group check judges an import from %s to %s', (name, other, violations) => {
+    expect(checkGroups(new Map([[name, { imports: [other] }]]))).toEqual(violations)
   })
 
   test.each([
