@@ -1,0 +1,38 @@
+// Runs the conformance and client tests of the latest release, with that release's client, against this build's
+// executable. They show changes of behaviour that a snapshot of the public surface cannot.
+
+import { $ } from 'bun'
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { symlinkSync } from 'node:fs'
+import { join } from 'node:path'
+import { binaryPath, createScratchFolder } from '../support/broker-process.ts'
+import { RELEASES } from '../support/releases.ts'
+import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
+import { EXPECTED_FAILURES } from './previous-release-failures.ts'
+
+const ROOT = join(import.meta.dir, '../..')
+const LATEST = RELEASES.at(-1)!
+const { folder, remove } = createScratchFolder('previous-release')
+
+beforeAll(async () => {
+  await $`git clone --shared --no-checkout ${ROOT} . && git checkout ${LATEST.commit}`.cwd(folder).quiet()
+  await $`mkdir -p ${ROOT}/.tools`
+  symlinkSync(join(ROOT, '.tools'), join(folder, '.tools'))
+  await $`bun install --frozen-lockfile && bun scripts/build.ts --client`.cwd(folder).quiet()
+})
+afterAll(remove)
+
+test.each(['conformance', 'client'] as const)(`the %s tests of release ${LATEST.version} pass`, async (suite) => {
+  const { stderr } = await $`bun test --only-failures --timeout=${TEST_TIMEOUT_MS} --parallel=3 ./test/${suite}`
+    .cwd(folder)
+    .env({ ...process.env, NARU_BINARY: binaryPath(), NARU_CLIENT: join(folder, 'dist/client') })
+    .nothrow()
+  const output = Bun.stripANSI(stderr.toString())
+  const failed = new Set(Array.from(output.matchAll(/^\(fail\) (.*?)(?: \[[\d.]+m?s\])?$/gm), ([, name]) => name))
+  const expected = Object.keys(EXPECTED_FAILURES[suite])
+  expect([...failed].sort()).toEqual(expected.sort())
+  // A file that cannot be loaded counts as a failure, but has no test name.
+  const countOf = (outcome: string) => Number(new RegExp(`^ *(\\d+) ${outcome}$`, 'm').exec(output)?.[1] ?? 0)
+  expect({ failures: countOf('fail'), errors: countOf('errors?') }).toEqual({ failures: expected.length, errors: 0 })
+  expect(countOf('pass')).toBeGreaterThan(0)
+})
