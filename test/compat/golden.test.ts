@@ -19,9 +19,14 @@ import {
   expectLevel7ShortLivedState,
   expectLevel7WorkContinues,
 } from './golden/level-7-contents.ts'
+import {
+  expectLevel8Contents,
+  expectLevel8ShortLivedState,
+  expectLevel8WorkContinues,
+} from './golden/level-8-contents.ts'
 
 const HOUR_MS = 3_600_000
-/** An age at which tickets, idempotency keys and group offsets have not expired. */
+/** An age at which tickets and idempotency keys have not expired. */
 const RECENT_MS = HOUR_MS / 2
 const TWO_YEARS_MS = 2 * 365 * 24 * HOUR_MS
 
@@ -55,7 +60,7 @@ async function openAndCheck(release: Release, { size, end, ageMs, isRestored = f
       expect(restored).toMatchObject({ code: 0 })
     }
     for (const broker of brokers) await expectContents(broker, manifest)
-    if (isRecent) await Promise.all(brokers.map(expectGroups))
+    await Promise.all(brokers.map(expectGroups))
     await expectWorkContinues(brokers.at(-1)!)
     if (manifest.level6 !== undefined) {
       await expectLevel6WorkContinues(brokers.at(-1)!, manifest.level6)
@@ -66,6 +71,11 @@ async function openAndCheck(release: Release, { size, end, ageMs, isRestored = f
       await expectLevel7WorkContinues(brokers.at(-1)!)
       if (isRecent) await expectLevel7ShortLivedState(brokers.at(-1)!)
       if (isRecent && !isRestored) await expectAttemptHistory(brokers.at(-1)!)
+    }
+    if (release.featureLevel >= 8) {
+      await Promise.all(brokers.map(expectLevel8Contents))
+      if (isRecent) await expectLevel8ShortLivedState(brokers.at(-1)!)
+      await expectLevel8WorkContinues(brokers.at(-1)!)
     }
   } finally {
     await Promise.all(brokers.map((broker) => broker.kill()))

@@ -1,5 +1,5 @@
 // The contents of the golden data folders: `writeContents` stores them, and `expectContents` checks them after a
-// restart. Only `expectGroups` depends on the date. Retention is off, and a scheduled record is checked for both of its
+// restart. No check depends on the date. Retention is off, and a scheduled record is checked for both of its
 // outcomes.
 
 import { expect } from 'bun:test'
@@ -7,6 +7,7 @@ import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from '../../e
 import { type BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
 import { expectLevel6Contents, type Level6Manifest, writeLevel6Contents } from './level-6-contents.ts'
 import { writeLevel7Contents } from './level-7-contents.ts'
+import { writeLevel8Contents } from './level-8-contents.ts'
 import { expectEventually, readValues, type Records, WITHIN_MS } from './reading.ts'
 
 /** Values that the broker chose while the contents were written. */
@@ -63,6 +64,7 @@ export async function writeContents(broker: BrokerProcess, featureLevel: number)
 
   const level6 = featureLevel >= 6 ? await writeLevel6Contents(broker) : undefined
   if (featureLevel >= 7) await writeLevel7Contents(broker)
+  if (featureLevel >= 8) await writeLevel8Contents(broker)
 
   const { cursor } = await broker.call<{ cursor: string }>('GET', '/v1/topics/orders/records?limit=1')
   for (const end of ['commit', 'abort', 'open']) {
@@ -134,10 +136,7 @@ export async function expectContents(broker: BrokerProcess, { key, revokedKey, l
   if (level6 !== undefined) await expectLevel6Contents(broker, level6)
 }
 
-/**
- * Checks the committed group offsets. The offsets of an idle group expire, so this check passes only if the broker's
- * clock is near the time when the folder was written.
- */
+/** Checks the committed group offsets. */
 export async function expectGroups(broker: BrokerProcess): Promise<void> {
   const offsets = (group: string) => () => broker.call('GET', `/v1/groups/${group}/offsets`)
   await expectEventually(offsets('billing'), { offsets: [{ topic: 'orders', nextOffset: 2, metadata: 'checkpoint' }] })

@@ -26,7 +26,8 @@ for (const [size, end] of SHAPES) {
   const { folder, remove } = createScratchFolder('golden')
   mkdirSync(join(folder, 'archive'))
   writeFileSync(join(folder, 'secret'), 'the secret of a golden test cluster\n', { mode: 0o600 })
-  const brokers = spawnBrokers(folder, size === 'one' ? PORTS.slice(0, 1) : PORTS)
+  const environment = release.featureLevel >= 8 ? { NARU_QUEUE_STATE_BYTES_MAX: '1' } : {}
+  const brokers = spawnBrokers(folder, size === 'one' ? PORTS.slice(0, 1) : PORTS, environment)
   try {
     await Promise.all(brokers.map((broker) => broker.ready(60_000)))
     await pollUntilTrue(Date.now() + 60_000, async () => {

@@ -116,7 +116,16 @@ const CSV_FILES = {
 }
 
 const READ_QUERIES = [
-  ...['from=latest', 'from=-2', 'from=@0', 'from=1&partition=0', 'from=9&partition=0', 'from=x', 'until=latest'],
+  ...[
+    'from=latest',
+    'from=-2',
+    'from=last:2',
+    'from=@0',
+    'from=1&partition=0',
+    'from=9&partition=0',
+    'from=x',
+    'until=latest',
+  ],
   ...['limit=1', 'limit=0', 'maxBytes=1', 'tags=a', 'tag=a&tag=b', 'key=k', 'preview=2', 'isolation=uncommitted'],
   ...['format=record', 'format=value', 'partition=1', 'wait=0', 'cursor=x'],
 ]
@@ -137,7 +146,7 @@ const CONTROL_REQUESTS = [
     method: 'PUT',
     path: QUEUE,
     base: {},
-    fields: 'leaseMs attemptsMax backoffMs tags deadLetter ratePerS from keepDead redeliverAlone',
+    fields: 'leaseMs attemptsMax backoffMs tags deadLetter ratePerS from keepDead redeliverAlone fair ratePerKeyPerS',
   },
   { method: 'PUT', path: MEMBER, base: { topics: ['TOPIC'] }, fields: 'from pollMs tags static takeOver' },
 ]
@@ -186,6 +195,13 @@ function* produceCases(): Iterable<Case> {
       yield { name: `coding ${coding} with [${query}]`, steps: [step] }
     }
   }
+  const keyed = (...keys: string[]) =>
+    json(
+      'POST',
+      RECORDS,
+      keys.map((key) => ({ value: key, idempotencyKey: key })),
+    )
+  yield { name: 'records with idempotency keys', steps: [keyed('a', 'b'), keyed('b', 'c', 'c'), keyed('')] }
   for (const field of RECORD_FIELDS) {
     const steps = FIELD_VALUES.map((value) => json('POST', RECORDS, { value: 1, [field]: value }))
     for (const step of steps) yield { name: `record ${step.body as string}`, steps: [step] }
