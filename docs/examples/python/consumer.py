@@ -29,6 +29,8 @@ def consume():
     while not stopping.is_set():
         # The cursor also commits offsets that have no record, such as those of aborted transactions.
         response = call("POST", f"{member}/poll?wait=2s&limit=100&commit={cursor}")
+        for reset in response.get("resets", []):  # For example, retention has deleted unread records.
+            logging.warning("records were skipped: %s", reset)
         with keep_alive(SESSION_SECONDS / 5, f"{member}/heartbeat", {}):
             cursor = response["cursor"] if process(response["records"]) else ""
 

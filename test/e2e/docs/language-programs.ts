@@ -98,7 +98,7 @@ export function testLanguagePrograms(name: keyof typeof LANGUAGES, form: keyof t
     flags = ['--tls-cert', cert, '--tls-key', key, '--admin-key-file', adminFile]
     await startBroker(0)
     await admin('PUT', '/topics/orders', {})
-    for (const [role, groups] of Object.entries(ROLES)) {
+    for (const [role, groups] of Object.entries({ ...ROLES, handler: ROLES.worker })) {
       const line = `key create ${role} --role ${role} --topics orders${groups}`
       const { out } = await broker.cli(...line.split(' '), '--ca', ca, '--key-file', adminFile)
       writeFileSync(join(folder, `${role}.key`), out)
@@ -189,10 +189,20 @@ export function testLanguagePrograms(name: keyof typeof LANGUAGES, form: keyof t
 
     await admin('PUT', '/topics/orders/queues/ship', { attemptsMax: 1 })
     await produce([{ item: 'good' }, ['not an order']])
-    const [failing, surviving] = [start('consumer'), start('worker')]
+    const [failing, surviving] = [start('consumer'), start('worker', { NARU_KEY_FILE: 'handler.key' })]
     expect(await failing.exited).toBe(1)
     expect(await admin('GET', '/groups/billing')).toMatchObject({ members: [], partitions: [{ nextOffset: end - 1 }] })
     await until(async () => (await admin('GET', '/topics/orders.ship.dead/records')).records.length === 1)
     expect(surviving.child.exitCode).toBeNull()
+    const newestAttempt = async () => (await admin('GET', '/topics/orders/queues/ship/attempts')).attempts[0]
+    await until(async () => (await newestAttempt()).offset === end - 1)
+    expect(await newestAttempt()).toMatchObject({
+      receiver: expect.stringMatching(`:${surviving.child.pid}$`),
+      detail: expect.stringContaining('TypeError'),
+    })
+
+    await admin('POST', '/topics/orders/trim', { partition: 0, beforeOffset: end })
+    const overtaken = start('consumer')
+    await until(() => overtaken.err.includes('records were skipped'))
   }, 400_000)
 }

@@ -62,10 +62,14 @@ func consume(stopping context.Context, client *naru.Client) error {
 		var polled struct {
 			Records []naru.Record
 			Cursor  string
+			Resets  []json.RawMessage
 		}
 		// The cursor also commits offsets that have no record, such as those of aborted transactions.
 		if err = client.Call(stopping, "POST", member+"/poll?wait=2s&limit=100&commit="+cursor, nil, &polled); err != nil {
 			break
+		}
+		for _, reset := range polled.Resets { // For example, retention has deleted unread records.
+			log.Printf("records were skipped: %s", reset)
 		}
 		var count int
 		count, err = process(stopping, client, polled.Records)

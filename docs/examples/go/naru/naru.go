@@ -9,6 +9,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log"
 	"net/http"
@@ -85,6 +86,10 @@ func (c *Client) retry(ctx context.Context, method, path string, body Object, re
 	}
 	if strings.HasSuffix(path, "/records") {
 		header.Set("Idempotency-Key", RandomName()) // A retry does not store the records again.
+	}
+	if strings.Contains(path, "/receive?") {
+		host, _ := os.Hostname()
+		header.Set("Naru-Receiver", fmt.Sprint(host, ":", os.Getpid())) // Shown in the console and in the attempt history.
 	}
 	for delay := 100 * time.Millisecond; ; delay = min(2*delay, 2*time.Second) {
 		err := c.send(ctx, method, path, header, body, result)

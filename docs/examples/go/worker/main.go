@@ -8,6 +8,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"syscall"
 	"time"
 )
@@ -25,14 +26,25 @@ func handle(ctx context.Context, record naru.Record) error {
 	return nil
 }
 
+// attempt calls handle. The detail of a failure is the stack trace of a panic, or the verbose form of an error.
+func attempt(ctx context.Context, record naru.Record) (detail string, err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			detail, err = string(debug.Stack()), fmt.Errorf("panic: %v", cause)
+		}
+	}()
+	err = handle(ctx, record)
+	return fmt.Sprintf("%T: %+v", err, err), err
+}
+
 func run(stopping context.Context, client *naru.Client, record naru.Record) error {
 	receipts := []string{record.Receipt}
 	ctx, stop := client.KeepAlive(leaseSeconds*time.Second/5, queue+"/extend", naru.Object{"receipts": receipts})
-	err := handle(ctx, record)
+	detail, err := attempt(ctx, record)
 	stop()
 	if err != nil {
 		log.Println("the job failed:", err)
-		return client.Call(stopping, "POST", queue+"/nack", naru.Object{"receipts": receipts, "reason": err.Error()}, nil)
+		return client.Call(stopping, "POST", queue+"/nack", naru.Object{"receipts": receipts, "reason": err.Error(), "detail": detail}, nil)
 	}
 	return client.Call(stopping, "POST", queue+"/ack", naru.Object{"receipts": receipts}, nil)
 }
@@ -45,7 +57,8 @@ func main() {
 	stopping, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	var created struct{ Warnings []string }
-	if err := client.Call(stopping, "PUT", queue, nil, &created); err != nil {
+	// A handler key can use a queue, but cannot create one.
+	if err := client.Call(stopping, "PUT", queue, nil, &created); err != nil && !naru.HasCode(err, "not-allowed") {
 		log.Fatal(err)
 	}
 	for _, warning := range created.Warnings {
