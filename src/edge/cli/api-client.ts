@@ -2,8 +2,8 @@
 // command can. Error responses are thrown with the broker's message, and connection failures with advice for the user.
 //
 // If several brokers are given, the client uses the first that is ready and chooses again if it stops responding. If
-// none is ready, each request goes to one that responds. A request is never sent twice, because a request without a
-// response may have been applied.
+// none is ready, each request goes to one that responds. A request without a response is never repeated, because it
+// may have been applied.
 
 import { readSecretFile } from '../host/index.ts'
 import { explainTlsError } from './certificate-error.ts'
@@ -22,6 +22,7 @@ export const DEFAULT_SERVER_URL =
 
 /** Timeout for the readiness probes that choose one of several brokers. */
 const READINESS_PROBE_TIMEOUT_MS = 5_000
+const LOADING_RETRY_INTERVAL_MS = 200
 
 /** Maps an HTTP error status to an exit code. The status alone determines whether a retry is worthwhile. */
 export function exitCodeForStatus(status: number | undefined): number {
@@ -42,6 +43,7 @@ export class BrokerResponseError extends CommandError {
     readonly requestId: string | null = null,
     /** The reason for a conflict, if the problem document gives one. */
     readonly why: string | null = null,
+    readonly outcome = 'unknown',
   ) {
     super(message, exitCodeForStatus(status))
   }
@@ -56,6 +58,8 @@ export interface ApiClientOptions {
   keyFile?: string
   /** Timeout for each request, in milliseconds. Unlimited if omitted. */
   timeout?: number
+  /** How long to repeat a request that is rejected with `loading`, unless its body is a stream. Default: 0. */
+  loadingWaitMs?: number
   /** Whether to use HTTP/2 exclusively. Bun's client supports it only over TLS. */
   http2?: boolean
   /** Replaces the network, for a broker in this process. */
@@ -71,6 +75,7 @@ export class ApiClient {
   readonly #timeoutMs: number | undefined
   readonly #protocol: { protocol: 'http2' } | null
   readonly #fetch: ApiClientOptions['fetch']
+  readonly #loadingWaitMs: number
   #chosen: BrokerChoice | null = null
 
   constructor(options: ApiClientOptions) {
@@ -83,6 +88,7 @@ export class ApiClient {
     this.#protocol = http2 ? { protocol: 'http2' } : null
     this.#timeoutMs = timeout
     this.#fetch = options.fetch
+    this.#loadingWaitMs = Math.min(options.loadingWaitMs ?? 0, timeout ?? Infinity)
     // The profile could not be loaded, so the intended cluster is unknown.
     if (profile instanceof CommandError && server === DEFAULT_SERVER_URL) throw profile
     this.#keyFile = keyFile ?? ''
@@ -137,14 +143,24 @@ export class ApiClient {
    * 2xx.
    */
   async send(path: string, init: RequestInit): Promise<Response> {
-    let response: Response
+    const deadlineMs = performance.now() + (init.body instanceof ReadableStream ? 0 : this.#loadingWaitMs)
+    for (; ; await Bun.sleep(LOADING_RETRY_INTERVAL_MS)) {
+      const response = await this.#sendOnce(path, init)
+      if (response.ok) return response
+      const error = await parseErrorResponse(response)
+      if (error.code !== 'loading' || error.outcome !== 'none' || performance.now() >= deadlineMs) throw error
+      this.#chosen = null
+    }
+  }
+
+  async #sendOnce(path: string, init: RequestInit): Promise<Response> {
     const signal = this.#timeoutMs === undefined ? null : AbortSignal.timeout(this.#timeoutMs)
     const either = signal && init.signal ? AbortSignal.any([signal, init.signal]) : (init.signal ?? signal)
     if (this.bases.length > 1 && this.#chosen?.isReady !== true) this.#chosen = await chooseBroker(this.bases, either)
     const { base } = this
     const target = this.#chosen?.base ?? this.bases.join(' or ')
     try {
-      response = await (this.#fetch ?? fetch)(
+      return await (this.#fetch ?? fetch)(
         base + path,
         this.#withAuthorization({ ...this.#protocol, ...init, signal: either }),
       )
@@ -167,8 +183,6 @@ export class ApiClient {
         'check that the broker is running (naru serve) and that --server is correct (https:// if the broker uses TLS)'
       throw new CommandError(`cannot connect to a broker at ${target}: ${hint}`, EXIT_CODES.tryAgain)
     }
-    if (!response.ok) throw await parseErrorResponse(response)
-    return response
   }
 
   #withAuthorization(init: RequestInit): RequestInit {
@@ -270,6 +284,7 @@ async function parseErrorResponse(response: Response): Promise<BrokerResponseErr
       response.status,
       response.headers.get('naru-request-id'),
       problem.why ?? null,
+      problem.outcome,
     )
   } catch {
     return new BrokerResponseError(
@@ -285,6 +300,7 @@ async function parseErrorResponse(response: Response): Promise<BrokerResponseErr
 interface ProblemFields {
   code?: string
   why?: string
+  outcome?: string
   retryable?: boolean
   title?: string
   detail?: string

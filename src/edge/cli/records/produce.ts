@@ -39,6 +39,8 @@ const FORMATS = ['text', 'ndjson', 'record', 'json', 'csv']
 const SLICE_BYTES = 8 * 1024
 /** Interval between progress updates, which continue while the input is idle. */
 const PROGRESS_INTERVAL_MS = 250
+/** How long to wait for a broker that is starting, or for partitions that are opening. */
+const LOADING_WAIT_MS = 30_000
 
 export function addProduceCommand(program: Command): void {
   const command = program
@@ -105,7 +107,7 @@ export function addProduceCommand(program: Command): void {
     .action((topic: string, files: string[], options: ProduceOptions) => {
       const hasPointer = (options.keyPointer ?? options.tagPointer) !== undefined
       if (command.getOptionValueSource('format') === 'default' && !hasPointer) files.forEach(warnOfUnparsedFile)
-      return produce(topic, files, options)
+      return produce(topic, files, { ...options, loadingWaitMs: LOADING_WAIT_MS })
     })
 }
 
@@ -148,24 +150,28 @@ async function produce(topic: string, files: readonly string[], given: ProduceOp
   if (isDelayed) return produceDelayed(topic, inputs, options)
   if (options.idempotencyKey !== undefined) {
     const [input] = inputs
+    // The upload is a stream, and cannot be repeated.
+    await waitUntilWritable(topic, options)
     return uploadWithIdempotencyKey(topic, input, options.idempotencyKey, options).catch((error: unknown) => {
       if (input.failure === null) throw error
       throw appendOutcomeToError(input.failure, 'some of the earlier records may have been stored')
     })
   }
+  await waitUntilWritable(topic, options)
   const producing = new ProduceRun(topic, options, await recordBytesMax(topic, options))
   await producing.run(inputs)
 }
 
-/**
- * Returns the topic's maximum record size. First sends an empty produce request, which verifies that the topic accepts
- * records and may create it.
- */
+/** Sends an empty produce request, which verifies that the topic accepts records and may create it. */
+async function waitUntilWritable(topic: string, options: ProduceOptions): Promise<void> {
+  const path = `/v1/topics/${encodeURIComponent(topic)}/records?split=lines${options.acks === 'all' ? '' : '&acks=1'}`
+  const headers = { 'content-type': 'application/octet-stream' }
+  await new ApiClient(options).send(path, { method: 'POST', body: '', headers })
+}
+
 async function recordBytesMax(topic: string, options: ProduceOptions): Promise<number> {
   const remote = new ApiClient(options)
   const path = `/v1/topics/${encodeURIComponent(topic)}`
-  const headers = { 'content-type': 'application/octet-stream' }
-  await remote.send(`${path}/records?split=lines`, { method: 'POST', body: '', headers })
   const { config } = await remote.call<{ config: { recordBytesMax: { value: number } } }>('GET', path)
   return config.recordBytesMax.value
 }
