@@ -2,9 +2,9 @@
 // authentication, failover and retries.
 
 import * as api from '../../openapi/client/index.ts'
-import { type ApiKeySource, BrokerSelector } from './brokers.ts'
+import { type ApiKeySource, BrokerSelector, type Send } from './brokers.ts'
 import { checkOptions, CONNECTION_RULES, type OptionRules, rule } from './option-rules.ts'
-import { requestWithRetries, type Send } from './request-retries.ts'
+import { requestWithRetries } from './request-retries.ts'
 import { StopController } from './stop.ts'
 import { ClientWarnings, type WarningOptions } from './warnings.ts'
 
@@ -391,7 +391,8 @@ export class Admin {
   }
 
   #request<Data>(send: Send<Data>, isIdempotent: boolean, deadlineMs: number): Promise<Data> {
-    return requestWithRetries(this.#brokers, this.#stopping, send, { isIdempotent, deadlineMs, owner: 'admin client' })
+    const policy = { stopping: this.#stopping, timeoutMs: Infinity, deadlineMs, isIdempotent, owner: 'admin client' }
+    return requestWithRetries(this.#brokers, policy, send)
   }
 }
 

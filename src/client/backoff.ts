@@ -8,7 +8,7 @@ export class Backoff {
   readonly #longestMs: number
   #failures = 0
 
-  constructor(firstMs: number, longestMs: number) {
+  constructor(firstMs = 50, longestMs = 2_000) {
     this.#firstMs = firstMs
     this.#longestMs = longestMs
   }
@@ -27,8 +27,8 @@ export class Backoff {
   }
 }
 
-/** Resolves after `ms`, or early when `signal` aborts. */
-export function sleep(ms: number, signal: StopSignal): Promise<void> {
+/** Resolves after `ms`, or early when `signal` aborts. `onSleep` receives a function that also ends the wait. */
+export function sleep(ms: number, signal: StopSignal, onSleep?: (wake: () => void) => void): Promise<void> {
   return new Promise((resolve) => {
     if (signal.aborted) return resolve()
     const wake = (): void => {
@@ -36,7 +36,8 @@ export function sleep(ms: number, signal: StopSignal): Promise<void> {
       signal.removeEventListener('abort', wake)
       resolve()
     }
-    const timer = setTimeout(wake, ms)
+    const timer = ms === Infinity ? undefined : setTimeout(wake, ms)
+    onSleep?.(wake)
     signal.addEventListener('abort', wake)
   })
 }

@@ -1,5 +1,5 @@
-// Selects a broker and sends one request to it. A request succeeds, is rejected with a problem, or gets no response.
-// Any broker accepts any request, so if one does not respond, the next request goes to the next broker in the list.
+// Selects a broker and sends one request to it. Any broker accepts any request, so after a retryable failure the next
+// request goes to the leader that the error names, or else to the next broker in the list.
 
 import { type Client, createClient } from '../../openapi/client/client/index.ts'
 import type { Problem } from '../../openapi/client/index.ts'
@@ -17,22 +17,32 @@ const UNREACHABLE_COOLDOWN_MS = 30_000
 const CAUSES_SHOWN_MAX = 3
 
 export type BrokerResponse<Data> =
-  | { readonly kind: 'done'; readonly data: Data; readonly leaderUrl: string | null }
-  | {
-      readonly kind: 'refused'
-      readonly problem: Problem
-      readonly retryAfterMs: number
-      /** The URL of the broker to retry at. Null if the response has no leader hint. */
-      readonly leaderUrl: string | null
-    }
-  /** The request may or may not have arrived. */
-  | { readonly kind: 'lost'; readonly error: unknown }
+  { readonly kind: 'done'; readonly data: Data; readonly leaderUrl: string | null } | FailedRequest
 
-/** The result of a call to the generated API client. */
-interface Result<Data> {
-  data?: Data | undefined
-  error?: unknown
-  response?: Response | undefined
+export interface FailedRequest {
+  readonly kind: 'failed'
+  /** Its `problem` is null if there was no response. The request may then have been applied. */
+  readonly error: NaruError
+  readonly retryAfterMs: number
+  readonly leaderUrl: string | null
+}
+
+/** Makes one call to the generated API client. */
+export type Send<Data> = (request: { readonly client: Client; readonly signal: AbortSignal }) => Promise<Result<Data>>
+type Result<Data> = { data?: Data | undefined; error?: unknown; response?: Response | undefined }
+
+export interface RequestOptions {
+  readonly stopping: StopSignal
+  /** The timeout of one attempt. */
+  readonly timeoutMs: number
+  /** Default: the current broker. */
+  readonly url?: string | undefined
+  /** Whether to abandon a hung broker after about five seconds, if there is another. Default: true. */
+  readonly detectsHang?: boolean
+  /** Whether later requests go to the leader that an error names. Default: true. */
+  readonly followsHint?: boolean
+  /** Whether later requests go to the leader that a successful response names. Default: false. */
+  readonly followsLeader?: boolean
 }
 
 /**
@@ -94,12 +104,12 @@ export class BrokerSelector {
     if (url !== null && url !== this.url) this.#hintedUrl = url
   }
 
-  /**
-   * Switches to the leader named in a broker's error response. Returns false if the error has no usable leader hint.
-   */
-  followLeaderHint(error: unknown): boolean {
+  /** Switches to the leader named in the error of the broker at `from`. Returns false if it has no usable hint. */
+  followLeaderHint(error: unknown, from: string): boolean {
     const named = error instanceof NaruError ? leaderHintUrl(error.problem?.['leader']) : null
-    if (named === null || named === this.url || this.usableLeaderUrl(named) === null) return false
+    if (named === from || this.usableLeaderUrl(named) === null) return false
+    // If the hint is stale, the next broker may know better.
+    if (!this.usesLeaderHint) this.markFailed(from)
     this.#hintedUrl = named
     return true
   }
@@ -133,28 +143,39 @@ export class BrokerSelector {
     })
   }
 
-  /**
-   * Sends one request to the current broker with a timeout of `ms`. If another broker is available, a hung broker is
-   * abandoned after about five seconds, even during a long poll. If there is no response, the next request goes to the
-   * next broker.
-   */
-  async request<Data>(
-    ms: number,
-    stopping: StopSignal,
-    send: (client: Client, signal: AbortSignal) => Promise<Result<Data>>,
-  ): Promise<BrokerResponse<Exclude<Data, undefined>>> {
-    const { url } = this
-    const run = (signal: AbortSignal) => toBrokerResponse(send(this.client(url), signal))
-    const response = await withRequestTimeout(ms, stopping, run, this.urlToMonitor(url))
-    if (response.kind === 'lost' && !stopping.aborted) this.markFailed(url)
-    if (!stopping.aborted) this.observe(response)
+  /** Sends one request, and selects the broker for the next one. */
+  async request<Data>(options: RequestOptions, send: Send<Data>): Promise<BrokerResponse<Data>> {
+    const { stopping, timeoutMs, url = this.url, detectsHang = true, followsHint = true } = options
+    const run = (signal: AbortSignal): Promise<Result<Data>> => send({ client: this.client(url), signal })
+    const watchedUrl = detectsHang ? this.urlToMonitor(url) : null
+    const response = this.toResponse(await withRequestTimeout(timeoutMs, stopping, run, watchedUrl))
+    if (stopping.aborted) return response
+    if (response.kind === 'done' && options.followsLeader === true) this.switchToLeader(response.leaderUrl)
+    if (response.kind === 'done' || !response.error.retryable) {
+      this.#warnings?.recovered()
+      return response
+    }
+    if (response.error.problem === null) this.#warnings?.failed(response.error)
+    if (followsHint && this.followLeaderHint(response.error, url)) return { ...response, retryAfterMs: 0 }
+    // A former leader that names its successor works, and may lead other partitions.
+    if (options.url === undefined || response.leaderUrl === null) this.markFailed(url)
     return response
   }
 
-  /** Tracks whether the brokers respond, for the warning about an outage. `request` calls it for its own responses. */
-  observe(response: BrokerResponse<unknown>): void {
-    if (response.kind === 'lost') this.#warnings?.failed(this.unreachableError(response.error))
-    else if (response.kind === 'done' || !response.problem.retryable) this.#warnings?.recovered()
+  toResponse<Data>({ data, error, response }: Result<Data>): BrokerResponse<Data> {
+    const leaderUrl = this.usableLeaderUrl(httpUrl(response?.headers.get('naru-leader')))
+    if (response?.ok === true && error === undefined) return { kind: 'done', data: data as Data, leaderUrl }
+    if (response?.ok === false && isProblem(error)) {
+      // A resize usually ends much sooner than the shortest Retry-After.
+      const seconds = error.code === 'topic-resizing' ? 0 : Number(response.headers.get('retry-after')) || 0
+      const retryAfterMs = Math.min(seconds * 1000, RETRY_AFTER_MS_MAX)
+      return { kind: 'failed', error: NaruError.of(error), retryAfterMs, leaderUrl }
+    }
+    const cause =
+      response?.ok === false
+        ? new Error(`received status ${response.status} from a server that is not a Naru broker`)
+        : error
+    return { kind: 'failed', error: this.unreachableError(cause), retryAfterMs: 0, leaderUrl: null }
   }
 
   /** The query parameter that carries the ticket. Empty if the client has no ticket. */
@@ -251,39 +272,9 @@ function describeCauses(error: unknown): string {
   return text
 }
 
-export async function toBrokerResponse<Data>(
-  pending: Promise<Result<Data>>,
-): Promise<BrokerResponse<Exclude<Data, undefined>>> {
-  const { data, error, response } = await pending
-  if (response === undefined) return { kind: 'lost', error }
-  if (response.ok) {
-    // If the body was truncated, the outcome of the request is unknown.
-    return error === undefined
-      ? { kind: 'done', data: data as Exclude<Data, undefined>, leaderUrl: leaderUrl(response.headers) }
-      : { kind: 'lost', error }
-  }
-  const { headers } = response
-  if (isProblem(error)) {
-    return { kind: 'refused', problem: error, retryAfterMs: retryAfterMs(headers), leaderUrl: leaderUrl(headers) }
-  }
-  return {
-    kind: 'lost',
-    error: new Error(`received status ${response.status} from a server that is not a Naru broker`),
-  }
-}
-
 /** Whether a response body is a broker's problem document, as opposed to a proxy's error page. */
 export function isProblem(value: unknown): value is Problem {
   return typeof value === 'object' && value !== null && 'code' in value && 'outcome' in value && 'retryable' in value
-}
-
-function retryAfterMs(headers: Headers): number {
-  const seconds = Number(headers.get('retry-after') ?? 0)
-  return Number.isFinite(seconds) ? Math.min(seconds * 1000, RETRY_AFTER_MS_MAX) : 0
-}
-
-function leaderUrl(headers: Headers): string | null {
-  return httpUrl(headers.get('naru-leader'))
 }
 
 /** Extracts the URL from the `leader: {nodeId, address}` field of a problem. Returns null if there is none. */

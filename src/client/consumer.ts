@@ -33,6 +33,7 @@ import { Membership } from './consumer/membership.ts'
 import { checkConsumerOptions, type ConsumerOptions, type Transport } from './consumer/options.ts'
 import type { ConsumedRecord } from './consumer/consumed-record.ts'
 import { parseWithValueParser, valueParserOf } from './consumer/value-parser.ts'
+import { requestWithRetries } from './request-retries.ts'
 
 /** A batch that the consumer loop has taken from the prefetch buffer. */
 interface BatchDelivery<T> {
@@ -184,7 +185,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   async *[Symbol.asyncIterator](): AsyncGenerator<ConsumedRecord<T>, void, undefined> {
     const membership = this.#membership
     const member = this.#member
-    for await (const { batch, stamp } of this.#consumeBatches()) {
+    for await (const { batch, stamp } of this.#consumeBatches({ merges: false })) {
       for (const record of batch.records) {
         if (this.#inbox.isInterrupted) await this.#inbox.runPendingCallbacks()
         if (this.#closing.signal.aborted) return
@@ -207,11 +208,12 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
     }
   }
 
-  async *#consumeBatches(): AsyncGenerator<BatchDelivery<T>, void, undefined> {
+  async *#consumeBatches({ merges } = { merges: true }): AsyncGenerator<BatchDelivery<T>, void, undefined> {
     this.#isIterating = true
     this.#start()
     try {
       for (;;) {
+        if (merges) this.#inbox.mergeWaiting(this.#member !== null)
         const item = await this.#inbox.take()
         if (item === null || this.#closing.signal.aborted) return
         if (item.kind === 'interlude') {
@@ -219,7 +221,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
           continue
         }
         if (item.kind === 'reset') {
-          if (this.#options.from === 'state' && this.#options.onReset === undefined) this.#warnOfStaleState(item.reset)
+          if (this.#options.onReset === undefined) this.#warnOfReset(item.reset)
           await this.#options.onReset?.(item.reset)
           this.#advanceCursor(item.reset.cursor)
         } else if (item.kind === 'state-complete') {
@@ -257,8 +259,12 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
     if (cursor !== '') this.#cursor = cursor
   }
 
-  #warnOfStaleState({ topic, reason }: Reset): void {
-    const message = `The state of topic "${topic}" may be wrong after a reset (${reason}). Set "onReset" to discard it and read it again.`
+  #warnOfReset({ topic, partition, from, to, reason }: Reset): void {
+    const range = from === null || to === null ? '' : ` from offset ${from} to ${to} of partition ${partition}`
+    const message =
+      this.#options.from === 'state'
+        ? `The state of topic "${topic}" may be wrong after a reset (${reason}). Set "onReset" to discard it and read it again.`
+        : `The position in topic "${topic}" was reset${range} (${reason}), so records may be missing. Set "onReset" to handle this.`
     this.#warnings.warn(new NaruError('diverged', message, { outcome: 'none', retryable: false }))
   }
 
@@ -478,6 +484,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
     let failures = 0
     while (!signal.aborted) {
       this.#connection = new AbortController()
+      const { url, usesLeaderHint } = brokers
       const error = await this.#connect(this.#connection.signal)
       this.#member?.detach(error)
       if (this.#membership !== null && isMemberRemoved(error)) this.#membership.isJoined = false
@@ -487,7 +494,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
       if (error instanceof NaruError && !error.retryable && !this.#recoverFrom(error)) return this.#end(error)
       // Below feature level 6, a WebSocket member must connect to the group coordinator. HTTP requests need no
       // redirect.
-      if (brokers.followLeaderHint(error)) {
+      if (brokers.followLeaderHint(error, url)) {
         this.#isOpen = false
         await sleep(backoff.next(), signal)
         continue
@@ -501,11 +508,11 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
         failures = 0
       } else if (error instanceof NaruError && error.problem !== null) {
         // The transport works but this broker rejected the request, so try another broker.
-        brokers.markFailed(brokers.url)
-      } else if (brokers.usesLeaderHint || ++failures >= ATTEMPTS_PER_TRANSPORT) {
-        if (!brokers.usesLeaderHint) this.#transportIndex = (this.#transportIndex + 1) % this.#transports.length
+        brokers.markFailed(url)
+      } else if (usesLeaderHint || ++failures >= ATTEMPTS_PER_TRANSPORT) {
+        if (!usesLeaderHint) this.#transportIndex = (this.#transportIndex + 1) % this.#transports.length
         failures = 0
-        brokers.markFailed(brokers.url)
+        brokers.markFailed(url)
       }
       this.#isOpen = false
       await sleep(backoff.next(), signal)
@@ -534,21 +541,14 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   /** Warns about topics that do not exist. A group accepts them, and reads them once they are created. */
   async #warnOfMissingTopics({ group }: Membership): Promise<void> {
     const { brokers, topics } = this.#context
-    const closing = this.#closing.signal
+    const shouldGiveUp = (): boolean => this.#inbox.hasEnded
+    const policy = { stopping: this.#closing.signal, timeoutMs: REQUEST_TIMEOUT_MS, shouldGiveUp }
     for (const topic of topics) {
       // The broker creates the retry topic of a group when it is first needed.
       if (topic === `${group}.retry`) continue
-      const describe = () =>
-        brokers.request(REQUEST_TIMEOUT_MS, closing, (client, signal) => getTopic({ client, path: { topic }, signal }))
-      const backoff = new Backoff(RETRY_FIRST_MS, RETRY_LONGEST_MS)
-      let response = await describe()
-      while (response.kind === 'lost' || (response.kind === 'refused' && response.problem.retryable)) {
-        await sleep(backoff.next(), closing)
-        if (closing.aborted || this.#inbox.hasEnded) return
-        response = await describe()
-      }
-      if (response.kind !== 'refused' || response.problem.code !== 'unknown-topic') continue
-      const { problem } = response
+      const describing = requestWithRetries(brokers, policy, (request) => getTopic({ ...request, path: { topic } }))
+      const problem = await describing.then(() => null).catch((error: NaruError) => error.problem)
+      if (problem?.code !== 'unknown-topic') continue
       const message = `Topic "${topic}" does not exist. Group "${group}" will read it once it is created. Check the "topics" option.`
       this.#warnings.warn(new NaruError(problem.code, message, { outcome: 'none', retryable: true, problem }))
     }

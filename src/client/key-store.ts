@@ -4,14 +4,15 @@ import type { Client } from '../../openapi/client/client/index.ts'
 import type { Problem, RecordKeyList } from '../../openapi/client/index.ts'
 import { isValidJobId, type JobPosition, jobResultKey, limits } from '../core/foundation/base/index.ts'
 import { sleep } from './backoff.ts'
-import { type ApiKeySource, BrokerSelector } from './brokers.ts'
+import { type ApiKeySource, BrokerSelector, type Send } from './brokers.ts'
 import { KeyWatcher } from './key-watcher.ts'
 import { checkOptions, CONNECTION_RULES, type OptionRules, rule, TIMER_MS_MAX } from './option-rules.ts'
 import { generateRandomId } from './random-name.ts'
-import { requestWithRetries, type Send } from './request-retries.ts'
+import { requestWithRetries } from './request-retries.ts'
 import { StopController, type StopSignal } from './stop.ts'
 import { ClientWarnings, type WarningOptions } from './warnings.ts'
 import { WriteSequencer } from './write-sequencer.ts'
+import { jsonOf, bytesOf } from './value-encoder.ts'
 
 /** Options for {@link KeyStore}. */
 export interface KeyStoreOptions extends WarningOptions {
@@ -210,9 +211,9 @@ export class KeyStore<T = unknown> {
     return null
   }
 
-  /** Sets the value of a key, and returns its new ETag. A `Uint8Array` is stored as bytes, and any other value as JSON. */
+  /** Sets the value of a key, and returns its new ETag. Binary data is stored as bytes, and any other value as JSON. */
   async put(key: string | Uint8Array, value: T, options: KeyWriteOptions = {}): Promise<string> {
-    return this.#write('PUT', key, '', value instanceof Uint8Array ? value : toJson(value), options)
+    return this.#write('PUT', key, '', bytesOf(value) ?? toJson(value), options)
   }
 
   /** Deletes a key by appending a tombstone. */
@@ -295,16 +296,12 @@ export class KeyStore<T = unknown> {
 
   #request<Data>(send: Send<Data>, waitMs = 0, stopping: StopSignal = this.#stopping): Promise<Data> {
     const deadlineMs = Date.now() + waitMs + this.#timeoutMs
-    return requestWithRetries(this.#brokers, stopping, send, {
-      isIdempotent: true,
-      deadlineMs,
-      owner: 'key store',
-    })
+    return requestWithRetries(this.#brokers, { stopping, timeoutMs: Infinity, deadlineMs, owner: 'key store' }, send)
   }
 }
 
 function toJson(value: unknown): string {
-  const json = JSON.stringify(value) as string | undefined
+  const json = jsonOf(value)
   if (json === undefined) throw new TypeError('The value cannot be serialized as JSON. To remove a key, call delete().')
   return json
 }

@@ -15,7 +15,7 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  * - `close-incomplete`: a closing consumer has not finished its current record. This code is used only for warnings.
  * - `closed`: the producer, consumer or transaction is closed.
  * - `commit-failed`: a group member could not commit processed records, so they will be delivered again.
- * - `delay-shortened`: a handler asked for a delay of more than 24 hours. This code is used only for warnings.
+ * - `delay-shortened`: a handler asked for a longer delay than the broker allows. This code is used only for warnings.
  * - `delivery-timeout`: the broker did not acknowledge the write within `deliveryTimeoutMs`.
  * - `search-truncated`: `from: 'last:N'` may have missed older matches. This code is used only for warnings.
  * - `ignored-option`: an option has no effect. This code is used only for warnings.

@@ -1,50 +1,61 @@
-// Sends one API request with failover and retries.
+// The client's request loop. Only sequenced batches have their own, in producer/send-queue.ts.
 
-import type { Client } from '../../openapi/client/client/index.ts'
 import { Backoff, sleep } from './backoff.ts'
-import type { BrokerSelector } from './brokers.ts'
+import type { BrokerSelector, RequestOptions, Send } from './brokers.ts'
 import { NaruError } from './naru-error.ts'
-import type { StopSignal } from './stop.ts'
 
-/** The arguments that every generated call receives. */
-interface RequestArguments {
-  readonly client: Client
-  readonly signal: AbortSignal
+export interface RetryPolicy extends Pick<RequestOptions, 'stopping' | 'timeoutMs' | 'followsLeader'> {
+  /** No retry starts after this time, and an attempt in progress ends then. Default: none. */
+  readonly deadlineMs?: number
+  /** If false, a request that may have taken effect is not retried. Default: true. */
+  readonly isIdempotent?: boolean
+  /** Set for writes that may be large. A slow network must not be mistaken for a hung broker on every attempt. */
+  readonly isUpload?: boolean
+  /** Called after each retryable failure. Returning true ends the retries. */
+  readonly shouldGiveUp?: (error: NaruError, attempts: number) => boolean
+  /** Names the caller in the error `closed`, which replaces the last error once `stopping` has aborted. */
+  readonly owner?: string
 }
 
-export type Send<Data> = (
-  request: RequestArguments,
-) => Promise<{ data?: Data | undefined; error?: unknown; response?: Response }>
+/** Aborting an upload makes its outcome unknown, so one that starts just before the deadline still gets this long. */
+export const UPLOAD_TIMEOUT_MS_MIN = 2_000
 
-/** A request that may have taken effect is retried only if it is idempotent. `owner` names the caller in errors. */
+/** Sends a request until it succeeds. Otherwise throws the last error, whose `outcome` covers all attempts. */
 export async function requestWithRetries<Data>(
   brokers: BrokerSelector,
-  stopping: StopSignal,
+  policy: RetryPolicy,
   send: Send<Data>,
-  { isIdempotent, deadlineMs, owner }: { isIdempotent: boolean; deadlineMs: number; owner: string },
 ): Promise<Data> {
-  const backoff = new Backoff(50, 2_000)
+  const { stopping, deadlineMs = Infinity, isIdempotent = true, isUpload = false, owner } = policy
+  const backoff = new Backoff()
   let isUncertain = false
-  while (!stopping.aborted) {
-    const { url } = brokers
-    const response = await brokers.request(deadlineMs - Date.now(), stopping, (client, signal) =>
-      send({ client, signal }),
-    )
+  let error: NaruError | undefined
+  for (let attempts = 1; !stopping.aborted; attempts++) {
+    const leftMs = Math.max(deadlineMs - Date.now(), isUpload ? UPLOAD_TIMEOUT_MS_MIN : 1)
+    const timeoutMs = Math.min(policy.timeoutMs, leftMs)
+    // A hinted address may be unreachable, and a request that is lost there can be repeated only if it is idempotent.
+    const options: RequestOptions = {
+      ...policy,
+      timeoutMs,
+      followsHint: isIdempotent,
+      detectsHang: !(isUpload && isUncertain),
+    }
+    const response = await brokers.request(options, send)
     if (response.kind === 'done') return response.data
     // A rejected retry does not prove that an earlier attempt was not applied.
-    const error: NaruError =
-      response.kind === 'lost'
-        ? brokers.unreachableError(response.error)
-        : NaruError.of(response.problem, isUncertain ? 'unknown' : response.problem.outcome)
-    isUncertain ||= error.outcome !== 'none'
+    const { problem, outcome } = response.error
+    error =
+      problem !== null && (isUncertain || (isUpload && outcome !== 'none'))
+        ? NaruError.of(problem, 'unknown')
+        : response.error
+    isUncertain ||= outcome !== 'none'
     if (stopping.aborted) break
-    const waitMs = backoff.next(response.kind === 'refused' ? response.retryAfterMs : 0)
-    if (!error.retryable || (isUncertain && !isIdempotent) || Date.now() + waitMs >= deadlineMs) throw error
-    if (response.kind === 'refused') brokers.markFailed(url)
+    const waitMs = backoff.next(response.retryAfterMs)
+    if (!error.retryable || (isUncertain && !isIdempotent)) throw error
+    if (policy.shouldGiveUp?.(error, attempts) === true || Date.now() + waitMs >= deadlineMs) throw error
     await sleep(waitMs, stopping)
   }
-  throw new NaruError('closed', `The ${owner} is closed`, {
-    outcome: isUncertain ? 'unknown' : 'none',
-    retryable: false,
-  })
+  if (error !== undefined && owner === undefined) throw error
+  const outcome = isUncertain ? 'unknown' : 'none'
+  throw new NaruError('closed', `The ${owner ?? 'client'} is closed`, { outcome, retryable: owner === undefined })
 }

@@ -3,6 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import { PrefetchBuffer, type PrefetchItem } from '../../src/client/consumer/prefetch-buffer.ts'
+import { fc } from '../fast-check.ts'
 
 function buildReceivedBatch(count: number, bytes: number): PrefetchItem {
   const record = { topic: 't', partition: 0, offset: 0, timestamp: 0, appendedAt: 0, value: 0 }
@@ -46,4 +47,35 @@ test('a prefetch buffer that is ended with an error delivers its buffered batche
   inbox.end(new Error('over'))
   expect((await inbox.take())?.kind).toBe('batch')
   expect(inbox.take()).rejects.toThrow('over')
+})
+
+test('merged batches keep each topic in order, respect the limit, and have no cursor beyond a waiting record', async () => {
+  const arrivals = fc.array(fc.constantFrom('a', 'b', 'c'), { minLength: 1, maxLength: 30, size: 'max' })
+  const property = fc.asyncProperty(arrivals, fc.boolean(), async (topics, isGroupMember) => {
+    const inbox = new PrefetchBuffer({ records: 10, bytes: 100 }, null)
+    let waiting = topics.map((topic, offset) => ({
+      topic,
+      partition: 0,
+      offset,
+      timestamp: 0,
+      appendedAt: 0,
+      value: 0,
+    }))
+    for (const record of waiting) {
+      const batch = { topic: record.topic, records: [record], cursor: `${record.offset + 1}`, caughtUp: true }
+      inbox.push({ kind: 'batch', batch, bytes: 1, stamp: 0 })
+    }
+    const cursors: string[] = []
+    while (!inbox.isEmpty) {
+      inbox.mergeWaiting(isGroupMember)
+      const { topic, records, cursor } = ((await inbox.take()) as PrefetchItem & { kind: 'batch' }).batch
+      expect(records).toEqual(waiting.filter((one) => one.topic === topic).slice(0, Math.min(records.length, 10)))
+      waiting = waiting.filter((one) => !records.includes(one))
+      expect(Number(cursor)).toBeLessThanOrEqual(waiting[0]?.offset ?? topics.length)
+      cursors.push(cursor)
+    }
+    expect([waiting, cursors.at(-1), inbox.freeCapacity]).toEqual([[], `${topics.length}`, inbox.bounds])
+    expect(cursors.length).toBeLessThanOrEqual(new Set(topics).size * Math.ceil(topics.length / 10))
+  })
+  await fc.assert(property)
 })

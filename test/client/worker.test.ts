@@ -289,7 +289,7 @@ test('a job is completed, marked dead or delayed depending on the handler result
     { attempts: 1, reason: 'Invalid record: value: Too big: expected number to be <=2' },
   ])
   const [{ until }] = await listRecords(queue, 'waiting')
-  expect(Math.round((Number(until) - Date.now()) / 3_600_000)).toBe(24)
+  expect(Math.round((Number(until) - Date.now()) / 3_600_000)).toBe(30 * 24)
   expect(warnings).toContain('delay-shortened')
 })
 

@@ -4,6 +4,7 @@
 import { Deque } from '../../core/foundation/base/index.ts'
 import type { StopSignal } from '../stop.ts'
 import type { ConsumedRecord } from './consumed-record.ts'
+import { sleep } from '../backoff.ts'
 
 /** Records from one topic that were received together. */
 export interface RecordBatch<T = unknown> {
@@ -73,6 +74,8 @@ export class PrefetchBuffer {
   #records = 0
   #bytes = 0
   readonly #items = new Deque<PrefetchItem>()
+  /** The batches that `mergeWaiting` has formed. They precede `#items`. */
+  #merged: PrefetchItem[] = []
   /** Callbacks to run before the next record is delivered. */
   readonly #pendingCallbacks = new Deque<BetweenRecordsCallback>()
   #isPaused = false
@@ -94,7 +97,7 @@ export class PrefetchBuffer {
   }
 
   get isEmpty(): boolean {
-    return this.#items.count === 0
+    return this.#items.count === 0 && this.#merged.length === 0
   }
 
   /** The remaining capacity, which is the amount that may be requested from the broker. */
@@ -150,7 +153,7 @@ export class PrefetchBuffer {
 
   /** Whether all received records have been processed and the consumer loop is waiting for more. */
   get isIdle(): boolean {
-    return this.#isWaiting && this.#items.count === 0 && this.#pendingCallbacks.count === 0
+    return this.#isWaiting && this.isEmpty && this.#pendingCallbacks.count === 0
   }
 
   /** Whether delivery is paused or callbacks are pending, so that `runPendingCallbacks` must be called. */
@@ -177,12 +180,38 @@ export class PrefetchBuffer {
     this.#wakeTaker?.()
   }
 
+  /** Combines the next batches into one per topic, up to the prefetch limits, so that a slow handler catches up. */
+  mergeWaiting(isGroupMember: boolean): void {
+    const first = this.#items.first()
+    if (this.#merged.length > 0 || this.#items.count < 2 || first?.kind !== 'batch') return
+    const topics = new Map<string, (typeof first)[]>()
+    let { records, bytes } = this.bounds
+    let last = first
+    for (let next = this.#items.first(); next?.kind === 'batch'; next = this.#items.first()) {
+      records -= next.batch.records.length
+      bytes -= next.bytes
+      if (next !== first && (records < 0 || bytes < 0 || next.stamp !== first.stamp)) break
+      if (!topics.has(next.batch.topic)) topics.set(next.batch.topic, [])
+      topics.get(next.batch.topic)!.push(next)
+      this.#items.shift()
+      last = next
+    }
+    // The last cursor covers all topics. Until then, a group member commits the offsets of the records themselves.
+    const earlierCursor = isGroupMember ? '' : first.batch.cursor
+    this.#merged = [...topics.values()].map((items, i) => {
+      const cursor = i === topics.size - 1 ? last.batch.cursor : earlierCursor
+      const all = ([] as ConsumedRecord[]).concat(...items.map(({ batch }) => batch.records))
+      const batch = { ...items.at(-1)!.batch, records: all, cursor }
+      return { ...first, batch, bytes: items.reduce((sum, item) => sum + item.bytes, 0) }
+    })
+  }
+
   /** Resolves to the next item, or to null once the buffer is closed and empty. */
   async take(): Promise<PrefetchItem | null> {
     for (;;) {
       const run = this.#pendingCallbacks.shift()
       if (run !== undefined) return { kind: 'interlude', run }
-      const item = this.#isPaused ? undefined : this.#items.shift()
+      const item = this.#isPaused ? undefined : (this.#merged.shift() ?? this.#items.shift())
       if (item !== undefined) return this.#releaseCapacity(item)
       if (this.#end !== null && !this.#isPaused) {
         if (this.#end.isFailure) throw this.#end.error
@@ -198,16 +227,7 @@ export class PrefetchBuffer {
   /** Waits up to `ms` for all buffered records to be processed. Resolves to whether the consumer loop is idle. */
   async whenIdle(ms: number, signal: StopSignal): Promise<boolean> {
     if (this.isIdle || signal.aborted) return this.isIdle
-    await new Promise<void>((resolve) => {
-      const wake = (): void => {
-        clearTimeout(timer)
-        signal.removeEventListener('abort', wake)
-        resolve()
-      }
-      const timer = setTimeout(wake, ms)
-      this.#wakeIdle = wake
-      signal.addEventListener('abort', wake)
-    })
+    await sleep(ms, signal, (wake) => (this.#wakeIdle = wake))
     this.#wakeIdle = null
     return this.isIdle
   }
@@ -215,14 +235,7 @@ export class PrefetchBuffer {
   /** Resolves when the buffer has free capacity. Used by transports without credit-based flow control. */
   async waitForCapacity(signal: AbortSignal): Promise<void> {
     while (!signal.aborted && (this.#records >= this.bounds.records || this.#bytes >= this.bounds.bytes)) {
-      await new Promise<void>((resolve) => {
-        const wake = (): void => {
-          signal.removeEventListener('abort', wake)
-          resolve()
-        }
-        this.#wakeFeed = wake
-        signal.addEventListener('abort', wake)
-      })
+      await sleep(Infinity, signal, (wake) => (this.#wakeFeed = wake))
       this.#wakeFeed = null
     }
   }

@@ -5,7 +5,6 @@
 // process, and it does not report why a stream was rejected.
 
 import type { Event } from '../../../openapi/client/index.ts'
-import { toBrokerResponse } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import { readEventData } from './event-lines.ts'
 import { bufferBatch, type ConsumerTransportContext, resumePosition } from './feed.ts'
@@ -49,8 +48,8 @@ async function openStream(context: ConsumerTransportContext, signal: AbortSignal
     ...isolation,
   }
   const isOne = topics.length === 1
-  const response = await toBrokerResponse(
-    brokers.client().get<{ 200: ReadableStream<Uint8Array> }>({
+  const response = brokers.toResponse(
+    await brokers.client().get<{ 200: ReadableStream<Uint8Array> }>({
       url:
         partition !== null
           ? '/v1/topics/{topic}/partitions/{partition}/records'
@@ -66,8 +65,7 @@ async function openStream(context: ConsumerTransportContext, signal: AbortSignal
       signal,
     }),
   )
-  if (response.kind === 'refused') throw NaruError.of(response.problem)
-  if (response.kind === 'lost') throw brokers.unreachableError(response.error)
+  if (response.kind === 'failed') throw response.error
   // The open stream continues. The next connection goes to the leader.
   brokers.switchToLeader(response.leaderUrl)
   return response.data

@@ -3,16 +3,17 @@
 
 import type { Fetched } from '../../../openapi/client/index.ts'
 import { limits } from '../../core/foundation/base/index.ts'
-import { Backoff, sleep } from '../backoff.ts'
+import { sleep } from '../backoff.ts'
 import type { GroupMember, MemberChannel } from '../consumer/group-member.ts'
 import type { PendingCommit, GroupPartition, Membership } from '../consumer/membership.ts'
 import { NaruError } from '../naru-error.ts'
 import { StopController, type StopSignal } from '../stop.ts'
 import { bufferResponseRecords, type ConsumerTransportContext, bufferOffsetResets } from './feed.ts'
+import { requestWithRetries } from '../request-retries.ts'
 
 const POLL_WAIT_S = 20
 /** Maximum number of attempts per request. After that, the consumer reconnects. */
-const ATTEMPTS_MAX = 5
+const ATTEMPTS_MAX = 6
 /** How long processed records wait for a commit. A fast application polls first, and the poll carries the commit. */
 const COMMIT_DELAY_MS = 100
 /** Timeout for leaving the group after the connection is lost. */
@@ -68,16 +69,13 @@ export function isMemberRemoved(error: unknown): boolean {
 export async function leaveGroup({ brokers }: ConsumerTransportContext, membership: Membership): Promise<void> {
   const { latestGeneration: generation, hasExplicitName } = membership
   const query = hasExplicitName && generation !== null ? { query: { generation } } : null
-  const never = new StopController()
-  const backoff = new Backoff(25, 200)
-  const endMs = Date.now() + DISCONNECTED_LEAVE_TIMEOUT_MS
-  for (let attempt = 1; attempt <= ATTEMPTS_MAX && Date.now() < endMs; attempt++) {
-    if (attempt > 1) await sleep(backoff.next(), never)
-    const response = await brokers.request(Math.max(1, endMs - Date.now()), never, (client, signal) =>
-      client.delete({ url: urlOf(membership), ...query, signal }),
-    )
-    if (response.kind !== 'lost') return
-  }
+  const timeoutMs = DISCONNECTED_LEAVE_TIMEOUT_MS
+  const shouldGiveUp = (_: NaruError, attempts: number): boolean => attempts === ATTEMPTS_MAX
+  const policy = { stopping: new StopController(), timeoutMs, deadlineMs: Date.now() + timeoutMs, shouldGiveUp }
+  const request = { url: urlOf(membership), ...query }
+  await requestWithRetries(brokers, policy, ({ client, signal }) => client.delete({ ...request, signal })).catch(
+    () => {},
+  )
 }
 
 /**
@@ -92,7 +90,7 @@ export async function shortenSession(
 ): Promise<void> {
   if (membership.settings.static !== undefined) return
   const send = (method: 'put' | 'post', path: string, body: object) =>
-    context.brokers.request(SHORT_REQUEST_TIMEOUT_MS, stopping, (client, signal) =>
+    context.brokers.request({ stopping, timeoutMs: SHORT_REQUEST_TIMEOUT_MS }, ({ client, signal }) =>
       client[method]({ url: urlOf(membership) + path, body, headers: { 'content-type': 'application/json' }, signal }),
     )
   const heartbeat = () => send('post', '/heartbeat', { generation: membership.latestGeneration })
@@ -121,11 +119,11 @@ export async function throwIfMemberReplaced(
   const membership = member?.membership
   if (membership === undefined || !membership.hasExplicitName || membership.latestGeneration === null) return
   const request = { body: { generation: membership.latestGeneration }, url: `${urlOf(membership)}/heartbeat` }
-  const response = await brokers.request(requestTimeoutMs, stopping, (client, signal) =>
+  const response = await brokers.request({ stopping, timeoutMs: requestTimeoutMs }, ({ client, signal }) =>
     client.post({ ...request, headers: { 'content-type': 'application/json' }, signal }),
   )
-  if (response.kind === 'lost') throw brokers.unreachableError(response.error)
-  if (response.kind === 'refused' && response.problem['replaced'] === true) throw NaruError.of(response.problem)
+  if (response.kind === 'done') return
+  if (response.error.retryable || response.error.problem?.['replaced'] === true) throw response.error
 }
 
 function joinSettingsOf({ topics, from, tags }: ConsumerTransportContext, { settings }: Membership): object {
@@ -330,25 +328,19 @@ class HttpMemberSession implements MemberChannel {
   }
 
   /** Sends an idempotent request, and retries it with backoff. */
-  async #requestText({ method, path, body, query, timeoutMs, signal = this.#ended }: Request): Promise<string> {
+  #requestText({ method, path, body, query, timeoutMs, signal = this.#ended }: Request): Promise<string> {
     const { brokers, requestTimeoutMs } = this.#context
-    const backoff = new Backoff(100, 2_000)
-    for (let attempt = 1; ; attempt++) {
-      const response = await brokers.request(timeoutMs ?? requestTimeoutMs, signal, (client, limited) =>
-        client[method]<{ 200: string }>({
-          url: `/v1/groups/${encodeURIComponent(this.#membership.group)}${path}`,
-          ...(body === undefined ? null : { body, headers: { 'content-type': 'application/json' } }),
-          ...(query === undefined ? null : { query }),
-          parseAs: 'text',
-          signal: limited,
-        }),
-      )
-      if (response.kind === 'done') return response.data
-      const isFinal = response.kind === 'refused' && !response.problem.retryable
-      if (isFinal || attempt === ATTEMPTS_MAX || signal.aborted || this.#ended.aborted)
-        throw response.kind === 'lost' ? brokers.unreachableError(response.error) : NaruError.of(response.problem)
-      await sleep(backoff.next(response.kind === 'refused' ? response.retryAfterMs : 0), signal)
-    }
+    const shouldGiveUp = (_: NaruError, attempts: number): boolean => attempts === ATTEMPTS_MAX || this.#ended.aborted
+    const policy = { stopping: signal, timeoutMs: timeoutMs ?? requestTimeoutMs, shouldGiveUp }
+    return requestWithRetries(brokers, policy, ({ client, signal: limited }) =>
+      client[method]<{ 200: string }>({
+        url: `/v1/groups/${encodeURIComponent(this.#membership.group)}${path}`,
+        ...(body === undefined ? null : { body, headers: { 'content-type': 'application/json' } }),
+        ...(query === undefined ? null : { query }),
+        parseAs: 'text',
+        signal: limited,
+      }),
+    )
   }
 }
 

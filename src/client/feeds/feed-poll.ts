@@ -18,9 +18,7 @@ export async function runLongPollTransport(context: ConsumerTransportContext, si
 /** Sends a single fetch request, for example to read a record that is too large for a WebSocket frame. */
 export async function pollOnce(context: ConsumerTransportContext, signal: AbortSignal): Promise<void> {
   const response = await fetchRecords(context, signal)
-  if (response.kind === 'lost') throw context.brokers.unreachableError(response.error)
-  if (response.kind === 'refused') throw NaruError.of(response.problem)
-  context.brokers.switchToLeader(response.leaderUrl)
+  if (response.kind === 'failed') throw response.error
   bufferResponse(context, context.read(response.data) as Fetched, response.data.length)
 }
 
@@ -43,7 +41,8 @@ async function fetchRecords(context: ConsumerTransportContext, signal: AbortSign
   }
   const isOne = topics.length === 1
   // Read the body as text, because the user may have supplied a custom JSON parser.
-  return brokers.request(requestTimeoutMs + POLL_WAIT_S * 1000, signal, (client, limited) =>
+  const options = { stopping: signal, timeoutMs: requestTimeoutMs + POLL_WAIT_S * 1000, followsLeader: true }
+  return brokers.request(options, ({ client, signal: limited }) =>
     client.get<{ 200: string }>({
       url:
         partition !== null

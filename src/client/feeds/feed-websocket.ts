@@ -4,7 +4,7 @@
 
 import { limits } from '../../core/foundation/base/index.ts'
 import { BATCHES_SUBPROTOCOL } from '../../core/storage/record/index.ts'
-import { errorMessageOf, isProblem, toBrokerResponse } from '../brokers.ts'
+import { errorMessageOf, isProblem } from '../brokers.ts'
 import { decodeBatchFrame } from '../consumer/batch-decoder.ts'
 import type { GroupPartition } from '../consumer/membership.ts'
 import type { RecordBatch, Reset } from '../consumer/prefetch-buffer.ts'
@@ -76,17 +76,16 @@ export async function runWebSocketTransport(context: ConsumerTransportContext, s
   if (error !== null) throw error
 }
 
-/** Repeats the handshake as a plain request. Returns its error if the broker is unreachable or rejects the credential. */
+/** Repeats the handshake as a plain request. Returns its error if the broker is unavailable or rejects the credential. */
 async function diagnoseHandshake(
   { brokers }: ConsumerTransportContext,
   query: { ticket?: string },
   stopping: AbortSignal,
 ): Promise<NaruError | null> {
-  const response = await withRequestTimeout(RESPONSE_TIMEOUT_MS, stopping, (signal) =>
-    toBrokerResponse(brokers.client().get({ url: '/v1/ws', query, signal })),
-  )
-  if (response.kind === 'lost') return brokers.unreachableError(response.error)
-  return response.kind === 'refused' && response.problem.status === 401 ? NaruError.of(response.problem) : null
+  const send = (signal: AbortSignal) => brokers.client().get({ url: '/v1/ws', query, signal })
+  const response = brokers.toResponse(await withRequestTimeout(RESPONSE_TIMEOUT_MS, stopping, send))
+  if (response.kind === 'done') return null
+  return response.error.retryable || response.error.problem?.status === 401 ? response.error : null
 }
 
 /** One WebSocket connection of a consumer, from connect to close. */

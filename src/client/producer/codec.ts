@@ -26,7 +26,10 @@ export function canCompress(): boolean {
 
 /** Returns the batch with its records gzip-compressed, or unchanged if compression would not make it smaller. */
 export async function gzipBatch(batch: Uint8Array, codec: BatchWriterCodec): Promise<Uint8Array> {
-  const records = batch.subarray(BATCH_HEADER_BYTES + metaBytesOf(batch, 0)) as Uint8Array<ArrayBuffer>
-  const stream = new Blob([records]).stream().pipeThrough(new CompressionStream('gzip'))
-  return withCompressedRecords(batch, new Uint8Array(await new Response(stream).arrayBuffer()), codec)
+  return withCompressedRecords(batch, await gzip(batch.subarray(BATCH_HEADER_BYTES + metaBytesOf(batch, 0))), codec)
+}
+
+export async function gzip(bytes: Uint8Array): Promise<Uint8Array> {
+  const stream = new Blob([bytes as Uint8Array<ArrayBuffer>]).stream().pipeThrough(new CompressionStream('gzip'))
+  return new Uint8Array(await new Response(stream).arrayBuffer())
 }

@@ -1,8 +1,9 @@
 // The send queue for a topic's records that have an idempotency key. They are sent as JSON, and the broker chooses their
-// partitions. One request is in flight at a time, which preserves their order, and the next batch fills meanwhile.
+// partitions. The requests have no sequence numbers, so two in flight must not share a partition. The partitions are
+// divided among `inFlightMax` lanes, each of which sends one request at a time while its next batch fills.
 
 import { produce, type ProduceBody, produceToPartition } from '../../../openapi/client/index.ts'
-import type { RecordFieldSpans } from '../../core/storage/record/index.ts'
+import { type RecordFieldSpans, hashSlotOfKey, type HashSlotToPartitionTable } from '../../core/storage/record/index.ts'
 import { NaruError } from '../naru-error.ts'
 import { generateRandomId } from '../random-name.ts'
 import { PendingBatch } from './pending-batch.ts'
@@ -10,15 +11,20 @@ import type { ProducerRecord } from './record-encoder.ts'
 import { formatRecordJsonFields } from './record-text.ts'
 import { sendWithRetries } from './retried-request.ts'
 import { BATCH_AGE_SPREAD, deliveryTimeoutError, type SendQueueContext, UNKNOWN_POSITION } from './send-queue.ts'
+import { gzip } from './codec.ts'
 
 const BATCH_RECORDS_MAX = 1_000
 /** The partition of a batch whose records the broker routes. */
 const ANY_PARTITION = -1
+/** The lane of a batch that can reach any partition, and is therefore sent alone. */
+const ALL_LANES = -1
 const encoder = new TextEncoder()
 
 interface JsonBatch {
   readonly batch: PendingBatch
   readonly records: string[]
+  readonly lane: number
+  isSending: boolean
 }
 
 export class DeduplicatedSendQueue {
@@ -26,12 +32,13 @@ export class DeduplicatedSendQueue {
   readonly #topic: string
   readonly #flushEarlier: () => Promise<unknown>
   readonly #queue: JsonBatch[] = []
-  /** The batch that is being filled for each partition. `ANY_PARTITION` excludes all others, so that no record overtakes. */
-  readonly #open = new Map<number, JsonBatch>()
+  /** The batches that are being filled. No later batch shares a partition with one of them. */
+  #open: JsonBatch[] = []
   /** The batch of the latest record that has an idempotency key. */
-  #lastKeyed: PendingBatch | null = null
+  #lastKeyed: JsonBatch | null = null
+  /** The table from which the lanes of the latest batches were derived. */
+  #slots: HashSlotToPartitionTable | null = null
   #linger: ReturnType<typeof setTimeout> | undefined
-  #isSending = false
 
   /** `flushEarlier` resolves when the records in the topic's other send queues have an outcome. */
   constructor(context: SendQueueContext, topic: string, flushEarlier: () => Promise<unknown>) {
@@ -53,78 +60,85 @@ export class DeduplicatedSendQueue {
    * open, so that a mix of records is still batched, and other records return to the binary format.
    */
   accepts(record: ProducerRecord): boolean {
-    return typeof record?.idempotencyKey === 'string' || (this.#lastKeyed !== null && this.#isOpen(this.#lastKeyed))
-  }
-
-  #isOpen(batch: PendingBatch): boolean {
-    return this.#open.get(batch.partition)?.batch === batch
+    return typeof record?.idempotencyKey === 'string' || this.#open.includes(this.#lastKeyed!)
   }
 
   /** Appends a record and returns its batch. The record is the last one in that batch. */
-  add(record: ProducerRecord, spans: RecordFieldSpans, deadlineMs: number): PendingBatch {
-    const { lingerMs, batchBytes, deliveryTimeoutMs } = this.#context.settings
+  add(
+    record: ProducerRecord,
+    spans: RecordFieldSpans,
+    slots: HashSlotToPartitionTable,
+    deadlineMs: number,
+  ): PendingBatch {
+    const { lingerMs, batchBytes, deliveryTimeoutMs, inFlightMax } = this.#context.settings
     const { partition = ANY_PARTITION } = record
     const key = JSON.stringify(spans.idempotencyKey ?? generateRandomId())
     if (this.isEmpty) this.#linger = setTimeout(() => this.endLinger(), lingerMs)
-    if (this.#open.has(ANY_PARTITION) !== (partition === ANY_PARTITION)) this.#open.clear()
-    let open = this.#open.get(partition)
+    const target =
+      record.partition ??
+      (spans.keyStart < 0 ? null : slots.partitionOf(hashSlotOfKey(spans.key, spans.keyStart, spans.keyEnd)))
+    if (slots !== this.#slots || (this.#open[0]?.batch.partition === ANY_PARTITION) !== (partition === ANY_PARTITION))
+      this.#open = []
+    // Without a backlog, one request is cheaper. A new table moves keys between lanes, so the old lanes finish first.
+    const lane = target === null || this.isEmpty || slots !== this.#slots ? ALL_LANES : target % Math.floor(inFlightMax)
+    this.#slots = slots
+    let open = this.#open.find((it) => it.batch.partition === partition && [lane, ALL_LANES].includes(it.lane))
     if (open === undefined || deadlineMs - open.batch.deadlineMs > deliveryTimeoutMs * BATCH_AGE_SPREAD) {
-      open = { batch: new PendingBatch(this.#topic, partition, deadlineMs + lingerMs, !this.isEmpty), records: [] }
-      this.#open.set(partition, open)
+      this.#open = this.#open.filter((other) => other !== open && lane !== ALL_LANES)
+      const batch = new PendingBatch(this.#topic, partition, deadlineMs + lingerMs, !this.isEmpty)
+      open = { batch, records: [], lane, isSending: false }
+      this.#open.push(open)
       this.#queue.push(open)
+      if (this.#queue[0].isSending) this.endLinger()
     }
     const { batch, records } = open
-    if (spans.idempotencyKey !== null) this.#lastKeyed = batch
+    if (spans.idempotencyKey !== null) this.#lastKeyed = open
     batch.recordCount = records.push(`{"idempotencyKey":${key}${formatRecordJsonFields(record, spans)}}`)
     if (batch.recordCount >= BATCH_RECORDS_MAX || batch.costBytes + spans.payloadBytes >= batchBytes) {
-      this.#open.delete(partition)
+      this.#open = this.#open.filter((other) => other !== open)
       this.endLinger()
     }
     return batch
   }
 
+  /** Sends the first batch of each lane. */
   endLinger(): void {
     clearTimeout(this.#linger)
-    if (!this.#isSending && !this.isEmpty) void this.#sendAll()
-  }
-
-  async #sendAll(): Promise<void> {
-    this.#isSending = true
-    while (!this.isEmpty) {
-      await this.#flushEarlier()
-      clearTimeout(this.#linger)
-      const { batch, records } = this.#queue[0]
-      if (this.#isOpen(batch)) this.#open.delete(batch.partition)
-      if (this.#lastKeyed === batch) this.#lastKeyed = null
-      batch.bytes = encoder.encode(`[${records.splice(0).join(',')}]`)
-      let failure: NaruError | null = null
-      try {
-        await this.#send(batch)
-      } catch (error) {
-        failure = error instanceof NaruError ? error : this.#context.brokers.unreachableError(error)
-        batch.fail(failure)
-      }
-      this.#queue.shift()
-      this.#context.settled(batch, failure)
+    const busy = new Set<number>()
+    for (const next of this.#queue) {
+      if (busy.has(ALL_LANES) || (next.lane === ALL_LANES && busy.size > 0)) return
+      if (!next.isSending && !busy.has(next.lane)) void this.#deliver(next)
+      busy.add(next.lane)
     }
-    this.#isSending = false
   }
 
-  async #send(batch: PendingBatch): Promise<void> {
-    const { brokers, settings, stopping } = this.#context
+  async #deliver(next: JsonBatch): Promise<void> {
+    next.isSending = true
+    await this.#flushEarlier()
+    this.#open = this.#open.filter((other) => other !== next)
+    let failure: NaruError | null = null
+    try {
+      await this.#send(next)
+    } catch (error) {
+      failure = error instanceof NaruError ? error : this.#context.brokers.unreachableError(error)
+      next.batch.fail(failure)
+    }
+    this.#queue.splice(this.#queue.indexOf(next), 1)
+    this.#context.settled(next.batch, failure)
+    this.endLinger()
+  }
+
+  async #send({ batch, records: texts }: JsonBatch): Promise<void> {
+    const { settings, stopping } = this.#context
     const { topic, partition, deadlineMs } = batch
     if (stopping.aborted || Date.now() > deadlineMs) throw deliveryTimeoutError(batch, null, this.#context)
-    const context = {
-      brokers,
-      settings,
-      stopping,
-      deadlineMs,
-      requested: (isRetry: boolean) => this.#context.sent(batch, isRetry),
-    }
-    const { records, duplicates = 0 } = await sendWithRetries(context, 'request', (signal) => {
+    batch.bytes = encoder.encode(`[${texts.splice(0).join(',')}]`)
+    if (settings.isCompressed) batch.bytes = await gzip(batch.bytes)
+    const headers = settings.isCompressed ? { 'Content-Encoding': 'gzip' as const } : {}
+    const { records, duplicates = 0 } = await sendWithRetries({ ...this.#context, deadlineMs }, 'request', (given) => {
       // The body is already serialized.
       const body = batch.bytes as unknown as ProduceBody
-      const request = { client: brokers.client(), query: { acks: settings.acks }, body, bodySerializer: null, signal }
+      const request = { ...given, query: { acks: settings.acks }, headers, body, bodySerializer: null }
       return partition === ANY_PARTITION
         ? produce({ ...request, path: { topic } })
         : produceToPartition({ ...request, path: { topic, partition } })

@@ -2,6 +2,7 @@
 // retried until the outcome is known.
 
 import { cancelScheduled, produce, type ProduceBody } from '../../../openapi/client/index.ts'
+import type { Send } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import { generateRandomId } from '../random-name.ts'
 import type { ProducedValueCheck } from '../schema.ts'
@@ -55,14 +56,13 @@ export async function scheduleDelayedRecord(
   const body = encoder.encode(`${time}${formatRecordJsonFields(record, context.encoder.encode(record, true))}}`)
   const names = [`${topic}/${id}`, ...(debounce === undefined ? [] : [`${topic}/~debounce-${debounce}`])]
   try {
-    const { scheduled = [] } = await sendInOrder(context, names, (signal) =>
+    const { scheduled = [] } = await sendInOrder(context, names, (request) =>
       produce({
-        client: context.brokers.client(),
+        ...request,
         path: { topic },
         // The body is already serialized, so every retry sends the same bytes.
         body: body as unknown as ProduceBody,
         bodySerializer: null,
-        signal,
       }),
     )
     return { topic, id, deliverAt: scheduled[0]?.deliverAt ?? null }
@@ -78,17 +78,13 @@ export async function scheduleDelayedRecord(
 
 /** Cancels a delayed record. Resolves once the record is guaranteed not to be delivered. */
 export async function cancelDelayedRecord(topic: string, id: string, context: DelayedWriteContext): Promise<void> {
-  await sendInOrder(context, [`${topic}/${id}`], (signal) =>
-    cancelScheduled({ client: context.brokers.client(), path: { topic, scheduled: id }, signal }),
+  await sendInOrder(context, [`${topic}/${id}`], (request) =>
+    cancelScheduled({ ...request, path: { topic, scheduled: id } }),
   )
 }
 
 /** Sends a request after the earlier ones for its names. The wait counts towards `deliveryTimeoutMs`. */
-function sendInOrder<Data>(
-  context: DelayedWriteContext,
-  names: readonly string[],
-  send: Parameters<typeof sendWithRetries<Data>>[2],
-): Promise<Data> {
+function sendInOrder<Data>(context: DelayedWriteContext, names: readonly string[], send: Send<Data>): Promise<Data> {
   const deadlineMs = Date.now() + context.settings.deliveryTimeoutMs
   return context.delayedWrites.run(names, () => sendWithRetries({ ...context, deadlineMs }, 'request', send))
 }

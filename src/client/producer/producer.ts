@@ -10,7 +10,6 @@
 
 import { createProducer } from '../../../openapi/client/index.ts'
 import { limits } from '../../core/foundation/base/index.ts'
-import { Backoff, sleep } from '../backoff.ts'
 import { BrokerSelector, type ApiKeySource } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import { checkOptions, CONNECTION_RULES, type OptionRules, rule, TIMER_MS_MAX } from '../option-rules.ts'
@@ -34,6 +33,7 @@ import { type ProducerRecord, RecordEncoder } from './record-encoder.ts'
 import { TopicSendQueues, type TopicProducerContext, UnbatchedRecord } from './topic-send-queues.ts'
 import { commitClientTransaction, Transaction, type TransactionContext } from './transaction.ts'
 import { yieldToEventLoop } from './yield-to-event-loop.ts'
+import { requestWithRetries } from '../request-retries.ts'
 
 /** Options for {@link Producer}. */
 export interface ProducerOptions<T = unknown> extends WarningOptions {
@@ -63,7 +63,8 @@ export interface ProducerOptions<T = unknown> extends WarningOptions {
    */
   idempotence?: boolean | undefined
   /**
-   * Maximum in-flight batches per partition, from 1 to 5. Always 1 without idempotence, to preserve order. Default: 5.
+   * Maximum in-flight batches per partition, from 1 to 5. Always 1 without idempotence, to preserve order. For records
+   * with an `idempotencyKey`, it limits the requests per topic, which never share a partition. Default: 5.
    */
   inFlightMax?: number | undefined
   /**
@@ -219,7 +220,7 @@ export class Producer<T = unknown> {
       budget: this.#budget,
       identity: () => this.#identity(),
       freshIdentity: () => this.#freshIdentity(),
-      sent: (_, isRepeat) => this.#countRequest(isRepeat),
+      requested: (isRepeat) => this.#countRequest(isRepeat),
       settled: (batch, error) => this.#settled(batch, error),
     }
     this.#transactions = {
@@ -227,7 +228,6 @@ export class Producer<T = unknown> {
       bytesMax: options.bufferBytes ?? BUFFER_BYTES,
       input: new IgnoredInputCheck(warnings),
       values: new ProducedValueCheck(options.schema, warnings),
-      requested: (isRepeat) => this.#countRequest(isRepeat),
       delayedWrites: new WriteSequencer(),
     }
   }
@@ -490,19 +490,8 @@ export class Producer<T = unknown> {
     if (this.#options.idempotence === false || this.#options.acks === '0') return null
     const { brokers, settings, stopping } = this.#context
     const deadlineMs = Date.now() + settings.deliveryTimeoutMs
-    const backoff = new Backoff(50, 2_000)
-    for (;;) {
-      const response = await brokers.request(settings.requestTimeoutMs, stopping, (client, signal) =>
-        createProducer({ client, signal }),
-      )
-      if (response.kind === 'done') return response.data
-      const waitMs = backoff.next(response.kind === 'refused' ? response.retryAfterMs : 0)
-      const isFinal = response.kind === 'refused' && !response.problem.retryable
-      if (isFinal || stopping.aborted || Date.now() + waitMs > deadlineMs) {
-        throw response.kind === 'lost' ? brokers.unreachableError(response.error) : NaruError.of(response.problem)
-      }
-      await sleep(waitMs, stopping)
-    }
+    const policy = { stopping, deadlineMs, timeoutMs: settings.requestTimeoutMs }
+    return requestWithRetries(brokers, policy, (request) => createProducer(request))
   }
 }
 

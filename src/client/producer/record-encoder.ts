@@ -17,6 +17,7 @@ import {
 } from '../../core/storage/record/index.ts'
 import { errorMessageOf } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
+import { bytesOf, invalidRecordError, kindOf, jsonOf } from '../value-encoder.ts'
 
 /** Binary data, which is stored unchanged. */
 export type Bytes = ArrayBufferView | ArrayBufferLike
@@ -58,9 +59,6 @@ const CARRIAGE_RETURN = 0x0d
 /** JSON shorter than this cannot exceed the nesting limit. */
 const SHALLOW_CHARS = 2 * limits.JSON_DEPTH_MAX
 const NO_TAGS: readonly string[] = []
-const EMPTY_OBJECT = '{}'
-/** Wrapper types that `JSON.stringify` serializes as their primitive value. */
-const BOXED: ReadonlySet<string> = new Set(['Number', 'String', 'Boolean'])
 
 /** Encodes records into the batch storage format, one at a time, in a reused buffer. */
 export class RecordEncoder {
@@ -158,10 +156,9 @@ export class RecordEncoder {
 
   #json(value: unknown): void {
     const { spans } = this
-    const text = JSON.stringify(value) as string | undefined
+    const text = jsonOf(value)
     if (text === undefined)
       throw invalidRecordError('the record has no content. Set the "value" or "json" field, or set "tombstone" to true')
-    if (text.includes(EMPTY_OBJECT)) checkSerializable(value)
     const at = this.#text(text)
     spans.value = this.#memory
     spans.valueStart = at
@@ -277,47 +274,10 @@ function checkedTags(tags: readonly string[]): readonly string[] {
   return tags
 }
 
-/** Returns a byte view of a typed array, `DataView` or buffer from any realm, or null for other values. */
-function bytesOf(value: unknown): Uint8Array | null {
-  if (typeof value !== 'object' || value === null) return null
-  if (value instanceof Uint8Array) return value
-  if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength)
-  const kind = kindOf(value)
-  return kind === 'ArrayBuffer' || kind === 'SharedArrayBuffer' ? new Uint8Array(value as ArrayBufferLike) : null
-}
-
 /** Rejects text that has an unpaired surrogate or exceeds the record size limit, before memory is reserved for it. */
 function checkText(text: string): void {
   if (text.length > limits.RECORD_BYTES_MAX)
     throw invalidRecordError(`a string in the record is longer than ${limits.RECORD_BYTES_MAX} bytes`)
   const error = validateSurrogatePairs(text)
   if (error !== null) throw invalidRecordError(error)
-}
-
-/**
- * Throws if the value contains, at any depth, an object that `JSON.stringify` silently turns into `{}`, such as a Map,
- * Blob or ArrayBuffer. Called only if the serialized text contains `{}`.
- */
-function checkSerializable(value: unknown): void {
-  JSON.stringify(value, (_, part: unknown) => {
-    if (typeof part !== 'object' || part === null || Array.isArray(part)) return part
-    const kind = kindOf(part)
-    const isEmpty = kind !== 'Object' && !BOXED.has(kind) && Object.keys(part).length === 0
-    if (isEmpty)
-      throw invalidRecordError(
-        `the value contains a ${kind}, which cannot be serialized as JSON. Convert it to a plain object, array, ` +
-          'string or bytes.',
-      )
-    return part
-  })
-}
-
-/** Returns the built-in type tag, such as `Object` or `Map`. Unlike `instanceof`, this works across realms. */
-function kindOf(value: unknown): string {
-  return Object.prototype.toString.call(value).slice('[object '.length, -1)
-}
-
-function invalidRecordError(message: string, cause?: unknown): NaruError {
-  const about = { outcome: 'none', retryable: false, cause } as const
-  return new NaruError('invalid-record', `Invalid record: ${message}`, about)
 }

@@ -16,14 +16,13 @@ import {
   type RecordFieldSpans,
 } from '../../core/storage/record/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
-import { type BrokerResponse, toBrokerResponse, type BrokerSelector, errorMessageOf } from '../brokers.ts'
+import { type BrokerResponse, errorMessageOf } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
-import type { StopSignal } from '../stop.ts'
-import { withRequestTimeout } from '../request-timeout.ts'
 import type { BatchBufferPool } from './batch-buffer-pool.ts'
 import { gzipBatch } from './codec.ts'
 import { PendingBatch } from './pending-batch.ts'
-import { attemptTimeoutMs } from './retried-request.ts'
+import type { RetriedRequestContext } from './retried-request.ts'
+import { UPLOAD_TIMEOUT_MS_MIN } from '../request-retries.ts'
 
 /** The producer id and epoch, by which the broker detects duplicate batches. */
 export interface ClientProducerIdentity {
@@ -42,27 +41,21 @@ export interface SendQueueSettings {
 }
 
 /** State and callbacks shared by all send queues of a producer. */
-export interface SendQueueContext {
+export interface SendQueueContext extends RetriedRequestContext {
   readonly settings: SendQueueSettings
   readonly codec: BatchWriterCodec
   readonly buffers: BatchBufferPool
-  readonly brokers: BrokerSelector
-  /** Aborts requests when the producer is stopped. */
-  readonly stopping: StopSignal
   /**
    * Obtains a new producer id. Resolves to null if idempotence is off, in which case batches with an unknown outcome
    * are not retried.
    */
   freshIdentity(): Promise<ClientProducerIdentity | null>
-  sent(batch: PendingBatch, isRepeat: boolean): void
   settled(batch: PendingBatch, error: NaruError | null): void
 }
 
 const SEQUENCE_MODULUS = 0x1_0000_0000
 /** The result reported with `acks` 0, for which the broker returns no offset. */
 export const UNKNOWN_POSITION = { baseOffset: -1, appendedAt: -1 }
-const RETRY_FIRST_MS = 50
-const RETRY_LONGEST_MS = 2_000
 /** The records of a batch time out together, so their ages may differ by only this share of the delivery timeout. */
 export const BATCH_AGE_SPREAD = 0.05
 const EXPIRY_INTERVAL_MS = 100
@@ -229,7 +222,7 @@ export class PartitionSendQueue {
       batch.uncompressed = batch.bytes
       batch.bytes = await gzipBatch(batch.bytes, this.#context.codec)
     }
-    const backoff = new Backoff(RETRY_FIRST_MS, RETRY_LONGEST_MS)
+    const backoff = new Backoff()
     let result: AttemptResult = 'again'
     for (let attempts = 0; result === 'again'; attempts++) {
       if (this.#needsNewIdentity && !batch.isUncertain) result = 'aside'
@@ -238,8 +231,8 @@ export class PartitionSendQueue {
         await Promise.resolve()
         result = this.#expire(batch)
       } else {
-        this.#context.sent(batch, attempts > 0)
-        this.#responseDeadlines.set(batch, Date.now() + attemptTimeoutMs(Infinity, batch.deadlineMs))
+        this.#context.requested(attempts > 0)
+        this.#responseDeadlines.set(batch, Math.max(batch.deadlineMs, Date.now() + UPLOAD_TIMEOUT_MS_MIN))
         const response = await this.#attempt(batch)
         result = this.#responseDeadlines.delete(batch) ? await this.#handleResponse(batch, response, backoff) : 'gone'
       }
@@ -266,10 +259,9 @@ export class PartitionSendQueue {
     // A sequence gap is final only when no earlier batch can fill it.
     for (const before of this.#inFlight.slice(0, this.#inFlight.indexOf(batch))) await this.#departures.get(before)
     while (!stopping.aborted && Date.now() < batch.deadlineMs + settings.requestTimeoutMs) {
-      this.#context.sent(batch, true)
+      this.#context.requested(true)
       const response = await this.#attempt(batch)
-      if (response.kind === 'done') return
-      if (response.kind === 'refused' && (response.problem.code === 'gap' || !response.problem.retryable)) return
+      if (response.kind === 'done' || response.error.code === 'gap' || !response.error.retryable) return
       await sleep(backoff.next(), stopping)
     }
   }
@@ -281,39 +273,30 @@ export class PartitionSendQueue {
     const identity = this.#identity
     // Abandon a hung broker early only if the batch can be retried. A retry gets the full timeout, because the network
     // may just be slow.
-    const watched = identity === null || batch.isUncertain ? null : brokers.urlToMonitor(url)
-    const send = (signal: AbortSignal) =>
-      toBrokerResponse(
-        produceBatches({
-          client: brokers.client(url),
-          path: { topic: this.topic, partition: this.partition },
-          query: { acks: settings.acks },
-          // The generated type accepts only a `Blob` for binary bodies, but a byte array is valid and avoids copies.
-          body: batch.bytes as unknown as Blob,
-          signal,
-          headers:
-            identity === null
-              ? {}
-              : {
-                  'Producer-Id': identity.producerId,
-                  'Producer-Epoch': identity.producerEpoch,
-                  'Producer-Seq': batch.sequence,
-                },
-        }),
-      )
-    const response = await withRequestTimeout(settings.requestTimeoutMs, stopping, send, watched)
-    if (!stopping.aborted) brokers.observe(response)
-    if (response.kind !== 'done') {
-      this.#leaderUrl = response.kind === 'lost' ? null : brokers.usableLeaderUrl(response.leaderUrl)
-      // If the broker cannot accept the batch and gives no leader hint, try another broker next.
-      if (this.#leaderUrl === null && (response.kind === 'lost' || response.problem.retryable)) brokers.markFailed(url)
-      return response
+    const detectsHang = identity !== null && !batch.isUncertain
+    const options = { stopping, url, timeoutMs: settings.requestTimeoutMs, detectsHang, followsHint: false }
+    const headers = identity && {
+      'Producer-Id': identity.producerId,
+      'Producer-Epoch': identity.producerEpoch,
+      'Producer-Seq': batch.sequence,
     }
-    this.#leaderUrl = brokers.usableLeaderUrl(response.leaderUrl) ?? this.#leaderUrl
+    const response = await brokers.request(options, (request) =>
+      produceBatches({
+        ...request,
+        path: { topic: this.topic, partition: this.partition },
+        query: { acks: settings.acks },
+        // The generated type accepts only a `Blob` for binary bodies, but a byte array is valid and avoids copies.
+        body: batch.bytes as unknown as Blob,
+        headers: headers ?? {},
+      }),
+    )
+    this.#leaderUrl = response.leaderUrl ?? (response.kind === 'done' ? this.#leaderUrl : null)
+    if (response.kind === 'failed') return response
     const first = response.data.partitions?.[0]
     if (first !== undefined) return { ...response, data: first }
     if (settings.acks === '0') return { ...response, data: UNKNOWN_POSITION }
-    return { kind: 'lost', error: new Error('the produce response contains no offsets') }
+    const error = brokers.unreachableError(new Error('the produce response contains no offsets'))
+    return { kind: 'failed', error, retryAfterMs: 0, leaderUrl: null }
   }
 
   /** Decides whether to settle, retry or renumber a batch after a send attempt. */
@@ -322,23 +305,18 @@ export class PartitionSendQueue {
     response: BrokerResponse<{ baseOffset: number; appendedAt: number }>,
     backoff: Backoff,
   ) {
-    switch (response.kind) {
-      case 'done':
-        this.#isIdentityConfirmed = true
-        this.#lastError = null
-        batch.succeed(response.data)
-        if (batch.uncompressed === null) this.#context.buffers.release(batch.bytes)
-        this.#context.settled(batch, null)
-        return 'gone'
-      case 'refused':
-        return this.#handleRejection(batch, response.problem, backoff, response.retryAfterMs)
-      case 'lost': {
-        batch.isUncertain = true
-        const reason = this.#context.brokers.unreachableError(response.error)
-        if (this.#identity === null) return this.#failBatch(batch, reason)
-        return this.#waitForRetry(batch, reason, backoff.next())
-      }
+    if (response.kind === 'failed') {
+      const { error, retryAfterMs } = response
+      if (error.problem !== null) return this.#handleRejection(batch, error.problem, backoff, retryAfterMs)
+      batch.isUncertain = true
+      return this.#identity === null ? this.#failBatch(batch, error) : this.#waitForRetry(batch, error, backoff.next())
     }
+    this.#isIdentityConfirmed = true
+    this.#lastError = null
+    batch.succeed(response.data)
+    if (batch.uncompressed === null) this.#context.buffers.release(batch.bytes)
+    this.#context.settled(batch, null)
+    return 'gone'
   }
 
   /**
@@ -368,7 +346,7 @@ export class PartitionSendQueue {
       (this.#context.settings.acks !== '0' || problem.code === 'topic-resizing') &&
       (this.#identity !== null || !batch.isUncertain)
     if (!mayRepeat) return this.#failBatch(batch, reason)
-    return this.#waitForRetry(batch, reason, backoff.next(problem.code === 'topic-resizing' ? 0 : retryAfterMs))
+    return this.#waitForRetry(batch, reason, backoff.next(retryAfterMs))
   }
 
   /**

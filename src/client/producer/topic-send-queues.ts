@@ -14,9 +14,7 @@ import {
   type RecordFieldSpans,
 } from '../../core/storage/record/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
-import { type BrokerResponse, toBrokerResponse } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
-import { withRequestTimeout } from '../request-timeout.ts'
 import type { ProducerBufferBudget } from './budget.ts'
 import {
   type ClientProducerIdentity,
@@ -27,6 +25,7 @@ import {
 import { DeduplicatedSendQueue } from './deduplicated-send-queue.ts'
 import { type BatchPosition, PendingBatch } from './pending-batch.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
+import { requestWithRetries } from '../request-retries.ts'
 
 /** State and callbacks shared by all topics of a producer. */
 export interface TopicProducerContext extends SendQueueContext {
@@ -211,7 +210,7 @@ export class TopicSendQueues {
     const batch =
       spans.idempotencyKey === null && this.#deduplicated.isEmpty
         ? this.#selectQueue(spans, partition, route).add(spans, nowMs, deadlineMs)
-        : this.#deduplicated.add(record, spans, deadlineMs)
+        : this.#deduplicated.add(record, spans, route.slots, deadlineMs)
     if (partition !== undefined) (batch.pinned ??= []).push(batch.recordCount - 1)
     this.#charge(batch, spans)
     if (nowMs - route.loadedAtMs > this.#context.metadataMs && !this.#isLoading) void this.#load()
@@ -274,9 +273,11 @@ export class TopicSendQueues {
       await this.#updateRoute()
     } catch (error) {
       if (!(error instanceof NaruError)) throw error
-      failure = error
+      // Whatever became of the metadata request, no record was sent.
+      const { code, message, retryable, problem } = error
+      failure = new NaruError(code, message, { outcome: 'none', retryable, problem, cause: error })
       // Existing send queues continue with the cached metadata. Only waiting and rejected records fail.
-      if (this.#route === null) this.refuseAll(error)
+      if (this.#route === null) this.refuseAll(failure)
       else this.#route = { ...this.#route, loadedAtMs: Date.now() }
       if (this.#closedQueues.length > 0) await this.#drain()
     } finally {
@@ -381,9 +382,7 @@ export class TopicSendQueues {
   }
 
   /** Fails the rejected batches, because the metadata that they need is unavailable. */
-  #failRejected(cause: NaruError): void {
-    const { code, message, retryable, problem } = cause
-    const error = new NaruError(code, message, { outcome: 'none', retryable, problem, cause })
+  #failRejected(error: NaruError): void {
     for (const [batch] of this.#discardQueues(({ closure }) => closure !== null)) this.#fail(batch, error)
   }
 
@@ -397,36 +396,23 @@ export class TopicSendQueues {
    */
   async #fetchMetadata(): Promise<Topic> {
     const { brokers, settings, stopping } = this.#context
-    const backoff = new Backoff(50, 2_000)
-    for (;;) {
-      const url = brokers.url
-      const send = (signal: AbortSignal) => this.#requestMetadata(url, signal)
-      const response = await withRequestTimeout(settings.requestTimeoutMs, stopping, send, brokers.urlToMonitor(url))
-      if (!stopping.aborted) brokers.observe(response)
-      this.#metadataFailure = null
-      if (response.kind === 'done') return response.data
-      this.#metadataFailure =
-        response.kind === 'lost' ? brokers.unreachableError(response.error) : NaruError.of(response.problem)
-      if (response.kind === 'lost' || response.problem.retryable) brokers.markFailed(url)
-      if (response.kind === 'refused' && !response.problem.retryable) throw this.#metadataFailure
-      await sleep(backoff.next(response.kind === 'refused' ? response.retryAfterMs : 0), stopping)
+    const shouldGiveUp = (error: NaruError): boolean => {
+      this.#metadataFailure = error
       const deadlines = this.#closedQueues.flatMap(({ batches }) => batches.map(({ deadlineMs }) => deadlineMs))
       const isNeeded = deadlines.length > 0 ? deadlines.some((ms) => ms > Date.now()) : this.#waiting.count > 0
-      // Stop retrying once the deadlines of all rejected or waiting records have passed.
-      if (stopping.aborted || (!isNeeded && this.#route === null)) {
-        throw this.#metadataFailure
-      }
+      return !isNeeded && this.#route === null
     }
-  }
-
-  async #requestMetadata(url: string, signal: AbortSignal): Promise<BrokerResponse<Topic>> {
-    const request = { client: this.#context.brokers.client(url), path: { topic: this.name }, signal }
-    const response = await toBrokerResponse<Topic>(getTopic(request))
-    const isMissing = response.kind === 'refused' && response.problem.code === 'unknown-topic'
-    if (!isMissing || !this.#context.createsTopics) return response
-    // The broker decides whether a produce request creates the topic, and which settings the topic gets.
-    const created = await toBrokerResponse(produce({ ...request, body: { records: [] } }))
-    return created.kind === 'done' ? toBrokerResponse<Topic>(getTopic(request)) : created
+    const policy = { stopping, timeoutMs: settings.requestTimeoutMs, shouldGiveUp }
+    const topic = await requestWithRetries<Topic>(brokers, policy, async ({ client, signal }) => {
+      const request = { client, signal, path: { topic: this.name } }
+      const described = await getTopic(request)
+      if (described.error?.code !== 'unknown-topic' || !this.#context.createsTopics) return described
+      // The broker decides whether a produce request creates the topic, and which settings the topic gets.
+      const created = await produce({ ...request, body: { records: [] } })
+      return created.error === undefined ? getTopic(request) : { ...created, data: undefined }
+    })
+    this.#metadataFailure = null
+    return topic
   }
 
   #expire(): void {

@@ -123,14 +123,13 @@ export async function commitClientTransaction(
 }
 
 async function commitWithKey(key: string, body: Uint8Array, context: TransactionContext): Promise<void> {
-  await sendWithRetries(context, 'transaction', (signal) =>
+  await sendWithRetries(context, 'transaction', (request) =>
     produceTopics({
-      client: context.brokers.client(),
+      ...request,
       headers: { 'Idempotency-Key': key },
       // The body is already serialized, so every retry sends the same bytes.
       body: body as unknown as TopicsBody,
       bodySerializer: null,
-      signal,
     }),
   )
 }
@@ -150,8 +149,8 @@ function missingTopicIn(error: unknown): string | null {
  * apply.
  */
 async function autoCreateTopic(topic: string, context: TransactionContext): Promise<void> {
-  await sendWithRetries(context, 'topic creation', (signal) =>
-    produce({ client: context.brokers.client(), path: { topic }, body: { records: [] }, signal }),
+  await sendWithRetries(context, 'topic creation', (request) =>
+    produce({ ...request, path: { topic }, body: { records: [] } }),
   )
 }
 

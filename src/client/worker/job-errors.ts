@@ -9,7 +9,7 @@ export class NonRetryableError extends Error {
 /** Fails the attempt and retries the job after `delayMs` instead of the queue's backoff, if it has attempts left. */
 export class RetryAfterError extends Error {
   override readonly name: string = 'RetryAfterError'
-  /** The delay before the next attempt, in milliseconds. The worker shortens a longer delay to 24 hours. */
+  /** The delay before the next attempt, in milliseconds. The worker shortens a longer delay to 30 days. */
   readonly delayMs: number
 
   /** @throws {TypeError} If `delayMs` is negative or not a number. */
@@ -26,7 +26,7 @@ export class RetryAfterError extends Error {
  */
 export class PostponeError extends Error {
   override readonly name: string = 'PostponeError'
-  /** The delay before the next delivery, in milliseconds. The worker shortens a longer delay to 24 hours. */
+  /** The delay before the next delivery, in milliseconds. The worker shortens a longer delay to 30 days. */
   readonly delayMs: number
 
   /** @throws {TypeError} If `delayMs` is negative or not a number. */

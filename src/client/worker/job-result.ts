@@ -3,6 +3,7 @@
 import { limits } from '../../core/foundation/base/index.ts'
 import { errorMessageOf } from '../brokers.ts'
 import { NonRetryableError } from './job-errors.ts'
+import { jsonOf } from '../value-encoder.ts'
 
 /** Maximum size of the values in one request. The rest is left for a receipt. */
 export const RESULT_BYTES_MAX = limits.CONTROL_REQUEST_BYTES_MAX - 1_024
@@ -15,7 +16,7 @@ export interface EncodedResult {
 /** Returns undefined if the handler has returned nothing. */
 export function encodeResult(value: unknown): EncodedResult | undefined | NonRetryableError {
   try {
-    const json = JSON.stringify(value) as string | undefined
+    const json = jsonOf(value)
     if (json === undefined) return undefined
     const bytes = json.length > RESULT_BYTES_MAX ? json.length : new TextEncoder().encode(json).length
     if (bytes > RESULT_BYTES_MAX) throw new RangeError(`its JSON is larger than ${RESULT_BYTES_MAX} bytes`)

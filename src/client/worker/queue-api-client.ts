@@ -3,16 +3,16 @@
 // it needs before each one.
 
 import type { Queue, QueueNack, Received } from '../../../openapi/client/index.ts'
-import { Backoff, sleep } from '../backoff.ts'
-import { BrokerSelector } from '../brokers.ts'
+import { BrokerSelector, type FailedRequest, type Send, isProblem } from '../brokers.ts'
 import { parseWithValueParser } from '../consumer/value-parser.ts'
 import { NaruError } from '../naru-error.ts'
 import type { StopSignal } from '../stop.ts'
 import { ClientWarnings } from '../warnings.ts'
 import type { CommonWorkerOptions, QueueAddress } from './options.ts'
 import { defaultWorkerName } from './worker-name.ts'
+import { requestWithRetries } from '../request-retries.ts'
 
-const REQUEST_TIMEOUT_MS = 30_000
+const REQUEST_OPTIONS = { timeoutMs: 30_000, followsLeader: true }
 const JSON_HEADERS = { 'content-type': 'application/json' }
 
 export interface ReceiveRequest {
@@ -21,14 +21,6 @@ export interface ReceiveRequest {
   readonly waitMs: number
   /** The body of an acknowledgement to include in the request. */
   readonly ack?: string | { receipts: string[] }
-}
-
-/** A failed request, and the retry delay that the broker requested. */
-export class FailedRequest {
-  constructor(
-    readonly error: NaruError,
-    readonly retryAfterMs: number,
-  ) {}
 }
 
 export class QueueApiClient {
@@ -56,19 +48,17 @@ export class QueueApiClient {
   }
 
   /** Returns the queue with its settings. */
-  async fetchQueue(stopping: StopSignal): Promise<Queue | FailedRequest> {
-    const response = await this.#request('get', '', {}, stopping)
-    return response instanceof FailedRequest ? response : (JSON.parse(response) as Queue)
+  fetchQueue(stopping: StopSignal): Promise<Queue | FailedRequest> {
+    return this.#request(this.#sender('get', '', {}), stopping, JSON.parse)
   }
 
-  async receive({ limit, leaseMs, waitMs, ack }: ReceiveRequest): Promise<Received | FailedRequest> {
+  receive({ limit, leaseMs, waitMs, ack }: ReceiveRequest): Promise<Received | FailedRequest> {
     const query = { limit, lease: `${leaseMs}ms`, wait: `${waitMs}ms` }
     const init =
       ack === undefined
         ? { query, headers: this.#nameHeader }
         : { query, ...bodyOf(ack), headers: { ...JSON_HEADERS, ...this.#nameHeader } }
-    const response = await this.#request('post', '/receive', init, this.#stopping)
-    return response instanceof FailedRequest ? response : (this.#readDelivery(response) as Received)
+    return this.#request(this.#sender('post', '/receive', init), this.#stopping, this.#readDelivery)
   }
 
   /**
@@ -80,53 +70,36 @@ export class QueueApiClient {
     body: string | QueueNack | { receipts: string[]; leaseMs: number },
     shouldGiveUp: () => boolean,
   ): Promise<readonly string[]> {
-    const backoff = createQueueBackoff()
-    for (;;) {
-      const response = await this.#request(
-        'post',
-        `/${operation}`,
-        { ...bodyOf(body), headers: JSON_HEADERS },
-        this.#stopping,
-      )
-      if (!(response instanceof FailedRequest)) return []
-      const { error, retryAfterMs } = response
-      if (error.code === 'lease-lost') return error.problem!['lost'] as string[]
-      if (!error.retryable || this.#stopping.aborted || shouldGiveUp()) throw error
-      await sleep(backoff.next(retryAfterMs), this.#stopping)
+    const send = this.#sender('post', `/${operation}`, { ...bodyOf(body), headers: JSON_HEADERS })
+    try {
+      await requestWithRetries(this.#brokers, { ...REQUEST_OPTIONS, stopping: this.#stopping, shouldGiveUp }, send)
+      return []
+    } catch (error) {
+      if (error instanceof NaruError && error.code === 'lease-lost') return error.problem!['lost'] as string[]
+      throw error
     }
   }
 
-  /** Sends one request and returns the response body. After a retryable failure, selects the broker to try next. */
-  async #request(
-    method: 'get' | 'post',
-    path: string,
-    init: object,
+  async #request<T>(
+    send: Send<string>,
     stopping: StopSignal,
-  ): Promise<string | FailedRequest> {
-    const { url } = this.#brokers
-    const response = await this.#brokers.request(REQUEST_TIMEOUT_MS, stopping, (client, signal) =>
-      client[method]<{ 200: string }>({ url: this.#path + path, ...init, parseAs: 'text', signal }),
-    )
-    if (response.kind === 'done') {
-      this.#refusals.recovered()
-      this.#brokers.switchToLeader(response.leaderUrl)
-      return response.data
+    parse: (text: string) => unknown,
+  ): Promise<T | FailedRequest> {
+    const response = await this.#brokers.request({ ...REQUEST_OPTIONS, stopping }, send)
+    return response.kind === 'done' ? (parse(response.data) as T) : response
+  }
+
+  #sender(method: 'get' | 'post', path: string, init: object): Send<string> {
+    return async ({ client, signal }) => {
+      const result = await client[method]<{ 200: string }>({ url: this.#path + path, ...init, parseAs: 'text', signal })
+      if (result.error === undefined) this.#refusals.recovered()
+      else if (isProblem(result.error) && result.error.retryable) this.#refusals.failed(NaruError.of(result.error))
+      return result
     }
-    if (response.kind === 'lost') return new FailedRequest(this.#brokers.unreachableError(response.error), 0)
-    const error = NaruError.of(response.problem)
-    if (error.retryable) this.#refusals.failed(error)
-    if (error.retryable && this.#brokers.followLeaderHint(error)) return new FailedRequest(error, 0)
-    if (error.retryable) this.#brokers.markFailed(url)
-    return new FailedRequest(error, response.retryAfterMs)
   }
 }
 
 /** A string is already JSON. */
 function bodyOf(body: string | object): object {
   return typeof body === 'string' ? { body, bodySerializer: null } : { body }
-}
-
-/** Returns the backoff for retries of queue requests. */
-export function createQueueBackoff(): Backoff {
-  return new Backoff(50, 2_000)
 }

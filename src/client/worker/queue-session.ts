@@ -1,9 +1,9 @@
 // A worker's session with one queue. It receives jobs, extends their leases until they are settled, and batches their
 // acknowledgements.
 
-import type { Received } from '../../../openapi/client/index.ts'
+import type { QueueNack, Received } from '../../../openapi/client/index.ts'
 import { limits } from '../../core/foundation/base/index.ts'
-import { errorMessageOf } from '../brokers.ts'
+import { errorMessageOf, type FailedRequest } from '../brokers.ts'
 import { toConsumedRecord } from '../consumer/consumed-record.ts'
 import { NaruError } from '../naru-error.ts'
 import { yieldToEventLoop } from '../producer/yield-to-event-loop.ts'
@@ -14,10 +14,10 @@ import { PostponeError, RetryAfterError } from './job-errors.ts'
 import { buildAckBody, type EncodedResult, RESULT_BYTES_MAX, unstorableResultError } from './job-result.ts'
 import { WorkerLease } from './lease.ts'
 import type { CommonWorkerOptions, Job, QueueAddress } from './options.ts'
-import { FailedRequest, QueueApiClient } from './queue-api-client.ts'
+import { QueueApiClient } from './queue-api-client.ts'
 
-/** A longer delay from a handler is shortened to this one, which brokers of every version accept. */
-const HANDLER_DELAY_MS_MAX = 86_400_000
+/** The longest delay that brokers of every version accept. */
+const LEGACY_DELAY_MS_MAX = 86_400_000
 
 /** How long the `leaseMs` setting of the queue is cached. */
 const SETTINGS_CACHE_MS = 30_000
@@ -111,7 +111,7 @@ export class QueueSession {
     }
     const leaseMs = this.#leaseMs!
     const delivery = await this.#calls.receive({ limit, leaseMs, waitMs })
-    if (delivery instanceof FailedRequest) return delivery
+    if ('retryAfterMs' in delivery) return delivery
     this.#deliver(delivery, limit, leaseMs)
     return delivery.records.length
   }
@@ -139,11 +139,11 @@ export class QueueSession {
     const detail = Date.now() < this.#detailResumesAtMs ? '' : failureDetailOf(error)
     const shouldGiveUp = this.#giveUpPredicate()
     try {
-      await this.#calls.settle('nack', detail === '' ? body : { ...body, detail }, shouldGiveUp)
+      await this.#settleDelayed('nack', detail === '' ? body : { ...body, detail }, shouldGiveUp)
     } catch (refusal) {
       if (detail !== '' && refusal instanceof NaruError && !refusal.retryable) {
         this.#detailResumesAtMs = Date.now() + DETAIL_PAUSE_MS
-        await this.#calls.settle('nack', body, shouldGiveUp).catch(() => {})
+        await this.#settleDelayed('nack', body, shouldGiveUp).catch(() => {})
       }
     }
     this.#forget(leased)
@@ -152,7 +152,7 @@ export class QueueSession {
   /** Postpones a job. Resolves to null on success. Otherwise the attempt has failed, and it resolves to the error. */
   async postpone(leased: LeasedJob, postponement: PostponeError): Promise<unknown> {
     const body = { receipts: [leased.lease.receipt], ...this.#delayOf(postponement) }
-    const error = await this.#calls.settle('postpone', body, this.#giveUpPredicate()).then(
+    const error = await this.#settleDelayed('postpone', body, this.#giveUpPredicate()).then(
       () => null,
       (refusal: unknown) => refusal,
     )
@@ -197,7 +197,7 @@ export class QueueSession {
       this.#leaseMsOption === undefined
         ? await this.#calls.fetchQueue(this.#owner.closing)
         : { leaseMs: this.#leaseMsOption }
-    if (settings instanceof FailedRequest) return settings
+    if ('retryAfterMs' in settings) return settings
     const { leaseMs } = settings
     if (leaseMs !== this.#leaseMs && !this.#isEnded) {
       this.#leaseMs = leaseMs
@@ -297,7 +297,7 @@ export class QueueSession {
   async #ackAndReceive(ack: ReturnType<typeof buildAckBody>, limit: number, leaseMs: number): Promise<Received | null> {
     if (!this.#hasBacklog || !this.#canAckInReceive || !this.#owner.mayRefill(this)) return null
     const delivery = await this.#calls.receive({ limit, leaseMs, waitMs: 0, ack })
-    if (!(delivery instanceof FailedRequest)) return delivery
+    if (!('retryAfterMs' in delivery)) return delivery
     if (delivery.error.code === 'malformed') this.#canAckInReceive = false
     return null
   }
@@ -329,13 +329,21 @@ export class QueueSession {
     }
   }
 
-  #delayOf({ delayMs }: RetryAfterError | PostponeError): { delayMs: number } {
-    if (delayMs > HANDLER_DELAY_MS_MAX && !this.#hasWarnedOfDelay) {
+  /** Settles a job, and shortens its delay if an older broker rejects that. */
+  async #settleDelayed(operation: 'nack' | 'postpone', body: QueueNack, shouldGiveUp: () => boolean): Promise<void> {
+    await this.#calls.settle(operation, body, shouldGiveUp).catch((error: NaruError) => {
+      if (error.retryable || (body.delayMs ?? 0) <= LEGACY_DELAY_MS_MAX) throw error
+      return this.#calls.settle(operation, { ...body, ...this.#delayOf(body, LEGACY_DELAY_MS_MAX) }, shouldGiveUp)
+    })
+  }
+
+  #delayOf({ delayMs = 0 }: { delayMs?: number }, maxMs = limits.QUEUE_DELAY_MS_MAX): { delayMs: number } {
+    if (delayMs > maxMs && !this.#hasWarnedOfDelay) {
       this.#hasWarnedOfDelay = true
-      const message = `The handler's delay of ${delayMs} ms was shortened to 24 hours. Postpone the job again to wait longer.`
+      const message = `The handler's delay of ${delayMs} ms was shortened to the broker's limit of ${maxMs} ms. Postpone the job again to wait longer.`
       this.#owner.warnings.warn(new NaruError('delay-shortened', message, { outcome: 'none', retryable: false }))
     }
-    return { delayMs: Math.min(Math.ceil(delayMs), HANDLER_DELAY_MS_MAX) }
+    return { delayMs: Math.min(Math.ceil(delayMs), maxMs) }
   }
 }
 

@@ -13,7 +13,7 @@
 // worker can run it. The busy worker then drains: it starts no other job until the isolated job has left the queue, or
 // until it is idle and runs that job itself.
 
-import { type Backoff, sleep } from '../backoff.ts'
+import { Backoff, sleep } from '../backoff.ts'
 import { TIMER_MS_MAX } from '../option-rules.ts'
 import { StopController } from '../stop.ts'
 import { ClientWarnings } from '../warnings.ts'
@@ -21,7 +21,6 @@ import { currentJobContext, runInJobContext } from './job-context.ts'
 import { StopWorkerError } from './job-errors.ts'
 import { JOB_INTERRUPT_GRACE_MS, JobRun } from './job-run.ts'
 import { type AnyWorkerOptions, checkWorkerOptions, type CommonWorkerOptions, type Work } from './options.ts'
-import { createQueueBackoff, FailedRequest } from './queue-api-client.ts'
 import { type LeasedJob, QueueSession, type QueueSessionOwner } from './queue-session.ts'
 
 /** How long a receive request waits for jobs. Closing an idle worker takes up to this long. */
@@ -104,7 +103,7 @@ export class Worker<T = unknown> {
     }
     this.#queues = checked.queues.map((address) => ({
       session: new QueueSession(address, checked, owner),
-      backoff: createQueueBackoff(),
+      backoff: new Backoff(),
       isPolling: false,
     }))
     this.#options = checked
@@ -201,7 +200,7 @@ export class Worker<T = unknown> {
       const received = await queue.session.receive(this.#receiveLimit, 0)
       // If the request for a queue failed, a long poll retries it with backoff, so that the failure does not delay the
       // other queues.
-      if (received instanceof FailedRequest) this.#runInBackground(this.#poll(queue))
+      if (typeof received !== 'number') this.#runInBackground(this.#poll(queue))
       else if (received > 0) return true
     }
     return false
@@ -211,7 +210,7 @@ export class Worker<T = unknown> {
     if (this.#receiveLimit === 0) return
     queue.isPolling = true
     const received = await queue.session.receive(this.#receiveLimit, POLL_WAIT_MS)
-    if (!(received instanceof FailedRequest)) queue.backoff.reset()
+    if (typeof received === 'number') queue.backoff.reset()
     else if (received.error.retryable) await sleep(queue.backoff.next(received.retryAfterMs), this.#closing)
     else throw received.error
     queue.isPolling = false

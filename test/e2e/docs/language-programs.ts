@@ -197,7 +197,7 @@ export function testLanguagePrograms(name: keyof typeof LANGUAGES, form: keyof t
     const newestAttempt = async () => (await admin('GET', '/topics/orders/queues/ship/attempts')).attempts[0]
     await until(async () => (await newestAttempt()).offset === end - 1)
     expect(await newestAttempt()).toMatchObject({
-      receiver: expect.stringMatching(`:${surviving.child.pid}$`),
+      receiver: expect.stringMatching(new RegExp(`:${surviving.child.pid}$`)),
       detail: expect.stringContaining('TypeError'),
     })
 
