@@ -2,8 +2,8 @@
 // LoadSpec as JSON and the npm prefix that contains BullMQ. Its output has the format of the Go load generator.
 
 import type * as Client from '../../src/client/index.ts'
-import type { LoadSpec } from './peers/load.ts'
-import { HOST } from './peers/systems.ts'
+import type { LoadSpec } from './runner/load.ts'
+import { HOST } from './runner/systems.ts'
 
 /** Runs a workload until `deadline` or until it has handled `limit` records, and returns the number of records. */
 type Phase = (deadline: number, limit: number) => Promise<number>

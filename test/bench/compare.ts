@@ -7,23 +7,23 @@ import { basename, join, resolve } from 'node:path'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { binaryPath } from '../support/broker-process.ts'
 import { measureSyncedWriteRate } from './disk-floor.ts'
-import { drawChart } from './peers/chart.ts'
-import { compareFeeds } from './peers/feeds.ts'
+import { drawChart } from './runner/chart.ts'
+import { compareFeeds } from './scenarios/feeds.ts'
 import {
   compareBalancedCluster,
   compareClusterPages,
   compareCompression,
   comparePolls,
   compareSmallReads,
-} from './peers/http.ts'
-import { buildLoadGenerator, installTools, type Peer } from './peers/install.ts'
-import { compareFailover, compareManyPartitions, compareStartup } from './peers/lifecycle.ts'
-import { killChildren } from './peers/processes.ts'
-import { type Results, withoutBeside } from './peers/results.ts'
-import { ComparisonRun } from './peers/run.ts'
-import { defineNaru, definePeer } from './peers/systems.ts'
-import { formatConditions, formatTables } from './peers/tables.ts'
-import { formatTargets } from './peers/targets.ts'
+} from './scenarios/http.ts'
+import { buildLoadGenerator, installTools, type Peer } from './runner/install.ts'
+import { compareFailover, compareManyPartitions, compareStartup } from './scenarios/lifecycle.ts'
+import { killChildren } from './runner/processes.ts'
+import { type Results, withoutBeside } from './runner/results.ts'
+import { ComparisonRun } from './runner/run.ts'
+import { defineNaru, definePeer } from './runner/systems.ts'
+import { formatConditions, formatTables } from './runner/tables.ts'
+import { formatTargets } from './runner/targets.ts'
 import {
   compareKeys,
   compareManyConnections,
@@ -36,7 +36,7 @@ import {
   compareSingleRecords,
   compareSlowSyncLatency,
   compareWorkers,
-} from './peers/throughput.ts'
+} from './scenarios/throughput.ts'
 
 /** The scenarios of a group share their servers. All servers are stopped between groups. */
 const SCENARIO_GROUPS: Record<string, (run: ComparisonRun) => Promise<void>>[] = [

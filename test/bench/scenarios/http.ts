@@ -3,13 +3,13 @@
 import { networkInterfaces } from 'node:os'
 import { encodeHttpRequest, LoadGenerator } from '../load.ts'
 import { JSON_CONTENT_TYPE } from '../payloads.ts'
-import type { Deployment } from './deployment.ts'
-import { runCommand } from './processes.ts'
-import { rateAndCpuMetrics } from './results.ts'
-import type { ComparisonRun } from './run.ts'
-import { HOST } from './systems.ts'
-import { repeatFor, type TimedLoad, measureLoad } from './timed-load.ts'
-import { BenchTopic, type TopicOptions } from './topic.ts'
+import type { Deployment } from '../runner/deployment.ts'
+import { runCommand } from '../runner/processes.ts'
+import { rateAndCpuMetrics } from '../runner/results.ts'
+import type { ComparisonRun } from '../runner/run.ts'
+import { HOST } from '../runner/systems.ts'
+import { repeatFor, type TimedLoad, measureLoad } from '../runner/timed-load.ts'
+import { BenchTopic, type TopicOptions } from '../runner/topic.ts'
 
 const CONNECTIONS = 24
 const PARTITIONS = 16

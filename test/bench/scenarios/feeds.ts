@@ -2,11 +2,11 @@
 
 import { JSON_CONTENT_TYPE } from '../payloads.ts'
 import { type Deliveries, NATS_CONNECT, openNatsPublishers, openSockets, VALUE } from '../subscriber-sockets.ts'
-import type { Deployment } from './deployment.ts'
-import { rateAndCpuMetrics } from './results.ts'
-import type { ComparisonRun } from './run.ts'
-import { defineCoreNats, HOST, type System } from './systems.ts'
-import { measureLoad, repeatFor, type TimedLoad } from './timed-load.ts'
+import type { Deployment } from '../runner/deployment.ts'
+import { rateAndCpuMetrics } from '../runner/results.ts'
+import type { ComparisonRun } from '../runner/run.ts'
+import { defineCoreNats, HOST, type System } from '../runner/systems.ts'
+import { measureLoad, repeatFor, type TimedLoad } from '../runner/timed-load.ts'
 
 const SUBSCRIBERS = 1_000
 const PRODUCERS = 16

@@ -1,14 +1,14 @@
 // Key index benchmarks with a million keys. Reads are compared with fetching one record by offset, and produce requests
 // with a topic that has no index.
 
-import { BatchBuilder, RecordFieldSpans } from '../../src/core/storage/record/index.ts'
-import { bunCodec } from '../../src/edge/host/index.ts'
-import { type BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
-import { type BenchContext, type BenchResultRow, createBenchTopic } from './bench-world.ts'
-import { compareVariants } from './comparison.ts'
-import { encodeHttpRequest } from './load.ts'
-import { BATCH_CONTENT_TYPE, JSON_CONTENT_TYPE, RAW_RECORD_BYTES, rawRecordValue } from './payloads.ts'
-import { MetricsSnapshot, startBroker } from './servers.ts'
+import { BatchBuilder, RecordFieldSpans } from '../../../src/core/storage/record/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
+import { type BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { type BenchContext, type BenchResultRow, createBenchTopic } from '../bench-world.ts'
+import { compareVariants } from '../comparison.ts'
+import { encodeHttpRequest } from '../load.ts'
+import { BATCH_CONTENT_TYPE, JSON_CONTENT_TYPE, RAW_RECORD_BYTES, rawRecordValue } from '../payloads.ts'
+import { MetricsSnapshot, startBroker } from '../servers.ts'
 
 const KEY_COUNT = 1_000_000
 const RECORDS_PER_REQUEST = 1_000

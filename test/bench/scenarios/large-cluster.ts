@@ -1,11 +1,11 @@
 // Runs many real brokers on this host, creates partitions and kills the controller. It prints the CPU time of each
 // phase, which depends less on other load than the elapsed time does. Linux only.
 //
-//   bun test/bench/large-cluster.ts [BROKERS] [PARTITIONS]
+//   bun test/bench/scenarios/large-cluster.ts [BROKERS] [PARTITIONS]
 
 import { readFileSync } from 'node:fs'
-import { pollUntilTrue } from '../support/broker-process.ts'
-import { ClusterProcesses } from '../support/cluster.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 
 const PARTITIONS_PER_TOPIC = 500
 const TIMEOUT_MS = 120_000

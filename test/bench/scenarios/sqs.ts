@@ -3,13 +3,13 @@
 
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { generateApiKey } from '../../src/edge/auth/index.ts'
-import { cryptoRandom } from '../../src/edge/host/index.ts'
-import { signHeaders } from '../conformance/sqs/sqs-client.ts'
-import type { BenchContext, BenchResultRow } from './bench-world.ts'
-import { type BenchMeasurement, inRoundOrder, medianMeasurement, toDeliveryMeasurement } from './comparison.ts'
-import { RAW_RECORD_BYTES } from './payloads.ts'
-import { cpuSeconds, startBroker } from './servers.ts'
+import { generateApiKey } from '../../../src/edge/auth/index.ts'
+import { cryptoRandom } from '../../../src/edge/host/index.ts'
+import { signHeaders } from '../../conformance/sqs/sqs-client.ts'
+import type { BenchContext, BenchResultRow } from '../bench-world.ts'
+import { type BenchMeasurement, inRoundOrder, medianMeasurement, toDeliveryMeasurement } from '../comparison.ts'
+import { RAW_RECORD_BYTES } from '../payloads.ts'
+import { cpuSeconds, startBroker } from '../servers.ts'
 
 const WORKERS = 16
 const BATCH = 10

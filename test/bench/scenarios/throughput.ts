@@ -1,12 +1,12 @@
 // The scenarios that measure running servers: throughput, latency, jobs and keys.
 
 import { statfsSync } from 'node:fs'
-import { VERSIONS } from './install.ts'
-import type { LoadResult, LoadSpec } from './load.ts'
-import type { Metric } from './results.ts'
-import type { ComparisonRun, Contender, Samples } from './run.ts'
-import { type Durability, type System, withSlowSyncs } from './systems.ts'
-import { BenchTopic } from './topic.ts'
+import { VERSIONS } from '../runner/install.ts'
+import type { LoadResult, LoadSpec } from '../runner/load.ts'
+import type { Metric } from '../runner/results.ts'
+import type { ComparisonRun, Contender, Samples } from '../runner/run.ts'
+import { type Durability, type System, withSlowSyncs } from '../runner/systems.ts'
+import { BenchTopic } from '../runner/topic.ts'
 
 const RECORD_SIZES = [
   { recordBytes: 100, label: '100 B' },

@@ -1,16 +1,16 @@
 // Measures Naru beside NATS JetStream while the disk of one server of three hangs or is slow. One client writes to one
 // replicated partition through a healthy server. Go bypasses the C library, so `strace` delays the syncs of both.
 //
-//   bun test/bench/disk-faults.ts PATH_OF_NATS_SERVER
+//   bun test/bench/scenarios/disk-faults.ts PATH_OF_NATS_SERVER
 
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { createInterface } from 'node:readline'
-import { createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
-import { FailoverCluster } from '../support/cluster.ts'
-import { findFreePort } from '../support/free-port.ts'
-import type { ToolPaths } from './peers/install.ts'
-import { definePeer, HOST } from './peers/systems.ts'
+import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
+import { findFreePort } from '../../support/free-port.ts'
+import type { ToolPaths } from '../runner/install.ts'
+import { definePeer, HOST } from '../runner/systems.ts'
 
 interface Servers {
   readonly leader: number

@@ -1,15 +1,15 @@
 // Measures how the cost of filtered readers grows with their number. Each measurement has a broker of its own.
 //
-//   bun test/bench/private-feeds.ts [--only sockets,polls,…] [--binary PATH] [--nats PATH]
+//   bun test/bench/scenarios/private-feeds.ts [--only sockets,polls,…] [--binary PATH] [--nats PATH]
 
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { binaryPath, type BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
-import { ClusterProcesses } from '../support/cluster.ts'
-import { PendingLongPolls } from './parked-polls.ts'
-import { cpuSeconds, pinToCore, SERVER_CORE, startBroker } from './servers.ts'
-import { Deliveries, NATS_CONNECT, openNatsPublishers, openSockets, VALUE } from './subscriber-sockets.ts'
+import { binaryPath, type BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
+import { PendingLongPolls } from '../parked-polls.ts'
+import { cpuSeconds, pinToCore, SERVER_CORE, startBroker } from '../servers.ts'
+import { Deliveries, NATS_CONNECT, openNatsPublishers, openSockets, VALUE } from '../subscriber-sockets.ts'
 
 const { values: flags } = parseArgs({
   options: { only: { type: 'string' }, binary: { type: 'string' }, nats: { type: 'string' } },

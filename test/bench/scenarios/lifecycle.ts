@@ -1,12 +1,12 @@
 // The scenarios that stop and start servers: failover, startup and the restart of a broker with many partitions.
 
 import { Admin, Producer } from '../../../src/client/index.ts'
-import type { Deployment } from './deployment.ts'
-import { readMemoryMiB, runCommand } from './processes.ts'
-import type { Metric } from './results.ts'
-import type { ComparisonRun } from './run.ts'
-import type { System } from './systems.ts'
-import type { BenchTopic } from './topic.ts'
+import type { Deployment } from '../runner/deployment.ts'
+import { readMemoryMiB, runCommand } from '../runner/processes.ts'
+import type { Metric } from '../runner/results.ts'
+import type { ComparisonRun } from '../runner/run.ts'
+import type { System } from '../runner/systems.ts'
+import type { BenchTopic } from '../runner/topic.ts'
 
 const WIDE_TOPICS = 10
 const PARTITIONS_PER_WIDE_TOPIC = 1_000
