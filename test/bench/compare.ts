@@ -1,5 +1,5 @@
 // Entry point of `scripts/compare`. Measures Naru and other systems in turn on one machine, and prints Markdown tables.
-// `scripts/bench --targets` runs it with an earlier version of Naru as the only other system.
+// `scripts/bench` runs it without the other systems.
 
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { availableParallelism, cpus, totalmem } from 'node:os'
@@ -37,9 +37,30 @@ import {
   compareSlowSyncLatency,
   compareWorkers,
 } from './scenarios/throughput.ts'
+import { compareIndexedWrites, measureIndexRestart } from './scenarios/key-index.ts'
+import { compareSqs } from './scenarios/sqs.ts'
+import { measurePrivateFeeds } from './scenarios/private-feeds.ts'
+import { compareDiskFaults } from './scenarios/disk-faults.ts'
+import { measureLargeCluster } from './scenarios/large-cluster.ts'
+import { measureDelayedRecordMemory, measureObjectMemory } from './scenarios/memory.ts'
+import { compareRecordKeys } from './scenarios/record-keys.ts'
 
+type Scenarios = Record<string, (run: ComparisonRun) => Promise<void>>
+
+/** The scenarios behind the figures outside the main comparison. They start their own brokers, and ignore `--beside`. */
+const FEATURE_SCENARIOS: Scenarios = {
+  'key-index': compareIndexedWrites,
+  'key-restart': measureIndexRestart,
+  'record-keys': compareRecordKeys,
+  sqs: compareSqs,
+  memory: measureObjectMemory,
+  'many-scheduled': measureDelayedRecordMemory,
+  'private-feeds': measurePrivateFeeds,
+  'disk-faults': compareDiskFaults,
+  'large-cluster': measureLargeCluster,
+}
 /** The scenarios of a group share their servers. All servers are stopped between groups. */
-const SCENARIO_GROUPS: Record<string, (run: ComparisonRun) => Promise<void>>[] = [
+const SCENARIO_GROUPS: Scenarios[] = [
   {
     single: compareSingleRecords,
     connections: compareManyConnections,
@@ -58,12 +79,22 @@ const SCENARIO_GROUPS: Record<string, (run: ComparisonRun) => Promise<void>>[] =
   { start: compareStartup },
   { brokers: compareBrokerCounts },
   { partitions: compareManyPartitions },
+  FEATURE_SCENARIOS,
 ]
 const SCENARIOS = SCENARIO_GROUPS.flatMap((group) => Object.keys(group))
 /** The scenarios that need no load generator, so that nothing has to be downloaded for them. */
-const IN_PROCESS_SCENARIOS = ['feeds', 'small-reads', 'polls', 'compression', 'pages', 'balanced']
+const IN_PROCESS_SCENARIOS = [
+  'feeds',
+  'small-reads',
+  'polls',
+  'compression',
+  'pages',
+  'balanced',
+  ...Object.keys(FEATURE_SCENARIOS),
+]
 /** The scenarios that mean something only beside another version of Naru. */
 const VERSION_SCENARIOS = ['small-reads', 'polls', 'compression']
+const OPTIONAL_SCENARIOS = [...VERSION_SCENARIOS, ...Object.keys(FEATURE_SCENARIOS)]
 const PEERS: Peer[] = ['kafka', 'nats', 'redis']
 /** The defaults with `--targets`. Many short rounds give steadier ratios than a few long ones. */
 const TARGET_DEFAULTS = {
@@ -73,6 +104,7 @@ const TARGET_DEFAULTS = {
   rounds: 5,
   seconds: 1,
 }
+const SHORT_DEFAULTS = { only: ['small-reads', 'polls', 'record-keys', 'sqs'], peers: [], warmup: 3, seconds: 0.25 }
 const SOURCE_CLIENT = join(import.meta.dir, '../../src/client/index.ts')
 const PAGE_SECTION = /(?<=<!-- comparison -->\n)[^]*(?=<!-- \/comparison -->)/
 
@@ -128,9 +160,9 @@ const program = new Command('scripts/compare')
   )
   .option(
     '--only <names>',
-    `scenarios to run, separated by commas; also ${VERSION_SCENARIOS.join(', ')}`,
+    `scenarios to run, separated by commas; also ${OPTIONAL_SCENARIOS.join(', ')}`,
     parseNames(SCENARIOS),
-    SCENARIOS.filter((name) => !VERSION_SCENARIOS.includes(name)),
+    SCENARIOS.filter((name) => !OPTIONAL_SCENARIOS.includes(name)),
   )
   .option('--peers <names>', 'systems to compare with, separated by commas', parseNames(PEERS), PEERS)
   .option('--beside <file>', 'a second Naru executable to compare with; --page and --chart omit it', parseExistingFile)
@@ -139,6 +171,12 @@ const program = new Command('scripts/compare')
     new Option('--targets', 'compare only with --beside, and print the ratios with their targets').implies(
       TARGET_DEFAULTS,
     ),
+  )
+  .addOption(new Option('--short', 'run a few scenarios briefly, without downloads').implies(SHORT_DEFAULTS))
+  .addOption(
+    new Option('--cluster', 'run the scenarios with three brokers').implies({
+      only: ['pages', 'balanced', 'replication', 'failover'],
+    }),
   )
   .option('--strict', 'with --targets, exit with code 1 if a target is missed')
   .option('--rounds <count>', 'number of measurements of each system in each row', parseCount, 3)

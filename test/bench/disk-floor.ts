@@ -3,7 +3,7 @@
 
 import { closeSync, fdatasyncSync, ftruncateSync, openSync, rmSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
-import { median } from './load.ts'
+import { median } from './runner/results.ts'
 
 const FILE_BYTES_MAX = 64 << 20
 
@@ -33,16 +33,4 @@ export function measureSyncedWriteRate(folder: string, bytes: Uint8Array, count:
     rmSync(path)
   }
   return median(rates)
-}
-
-/**
- * Allocates, touches and frees `bytes` of memory. On a virtual machine, the first access to a page costs several times
- * as much as the write itself, and the page cache of a growing log constantly uses new pages. A long-running host has
- * no untouched pages.
- */
-export function touchMemory(bytes: number): void {
-  const blockBytes = 256 << 20
-  const script = `const held = []
-for (let left = ${bytes}; left > 0; left -= ${blockBytes}) held.push(new Uint8Array(${blockBytes}).fill(1))`
-  Bun.spawnSync([process.execPath, '-e', script])
 }

@@ -1,6 +1,6 @@
 // The load generator: a closed loop of HTTP/1.1 requests over raw sockets, with one request in flight per connection.
 // Requests are encoded in advance and responses are timed and discarded, so that the generator uses less CPU than any
-// server it measures. `scripts/bench --only ceiling` shows the margin.
+// server it measures.
 
 import { type ReplyParser, HttpReplyParser } from './reply-reader.ts'
 
@@ -15,8 +15,6 @@ export interface LoadOptions {
    * starting index.
    */
   requests: readonly LoadRequest[]
-  /** Creates the parser that finds response boundaries. Defaults to HTTP. */
-  reply?: () => ReplyParser
 }
 
 export interface LoadSample {
@@ -43,10 +41,9 @@ export class LoadGenerator {
   static async open(load: LoadOptions): Promise<LoadGenerator> {
     const slice = new Slice()
     const lanes: LoadConnection[] = []
-    const reply = load.reply ?? (() => new HttpReplyParser())
     for (let c = 0; c < load.connections; c++) {
       const first = Math.floor((c * load.requests.length) / load.connections)
-      lanes.push(await LoadConnection.open(load, reply(), first, slice))
+      lanes.push(await LoadConnection.open(load, new HttpReplyParser(), first, slice))
     }
     return new LoadGenerator(lanes, slice)
   }
@@ -206,17 +203,6 @@ class LoadConnection {
   #onClose(): void {
     if (!this.#closing) this.#slice.fail(new Error('the server closed a connection'))
   }
-}
-
-/** Returns a percentile of `sorted`, which must be in ascending order. A `share` of 0.99 gives the p99. */
-export function percentile(sorted: Float64Array, share: number): number {
-  return sorted.length === 0 ? Number.NaN : sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))]
-}
-
-export function median(values: readonly number[]): number {
-  const sorted = values.toSorted((a, b) => a - b)
-  const middle = sorted.length >> 1
-  return sorted.length % 2 === 1 ? sorted[middle] : (sorted[middle - 1] + sorted[middle]) / 2
 }
 
 export function encodeHttpRequest(

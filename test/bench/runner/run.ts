@@ -123,6 +123,14 @@ export class ComparisonRun {
     }
   }
 
+  /** Adds a row for each figure of a single measurement. The keys of `figures` are the units. */
+  addFigures(section: string, label: string, figures: Readonly<Record<string, number>>): void {
+    for (const [unit, value] of Object.entries(figures)) {
+      const better = unit.endsWith('/s') ? 'higher' : 'lower'
+      this.results.rows.push({ section, label, unit, better, isCharted: false, samples: { Result: [value] } })
+    }
+  }
+
   async stopDeployments(): Promise<void> {
     const deployments = await Promise.allSettled(this.#deployments.values())
     this.#deployments.clear()

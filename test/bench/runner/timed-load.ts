@@ -1,6 +1,10 @@
 // Measures loads that run in the process of the comparison itself.
 
 import type { Deployment } from './deployment.ts'
+import { LoadGenerator, type LoadRequest } from '../load.ts'
+import { readCpuSeconds } from './processes.ts'
+import { rateAndCpuMetrics } from './results.ts'
+import type { ComparisonRun } from './run.ts'
 
 /** Runs for about `seconds`, and returns the number of completed operations. */
 export type TimedLoad = (seconds: number) => Promise<number>
@@ -19,8 +23,52 @@ export function repeatFor(clients: number, operate: (client: number) => Promise<
 }
 
 /** Returns the operations per second, and the CPU time of all servers per operation in microseconds. */
-export async function measureLoad(deployment: Deployment, load: TimedLoad, seconds: number): Promise<number[]> {
+export async function measureLoad(
+  deployment: Pick<Deployment, 'cpuSeconds'>,
+  load: TimedLoad,
+  seconds: number,
+): Promise<number[]> {
   const [startMs, cpuBefore] = [performance.now(), deployment.cpuSeconds]
   const count = await load(seconds)
   return [(count * 1_000) / (performance.now() - startMs), ((deployment.cpuSeconds - cpuBefore) * 1e6) / count]
+}
+
+/** Returns a load that repeats `requests`, with `total` connections divided among the servers. */
+export function replayRequests(
+  servers: readonly { port: number }[],
+  requests: readonly LoadRequest[],
+  total: number,
+  operationsPerRequest = 1,
+): TimedLoad {
+  return async (seconds) => {
+    const connections = total / servers.length
+    const generators = await Promise.all(servers.map(({ port }) => LoadGenerator.open({ port, connections, requests })))
+    try {
+      const samples = await Promise.all(generators.map((generator) => generator.measure(seconds)))
+      return operationsPerRequest * samples.reduce((sum, sample) => sum + sample.requests, 0)
+    } finally {
+      for (const generator of generators) generator.close()
+    }
+  }
+}
+
+/** Compares ways of doing the same work on one broker. Each load counts records, and has a column of its own. */
+export async function compareVariants(
+  run: ComparisonRun,
+  { pid }: { pid: number },
+  section: string,
+  label: string,
+  loads: Readonly<Record<string, TimedLoad>>,
+  afterRound?: () => Promise<unknown>,
+): Promise<void> {
+  const broker = {
+    get cpuSeconds() {
+      return readCpuSeconds(pid)
+    },
+  }
+  const variants = Object.entries(loads).map(([name, load]) => ({ name, load }))
+  for (const { load } of variants) await run.warmUp([run.options.naru], (_, seconds) => load(seconds))
+  await run.interleave(rateAndCpuMetrics(section, label, 'record'), variants, ({ load }) =>
+    measureLoad(broker, load, run.options.seconds).finally(afterRound),
+  )
 }

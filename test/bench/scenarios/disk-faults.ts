@@ -1,7 +1,5 @@
 // Measures Naru beside NATS JetStream while the disk of one server of three hangs or is slow. One client writes to one
 // replicated partition through a healthy server. Go bypasses the C library, so `strace` delays the syncs of both.
-//
-//   bun test/bench/scenarios/disk-faults.ts PATH_OF_NATS_SERVER
 
 import { once } from 'node:events'
 import { connect } from 'node:net'
@@ -9,8 +7,8 @@ import { createInterface } from 'node:readline'
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { FailoverCluster } from '../../support/cluster.ts'
 import { findFreePort } from '../../support/free-port.ts'
-import type { ToolPaths } from '../runner/install.ts'
-import { definePeer, HOST } from '../runner/systems.ts'
+import { HOST, type System } from '../runner/systems.ts'
+import type { ComparisonRun } from '../runner/run.ts'
 
 interface Servers {
   readonly leader: number
@@ -43,8 +41,7 @@ async function startNaru(cleanups: AsyncDisposableStack): Promise<Servers> {
   }
 }
 
-async function startNats(cleanups: AsyncDisposableStack): Promise<Servers> {
-  const system = definePeer('nats', { natsServer: process.argv[2] } as ToolPaths)
+async function startNats(cleanups: AsyncDisposableStack, system: System): Promise<Servers> {
   const nodes = [1, 2, 3].map((id) => {
     const { folder, remove } = createScratchFolder('nats')
     cleanups.defer(remove)
@@ -103,24 +100,28 @@ async function measure(write: () => Promise<boolean>, ms: number): Promise<{ med
   return { medianMs: Math.round(latencies.sort((a, b) => a - b)[latencies.length >> 1]), pauseMs: Math.round(pauseMs) }
 }
 
-for (const [fault, delayMs] of Object.entries(SYNC_DELAYS_MS)) {
-  for (const role of ['leader', 'follower']) {
-    for (const [name, start] of Object.entries({ Naru: startNaru, NATS: startNats })) {
-      await using cleanups = new AsyncDisposableStack()
-      const servers = await start(cleanups)
-      const victim = role === 'leader' ? servers.leader : (servers.leader % 3) + 1
-      const write = (): Promise<boolean> => servers.write((victim % 3) + 1)
-      await measure(write, WARM_UP_MS)
-      const before = await measure(write, 3_000)
-      const injection = ['-e', 'trace=fsync,fdatasync', '-e', `inject=fsync,fdatasync:delay_enter=${delayMs}ms`]
-      const strace = Bun.spawn(['strace', '-fqq', '-o', '/dev/null', ...injection, '-p', `${servers.pidOf(victim)}`])
-      cleanups.defer(() => strace.kill('SIGKILL'))
-      const { pauseMs } = await measure(write, 20_000)
-      const after = await measure(write, 3_000)
-      if (strace.exitCode !== null) throw new Error('strace ended early')
-      console.log(
-        `${name}, ${fault} ${role}: longest pause ${pauseMs} ms, median ${before.medianMs} ms before and ${after.medianMs} ms after 20 s`,
-      )
+export async function compareDiskFaults(run: ComparisonRun): Promise<void> {
+  for (const [fault, delayMs] of Object.entries(SYNC_DELAYS_MS)) {
+    for (const role of ['leader', 'follower']) {
+      for (const system of run.select('nats')) {
+        await using cleanups = new AsyncDisposableStack()
+        const servers = await (system.protocol === 'naru' ? startNaru(cleanups) : startNats(cleanups, system))
+        const victim = role === 'leader' ? servers.leader : (servers.leader % 3) + 1
+        const write = (): Promise<boolean> => servers.write((victim % 3) + 1)
+        await measure(write, WARM_UP_MS)
+        const before = await measure(write, 3_000)
+        const injection = ['-e', 'trace=fsync,fdatasync', '-e', `inject=fsync,fdatasync:delay_enter=${delayMs}ms`]
+        const strace = Bun.spawn(['strace', '-fqq', '-o', '/dev/null', ...injection, '-p', `${servers.pidOf(victim)}`])
+        cleanups.defer(() => strace.kill('SIGKILL'))
+        const { pauseMs } = await measure(write, 20_000)
+        const after = await measure(write, 3_000)
+        if (strace.exitCode !== null) throw new Error('strace ended early')
+        run.addFigures('Disk faults', `${system.name}, ${fault} ${role}`, {
+          'longest pause, ms': pauseMs,
+          'median ms before': before.medianMs,
+          'median ms after 20 s': after.medianMs,
+        })
+      }
     }
   }
 }

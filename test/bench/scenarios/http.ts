@@ -1,14 +1,14 @@
 // The scenarios that use Naru as most programs do: JSON over plain HTTP, on one broker or through every broker in turn.
 
 import { networkInterfaces } from 'node:os'
-import { encodeHttpRequest, LoadGenerator } from '../load.ts'
+import { encodeHttpRequest } from '../load.ts'
 import { JSON_CONTENT_TYPE } from '../payloads.ts'
 import type { Deployment } from '../runner/deployment.ts'
 import { runCommand } from '../runner/processes.ts'
 import { rateAndCpuMetrics } from '../runner/results.ts'
 import type { ComparisonRun } from '../runner/run.ts'
 import { HOST } from '../runner/systems.ts'
-import { repeatFor, type TimedLoad, measureLoad } from '../runner/timed-load.ts'
+import { repeatFor, type TimedLoad, measureLoad, replayRequests } from '../runner/timed-load.ts'
 import { BenchTopic, type TopicOptions } from '../runner/topic.ts'
 
 const CONNECTIONS = 24
@@ -54,16 +54,7 @@ async function call<Result>(
 
 /** Returns a load that repeats `requests`, with its connections divided among the brokers. */
 function replay({ deployment: { nodes } }: BenchTopic, requests: Uint8Array[], total = CONNECTIONS): TimedLoad {
-  return async (seconds) => {
-    const connections = total / nodes.length
-    const generators = await Promise.all(nodes.map(({ port }) => LoadGenerator.open({ port, connections, requests })))
-    try {
-      const samples = await Promise.all(generators.map((generator) => generator.measure(seconds)))
-      return samples.reduce((sum, sample) => sum + sample.requests, 0)
-    } finally {
-      for (const generator of generators) generator.close()
-    }
-  }
+  return replayRequests(nodes, requests, total)
 }
 
 /** Creates a topic for each Naru executable. */

@@ -6,10 +6,11 @@ import { join } from 'node:path'
 import { generateApiKey } from '../../../src/edge/auth/index.ts'
 import { cryptoRandom } from '../../../src/edge/host/index.ts'
 import { signHeaders } from '../../conformance/sqs/sqs-client.ts'
-import type { BenchContext, BenchResultRow } from '../bench-world.ts'
-import { type BenchMeasurement, inRoundOrder, medianMeasurement, toDeliveryMeasurement } from '../comparison.ts'
 import { RAW_RECORD_BYTES } from '../payloads.ts'
-import { cpuSeconds, startBroker } from '../servers.ts'
+import { withBroker } from '../servers.ts'
+import { compareVariants, repeatFor, type TimedLoad } from '../runner/timed-load.ts'
+import type { BrokerProcess } from '../../support/broker-process.ts'
+import type { ComparisonRun } from '../runner/run.ts'
 
 const WORKERS = 16
 const BATCH = 10
@@ -18,50 +19,24 @@ const BODIES = Array.from({ length: BATCH }, () => 'x'.repeat(RAW_RECORD_BYTES))
 /** Sends, receives and deletes one batch. Resolves to the number of deleted messages. */
 type Cycle = () => Promise<number>
 
-export async function benchSqs({ folder, pace }: BenchContext): Promise<BenchResultRow[]> {
+export function compareSqs(run: ComparisonRun): Promise<void> {
   const key = generateApiKey((bytes) => cryptoRandom.fill(bytes))
-  const keyFile = join(folder, 'sqs-admin.key')
+  const keyFile = join(run.options.dataFolder, 'sqs-admin.key')
   writeFileSync(keyFile, key, { mode: 0o600 })
-  const broker = await startBroker(join(folder, 'sqs'), ['--access', 'required', '--admin-key-file', keyFile])
-  try {
-    const cycles = [await prepareNativeCycle(broker.url, key), await prepareSqsCycle(broker.url, key)]
-    const slices: BenchMeasurement[][] = [[], []]
-    for (let round = -1; round < pace.rounds; round++) {
-      for (const [i, cycle] of inRoundOrder(cycles, round)) {
-        const slice = await measureSlice(cycle, broker.pid, round < 0 ? pace.warmSeconds : pace.seconds)
-        if (round >= 0) slices[i].push(slice)
-      }
-    }
-    const [native, sqs] = slices.map(medianMeasurement)
-    const common = { recordsPerRequest: 1, payloadBytes: RAW_RECORD_BYTES }
-    const ratio = sqs.requestsPerSecond / native.requestsPerSecond
-    return [
-      { path: `native: produce, receive and ack, ${WORKERS} workers × ${BATCH}`, measured: native, ...common },
-      {
-        path: `SQS: send, receive and delete, ${WORKERS} workers × ${BATCH}`,
-        measured: sqs,
-        ...common,
-        against: 'native',
-        ratio,
-      },
-    ]
-  } finally {
-    await broker.kill()
-  }
+  const measure = async (broker: BrokerProcess): Promise<void> =>
+    compareVariants(run, broker, 'The SQS API', 'Send, receive and delete', {
+      SQS: repeatCycle(await prepareSqsCycle(broker.url, key)),
+      Native: repeatCycle(await prepareNativeCycle(broker.url, key)),
+    })
+  return withBroker(run, measure, ['--access', 'required', '--admin-key-file', keyFile])
 }
 
-async function measureSlice(cycle: Cycle, pid: number, seconds: number): Promise<BenchMeasurement> {
-  const cpu = cpuSeconds(pid)
-  const startMs = performance.now()
-  let count = 0
-  const work = async (): Promise<void> => {
-    while (performance.now() - startMs < seconds * 1_000) {
-      const deleted = await cycle()
-      count += deleted
-    }
+function repeatCycle(cycle: Cycle): TimedLoad {
+  return async (seconds) => {
+    let count = 0
+    await repeatFor(WORKERS, () => cycle().then((deleted) => (count += deleted)))(seconds)
+    return count
   }
-  await Promise.all(Array.from({ length: WORKERS }, work))
-  return toDeliveryMeasurement(count, (performance.now() - startMs) / 1_000, cpuSeconds(pid) - cpu)
 }
 
 async function prepareSqsCycle(url: string, key: string): Promise<Cycle> {
