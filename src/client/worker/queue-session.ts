@@ -340,7 +340,7 @@ export class QueueSession {
   #delayOf({ delayMs = 0 }: { delayMs?: number }, maxMs = limits.QUEUE_DELAY_MS_MAX): { delayMs: number } {
     if (delayMs > maxMs && !this.#hasWarnedOfDelay) {
       this.#hasWarnedOfDelay = true
-      const message = `The handler's delay of ${delayMs} ms was shortened to the broker's limit of ${maxMs} ms. Postpone the job again to wait longer.`
+      const message = `The handler's delay of ${delayMs} ms was shortened to ${maxMs} ms. Postpone the job again to wait longer.`
       this.#owner.warnings.warn(new NaruError('delay-shortened', message, { outcome: 'none', retryable: false }))
     }
     return { delayMs: Math.min(Math.ceil(delayMs), maxMs) }

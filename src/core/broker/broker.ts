@@ -172,6 +172,11 @@ export class Broker {
     return topic === null ? this.whenTopicsOpen() : this.#parts.startup.open(topic.id)
   }
 
+  /** See `TopicRouter.whenOpen`. */
+  whenPartitionOpen(topic: string, partition: number): Promise<unknown> | null {
+    return this.#parts.routes.whenOpen(this.image.topicNamed(topic), partition)
+  }
+
   /** Resolves to null if this broker has rejoined the ISR of its partitions since it started. */
   checkInitialSync(): Promise<InitialSyncBlocker | null> {
     return this.#initialSync.check(this.image)

@@ -139,6 +139,7 @@ export class PeerRequestHandler implements PeerRequestServer {
   }
 
   async #trim(from: number, { id, topicId, partition, beforeOffset }: PeerTrimRequest): Promise<void> {
+    await this.#context.routes.whenOpen(this.#context.routes.image.topicById(topicId))
     const { peers, fetchPath, routes } = this.#context
     const route = this.#context.isReady() ? routes.route(topicId) : null
     const trimmed: FetchRefusal | { logStartOffset: number } =

@@ -116,7 +116,7 @@ const PROMISES: readonly ClientPromise[] = [
       await ann.worker.close()
       const dead = (await list(stage, 'dead')).map(({ value, attempts, reason }) => `${value} ${attempts} ${reason}`)
       assertEqual([ann.values, dead], [[0], ['1 1 no such user', `3 2 attempt 2 in ${stage.group}`]])
-      assertEqual(Math.round(((await list(stage, 'waiting'))[0].until - Date.now()) / HOUR_MS), 24)
+      assertEqual(Math.round(((await list(stage, 'waiting'))[0].until - Date.now()) / HOUR_MS), 100)
     },
   },
   {

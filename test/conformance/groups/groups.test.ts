@@ -13,7 +13,7 @@ import {
   sendJson,
 } from '../client.ts'
 import { expectOk, fillPartition, uniqueGroupName, GroupTestClient, listAssignedPartitions } from './group-client.ts'
-import { forEachTarget, isClusterOnly } from '../target.ts'
+import { forEachTarget } from '../target.ts'
 import { untilWaiting } from '../waiting-requests.ts'
 
 const HEARTBEAT_MS = 5_000
@@ -22,8 +22,6 @@ forEachTarget((target) => {
   async function grouped(partitions: number): Promise<{ topic: string; group: GroupTestClient }> {
     const topic = uniqueTopicName()
     await createTopic(target(), topic, partitions)
-    // The fetch waits until the leaders have opened the partitions. An earlier join would be followed by a rebalance.
-    if (isClusterOnly) await sendGet(target(), `/v1/topics/${topic}/records`)
     return { topic, group: new GroupTestClient(target, uniqueGroupName()) }
   }
 

@@ -75,8 +75,6 @@ forEachTarget((target) => {
     const headers = { ...JSON_CONTENT_TYPE, 'idempotency-key': 'grow' }
     const first = await sendPost(target(), records(topic), body, headers)
     await sendJson(target(), 'POST', `/v1/topics/${topic}/partitions`, { count: 7 })
-    // The fetch waits until the leaders have opened the new partitions. Before that, a key lookup gets a retryable 503.
-    await fetchRecords(target(), records(topic))
     const repeat = await sendPost(target(), records(topic), body, headers)
     expect([repeat.status, repeat.json['partitions']]).toEqual([200, first.json['partitions']])
     expect(await fetchRecords(target(), records(topic))).toHaveLength(40)

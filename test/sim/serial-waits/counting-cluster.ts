@@ -49,6 +49,17 @@ export class CountingCluster {
     this.#cluster.pass(2_000)
   }
 
+  /** Adds many partitions to a topic, and returns one that `LEADER` knows of but has not opened yet. */
+  growSlowly(name: string): number {
+    const { brokers } = this.#cluster
+    this.#cluster.pass(2_000)
+    brokers[LEADER - 1].extraSyncMs = 50
+    void this.#controller.submit({ kind: 'add-partitions', name, count: 70 })
+    const isKnown = (): boolean => brokers.every(({ life }) => life!.broker!.image.topicNamed(name)!.nextPartition === 70)
+    this.#cluster.until('all brokers know the partitions', 5_000, isKnown)
+    return this.#controller.image.topicNamed(name)!.partitions.findLastIndex(({ leader }) => leader === LEADER)
+  }
+
   /** Sends a request while the simulation runs. Returns the body of the response, or throws if it is an error. */
   async call(method: string, path: string, json?: unknown, headers: Record<string, string> = {}): Promise<Json> {
     const body = json instanceof Uint8Array ? json : JSON.stringify(json)

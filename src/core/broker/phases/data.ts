@@ -147,7 +147,7 @@ export function createReplicas(
   })
   const isClosing = (): boolean => lifecycle.phase === 'closing'
   const startup = new DeferredTopics({ clock: options.clock, replicas, isClosing, halt })
-  const routes = new TopicRouter({ nodeId, isStandalone, topicDefaults, replicas, metadata, startup })
+  const routes = new TopicRouter({ nodeId, timers, isStandalone, topicDefaults, replicas, metadata, startup })
   return {
     ...cluster,
     waiting,

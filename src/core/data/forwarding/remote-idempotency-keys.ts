@@ -99,7 +99,8 @@ export class RemoteIdempotencyKeys {
     const targets = keys.map(({ partition }) => partition)
     const activeCount = topic.partitions.filter(({ state }) => state === 'active').length
     return this.#queryLeaders(topic, isRemote, async (partitions) => {
-      const result = await this.#requestWithRetry(topic, partitions[0], { withinMs: LOOKUP_TIMEOUT_MS, byMs }, (id) => {
+const wait = { withinMs: LOOKUP_TIMEOUT_MS, byMs, partitions }
+      const result = await this.#requestWithRetry(topic, partitions[0], wait, (id) => {
         return {
           kind: 'ask-record-keys',
           id,
@@ -145,7 +146,8 @@ export class RemoteIdempotencyKeys {
     partitions: readonly number[],
     { keyHash, byMs }: IdempotencyKeyRequest,
   ): Promise<PartitionIdempotencyKeyState[] | ProduceRefusal> {
-    const result = await this.#requestWithRetry(topic, partitions[0], { withinMs: LOOKUP_TIMEOUT_MS, byMs }, (id) => {
+const wait = { withinMs: LOOKUP_TIMEOUT_MS, byMs, partitions }
+    const result = await this.#requestWithRetry(topic, partitions[0], wait, (id) => {
       return { kind: 'ask-key', id, topicId: topic.id, keyHash: keyHash.toHex() }
     })
     if ('kind' in result) return result
@@ -160,7 +162,7 @@ export class RemoteIdempotencyKeys {
   async #requestWithRetry(
     topic: TopicImage,
     partition: number,
-    { withinMs, byMs }: { withinMs: number; byMs: number },
+    { withinMs, byMs, partitions = [] }: { withinMs: number; byMs: number; partitions?: readonly number[] },
     itemOf: (id: number) => PeerRequestItem,
   ): Promise<{ leader: number; answer: PeerResponseItem } | ProduceRefusal> {
     const { timers } = this.#context
@@ -171,7 +173,11 @@ export class RemoteIdempotencyKeys {
         typeof leader === 'number'
           ? await this.#requestOnce(topic, partition, leader, Math.min(withinMs, byMs - timers.nowMs()), itemOf)
           : null
-      if (typeof leader === 'number' && answer !== null && answer.kind !== 'refused') return { leader, answer }
+      if (typeof leader === 'number' && answer !== null && answer.kind !== 'refused') {
+        // A leader omits the partitions that it is still opening.
+        const told = answer.kind === 'key-told' || answer.kind === 'record-keys-told' ? answer.partitions : partitions
+        if (partitions.every((one) => told.includes(one) || this.#leaderOf(topic, one) !== leader)) return { leader, answer }
+      }
       const refusal = answer?.kind === 'refused' ? answer.refusal : null
       if (refusal !== null && !isTransient(refusal)) return refusal
       if (timers.nowMs() >= reachByMs || !this.#context.locator.hasSamePartitionCount(topic))

@@ -2,20 +2,19 @@
 // layer all use it, so that they agree on where a topic is served.
 
 import { isValidResourceName, type TopicId } from '../../foundation/base/index.ts'
-import {
-  type ClusterImage,
-  hasFeature,
-  mayTopicBeArchived,
-  type TopicDefaults,
-  type TopicImage,
-} from '../../cluster/metadata/index.ts'
+import { type ClusterImage, hasFeature, mayTopicBeArchived, type TopicDefaults, type TopicImage, findPartition } from '../../cluster/metadata/index.ts'
 import type { RoutingRefusal } from '../contracts/index.ts'
 import type { FollowerReplica } from './follower-replica.ts'
 import { checkLocalLeadershipOfTopics, checkLocalLeadershipOfTopic } from './leaders.ts'
 import type { ReplicaManager } from './replicas.ts'
 import { TopicRoutingTable } from './routing.ts'
+import { type Timers } from '../../foundation/timers/index.ts'
+
+/** How long a request waits for a partition that this broker is opening. */
+const OPENING_WAIT_MS = 3_000
 
 export interface TopicRouterContext {
+  readonly timers: Timers
   readonly nodeId: number
   /** True if this is a standalone broker. */
   readonly isStandalone: boolean
@@ -50,6 +49,21 @@ export class TopicRouter {
   get opened(): Promise<unknown> {
     const { startup, metadata } = this.#context
     return startup.allOpened?.then(() => metadata.followed) ?? metadata.followed
+  }
+
+  /**
+   * Waits briefly for a partition that this broker leads but has not opened yet, or for all such partitions of the
+   * topic. Returns null if there is none.
+   */
+  whenOpen(topic: TopicImage | null, only: number | null = null): Promise<unknown> | null {
+    const { nodeId, timers } = this.#context
+    if (topic === null) return null
+    const route = this.route(topic.id)
+    const isOpening =
+      only === null
+        ? topic.partitions.filter(({ leader }) => leader === nodeId).length > (route?.replicas.length ?? 0)
+        : findPartition(topic, only)?.leader === nodeId && route?.has(only) !== true
+    return isOpening ? timers.within(OPENING_WAIT_MS, this.opened) : null
   }
 
   route(topicId: TopicId): TopicRoutingTable | null {

@@ -77,6 +77,19 @@ test('a resize without reports blocks other partition changes, and then reopens 
   expect(rig.produce('t', ['d'], { partition: 0 }).refusal).toBeNull()
 })
 
+test('a leader reports no final offset until its end is settled on all replicas', () => {
+  const rig = startRig()
+  Object.defineProperty(rig.broker.metadataRouteOf(rig.broker.image.topicNamed('t')!).replica(0), 'isEndSettled', {
+    get: () => isSettled,
+  })
+  let isSettled = false
+  const resizing = rig.broker.submit({ kind: 'resize-topic', name: 't', count: 1 })
+  rig.pass(1_000)
+  expect(rig.broker.image.topicNamed('t')!.sealing?.ends).toMatchObject([{ partition: 1 }])
+  isSettled = true
+  expect(rig.run(resizing).kind).toBe('altered')
+})
+
 test.each([
   ['an abandoned resize', 1, 0, false],
   ['an earlier leader', 0, 1, false],
