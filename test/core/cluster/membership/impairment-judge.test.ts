@@ -8,13 +8,19 @@ import { BROKER_SESSION_TIMEOUT_MS } from '../../../../src/core/cluster/metadata
 /** Returns the vitals of a broker at a time. */
 type Host = (ms: number) => Vitals
 
-const steady = (fields: Partial<Vitals>): Host => () => ({ syncMs: 2, stalledMs: 0, lagMs: 0, space: 'ok', ...fields })
+const steady =
+  (fields: Partial<Vitals>): Host =>
+  () => ({ syncMs: 2, stalledMs: 0, lagMs: 0, space: 'ok', ...fields })
 const well = steady({})
 const hung: Host = (ms) => ({ ...well(ms), stalledMs: ms })
 
 function verdictOf(own: Host, peers: readonly Host[]): string | null {
   const judge = new ImpairmentJudge(BROKER_SESSION_TIMEOUT_MS)
-  for (let ms = 0; ms < 30_000; ms += READING_INTERVAL_MS) judge.observe(own(ms), peers.map((peer) => peer(ms)))
+  for (let ms = 0; ms < 30_000; ms += READING_INTERVAL_MS)
+    judge.observe(
+      own(ms),
+      peers.map((peer) => peer(ms)),
+    )
   return judge.cause
 }
 
