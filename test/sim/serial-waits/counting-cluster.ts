@@ -55,7 +55,8 @@ export class CountingCluster {
     this.#cluster.pass(2_000)
     brokers[LEADER - 1].extraSyncMs = 50
     void this.#controller.submit({ kind: 'add-partitions', name, count: 70 })
-    const isKnown = (): boolean => brokers.every(({ life }) => life!.broker!.image.topicNamed(name)!.nextPartition === 70)
+    const isKnown = (): boolean =>
+      brokers.every(({ life }) => life!.broker!.image.topicNamed(name)!.nextPartition === 70)
     this.#cluster.until('all brokers know the partitions', 5_000, isKnown)
     return this.#controller.image.topicNamed(name)!.partitions.findLastIndex(({ leader }) => leader === LEADER)
   }

@@ -99,7 +99,7 @@ export class RemoteIdempotencyKeys {
     const targets = keys.map(({ partition }) => partition)
     const activeCount = topic.partitions.filter(({ state }) => state === 'active').length
     return this.#queryLeaders(topic, isRemote, async (partitions) => {
-const wait = { withinMs: LOOKUP_TIMEOUT_MS, byMs, partitions }
+      const wait = { withinMs: LOOKUP_TIMEOUT_MS, byMs, partitions }
       const result = await this.#requestWithRetry(topic, partitions[0], wait, (id) => {
         return {
           kind: 'ask-record-keys',
@@ -146,7 +146,7 @@ const wait = { withinMs: LOOKUP_TIMEOUT_MS, byMs, partitions }
     partitions: readonly number[],
     { keyHash, byMs }: IdempotencyKeyRequest,
   ): Promise<PartitionIdempotencyKeyState[] | ProduceRefusal> {
-const wait = { withinMs: LOOKUP_TIMEOUT_MS, byMs, partitions }
+    const wait = { withinMs: LOOKUP_TIMEOUT_MS, byMs, partitions }
     const result = await this.#requestWithRetry(topic, partitions[0], wait, (id) => {
       return { kind: 'ask-key', id, topicId: topic.id, keyHash: keyHash.toHex() }
     })
@@ -176,7 +176,8 @@ const wait = { withinMs: LOOKUP_TIMEOUT_MS, byMs, partitions }
       if (typeof leader === 'number' && answer !== null && answer.kind !== 'refused') {
         // A leader omits the partitions that it is still opening.
         const told = answer.kind === 'key-told' || answer.kind === 'record-keys-told' ? answer.partitions : partitions
-        if (partitions.every((one) => told.includes(one) || this.#leaderOf(topic, one) !== leader)) return { leader, answer }
+        if (partitions.every((one) => told.includes(one) || this.#leaderOf(topic, one) !== leader))
+          return { leader, answer }
       }
       const refusal = answer?.kind === 'refused' ? answer.refusal : null
       if (refusal !== null && !isTransient(refusal)) return refusal

@@ -2,13 +2,20 @@
 // layer all use it, so that they agree on where a topic is served.
 
 import { isValidResourceName, type TopicId } from '../../foundation/base/index.ts'
-import { type ClusterImage, hasFeature, mayTopicBeArchived, type TopicDefaults, type TopicImage, findPartition } from '../../cluster/metadata/index.ts'
+import {
+  type ClusterImage,
+  hasFeature,
+  mayTopicBeArchived,
+  type TopicDefaults,
+  type TopicImage,
+  findPartition,
+} from '../../cluster/metadata/index.ts'
 import type { RoutingRefusal } from '../contracts/index.ts'
 import type { FollowerReplica } from './follower-replica.ts'
 import { checkLocalLeadershipOfTopics, checkLocalLeadershipOfTopic } from './leaders.ts'
 import type { ReplicaManager } from './replicas.ts'
 import { TopicRoutingTable } from './routing.ts'
-import { type Timers } from '../../foundation/timers/index.ts'
+import type { Timers } from '../../foundation/timers/index.ts'
 
 /** How long a request waits for a partition that this broker is opening. */
 const OPENING_WAIT_MS = 3_000
