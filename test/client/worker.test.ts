@@ -12,11 +12,9 @@ import {
   Worker,
 } from '../../src/client/index.ts'
 import { Problem } from '../../src/edge/wire/index.ts'
-import { pollUntilTrue } from '../support/broker-process.ts'
+import { waitUntil } from '../support/broker-process.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { FaultyProxy, badGatewayResponse } from './faulty-proxy.ts'
-
-const WAIT_TIMEOUT_MS = 20_000
 
 let fixture: BrokerFixture
 let topicCount = 0
@@ -26,9 +24,6 @@ beforeAll(async () => {
 })
 
 afterAll(() => fixture.end())
-
-const waitFor = (probe: () => boolean | Promise<boolean>): Promise<void> =>
-  pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => probe())
 
 async function createQueueWithJobs(
   jobs: number,
@@ -57,10 +52,10 @@ test('several workers complete every job across a broker kill and restart', asyn
   const done: number[] = []
   const workers = [20, 20, 1].map((concurrency) => new Worker({ ...queue, concurrency, leaseMs: 5_000 }))
   const running = workers.map((worker) => worker.run(({ value }) => void done.push(value as number)))
-  await waitFor(() => done.length > 300)
+  await waitUntil(() => done.length > 300)
   await fixture.broker.kill()
   await fixture.start()
-  await waitFor(() => new Set(done).size === 2_000)
+  await waitUntil(() => new Set(done).size === 2_000)
   await Promise.all(workers.map((worker) => worker.close()))
   await Promise.all(running)
   expect(await fetchQueueCounts(queue)).toMatchObject({ backlog: 0, leased: 0, dead: 0 })
@@ -79,7 +74,7 @@ test('a job that throws is retried and then dead-lettered with the error message
     tried.push(`${String(value)}#${attempt}`)
     if (value === 1) throw new Error('no 1')
   })
-  await waitFor(async () => (await fetchQueueCounts(queue)).dead === 1)
+  await waitUntil(async () => (await fetchQueueCounts(queue)).dead === 1)
   await worker.close()
   await running
   expect(tried.toSorted()).toEqual(['0#1', '1#1', '1#2', '2#1'])
@@ -103,7 +98,7 @@ test('a worker extends the lease of a long job and picks up a job whose lease ha
     await Bun.sleep(value === abandoned.records[0].value ? 0 : 1_500)
     tried.push(`${attempt} ${aborted}`)
   })
-  await waitFor(() => tried.length === 2)
+  await waitUntil(() => tried.length === 2)
   await worker.close()
   await running
   expect(tried.sort()).toEqual(['1 false', '2 false'])
@@ -124,7 +119,7 @@ test("a job's abort signal fires when its lease expires, even if no broker is re
   const signal = await begun.promise
   await fixture.broker.kill()
   try {
-    await waitFor(() => signal.aborted)
+    await waitUntil(() => signal.aborted)
   } finally {
     await fixture.start()
   }
@@ -153,15 +148,15 @@ test('a worker acknowledges a finished job and reports no failure, even if the b
   const worker = new Worker({ ...queue, brokers: proxy.url, leaseMs: 5_000, onFailed })
   const running = worker.run(() => finish.promise)
   // The broker persists a lease only after a short delay. A successful extension shows that the lease is persisted.
-  await waitFor(() => proxy.done.has(`/v1/topics/${queue.topic}/queues/q/extend`))
+  await waitUntil(() => proxy.done.has(`/v1/topics/${queue.topic}/queues/q/extend`))
   isAway = true
   await fixture.broker.kill()
   finish.resolve()
   // With backoff, this many attempts take longer than the lease.
-  await waitFor(() => acks >= 11)
+  await waitUntil(() => acks >= 11)
   await fixture.start()
   isAway = false
-  await waitFor(async () => (await fetchQueueCounts(queue)).leased === 0)
+  await waitUntil(async () => (await fetchQueueCounts(queue)).leased === 0)
   await worker.close()
   await running
   expect(failed).toEqual([])
@@ -198,7 +193,7 @@ test('a failure reason is truncated without leaving unpaired surrogates', async 
   const running = worker.run(() => {
     throw new Error(`\uDE00\u{1F600}${'x'.repeat(196)}\u{1F600}`)
   })
-  await waitFor(async () => (await fetchQueueCounts(queue)).dead === 1)
+  await waitUntil(async () => (await fetchQueueCounts(queue)).dead === 1)
   await worker.close()
   await running
   expect(await fetchDeadLetterReason(queue)).toBe(`\u{1F600}${'x'.repeat(196)}`)
@@ -218,7 +213,7 @@ test('close releases the jobs that arrive in a receive response still in flight'
   const worker = new Worker({ ...queue, brokers: proxy.url, concurrency: 3 })
   let runs = 0
   void worker.run(() => runs++)
-  await waitFor(async () => (await fetchQueueCounts(queue)).leased === 3)
+  await waitUntil(async () => (await fetchQueueCounts(queue)).leased === 3)
   const closing = worker.close()
   forward.resolve()
   await closing
@@ -242,7 +237,7 @@ test('when worker.close() times out, it releases the running jobs, whether their
   const worker = new Worker({ ...queue, concurrency: 2 })
   let started = 0
   void worker.run((_, signal) => (started++ === 0 ? untilAborted(signal) : new Promise(() => {})))
-  await waitFor(() => started === 2)
+  await waitUntil(() => started === 2)
   await worker.close({ timeoutMs: 10 })
   expect(await listRecords(queue, 'ready')).toMatchObject([{ attempts: 0 }, { attempts: 0 }])
 })
@@ -408,7 +403,7 @@ test('if the lease of a job expired before its last attempt, the worker runs tha
     if (name === 'first') {
       const receipts = [abandoned.records[0].receipt]
       await fixture.broker.call('POST', `${path}/queues/q/extend`, { receipts, leaseMs: 1_000 })
-      await waitFor(
+      await waitUntil(
         async () =>
           (await listRecords(queue, 'leased')).some(({ attempts }) => attempts === 2) ||
           (await listRecords(queue, 'ready')).length > 0,

@@ -4,7 +4,7 @@
 import { YAML } from 'bun'
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { pollUntilTrue } from '../support/broker-process.ts'
+import { waitUntil } from '../support/broker-process.ts'
 import { ChartPods } from '../support/chart-pods.ts'
 import { ControlPlane } from '../support/control-plane.ts'
 import { readDocExample } from '../support/doc-examples.ts'
@@ -24,7 +24,6 @@ const plane = new ControlPlane()
 beforeAll(() => plane.start())
 afterAll(() => plane.stop())
 
-const waitUntil = (probe: () => Promise<boolean>): Promise<void> => pollUntilTrue(Date.now() + 120_000, probe)
 const list = async (kind: string): Promise<Resource[]> =>
   (await (await plane.request('GET', `${API}/${kind}`)).json()).items
 const listUids = async (kind: string): Promise<string[]> => (await list(kind)).map(({ metadata }) => metadata.uid)

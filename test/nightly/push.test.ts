@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { Producer } from '../../src/client/index.ts'
 import type { QueueView } from '../../src/edge/api/queues/index.ts'
-import { pollUntilTrue } from '../support/broker-process.ts'
+import { waitUntil } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 import { hasValidSignature, PushEndpoint, type PushedRequest } from '../support/push-endpoint.ts'
 
@@ -12,7 +12,6 @@ const KEY_COUNT = 200
 /** The endpoint always rejects the records whose number is a multiple of this value. */
 const POISON_EVERY = 997
 const QUEUE_PATH = '/v1/topics/orders/queues/q'
-const STEP_TIMEOUT_MS = 180_000
 
 type EndpointMode = 'flaky' | 'unavailable' | 'hanging' | 'healthy'
 
@@ -39,9 +38,6 @@ class OrderEndpoint {
     return new Response(null, { status: 204 })
   }
 }
-
-const waitUntil = (isTrue: () => boolean | Promise<boolean>): Promise<void> =>
-  pollUntilTrue(Date.now() + STEP_TIMEOUT_MS, async () => isTrue(), 20)
 
 async function produceAll(cluster: ClusterProcesses): Promise<void> {
   const producer = new Producer({ brokers: cluster.up.map((id) => cluster.urlOf(id)) })

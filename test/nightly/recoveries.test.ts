@@ -6,7 +6,13 @@ import { renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { produceNumberedRecords, readRecordNumbers, waitUntilArchived } from '../e2e/archive/archived-topic.ts'
 import { backupJson } from '../e2e/backup/support.ts'
-import { BrokerProcess, createScratchFolder, pollUntilTrue, runCliCombined } from '../support/broker-process.ts'
+import {
+  BrokerProcess,
+  createScratchFolder,
+  pollUntilTrue,
+  runCliCombined,
+  waitUntil,
+} from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 import { findFreePort } from '../support/free-port.ts'
 
@@ -26,7 +32,6 @@ afterEach(async () => {
 const inScratch = (name: string): string => join(scratch.folder, name)
 const archiveFlags = (): string[] => ['--archive', `file://${inScratch('archive')}`]
 const range = (from: number, count: number): number[] => Array.from({ length: count }, (_, i) => from + i)
-const waitUntil = (probe: () => Promise<boolean>): Promise<void> => pollUntilTrue(Date.now() + 90_000, probe)
 
 async function startBroker(name: string, flags: string[] = []): Promise<BrokerProcess> {
   const broker = BrokerProcess.spawn({ data: inScratch(name), flags })

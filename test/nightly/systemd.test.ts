@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { copyFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { version } from '../../package.json'
-import { pollUntilTrue } from '../support/broker-process.ts'
+import { waitUntil } from '../support/broker-process.ts'
 import { readDocExample } from '../support/doc-examples.ts'
 import { SystemdMachine } from '../support/systemd-machine.ts'
 
@@ -13,7 +13,6 @@ const PACKAGE = join(
   `../../dist/release/naru_${version}_${process.arch === 'x64' ? 'amd64' : 'arm64'}.deb`,
 )
 const RECORDS = 'http://127.0.0.1:7070/v1/topics/orders/records'
-const WAIT_TIMEOUT_MS = 60_000
 
 const machine = new SystemdMachine()
 
@@ -29,7 +28,6 @@ const show = (property: string, unit = 'naru'): Promise<string> =>
   machine.run(`systemctl show --value -p ${property} ${unit}`)
 const configure = (settings: object): Promise<number> =>
   Bun.write(join(machine.root, 'etc/naru/naru.json'), JSON.stringify(settings))
-const waitUntil = (probe: () => Promise<boolean>): Promise<void> => pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, probe)
 
 async function expectRecord(): Promise<void> {
   await machine.run('naru ready --wait 1m')

@@ -12,6 +12,8 @@ const REPOSITORY = join(import.meta.dir, '../..')
 const READY_TIMEOUT_MS = 60_000
 const POLL_INTERVAL_MS_MIN = 10
 const POLL_INTERVAL_MS_MAX = 100
+/** Slightly shorter than the runner's timeout, so that a failure names its condition. */
+const CONDITION_TIMEOUT_MS = 110_000
 const CAPTURED_OUTPUT_CHARS_MAX = 20_000
 
 export interface BrokerProcessOptions {
@@ -299,14 +301,23 @@ export function createScratchFolder(name: string): { folder: string; remove: () 
  * Polls `probe` until it returns true, and throws once `deadline` has passed. An error from `probe` counts as false.
  * Without `everyMs`, the interval grows with the time waited, so that a long wait uses little CPU.
  */
-export async function pollUntilTrue(deadline: number, probe: () => Promise<boolean>, everyMs?: number): Promise<void> {
+export async function pollUntilTrue(
+  deadline: number,
+  probe: () => boolean | Promise<boolean>,
+  everyMs?: number,
+): Promise<void> {
   const startMs = performance.now()
   for (;;) {
-    if (await probe().catch(() => false)) return
+    if (await Promise.try(probe).catch(() => false)) return
     if (Date.now() > deadline) throw new Error(`not so before the deadline: ${probe.toString()}`)
     const tenthOfWaitMs = (performance.now() - startMs) / 10
     await Bun.sleep(everyMs ?? Math.min(Math.max(tenthOfWaitMs, POLL_INTERVAL_MS_MIN), POLL_INTERVAL_MS_MAX))
   }
+}
+
+/** Waits for a condition that has no time limit of its own. See `pollUntilTrue`. */
+export function waitUntil(isTrue: () => boolean | Promise<boolean>): Promise<void> {
+  return pollUntilTrue(Date.now() + CONDITION_TIMEOUT_MS, isTrue)
 }
 
 function rejectAtDeadline(deadline: number, message: () => string): Promise<never> {

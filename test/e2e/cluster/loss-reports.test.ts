@@ -1,14 +1,13 @@
 // Tests what the health report and the commands tell an operator about the loss of a partition's only replica.
 
 import { expect, test } from 'bun:test'
-import { pollUntilTrue, runCliCombined } from '../../support/broker-process.ts'
+import { runCliCombined, waitUntil } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 test('health blames only the lost broker, and the commands and findings say what its replacement discarded', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const broker = cluster.broker(1)
     const naru = (command: string) => runCliCombined(...command.split(' '), '--server', broker.url)
-    const waitUntil = (isDone: () => Promise<boolean>) => pollUntilTrue(Date.now() + 60_000, isDone)
     const findings = async (id: number) => (await cluster.broker(id).call('GET', '/v1/health')).findings
     await broker.call('PUT', '/v1/topics/t', { partitions: 1, replicationFactor: 1 })
     expect((await naru('cluster reassign t 0 3 --wait 1m')).code).toBe(0)

@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { sendRequest, type TestResponse } from '../../conformance/client.ts'
 import type { ConformanceTarget } from '../../conformance/target.ts'
 import { SqsTestClient } from '../../conformance/sqs/sqs-client.ts'
-import { BrokerProcess, createScratchFolder, pollUntilTrue, runCliCombined } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, runCliCombined, waitUntil } from '../../support/broker-process.ts'
 import { PushEndpoint } from '../../support/push-endpoint.ts'
 
 /**
@@ -30,7 +30,6 @@ const endpoint = new PushEndpoint()
 afterAll(() => endpoint[Symbol.dispose]())
 
 const KEY = { 'idempotency-key': 'once' }
-const waitUntil = (isDone: () => Promise<boolean>) => pollUntilTrue(Date.now() + 60_000, isDone)
 const post = (path: string, body: object, headers: Record<string, string> = {}): Promise<TestResponse> =>
   sendRequest(target, 'POST', path, {
     body: JSON.stringify(body),

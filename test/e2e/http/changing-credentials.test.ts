@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
 import { generateApiKey } from '../../../src/edge/auth/index.ts'
 import { cryptoRandom } from '../../../src/edge/host/index.ts'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 
 const { folder, remove } = createScratchFolder('changing-credentials')
 const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
@@ -46,9 +46,6 @@ async function runKeyCommand(line: string): Promise<{ code: number; out: string;
   const child = Bun.spawn(['sh', '-c', `"$0" key ${line}`, binaryPath()], { env, cwd: folder, stderr: 'pipe' })
   return { out: await child.stdout.text(), err: await child.stderr.text(), code: await child.exited }
 }
-
-const waitUntil = (probe: () => boolean | Promise<boolean>): Promise<void> =>
-  pollUntilTrue(Date.now() + 30_000, async () => probe())
 
 beforeAll(async () => {
   await replaceSigningKey()

@@ -4,7 +4,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { dirname, join } from 'node:path'
 import { Admin, type Attempt, PostponeError, Worker } from '../../../src/client/index.ts'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { hasValidSignature, PushEndpoint } from '../../support/push-endpoint.ts'
 import { runShellScript } from '../../support/shell.ts'
@@ -22,8 +22,6 @@ afterAll(async () => {
   remove()
 })
 
-const waitUntil = (isTrue: () => boolean | Promise<boolean>): Promise<void> =>
-  pollUntilTrue(Date.now() + 90_000, async () => isTrue())
 const runShell = (script: string): Promise<string> =>
   runShellScript(script, folder, { PATH: `${dirname(binaryPath())}:${process.env['PATH']}`, NARU_SERVER: broker.url })
 

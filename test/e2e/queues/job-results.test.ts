@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, spyOn, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Consumer, type Job, KeyStore, NonRetryableError, Producer, Worker } from '../../../src/client/index.ts'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue, runCli } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, runCli, waitUntil } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 const { folder, remove } = createScratchFolder('job-results')
@@ -21,9 +21,6 @@ afterAll(async () => {
   await broker.kill()
   remove()
 })
-
-const waitUntil = (isTrue: () => boolean | Promise<boolean>): Promise<void> =>
-  pollUntilTrue(Date.now() + 90_000, async () => isTrue())
 
 async function call(method: string, path: string, body?: unknown, key: string | null = adminKey) {
   const headers = { 'content-type': 'application/json', ...(key !== null && { authorization: `Bearer ${key}` }) }

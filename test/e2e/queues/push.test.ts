@@ -4,14 +4,13 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import type { QueueView } from '../../../src/edge/api/queues/index.ts'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 import { readDocExample, readDocExampleOutput } from '../../support/doc-examples.ts'
 import { hasValidSignature, PushEndpoint } from '../../support/push-endpoint.ts'
 import { testRequiring } from '../../support/requirements.ts'
 import { runShellScript } from '../../support/shell.ts'
 import { TestCertificateAuthority } from '../http/certificate-authority.ts'
 
-const WAIT_MS = 45_000
 const { folder, remove } = createScratchFolder('push')
 const LOG_FILE = join(folder, 'log')
 const AUDIT_FILE = join(folder, 'audit')
@@ -27,8 +26,6 @@ afterAll(async () => {
   remove()
 })
 
-const waitUntil = (isTrue: () => boolean | Promise<boolean>): Promise<void> =>
-  pollUntilTrue(Date.now() + WAIT_MS, async () => isTrue())
 const queuePath = (topic: string): string => `/v1/topics/${topic}/queues/q`
 const getQueue = (topic: string): Promise<QueueView> => broker.call('GET', queuePath(topic))
 const numbered = (count: number): object[] => Array.from({ length: count }, (_, value) => ({ value }))

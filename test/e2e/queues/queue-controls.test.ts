@@ -11,9 +11,7 @@ import type {
   Received,
   TopicList,
 } from '../../../openapi/client/types.gen.ts'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-
-const WAIT_TIMEOUT_MS = 90_000
+import { binaryPath, BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 
 const { folder, remove } = createScratchFolder('queue-controls')
 let broker: BrokerProcess
@@ -26,7 +24,6 @@ afterAll(async () => {
   remove()
 })
 
-const waitUntil = (probe: () => Promise<boolean>): Promise<void> => pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, probe)
 const pathOf = (topic: string): string => `/v1/topics/${topic}/queues/q`
 const getQueue = (topic: string): Promise<Queue> => broker.call('GET', pathOf(topic))
 const numbered = (count: number): { value: number }[] => Array.from({ length: count }, (_, value) => ({ value }))

@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { FaultyProxy } from '../../client/faulty-proxy.ts'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 import { restartWorkers } from './worker-restarts.ts'
 
 const { folder, remove } = createScratchFolder('work-cli')
@@ -21,8 +21,6 @@ afterAll(async () => {
   remove()
 })
 
-const waitFor = (probe: () => boolean | Promise<boolean>): Promise<void> =>
-  pollUntilTrue(Date.now() + 30_000, async () => probe())
 const fetchQueue = (topic: string): Promise<Record<string, number>> =>
   broker.call('GET', `/v1/topics/${topic}/queues/q`)
 const listRecords = async (topic: string, state: string): Promise<Record<string, unknown>[]> =>
@@ -49,7 +47,7 @@ async function startBlockedJob(topic: string, flags: string[] = []): Promise<[Bu
   const script = `echo $$ > ${topic}.tmp; mv ${topic}.tmp ${topic}.pid
     while [ -e ${topic}.pid ] && [ ! -e ${topic}.finish ]; do sleep 0.05; done`
   const work = startWork(topic, [...flags, '--', 'sh', '-c', script])
-  await waitFor(() => existsSync(join(folder, `${topic}.pid`)))
+  await waitUntil(() => existsSync(join(folder, `${topic}.pid`)))
   return [work, Number(readFileSync(join(folder, `${topic}.pid`), 'utf8'))]
 }
 
@@ -64,7 +62,7 @@ test('on SIGTERM, the worker releases a job that arrives in a receive response s
   const forward = Promise.withResolvers<void>()
   proxy.fault = ({ url }) => (url.includes('/receive') ? { kind: 'hold-answer', until: forward.promise } : null)
   const work = startWork(topic, ['--', 'true'], proxy.url)
-  await waitFor(async () => (await fetchQueue(topic))['leased'] === 1)
+  await waitUntil(async () => (await fetchQueue(topic))['leased'] === 1)
   work.kill('SIGTERM')
   await Promise.race([work.exited, Bun.sleep(300)])
   forward.resolve()
@@ -99,7 +97,7 @@ test('a key that is not text or contains a zero byte is passed to the command in
   const records = [{ key: 'a\0b', value: 1 }, { keyBase64: '/w==', value: 2 }, { key: 'ann', value: 3 }, { value: 4 }]
   await broker.call('POST', `/v1/topics/${topic}/records`, { records })
   const work = startWork(topic, ['--', 'sh', '-c', 'echo "$NARU_KEY,$NARU_KEY_BASE64"'])
-  await waitFor(async () => (await fetchQueue(topic))['completed'] === 4)
+  await waitUntil(async () => (await fetchQueue(topic))['completed'] === 4)
   work.kill('SIGKILL')
   expect(await work.stdout.text()).toBe('YQBi,YQBi\n/w==,/w==\nann,\n,\n')
 })
@@ -121,7 +119,7 @@ test('a worker that was started with nohup keeps working after SIGHUP', async ()
   const argv = ['nohup', binaryPath(), 'work', topic, '--server', broker.url, '--queue', 'q', '--']
   const work = Bun.spawn([...argv, 'sh', '-c', 'kill -HUP $PPID'], { cwd: folder, stderr: 'ignore' })
   children.push(work)
-  await waitFor(async () => (await fetchQueue(topic))['completed'] === 2)
+  await waitUntil(async () => (await fetchQueue(topic))['completed'] === 2)
   work.kill('SIGTERM')
   expect(await work.exited).toBe(0)
 })
@@ -165,7 +163,7 @@ test('--shutdown-timeout releases a job that is still running at the deadline', 
 test('--job-timeout kills a command that ignores SIGTERM and counts the attempt as failed', async () => {
   const topic = await createQueue([1])
   const work = startWork(topic, ['--job-timeout', '200ms', '--', 'sh', '-c', 'trap "" TERM; sleep 100'])
-  await waitFor(async () => (await fetchQueue(topic))['dead'] === 1)
+  await waitUntil(async () => (await fetchQueue(topic))['dead'] === 1)
   expect(await listRecords(topic, 'dead')).toMatchObject([{ reason: 'the job timed out after 200 ms' }])
   work.kill('SIGKILL')
   // The pipe closes only when the `sleep` process has ended too.
