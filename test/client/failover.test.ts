@@ -65,7 +65,7 @@ const consuming =
       ...(['websocket', 'poll'] as const).map((transport) => ({ transports: [transport], group: crypto.randomUUID() })),
     ]
     const consumers = variants.map((variant) => new Consumer({ ...options, ...variant, topics: 'input' }))
-    return Promise.all(consumers.map((consumer) => use(consumer).finally(() => consumer.shutdown())))
+    return Promise.all(consumers.map((consumer) => use(consumer).then(() => consumer.shutdown())))
   }
 
 const CALLS: Record<string, Call> = {

@@ -59,7 +59,7 @@ export async function compareVariants(
   section: string,
   label: string,
   loads: Readonly<Record<string, TimedLoad>>,
-  afterRound?: () => Promise<unknown>,
+  beforeRound?: () => Promise<unknown>,
 ): Promise<void> {
   const broker = {
     get cpuSeconds() {
@@ -68,7 +68,8 @@ export async function compareVariants(
   }
   const variants = Object.entries(loads).map(([name, load]) => ({ name, load }))
   for (const { load } of variants) await run.warmUp([run.options.naru], (_, seconds) => load(seconds))
-  await run.interleave(rateAndCpuMetrics(section, label, 'record'), variants, ({ load }) =>
-    measureLoad(broker, load, run.options.seconds).finally(afterRound),
-  )
+  await run.interleave(rateAndCpuMetrics(section, label, 'record'), variants, async ({ load }) => {
+    await beforeRound?.()
+    return measureLoad(broker, load, run.options.seconds)
+  })
 }
