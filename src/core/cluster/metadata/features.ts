@@ -114,8 +114,18 @@ export const FEATURE_LEVELS = {
   recordIdempotency: 8,
   /** A partition's leader reports duplicates, and the epoch in which it holds an idempotency key. */
   leaderDeduplication: 8,
-  /** The queue engine that stores jobs in blocks, with fair queues and redrives of evicted jobs. */
+  /** Queues store their jobs in packed blocks, within a memory budget. */
   queueBlocks: 8,
+  /** A queue without memory for a dead job keeps only its offset. */
+  deadEviction: 8,
+  /** A dead job stores the time of its death, and joins a group for its dead-letter copy later. */
+  deathDetails: 8,
+  /** A lease can keep its deadline across a failover, and retries that are due together share a timer. */
+  queueDeadlines: 8,
+  /** A redrive, discard or retry stores its progress. */
+  storedBulkOperations: 8,
+  /** The position of a queue has a leader epoch, which reveals a truncated log. */
+  queuePositionEpochs: 8,
   /** Brokers ask each other which queues use a dead-letter topic. */
   deadLetterUsage: 8,
   /** Job results are marked as such, so that any broker can delete the oldest. */

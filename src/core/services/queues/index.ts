@@ -38,7 +38,7 @@ export {
 export { QUEUE_SETTINGS, type QueueSettings } from './machine/settings.ts'
 export { createQueueTopicLookup } from './queue-topics.ts'
 export { RECEIVER_TRANSPORTS, type ReceiverId } from './receiver-tracker.ts'
-export { isLevel7Settlement, JOB_STATES } from './requests.ts'
+export { needsSettlementDetails, JOB_STATES } from './requests.ts'
 export { QueueService } from './queues.ts'
 export { deriveSqsMessageId, SQS_DEDUPLICATION_HEADER, SQS_ID_HEADER, sqsMessageIdOf } from './sqs-message-id.ts'
 export { QUEUE_PROTOCOL } from './peer-commands.ts'

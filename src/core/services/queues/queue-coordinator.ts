@@ -118,7 +118,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
       hasLease,
       loadsLatestOnly: true,
       create: () => (this.#machine = new QueueMachine(context)),
-      records: { ...queueRecordCodec, encode: (record) => queueRecordCodec.encode(record, context.hasLevel8()) },
+      records: { ...queueRecordCodec, encode: (record) => queueRecordCodec.encode(record, context.has('queueBlocks')) },
       onView: () => this.#wakeReady(),
       onTimerReply: (command, reply) => void this.#recordFailures(command, reply),
       onLoaded: () => {

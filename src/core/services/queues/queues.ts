@@ -6,7 +6,7 @@
 // edge is responsible for forwarding the request.
 
 import { WeightedSemaphore, isInternalName, isValidResourceName, limits } from '../../foundation/base/index.ts'
-import { FEATURE_LEVELS, hasFeature, QUEUES_TOPIC } from '../../cluster/metadata/index.ts'
+import { FEATURE_LEVELS, hasFeature, QUEUES_TOPIC, type Feature } from '../../cluster/metadata/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import type { Clock, Codec, EventLogger, Random } from '../../foundation/ports/index.ts'
 import type { QueueCommand, QueueCommandKind, QueueId, QueueView } from './machine/commands.ts'
@@ -52,7 +52,7 @@ import {
   type QueueServiceRefusal,
   type QueueReceiveRequest,
   type QueueSettleRequest,
-  isLevel7Settlement,
+  needsSettlementDetails,
   queueUpgradeRefusal,
 } from './requests.ts'
 import { type MinRequiredOffsetProviders, AcknowledgedRecordTrimmer } from './cleanup/acknowledged-record-trimmer.ts'
@@ -151,7 +151,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
       stateOf: (address) => this.#stateOf(address),
     })
     this.results = new ResultsMonitor(routes, options.timers)
-    const hasLevel8 = (): boolean => hasFeature(routes.image, 'queueBlocks')
+    const has = (feature: Feature): boolean => hasFeature(routes.image, feature)
     const context = {
       ...options,
       results: this.results,
@@ -161,11 +161,9 @@ export class QueueService implements CoordinatorServiceLifecycle {
       readAhead: new WeightedSemaphore('records read ahead by queues', limits.QUEUE_AHEAD_BYTES_MAX),
       topics: createQueueTopicLookup(routes),
       queueCount: () => this.#queueCount(),
-      supportsControls: () => hasFeature(routes.image, 'queueControls'),
-      supportsFailureDetails: () => hasFeature(routes.image, 'settlementDetails'),
-      hasLevel8,
+      has,
       // An earlier version could not cope with a larger state.
-      freeBytes: () => (hasLevel8() ? options.stateBytesMax - this.stateBytes : 0),
+      freeBytes: () => (has('queueBlocks') ? options.stateBytesMax - this.stateBytes : 0),
       now: () => clock.now(),
       notCoordinator: (partition: number) => this.#coordinators.notCoordinator(partition),
     }
@@ -556,7 +554,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
   async settle(request: QueueSettleRequest): Promise<{ readonly lost: readonly number[] } | QueueServiceRefusal> {
     const { receipts, settlement } = request
     const { featureLevel } = this.#routes.image
-    if (!hasFeature(featureLevel, 'settlementDetails') && isLevel7Settlement(settlement))
+    if (!hasFeature(featureLevel, 'settlementDetails') && needsSettlementDetails(settlement))
       return queueUpgradeRefusal(featureLevel, FEATURE_LEVELS.settlementDetails)
     const known = this.#nameOf(request)
     if (!('kind' in known) && receipts.length > 0)

@@ -34,7 +34,7 @@ export function queueUpgradeRefusal(featureLevel: number, needed: number): Queue
   return { kind: 'queues-need-upgrade', featureLevel, needed }
 }
 
-export function isLevel7Settlement(settlement: QueueSettlement): boolean {
+export function needsSettlementDetails(settlement: QueueSettlement): boolean {
   if (settlement.kind === 'ack') return settlement.values !== undefined
   return settlement.kind === 'set-visibility' || settlement.kind === 'postpone'
 }

@@ -4,7 +4,7 @@ import type { Broker } from '../../../core/broker/index.ts'
 import { hasFeature } from '../../../core/cluster/metadata/index.ts'
 import type { NotCoordinatorRefusal } from '../../../core/data/contracts/index.ts'
 import {
-  isLevel7Settlement,
+  needsSettlementDetails,
   type QueueDelivery,
   type QueueReceiveRequest,
   type QueueService,
@@ -64,7 +64,7 @@ export class QueueCoordinatorClient {
     if (!hasFeature(this.#broker.image, 'settlementDetails')) {
       const { settlement } = request
       // An older coordinator cannot decode these settlements, so let the local service reject them.
-      if (isLevel7Settlement(settlement)) return this.#broker.queues.settle(request)
+      if (needsSettlementDetails(settlement)) return this.#broker.queues.settle(request)
       if (settlement.kind === 'nack') request = { ...request, settlement: { ...settlement, detail: undefined } }
     }
     return this.#router.callWithRetries<SettleResult>({ kind: 'settle', request })

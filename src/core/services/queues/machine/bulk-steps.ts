@@ -21,7 +21,7 @@ export function stateSelectedBy(action: BulkOperation['action']): 'waiting' | 'd
 export function decideBulkStep(
   queue: QueueState,
   step: BulkStepCommand,
-  { hasLevel8 }: DecisionContext,
+  { has }: DecisionContext,
 ): QueueDecision<'bulk-step'> {
   const { id, action, limit = Infinity } = step.operation
   const [{ partition, until }, ...ranges] = step.operation.ranges
@@ -33,7 +33,7 @@ export function decideBulkStep(
   const evicted = action === 'retry' ? undefined : queue.partitions.get(partition)?.evicted
   const totalsBefore = queue.totals ?? ZERO_QUEUE_TOTALS
   const { operations: before = [], staleFailures = [] } = totalsBefore
-  const deletesFailures = action === 'redrive' && hasLevel8 && queue.record!.settings.results !== null
+  const deletesFailures = action === 'redrive' && has('storedBulkOperations') && queue.record!.settings.results !== null
   const waitsForResults =
     deletesFailures && staleFailures.reduce((sum, { offsets }) => sum + offsets.length, 0) >= STALE_FAILURES_MAX
   for (const offset of step.offsets) {
@@ -73,7 +73,11 @@ export function decideBulkStep(
   const wasStored = before.some((other) => other.id === id)
   // An operation that has ended stays until the next one starts, so that its caller can look up the result.
   const others = before.filter((other) => other.id !== id && (wasStored || other.ranges.length > 0))
-  if (step.isStored && hasLevel8 && (wasStored || (isRunning && others.length < STORED_OPERATIONS_MAX))) {
+  if (
+    step.isStored &&
+    has('storedBulkOperations') &&
+    (wasStored || (isRunning && others.length < STORED_OPERATIONS_MAX))
+  ) {
     const operations = [...others, isRunning ? operation : { ...operation, ranges: [] }]
     totals = { ...totals, operations }
   }

@@ -12,15 +12,21 @@ export type QueueDecision<Kind extends QueueCommandKind = QueueCommandKind> = St
   readonly counts?: Partial<Omit<QueueTotals, 'lostAt' | 'operations'>>
 }
 
+/** The entries of the cluster's table of features that decide what a queue may store. */
+export type QueueFeature =
+  | 'queueControls'
+  | 'settlementDetails'
+  | 'queueBlocks'
+  | 'deadEviction'
+  | 'deathDetails'
+  | 'queueDeadlines'
+  | 'storedBulkOperations'
+  | 'queuePositionEpochs'
+
 /** The circumstances under which a command is decided. */
 export interface DecisionContext {
   readonly now: number
-  /** Whether the cluster's feature level allows deferred keys. */
-  readonly mayDefer: boolean
-  /** Whether it allows storing a waiting record's `dueAt` and `unexplainedCount`. */
-  readonly canStoreDetails: boolean
-  /** Whether it allows the fields of feature level 8. */
-  readonly hasLevel8: boolean
+  readonly has: (feature: QueueFeature) => boolean
 }
 
 /** Builds a decision that returns an error and changes nothing. */

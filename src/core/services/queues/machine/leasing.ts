@@ -42,7 +42,8 @@ export function decideLeaseRecords(
   const records = taking.draft.records()
   let lostCount = taking.lostCount
   if (nextOffset !== from) {
-    const epoch = context.hasLevel8 && nextOffset === take.next?.nextOffset ? take.next.epoch : undefined
+    const epoch =
+      context.has('queuePositionEpochs') && nextOffset === take.next?.nextOffset ? take.next.epoch : undefined
     records.push(queuePositionRecord(queue.name, take.partition, nextOffset, [...taking.deferred.values()], epoch))
     // A queue that was created without counters (`totals`) did not store its start offset either. Records below the log
     // start offset may have been deleted before that queue was created, so they do not count as lost.
@@ -188,7 +189,8 @@ class LeaseBuilder {
   #tryDefer(offset: number, keyHash: number, isTracked: boolean): boolean {
     const key = this.deferred.get(keyHash)
     if (key === undefined) {
-      if (!isTracked || !this.#context.mayDefer || this.deferred.size >= limits.QUEUE_DEFERRED_KEYS_MAX) return false
+      if (!isTracked || !this.#context.has('queueControls') || this.deferred.size >= limits.QUEUE_DEFERRED_KEYS_MAX)
+        return false
       if ((this.#keys.get(keyHash) ?? 0) < roomForKey(this.#queue, this.#take.partition, keyHash)) return false
     }
     this.deferred.set(keyHash, { keyHash, offset: key?.offset ?? offset, count: (key?.count ?? 0) + 1 })
@@ -208,7 +210,7 @@ class LeaseBuilder {
   #expire(offset: number, unacknowledged: UnacknowledgedRecord): void {
     const { partition } = this.#take
     const lease = deadLetterGroupLeaseId(this.#take.lease)
-    const dueAt = this.#context.hasLevel8 ? Math.floor(this.#context.now) : undefined
+    const dueAt = this.#context.has('deathDetails') ? Math.floor(this.#context.now) : undefined
     const isRetained = this.#expiredMax-- > 0
     this.draft.set(
       partition,
@@ -237,7 +239,8 @@ class LeaseBuilder {
     keyHash: number | undefined,
   ): UnacknowledgedRecord {
     const { lease, leaseMs: timerMs, isSqs } = this.#take
-    const dueAt = isSqs === true && this.#context.hasLevel8 ? Math.ceil(this.#context.now) + timerMs : undefined
+    const dueAt =
+      isSqs === true && this.#context.has('queueDeadlines') ? Math.ceil(this.#context.now) + timerMs : undefined
     const reason = before !== null && isUnexplainedFailure(before.reason) ? before.reason : null
     const unexplainedCount = before?.unexplainedCount
     return { state: 'leased', attempts, lease, timer: lease, timerMs, dueAt, reason, unexplainedCount, keyHash }

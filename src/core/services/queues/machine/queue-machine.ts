@@ -40,12 +40,6 @@ export interface QueueMachineOptions extends QueueStateHost {
   readonly topics: QueueTopicLookup
   /** Returns the number of queues across all state machines of this broker. */
   readonly queueCount: () => number
-  /** Whether the cluster's feature level allows storing a queue's counters (`totals`) and its deferred record keys. */
-  readonly supportsControls: () => boolean
-  /** Whether the cluster's feature level allows storing a failed record's due time and its unexplained failures. */
-  readonly supportsFailureDetails: () => boolean
-  /** Whether the cluster has feature level 8. */
-  readonly hasLevel8: () => boolean
 }
 
 /** The local broker's view of topics. The state machine consults it only while it decides a command. */
@@ -167,20 +161,15 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   }
 
   #decideFor(queue: QueueState, command: Extract<QueueCommand, QueueId>, now: number): QueueDecision {
-    const { queueCount, supportsControls } = this.#options
-    if (command.kind === 'put-queue') return decidePutQueue(queue, command, now, queueCount, supportsControls())
+    const { queueCount, has } = this.#options
+    if (command.kind === 'put-queue') return decidePutQueue(queue, command, now, queueCount, has('queueControls'))
     if (command.kind === 'delete-queue' && !queue.hasNoState) {
       const uncopied = queue.record === null ? 0 : queue.uncopied
       if (uncopied > 0) return rejectQueueCommand({ kind: 'uncopied', queue: command.queue, uncopied, count: 0 })
       return decideDeleteQueue(queue)
     }
     if (queue.record === null) return rejectQueueCommand({ kind: 'unknown-queue', ...queue.name })
-    const context = {
-      now,
-      mayDefer: supportsControls(),
-      hasLevel8: this.#options.hasLevel8(),
-      canStoreDetails: this.#options.supportsFailureDetails(),
-    }
+    const context = { now, has }
     switch (command.kind) {
       case 'take':
         return this.#withTotals(queue, decideLeaseRecords(queue, command, context), now)
@@ -232,7 +221,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   #withTotals(queue: QueueState, decision: QueueDecision, now: number, lastRemovalAt?: number): QueueDecision {
     const { completed = 0, failed = 0, lost = 0 } = decision.counts ?? {}
     const isUnchanged = completed + failed + lost === 0 && lastRemovalAt === undefined
-    if (isUnchanged || !this.#options.supportsControls()) return decision
+    if (isUnchanged || !this.#options.has('queueControls')) return decision
     // A queue without totals has not noted the earlier removals, so it must never count them.
     const before = queue.totals ?? { ...ZERO_QUEUE_TOTALS, lastRemovalAt: queue.topic?.removalTimes && now }
     const lostBy = lost > 0 ? decision.counts?.lostBy : before.lostBy

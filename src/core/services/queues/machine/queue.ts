@@ -19,6 +19,7 @@ import {
 } from './unacknowledged-record.ts'
 import type { QueueSettings } from './settings.ts'
 import type { QueueTotals } from './totals.ts'
+import type { QueueFeature } from './decision.ts'
 
 type Change = TimerChange<QueueCommand>
 
@@ -36,7 +37,7 @@ export interface QueueStateHost {
   readonly freeBytes: () => number
   /** Returns the wall-clock time. It affects only timers. */
   readonly now: () => number
-  readonly hasLevel8: () => boolean
+  readonly has: (feature: QueueFeature) => boolean
 }
 
 interface QueueTimer {
@@ -111,7 +112,7 @@ export class QueueState {
     if (known === undefined) return 0
     const surplus =
       known.unacknowledgedCounts.dead - (this.copiesDead ? known.uncopiedCount : 0) - guaranteedRecords('dead')
-    return known.unacknowledgedCount - (surplus > 0 && this.#host.hasLevel8() ? surplus : 0)
+    return known.unacknowledgedCount - (surplus > 0 && this.#host.has('deadEviction') ? surplus : 0)
   }
 
   /** Whether a death is written to a dead-letter topic or a results topic. */

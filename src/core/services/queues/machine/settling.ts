@@ -40,18 +40,18 @@ interface FailureContext extends DecisionContext {
 }
 
 function failureContext(queue: QueueState, context: DecisionContext): FailureContext {
-  return { ...context, sharesTimers: context.hasLevel8 && queue.timers.size >= EXACT_TIMERS_MAX }
+  return { ...context, sharesTimers: context.has('queueDeadlines') && queue.timers.size >= EXACT_TIMERS_MAX }
 }
 
 /** Returns the timer fields of a record that waits for `delayMs`. `name` must be unique to the decision. */
 function backoffTimer(
   name: string,
   delayMs: number,
-  { now, canStoreDetails, sharesTimers }: FailureContext,
+  { now, has, sharesTimers }: FailureContext,
 ): Pick<UnacknowledgedRecord, 'timer' | 'timerMs' | 'dueAt'> {
   const exactAt = Math.ceil(now) + delayMs
   if (!sharesTimers)
-    return { timer: `${name}.${delayMs}`, timerMs: delayMs, dueAt: canStoreDetails ? exactAt : undefined }
+    return { timer: `${name}.${delayMs}`, timerMs: delayMs, dueAt: has('settlementDetails') ? exactAt : undefined }
   const stepMs = Math.min(
     SHARED_TIMER_STEP_MS_MAX,
     2 ** Math.floor(Math.log2(Math.max(1, delayMs * SHARED_TIMER_STEP_RATIO))),
@@ -102,7 +102,7 @@ export function decideSettleReceipts(
     if (isLateAck || (unacknowledged?.state === 'leased' && (unacknowledged.lease === lease || isTaken))) {
       settled++
       const next = applySettlement(unacknowledged, settlement, settings, timer, context)
-      draft.setOrEvict(partition, offset, next, context.hasLevel8)
+      draft.setOrEvict(partition, offset, next, context.has('deadEviction'))
       if (isFailure && !isInHistory) failures.push(describeFailure(queue, partition, offset, unacknowledged, next!))
     } else if (unacknowledged !== null || settlement.kind !== 'ack' || !wasDelivered(queue, receipts[count])) {
       lost.push(count)
@@ -192,9 +192,9 @@ function leasedAgain(
   before: UnacknowledgedRecord,
   timer: string,
   timerMs: number,
-  { now, hasLevel8 }: DecisionContext,
+  { now, has }: DecisionContext,
 ): UnacknowledgedRecord {
-  const keepsDeadline = hasLevel8 && (before.state !== 'leased' || before.dueAt !== undefined)
+  const keepsDeadline = has('queueDeadlines') && (before.state !== 'leased' || before.dueAt !== undefined)
   return { ...before, state: 'leased', timer, timerMs, dueAt: keepsDeadline ? Math.ceil(now) + timerMs : undefined }
 }
 
@@ -218,13 +218,13 @@ function failDelivery(
   settings: QueueSettings,
   failure: Failure,
 ): UnacknowledgedRecord {
-  const { delayMs, reason, timer, death, canStoreDetails } = failure
+  const { delayMs, reason, timer, death, has } = failure
   const attempts = unacknowledged.attempts + (NARU_INJECT_BUGS && isBugInjected('count-failure-twice') ? 1 : 0)
   const { attemptsMax } = settings
   if (attemptsMax > 0 && attempts >= attemptsMax) return markDead(unacknowledged, reason, death, failure)
   const timerMs = delayMs ?? redeliveryBackoffMs(settings, attempts)
   const failed =
-    canStoreDetails && isUnexplainedFailure(reason)
+    has('settlementDetails') && isUnexplainedFailure(reason)
       ? { ...unacknowledged, unexplainedCount: (unacknowledged.unexplainedCount ?? 0) + 1 }
       : unacknowledged
   if (timerMs === 0) return ready(failed, attempts, reason)
@@ -239,10 +239,10 @@ function markDead(
   unacknowledged: UnacknowledgedRecord,
   reason: string | null,
   death: string,
-  { hasLevel8, now }: DecisionContext,
+  { has, now }: DecisionContext,
 ): UnacknowledgedRecord {
-  const lease = hasLevel8 ? UNGROUPED_LEASE : deadLetterGroupLeaseId(`${unacknowledged.lease}.${death}`)
-  const dueAt = hasLevel8 ? Math.floor(now) : undefined
+  const lease = has('deathDetails') ? UNGROUPED_LEASE : deadLetterGroupLeaseId(`${unacknowledged.lease}.${death}`)
+  const dueAt = has('deathDetails') ? Math.floor(now) : undefined
   return { ...unacknowledged, state: 'dead', lease, timer: null, timerMs: 0, dueAt, reason }
 }
 
@@ -278,7 +278,7 @@ export function decideQueueTimerExpiry(
       const next = run.state === 'leased' ? failDelivery(run, settings, failure) : ready(run, run.attempts, run.reason)
       const unacknowledged = keepLeaseName(next, run)
       for (let offset = run.offset; offset < run.offset + run.count; offset++) {
-        draft.setOrEvict(partition, offset, unacknowledged, context.hasLevel8)
+        draft.setOrEvict(partition, offset, unacknowledged, context.has('deadEviction'))
         if (run.state === 'leased') failures.push(describeFailure(queue, partition, offset, run, next))
       }
     }
@@ -303,7 +303,7 @@ export function decideGroupDeadRecords(
 export function decideDeadLetterCopied(
   queue: QueueState,
   { receipts, wereCopied }: DeadLetterCopiedCommand,
-  { hasLevel8 }: DecisionContext,
+  { has }: DecisionContext,
 ): QueueDecision<'dead-copied'> {
   const draft = new UnacknowledgedRecordChangeSet(queue)
   /** The room for dead records that remains in each partition. */
@@ -317,7 +317,7 @@ export function decideDeadLetterCopied(
     // Without a dead-letter topic, a surplus expired record was kept only until its result was stored.
     const isSurplus = !hasRoom && deadLetter === null && unacknowledged.reason === TTL_EXPIRED_REASON
     const isKept = wereCopied ? keepDead : !isSurplus
-    const isEvicted = isKept && !hasRoom && hasLevel8
+    const isEvicted = isKept && !hasRoom && has('deadEviction')
     const isRetained = isKept && !isEvicted && (hasRoom || !wereCopied)
     rooms.set(partition, isRetained ? room : room + 1)
     if (isEvicted) draft.setEvicted(partition, offset, true)

@@ -15,6 +15,7 @@ import {
   type QueueSettlement,
 } from '../../../../../src/core/services/queues/index.ts'
 import { ReadyRecordSelector } from '../../../../../src/core/services/queues/delivery/ready-record-selector.ts'
+import { hasFeature, NEWEST_FEATURE_LEVEL } from '../../../../../src/core/cluster/metadata/index.ts'
 
 export const TEST_TOPIC_ID = 'o'.repeat(20) as TopicId
 export const TEST_QUEUE_NAME = { topicId: TEST_TOPIC_ID, queue: 'q' }
@@ -32,8 +33,7 @@ export class QueueMachineRig {
   losses: PartitionLoss[] = []
   machine = this.#create()
   nowMs = 0
-  supportsFailureDetails = true
-  hasLevel8 = true
+  featureLevel: number = NEWEST_FEATURE_LEVEL
   readonly #timers = new Map<string, PendingTimer>()
   #order = 0
   #leases = 0
@@ -42,7 +42,7 @@ export class QueueMachineRig {
     const { records, reply, timers = [] } = this.machine.decide(command, this.nowMs)
     let bytes = 0
     for (const record of records) {
-      const stored = queueRecordCodec.encode(record, this.hasLevel8)
+      const stored = queueRecordCodec.encode(record, hasFeature(this, 'queueBlocks'))
       const decoded = queueRecordCodec.decode(stored)
       expect(decoded).toEqual(record)
       this.log.push(stored)
@@ -198,11 +198,9 @@ export class QueueMachineRig {
         isRemoved: (_, partition) => this.removed.has(partition),
       },
       queueCount: () => machine.count,
-      supportsControls: () => true,
-      hasLevel8: () => this.hasLevel8,
+      has: (feature) => hasFeature(this, feature),
       freeBytes: () => 0,
       now: () => this.nowMs,
-      supportsFailureDetails: () => this.supportsFailureDetails,
     })
     return machine
   }
