@@ -3,6 +3,7 @@ export type {
   DeadRecordSelection,
   JobStatus,
   LeasedPartitionRecords,
+  PutQueueResult,
   QueueDelivery,
   DescribedQueue,
   QueueServiceRefusal,
