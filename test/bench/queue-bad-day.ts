@@ -3,7 +3,7 @@
 //   bun test/bench/queue-bad-day.ts [fair] [sqs] [failures] [failover] [--jobs 1000000] [--per-nack 1]
 //     [--beside FILE] [--bullmq NPM_PREFIX]
 //
-// `failover` runs `failures` on three brokers. `--beside` compares the plain queue with another executable. `--bullmq`
+// `failover` runs `failures` on three brokers. `--beside` compares plain and fair queues with another executable. `--bullmq`
 // needs `redis-server` in the path, and the `bullmq` package under the prefix.
 
 import assert from 'node:assert'
@@ -30,6 +30,15 @@ const ROUNDS = 3
 const WAIT_MS_MAX = 3_600_000
 const RECEIVERS = 8
 
+type KeyPattern = (job: number) => number
+
+const KEY_PATTERNS: Record<string, KeyPattern> = {
+  '100 keys in rotation': (job) => job % 100,
+  '100 keys in bursts of 200': (job) => Math.floor(job / 200) % 100,
+  // The share of a key is inversely proportional to its rank.
+  '1,000 skewed keys': (job) => Math.floor(1_000 ** (Bun.hash.murmur32v3(String(job)) / 2 ** 32)),
+}
+
 interface Job {
   readonly offset: number
   readonly receipt: string
@@ -53,11 +62,11 @@ async function create(topic: string, settings: object): Promise<void> {
   await broker.call('PUT', pathOf(topic), settings)
 }
 
-async function add(topic: string, count: number, keys = 1): Promise<void> {
+async function add(topic: string, count: number, keyOf: KeyPattern = () => 0): Promise<void> {
   for (let at = 0; at < count; at += 1_000)
     await broker.produce(
       topic,
-      Array.from({ length: Math.min(1_000, count - at) }, (_, i) => ({ key: `key${(at + i) % keys}`, value: at + i })),
+      Array.from({ length: Math.min(1_000, count - at) }, (_, i) => ({ key: `key${keyOf(at + i)}`, value: at + i })),
     )
 }
 
@@ -86,8 +95,8 @@ async function work(
   return count
 }
 
-async function measureRate(topic: string, keys = 1): Promise<Rate> {
-  await add(topic, MEASURED_JOBS, keys)
+async function measureRate(topic: string, keyOf?: KeyPattern, jobs = MEASURED_JOBS): Promise<Rate> {
+  await add(topic, jobs, keyOf)
   const [startMs, startCpu] = [performance.now(), processCpuSeconds(broker.pid)]
   const count = await work(topic, 100)
   return {
@@ -264,10 +273,41 @@ async function measureBulkOperation(action: string): Promise<void> {
   )
 }
 
+/** Compares two queues with a daily limit per key, one of which has 30,000 keys that wait for it. */
+async function measureThrottledKeys(): Promise<void> {
+  for (const topic of ['free', 'throttled']) await create(topic, { fair: true, ratePerKeyPerS: 1 / 86_400 })
+  await add('throttled', 60_000, (job) => job % 30_000)
+  await work('throttled', 100)
+  let key = 30_000
+  const measureOn = (topic: string) => (): Promise<Rate> => measureRate(topic, () => key++, 15_000)
+  await compare({ 'no key waits': measureOn('free'), '30,000 keys wait': measureOn('throttled') })
+}
+
 async function measureFairness(): Promise<void> {
   await create('fair', { fair: true })
-  const fair = [1, 100, 10_000].map((keys) => [`fair, ${keys} keys`, () => measureRate('fair', keys)] as const)
-  await compare({ plain: () => measureRate('plain'), ...Object.fromEntries(fair) })
+  const own = broker
+  const other =
+    options.beside === undefined
+      ? null
+      : await BrokerProcess.start({ data: `${folder}/beside-fair`, binary: options.beside })
+  const measureOn = (target: BrokerProcess, topic: string, keyOf?: KeyPattern) => (): Promise<Rate> => {
+    broker = target
+    return measureRate(topic, keyOf)
+  }
+  const variants: Record<string, () => Promise<Rate>> = { plain: measureOn(own, 'plain') }
+  for (const [name, keyOf] of Object.entries(KEY_PATTERNS)) {
+    variants[`fair, ${name}`] = measureOn(own, 'fair', keyOf)
+    if (other !== null) variants[`fair, ${name}, other executable`] = measureOn(other, 'fair', keyOf)
+  }
+  try {
+    broker = other ?? own
+    await create('fair', { fair: true })
+    await compare(variants)
+  } finally {
+    broker = own
+    await other?.kill()
+  }
+  await measureThrottledKeys()
   await add('fair', JOBS)
   for (const key of ['unread', 'read']) {
     await broker.produce('fair', [{ key, value: 0 }])

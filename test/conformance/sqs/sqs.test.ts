@@ -178,6 +178,18 @@ forEachTarget((target) => {
     expect(await dead.receive()).toEqual([])
   })
 
+  test('a move task outlasts empty receives while messages are left', async () => {
+    const dead = await sqs.createQueue()
+    const queue = await sqs.createQueue(redrive(dead.arn))
+    // The rate limit makes the receive after each message come back empty.
+    expect((await native('PUT', `${dead.name}/queues/${dead.name}`, { ratePerS: 2 })).status).toBe(200)
+    for (const MessageBody of ['1', '2']) await dead.call('SendMessage', { MessageBody })
+    await sqs.call('StartMessageMoveTask', { SourceArn: dead.arn, DestinationArn: queue.arn })
+    const latest = async () => (await sqs.call('ListMessageMoveTasks', { SourceArn: dead.arn }))['Results'][0]
+    await pollUntilTrue(Date.now() + 60_000, async () => (await latest()).Status !== 'RUNNING')
+    expect(await latest()).toMatchObject({ Status: 'COMPLETED', ApproximateNumberOfMessagesMoved: 2 })
+  })
+
   test('only SendMessageBatch omits an empty Failed field', async () => {
     const queue = await sqs.createQueue()
     const fieldsOf = async (action: string, entry: object) => Object.keys(await queue.call(action, entriesOf([entry])))

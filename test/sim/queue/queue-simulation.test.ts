@@ -35,6 +35,9 @@ test.each([
   ['index-before-removal', 'M2'],
   ['ignore-key-order', 'M2'],
   ['count-failure-twice', 'M3'],
+  ['return-without-turns', 'P1'],
+  ['skip-late-keys', 'P2'],
+  ['empty-rate-buckets', 'P3'],
 ] as const)(
   'the queue simulation detects the injected bug %s as a violation of invariant %s',
   (bug, invariant) => {

@@ -6,6 +6,8 @@
 //   M7  At the end, every job is acknowledged or dead, and the dead-letter topic has one copy for each death.
 //   M8  A fair queue serves a key with the fewest leased jobs.
 //   M9  The counts of the queue, of a redrive and of a retry are exact.
+//
+// Each seed also runs the simulation of progress.ts.
 
 import { type InjectedBug, limits } from '../../../src/core/foundation/base/index.ts'
 import type { QueueDelivery, QueueSettlement } from '../../../src/core/services/queues/index.ts'
@@ -16,6 +18,7 @@ import { SimRandom } from '../random.ts'
 import { drawLimits, withLimits } from '../small-limits.ts'
 import { drawWorkloadShape, type WorkloadShape } from '../workload-shapes.ts'
 import { ATTEMPTS_MAX, BACKOFF_MS, LONG_BACKOFF_MS, QueueModel } from './model.ts'
+import { ProgressSimulation } from './progress.ts'
 
 export interface QueueSimResult {
   /** The failure message, or null if the run passed. */
@@ -55,6 +58,7 @@ export function runQueueSim(seed: number, { bug, print }: QueueSimOptions = {}):
   print?.(`limits ${JSON.stringify(drawn)}`)
   try {
     withLimits(drawn, () => withInjectedBug(bug, () => simulation.run()))
+    withInjectedBug(bug, () => new ProgressSimulation(seed, print).run())
   } catch (error) {
     simulation.fail(error)
   }

@@ -142,6 +142,9 @@ export const FEATURE_LEVELS = {
   beginWithGroups: 8,
   /** Grants with the `work` action. */
   workPermission: 8,
+
+  /** A queue with a low rate limit stores when it last served each key. */
+  storedRates: 9,
 } as const
 
 export type Feature = keyof typeof FEATURE_LEVELS

@@ -103,6 +103,12 @@ type BrokerBug =
   | 'expire-restored-archive'
   /** A queue delivers a record that is already leased. */
   | 'lease-twice'
+  /** A job that returns to its queue always goes before new jobs. */
+  | 'return-without-turns'
+  /** After a load, a queue assumes that every key has just used up its rate. */
+  | 'empty-rate-buckets'
+  /** The limits per key miss the jobs that a queue read before it became fair. */
+  | 'skip-late-keys'
   /** A paused queue delivers records. */
   | 'ignore-pause'
   /** A queue leases more records than `inFlightMax` allows. */

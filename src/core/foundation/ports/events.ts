@@ -556,6 +556,11 @@ export const LOG_EVENT_CATALOGUE = {
       'runbook `damaged` at `/docs/runbooks` on the broker.',
     'topic partition why',
   ),
+  'queue-task-failed': error(
+    'A delivery or a background task of a queue failed because of an internal error, and will be tried again. ' +
+      'Include this log line in a bug report.',
+    'queue task why',
+  ),
   'dead-letters-failed': error(
     'Dead records of a queue could not be copied to the dead-letter topic because of an internal error. ' +
       'Include this log line in a bug report.',

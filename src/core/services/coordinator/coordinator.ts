@@ -68,6 +68,7 @@ export class Coordinator<Command, Rec, Reply, View> {
   /** Resolves to the loaded runtime, or to null if loading failed. */
   readonly #opened: Promise<StateMachineRuntime<Command, Rec, Reply, View> | null>
   #isLoaded = false
+  #runtime: StateMachineRuntime<Command, Rec, Reply, View> | null = null
   /** The reason why the coordinator stopped, or null while it is running. */
   #stopReason: 'closing' | 'lead-ended' | null = null
   /** The error message if the state machine failed to apply a record. */
@@ -105,6 +106,7 @@ export class Coordinator<Command, Rec, Reply, View> {
         },
       })
       this.#isLoaded = true
+      this.#runtime = runtime
       onView(runtime.committedView)
       onLoaded()
       return runtime
@@ -112,6 +114,11 @@ export class Coordinator<Command, Rec, Reply, View> {
       this.#goOffline(error)
       return null
     }
+  }
+
+  /** Whether the state machine has all its state. It is loaded again after records that it applied were lost. */
+  get isActive(): boolean {
+    return this.#runtime?.phase === 'active'
   }
 
   /** Whether the coordinator has stopped because leadership was lost or the broker is closing. */

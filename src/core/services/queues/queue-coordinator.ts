@@ -36,8 +36,6 @@ import type {
 import { AcknowledgementRetrier } from './results/acknowledgement-retrier.ts'
 import { BulkOperationRunner } from './dead-letters/bulk-operation-runner.ts'
 import { type BusyKey, findBusiestKeys } from './inspection/busiest-keys.ts'
-import { KeyRateLimiter } from './delivery/key-rate-limiter.ts'
-import { DeliveryRateLimiter } from './delivery/delivery-rate-limiter.ts'
 import { JobFinder } from './inspection/job-finder.ts'
 import { JobLister, jobStateOf } from './inspection/job-lister.ts'
 import { JobResultWriter, type JobResultWriterContext } from './results/job-result-writer.ts'
@@ -50,6 +48,7 @@ import { TrimmedRecordSweeper } from './cleanup/trimmed-record-sweeper.ts'
 import { fetchRequestAtOffset, readRecordsAtOffsets } from '../redelivery/index.ts'
 import { QueueDispatcher, type QueueDispatcherContext } from './delivery/queue-dispatcher.ts'
 import type { QueueOperations } from './queue-operations.ts'
+import { QueueTurns } from './scheduling/queue-turns.ts'
 
 /** Dependencies shared by all queue coordinators of a broker. */
 export interface QueueCoordinatorContext
@@ -80,14 +79,10 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
   /** The most recently loaded state machine. */
   #machine: QueueMachine | null = null
   readonly #feeds = new Map<string, QueueDispatcher>()
-  /**
-   * The rate limiters by queue key. They are retained after an idle dispatcher closes, because at a low rate the pauses
-   * between deliveries are long.
-   */
-  readonly #rateLimiters = new Map<string, DeliveryRateLimiter>()
-  readonly #keyRateLimiters = new Map<string, KeyRateLimiter>()
-  /** The state of a new rate limiter. A dispatcher can request one before the load has ended. */
-  #initialTokens: 'empty' | 'full' = 'empty'
+  /** They outlast an idle dispatcher, because at a low rate the pauses between deliveries are long. */
+  readonly #turns = new WeakMap<QueueState, QueueTurns>()
+  /** The state machine whose rate limits and bulk operations have been resumed. */
+  #resumed: QueueMachine | null = null
   /** A recreated or reloaded queue has a new state object, and therefore a new tracker. */
   readonly #trackers = new WeakMap<QueueState, ReceiverTracker>()
   readonly #results: JobResultWriter
@@ -121,20 +116,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
       records: { ...queueRecordCodec, encode: (record) => queueRecordCodec.encode(record, context.has('queueBlocks')) },
       onView: () => this.#wakeReady(),
       onTimerReply: (command, reply) => void this.#recordFailures(command, reply),
-      onLoaded: () => {
-        // The previous coordinator may have just used up a queue's rate limit, so each rate limiter starts without
-        // tokens.
-        for (const view of this.views()) {
-          if (view.settings.ratePerS !== null)
-            this.#rateLimiters.set(queueKey(view), new DeliveryRateLimiter('empty', timers.nowMs()))
-          if (view.settings.ratePerKeyPerS !== null)
-            this.#keyRateLimiters.set(queueKey(view), new KeyRateLimiter('empty', timers.nowMs()))
-          this.bulk.resume(view)
-        }
-        this.#initialTokens = 'full'
-        this.#wakeReady()
-        this.refresh()
-      },
+      onLoaded: () => this.refresh(),
       onEnded: () => this.#wakeAll(),
       notCoordinator: () => notCoordinator(replica.partition),
     })
@@ -210,7 +192,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
         lowest.add(partition, await this.#truncatedAt(view, partition))
     }
     // Without its state, an ended coordinator finds no truncation.
-    if (this.#coordinator.hasEnded) return { kind: 'coordinator-loading' }
+    if (this.#loadedMachine() === null) return { kind: 'coordinator-loading' }
     const queues = listed.views.map(({ queue, settings }) => ({ queue, deletesDone: settings.deleteDone }))
     return { kind: 'needed', offsets: lowest.all(), queues }
   }
@@ -232,7 +214,21 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
   }
 
   queue(name: QueueId): QueueState | null {
-    return this.#coordinator.hasEnded ? null : (this.#machine?.queue(name) ?? null)
+    return this.#loadedMachine()?.queue(name) ?? null
+  }
+
+  /** Returns the state machine unless it is loading or has ended. The first call after a load resumes its queues. */
+  #loadedMachine(): QueueMachine | null {
+    const machine = this.#coordinator.isActive && !this.#coordinator.hasEnded ? this.#machine : null
+    if (machine === null || machine === this.#resumed) return machine
+    this.#resumed = machine
+    const { has, clock, timers } = this.#context
+    for (const view of this.views()) {
+      if ((view.settings.ratePerS ?? view.settings.ratePerKeyPerS) !== null)
+        this.turnsOf(machine.queue(view)!).restoreRates(has('storedRates'), clock.now(), timers.nowMs())
+      this.bulk.resume(view)
+    }
+    return machine
   }
 
   /** Resolves when records are available and their leases are committed, or when the receiver's deadline passes. */
@@ -262,16 +258,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
   }
 
   #dispatch(name: QueueId, request: QueueReceiveRequest): Promise<QueueDelivery | QueueServiceRefusal> {
-    const key = queueKey(name)
-    let feed = this.#feeds.get(key)
-    if (feed === undefined)
-      this.#feeds.set(
-        key,
-        (feed = new QueueDispatcher(name, this, this.#context, {
-          total: () => this.#rateLimiterOf(key),
-          perKey: (queue) => this.#keyRateLimiterOf(queue),
-        })),
-      )
+    const feed = this.#feeds.getOrInsertComputed(queueKey(name), () => new QueueDispatcher(name, this, this.#context))
     const { timers } = this.#context
     this.#idleTimer ??= timers.at(timers.nowMs() + IDLE_FEED_CHECK_MS, this)
     return feed.receive(request)
@@ -283,30 +270,14 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     return feed?.isIdle === false
   }
 
-  #rateLimiterOf(key: string): DeliveryRateLimiter {
-    let limiter = this.#rateLimiters.get(key)
-    if (limiter === undefined)
-      this.#rateLimiters.set(
-        key,
-        (limiter = new DeliveryRateLimiter(this.#initialTokens, this.#context.timers.nowMs())),
-      )
-    return limiter
-  }
-
-  #keyRateLimiterOf(queue: QueueState): KeyRateLimiter {
-    let limiter = this.#keyRateLimiters.get(queueKey(queue.name))
-    if (limiter === undefined)
-      this.#keyRateLimiters.set(
-        queueKey(queue.name),
-        (limiter = new KeyRateLimiter(this.#initialTokens, this.#context.timers.nowMs())),
-      )
-    return limiter
+  turnsOf(queue: QueueState): QueueTurns {
+    return this.#turns.getOrInsertComputed(queue, () => new QueueTurns(queue))
   }
 
   rateLimitedKeyCounts(): (QueueId & { readonly count: number })[] {
-    return (this.#keyRateLimiters.size === 0 ? [] : this.views()).flatMap(({ topicId, queue }) => {
-      const count = this.#keyRateLimiters.get(queueKey({ topicId, queue }))?.bucketCount
-      return count === undefined ? [] : [{ topicId, queue, count }]
+    return this.views().flatMap((view) => {
+      const queue = view.settings.ratePerKeyPerS === null ? null : this.queue(view)
+      return queue === null ? [] : [{ ...queue.name, count: this.turnsOf(queue).keyRates.buckets.size }]
     })
   }
 
@@ -314,11 +285,10 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     const queue = this.queue(name)
     if (queue === null) return []
     const { fetchPath, timers } = this.#context
-    const rate = queue.record!.settings.ratePerKeyPerS
     return findBusiestKeys(
       fetchPath,
       queue,
-      (keyHash) => rate !== null && this.#keyRateLimiterOf(queue).available(keyHash, rate, timers.nowMs()) === 0,
+      (keyHash) => this.turnsOf(queue).keyRates.available(keyHash, timers.nowMs()) === 0,
     )
   }
 
@@ -434,7 +404,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     return (timer) => (timer === null || queue === null ? null : times(queue.timerName(timer)))
   }
 
-  /** Timer callback that drops unused rate limiters and closes idle feeds. */
+  /** Timer callback that closes idle feeds. */
   expire(): void {
     this.#idleTimer = null
     for (const [key, feed] of this.#feeds) {
@@ -442,20 +412,8 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
       feed.close()
       this.#feeds.delete(key)
     }
-    this.#dropUnusedLimiters(this.#rateLimiters, 'ratePerS')
-    this.#dropUnusedLimiters(this.#keyRateLimiters, 'ratePerKeyPerS')
     const { timers } = this.#context
     if (this.#feeds.size > 0) this.#idleTimer = timers.at(timers.nowMs() + IDLE_FEED_CHECK_MS, this)
-  }
-
-  #dropUnusedLimiters(limiters: Map<string, unknown>, setting: 'ratePerS' | 'ratePerKeyPerS'): void {
-    if (limiters.size === 0) return
-    const limited = new Set(
-      this.views()
-        .filter(({ settings }) => settings[setting] !== null)
-        .map(queueKey),
-    )
-    for (const key of limiters.keys()) if (!limited.has(key)) limiters.delete(key)
   }
 
   /** Removes the state of deleted topics and removed partitions. */
@@ -481,7 +439,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
   }
 
   #wakeReady(): void {
-    if (this.#machine === null) return
+    if (this.#machine === null || this.#loadedMachine() === null) return
     for (const key of this.#machine.takeWoken()) this.#feeds.get(key)?.wake()
     for (const [key, name] of this.#machine.takeDied()) {
       this.#deadLetters.copy(key, name)

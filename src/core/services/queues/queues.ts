@@ -586,11 +586,20 @@ export class QueueService implements CoordinatorServiceLifecycle {
   }
 
   /** Ends the wait of the records that are postponed or waiting for a retry. They keep their attempt counts. */
-  retryNow(
+  async retryNow(
     address: QualifiedQueueName,
     selection: DeadRecordSelection = {},
   ): Promise<BulkResult | QueueServiceRefusal> {
-    return this.#runBulkOperation(address, 'retry', Infinity, selection)
+    const found = await this.#locate(address)
+    if ('kind' in found) return found
+    // While its endpoint is down, a push queue returns failed records without a backoff, and waits as a whole.
+    const isHeldBack =
+      (this.push.status(found.view)?.nextProbeAt ?? null) !== null && Object.keys(selection).length === 0
+    const heldCount = isHeldBack ? found.view.places.reduce((sum, { held }) => sum + held.ready, 0) : 0
+    const result = await this.#runBulkOperation(address, 'retry', Infinity, selection)
+    if ('kind' in result) return result
+    this.push.resume(found.view)
+    return { ...result, count: result.count + heldCount }
   }
 
   async #runBulkOperation(
@@ -616,7 +625,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
         until: Math.min(nextOffset, ends.get(partition) ?? Infinity),
       }))
     const { records } = selection
-    // A longer reason matches no record either, and must not enlarge the stored operation.
+    // The rest of a longer reason is not compared, and must not enlarge the stored operation.
     const reason = selection.reason?.slice(0, limits.QUEUE_REASON_CHARS_MAX + 1)
     const operation = {
       id: generateLeaseId(this.#random),

@@ -85,8 +85,10 @@ export class MoveTaskRunner {
         const startedMs = broker.monotonicMs()
         const count = await moveSome(newCall(), source, move)
         if (count === 0) {
-          // A previous coordinator may have leased messages for this task. They reappear when those leases expire.
-          if (startedMs > idleUntilMs || (await countMessages(newCall(), source)).inFlight === 0) break
+          // An empty response proves nothing, because the messages may be on their way from another broker. A previous
+          // coordinator may also have leased messages for this task. They reappear when those leases expire.
+          const { visible, inFlight } = await countMessages(newCall(), source)
+          if (visible === 0 && (inFlight === 0 || startedMs > idleUntilMs)) break
           await Bun.sleep(CHECK_INTERVAL_MS)
           continue
         }

@@ -1,6 +1,7 @@
 // A test broker with helpers that create a queue and receive and settle its records.
 
 import type {
+  DescribedQueue,
   QueueDelivery,
   QueueServiceRefusal,
   QueueReceiveRequest,
@@ -27,6 +28,21 @@ export class QueueRig extends BrokerRig {
     return this
   }
 
+  /** Adds jobs whose value is their key. */
+  add(count: number, keyOf: (i: number) => string = () => 'job'): this {
+    this.produce(
+      'jobs',
+      Array.from({ length: count }, (_, i) => ({ key: keyOf(i), value: keyOf(i) })),
+    )
+    return this
+  }
+
+  describe(): DescribedQueue {
+    const described = this.run(this.broker.queues.describe(JOBS_QUEUE))
+    if ('kind' in described) throw new Error(described.kind)
+    return described
+  }
+
   receiving(
     recordsMax = 100,
     more: Partial<QueueReceiveRequest> & { waitMs?: number } = {},
@@ -50,9 +66,7 @@ export class QueueRig extends BrokerRig {
 
   /** Formats the queue state of each partition, such as 'next 5 backlog 2 ready 0 leased 3 waiting 0 dead 0'. */
   states(): string[] {
-    const described = this.run(this.broker.queues.describe(JOBS_QUEUE))
-    if ('kind' in described) throw new Error(described.kind)
-    return described.places.map(({ nextOffset, backlog, held: { ready, leased, waiting, dead } }) => {
+    return this.describe().places.map(({ nextOffset, backlog, held: { ready, leased, waiting, dead } }) => {
       return `next ${nextOffset} backlog ${backlog} ready ${ready} leased ${leased} waiting ${waiting} dead ${dead}`
     })
   }

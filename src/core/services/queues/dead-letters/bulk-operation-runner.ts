@@ -13,6 +13,8 @@ import type { BulkOperation } from '../machine/totals.ts'
 import type { BulkResult, QueueServiceRefusal } from '../requests.ts'
 import { StaleFailureDeleter } from '../results/stale-failure-deleter.ts'
 import type { QueueOperations } from '../queue-operations.ts'
+import type { EventLogger } from '../../../foundation/ports/index.ts'
+import { matchesReason } from '../machine/failure-reasons.ts'
 
 /**
  * How long a request waits for an operation, or for dead records to be copied to the dead-letter topic. It must stay below
@@ -33,7 +35,38 @@ type OffsetsByPartition = ReadonlyMap<number, ReadonlySet<number>>
 export interface BulkOperationContext {
   readonly fetchPath: FetchSessionDependencies
   readonly timers: Timers
+  readonly events: EventLogger
 }
+
+/**
+ * The state of a running operation. A pass consists of steps, each of which may end in a wait for what `waitingFor` names.
+ *
+ *   stepping ─▶ stepping | copies | memory | topic | results | pass-ended
+ *   copies | memory | topic | results | pass-ended ─▶ stepping
+ */
+type RunState = 'stepping' | NonNullable<BulkOperation['waitingFor']> | 'pass-ended'
+type RunOutcome = BulkResult | QueueServiceRefusal
+
+/**
+ * The first pass skips the dead records that are not yet in the dead-letter topic, and further passes visit only those.
+ * An operation that may outlast its request could not report them, so it waits for each copy instead.
+ */
+interface BulkRun {
+  readonly queue: QueueState
+  readonly first: BulkOperation
+  /** The monotonic time at which the request ends. Only a stored operation waits beyond it. */
+  readonly deadlineMs: number
+  /** A redrive waits for memory, unless its request lists the records, which bounds their number. */
+  readonly needsMemory: boolean
+  waitsForCopies: boolean
+  /** What remains of the current pass. */
+  operation: BulkOperation
+  /** The records to which the current pass is limited, and those that it leaves to the next. */
+  only: OffsetsByPartition | undefined
+  skipped: Map<number, Set<number>>
+}
+
+const UNKNOWN_OUTCOME = { kind: 'unknown-outcome' } as const
 
 export class BulkOperationRunner {
   readonly #coordinator: QueueOperations
@@ -42,7 +75,7 @@ export class BulkOperationRunner {
   readonly #runningIds = new Set<string>()
 
   constructor(coordinator: QueueOperations, context: BulkOperationContext, results: JobResultWriter) {
-    this.#staleFailures = new StaleFailureDeleter(coordinator, context.timers, results)
+    this.#staleFailures = new StaleFailureDeleter(coordinator, context, results)
     this.#coordinator = coordinator
     this.#context = context
   }
@@ -73,89 +106,82 @@ export class BulkOperationRunner {
     only?: OffsetsByPartition,
   ): Promise<BulkResult | QueueServiceRefusal> {
     this.#runningIds.add(operation.id)
-    const result = await this.#runPasses(queue, operation, only).catch((error: unknown): QueueServiceRefusal => ({
-      kind: 'undecidable',
-      why: String(error),
-    }))
+    let result: RunState | RunOutcome = 'stepping'
+    try {
+      const run = createRun(queue, operation, only, this.#context.timers.nowMs() + BULK_WAIT_MS)
+      while (typeof result === 'string') result = await this.#advance(run, result)
+    } catch (error) {
+      this.#context.events.error('queue-task-failed', {
+        queue: queue.name.queue,
+        task: operation.action,
+        why: String(error),
+      })
+      result = { kind: 'undecidable', why: String(error) }
+    }
     this.#runningIds.delete(operation.id)
     if ('kind' in result) void this.#context.timers.sleep(RESUME_DELAY_MS).then(() => this.resume(queue.name))
     return result
   }
 
-  /**
-   * The first pass skips the dead records that are not yet in the dead-letter topic, and further passes visit only those.
-   * An operation that may outlast its request could not report them, so it waits for each copy instead. A redrive also
-   * waits for memory, unless its request lists the records, which bounds their number.
-   */
-  async #runPasses(
-    queue: QueueState,
-    first: BulkOperation,
-    selected?: OffsetsByPartition,
-  ): Promise<BulkResult | QueueServiceRefusal> {
-    const { timers, fetchPath } = this.#context
-    const { limit = Infinity } = first
-    const deadlineMs = timers.nowMs() + BULK_WAIT_MS
-    let operation = first
-    const isStored = (): boolean => queue.totals?.operations?.some(({ id }) => id === first.id) === true
-    const isLarge = queue.partitions
-      .values()
-      .some(
-        ({ unacknowledgedCounts, evicted }) => unacknowledgedCounts.dead + evicted.count > limits.QUEUE_HELD_MAX / 2,
-      )
-    const needsMemory = first.action === 'redrive' && selected === undefined
-    const mayLackMemory =
-      needsMemory &&
-      queue.keys.all.size > 0 &&
-      queue.partitions
-        .values()
-        .some(({ partition, unacknowledgedCounts }) => unacknowledgedCounts.dead > queue.roomForRedrive(partition))
-    let waitsForCopies = selected === undefined && (isLarge || mayLackMemory || isStored())
-    for (let only = selected; ; operation = { ...first, count: operation.count }) {
-      const skipped = new Map<number, Set<number>>()
-      let uncopied = 0
-      while (operation.ranges.length > 0 && operation.count < limit) {
-        const { partition } = operation.ranges[0]
-        let step = await this.#prepareStep(queue, operation, only)
-        const blockedAt = waitsForCopies ? step.offsets.findIndex((offset) => isUncopied(queue, partition, offset)) : -1
-        if (blockedAt >= 0) step = endStepAt(step, blockedAt, 'copies')
-        const fullAt = needsMemory ? findFirstWithoutRoom(queue, partition, step.offsets) : -1
-        if (fullAt >= 0) step = endStepAt(step, fullAt, 'memory')
-        const reply =
-          this.#coordinator.queue(queue.name) === queue
-            ? await this.#coordinator.submit(step)
-            : ({ kind: 'coordinator-loading' } as const)
-        // Other errors would tell the caller that nothing was changed.
-        if (reply.kind !== 'bulk-stepped') return operation === first ? reply : { kind: 'unknown-outcome' }
-        operation = reply.operation
-        waitsForCopies &&= isStored()
-        if (first.action === 'redrive') {
-          const isBlocked = operation.waitingFor === 'results'
-          if (isBlocked && !isStored() && timers.nowMs() >= deadlineMs) return { kind: 'unknown-outcome' }
-          await this.#waitForDeletions(queue, isBlocked && isStored() ? Infinity : timers.nowMs() + DELETION_WAIT_MS)
-        }
-        if (waitsForCopies && blockedAt >= 0) await timers.sleep(COPY_WAIT_MS)
-        if (operation.waitingFor === 'topic') {
-          if (!isStored() && timers.nowMs() >= deadlineMs) return { kind: 'unknown-outcome' }
-          await timers.sleep(RESUME_DELAY_MS)
-        }
-        uncopied += reply.uncopied.length
-        for (const offset of reply.uncopied)
-          skipped.set(partition, (skipped.get(partition) ?? new Set<number>()).add(offset))
-        if (
-          operation.waitingFor === 'memory' &&
-          !(await this.#waitForMemory(queue, partition, isStored() ? Infinity : deadlineMs))
-        )
-          return { kind: 'unknown-outcome' }
-        if (operation.ranges.length > 0) await fetchPath.waiting.yieldToEventLoop()
-      }
-      if (first.action === 'redrive' && !(await this.#waitForDeletions(queue, deadlineMs)))
-        return { kind: 'unknown-outcome' }
-      const { count, ranges } = operation
-      if (uncopied === 0 || count >= limit) return { count, isMore: ranges.length > 0 }
-      if (timers.nowMs() >= deadlineMs) return { kind: 'uncopied', queue: queue.name.queue, uncopied, count }
-      await timers.sleep(DEAD_LETTER_POLL_INTERVAL_MS)
-      only = skipped
+  /** Does the work of one state. Resolves to the next state, or to the outcome of the operation. */
+  async #advance(run: BulkRun, state: RunState): Promise<RunState | RunOutcome> {
+    if (state === 'stepping') return this.#step(run)
+    if (state === 'pass-ended') return this.#endPass(run)
+    const { timers } = this.#context
+    const { queue, operation } = run
+    const deadlineMs = isStored(queue, operation) ? Infinity : run.deadlineMs
+    if (timers.nowMs() >= deadlineMs) return UNKNOWN_OUTCOME
+    switch (state) {
+      case 'copies':
+      case 'topic':
+        await timers.sleep(state === 'copies' ? COPY_WAIT_MS : RESUME_DELAY_MS)
+        return 'stepping'
+      case 'results':
+        await this.#waitForDeletions(queue, deadlineMs)
+        return 'stepping'
+      case 'memory':
+        if (this.#coordinator.queue(queue.name) !== queue || queue.roomForRedrive(operation.ranges[0].partition) > 0)
+          return 'stepping'
+        await timers.sleep(MEMORY_WAIT_MS)
+        return 'memory'
     }
+  }
+
+  async #step(run: BulkRun): Promise<RunState | RunOutcome> {
+    const { timers, fetchPath } = this.#context
+    const { queue, operation } = run
+    if (operation.ranges.length === 0 || operation.count >= (operation.limit ?? Infinity)) return 'pass-ended'
+    const { partition } = operation.ranges[0]
+    let step = await this.#prepareStep(queue, operation, run.only)
+    const blockedAt = run.waitsForCopies ? step.offsets.findIndex((offset) => isUncopied(queue, partition, offset)) : -1
+    if (blockedAt >= 0) step = endStepAt(step, blockedAt, 'copies')
+    const fullAt = run.needsMemory ? findFirstWithoutRoom(queue, partition, step.offsets) : -1
+    if (fullAt >= 0) step = endStepAt(step, fullAt, 'memory')
+    const isLoaded = this.#coordinator.queue(queue.name) === queue
+    const reply = isLoaded ? await this.#coordinator.submit(step) : ({ kind: 'coordinator-loading' } as const)
+    // Other errors would tell the caller that nothing was changed.
+    if (reply.kind !== 'bulk-stepped') return operation === run.first ? reply : UNKNOWN_OUTCOME
+    run.operation = reply.operation
+    run.waitsForCopies &&= isStored(queue, operation)
+    for (const offset of reply.uncopied) run.skipped.getOrInsertComputed(partition, () => new Set()).add(offset)
+    if (operation.action === 'redrive') await this.#waitForDeletions(queue, timers.nowMs() + DELETION_WAIT_MS)
+    if (run.operation.ranges.length > 0) await fetchPath.waiting.yieldToEventLoop()
+    return run.operation.waitingFor ?? 'stepping'
+  }
+
+  async #endPass(run: BulkRun): Promise<RunState | RunOutcome> {
+    const { timers } = this.#context
+    const { queue, deadlineMs, skipped } = run
+    const { action, count, ranges, limit = Infinity } = run.operation
+    if (action === 'redrive' && !(await this.#waitForDeletions(queue, deadlineMs))) return UNKNOWN_OUTCOME
+    const uncopied = skipped.values().reduce((sum, { size }) => sum + size, 0)
+    if (uncopied === 0 || count >= limit) return { count, isMore: ranges.length > 0 }
+    if (timers.nowMs() >= deadlineMs) return { kind: 'uncopied', queue: queue.name.queue, uncopied, count }
+    await timers.sleep(DEAD_LETTER_POLL_INTERVAL_MS)
+    run.operation = { ...run.first, count }
+    run.only = skipped
+    run.skipped = new Map()
+    return 'stepping'
   }
 
   /** Waits until the stale failures are deleted or the deadline passes. Returns false if the queue is unloaded first. */
@@ -165,16 +191,6 @@ export class BulkOperationRunner {
     const deleting = this.#staleFailures.deleteAll(queue)
     if (deadlineMs === Infinity) return deleting
     return (await timers.within(Math.max(0, deadlineMs - timers.nowMs()), deleting)) ?? true
-  }
-
-  /** Waits until a redrive has room or the queue is unloaded. Returns false if the deadline passes first. */
-  async #waitForMemory(queue: QueueState, partition: number, deadlineMs: number): Promise<boolean> {
-    const { timers } = this.#context
-    while (timers.nowMs() < deadlineMs) {
-      if (this.#coordinator.queue(queue.name) !== queue || queue.roomForRedrive(partition) > 0) return true
-      await timers.sleep(MEMORY_WAIT_MS)
-    }
-    return false
   }
 
   async #prepareStep(queue: QueueState, operation: BulkOperation, only?: OffsetsByPartition): Promise<BulkStepCommand> {
@@ -188,8 +204,7 @@ export class BulkOperationRunner {
         from,
         until: end,
         isWanted: (offset, record) =>
-          (only === undefined || only.get(partition)?.has(offset) === true) &&
-          (reason === undefined || reason === (record.reason ?? '')),
+          (only === undefined || only.get(partition)?.has(offset) === true) && matchesReason(record.reason, reason),
       }) ?? []
     if (state === 'dead' && reason === undefined && known !== undefined && known.evicted.count > 0) {
       const evicted =
@@ -246,6 +261,25 @@ export class BulkOperationRunner {
     }
     return left.at(0) ?? Infinity
   }
+}
+
+function createRun(
+  queue: QueueState,
+  first: BulkOperation,
+  only: OffsetsByPartition | undefined,
+  deadlineMs: number,
+): BulkRun {
+  const needsMemory = first.action === 'redrive' && only === undefined
+  const mayTakeLong = queue.partitions.values().some(({ partition, unacknowledgedCounts: { dead }, evicted }) => {
+    const mayLackMemory = needsMemory && queue.keys.all.size > 0 && dead > queue.roomForRedrive(partition)
+    return mayLackMemory || dead + evicted.count > limits.QUEUE_HELD_MAX / 2
+  })
+  const waitsForCopies = only === undefined && (mayTakeLong || isStored(queue, first))
+  return { queue, first, deadlineMs, needsMemory, waitsForCopies, operation: first, only, skipped: new Map() }
+}
+
+function isStored({ totals }: QueueState, operation: BulkOperation): boolean {
+  return totals?.operations?.some(({ id }) => id === operation.id) === true
 }
 
 function endStepAt(step: BulkStepCommand, index: number, waitingFor: BulkOperation['waitingFor']): BulkStepCommand {

@@ -5,24 +5,14 @@
 
 import { limits } from '../../../foundation/base/index.ts'
 import type { Timers } from '../../../foundation/timers/index.ts'
-import type { Clock, Random } from '../../../foundation/ports/index.ts'
+import type { Clock, EventLogger, Random } from '../../../foundation/ports/index.ts'
 import { buildLeaseId } from '../machine/lease-name.ts'
 import { lowerBound } from '../machine/sorted-numbers.ts'
 import type { QueueState } from '../machine/queue.ts'
-import type { QueueId } from '../machine/commands.ts'
+import type { LeaseOptions, QueueId } from '../machine/commands.ts'
 import { FetchWaitList } from '../../../data/contracts/index.ts'
-import type {
-  LeasedPartitionRecords,
-  QueueDelivery,
-  QueueServiceRefusal,
-  QueueReceiveRequest,
-  RecordLocation,
-  SkippedRecords,
-} from '../requests.ts'
+import type { LeasedPartitionRecords, QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from '../requests.ts'
 import { findResumePositions, readDeferredKeys } from './deferred-keys.ts'
-import type { KeyRateLimiter } from './key-rate-limiter.ts'
-import { ReadyRecordSelector } from './ready-record-selector.ts'
-import type { DeliveryRateLimiter } from './delivery-rate-limiter.ts'
 import { generateLeaseId } from '../lease-name.ts'
 import {
   type LeaseCandidates,
@@ -31,20 +21,28 @@ import {
 } from './queue-record-prefetcher.ts'
 import type { ResultsMonitor } from '../results/results-monitor.ts'
 import type { QueueOperations } from '../queue-operations.ts'
+import type { QueueTurns } from '../scheduling/queue-turns.ts'
+import { ALL_KEYS_HASH } from '../machine/served-times.ts'
+import { classLackingKeys, readKeys } from './late-keys.ts'
+import type { SelectionOptions } from '../scheduling/scheduler.ts'
 
 export interface QueueDispatcherContext extends QueueRecordPrefetcherContext {
   readonly timers: Timers
   readonly clock: Clock
+  readonly events: EventLogger
   readonly random: Random
   readonly results: ResultsMonitor
   isUpToDate(): Promise<boolean>
 }
 
-/** Returns the queue's rate limiters. Each is requested only while the queue has that limit. */
-export interface QueueRateLimiters {
-  total(): DeliveryRateLimiter
-  perKey(queue: QueueState): KeyRateLimiter
+export interface QueueOperationsForDispatcher extends QueueOperations {
+  turnsOf(queue: QueueState): QueueTurns
 }
+
+/** The transport selects the options, because it is all that a broker of an earlier version forwards. */
+const SQS_LEASE_OPTIONS: LeaseOptions = { keepsDeadline: true, takesReturned: true, fillsByKey: true }
+/** A response of a fair queue has room for at least this many turns. */
+const TURNS_PER_RESPONSE_MIN = 10
 
 /** Maximum time for which a fair queue reads ahead before it serves its receivers. */
 const READ_AHEAD_MS_MAX = 200
@@ -66,12 +64,12 @@ interface Receiver {
 export class QueueDispatcher {
   readonly #name: QueueId
   readonly #context: QueueDispatcherContext
-  readonly #coordinator: QueueOperations
-  readonly #rateLimiters: QueueRateLimiters
-  #selector: ReadyRecordSelector | null = null
+  readonly #coordinator: QueueOperationsForDispatcher
   /** Whether a fair queue has more to read ahead, which it does even without receivers. */
   #isBehind = false
   #receivers: Receiver[] = []
+  /** The receivers that the current round has taken from `#receivers`. */
+  #serving: readonly Receiver[] = []
   readonly #waitList = new FetchWaitList()
   #source: QueueRecordPrefetcher | null = null
   /** The value of `queue.rewinds` at the start of the current round. */
@@ -79,13 +77,7 @@ export class QueueDispatcher {
   #isRunning = false
   #wakeCount = 0
 
-  constructor(
-    name: QueueId,
-    coordinator: QueueOperations,
-    context: QueueDispatcherContext,
-    rateLimiters: QueueRateLimiters,
-  ) {
-    this.#rateLimiters = rateLimiters
+  constructor(name: QueueId, coordinator: QueueOperationsForDispatcher, context: QueueDispatcherContext) {
     this.#name = name
     this.#coordinator = coordinator
     this.#context = context
@@ -134,9 +126,12 @@ export class QueueDispatcher {
         if (this.#receivers.length > 0) await this.#context.fetchPath.waiting.yieldToEventLoop()
       }
     } catch (error) {
+      this.#context.events.error('queue-task-failed', { queue: this.#name.queue, task: 'delivery', why: String(error) })
+      this.#receivers.push(...this.#serving)
       this.#rejectAll({ kind: 'undecidable', why: String(error) })
       this.close()
     }
+    this.#serving = []
     this.#isRunning = false
   }
 
@@ -171,10 +166,10 @@ export class QueueDispatcher {
     const source = this.#source ?? (await QueueRecordPrefetcher.open(queue, this.#context, this.#waitList))
     if (!(source instanceof QueueRecordPrefetcher)) return { kind: 'unreadable', refusal: source }
     this.#source = source
-    if (this.#selector?.queue !== queue) this.#selector = new ReadyRecordSelector(queue)
     if (source.findTruncation() !== null) return this.#truncate(source)
     const resumed = findResumePositions(queue).length > 0 ? await this.#resumeKeys(queue) : 'none'
     const refusal = this.#mayReadAhead(queue) ? await this.#readAhead(queue, source) : null
+    const keyed = queue.record?.settings.fair === true ? await this.#learnKeys(queue) : 'none'
     if (refusal !== null || this.#source !== source || this.#receivers.length === 0) return refusal
     if (queue.record === null || this.#coordinator.queue(this.#name) !== queue) return null
     const { settings } = queue.record
@@ -186,21 +181,23 @@ export class QueueDispatcher {
         setting: 'inFlightPerKeyMax',
         conflict: 'ack-now',
       })
-    if (this.#context.results.holdsDeliveries(queue))
+    // A lease whose key is unknown would not count toward the limit of that key.
+    const hasUncountedLeases =
+      keyed !== 'none' && queue.partitions.values().some((at) => classLackingKeys(queue, at) === 'leasedUnkeyed')
+    if (hasUncountedLeases && keyed === 'advanced') return null
+    if (hasUncountedLeases || this.#context.results.holdsDeliveries(queue))
       return this.#parkUntilAllowed(this.#context.timers.nowMs() + READ_RETRY_INTERVAL_MS)
-    const { ratePerS } = settings
-    const tokens =
-      ratePerS === null ? Infinity : this.#rateLimiters.total().available(ratePerS, this.#context.timers.nowMs())
+    const turns = this.#coordinator.turnsOf(queue)
+    const nowMs = this.#context.timers.nowMs()
+    const tokens = turns.rate.available(ALL_KEYS_HASH, nowMs)
     let allowance = Math.min(queue.leasableCount, tokens)
     if (allowance === 0)
-      return this.#parkUntilAllowed(
-        ratePerS !== null && tokens === 0 ? this.#rateLimiters.total().nextTokenAtMs(ratePerS) : Infinity,
-      )
-    const receivers = this.#receivers.splice(0, RECEIVERS_PER_ROUND)
+      return this.#parkUntilAllowed(tokens === 0 ? turns.rate.nextTokenAtMs(ALL_KEYS_HASH, nowMs) : Infinity)
+    const receivers = (this.#serving = this.#receivers.splice(0, RECEIVERS_PER_ROUND))
     const skipping = receivers.find(({ ask }) => ask.skipped !== undefined)?.ask.skipped
     const wakesBefore = this.#wakeCount
     source.syncWithQueue(queue, settings)
-    source.setReady(this.#select(queue, receivers, allowance, skipping))
+    source.setReady(turns.select({ ...selectionOptionsOf(receivers, allowance), isSkipped: skipping?.has }, nowMs))
     const leasing: Promise<QueueServiceRefusal | null>[] = []
     for (const [i, receiver] of receivers.entries()) {
       const found = await this.#findFor(receiver, source, allowance)
@@ -210,11 +207,11 @@ export class QueueDispatcher {
         break
       }
       for (const { count, recordsMax: countMax } of found) allowance -= Math.min(count, countMax)
-      leasing.push(this.#lease(receiver, queue, settings.leaseMs, found, ratePerS !== null))
+      leasing.push(this.#lease(receiver, queue, settings.leaseMs, found, nowMs))
     }
     if (leasing.length > 0) return (await Promise.all(leasing)).find((refusal) => refusal !== null) ?? null
     if (resumed === 'advanced' || (resumed === 'none' && findResumePositions(queue).length > 0)) return null
-    if (source.findTruncation() !== null) return null
+    if (keyed === 'advanced' || source.findTruncation() !== null) return null
     // Store the offset that follows the skipped records as the queue's position, so that those records count as
     // processed.
     await Promise.all(source.takeSkipped().map((skipped) => this.#propose(queue, skipped)))
@@ -223,30 +220,27 @@ export class QueueDispatcher {
     if (queue.rewinds !== this.#roundRewinds || this.#wakeCount !== wakesBefore) return null
     skipping?.onNoOthers()
     return this.#source === source
-      ? this.#park(source, resumed === 'failed')
+      ? this.#park(source, resumed === 'failed' || keyed === 'failed')
       : this.#parkUntilAllowed(this.#context.timers.nowMs() + REOPEN_DELAY_MS)
   }
 
-  #select(
-    queue: QueueState,
-    receivers: readonly Receiver[],
-    allowance: number,
-    skipping: SkippedRecords | undefined,
-  ): RecordLocation[] {
-    const rate = queue.record!.settings.ratePerKeyPerS
-    const limiter = rate === null ? undefined : this.#rateLimiters.perKey(queue)
-    const nowMs = this.#context.timers.nowMs()
-    limiter?.startRound(rate!, nowMs)
-    return this.#selector!.select({
-      limit: Math.min(
-        allowance,
-        receivers.reduce((sum, { ask }) => sum + ask.recordsMax, 0),
-      ),
-      perKeyMax: Math.max(1, ...receivers.map(({ ask }) => ask.perKeyMax ?? 1)),
-      isSqs: receivers.every(({ ask }) => isSqs(ask)),
-      isSkipped: skipping?.has,
-      tokensOf: limiter && ((keyHash) => limiter.available(keyHash, rate!, nowMs)),
-    })
+  /** Stores the keys of the next records that the queue read before it became fair. */
+  async #learnKeys(queue: QueueState): Promise<'none' | 'advanced' | 'failed'> {
+    let outcome: 'none' | 'advanced' | 'failed' = 'none'
+    for (const at of queue.partitions.values()) {
+      const kind = classLackingKeys(queue, at)
+      if (kind === null) continue
+      const command = await readKeys(
+        this.#context.fetchPath,
+        queue,
+        at.partition,
+        at.offsetsIn(kind, limits.QUEUE_RECORDS_MAX),
+      )
+      if (command !== null && (await this.#coordinator.submit(command)).kind === 'keys-set') outcome = 'advanced'
+      else if (outcome === 'none') outcome = 'failed'
+      await this.#context.fetchPath.waiting.yieldToEventLoop()
+    }
+    return outcome
   }
 
   /** Moves the queue back to where a crash has cut off the log, because new records reuse the offsets from there. */
@@ -259,11 +253,16 @@ export class QueueDispatcher {
     return reply.kind === 'moved' ? null : reply
   }
 
-  /** A fair queue must know its waiting keys, and SQS fills a batch from one key before the next. */
+  /** A fair queue must know its waiting keys, and so must a response that is filled by key. */
   #mayReadAhead(queue: QueueState): boolean {
     if (queue.record === null || queue.record.isPurging === true || queue.record.settings.paused) return false
     const { fair, order } = queue.record.settings
-    if (fair || order !== 'key' || !this.#receivers.some(({ ask }) => isSqs(ask) && ask.recordsMax > 1)) return fair
+    if (
+      fair ||
+      order !== 'key' ||
+      !this.#receivers.some(({ ask }) => leaseOptionsOf(ask)?.fillsByKey && ask.recordsMax > 1)
+    )
+      return fair
     return queue.partitions
       .values()
       .every(({ unacknowledgedCounts }) => unacknowledgedCounts.ready < limits.QUEUE_RECORDS_MAX)
@@ -333,11 +332,13 @@ export class QueueDispatcher {
     bytesMax: number,
     isFirst: boolean,
   ): Promise<LeaseCandidates | null> {
-    const selector = this.#selector!
-    if (selector.prefersUnread) {
-      const unread = source.readsAhead ? null : await source.findUnread(recordsMax, bytesMax)
+    const turns = this.#coordinator.turnsOf(source.queue)
+    if (turns.prefersUnread) {
+      turns.prefersUnread = false
+      await source.waitForRemoteRecords()
+      const unread = await source.findUnread(recordsMax, bytesMax)
+      turns.prefersUnread = unread !== null && !source.readsAhead
       if (unread !== null) return unread
-      selector.noteUnread(Infinity)
     }
     return (await source.findReady(recordsMax, bytesMax, isFirst)) ?? source.findUnread(recordsMax, bytesMax)
   }
@@ -348,7 +349,7 @@ export class QueueDispatcher {
     queue: QueueState,
     defaultLeaseMs: number,
     all: readonly LeaseCandidates[],
-    isRateLimited: boolean,
+    roundAtMs: number,
   ): Promise<QueueServiceRefusal | null> {
     const ask = { ...receiver.ask, leaseMs: receiver.ask.leaseMs ?? defaultLeaseMs }
     const parts: LeasedPartitionRecords[] = []
@@ -358,7 +359,8 @@ export class QueueDispatcher {
       if ('kind' in result) refusal ??= result
       else parts.push(result)
     }
-    if (isRateLimited) for (const { attempts } of parts) this.#rateLimiters.total().consume(attempts.size)
+    for (const { attempts } of parts)
+      this.#coordinator.turnsOf(queue).rate.consume(ALL_KEYS_HASH, attempts.size, roundAtMs)
     this.#source?.reportLeaseResult(parts.length > 0)
     if (receiver.isFinished) await this.#releaseLeases(parts)
     else if (parts.length === 0) this.#receivers.unshift(receiver)
@@ -391,20 +393,18 @@ export class QueueDispatcher {
       ...this.#name,
       ...taking,
       perKeyMax,
-      isSqs: isSqs(ask),
+      ...leaseOptionsOf(ask),
     })
     // The prefetcher's position no longer matches the state machine, so it must be reopened.
     if (reply.kind !== 'taken' || (next !== null && reply.nextOffset !== next.nextOffset)) this.close()
     if (reply.kind !== 'taken') return reply.kind === 'moved' ? null : reply
+    const turns = this.#coordinator.turnsOf(queue)
+    if (next !== null && (reply.records.length > 0 || recordsMax === 0)) turns.noteUnread()
     if (reply.records.length === 0) return null
-    if (next !== null) this.#selector!.noteUnread(reply.records.length)
+    const nowMs = this.#context.timers.nowMs()
     for (const { offset } of next === null ? reply.records : []) {
       const record = before[lowerBound(redeliveries, offset)]
-      // A pusher gives its failed records their turns itself.
-      if (record !== undefined && ask.skipped === undefined) this.#selector!.noteReady(partition, offset, record)
-      const rate = queue.record?.settings.ratePerKeyPerS ?? null
-      if (rate !== null && record?.keyHash !== undefined)
-        this.#rateLimiters.perKey(queue).consume(record.keyHash, rate, this.#context.timers.nowMs())
+      if (record !== undefined) turns.noteDelivered(partition, offset, record, nowMs)
     }
     const attempts = new Map<number, number>()
     for (const { offset, attempt } of reply.records) attempts.set(offset, attempt)
@@ -429,11 +429,7 @@ export class QueueDispatcher {
       this.close()
       return { kind: 'unreadable', refusal: problem }
     }
-    const { queue } = source
-    const tokenAtMs =
-      (queue.record?.settings.ratePerKeyPerS ?? null) === null
-        ? Infinity
-        : this.#rateLimiters.perKey(queue).nextTokenAtMs
+    const tokenAtMs = this.#coordinator.turnsOf(source.queue).wakeAtMs
     // Nothing wakes a full queue when another queue frees memory.
     const retryAtMs =
       mustRetry || source.hasUnread || source.full.size > 0
@@ -485,6 +481,21 @@ export class QueueDispatcher {
   }
 }
 
-function isSqs({ receiver }: Partial<QueueReceiveRequest>): boolean {
-  return receiver?.transport === 'sqs'
+function leaseOptionsOf({ receiver }: Partial<QueueReceiveRequest>): LeaseOptions | null {
+  return receiver?.transport === 'sqs' ? SQS_LEASE_OPTIONS : null
+}
+
+/** Combines the requests of the receivers that share a round. A lease option applies only if all of them have it. */
+function selectionOptionsOf(receivers: readonly Receiver[], allowance: number): SelectionOptions {
+  const counts = receivers.map(({ ask }) => ask.recordsMax)
+  const options = new Set(receivers.map(({ ask }) => leaseOptionsOf(ask)))
+  return {
+    limit: Math.min(
+      allowance,
+      counts.reduce((sum, count) => sum + count, 0),
+    ),
+    perKeyMax: Math.max(1, ...receivers.map(({ ask }) => ask.perKeyMax ?? 1)),
+    turnLength: Math.ceil(Math.min(allowance, ...counts) / TURNS_PER_RESPONSE_MIN),
+    ...(options.size === 1 && [...options][0]),
+  }
 }

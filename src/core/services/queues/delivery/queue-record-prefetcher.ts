@@ -152,7 +152,7 @@ export class QueueRecordPrefetcher {
    */
   syncWithQueue(queue: QueueState, { tags, order, deadLetterExpired, fair }: QueueSettings): void {
     this.#isFair = fair
-    this.readsAhead = fair && (this.readsAhead || queue.keys.all.size > 0)
+    this.readsAhead = fair && (this.readsAhead || queue.rotatesKeys)
     this.#isOrdered = order === 'key'
     this.#session.keepsSetOrder = this.#isOrdered
     this.#takesExpired = deadLetterExpired
@@ -199,9 +199,15 @@ export class QueueRecordPrefetcher {
     const session = this.#session
     for (const position of session.positions)
       if (this.queue.roomFor('read-ahead', position.reader.partition) <= 0) position.untilOffset = position.offset
-    if (session.ready() === null && session.isPending)
-      await session.waitForInFlight(this.#host.monotonicMs() + REMOTE_READ_WAIT_MS)
+    await this.waitForRemoteRecords()
     return this.#findNext(SCAN_RECORDS_MAX, Infinity, 0)
+  }
+
+  /** Waits briefly if the only unread records are on their way from another broker. */
+  async waitForRemoteRecords(): Promise<void> {
+    const session = this.#session
+    if (session.ready() === null && session.isPending)
+      await session.wait(this.#host.monotonicMs() + REMOTE_READ_WAIT_MS)
   }
 
   /** Number of offsets that have not been read. */

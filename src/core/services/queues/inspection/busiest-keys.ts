@@ -60,7 +60,7 @@ function limitOf(
 ): BusyKey['limitedBy'] {
   const { order, inFlightPerKeyMax } = queue.record!.settings
   const { keyHash, leased, ready, lanes } = key
-  if (order === 'key' && !queue.keys.unblocked.has(key)) return 'order'
+  if (order === 'key' && lanes.every(({ head }) => head === null)) return 'order'
   if (ready === 0 && hasTooManyRetries(queue, lanes[0].partition.partition, keyHash)) return 'retries'
   if (keyHash === NO_KEY_HASH) return undefined
   if (leased >= (inFlightPerKeyMax ?? Infinity)) return 'in-flight'

@@ -21,6 +21,7 @@ import {
   type QueueServiceRefusal,
   type RecordLocation,
 } from '../requests.ts'
+import { matchesReason } from '../machine/failure-reasons.ts'
 
 const TRACKED_STATES: Record<JobState, UnacknowledgedState> = {
   waiting: 'ready',
@@ -199,8 +200,7 @@ export class JobLister {
   }
 
   #hasReason(job: UnacknowledgedRecord | undefined): boolean {
-    const { reason } = this.#request
-    return reason === undefined || reason === (job?.reason ?? '')
+    return matchesReason(job?.reason ?? null, this.#request.reason)
   }
 
   #containsText(text: string): boolean {

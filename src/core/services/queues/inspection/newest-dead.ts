@@ -2,6 +2,7 @@
 
 import type { QueueState } from '../machine/queue.ts'
 import type { DeadJobPosition } from '../requests.ts'
+import { matchesReason } from '../machine/failure-reasons.ts'
 
 function compareNewestFirst(a: DeadJobPosition, b: DeadJobPosition): number {
   return b.failedAt - a.failedAt || b.partition - a.partition || b.offset - a.offset
@@ -22,7 +23,7 @@ export async function findNewestDead(
     // High offsets tend to have died last, so starting there rules out most other records at once.
     for (let step = bounds.length - 1; step > 0; step--) {
       for (const run of [...known.runsIn('dead', bounds[step - 1], bounds[step])].reverse()) {
-        if (reason !== undefined && reason !== (run.reason ?? '')) continue
+        if (!matchesReason(run.reason, reason)) continue
         for (let offset = run.offset + run.count - 1; offset >= run.offset; offset--) {
           const job = { failedAt: run.dueAt ?? 0, partition, offset }
           if (last !== undefined && compareNewestFirst(job, last) > 0) break

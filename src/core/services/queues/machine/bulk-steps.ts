@@ -3,11 +3,10 @@
 
 import type { BulkStepCommand } from './commands.ts'
 import type { DecisionContext, QueueDecision } from './decision.ts'
-import { NO_KEY_HASH } from './key-index.ts'
 import { isAwaitingDeadLetterCopy, type QueueState } from './queue.ts'
 import { type BulkOperation, ZERO_QUEUE_TOTALS } from './totals.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
-import { readyState, type UnacknowledgedRecord } from './unacknowledged-record.ts'
+import { readyState, type UnacknowledgedRecord, returnedState } from './unacknowledged-record.ts'
 
 /** Maximum number of stored operations per queue. A further one ends with its coordinator. */
 const STORED_OPERATIONS_MAX = 4
@@ -47,7 +46,12 @@ export function decideBulkStep(
     }
     if (isEvicted) {
       draft.setEvicted(partition, offset, false)
-      if (isRestored) draft.set(partition, offset, restoredState(queue, step.keyHashes?.get(offset) ?? null))
+      if (isRestored)
+        draft.set(
+          partition,
+          offset,
+          returnedState(readyState(queue.trackedHashOf(step.keyHashes?.get(offset) ?? null))),
+        )
       if (step.gone.has(offset)) continue
       changed.push(offset)
       count++
@@ -91,14 +95,8 @@ export function decideFailuresDeleted(queue: QueueState, count: number): QueueDe
   return { records: [{ kind: 'totals', ...queue.name, totals }], reply: { kind: 'failures-forgotten' } }
 }
 
-function restoredState({ record }: QueueState, keyHash: number | null): UnacknowledgedRecord {
-  const { order, fair } = record!.settings
-  if (order === 'key') return readyState(keyHash ?? undefined)
-  return readyState(fair ? (keyHash ?? NO_KEY_HASH) : undefined)
-}
-
 /** A redriven record restarts at attempt 1, while a retried one keeps its attempts. */
 function stateAfter(action: BulkOperation['action'], record: UnacknowledgedRecord): UnacknowledgedRecord | null {
-  if (action === 'retry') return { ...record, state: 'ready', timer: null, timerMs: 0, dueAt: undefined }
-  return action === 'redrive' ? readyState(record.keyHash) : null
+  if (action === 'retry') return returnedState(record)
+  return action === 'redrive' ? returnedState(readyState(record.keyHash)) : null
 }

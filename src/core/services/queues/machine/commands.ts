@@ -54,8 +54,25 @@ export interface RotatePushSecretCommand extends QueueId {
   readonly keepsEarlier: boolean
 }
 
+/** The rules in which the leases of some protocols differ. All are off by default. */
+export interface LeaseOptions {
+  /** The lease keeps its deadline across a failover, instead of starting again. */
+  readonly keepsDeadline?: boolean
+  /** With key order, a record whose lease has ended does not wait for the leases of the later records of its key. */
+  readonly takesReturned?: boolean
+  /** With key order, a response is filled from one key before the next. */
+  readonly fillsByKey?: boolean
+}
+
+/** Stores the key hashes of tracked records, by ascending offset. Null stands for a record without a key. */
+export interface SetKeysCommand extends QueueId {
+  readonly kind: 'set-keys'
+  readonly partition: number
+  readonly keyHashes: ReadonlyMap<number, number | null>
+}
+
 /** Leases records of one partition to a receiver under a single lease. */
-export interface LeaseRecordsCommand extends QueueId {
+export interface LeaseRecordsCommand extends QueueId, LeaseOptions {
   readonly kind: 'take'
   readonly partition: number
   /** The lease name. It must be unique and unguessable, because receipts are validated against it. */
@@ -70,11 +87,6 @@ export interface LeaseRecordsCommand extends QueueId {
   readonly recordsMax: number
   /** Maximum number of consecutive records of one key to lease if the queue preserves key order. Defaults to 1. */
   readonly perKeyMax?: number
-  /**
-   * Applies the rules of SQS: the lease keeps its deadline across a failover, and a record whose receiver has ended its
-   * lease does not wait for the later records of its key.
-   */
-  readonly isSqs?: boolean
   /** The offsets of records that the queue has read before and that are ready for redelivery. */
   readonly redeliveries: readonly number[]
   /**
@@ -233,6 +245,7 @@ export type QueueCommand =
   | SetPausedCommand
   | LeaseRecordsCommand
   | ResumeKeysCommand
+  | SetKeysCommand
   | TruncateCommand
   | SettleReceiptsCommand
   | BulkStepCommand
@@ -371,6 +384,8 @@ export type QueueReply =
   | { readonly kind: 'refreshed'; readonly isMore: boolean }
   | { readonly kind: 'time-taken'; readonly failed?: FailedDeliveries }
   | { readonly kind: 'grouped' }
+  /** The records from `nextOffset` on did not fit in the decision. */
+  | { readonly kind: 'keys-set'; readonly nextOffset: number }
   | { readonly kind: 'failures-forgotten' }
   | { readonly kind: 'copies-kept' }
 
@@ -389,6 +404,7 @@ interface ReplyKindByCommand {
   'dead-copied': 'copies-kept'
   'bulk-step': 'bulk-stepped'
   'failures-deleted': 'failures-forgotten'
+  'set-keys': 'keys-set'
   truncate: 'moved'
   purge: 'purged' | 'moved'
   'continue-purge': 'purged'

@@ -22,6 +22,7 @@ export type QueueFeature =
   | 'queueDeadlines'
   | 'storedBulkOperations'
   | 'queuePositionEpochs'
+  | 'storedRates'
 
 /** The circumstances under which a command is decided. */
 export interface DecisionContext {

@@ -28,7 +28,7 @@ export function roomForKey(queue: QueueState, partition: number, keyHash: number
   const lane = queue.keys.laneOf(keyHash, partition)
   if (queue.record!.settings.order === 'key') return limits.QUEUE_RECORDS_PER_KEY_MAX - (lane?.offsets.length ?? 0)
   if (hasTooManyRetries(queue, partition, keyHash)) return 0
-  return UNORDERED_FACTOR * limits.QUEUE_RECORDS_PER_KEY_MAX - (lane?.ready.length ?? 0)
+  return UNORDERED_FACTOR * limits.QUEUE_RECORDS_PER_KEY_MAX - (lane?.fresh.length ?? 0)
 }
 
 /** Whether the failing records of a key take more room than they leave for the other keys of a fair queue. */

@@ -29,9 +29,10 @@ export function needsIsolation(
   return unexplainedCount > 1 || (attemptsMax > 0 && attempts + 1 >= attemptsMax)
 }
 
-/** Whether a ready record with this many failed attempts must take turns with other records. A first retry goes first. */
-export function isRepeatedRetry(attempts: number): boolean {
-  return attempts >= 2
+/** Whether a stored reason is the wanted one. A long reason was cut by the broker or, without an ellipsis, by a worker. */
+export function matchesReason(stored: string | null, wanted: string | undefined): boolean {
+  if (wanted === undefined || wanted === (stored ?? '')) return true
+  return stored === truncateReason(wanted) || stored === wanted.slice(0, limits.QUEUE_REASON_CHARS_MAX)
 }
 
 /** Truncates the failure reason that a receiver sent to the maximum stored length. Never splits a surrogate pair. */

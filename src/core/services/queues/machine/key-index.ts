@@ -5,11 +5,12 @@
 // Records are ordered by offset within a partition. After partitions are added, a key can have records in two
 // partitions. Even then, key order lets only one lease hold records of the key at a time.
 
-import { isBugInjected } from '../../../foundation/base/index.ts'
-import { isRepeatedRetry, LEASE_ENDED_REASON } from './failure-reasons.ts'
+import { isBugInjected, assert } from '../../../foundation/base/index.ts'
+import { LEASE_ENDED_REASON, LEASE_EXPIRED_REASON } from './failure-reasons.ts'
 import type { QueuePartition } from './queue-partition.ts'
 import type { UnacknowledgedOffsetRange } from './records.ts'
 import { insertRange, removeRange } from './sorted-numbers.ts'
+import { isReturning } from './unacknowledged-record.ts'
 
 /** The hash under which the records without a key take turns in a fair queue. No key has this hash. */
 export const NO_KEY_HASH = 2 ** 32
@@ -19,26 +20,27 @@ export interface KeyLane {
   readonly partition: QueuePartition
   /** All offsets, in ascending order. */
   readonly offsets: number[]
-  /** The ready offsets that are not in `repeats`, in ascending order. */
-  readonly ready: number[]
-  /** The ready offsets that have failed repeatedly, in the order in which they became ready. */
-  repeats: Set<number> | null
-  /** Whether the latest lease was for one of `repeats`. */
-  hasJustRepeated: boolean
+  /** Each ready offset is in one of these two ascending lists, as `isReturning` decides. */
+  readonly fresh: number[]
+  readonly returning: number[]
   /** The first offset if it is listed in `KeyIndex.headsIn`, or otherwise null. */
   head: number | null
+  isHeadReturning: boolean
 }
 
+type Heads = Pick<KeyLane, 'fresh' | 'returning'>
+
+/** A key with at least one record. The three counts add up to the offsets of its lanes, of which `ready` are ready. */
 export interface KeyBacklog {
   readonly keyHash: number
   ready: number
   leased: number
   waiting: number
   lanes: readonly KeyLane[]
-  /** The entry of `KeyIndex.turns` that contains the key, or null if the key has no ready record. */
+  /** The entry of `KeyIndex.turns` that contains the key, or null if the key has no ready record or is throttled. */
   level: number | null
-  /** The partition at which the key's next turn starts, so that its partitions take turns as well. */
-  firstPartition: number
+  /** Whether the key waits for its rate limit, and has no turn meanwhile. It is not derived from stored records. */
+  isThrottled: boolean
   /** The value of `ready` before the change that is being applied, or -1 between changes. */
   readyBefore: number
 }
@@ -47,9 +49,9 @@ export class KeyIndex {
   readonly all = new Map<number, KeyBacklog>()
   /** The keys with ready records, by their number of leased records. Each set is in the order of the keys' turns. */
   readonly turns = new Map<number, Set<KeyBacklog>>()
-  /** The keys that have an offset in `headsIn`, in the order of their turns. */
+  /** The keys that have an offset in `headsIn` and are not throttled, in the order of their turns. */
   readonly unblocked = new Set<KeyBacklog>()
-  readonly #heads = new Map<number, number[]>()
+  readonly #heads = new Map<number, Heads>()
   #isOrdered = false
 
   /** Chooses whether to maintain `unblocked` and `headsIn`, which key order needs, or else `turns`. */
@@ -60,9 +62,18 @@ export class KeyIndex {
     for (const key of this.all.values()) {
       key.level = null
       for (const lane of key.lanes) lane.head = null
-      if (isOrdered) this.#updateHeads(key, false)
-      else this.#updateTurn(key, false)
+      this.#update(key, false)
     }
+  }
+
+  setThrottled(key: KeyBacklog, isThrottled: boolean): void {
+    key.isThrottled = isThrottled
+    this.#update(key, false)
+  }
+
+  #update(key: KeyBacklog, wasServed: boolean): void {
+    if (this.#isOrdered) this.#updateHeads(key, wasServed)
+    else this.#updateTurn(key, wasServed)
   }
 
   /** Applies the change of one block, which `partition` must already contain. */
@@ -77,9 +88,8 @@ export class KeyIndex {
     for (const key of changed) {
       const wasServed = key.ready < key.readyBefore
       key.readyBefore = -1
-      if (wasServed) key.firstPartition = partition.partition + 1
-      if (this.#isOrdered) this.#updateHeads(key, wasServed)
-      else this.#updateTurn(key, wasServed)
+      assertCountsMatchLanes(key)
+      this.#update(key, wasServed)
       if (key.ready + key.leased + key.waiting === 0) this.all.delete(key.keyHash)
       else if (key.lanes.length > 1) key.lanes = key.lanes.filter(({ offsets }) => offsets.length > 0)
     }
@@ -90,7 +100,7 @@ export class KeyIndex {
     if (keyHash === undefined || state === 'dead') return
     let key = this.all.get(keyHash)
     if (key === undefined) {
-      key = { keyHash, ready: 0, leased: 0, waiting: 0, lanes: [], level: null, firstPartition: 0, readyBefore: -1 }
+      key = { keyHash, ready: 0, leased: 0, waiting: 0, lanes: [], level: null, isThrottled: false, readyBefore: -1 }
       this.all.set(keyHash, key)
     }
     if (key.readyBefore < 0) {
@@ -109,21 +119,21 @@ export class KeyIndex {
       const first = lane.offsets.at(0)
       const isReady = first !== undefined && key.ready > 0 && lane.partition.at(first)?.state === 'ready'
       const head = isReady && (key.leased === 0 || wasReturned(key, lane)) ? first : null
-      hasHead ||= head !== null
-      if (head === lane.head) continue
-      const { partition } = lane.partition
-      let heads = this.#heads.get(partition)
-      if (heads === undefined) this.#heads.set(partition, (heads = []))
-      if (lane.head !== null) removeRange(heads, lane.head)
-      if (head !== null) insertRange(heads, head)
+      hasHead ||= head !== null && !key.isThrottled
+      const isHeadReturning = head !== null && lane.returning[0] === head
+      if (head === lane.head && isHeadReturning === lane.isHeadReturning) continue
+      const { fresh, returning } = this.headsIn(lane.partition.partition)
+      if (lane.head !== null) removeRange(lane.isHeadReturning ? returning : fresh, lane.head)
+      if (head !== null) insertRange(isHeadReturning ? returning : fresh, head)
       lane.head = head
+      lane.isHeadReturning = isHeadReturning
     }
     if (!hasHead || wasServed) this.unblocked.delete(key)
     if (hasHead) this.unblocked.add(key)
   }
 
   #updateTurn(key: KeyBacklog, wasServed: boolean): void {
-    const level = key.ready > 0 ? key.leased : null
+    const level = key.ready > 0 && !key.isThrottled ? key.leased : null
     if (level === key.level && !wasServed) return
     if (key.level !== null) {
       const keys = this.turns.get(key.level)!
@@ -135,8 +145,8 @@ export class KeyIndex {
   }
 
   /** Returns the ascending offsets of the ready records that come first in their key and may pass `isNext`. */
-  headsIn(partition: number): readonly number[] {
-    return this.#heads.get(partition) ?? []
+  headsIn(partition: number): Heads {
+    return this.#heads.getOrInsertComputed(partition, () => ({ fresh: [], returning: [] }))
   }
 
   laneOf(keyHash: number, partition: number): KeyLane | undefined {
@@ -146,7 +156,7 @@ export class KeyIndex {
   /**
    * Returns true if key order lets a tracked record be delivered. It must be the earliest tracked record with its key in
    * the partition, apart from `rank` records that go into the same lease, and no record with that key may be leased.
-   * With `takesReturned`, later records may be leased if the receiver has ended the lease of the earliest one.
+   * With `takesReturned`, later records may be leased if the lease of the earliest one has ended.
    */
   isNext(keyHash: number, partition: number, offset: number, rank: number, takesReturned: boolean): boolean {
     const lane = this.laneOf(keyHash, partition)
@@ -162,31 +172,32 @@ export class KeyIndex {
 }
 
 function wasReturned({ lanes }: KeyBacklog, { partition, offsets }: KeyLane): boolean {
-  return lanes.length === 1 && partition.at(offsets[0])?.reason === LEASE_ENDED_REASON
+  const reason = partition.at(offsets[0])?.reason
+  return lanes.length === 1 && (reason === LEASE_ENDED_REASON || reason === LEASE_EXPIRED_REASON)
+}
+
+function assertCountsMatchLanes({ lanes, ready, leased, waiting }: KeyBacklog): void {
+  let listed = 0
+  let listedReady = 0
+  for (const { offsets, fresh, returning } of lanes) {
+    listed += offsets.length
+    listedReady += fresh.length + returning.length
+  }
+  assert(listed === ready + leased + waiting && listedReady === ready, 'the counts of a key match its lanes')
 }
 
 function openLane(key: KeyBacklog, partition: QueuePartition): KeyLane {
   for (const lane of key.lanes) if (lane.partition === partition) return lane
-  const lane = { partition, offsets: [], ready: [], repeats: null, hasJustRepeated: false, head: null }
+  const lane = { partition, offsets: [], fresh: [], returning: [], head: null, isHeadReturning: false }
   key.lanes = [...key.lanes, lane]
   return lane
 }
 
-function updateLane(
-  lane: KeyLane,
-  { state, offset, count, attempts }: UnacknowledgedOffsetRange,
-  isAdded: boolean,
-): void {
+function updateLane(lane: KeyLane, run: UnacknowledgedOffsetRange, isAdded: boolean): void {
+  const { state, offset, count } = run
   const update = isAdded ? insertRange : removeRange
   if (!(NARU_INJECT_BUGS && isBugInjected('index-before-removal'))) update(lane.offsets, offset, count)
   else if (isAdded) lane.offsets.unshift(...Array.from({ length: count }, (_, i) => offset + i))
   else for (let i = 0; i < count; i++) lane.offsets.splice(lane.offsets.indexOf(offset + i), 1)
-  if (state === 'leased' && isAdded) lane.hasJustRepeated = isRepeatedRetry(attempts - 1)
-  if (state !== 'ready') return
-  if (!isRepeatedRetry(attempts)) return update(lane.ready, offset, count)
-  lane.repeats ??= new Set()
-  for (let i = 0; i < count; i++) {
-    if (isAdded) lane.repeats.add(offset + i)
-    else lane.repeats.delete(offset + i)
-  }
+  if (state === 'ready') update(isReturning(run) ? lane.returning : lane.fresh, offset, count)
 }

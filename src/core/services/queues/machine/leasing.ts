@@ -14,6 +14,7 @@ import { roomForKey } from './deferring.ts'
 import { NO_KEY_HASH } from './key-index.ts'
 import { readyState } from './unacknowledged-record.ts'
 import { earlierSetTest, mayReadPartition } from './set-order.ts'
+import { servedTimeRecords } from './served-times.ts'
 
 const MOVED: QueueDecision<'take'> = { records: [], reply: { kind: 'moved' } }
 
@@ -51,11 +52,15 @@ export function decideLeaseRecords(
     const firstFound = take.next?.offsets[0] ?? nextOffset
     if (isStartKnown) lostCount += Math.max(0, Math.min(take.logStartOffset, firstFound) - from)
   }
+  const storesTimes = taking.taken.length > 0 && context.has('storedRates')
+  const times = storesTimes ? servedTimeRecords(queue, taking.deliveredKeys.keys(), context.now) : []
+  records.push(...times)
   return {
     records,
     reply: { kind: 'taken', records: taking.taken, nextOffset, lostCount },
-    // With at-most-once delivery, the acknowledgement must be durable before the records are sent.
-    isLazy: onlyReadsAhead(take) ? 'always' : !take.isDone,
+    // With at-most-once delivery, the acknowledgement must be durable before the records are sent. So must the
+    // use of a low rate.
+    isLazy: onlyReadsAhead(take) ? 'always' : !take.isDone && times.length === 0,
     counts: { completed: take.isDone ? taking.taken.length : 0, lost: lostCount },
   }
 }
@@ -85,7 +90,7 @@ class LeaseBuilder {
    */
   readonly #keys = new Map<number, number>()
   /** The number of records that this decision delivers, by key hash. */
-  readonly #deliveredKeys = new Map<number, number>()
+  readonly deliveredKeys = new Map<number, number>()
   readonly #expired: ReadonlySet<number> | null
   /**
    * Number of additional expired records that the partition may keep as dead records. There is no limit if the queue
@@ -127,19 +132,29 @@ class LeaseBuilder {
         this.#expire(offset, unacknowledged)
         continue
       }
-      if (keyHash === undefined || this.#mayLeaseKey(keyHash, offset))
+      if (keyHash === undefined ? this.#mayLeaseUnkeyed : this.#mayLeaseKey(keyHash, offset))
         this.#leaseRecord(offset, unacknowledged, keyHash)
     }
   }
 
+  /** Without key order, a missing hash means that the key is unknown, so no limit could be applied to it. */
+  get #mayLeaseUnkeyed(): boolean {
+    if (NARU_INJECT_BUGS && isBugInjected('skip-late-keys')) return true
+    return !this.#queue.hasKeyLimits || this.#queue.record!.settings.order === 'key'
+  }
+
   /** Whether key order and the in-flight limit per key allow a tracked record to be leased. */
   #mayLeaseKey(keyHash: number, offset: number): boolean {
-    const { partition, perKeyMax = 1, isSqs = false } = this.#take
+    const { partition, perKeyMax = 1, takesReturned = false } = this.#take
     const { keys, record } = this.#queue
     const { order, inFlightPerKeyMax } = record!.settings
-    const rank = this.#deliveredKeys.get(keyHash) ?? 0
+    const rank = this.deliveredKeys.get(keyHash) ?? 0
     if (order === 'key')
-      return rank < perKeyMax && keys.isNext(keyHash, partition, offset, rank, isSqs) && !this.#isInEarlierSet(keyHash)
+      return (
+        rank < perKeyMax &&
+        keys.isNext(keyHash, partition, offset, rank, takesReturned) &&
+        !this.#isInEarlierSet(keyHash)
+      )
     return (
       inFlightPerKeyMax === null || keyHash === NO_KEY_HASH || keys.all.get(keyHash)!.leased + rank < inFlightPerKeyMax
     )
@@ -179,7 +194,7 @@ class LeaseBuilder {
   /** Whether an unread record may be leased, given the records with its key that this decision has processed. */
   #mayJoinLease(keyHash: number): boolean {
     const count = this.#keys.get(keyHash) ?? 0
-    return count === 0 || (count === this.#deliveredKeys.get(keyHash) && count < (this.#take.perKeyMax ?? 1))
+    return count === 0 || (count === this.deliveredKeys.get(keyHash) && count < (this.#take.perKeyMax ?? 1))
   }
 
   /**
@@ -223,7 +238,7 @@ class LeaseBuilder {
     const { partition, isDone } = this.#take
     const attempt = (before?.attempts ?? 0) + 1
     this.taken.push({ offset, attempt })
-    if (keyHash !== undefined) this.#deliveredKeys.set(keyHash, (this.#deliveredKeys.get(keyHash) ?? 0) + 1)
+    if (keyHash !== undefined) this.deliveredKeys.set(keyHash, (this.deliveredKeys.get(keyHash) ?? 0) + 1)
     const isSkipped = NARU_INJECT_BUGS && isBugInjected('pass-leased') && offset % 4 === 0
     if (isDone || isSkipped) return this.draft.set(partition, offset, null)
     if (this.#latest?.before !== before || this.#latest.leased.keyHash !== keyHash)
@@ -238,9 +253,9 @@ class LeaseBuilder {
     attempts: number,
     keyHash: number | undefined,
   ): UnacknowledgedRecord {
-    const { lease, leaseMs: timerMs, isSqs } = this.#take
+    const { lease, leaseMs: timerMs, keepsDeadline } = this.#take
     const dueAt =
-      isSqs === true && this.#context.has('queueDeadlines') ? Math.ceil(this.#context.now) + timerMs : undefined
+      keepsDeadline === true && this.#context.has('queueDeadlines') ? Math.ceil(this.#context.now) + timerMs : undefined
     const reason = before !== null && isUnexplainedFailure(before.reason) ? before.reason : null
     const unexplainedCount = before?.unexplainedCount
     return { state: 'leased', attempts, lease, timer: lease, timerMs, dueAt, reason, unexplainedCount, keyHash }

@@ -9,6 +9,7 @@ import type { QueueState } from './queue.ts'
 import { type QueueSettingsRecord, type QueueRecord } from './records.ts'
 import { ZERO_QUEUE_TOTALS } from './totals.ts'
 import { DEFAULT_QUEUE_SETTINGS } from './settings.ts'
+import { servedTimeTombstones } from './served-times.ts'
 
 /** Maximum number of state blocks that one decision deletes. These blocks hold the state of unacknowledged records. */
 const REMOVED_PER_DECISION = 4_000
@@ -175,6 +176,7 @@ export function decideRotatePushSecret(
 /** Deletes a queue. The settings are removed first, so that a partly deleted queue delivers nothing. */
 export function decideDeleteQueue(queue: QueueState): QueueDecision<'delete-queue'> {
   const records = queuePartitionTombstones(queue, () => true, REMOVED_PER_DECISION)
+  records.push(...servedTimeTombstones(queue, REMOVED_PER_DECISION + 1 - records.length))
   if (queue.totals !== null) records.unshift({ kind: 'totals-removed', ...queue.name })
   if (queue.record !== null) records.unshift({ kind: 'queue-removed', ...queue.name })
   return { records, reply: { kind: records.length > REMOVED_PER_DECISION ? 'deleting' : 'deleted' } }

@@ -7,6 +7,7 @@ import {
   type PartitionLoss,
   type TopicId,
   unreachable,
+  assert,
 } from '../../../foundation/base/index.ts'
 import { type StateMachine, NO_TIMERS, type TimerChange } from '../../../foundation/machine/index.ts'
 import type { QueueCommand, QueueId, QueueReply, QueueView } from './commands.ts'
@@ -35,6 +36,8 @@ import { decideBulkStep, decideFailuresDeleted } from './bulk-steps.ts'
 import { decideResumeKeys } from './deferring.ts'
 import { decideLeaseRecords } from './leasing.ts'
 import { countRemovedRecords, countUntouchedRecords } from './removed-partitions.ts'
+import { servedTimeTombstones } from './served-times.ts'
+import { decideSetKeys } from './late-keys.ts'
 
 export interface QueueMachineOptions extends QueueStateHost {
   readonly topics: QueueTopicLookup
@@ -175,6 +178,8 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         return this.#withTotals(queue, decideLeaseRecords(queue, command, context), now)
       case 'resume-key':
         return this.#withTotals(queue, decideResumeKeys(queue, command), now)
+      case 'set-keys':
+        return decideSetKeys(queue, command)
       case 'purge':
         // A later rewind would move the position back, and deliver the purged records that reuse lost offsets.
         for (const partition of queue.partitions.keys()) {
@@ -220,6 +225,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   /** If a decision changes the queue's counters (`totals`), adds a record with the new values to that decision. */
   #withTotals(queue: QueueState, decision: QueueDecision, now: number, lastRemovalAt?: number): QueueDecision {
     const { completed = 0, failed = 0, lost = 0 } = decision.counts ?? {}
+    assert(completed >= 0 && failed >= 0 && lost >= 0, 'the totals of a queue never decrease')
     const isUnchanged = completed + failed + lost === 0 && lastRemovalAt === undefined
     if (isUnchanged || !this.#options.has('queueControls')) return decision
     // A queue without totals has not noted the earlier removals, so it must never count them.
@@ -261,6 +267,10 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         return [...endPauseTimers(queue), ...(record.isPurging === true ? [continuePurgeTimer(queue)] : [])]
       case 'totals':
         queue.totals = record.totals
+        return NO_TIMERS
+      case 'served':
+        queue.servedAt.delete(record.keyHash)
+        if (record.at !== null) queue.servedAt.set(record.keyHash, record.at)
         return NO_TIMERS
       case 'totals-removed':
         queue.totals = null
@@ -333,9 +343,10 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
 
   snapshot(): Iterable<QueueRecord> {
     const records: QueueRecord[] = []
-    for (const { name, record, totals, partitions } of this.#queues.values()) {
+    for (const { name, record, totals, partitions, servedAt } of this.#queues.values()) {
       if (record !== null) records.push(record)
       if (totals !== null) records.push({ kind: 'totals', ...name, totals })
+      for (const [keyHash, at] of servedAt) records.push({ kind: 'served', ...name, keyHash, at })
       for (const { partition, nextOffset, deferred, epoch, lossEpoch, blocks, evicted } of partitions.values()) {
         if (nextOffset !== null)
           records.push({
@@ -377,7 +388,8 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         left,
       )
       records.push(...tombstones)
-      if (!isDeleted) {
+      if (isDeleted) records.push(...servedTimeTombstones(queue, TOMBSTONES_PER_REFRESH_MAX + 1 - records.length))
+      else {
         const untouched = countUntouchedRecords(queue)
         const counts = { lost: countRemovedRecords(queue, tombstones) + (untouched?.lost ?? 0) }
         records.push(

@@ -1,7 +1,7 @@
 // The state of a queue in one partition: its position and its unacknowledged records. The blocks are indexed by the
 // kinds of record that they contain, so that a search does not visit the records in other states.
 
-import { isBugInjected } from '../../../foundation/base/index.ts'
+import { isBugInjected, assert } from '../../../foundation/base/index.ts'
 import type { QueuePartitionPosition, UnacknowledgedState } from './commands.ts'
 import { EvictedOffsets } from './evicted-offsets.ts'
 import type { UnacknowledgedOffsetBlock } from './offset-block.ts'
@@ -14,8 +14,8 @@ import {
 import { insertRange, lowerBound, removeRange } from './sorted-numbers.ts'
 import { UNGROUPED_LEASE } from './unacknowledged-record.ts'
 
-/** A state, or the ready records without a key hash, or the dead records that await their group or their group's copy. */
-export type RecordClass = UnacknowledgedState | 'unkeyed' | 'ungrouped' | 'uncopied'
+/** A state, or the ready or the leased records without a key hash, or the dead records that await their group or their group's copy. */
+export type RecordClass = UnacknowledgedState | 'unkeyed' | 'leasedUnkeyed' | 'ungrouped' | 'uncopied'
 
 export interface OffsetSearch {
   readonly from?: number
@@ -23,7 +23,16 @@ export interface OffsetSearch {
   readonly isWanted?: (offset: number, unacknowledged: UnacknowledgedRecord) => boolean
 }
 
-const CLASS_BITS = { ready: 1, leased: 2, waiting: 4, dead: 8, unkeyed: 16, uncopied: 32, ungrouped: 64 }
+const CLASS_BITS = {
+  ready: 1,
+  leased: 2,
+  waiting: 4,
+  dead: 8,
+  unkeyed: 16,
+  uncopied: 32,
+  ungrouped: 64,
+  leasedUnkeyed: 128,
+}
 const CLASSES = Object.entries(CLASS_BITS) as [RecordClass, number][]
 const NO_RUNS: readonly UnacknowledgedOffsetRange[] = []
 /** Number of blocks that a long search examines before it yields to the event loop. */
@@ -33,7 +42,8 @@ function classesOf({ state, keyHash, lease }: UnacknowledgedRecord): number {
   if (state === 'ready') return CLASS_BITS.ready | (keyHash === undefined ? CLASS_BITS.unkeyed : 0)
   if (state === 'dead' && lease === UNGROUPED_LEASE) return CLASS_BITS.dead | CLASS_BITS.ungrouped
   if (state === 'dead') return CLASS_BITS.dead | (lease === null ? 0 : CLASS_BITS.uncopied)
-  return state === 'leased' ? CLASS_BITS.leased : CLASS_BITS.waiting
+  if (state === 'leased') return CLASS_BITS.leased | (keyHash === undefined ? CLASS_BITS.leasedUnkeyed : 0)
+  return CLASS_BITS.waiting
 }
 
 export class QueuePartition {
@@ -51,7 +61,9 @@ export class QueuePartition {
   deferred: readonly DeferredKey[] = []
   /** The epoch of the latest data loss for which the queue has been rewound, or 0 if there has been none. */
   lossEpoch = 0
+  /** The blocks that have records. The ranges of a block are ascending, do not overlap and lie within it. */
   readonly blocks = new Map<number, UnacknowledgedOffsetBlock>()
+  /** The number of records in `blocks`, by state. */
   readonly unacknowledgedCounts: Record<UnacknowledgedState, number> = { ready: 0, leased: 0, waiting: 0, dead: 0 }
   /** The dead records that are in no block and not in `unacknowledgedCounts`. */
   readonly evicted = new EvictedOffsets()
@@ -65,6 +77,7 @@ export class QueuePartition {
     waiting: [],
     dead: [],
     unkeyed: [],
+    leasedUnkeyed: [],
     uncopied: [],
     ungrouped: [],
   }
@@ -89,6 +102,10 @@ export class QueuePartition {
   /** Returns the state of a record, or undefined if it is acknowledged or was never delivered. */
   at(offset: number): UnacknowledgedRecord | undefined {
     return this.blocks.get(Math.floor(offset / OFFSETS_PER_QUEUE_BLOCK))?.at(offset)
+  }
+
+  has(kind: RecordClass): boolean {
+    return this.#index[kind].length > 0
   }
 
   /** Yields the ranges of a class that overlap the given offsets, in ascending order. The state must not change meanwhile. */
@@ -126,7 +143,13 @@ export class QueuePartition {
   /** Replaces the ranges of a block. The caller passes each added and removed range to `count`. */
   setRuns(block: UnacknowledgedOffsetBlock, runs: readonly UnacknowledgedOffsetRange[]): void {
     let classes = 0
-    for (const run of runs) classes |= classesOf(run)
+    let end = block.block * OFFSETS_PER_QUEUE_BLOCK
+    for (const run of runs) {
+      assert(run.offset >= end, 'the ranges of a block are ascending')
+      end = run.offset + run.count
+      classes |= classesOf(run)
+    }
+    assert(end <= (block.block + 1) * OFFSETS_PER_QUEUE_BLOCK, 'the ranges of a block lie within it')
     for (const [kind, bit] of classes === block.classes ? [] : CLASSES) {
       if ((classes & bit) > (block.classes & bit)) insertRange(this.#index[kind], block.block)
       else if ((classes & bit) < (block.classes & bit)) removeRange(this.#index[kind], block.block)
@@ -136,6 +159,7 @@ export class QueuePartition {
     block.classes = classes
     if (runs.length === 0) this.blocks.delete(block.block)
     else this.blocks.set(block.block, block)
+    assert(Math.sign(this.unacknowledgedCount) === Math.sign(this.blocks.size), 'the counts match the blocks')
   }
 
   count({ state, count, lease }: UnacknowledgedOffsetRange, sign: 1 | -1): void {

@@ -6,7 +6,7 @@ import { isBugInjected, limits, type TopicId, type TopicLayout } from '../../../
 import type { TimerChange } from '../../../foundation/machine/index.ts'
 import { affordableRecords, guaranteedRecords, type MemoryPurpose, STATE_BYTES } from './capacity.ts'
 import type { QueueCommand, QueueId, QueueView } from './commands.ts'
-import { KeyIndex } from './key-index.ts'
+import { KeyIndex, NO_KEY_HASH } from './key-index.ts'
 import { UnacknowledgedOffsetBlock } from './offset-block.ts'
 import { QueuePartition } from './queue-partition.ts'
 import type { EvictedPageRecord, QueueBlockRecord, QueueRecord, QueueSettingsRecord } from './records.ts'
@@ -53,6 +53,8 @@ export class QueueState {
   totals: QueueTotals | null = null
   readonly partitions = new Map<number, QueuePartition>()
   readonly keys = new KeyIndex()
+  /** The wall-clock time of the latest delivery of each key under a low rate limit, oldest first (see served-times.ts). */
+  readonly servedAt = new Map<number, number>()
   /**
    * Maps each timer to a set of offset blocks. When the timer fires, a lease or a retry backoff ends for some records
    * in those blocks.
@@ -76,7 +78,7 @@ export class QueueState {
   }
 
   get hasNoState(): boolean {
-    return this.record === null && this.totals === null && this.partitions.size === 0
+    return this.record === null && this.totals === null && this.partitions.size + this.servedAt.size === 0
   }
 
   /** Number of additional records that may be leased, given `paused`, `inFlightMax` and any unfinished purge. */
@@ -143,6 +145,23 @@ export class QueueState {
   needsKeys(partition: number): boolean {
     const { order, fair } = this.record!.settings
     return order === 'key' || fair || (this.partitions.get(partition)?.deferred.length ?? 0) > 0
+  }
+
+  get hasKeyLimits(): boolean {
+    const { inFlightPerKeyMax, ratePerKeyPerS } = this.record!.settings
+    return inFlightPerKeyMax !== null || ratePerKeyPerS !== null
+  }
+
+  /** Whether keys take turns. A fair queue that has neither keys nor limits for them works like a plain one. */
+  get rotatesKeys(): boolean {
+    return this.record!.settings.fair && (this.keys.all.size > 0 || this.hasKeyLimits)
+  }
+
+  /** Returns the hash to store for a record, given the hash of its key or null if it has none. */
+  trackedHashOf(keyHash: number | null): number | undefined {
+    const { order, fair } = this.record!.settings
+    if (order === 'key') return keyHash ?? undefined
+    return fair ? (keyHash ?? NO_KEY_HASH) : undefined
   }
 
   partition(partition: number): QueuePartition {

@@ -6,6 +6,7 @@
 //   place/<topic id>/<queue>/<partition>         the queue's position and deferred keys in the partition
 //   block/<topic id>/<queue>/<partition>/<n>     the unacknowledged records among the 64 offsets from n × 64
 //   evicted/<topic id>/<queue>/<partition>/<n>   the evicted dead records among the 1,024 offsets from n × 1,024
+//   served/<topic id>/<queue>/<key hash>         the time of a key's latest delivery under a low rate limit
 //
 // Names never contain a slash. A record without a value is a tombstone. An unknown field was written by a newer version
 // and makes the record unreadable.
@@ -114,7 +115,15 @@ export interface EvictedPageRecord extends QueueId {
   readonly bits: string | null
 }
 
+/** An entry of `QueueState.servedAt`, or its tombstone if `at` is null. Stored from feature level 9. */
+export interface ServedTimeRecord extends QueueId {
+  readonly kind: 'served'
+  readonly keyHash: number
+  readonly at: number | null
+}
+
 export type QueueRecord =
+  | ServedTimeRecord
   | EvictedPageRecord
   | QueueSettingsRecord
   | QueuePositionRecord
@@ -209,6 +218,10 @@ export const queueRecordCodec = {
       const bits = value === null ? null : parseStoredJson(kind, value, { bits: isEvictedPage }).bits
       return { kind, topicId, queue, partition, page: block, bits }
     }
+    if (kind === 'served' && numbers.length === 1) {
+      const at = value === null ? null : parseStoredJson(kind, value, { at: isCount }).at
+      return { kind, topicId, queue, keyHash: Number(numbers[0]), at }
+    }
     throw new UnreadableRecordError(`key ${JSON.stringify(names.join('/'))} is not known to this version`)
   },
 }
@@ -228,6 +241,8 @@ function keyOf(record: QueueRecord): string {
     case 'block':
     case 'block-removed':
       return `block/${name}/${record.partition}/${record.block}`
+    case 'served':
+      return `served/${name}/${record.keyHash}`
     case 'evicted':
       return `evicted/${name}/${record.partition}/${record.page}`
   }
@@ -240,6 +255,8 @@ function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
     case 'place-removed':
     case 'block-removed':
       return null
+    case 'served':
+      return record.at === null ? null : encoder.encode(JSON.stringify({ at: record.at }))
     case 'evicted':
       return record.bits === null ? null : encoder.encode(JSON.stringify({ bits: record.bits }))
     case 'totals':

@@ -27,7 +27,7 @@ import { isLeaseForPartition, isLeaseSinceLoss } from './lease-name.ts'
 import { deadLetterGroupLeaseId, type QueueState } from './queue.ts'
 import type { UnacknowledgedRecord } from './records.ts'
 import { redeliveryBackoffMs, type QueueSettings } from './settings.ts'
-import { UNGROUPED_LEASE } from './unacknowledged-record.ts'
+import { UNGROUPED_LEASE, returnedState } from './unacknowledged-record.ts'
 
 /** Once a queue has this many timers, retries that are due at nearly the same time share one. */
 const EXACT_TIMERS_MAX = 1_000
@@ -78,8 +78,9 @@ export function decideSettleReceipts(
   const failures: FailedDelivery[] = []
   let leasableCount = settlement.kind === 'set-visibility' ? queue.leasableCount : 0
   const renewedKeys: number[] = []
-  const takeKeySlot = ({ keyHash = NO_KEY_HASH }: UnacknowledgedRecord): boolean => {
+  const takeKeySlot = ({ keyHash }: UnacknowledgedRecord): boolean => {
     if (settings.inFlightPerKeyMax === null || keyHash === NO_KEY_HASH) return true
+    if (keyHash === undefined) return false
     renewedKeys.push(keyHash)
     const renewed = renewedKeys.filter((one) => one === keyHash).length
     return queue.keys.all.get(keyHash)!.leased + renewed <= settings.inFlightPerKeyMax
@@ -247,7 +248,7 @@ function markDead(
 }
 
 function ready(before: UnacknowledgedRecord, attempts: number, reason: string | null): UnacknowledgedRecord {
-  return { ...before, state: 'ready', attempts, lease: null, timer: null, timerMs: 0, dueAt: undefined, reason }
+  return returnedState({ ...before, attempts, lease: null, reason })
 }
 
 /**

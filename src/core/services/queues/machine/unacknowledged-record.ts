@@ -16,6 +16,7 @@ const UNACKNOWLEDGED_SCHEMA = {
   lease: nullable(isString),
   /** The name of the timer that ends the lease or the backoff. The timer fires `timerMs` after it was started. */
   timer: nullable(isString),
+  /** A ready record has no timer, and has `RETURNED_MARK` here if it was delivered before. */
   timerMs: isCount,
   /**
    * The wall-clock time at which the backoff of a waiting record ends (from feature level 7). From level 8, it is also
@@ -56,6 +57,19 @@ export function rangeOf(
 /** Returns the state of a record that has never been delivered. */
 export function readyState(keyHash: number | undefined): UnacknowledgedRecord {
   return { state: 'ready', attempts: 0, lease: null, timer: null, timerMs: 0, reason: null, keyHash }
+}
+
+/** Tells a released, postponed or redriven record from a new one, which has no attempts either. Every level can store it. */
+const RETURNED_MARK = 1
+
+/** Returns the state of a record that becomes ready again. */
+export function returnedState(record: UnacknowledgedRecord): UnacknowledgedRecord {
+  return { ...record, state: 'ready', timer: null, timerMs: RETURNED_MARK, dueAt: undefined }
+}
+
+/** Whether a ready record takes turns with new ones. A record without a key hash is rarely ready for another reason. */
+export function isReturning({ attempts, timerMs, keyHash }: UnacknowledgedRecord): boolean {
+  return attempts > 0 || timerMs === RETURNED_MARK || keyHash === undefined
 }
 
 export function isSameState(a: UnacknowledgedRecord, b: UnacknowledgedRecord): boolean {

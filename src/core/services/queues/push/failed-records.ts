@@ -1,6 +1,5 @@
-// Remembers which records of a push queue have failed, so that they cannot starve the others. A queue delivers ready
-// records before unread ones, lowest offset first. The pusher therefore works in passes: it skips a record that has
-// failed in the current pass until the other records have had their turn. The state is not replicated.
+// Remembers which records of a push queue have failed, for the circuit breaker. Only the other records can show whether
+// the endpoint is down, so the pusher skips a failed record until they have been tried. The state is not replicated.
 
 import type { RecordLocation } from '../requests.ts'
 

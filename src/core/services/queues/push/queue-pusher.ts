@@ -296,7 +296,8 @@ export class QueuePusher {
     this.#cancelReceive = null
     if (delivery.kind !== 'delivery') return false
     const leased = this.#listRecords(delivery)
-    if (this.#endpoint.isProbing && leased.length > 0 && this.#probeCount++ % 2 === 0) leased.reverse()
+    if (this.#endpoint.isProbing && leased.length > 0 && this.#probeCount++ % 2 === 0)
+      leased.sort((a, b) => b.receipt.offset - a.receipt.offset)
     this.#waiting.push(...leased)
     const topic = topicName(this.name)
     if (topic === null) this.#releaseWaiting()

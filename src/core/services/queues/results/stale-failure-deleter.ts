@@ -5,18 +5,25 @@ import type { Timers } from '../../../foundation/timers/index.ts'
 import type { JobResultWriter } from './job-result-writer.ts'
 import type { QueueState } from '../machine/queue.ts'
 import type { QueueOperations } from '../queue-operations.ts'
+import type { EventLogger } from '../../../foundation/ports/index.ts'
 
 const RETRY_INTERVAL_MS = 200
 
 export class StaleFailureDeleter {
   readonly #coordinator: QueueOperations
   readonly #timers: Timers
+  readonly #events: EventLogger
   readonly #results: JobResultWriter
   readonly #running = new WeakMap<QueueState, Promise<void>>()
 
-  constructor(coordinator: QueueOperations, timers: Timers, results: JobResultWriter) {
+  constructor(
+    coordinator: QueueOperations,
+    { timers, events }: { timers: Timers; events: EventLogger },
+    results: JobResultWriter,
+  ) {
     this.#coordinator = coordinator
     this.#timers = timers
+    this.#events = events
     this.#results = results
   }
 
@@ -35,7 +42,10 @@ export class StaleFailureDeleter {
   async #attempt(queue: QueueState): Promise<void> {
     const stale = queue.totals!.staleFailures!
     const positions = stale.flatMap(({ partition, offsets }) => offsets.map((offset) => ({ partition, offset })))
-    const isDeleted = await this.#results.deleteFailures(queue, positions).catch(() => false)
+    const isDeleted = await this.#results.deleteFailures(queue, positions).catch((error: unknown) => {
+      this.#events.error('queue-task-failed', { queue: queue.name.queue, task: 'results', why: String(error) })
+      return false
+    })
     if (isDeleted && this.#coordinator.queue(queue.name) === queue) {
       const reply = await this.#coordinator.submit({ kind: 'failures-deleted', ...queue.name, count: stale.length })
       if (reply.kind === 'failures-forgotten') return

@@ -14,7 +14,7 @@ import {
   type DeliveryReceipt,
   type QueueSettlement,
 } from '../../../../../src/core/services/queues/index.ts'
-import { ReadyRecordSelector } from '../../../../../src/core/services/queues/delivery/ready-record-selector.ts'
+import { QueueTurns } from '../../../../../src/core/services/queues/scheduling/queue-turns.ts'
 import { hasFeature, NEWEST_FEATURE_LEVEL } from '../../../../../src/core/cluster/metadata/index.ts'
 
 export const TEST_TOPIC_ID = 'o'.repeat(20) as TopicId
@@ -78,8 +78,8 @@ export class QueueMachineRig {
     const from = at?.nextOffset ?? 0
     const offsets = Array.from({ length: next }, (_, i) => from + i)
     const lease = buildLeaseId(queue!, partition, `lease${this.#leases++}`)
-    const again = new ReadyRecordSelector(queue!)
-      .select({ limit: 1_000, perKeyMax: 1, isSqs: false })
+    const again = new QueueTurns(queue!)
+      .select({ limit: 1_000, perKeyMax: 1, turnLength: 1 }, this.nowMs)
       .filter((one) => one.partition === partition)
       .map(({ offset }) => offset)
     const keyHashes = this.keyOf === null ? offsets.map(() => null) : offsets.map(this.keyOf)

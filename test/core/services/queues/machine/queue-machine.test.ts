@@ -175,7 +175,6 @@ describe('dead and unacknowledged queue records', () => {
 
 test('below feature level 7, a failover preserves the queue state and restarts lease and backoff timers', () => {
   const rig = new QueueMachineRig().put({ backoffMs: [0, 1_000], attemptsMax: 3 })
-  rig.featureLevel = 7
   rig.featureLevel = 6
   const [a, b, c, d] = rig.take(200, { leaseMs: 20_000 })
   rig.ack([a])
@@ -237,8 +236,7 @@ test('discards the queue state of removed partitions and deleted topics', () => 
 
 test.each([true, false])('stores the details of a failure only if the feature level allows it: %p', (isAllowed) => {
   const rig = new QueueMachineRig().put()
-  rig.featureLevel = 7
-  rig.supportsFailureDetails = isAllowed
+  rig.featureLevel = isAllowed ? 7 : 6
   rig.take(1)
   rig.pass(30_000)
   const stored = rig.log.map(({ value }) => Buffer.from(value ?? []).toString()).join()
