@@ -56,6 +56,7 @@ export class BatchRecordFilter {
     this.#baseOffset = baseOffsetOf(bytes, at)
     this.#firstTimestamp = firstTimestampOf(bytes, at)
     this.#recordCount = recordCountOf(bytes, at)
+    this.#isRetained.fill(0, 0, this.#recordCount)
     this.retainedCount = 0
     this.droppedCount = 0
     this.deleteHorizon = readDeleteHorizon(bytes, metaAt, recordsAt)
@@ -97,6 +98,17 @@ export class BatchRecordFilter {
     this.#runs.pop()
     if (this.#runs.at(-1) === this.#recordAt) this.#runs.pop()
     else this.#runs.push(this.#recordAt)
+  }
+
+  /** The byte position of the record that `next` returned last. */
+  get recordAt(): number {
+    return this.#recordAt
+  }
+
+  /** Drops the records before a later one without decoding them. `recordAt` must be from an earlier pass over the batch. */
+  skipTo(ordinal: number, recordAt: number): void {
+    this.droppedCount = ordinal - this.retainedCount
+    this.#nextAt = recordAt
   }
 
   /** Steps back, so that `next` returns the current record again. */

@@ -1,5 +1,5 @@
 // Reads a queue's ready records from its topic. A fair queue takes a few records from many places in the log. It would
-// decode a batch for each of them, so the ready records that follow are cached, within the broker's read-ahead budget.
+// decode a batch for each of them, so the ready records around them are cached, within the broker's read-ahead budget.
 
 import type { WeightedSemaphore } from '../../../foundation/base/index.ts'
 import type { PartitionReader } from '../../../data/contracts/index.ts'
@@ -18,13 +18,25 @@ import { lowerBound } from '../machine/sorted-numbers.ts'
 
 export type ReadBounds = Pick<RecordSliceOptions, 'recordsMax' | 'bytesMax' | 'takesExpired'>
 
-/** Number of records that one read adds to the cache. */
-const CACHED_PER_READ = 128
+/** An uncompressed batch with the offset and the byte position of each record. */
+interface CachedBatch {
+  readonly batch: Uint8Array
+  readonly offsets: number[]
+  readonly positions: number[]
+  /** The batch leaves the cache when as many records have been taken as it has. */
+  takenCount: number
+}
+
+/** One read caches the ready records among this many offsets. */
+const SPAN_OFFSETS = 256
 /** Maximum size of the cache of one queue. */
 const CACHE_BYTES_MAX = 16 << 20
-const ENTRY_OVERHEAD_BYTES = 150
+const BATCH_OVERHEAD_BYTES = 250
+const RECORD_OVERHEAD_BYTES = 16
 /** The cache is emptied at this interval. That bounds how long a record can be delivered after it was compacted. */
 const CACHE_AGE_MS_MAX = 1_000
+/** The interval for a topic without compaction, as long as the cache has room. */
+const UNCOMPACTED_CACHE_AGE_MS_MAX = 10_000
 /** Offsets are read without the cache if there are this many, and they are on average at most this far apart. */
 const DENSE_OFFSETS = 16
 const READS_PER_YIELD = 16
@@ -33,8 +45,8 @@ export class ReadyRecordReader {
   readonly #queue: QueueState
   readonly #host: FetchSessionDependencies
   readonly #budget: WeightedSemaphore
-  /** A batch with one record for each partition and offset. */
-  readonly #cache = new Map<number, Map<number, { readonly batch: Uint8Array; readonly bytes: number }>>()
+  /** The cached batches by partition and span. */
+  readonly #cache = new Map<number, Map<number, CachedBatch[]>>()
   /** The rest of the latest read, which the next offsets often continue. It counts toward `#cachedBytes`. */
   #rest: { readonly partition: number; readonly slicer: RecordSlicer } | null = null
   #cachedBytes = 0
@@ -59,28 +71,27 @@ export class ReadyRecordReader {
     bounds: ReadBounds,
   ): Promise<RecordSlice & { coveredCount: number }> {
     const { partition } = reader
-    if (this.#host.monotonicMs() - this.#clearedAtMs > CACHE_AGE_MS_MAX) this.#clear()
+    const ageMsMax =
+      route.config.cleanup === 'delete' && !this.#isFull ? UNCOMPACTED_CACHE_AGE_MS_MAX : CACHE_AGE_MS_MAX
+    if (this.#host.monotonicMs() - this.#clearedAtMs > ageMsMax) this.#clear()
     const isDense = offsets.length >= DENSE_OFFSETS && offsets.at(-1)! - offsets[0] <= DENSE_OFFSETS * offsets.length
     const usesCache = this.#queue.record?.settings.fair === true && !isDense
     const all: RecordSlice = { offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0 }
     let at = 0
     for (let reads = 0; at < offsets.length && all.bytes < bounds.bytesMax;) {
       const offset = offsets[at]
-      if (this.#cache.get(partition)?.has(offset) !== true) {
+      let cached = this.#find(partition, offset)
+      if (cached === undefined) {
         if (++reads % READS_PER_YIELD === 0) await this.#host.waiting.yieldToEventLoop()
         if (usesCache) await this.#fill(route, partition, offset)
+        cached = this.#find(partition, offset)
       }
-      const cached = this.#cache.get(partition)?.get(offset)
       if (
         cached !== undefined &&
         offset >= reader.startOffset &&
         !isBatchExpired(cached.batch, 0, reader, this.#host.nowMs())
       ) {
-        this.#cache.get(partition)!.delete(offset)
-        this.#release(cached.batch.length + ENTRY_OVERHEAD_BYTES)
-        all.offsets.push(offsets[at++])
-        all.batches.push(cached.batch)
-        all.bytes += cached.bytes
+        at = this.#take(partition, cached, offsets, at, bounds.bytesMax, all)
         continue
       }
       const slice = await this.#readOnce(route, reader, offsets.slice(at), {
@@ -126,30 +137,70 @@ export class ReadyRecordReader {
     return read
   }
 
-  async #fill(route: TopicRoutingTable, partition: number, from: number): Promise<void> {
-    if (this.#budget.isFull || this.#cachedBytes >= CACHE_BYTES_MAX) return
-    const cache = this.#cache.get(partition) ?? new Map<number, { batch: Uint8Array; bytes: number }>()
-    this.#cache.set(partition, cache)
-    const offsets = (this.#queue.partitions.get(partition)?.offsetsIn('ready', CACHED_PER_READ, { from }) ?? []).filter(
-      (offset) => !cache.has(offset),
-    )
-    if (offsets.length < 2) return
-    const slice = await readRecordsAtOffsets(this.#host, route, partition, offsets, {
-      recordsMax: offsets.length,
-      bytesMax: Infinity,
-      takesExpired: false,
+  get #isFull(): boolean {
+    return this.#budget.isFull || this.#cachedBytes >= CACHE_BYTES_MAX
+  }
+
+  #find(partition: number, offset: number): CachedBatch | undefined {
+    const batches = this.#cache.get(partition)?.get(Math.floor(offset / SPAN_OFFSETS))
+    return batches?.find(({ offsets }) => offsets[lowerBound(offsets, offset)] === offset)
+  }
+
+  /** Adds the records from `offsets[from]` on to `slice`, as long as `cached` has them. Returns the index of the next. */
+  #take(
+    partition: number,
+    cached: CachedBatch,
+    offsets: readonly number[],
+    from: number,
+    bytesMax: number,
+    slice: RecordSlice,
+  ): number {
+    const filter = this.#filter!
+    filter.open(cached.batch, 0, this.#host.codec)
+    let at = from
+    for (; at < offsets.length && slice.bytes < bytesMax; at++) {
+      const ordinal = lowerBound(cached.offsets, offsets[at])
+      if (cached.offsets[ordinal] !== offsets[at]) break
+      filter.skipTo(ordinal, cached.positions[ordinal])
+      slice.bytes += filter.next()!.payloadBytes
+      slice.offsets.push(offsets[at])
+    }
+    slice.batches.push(filter.finish(null))
+    cached.takenCount += at - from
+    if (cached.takenCount >= cached.offsets.length) {
+      const batches = this.#cache.get(partition)!.get(Math.floor(offsets[from] / SPAN_OFFSETS))!
+      batches.splice(batches.indexOf(cached), 1)
+      this.#release(sizeOf(cached))
+    }
+    return at
+  }
+
+  /** Caches the ready records in the span of `offset`. If one read did not cover the span, the next starts at `offset`. */
+  async #fill(route: TopicRoutingTable, partition: number, offset: number): Promise<void> {
+    if (this.#isFull) return
+    const span = Math.floor(offset / SPAN_OFFSETS)
+    const spans = this.#cache.getOrInsertComputed(partition, () => new Map())
+    const offsets = this.#queue.partitions.get(partition)?.offsetsIn('ready', SPAN_OFFSETS, {
+      from: spans.has(span) ? offset : span * SPAN_OFFSETS,
+      until: (span + 1) * SPAN_OFFSETS,
+      isWanted: (one) => this.#find(partition, one) === undefined,
     })
+    if (offsets === undefined || offsets.length < 2) return
+    const bounds = { recordsMax: offsets.length, bytesMax: Infinity, takesExpired: false }
+    const slice = await readRecordsAtOffsets(this.#host, route, partition, offsets, bounds)
     if (slice === null || this.#isClosed) return
     const filter = (this.#filter ??= new BatchRecordFilter())
-    for (const whole of slice.batches) {
-      filter.open(whole, 0, this.#host.codec)
+    const batches = spans.getOrInsertComputed(span, () => [])
+    for (const batch of slice.batches) {
+      const cached: CachedBatch = { batch, offsets: [], positions: [], takenCount: 0 }
+      filter.open(batch, 0, this.#host.codec)
       for (let record = filter.next(); record !== null; record = filter.next()) {
-        const batch = filter.finish(null)
-        filter.startNextPart()
-        cache.set(record.offset, { batch, bytes: record.payloadBytes })
-        this.#cachedBytes += batch.length + ENTRY_OVERHEAD_BYTES
-        this.#budget.take(batch.length + ENTRY_OVERHEAD_BYTES)
+        cached.offsets.push(record.offset)
+        cached.positions.push(filter.recordAt)
       }
+      batches.push(cached)
+      this.#cachedBytes += sizeOf(cached)
+      this.#budget.take(sizeOf(cached))
     }
   }
 
@@ -164,4 +215,8 @@ export class ReadyRecordReader {
     this.#cachedBytes -= bytes
     this.#budget.release(bytes)
   }
+}
+
+function sizeOf({ batch, offsets }: CachedBatch): number {
+  return batch.length + BATCH_OVERHEAD_BYTES + offsets.length * RECORD_OVERHEAD_BYTES
 }

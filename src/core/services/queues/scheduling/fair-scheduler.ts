@@ -6,12 +6,13 @@ import { type KeyBacklog, NO_KEY_HASH } from '../machine/key-index.ts'
 import type { QueuePartition } from '../machine/queue-partition.ts'
 import type { QueueState } from '../machine/queue.ts'
 import { earlierSetTest } from '../machine/set-order.ts'
-import { numbersBetween } from '../machine/sorted-numbers.ts'
+import { numbersBetween, lowerBound } from '../machine/sorted-numbers.ts'
 import type { RecordLocation } from '../requests.ts'
 import { nextInOrder } from './key-order-scheduler.ts'
 import type { RateLimiter } from './rate-limiter.ts'
 import { type JobKind, Rotation } from './rotation.ts'
 import type { Scheduler, SelectionOptions } from './scheduler.ts'
+import { OFFSETS_PER_QUEUE_BLOCK } from '../machine/records.ts'
 
 type Jobs = Generator<RecordLocation, undefined>
 
@@ -83,7 +84,7 @@ export class FairScheduler implements Scheduler {
         for (const jobs of line) {
           for (let count = 1, job = jobs.next().value; job !== undefined; count++, job = jobs.next().value) {
             yield job
-            if (count < options.turnLength && this.#hasAdjacentJob(job)) continue
+            if (count < options.turnLength && this.#hasNeighbour(job)) continue
             promoted.getOrInsertComputed(level + count, () => []).push(jobs)
             break
           }
@@ -101,10 +102,12 @@ export class FairScheduler implements Scheduler {
     return unlimited?.level === level ? [unlimited] : []
   }
 
-  /** Adjacent jobs of a key share a stored range and a read, so they are much cheaper to deliver together. */
-  #hasAdjacentJob({ partition, offset }: RecordLocation): boolean {
-    const at = this.#queue.partitions.get(partition)!
-    return at.at(offset)!.keyHash === at.at(offset + 1)?.keyHash
+  /** Whether a later job of the key is in the same block. Such jobs share a stored record, so they cost little more. */
+  #hasNeighbour({ partition, offset }: RecordLocation): boolean {
+    const { keys, partitions } = this.#queue
+    const { offsets } = keys.laneOf(partitions.get(partition)!.at(offset)!.keyHash!, partition)!
+    const next = offsets.at(lowerBound(offsets, offset + 1)) ?? Infinity
+    return Math.floor(next / OFFSETS_PER_QUEUE_BLOCK) === Math.floor(offset / OFFSETS_PER_QUEUE_BLOCK)
   }
 
   /** Returns the number of further leases that the limits of a key allow, and throttles a key without tokens. */

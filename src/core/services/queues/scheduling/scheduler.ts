@@ -8,7 +8,7 @@ export interface SelectionOptions extends LeaseOptions {
   readonly limit: number
   /** Maximum number of consecutive jobs of one key in a key-ordered queue. */
   readonly perKeyMax: number
-  /** Maximum number of adjacent jobs that a key of a fair queue delivers in one turn. */
+  /** Maximum number of nearby jobs that a key of a fair queue delivers in one turn. */
   readonly turnLength: number
   readonly isSkipped?: ((partition: number, offset: number) => boolean) | undefined
 }
