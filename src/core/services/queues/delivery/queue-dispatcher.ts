@@ -367,7 +367,7 @@ export class QueueDispatcher {
     else {
       const isAlone = all.some((found) => found.isAlone)
       // A coordinator that has closed meanwhile no longer returns the queue, but the leases stay valid.
-      this.#respond(receiver, this.#delivery(parts, isAlone, queue))
+      this.#respond(receiver, this.#delivery(queue.rotatesKeys ? parts : inOffsetOrder(parts), isAlone, queue))
     }
     return refusal
   }
@@ -479,6 +479,15 @@ export class QueueDispatcher {
     const full = [...(source?.full ?? [])]
     return { kind: 'delivery', parts, full, ready, waiting, isAlone, ...(storesResults && { storesResults }) }
   }
+}
+
+/** Turns decide which records a response contains. Within it, the records of a partition ascend. */
+function inOffsetOrder(parts: readonly LeasedPartitionRecords[]): readonly LeasedPartitionRecords[] {
+  if (parts.length < 2) return parts
+  const firstOffset = ({ attempts }: LeasedPartitionRecords): number => attempts.keys().next().value!
+  return [...Map.groupBy(parts, ({ partition }) => partition).values()].flatMap((ofPartition) =>
+    ofPartition.toSorted((a, b) => firstOffset(a) - firstOffset(b)),
+  )
 }
 
 function leaseOptionsOf({ receiver }: Partial<QueueReceiveRequest>): LeaseOptions | null {
