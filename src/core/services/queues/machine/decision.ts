@@ -1,3 +1,5 @@
+// The result of deciding a queue command, and the context in which it is decided.
+
 import type { StateMachineDecision } from '../../../foundation/machine/index.ts'
 import type { QueueCommand, QueueCommandKind, QueueRefusal, QueueReplyTo } from './commands.ts'
 import type { QueueRecord } from './records.ts'
