@@ -351,6 +351,7 @@ const LAYERS: readonly Layer[] = [
         'core/cluster/membership',
         'core/data/contracts',
         'core/data/replicas',
+        'core/data/replication',
         'core/services/coordinator',
         'core/services/archive',
       ],

@@ -3372,7 +3372,7 @@ export type HealthNotice = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'upgrade-unfinished' | 'limit-near';
+    code: 'upgrade-unfinished' | 'move-blocked' | 'limit-near';
     /**
      * Always `notice`.
      */

@@ -115,6 +115,14 @@ groups:
           summary: 'A broker cannot connect to another broker that is still registered as live. Requests that involve both brokers fail or are slow.'
           action: 'Check that broker BROKER is running. Then look up its address with `naru cluster status`, and try to connect to that address with curl from the other broker hosts. Look for firewall, DNS and TLS certificate errors. If only large messages do not arrive, compare the MTU of the hosts and of the network between them. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/peer-down
+      - alert: NaruMoveBlocked
+        expr: 'naru_moves_blocked > 0'
+        for: 15m
+        labels: { severity: notice }
+        annotations:
+          summary: 'A replica is being moved or rebuilt, but would leave its new broker low on disk space. The copy waits, and the partition keeps working with its current replicas.'
+          action: 'Enlarge the volume of broker BROKER, or free up space on it. The copy then continues automatically. `naru cluster moves` lists the moves. To choose another broker, see `naru cluster reassign --help`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
+          runbook: /docs/runbooks/move-blocked
       - alert: NaruRestoreUnfinished
         expr: 'naru_restores_unfinished > 0'
         for: 15m
@@ -240,7 +248,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The p99 fsync latency of a broker's disk is above 100 ms. This slows down producers, because writes are acknowledged after an fsync."
+          summary: "The p99 fsync latency of a broker's disk is above 100 ms. This slows down producers, because writes are acknowledged after an fsync. The cause is the disk, or a lack of CPU time if the event loop is late too."
           action: "Run `iostat -x 1` on the broker's host to see how busy the disk is, and check `dmesg` for disk errors."
           runbook: /docs/runbooks/sync-slow
       - alert: NaruProduceErrors

@@ -17,7 +17,10 @@ export interface BrokerStatus {
   readonly partitions: number
   /** Number of fetches that are waiting for records. */
   waiters: number
-  disk: Pick<DiskSpaceMonitor, 'level' | 'isLow' | 'freeBytes' | 'totalBytes' | 'freeBytesMin' | 'resumeAtFreeBytes'>
+  disk: Pick<
+    DiskSpaceMonitor,
+    'level' | 'isLow' | 'freeBytes' | 'spareBytes' | 'totalBytes' | 'freeBytesMin' | 'resumeAtFreeBytes'
+  >
   /** The state of the metadata quorum. Null until the quorum is open. */
   raft: { readonly term: number; readonly commitIndex: number } | null
 }

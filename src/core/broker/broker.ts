@@ -31,7 +31,12 @@ import {
   type LocalPartition,
 } from '../data/replicas/index.ts'
 import type { KeyService } from '../services/keys/index.ts'
-import { type ReplicationStatus, type InitialSyncBlocker, InitialSyncTracker } from '../data/replication/index.ts'
+import {
+  type ReplicationStatus,
+  type InitialSyncBlocker,
+  InitialSyncTracker,
+  type BlockedMove,
+} from '../data/replication/index.ts'
 import type { ReplicaRepairManager } from '../data/repair/index.ts'
 import type { BrokerOptions } from './options.ts'
 import { type BrokerComponents, startBrokerComponents } from './start.ts'
@@ -228,6 +233,11 @@ export class Broker {
   /** Returns how long this broker has been unable to exchange records with another, or 0 if it can. */
   peerUnreachableMs(nodeId: number): number {
     return this.#parts.replication.reachability.faultyMs(nodeId)
+  }
+
+  /** The replicas that cannot be copied to this broker for lack of disk space. */
+  get blockedMoves(): BlockedMove[] {
+    return this.#parts.replication.moves.blocked
   }
 
   /** Computes the replication status of all local replicas, yielding to the event loop periodically. */

@@ -29,7 +29,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   const storage = await openStorage(options, () => cluster.metadata.image)
   const cluster: ClusterComponents = await openCluster(options, storage, () => parts.replicas.ineligibleReplicas())
   const folderState = await registerBroker(options, cluster)
-  const replicas = createReplicas(options, cluster, folderState, () => parts.services)
+  const replicas = createReplicas(options, cluster, folderState, () => parts)
   const data = createDataPaths(options, replicas, () => parts.transactions)
   const parts: ServiceComponents = createServices(options, data)
   const peerRequestHandler = servePeers(options, parts)

@@ -17,6 +17,8 @@ export interface HostMeasurements {
   readonly isJitOn: boolean
   /** The p99 fsync latency over the last few minutes, or NaN if there are too few samples. */
   readonly syncMs: number
+  /** The p99 delay of the event loop over the same time. A sync is timed on the event loop, so it includes this delay. */
+  readonly loopLagMs?: number
   readonly openDescriptors: number
   readonly descriptorsMax: number
   readonly connections: number
@@ -35,6 +37,11 @@ export const DESCRIPTORS_SHARE_MAX = 0.8
 export const CONNECTIONS_SHARE_MAX = 0.9
 export const BUDGET_SHARE_MAX = 0.9
 export const SYNC_MS_MAX = 100
+/** A sync waits for the CPU several times: before it starts, on its own thread, and before its result is read. */
+const SYNC_LOOP_TURNS = 3
+const CPU_ADVICE =
+  'Run `vmstat 1` on the host of broker BROKER, and check the CPU limit of its container or service. Give the broker ' +
+  'a full core, or move other work off its host.'
 /** Memory pools that evict entries automatically. It is normal for them to be full. */
 const CACHE_POOLS = new Set(['recent-writes', 'archive'])
 /** How long the archive storage may be unavailable before it is reported. */
@@ -49,6 +56,7 @@ export async function collectBrokerFindings(broker: Broker, host: HostMeasuremen
   return [
     ...corruptionFindings(broker),
     ...diskFindings(broker),
+    ...blockedMoveFindings(broker),
     ...(await archiveFindings(broker)),
     ...hostFindings(nodeId, host, broker.nowMs()),
     ...peerFindings(broker, host),
@@ -136,6 +144,23 @@ function diskFindings(broker: Broker): HealthFinding[] {
   return [{ code: isLow ? 'disk-refusing' : 'disk-low', subject: { broker: nodeId }, what }]
 }
 
+function blockedMoveFindings({ blockedMoves, identity: { nodeId }, status }: Broker): HealthFinding[] {
+  return Array.from(
+    Map.groupBy(blockedMoves, ({ topic }) => topic),
+    ([topic, moves]) => {
+      const partitions = moves.map(({ partition }) => partition).sort((a, b) => a - b)
+      const neededMib = Math.ceil(moves.reduce((sum, { bytes }) => sum + bytes, 0) / MIB)
+      return {
+        code: 'move-blocked',
+        subject: { broker: nodeId, topic, partitions: partitions.slice(0, FINDING_PARTITIONS_MAX) },
+        what:
+          `Broker ${nodeId} has no room to copy ${formatPartitionList(partitions)} of topic ${topic}. ` +
+          `It needs ${neededMib} MiB, and has ${formatMib(status.disk.spareBytes)} above its reserve`,
+      }
+    },
+  )
+}
+
 async function archiveFindings(broker: Broker): Promise<HealthFinding[]> {
   const { status } = broker.archives
   const subject = { broker: broker.identity.nodeId }
@@ -168,11 +193,16 @@ async function archiveFindings(broker: Broker): Promise<HealthFinding[]> {
 
 function hostFindings(nodeId: number, host: HostMeasurements, nowMs: number): HealthFinding[] {
   const { isJitOn, syncMs, openDescriptors, descriptorsMax, connections, connectionsMax } = host
-  const { budgets, certificateEndsAt } = host
+  const { budgets, certificateEndsAt, loopLagMs = 0 } = host
   const subject = { broker: nodeId }
   const findings: HealthFinding[] = []
   if (!isJitOn) findings.push({ code: 'jit-off', subject, what: `The JIT compiler is disabled on broker ${nodeId}` })
-  if (syncMs > SYNC_MS_MAX) {
+  if (syncMs > SYNC_MS_MAX && SYNC_LOOP_TURNS * loopLagMs >= syncMs) {
+    const what =
+      `Broker ${nodeId} is short of CPU time: its event loop is ${Math.round(loopLagMs)} ms late at p99, which ` +
+      `raises its p99 fsync latency to ${Math.round(syncMs)} ms`
+    findings.push({ code: 'sync-slow', subject, what, doNext: CPU_ADVICE })
+  } else if (syncMs > SYNC_MS_MAX) {
     const what = `The disk of broker ${nodeId} is slow: p99 fsync latency is ${Math.round(syncMs)} ms`
     findings.push({ code: 'sync-slow', subject, what })
   }

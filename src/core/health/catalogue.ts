@@ -222,11 +222,21 @@ export const HEALTH_FINDING_CATALOGUE = {
       'retention (see `naru topic alter --help`).',
     prevent: 'Set `retentionBytes` on topics that keep growing.',
   },
+  'move-blocked': {
+    severity: 'notice',
+    means:
+      'A replica is being moved or rebuilt, but would leave its new broker low on disk space. The copy waits, and ' +
+      'the partition keeps working with its current replicas.',
+    doNext:
+      'Enlarge the volume of broker BROKER, or free up space on it. The copy then continues automatically. `naru ' +
+      'cluster moves` lists the moves. To choose another broker, see `naru cluster reassign --help`.',
+    prevent: "Leave enough free space for the other brokers to take over one broker's replicas.",
+  },
   'sync-slow': {
     severity: 'warning',
     means:
       "The p99 fsync latency of a broker's disk is above 100 ms. This slows down producers, because writes are " +
-      'acknowledged after an fsync.',
+      'acknowledged after an fsync. The cause is the disk, or a lack of CPU time if the event loop is late too.',
     doNext: "Run `iostat -x 1` on the broker's host to see how busy the disk is, and check `dmesg` for disk errors.",
     prevent: 'Put the data directory on a dedicated SSD or NVMe drive with low write latency.',
   },

@@ -10,6 +10,7 @@ import {
   IMPAIRMENT_DESCRIPTIONS,
   type ImpairmentCause,
   quietPeriodMs,
+  lacksEligibleReplica,
 } from '../cluster/metadata/index.ts'
 import type { Broker } from '../broker/index.ts'
 import type { HealthFindingCode } from './catalogue.ts'
@@ -26,6 +27,11 @@ const HEALTH_DESCRIPTIONS: Readonly<Record<Exclude<PartitionHealth, 'ok'>, strin
   'under-min-isr': 'too few in-sync replicas to accept writes with acks=all',
   'under-replicated': 'out-of-sync replicas',
 }
+
+const INELIGIBLE_ADVICE =
+  'Every replica may lack acknowledged records, for example after a power loss. From feature level 9, a topic with ' +
+  '`flush: os` continues with its best log once all replicas are running and intact, so start any broker that `naru ' +
+  'cluster status` shows as down. Otherwise, elect a replica and accept the loss: see `naru cluster recover --help`.'
 
 const RESUMING_NOTE =
   '. A leader was elected with data loss, but has not resumed yet. If the topic is archived, the leader needs the ' +
@@ -105,7 +111,13 @@ async function partitionFindings(broker: Broker, image: ClusterImage): Promise<H
       const resuming = isRecovering ? RESUMING_NOTE : ''
       const what = `Topic ${topic} has ${HEALTH_DESCRIPTIONS[health]} in ${formatPartitionList(numbers)}${waiting}`
       const subject = { topic, partitions: numbers.slice(0, FINDING_PARTITIONS_MAX) }
-      findings.push({ code, subject, what: what + resuming, waitingForBrokers })
+      findings.push({
+        code,
+        subject,
+        what: what + resuming,
+        waitingForBrokers,
+        ...(partitions.some(lacksEligibleReplica) && { doNext: INELIGIBLE_ADVICE }),
+      })
     }
     const rest = [...topics].slice(FINDINGS_PER_CODE_MAX)
     if (rest.length === 0) continue

@@ -44,6 +44,8 @@ const FILE_MODE = 0o600
 const FOLDER_MODE = 0o700
 
 export class FileSystemDisk implements Disk {
+  /** The numbers of sync calls that were passed to the operating system, and that have returned. */
+  readonly syncCounts = { started: 0, completed: 0 }
   readonly #root: string
   /** The normalized root with a trailing separator. */
   readonly #prefix: string
@@ -200,9 +202,14 @@ export class FileSystemDisk implements Disk {
     const path = this.#resolve(folder)
     const number = withDiskErrors('open', folder, () => this.openFiles.withFreeDescriptor(() => fs.openSync(path, 'r')))
     const sync = (): Promise<void> =>
-      new Promise((resolve, reject) =>
-        fs.fsync(number, (error) => (error ? reject(diskError('sync', folder, error)) : resolve())),
-      )
+      new Promise((resolve, reject) => {
+        this.syncCounts.started++
+        fs.fsync(number, (error) => {
+          this.syncCounts.completed++
+          if (error) reject(diskError('sync', folder, error))
+          else resolve()
+        })
+      })
     await this.openFiles.withTemporaryDescriptor(number, sync)
   }
 
@@ -297,13 +304,15 @@ class HostFile implements DiskFile, EvictableFile {
     const number = withDiskErrors('open', this.path, () => this.#open())
     this.#operationsInFlight++
     const sync = (): Promise<void> =>
-      new Promise((resolve, reject) =>
+      new Promise((resolve, reject) => {
+        this.#disk.syncCounts.started++
         fs.fdatasync(number, (error) => {
+          this.#disk.syncCounts.completed++
           this.#endOperation()
           if (error) reject(diskError('sync', this.path, error))
           else resolve()
-        }),
-      )
+        })
+      })
     return isBackground ? inTurn(this.#disk.backgroundSyncs, sync) : sync()
   }
 

@@ -390,6 +390,9 @@ export const METRIC_CATALOGUE = {
     'Number of rack placement warnings from the health check. Each warning means that the failure of one ' +
       'rack would stop writes. Updated every 10 s.',
   ),
+  naru_moves_blocked: gauge(
+    'Number of replicas that are not copied to this broker, because its disk has no room for them.',
+  ),
   naru_restores_unfinished: gauge(
     '1 if the restore of a backup is running or was interrupted, and otherwise 0. Updated every 10 s.',
   ),

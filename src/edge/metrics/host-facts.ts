@@ -21,7 +21,8 @@ export function collectHostMeasurements(registry: MetricsRegistry, stats: StatsH
     startedAt: performance.timeOrigin,
     residentBytes: one('process_resident_memory_bytes'),
     isJitOn: one('naru_jit_enabled') !== 0,
-    syncMs: medianSyncP99Ms(stats),
+    syncMs: recentMedian(stats, 'syncP99Ms'),
+    loopLagMs: recentMedian(stats, 'loopLagP99Ms'),
     openDescriptors: one('process_open_fds'),
     descriptorsMax: one('process_max_fds'),
     connections: one('naru_http_connections'),
@@ -37,8 +38,8 @@ export function collectHostMeasurements(registry: MetricsRegistry, stats: StatsH
   }
 }
 
-function medianSyncP99Ms(stats: StatsHistory): number {
+function recentMedian(stats: StatsHistory, name: string): number {
   const { series } = stats.since({ of: null, sinceMs: Date.now() - SYNC_WINDOW_MS })
-  const known = (series['syncP99Ms'] ?? []).filter((ms) => !Number.isNaN(ms)).sort((a, b) => a - b)
+  const known = (series[name] ?? []).filter((ms) => !Number.isNaN(ms)).sort((a, b) => a - b)
   return known.length < SYNC_SAMPLES_MIN ? Number.NaN : known[known.length >> 1]
 }

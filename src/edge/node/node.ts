@@ -71,6 +71,7 @@ import { notifyServiceManager } from './service-manager.ts'
 import { StopSignals } from './stop-signals.ts'
 import { WebSocketRouter } from './websocket-router.ts'
 import { parseTopicDefaults } from './topic-defaults.ts'
+import { watchShutdown } from './shutdown-watchdog.ts'
 
 /** Interval between heartbeats on push connections. It is shorter than the idle timeout of common proxies. */
 const PUSH_HEARTBEAT_INTERVAL_MS = 15_000
@@ -102,7 +103,7 @@ function hasColour(): boolean {
   return process.stderr.isTTY && (process.env['NO_COLOR'] ?? '') === '' && process.env['TERM'] !== 'dumb'
 }
 
-/** Calls the API of a started broker before it reports that it is ready. If the task fails, the broker stops. */
+/** Calls the API of a started broker before it serves clients. If the task fails, the broker stops. */
 export type StartupTask = (
   fetchLocally: (url: string, init: RequestInit) => Response | Promise<Response>,
   events: EventLogger,
@@ -283,6 +284,9 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     void restrictPartitionFiles(systemClock)
     events.info('stopping', { signal: await signal })
   }
+  using _ = watchShutdown(files, config.drainMs, (stalledMs) =>
+    halt('the disk hangs during shutdown', `no sync has completed for ${stalledMs} ms`),
+  )
   await shutDown(server, connections, push, broker, link, config)
   monitor.end()
   await spans?.close()
@@ -297,7 +301,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
 
 /** Resolves to the error of the task, or to null if it succeeds. */
 async function runStartupTask(task: StartupTask, server: HttpServer, events: EventLogger): Promise<Error | null> {
-  const releaseReadiness = server.holdReadiness()
+  const admitClients = server.holdClients()
   try {
     await task((url, init) => {
       const request = new Request(url, init)
@@ -308,7 +312,7 @@ async function runStartupTask(task: StartupTask, server: HttpServer, events: Eve
   } catch (error) {
     return error as Error
   }
-  releaseReadiness()
+  admitClients()
   return null
 }
 

@@ -19,6 +19,7 @@ import {
   type RequestHeaderMap,
   type ProcessMonitor,
   CONNECTION_IDLE_TIMEOUT_S,
+  FORWARDED_HEADER,
 } from '../http/index.ts'
 import { type HttpApplication, type HttpAppOptions, createHttpApp, type RequestMetricsRecorder } from './app.ts'
 import type { AdmissionDeps } from './admission/admission-control.ts'
@@ -61,8 +62,8 @@ export interface HttpServer {
   open(broker: Broker, deps: HttpServerDeps): void
   /** Handles a request that another broker forwarded, or rejects it if `isOverLimit` is true. */
   handleRequest(request: Request, isOverLimit: boolean): Response | Promise<Response>
-  /** Makes readiness probes fail until the returned function is called. */
-  holdReadiness(): () => void
+  /** Responds to clients as a starting broker does, until the returned function is called. */
+  holdClients(): () => void
   /**
    * Stops accepting connections, waits for in-flight requests and then calls `afterDrain`. Closes any remaining
    * connections after `drainMs`.
@@ -137,7 +138,7 @@ export interface HttpListenOptions {
 export function startHttpServer(config: Config, listening: HttpListenOptions): HttpServer {
   const { certificates } = listening
   let app: HttpApplication | null = null
-  let isReadinessHeld = false
+  let areClientsHeld = false
   let gate: HttpServerDeps['gate'] | null = null
   const guard = new HostOriginGuard({
     hosts: HostAllowlist.fromConfig(config),
@@ -174,7 +175,7 @@ export function startHttpServer(config: Config, listening: HttpListenOptions): H
       if (hasPath(listening.peerPath, request.url)) return peer(request, connection)
       const refusal = listening.checkConnection(request, connection)
       if (refusal !== null) return convertIfSqs(request, respondOverConnectionLimit(request, guard, refusal))
-      return app === null || (isReadinessHeld && hasPath('/readyz', request.url.split('?')[0]))
+      return app === null || (areClientsHeld && !request.headers.has(FORWARDED_HEADER))
         ? convertIfSqs(request, respondWhileStarting(request, guard, listening))
         : app.fetch(request, connection)
     },
@@ -192,9 +193,9 @@ export function startHttpServer(config: Config, listening: HttpListenOptions): H
       if (isOverLimit) return problemResponse(TOO_MANY_FORWARDED)
       return app === null ? respondWhileStarting(request, guard, listening) : app.fetch(request)
     },
-    holdReadiness() {
-      isReadinessHeld = true
-      return () => void (isReadinessHeld = false)
+    holdClients() {
+      areClientsHeld = true
+      return () => void (areClientsHeld = false)
     },
     stop(drainMs, afterDrain) {
       app?.stop(drainMs)

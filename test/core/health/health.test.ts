@@ -364,6 +364,7 @@ test('peer-down is not reported for a link that broke a moment ago, whatever hap
       status: { disk: { level: 'ok' } },
       archives: { status: null, lacksStorage: () => false },
       corruptPartitions: () => [],
+      blockedMoves: [],
       nowMs: () => 0,
       peerUnreachableMs: () => ms,
       hostClockAheadMs: 0,

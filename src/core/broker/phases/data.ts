@@ -67,7 +67,7 @@ export function createReplicas(
   options: BrokerOptions,
   cluster: ClusterComponents,
   folderState: DataFolderRollbackStatus,
-  services: () => readonly CoordinatorServiceLifecycle[],
+  later: () => { readonly services: readonly CoordinatorServiceLifecycle[]; readonly fetchPath: FetchService },
 ): ReplicaComponents {
   const { events, random, meter, settings, halt } = options
   const { topicDefaults } = settings
@@ -95,6 +95,8 @@ export function createReplicas(
         .activateLeader(localPartition)
         .catch((error: unknown) => halt('a partition that this broker leads is unusable', error))
     },
+    space,
+    leaderSizes: (topic) => later().fetchPath.statuses(topic),
     catchUpBytesPerS: settings.replicationBytesPerS ?? 0,
     hasLease: () => member.hasLease,
   })
@@ -135,10 +137,10 @@ export function createReplicas(
     onRouted({ id, name, finalOffsets }) {
       // No record will arrive in a sealed partition to wake its readers.
       if (finalOffsets !== undefined) waiting.wakeTopic(id)
-      for (const service of services()) service.topicChanged(name)
+      for (const service of later().services) service.topicChanged(name)
     },
     onRemoved() {
-      for (const service of services()) service.topicRemoved?.()
+      for (const service of later().services) service.topicRemoved?.()
     },
     featureLevel: () => metadata.image.featureLevel,
     isUnclean: cleanStop?.wasClean === false,

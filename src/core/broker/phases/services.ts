@@ -27,7 +27,12 @@ import {
   TRANSACTION_PROTOCOL,
 } from '../../services/transactions/index.ts'
 import { type CoordinatorServiceLifecycle, PeerCommandRegistry } from '../../services/coordinator/index.ts'
-import { PartitionResumer, PartitionSealer } from '../../services/topics/index.ts'
+import {
+  PartitionResumer,
+  PartitionSealer,
+  POWER_LOSS_PROTOCOL,
+  PowerLossRecovery,
+} from '../../services/topics/index.ts'
 import type { BrokerOptions } from '../options.ts'
 import type { DataComponents } from './data.ts'
 
@@ -228,6 +233,14 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
 
   const image = (): ClusterImage => metadata.image
   const resumer = new PartitionResumer({ nodeId, timers, events, image, replicas, archives, forwarding, halt })
+  const powerLossRecovery: PowerLossRecovery = new PowerLossRecovery({
+    nodeId,
+    timers,
+    routes,
+    replicas,
+    forwarding,
+    callRemoteBroker: commands.register(POWER_LOSS_PROTOCOL, (command) => powerLossRecovery.readLogEnds(command)),
+  })
   const markerRepair = new LostMarkerRepair({
     clock,
     codec,
@@ -272,6 +285,7 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
     transactions,
     resumer,
     new PartitionSealer({ nodeId, clock, timers, routes, forwarding, halt }),
+    powerLossRecovery,
     markerRepair,
     resultEvictor,
   ]

@@ -4,7 +4,13 @@
 // healthy cluster sends nothing. The comparison bypasses the controller, which may be the broker that hangs.
 
 import { schema } from '../../foundation/base/index.ts'
-import { IMPAIRMENT_DESCRIPTIONS, type ImpairmentCause, isImpaired, mayBecomeImpaired } from '../metadata/index.ts'
+import {
+  cannotStore,
+  IMPAIRMENT_DESCRIPTIONS,
+  type ImpairmentCause,
+  isImpaired,
+  mayBecomeImpaired,
+} from '../metadata/index.ts'
 import {
   type EventLogger,
   InvalidPeerMessageError,
@@ -139,8 +145,10 @@ export class ImpairmentMonitor implements PeerListener {
   }
 
   #handOverController(): void {
-    const { quorum } = this.#deps.metadata
-    if (!quorum.isLeading || !quorum.isReplaceable || this.#readAtMs - this.#transferredAtMs < TRANSFER_RETRY_MS) return
+    const { quorum, image } = this.#deps.metadata
+    if (!quorum.isLeading || this.#readAtMs - this.#transferredAtMs < TRANSFER_RETRY_MS) return
+    // A controller whose disk hangs cannot apply its own decisions, so even an election with slow voters is better.
+    if (!quorum.isReplaceable(this.#isWithdrawn ? (nodeId) => cannotStore(image.broker(nodeId)) : undefined)) return
     this.#transferredAtMs = this.#readAtMs
     quorum.transferLeadership()
   }

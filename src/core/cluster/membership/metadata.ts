@@ -131,6 +131,7 @@ export class MetadataService {
           defaults,
           rebuildAfterMs,
           isTimeKnown,
+          msSincePause: () => journal.driver.msSincePause,
           producerIdPrefix,
           newTopicId: () => {
             random.fill(idBytes)

@@ -52,6 +52,10 @@ export function impairmentRank(broker: Conditioned): number {
   return condition.cause === 'disk-hung' || condition.cause === 'disk-full' ? 3 : 2
 }
 
+export function cannotStore(broker: Conditioned): boolean {
+  return impairmentRank(broker) === 3
+}
+
 /** Whether a broker is kept out of an ISR, because it is impaired and fitter members make up the minimum. */
 export function isDispensable(
   nodeId: number,

@@ -90,6 +90,8 @@ export interface ClusterMachineOptions {
   rebuildAfterMs?: number | undefined
   /** Returns false while a starting broker has not compared its clock with the others. */
   isTimeKnown?: (() => boolean) | undefined
+  /** Returns how long this process has run since it was last paused. */
+  msSincePause?: () => number
   /** Generates a unique topic id. */
   newTopicId: () => TopicId
   /** Shared by all state machine instances of this process. */
@@ -157,7 +159,7 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
       case 'broker-heartbeat':
         return decideHeartbeat(image, command)
       case 'fence-broker':
-        return decideFenceBroker(image, command, this.#options.nodeId)
+        return decideFenceBroker(image, command, this.#options.nodeId, this.#options.msSincePause?.())
       case 'end-quiet-period':
         return decideEndQuietPeriod(image, command)
       case 'rebuild-step':

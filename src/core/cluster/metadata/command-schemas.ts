@@ -265,7 +265,13 @@ const OPERATOR_COMMANDS = {
    * Performs an unclean leader election. This is the only way to elect a replica outside the ISR and ELR, which may lack
    * committed records.
    */
-  'recover-partition': { ...named, nodeId: isNodeId, acceptDataLoss: oneOf(true) },
+  'recover-partition': {
+    ...named,
+    nodeId: isNodeId,
+    acceptDataLoss: oneOf(true),
+    /** If set, the command has no effect in any other leader epoch. Requires feature level 9. */
+    leaderEpoch: optional(isCount),
+  },
   /** Returns leadership to the preferred leader (the first replica) of each partition. */
   'balance-leaders': { isDryRun: isBoolean },
   /** Moves replicas from brokers that hold many to those that hold few. */

@@ -145,6 +145,8 @@ export const FEATURE_LEVELS = {
 
   /** A queue with a low rate limit stores when it last served each key. */
   storedRates: 9,
+  /** Brokers compare the logs of a `flush: os` partition whose replicas have all lost power. */
+  powerLossRecovery: 9,
 } as const
 
 export type Feature = keyof typeof FEATURE_LEVELS

@@ -47,6 +47,7 @@ export {
   IMPAIRMENT_DESCRIPTIONS,
   type ImpairmentCause,
   isDispensable,
+  cannotStore,
   isImpaired,
   quietPeriodMs,
 } from './broker-condition.ts'
@@ -63,6 +64,7 @@ export {
   partitionHealth,
   isEligibleReplica,
   isLastEligibleReplica,
+  lacksEligibleReplica,
   minInSyncReplicas,
   type PartitionHealth,
 } from './placement/in-sync.ts'

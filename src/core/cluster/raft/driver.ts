@@ -57,6 +57,9 @@ export interface RaftDriverListener {
 /** How long a sole voter waits before it starts another election after the disk was full. */
 const DISK_FULL_RETRY_MS = 1_000
 
+/** A tick that is this late shows that the process was paused. */
+const PAUSE_MS_MIN = 1_000
+
 const ELECTION_KINDS: ReadonlySet<RaftMessage['kind']> = new Set(['pre-vote', 'pre-vote-reply', 'vote', 'vote-reply'])
 const LOG_START = { index: 0, term: 0 }
 
@@ -73,6 +76,8 @@ export class RaftDriver implements RaftStoreListener {
   #isPumpDue = false
   #isPumping = false
   #cancelTick: (() => void) | null = null
+  #tickDueAtMs = 0
+  #resumedAtMs = -Infinity
   /**
    * Callbacks of leadership checks whose ReadIndex request has not started yet. When it starts, they move to `#reads`
    * under its read id.
@@ -146,6 +151,12 @@ export class RaftDriver implements RaftStoreListener {
     this.#reportCommit()
   }
 
+  /** How long this process has run since it was last paused. */
+  get msSincePause(): number {
+    const nowMs = this.#dependencies.clock.monotonic()
+    return this.#cancelTick !== null && nowMs - this.#tickDueAtMs >= PAUSE_MS_MIN ? 0 : nowMs - this.#resumedAtMs
+  }
+
   get isLeading(): boolean {
     return this.#raft?.role === 'leader'
   }
@@ -210,8 +221,8 @@ export class RaftDriver implements RaftStoreListener {
   }
 
   /** Whether the fit voters could elect one of themselves without the vote, and thus the disk, of this replica. */
-  get isReplaceable(): boolean {
-    return this.#raft !== null && 2 * this.#successors(this.#raft).length > this.#raft.voters.length
+  isReplaceable(isUnfit = this.isUnfit): boolean {
+    return this.#raft !== null && 2 * this.#successors(this.#raft, isUnfit).length > this.#raft.voters.length
   }
 
   /** Whether the other connected voters make up a majority. */
@@ -220,10 +231,9 @@ export class RaftDriver implements RaftStoreListener {
     return 2 * voters.filter((voter) => this.#connected.has(voter)).length > voters.length
   }
 
-  #successors(raft: Raft): ReplicaId[] {
+  #successors(raft: Raft, isUnfit = this.isUnfit): ReplicaId[] {
     return raft.voters.filter(
-      (voter) =>
-        this.#connected.has(voter) && raft.progressOf(voter)?.abstaining !== true && !this.isUnfit(nodeIdOf(voter)),
+      (voter) => this.#connected.has(voter) && raft.progressOf(voter)?.abstaining !== true && !isUnfit(nodeIdOf(voter)),
     )
   }
 
@@ -401,10 +411,12 @@ export class RaftDriver implements RaftStoreListener {
     const needsTime = this.#raft !== null && !(this.isLeading && this.#isSoleVoter && this.#connected.size === 0)
     if (!needsTime || this.#cancelTick !== null) return
     const { clock, tickMs } = this.#dependencies
+    this.#tickDueAtMs = clock.monotonic() + tickMs
     // Process queued messages before the Raft tick. Otherwise a stalled event loop could cause a false timeout.
-    this.#cancelTick = clock.wakeAt(clock.monotonic() + tickMs, () =>
+    this.#cancelTick = clock.wakeAt(this.#tickDueAtMs, () =>
       clock.yieldToEventLoop(() => {
         if (this.#isClosed) return
+        if (this.msSincePause === 0) this.#resumedAtMs = clock.monotonic()
         this.#cancelTick = null
         this.#raft?.tick()
         this.#pump()

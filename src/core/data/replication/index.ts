@@ -1,3 +1,5 @@
 export type { ReplicationStatus } from './replication-status.ts'
 export { ReplicationManager } from './replication.ts'
 export { type InitialSyncBlocker, InitialSyncTracker } from './initial-sync.ts'
+export { isLogAhead } from './log-comparison.ts'
+export type { BlockedMove } from './move-space-guard.ts'

@@ -87,7 +87,7 @@ export function compareLogs(
     const isSuspect = localPartition.mayLackTail || (localPartition.isRolledBack && !hasWitness)
     const isExtension = end.lastEpoch === ownEpoch || end.lastEpoch < 0 || ownEpoch < 0
     if (!isEligible && !(end.endOffset > own.endOffset && (isExtension || isSuspect))) continue
-    if (isAhead(end, own) && (best === null || isAhead(end, best))) best = { nodeId, ...end }
+    if (isLogAhead(end, own) && (best === null || isLogAhead(end, best))) best = { nodeId, ...end }
   }
   return best === null ? { kind: 'lead' } : { kind: 'hand-over', nodeId: best.nodeId }
 }
@@ -95,7 +95,7 @@ export function compareLogs(
 /**
  * Whether log `a` is more up to date than log `b`. An empty log has no last epoch, so only the offsets are compared.
  */
-function isAhead(a: ReplicaLogEnd, b: ReplicaLogEnd): boolean {
+export function isLogAhead(a: ReplicaLogEnd, b: ReplicaLogEnd): boolean {
   const comparesEpochs = a.lastEpoch >= 0 && b.lastEpoch >= 0 && a.lastEpoch !== b.lastEpoch
   return comparesEpochs ? a.lastEpoch > b.lastEpoch : a.endOffset > b.endOffset
 }

@@ -25,6 +25,8 @@ import {
 import { GROWING_TIMEOUTS, GrowingTimeout } from '../../foundation/base/index.ts'
 
 export interface ReplicaFetcherContext {
+  /** See `MoveSpaceGuard.admits`. */
+  hasSpaceFor(localPartition: LocalPartition, bytes: number): boolean
   readonly timers: Timers
   /** Whether all brokers in the cluster support streaming sessions. */
   mayStream(): boolean
@@ -211,6 +213,10 @@ export class ReplicaFetcher {
       case 'batches': {
         const [bytes] = entry.pieces
         this.fetchedBytes += bytes.length
+        if (!this.#context.hasSpaceFor(localPartition, bytes.length)) {
+          this.unfollow(localPartition)
+          return false
+        }
         const error = live.appendFromLeader(bytes, entry.ends)
         if (error !== null) {
           this.#context.onInvalidResponse(localPartition, error)

@@ -25,9 +25,9 @@ import { PeerReachability } from './peer-reachability.ts'
 import { ReplicaFetcher, type ReplicaFetcherContext } from './replica-fetcher.ts'
 import { type LogComparisonResult, compareLogs } from './log-comparison.ts'
 import { measureReplicationLag, type ReplicationStatus } from './replication-status.ts'
+import { type MoveSpaceContext, MoveSpaceGuard } from './move-space-guard.ts'
 
-export interface ReplicationContext {
-  readonly nodeId: number
+export interface ReplicationContext extends MoveSpaceContext {
   readonly peers: PeerNetwork
   readonly timers: Timers
   readonly clock: Clock
@@ -66,6 +66,7 @@ const LEASE_DRIFT_FACTOR = 1.05
 
 export class ReplicationManager implements ReplicationListener, PeerListener {
   readonly reachability: PeerReachability
+  readonly moves: MoveSpaceGuard
   readonly #context: ReplicationContext
   readonly #claims: LeadershipClaims
   /** The current leader epoch of each replicated partition, and the time at which this broker learned of it. */
@@ -90,6 +91,9 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
     const mayProbe = (): boolean => hasFeature(context.image(), 'cutOffFailover')
     this.reachability = new PeerReachability({ peers, clock, mayProbe })
     this.#claims = new LeadershipClaims(context, this.reachability)
+    this.moves = new MoveSpaceGuard(context, (replica) => {
+      if (replica.leader !== null) this.#linkTo(replica.leader).follow(replica)
+    })
     this.#isrChecks = new PeriodicTask(timers, ISR_CHECK_INTERVAL_MS, () => this.#check())
     this.#shared = {
       timers,
@@ -102,6 +106,7 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
         return !this.#isClosed && peers.send(to, 'bulk', 'replication', encodeReplicaMessage(message))
       },
       onInvalidResponse: (localPartition, why) => this.#logInvalidResponse(localPartition, why),
+      hasSpaceFor: (localPartition, bytes) => this.moves.admits(localPartition, bytes),
       onBehind: (localPartition) => this.#propose(localPartition),
       mayStream: () => hasFeature(context.image(), 'streamingReplication'),
     }
@@ -238,6 +243,7 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
   // --- ISR management ---
 
   async #check(): Promise<void> {
+    void this.moves.check()
     const isAbandoned = this.#hasLeaseTimedOut()
     await forEachTimeSliced(this.#context.clock, this.#followed, (localPartition) => {
       if (this.#isClosed || !localPartition.live.isLeading) return

@@ -71,6 +71,11 @@ export class DiskSpaceMonitor {
     return this.#totalBytes
   }
 
+  /** The space that optional work, such as moving a replica, may use before the disk counts as low. */
+  get spareBytes(): number {
+    return this.isLow ? 0 : Math.max(this.#freeBytes - this.#watermark('soft'), 0)
+  }
+
   /** The free space below which produce requests are rejected. */
   get freeBytesMin(): number {
     return this.#watermark('hard')

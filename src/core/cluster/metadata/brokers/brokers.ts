@@ -18,6 +18,8 @@ import { recordsForExpiredSession, recordsForReportedCause } from './impairment.
 
 /** Session timeout below feature level 2, where heartbeats are 2 s apart. */
 const LEGACY_SESSION_TIMEOUT_MS = 9_000
+/** How long a controller that was paused waits for heartbeats before it lets a session expire. */
+const PAUSE_GRACE_MS = 1_000
 /** The highest epoch. Batches store the leader epoch in 32 bits. */
 const EPOCH_MAX = 0xffff_ffff
 /**
@@ -166,6 +168,7 @@ export function decideFenceBroker(
   image: ClusterImage,
   command: ClusterCommandOf<'fence-broker'>,
   ownNodeId: number,
+  msSincePause = Infinity,
 ): BrokerDecision {
   const { nodeId, brokerEpoch } = command
   const broker = image.broker(nodeId)
@@ -173,6 +176,11 @@ export function decideFenceBroker(
   if (broker === null || broker.brokerEpoch !== brokerEpoch || broker.isFenced) return { records: [], reply }
   if (nodeId === ownNodeId) return { records: [], reply, timers: [brokerSessionTimer(broker, image.featureLevel)] }
   if (command.hasExited === true) return { records: [brokerFencedRecord(image, nodeId, 'process-exited')], reply }
+  // The controller could not receive heartbeats during its own pause, and the broker may have been paused with it.
+  if (msSincePause < PAUSE_GRACE_MS) {
+    const { timer } = brokerSessionTimer(broker, image.featureLevel)
+    return { records: [], reply, timers: [{ timer, afterMs: Math.ceil(PAUSE_GRACE_MS - msSincePause), command }] }
+  }
   const fenced = brokerFencedRecord(image, nodeId, 'session-expired')
   return { records: [fenced, ...recordsForExpiredSession(image, broker)], reply }
 }

@@ -69,6 +69,11 @@ export function isEligibleReplica({ leader, isr, elr }: PartitionImage, nodeId: 
   return leader === nodeId || isr.includes(nodeId) || elr.includes(nodeId)
 }
 
+/** Whether the partition stays offline even if all its brokers run, because any replica may lack committed records. */
+export function lacksEligibleReplica({ leader, isr, elr }: PartitionImage): boolean {
+  return leader === null && isr.length === 0 && elr.length === 0
+}
+
 /** Whether the ISR and the ELR contain no broker other than `nodeId`. */
 export function isLastEligibleReplica({ isr, elr }: PartitionImage, nodeId: number): boolean {
   return isr.every((other) => other === nodeId) && elr.every((other) => other === nodeId)

@@ -15,7 +15,7 @@ import type {
 } from '../reply-schemas.ts'
 import type { ClusterCommand, ClusterCommandOf } from '../command-schemas.ts'
 import { type ClusterImage, findPartition, type PartitionImage, type TopicImage } from '../image.ts'
-import { type ClusterRecord } from '../records.ts'
+import type { ClusterRecord } from '../records.ts'
 import { hasFeature } from '../features.ts'
 import { replicasChangedRecord } from './alter-partition.ts'
 import { withAcceptedLoss } from './data-loss.ts'
@@ -125,11 +125,13 @@ function withNewLeader(image: ClusterImage, known: PartitionImage, nodeId: numbe
 
 export function decideRecoverPartition(
   image: ClusterImage,
-  { name, partition, nodeId }: ClusterCommandOf<'recover-partition'>,
+  { name, partition, nodeId, leaderEpoch }: ClusterCommandOf<'recover-partition'>,
 ): OperatorDecision {
   const found = partitionOf(image, name, partition)
   if ('records' in found) return found
   const { topic, known } = found
+  if (leaderEpoch !== undefined && leaderEpoch !== known.leaderEpoch)
+    return partitionChangeDecision(topic, known, known)
   const epoch = image.nextEpoch
   const accepted = hasFeature(image, 'recovery') ? { lossAcceptedEpoch: epoch } : null
   // If the ISR is incomplete, an operator may also run recovery on the current leader. That leader may be waiting for
