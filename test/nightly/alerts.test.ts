@@ -251,10 +251,15 @@ test(
 )
 
 test(
-  'the disk-low, disk-full-soon and disk-refusing alerts fire as a disk fills',
+  'the disk-low, disk-full-soon, move-blocked and disk-refusing alerts fire as a disk fills',
   async () => {
+    await call('PUT', '/v1/topics/moved', { replicationFactor: 1 })
+    await call('PUT', '/v1/topics/moved/partitions/0/replicas', { replicas: [1] })
+    await Bun.sleep(3_000)
+    await call('POST', '/v1/topics/moved/records', { value: 1 })
     volume.fill(20 << 20)
-    await expectAlertsTriggered(['disk-low', 'disk-full-soon'])
+    await call('PUT', '/v1/topics/moved/partitions/0/replicas', { replicas: [3] })
+    await expectAlertsTriggered(['disk-low', 'disk-full-soon', 'move-blocked'])
     volume.free()
     volume.fill(4 << 20)
     await expectAlertsTriggered(['disk-refusing'])

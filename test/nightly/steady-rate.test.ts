@@ -1,7 +1,7 @@
 // Runs a default producer and a worker for five minutes on three brokers under the `cloud` profile.
 
 import { expect } from 'bun:test'
-import { Producer, Worker } from '../../src/client/index.ts'
+import { Consumer, Producer, Worker } from '../../src/client/index.ts'
 import { PROFILES } from '../support/broker-host.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
@@ -54,4 +54,40 @@ testRequiring('C compiler')(
     expect(minutes.at(-1)!.medianMs / minutes[0].medianMs).toBeLessThan(1.25)
   },
   2 * MINUTES * MINUTE_MS,
+)
+
+testRequiring('C compiler')(
+  'a handler that takes a second per batch stays within three seconds of a trickle',
+  async () => {
+    await using cleanups = new AsyncDisposableStack()
+    const cluster = await ClusterProcesses.startUnder(PROFILES.cloud, 3)
+    cleanups.defer(() => cluster.end())
+    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 3 })
+    const brokers = cluster.up.map((id) => cluster.urlOf(id))
+    const readers = (['websocket', 'events', 'poll'] as const)
+      .flatMap((transport) => [
+        { transport, group: undefined },
+        ...(transport === 'events' ? [] : [{ transport, group: transport }]),
+      ])
+      .map((reader) => ({ ...reader, count: 0, lateMs: 0 }))
+    for (const reader of readers) {
+      const consumer = cleanups.use(
+        new Consumer<number>({ brokers, topics: 't', group: reader.group, transports: [reader.transport] }),
+      )
+      void consumer.run(async ({ records }) => {
+        reader.count += records.length
+        reader.lateMs = Math.max(reader.lateMs, ...records.map(({ value }) => Date.now() - value))
+        await Bun.sleep(1_000)
+      })
+      await consumer.opened
+    }
+    // A new group waits for further members before it assigns partitions.
+    await Bun.sleep(4_000)
+    for (let i = 0; i < 300; i++)
+      await Promise.all([cluster.broker(1).produce('t', [{ value: Date.now() }]), Bun.sleep(50)])
+    await pollUntilTrue(Date.now() + MINUTE_MS, () => readers.every(({ count }) => count === 300))
+    console.table(readers)
+    expect(readers.filter(({ lateMs }) => lateMs > 3_000)).toEqual([])
+  },
+  2 * MINUTE_MS,
 )

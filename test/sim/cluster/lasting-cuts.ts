@@ -212,13 +212,11 @@ export class LastingCutScenario {
   }
 
   /** Writes one record with `acks=all`, and enters it in the ledger. Resolves to true if it was acknowledged. */
-  async write(broker: Broker, partition: number): Promise<boolean> {
+  async write(broker: Broker, partition: number, timeoutMs = PROBE_TIMEOUT_MS): Promise<boolean> {
     const { ledger } = this.#cluster
     const records = [{ value: `probe.${this.#writes++}|${PADDING}` }]
     const entries = ledger.request(PROBE_TOPIC, records)
-    const session = await broker.openProduce(
-      buildProduceRequest(PROBE_TOPIC, { partition, timeoutMs: PROBE_TIMEOUT_MS }),
-    )
+    const session = await broker.openProduce(buildProduceRequest(PROBE_TOPIC, { partition, timeoutMs }))
     if (!(session instanceof ProduceSession)) return false
     addRecordsToSession(session, records)
     const outcome = await session.finish()
