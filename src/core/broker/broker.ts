@@ -301,9 +301,10 @@ export class Broker {
   }
 
   /** Allocates a producer id for an idempotent producer. */
-  async newProducer(): Promise<ProducerIdResult> {
+  async newProducer(api: 'http' | 'kafka' = 'http'): Promise<ProducerIdResult> {
     const { lifecycle, producerIds } = this.#parts
-    return lifecycle.phase === 'ready' ? producerIds.next() : { kind: 'closing' }
+    if (lifecycle.phase !== 'ready') return { kind: 'closing' }
+    return api === 'kafka' ? producerIds.nextForKafka() : producerIds.next()
   }
 
   routeOf(topic: string): TopicRoutingTable | RoutingRefusal {

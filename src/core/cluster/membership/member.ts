@@ -39,6 +39,8 @@ export interface BrokerClusterOptions {
   /** The URL at which other brokers and clients reach this broker. */
   address: string
   rack: string | null
+  /** The `host:port` at which Kafka clients reach this broker, if it has a Kafka listener. */
+  kafkaAddress?: string | undefined
   /** How long the controller waits for a heartbeat of this broker. Defaults to `BROKER_SESSION_TIMEOUT_MS`. */
   sessionTimeoutMs?: number
   /** How long a broker may be down before this one, as the controller, rebuilds its replicas. 0 means never. */
@@ -113,7 +115,7 @@ export class ClusterMember {
     this.#registration = new BrokerRegistration({
       nodeId,
       directoryId,
-      site: { address: cluster?.address ?? '', rack: cluster?.rack ?? null },
+      site: { address: cluster?.address ?? '', rack: cluster?.rack ?? null, kafkaAddress: cluster?.kafkaAddress },
       sessionTimeoutMs,
       impairment: () => this.#monitor?.reportedCause ?? null,
       metadata,

@@ -31,6 +31,9 @@ export class ProducerIdAllocator {
   #nextId = 0
   #endId = 0
   #block: Promise<MetadataReply> | null = null
+  /** The Kafka ids that will be requested when the previous allocation has ended. */
+  #kafkaBlock: { count: number; readonly reply: Promise<MetadataReply> } | null = null
+  #lastKafkaReply: Promise<unknown> = Promise.resolve()
 
   constructor(context: ProducerIdsContext) {
     this.#context = context
@@ -51,6 +54,25 @@ export class ProducerIdAllocator {
       if (reply.kind !== 'producer-ids') return reply
     }
     return { producerId: this.#nextId++, producerEpoch: UNOWNED_PRODUCER_EPOCH }
+  }
+
+  /**
+   * Allocates the id of a Kafka producer. Such an id shows when it was issued, so none is kept in stock. Concurrent calls
+   * share one allocation instead.
+   */
+  async nextForKafka(): Promise<ProducerIdResult> {
+    if (this.#kafkaBlock === null || this.#kafkaBlock.count === IDS_PER_BLOCK) {
+      const allocate = (): Promise<MetadataReply> => {
+        if (this.#kafkaBlock === block) this.#kafkaBlock = null
+        return this.#context.forwarding.submit({ kind: 'allocate-producer-ids', count: block.count, isKafka: true })
+      }
+      const block = { count: 0, reply: this.#lastKafkaReply.then(allocate) }
+      this.#kafkaBlock = block
+      this.#lastKafkaReply = block.reply
+    }
+    const index = this.#kafkaBlock.count++
+    const reply = await this.#kafkaBlock.reply
+    return reply.kind === 'producer-ids' ? { producerId: reply.firstId + index, producerEpoch: 0 } : reply
   }
 
   /**

@@ -153,7 +153,7 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
       case 'remove-partition':
         return decideRemovePartition(image, command, this.#options.isTimeKnown?.() === false ? null : now)
       case 'allocate-producer-ids':
-        return decideAllocateProducerIds(image, command, this.#options.producerIdPrefix)
+        return decideAllocateProducerIds(image, command, this.#options.producerIdPrefix, now)
       case 'register-broker':
         return decideRegisterBroker(image, command)
       case 'broker-heartbeat':
@@ -308,6 +308,9 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
         return this.#brokerTimers(state.registerBroker(record))
       case 'broker-session-set':
         return [brokerSessionTimer(state.setSessionTimeout(record.nodeId, record.sessionTimeoutMs), state.featureLevel)]
+      case 'broker-kafka-set':
+        state.setKafkaAddress(record.nodeId, record.kafkaAddress)
+        return NO_TIMERS
       case 'broker-condition-set':
         return quietPeriodTimers(state.setCondition(record))
       case 'broker-fenced':

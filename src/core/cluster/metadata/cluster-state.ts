@@ -241,6 +241,12 @@ export class ClusterState {
     return broker
   }
 
+  setKafkaAddress(nodeId: number, kafkaAddress: string): void {
+    const known = this.#brokers.get(nodeId)
+    if (known === undefined) throw new InapplicableRecordError(`broker ${nodeId} does not exist`)
+    this.#putBroker({ ...known, kafkaAddress })
+  }
+
   setCondition({ nodeId, condition, epoch }: BrokerConditionRecord): BrokerImage {
     const known = this.#brokers.get(nodeId)
     if (known === undefined) throw new InapplicableRecordError(`broker ${nodeId} does not exist`)

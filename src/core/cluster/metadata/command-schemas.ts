@@ -151,7 +151,7 @@ const TOPIC_COMMANDS = {
     /** How long the partition stays readable before it is removed. */
     afterMs: isNumber,
   },
-  'allocate-producer-ids': { count: integerBetween(1, 1_000_000) },
+  'allocate-producer-ids': { count: integerBetween(1, 1_000_000), isKafka: optional(isBoolean) },
 }
 
 const BROKER_COMMANDS = {
@@ -186,6 +186,8 @@ const BROKER_COMMANDS = {
     featureLevel: optional(integerBetween(0, LEVEL_MAX)),
     /** The session timeout that the broker requests, if it is not the default. Requires feature level 8. */
     sessionTimeoutMs: optional(isSessionTimeout),
+    /** The `host:port` of the broker's Kafka listener. Requires feature level 9. */
+    kafkaAddress: optional(isText),
     /** Set while the broker finds itself much less fit than its peers. Requires feature level 8. */
     impairment: optional(isImpairmentCause),
     /** The broker's corrupt replicas. Ignored below feature level 2. */

@@ -33,6 +33,7 @@ const LEVEL_OF_KIND: Partial<Record<ClusterRecord['kind'], number>> = {
   'key-removed': FEATURE_LEVELS.accessControl,
   'access-set': FEATURE_LEVELS.accessControl,
   'broker-session-set': FEATURE_LEVELS.brokerSessions,
+  'broker-kafka-set': FEATURE_LEVELS.kafka,
   'broker-condition-set': FEATURE_LEVELS.impairment,
   'topic-sealing': FEATURE_LEVELS.resizing,
   'topic-reopened': FEATURE_LEVELS.resizing,

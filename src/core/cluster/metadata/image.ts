@@ -118,6 +118,8 @@ export interface BrokerImage {
   readonly condition?: BrokerCondition
   /** The session timeout of this registration. Absent if it is the default. */
   readonly sessionTimeoutMs?: number
+  /** The `host:port` at which Kafka clients reach this process. Absent if it has no listener or is standalone. */
+  readonly kafkaAddress?: string
   /**
    * Set while an operator drains the broker. `leaders` moves only leadership to other brokers, and `replicas` also
    * moves the replicas.

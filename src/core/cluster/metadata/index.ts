@@ -103,13 +103,14 @@ export {
   effectiveMinInSyncReplicas,
   type ResolvedTopicConfig,
   resolveTopicConfig,
+  type IntegerTopicSetting,
   TOPIC_CONFIG_KEYS,
   TOPIC_SETTINGS,
   type TopicConfig,
   type TopicConfigKey,
   type TopicConfigPatch,
 } from './topic-config.ts'
-export type { TopicDefaults } from './topics/topics.ts'
+export { type PreviewableTopicCommand, previewTopicCommand, type TopicDefaults } from './topics/topics.ts'
 export { exportPortableMetadata, parsePortableRecord } from './portable-metadata.ts'
 export { type BrokerLocation, hostOfBroker } from './placement/placement.ts'
 export {

@@ -167,6 +167,8 @@ const RECORD_SCHEMAS = {
   },
   /** Sets the session timeout of a broker until it registers again (level 8). */
   'broker-session-set': { nodeId: isPositiveInteger, sessionTimeoutMs: isSessionTimeout },
+  /** Sets the address of a broker's Kafka listener until it registers again (level 9). */
+  'broker-kafka-set': { nodeId: isPositiveInteger, kafkaAddress: isString },
   /**
    * Sets the condition of a broker until it registers again (level 8). If the broker becomes impaired, its leaderships
    * move to fitter in-sync replicas, and it leaves every ISR that meets its minimum without it.

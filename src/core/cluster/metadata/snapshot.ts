@@ -18,9 +18,10 @@ export function* clusterSnapshotRecords(image: ClusterImage): Iterable<ClusterRe
   yield* accessSnapshotRecords(image.access)
   for (const nextProducerId of image.producerIdEnds.values()) yield { kind: 'producer-ids-allocated', nextProducerId }
   yield { kind: 'epochs-drawn', nextEpoch: image.nextEpoch }
-  for (const { extra, drains, sessionTimeoutMs, fenceReason, condition, ...broker } of image.brokers()) {
+  for (const { extra, drains, sessionTimeoutMs, kafkaAddress, fenceReason, condition, ...broker } of image.brokers()) {
     yield { kind: 'broker-registered', ...broker, ...extra }
     if (sessionTimeoutMs !== undefined) yield { kind: 'broker-session-set', nodeId: broker.nodeId, sessionTimeoutMs }
+    if (kafkaAddress !== undefined) yield { kind: 'broker-kafka-set', nodeId: broker.nodeId, kafkaAddress }
     const change = { nodeId: broker.nodeId, epoch: image.nextEpoch - 1 }
     if (drains !== undefined) yield { kind: 'broker-draining', nodeId: broker.nodeId, drains, epoch: change.epoch }
     if (fenceReason !== undefined) yield { kind: 'broker-fenced', ...change, why: fenceReason }

@@ -24,6 +24,8 @@ export interface TopicConfig {
   archiveCaching: 'none' | 'public'
   writerHeader: 'off' | 'on'
   keyIndex: 'off' | 'on'
+  compactionLagMs: number
+  kafkaProducers: 'off' | 'on'
 }
 
 export type TopicConfigKey = keyof TopicConfig
@@ -247,6 +249,23 @@ export const TOPIC_SETTINGS: TopicSettings = {
     about:
       'With "on", the broker indexes the newest record of each key, so that clients can read a key and write it ' +
       'conditionally. An indexed topic does not support transactions, archiving or changes to its partition count.',
+  },
+  compactionLagMs: {
+    kind: 'integer',
+    unit: 'ms',
+    default: 0,
+    min: 0,
+    max: YEARS_MS,
+    orNone: false,
+    about: 'Compaction keeps every record for at least this long, so that consumers that lag less see every change.',
+  },
+  kafkaProducers: {
+    kind: 'choice',
+    default: 'off',
+    choices: ['off', 'on'],
+    about:
+      'Set to "on" when a Kafka client creates the topic or writes to it. Kafka producers would keep writing to ' +
+      'closed partitions, so such a topic can gain partitions, but cannot be resized or have a partition retired.',
   },
 }
 

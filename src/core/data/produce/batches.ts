@@ -116,7 +116,9 @@ export async function appendBatches(
     const batch = bytes.subarray(at, at + batchBytesOf(bytes, at))
     at += batch.length
     if (index !== null && needsAsyncInflate(batch, 0)) await index.inflate(batch)
-    const appended = await appendInSequence(host, writer, batch, expectOffset)
+    // Without an await, no other request can append between the parts of a Kafka batch.
+    const offered = request.converted ? writer.append(batch, null) : appendInSequence(host, writer, batch, expectOffset)
+    const appended = offered instanceof Promise ? await offered : offered
     if (appended.kind !== 'appended' && appended.kind !== 'duplicate' && appended.kind !== 'kept') {
       refused = appendResultToRefusal(appended, route.topic, writer.partition)
       // The error may be caused by uncommitted batches, so wait for their outcome before returning it.
@@ -132,6 +134,7 @@ export async function appendBatches(
     if (appended.kind === 'kept' || writer.isAcknowledged(lastOffset, request.acks)) append.outcome = 'committed'
     else waiting.add(append, lastOffset)
   }
+  if (refused === null) request.converted?.onAppended()
   if (request.acks !== '0') await waiting.waitForOutcomes(host, request.timeoutMs)
   waiting.forget()
   writer.end()

@@ -14,6 +14,6 @@ export type {
   RecordPosition,
 } from './request.ts'
 export { ProduceSession } from './session.ts'
-export { WriterHeaderPolicy } from './writer-policy.ts'
+export { WRITER_HEADER, WriterHeaderPolicy } from './writer-policy.ts'
 export { RemoteAppendHandler, type RemoteAppendHandlerContext } from './remote-append-handler.ts'
 export { RemoteKeyHandler, type RemoteKeyHandlerContext } from './remote-key-handler.ts'

@@ -2,7 +2,13 @@
 // performs the checks that need no records (unknown topic, unallocated producer id, too few replicas) and serializes
 // requests that share an Idempotency-Key. It also implements `ProduceSessionDependencies` for its sessions.
 
-import { isInternalName, type TopicId, yieldToEventLoop } from '../../foundation/base/index.ts'
+import {
+  isInternalName,
+  isKafkaProducerId,
+  lowestKafkaProducerIdAt,
+  type TopicId,
+  yieldToEventLoop,
+} from '../../foundation/base/index.ts'
 import { findPartition, hasFeature, type TopicCommand, type TopicImage } from '../../cluster/metadata/index.ts'
 import type { ProducerIdStatus, MetadataReply, ProducerIdAllocator } from '../../cluster/membership/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
@@ -213,7 +219,9 @@ export class ProduceService implements ProduceSessionDependencies {
     if (this.#isResizing(route)) return this.#afterResize(request, (later) => this.appendStored(later, bytes))
     const restoring = this.#isRestoring(route) ? await this.#checkRestored(route) : null
     if (restoring !== null) return restoring
-    const found = route.replica(request.partition) ?? this.openRemoteWriter(route, request.partition, request)
+    const found =
+      route.replica(request.partition) ??
+      (request.converted ? null : this.openRemoteWriter(route, request.partition, request))
     if (found === null) return route.missingPartitionRefusal(request.partition)
     // A forwarded batch can stay in a send queue after its request has timed out.
     if (!found.isLocal) this.#context.commits.buffers.disown(bytes)
@@ -223,7 +231,9 @@ export class ProduceService implements ProduceSessionDependencies {
     const refusal =
       route.acksRefusal(request.acks, request.partition) ??
       validateTransactionSupport(route, request) ??
-      (await validateBatches(bytes, this, route, transaction, () => this.#yieldToEventLoop())) ??
+      (request.converted
+        ? null
+        : await validateBatches(bytes, this, route, transaction, () => this.#yieldToEventLoop())) ??
       (transaction === null ? await this.#validateProducers(request, bytes) : null) ??
       this.appendRefusal(writer)
     if (refusal !== null) return refusal
@@ -245,6 +255,8 @@ export class ProduceService implements ProduceSessionDependencies {
       if (producerId === NO_PRODUCER) continue
       const foreign = validateProducerEpoch(request, producerId, producerEpochOf(bytes, at))
       if (foreign !== null) return foreign
+      // Such an id will never be issued again. A Kafka client keeps it even if the cluster has been restored or wiped.
+      if (request.converted && producerId < lowestKafkaProducerIdAt(this.nowMs())) continue
       const granting = this.#context.producerIds.checkIssued(producerId)
       const grant = granting instanceof Promise ? await granting : granting
       if (grant !== 'granted') return refusalOfGrant(grant)
@@ -528,6 +540,8 @@ function hasSamePartitionCount(route: TopicRoutingTable | RoutingRefusal, { id, 
  * is accepted, so that a client cannot fence another client's producer by sending a higher epoch.
  */
 function validateProducerEpoch(request: ProduceRequest, producerId: number, epoch: number): ProduceRefusal | null {
+  // A Kafka producer id proves no ownership, so neither API accepts the ids of the other.
+  if (isKafkaProducerId(producerId) !== (request.converted !== undefined)) return { kind: 'producer-unknown' }
   const { producerRefusal = (_, given) => (given > 0 ? 'producer-unknown' : null) } = request
   const kind = producerRefusal(producerId, epoch)
   return kind === null ? null : { kind, producerId }

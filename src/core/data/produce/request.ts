@@ -67,6 +67,11 @@ export interface ProduceRequest {
   isTopicNew?: boolean
   /** Set if the records are a conditional write to one key. */
   keyTarget?: SingleKeyTarget
+  /**
+   * Set for the parts of a Kafka batch, which the broker has built and validated. They are appended only by the leader,
+   * and never wait for an earlier sequence. `onAppended` is called when only their acknowledgement is outstanding.
+   */
+  readonly converted?: { onAppended(): void }
 }
 
 /** The destination of a request whose records all get the same key and must fit in one batch. */

@@ -294,6 +294,10 @@ export class Replica extends ReadableReplica implements PartitionWriter {
     return this.live.isLoading
   }
 
+  knowsProducer(producerId: number): boolean {
+    return this.live.knowsProducer(producerId)
+  }
+
   findStoredKey(keyHash: Uint8Array): IdempotencyKeyState | null {
     return this.live.lookupIdempotencyKey(keyHash)
   }

@@ -8,9 +8,9 @@ import type { Clock } from '../../foundation/ports/index.ts'
  * The way in which records are delivered: a poll, a streamed response, server-sent events, a WebSocket, a consumer
  * group poll or a queue.
  */
-export type DeliveryMode = 'poll' | 'follow' | 'sse' | 'ws' | 'group' | 'queue'
+export type DeliveryMode = 'poll' | 'follow' | 'sse' | 'ws' | 'group' | 'queue' | 'kafka'
 
-export const DELIVERY_MODES: readonly DeliveryMode[] = ['poll', 'follow', 'sse', 'ws', 'group', 'queue']
+export const DELIVERY_MODES: readonly DeliveryMode[] = ['poll', 'follow', 'sse', 'ws', 'group', 'queue', 'kafka']
 
 /**
  * The cause of a leader change. `clean`: failover after the leader was lost. `moved`: transfer from a healthy leader.
@@ -75,7 +75,15 @@ export class BrokerThroughputMetrics {
   /** Number of records delivered to readers. A raw batch counts as the number of offsets that it spans. */
   fetchedRecords = 0
   /** Encoded bytes delivered to readers, by delivery mode. */
-  readonly fetchedBytes: Record<DeliveryMode, number> = { poll: 0, follow: 0, sse: 0, ws: 0, group: 0, queue: 0 }
+  readonly fetchedBytes: Record<DeliveryMode, number> = {
+    poll: 0,
+    follow: 0,
+    sse: 0,
+    ws: 0,
+    group: 0,
+    queue: 0,
+    kafka: 0,
+  }
   /** Number of records appended as leader, excluding internal topics. */
   producedRecords = 0
   producedBytes = 0

@@ -5,7 +5,7 @@
 // `*`, or `*` alone, which matches every name. Internal topics (prefix `__`) match no pattern and require the cluster
 // action `operate`.
 
-import { isInternalName, isValidResourceName } from '../base/index.ts'
+import { isInternalName, isValidGroupName, isValidResourceName } from '../base/index.ts'
 
 export const TOPIC_ACTIONS = ['describe', 'read', 'write', 'create', 'alter', 'delete', 'push'] as const
 export const GROUP_ACTIONS = ['describe', 'consume', 'alter', 'delete', 'work'] as const
@@ -115,6 +115,7 @@ export function validateGrants(grants: readonly Grant[]): GrantValidationError[]
 
 function validatePattern(pattern: string, kind: 'topics' | 'groups'): string | null {
   const name = pattern.endsWith('*') ? pattern.slice(0, -1) : pattern
+  if (kind === 'groups' && isValidGroupName(name)) return null
   if (name !== '' && !/^[A-Za-z0-9._-]{1,249}$/.test(name)) return 'must be a name, a prefix followed by *, or * alone'
   if (!pattern.endsWith('*') && !isValidResourceName(name)) return 'must be a name, a prefix followed by *, or * alone'
   return kind === 'topics' && isInternalName(name)

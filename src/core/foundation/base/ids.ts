@@ -34,6 +34,13 @@ export function isValidResourceName(text: string): boolean {
   return NAME.test(text) && text !== '.' && text !== '..'
 }
 
+const ESCAPED_NAME = /^(?=.*~)(?:[A-Za-z0-9._-]|~[0-9A-F]{2})+$/
+
+/** Like `isValidResourceName`, but also accepts the name of a Kafka group, which has `~XX` for each other byte. */
+export function isValidGroupName(text: string): boolean {
+  return isValidResourceName(text) || (text.length <= 249 && ESCAPED_NAME.test(text))
+}
+
 export function isInternalName(text: string): boolean {
   return text.startsWith('__')
 }

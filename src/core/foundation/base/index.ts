@@ -19,6 +19,7 @@ export { Deque } from './deque.ts'
 export { escapeControlChars, escapeControlCharsPerLine } from './escape-control-chars.ts'
 export {
   isInternalName,
+  isValidGroupName,
   isValidResourceName,
   isTopicId,
   toBase32Letters,
@@ -66,3 +67,4 @@ export {
   type TopicLayout,
 } from './partition-sets.ts'
 export { GROWING_TIMEOUTS, GrowingTimeout } from './growing-timeout.ts'
+export { isKafkaProducerId, KAFKA_SEQUENCES, lowestKafkaProducerIdAt } from './kafka-producer-ids.ts'

@@ -483,6 +483,45 @@ export const FORWARDED_REQUESTS_MAX = 100_000
 /** Maximum number of calls that this broker's coordinators serve for WebSocket and SQS clients of other brokers. */
 export const FORWARDED_CALLS_MAX = 100_000
 
+// --- Kafka listener ---
+
+/** Maximum size of a Produce request. */
+export const KAFKA_PRODUCE_BYTES_MAX = 100 * MIB
+/** Maximum size of any other request. */
+export const KAFKA_REQUEST_BYTES_MAX = 4 * MIB
+/** Maximum number of topics, partitions and other list items in one request. */
+export const KAFKA_REQUEST_ITEMS_MAX = 32_768
+/** Maximum number of Produce requests of one connection that wait for their acknowledgement. */
+export const KAFKA_PRODUCES_IN_FLIGHT_MAX = 5
+/** Maximum size of a request before the client has authenticated. */
+export const KAFKA_HANDSHAKE_BYTES_MAX = 64 * KIB
+/** Maximum number of connections that have yet to authenticate. A further one closes the oldest. */
+export const KAFKA_HANDSHAKES_MAX = 1_024
+/** How long a client may take to authenticate, to send one request or to read more of a response. */
+export const KAFKA_STALL_MS = 30_000
+/** A connection without requests is closed after this time. */
+export const KAFKA_IDLE_MS = 600_000
+/** Maximum number of records in a Kafka batch. */
+export const KAFKA_BATCH_RECORDS_MAX = 50_000
+/** Maximum uncompressed size of a Kafka batch. */
+export const KAFKA_BATCH_BYTES_MAX = 8 * MIB
+/** Maximum number of stored batches into which a Kafka batch is split. */
+export const KAFKA_BATCH_PARTS_MAX = 8
+/** Maximum number of headers of a record that a Kafka client writes. */
+export const KAFKA_HEADERS_MAX = 1_024
+/** Maximum total size of those headers. */
+export const KAFKA_HEADERS_BYTES_MAX = 256 * KIB
+/** Maximum session timeout of a Kafka group member. The minimum is that of other members. */
+export const KAFKA_SESSION_MS_MAX = 1_800_000
+/** Maximum number of assignment strategies that a member offers. */
+export const KAFKA_MEMBER_PROTOCOLS_MAX = 16
+/** Maximum stored size of a member, which has its subscriptions in base64. */
+export const KAFKA_MEMBER_BYTES_MAX = MIB
+/** Maximum stored size of all assignments of a group. */
+export const KAFKA_ASSIGNMENTS_BYTES_MAX = 1_536 * KIB
+/** Maximum stored size of the Kafka members and assignments in one partition of `__groups`. */
+export const KAFKA_COORDINATOR_BYTES_MAX = 16 * MIB
+
 // --- Backups ---
 
 /** Maximum number of backups that may run at the same time. */

@@ -103,6 +103,20 @@ export const LOG_EVENT_CATALOGUE = {
     'A request failed with status 500 because of an internal error. Include this log line in a bug report.',
     'requestId error',
   ),
+  'kafka-listening': info(
+    'The broker is accepting Kafka clients on `port`, and tells them to connect to `advertised`. If that is null, it ' +
+      'is the address that accepted the connection.',
+    'port advertised',
+  ),
+  'kafka-client-disconnected': warn(
+    "The broker closed a Kafka client's connection, because Kafka's protocol has no error for this case. At most one " +
+      'such event is logged per second.',
+    'address why',
+  ),
+  'kafka-settings-adjusted': warn(
+    'A Kafka client gave a topic settings that Naru ignores, or values that it replaced with the nearest supported ones.',
+    'topic why',
+  ),
   'traces-lost': warn(
     'The broker is dropping trace spans because the OpenTelemetry collector set in --otlp-endpoint is ' +
       'unreachable or rejects them. This event is logged once per outage.',

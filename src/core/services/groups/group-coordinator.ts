@@ -73,6 +73,8 @@ export class GroupCoordinator implements TimerListener {
   readonly #context: GroupCoordinatorContext
   /** The watchers for the long polls and heartbeats that are currently waiting, by group name. */
   readonly #watchers = new Map<string, Set<MembershipWatcher>>()
+  /** The wait lists of classic members, by group name. Each is woken and dropped when its group's phase changes. */
+  readonly #phaseWaitLists = new Map<string, FetchWaitList>()
   readonly #coordinator: Coordinator<GroupCommand, GroupRecord, GroupReply, GroupsView>
   /** The most recently loaded state machine. */
   #machine: GroupMachine | null = null
@@ -221,6 +223,12 @@ export class GroupCoordinator implements TimerListener {
     return watcher
   }
 
+  phaseWaitListOf(group: string): FetchWaitList {
+    const waitList = this.#phaseWaitLists.get(group) ?? new FetchWaitList()
+    this.#phaseWaitLists.set(group, waitList)
+    return waitList
+  }
+
   /** Refreshes the groups that subscribe to `topic`. Called when that topic has changed. */
   refreshSubscribers(topic: string): void {
     if (this.#view === null) return
@@ -294,6 +302,12 @@ export class GroupCoordinator implements TimerListener {
     this.#view = view
     this.#context.traffic.recordViewChange(before, view)
     for (const name of before?.groups.keys() ?? []) if (!view.groups.has(name)) this.#context.lag.untrack(name)
+    for (const [group, waitList] of this.#phaseWaitLists) {
+      const [was, is] = [before?.groups.get(group)?.classic, view.groups.get(group)?.classic]
+      if (is !== undefined && is.phase === was?.phase && is.generation === was.generation) continue
+      this.#phaseWaitLists.delete(group)
+      this.#context.waiting.wake(waitList)
+    }
     for (const group of this.#watchers.keys()) {
       if (before === null || before.groups.get(group) !== view.groups.get(group)) this.#checkWatchers(group, view)
     }

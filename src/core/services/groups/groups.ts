@@ -50,6 +50,7 @@ import type {
   ResolvePendingOffsetsRequest,
   MembershipResult,
 } from './requests.ts'
+import { ClassicMemberService } from './classic-members.ts'
 import { GroupCoordinator } from './group-coordinator.ts'
 import { type CommittedOffsetSource, GroupLagTracker } from './group-lag.ts'
 import { createGroupTopicLookup } from './group-topics.ts'
@@ -123,6 +124,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
   /** Request counters for the metrics endpoint. */
   readonly metrics = new GroupMetrics()
   readonly lag: GroupLagTracker
+  readonly classic: ClassicMemberService
 
   constructor(options: GroupServiceOptions) {
     const { nodeId, routes, fetchPath, clock, codec, events, timers } = options
@@ -185,6 +187,12 @@ export class GroupService implements CoordinatorServiceLifecycle {
       GROUPS_TOPIC,
       (replica) => new GroupCoordinator(replica, context),
     )
+    this.classic = new ClassicMemberService({
+      coordinators: this.coordinators,
+      waiting,
+      timers,
+      submit: (command, createIfMissing) => this.#submit(command, createIfMissing),
+    })
   }
 
   /**
@@ -585,6 +593,11 @@ export class GroupService implements CoordinatorServiceLifecycle {
       if (Iterator.from(offsets).some(({ topicId }) => topicId === id)) groups.add(group)
     }
     return groups
+  }
+
+  /** Returns a group with its committed and pending offsets. Unlike `describe`, it asks no partition for its end. */
+  read(group: string): Promise<ReplyOf<'described'> | GroupServiceRefusal> {
+    return this.#request({ kind: 'describe', group }, 'described')
   }
 
   /**

@@ -9,6 +9,8 @@ import type { ProducerStateManager } from './producer-state-manager.ts'
 
 export interface PartitionConfig extends LogConfig {
   idempotencyMs: number
+  /** The age below which compaction keeps every record. */
+  compactionLagMs?: number
   /** If set to `copy`, retention deletes a record only after it has been archived. Ignored for compacted topics. */
   archive?: 'off' | 'copy'
 }
@@ -35,6 +37,8 @@ export class PartitionMaintenance {
   /** All aborted records below this offset had already been deleted at the previous maintenance run. */
   #settledEnd = 0
   #isClosed = false
+  /** The records below `endOffset` were older than `lagMs` at the last maintenance. */
+  #aged = { lagMs: 0, endOffset: 0 }
 
   constructor(log: Log, keeper: ProducerStateManager, context: LogContext, whenCommitted: WhenCommitted) {
     this.#log = log
@@ -64,7 +68,16 @@ export class PartitionMaintenance {
       this.#keeper.expire(clock.stampMs(appendedAtMax) - config.idempotencyMs)
       await this.#saveAfterDeletion()
       if (this.#keeper.transactions.abortedCount > 0) this.#forgetAborted()
+      const { cleanup, compactionLagMs: lagMs = 0 } = config
+      if (cleanup !== 'delete' && lagMs > 0)
+        this.#aged = { lagMs, endOffset: await this.#log.offsetAtTime(clock.stampMs(appendedAtMax) - lagMs) }
     })
+  }
+
+  /** Returns the offset below which records are old enough to be compacted. */
+  agedEnd({ compactionLagMs = 0 }: PartitionConfig): number {
+    if (compactionLagMs === 0) return Infinity
+    return this.#aged.lagMs === compactionLagMs ? this.#aged.endOffset : 0
   }
 
   /**

@@ -355,6 +355,12 @@ export abstract class ReadablePartition {
     return this.keeper.state?.keys.lookup(keyHash) ?? null
   }
 
+  /** Whether the next batch of this producer will be validated against an earlier one. */
+  knowsProducer(producerId: number): boolean {
+    const sinceMs = this.log.clock.stampMs(this.log.appendedAtMax) - this.config.idempotencyMs
+    return (this.keeper.state?.producers.find(producerId, sinceMs) ?? null) !== null
+  }
+
   /** Returns the offset at which the last `count` visible records of the partition begin. */
   offsetOfLast(count: number, isUncommitted = false): number | Promise<number> {
     const end = this.readableEnd(isUncommitted)

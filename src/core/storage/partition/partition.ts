@@ -545,12 +545,17 @@ export class Partition extends ReadablePartition implements LogListener {
     if (this.#isClosed || this.backupOffset !== Number.POSITIVE_INFINITY) return false
     // Compaction could remove a tombstone that the index has yet to read.
     if (this.#keyIndex?.state === 'loading') return false
-    return this.log.compactor.isDue(this.lastStableOffset, this.stableEnd)
+    return this.log.compactor.isDue(this.#compactableEnd, this.stableEnd)
+  }
+
+  get #compactableEnd(): number {
+    return Math.min(this.lastStableOffset, this.#housekeeping.agedEnd(this.config))
   }
 
   /** Compacts the log if it is due. Runs concurrently with appends and reads, and stops if the partition is closed. */
   async compact(): Promise<void> {
-    const { lastStableOffset: upTo, stableEnd, config, keeper } = this
+    const upTo = this.#compactableEnd
+    const { stableEnd, config, keeper } = this
     const { isAborted } = keeper.transactions
     const options = { upTo, stableEnd, markersEnd: keeper.savedStart, identityMs: config.idempotencyMs, isAborted }
     if (this.isCompactionDue) await this.log.compactor.run(options)

@@ -35,6 +35,7 @@ export {
   lastOffsetDeltaOf,
   lastOffsetOf,
   leaderEpochOf,
+  maxTimestampOf,
   metaBytesOf,
   NO_PRODUCER,
   NO_SEQUENCE,
@@ -99,3 +100,4 @@ export { excerptBatch, type LocatedBatch } from './batch-excerpt.ts'
 export { holdsJobResults, markAsJobResults } from './job-results-mark.ts'
 export { validateRecordIdempotencyKey } from './record/idempotency-key.ts'
 export { withTagsOf } from './inherited-tags.ts'
+export { ClientRecordValidator } from './record/record-validator.ts'

@@ -93,6 +93,9 @@ export function decideHeartbeat(image: ClusterImage, command: ClusterCommandOf<'
   // Applying a new timeout restarts the session.
   const timers = timeoutChange.length > 0 ? [] : [brokerSessionTimer(broker, image.featureLevel)]
   const changes = [...timeoutChange, ...lostReplicas(image, command)]
+  const { kafkaAddress } = command
+  if (kafkaAddress !== undefined && kafkaAddress !== broker.kafkaAddress && hasFeature(image, 'kafka'))
+    changes.push({ kind: 'broker-kafka-set', nodeId, kafkaAddress })
   if (isStopping) {
     const records = broker.isFenced ? changes : [...changes, brokerFencedRecord(image, nodeId, 'stopped')]
     return { records, reply: { kind: 'heard', isFenced: true } }

@@ -7,7 +7,7 @@
 // Brokers receive ids in blocks, so that registering a producer rarely waits for the metadata log. Ids left in a block
 // when a process exits are never used.
 
-import { assert } from '../../../foundation/base/index.ts'
+import { assert, lowestKafkaProducerIdAt } from '../../../foundation/base/index.ts'
 import type { StateMachineDecision } from '../../../foundation/machine/index.ts'
 import type { ClusterReply } from '../reply-schemas.ts'
 import type { ClusterCommandOf } from '../command-schemas.ts'
@@ -16,6 +16,7 @@ import type { ClusterRecord } from '../records.ts'
 import {
   producerIdEndOfPrefix,
   firstProducerIdOfPrefix,
+  KAFKA_PRODUCER_ID_PREFIX,
   PRODUCER_ID_PREFIX_MIN,
   PRODUCER_ID_PREFIX_COUNT,
 } from '../producer-id-prefix.ts'
@@ -52,9 +53,12 @@ export function decideAllocateProducerIds(
   image: ClusterImage,
   command: ClusterCommandOf<'allocate-producer-ids'>,
   prefix: ProducerIdPrefixAllocator,
+  now: number,
 ): StateMachineDecision<ClusterRecord, ClusterReply> {
   const count = Math.min(Math.max(Math.trunc(command.count) || 1, 1), BLOCK_IDS_MAX)
-  const firstId = nextIdOf(image, prefix.ensureCapacity(image, count))
+  const firstId = command.isKafka
+    ? Math.max(nextIdOf(image, KAFKA_PRODUCER_ID_PREFIX), lowestKafkaProducerIdAt(now))
+    : nextIdOf(image, prefix.ensureCapacity(image, count))
   assert(Number.isSafeInteger(firstId + count), 'producer ids stay below 2^53')
   return {
     records: [{ kind: 'producer-ids-allocated', nextProducerId: firstId + count }],

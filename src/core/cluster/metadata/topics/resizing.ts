@@ -21,6 +21,7 @@ import { type ClusterImage, findPartition, type PartitionEnd, type TopicImage, t
 import { nextRemovalTime, partitionEndRecords, partitionRemovedRecord } from '../partition-ends.ts'
 import { minInSyncReplicas } from '../placement/in-sync.ts'
 import { type ClusterRecord } from '../records.ts'
+import { KAFKA_PARTITIONS_MESSAGE } from './kafka-topics.ts'
 import { hasFeature } from '../features.ts'
 import type { BrokerReply, TopicReply } from '../reply-schemas.ts'
 import { resolveTopicConfig } from '../topic-config.ts'
@@ -71,6 +72,7 @@ function whyInvalid(image: ClusterImage, topic: TopicImage, count: number, defau
   const { cleanup, keyIndex } = resolveTopicConfig(topic.config, defaults.config).config
   if (cleanup !== 'delete' || keyIndex === 'on')
     return 'cannot change for a compacted or indexed topic, because each key must stay in one partition'
+  if (topic.config.kafkaProducers === 'on') return KAFKA_PARTITIONS_MESSAGE
   if (topic.sqs !== undefined && topic.name.endsWith('.fifo'))
     return 'must be 1, because the sequence numbers of an SQS FIFO queue are the offsets of one partition'
   if (topic.nextPartition + count > limits.LIFETIME_PARTITIONS_MAX)

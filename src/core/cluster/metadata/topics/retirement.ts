@@ -13,6 +13,7 @@ import type { ClusterImage, TopicImage } from '../image.ts'
 import { nextRemovalTime, partitionRemovedRecord } from '../partition-ends.ts'
 import { type ClusterRecord, type PartitionRetiringRecord } from '../records.ts'
 import { hasFeature } from '../features.ts'
+import { KAFKA_PARTITIONS_MESSAGE } from './kafka-topics.ts'
 import { validatePartitionChange } from './key-indexing.ts'
 import { resizeInProgress } from './topics.ts'
 
@@ -39,6 +40,8 @@ export function decideRetirePartition(
   const known = topic.partitions.find((one) => one.partition === partition)
   if (known === undefined) return refused({ kind: 'no-such-partition', topic, partition })
   const errors = validatePartitionChange(topic, '')
+  if (topic.config.kafkaProducers === 'on' && known.state === 'active')
+    errors.push({ pointer: '', code: 'bounds', message: KAFKA_PARTITIONS_MESSAGE })
   if (errors.length > 0) return refused({ kind: 'invalid-topic', errors })
   if (topic.sealing !== undefined) return refused(resizeInProgress(topic))
   const removeAt = now + afterMs

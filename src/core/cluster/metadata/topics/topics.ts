@@ -35,6 +35,7 @@ import {
   unknownRecordFields,
 } from '../records.ts'
 import { validateArchiveSettings, isArchived } from './archiving.ts'
+import { validateKafkaSettingsLevel } from './kafka-topics.ts'
 import { validateKeyIndex, validateKeyIndexLevel, validatePartitionChange } from './key-indexing.ts'
 import { checkTopicConfig, type InvalidField } from '../topic-config-check.ts'
 import { resolveTopicConfig, TOPIC_CONFIG_KEYS, type TopicConfigPatch, TOPIC_SETTINGS } from '../topic-config.ts'
@@ -78,6 +79,7 @@ export function decideCreateTopic(
     errors.push(
       ...validateArchiveChange(image, config.patch, config.patch, defaults),
       ...validateWriterHeader(image, config.patch),
+      ...validateKafkaSettingsLevel(image, config.patch),
       ...validateKeyIndexLevel(image.featureLevel, config.patch),
       ...validateKeyIndex({ config: config.patch, partitions: [] }, defaults.config),
     )
@@ -149,6 +151,7 @@ export function decideAlterTopic(
       ...quorumErrors(patch, replicationFactor),
       ...validateArchiveChange(image, patch, config, defaults),
       ...validateWriterHeader(image, patch),
+      ...validateKafkaSettingsLevel(image, patch),
       ...validateKeyIndexLevel(image.featureLevel, patch),
       ...validateKeyIndex({ config, partitions: topic.partitions }, defaults.config),
       ...validateSealedTopic(topic, config, defaults),
@@ -215,6 +218,20 @@ export function decideDeleteTopic(
     records: [{ kind: 'topic-deleted', id: topic.id, name: topic.name, deletedAt: now }],
     reply: { kind: 'deleted', topic },
   }
+}
+
+export type PreviewableTopicCommand = ClusterCommandOf<'create-topic' | 'alter-topic' | 'add-partitions'>
+
+/** Returns the reply that the controller would give for this image. A new topic has a placeholder id. */
+export function previewTopicCommand(
+  image: ClusterImage,
+  command: PreviewableTopicCommand,
+  now: number,
+  defaults: TopicDefaults,
+): TopicReply {
+  if (command.kind === 'alter-topic') return decideAlterTopic(image, command, defaults).reply
+  if (command.kind === 'add-partitions') return decideAddPartitions(image, command).reply
+  return decideCreateTopic(image, command, now, defaults, () => 'a'.repeat(20) as TopicId).reply
 }
 
 export function activeCount({ partitions }: TopicImage): number {

@@ -5,6 +5,7 @@
 // recreated is a different topic.
 
 import type { TopicId, MissedRange } from '../../../foundation/base/index.ts'
+import type { ClassicCommand, ClassicReply } from './classic-commands.ts'
 import type { Assignment, GroupSettings, GroupView, MemberView } from './view.ts'
 
 export interface OffsetCommit {
@@ -336,6 +337,7 @@ export type GroupCommand =
   | RefreshGroupCommand
   | DescribeGroupCommand
   | GroupTimerCommand
+  | ClassicCommand
 
 // --- replies ---------------------------------------------------------------------------------------------------------
 
@@ -400,6 +402,7 @@ export type GroupReply =
       pending: readonly PendingOffset[]
     }
   | { kind: 'timed' }
+  | ClassicReply
   | GroupRefusal
 
 export interface GroupSettingMismatch {

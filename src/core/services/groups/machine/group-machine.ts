@@ -2,7 +2,13 @@
 // and the resulting records are applied here. Each record holds the full state of its key and applies independently, so
 // replaying a compacted log produces the same groups.
 
-import { isValidResourceName, limits, unreachable, type TopicId } from '../../../foundation/base/index.ts'
+import {
+  isValidGroupName,
+  isValidResourceName,
+  limits,
+  unreachable,
+  type TopicId,
+} from '../../../foundation/base/index.ts'
 import { type StateMachine, NO_TIMERS, type TimerChange } from '../../../foundation/machine/index.ts'
 import {
   decideAssignmentPlan,
@@ -11,6 +17,8 @@ import {
   decideSkipTails,
 } from './rebalancing.ts'
 import { GROUP_CHANGE_SET_BYTES_MAX } from './assign/group-change-set.ts'
+import { decideClassic } from './classic/decide.ts'
+import { type ClassicRecord, classicRecordBytes } from './state/classic-records.ts'
 import type { CommittedOffset, GroupCommand, GroupReply, PartitionWithPendingOffset } from './commands.ts'
 import {
   decideClaimOffsets,
@@ -31,7 +39,9 @@ import { decideResolvePendingOffsets, isPendingInTransaction } from './commands/
 import { decidePoll } from './commands/polling.ts'
 import {
   groupTimerChanges,
+  cancelClassicSession,
   cancelGroupTimers,
+  renewClassicSession,
   memberTimerChanges,
   cancelMemberTimers,
   scheduleGroupRefresh,
@@ -60,9 +70,11 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
   #view: GroupsView = { groups: new Map() }
   /** Groups that have changed since the view was last built. */
   readonly #outdated = new Set<string>()
+  /** The sum of `classicRecordBytes` over all groups. */
+  #classicBytes = 0
 
   constructor({ draftBytesMax = GROUP_CHANGE_SET_BYTES_MAX, ...options }: GroupMachineOptions) {
-    this.#context = { ...options, draftBytesMax }
+    this.#context = { ...options, draftBytesMax, classicBytes: () => this.#classicBytes }
   }
 
   /** Yields each group's number of pending offsets and of settled transactions. */
@@ -117,11 +129,12 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
       if (!decision.records.some((record) => mayChangeSet(group, record, this.#context.topics))) return decision
       return { ...decision, timers: [...(decision.timers ?? []), scheduleGroupRefresh(group.name)] }
     }
-    const createsGroup = command.kind === 'join' || (command.kind === 'commit' && command.member === null)
+    const isClassic = command.kind === 'classic-join' || (command.kind === 'classic-commit' && command.generation < 0)
+    const createsGroup = isClassic || command.kind === 'join' || (command.kind === 'commit' && command.member === null)
     // A group that does not exist has no pending offsets to settle.
     if (command.kind === 'settle') return { records: [], reply: { kind: 'settled' } }
     if (!createsGroup) return rejectGroupCommand({ kind: 'unknown-group', group: command.group })
-    if (!isValidResourceName(command.group))
+    if (!(isClassic ? isValidGroupName : isValidResourceName)(command.group))
       return rejectGroupCommand({ kind: 'invalid-name', field: 'group', name: command.group })
     if (this.#context.groupCount() >= limits.GROUPS_MAX) {
       return rejectGroupCommand({ kind: 'too-many-groups', groupsMax: limits.GROUPS_MAX })
@@ -179,6 +192,33 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
         this.#invalidateView(group)
         this.#removeIfEmpty(group)
         return cancelGroupTimers(group.name)
+      default: {
+        const timers = this.#applyClassic(group, record)
+        this.#invalidateView(group)
+        this.#removeIfEmpty(group)
+        return timers
+      }
+    }
+  }
+
+  #applyClassic(group: ConsumerGroupState, record: ClassicRecord): readonly TimerChange<GroupCommand>[] {
+    const before = 'member' in record ? group.classicMembers.get(record.member) : group.classicPlan
+    this.#classicBytes -= classicRecordBytes(before)
+    switch (record.kind) {
+      case 'classic-member':
+        this.#classicBytes += classicRecordBytes(record)
+        group.classicMembers.set(record.member, record)
+        return [renewClassicSession(record)]
+      case 'classic-member-removed':
+        group.classicMembers.delete(record.member)
+        return [cancelClassicSession(record.group, record.member)]
+      case 'classic-plan':
+        this.#classicBytes += classicRecordBytes(record)
+        group.classicPlan = record
+        return NO_TIMERS
+      case 'classic-plan-removed':
+        group.classicPlan = null
+        return NO_TIMERS
       default:
         return unreachable(record)
     }
@@ -200,10 +240,11 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
 
   snapshot(): Iterable<GroupRecord> {
     const records: GroupRecord[] = []
-    for (const { record, members, offsets, pending, settled } of this.#groups.values()) {
+    for (const { record, members, classicMembers, classicPlan, offsets, pending, settled } of this.#groups.values()) {
       if (record !== null) records.push(record)
       for (const member of members.values()) records.push(member.record)
-      records.push(...offsets.all(), ...pending.all(), ...settled.values())
+      if (classicPlan !== null) records.push(classicPlan)
+      records.push(...classicMembers.values(), ...offsets.all(), ...pending.all(), ...settled.values())
     }
     return records
   }
@@ -252,7 +293,9 @@ function decideKnown(
     case 'touch':
       return decideRenewSession(group, command)
     case 'leave':
-      return decideLeave(group, command, now, context)
+      return group.classicMembers.has(command.member)
+        ? decideClassic(group, { ...command, kind: 'classic-leave', instance: null }, now, context)
+        : decideLeave(group, command, now, context)
     case 'commit':
       return decideCommit(group, command, now, context)
     case 'settle':
@@ -263,7 +306,7 @@ function decideKnown(
       return decideAssignmentPlan(group, command, context)
     case 'delete-group':
       return command.ifIdle === true && group.idleSince(now) === null
-        ? rejectGroupCommand({ kind: 'group-not-empty', group: group.name, members: group.members.size })
+        ? rejectGroupCommand({ kind: 'group-not-empty', group: group.name, members: group.memberCount })
         : decideDeleteGroup(group)
     case 'delete-offsets':
       return decideDeleteOffsets(group, command, context)
@@ -282,7 +325,7 @@ function decideKnown(
     case 'offsets-expired':
       return decideOffsetsExpiry(group, now)
     default:
-      return unreachable(command)
+      return decideClassic(group, command, now, context)
   }
 }
 

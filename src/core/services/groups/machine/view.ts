@@ -92,6 +92,55 @@ export interface GroupView {
    * from a failure before the reset.
    */
   readonly begunAt?: number
+  /** Present if the group has had classic members, and has no native ones. Classic members also appear in `members`. */
+  readonly classic?: ClassicGroupView
+}
+
+/** The progress of a group with classic members. classic/rebalance.ts describes the phases. */
+export interface ClassicGeneration {
+  readonly phase: 'empty' | 'gathering' | 'joining' | 'syncing' | 'stable'
+  /** The timeout of the phase. Unused in `empty` and `stable`. */
+  readonly phaseMs: number
+  readonly generation: number
+  /** The kind of application, such as `consumer` or `connect`. */
+  readonly protocolType: string
+  /** In `syncing` and `stable`, every member supports `protocol`, and `leader` is a member. */
+  readonly protocol: string | null
+  readonly leader: string | null
+}
+
+export interface ClassicMember {
+  readonly member: string
+  /** The static membership id, which no other member of the group has. */
+  readonly instance: string | null
+  /** The id under which the member's assignment is stored. A static member inherits it from its predecessor. */
+  readonly assignee: string
+  readonly owner?: string | undefined
+  readonly clientId: string
+  readonly clientHost: string
+  readonly sessionMs: number
+  readonly rebalanceMs: number
+  /** The supported protocols in order of preference, each with opaque metadata in base64. */
+  readonly protocols: readonly { readonly name: string; readonly metadata: string }[]
+  /** The topics that a consumer's metadata names. */
+  readonly topics: readonly string[]
+  readonly joinedAt: number
+  /** The latest generation that the member has joined. It is ahead of the group's while the member waits for others. */
+  readonly generation: number
+}
+
+export interface ClassicAssignment {
+  readonly member: string
+  /** The opaque assignment in base64. */
+  readonly bytes: string
+  /** The partitions that a consumer's assignment names. */
+  readonly partitions: Assignment
+}
+
+export interface ClassicGroupView extends ClassicGeneration {
+  readonly members: ReadonlyMap<string, ClassicMember>
+  /** The assignments of the last completed generation, by `assignee`. */
+  readonly assignments: ReadonlyMap<string, ClassicAssignment>
 }
 
 export interface GroupsView {

@@ -30,7 +30,7 @@ import {
 } from '../transactions/transaction-rows.ts'
 import type { PartitionTransactionsSnapshot } from '../transactions/transactions.ts'
 import { ProducerState } from './producer-state.ts'
-import type { ProducerStateEntry, ProducerBatch } from './producers.ts'
+import { KAFKA_PARTS_KEPT, type ProducerStateEntry, type ProducerBatch } from './producers.ts'
 import {
   locateIdempotencyRangeInSnapshot,
   countRangesBelowOffset,
@@ -93,7 +93,7 @@ export function captureProducerStateBelow(state: ProducerState, offset: number, 
 /** The maximum size of a producer snapshot. */
 export const PRODUCER_SNAPSHOT_BYTES_MAX =
   HEADER_BYTES +
-  limits.PRODUCERS_PER_PARTITION_MAX * (PRODUCER_BYTES + limits.PRODUCER_BATCHES_KEPT * PRODUCER_BATCH_BYTES) +
+  limits.PRODUCERS_PER_PARTITION_MAX * (PRODUCER_BYTES + KAFKA_PARTS_KEPT * PRODUCER_BATCH_BYTES) +
   limits.IDEMPOTENCY_RANGES_PER_PARTITION_MAX * RANGE_BYTES +
   TRANSACTION_STATE_BYTES_MAX +
   CRC_BYTES

@@ -4,8 +4,12 @@
 // Within an epoch, sequences are contiguous, count records and wrap at 2^32. A new epoch starts at 0. A producer is
 // removed if it is idle for longer than the expiry, or if it is the least recently active one when the limit is
 // exceeded. Its later batches are rejected as unknown unless it restarts at sequence 0.
+//
+// A Kafka producer's sequences wrap at 2^31. Most Kafka clients cannot recover from being removed, so an unknown one may
+// continue at any sequence, but only if it can have been removed. Otherwise its first batch is merely late, and
+// accepting a later one would lose it.
 
-import { limits } from '../../../foundation/base/index.ts'
+import { isKafkaProducerId, KAFKA_SEQUENCES, limits, lowestKafkaProducerIdAt } from '../../../foundation/base/index.ts'
 
 export interface ProducerBatch {
   readonly baseSequence: number
@@ -18,7 +22,7 @@ export interface ProducerBatch {
 export interface ProducerStateEntry {
   readonly producerId: number
   readonly epoch: number
-  /** The most recent batches, oldest first. There are at most `PRODUCER_BATCHES_KEPT`. */
+  /** The most recent batches, oldest first. There are at most `PRODUCER_BATCHES_KEPT` or `KAFKA_PARTS_KEPT`. */
   readonly batches: readonly ProducerBatch[]
 }
 
@@ -29,6 +33,8 @@ export type SequenceCheckResult =
   | { kind: 'sequence-gap'; expectedSequence: number; isAhead: boolean }
   | { kind: 'producer-unknown' }
 
+/** Enough stored batches to recognize each request that a Kafka producer can have in flight. */
+export const KAFKA_PARTS_KEPT = limits.KAFKA_PRODUCES_IN_FLIGHT_MAX * limits.KAFKA_BATCH_PARTS_MAX
 const SEQUENCES = 0x1_0000_0000
 const NEXT: SequenceCheckResult = { kind: 'next' }
 const UNKNOWN: SequenceCheckResult = { kind: 'producer-unknown' }
@@ -65,6 +71,12 @@ export class ProducerTable {
     return producers
   }
 
+  /** Returns the producer's state, unless it is unknown or has been idle since before `sinceMs`. */
+  find(producerId: number, sinceMs: number): ProducerStateEntry | null {
+    const producer = this.#byId.get(producerId)?.producer
+    return producer === undefined || lastAppendedAt(producer) < sinceMs ? null : producer
+  }
+
   /** Validates the epoch and sequence of a batch to be appended at `appendedAt`, without changing the state. */
   check(
     producerId: number,
@@ -74,9 +86,12 @@ export class ProducerTable {
     appendedAt: number,
     expiryMs: number,
   ): SequenceCheckResult {
-    const producer = this.#byId.get(producerId)?.producer
-    if (producer === undefined || lastAppendedAt(producer) < appendedAt - expiryMs) {
-      return baseSequence === 0 ? NEXT : UNKNOWN
+    const producer = this.find(producerId, appendedAt - expiryMs)
+    const isKafka = isKafkaProducerId(producerId)
+    if (producer === null) {
+      const mayBeRemoved =
+        this.count >= this.#producersMax || producerId <= lowestKafkaProducerIdAt(appendedAt - expiryMs)
+      return baseSequence === 0 || (isKafka && mayBeRemoved) ? NEXT : UNKNOWN
     }
     if (epoch < producer.epoch) return { kind: 'producer-fenced', currentEpoch: producer.epoch }
     if (epoch > producer.epoch) return baseSequence === 0 ? NEXT : sequenceGap(baseSequence, 0)
@@ -84,8 +99,9 @@ export class ProducerTable {
       if (first.baseSequence === baseSequence && first.count === count) return { kind: 'duplicate', first }
     }
     const last = producer.batches.at(-1)!
-    const expectedSequence = (last.baseSequence + last.count) % SEQUENCES
-    return baseSequence === expectedSequence ? NEXT : sequenceGap(baseSequence, expectedSequence)
+    const sequences = isKafka ? KAFKA_SEQUENCES : SEQUENCES
+    const expectedSequence = (last.baseSequence + last.count) % sequences
+    return baseSequence % sequences === expectedSequence ? NEXT : sequenceGap(baseSequence, expectedSequence)
   }
 
   /** Records a batch that has been appended to the log. */
@@ -96,7 +112,8 @@ export class ProducerTable {
     const node = this.#byId.get(producerId)
     const known = node?.producer
     const batches = known !== undefined && known.epoch === epoch ? [...known.batches, batch] : [batch]
-    if (batches.length > limits.PRODUCER_BATCHES_KEPT) batches.shift()
+    if (batches.length > (isKafkaProducerId(producerId) ? KAFKA_PARTS_KEPT : limits.PRODUCER_BATCHES_KEPT))
+      batches.shift()
     if (node !== undefined) this.#unlink(node)
     this.#append({ producerId, epoch, batches })
     if (this.#byId.size > this.#producersMax) this.#forget(this.#leastRecent!)

@@ -43,13 +43,13 @@ export class ClientRecordValidator {
     }
     if (record.attributes === 0) return null
     if ((record.attributes & RecordAttribute.tombstone) !== 0) return validateTombstone(record)
-    return this.#validateJson(record)
+    return this.validateJson(record)
   }
 
   /**
    * Validates a JSON value. Line breaks are rejected, because the value is embedded unchanged in line-based formats.
    */
-  #validateJson(record: RecordFieldSpans): string | null {
+  validateJson(record: RecordFieldSpans): string | null {
     const { value, valueStart, valueEnd } = record
     const traits = classifyBytes(value, valueStart, valueEnd, this.#words)
     if ((traits & LINE_BREAK) !== 0) return 'is flagged as JSON but has line breaks in its value'

@@ -192,8 +192,8 @@ function decideOperatorCommit(
   now: number,
   context: GroupDecisionContext,
 ): GroupDecision {
-  if (group.members.size > 0) {
-    return rejectGroupCommand({ kind: 'group-not-empty', group: group.name, members: group.members.size })
+  if (group.memberCount > 0) {
+    return rejectGroupCommand({ kind: 'group-not-empty', group: group.name, members: group.memberCount })
   }
   const decision = decideOffsets(group, null, command, now, context)
   if ('kind' in decision) return rejectGroupCommand(decision)
@@ -293,8 +293,8 @@ function removals(
  * transaction has pending offsets in the group.
  */
 export function decideDeleteGroup(group: ConsumerGroupState): GroupDecision {
-  if (group.members.size > 0) {
-    return rejectGroupCommand({ kind: 'group-not-empty', group: group.name, members: group.members.size })
+  if (group.memberCount > 0) {
+    return rejectGroupCommand({ kind: 'group-not-empty', group: group.name, members: group.memberCount })
   }
   for (const pending of group.pending.all()) return rejectGroupCommand(offsetsPendingRefusal(pending))
   const records = removals(group, group.offsets.all())
@@ -315,8 +315,8 @@ export function decideDeleteOffsets(
 ): GroupDecision {
   const { topicId, partition } = command
   let members = 0
-  for (const { record } of group.members.values()) {
-    if (record.topics.some((name) => topics.topicNamed(name)?.id === topicId)) members++
+  for (const member of group.view?.members.values() ?? []) {
+    if (member.topics.some((name) => topics.topicNamed(name)?.id === topicId)) members++
   }
   if (members > 0) return rejectGroupCommand({ kind: 'topic-subscribed', group: group.name, topicId, members })
   const only = partition === null ? null : group.offsets.get(topicId, partition)
@@ -336,7 +336,7 @@ export function decideDeleteOffsets(
 export function decideOffsetsExpiry(group: ConsumerGroupState, now: number): GroupDecision {
   const { emptySince } = groupRecordOf(group)
   const timed = { kind: 'timed' } as const
-  if (group.members.size > 0 || emptySince === null) return { records: [], reply: timed }
+  if (group.memberCount > 0 || emptySince === null) return { records: [], reply: timed }
   // Check a group with offsets again later, because its topics may be deleted.
   const leftMs = group.offsets.count > 0 ? limits.GROUP_IDLE_MS : emptySince + limits.UNUSED_GROUP_RETENTION_MS - now
   if (leftMs > 0) return { records: [], reply: timed, timers: [scheduleOffsetsExpiry(group.name, leftMs)] }

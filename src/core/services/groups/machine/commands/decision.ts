@@ -28,6 +28,8 @@ export type GroupDecision = StateMachineDecision<GroupRecord, GroupReply, GroupC
 export interface GroupDecisionContext extends GroupChangeSetOptions {
   /** Returns the number of groups across all state machines of this broker, which is subject to a limit. */
   groupCount: () => number
+  /** Returns the size of the classic members and assignments of all groups in this state machine. */
+  classicBytes: () => number
   /** Whether the cluster's feature level allows `begunAt`, the group's start time, to be stored in group records. */
   canStoreStartTime: () => boolean
   /** Observes the decision to remove a member that has timed out. */
@@ -38,7 +40,7 @@ export interface GroupDecisionContext extends GroupChangeSetOptions {
 export const OFFSETS_REMOVED_PER_DECISION_MAX = limits.COMMIT_OFFSETS_MAX
 
 /** Whether the member belongs to a different principal than the caller. */
-export function isOwnedByOtherPrincipal({ owner }: MemberStateRecord, { by }: CallerIdentity): boolean {
+export function isOwnedByOtherPrincipal({ owner }: Pick<MemberStateRecord, 'owner'>, { by }: CallerIdentity): boolean {
   return owner !== undefined && by !== undefined && owner !== by
 }
 

@@ -41,6 +41,8 @@ export function decideJoin(
 ): GroupDecision {
   const error = validateJoin(join)
   if (error !== null) return rejectGroupCommand(error)
+  if (group.classicMembers.size > 0)
+    return rejectGroupCommand({ kind: 'group-not-empty', group: group.name, members: group.memberCount })
   const record = groupRecordOf(group)
   const params = memberJoinParameters(join)
   const own = group.members.get(join.member)?.record ?? null

@@ -1,7 +1,16 @@
 // Builds the views of groups and members from their records.
 
 import { isSameAssignment, PartitionSet } from '../partition-set.ts'
-import type { Assignment, GroupStateName, GroupView, MemberStateName, MemberView } from '../view.ts'
+import type {
+  Assignment,
+  ClassicAssignment,
+  ClassicGeneration,
+  ClassicMember,
+  GroupStateName,
+  GroupView,
+  MemberStateName,
+  MemberView,
+} from '../view.ts'
 import type { GroupStateRecord, AssignedPartitions, MemberStateRecord } from './records.ts'
 
 export function buildMemberView(record: MemberStateRecord): MemberView {
@@ -41,6 +50,46 @@ export function buildGroupView(
     emptySince,
     ...(begunAt === undefined ? null : { begunAt }),
   }
+}
+
+const STATES_OF_PHASES: Readonly<Record<ClassicGeneration['phase'], GroupStateName>> = {
+  empty: 'empty',
+  gathering: 'reconciling',
+  joining: 'reconciling',
+  syncing: 'assigning',
+  stable: 'stable',
+}
+
+/** Adds classic members to a view, also in the form of native ones, so that lag, retention and descriptions cover them. */
+export function withClassicMembers(
+  view: GroupView,
+  state: ClassicGeneration,
+  classicMembers: ReadonlyMap<string, ClassicMember>,
+  plan: readonly ClassicAssignment[],
+): GroupView {
+  const assignments = new Map(plan.map((assignment) => [assignment.member, assignment]))
+  const members = new Map<string, MemberView>()
+  for (const member of [...classicMembers.keys()].sort()) {
+    const { assignee, instance, generation, topics, sessionMs, rebalanceMs, joinedAt } = classicMembers.get(member)!
+    const assignment = assignments.get(assignee)?.partitions ?? []
+    members.set(member, {
+      member,
+      generation,
+      joinedGeneration: generation,
+      state: state.phase === 'stable' ? 'stable' : 'waiting',
+      assignment,
+      revoke: [],
+      target: assignment,
+      topics,
+      static: instance,
+      sessionMs,
+      pollMs: rebalanceMs,
+      rebalanceMs,
+      joinedAt,
+    })
+  }
+  const classic = { ...state, members: new Map(classicMembers), assignments }
+  return { ...view, state: STATES_OF_PHASES[state.phase], leader: state.leader, members, classic }
 }
 
 /** Returns the member that computes assignment plans. Returns null unless the assignor is `leader`. */

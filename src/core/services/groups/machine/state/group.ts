@@ -3,7 +3,8 @@
 
 import { type TopicId, limits } from '../../../../foundation/base/index.ts'
 import { OwnedPartitions } from './owned-partitions.ts'
-import { buildGroupView, buildMemberView } from './build-views.ts'
+import { buildGroupView, buildMemberView, withClassicMembers } from './build-views.ts'
+import type { ClassicMemberRecord, ClassicPlanRecord } from './classic-records.ts'
 import type {
   GroupStateRecord,
   MemberStateRecord,
@@ -45,7 +46,10 @@ export class ConsumerGroupState {
    * deleted and its remaining state is being removed.
    */
   record: GroupStateRecord | null = null
+  /** The native members. After each decision, either this map or `classicMembers` is empty. */
   readonly members = new Map<string, GroupMemberState>()
+  readonly classicMembers = new Map<string, ClassicMemberRecord>()
+  classicPlan: ClassicPlanRecord | null = null
   readonly offsets = new Offsets<CommittedOffsetRecord>()
   /** The pending offsets of transactions whose outcome has not been applied to the group yet. */
   readonly pending = new Offsets<PendingOffsetRecord>()
@@ -57,22 +61,30 @@ export class ConsumerGroupState {
     this.name = name
   }
 
+  get memberCount(): number {
+    return this.members.size + this.classicMembers.size
+  }
+
   /** Whether the group has no state left and can be removed from the state machine. */
   get hasNoState(): boolean {
-    const { record, members, offsets, pending, settled } = this
-    return record === null && members.size + offsets.count + pending.count + settled.size === 0
+    const { record, classicPlan, memberCount, offsets, pending, settled } = this
+    return record === null && classicPlan === null && memberCount + offsets.count + pending.count + settled.size === 0
   }
 
   /** Returns the time of the last leave or commit if the group is idle (see `GROUP_IDLE_MS`), and null otherwise. */
   idleSince(now: number): number | null {
     let usedAt = this.record?.emptySince ?? now
-    if (this.members.size + this.pending.count > 0 || now - usedAt < limits.GROUP_IDLE_MS) return null
+    if (this.memberCount + this.pending.count > 0 || now - usedAt < limits.GROUP_IDLE_MS) return null
     for (const { committedAt } of this.offsets.all()) usedAt = Math.max(usedAt, committedAt)
     return now - usedAt < limits.GROUP_IDLE_MS ? null : usedAt
   }
 
   get view(): GroupView | null {
-    if (this.record !== null) this.#view ??= buildGroupView(this.record, this.members)
+    if (this.record === null || this.#view !== null) return this.#view
+    const { classic } = this.record
+    this.#view = buildGroupView(this.record, this.members)
+    if (classic !== undefined && this.members.size === 0)
+      this.#view = withClassicMembers(this.#view, classic, this.classicMembers, this.classicPlan?.assignments ?? [])
     return this.#view
   }
 

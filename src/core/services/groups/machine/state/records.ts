@@ -7,13 +7,27 @@
 //   offset/<group>/<topic id>/<partition>  a committed offset
 //   pending/<group>/<topic id>/<partition> an offset that takes effect if its transaction commits
 //   settled/<group>/<producer id>          the producer's latest transaction that was settled in the group
+//   classic-member/<group>/<member>        a member that uses Kafka's protocol
+//   classic-plan/<group>                   the assignments of those members
 //
 // Names never contain a slash. A record without a value is a tombstone.
 
-import { type Infer, isTopicId, isValidResourceName, schema } from '../../../../foundation/base/index.ts'
+import {
+  type Infer,
+  isTopicId,
+  isValidGroupName,
+  isValidResourceName,
+  schema,
+} from '../../../../foundation/base/index.ts'
 import { type StoredRecord, parseStoredJson, UnreadableRecordError } from '../../../../foundation/machine/index.ts'
 import type { CommittedOffset, PendingOffset } from '../commands.ts'
 import type { TopicPartitions } from '../view.ts'
+import {
+  CLASSIC_MEMBER_SCHEMA,
+  CLASSIC_PLAN_SCHEMA,
+  type ClassicRecord,
+  isClassicGeneration,
+} from './classic-records.ts'
 
 const { isBoolean, isCount, isString, isTopicIdField, listOf, nullable, oneOf, optional, strictObject } = schema
 
@@ -53,6 +67,8 @@ const GROUP_SCHEMA = {
   emptySince: nullable(isCount),
   /** The time at which the group was created or an operator last set its offsets. Stored from feature level 5 on. */
   begunAt: optional(isCount),
+  /** Present once the group has had classic members. Its phase is `empty` exactly if it has none now. */
+  classic: optional(isClassicGeneration),
 }
 
 /** The stored state of a group, excluding its members and offsets. */
@@ -142,6 +158,7 @@ export type GroupRecord =
   | CommittedOffsetRecord
   | PendingOffsetRecord
   | SettledTransactionRecord
+  | ClassicRecord
   | { readonly kind: 'group-removed'; readonly group: string }
   | { readonly kind: 'member-removed'; readonly group: string; readonly member: string }
   | { readonly kind: 'settled-removed'; readonly group: string; readonly producerId: number }
@@ -162,7 +179,7 @@ export const groupRecordCodec = {
   decode({ key, value }: StoredRecord): GroupRecord {
     const names = key === null ? [] : decoder.decode(key).split('/')
     const [kind, group, third, fourth] = names
-    if (group === undefined || !isValidResourceName(group))
+    if (group === undefined || !isValidGroupName(group))
       throw new UnreadableRecordError('the key contains no group name')
     if (kind === 'group' && names.length === 2) {
       if (value === null) return { kind: 'group-removed', group }
@@ -191,6 +208,14 @@ export const groupRecordCodec = {
       if (value === null) return { kind: 'settled-removed', group, producerId }
       return { kind, group, producerId, ...parseStoredJson(kind, value, SETTLED_SCHEMA) }
     }
+    if (kind === 'classic-member' && names.length === 3 && isValidResourceName(third)) {
+      if (value === null) return { kind: 'classic-member-removed', group, member: third }
+      return { kind, group, member: third, ...parseStoredJson(kind, value, CLASSIC_MEMBER_SCHEMA) }
+    }
+    if (kind === 'classic-plan' && names.length === 2) {
+      if (value === null) return { kind: 'classic-plan-removed', group }
+      return { kind, group, ...parseStoredJson(kind, value, CLASSIC_PLAN_SCHEMA) }
+    }
     throw new UnreadableRecordError(`key ${JSON.stringify(names.join('/'))} is not known to this version`)
   },
 }
@@ -203,6 +228,12 @@ function keyOf(record: GroupRecord): string {
     case 'member':
     case 'member-removed':
       return `member/${record.group}/${record.member}`
+    case 'classic-member':
+    case 'classic-member-removed':
+      return `classic-member/${record.group}/${record.member}`
+    case 'classic-plan':
+    case 'classic-plan-removed':
+      return `classic-plan/${record.group}`
     case 'offset':
     case 'offset-removed':
       return `offset/${record.group}/${record.topicId}/${record.partition}`
@@ -222,6 +253,8 @@ function valueOf(record: GroupRecord): Uint8Array | null {
     case 'offset-removed':
     case 'pending-removed':
     case 'settled-removed':
+    case 'classic-member-removed':
+    case 'classic-plan-removed':
       return null
     case 'settled': {
       const { producerEpoch, settledAt } = record
@@ -237,10 +270,12 @@ function valueOf(record: GroupRecord): Uint8Array | null {
       const { nextOffset, leaderEpoch, lossEpoch, metadata, committedAt } = record
       return encoder.encode(JSON.stringify({ nextOffset, leaderEpoch, lossEpoch, metadata, committedAt }))
     }
+    case 'classic-member':
     case 'member': {
       const { kind: _, group: _group, member: _member, ...value } = record
       return encoder.encode(JSON.stringify(value))
     }
+    case 'classic-plan':
     case 'group': {
       const { kind: _, group: _group, ...value } = record
       return encoder.encode(JSON.stringify(value))

@@ -4,6 +4,7 @@
 
 import type { TimerChange } from '../../../../foundation/machine/index.ts'
 import type { GroupCommand } from '../commands.ts'
+import type { ClassicMemberRecord } from './classic-records.ts'
 import type { GroupStateRecord, MemberStateRecord } from './records.ts'
 
 type Change = TimerChange<GroupCommand>
@@ -59,7 +60,22 @@ export function groupTimerChanges(before: GroupStateRecord | null, now: GroupSta
   if (emptySince === null && before !== null && before.emptySince !== null) {
     changes.push({ timer: offsetsTimer(group), afterMs: null })
   }
+  if (now.classic !== undefined && now.classic !== before?.classic) {
+    const { phase, phaseMs } = now.classic
+    const timer = `phase/${group}`
+    if (phase === 'empty' || phase === 'stable') changes.push({ timer, afterMs: null })
+    else changes.push({ timer, afterMs: phaseMs, command: { kind: 'classic-phase-expired', group } })
+  }
   return changes
+}
+
+export function renewClassicSession({ group, member, sessionMs }: ClassicMemberRecord): Change {
+  const command: GroupCommand = { kind: 'classic-session-expired', group, member }
+  return { timer: classicSessionTimer(group, member), afterMs: sessionMs, command }
+}
+
+export function cancelClassicSession(group: string, member: string): Change {
+  return { timer: classicSessionTimer(group, member), afterMs: null }
 }
 
 /** Cancels all timers of a removed group. */
@@ -91,6 +107,7 @@ function startPollTimer(record: MemberStateRecord, waitMs: number): Change {
 const sessionTimer = ({ group, member }: MemberStateRecord): string => `session/${group}/${member}`
 const pollTimer = ({ group, member }: MemberStateRecord): string => `poll/${group}/${member}`
 const rebalanceTimer = ({ group, member }: MemberStateRecord): string => `rebalance/${group}/${member}`
+const classicSessionTimer = (group: string, member: string): string => `classic-session/${group}/${member}`
 const planTimer = (group: string): string => `plan/${group}`
 const refreshTimer = (group: string): string => `refresh/${group}`
 const offsetsTimer = (group: string): string => `offsets/${group}`
