@@ -3,6 +3,7 @@
 import { join } from 'node:path'
 import { renderCliPage } from './reference/cli.ts'
 import { renderErrorsPage, renderLogEventsPage, renderMetricsPage } from './reference/catalogues.ts'
+import { renderKafkaPage } from './reference/kafka.ts'
 import { renderLimitsPage } from './reference/limits.ts'
 import { renderServerSettingsPage, renderTopicAndQueueSettingsPage } from './reference/settings.ts'
 
@@ -13,6 +14,7 @@ const PAGES: Readonly<Record<string, string>> = {
   limits: renderLimitsPage(),
   metrics: renderMetricsPage(),
   'log-events': renderLogEventsPage(),
+  kafka: renderKafkaPage(),
   cli: await renderCliPage(),
 }
 

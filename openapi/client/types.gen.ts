@@ -408,6 +408,32 @@ export type Topic = {
              */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
+        compactionLagMs?: {
+            /**
+             * Effective value of the setting.
+             */
+            value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
+            source: 'topic' | 'broker' | 'default';
+        };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
+        kafkaProducers?: {
+            /**
+             * Effective value of the setting.
+             */
+            value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
+            source: 'topic' | 'broker' | 'default';
+        };
     };
     /**
      * True if the topic was created as an SQS queue. Otherwise omitted.
@@ -611,6 +637,14 @@ export type TopicConfigPatch = {
      * With "on", the broker indexes the newest record of each key, so that clients can read a key and write it conditionally. An indexed topic does not support transactions, archiving or changes to its partition count.
      */
     keyIndex?: 'off' | 'on';
+    /**
+     * Compaction keeps every record for at least this long, so that consumers that lag less see every change.
+     */
+    compactionLagMs?: number;
+    /**
+     * Set to "on" when a Kafka client creates the topic or writes to it. Kafka producers would keep writing to closed partitions, so such a topic can gain partitions, but cannot be resized or have a partition retired.
+     */
+    kafkaProducers?: 'off' | 'on';
 };
 
 export type TopicAlter = {
@@ -701,6 +735,14 @@ export type TopicConfigChange = {
      * With "on", the broker indexes the newest record of each key, so that clients can read a key and write it conditionally. An indexed topic does not support transactions, archiving or changes to its partition count.
      */
     keyIndex?: 'off' | 'on' | null;
+    /**
+     * Compaction keeps every record for at least this long, so that consumers that lag less see every change.
+     */
+    compactionLagMs?: number | null;
+    /**
+     * Set to "on" when a Kafka client creates the topic or writes to it. Kafka producers would keep writing to closed partitions, so such a topic can gain partitions, but cannot be resized or have a partition retired.
+     */
+    kafkaProducers?: 'off' | 'on' | null;
 };
 
 export type TopicDeleted = {
@@ -784,7 +826,7 @@ export type GroupList = {
      */
     groups: Array<{
         /**
-         * Name of the consumer group.
+         * Name of the consumer group. In the id of a Kafka group, `~XX` stands for a byte that a name cannot have.
          */
         group: string;
         /**
@@ -831,7 +873,7 @@ export type GroupStats = {
 
 export type Group = {
     /**
-     * Name of the consumer group.
+     * Name of the consumer group. In the id of a Kafka group, `~XX` stands for a byte that a name cannot have.
      */
     group: string;
     /**
@@ -1011,7 +1053,7 @@ export type GroupPartition = {
 
 export type GroupDeleted = {
     /**
-     * Name of the consumer group.
+     * Name of the consumer group. In the id of a Kafka group, `~XX` stands for a byte that a name cannot have.
      */
     group: string;
 };
@@ -1187,7 +1229,7 @@ export type GroupRetry = {
 
 export type GroupLeft = {
     /**
-     * Name of the consumer group.
+     * Name of the consumer group. In the id of a Kafka group, `~XX` stands for a byte that a name cannot have.
      */
     group: string;
     /**
@@ -1198,7 +1240,7 @@ export type GroupLeft = {
 
 export type GroupPlanned = {
     /**
-     * Name of the consumer group.
+     * Name of the consumer group. In the id of a Kafka group, `~XX` stands for a byte that a name cannot have.
      */
     group: string;
     /**
@@ -1245,7 +1287,7 @@ export type GroupPlan = {
 
 export type GroupOffsets = {
     /**
-     * Name of the consumer group.
+     * Name of the consumer group. In the id of a Kafka group, `~XX` stands for a byte that a name cannot have.
      */
     group: string;
     /**
@@ -1260,7 +1302,7 @@ export type GroupOffsets = {
 
 export type GroupCommitted = {
     /**
-     * Name of the consumer group.
+     * Name of the consumer group. In the id of a Kafka group, `~XX` stands for a byte that a name cannot have.
      */
     group: string;
     /**
@@ -1335,7 +1377,7 @@ export type GroupOffsetsDeleted = {
 
 export type GroupResetDone = {
     /**
-     * Name of the consumer group.
+     * Name of the consumer group. In the id of a Kafka group, `~XX` stands for a byte that a name cannot have.
      */
     group: string;
     /**

@@ -163,6 +163,11 @@ function pathParameterSchema(name: string): z.ZodType {
   const example = NAME_EXAMPLES[name]
   if (name === 'secret') return z.string().min(1).openapi({ example: 'naruhook_Qm8' })
   if (name === 'recordKey') return z.string().min(1).openapi({ example: 'order-1001' })
+  if (name === 'group')
+    return z
+      .string()
+      .regex(/^[A-Za-z0-9._~-]{1,249}$/)
+      .openapi({ example })
   if (name === 'receipt') return ReceiptSchema
   if (name === 'scheduled') return ScheduledRecordIdSchema
   if (name === 'transaction') return TransactionIdSchema

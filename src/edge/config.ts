@@ -86,6 +86,11 @@ const networks = list.refine((entries) => entries.every((entry) => network.safeP
   error: 'expected IP addresses or CIDR ranges, such as 127.0.0.1 or 10.0.0.0/8',
 })
 
+function isConnectableAddress(text: string): boolean {
+  const [, host, port] = /^([\w.-]{1,253}|\[[\da-f:.]{2,45}\]):([1-9]\d{0,4})$/i.exec(text) ?? []
+  return Number(port) <= 65_535 && host !== '0.0.0.0' && host !== '[::]'
+}
+
 const ARCHIVE_URL = /^(?:file:\/\/\/[^?#]+|s3:\/\/[a-z0-9][a-z0-9.-]{1,61}[a-z0-9](?:\/[A-Za-z0-9!_.*()/-]*)?)$/
 
 interface Setting {
@@ -478,6 +483,41 @@ export const SETTINGS = {
       'authentication is required. Further requests are rejected with status 429. 0 means unlimited.',
   },
 
+  // The Kafka listener.
+  kafkaPort: {
+    schema: z.union([z.literal('off'), boundedInteger(0, 65_535)], { error: 'expected a port number or off' }),
+    argument: 'number|off',
+    default: 'off',
+    about:
+      'Port for Kafka clients, usually 9092. It shares --host, the TLS certificate and the API keys with the HTTP ' +
+      'port. Set it on every broker of a cluster. 0 picks a free port.',
+  },
+  kafkaAdvertise: {
+    schema: z.string().refine((text) => text === '' || isConnectableAddress(text), {
+      error: 'expected a host and port to which clients can connect, such as naru-1.example.org:9092',
+    }),
+    argument: 'host:port',
+    default: '',
+    about:
+      'Address at which Kafka clients reach this broker. Set it behind a port mapping or a load balancer. Defaults ' +
+      "to the host of the broker's advertised URL, or on a standalone broker to the address that accepted the " +
+      'connection.',
+  },
+  kafkaPlaintext: {
+    schema: flag,
+    argument: 'true|false',
+    default: false,
+    about: 'Allow --kafka-port without TLS on a non-loopback address. API keys and records then travel unencrypted.',
+  },
+  kafkaFetchCompression: {
+    schema: z.enum(['none', 'gzip', 'zstd']),
+    argument: 'none|gzip|zstd',
+    default: 'none',
+    about:
+      'Compression of the records that Kafka consumers receive. It saves bandwidth and costs CPU time. Every ' +
+      'consumer must support the codec.',
+  },
+
   // Shutdown, logging, metrics and tracing.
   auditFile: {
     schema: z.string(),
@@ -571,7 +611,7 @@ function readSettingVariable(
   name: string,
 ): string | undefined {
   const value = environment[settingEnvVarName(name)]
-  return name === 'port' && SERVICE_LINK.test(value ?? '') ? undefined : value
+  return (name === 'port' || name === 'kafkaPort') && SERVICE_LINK.test(value ?? '') ? undefined : value
 }
 
 /**

@@ -6,6 +6,7 @@
 // negative. Nothing is admitted until it is positive again.
 
 import type { Quota } from '../../core/foundation/access/index.ts'
+import { ADMIN_PRINCIPAL } from '../../core/cluster/metadata/index.ts'
 import { Problem } from '../wire/index.ts'
 
 export type QuotaDimension = 'requests' | 'produceBytes' | 'fetchBytes'
@@ -137,6 +138,13 @@ export class PrincipalQuota {
 
 const UNIT_LABELS = { requests: 'requests', produceBytes: 'produced bytes', fetchBytes: 'fetched bytes' }
 
+/** The part of an authenticated caller that selects its quota. */
+interface MeteredCaller {
+  readonly principal: string
+  readonly isAnonymous: boolean
+  readonly permissions: { readonly quota?: Quota | undefined; readonly isFree: boolean }
+}
+
 export class QuotaRegistry {
   readonly #rates: QuotaLimits
   readonly #hasDefaultRateLimit: boolean
@@ -157,6 +165,15 @@ export class QuotaRegistry {
    */
   needsTracking(own: Quota | undefined, isFree: boolean): boolean {
     return !isFree || own !== undefined || this.#hasDefaultRateLimit
+  }
+
+  /** Returns null if no quota applies. The admin key is exempt, so that an operator can always regain access. */
+  ofCaller(caller: MeteredCaller, addressOf: () => string): PrincipalQuota | null {
+    if (caller.principal === ADMIN_PRINCIPAL) return null
+    const { quota, isFree } = caller.permissions
+    // Check whether any quota applies before looking up the client address, because the lookup requires a system call.
+    if (!this.needsTracking(quota, isFree)) return null
+    return this.of(caller.isAnonymous ? `${caller.principal} ${addressOf()}` : caller.principal, quota)
   }
 
   of(who: string, own?: Quota): PrincipalQuota {

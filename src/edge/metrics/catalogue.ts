@@ -117,6 +117,9 @@ export const METRIC_CATALOGUE = {
       'first attempt, by deduplication method.',
     'by',
   ),
+  naru_kafka_connections: gauge('Open connections of Kafka clients. Absent if the listener is off.'),
+  naru_kafka_requests_total: counter('Kafka requests, by name.', 'api'),
+  naru_kafka_disconnects_total: counter('Kafka connections that the broker refused, or closed because of an error.'),
   naru_budget_used_bytes: gauge(
     'Bytes in use in each memory pool. If a pool is full, the broker rejects requests that need memory ' +
       'from that pool. The cache of recent writes evicts entries instead.',

@@ -109,6 +109,11 @@ export class ConnectionLimiter {
     return Math.max(0, openDescriptors() - this.#files.descriptorCount - this.#otherDescriptors)
   }
 
+  /** Whether a connection that has just been accepted may stay open for a long time. */
+  get hasRoomForSubscriber(): boolean {
+    return this.count <= this.#unreservedMax
+  }
+
   /**
    * Returns null if the request's connection was admitted earlier or can be admitted now. Otherwise returns a `busy`
    * error.

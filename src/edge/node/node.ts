@@ -42,6 +42,7 @@ import {
   registerProcessMetrics,
 } from '../metrics/index.ts'
 import { ADDRESS_BOOK_FILES, PEER_PATH } from '../peer/index.ts'
+import type { KafkaListener } from '../kafka/index.ts'
 import { createNetworkPushSender } from '../outbound/index.ts'
 import { PushServer, type PushServerOptions } from '../subscriptions/index.ts'
 import { type ClusterConnection, type ClusterConnectionHooks, connectToCluster } from './cluster-connection.ts'
@@ -54,6 +55,7 @@ import {
   loadTokenVerifier,
 } from './access.ts'
 import { ConnectionLimiter } from './connection-limiter.ts'
+import { advertisedKafkaAddress, openKafkaPort } from './kafka-port.ts'
 import { loadPushAllowlist } from './push-allowlist.ts'
 import { memoryBudgetsFor } from './memory-budgets.ts'
 import { startMonitoring } from './monitoring.ts'
@@ -84,6 +86,8 @@ const SOCKET_IDLE_TIMEOUT_S = 60
 const PUSH_REQUEST_DRAIN_MS_MAX = 2_000
 /** The errors of `listen` while the host does not have the address yet, or cannot resolve its name yet. */
 const NETWORK_NOT_UP_CODES: ReadonlySet<unknown> = new Set(['EADDRNOTAVAIL', 'EAGAIN', 'ENOTFOUND'])
+/** The memory for Kafka responses, relative to that for HTTP responses. */
+const KAFKA_RESPONSE_SHARE = 1 / 4
 const FOREIGN_FILES = [...LOCK_FILES, JOURNAL_PATH, ...ADDRESS_BOOK_FILES]
 
 /**
@@ -176,9 +180,11 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   let startBlocker: string | null = null
   const server = openListener(config, sockets, connections, certificates, () => startBlocker)
   connections.start(server.port)
+  const kafka = await openKafkaPort(config, certificates)
   // Do not wait for readiness, which in a cluster depends on brokers that may be started after this one.
   notifyServiceManager()
-  if (certificates !== null) reloads.add(createCertificateReloader(certificates, server, events))
+  const renewTls = (): void => [server, kafka].forEach((listener) => listener?.renewTls())
+  if (certificates !== null) reloads.add(createCertificateReloader(certificates, { renewTls }, events))
   let broker: Broker | null = null
   const hooks: ClusterConnectionHooks = {
     acceptPeers: (acceptor) => sockets.openToPeers(acceptor, clock),
@@ -201,6 +207,8 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   // Endpoints reject a signature with a wrong time, which would use up the attempts of a record.
   const pushClock = { ...systemClock, now: () => broker?.nowMs() ?? systemClock.now() }
   const pushSender = createNetworkPushSender({ allowlist, ownPort: server.port, clock: pushClock, codec: bunCodec })
+  const kafkaAddress = kafka && advertisedKafkaAddress(config, kafka.port, link?.cluster.address)
+  if (link !== null && kafkaAddress !== null) link.cluster.kafkaAddress = kafkaAddress
   broker = await startBroker(
     disk,
     loop,
@@ -245,12 +253,13 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     calls: push.servedCallCount,
   }))
   const spans = createSpanExporter(config, broker, events, metrics)
-  server.open(broker, {
+  const quotas = createQuotas(config, systemClock)
+  const { bodyMemory } = server.open(broker, {
     monitor,
     gate,
     audit,
     proxies,
-    ...createQuotas(config, systemClock),
+    ...quotas,
     events,
     push,
     limits: {
@@ -280,6 +289,26 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   const failure =
     startupTask && (await Promise.race([runStartupTask(startupTask, server, events), signal.then(() => null)]))
   if (failure === null) {
+    // An earlier client could automatically create a topic that the startup task declares.
+    kafka?.open(
+      {
+        broker,
+        gate,
+        audit,
+        ...quotas,
+        bodyMemory,
+        responseBytesMax: budgets.answerBytesMax * KAFKA_RESPONSE_SHARE,
+        hasRoom: () => connections.hasRoomForSubscriber,
+        topicDefaults: parseTopicDefaults(config),
+        fetchCompression: config.kafkaFetchCompression,
+        clock,
+        random: cryptoRandom,
+        events,
+        meter: metrics,
+      },
+      kafkaAddress,
+    )
+    if (kafka !== null) events.info('kafka-listening', { port: kafka.port, advertised: kafkaAddress })
     events.info('listening', { url: server.url, port: server.port })
     void restrictPartitionFiles(systemClock)
     events.info('stopping', { signal: await signal })
@@ -287,7 +316,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   using _ = watchShutdown(files, config.drainMs, (stalledMs) =>
     halt('the disk hangs during shutdown', `no sync has completed for ${stalledMs} ms`),
   )
-  await shutDown(server, connections, push, broker, link, config)
+  await shutDown(server, kafka, connections, push, broker, link, config)
   monitor.end()
   await spans?.close()
   unwatch()
@@ -465,6 +494,7 @@ function startPush(
 /** Shuts the broker down gracefully. */
 async function shutDown(
   server: HttpServer,
+  kafka: KafkaListener | null,
   connections: ConnectionLimiter,
   push: PushServer,
   broker: Broker,
@@ -477,7 +507,9 @@ async function shutDown(
   broker.stopTakingWork()
   connections.drain()
   const deadlineMs = performance.now() + config.drainMs
+  const kafkaStopped = kafka?.stop(config.drainMs)
   const close = async (): Promise<void> => {
+    await kafkaStopped
     await link?.requests.drain(deadlineMs)
     await broker.close()
     link?.transport.close()

@@ -59,7 +59,7 @@ export interface HttpServer {
   /** Serves new connections with the current certificate. Throws if a new listener cannot be opened. */
   renewTls(): void
   /** Starts routing client requests to `broker`. */
-  open(broker: Broker, deps: HttpServerDeps): void
+  open(broker: Broker, deps: HttpServerDeps): Pick<HttpApplication, 'bodyMemory'>
   /** Handles a request that another broker forwarded, or rejects it if `isOverLimit` is true. */
   handleRequest(request: Request, isOverLimit: boolean): Response | Promise<Response>
   /** Responds to clients as a starting broker does, until the returned function is called. */
@@ -188,6 +188,7 @@ export function startHttpServer(config: Config, listening: HttpListenOptions): H
     open(broker, deps) {
       gate = deps.gate
       app = buildApp(broker, config, guard, deps)
+      return app
     },
     handleRequest(request, isOverLimit) {
       if (isOverLimit) return problemResponse(TOO_MANY_FORWARDED)

@@ -42,7 +42,7 @@ async function runPromtoolCheck(text: string): Promise<string> {
 
 test('/metrics exports every declared metric, passes promtool and counts requests and records correctly', async () => {
   const { folder, remove } = createScratchFolder('metrics')
-  const broker = await BrokerProcess.start({ data: folder })
+  const broker = await BrokerProcess.start({ data: folder, flags: ['--kafka-port', '0'] })
   try {
     const posts = Array.from({ length: 20 }, (_, i) =>
       broker.call('POST', '/v1/topics/t/records', { records: [{ value: i }, { value: i }] }),

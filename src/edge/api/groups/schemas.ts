@@ -37,6 +37,13 @@ const Epoch = z
   .describe('Epoch of the group. It increases when the members, subscriptions or topics change.')
 const Metadata = z.string().describe('Application-defined text stored with the committed offset, at most 4 KiB.')
 
+/** In responses, a name can be that of a Kafka group or instance. */
+const ListedNameSchema = z
+  .string()
+  .regex(/^[A-Za-z0-9._~-]{1,249}$/)
+  .openapi({ example: 'billing' })
+  .describe('Name of the consumer group. In the id of a Kafka group, `~XX` stands for a byte that a name cannot have.')
+
 export const GroupNameSchema = ResourceNameSchema.openapi({ example: 'billing' }).describe(
   'Name of the consumer group.',
 )
@@ -468,7 +475,7 @@ export const GroupListSchema = z
     groups: z
       .array(
         z.object({
-          group: GroupNameSchema,
+          group: ListedNameSchema,
           state: GroupState,
           members: z.int().describe('Number of members.'),
           stats: GroupStatsSchema.optional(),
@@ -491,7 +498,7 @@ const GroupMemberSchema = z
     assignment: AssignmentSchema.describe('Partitions assigned to the member, excluding those being revoked.'),
     revoke: AssignmentSchema.describe('Partitions that the member must release.'),
     target: AssignmentSchema.describe('Partitions that the member will have when the rebalance completes.'),
-    static: GroupNameSchema.nullable().describe('Static membership id. Null if the member is not static.'),
+    static: ListedNameSchema.nullable().describe('Static membership id. Null if the member is not static.'),
     sessionMs: z.int().describe('Session timeout of the member, in milliseconds.'),
     pollMs: z.int().describe('Maximum time between polls or commits, in milliseconds.'),
     rebalanceMs: z.int().describe('Time that the member has to release revoked partitions, in milliseconds.'),
@@ -545,7 +552,7 @@ const GroupPartitionSchema = z
 
 export const GroupSchema = z
   .object({
-    group: GroupNameSchema,
+    group: ListedNameSchema,
     state: GroupState,
     epoch: Epoch,
     from: StartPositionSchema.describe('Start position for partitions without a committed offset.'),
@@ -569,7 +576,7 @@ export const GroupSchema = z
 
 export const GroupOffsetsSchema = z
   .object({
-    group: GroupNameSchema,
+    group: ListedNameSchema,
     offsets: z.array(GroupPartitionSchema).describe('Partitions that have a committed or pending offset.'),
     cursor: z
       .string()
@@ -578,12 +585,12 @@ export const GroupOffsetsSchema = z
   .openapi('GroupOffsets')
 
 export const OffsetCommitResponseSchema = z
-  .object({ group: GroupNameSchema, count: z.int().describe('Number of offsets in the commit.') })
+  .object({ group: ListedNameSchema, count: z.int().describe('Number of offsets in the commit.') })
   .openapi('GroupCommitted')
 
 export const OffsetResetResponseSchema = z
   .object({
-    group: GroupNameSchema,
+    group: ListedNameSchema,
     dryRun: z.boolean().describe('True if this was a dry run and no offsets were changed.'),
     offsets: z
       .array(
@@ -598,9 +605,9 @@ export const OffsetResetResponseSchema = z
   })
   .openapi('GroupResetDone')
 
-export const GroupDeletedSchema = z.object({ group: GroupNameSchema }).openapi('GroupDeleted')
-export const LeaveGroupResponseSchema = z.object({ group: GroupNameSchema, member: MemberName }).openapi('GroupLeft')
-export const AssignmentPlanResponseSchema = z.object({ group: GroupNameSchema, epoch: Epoch }).openapi('GroupPlanned')
+export const GroupDeletedSchema = z.object({ group: ListedNameSchema }).openapi('GroupDeleted')
+export const LeaveGroupResponseSchema = z.object({ group: ListedNameSchema, member: MemberName }).openapi('GroupLeft')
+export const AssignmentPlanResponseSchema = z.object({ group: ListedNameSchema, epoch: Epoch }).openapi('GroupPlanned')
 
 export type AssignmentView = z.output<typeof AssignmentSchema>
 export type GroupMembershipView = z.output<typeof GroupMembershipSchema>

@@ -2,7 +2,6 @@
 // auditing. A request that cannot be admitted synchronously, for example because its credential is new to this broker,
 // is checked again asynchronously.
 
-import { ADMIN_PRINCIPAL } from '../../../core/cluster/metadata/index.ts'
 import type {
   AuditLog,
   RequestAuthenticator,
@@ -166,15 +165,11 @@ export class AdmissionController {
     return { caller: caller.withQuota(allowance), denied: over }
   }
 
-  /** Returns null if no quota applies. The admin key is exempt, so that an operator can always regain access. */
+  /** Returns null if no quota applies. */
   #allowanceOf(caller: AuthenticatedCaller, client: ClientConnection): PrincipalQuota | null {
     const { quotas, gate } = this.#deps
-    if (quotas === null || caller === gate.unauthorizedCaller || caller.principal === ADMIN_PRINCIPAL) return null
-    const { quota, isFree } = caller.permissions
-    // Check whether any quota applies before looking up the client address, because the lookup requires a system call.
-    if (!quotas.needsTracking(quota, isFree)) return null
-    const who = caller.isAnonymous ? `${caller.principal} ${this.#clientAddressOf(client)}` : caller.principal
-    return quotas.of(who, quota)
+    if (quotas === null || caller === gate.unauthorizedCaller) return null
+    return quotas.ofCaller(caller, () => this.#clientAddressOf(client))
   }
 
   #clientAddressOf({ request, connection }: ClientConnection): string {

@@ -7,7 +7,7 @@ import { limits } from '../../../core/foundation/base/index.ts'
 import { TopicNameSchema } from './topics.ts'
 
 const Patterns = z
-  .array(z.string().regex(/^(?:[A-Za-z0-9._-]{1,249}\*?|\*)$/, 'must be a name, a prefix followed by *, or * alone'))
+  .array(z.string().regex(/^(?:[A-Za-z0-9._~-]{1,249}\*?|\*)$/, 'must be a name, a prefix followed by *, or * alone'))
   .max(GRANT_PATTERNS_MAX)
   .describe('Topics that the grant applies to: exact names, prefixes followed by `*`, or `*` for all.')
 

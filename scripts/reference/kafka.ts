@@ -1,0 +1,119 @@
+// The reference page for the Kafka listener, with the table of its differences from Apache Kafka.
+
+import { APIS } from '../../src/edge/kafka/protocol/messages.gen.ts'
+import { MAPPED_SETTINGS } from '../../src/edge/kafka/requests/topic-settings.ts'
+import { inlineCode, joinMarkdownBlocks, markdownTable } from './markdown.ts'
+
+interface KafkaDifference {
+  readonly text: string
+  /** Matches the lines in which test/e2e/kafka/oracle reports the difference. Without it, the oracle cannot see it. */
+  readonly seenAs?: RegExp
+}
+
+const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
+  'Missing features': [
+    {
+      text: 'Kafka transactions are not supported. A producer with a `transactional.id` gets `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`.',
+      seenAs: /^InitProducerId for a transaction: \/errorCode is 53/,
+    },
+    {
+      text:
+        'Groups use the classic protocol, so `group.protocol=consumer`, share groups and Streams groups fail. ' +
+        "So do Kafka's commands for ACLs, quotas and reassignments. Use those of `naru`.",
+      seenAs: /^ApiVersions of all requests/,
+    },
+    { text: 'There are no fetch sessions, and only leaders serve fetches.', seenAs: /^Fetch that opens a session/ },
+    {
+      text: 'SASL offers PLAIN and OAUTHBEARER, even while the broker requires no credentials. It has no SCRAM or Kerberos.',
+      seenAs: /^SaslHandshake on an open port/,
+    },
+    { text: 'There is no `__consumer_offsets` topic, no schema registry, and no record format before version 2.' },
+  ],
+  Topics: [
+    { text: 'A name cannot start with `__`.', seenAs: /^CreateTopics with an internal name/ },
+    { text: '`message.timestamp.type=LogAppendTime` is rejected.', seenAs: /^CreateTopics with append times/ },
+    {
+      text: 'A replication factor above the number of brokers is accepted, and each broker gets one replica.',
+      seenAs: /^CreateTopics with more replicas than brokers/,
+    },
+    { text: 'A request cannot place replicas on brokers.', seenAs: /^CreateTopics with placed replicas/ },
+    {
+      text:
+        "Settings without [a counterpart](#topic-settings) are ignored, and values are clamped to Naru's ranges. " +
+        'The broker logs both as `kafka-settings-adjusted`.',
+      seenAs: /^(CreateTopics with a clamped setting: \S+value|DescribeConfigs of all settings)/,
+    },
+    {
+      text:
+        'Writes get `POLICY_VIOLATION` if the topic has been resized, has retired partitions, is an SQS FIFO queue, ' +
+        'or has a key index and several partitions.',
+    },
+  ],
+  Records: [
+    { text: 'Keys, headers, records and batches have [fixed limits](limits.md).', seenAs: /^Produce of a huge key/ },
+    {
+      text: 'A timestamp may be far in the future. Retention uses the time of the append.',
+      seenAs: /^Produce of a future timestamp/,
+    },
+    {
+      text: "A new producer's first batch must have sequence 0, so that a rejected first batch cannot be skipped.",
+      seenAs: /^Produce that skips the first sequence/,
+    },
+    {
+      text: 'A fetch returns new batches without producer ids, which can end at any record. They are uncompressed by default.',
+      seenAs: /^Fetch of one byte: \S+\/records\//,
+    },
+    { text: 'The limit `max.message.bytes` applies to each uncompressed record, not to a batch.' },
+  ],
+  'Details of responses': [
+    {
+      text: 'A malformed batch always gets `INVALID_RECORD`, with the index of the record if it is known.',
+      seenAs: /^Produce (with corrupt gzip: \S+errorCode is 87|with a wrong record length: \S+recordErrors)/,
+    },
+    {
+      text: 'The response to an invalid batch has no `logStartOffset`, and that to a duplicate has no `logAppendTimeMs`.',
+      seenAs:
+        /^Produce ((of a control|of no records|with a wrong|with corrupt|without a).*logStartOffset|of a duplicate.*logAppendTimeMs) is -1/,
+    },
+    {
+      text: 'A partition with an error always has null as its list of aborted transactions.',
+      seenAs: /^Fetch of an unknown \w+: \S+abortedTransactions is null/,
+    },
+    {
+      text: 'A new member gets its id first, and then `INCONSISTENT_GROUP_PROTOCOL`.',
+      seenAs:
+        /^JoinGroup (of another type|with another protocol)(: \/errorCode is 79|: \/memberId|, with its id.*"errorCode":23)/,
+    },
+    {
+      text: 'Authorized operations include only supported operations on resources that exist.',
+      seenAs: /^(Describe\w+ with operations: \S+uthorizedOperations|Metadata by name: \S+AuthorizedOperations is -)/,
+    },
+    { text: 'DescribeLogDirs omits the size of the volume.', seenAs: /^DescribeLogDirs .*(total|usable)Bytes is -1/ },
+  ],
+}
+
+export const KAFKA_DIFFERENCES = Object.values(DIFFERENCES).flat()
+
+export function renderKafkaPage(): string {
+  return joinMarkdownBlocks(
+    '# Kafka protocol',
+    'This page lists what the [Kafka listener](../guides/kafka.md) supports.',
+    '## Differences from Apache Kafka',
+    'A test sends every supported version of every request to a single broker of Apache Kafka 4.4 and to Naru. ' +
+      'It fails if the responses differ in a way that is not listed here.',
+    ...Object.entries(DIFFERENCES).flatMap(([area, list]) => [
+      `### ${area}`,
+      list.map(({ text }) => `- ${text}`).join('\n'),
+    ]),
+    '## Topic settings',
+    markdownTable(
+      ['Kafka', '[Naru](topic-and-queue-settings.md)'],
+      Array.from(MAPPED_SETTINGS, ([name, { key }]) => [inlineCode(name), inlineCode(key)]),
+    ),
+    '## Requests',
+    markdownTable(
+      ['Request', 'Oldest version', 'Newest version'],
+      Object.entries(APIS).map(([api, { versionMin, versionMax }]) => [api, String(versionMin), String(versionMax)]),
+    ),
+  )
+}

@@ -1,0 +1,116 @@
+// Maps the broker's refusals to Kafka errors. A refusal that can pass must get a code that all clients retry.
+
+import type { ClusterReply } from '../../../core/cluster/metadata/index.ts'
+import type { MetadataReply } from '../../../core/cluster/membership/index.ts'
+import type { FetchRefusal, PartitionLimitRefusal, ProduceRefusal } from '../../../core/data/contracts/index.ts'
+import type { ClassicRefusal, ClassicServiceRefusal } from '../../../core/services/groups/index.ts'
+import { refusalToProblem } from '../../wire/index.ts'
+import { type ErrorName, Failure } from './errors.ts'
+
+/** A refusal that is missing from one of these tables concerns a feature that no Kafka request uses. */
+type ErrorTable<Refusal extends { kind: string }> = Readonly<Partial<Record<Refusal['kind'], ErrorName>>>
+
+const PARTITION_ERRORS: ErrorTable<ProduceRefusal | FetchRefusal> = {
+  'unknown-topic': 'UNKNOWN_TOPIC_OR_PARTITION',
+  'unknown-partition': 'UNKNOWN_TOPIC_OR_PARTITION',
+  'invalid-name': 'UNKNOWN_TOPIC_OR_PARTITION',
+  'internal-topic': 'INVALID_TOPIC_EXCEPTION',
+  'not-leader': 'NOT_LEADER_OR_FOLLOWER',
+  'several-leaders': 'NOT_LEADER_OR_FOLLOWER',
+  'topic-resizing': 'NOT_LEADER_OR_FOLLOWER',
+  loading: 'NOT_LEADER_OR_FOLLOWER',
+  closing: 'NOT_LEADER_OR_FOLLOWER',
+  busy: 'NOT_LEADER_OR_FOLLOWER',
+  'leader-lost': 'REQUEST_TIMED_OUT',
+  'commit-unknown': 'REQUEST_TIMED_OUT',
+  'ack-timeout': 'REQUEST_TIMED_OUT',
+  'trim-unconfirmed': 'REQUEST_TIMED_OUT',
+  'not-enough-replicas': 'NOT_ENOUGH_REPLICAS',
+  'disk-low': 'KAFKA_STORAGE_ERROR',
+  damaged: 'KAFKA_STORAGE_ERROR',
+  'archive-unavailable': 'KAFKA_STORAGE_ERROR',
+  'partition-retiring': 'POLICY_VIOLATION',
+  'too-many-keys': 'POLICY_VIOLATION',
+  'misplaced-key': 'POLICY_VIOLATION',
+  'bad-batch': 'INVALID_RECORD',
+  'producer-fenced': 'INVALID_PRODUCER_EPOCH',
+  'sequence-gap': 'OUT_OF_ORDER_SEQUENCE_NUMBER',
+  'producer-unknown': 'OUT_OF_ORDER_SEQUENCE_NUMBER',
+  'below-start': 'OFFSET_OUT_OF_RANGE',
+  'beyond-end': 'OFFSET_OUT_OF_RANGE',
+}
+
+export function partitionFailure(refusal: ProduceRefusal | FetchRefusal): Failure {
+  return new Failure(PARTITION_ERRORS[refusal.kind] ?? 'UNKNOWN_SERVER_ERROR', refusalToProblem(refusal).detail)
+}
+
+const CLASSIC_ERRORS: Readonly<Record<ClassicRefusal['reason'], ErrorName>> = {
+  'unknown-member': 'UNKNOWN_MEMBER_ID',
+  'instance-replaced': 'FENCED_INSTANCE_ID',
+  'other-generation': 'ILLEGAL_GENERATION',
+  rebalancing: 'REBALANCE_IN_PROGRESS',
+  'other-protocol': 'INCONSISTENT_GROUP_PROTOCOL',
+  'too-large': 'GROUP_MAX_SIZE_REACHED',
+}
+
+/** Some clients do not expect `COORDINATOR_LOAD_IN_PROGRESS` in every response, but all handle `NOT_COORDINATOR`. */
+const GROUP_ERRORS: ErrorTable<ClassicServiceRefusal> = {
+  'not-coordinator': 'NOT_COORDINATOR',
+  'coordinator-loading': 'NOT_COORDINATOR',
+  'unknown-outcome': 'NOT_COORDINATOR',
+  closing: 'NOT_COORDINATOR',
+  'coordinator-offline': 'COORDINATOR_NOT_AVAILABLE',
+  'no-space': 'COORDINATOR_NOT_AVAILABLE',
+  'offsets-pending': 'COORDINATOR_LOAD_IN_PROGRESS',
+  'invalid-name': 'INVALID_GROUP_ID',
+  'foreign-member': 'GROUP_AUTHORIZATION_FAILED',
+  'too-many-members': 'GROUP_MAX_SIZE_REACHED',
+  'too-many-groups': 'POLICY_VIOLATION',
+  'group-not-empty': 'NON_EMPTY_GROUP',
+  'topic-subscribed': 'GROUP_SUBSCRIBED_TO_TOPIC',
+}
+
+/** `ifUnknown` is the error for a group that does not exist, which differs between requests. */
+export function groupFailure(refusal: ClassicServiceRefusal, ifUnknown: ErrorName = 'GROUP_ID_NOT_FOUND'): Failure {
+  if (refusal.kind === 'classic-refused') return new Failure(CLASSIC_ERRORS[refusal.reason])
+  return new Failure(
+    refusal.kind === 'unknown-group' ? ifUnknown : (GROUP_ERRORS[refusal.kind] ?? 'UNKNOWN_SERVER_ERROR'),
+  )
+}
+
+const INVALID_FIELD_ERRORS: Readonly<Record<string, ErrorName>> = {
+  '/partitions': 'INVALID_PARTITIONS',
+  '/count': 'INVALID_PARTITIONS',
+  '/replicationFactor': 'INVALID_REPLICATION_FACTOR',
+}
+
+export function topicFailure(reply: ClusterReply | MetadataReply | PartitionLimitRefusal): Failure {
+  switch (reply.kind) {
+    case 'exists':
+    case 'exists-differently':
+      return new Failure('TOPIC_ALREADY_EXISTS', `Topic '${reply.topic.name}' already exists.`)
+    case 'unknown-topic':
+    case 'recently-deleted':
+      return new Failure('UNKNOWN_TOPIC_OR_PARTITION', `Topic '${reply.name}' does not exist.`)
+    case 'invalid-name':
+    case 'internal-name':
+      return new Failure(
+        'INVALID_TOPIC_EXCEPTION',
+        'A topic name must have 1 to 249 characters from A-Z a-z 0-9 . _ - and must not start with two underscores',
+      )
+    case 'invalid-topic': {
+      const faults = reply.errors.map(({ pointer, message }) => `${pointer.split('/').at(-1)} ${message}`)
+      return new Failure(INVALID_FIELD_ERRORS[reply.errors[0].pointer] ?? 'INVALID_CONFIG', faults.join('; '))
+    }
+    case 'cannot-shrink':
+      return new Failure('INVALID_PARTITIONS', `The topic already has at least ${reply.given} partitions`)
+    case 'too-many-topics':
+      return new Failure('POLICY_VIOLATION', `The cluster has reached its limit of ${reply.topicsMax} topics`)
+    case 'too-many-partitions':
+      return new Failure('POLICY_VIOLATION', refusalToProblem(reply).detail)
+    case 'no-space':
+      return new Failure('KAFKA_STORAGE_ERROR', 'The broker is low on disk space')
+    default:
+      return new Failure('REQUEST_TIMED_OUT', `The controller has not confirmed the change (${reply.kind}). Retry.`)
+  }
+}

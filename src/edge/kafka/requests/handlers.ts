@@ -1,0 +1,71 @@
+// The handler of each request. The connection itself handles the two SASL requests.
+
+import { ErrorCode } from '../protocol/errors.ts'
+import type { ApiName, KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
+import { APIS } from '../protocol/messages.gen.ts'
+import type { Call } from './call.ts'
+import {
+  describeAcls,
+  describeCluster,
+  describeLogDirs,
+  findCoordinator,
+  listPartitionReassignments,
+} from './cluster.ts'
+import { alterConfigs, describeConfigs, incrementalAlterConfigs } from './configs.ts'
+import { fetch } from './fetch.ts'
+import { heartbeat, joinGroup, leaveGroup, syncGroup } from './group-members.ts'
+import { offsetCommit, offsetDelete, offsetFetch } from './group-offsets.ts'
+import { deleteGroups, describeGroups, listGroups } from './groups.ts'
+import { deleteRecords, listOffsets, offsetForLeaderEpoch } from './log-offsets.ts'
+import { metadata } from './metadata.ts'
+import { initProducerId, produce } from './produce.ts'
+import { createPartitions, createTopics, deleteTopics } from './topics.ts'
+
+/** Resolves to null if the request has no response. */
+type Handler<Api extends ApiName> = (
+  request: KafkaRequest<Api>,
+  call: Call,
+) => KafkaResponse<Api> | Promise<KafkaResponse<Api> | null>
+
+export const HANDLERS: { readonly [Api in Exclude<ApiName, `Sasl${string}`>]: Handler<Api> } = {
+  ApiVersions: apiVersions,
+  Metadata: metadata,
+  Produce: produce,
+  InitProducerId: initProducerId,
+  Fetch: fetch,
+  ListOffsets: listOffsets,
+  OffsetForLeaderEpoch: offsetForLeaderEpoch,
+  DeleteRecords: deleteRecords,
+  FindCoordinator: findCoordinator,
+  JoinGroup: joinGroup,
+  SyncGroup: syncGroup,
+  Heartbeat: heartbeat,
+  LeaveGroup: leaveGroup,
+  OffsetCommit: offsetCommit,
+  OffsetFetch: offsetFetch,
+  OffsetDelete: offsetDelete,
+  ListGroups: listGroups,
+  DescribeGroups: describeGroups,
+  DeleteGroups: deleteGroups,
+  CreateTopics: createTopics,
+  CreatePartitions: createPartitions,
+  DeleteTopics: deleteTopics,
+  DescribeConfigs: describeConfigs,
+  AlterConfigs: alterConfigs,
+  IncrementalAlterConfigs: incrementalAlterConfigs,
+  DescribeCluster: describeCluster,
+  DescribeLogDirs: describeLogDirs,
+  DescribeAcls: describeAcls,
+  ListPartitionReassignments: listPartitionReassignments,
+}
+
+/** The request is null if its version is too new. The client then repeats it in a listed version. */
+function apiVersions(request: KafkaRequest<'ApiVersions'> | null): KafkaResponse<'ApiVersions'> {
+  const apiKeys = Object.values(APIS).map((api) => ({
+    apiKey: api.key,
+    // Older versions of librdkafka compress only if Produce is listed from version 0 (KAFKA-18659).
+    minVersion: api === APIS.Produce ? 0 : api.versionMin,
+    maxVersion: api.versionMax,
+  }))
+  return { errorCode: request === null ? ErrorCode.UNSUPPORTED_VERSION : 0, apiKeys }
+}

@@ -1,0 +1,186 @@
+// The Produce and InitProducerId requests. The batches of a connection are appended strictly one after the other. Only
+// the waits for their acknowledgements overlap.
+
+import { isValidResourceName, limits } from '../../../core/foundation/base/index.ts'
+import type { TopicImage } from '../../../core/cluster/metadata/index.ts'
+import { Replica } from '../../../core/data/replicas/index.ts'
+import { Failure } from '../protocol/errors.ts'
+import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
+import { ProtocolError } from '../protocol/message-reader.ts'
+import { partitionFailure } from '../protocol/refusals.ts'
+import { type InboundBatch, readInboundBatch } from '../records/inbound-batch.ts'
+import type { Call } from './call.ts'
+import { NO_TRANSACTIONS } from './cluster.ts'
+import { findLeader, findTopic, NOT_LEADER, UNKNOWN_PARTITION } from './leaders.ts'
+
+/** Kafka applies the timeout only to replication, so some clients send 0. Here it also covers the leader's sync. */
+const ACK_TIMEOUT_MS_MIN = 5_000
+const ACK_TIMEOUT_MS_MAX = 120_000
+
+type ProduceRequest = KafkaRequest<'Produce'>
+type AppendResult = ({ readonly baseOffset: number } | Failure) & { readonly logStartOffset?: number }
+
+/** A batch that has been refused, or has taken its place in the log. */
+interface OfferedBatch {
+  readonly result: Promise<AppendResult> | Failure
+}
+
+/** Resolves to null if the client wants no response. */
+export async function produce(request: ProduceRequest, call: Call): Promise<KafkaResponse<'Produce'> | null> {
+  const offered = await call.map(request.topicData, ({ name, partitionData }) =>
+    call.map(partitionData, ({ index, records }) => offerBatch(request, call, name, index, records)),
+  )
+  call.allowNext()
+  const responses = []
+  for (const [t, { name, partitionData }] of request.topicData.entries()) {
+    const partitionResponses = []
+    for (const [p, { index }] of partitionData.entries()) {
+      const result = await offered[t][p].result
+      // As in Kafka, a closed connection is the only way to make such a client refresh its metadata.
+      if (request.acks === 0 && 'errorCode' in result)
+        throw new ProtocolError(`a write with acks=0 failed: ${result.errorMessage ?? `error ${result.errorCode}`}`)
+      partitionResponses.push({ index, baseOffset: -1, ...result })
+    }
+    responses.push({ name, partitionResponses })
+  }
+  return request.acks === 0 ? null : { responses }
+}
+
+async function offerBatch(
+  request: ProduceRequest,
+  call: Call,
+  name: string,
+  partition: number,
+  records: Uint8Array | null,
+): Promise<OfferedBatch> {
+  if (Math.abs(request.acks) > 1) return { result: new Failure('INVALID_REQUIRED_ACKS') }
+  if (!isValidResourceName(name)) return { result: UNKNOWN_PARTITION }
+  const batch = readInboundBatch(records)
+  if (batch instanceof Failure) return { result: batch }
+  const { refusedSequences } = call.session
+  const appended = Promise.withResolvers<unknown>()
+  const onAppended = (): void => {
+    refusedSequences.noteAppended(name, partition)
+    appended.resolve(null)
+  }
+  const result = appendBatch(request, call, { name, partition, batch, onAppended }).then((result) => {
+    if ('errorCode' in result && batch.producer !== null)
+      refusedSequences.noteRefused(name, partition, batch.producer, call.broker.monotonicMs())
+    return result
+  })
+  result.then(appended.resolve, appended.reject)
+  await appended.promise
+  return { result }
+}
+
+interface PartitionWrite {
+  readonly name: string
+  readonly partition: number
+  readonly batch: InboundBatch
+  readonly onAppended: () => void
+}
+
+async function appendBatch(request: ProduceRequest, call: Call, write: PartitionWrite): Promise<AppendResult> {
+  const { name, partition, batch } = write
+  const { broker, context } = call
+  const topic = findTopic(call, 'write', name)
+  if (topic instanceof Failure) return topic
+  const replica = validateWritable(topic) ?? findLeader(call, topic, partition)
+  if (!(replica instanceof Replica)) return replica instanceof Failure ? replica : UNKNOWN_PARTITION
+
+  const { expansionMemory } = context
+  let reserved = batch.codec === 'none' ? 0 : limits.KAFKA_BATCH_BYTES_MAX
+  if (reserved > 0 && !expansionMemory.tryTake(reserved)) await expansionMemory.wait(reserved).taken
+  try {
+    const stored = await context.inbound.convert(batch, broker.metadataRouteOf(topic).config, call.slices)
+    if (stored instanceof Failure) return stored
+    const expansion = Math.min(reserved, Math.max(0, stored.length - batch.records.length))
+    expansionMemory.release(reserved - expansion)
+    reserved = expansion
+    if (topic.config.kafkaProducers !== 'on' && !(await markTopic(call, topic))) return NOT_LEADER
+    const result = validateFirstSequence(call, replica, write) ?? (await appendStored(request, call, write, stored))
+    // After a sequence error, the start offset tells a client whether retention has deleted its earlier batches.
+    return { ...result, logStartOffset: replica.startOffset }
+  } finally {
+    expansionMemory.release(reserved)
+  }
+}
+
+async function appendStored(
+  { acks, timeoutMs }: ProduceRequest,
+  { broker, session }: Call,
+  { name, partition, onAppended }: PartitionWrite,
+  stored: Uint8Array,
+): Promise<AppendResult> {
+  const request = {
+    topic: name,
+    partition,
+    acks: acks === -1 ? 'all' : '1',
+    timeoutMs: Math.min(Math.max(timeoutMs, ACK_TIMEOUT_MS_MIN), ACK_TIMEOUT_MS_MAX),
+    streaming: false,
+    expectOffset: null,
+    producer: null,
+    idempotency: null,
+    author: session.caller,
+    mayCreate: () => false,
+    producerRefusal: () => null,
+    converted: { onAppended },
+  } as const
+  const outcome = await broker.produceBatches(request, stored, true)
+  if ('kind' in outcome) return partitionFailure(outcome)
+  if (outcome.refusal !== null) return partitionFailure(outcome.refusal)
+  const [{ baseOffset, lastOffset, count }] = outcome.partitions
+  // A failover can separate the parts of a batch, and a client computes each record's offset from the first.
+  return { baseOffset: lastOffset - baseOffset + 1 === count ? baseOffset : -1 }
+}
+
+function validateWritable({ name, partitions, nextPartition, config, sqs }: TopicImage): Failure | null {
+  const refuse = (why: string): Failure =>
+    new Failure('POLICY_VIOLATION', `Kafka clients cannot write to topic ${name}, because ${why}`)
+  if (partitions.length < nextPartition || partitions.some(({ state }) => state !== 'active'))
+    return refuse('it has been resized or has retired partitions, to which they would keep writing. Use a new topic.')
+  if (config.keyIndex === 'on' && partitions.length > 1)
+    return refuse('its key index needs the partitioner of Naru. Use a topic with one partition.')
+  return sqs !== undefined && name.endsWith('.fifo') ? refuse('it is an SQS FIFO queue') : null
+}
+
+/** Rejects a batch of a producer that the partition does not know, if an earlier batch must be missing. */
+function validateFirstSequence(
+  call: Call,
+  replica: Replica,
+  { name, partition, batch }: PartitionWrite,
+): Failure | null {
+  const { producer } = batch
+  if (producer === null) return null
+  const isAhead =
+    producer.baseSequence > replica.endOffset ||
+    call.session.refusedSequences.hasEarlier(name, partition, producer, call.broker.monotonicMs())
+  if (!isAhead || replica.knowsProducer(producer.producerId)) return null
+  if (replica.isLoading || replica.hasEnded) return NOT_LEADER
+  return new Failure('OUT_OF_ORDER_SEQUENCE_NUMBER', 'An earlier batch of this producer has not been stored')
+}
+
+/** Turns on the topic's `kafkaProducers` setting. Resolves to false if that has failed, or a resize came first. */
+async function markTopic({ broker, context: { topicMarks } }: Call, { id, name }: TopicImage): Promise<boolean> {
+  if (!topicMarks.has(id)) {
+    const submitted = broker.submit({ kind: 'alter-topic', name, config: { kafkaProducers: 'on' } })
+    topicMarks.set(
+      id,
+      submitted.finally(() => topicMarks.delete(id)),
+    )
+  }
+  await topicMarks.get(id)
+  const topic = broker.image.topicById(id)
+  return topic?.config.kafkaProducers === 'on' && validateWritable(topic) === null
+}
+
+export async function initProducerId(
+  request: KafkaRequest<'InitProducerId'>,
+  call: Call,
+): Promise<KafkaResponse<'InitProducerId'>> {
+  const fail = (failure: Failure): KafkaResponse<'InitProducerId'> => ({ ...failure, producerEpoch: -1 })
+  if (request.transactionalId !== null) return fail(NO_TRANSACTIONS)
+  if (!call.caller.mayOnSomeTopic('write')) return fail(new Failure('CLUSTER_AUTHORIZATION_FAILED'))
+  const producer = await call.broker.newProducer('kafka')
+  return 'kind' in producer ? fail(new Failure('COORDINATOR_LOAD_IN_PROGRESS')) : producer
+}
