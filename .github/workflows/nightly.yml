@@ -38,7 +38,7 @@ jobs:
           cache: nightly-${{ matrix.suite }}
       - run: apt-get update -qq && apt-get install -qq -y python3-venv
       - name: Install the compilers for the generated clients, the Go examples and the second S3 server
-        if: matrix.suite == 'generated' || matrix.suite == 'archive' || matrix.suite == 'languages' || matrix.suite == 'sqs'
+        if: contains(fromJSON('["generated", "archive", "languages", "sqs", "kafka"]'), matrix.suite)
         run: |
           micromamba create -y -q -p /opt/compilers -c conda-forge go-nocgo maven openjdk rust
           echo /opt/compilers/bin >> "$GITHUB_PATH"

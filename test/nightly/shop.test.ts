@@ -6,11 +6,12 @@ import { expect, test } from 'bun:test'
 import { cpSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { SecuredBrokers } from '../client/contract/harness.ts'
-import { binaryPath, createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
+import { binaryPath, pollUntilTrue } from '../support/broker-process.ts'
 import { startChromium } from '../support/chromium.ts'
 import { findFreePort } from '../support/free-port.ts'
 import { NPM_INSTALL, NpmProject } from '../support/npm-project.ts'
 import { hasValidSignature, PushEndpoint } from '../support/push-endpoint.ts'
+import { startPostgres } from './postgres.ts'
 
 const ROOT = join(import.meta.dir, '../..')
 const ROUNDS = Number(process.env['NARU_ROUNDS'] ?? 9)
@@ -19,23 +20,6 @@ const ORDERS_PER_ROUND = 1_111
 const ORDERS = 1 + ROUNDS * ORDERS_PER_ROUND
 
 const until = (probe: () => Promise<boolean>) => pollUntilTrue(Date.now() + 120_000, probe, 100)
-
-/** Starts a temporary PostgreSQL server and returns its port. */
-async function startPostgres(cleanup: AsyncDisposableStack): Promise<number> {
-  const { folder, remove } = createScratchFolder('postgres')
-  cleanup.defer(remove)
-  const bin = (await $`pg_config --bindir`.text()).trim()
-  // PostgreSQL refuses to run as root.
-  const asOwner = process.getuid!() === 0 ? ['runuser', '-u', 'postgres', '--'] : ['env']
-  if (process.getuid!() === 0) await $`chown postgres ${folder}`
-  const run = (program: string, ...args: string[]) =>
-    $`${asOwner} ${join(bin, program)} -D data ${args}`.cwd(folder).quiet()
-  const port = findFreePort()
-  await run('initdb', '--auth=trust', '--username=postgres', '--no-sync')
-  await run('pg_ctl', 'start', '-l', 'log', '-o', `-h 127.0.0.1 -p ${port} -k ${folder}`)
-  cleanup.defer(async () => void (await run('pg_ctl', 'stop', '-m', 'immediate')))
-  return port
-}
 
 test('each order gives one job and a true result while the relay, the worker and the brokers are killed', async () => {
   await using cleanup = new AsyncDisposableStack()

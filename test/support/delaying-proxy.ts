@@ -31,6 +31,11 @@ export class DelayingProxy {
     this.#server.close()
   }
 
+  /** Listens on the same port again after `stop`. */
+  resume(): void {
+    this.#server.listen(this.port, '127.0.0.1')
+  }
+
   #forward(from: Socket, to: Socket, delayMs: () => number): void {
     let previous: Promise<unknown> = Promise.resolve()
     let transitBytes = 0

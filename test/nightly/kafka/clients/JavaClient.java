@@ -1,0 +1,68 @@
+// The Java client behind the line protocol of client-process.ts.
+
+import java.io.*;
+import java.time.Duration;
+import java.util.*;
+import org.apache.kafka.clients.consumer.*;
+import org.apache.kafka.clients.producer.*;
+import org.apache.kafka.common.serialization.*;
+
+public class JavaClient {
+  public static void main(String[] args) throws Exception {
+    var settings = new HashMap<String, Object>(Map.of("bootstrap.servers", System.getenv("KAFKA_BROKERS")));
+    if (System.getenv("KAFKA_CA") != null) {
+      settings.put("security.protocol", "SASL_SSL");
+      settings.put("ssl.truststore.type", "PEM");
+      settings.put("ssl.truststore.location", System.getenv("KAFKA_CA"));
+      settings.put("sasl.mechanism", "PLAIN");
+      settings.put("sasl.jaas.config", "org.apache.kafka.common.security.plain.PlainLoginModule required "
+          + "username=\"naru\" password=\"" + System.getenv("NARU_KEY") + "\";");
+    }
+    if (args[0].equals("produce")) produce(settings, args[1], args[2]);
+    else consume(settings, args[1], args[2]);
+  }
+
+  static void produce(Map<String, Object> settings, String topic, String codec) throws IOException {
+    settings.put("compression.type", codec);
+    var input = new BufferedReader(new InputStreamReader(System.in));
+    try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
+      for (String line; (line = input.readLine()) != null; ) {
+        if (line.isEmpty()) {
+          producer.flush();
+          System.out.println("flushed");
+          continue;
+        }
+        var fields = line.split(" ");
+        var record = new ProducerRecord<>(topic, decode(fields[0]), decode(fields[1]));
+        record.headers().add("h", decode(fields[2]));
+        producer.send(record, (metadata, error) -> {
+          if (error == null) return;
+          error.printStackTrace();
+          Runtime.getRuntime().halt(1);
+        });
+      }
+    }
+  }
+
+  static void consume(Map<String, Object> settings, String topic, String group) {
+    settings.putAll(Map.of("group.id", group, "auto.offset.reset", "earliest"));
+    try (var consumer = new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
+      consumer.subscribe(List.of(topic));
+      while (true) {
+        for (var record : consumer.poll(Duration.ofSeconds(1))) {
+          System.out.println(record.partition() + " " + record.offset() + " " + encode(record.key()) + " "
+              + encode(record.value()) + " " + encode(record.headers().lastHeader("h").value()));
+          if (Arrays.equals(record.value(), "end".getBytes())) return;
+        }
+      }
+    }
+  }
+
+  static byte[] decode(String field) {
+    return field.equals("-") ? null : HexFormat.of().parseHex(field);
+  }
+
+  static String encode(byte[] bytes) {
+    return bytes == null ? "-" : HexFormat.of().formatHex(bytes);
+  }
+}

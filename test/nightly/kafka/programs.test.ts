@@ -1,0 +1,66 @@
+// Runs frameworks, Kafka's command-line tools and a test of franz-go against three brokers.
+
+import { $ } from 'bun'
+import { afterAll, expect, test } from 'bun:test'
+import { ClusterProcesses } from '../../support/cluster.ts'
+import { kafkaPortOf } from '../../support/kafka/wire-client.ts'
+import { ClientProcess, PYTHON_CLIENTS } from './client-process.ts'
+import { JAVA, TOOLS } from './tools.ts'
+
+const cluster = await ClusterProcesses.start(3, ['--kafka-port', '0'])
+afterAll(() => cluster.end())
+const broker = cluster.broker(1)
+const address = `127.0.0.1:${kafkaPortOf(broker)}`
+
+test('Spring Kafka moves a rejected record to a dead-letter topic, with its stack trace', async () => {
+  await $`${JAVA} SpringDeadLetters ${address}`.quiet()
+  const records = await broker.readAll('invoices-dlt')
+  expect(records).toMatchObject([{ value: 'bad' }])
+  expect(JSON.stringify(records)).toContain('rejected '.repeat(2_000))
+})
+
+test('FastStream passes a message through two handlers', async () => {
+  using program = new ClientProcess([...PYTHON_CLIENTS, 'faststream', 'double', 'numbers', 'doubled'], {
+    KAFKA_BROKERS: address,
+  })
+  expect(await program.finish()).toEqual(['42'])
+  expect(await broker.readValues('doubled')).toEqual([{ n: 42 }])
+})
+
+test('the command-line tools manage topics, settings, records and groups', async () => {
+  const run = (main: string, args: string, input = '') =>
+    $`${JAVA} ${main} --bootstrap-server ${address} ${args.split(' ')} < ${new Blob([input])}`.text()
+  const tool = (name: string, args: string, input?: string) => run(`org.apache.kafka.tools.${name}`, args, input)
+  const groups = (args: string) => tool('consumer.group.ConsumerGroupCommand', `--group shell ${args}`)
+
+  await tool('ConsoleProducer', '--topic lines', 'one\ntwo\nthree\n')
+  expect(await tool('consumer.ConsoleConsumer', '--topic lines --group shell --from-beginning --max-messages 2')).toBe(
+    'one\ntwo\n',
+  )
+  expect(await groups('--describe')).toMatch(/shell +lines +\d +2 +3 +1/)
+  await groups('--reset-offsets --to-earliest --all-topics --execute')
+  expect(await groups('--describe')).toMatch(/shell +lines +\d +0 +3 +3/)
+  expect(await groups('--delete')).toContain('successful')
+  expect(await tool('GetOffsetShell', '--topic lines')).toMatch(/lines:\d:3/)
+
+  await tool('TopicCommand', '--create --topic managed --partitions 2 --config segment.ms=3600000')
+  await tool('TopicCommand', '--alter --topic managed --partitions 4')
+  await run('kafka.admin.ConfigCommand', '--alter --topic managed --add-config retention.ms=7200000')
+  expect(await tool('TopicCommand', '--describe --topic managed')).toMatch(
+    /PartitionCount: 4\s+ReplicationFactor: 3.*retention.ms=7200000/,
+  )
+  await tool('TopicCommand', '--delete --topic managed')
+  expect(await tool('TopicCommand', '--list')).not.toContain('managed')
+})
+
+// Other tests of franz-go dial fixed addresses, so they must not run.
+test("franz-go's TestGroupETL passes with the classic protocol", async () => {
+  const selection = ['-test.v', '-test.run', '^TestGroupETL$', '-test.skip', 'TestGroupETL/.*/848|TestGroupETL/.*848']
+  const environment = { KGO_SEEDS: address, KGO_TEST_RF: '3', KGO_LOG_LEVEL: 'none' }
+  const output = await $`${TOOLS}/go/kgo.test ${selection}`
+    .env({ ...process.env, ...environment })
+    .nothrow()
+    .text()
+  for (const name of ['', '/range', '/cooperative-sticky', '/cooperative-sticky/static'])
+    expect(output).toContain(`--- PASS: TestGroupETL${name} (`)
+})
