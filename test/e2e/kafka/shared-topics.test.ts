@@ -105,7 +105,7 @@ test('a record with headers beyond the limits of HTTP becomes a job and a dead l
   )
   await broker.call('POST', '/v1/topics/traces/queues/q/nack', { receipts: [records[0].receipt], dead: true })
   await waitUntil(async () => (await broker.readAll('traces.dead')).length === 1)
-  expect((await broker.cli('consume', 'traces', '--limit', '1')).out).toBe('v\n')
+  expect((await broker.cli('consume', 'traces', '--limit', '1')).out).toBe('"v"\n')
 
   const restored = await start('restored-traces')
   expect(await broker.cli('backup', 'create', join(folder, 'traces'))).toMatchObject({ code: 0 })
