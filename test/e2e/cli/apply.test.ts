@@ -5,6 +5,7 @@ import { createHmac } from 'node:crypto'
 import { readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder, runCli } from '../../support/broker-process.ts'
+import { findFreePort } from '../../support/free-port.ts'
 import { PushEndpoint } from '../../support/push-endpoint.ts'
 
 const { folder, remove } = createScratchFolder('apply')
@@ -46,6 +47,13 @@ async function apply(input: string, options: string[] = [], environment: Record<
   const result = await runCli(['apply', '-', '--server', broker.url, ...options], { input, environment })
   expect(result.out + result.err).not.toMatch(/hunter2|naruhook_|whsec_/)
   return result
+}
+
+async function callSqs(action: string, body: object) {
+  const headers = { 'content-type': 'application/x-amz-json-1.0', 'x-amz-target': `AmazonSQS.${action}` }
+  const response = await fetch(broker.url, { method: 'POST', headers, body: JSON.stringify(body) })
+  expect(response.status).toBe(200)
+  return (await response.json()) as { QueueUrl: string; Attributes: Record<string, string> }
 }
 
 test('applies a file once, exports it for another broker, and resets the settings that are removed', async () => {
@@ -111,12 +119,68 @@ test('applies a changed secret and keeps the URL of the webhook', async () => {
 })
 
 test('exports an SQS queue only by name, and warns that a manifest cannot create it', async () => {
-  const headers = { 'content-type': 'application/x-amz-json-1.0', 'x-amz-target': 'AmazonSQS.CreateQueue' }
-  expect((await fetch(broker.url, { method: 'POST', headers, body: '{"QueueName":"mail"}' })).ok).toBe(true)
+  await callSqs('CreateQueue', { QueueName: 'mail' })
   const [all, named] = [await broker.cli('export'), await broker.cli('export', 'mail')]
   expect(all.out).not.toContain('mail:')
   expect(named.out).toContain('mail:')
   for (const { err } of [all, named]) expect(err).toContain('CreateQueue')
+})
+
+test.each(['jobs', 'jobs.fifo'])('keeps what SQS chose for %s, whose attributes show explicit changes', async (name) => {
+  const FifoQueue = String(name.endsWith('.fifo'))
+  await callSqs('CreateQueue', { QueueName: `dead-${name}`, Attributes: { FifoQueue } })
+  const policy = (maxReceiveCount: number) =>
+    JSON.stringify({ deadLetterTargetArn: `arn:aws:sqs:us-east-1:000000000000:dead-${name}`, maxReceiveCount })
+  const Attributes = { MessageRetentionPeriod: '1209600', RedrivePolicy: policy(3) }
+  const { QueueUrl } = await callSqs('CreateQueue', { QueueName: name, Attributes: { ...Attributes, FifoQueue } })
+  const read = async () => (await callSqs('GetQueueAttributes', { QueueUrl, AttributeNames: Object.keys(Attributes) })).Attributes
+  expect(await apply(`topics: {${name}: {}}`, ['--prune'])).toMatchObject({ code: 0, out: '' })
+  expect(await apply(`topics: {${name}: {queues: {${name}: {}}}}`)).toMatchObject({ code: 0, out: '' })
+  expect(await read()).toEqual(Attributes)
+  await apply(`topics: {${name}: {queues: {${name}: {attemptsMax: 5}}}}`)
+  await broker.call('PATCH', `/v1/topics/${name}`, { config: { retentionMs: null } })
+  expect(await read()).toEqual({ MessageRetentionPeriod: '604800', RedrivePolicy: policy(5) })
+})
+
+test('warns of lines that do not do what they suggest, and removes a setting that equals its default', async () => {
+  await apply('topics: {odd: {config: {retentionMs: 7d, flush: group, cleanup: delete}, queues: {q: {}}}}')
+  const queue = `{paused: true, push: {url: "${endpoint.url}", headers: {Authorization: Bearer $TOKEN}}}`
+  const { code, err } = await apply(`topics: {odd: {config: {minInSyncReplicas: 2}, queues: {q: ${queue}}}}`)
+  expect(err).toMatch(/until the cluster has 2 brokers.*naru queue pause odd q.*uthorization is sent as written/s)
+  expect(code).toBe(0)
+})
+
+test('a manifest is applied before a waiting client can create its topic, and a reader can check it', async () => {
+  const [file, keyFile] = [join(folder, 'start.yaml'), join(folder, 'admin.key')]
+  writeFileSync(file, MANIFEST)
+  const admin = (await runCli(['key', 'new'])).out.trim()
+  writeFileSync(keyFile, admin, { mode: 0o600 })
+  const port = String(findFreePort())
+  const post = (path: string, body: object) =>
+    fetch(`http://127.0.0.1:${port}${path}`, {
+      method: 'POST',
+      headers: { authorization: `Bearer ${admin}`, 'content-type': 'application/json' },
+      body: JSON.stringify(body),
+    })
+  const starting = BrokerProcess.start({
+    data: join(folder, 'guarded'),
+    flags: [...flags, '--port', port, '--admin-key-file', keyFile, '--apply', file],
+    environment: SECRETS,
+  })
+  // Partition 1 exists only if the manifest has created the topic.
+  let sent: Response | null = null
+  while ((sent?.status ?? 503) === 503 && Bun.peek.status(starting) !== 'rejected')
+    sent = await post('/v1/topics/orders/partitions/1/records', { value: 1 }).catch(() => null)
+  await using guarded = await starting
+  expect(sent?.ok).toBe(true)
+
+  const grants = [{ actions: ['read'], topics: ['orders'] }]
+  const { key } = (await (await post('/v1/keys', { name: 'reader', grants })).json()) as { key: string }
+  const check = (input: string, secrets = {}) =>
+    runCli(['apply', '-', '--dry-run', '--server', guarded.url], { input, environment: { NARU_KEY: key, ...secrets } })
+  const listed = expect.stringMatching(/charge: could not compare results\n.*notify: could not compare deadLetter, .*push.url/)
+  for (const secrets of [{}, SECRETS]) expect(await check(MANIFEST, secrets)).toEqual({ code: 0, out: '', err: listed })
+  expect((await check(MANIFEST.replace(', results: paid', ''))).code).toBe(6)
 })
 
 test('serves the schema with the ranges of the topic and queue settings', async () => {

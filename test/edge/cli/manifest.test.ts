@@ -24,7 +24,7 @@ test.each([
   ['queues: [q]', 'topics/t/queues: must be a mapping'],
   ['queues: {a b: {}}', 'topics/t/queues/a b: a name must have'],
   ['queues: {q: {}, q: {}}', 'line 3, column 21: Map keys must be unique'],
-  ['config: {retentionMs: 7d}', 'topics/t/config/retentionMs: must be an integer (ms)'],
+  ['config: {retentionMs: 7days}', 'topics/t/config/retentionMs: must be an integer (ms)'],
   ['partitions:\u00a01\n    config: {}', 'line 3, column 16: replace this no-break space'],
   ['partitions: 1\n```', 'line 4, column 1: remove this Markdown code fence'],
   ['partitions: 010', 'plain decimal'],
@@ -41,7 +41,25 @@ test.each([
   ['queues: {q: {results: u}}\n  u:', 'its results topic u needs keyIndex'],
   ['schedules: &all {s: {every: 1h, record: {value: 1}}}\n  u: {schedules: *all}', 'schedule s: two topics declare it'],
 ])('rejects %j', (entry, message) => {
-  expect(() => planChanges(readTopic(entry), [], false)).toThrow(message)
+  expect(() => planChanges(readTopic(entry), [])).toThrow(message)
+})
+
+test('accepts units, anchors in x- fields and a trailing separator, and leaves records and headers as written', () => {
+  const record = '{value: {waitMs: 1s, id: 12345678901234567890}, headers: {waitMs: 1s}}'
+  const [topic, queue, schedule] = read(`x-record: &record ${record}
+x-defaults: &defaults {leaseMs: 1m, backoffMs: [1s, 5], ratePerS: 1.50}
+topics:
+  t:
+    config: {retentionMs: 30d, recordBytesMax: 1MiB}
+    queues: {q: *defaults}
+    schedules: {s: {every: 1h, record: *record}}
+---
+# end
+`).map(({ settings }) => settings)
+  expect(topic.config).toEqual({ retentionMs: 2_592_000_000, recordBytesMax: 1 << 20 })
+  expect(queue).toMatchObject({ leaseMs: 60_000, backoffMs: [1_000, 5], ratePerS: 1.5 })
+  expect(JSON.stringify(schedule.record)).toContain('{"waitMs":"1s","id":12345678901234567890}')
+  expect(schedule.record.headers).toEqual({ waitMs: '1s' })
 })
 
 test('rejects an empty file', () => {
@@ -79,7 +97,7 @@ test.each([
   ['queues: {q: {results: u}}', 'queues: {q: {}}', true],
   ['queues: {q: {}}', 'queues: {q: {results: u, deadLetterExpired: true}}', false],
 ])('a change from %j to %j needs a confirmation: %p', (before, after, expected) => {
-  expect(planChanges(readTopic(after), readTopic(before), true).some(({ losses }) => losses.length > 0)).toBe(expected)
+  expect(planChanges(readTopic(after), readTopic(before), { prune: true }).some(({ losses }) => losses.length > 0)).toBe(expected)
 })
 
 test.each([
@@ -97,12 +115,12 @@ test.each([
   ['queues: {q: {push: {url: "https://localhost/a"}}}', 'queues: {q: {push: {url: "http://localhost/a"}}}'],
 ])('weakening %j to %j needs a confirmation, and the reverse does not', (strong, weak) => {
   const countLosses = (before: string, after: string): number =>
-    planChanges(readTopic(after), readTopic(before), false).flatMap(({ losses }) => losses).length
+    planChanges(readTopic(after), readTopic(before)).flatMap(({ losses }) => losses).length
   expect([countLosses(strong, weak), countLosses(weak, strong)]).toEqual([1, 0])
 })
 
 test('rejects changes that a cluster cannot make', () => {
-  const change = (before: string, after: string) => () => planChanges(readTopic(after), readTopic(before), false)
+  const change = (before: string, after: string) => () => planChanges(readTopic(after), readTopic(before))
   const schedules = 'schedules: {s: {every: 1h, record: {value: 1}}}'
   expect(change('queues: {q: {order: key}}', 'queues: {q: {}}')).toThrow('order cannot be changed')
   expect(change('partitions: 1', '{partitions: 2, config: {keyIndex: on}}')).toThrow('cannot be resized')

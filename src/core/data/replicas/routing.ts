@@ -23,6 +23,8 @@ export class TopicRoutingTable {
   readonly topic: TopicImage
   readonly config: TopicConfig
   readonly resolved: ResolvedTopicConfig
+  /** The topic settings in the configuration of this broker. */
+  readonly defaults: TopicConfigPatch
   /** The replicas that this broker leads, in ascending partition order. */
   readonly replicas: readonly Replica[]
   /** The numbers of the partitions that accept new records, in ascending order. Empty if none of them is open yet. */
@@ -41,6 +43,7 @@ export class TopicRoutingTable {
   ) {
     this.topic = topic
     this.#defaults = defaults
+    this.defaults = defaults
     this.resolved = resolveTopicConfig(topic.config, defaults)
     this.config = this.resolved.config
     this.minInSyncReplicas = effectiveMinInSyncReplicas(this.resolved, SINGLE_REPLICA_COUNT)

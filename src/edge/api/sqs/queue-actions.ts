@@ -127,17 +127,22 @@ export function alterQueue(call: SqsCall, { id, name }: SqsQueue, change: QueueC
   })
 }
 
-/** Creates or updates the native queue. While its dead-letter queue does not exist, messages stay in the queue. */
+/** While the dead-letter queue does not exist, messages stay in their queue. */
+function redriveSettingsFor(call: SqsCall, policy: ReturnType<typeof redrivePolicyOf>): NonNullable<MessageCounts['redrive']> {
+  return policy !== null && isSqsQueue(call.broker.image.topicNamed(policy.target))
+    ? { attemptsMax: policy.maxReceiveCount, deadLetter: policy.target }
+    : { attemptsMax: 0, deadLetter: null }
+}
+
+/** Creates or updates the native queue. */
 function configure(call: SqsCall, queue: SqsQueue, policy: ReturnType<typeof redrivePolicyOf>): Promise<void> {
-  const hasTarget = policy !== null && isSqsQueue(call.broker.image.topicNamed(policy.target))
   const isFifo = isFifoName(queue.name)
   const isFair = !isFifo && !queue.sqs.isComplete && hasFeature(call.broker.image, 'queueBlocks')
   const request = {
     ...addressOf(queue),
     isFifo,
     ...(isFair && { isFair }),
-    attemptsMax: hasTarget ? policy.maxReceiveCount : 0,
-    deadLetter: hasTarget ? policy.target : null,
+    ...redriveSettingsFor(call, policy),
     mayChangePushQueue: call.caller.mayOnTopic('push', queue.name),
   }
   return call.retry(true, async () => expectReply(await call.deps.queues.configure(request), 'done', queue))
@@ -240,11 +245,14 @@ export async function getQueueAttributes(call: SqsCall, parameters: Parameters):
     QueueArn: call.arnOf(queue.name),
     CreatedTimestamp: Math.floor(queue.createdAt / 1_000),
     LastModifiedTimestamp: Math.floor(Math.max(queue.createdAt, queue.sqs.modifiedAt) / 1_000),
+    MessageRetentionPeriod: Math.floor(call.broker.metadataRouteOf(queue).config.retentionMs / 1_000),
   }
   const hasCounts = [VISIBLE, IN_FLIGHT, DELAYED].some((name) => names.includes(name))
   if (hasCounts) await call.authorize('read', queue.name)
-  if (names.includes(VISIBLE) || names.includes(IN_FLIGHT) || (hasCounts && fifoDelayMsOf(queue) > 0)) {
-    const { visible, inFlight, delayed } = await separateDelayed(call, queue, await countMessages(call, queue))
+  if ([VISIBLE, IN_FLIGHT, 'RedrivePolicy'].some((name) => names.includes(name)) || (hasCounts && fifoDelayMsOf(queue) > 0)) {
+    const counts = await countMessages(call, queue)
+    const { visible, inFlight, delayed } = await separateDelayed(call, queue, counts)
+    values['RedrivePolicy'] = redrivePolicyInEffect(call, queue, counts)
     Object.assign(values, { [VISIBLE]: visible, [IN_FLIGHT]: inFlight, [DELAYED]: delayed })
   }
   if (names.includes(DELAYED))
@@ -253,6 +261,14 @@ export async function getQueueAttributes(call: SqsCall, parameters: Parameters):
     .map((name) => [name, String(values[name] ?? attributeOf(queue, name))])
     .filter(([, value]) => value !== '')
   return entries.length === 0 ? {} : { Attributes: Object.fromEntries(entries) }
+}
+
+/** The native API can change the settings that implement the policy. An older coordinator does not report them. */
+function redrivePolicyInEffect(call: SqsCall, queue: SqsQueue, { redrive }: MessageCounts): string {
+  const intended = redriveSettingsFor(call, redrivePolicyOf(queue.sqs.attributes))
+  if (redrive === undefined || Bun.deepEquals(redrive, intended)) return attributeOf(queue, 'RedrivePolicy')
+  if (redrive.deadLetter === null || redrive.attemptsMax === 0) return ''
+  return JSON.stringify({ deadLetterTargetArn: call.arnOf(redrive.deadLetter), maxReceiveCount: redrive.attemptsMax })
 }
 
 export function countMessages(call: SqsCall, queue: SqsQueue): Promise<MessageCounts> {

@@ -24,6 +24,8 @@ export interface MessageCounts {
   readonly inFlight: number
   /** How many of the messages in flight are postponed instead of leased. An older coordinator omits it. */
   readonly waiting?: number
+  /** The native settings that implement `RedrivePolicy`. */
+  readonly redrive?: { readonly attemptsMax: number; readonly deadLetter: string | null }
 }
 
 /** The queue operations, each of which runs once on the queue's coordinator. */

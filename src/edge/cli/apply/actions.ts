@@ -7,17 +7,16 @@ import type { StartupTask } from '../../node/index.ts'
 import { ApiClient, type ApiClientOptions } from '../api-client.ts'
 import { confirmByTypingName } from '../confirm.ts'
 import { CommandError, EXIT_CODES, print, printJson, printSummary, tryPrint, warn } from '../output.ts'
-import { listTopicNames, readClusterResources } from './cluster-resources.ts'
+import { listTopicNames, readClusterResources, requireVisibleSettings } from './cluster-resources.ts'
 import { executePlan } from './execute.ts'
 import { buildManifest } from './export.ts'
 import { readManifest } from './manifest.ts'
-import { formatStep, hasSecrets, planChanges, type Step } from './plan.ts'
+import { findUncompared, formatStep, hasSecrets, planChanges, type PlanOptions, type Step } from './plan.ts'
 import { labelOf, type Resource } from './resources.ts'
+import { findWarnings } from './warnings.ts'
 import { formatYaml } from './yaml-text.ts'
 
-export interface ApplyOptions extends ApiClientOptions {
-  dryRun?: true
-  prune?: true
+export interface ApplyOptions extends ApiClientOptions, PlanOptions {
   yes?: true
   json?: true
   secretsDir?: string
@@ -29,12 +28,17 @@ export interface ExportOptions extends ApiClientOptions {
 }
 
 export async function applyManifest(file: string, options: ApplyOptions): Promise<void> {
-  const declared = readManifest(file)
+  const declared = readManifest(file, { needsSecrets: !options.dryRun })
   const api = new ApiClient(options)
-  const steps = await plan(api, declared, options.prune === true)
+  const onWarning = (message: string): void => warn(escapeControlChars(message))
+  const steps = await plan(api, declared, onWarning, options)
   const changes = steps.filter(isChange)
   if (!options.json) await tryPrint(escapeControlCharsPerLine(changes.map(formatStep).join('')))
   if (options.dryRun) {
+    for (const step of steps) {
+      const uncompared = step.action === 'delete' ? [] : findUncompared(step)
+      if (uncompared.length > 0) printSummary(`${labelOf(step.resource)}: could not compare ${uncompared.join(', ')}`)
+    }
     if (changes.length > 0) process.exitCode = EXIT_CODES.drift
   } else {
     const losses = describeLosses(steps)
@@ -42,10 +46,7 @@ export async function applyManifest(file: string, options: ApplyOptions): Promis
       throw new CommandError(`${losses}\nNothing was changed. Pass --yes to confirm.`)
     if (losses !== null)
       await confirmByTypingName(options, 'apply', () => `${losses}\nDiscarded data cannot be restored.`)
-    await executePlan(api, steps, {
-      secretsDir: options.secretsDir,
-      onWarning: (message) => warn(escapeControlChars(message)),
-    })
+    await executePlan(api, steps, { secretsDir: options.secretsDir, onWarning })
   }
   if (options.json)
     await printJson(
@@ -70,14 +71,15 @@ export function createApplyTask(file: string, secretsDir: string | undefined, co
   const declared = readManifest(file)
   return async (fetchLocally, events) => {
     const api = new ApiClient({ server: 'http://localhost', keyFile: config.adminKeyFile, fetch: fetchLocally })
-    const steps = await plan(api, declared, false)
+    const onWarning = (why: string): void => events.warn('manifest-warning', { why })
+    const steps = await plan(api, declared, onWarning)
     const losses = describeLosses(steps)
     if (losses !== null)
       throw new CommandError(
         `${losses}\nStart without --apply, and run naru apply ${file} to confirm.`,
         EXIT_CODES.settings,
       )
-    await executePlan(api, steps, { secretsDir, onWarning: (why) => events.warn('manifest-warning', { why }) })
+    await executePlan(api, steps, { secretsDir, onWarning })
     events.info('manifest-applied', { file, changes: steps.filter(isChange).length })
   }
 }
@@ -86,6 +88,7 @@ export async function exportManifest(given: readonly string[], options: ExportOp
   const api = new ApiClient(options)
   const names = given.length > 0 ? [...new Set(given)].sort() : await listTopicNames(api)
   const resources = await readClusterResources(api, names)
+  requireVisibleSettings(resources)
   const found = new Set(topicNames(resources))
   for (const name of given) if (!found.has(name)) throw new CommandError(`topic "${name}" does not exist`)
   for (const resource of resources) {
@@ -105,8 +108,12 @@ export async function exportManifest(given: readonly string[], options: ExportOp
   await (options.json ? printJson(manifest) : print(formatYaml(manifest)))
 }
 
-async function plan(api: ApiClient, declared: readonly Resource[], prunes: boolean): Promise<Step[]> {
-  return planChanges(declared, await readClusterResources(api, topicNames(declared)), prunes)
+async function plan(api: ApiClient, declared: readonly Resource[], onWarning: (message: string) => void, options: PlanOptions = {}): Promise<Step[]> {
+  const cluster = await readClusterResources(api, topicNames(declared))
+  if (!options.dryRun) requireVisibleSettings(cluster)
+  const steps = planChanges(declared, cluster, options)
+  for (const warning of await findWarnings(api, steps)) onWarning(warning)
+  return steps
 }
 
 function topicNames(resources: readonly Resource[]): string[] {

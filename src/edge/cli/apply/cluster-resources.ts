@@ -5,7 +5,7 @@ import { CronPutOpenApiSchema } from '../../api/schedules/index.ts'
 import { type ApiClient, BrokerResponseError } from '../api-client.ts'
 import { parseJsonPreservingNumbers } from '../exact-json.ts'
 import { CommandError, EXIT_CODES } from '../output.ts'
-import { defaultsOf, filterSettings, PUSH_DEFAULTS, type Resource, type Settings, withDefaults } from './resources.ts'
+import { defaultsOf, filterSettings, HIDDEN, labelOf, PUSH_DEFAULTS, type Resource, type Settings, withDefaults } from './resources.ts'
 
 const RETRY_TIMEOUT_MS = 30_000
 const RETRY_DELAY_MS = 200
@@ -58,6 +58,16 @@ export async function readClusterResources(api: ApiClient, topics: readonly stri
   return resources.map(withDefaults)
 }
 
+/** Throws if the caller may not see the topics that a queue writes to. */
+export function requireVisibleSettings(resources: readonly Resource[]): void {
+  const queue = resources.find(({ settings }) => settings['deadLetter'] === HIDDEN || settings['results'] === HIDDEN)
+  if (queue === undefined) return
+  throw new CommandError(
+    `cannot read the settings of ${labelOf(queue)}: the API key needs access to its dead-letter and results topics`,
+    EXIT_CODES.notAllowed,
+  )
+}
+
 async function readTopic(api: ApiClient, topic: string): Promise<Resource[]> {
   const path = `/v1/topics/${encodeURIComponent(topic)}`
   const view = await callWithRetries<Topic>(api, 'GET', path).catch((error: unknown) => {
@@ -84,7 +94,7 @@ async function readTopic(api: ApiClient, topic: string): Promise<Resource[]> {
       topic,
       name: topic,
       settings,
-      inheritedConfig: selectConfig(false),
+      inheritedConfig: { ...selectConfig(false), ...view.overriddenDefaults },
       isSqsQueue: view.sqs === true,
     },
     ...queues.map(toQueueResource),
@@ -100,18 +110,13 @@ async function readTopic(api: ApiClient, topic: string): Promise<Resource[]> {
 }
 
 function toQueueResource({ topic, queue: name, push: view, ...rest }: Queue): Resource {
-  if (rest.deadLetter === undefined || rest.results === undefined) {
-    throw new CommandError(
-      `cannot read the settings of queue ${topic}/${name}: the API key needs access to its dead-letter and results topics`,
-      EXIT_CODES.notAllowed,
-    )
-  }
+  const { deadLetter = HIDDEN, results = HIDDEN } = rest
   const push = view && {
     ...pickFields(view, PUSH_DEFAULTS),
     url: view.url,
     headers: Object.fromEntries(view.headerNames.map((header) => [header, ''])),
   }
-  return withoutStatus({ kind: 'queue', topic, name, settings: { ...rest, push: push ?? null } })
+  return withoutStatus({ kind: 'queue', topic, name, settings: { ...rest, deadLetter, results, push: push ?? null } })
 }
 
 function withoutStatus(resource: Resource): Resource {

@@ -10,20 +10,32 @@ import { parseWebhookSettings, PutWebhookRequestSchema } from '../../api/webhook
 import { bunCodec, cachingCronEvaluator, readTextFile } from '../../host/index.ts'
 import { parseStartParameter, Problem, validateWithSchema } from '../../wire/index.ts'
 import { CommandError, EXIT_CODES } from '../output.ts'
-import { groupOf, mapValues, type Resource, RESOURCE_KINDS, type Settings, withDefaults } from './resources.ts'
+import { groupOf, HIDDEN, mapValues, type Resource, RESOURCE_KINDS, type Settings, withDefaults } from './resources.ts'
 import { type Manifest, ManifestSchema, type SecretSource } from './schema.ts'
+import { expandShorthands } from './shorthands.ts'
 import { type ParsedText, parseManifestText } from './yaml-text.ts'
 
+/** Returns the value of a secret, or a problem for the field at `pointer`. */
+type SecretReader = (source: unknown, pointer: string) => string | Problem
+
+/** Valid values that replace missing secrets while the other settings are validated. They are never sent. */
+const PLACEHOLDERS = { url: 'https://hidden.invalid/', secret: `whsec_${'A'.repeat(32)}` }
+
 /** Returns the declared resources with their defaults, in creation order. Throws an error that lists invalid entries. */
-export function readManifest(file: string): Resource[] {
+export function readManifest(file: string, { needsSecrets = true } = {}): Resource[] {
+  const read: SecretReader = (source, pointer) => {
+    const value = readSecret(source, pointer, dirname(file))
+    if (needsSecrets || typeof source === 'string' || !(value instanceof Problem)) return value
+    return pointer === '/push/url' ? PLACEHOLDERS.url : PLACEHOLDERS.secret
+  }
   const text = readText(file)
-  const manifest = validateWithSchema(ManifestSchema, text.value ?? {})
+  const manifest = validateWithSchema(ManifestSchema, expandShorthands(text.value ?? {}))
   if (manifest instanceof Problem) throw invalidManifestError(file, formatErrors(manifest, [], text))
   const errors: string[] = []
   const resources = listResources(manifest).map((resource) => {
     const { kind, topic, name } = resource
-    const settings = parseResource(resource, dirname(file))
-    if (!(settings instanceof Problem)) return withDefaults({ ...resource, settings })
+    const settings = parseResource(resource, read)
+    if (!(settings instanceof Problem)) return withDefaults({ ...resource, settings, given: resource.settings })
     errors.push(...formatErrors(settings, ['topics', topic, ...(kind === 'topic' ? [] : [`${kind}s`, name])], text))
     return resource
   })
@@ -68,14 +80,14 @@ function listResources({ topics }: Manifest): Resource[] {
 }
 
 /** Returns the settings with their secrets, spelled as the broker stores them. */
-function parseResource({ kind, topic, settings }: Resource, folder: string): Settings | Problem {
+function parseResource({ kind, topic, settings }: Resource, read: SecretReader): Settings | Problem {
   switch (kind) {
     case 'topic':
       return isInternalName(topic) ? Problem.at('', 'names that start with __ are reserved') : parseTopic(settings)
     case 'queue':
-      return parseQueue(settings, folder)
+      return parseQueue(settings, read)
     case 'webhook':
-      return parseWebhook(settings, folder)
+      return parseWebhook(settings, read)
     case 'schedule':
       return parseSchedule({ ...settings, topic })
   }
@@ -86,14 +98,14 @@ function parseTopic(settings: Settings): Settings | Problem {
   return errors.length > 0 ? Problem.ofErrors(errors) : { ...settings, config }
 }
 
-function parseQueue(settings: Settings, folder: string): Settings | Problem {
+function parseQueue(settings: Settings, read: SecretReader): Settings | Problem {
   const from = parseStartParameter((settings['from'] ?? 'earliest') as string, Date.now(), false, 'from')
   if (from instanceof Problem) return from
   const push = groupOf(settings, 'push')
   if (push === null) return settings
-  const url = readSecret(push['url'], '/push/url', folder)
+  const url = read(push['url'], '/push/url')
   const headers = mapValues(groupOf(push, 'headers') ?? {}, (source, name) =>
-    readSecret(source, `/push/headers/${name}`, folder),
+    read(source, `/push/headers/${name}`),
   )
   const given =
     [url, ...Object.values(headers)].find((value) => value instanceof Problem) ??
@@ -101,12 +113,12 @@ function parseQueue(settings: Settings, folder: string): Settings | Problem {
   const target = given instanceof Problem ? given : parsePushTarget(given.push!)
   if (target instanceof Problem) return target
   const parsedHeaders = Object.fromEntries(target.headers!.map(({ name, value }) => [name, value]))
-  return { ...settings, push: { ...push, url: target.url, headers: parsedHeaders } }
+  return { ...settings, push: { ...push, url: url === PLACEHOLDERS.url ? HIDDEN : target.url, headers: parsedHeaders } }
 }
 
-function parseWebhook(settings: Settings, folder: string): Settings | Problem {
+function parseWebhook(settings: Settings, read: SecretReader): Settings | Problem {
   const verify = groupOf(settings, 'verify')
-  const secret = verify && readSecret(verify['secret'], '/verify/secret', folder)
+  const secret = verify && read(verify['secret'], '/verify/secret')
   if (secret instanceof Problem) return secret
   const given = validateWithSchema(PutWebhookRequestSchema, { ...settings, verify: verify && { ...verify, secret } })
   return given instanceof Problem ? given : parseWebhookSettings(given)

@@ -4,7 +4,8 @@ import { pushOrigin } from '../../../core/services/queues/index.ts'
 import { parseDurationMs } from '../../wire/index.ts'
 import { CommandError, EXIT_CODES } from '../output.ts'
 import { findConflicts } from './conflicts.ts'
-import { defaultsOf, filterSettings, groupOf, labelOf, mapValues, type Resource, type Settings } from './resources.ts'
+import { defaultsOf, filterSettings, groupOf, HIDDEN, labelOf, mapValues, type Resource, type Settings } from './resources.ts'
+import { isOwnedBySqs, keepSqsSettings } from './sqs-settings.ts'
 
 /** A changed setting. The values contain no secrets, and null stands for a setting that is not set. */
 export interface Difference {
@@ -23,14 +24,20 @@ export interface Step {
   readonly losses: readonly string[]
 }
 
+export interface PlanOptions {
+  readonly prune?: true
+  readonly dryRun?: true
+}
+
 const DELETION_LOSSES: Partial<Record<Resource['kind'], readonly string[]>> = {
   queue: ['its unfinished and dead jobs are discarded'],
   webhook: ['its URL stops working and cannot be restored'],
 }
 
 /** Returns the steps in order. Deletions come last, so that a replacement exists before its predecessor is removed. */
-export function planChanges(declared: readonly Resource[], cluster: readonly Resource[], prunes: boolean): Step[] {
+export function planChanges(manifest: readonly Resource[], cluster: readonly Resource[], { prune, dryRun }: PlanOptions = {}): Step[] {
   const existing = new Map(cluster.map((resource) => [labelOf(resource), resource]))
+  const declared = manifest.map((resource) => keepSqsSettings(resource, existing))
   const conflicts = findConflicts(declared, existing)
   if (conflicts.length > 0)
     throw new CommandError(
@@ -39,20 +46,21 @@ export function planChanges(declared: readonly Resource[], cluster: readonly Res
     )
   const steps = declared.map((resource): Step => {
     const current = existing.get(labelOf(resource))?.settings ?? null
-    const differences = findDifferences(resource, current)
+    const skipped = dryRun ? findUncompared({ resource, current }) : []
+    const differences = findDifferences(resource, current).filter(({ setting }) => !skipped.includes(setting))
     const action = current === null ? 'create' : differences.length > 0 ? 'update' : 'keep'
     const topic = existing.get(`topic ${resource.topic}`)
     if (topic === undefined) return { action, resource, current, differences, losses: [] }
     const inherited = flatten({ config: topic.inheritedConfig })
     const losses = differences.flatMap(({ setting, from, to }) => {
-      const change = { setting, from: from ?? inherited[setting] ?? null, to }
+      const change = { setting, from: from ?? inherited[setting] ?? null, to: to ?? inherited[setting] ?? null }
       return describeLoss(change, current === null) ?? (current && describeWeakening(change, resource)) ?? []
     })
     return { action, resource, current, differences, losses }
   })
   const labels = new Set(declared.map(labelOf))
   for (const [label, resource] of existing) {
-    if (!prunes || labels.has(label) || !labels.has(`topic ${resource.topic}`)) continue
+    if (!prune || isOwnedBySqs(resource, existing) || labels.has(label) || !labels.has(`topic ${resource.topic}`)) continue
     const losses = DELETION_LOSSES[resource.kind] ?? []
     steps.push({ action: 'delete', resource, current: resource.settings, differences: [], losses })
   }
@@ -75,8 +83,19 @@ function findDifferences(resource: Resource, current: Settings | null): Differen
   })
 }
 
+/** Returns the settings that the manifest and the cluster both have, but whose value is unknown for one of them. */
+export function findUncompared({ resource, current }: Pick<Step, 'resource' | 'current'>): string[] {
+  const [before, after] = [flatten(current ?? {}), flatten(resource.settings)]
+  return Object.keys(after).filter((setting) => {
+    const [from, to] = [before[setting], after[setting]]
+    if (typeof from !== 'string' || typeof to !== 'string') return false
+    // A caller without the `push` permission receives only the origin of the URL.
+    return isSecret(setting) || from === HIDDEN || to === HIDDEN || (setting === 'push.url' && from === pushOrigin(to))
+  })
+}
+
 /** Gives nested settings names such as `push.url`. */
-function flatten(settings: Settings, prefix = ''): Settings {
+export function flatten(settings: Settings, prefix = ''): Settings {
   const entries = Object.entries(settings).flatMap(([name, value]) =>
     ['config', 'push', 'push.headers', 'verify'].includes(prefix + name)
       ? Object.entries(flatten(groupOf(settings, name) ?? {}, `${prefix}${name}.`))
@@ -95,8 +114,8 @@ export function hasSecrets(settings: Settings): boolean {
 }
 
 function redact(setting: string, value: unknown): unknown {
-  if (typeof value !== 'string') return value
-  return isSecret(setting) ? '(hidden)' : setting === 'push.url' ? `${pushOrigin(`${value}/`)}/(hidden)` : value
+  if (typeof value !== 'string' || value === HIDDEN) return value
+  return isSecret(setting) ? HIDDEN : setting === 'push.url' ? `${pushOrigin(`${value}/`)}/${HIDDEN}` : value
 }
 
 /** Returns a form in which all spellings of a value are equal. */
@@ -128,7 +147,7 @@ export function declaredHeaders(record: Settings): Settings {
   return filterSettings(groupOf(record, 'headers') ?? {}, (_, name) => name !== 'naru-writer')
 }
 
-/** Describes the data that a change may discard. If a topic setting returns to its default, the worst is assumed. */
+/** Describes the data that a change may discard. If a topic setting returns to an unknown default, the worst is assumed. */
 function describeLoss({ setting, from, to }: Difference, isNew: boolean): string | null {
   if (setting === 'deleteDone') return to === true ? 'deleteDone deletes processed records from the topic' : null
   if (isNew || from === to) return null

@@ -13,6 +13,9 @@ export const RESOURCE_KINDS = ['topic', 'queue', 'webhook', 'schedule'] as const
 
 export type Settings = Readonly<Record<string, unknown>>
 
+/** Stands for a value that is secret, or that a dry run cannot read. */
+export const HIDDEN = '(hidden)'
+
 export interface ResourceName {
   readonly kind: (typeof RESOURCE_KINDS)[number]
   readonly topic: string
@@ -22,7 +25,9 @@ export interface ResourceName {
 export interface Resource extends ResourceName {
   /** The fields of the request that creates the resource. A secret that was read from a cluster is an empty string. */
   readonly settings: Settings
-  /** The values that a topic in a cluster takes from the defaults of the brokers. */
+  /** The settings as a manifest spells them, without defaults. */
+  readonly given?: Settings
+  /** The values that a topic in a cluster has without settings of its own. Older brokers omit those that it overrides. */
   readonly inheritedConfig?: Settings
   /** True for a topic in a cluster that was created through the SQS API. */
   readonly isSqsQueue?: boolean

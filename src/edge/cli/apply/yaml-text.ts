@@ -6,6 +6,7 @@ import { parseJsonFile, transcodeToUtf8ByBom } from '../../wire/index.ts'
 import { isRawJson, preserveNumber } from '../exact-json.ts'
 
 const JSON_NUMBER = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/
+const EMPTY_LAST_DOCUMENT = /\n---(?:[ \t]+(?:#.*)?)?(?:\n[ \t]*(?:#.*)?)*$/
 const ALIASES_MAX = 10_000
 /** Causes of syntax errors that the parser's messages do not name. */
 const PASTE_MISTAKES = [
@@ -32,7 +33,7 @@ export function parseManifestText(content: Uint8Array, isJson: boolean): ParsedT
   if (isJson) parseJsonFile(content)
   const bytes = transcodeToUtf8ByBom(content)
   if (!isUtf8(bytes) || bytes.includes(0)) throw new SyntaxError('the text is not valid UTF-8. Save the file as UTF-8.')
-  const text = new TextDecoder().decode(bytes).replaceAll(/\r\n?/g, '\n')
+  const text = new TextDecoder().decode(bytes).replaceAll(/\r\n?/g, '\n').replace(EMPTY_LAST_DOCUMENT, '\n')
   const lineCounter = new LineCounter()
   const document = parseDocument(text, { lineCounter, merge: true, stringKeys: true, prettyErrors: false })
   const fail = (offset: number, message: string): never => {
@@ -51,7 +52,8 @@ export function parseManifestText(content: Uint8Array, isJson: boolean): ParsedT
       if (!JSON_NUMBER.test(source))
         fail(node.range![0], 'write this number in plain decimal, or quote it if it is text')
       const fields = ancestors.filter(isPair).map(({ key }) => String(key))
-      if (fields[4] === 'record' && fields[5] === 'value') node.value = preserveNumber(source)
+      const mayBeInRecord = fields.at(0)?.startsWith('x-') || (fields[4] === 'record' && fields[5] === 'value')
+      if (mayBeInRecord) node.value = preserveNumber(source)
     },
   })
   return {

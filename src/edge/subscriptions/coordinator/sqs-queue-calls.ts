@@ -4,9 +4,10 @@ import type { QueueService, QueueServiceRefusal } from '../../../core/services/q
 import type { CoordinatorCall, QueueAddress } from './call-codec.ts'
 
 export type ConfigureQueueRequest = Extract<CoordinatorCall, { kind: 'configure' }>['request']
+type RedriveSettings = Pick<ConfigureQueueRequest, 'attemptsMax' | 'deadLetter'>
 export type QueueCallResult = { readonly kind: 'done' } | QueueServiceRefusal
 export type QueueCountResult =
-  | { readonly kind: 'counted'; readonly visible: number; readonly inFlight: number; readonly waiting?: number }
+  | { readonly kind: 'counted'; readonly visible: number; readonly inFlight: number; readonly waiting?: number; readonly redrive?: RedriveSettings }
   | QueueServiceRefusal
 
 /** Creates or updates a queue with the settings that make it behave like an SQS queue. */
@@ -55,5 +56,6 @@ export async function countRecords(queues: QueueService, address: QueueAddress):
     inFlight += held.leased + held.waiting
     waiting += held.waiting
   }
-  return { kind: 'counted', visible, inFlight, waiting }
+  const { attemptsMax, deadLetter } = described.settings
+  return { kind: 'counted', visible, inFlight, waiting, redrive: { attemptsMax, deadLetter } }
 }

@@ -245,6 +245,10 @@ export const TopicSchema = z
           .describe('Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.'),
       )
       .describe('Effective value of each topic setting and its source.'),
+    overriddenDefaults: z
+      .record(z.string(), z.union([z.int(), z.string()]))
+      .optional()
+      .describe('For each setting of the topic itself, the value that applies if it is removed. Omitted if there are none.'),
     sqs: z.boolean().optional().describe('True if the topic was created as an SQS queue. Otherwise omitted.'),
     warnings: z
       .array(z.string())
@@ -323,6 +327,9 @@ export function topicView(
   const config = Object.fromEntries(
     TOPIC_CONFIG_KEYS.map((key) => [key, { value: resolved.config[key], source: resolved.sources[key] }]),
   ) as TopicView['config']
+  const overridden = TOPIC_CONFIG_KEYS.filter((key) => resolved.sources[key] === 'topic').map(
+    (key) => [key, route.defaults[key] ?? TOPIC_SETTINGS[key].default] as const,
+  )
   return {
     topic: topic.name,
     topicId: topic.id,
@@ -330,6 +337,7 @@ export function topicView(
     replicationFactor: topic.replicationFactor,
     partitions: topic.partitions.map((one) => partitionView(cluster, topic, one, statuses.get(one.partition) ?? null)),
     config,
+    ...(overridden.length > 0 && { overriddenDefaults: Object.fromEntries(overridden) }),
     ...(topic.sqs !== undefined && { sqs: true }),
   }
 }

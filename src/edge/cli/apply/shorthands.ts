@@ -1,0 +1,26 @@
+// Rewrites what a manifest accepts beyond the API: amounts with a unit, and top-level `x-` fields that hold anchors.
+
+import { schema } from '../../../core/foundation/base/index.ts'
+import { parseDurationMs, parseSizeBytes } from '../../wire/index.ts'
+import { isRawJson } from '../exact-json.ts'
+import { filterSettings, mapValues } from './resources.ts'
+
+/** The kinds of amounts, with the names of their settings and the pattern of their values. */
+export const AMOUNTS = [
+  { names: /Ms(?:Max|Min)?$/, pattern: '^[0-9]+(ms|s|m|h|d)$', parse: parseDurationMs },
+  { names: /Bytes(?:Max|Min)?$/, pattern: '^[0-9]+(B|KiB|MiB|GiB)$', parse: parseSizeBytes },
+]
+/** The depth of `topics/T/queues/Q/push/timeoutMs`. Deeper values are headers or the content of records. */
+const SETTING_DEPTH_MAX = 6
+
+export function expandShorthands(manifest: unknown): unknown {
+  return schema.isObject(manifest) ? expand(filterSettings(manifest, (_, name) => !name.startsWith('x-')), '', 0) : manifest
+}
+
+function expand(value: unknown, name: string, depth: number): unknown {
+  if (typeof value === 'string') return AMOUNTS.find(({ names }) => names.test(name))?.parse(value) ?? value
+  if (isRawJson(value)) return name === 'value' ? value : Number(JSON.stringify(value))
+  if (depth === SETTING_DEPTH_MAX) return value
+  if (Array.isArray(value)) return value.map((item) => expand(item, name, depth + 1))
+  return schema.isObject(value) ? mapValues(value, (field, key) => expand(field, key, depth + 1)) : value
+}

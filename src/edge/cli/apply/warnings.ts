@@ -1,0 +1,36 @@
+// Finds the lines of a valid manifest that do not have the effect that they suggest.
+
+import type { BrokerList } from '../../../../openapi/client/types.gen.ts'
+import type { ApiClient } from '../api-client.ts'
+import { flatten, type Step } from './plan.ts'
+import { groupOf, labelOf } from './resources.ts'
+
+const SHELL_VARIABLE = /\$[A-Z_][A-Z\d_]+\b/
+
+export async function findWarnings(api: ApiClient, steps: readonly Step[]): Promise<string[]> {
+  const brokers = steps.some((step) => minInSyncReplicasOf(step) > 1) ? await countBrokers(api) : Infinity
+  return steps.flatMap((step) => Array.from(warningsOf(step, brokers), (text) => `${labelOf(step.resource)}: ${text}`))
+}
+
+function* warningsOf(step: Step, brokers: number): Generator<string> {
+  const { topic, name, given = {} } = step.resource
+  const { paused } = given
+  if (step.current !== null && paused !== undefined && paused !== step.current['paused'])
+    yield `paused applies only to a new queue. Run naru queue ${paused === true ? 'pause' : 'resume'} ${topic} ${name}`
+  for (const [setting, value] of Object.entries(flatten(given))) {
+    if (setting.startsWith('push.') && typeof value === 'string' && SHELL_VARIABLE.test(value))
+      yield `${setting} is sent as written, because variables are not expanded. Write {env: NAME} instead`
+  }
+  const wanted = minInSyncReplicasOf(step)
+  if (wanted > brokers)
+    yield `minInSyncReplicas is ${wanted}, so writes with acks=all fail until the cluster has ${wanted} brokers. It has ${brokers}`
+}
+
+function minInSyncReplicasOf({ resource }: Step): number {
+  return Number(groupOf(resource.settings, 'config')?.['minInSyncReplicas'] ?? 0)
+}
+
+/** Returns infinity if the caller may not list the brokers. */
+function countBrokers(api: ApiClient): Promise<number> {
+  return api.call<BrokerList>('GET', '/v1/brokers').then(({ brokers }) => brokers.length, () => Infinity)
+}
