@@ -167,7 +167,7 @@ def after_load_schema(context, schema) -> None:
     plain = [
         *("listTopics", "listGroups", "createProducer", "listTransactions", "whoAmI", "getAccess", "listKeys"),
         *("getHealth", "getReadiness", "getMetrics", "getLimits", "getCluster", "listBrokers", "listReassignments"),
-        *("getHealthReport", "getStats", "listEvents", "getSettings"),
+        *("getHealthReport", "getStats", "listEvents", "getSettings", "getLimitUsage"),
     ]
     good = {
         **{operation_id: dict for operation_id in plain},

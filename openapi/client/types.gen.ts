@@ -436,6 +436,12 @@ export type Topic = {
         };
     };
     /**
+     * For each setting of the topic itself, the value that applies if it is removed. Omitted if there are none.
+     */
+    overriddenDefaults?: {
+        [key: string]: number | string;
+    };
+    /**
      * True if the topic was created as an SQS queue. Otherwise omitted.
      */
     sqs?: boolean;
@@ -1720,6 +1726,10 @@ export type QueuePush = {
          * Reason for the last failed request, such as `HTTP 503`, or null.
          */
         lastFailure: string | null;
+        /**
+         * Share of requests that failed in about the last minute of activity, from 0 to 1. Omitted if none did.
+         */
+        failedShare?: number;
         /**
          * Time when the endpoint was marked as down, in RFC 3339 format. Null if there is none.
          */
@@ -3468,6 +3478,30 @@ export type HealthNotice = {
      * URL path of the runbook page for this code. Every broker serves it.
      */
     runbook: string;
+};
+
+export type LimitUsage = {
+    /**
+     * The limits that state accumulates toward, fullest first.
+     */
+    usage: Array<{
+        /**
+         * Name of the limit, as in `GET /v1/limits`.
+         */
+        limit: string;
+        /**
+         * Current use by the fullest broker, coordinator, topic, partition, group or queue.
+         */
+        used: number;
+        /**
+         * Value of the limit there.
+         */
+        max: number;
+        /**
+         * The broker that measured the use.
+         */
+        broker: number;
+    }>;
 };
 
 export type Broker = {
@@ -11697,6 +11731,55 @@ export type GetHealthReportResponses = {
 };
 
 export type GetHealthReportResponse = GetHealthReportResponses[keyof GetHealthReportResponses];
+
+export type GetLimitUsageData = {
+    body?: never;
+    path?: never;
+    query?: never;
+    url: '/v1/limits/usage';
+};
+
+export type GetLimitUsageErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+};
+
+export type GetLimitUsageError = GetLimitUsageErrors[keyof GetLimitUsageErrors];
+
+export type GetLimitUsageResponses = {
+    /**
+     * The highest use on the brokers that responded.
+     */
+    200: LimitUsage;
+};
+
+export type GetLimitUsageResponse = GetLimitUsageResponses[keyof GetLimitUsageResponses];
 
 export type ForgetBrokerData = {
     body?: never;

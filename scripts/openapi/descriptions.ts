@@ -394,6 +394,9 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     getLimits:
       'Returns the size, count and time limits that this broker enforces. See [the limits ' +
       'reference](/docs/manual/limits). The example shows only part of the response.',
+    getLimitUsage:
+      'Returns how much of each limit is used where it is fullest. From 80%, the health report has a notice that names ' +
+      'the topic, group or queue. The example shows only part of the response.',
     getHealthReport:
       'Checks the cluster and every live broker, and returns the current problems with advice for each. The HTTP ' +
       'status is 200 even if the cluster is unhealthy, so check the `status` field.',

@@ -30,6 +30,7 @@ export const CLUSTER_REQUESTS: Readonly<Record<string, ClusterRequest>> = {
   getReadiness: {},
   getMetrics: {},
   getLimits: {},
+  getLimitUsage: {},
   getHealthReport: {},
   getSettings: {},
   getStats: { arrange: () => Bun.sleep(6_000), parameters: { since: '6s' } },

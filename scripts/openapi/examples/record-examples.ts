@@ -47,9 +47,9 @@ function abridge(id: string, example: OperationExample): OperationExample {
     const entries = Object.entries(example.response as object).filter(([name]) => /^(batch|record)/.test(name))
     return { ...example, response: Object.fromEntries(entries) }
   }
-  if (id !== 'getSettings' && id !== 'getStats') return example
+  if (id !== 'getSettings' && id !== 'getStats' && id !== 'getLimitUsage') return example
   const shorten = (name: string, value: unknown): unknown => {
-    if (name === 'settings' || name === 'brokers') return (value as unknown[]).slice(0, 1)
+    if (name === 'settings' || name === 'brokers' || name === 'usage') return (value as unknown[]).slice(0, 1)
     return name === 'series' ? { memoryBytes: (value as { memoryBytes: number[] }).memoryBytes.slice(-2) } : value
   }
   return JSON.parse(JSON.stringify(example, shorten)) as OperationExample

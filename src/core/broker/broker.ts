@@ -152,6 +152,10 @@ export class Broker {
     return this.#parts.peerRequestHandler.produceCounts
   }
 
+  get servedCommandBytes(): number {
+    return this.#parts.peerRequestHandler.commandBytes
+  }
+
   /** The limits that follow this broker's memory. */
   get budgets(): BrokerComponents['budgets'] {
     return this.#parts.budgets

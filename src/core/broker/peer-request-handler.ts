@@ -60,6 +60,10 @@ export class PeerRequestHandler implements PeerRequestServer {
     return this.#appends.usedBytes
   }
 
+  get commandBytes(): number {
+    return this.#commands.usedBytes
+  }
+
   handleRequest(from: number, item: PeerRequestItem, bytes: Uint8Array): void {
     switch (item.kind) {
       case 'append':

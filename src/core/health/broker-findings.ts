@@ -1,7 +1,7 @@
 // Health findings that only the broker itself can detect: problems with its disk and its process.
 
 import type { Broker } from '../broker/index.ts'
-import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
+import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, reportWorst } from './finding.ts'
 
 /**
  * How long a peer must be unreachable before it is reported. This exceeds the time to fence a dead broker or to connect
@@ -106,28 +106,32 @@ const REPAIR_ADVICE =
 function corruptionFindings(broker: Broker): HealthFinding[] {
   const { nodeId } = broker.identity
   const topics = Map.groupBy(broker.corruptPartitions(), ({ topic }) => topic)
-  return [...topics].slice(0, FINDINGS_PER_CODE_MAX).map(([topic, all]) => {
-    // The finding's advice refers to the first partition in the list, so start with those that cannot be repaired
-    // automatically.
-    const damaged = all.toSorted((a, b) => Number(a.isRepairable) - Number(b.isRepairable))
-    const partitions = damaged.map(({ partition }) => partition)
-    const [{ offset, nextReadableOffset, isLastCopy, isRepairable }] = damaged
-    const first = partitions.length > 1 ? ` of partition ${partitions[0]}` : ''
-    const where = `The corruption starts at offset ${offset}${first}, and the next readable offset is ${nextReadableOffset}`
-    const cause = isRepairable ? 'is waiting for a repair' : 'has no other replica with these records'
-    const closed = isLastCopy ? `. The partition ${cause} and rejects writes` : ''
-    return {
-      code: 'damaged',
-      subject: {
-        broker: nodeId,
-        topic,
-        partitions: partitions.slice(0, FINDING_PARTITIONS_MAX),
-        offset: nextReadableOffset,
-      },
-      what: `Broker ${nodeId} has corrupt records in ${formatPartitionList(partitions)} of topic ${topic}. ${where}${closed}`,
-      ...(isRepairable && { doNext: REPAIR_ADVICE }),
-    }
-  })
+  return reportWorst(
+    topics,
+    ([, all]) => all.filter(({ isRepairable }) => !isRepairable).length,
+    ([topic, all]) => {
+      // The finding's advice refers to the first partition in the list, so start with those that cannot be repaired
+      // automatically.
+      const damaged = all.toSorted((a, b) => Number(a.isRepairable) - Number(b.isRepairable))
+      const partitions = damaged.map(({ partition }) => partition)
+      const [{ offset, nextReadableOffset, isLastCopy, isRepairable }] = damaged
+      const first = partitions.length > 1 ? ` of partition ${partitions[0]}` : ''
+      const where = `The corruption starts at offset ${offset}${first}, and the next readable offset is ${nextReadableOffset}`
+      const cause = isRepairable ? 'is waiting for a repair' : 'has no other replica with these records'
+      const closed = isLastCopy ? `. The partition ${cause} and rejects writes` : ''
+      return {
+        code: 'damaged',
+        subject: {
+          broker: nodeId,
+          topic,
+          partitions: partitions.slice(0, FINDING_PARTITIONS_MAX),
+          offset: nextReadableOffset,
+        },
+        what: `Broker ${nodeId} has corrupt records in ${formatPartitionList(partitions)} of topic ${topic}. ${where}${closed}`,
+        ...(isRepairable && { doNext: REPAIR_ADVICE }),
+      }
+    },
+  )
 }
 
 function diskFindings(broker: Broker): HealthFinding[] {
@@ -145,8 +149,9 @@ function diskFindings(broker: Broker): HealthFinding[] {
 }
 
 function blockedMoveFindings({ blockedMoves, identity: { nodeId }, status }: Broker): HealthFinding[] {
-  return Array.from(
+  return reportWorst(
     Map.groupBy(blockedMoves, ({ topic }) => topic),
+    ([, moves]) => moves.length,
     ([topic, moves]) => {
       const partitions = moves.map(({ partition }) => partition).sort((a, b) => a - b)
       const neededMib = Math.ceil(moves.reduce((sum, { bytes }) => sum + bytes, 0) / MIB)

@@ -19,8 +19,14 @@ export interface CapacityUse {
   readonly obstacle?: { readonly what: string; readonly doNext: string } | null
 }
 
-/** The work in flight for the clients of other brokers, which only the edge can count. */
-export type ForwardedCounts = Readonly<Record<'requests' | 'calls', number>>
+/** What only the edge can count. */
+export interface EdgeCounts {
+  /** The requests and coordinator calls in flight for the clients of other brokers. */
+  readonly requests: number
+  readonly calls: number
+  readonly searches?: number
+  readonly pushConnections?: CapacityUse
+}
 
 export type Capacity = {
   /** What the limit counts, as a plural noun. */
@@ -29,7 +35,7 @@ export type Capacity = {
   readonly atLimit: string
   readonly remedy: string
 } & (
-  | { measure(broker: Broker, forwarded: ForwardedCounts): Iterable<CapacityUse> }
+  | { measure(broker: Broker, edge: EdgeCounts): Iterable<CapacityUse> }
   | { measurePartition(partition: Partition, broker: Broker): CapacityUse }
 )
 
@@ -206,6 +212,17 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
         yield { used: members.size, max: limits.GROUP_MEMBERS_MAX, subject: { group: name } }
     },
   },
+  kafkaCoordinatorBytesMax: {
+    counts: 'bytes of Kafka members and assignments',
+    per: 'coordinator',
+    atLimit: 'Further Kafka consumers cannot join their groups.',
+    remedy: 'Run fewer consumers, or subscribe each to fewer topics.',
+    measure: ({ groups }) =>
+      Array.from(groups.coordinators.all(), (one) => ({
+        used: one.classicBytes,
+        max: limits.KAFKA_COORDINATOR_BYTES_MAX,
+      })),
+  },
   pendingOffsetsMax: {
     counts: 'offsets in open transactions',
     per: 'group',
@@ -343,6 +360,34 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     atLimit: 'Further such requests through that broker fail with a retryable error.',
     remedy: 'Send records to the broker in the `Naru-Leader` header.',
     measure: ({ servedProduceCounts }) => servedProduceCounts.map((used) => ({ used, max: limits.PLACE_PIPES_MAX })),
+  },
+  pushConnectionsMax: {
+    counts: 'WebSockets and event streams',
+    per: 'broker',
+    atLimit: 'Further ones are rejected.',
+    remedy: 'Raise `--push-connections-max`, or spread the clients over more brokers.',
+    measure: (_, { pushConnections }) => (pushConnections === undefined ? [] : [pushConnections]),
+  },
+  searchesMax: {
+    counts: 'running searches',
+    per: 'broker',
+    atLimit: 'Further searches fail with a retryable error.',
+    remedy: 'Search shorter ranges, or search through other brokers.',
+    measure: (_, { searches = 0 }) => [{ used: searches, max: limits.SEARCHES_MAX }],
+  },
+  backupsRunningMax: {
+    counts: 'running backups',
+    per: 'broker',
+    atLimit: 'Further backups fail.',
+    remedy: 'Start a backup only after the previous one has ended.',
+    measure: ({ backups }) => [{ used: backups.runningCount, max: limits.BACKUPS_RUNNING_MAX }],
+  },
+  commandsServedBytesMax: {
+    counts: 'bytes of coordinator commands from other brokers',
+    per: 'broker',
+    atLimit: 'Further commands fail with a retryable error.',
+    remedy: 'Send fewer large delayed records at once.',
+    measure: ({ servedCommandBytes }) => [{ used: servedCommandBytes, max: limits.COMMANDS_SERVED_BYTES_MAX }],
   },
   forwardedRequestsMax: {
     counts: 'forwarded requests in flight',

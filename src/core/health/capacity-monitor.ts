@@ -1,8 +1,8 @@
 // Measures the limits in `CAPACITIES` on this broker, and reports those that are nearly reached.
 
 import type { Broker } from '../broker/index.ts'
-import { CAPACITIES, CAPACITY_NOTICE_SHARE, type CapacityUse, type ForwardedCounts } from './capacities.ts'
-import { FINDINGS_PER_CODE_MAX, type HealthFinding } from './finding.ts'
+import { CAPACITIES, CAPACITY_NOTICE_SHARE, type CapacityUse, type EdgeCounts } from './capacities.ts'
+import { reportWorst, type HealthFinding } from './finding.ts'
 
 const PARTITION_CAPACITIES = Object.entries(CAPACITIES).flatMap(([limit, capacity]) =>
   'measurePartition' in capacity ? [{ limit, capacity }] : [],
@@ -14,11 +14,11 @@ export class CapacityMonitor {
   /** The notices of the last measurement. For each limit, they cover the fullest subjects. */
   findings: readonly HealthFinding[] = []
   readonly #broker: Broker
-  readonly #forwarded: () => ForwardedCounts
+  readonly #edgeCounts: () => EdgeCounts
 
-  constructor(broker: Broker, forwarded: () => ForwardedCounts) {
+  constructor(broker: Broker, edgeCounts: () => EdgeCounts) {
     this.#broker = broker
-    this.#forwarded = forwarded
+    this.#edgeCounts = edgeCounts
   }
 
   async measure(): Promise<void> {
@@ -40,10 +40,12 @@ export class CapacityMonitor {
     })
     this.fullest = fullest
     this.findings = [...near].flatMap(([limit, uses]) => {
-      uses.sort((a, b) => Number(!a.obstacle) - Number(!b.obstacle) || shareOf(b) - shareOf(a))
+      uses.sort((a, b) => urgencyOf(b) - urgencyOf(a))
       const subjects = Map.groupBy(uses, ({ subject }) => [subject?.topic, subject?.group, subject?.queue].join())
-      return Array.from(subjects.values().take(FINDINGS_PER_CODE_MAX), ([use]) =>
-        toNotice(broker.identity.nodeId, limit, use),
+      return reportWorst(
+        subjects.values(),
+        ([use]) => urgencyOf(use),
+        ([use]) => toNotice(broker.identity.nodeId, limit, use),
       )
     })
   }
@@ -55,13 +57,17 @@ export class CapacityMonitor {
       if (!('measure' in capacity)) continue
       // Every broker has the metadata, so only one reports on it.
       if (!isController && (capacity.per === 'cluster' || capacity.per === 'topic')) continue
-      for (const use of capacity.measure(broker, this.#forwarded())) yield [limit, use]
+      for (const use of capacity.measure(broker, this.#edgeCounts())) yield [limit, use]
     }
   }
 }
 
 function shareOf({ used, max }: CapacityUse): number {
   return used / max
+}
+
+function urgencyOf(use: CapacityUse): number {
+  return use.obstacle ? Number.MAX_VALUE : shareOf(use)
 }
 
 function toNotice(

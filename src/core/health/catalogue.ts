@@ -66,7 +66,8 @@ export const HEALTH_FINDING_CATALOGUE = {
       'with `acks=all` time out, and consumers receive nothing new. The usual cause is a hung disk.',
     doNext:
       'Check the disk of broker BROKER with `iostat -x 1` and `dmesg`. If the disk hangs, kill that broker, so that ' +
-      'the other replicas continue without it. If the broker is only a follower, you can instead lower ' +
+      'the other replicas continue without it. If `minInSyncReplicas` needs all replicas, repair its disk and restart ' +
+      'it. If the broker is only a follower, you can instead lower ' +
       '`replicaLagMsMax` of the topic and set `replicaLagMessagesMax` to -1.',
     prevent: 'Keep `replicaLagMsMax` near its default, so that a stalled follower soon leaves the in-sync replicas.',
   },

@@ -3,7 +3,7 @@
 import type { Broker } from '../broker/index.ts'
 import type { TopicConfig } from '../cluster/metadata/index.ts'
 import type { UnreadOffsetWithAppendTime } from '../data/fetch/index.ts'
-import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
+import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, reportWorst } from './finding.ts'
 
 /** An open transaction is reported once it reaches this age. Most transactions end within their one-minute timeout. */
 export const TRANSACTION_HANG_MS = 5 * 60_000
@@ -23,7 +23,7 @@ const ACCEPTED_LOSS_ADVICE =
   'if they are still needed. The queue continues with new records, and this finding ends an hour after the loss. ' +
   'To survive the loss of a disk, use a replication factor of 3.'
 
-export type UnattendedQueue = Awaited<ReturnType<Broker['queues']['findUnattended']>>[number]
+export type UnattendedQueue = Awaited<ReturnType<Broker['queues']['measure']>>[number]
 
 export async function collectCoordinatorFindings(broker: Broker): Promise<HealthFinding[]> {
   return [
@@ -36,18 +36,18 @@ export async function collectCoordinatorFindings(broker: Broker): Promise<Health
 
 /** Returns the findings for those of the measured unattended queues that still have no receiver. */
 export function unattendedQueueFindings(broker: Broker, measured: readonly UnattendedQueue[]): HealthFinding[] {
-  const findings: HealthFinding[] = []
-  for (const unattended of measured) {
-    if (findings.length === FINDINGS_PER_CODE_MAX) break
-    if (!broker.queues.lacksReceivers(unattended)) continue
-    const { topic, queue, places, oldestAt } = unattended
-    const count = places.reduce((sum, { backlog, held }) => sum + (backlog ?? 0) + held.ready, 0)
-    const what =
-      `Queue ${queue} of topic ${topic} has ${count} waiting job${count === 1 ? '' : 's'} and no receiver. The ` +
-      `oldest job was added ${formatMinutes(broker.nowMs() - oldestAt!)} ago`
-    findings.push({ code: 'queue-unattended', subject: { topic, queue }, what })
-  }
-  return findings
+  const silent = measured.filter((queue) => broker.queues.lacksReceivers(queue))
+  return reportWorst(
+    silent,
+    ({ oldestAt }) => -oldestAt!,
+    ({ topic, queue, places, oldestAt }) => {
+      const count = places.reduce((sum, { backlog, held }) => sum + (backlog ?? 0) + held.ready, 0)
+      const what =
+        `Queue ${queue} of topic ${topic} has ${count} waiting job${count === 1 ? '' : 's'} and no receiver. The ` +
+        `oldest job was added ${formatMinutes(broker.nowMs() - oldestAt!)} ago`
+      return { code: 'queue-unattended', subject: { topic, queue }, what }
+    },
+  )
 }
 
 /**
@@ -61,33 +61,36 @@ function groupFindings(broker: Broker): HealthFinding[] {
     const known = worst.get(position.group)
     if (known === undefined || stuckSince(position) < stuckSince(known)) worst.set(position.group, position)
   }
-  const findings: HealthFinding[] = []
-  for (const position of worst.values()) {
-    const repeating = findings.length < FINDINGS_PER_CODE_MAX ? repeatingFinding(broker, position) : null
-    if (repeating !== null) {
-      findings.push(repeating)
-      continue
-    }
+  const stuck = [...worst.values()].flatMap((position) => {
+    const repeating = repeatingFinding(broker, position)
     const forMs = broker.nowMs() - stuckSince(position)
     const topic = image.topicById(position.topicId)?.name
-    if (forMs < GROUP_STUCK_MS || topic === undefined || findings.length === FINDINGS_PER_CODE_MAX) continue
-    const { group, topicId } = position
-    const isStuckToo = (one: UnreadOffsetWithAppendTime): boolean =>
-      one.group === group && one.topicId === topicId && broker.nowMs() - stuckSince(one) >= GROUP_STUCK_MS
-    const partitions = groups.lag.unread.filter(isStuckToo).map(({ partition }) => partition)
-    partitions.sort((a, b) => a - b)
-    const hasMembers = [...groups.localGroups()].some(({ name, members }) => name === group && members.size > 0)
-    const who = hasMembers ? '' : '. The group has no members: its consumers have stopped or timed out'
-    findings.push({
-      code: 'group-stuck',
-      subject: { group, topic, partitions: partitions.slice(0, FINDING_PARTITIONS_MAX) },
-      what:
-        `Consumer group ${group} has made no progress on ${formatPartitionList(partitions)} ` +
-        `of topic ${topic} for ${formatMinutes(forMs)}${who}`,
-      sinceMs: stuckSince(position),
-    })
-  }
-  return findings
+    return topic === undefined || (repeating === null && forMs < GROUP_STUCK_MS)
+      ? []
+      : { position, repeating, forMs, topic }
+  })
+  return reportWorst(
+    stuck,
+    ({ forMs }) => forMs,
+    ({ position, repeating, forMs, topic }) => {
+      if (repeating !== null) return repeating
+      const { group, topicId } = position
+      const isStuckToo = (one: UnreadOffsetWithAppendTime): boolean =>
+        one.group === group && one.topicId === topicId && broker.nowMs() - stuckSince(one) >= GROUP_STUCK_MS
+      const partitions = groups.lag.unread.filter(isStuckToo).map(({ partition }) => partition)
+      partitions.sort((a, b) => a - b)
+      const hasMembers = [...groups.localGroups()].some(({ name, members }) => name === group && members.size > 0)
+      const who = hasMembers ? '' : '. The group has no members: its consumers have stopped or timed out'
+      return {
+        code: 'group-stuck',
+        subject: { group, topic, partitions: partitions.slice(0, FINDING_PARTITIONS_MAX) },
+        what:
+          `Consumer group ${group} has made no progress on ${formatPartitionList(partitions)} ` +
+          `of topic ${topic} for ${formatMinutes(forMs)}${who}`,
+        sinceMs: stuckSince(position),
+      }
+    },
+  )
 }
 
 /** Returns a finding if the group's members keep reading a partition from the same offset. */
@@ -123,10 +126,10 @@ function stuckSince({ appendedAt, committedAt }: UnreadOffsetWithAppendTime): nu
 
 async function queueFindings(broker: Broker): Promise<HealthFinding[]> {
   const { queues, image } = broker
-  const findings: HealthFinding[] = []
+  const findings: (HealthFinding & { readonly records?: number })[] = []
   for (const { topicId, queue, places, settings, totals } of queues.localQueues()) {
     const topic = image.topicById(topicId)?.name
-    if (topic === undefined || findings.length >= FINDINGS_PER_CODE_MAX) continue
+    if (topic === undefined) continue
     const full = places.filter(({ isFull }) => isFull)
     if (full.length > 0) {
       const partitions = full.map(({ partition }) => partition)
@@ -153,6 +156,7 @@ async function queueFindings(broker: Broker): Promise<HealthFinding[]> {
         subject: { topic, queue },
         what: `Records of topic ${topic} were ${how} before queue ${queue} processed them (up to ${totals.lost} in total)`,
         sinceMs: totals.lostAt,
+        records: totals.lost,
         ...(isAccepted && { doNext: ACCEPTED_LOSS_ADVICE }),
       })
     }
@@ -167,9 +171,15 @@ async function queueFindings(broker: Broker): Promise<HealthFinding[]> {
     const why =
       letters === null ? '' : describeUnfitDeadLetterTopic(letters.name, broker.metadataRouteOf(letters).config)
     const what = `Queue ${queue} of topic ${topic} has ${dead} dead record${dead === 1 ? '' : 's'}${why}`
-    findings.push({ code: 'queue-dead', subject: { topic, queue }, what })
+    findings.push({ code: 'queue-dead', subject: { topic, queue }, what, records: dead })
   }
-  return findings
+  return [...Map.groupBy(findings, ({ code }) => code).values()].flatMap((ofCode) =>
+    reportWorst(
+      ofCode,
+      ({ records = 0 }) => records,
+      (finding) => finding,
+    ),
+  )
 }
 
 /** Explains which dead records the topic rejects because of settings that were changed after it was chosen. */
@@ -180,33 +190,34 @@ function describeUnfitDeadLetterTopic(name: string, { cleanup, keyIndex }: Topic
 }
 
 function pushFindings({ queues }: Broker): HealthFinding[] {
-  const findings: HealthFinding[] = []
-  for (const { topic, queue, origin, downSince, obstacle } of queues.push.localStatuses()) {
-    if (obstacle === null) continue
-    const what = `Queue ${queue} of topic ${topic} cannot push to ${origin}: ${obstacle}`
-    findings.push({
+  const blocked = [...queues.push.localStatuses()].filter(({ obstacle }) => obstacle !== null)
+  return reportWorst(
+    blocked,
+    ({ downSince }) => -(downSince ?? 0),
+    ({ topic, queue, origin, downSince, obstacle }) => ({
       code: 'push-endpoint-down',
       subject: { topic, queue },
-      what,
+      what: `Queue ${queue} of topic ${topic} cannot push to ${origin}: ${obstacle}`,
       ...(downSince !== null && { sinceMs: downSince }),
-    })
-    if (findings.length === FINDINGS_PER_CODE_MAX) break
-  }
-  return findings
+    }),
+  )
 }
 
 function transactionFindings(broker: Broker): HealthFinding[] {
-  const findings: HealthFinding[] = []
-  for (const transaction of broker.transactions.all()) {
-    const { state, startedAt, producerId, name, partitions, groups } = transaction
-    const forMs = broker.nowMs() - startedAt
+  const nowMs = broker.nowMs()
+  const hanging = Iterator.from(broker.transactions.all()).filter(({ state, startedAt, partitions, groups }) => {
     const hangMs = partitions.length + groups.length > 0 ? TRANSACTION_BLOCKING_MS : TRANSACTION_HANG_MS
-    if (state === 'committed' || state === 'aborted' || forMs < hangMs) continue
-    if (findings.length === FINDINGS_PER_CODE_MAX) break
-    const what = `Transaction ${name ?? `of producer ${producerId}`} has been ${state} for ${formatMinutes(forMs)}`
-    findings.push({ code: 'transaction-hangs', subject: { transaction }, what, sinceMs: startedAt })
-  }
-  return findings
+    return state !== 'committed' && state !== 'aborted' && nowMs - startedAt >= hangMs
+  })
+  return reportWorst(
+    hanging,
+    ({ startedAt }) => -startedAt,
+    (transaction) => {
+      const { state, startedAt, producerId, name } = transaction
+      const what = `Transaction ${name ?? `of producer ${producerId}`} has been ${state} for ${formatMinutes(nowMs - startedAt)}`
+      return { code: 'transaction-hangs', subject: { transaction }, what, sinceMs: startedAt }
+    },
+  )
 }
 
 function formatMinutes(ms: number): string {

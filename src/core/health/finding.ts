@@ -42,6 +42,20 @@ export const FINDING_PARTITIONS_MAX = 100
 /** Maximum number of separate findings with the same code. */
 export const FINDINGS_PER_CODE_MAX = 20
 
+/** Describes the problems of one kind with the greatest `harm`. If there are too many, the last finding counts the rest. */
+export function reportWorst<Problem>(
+  problems: Iterable<Problem>,
+  harm: (problem: Problem) => number,
+  describe: (problem: Problem) => HealthFinding,
+): HealthFinding[] {
+  const ranked = Array.from(problems, (problem) => ({ problem, harm: harm(problem) })).sort((a, b) => b.harm - a.harm)
+  const findings = ranked.slice(0, FINDINGS_PER_CODE_MAX).map(({ problem }) => describe(problem))
+  const omitted = ranked.length - findings.length
+  if (omitted === 0) return findings
+  const last = findings.pop()!
+  return [...findings, { ...last, what: `${last.what}. The report omits ${omitted} more of this kind` }]
+}
+
 /**
  * Formats a partition list, such as `partition 3` or `partitions 0, 1, 2, 3, 4 and 7 more`. Lists of up to ten are
  * shown in full.

@@ -6,7 +6,7 @@
 import { type ClusterImage, isImpaired } from '../cluster/metadata/index.ts'
 import type { Broker } from '../broker/index.ts'
 import { collectBrokerFindings, type HostMeasurements } from './broker-findings.ts'
-import type { ForwardedCounts } from './capacities.ts'
+import type { EdgeCounts } from './capacities.ts'
 import { CapacityMonitor } from './capacity-monitor.ts'
 import { collectCoordinatorFindings, type UnattendedQueue, unattendedQueueFindings } from './coordinator-findings.ts'
 import { collectClusterFindings, impairmentFinding } from './cluster-findings.ts'
@@ -45,15 +45,17 @@ export class HealthMonitor {
   readonly #known = new Map<string, { readonly sinceMs: number; seenMs: number }>()
   #cluster: ClusterFindingsCache | null = null
   #unattended: readonly UnattendedQueue[] = []
+  /** When each queue without a receiver was last found to have no old jobs. */
+  #clearedAtMs = new Map<string, number>()
   readonly #hot: HotPartitionDetector
   readonly #stalled: StalledReplicaDetector
 
   constructor(
     broker: Broker,
     host: () => HostMeasurements,
-    forwarded = (): ForwardedCounts => ({ requests: 0, calls: 0 }),
+    edgeCounts = (): EdgeCounts => ({ requests: 0, calls: 0 }),
   ) {
-    this.capacities = new CapacityMonitor(broker, forwarded)
+    this.capacities = new CapacityMonitor(broker, edgeCounts)
     this.#broker = broker
     this.#hot = new HotPartitionDetector(broker)
     this.#stalled = new StalledReplicaDetector(broker)
@@ -76,9 +78,25 @@ export class HealthMonitor {
    * request.
    */
   async measure(): Promise<void> {
-    const { groups, queues } = this.#broker
-    const [unattended] = await Promise.all([queues.findUnattended(MEASURED_PARTITIONS_MAX), groups.lag.refresh()])
-    this.#unattended = unattended
+    await Promise.all([this.#findUnattended(), this.#broker.groups.lag.refresh()])
+  }
+
+  /** Measures the queues without a receiver. They take turns, so that many empty ones cannot hide one with jobs. */
+  async #findUnattended(): Promise<void> {
+    const { queues } = this.#broker
+    const idOf = ({ topicId, queue }: Pick<UnattendedQueue, 'topicId' | 'queue'>): string => `${topicId}/${queue}`
+    const silent = [...queues.localQueues()]
+      .filter((view) => queues.lacksReceivers(view))
+      .map((view) => ({ view, atMs: this.#clearedAtMs.get(idOf(view)) ?? -1 }))
+      .sort((a, b) => a.atMs - b.atMs)
+    const measured = await queues.measure(
+      MEASURED_PARTITIONS_MAX,
+      silent.map(({ view }) => view),
+    )
+    this.#unattended = measured.filter(({ isUnattended }) => isUnattended)
+    this.#clearedAtMs = new Map(silent.map(({ view, atMs }) => [idOf(view), atMs]))
+    for (const queue of measured)
+      if (!queue.isUnattended) this.#clearedAtMs.set(idOf(queue), this.#broker.monotonicMs())
   }
 
   /**

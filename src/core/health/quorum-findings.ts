@@ -4,7 +4,7 @@
 import { type BrokerLocation, type ClusterImage, hostOfBroker, minInSyncReplicas } from '../cluster/metadata/index.ts'
 import { targetVoterCount } from '../cluster/membership/index.ts'
 import type { Broker } from '../broker/index.ts'
-import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
+import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, reportWorst } from './finding.ts'
 
 interface FailureDomain {
   readonly kind: 'rack' | 'host'
@@ -64,9 +64,9 @@ async function replicaFindings(
   const reportedTopics = new Set<string>()
   for (const { kind, of } of domains) {
     const domainOf = new Map([...image.brokers()].map((one) => [one.nodeId, of(one)]))
-    const countMax = findings.length + FINDINGS_PER_CODE_MAX
+    const exposed: HealthFinding[] = []
     await broker.inSlices(image.topics(), (topic) => {
-      if (findings.length === countMax || reportedTopics.has(topic.name)) return
+      if (reportedTopics.has(topic.name)) return
       const critical = new Set<string>()
       const partitions: number[] = []
       for (const partition of topic.partitions) {
@@ -84,12 +84,19 @@ async function replicaFindings(
       if (partitions.length === 0) return
       reportedTopics.add(topic.name)
       const names = [...critical].sort().join(' or ')
-      findings.push({
+      exposed.push({
         code: `${kind}-loss-stops-writes`,
         subject: { topic: topic.name, partitions: partitions.slice(0, FINDING_PARTITIONS_MAX) },
         what: `Losing ${kind} ${names} would stop writes with acks=all to ${formatPartitionList(partitions)} of topic ${topic.name}`,
       })
     })
+    findings.push(
+      ...reportWorst(
+        exposed,
+        ({ subject }) => subject.partitions!.length,
+        (finding) => finding,
+      ),
+    )
   }
   return findings
 }

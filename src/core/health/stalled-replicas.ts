@@ -2,7 +2,7 @@
 // in this case: a leader never leaves the ISR, and a follower stays for as long as the topic's lag settings allow.
 
 import type { Broker } from '../broker/index.ts'
-import { type HealthFinding, FINDING_PARTITIONS_MAX, FINDINGS_PER_CODE_MAX, formatPartitionList } from './finding.ts'
+import { type HealthFinding, FINDING_PARTITIONS_MAX, reportWorst, formatPartitionList } from './finding.ts'
 
 /** How long a record may wait to be committed. By default, a lagging follower leaves the ISR much earlier. */
 export const STALLED_MS = 30_000
@@ -49,17 +49,21 @@ export class StalledReplicaDetector {
     })
     this.#pending = pending
     const groups = [...Map.groupBy(stalls, ({ nodeId, topic }) => `${nodeId}/${topic}`).values()]
-    return groups.slice(0, FINDINGS_PER_CODE_MAX).map((group) => {
-      const [{ nodeId, topic, forMs }] = group
-      const partitions = group.map(({ partition }) => partition).sort((a, b) => a - b)
-      return {
-        code: 'replica-stalled',
-        subject: { broker: nodeId, topic, partitions: partitions.slice(0, FINDING_PARTITIONS_MAX) },
-        what:
-          `Writes to ${formatPartitionList(partitions)} of topic ${topic} have waited for ${Math.round(forMs / 1_000)} ` +
-          `seconds, because the in-sync replica on broker ${nodeId} has not stored them`,
-        sinceMs: broker.nowMs() - Math.round(forMs),
-      }
-    })
+    return reportWorst(
+      groups,
+      ([{ forMs }]) => forMs,
+      (group) => {
+        const [{ nodeId, topic, forMs }] = group
+        const partitions = group.map(({ partition }) => partition).sort((a, b) => a - b)
+        return {
+          code: 'replica-stalled',
+          subject: { broker: nodeId, topic, partitions: partitions.slice(0, FINDING_PARTITIONS_MAX) },
+          what:
+            `Writes to ${formatPartitionList(partitions)} of topic ${topic} have waited for ${Math.round(forMs / 1_000)} ` +
+            `seconds, because the in-sync replica on broker ${nodeId} has not stored them`,
+          sinceMs: broker.nowMs() - Math.round(forMs),
+        }
+      },
+    )
   }
 }

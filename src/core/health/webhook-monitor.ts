@@ -3,7 +3,7 @@
 
 import type { Broker } from '../broker/index.ts'
 import type { Webhook } from '../cluster/metadata/index.ts'
-import { FINDINGS_PER_CODE_MAX, type HealthFinding } from './finding.ts'
+import { reportWorst, type HealthFinding } from './finding.ts'
 
 /**
  * The outcomes of a delivery. `unverified`: the signature check failed. `rejected`: the request was invalid for another
@@ -65,13 +65,15 @@ export class WebhookMonitor {
   }
 
   findings(): HealthFinding[] {
-    return this.#rejecting()
-      .slice(0, FINDINGS_PER_CODE_MAX)
-      .map(([{ topicId, name }, { sinceMs, count, code }]) => {
+    return reportWorst(
+      this.#rejecting(),
+      ([, { count }]) => count,
+      ([{ topicId, name }, { sinceMs, count, code }]) => {
         const topic = this.#broker.image.topicById(topicId)?.name ?? topicId
         const what = `Webhook ${name} of topic ${topic} has rejected its last ${count} deliveries (latest error: ${code})`
         return { code: 'webhook-rejecting', subject: { topic }, what, sinceMs }
-      })
+      },
+    )
   }
 
   /** Returns the webhooks that have enough consecutive rejections to be reported. First removes outdated entries. */

@@ -2,12 +2,7 @@
 // settings.
 
 import type { Broker } from '../../core/broker/index.ts'
-import {
-  type ForwardedCounts,
-  HealthMonitor,
-  WEBHOOK_OUTCOMES,
-  WEBHOOK_WARNING_CODES,
-} from '../../core/health/index.ts'
+import { type EdgeCounts, HealthMonitor, WEBHOOK_OUTCOMES, WEBHOOK_WARNING_CODES } from '../../core/health/index.ts'
 import { targetVoterCount } from '../../core/cluster/membership/index.ts'
 import type { Config } from '../config.ts'
 import type { ProcessMonitor } from '../http/index.ts'
@@ -29,10 +24,10 @@ export function startMonitoring(
   metrics: MetricsRegistry,
   events: EventLog,
   config: Config,
-  forwarded: () => ForwardedCounts,
+  edgeCounts: () => EdgeCounts,
 ): MonitoringHandle {
   const stats = new StatsHistory(metrics, broker)
-  const health = new HealthMonitor(broker, () => collectHostMeasurements(metrics, stats), forwarded)
+  const health = new HealthMonitor(broker, () => collectHostMeasurements(metrics, stats), edgeCounts)
   const { capacities } = health
   metrics.beforeScrape(() => capacities.measure())
   metrics.gauges('naru_limit_used', () => Array.from(capacities.fullest, ([limit, { used }]) => [{ limit }, used]))

@@ -74,6 +74,7 @@ import { StopSignals } from './stop-signals.ts'
 import { WebSocketRouter } from './websocket-router.ts'
 import { parseTopicDefaults } from './topic-defaults.ts'
 import { watchShutdown } from './shutdown-watchdog.ts'
+import { limits, WeightedSemaphore } from '../../core/foundation/base/index.ts'
 
 /** Interval between heartbeats on push connections. It is shorter than the idle timeout of common proxies. */
 const PUSH_HEARTBEAT_INTERVAL_MS = 15_000
@@ -248,14 +249,18 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   metrics.gauge('naru_log_open_files', () => files.openFiles.count)
   metrics.gauge('naru_log_open_files_limit', () => filesMax)
   metrics.gauge('naru_partitions_limit', () => maxPartitionsForOpenFiles(filesMax))
+  const searches = new WeightedSemaphore('searches', limits.SEARCHES_MAX)
   const monitor = startMonitoring(broker, metrics, log, config, () => ({
     requests: link?.requests.servedCount ?? 0,
     calls: push.servedCallCount,
+    searches: searches.used,
+    pushConnections: { used: push.connectionCount, max: config.pushConnectionsMax },
   }))
   const spans = createSpanExporter(config, broker, events, metrics)
   const quotas = createQuotas(config, systemClock)
   const { bodyMemory } = server.open(broker, {
     monitor,
+    searches,
     gate,
     audit,
     proxies,
@@ -267,6 +272,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
       ...broker.budgets,
       openFilesMax: filesMax,
       connectionsMax: connections.connectionsMax,
+      pushConnectionsMax: config.pushConnectionsMax,
       ...describeQuotaSettings(config),
     },
     counts: new HttpRequestMetrics(metrics, loop),

@@ -33,7 +33,7 @@ import type { PeerRequestSender } from './forwarding/forwarded-request.ts'
 import type { Tracer } from './tracing/tracer.ts'
 import { version } from '../../../package.json'
 
-export interface HttpServerDeps extends AdmissionDeps {
+export interface HttpServerDeps extends AdmissionDeps, Pick<HttpAppOptions, 'searches'> {
   readonly events: EventLogger
   /** Request metrics, updated when a request reaches the broker and when it completes. */
   readonly counts: RequestMetricsRecorder
@@ -90,6 +90,7 @@ function buildApp(broker: Broker, config: Config, guard: HostOriginGuard, deps: 
     strangers: deps.strangers ?? null,
     proxies: deps.proxies ?? null,
     audit: deps.audit ?? null,
+    searches: deps.searches,
     uploads: {
       requestBytesMax: config.requestBytesMax,
       bodyMs: config.bodyMs,

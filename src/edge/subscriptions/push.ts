@@ -273,6 +273,10 @@ export class PushServer {
     return this.#streams.size
   }
 
+  get connectionCount(): number {
+    return this.#sockets.size + this.#streams.size
+  }
+
   get #isEmpty(): boolean {
     return this.#sockets.size === 0 && this.#streams.size === 0
   }
@@ -281,7 +285,7 @@ export class PushServer {
   #checkAdmission(): Problem | null {
     if (this.#isDraining) return refusalToProblem({ kind: 'closing' })
     const { connectionsMax } = this.#options
-    if (this.#sockets.size + this.#streams.size < connectionsMax) return null
+    if (this.connectionCount < connectionsMax) return null
     return new Problem(
       'busy',
       `The broker has reached its limit of ${connectionsMax} WebSockets and event streams. Retry later or on ` +

@@ -23,6 +23,7 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'GET /manifest.schema.json': 'open',
   'GET /metrics': 'monitor cluster',
   'GET /v1/limits': 'monitor cluster',
+  'GET /v1/limits/usage': 'monitor cluster',
   'GET /v1/cluster': 'monitor cluster',
   'GET /v1/health': 'monitor cluster',
   'GET /v1/stats': 'monitor cluster',

@@ -4,6 +4,7 @@ import { expect, test } from 'bun:test'
 import { RESERVED_MEMORY_BYTES, STATE_BUDGETS, stateBudgetsFor } from '../../../src/core/foundation/base/index.ts'
 import { CapacityMonitor } from '../../../src/core/health/capacity-monitor.ts'
 import { CAPACITIES } from '../../../src/core/health/index.ts'
+import { SETTINGS } from '../../../src/edge/config.ts'
 import { limitsView } from '../../../src/edge/wire/index.ts'
 import { BrokerRig } from '../../support/broker-rig.ts'
 import { QueueRig } from '../services/queues/queue-rig.ts'
@@ -18,11 +19,45 @@ function measure(rig: BrokerRig, requests = 0): CapacityMonitor {
 
 test('every row has the name and the value of a published limit', () => {
   const rig = new BrokerRig({ settings: { memoryBytes: 512 << 20 } }).start().create('t')
-  const published = limitsView(rig.broker.budgets)
+  const published = limitsView({ ...rig.broker.budgets, pushConnectionsMax: 1 })
   expect(Object.keys(CAPACITIES).filter((name) => !(name in published))).toEqual([])
   expect(published).toMatchObject(
     Object.fromEntries(Array.from(measure(rig).fullest, ([name, { max }]) => [name, max])),
   )
+})
+
+/** The limits that need no row, by reason. Limits on a time, a text length, a ratio or a rate never accumulate. */
+const WITHOUT_ROW = {
+  'a memory pool, which has its own gauge': `
+    requestBytesMax answerBytesMax recentBytesMax pushBufferedBytesMax placeReadBytesMax placeServedBytesMax`,
+  'work waits, is shortened or evicts the oldest instead of being rejected': `
+    dispatchCacheBytesMax fetchScanBytesMax lastMatchesScanBytesMax connectionAnswerBytesMax countScanOffsetsMax
+    countScanBytesMax queueHeldMax queueAheadBytesMax queueRecordsPerKeyMax queueDeferredKeysMax attemptHistoryBytesMax
+    attemptSampleBytesMax attemptLogBytesMax queueReceiversMax queuePushBytesMax queuePushResponseBytesMax
+    sqsMoveTasksMax placeCreditBytesMax placeAppendBytesMax
+    kafkaHandshakesMax kafkaProducesInFlightMax`,
+  'the size of one request, connection, transaction or definition, which its client chooses': `
+    recordBytesMax keyBytesMax recordHeadersMax recordHeadersBytesMax tagBytesMax batchBytesMax batchRecordsMax
+    batchTagsMax batchInflatedBytesMax jsonDepthMax partitionsPerTopicMax controlRequestBytesMax lineBytesMax
+    bufferedRecordsBytesMax produceBytesMax idempotentRecordsMax idempotencyLookupKeysMax conditionEtagsMax
+    fetchBytesMax fetchRecordsMax fetchTopicsMax fetchPartitionsMax cursorBytesMax socketFrameBytesMax
+    socketSubscriptionsMax socketProduceBytesMax creditMax groupTopicsMax pollPartitionsMax groupRetriesMax
+    commitOffsetsMax commitMetadataBytesMax commitMetadataBytesTotalMax queueAttemptsMax queueBackoffsMax queueTagsMax
+    queueRecordsMax queueInFlightMax queueDetailBytesMax queuePushConcurrencyMax queuePushHeadersMax filterKeysMax
+    sqsRequestBytesMax sqsTagsMax webhookKeptHeadersMax rotatedSecretsMax scheduledPerRequestMax
+    scheduledBytesPerRequestMax cronRecordBytesMax cronTimesMax transactionPartitionsMax transactionGroupsMax
+    transactionOffsetsMax placeKeyRangesMax restoreRequestBytesMax
+    kafkaAssignmentsBytesMax kafkaBatchBytesMax kafkaBatchPartsMax kafkaBatchRecordsMax kafkaHandshakeBytesMax
+    kafkaHeadersBytesMax kafkaHeadersMax kafkaMemberBytesMax kafkaMemberProtocolsMax kafkaProduceBytesMax
+    kafkaRequestBytesMax kafkaRequestItemsMax`,
+}
+
+test('every limit and every limiting setting has a row, or a reason to have none', () => {
+  const exempt = new Set(Object.values(WITHOUT_ROW).flatMap((names) => names.trim().split(/\s+/)))
+  const names = Object.keys({ ...limitsView({}), ...SETTINGS }).filter((name) =>
+    /(?<!Ms|Chars|Ratio|PerS)Max$/.test(name),
+  )
+  expect([...exempt.symmetricDifference(new Set(names.filter((name) => !(name in CAPACITIES))))]).toEqual([])
 })
 
 test('a limit is reported from 80%, and a truncated report starts with the fullest subject', () => {

@@ -4,8 +4,9 @@
 import { expect, test } from 'bun:test'
 import { HealthMonitor, type HostMeasurements } from '../../../src/core/health/index.ts'
 import { collectBrokerFindings } from '../../../src/core/health/broker-findings.ts'
+import { registerQueueMetrics } from '../../../src/edge/metrics/coordinators/queue-metrics.ts'
 import { GroupRig } from '../services/groups/group-rig.ts'
-import { QueueRig } from '../services/queues/queue-rig.ts'
+import { decodeDelivery, QueueRig } from '../services/queues/queue-rig.ts'
 
 const MINUTE_MS = 60_000
 const HEALTHY_HOST: HostMeasurements = {
@@ -354,6 +355,43 @@ test('queue-records-lost keeps the time of the loss across restarts, and ends an
   rig.pass(11 * MINUTE_MS)
   rig.restart().pass(1_000)
   expect(found()).toEqual([])
+})
+
+test('many queues with dead jobs hide neither lost nor unattended jobs, and a shortened list says so', () => {
+  const rig = new QueueRig().start()
+  const health = new HealthMonitor(rig.broker, () => HEALTHY_HOST)
+  const { queues } = rig.broker
+  for (const [topic, count] of Object.entries({ dead: 80, lost: 10, waiting: 10 })) {
+    rig.create(topic, 16).produce(topic, ['a'], { partition: 0 })
+    const names = Array.from({ length: count }, (_, i) => ({ topic, queue: `q${i}` }))
+    for (const name of names)
+      rig.run(queues.put({ ...name, settings: {}, deadLetterIfNew: null, from: { kind: 'earliest' } }))
+    if (topic === 'lost') rig.run(rig.broker.trim(topic, 0, 1))
+    for (const name of topic === 'waiting' ? [] : names) {
+      const request = { recordsMax: 1, bytesMax: 1_000, isDone: false, deadlineMs: 0, onPark() {} }
+      const receipts = decodeDelivery(rig.run(queues.receive(name, request)))
+      rig.run(
+        queues.settle({ ...name, receipts, settlement: { kind: 'nack', delayMs: null, isDead: true, reason: null } }),
+      )
+    }
+  }
+  rig.pass(3 * MINUTE_MS)
+  for (let i = 0; i < 2; i++) rig.run(health.measure())
+  const found = Object.groupBy(rig.run(health.evaluate()).own, ({ code }) => code)
+  expect(found).toMatchObject({ 'queue-records-lost': { length: 10 }, 'queue-unattended': { length: 10 } })
+  expect(found['queue-dead']!.at(-1)!.what).toEndWith('The report omits 60 more of this kind')
+
+  const gauges = new Map<string, () => [object, number][]>()
+  const collect = gauges.set.bind(gauges)
+  const beforeScrape = (measure: () => Promise<void>) => rig.run(measure())
+  registerQueueMetrics({ beforeScrape, gauge: collect, gauges: collect, totals: collect } as never, rig.broker, 20)
+  expect(gauges.get('naru_queue_lost_total')!().filter(([, lost]) => lost === 1)).toHaveLength(10)
+})
+
+test('sync-slow names the CPU if a late event loop explains the latency', () => {
+  const found = (loopLagMs: number) => rigWithHealth(() => ({ ...HEALTHY_HOST, syncMs: 900, loopLagMs })).found()[0]
+  expect(found(500)).toStartWith('sync-slow: Broker 1 is short of CPU time')
+  expect(found(5)).toStartWith('sync-slow: The disk of broker 1 is slow')
 })
 
 test('peer-down is not reported for a link that broke a moment ago, whatever happened to it earlier', async () => {

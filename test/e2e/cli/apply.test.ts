@@ -126,21 +126,25 @@ test('exports an SQS queue only by name, and warns that a manifest cannot create
   for (const { err } of [all, named]) expect(err).toContain('CreateQueue')
 })
 
-test.each(['jobs', 'jobs.fifo'])('keeps what SQS chose for %s, whose attributes show explicit changes', async (name) => {
-  const FifoQueue = String(name.endsWith('.fifo'))
-  await callSqs('CreateQueue', { QueueName: `dead-${name}`, Attributes: { FifoQueue } })
-  const policy = (maxReceiveCount: number) =>
-    JSON.stringify({ deadLetterTargetArn: `arn:aws:sqs:us-east-1:000000000000:dead-${name}`, maxReceiveCount })
-  const Attributes = { MessageRetentionPeriod: '1209600', RedrivePolicy: policy(3) }
-  const { QueueUrl } = await callSqs('CreateQueue', { QueueName: name, Attributes: { ...Attributes, FifoQueue } })
-  const read = async () => (await callSqs('GetQueueAttributes', { QueueUrl, AttributeNames: Object.keys(Attributes) })).Attributes
-  expect(await apply(`topics: {${name}: {}}`, ['--prune'])).toMatchObject({ code: 0, out: '' })
-  expect(await apply(`topics: {${name}: {queues: {${name}: {}}}}`)).toMatchObject({ code: 0, out: '' })
-  expect(await read()).toEqual(Attributes)
-  await apply(`topics: {${name}: {queues: {${name}: {attemptsMax: 5}}}}`)
-  await broker.call('PATCH', `/v1/topics/${name}`, { config: { retentionMs: null } })
-  expect(await read()).toEqual({ MessageRetentionPeriod: '604800', RedrivePolicy: policy(5) })
-})
+test.each(['jobs', 'jobs.fifo'])(
+  'keeps what SQS chose for %s, whose attributes show explicit changes',
+  async (name) => {
+    const FifoQueue = String(name.endsWith('.fifo'))
+    await callSqs('CreateQueue', { QueueName: `dead-${name}`, Attributes: { FifoQueue } })
+    const policy = (maxReceiveCount: number) =>
+      JSON.stringify({ deadLetterTargetArn: `arn:aws:sqs:us-east-1:000000000000:dead-${name}`, maxReceiveCount })
+    const Attributes = { MessageRetentionPeriod: '1209600', RedrivePolicy: policy(3) }
+    const { QueueUrl } = await callSqs('CreateQueue', { QueueName: name, Attributes: { ...Attributes, FifoQueue } })
+    const read = async () =>
+      (await callSqs('GetQueueAttributes', { QueueUrl, AttributeNames: Object.keys(Attributes) })).Attributes
+    expect(await apply(`topics: {${name}: {}}`, ['--prune'])).toMatchObject({ code: 0, out: '' })
+    expect(await apply(`topics: {${name}: {queues: {${name}: {}}}}`)).toMatchObject({ code: 0, out: '' })
+    expect(await read()).toEqual(Attributes)
+    await apply(`topics: {${name}: {queues: {${name}: {attemptsMax: 5}}}}`)
+    await broker.call('PATCH', `/v1/topics/${name}`, { config: { retentionMs: null } })
+    expect(await read()).toEqual({ MessageRetentionPeriod: '604800', RedrivePolicy: policy(5) })
+  },
+)
 
 test('warns of lines that do not do what they suggest, and removes a setting that equals its default', async () => {
   await apply('topics: {odd: {config: {retentionMs: 7d, flush: group, cleanup: delete}, queues: {q: {}}}}')
@@ -171,14 +175,22 @@ test('a manifest is applied before a waiting client can create its topic, and a 
   let sent: Response | null = null
   while ((sent?.status ?? 503) === 503 && Bun.peek.status(starting) !== 'rejected')
     sent = await post('/v1/topics/orders/partitions/1/records', { value: 1 }).catch(() => null)
-  await using guarded = await starting
+  await using cleanups = new AsyncDisposableStack()
+  const guarded = cleanups.adopt(await starting, (started) => started.kill())
   expect(sent?.ok).toBe(true)
 
   const grants = [{ actions: ['read'], topics: ['orders'] }]
   const { key } = (await (await post('/v1/keys', { name: 'reader', grants })).json()) as { key: string }
+  const readerFile = join(folder, 'reader.key')
+  writeFileSync(readerFile, key, { mode: 0o600 })
   const check = (input: string, secrets = {}) =>
-    runCli(['apply', '-', '--dry-run', '--server', guarded.url], { input, environment: { NARU_KEY: key, ...secrets } })
-  const listed = expect.stringMatching(/charge: could not compare results\n.*notify: could not compare deadLetter, .*push.url/)
+    runCli(['apply', '-', '--dry-run', '--server', guarded.url], {
+      input,
+      environment: { NARU_KEY_FILE: readerFile, ...secrets },
+    })
+  const listed = expect.stringMatching(
+    /charge: could not compare results\n.*notify: could not compare deadLetter, .*push.url/,
+  )
   for (const secrets of [{}, SECRETS]) expect(await check(MANIFEST, secrets)).toEqual({ code: 0, out: '', err: listed })
   expect((await check(MANIFEST.replace(', results: paid', ''))).code).toBe(6)
 })

@@ -51,6 +51,16 @@ test('the console renders markup in records as text and escapes bidirectional ov
   expect(await page.locator('main b').count()).toBe(0)
 })
 
+test('the limits page shows usage, which is marked as stale while the broker is frozen', async () => {
+  await broker.call('PUT', '/v1/topics/counted', {})
+  await page.goto(`${broker.url}/#/cluster/limits`)
+  await page.locator('tr[data-key=topicsMax]', { hasText: /[1-9] \(0%\)/ }).waitFor()
+  const warning = page.getByText('Some data on this page is from')
+  process.kill(broker.pid, 'SIGSTOP')
+  await warning.waitFor().finally(() => process.kill(broker.pid, 'SIGCONT'))
+  await warning.waitFor({ state: 'detached' })
+})
+
 test('the live view reports an unreachable broker and resumes without duplicates after it restarts', async () => {
   const produce = (value: string): Promise<unknown> => broker.call('POST', '/v1/topics/lasting/records', { value })
   await broker.call('PUT', '/v1/topics/lasting', {})

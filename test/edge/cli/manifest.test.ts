@@ -97,7 +97,9 @@ test.each([
   ['queues: {q: {results: u}}', 'queues: {q: {}}', true],
   ['queues: {q: {}}', 'queues: {q: {results: u, deadLetterExpired: true}}', false],
 ])('a change from %j to %j needs a confirmation: %p', (before, after, expected) => {
-  expect(planChanges(readTopic(after), readTopic(before), { prune: true }).some(({ losses }) => losses.length > 0)).toBe(expected)
+  expect(
+    planChanges(readTopic(after), readTopic(before), { prune: true }).some(({ losses }) => losses.length > 0),
+  ).toBe(expected)
 })
 
 test.each([

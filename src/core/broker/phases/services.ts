@@ -209,7 +209,7 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
     stateBytesMax: budgets.queueStateBytesMax,
     attempts,
     keys,
-    hasRunningBackup: () => backups.hasRunningBackup,
+    hasRunningBackup: () => backups.runningCount > 0,
     pushSender: options.pushSender ?? NO_PUSH_SENDER,
     meter,
     schedules,

@@ -87,8 +87,8 @@ export class BackupSource {
     this.#context = context
   }
 
-  get hasRunningBackup(): boolean {
-    return this.#backups.size > 0
+  get runningCount(): number {
+    return this.#backups.size
   }
 
   async handle(command: BackupCommand): Promise<BackupReply> {

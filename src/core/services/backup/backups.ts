@@ -49,10 +49,10 @@ export class BackupService {
   }
 
   /**
-   * Whether a backup is running. During a backup, records are not deleted even if queues have finished processing them.
+   * The number of running backups. During a backup, records are not deleted even if queues have finished processing them.
    */
-  get hasRunningBackup(): boolean {
-    return this.#source.hasRunningBackup
+  get runningCount(): number {
+    return this.#source.runningCount
   }
 
   handlePeerCommand(command: BackupCommand): Promise<BackupReply> {

@@ -27,6 +27,10 @@ export class RemoteCommandHandler {
     this.#context = context
   }
 
+  get usedBytes(): number {
+    return this.#usedBytes
+  }
+
   handleCommand(from: number, { id, command: kind }: PeerCoordinatorCommandRequest, bytes: Uint8Array): void {
     const { peers, commands, onFailure } = this.#context
     const run = commands.decode(kind, bytes)

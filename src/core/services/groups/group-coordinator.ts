@@ -122,6 +122,11 @@ export class GroupCoordinator implements TimerListener {
     return this.#machine?.transactionCounts() ?? []
   }
 
+  /** The stored size of the Kafka members and assignments. */
+  get classicBytes(): number {
+    return this.#machine?.classicBytes ?? 0
+  }
+
   /** Number of groups in the state machine, including uncommitted ones. */
   get groupCount(): number {
     return this.#machine?.count ?? 0

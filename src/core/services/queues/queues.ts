@@ -430,15 +430,12 @@ export class QueueService implements CoordinatorServiceLifecycle {
     return (await this.#coordinators.localCoordinator(queueKey(name))?.earliestTimerExpiry(name, partitions)) ?? null
   }
 
-  /** Describes local queues for metrics. The described queues have at most `partitionsMax` partitions in total. */
-  measure(partitionsMax: number): Promise<readonly (DescribedQueue & { readonly topic: string })[]> {
-    return this.#describer.measure(this.localQueues(), partitionsMax)
-  }
-
-  /** Describes the local queues that are unattended. It examines queues with at most `partitionsMax` partitions in total. */
-  async findUnattended(partitionsMax: number): Promise<readonly (DescribedQueue & { readonly topic: string })[]> {
-    const silent = [...this.localQueues()].filter((view) => this.lacksReceivers(view))
-    return (await this.#describer.measure(silent, partitionsMax)).filter(({ isUnattended }) => isUnattended)
+  /** Describes the first of these local queues, up to `partitionsMax` partitions in total. */
+  measure(
+    partitionsMax: number,
+    views = this.localQueues(),
+  ): Promise<readonly (DescribedQueue & { readonly topic: string })[]> {
+    return this.#describer.measure(views, partitionsMax)
   }
 
   /** Whether a local queue would be unattended if it had old records. */

@@ -1,6 +1,7 @@
 // GET /v1/health: reports the cluster's problems and their remedies. The receiving broker evaluates the cluster from
 // its metadata and queries every other live broker for local findings about its disk, process and coordinators.
 
+import { z } from '@hono/zod-openapi'
 import { CLOCK_SKEW_MAX_MS, clockFinding, type HealthFinding } from '../../../core/health/index.ts'
 import {
   findingView,
@@ -17,6 +18,24 @@ import {
   fanOutToBrokers,
   isForwardedRequest,
 } from '../../http/index.ts'
+
+const LimitUsageSchema = z
+  .object({
+    usage: z
+      .array(
+        z.object({
+          limit: z.string().describe('Name of the limit, as in `GET /v1/limits`.'),
+          used: z
+            .number()
+            .describe('Current use by the fullest broker, coordinator, topic, partition, group or queue.'),
+          max: z.number().describe('Value of the limit there.'),
+          broker: z.int().describe('The broker that measured the use.'),
+        }),
+      )
+      .describe('The limits that state accumulates toward, fullest first.'),
+  })
+  .openapi('LimitUsage')
+type LimitUsage = z.output<typeof LimitUsageSchema>
 
 export const healthOperations: readonly ControlOperation[] = [
   {
@@ -38,7 +57,31 @@ export const healthOperations: readonly ControlOperation[] = [
     problems: [],
     run: getHealth,
   },
+  {
+    id: 'getLimitUsage',
+    method: 'GET',
+    path: '/v1/limits/usage',
+    leader: 'any',
+    needs: [['monitor', 'cluster']],
+    tag: 'operations',
+    summary: 'Get the highest use of each limit',
+    responses: { 200: { about: 'The highest use on the brokers that responded.', shape: LimitUsageSchema } },
+    problems: [],
+    run: getLimitUsage,
+  },
 ]
+
+async function getLimitUsage(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
+  const { capacities } = path.monitor.health
+  await capacities.measure()
+  const others = isForwardedRequest(call) ? [] : await fanOutToBrokers<LimitUsage>(path, call)
+  const all = [
+    ...Array.from(capacities.fullest, ([limit, { used, max }]) => ({ limit, used, max, broker: path.nodeId })),
+    ...others.flatMap(({ view }) => view?.usage ?? []),
+  ].sort((a, b) => b.used / b.max - a.used / a.max)
+  const usage = Array.from(Map.groupBy(all, ({ limit }) => limit).values(), ([fullest]) => fullest)
+  return jsonResponse({ usage } satisfies LimitUsage)
+}
 
 /** How long a forwarded request waits for fresh measurements. This is well below the timeout of the fan-out. */
 const MEASURE_WAIT_MS = 500

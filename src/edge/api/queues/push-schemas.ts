@@ -82,6 +82,12 @@ export const QueuePushSchema = z
         lastSuccessAt: timeOrNull('Time of the last 2xx response'),
         lastFailureAt: timeOrNull('Time of the last failed request'),
         lastFailure: z.string().nullable().describe('Reason for the last failed request, such as `HTTP 503`, or null.'),
+        failedShare: z
+          .number()
+          .optional()
+          .describe(
+            'Share of requests that failed in about the last minute of activity, from 0 to 1. Omitted if none did.',
+          ),
         downSince: timeOrNull('Time when the endpoint was marked as down'),
         nextProbeAt: timeOrNull('Earliest time at which the broker sends the next request'),
         retryAfterUntil: z

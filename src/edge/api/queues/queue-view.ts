@@ -22,6 +22,7 @@ export function buildQueueView(
   const status = broker.queues.push.status(described)
   const downSince = formatOptionalTime(status?.downSince)
   const retryAfterUntil = formatOptionalTime(status?.retryAfterUntil)
+  const failedShare = Number((status?.failedShare ?? 0).toFixed(8))
   const mayPush = caller.mayOnTopic('push', topic)
   const { setBy, ...settings } = push
   view.push = {
@@ -37,6 +38,7 @@ export function buildQueueView(
       lastSuccessAt: formatOptionalTime(status?.lastSuccessAt),
       lastFailureAt: formatOptionalTime(status?.lastFailureAt),
       lastFailure: status?.lastFailure ?? null,
+      ...(failedShare > 0 && { failedShare }),
       downSince,
       nextProbeAt: formatOptionalTime(status?.nextProbeAt),
       ...(retryAfterUntil !== null && { retryAfterUntil }),

@@ -128,7 +128,10 @@ export function alterQueue(call: SqsCall, { id, name }: SqsQueue, change: QueueC
 }
 
 /** While the dead-letter queue does not exist, messages stay in their queue. */
-function redriveSettingsFor(call: SqsCall, policy: ReturnType<typeof redrivePolicyOf>): NonNullable<MessageCounts['redrive']> {
+function redriveSettingsFor(
+  call: SqsCall,
+  policy: ReturnType<typeof redrivePolicyOf>,
+): NonNullable<MessageCounts['redrive']> {
   return policy !== null && isSqsQueue(call.broker.image.topicNamed(policy.target))
     ? { attemptsMax: policy.maxReceiveCount, deadLetter: policy.target }
     : { attemptsMax: 0, deadLetter: null }
@@ -249,7 +252,10 @@ export async function getQueueAttributes(call: SqsCall, parameters: Parameters):
   }
   const hasCounts = [VISIBLE, IN_FLIGHT, DELAYED].some((name) => names.includes(name))
   if (hasCounts) await call.authorize('read', queue.name)
-  if ([VISIBLE, IN_FLIGHT, 'RedrivePolicy'].some((name) => names.includes(name)) || (hasCounts && fifoDelayMsOf(queue) > 0)) {
+  if (
+    [VISIBLE, IN_FLIGHT, 'RedrivePolicy'].some((name) => names.includes(name)) ||
+    (hasCounts && fifoDelayMsOf(queue) > 0)
+  ) {
     const counts = await countMessages(call, queue)
     const { visible, inFlight, delayed } = await separateDelayed(call, queue, counts)
     values['RedrivePolicy'] = redrivePolicyInEffect(call, queue, counts)

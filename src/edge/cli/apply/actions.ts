@@ -108,7 +108,12 @@ export async function exportManifest(given: readonly string[], options: ExportOp
   await (options.json ? printJson(manifest) : print(formatYaml(manifest)))
 }
 
-async function plan(api: ApiClient, declared: readonly Resource[], onWarning: (message: string) => void, options: PlanOptions = {}): Promise<Step[]> {
+async function plan(
+  api: ApiClient,
+  declared: readonly Resource[],
+  onWarning: (message: string) => void,
+  options: PlanOptions = {},
+): Promise<Step[]> {
   const cluster = await readClusterResources(api, topicNames(declared))
   if (!options.dryRun) requireVisibleSettings(cluster)
   const steps = planChanges(declared, cluster, options)

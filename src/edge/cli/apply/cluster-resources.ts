@@ -5,7 +5,16 @@ import { CronPutOpenApiSchema } from '../../api/schedules/index.ts'
 import { type ApiClient, BrokerResponseError } from '../api-client.ts'
 import { parseJsonPreservingNumbers } from '../exact-json.ts'
 import { CommandError, EXIT_CODES } from '../output.ts'
-import { defaultsOf, filterSettings, HIDDEN, labelOf, PUSH_DEFAULTS, type Resource, type Settings, withDefaults } from './resources.ts'
+import {
+  defaultsOf,
+  filterSettings,
+  HIDDEN,
+  labelOf,
+  PUSH_DEFAULTS,
+  type Resource,
+  type Settings,
+  withDefaults,
+} from './resources.ts'
 
 const RETRY_TIMEOUT_MS = 30_000
 const RETRY_DELAY_MS = 200

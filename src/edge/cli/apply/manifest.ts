@@ -104,9 +104,7 @@ function parseQueue(settings: Settings, read: SecretReader): Settings | Problem 
   const push = groupOf(settings, 'push')
   if (push === null) return settings
   const url = read(push['url'], '/push/url')
-  const headers = mapValues(groupOf(push, 'headers') ?? {}, (source, name) =>
-    read(source, `/push/headers/${name}`),
-  )
+  const headers = mapValues(groupOf(push, 'headers') ?? {}, (source, name) => read(source, `/push/headers/${name}`))
   const given =
     [url, ...Object.values(headers)].find((value) => value instanceof Problem) ??
     validateWithSchema(QueuePutRequestSchema, { push: { ...push, url, headers } })

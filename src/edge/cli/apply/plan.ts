@@ -4,7 +4,16 @@ import { pushOrigin } from '../../../core/services/queues/index.ts'
 import { parseDurationMs } from '../../wire/index.ts'
 import { CommandError, EXIT_CODES } from '../output.ts'
 import { findConflicts } from './conflicts.ts'
-import { defaultsOf, filterSettings, groupOf, HIDDEN, labelOf, mapValues, type Resource, type Settings } from './resources.ts'
+import {
+  defaultsOf,
+  filterSettings,
+  groupOf,
+  HIDDEN,
+  labelOf,
+  mapValues,
+  type Resource,
+  type Settings,
+} from './resources.ts'
 import { isOwnedBySqs, keepSqsSettings } from './sqs-settings.ts'
 
 /** A changed setting. The values contain no secrets, and null stands for a setting that is not set. */
@@ -35,7 +44,11 @@ const DELETION_LOSSES: Partial<Record<Resource['kind'], readonly string[]>> = {
 }
 
 /** Returns the steps in order. Deletions come last, so that a replacement exists before its predecessor is removed. */
-export function planChanges(manifest: readonly Resource[], cluster: readonly Resource[], { prune, dryRun }: PlanOptions = {}): Step[] {
+export function planChanges(
+  manifest: readonly Resource[],
+  cluster: readonly Resource[],
+  { prune, dryRun }: PlanOptions = {},
+): Step[] {
   const existing = new Map(cluster.map((resource) => [labelOf(resource), resource]))
   const declared = manifest.map((resource) => keepSqsSettings(resource, existing))
   const conflicts = findConflicts(declared, existing)
@@ -60,7 +73,8 @@ export function planChanges(manifest: readonly Resource[], cluster: readonly Res
   })
   const labels = new Set(declared.map(labelOf))
   for (const [label, resource] of existing) {
-    if (!prune || isOwnedBySqs(resource, existing) || labels.has(label) || !labels.has(`topic ${resource.topic}`)) continue
+    if (!prune || isOwnedBySqs(resource, existing) || labels.has(label) || !labels.has(`topic ${resource.topic}`))
+      continue
     const losses = DELETION_LOSSES[resource.kind] ?? []
     steps.push({ action: 'delete', resource, current: resource.settings, differences: [], losses })
   }

@@ -14,7 +14,13 @@ export const AMOUNTS = [
 const SETTING_DEPTH_MAX = 6
 
 export function expandShorthands(manifest: unknown): unknown {
-  return schema.isObject(manifest) ? expand(filterSettings(manifest, (_, name) => !name.startsWith('x-')), '', 0) : manifest
+  return schema.isObject(manifest)
+    ? expand(
+        filterSettings(manifest, (_, name) => !name.startsWith('x-')),
+        '',
+        0,
+      )
+    : manifest
 }
 
 function expand(value: unknown, name: string, depth: number): unknown {

@@ -3,7 +3,16 @@
 import { filterSettings, groupOf, labelOf, type Resource } from './resources.ts'
 
 const TOPIC_CONFIG = ['retentionMs', 'retentionBytes', 'segmentMs', 'cleanup', 'recordBytesMax', 'idempotencyMs']
-const QUEUE_SETTINGS = ['attemptsMax', 'backoffMs', 'deadLetter', 'deleteDone', 'keepDead', 'redeliverAlone', 'order', 'fair']
+const QUEUE_SETTINGS = [
+  'attemptsMax',
+  'backoffMs',
+  'deadLetter',
+  'deleteDone',
+  'keepDead',
+  'redeliverAlone',
+  'order',
+  'fair',
+]
 
 /** Whether a resource is the topic or the native queue of an SQS queue. `existing` has the cluster's resources by label. */
 export function isOwnedBySqs({ kind, topic, name }: Resource, existing: ReadonlyMap<string, Resource>): boolean {

@@ -32,5 +32,8 @@ function minInSyncReplicasOf({ resource }: Step): number {
 
 /** Returns infinity if the caller may not list the brokers. */
 function countBrokers(api: ApiClient): Promise<number> {
-  return api.call<BrokerList>('GET', '/v1/brokers').then(({ brokers }) => brokers.length, () => Infinity)
+  return api.call<BrokerList>('GET', '/v1/brokers').then(
+    ({ brokers }) => brokers.length,
+    () => Infinity,
+  )
 }

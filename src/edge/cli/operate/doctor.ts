@@ -8,7 +8,7 @@ import { CommandError, EXIT_CODES, print, printJson, formatTable, tableWidthMax 
 import { ApiClient, type ApiClientOptions, LOCAL_BROKER_URL } from '../api-client.ts'
 import { addConnectionOptions } from '../remote-command.ts'
 import { runBrokerChecks } from './broker-checks.ts'
-import { formatHealthReport } from './health.ts'
+import { formatCause, formatHealthReport } from './health.ts'
 import { type DoctorCheck, runDataDirectoryChecks, runHostChecks } from './host-checks.ts'
 import { runSettingsChecks } from './settings-checks.ts'
 
@@ -85,5 +85,6 @@ function formatHostChecks(checks: readonly DoctorCheck[]): string {
 }
 
 function formatClusterHealth({ server, health, problem }: Diagnostics): string {
-  return `Cluster health (reported by ${server})\n\n${health === null ? `${problem}\n` : formatHealthReport(health)}`
+  const notices = (health?.notices ?? []).map(formatCause).join('')
+  return `Cluster health (reported by ${server})\n\n${health === null ? `${problem}\n` : formatHealthReport(health)}${notices}`
 }

@@ -129,7 +129,7 @@ export function formatHealthReport({ status, findings, causes }: HealthReportVie
   return `${status}\n${(causes ?? findings).map(formatCause).join('')}`
 }
 
-function formatCause(cause: HealthEntryView & { readonly related?: readonly HealthFindingView[] }): string {
+export function formatCause(cause: HealthEntryView & { readonly related?: readonly HealthFindingView[] }): string {
   const { severity, what, since, doNext, code, related = [] } = cause
   const from = since === undefined ? '' : `since ${since.slice(0, 19)}Z `
   const effects = related.map((finding) => `  - ${finding.what}\n`).join('')

@@ -9,44 +9,40 @@ import type { MetricsRegistry } from '../registry.ts'
 const MEASURED_PARTITIONS_MAX = 1_000
 const STATES = ['ready', 'leased', 'waiting', 'dead'] as const
 
+type QueueView = ReturnType<Broker['queues']['localQueues']> extends Iterable<infer View> ? View : never
 type MeasuredQueue = Awaited<ReturnType<Broker['queues']['measure']>>[number]
+/** A queue beyond the partition limit has only the figures that its coordinator keeps in memory. */
+type ReportedQueue = QueueView & { readonly topic: string; readonly measured: MeasuredQueue | undefined }
 type Sample = readonly [MetricLabels, number]
 
 export function registerQueueMetrics(registry: MetricsRegistry, broker: Broker, namesMax: number): void {
   const { queues } = broker
-  let samples: readonly Sample[] = []
-  let ages: readonly Sample[] = []
-  let reported: readonly MeasuredQueue[] = []
-  const samplesOf = (valueOf: (queue: MeasuredQueue) => number): Sample[] =>
-    reported.map((one) => [{ topic: one.topic, queue: one.queue }, valueOf(one)])
+  let reported: readonly ReportedQueue[] = []
+  const samplesOf = (
+    valueOf: (queue: ReportedQueue) => number | null | undefined,
+    labels: MetricLabels = {},
+  ): Sample[] =>
+    reported.flatMap((one): Sample[] => {
+      const value = valueOf(one) ?? null
+      return value === null ? [] : [[{ topic: one.topic, queue: one.queue, ...labels }, value]]
+    })
   registry.beforeScrape(async () => {
-    const measured = await queues.measure(MEASURED_PARTITIONS_MAX)
-    const hasFailures = ({ places, totals, isUnattended }: MeasuredQueue): boolean =>
-      isUnattended || (totals?.lost ?? 0) > 0 || places.some(({ held, isFull }) => isFull || held.dead > 0)
-    // Queues that are full, unattended or have dead or lost records come first, because alerts need their series.
-    reported = [...measured.filter(hasFailures), ...measured.filter((one) => !hasFailures(one))].slice(0, namesMax)
-    const nowMs = broker.nowMs()
-    ages = reported.map(({ topic, queue, oldestAt }): Sample => {
-      return [{ topic, queue }, oldestAt === null ? 0 : Math.max(0, nowMs - oldestAt) / 1_000]
-    })
-    samples = reported.flatMap(({ topic, queue, places }) => {
-      const counts = { backlog: 0, ready: 0, leased: 0, waiting: 0, dead: 0 }
-      for (const { backlog, held } of places) {
-        counts.backlog += backlog ?? 0
-        for (const state of STATES) counts[state] += held[state]
-      }
-      return Object.entries(counts).map(([state, count]): Sample => [{ topic, queue, state }, count])
-    })
+    reported = (await measureWorstFirst(broker)).slice(0, namesMax)
   })
   registry.gauge('naru_queues', () => queues.count)
-  registry.gauges('naru_queue_records', () => samples)
+  registry.gauges('naru_queue_records', () => [
+    ...samplesOf(({ measured }) => measured?.places.reduce((sum, { backlog }) => sum + (backlog ?? 0), 0), {
+      state: 'backlog',
+    }),
+    ...STATES.flatMap((state) =>
+      samplesOf(({ places }) => places.reduce((sum, { held }) => sum + held[state], 0), { state }),
+    ),
+  ])
   registry.gauges('naru_queue_full', () => samplesOf(({ places }) => Number(places.some(({ isFull }) => isFull))))
   registry.gauges('naru_queue_paused', () => samplesOf(({ settings }) => Number(settings.paused)))
-  registry.gauges('naru_queue_receivers', () => samplesOf(({ receivers }) => receivers.active.length))
-  registry.gauges('naru_queue_unattended', () => samplesOf(({ isUnattended }) => Number(isUnattended)))
-  registry.gauges('naru_queue_delayed', () =>
-    samplesOf(({ delayedCount }) => delayedCount ?? Number.NaN).filter(([, count]) => count >= 0),
-  )
+  registry.gauges('naru_queue_receivers', () => samplesOf(({ measured }) => measured?.receivers.active.length))
+  registry.gauges('naru_queue_unattended', () => samplesOf(({ measured }) => measured && Number(measured.isUnattended)))
+  registry.gauges('naru_queue_delayed', () => samplesOf(({ measured }) => measured?.delayedCount))
   registry.totals('naru_queue_completed_total', () => samplesOf(({ totals }) => totals?.completed ?? 0))
   registry.totals('naru_queue_failed_total', () => samplesOf(({ totals }) => totals?.failed ?? 0))
   registry.totals('naru_queue_lost_total', () => samplesOf(({ totals }) => totals?.lost ?? 0))
@@ -71,8 +67,33 @@ export function registerQueueMetrics(registry: MetricsRegistry, broker: Broker, 
   registry.totals('naru_job_results_total', () =>
     Object.entries(queues.results.counts).map(([kind, count]): Sample => [{ kind }, count]),
   )
-  registry.gauges('naru_queue_oldest_seconds', () => ages)
-  registry.gauge('naru_metrics_untracked', () => queues.count - samples.length / (STATES.length + 1), {
+  registry.gauges('naru_queue_oldest_seconds', () =>
+    samplesOf(({ measured }) => measured && Math.max(0, broker.nowMs() - (measured.oldestAt ?? Infinity)) / 1_000),
+  )
+  registry.gauge('naru_metrics_untracked', () => queues.count - reported.filter(({ measured }) => measured).length, {
     kind: 'queues',
   })
+}
+
+async function measureWorstFirst({ queues, image }: Broker): Promise<ReportedQueue[]> {
+  const views = sortWorstFirst([...queues.localQueues()], () => false)
+  const measured = Map.groupBy(
+    await queues.measure(MEASURED_PARTITIONS_MAX, views),
+    ({ topic, queue }) => `${topic}/${queue}`,
+  )
+  const all = views.flatMap((view) => {
+    const topic = image.topicById(view.topicId)?.name
+    return topic === undefined ? [] : { ...view, topic, measured: measured.get(`${topic}/${view.queue}`)?.[0] }
+  })
+  return sortWorstFirst(all, (queue) => queue.measured?.isUnattended === true)
+}
+
+/** Alerts need the series of queues with failures: the latest losses, then stopped queues, then those with dead jobs. */
+function sortWorstFirst<View extends QueueView>(views: readonly View[], isUnattended: (view: View) => boolean): View[] {
+  const harmOf = (view: View): number => {
+    if (view.totals !== null && view.totals.lost > 0) return 3 + (view.totals.lostAt ?? 0)
+    if (isUnattended(view) || view.places.some(({ isFull }) => isFull)) return 2
+    return Number(view.places.some(({ held }) => held.dead > 0))
+  }
+  return [...Map.groupBy(views, harmOf)].sort(([a], [b]) => b - a).flatMap(([, equal]) => equal)
 }

@@ -165,7 +165,15 @@ const isEncodedDelivery = objectWith({
  */
 const REPLY_VALIDATORS: ReadonlyMap<unknown, Validator> = new Map<unknown, Validator>([
   [undefined, objectWith({ lost: listOf(isCount) })],
-  ['counted', objectWith({ visible: isCount, inFlight: isCount, waiting: optional(isCount), redrive: optional(objectWith({ attemptsMax: isCount, deadLetter: nullable(isString) })) })],
+  [
+    'counted',
+    objectWith({
+      visible: isCount,
+      inFlight: isCount,
+      waiting: optional(isCount),
+      redrive: optional(objectWith({ attemptsMax: isCount, deadLetter: nullable(isString) })),
+    }),
+  ],
   ['joined', objectWith(MEMBERSHIP_FIELDS)],
   ['alive', objectWith(MEMBERSHIP_FIELDS)],
   [

@@ -7,7 +7,13 @@ export type ConfigureQueueRequest = Extract<CoordinatorCall, { kind: 'configure'
 type RedriveSettings = Pick<ConfigureQueueRequest, 'attemptsMax' | 'deadLetter'>
 export type QueueCallResult = { readonly kind: 'done' } | QueueServiceRefusal
 export type QueueCountResult =
-  | { readonly kind: 'counted'; readonly visible: number; readonly inFlight: number; readonly waiting?: number; readonly redrive?: RedriveSettings }
+  | {
+      readonly kind: 'counted'
+      readonly visible: number
+      readonly inFlight: number
+      readonly waiting?: number
+      readonly redrive?: RedriveSettings
+    }
   | QueueServiceRefusal
 
 /** Creates or updates a queue with the settings that make it behave like an SQS queue. */

@@ -248,7 +248,9 @@ export const TopicSchema = z
     overriddenDefaults: z
       .record(z.string(), z.union([z.int(), z.string()]))
       .optional()
-      .describe('For each setting of the topic itself, the value that applies if it is removed. Omitted if there are none.'),
+      .describe(
+        'For each setting of the topic itself, the value that applies if it is removed. Omitted if there are none.',
+      ),
     sqs: z.boolean().optional().describe('True if the topic was created as an SQS queue. Otherwise omitted.'),
     warnings: z
       .array(z.string())

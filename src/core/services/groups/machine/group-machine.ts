@@ -77,6 +77,10 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
     this.#context = { ...options, draftBytesMax, classicBytes: () => this.#classicBytes }
   }
 
+  get classicBytes(): number {
+    return this.#classicBytes
+  }
+
   /** Yields each group's number of pending offsets and of settled transactions. */
   *transactionCounts(): Iterable<{ group: string; pending: number; settled: number }> {
     for (const { name, pending, settled } of this.#groups.values())

@@ -55,11 +55,15 @@ export function requestedDelayMs(result: PushResult): number {
   return result.kind === 'response' ? Math.min(result.retryAfterMs ?? 0, RETRY_AFTER_MS_MAX) : 0
 }
 
+const RECENT_HALF_LIFE_MS = 30_000
+
 /** The state of an endpoint as observed by the current coordinator. Times are in Unix milliseconds. */
 export interface PushEndpointStatus {
   readonly lastSuccessAt: number | null
   readonly lastFailureAt: number | null
   readonly lastFailure: string | null
+  /** The share of recent requests that failed, or 0 before the first request. */
+  readonly failedShare: number
   /** Null while the endpoint is up. */
   readonly downSince: number | null
   /** The earliest time of the next request, or null if requests are not being delayed. */
@@ -91,6 +95,8 @@ export class PushEndpointMonitor {
   #lastSuccessAt: number | null = null
   #lastFailureAt: number | null = null
   #lastFailure: string | null = null
+  /** Counts of requests, in which older ones weigh less. */
+  readonly #recent = { all: 0, failed: 0, atMs: 0 }
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -118,6 +124,7 @@ export class PushEndpointMonitor {
       lastSuccessAt: this.#lastSuccessAt,
       lastFailureAt: this.#lastFailureAt,
       lastFailure: this.#lastFailure,
+      failedShare: this.#recent.failed / Math.max(this.#recent.all, 1),
       downSince: this.#downSince,
       nextProbeAt: toFutureTime(Math.max(this.resumeAtMs, this.isSweeping ? this.repeatAtMs : 0)),
       retryAfterUntil: toFutureTime(this.#pausedUntilMs),
@@ -151,6 +158,7 @@ export class PushEndpointMonitor {
   /** Updates the state with the result of a request. A failure that `isCausedByRecord` is no sign of an outage. */
   observe(result: PushResult, messageId: string, attempt: number, isCausedByRecord: boolean): void {
     const outcome = classifyPushResult(result)
+    this.#count(outcome !== 'delivered')
     if (outcome === 'delivered') this.#lastSuccessAt = this.#clock.now()
     else {
       this.#lastFailureAt = this.#clock.now()
@@ -176,6 +184,15 @@ export class PushEndpointMonitor {
       this.#probeAtMs = nowMs + this.#probeBackoff.nextDelayMs()
       this.resumeAtMs = Math.max(this.resumeAtMs, this.#probeAtMs)
     } else if (!wasDown) this.repeatAtMs = nowMs + this.#probeBackoff.nextDelayMs()
+  }
+
+  #count(hasFailed: boolean): void {
+    const recent = this.#recent
+    const nowMs = this.#clock.monotonic()
+    const weight = 0.5 ** ((nowMs - recent.atMs) / RECENT_HALF_LIFE_MS)
+    recent.all = recent.all * weight + 1
+    recent.failed = recent.failed * weight + Number(hasFailed)
+    recent.atMs = nowMs
   }
 
   #markUp(): void {

@@ -2,8 +2,9 @@
 // of the same resource share one poll, and an unchanged response causes no render. Recent responses are cached, so that
 // a revisited view appears immediately.
 
+import { signal } from '@preact/signals'
 import { useEffect, useState } from 'preact/hooks'
-import { fetchText } from './request.ts'
+import { ApiError, fetchText } from './request.ts'
 import { apiKeyVersion } from './key.ts'
 
 export interface PolledResource<Result> {
@@ -27,6 +28,11 @@ const POLL_INTERVAL_MS_MAX = 60_000
  */
 export const SORTED_LIST_POLL_INTERVAL_MS = 15_000
 const CACHE_ENTRIES_MAX = 50
+/** Displayed data counts as stale if the request that refreshes it takes longer than this. */
+const STALE_AFTER_MS = 5_000
+
+/** The time at which the oldest displayed data that cannot be refreshed was fetched, or null if all data is current. */
+export const staleSince = signal<number | null>(null)
 
 /**
  * Polls the relative path `to`. If `to` is null, nothing is polled. Pass `read` to parse responses that contain
@@ -55,16 +61,16 @@ export function usePolledResource<Result>(
 type State<Result> = Omit<PolledResource<Result>, 'reload'> & { readonly to: string | null }
 
 function stateOf<Result>(to: string | null, read: ParseResponse<Result>): State<Result> {
-  const text = to === null ? undefined : responseCache.get(to)
+  const text = to === null ? undefined : responseCache.get(to)?.text
   return { to, answer: text === undefined ? null : read(text), problem: null }
 }
 
 /** Cached response texts by path, least recently fetched first. */
-const responseCache = new Map<string, string>()
+const responseCache = new Map<string, { readonly text: string; readonly fetchedAt: number }>()
 
 function cacheResponse(to: string, text: string): void {
   responseCache.delete(to)
-  responseCache.set(to, text)
+  responseCache.set(to, { text, fetchedAt: Date.now() })
   if (responseCache.size > CACHE_ENTRIES_MAX) responseCache.delete(responseCache.keys().next().value!)
 }
 
@@ -76,6 +82,7 @@ class Poll {
   /** Maps each listener to its requested poll interval in milliseconds. */
   readonly #listeners = new Map<Listener, number>()
   #failures = 0
+  #staleSince = Infinity
   #timer = 0
   #requestSequence = 0
 
@@ -93,6 +100,7 @@ class Poll {
       if (this.#listeners.size > 0) return
       clearTimeout(this.#timer)
       polls.delete(this.#to)
+      this.#markStale(false)
     }
   }
 
@@ -101,7 +109,14 @@ class Poll {
     void this.#fetch()
   }
 
+  #markStale(isStale: boolean): void {
+    this.#staleSince = isStale ? (responseCache.get(this.#to)?.fetchedAt ?? Infinity) : Infinity
+    const oldest = Math.min(...Array.from(polls.values(), (poll) => poll.#staleSince))
+    staleSince.value = oldest === Infinity ? null : oldest
+  }
+
   async #fetch(): Promise<void> {
+    this.#timer = window.setTimeout(() => this.#markStale(true), STALE_AFTER_MS)
     const sequence = ++this.#requestSequence
     const [text, problem] = await fetchText(this.#to).then(
       (response) => [response, null] as const,
@@ -109,7 +124,9 @@ class Poll {
     )
     // Discard the response if the poll has stopped or a newer request has started.
     if (polls.get(this.#to) !== this || sequence !== this.#requestSequence) return
-    const hasChanged = problem !== null || this.#failures > 0 || text !== responseCache.get(this.#to)
+    clearTimeout(this.#timer)
+    this.#markStale(problem instanceof ApiError ? problem.problem.retryable === true : problem !== null)
+    const hasChanged = problem !== null || this.#failures > 0 || text !== responseCache.get(this.#to)?.text
     if (text !== null) cacheResponse(this.#to, text)
     this.#failures = problem === null ? 0 : this.#failures + 1
     if (hasChanged) for (const listener of this.#listeners.keys()) listener(text, problem)

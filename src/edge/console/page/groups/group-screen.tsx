@@ -164,7 +164,16 @@ const PARTITIONS: readonly TableColumn<GroupPartition>[] = [
   },
   { title: 'Committed offset', kind: 'number', cell: ({ nextOffset }) => nextOffset ?? 'none' },
   { title: 'End offset', kind: 'number', cell: ({ highWatermark }) => highWatermark ?? '?' },
-  { title: 'Assigned to', kind: 'clipped', cell: ({ member }) => member ?? <span class="muted">unassigned</span> },
+  {
+    title: 'Assigned to',
+    kind: 'clipped',
+    cell: ({ member, waitingFor }) =>
+      waitingFor === undefined ? (
+        (member ?? <span class="muted">unassigned</span>)
+      ) : (
+        <span class="muted">waits for partition {waitingFor}</span>
+      ),
+  },
   { title: 'Last commit', cell: ({ committedAt }) => committedAt !== null && <RelativeTime at={committedAt} /> },
 ]
 

@@ -16,6 +16,7 @@ export type JobState = keyof typeof JOB_STATES
 
 /** How long a push queue counts as failing after a failed request, although later requests have succeeded. */
 const RECENT_FAILURE_MS = 60_000
+const FAILED_SHARE_WARNING = 0.05
 
 /** Returns the number of jobs in each state. During an upgrade, an older coordinator reports them in other fields. */
 export function jobCounts({ jobs, backlog, ready, leased, waiting, dead }: Queue): JobCounts {
@@ -47,7 +48,11 @@ export function queueStatus(queue: Queue): { label: string; tone: 'good' | 'mute
   const { paused, push, receiverCount, isUnattended } = queue
   if (paused) return { label: 'paused', tone: 'warn' }
   if (push?.status.state === 'down') return { label: 'endpoint down', tone: 'bad' }
-  if (isPushFailing(queue)) return { label: 'pushes failing', tone: 'warn' }
+  if (isPushFailing(queue)) {
+    const share = push?.status.failedShare ?? 1
+    const label = share === 1 ? 'pushes failing' : `${Number((100 * share).toPrecision(2))}% of pushes fail`
+    return { label, tone: share < FAILED_SHARE_WARNING ? 'good' : 'warn' }
+  }
   if (push !== undefined) return { label: 'pushing', tone: 'good' }
   if (hasNoWorker(queue)) return { label: 'no worker', tone: isUnattended === true ? 'bad' : 'warn' }
   return receiverCount === 0 ? { label: 'idle', tone: 'muted' } : { label: 'active', tone: 'good' }

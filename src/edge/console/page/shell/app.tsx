@@ -2,6 +2,7 @@
 
 import { useEffect, useState } from 'preact/hooks'
 import { currentUser } from '../api/access.ts'
+import { staleSince } from '../api/polling.ts'
 import { brokerUnreachableSince } from '../api/request.ts'
 import { signInPrompt } from '../api/key.ts'
 import { formatTimeOfDay } from '../parts/format.ts'
@@ -67,7 +68,7 @@ function OpenAccessWarning() {
   )
 }
 
-/** Warns that the broker is unreachable and that the displayed data may be stale. */
+/** Warns that the broker is unreachable, or that the displayed data is stale for another reason. */
 function UnreachableBanner() {
   const since = brokerUnreachableSince.value
   return (
@@ -76,6 +77,12 @@ function UnreachableBanner() {
         <p class="notice bad">
           The broker has been unreachable since {formatTimeOfDay(since).slice(0, 8)}. The data on this page may be out
           of date. Reconnecting…
+        </p>
+      )}
+      {since === null && staleSince.value !== null && (
+        <p class="notice warn">
+          Some data on this page is from {formatTimeOfDay(staleSince.value).slice(0, 8)}, because a broker is not
+          responding.
         </p>
       )}
     </div>
