@@ -125,7 +125,7 @@ class Poll {
     // Discard the response if the poll has stopped or a newer request has started.
     if (polls.get(this.#to) !== this || sequence !== this.#requestSequence) return
     clearTimeout(this.#timer)
-    this.#markStale(problem instanceof ApiError ? problem.problem.retryable === true : problem !== null)
+    this.#markStale(problem !== null && isOutage(problem))
     const hasChanged = problem !== null || this.#failures > 0 || text !== responseCache.get(this.#to)?.text
     if (text !== null) cacheResponse(this.#to, text)
     this.#failures = problem === null ? 0 : this.#failures + 1
@@ -134,6 +134,11 @@ class Poll {
     const everyMs = Math.min(...this.#listeners.values()) * 2 ** this.#failures
     this.#timer = window.setTimeout(() => this.refresh(), Math.min(everyMs, POLL_INTERVAL_MS_MAX))
   }
+}
+
+/** An error page of a proxy has the code `internal`. */
+function isOutage(error: Error): boolean {
+  return !(error instanceof ApiError) || error.problem.retryable === true || error.problem.code === 'internal'
 }
 
 function refreshAll(): void {
