@@ -49,7 +49,7 @@ test('a prefetch buffer that is ended with an error delivers its buffered batche
   expect(inbox.take()).rejects.toThrow('over')
 })
 
-test('merged batches keep each topic in order, respect the limit, and have no cursor beyond a waiting record', async () => {
+test('merged batches keep each topic in order, respect the limit, and have exact cursors', async () => {
   const arrivals = fc.array(fc.constantFrom('a', 'b', 'c'), { minLength: 1, maxLength: 30, size: 'max' })
   const property = fc.asyncProperty(arrivals, fc.boolean(), async (topics, isGroupMember) => {
     const inbox = new PrefetchBuffer({ records: 10, bytes: 100 }, null)
@@ -71,11 +71,13 @@ test('merged batches keep each topic in order, respect the limit, and have no cu
       const { topic, records, cursor } = ((await inbox.take()) as PrefetchItem & { kind: 'batch' }).batch
       expect(records).toEqual(waiting.filter((one) => one.topic === topic).slice(0, Math.min(records.length, 10)))
       waiting = waiting.filter((one) => !records.includes(one))
-      expect(Number(cursor)).toBeLessThanOrEqual(waiting[0]?.offset ?? topics.length)
+      if (!isGroupMember || cursor !== '')
+        expect(waiting.map(({ offset }) => offset)).toEqual([...topics.keys()].slice(Number(cursor)))
       cursors.push(cursor)
     }
     expect([waiting, cursors.at(-1), inbox.freeCapacity]).toEqual([[], `${topics.length}`, inbox.bounds])
-    expect(cursors.length).toBeLessThanOrEqual(new Set(topics).size * Math.ceil(topics.length / 10))
+    if (isGroupMember || new Set(topics).size === 1)
+      expect(cursors.length).toBeLessThanOrEqual(new Set(topics).size * Math.ceil(topics.length / 10))
   })
   await fc.assert(property)
 })

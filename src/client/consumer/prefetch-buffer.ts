@@ -191,15 +191,16 @@ export class PrefetchBuffer {
       records -= next.batch.records.length
       bytes -= next.bytes
       if (next !== first && (records < 0 || bytes < 0 || next.stamp !== first.stamp)) break
+      // Without a group, the application may store each batch's cursor, which would be wrong after any reordering.
+      if (!isGroupMember && next.batch.topic !== first.batch.topic) break
       if (!topics.has(next.batch.topic)) topics.set(next.batch.topic, [])
       topics.get(next.batch.topic)!.push(next)
       this.#items.shift()
       last = next
     }
     // The last cursor covers all topics. Until then, a group member commits the offsets of the records themselves.
-    const earlierCursor = isGroupMember ? '' : first.batch.cursor
     this.#merged = [...topics.values()].map((items, i) => {
-      const cursor = i === topics.size - 1 ? last.batch.cursor : earlierCursor
+      const cursor = i === topics.size - 1 ? last.batch.cursor : ''
       const all = ([] as ConsumedRecord[]).concat(...items.map(({ batch }) => batch.records))
       const batch = { ...items.at(-1)!.batch, records: all, cursor }
       return { ...first, batch, bytes: items.reduce((sum, item) => sum + item.bytes, 0) }
