@@ -33,6 +33,7 @@ test('the template unit has the same restart policy, limits and sandbox as the p
 })
 
 const ALL_OPTIONS = [
+  'kafka.enabled=true',
   'tls.secretName=naru-tls,replicas=5,antiAffinity=preferred,storage.className=fast,serviceAccountName=naru',
   'hosts={queue.example},extraArgs={--drain-ms=20000},extraEnv[0].name=NARU_RACK,extraEnv[0].value=a',
   'nodeSelector.disk=ssd,tolerations[0].key=naru,podAnnotations.team=shop,image.pullSecrets[0].name=registry',
@@ -86,6 +87,26 @@ test('Docker Compose accepts the example file, in which every broker is a seed a
       command: expect.arrayContaining([`--seeds=${names.map((seed) => `${seed}:7070`).join()}`]),
     })
   }
+})
+
+test('the chart opens a Kafka port without TLS only with consent', async () => {
+  const render = (values: string) => $`helm template ${CHART} --set image.repository=r,${values} 2>&1`.nothrow().text()
+  expect(await render('kafka=null')).not.toContain('kafka')
+  expect(await render('kafka.enabled=true')).toContain('kafka.enabled needs tls.secretName')
+  expect(await render('kafka.enabled=true,kafka.plaintext=true')).toMatch(
+    /--kafka-port=9092\s+- --kafka-plaintext=true/,
+  )
+})
+
+test('with the Kafka file of Docker Compose, each broker advertises its published port', async () => {
+  const command = $`docker-compose -f compose.yaml -f compose.kafka.yaml config --format json`
+  const { services } = await command.cwd(join(ROOT, 'scripts/deploy/docker')).json()
+  expect(Object.values(services)).toMatchObject(
+    ['9092', '9093', '9094'].map((published) => ({
+      ports: [{ target: 7070 }, { target: 9092, published }],
+      environment: { NARU_KAFKA_PORT: '9092', NARU_KAFKA_ADVERTISE: `127.0.0.1:${published}` },
+    })),
+  )
 })
 
 test('actionlint accepts the workflows', async () => {

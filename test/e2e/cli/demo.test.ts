@@ -4,6 +4,7 @@ import { afterAll, expect, test } from 'bun:test'
 import { mkdirSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { binaryPath, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { WireClient } from '../../support/kafka/wire-client.ts'
 
 const { folder, remove } = createScratchFolder('demo')
 afterAll(remove)
@@ -21,12 +22,14 @@ function startDemo(name: string, flags: string[]) {
 }
 
 test('demo --chaos shows a failing job and push, kills a broker and loses no record, and Ctrl-C stops the brokers and removes their data', async () => {
-  const demo = startDemo('chaos', ['--port', '0', '--chaos'])
+  const demo = startDemo('chaos', ['--port', '0', '--kafka-port', '0', '--chaos'])
   try {
     const afterRestart = /Restarted broker 2\n[^]*read back [1-9]\d*  lost 0  consumed [1-9]\d*  jobs done [1-9]/
     await pollUntilTrue(Date.now() + 90_000, async () => afterRestart.test(demo.output) || demo.child.exitCode !== null)
     expect(demo.output).toMatch(afterRestart)
     expect(demo.output).not.toMatch(/lost [1-9]/)
+    using kafka = WireClient.connect(Number(/Kafka: +127\.0\.0\.1:(\d+)/.exec(demo.output)![1]))
+    expect((await kafka.send('ApiVersions', {}, 0)).errorCode).toBe(0)
     const page = await fetch(/Console: +(\S+)/.exec(demo.output)![1], { headers: { accept: 'text/html' } })
     expect([page.status, page.headers.get('content-type')]).toEqual([200, expect.stringContaining('text/html')])
     const queues = `${page.url}v1/topics/orders/queues`

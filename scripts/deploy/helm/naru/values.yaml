@@ -16,6 +16,13 @@ tls:
   # An existing Secret with the keys `tls.crt`, `tls.key` and `ca.crt`. If this is empty, the brokers serve plain HTTP.
   secretName: ''
 
+kafka:
+  # Accepts Kafka clients from inside the Kubernetes cluster. It needs `tls.secretName` or `plaintext`.
+  enabled: false
+  port: 9092
+  # Lets API keys and records travel unencrypted.
+  plaintext: false
+
 storage:
   size: 20Gi
   # Defaults to the cluster's default storage class.

@@ -17,6 +17,7 @@ import { SampleTraffic } from './sample-traffic.ts'
 
 interface DemoOptions {
   port: number
+  kafkaPort?: number
   chaos?: boolean
   duration?: number
 }
@@ -37,6 +38,11 @@ export function addDemoCommand(program: Command): void {
       parseNonNegativeIntegerOption,
       7070,
     )
+    .option(
+      '--kafka-port <port>',
+      'accept Kafka clients, on this port of the first broker; 0 picks a free port',
+      parseNonNegativeIntegerOption,
+    )
     .option('--chaos', 'kill a broker at intervals, and count the acknowledged records that are lost')
     .option(
       '--duration <duration>',
@@ -46,9 +52,10 @@ export function addDemoCommand(program: Command): void {
     .action(runDemo)
 }
 
-async function runDemo({ port, chaos = false, duration = Infinity }: DemoOptions): Promise<void> {
+async function runDemo({ port, kafkaPort, chaos = false, duration = Infinity }: DemoOptions): Promise<void> {
   if (port > 65_535) throw new UsageError('--port must be an integer from 0 to 65535')
-  const cluster = new LocalCluster(port)
+  if ((kafkaPort ?? 0) > 65_535) throw new UsageError('--kafka-port must be an integer from 0 to 65535')
+  const cluster = new LocalCluster(port, kafkaPort)
   const display = new ProgressDisplay()
   process.on('exit', () => cluster.remove())
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
@@ -66,6 +73,7 @@ async function runDemo({ port, chaos = false, duration = Infinity }: DemoOptions
   const [url] = cluster.urls
   await print(
     `Console:  ${url}/\nBrokers:  ${cluster.urls.join(', ')}\n` +
+      (kafkaPort === undefined ? '' : `Kafka:    ${cluster.kafkaAddresses.join()}\n`) +
       'Traffic:  topic orders, consumer group billing, queue emails, push queue shipping\n' +
       'Also:     results of queue emails (find the job order-1), state in topic last-orders, schedule sales-report\n' +
       'Failures: a few jobs and push deliveries fail on purpose; open a queue in the console to see why\n' +

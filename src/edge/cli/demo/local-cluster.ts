@@ -14,16 +14,23 @@ export class LocalCluster {
   readonly #processes = new Map<number, Bun.Subprocess>()
   readonly #urls = new Map<number, string>()
   readonly #firstPort: number
+  /** Empty if the Kafka listener is off. */
+  readonly #kafkaPorts = new Map<number, number>()
   #isRemoved = false
 
-  /** Broker 1 listens on `firstPort`. The operating system chooses the other ports. */
-  constructor(firstPort: number) {
+  /** Broker 1 listens on the given ports. The operating system chooses the other ports. */
+  constructor(firstPort: number, kafkaPort?: number) {
+    if (kafkaPort !== undefined) this.#kafkaPorts.set(1, kafkaPort)
     this.#firstPort = firstPort
     writeFileSync(join(this.folder, 'secret'), randomBytes(32).toString('hex'), { mode: 0o600 })
   }
 
   get urls(): string[] {
     return DEMO_BROKER_IDS.flatMap((id) => this.#urls.get(id) ?? [])
+  }
+
+  get kafkaAddresses(): string[] {
+    return Array.from(this.#kafkaPorts.values(), (port) => `127.0.0.1:${port}`)
   }
 
   /** Starts a broker, or restarts it on its previous port. Resolves when the broker is listening. */
@@ -43,6 +50,8 @@ export class LocalCluster {
       if (this.#isRemoved) return
       const text = await Bun.file(log.name!).text()
       const url = /"event":"listening","url":"([^"]+)"/.exec(text)?.[1]
+      const kafkaPort = /"event":"kafka-listening","port":(\d+),/.exec(text)?.[1]
+      if (kafkaPort !== undefined) this.#kafkaPorts.set(id, Number(kafkaPort))
       if (url !== undefined) return void this.#urls.set(id, url)
       if (hasExited) throw new CommandError(`broker ${id} did not start: ${lastMessage(text)}`)
       await Bun.sleep(LOG_POLL_INTERVAL_MS)
@@ -77,6 +86,7 @@ export class LocalCluster {
       '--cluster-secret-file',
       'secret',
       ...joining,
+      ...(this.#kafkaPorts.size === 0 ? [] : ['--kafka-port', String(this.#kafkaPorts.get(id) ?? 0)]),
     ]
   }
 }

@@ -29,3 +29,8 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
+
+{{/* Empty if the listener is off. After `helm upgrade --reuse-values` from an older chart, `kafka` has no defaults. */}}
+{{- define "naru.kafkaPort" -}}
+{{- if (.Values.kafka).enabled }}{{ .Values.kafka.port | default 9092 }}{{ end }}
+{{- end }}

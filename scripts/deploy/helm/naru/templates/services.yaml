@@ -12,6 +12,11 @@ spec:
     - name: {{ include "naru.scheme" . }}
       port: {{ .Values.port }}
       targetPort: api
+    {{- with include "naru.kafkaPort" . }}
+    - name: kafka
+      port: {{ . }}
+      targetPort: kafka
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service
@@ -31,3 +36,8 @@ spec:
     - name: {{ include "naru.scheme" . }}
       port: {{ .Values.port }}
       targetPort: api
+    {{- with include "naru.kafkaPort" . }}
+    - name: kafka
+      port: {{ . }}
+      targetPort: kafka
+    {{- end }}

@@ -101,6 +101,14 @@ spec:
             - --tls-key=/etc/naru/tls/tls.key
             - --tls-ca=/etc/naru/tls/ca.crt
             {{- end }}
+            {{- with include "naru.kafkaPort" . }}
+            - --kafka-port={{ . }}
+            {{- if $.Values.kafka.plaintext }}
+            - --kafka-plaintext=true
+            {{- else if not $.Values.tls.secretName }}
+            {{- fail "kafka.enabled needs tls.secretName, or kafka.plaintext=true on a trusted network" }}
+            {{- end }}
+            {{- end }}
             {{- range .Values.extraArgs }}
             - {{ . | quote }}
             {{- end }}
@@ -124,6 +132,10 @@ spec:
           ports:
             - name: api
               containerPort: {{ .Values.port }}
+            {{- with include "naru.kafkaPort" . }}
+            - name: kafka
+              containerPort: {{ . }}
+            {{- end }}
           # Recovery after a power loss can take minutes, so this probe allows half an hour.
           startupProbe:
             httpGet: { path: /healthz, port: api, scheme: {{ upper $scheme }} }
