@@ -153,6 +153,8 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       panel('Subscriptions', 'naru_push_subscriptions', 'instance'),
       panel('Group members on WebSockets', 'naru_push_members', 'instance'),
       panel('Kafka connections', 'naru_kafka_connections', 'instance'),
+      panel('Brokers without a Kafka listener', 'naru_kafka_listeners_missing', 'instance'),
+      panel('Topics whose key order is at risk', 'naru_kafka_key_order_risks', 'instance'),
       panel('Kafka requests by name', 'naru_kafka_requests_total', 'api'),
       panel('Kafka connections ended by an error', 'naru_kafka_disconnects_total', 'instance'),
       panel('Slow subscribers', 'naru_push_slow_readers', 'instance'),

@@ -15,6 +15,8 @@ import { TestCertificateAuthority } from '../e2e/http/certificate-authority.ts'
 import { buildBinaryWithVersion, releasedBinary } from '../support/released.ts'
 import { RELEASES } from '../support/releases.ts'
 import { fakeClockEnvironment, AdvanceableProcessClock } from '../support/fake-time.ts'
+import { encodeBatch } from '../support/kafka/batches.ts'
+import { kafkaPortOf, WireClient } from '../support/kafka/wire-client.ts'
 import { SmallVolume } from '../support/small-volume.ts'
 import { PrometheusProcess } from '../e2e/cluster/prometheus.ts'
 
@@ -462,6 +464,24 @@ test(
     for (const id of [2, 3]) await cluster.startBroker(id)
     await startScraping()
     await expectAlertsTriggered(['upgrade-unfinished'])
+  },
+  TEST_TIMEOUT_MS,
+)
+
+test(
+  'the Kafka alerts fire if both APIs write keys to a topic, and if a broker has no listener',
+  async () => {
+    await replaceCluster(['--kafka-port', '0'])
+    await call('PUT', '/v1/topics/keyed', { partitions: 3 })
+    using client = WireClient.connect(kafkaPortOf(cluster.broker(1)))
+    const write = (partition: number) => client.produce('keyed', encodeBatch([{ key: 'k' }]), partition)
+    await pollUntilTrue(Date.now() + 30_000, async () =>
+      (await Promise.all([0, 1, 2].map(write))).some(({ errorCode }) => errorCode === 0),
+    )
+    await cluster.broker(1).produce('keyed', [{ key: 'k', value: 1 }])
+    await cluster.stop(3)
+    await cluster.startBroker(3, ['--kafka-port', 'off'])
+    await expectAlertsTriggered(['kafka-key-order', 'kafka-listener-missing'])
   },
   TEST_TIMEOUT_MS,
 )

@@ -65,7 +65,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'An in-sync replica has not stored new records for 30 seconds, so its partitions cannot commit them. Writes with `acks=all` time out, and consumers receive nothing new. The usual cause is a hung disk.'
-          action: 'Check the disk of broker BROKER with `iostat -x 1` and `dmesg`. If the disk hangs, kill that broker, so that the other replicas continue without it. If the broker is only a follower, you can instead lower `replicaLagMsMax` of the topic and set `replicaLagMessagesMax` to -1. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
+          action: 'Check the disk of broker BROKER with `iostat -x 1` and `dmesg`. If the disk hangs, kill that broker, so that the other replicas continue without it. If `minInSyncReplicas` needs all replicas, repair its disk and restart it. If the broker is only a follower, you can instead lower `replicaLagMsMax` of the topic and set `replicaLagMessagesMax` to -1. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/replica-stalled
       - alert: NaruUnderReplicated
         expr: 'sum by (cluster_id) (naru_partitions_under_replicated * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0 and on (cluster_id) (max by (cluster_id) (naru_reassignments * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) == 0)'
@@ -131,6 +131,22 @@ groups:
           summary: 'The restore of a backup is running or was interrupted. Until it has finished, its topics are incomplete and reject writes, and requests about groups, queues and schedules fail.'
           action: 'If the restore is no longer running, run the same command again. It continues where it stopped.'
           runbook: /docs/runbooks/restore-unfinished
+      - alert: NaruKafkaListenerMissing
+        expr: 'naru_kafka_listeners_missing > 0'
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Only some brokers have a Kafka listener. Kafka clients cannot use the partitions that the other brokers lead, or the groups that they coordinate. HTTP clients are not affected.'
+          action: 'Restart each broker that has no listener with `--kafka-port`.'
+          runbook: /docs/runbooks/kafka-listener-missing
+      - alert: NaruKafkaKeyOrder
+        expr: 'naru_kafka_key_order_risks > 0'
+        for: 15m
+        labels: { severity: notice }
+        annotations:
+          summary: 'The records of one key may be read out of order. Kafka and HTTP producers choose different partitions for the same key, and Kafka consumers read the old and new partitions of a resized topic at the same time.'
+          action: 'If the order matters, write the topic through only one API, and read a resized topic over HTTP.'
+          runbook: /docs/runbooks/kafka-key-order
       - alert: NaruUpgradeUnfinished
         expr: 'max by (cluster_id) (naru_feature_level{level="in_force"} * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) < max by (cluster_id) (naru_feature_level{level="known"} * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info))'
         for: 2h

@@ -173,6 +173,23 @@ export const HEALTH_FINDING_CATALOGUE = {
     doNext: 'If the restore is no longer running, run the same command again. It continues where it stopped.',
     prevent: 'Run a long restore in a session that survives a disconnect, and start the clients after it.',
   },
+  'kafka-listener-missing': {
+    severity: 'warning',
+    means:
+      'Only some brokers have a Kafka listener. Kafka clients cannot use the partitions that the other brokers lead, or ' +
+      'the groups that they coordinate. HTTP clients are not affected.',
+    doNext: 'Restart each broker that has no listener with `--kafka-port`.',
+    prevent: 'Give all brokers the same settings.',
+  },
+  'kafka-key-order': {
+    severity: 'notice',
+    scope: 'topic',
+    means:
+      'The records of one key may be read out of order. Kafka and HTTP producers choose different partitions for the ' +
+      'same key, and Kafka consumers read the old and new partitions of a resized topic at the same time.',
+    doNext: 'If the order matters, write the topic through only one API, and read a resized topic over HTTP.',
+    prevent: 'Give a topic a single partition if both kinds of clients write keyed records to it.',
+  },
   'upgrade-unfinished': {
     severity: 'notice',
     means:

@@ -12,6 +12,7 @@ import { collectCoordinatorFindings, type UnattendedQueue, unattendedQueueFindin
 import { collectClusterFindings, impairmentFinding } from './cluster-findings.ts'
 import type { HealthFinding } from './finding.ts'
 import { HotPartitionDetector } from './hot-partitions.ts'
+import { keyOrderFindings, missingListenerFindings } from './kafka-findings.ts'
 import { collectQuorumFindings } from './quorum-findings.ts'
 import { StalledReplicaDetector } from './stalled-replicas.ts'
 import { WebhookMonitor } from './webhook-monitor.ts'
@@ -117,6 +118,7 @@ export class HealthMonitor {
       ...unattendedQueueFindings(this.#broker, this.#unattended),
       ...this.#hot.findings,
       ...this.webhooks.findings(),
+      ...keyOrderFindings(this.#broker),
       ...this.capacities.findings,
     ])
     const nowMs = this.#broker.monotonicMs()
@@ -153,6 +155,7 @@ export class HealthMonitor {
     const findings = [
       ...(await collectClusterFindings(this.#broker, image, controller)),
       ...(await collectQuorumFindings(this.#broker, image, member.voters)),
+      ...missingListenerFindings(image),
     ]
     this.#cluster = { image, controller, voters, findings }
     return findings

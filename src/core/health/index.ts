@@ -23,3 +23,4 @@ export {
   type WebhookMonitor,
   type WebhookOutcome,
 } from './webhook-monitor.ts'
+export { keyOrderFindings } from './kafka-findings.ts'

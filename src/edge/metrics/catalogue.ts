@@ -118,6 +118,8 @@ export const METRIC_CATALOGUE = {
     'by',
   ),
   naru_kafka_connections: gauge('Open connections of Kafka clients. Absent if the listener is off.'),
+  naru_kafka_listeners_missing: gauge('Live brokers without a Kafka listener, if any has one. Updated every 10 s.'),
+  naru_kafka_key_order_risks: gauge('Topics for which this broker reports the notice `kafka-key-order`.'),
   naru_kafka_requests_total: counter('Kafka requests, by name.', 'api'),
   naru_kafka_disconnects_total: counter('Kafka connections that the broker refused, or closed because of an error.'),
   naru_budget_used_bytes: gauge(

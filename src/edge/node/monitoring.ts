@@ -2,7 +2,13 @@
 // settings.
 
 import type { Broker } from '../../core/broker/index.ts'
-import { type EdgeCounts, HealthMonitor, WEBHOOK_OUTCOMES, WEBHOOK_WARNING_CODES } from '../../core/health/index.ts'
+import {
+  type EdgeCounts,
+  HealthMonitor,
+  keyOrderFindings,
+  WEBHOOK_OUTCOMES,
+  WEBHOOK_WARNING_CODES,
+} from '../../core/health/index.ts'
 import { targetVoterCount } from '../../core/cluster/membership/index.ts'
 import type { Config } from '../config.ts'
 import type { ProcessMonitor } from '../http/index.ts'
@@ -39,6 +45,8 @@ export function startMonitoring(
   metrics.gauge('naru_rack_loss_risks', () => health.countClusterFindings('rack-loss-stops-writes'))
   metrics.gauge('naru_host_loss_risks', () => health.countClusterFindings('host-loss-stops-writes'))
   metrics.gauge('naru_restores_unfinished', () => health.countClusterFindings('restore-unfinished'))
+  metrics.gauge('naru_kafka_listeners_missing', () => health.countClusterFindings('kafka-listener-missing'))
+  metrics.gauge('naru_kafka_key_order_risks', () => keyOrderFindings(broker).length)
   metrics.gauge('naru_webhooks_rejecting', () => health.webhooks.rejectingCount)
   const deliveries = new Map(
     WEBHOOK_OUTCOMES.map((outcome) => [outcome, metrics.counter('naru_webhook_deliveries_total', { outcome })]),

@@ -40,10 +40,14 @@ test('a Kafka group shows its lag, is in a backup, and hands its offsets to HTTP
 
   expect(await broker.call('GET', '/v1/groups/billing')).toMatchObject({
     state: 'stable',
+    kafka: { protocolType: 'consumer', protocol: 'RoundRobinAssigner', generation: 1 },
     partitions: [{ topic: 'orders', lag: 2, member: expect.stringMatching(/^kafkajs-/) }],
   })
   await waitUntil(async () =>
     /^naru_group_lag\w*\{.*"billing".* 2$/m.test(await (await fetch(`${broker.url}/metrics`)).text()),
+  )
+  expect((await broker.cli('group', 'describe', 'billing')).out).toStartWith(
+    'billing  stable  (Kafka clients, generation 1)',
   )
   const joinOverHttp = () => broker.call('PUT', '/v1/groups/billing/members/web', { topics: ['orders'] })
   expect(await joinOverHttp().catch(String)).toContain('409')

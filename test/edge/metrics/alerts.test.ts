@@ -58,6 +58,8 @@ const FIRING_SCENARIOS: Readonly<Record<keyof typeof ALERT_RULES, AlertScenario>
   'peer-down': singleSeriesScenario('naru_peer_up{instance="a", peer="2"}', '0x60'),
   'move-blocked': singleSeriesScenario('naru_moves_blocked{instance="a"}', '1x60', '30m'),
   'restore-unfinished': singleSeriesScenario('naru_restores_unfinished{instance="a"}', '1x60', '30m'),
+  'kafka-listener-missing': singleSeriesScenario('naru_kafka_listeners_missing{instance="a"}', '1x60', '30m'),
+  'kafka-key-order': singleSeriesScenario('naru_kafka_key_order_risks{instance="a"}', '1x60', '30m'),
   'upgrade-unfinished': {
     series: {
       'naru_feature_level{instance="a", level="known"}': '8x150',

@@ -217,6 +217,7 @@ export function createDataPaths(
     waiting,
     space,
     commits,
+    traffic: parts.traffic,
     producerIds,
     autoCreates: settings.autoCreateTopics,
     isReady,

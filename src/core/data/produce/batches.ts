@@ -46,11 +46,12 @@ const YIELD_AFTER_BYTES = 2 * 1024 * 1024
  */
 export async function validateBatches(
   bytes: Uint8Array,
-  { codec, featureLevel }: Pick<ProduceSessionDependencies, 'codec' | 'featureLevel'>,
-  { topic, config }: TopicRoutingTable,
+  host: Pick<ProduceSessionDependencies, 'codec' | 'featureLevel' | 'noteKeyedWrite'>,
+  { topic, config, active }: TopicRoutingTable,
   transaction: TransactionIdentity | null,
   yieldToEventLoop: () => Promise<void>,
 ): Promise<ProduceRefusal | null> {
+  const { codec, featureLevel } = host
   const reader = config.cleanup === 'delete' ? null : new RecordReader()
   let batch = 0
   let numbered = 0
@@ -74,6 +75,11 @@ export async function validateBatches(
         if (record.keyStart < 0)
           return { kind: 'key-required', topic: topic.name, record: recordCount + reader.ordinal }
       }
+    }
+    if (at === 0 && config.kafkaProducers === 'on' && active.length > 1) {
+      const sample = new RecordReader()
+      if (sample.open(bytes, at, codec, records) && (sample.next()?.keyStart ?? -1) >= 0)
+        host.noteKeyedWrite(topic.name)
     }
     recordCount += recordCountOf(bytes, at)
     if (producerIdOf(bytes, at) !== NO_PRODUCER) numbered++

@@ -74,7 +74,9 @@ export class PartitionBuffers {
    * `keyHash` is the hash of the record's own idempotency key.
    */
   bufferFor(record: RecordFieldSpans, index: number, keyHash?: Uint8Array): PartitionBuffer | null {
-    const { active } = this.#route
+    const { active, config, topic } = this.#route
+    if (index === 0 && config.kafkaProducers === 'on' && active.length > 1 && record.keyStart >= 0)
+      this.#host.noteKeyedWrite(topic.name)
     if (this.#request.partition !== null) return this.#latest ?? this.#open(this.#request.partition)
     if (active.length === 1 && this.#latest !== null) return this.#latest
     const partition = this.#partitionOf(record, index, keyHash)

@@ -32,7 +32,7 @@ import {
   type IdempotencyKeyRequest,
   type RemoteIdempotencyKeys,
 } from '../forwarding/index.ts'
-import { TopicRoutingTable, type TopicRouter } from '../replicas/index.ts'
+import { TopicRoutingTable, type TopicRouter, type BrokerThroughputMetrics } from '../replicas/index.ts'
 import { validateBatches, appendBatches } from './batches.ts'
 import { BatchJoiner } from './batch-joiner.ts'
 import { BatchBuilderPool } from './builder-pool.ts'
@@ -71,6 +71,7 @@ interface ProducePathContext {
   readonly waiting: FetchWaitManager
   readonly space: DiskSpaceMonitor
   readonly commits: GroupCommit
+  readonly traffic: BrokerThroughputMetrics
   readonly producerIds: ProducerIdAllocator
   /** Whether producing to a nonexistent topic creates the topic. */
   readonly autoCreates: boolean
@@ -472,6 +473,10 @@ export class ProduceService implements ProduceSessionDependencies {
 
   monotonicMs(): number {
     return this.#context.timers.nowMs()
+  }
+
+  noteKeyedWrite(topic: string): void {
+    this.#context.traffic.keyOrder.note(topic, 'http-write', this.monotonicMs())
   }
 
   nextSticky(): number {

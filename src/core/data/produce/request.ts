@@ -154,6 +154,8 @@ export interface ProduceSessionDependencies {
    * batches across partitions.
    */
   nextSticky(): number
+  /** Notes a keyed write to a topic with several partitions to which Kafka clients also write. */
+  noteKeyedWrite(topic: string): void
   /** Looks up the idempotency keys of single records in all partitions of the topic. */
   findRecordKeys(
     topic: TopicImage,

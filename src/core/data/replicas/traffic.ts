@@ -3,10 +3,11 @@
 
 import { forEachTimeSliced } from '../../foundation/base/index.ts'
 import type { Clock } from '../../foundation/ports/index.ts'
+import { KeyOrderRisks } from './key-order-risks.ts'
 
 /**
  * The way in which records are delivered: a poll, a streamed response, server-sent events, a WebSocket, a consumer
- * group poll or a queue.
+ * group poll, a queue or a Kafka fetch.
  */
 export type DeliveryMode = 'poll' | 'follow' | 'sse' | 'ws' | 'group' | 'queue' | 'kafka'
 
@@ -95,6 +96,7 @@ export class BrokerThroughputMetrics {
   /** Number of ISR shrinks in the partitions that this broker leads. */
   isrShrinks = 0
   isrExpands = 0
+  readonly keyOrder = new KeyOrderRisks()
   /** The counters of each topic that has been used, by topic name. */
   readonly #topics = new Map<string, TopicThroughputMetrics>()
   /** The time of the last sample. Rates are available from the second sample on. */

@@ -147,7 +147,7 @@ async function listBrokers({ broker }: ControlPathDeps): Promise<Response> {
   const view: BrokerListView = {
     brokers: [...image.brokers()]
       .sort((a, b) => a.nodeId - b.nodeId)
-      .map(({ nodeId, isFenced, address, rack }) => ({
+      .map(({ nodeId, isFenced, address, rack, kafkaAddress }) => ({
         id: nodeId,
         state: isFenced ? 'fenced' : 'live',
         address,
@@ -155,6 +155,7 @@ async function listBrokers({ broker }: ControlPathDeps): Promise<Response> {
         isController: member.controller === nodeId,
         isVoter: member.voters.includes(nodeId),
         ...countsByBroker.get(nodeId)!,
+        ...(kafkaAddress !== undefined && { kafkaAddress }),
       })),
   }
   return jsonResponse(view)

@@ -84,6 +84,7 @@ export function groupView(
   isTopicVisible: TopicVisibilityCheck,
 ): GroupDetailsView {
   const { from, delivery, tags, assignor } = group.settings
+  const classic = group.members.size > 0 ? group.classic : undefined
   return {
     group: group.name,
     state: group.state,
@@ -96,6 +97,9 @@ export function groupView(
     emptySince: toIsoTime(group.emptySince),
     members: [...group.members.values()].map((member) => memberView(member, image, isTopicVisible)),
     partitions: places.filter(({ topic }) => isTopicVisible(topic)).map(groupPartitionView),
+    ...(classic && {
+      kafka: { protocolType: classic.protocolType, protocol: classic.protocol, generation: classic.generation },
+    }),
   }
 }
 

@@ -571,6 +571,14 @@ export const GroupSchema = z
       .describe(
         'All partitions that belong to a subscribed topic, are assigned to a member, or have a committed offset.',
       ),
+    kafka: z
+      .object({
+        protocolType: z.string().describe('Kind of application, such as `consumer` or `connect`.'),
+        protocol: z.string().nullable().describe('Assignment strategy that the members have chosen, if any.'),
+        generation: z.int().describe('Generation of the group.'),
+      })
+      .optional()
+      .describe('Present while the members are Kafka clients. They ignore `from`, `delivery`, `tags` and `assignor`.'),
   })
   .openapi('Group')
 

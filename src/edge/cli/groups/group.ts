@@ -129,8 +129,11 @@ async function listAll(remote: ApiClient, prefix: string): Promise<GroupListView
 
 async function printGroup(options: GroupOptions, view: GroupDetailsView): Promise<void> {
   if (options.json === true) return printJson(view)
-  const { group, state, epoch, assignor, delivery, from } = view
-  await print(`${group}  ${state}  (epoch ${epoch}, ${assignor}, ${delivery}, from ${from})\n\n`)
+  const { group, state, epoch, assignor, delivery, from, kafka } = view
+  const details = kafka
+    ? `Kafka clients, generation ${kafka.generation}`
+    : `epoch ${epoch}, ${assignor}, ${delivery}, from ${from}`
+  await print(`${group}  ${state}  (${details})\n\n`)
   if (view.members.length > 0) {
     await printTable(
       ['MEMBER', 'STATE', 'GENERATION', 'PARTITIONS', 'TOPICS'],

@@ -5,6 +5,7 @@ import type { BrokerListView, HealthReportView } from '../../wire/index.ts'
 import { CommandError } from '../output.ts'
 import type { ApiClient } from '../api-client.ts'
 import type { DoctorCheck } from './host-checks.ts'
+import { runKafkaChecks } from './kafka-checks.ts'
 
 const SKEW_MS_MAX = 500
 const REQUEST_TIMEOUT_MS = 5_000
@@ -18,9 +19,10 @@ export async function runBrokerChecks(remote: ApiClient, connectedId: number): P
   const others = brokers.filter(({ id }) => id !== connectedId)
   const all = [{ id: connectedId, address: remote.base }, ...others]
   return (
-    await Promise.all(
-      all.map(({ id, address }) => checkBroker(id, () => remote.forBroker(address, REQUEST_TIMEOUT_MS))),
-    )
+    await Promise.all([
+      ...all.map(({ id, address }) => checkBroker(id, () => remote.forBroker(address, REQUEST_TIMEOUT_MS))),
+      runKafkaChecks(remote, brokers),
+    ])
   ).flat()
 }
 

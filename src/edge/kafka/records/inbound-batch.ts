@@ -86,6 +86,13 @@ export function readInboundBatch(bytes: Uint8Array | null): InboundBatch | Failu
   }
 }
 
+interface ConvertedBatch {
+  /** The stored batches, in a new buffer. They need no further validation. */
+  readonly stored: Uint8Array
+  /** Whether the last record has a key. */
+  readonly isKeyed: boolean
+}
+
 /** Runs the conversions of all connections, a few at a time. */
 export class InboundConverterPool {
   readonly #codec: Codec
@@ -96,8 +103,7 @@ export class InboundConverterPool {
     this.#codec = codec
   }
 
-  /** Resolves to the stored batches in a new buffer. They need no further validation. */
-  async convert(batch: InboundBatch, config: ConversionConfig, slices: TimeSlicer): Promise<Uint8Array | Failure> {
+  async convert(batch: InboundBatch, config: ConversionConfig, slices: TimeSlicer): Promise<ConvertedBatch | Failure> {
     if (!this.#turns.tryTake(1)) await this.#turns.wait(1).taken
     const converter = this.#idle.pop() ?? new InboundConverter(this.#codec)
     try {
@@ -128,7 +134,7 @@ class InboundConverter {
     this.#builder = new BatchBuilder(codec)
   }
 
-  async convert(batch: InboundBatch, config: ConversionConfig, slices: TimeSlicer): Promise<Uint8Array | Failure> {
+  async convert(batch: InboundBatch, config: ConversionConfig, slices: TimeSlicer): Promise<ConvertedBatch | Failure> {
     const { codec } = batch
     const records = codec === 'none' ? batch.records : await this.#decompressor.decompress(codec, batch.records, slices)
     if (records === 'too-large') return TOO_LARGE
@@ -151,7 +157,8 @@ class InboundConverter {
       await slices.pause()
       parts[i] = await this.#compress(parts[i], compression)
     }
-    return parts.length === 1 ? parts[0] : Bun.concatArrayBuffers(parts, Infinity, true)
+    const stored = parts.length === 1 ? parts[0] : Bun.concatArrayBuffers(parts, Infinity, true)
+    return { stored, isKeyed: parser.record.keyStart >= 0 }
   }
 
   #convertSome(conversion: Conversion): Failure | null {

@@ -4,7 +4,7 @@
 // record, because some clients cannot move past a batch without records. Only if it finds none does it send such a
 // batch, which other clients need to reach the end of the partition.
 
-import type { TopicImage } from '../../../core/cluster/metadata/index.ts'
+import { findPartition, type TopicImage } from '../../../core/cluster/metadata/index.ts'
 import { FetchSession } from '../../../core/data/fetch/index.ts'
 import type { Replica } from '../../../core/data/replicas/index.ts'
 import {
@@ -93,8 +93,7 @@ export class PartitionFetch {
     const failure = this.#call.topicDenial('read', this.#topic.name) ?? (this.#bytes > 0 ? null : this.failure)
     if (failure !== null) return failedPartition(partition, failure)
     const isGap = this.#bytes === 0 && this.#offset > fetchOffset
-    if (this.#bytes > 0)
-      this.#call.broker.throughput.recordFetch('kafka', this.#topic.name, this.#recordCount, this.#bytes)
+    if (this.#bytes > 0) this.#count()
     return {
       partitionIndex: partition,
       highWatermark: replica.highWatermark,
@@ -105,6 +104,14 @@ export class PartitionFetch {
         ? createGapBatch(fetchOffset, this.#offset, replica.epochAt(this.#offset - 1))
         : await this.#records(),
     }
+  }
+
+  #count(): void {
+    const { broker } = this.#call
+    const { name, resizes } = this.#topic
+    broker.throughput.recordFetch('kafka', name, this.#recordCount, this.#bytes)
+    if (resizes !== undefined && findPartition(this.#topic, this.replica.partition)?.state !== 'active')
+      broker.throughput.keyOrder.note(name, 'kafka-sealed-read', broker.monotonicMs())
   }
 
   async #records(): Promise<Uint8Array[]> {

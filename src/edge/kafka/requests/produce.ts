@@ -92,8 +92,11 @@ async function appendBatch(request: ProduceRequest, call: Call, write: Partition
   let reserved = batch.codec === 'none' ? 0 : limits.KAFKA_BATCH_BYTES_MAX
   if (reserved > 0 && !expansionMemory.tryTake(reserved)) await expansionMemory.wait(reserved).taken
   try {
-    const stored = await context.inbound.convert(batch, broker.metadataRouteOf(topic).config, call.slices)
-    if (stored instanceof Failure) return stored
+    const converted = await context.inbound.convert(batch, broker.metadataRouteOf(topic).config, call.slices)
+    if (converted instanceof Failure) return converted
+    const { stored, isKeyed } = converted
+    if (isKeyed && topic.partitions.length > 1)
+      broker.throughput.keyOrder.note(name, 'kafka-write', broker.monotonicMs())
     const expansion = Math.min(reserved, Math.max(0, stored.length - batch.records.length))
     expansionMemory.release(reserved - expansion)
     reserved = expansion

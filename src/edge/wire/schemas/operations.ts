@@ -32,6 +32,10 @@ export const BrokerListSchema = z
           replicas: z
             .int()
             .describe('Number of replicas assigned to the broker, including those that are still being copied.'),
+          kafkaAddress: z
+            .string()
+            .optional()
+            .describe('Advertised `host:port` of the Kafka listener of a cluster member.'),
         }),
       )
       .describe('The registered brokers.'),

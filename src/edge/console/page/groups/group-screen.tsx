@@ -60,7 +60,7 @@ export function GroupScreen({ group }: { group: string }) {
 }
 
 function GroupStatus({ group }: { group: Group }) {
-  const { partitions, members, state, delivery, assignor, tags } = group
+  const { partitions, members, state, delivery, assignor, tags, kafka } = group
   const never = partitions.filter(({ nextOffset }) => nextOffset === null)
   const byLag = partitions.toSorted((a, b) => (b.lag ?? -1) - (a.lag ?? -1))
   return (
@@ -70,7 +70,11 @@ function GroupStatus({ group }: { group: Group }) {
         <OldestUnreadAge group={group.group} />
         <LabeledValue name="Members" value={formatCount(members.length)} />
         <LabeledValue name="State" value={<GroupStateLabel state={state} />} />
-        <LabeledValue name="Delivery" value={delivery} />
+        {kafka ? (
+          <LabeledValue name="Protocol" value={`Kafka ${kafka.protocolType}`} />
+        ) : (
+          <LabeledValue name="Delivery" value={delivery} />
+        )}
         {assignor !== 'sticky' && <LabeledValue name="Assignor" value={assignor} />}
         {tags.length > 0 && <LabeledValue name="Tag filter" value={tags.join(', ')} />}
       </div>

@@ -16,6 +16,8 @@ export function totalLag(partitions: readonly GroupPartition[]): number {
 
 export function explainGroupLag(group: Group, now = Date.now()): string[] {
   const { members, partitions, emptySince } = group
+  // The members of other Kafka groups, such as those of Connect, share tasks instead of partitions.
+  if (group.kafka !== undefined && group.kafka.protocolType !== 'consumer') return []
   const lag = totalLag(partitions)
   if (members.length === 0) {
     if (lag === 0) return []
