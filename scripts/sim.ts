@@ -11,6 +11,7 @@
 //   … --queues                     does the same for queue receivers, queue limits and `deleteDone`
 //   … --keys                       does the same for creating and revoking API keys; the four flags can be combined
 //   … --key-index                  does the same for key operations and from=state, also in `backup` and `disaster`
+//   … --kafka                      adds Kafka producers, a consumer and classic group members
 //   … --relays                     repeats records with idempotency keys while partitions change
 //   … --resizes                    resizes a topic under its producers and readers, also in `backup`
 //   … --impairments                begins with a slow, hung or full disk, a stalling process or a clock step
@@ -105,6 +106,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       keys,
       ...keyIndexOption(),
       relays: values.relays,
+      kafka: values.kafka,
       resizes: values.resizes || options.bug === 'create-before-sealing' || options.bug === 'ignore-deferred-keys',
       impairments: values.impairments,
       cuts: values.cuts || options.bug === 'keep-cut-off-leader',
@@ -178,6 +180,7 @@ const { values } = parseArgs({
     keys: { type: 'boolean', default: false },
     'key-index': { type: 'boolean', default: false },
     impairments: { type: 'boolean', default: false },
+    kafka: { type: 'boolean', default: false },
     relays: { type: 'boolean', default: false },
     resizes: { type: 'boolean', default: false },
     cuts: { type: 'boolean', default: false },

@@ -15,6 +15,7 @@ import { ClusterLedger } from './cluster-ledger.ts'
 import { ApiKeyClients } from './api-key-clients.ts'
 import { ImpairmentScenario } from './impairments.ts'
 import { JobResultClients } from './job-result-clients.ts'
+import { KafkaClients } from './kafka-clients.ts'
 import { KeyIndexClients } from './key-index-clients.ts'
 import { LastingCutScenario } from './lasting-cuts.ts'
 import { SimPeerNetwork } from './links.ts'
@@ -108,6 +109,7 @@ export class ClusterSimulation {
   readonly #results: JobResultClients | null
   readonly #deleteDone: DeleteDoneClients | null
   readonly #relays: RelayClients | null
+  readonly #kafka: KafkaClients | null
   readonly #resizes: ResizeClients | null
   #nodes = 0
   #clusterId: string | null = null
@@ -189,6 +191,8 @@ export class ClusterSimulation {
     this.#clients.push(...(this.#deleteDone?.clients ?? []))
     this.#relays = options.relays === true ? new RelayClients(new SimRandom(swarm.seed, 'relays')) : null
     this.#clients.push(...(this.#relays?.clients ?? []))
+    this.#kafka = options.kafka === true ? new KafkaClients(this, new SimRandom(swarm.seed, 'kafka')) : null
+    this.#clients.push(...(this.#kafka?.clients ?? []))
     this.#resizes = options.resizes === true ? new ResizeClients(this, new SimRandom(swarm.seed, 'resizes')) : null
     this.#clients.push(...(this.#resizes?.clients ?? []))
     for (let i = 0; i < swarm.brokers; i++) this.add(i > 0)
@@ -276,6 +280,7 @@ export class ClusterSimulation {
       this.#queueBatches,
       this.#push,
       this.#relays,
+      this.#kafka,
     ])
       if (queue !== null) this.#workOff(queue)
     this.#results?.check()

@@ -77,6 +77,7 @@ export interface RequiredWorkloads {
   readonly deleteDone?: boolean
   readonly resizes?: boolean
   readonly relays?: boolean
+  readonly kafka?: boolean
   readonly push?: boolean
   readonly keys?: boolean
   readonly keyIndex?: boolean
@@ -163,6 +164,7 @@ export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkload
     ]),
     faultMsMean: random.pick([150, 400, 1_000]),
     healMsMean: random.pick([100, 600, 2_500]),
-    troubleMs: 10_000,
+    // The first rebalance of a Kafka group alone takes three seconds.
+    troubleMs: needs.kafka === true ? 25_000 : 10_000,
   }
 }

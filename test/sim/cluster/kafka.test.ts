@@ -1,0 +1,29 @@
+// Runs short simulations of Kafka clients under faults. `scripts/sim --world cluster --kafka` adds the other workloads.
+
+import { expect, test } from 'bun:test'
+import { withInjectedBug } from '../injected-bugs.ts'
+import { ClusterSimulation } from './cluster.ts'
+import { generateClusterSwarmConfig } from './swarm.ts'
+
+const SEEDS = Array.from({ length: Number(process.env['NARU_ROUNDS'] ?? 3) }, (_, i) => i + 1)
+
+function findViolation(seed: number, bug?: string): string | null {
+  const swarm = generateClusterSwarmConfig(seed, { kafka: true })
+  const workloads = Object.keys(swarm).filter((name) => name.startsWith('has'))
+  const others = { ...Object.fromEntries(workloads.map((name) => [name, false])), senders: 1 }
+  const cluster = new ClusterSimulation({ ...swarm, ...others }, { kafka: true })
+  try {
+    withInjectedBug(bug, () => cluster.run())
+    return null
+  } catch (error) {
+    return (error as Error).message
+  }
+}
+
+test.each(SEEDS)('Kafka producers, consumers and members keep their guarantees with seed %d', (seed) => {
+  expect(findViolation(seed)).toBeNull()
+})
+
+test('the simulation finds a coordinator that accepts commits of old generations', () => {
+  expect(SEEDS.some((seed) => findViolation(seed, 'commit-without-fencing')?.includes('F6'))).toBe(true)
+})
