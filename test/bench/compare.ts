@@ -38,6 +38,7 @@ import {
   compareWorkers,
 } from './scenarios/throughput.ts'
 import { compareIndexedWrites, measureIndexRestart } from './scenarios/key-index.ts'
+import { compareKafkaListener, compareReplicatedKafkaListener } from './scenarios/kafka-listener.ts'
 import { compareSqs } from './scenarios/sqs.ts'
 import { measurePrivateFeeds } from './scenarios/private-feeds.ts'
 import { compareDiskFaults } from './scenarios/disk-faults.ts'
@@ -79,6 +80,8 @@ const SCENARIO_GROUPS: Scenarios[] = [
   { start: compareStartup },
   { brokers: compareBrokerCounts },
   { partitions: compareManyPartitions },
+  { 'kafka-port': compareKafkaListener },
+  { 'kafka-replicas': compareReplicatedKafkaListener },
   FEATURE_SCENARIOS,
 ]
 const SCENARIOS = SCENARIO_GROUPS.flatMap((group) => Object.keys(group))
@@ -94,7 +97,7 @@ const IN_PROCESS_SCENARIOS = [
 ]
 /** The scenarios that mean something only beside another version of Naru. */
 const VERSION_SCENARIOS = ['small-reads', 'polls', 'compression']
-const OPTIONAL_SCENARIOS = [...VERSION_SCENARIOS, ...Object.keys(FEATURE_SCENARIOS)]
+const OPTIONAL_SCENARIOS = [...VERSION_SCENARIOS, 'kafka-port', 'kafka-replicas', ...Object.keys(FEATURE_SCENARIOS)]
 const PEERS: Peer[] = ['kafka', 'nats', 'redis']
 /** The defaults with `--targets`. Many short rounds give steadier ratios than a few long ones. */
 const TARGET_DEFAULTS = {

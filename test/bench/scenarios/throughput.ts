@@ -29,15 +29,15 @@ const KEYS_PER_S = 10_000
 /** The JavaScript clients start in a new process for each round, and must compile their code first. */
 const CLIENT_WARMUP_SECONDS_MAX = 0.6
 
-function rateMetric(section: string, label: string, unit = 'records/s'): Metric {
+export function rateMetric(section: string, label: string, unit = 'records/s'): Metric {
   return { section, label, unit, better: 'higher', isCharted: true }
 }
 
-function cpuMetric(section: string, label: string): Metric {
+export function cpuMetric(section: string, label: string): Metric {
   return { section, label, unit: 'server CPU µs per record', better: 'lower', isCharted: false }
 }
 
-function rateAndCpu({ records, seconds, serverCpuSeconds }: LoadResult): number[] {
+export function rateAndCpu({ records, seconds, serverCpuSeconds }: LoadResult): number[] {
   return [records / seconds, (serverCpuSeconds * 1e6) / records]
 }
 
