@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../../fast-check.ts'
+import { lowestKafkaProducerIdAt } from '../../../../src/core/foundation/base/index.ts'
 import { ProducerTable, type SequenceCheckResult } from '../../../../src/core/storage/partition/producers/producers.ts'
 
 const HOUR_MS = 3_600_000
@@ -160,4 +161,13 @@ test('sequence validation matches the reference model for any series of batches'
     }),
     { numRuns: 300 },
   )
+})
+
+test('only the sequences of a Kafka producer wrap at 2^31', () => {
+  const table = new ProducerTable()
+  const results = [lowestKafkaProducerIdAt(0), 1].map((id) => {
+    table.apply(id, 0, { baseSequence: 2 ** 31 - 2, count: 5, baseOffset: 0, appendedAt: 0 }, EXPIRY_MS)
+    return table.check(id, 0, 3, 1, 0, EXPIRY_MS).kind
+  })
+  expect(results).toEqual(['next', 'sequence-gap'])
 })

@@ -1,0 +1,85 @@
+// Tests what happens to classic groups as time passes and brokers restart. The comparison with Kafka covers the requests.
+
+import { beforeEach, expect, test } from 'bun:test'
+import { limits } from '../../../src/core/foundation/base/index.ts'
+import { errorOf, KafkaRig } from './kafka-rig.ts'
+
+const groupId = 'g'
+const SESSION_MS = 10_000
+const REBALANCE_MS = 30_000
+type Member = { memberId: string; generationId: number }
+
+let rig: KafkaRig
+beforeEach(() => {
+  rig = new KafkaRig().start().create('t')
+  rig.send('FindCoordinator', { coordinatorKeys: [groupId] })
+})
+
+/** Version 3 joins without first asking for a member id. */
+function join(metadata = new Uint8Array(0)) {
+  const timeouts = { sessionTimeoutMs: SESSION_MS, rebalanceTimeoutMs: REBALANCE_MS }
+  const request = { groupId, ...timeouts, protocolType: 'app', protocols: [{ name: 'p', metadata }] }
+  return rig.listener.connect().send('JoinGroup', request, 3)
+}
+
+function formGroup(size: number): Member[] {
+  const joined = rig.run(Promise.all(Array.from({ length: size }, () => join())))
+  const assignments = joined.map(({ memberId }) => ({ memberId, assignment: Buffer.from(memberId) }))
+  rig.run(
+    Promise.all(joined.map((member) => rig.listener.connect().send('SyncGroup', { groupId, ...member, assignments }))),
+  )
+  return joined
+}
+
+const heartbeat = (member: Member): string | null => errorOf(rig.send('Heartbeat', { groupId, ...member }))
+
+function commit({ memberId, generationId }: Member): string | null {
+  const topics = [{ name: 't', partitions: [{ committedOffset: 7 }] }]
+  return errorOf(
+    rig.send('OffsetCommit', { groupId, memberId, generationIdOrMemberEpoch: generationId, topics }).topics[0]
+      .partitions[0],
+  )
+}
+
+test('300 members that start together need one rebalance, and a crash of the broker causes none', () => {
+  const members = formGroup(300)
+  rig.crash().pass(1_000)
+  for (const member of members) {
+    expect([member.generationId, heartbeat(member)]).toEqual([1, null])
+    expect(Buffer.from(rig.send('SyncGroup', { groupId, ...member }).assignment).toString()).toBe(member.memberId)
+  }
+})
+
+test('a silent member is removed after its session timeout, and can no longer commit', () => {
+  const [live, silent] = formGroup(2)
+  rig.pass(0.8 * SESSION_MS)
+  expect(heartbeat(live)).toBeNull()
+  rig.pass(0.4 * SESSION_MS)
+  expect([heartbeat(live), commit(live), commit(silent)]).toEqual(['REBALANCE_IN_PROGRESS', null, 'UNKNOWN_MEMBER_ID'])
+})
+
+test('a member that sends heartbeats but does not rejoin is removed, and one that waits for it is not', () => {
+  const [busy] = formGroup(1)
+  const joining = join()
+  for (let ms = 1_000; ms < REBALANCE_MS; ms += 1_000) {
+    rig.pass(1_000)
+    expect(heartbeat(busy)).toBe('REBALANCE_IN_PROGRESS')
+  }
+  expect(rig.run(joining)).toMatchObject({ errorCode: 0, generationId: 2, members: [{}] })
+  expect(heartbeat(busy)).toBe('UNKNOWN_MEMBER_ID')
+})
+
+test('a group continues with its offsets and a higher generation after a month', () => {
+  expect(commit(formGroup(1)[0])).toBeNull()
+  rig.pass(2 * SESSION_MS)
+  rig.restart(30 * 86_400_000).pass(120_000)
+  expect(formGroup(1)[0].generationId).toBeGreaterThan(1)
+  const [{ topics }] = rig.send('OffsetFetch', { groups: [{ groupId, topics: null }] }).groups
+  expect(topics).toMatchObject([{ name: 't', partitions: [{ committedOffset: 7 }] }])
+})
+
+test('a member that is too large is rejected without a rebalance', () => {
+  const [member] = formGroup(1)
+  expect(errorOf(rig.run(join(new Uint8Array(limits.KAFKA_MEMBER_BYTES_MAX))))).toBe('GROUP_MAX_SIZE_REACHED')
+  expect(heartbeat(member)).toBeNull()
+})
