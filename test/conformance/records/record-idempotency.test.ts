@@ -52,6 +52,15 @@ forEachTarget((target) => {
     expect((await fetchRecords(target(), path)).map(({ value }) => value)).toEqual(['x', 0, 'y', 1])
   })
 
+  test.each([1, 3])('keeps the fields of new records between repeats in %d partitions', async (partitions) => {
+    const path = await newRecordsPath(partitions)
+    const fieldsOf = (n: number) => ({ key: 'k', tags: [`t${n}`], headers: { n: `${n}` }, timestamp: 1_000 - n })
+    const all = rows(4).map((row, n) => ({ ...row, ...fieldsOf(n) }))
+    await post(path, [all[0], all[2]])
+    expect((await post(path, all)).json['records']).toMatchObject([0, 2, 1, 3].map((offset) => ({ offset })))
+    expect(await fetchRecords(target(), path)).toMatchObject([0, 2, 1, 3].map(fieldsOf))
+  })
+
   test('deduplicates a streamed upload', async () => {
     const path = await newRecordsPath(3)
     await post(path, rows(10))

@@ -147,6 +147,8 @@ export const FEATURE_LEVELS = {
   storedRates: 9,
   /** Brokers compare the logs of a `flush: os` partition whose replicas have all lost power. */
   powerLossRecovery: 9,
+  /** Records with their own idempotency keys share a batch, which has a `recordKeys` entry. */
+  sharedKeyBatches: 9,
   /** Kafka addresses, producer ids and group members, and the topic settings `kafkaProducers` and `compactionLagMs`. */
   kafka: 9,
 } as const

@@ -90,7 +90,7 @@ export type PartitionAppendResult =
   | AppendSuccess
   | AppendRefusal
   | ReplicaUnavailableRefusal
-  | { kind: 'kept'; isDuplicate?: boolean; baseOffset: number; lastOffset: number; count: number; appendedAt: number }
+  | ({ kind: 'kept'; isDuplicate?: boolean } & Omit<AppendSuccess, 'kind'>)
   | { kind: 'refused'; refusal: ProduceRefusal }
 
 /** Write access to a local or remote partition for one produce request. */

@@ -285,6 +285,13 @@ const RESPONSE_SCHEMAS = {
   kept: {
     /** Sent from feature level 8. */
     isDuplicate: optional(isBoolean),
+    /** Sent from feature level 9. */
+    repeats: optional(
+      listOf(
+        objectWith({ ordinal: isCount, offset: isCount, appendedAt: isTimestampMs }),
+        limits.IDEMPOTENCY_LOOKUP_KEYS_MAX,
+      ),
+    ),
     id: isCount,
     baseOffset: isCount,
     lastOffset: isCount,

@@ -94,6 +94,7 @@ class ForwardedBatch {
       (NARU_INJECT_BUGS && isBugInjected('repeat-blindly')) ||
       hasProducerSequence(this.bytes, 0) ||
       isTransactionMarker(this.bytes, 0) ||
+      findMetaEntry(this.bytes, BATCH_HEADER_BYTES, metaEnd, MetaEntryType.recordKeys) >= 0 ||
       findMetaEntry(this.bytes, BATCH_HEADER_BYTES, metaEnd, MetaEntryType.idempotency) >= 0
     )
   }
@@ -293,7 +294,7 @@ export class RemoteAppendStream implements PartitionWriter, TopicChangeListener 
   #handleResponse(batch: ForwardedBatch, item: PeerResponseItem): void {
     if (batch.state !== 'sent') return
     if (item.kind === 'kept') {
-      const { baseOffset, lastOffset, count, appendedAt, isDuplicate } = item
+      const { baseOffset, lastOffset, count, appendedAt, isDuplicate, repeats } = item
       return this.#settle(batch, {
         kind: 'kept',
         baseOffset,
@@ -301,6 +302,7 @@ export class RemoteAppendStream implements PartitionWriter, TopicChangeListener 
         count,
         appendedAt,
         ...(isDuplicate && { isDuplicate }),
+        ...(repeats && { repeats }),
       })
     }
     if (item.kind !== 'refused') return

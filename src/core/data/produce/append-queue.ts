@@ -5,7 +5,13 @@
 
 import { limits } from '../../foundation/base/index.ts'
 import type { TopicImage } from '../../cluster/metadata/index.ts'
-import { type CommitOutcome, type CommitWaiter, exceedsIndexStep, indexWorkOf } from '../../storage/partition/index.ts'
+import {
+  type CommitOutcome,
+  type CommitWaiter,
+  exceedsIndexStep,
+  indexWorkOf,
+  type RepeatedRecord,
+} from '../../storage/partition/index.ts'
 import { type BatchBuilder, type BatchCompression, batchBytesOf } from '../../storage/record/index.ts'
 import {
   type PartitionAppendResult,
@@ -17,7 +23,7 @@ import { Replica } from '../replicas/index.ts'
 import type { JoinedRequest } from './batch-joiner.ts'
 import { appendInSequence, appendResultToRefusal } from './batches.ts'
 import type { PartitionBuffer } from './partition-buffers.ts'
-import { type RecordDeduplicator, validateRecordKeyRouting } from './record-deduplicator.ts'
+import { RecordDeduplicator, validateRecordKeyRouting } from './record-deduplicator.ts'
 import type { AppendedBatch, ProduceSessionDependencies, ProduceRequest } from './request.ts'
 
 /**
@@ -76,6 +82,10 @@ export class AppendQueue {
     this.#topic = topic
     this.#buffers = buffers
     this.#expectOffset = request.expectOffset
+  }
+
+  openDeduplicator(): RecordDeduplicator {
+    return (this.deduplicator ??= new RecordDeduplicator(this.#host, this.#request, this.#report.bind(this)))
   }
 
   /** Bytes that wait for a lookup or a commit. */
@@ -209,17 +219,16 @@ export class AppendQueue {
   /** Returns false if the buffer's next batch was dropped as a duplicate, or was rejected. */
   #mayAppendNext(buffer: PartitionBuffer, deduplicator: RecordDeduplicator): boolean {
     const record = buffer.firstRecords![0]
-    deduplicator.dequeue(record)
-    const original = deduplicator.findOriginal(record)
-    if (original === undefined) {
+    const batch = deduplicator.dequeue(record, buffer.batches![0])
+    if (batch !== null) {
+      buffer.batches![0] = batch
       const topic = this.#host.route(this.#topic.id)?.topic ?? this.#topic
-      const refusal = validateRecordKeyRouting(this.#host, buffer.batches![0], topic)
+      const refusal = validateRecordKeyRouting(this.#host, batch, topic)
       if (refusal !== null) this.refuse(refusal, record)
       return this.refusal === null
     }
     buffer.batches!.shift()
     buffer.firstRecords!.shift()
-    this.#recordStored(original, record, true)
     return false
   }
 
@@ -296,6 +305,7 @@ export class AppendQueue {
       { partition: buffer.writer.partition, baseOffset, lastOffset, count, appendedAt },
       firstRecord,
       offered.isDuplicate === true,
+      offered.repeats,
     )
   }
 
@@ -321,12 +331,13 @@ export class AppendQueue {
     const { acks } = this
     const isDuplicate = appended.kind === 'duplicate'
     if (buffer.writer.isAcknowledged(lastOffset, acks)) {
-      this.#recordStored(result, firstRecord, isDuplicate)
+      this.#recordStored(result, firstRecord, isDuplicate, appended.repeats)
       return
     }
     if (acks === '0') return
     const wait = new CommitWait(this, buffer, result, firstRecord, bytes)
     wait.isDuplicate = isDuplicate
+    wait.repeats = appended.repeats
     this.#backlogBytes += wait.bytes
     this.#addPending(wait)
     buffer.writer.notifyWhenAcknowledged(wait, acks)
@@ -347,16 +358,25 @@ export class AppendQueue {
   onCommitOutcome(wait: CommitWait, outcome: CommitOutcome): void {
     const { buffer, result, firstRecord, bytes } = wait
     this.#backlogBytes -= bytes
-    if (outcome === 'committed') this.#recordStored(result, firstRecord, wait.isDuplicate)
+    if (outcome === 'committed') this.#recordStored(result, firstRecord, wait.isDuplicate, wait.repeats)
     else this.refuse(buffer.writer.refusalOf(outcome), firstRecord)
     this.#removePending(wait)
   }
 
-  #recordStored(result: PartitionProduceResult, firstRecord: number, isDuplicate: boolean): void {
+  #recordStored(
+    result: PartitionProduceResult,
+    firstRecord: number,
+    isDuplicate: boolean,
+    repeats?: readonly RepeatedRecord[],
+  ): void {
+    if (!this.deduplicator?.acknowledge(firstRecord, result, isDuplicate, repeats))
+      this.#report(result, firstRecord, false)
+  }
+
+  #report(result: PartitionProduceResult, firstRecord: number, isRepeatedKey: boolean): void {
     this.storedCount += result.count
     addPartitionResult(this.results, result)
-    const hasOwnKey = this.deduplicator?.acknowledge(firstRecord, result, isDuplicate)
-    this.onBatch?.({ ...result, firstRecord, ...(hasOwnKey && isDuplicate && { duplicate: true }) })
+    this.onBatch?.({ ...result, firstRecord, ...(isRepeatedKey && { duplicate: true }) })
   }
 
   #addPending(unsettled: PendingCommit): void {
@@ -412,6 +432,7 @@ class CommitWait implements CommitWaiter, PendingCommit {
   readonly firstRecord: number
   readonly bytes: number
   isDuplicate = false
+  repeats: readonly RepeatedRecord[] | undefined
   at = 0
   readonly #queue: AppendQueue
 

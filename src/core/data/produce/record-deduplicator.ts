@@ -1,13 +1,14 @@
 // Deduplicates the records of one request that have their own idempotency key (feature level 8).
 //
-// Each such record is a batch of its own with an ordinary idempotency entry, so its leader recognizes a repeat in the same
-// step as the append. The batches are appended together and share a sync. A repeat goes to the same partition unless the
-// partitions or the record's key have changed, so a request to a topic with several partitions first asks all leaders.
+// Consecutive such records form a group, which has one batch per partition. The batch holds their keys, so its leader
+// removes repeats in the same step as the append. Below level 9, a group has one record. A repeat goes to the same partition
+// unless the partitions or the record's key have changed, so a request to a topic with several partitions first asks all
+// leaders about whole groups.
 //
 // A leader answers only once it knows of the partitions that the request was routed with, and from then on it rejects
 // records that were routed with fewer. See record-key-claims.ts for simultaneous repeats.
 
-import { limits } from '../../foundation/base/index.ts'
+import { limits, readU32 } from '../../foundation/base/index.ts'
 import { hasFeature, type TopicImage } from '../../cluster/metadata/index.ts'
 import type {
   FoundRecordKey,
@@ -16,16 +17,44 @@ import type {
   RecordKeyQuery,
   RecordKeyReport,
 } from '../contracts/index.ts'
-import { findIdempotencyEntry } from '../../storage/partition/index.ts'
+import { findIdempotencyEntry, type RepeatedRecord } from '../../storage/partition/index.ts'
 import type { Codec } from '../../foundation/ports/index.ts'
-import { type IdempotencyEntry, readIdempotencyEntry } from '../../storage/record/index.ts'
+import {
+  type IdempotencyEntry,
+  KEY_HASH_BYTES,
+  readIdempotencyEntry,
+  readRecordKeys,
+  type RecordKeysEntry,
+  withoutRecords,
+} from '../../storage/record/index.ts'
 import type { Replica } from '../replicas/index.ts'
 import { findRecordsByIdempotencyKey } from './idempotency.ts'
 import type { PartitionBuffer } from './partition-buffers.ts'
 import type { ProduceRequest, ProduceSessionDependencies, RecordPosition, RoutedRecordKey } from './request.ts'
 
+/** The approximate memory of the objects that track one batch, or one record with its own key, until it is committed. */
+export const TRACKING_BYTES = 512
+/** A group ends before its records exceed this size, which leaves room for the keys in any batch. */
+const GROUP_BYTES_MAX = limits.BATCH_BYTES_MAX / 4
 const NO_BYTES = new Uint8Array(0)
 const encoder = new TextEncoder()
+
+interface KeyedRecord extends RoutedRecordKey {
+  /** The record's index within the request. */
+  readonly record: number
+  readonly key: string
+  /** The position at which a lookup found the key. */
+  original: FoundRecordKey | null
+}
+
+class RecordGroup {
+  readonly batches = new Map<PartitionBuffer, KeyedRecord[]>()
+  /** 30 bits of each key's hash. A batch must not have a key twice, and a collision only ends the group early. */
+  readonly ids = new Set<number>()
+  bytes = 0
+}
+
+type OnStored = (result: PartitionProduceResult, record: number, isDuplicate: boolean) => void
 
 export class RecordDeduplicator {
   /** The positions of the acknowledged records. Empty for a streaming request, which can have any number of them. */
@@ -38,13 +67,19 @@ export class RecordDeduplicator {
   readonly #prefix: string
   readonly #digest: bigint
   readonly #buffersByKey = new Map<string, PartitionBuffer>()
-  // These collections are keyed by a record's index within the request.
-  readonly #queuedKeys = new Map<number, string>()
-  readonly #unacknowledged = new Set<number>()
-  readonly #unchecked = new Map<number, RoutedRecordKey & { readonly bytes: number }>()
-  readonly #found = new Map<number, PartitionProduceResult>()
+  readonly #onStored: OnStored
+  readonly #groupKeysMax: number
+  #recordCount = 0
+  #group = new RecordGroup()
+  readonly #uncheckedGroups: RecordGroup[] = []
+  // These collections identify a finished batch by the index of its first record.
+  readonly #unacknowledged = new Map<number, readonly KeyedRecord[]>()
+  readonly #unchecked = new Set<number>()
 
-  constructor(host: ProduceSessionDependencies, request: ProduceRequest) {
+  /** `onStored` is called once for each acknowledged record. */
+  constructor(host: ProduceSessionDependencies, request: ProduceRequest, onStored: OnStored) {
+    this.#onStored = onStored
+    this.#groupKeysMax = hasFeature(host, 'sharedKeyBatches') ? limits.IDEMPOTENCY_LOOKUP_KEYS_MAX : 1
     this.#host = host
     this.#request = request
     this.#prefix = `${request.topic}\n${request.recordKeyScope ?? scopeOf(request)}\n`
@@ -60,13 +95,12 @@ export class RecordDeduplicator {
     if (transaction !== null) return { kind, record, reason: 'transaction' }
     if (producer !== null || expectOffset !== null || keyTarget !== undefined)
       return { kind, record, reason: 'conditional' }
-    const isFull = !streaming && this.#unacknowledged.size >= limits.IDEMPOTENT_RECORDS_MAX
+    const isFull = !streaming && this.#recordCount >= limits.IDEMPOTENT_RECORDS_MAX
     return isFull ? { kind, record, reason: 'too-many' } : null
   }
 
-  entryFor(key: string, { nextPartition }: TopicImage): IdempotencyEntry {
-    const keyHash = this.#host.codec.sha256(encoder.encode(this.#prefix + key)).subarray(0, 16)
-    return { keyHash, firstOrdinal: 0, partitionCount: nextPartition, digest: this.#digest }
+  hashOf(key: string): Uint8Array {
+    return this.#host.codec.sha256(encoder.encode(this.#prefix + key)).slice(0, KEY_HASH_BYTES)
   }
 
   /** Returns the buffer in which a record with this key is queued. A repeat must follow it, because no lookup finds it yet. */
@@ -74,64 +108,132 @@ export class RecordDeduplicator {
     return this.#buffersByKey.get(key)
   }
 
-  /** Called when a batch leaves its buffer, with the index of its first record. */
-  dequeue(record: number): void {
-    const key = this.#queuedKeys.get(record)
-    if (key !== undefined) this.#buffersByKey.delete(key)
-    this.#queuedKeys.delete(record)
+  get hasOpenGroup(): boolean {
+    return this.#group.ids.size > 0
   }
 
-  add(
-    record: number,
-    key: string,
-    { keyHash, partitionCount }: IdempotencyEntry,
-    buffer: PartitionBuffer,
-    bytes: number,
-  ): void {
-    this.#unacknowledged.add(record)
-    if (partitionCount === 1) return
-    this.#queuedKeys.set(record, key)
-    this.#buffersByKey.set(key, buffer)
-    this.#unchecked.set(record, { keyHash, partition: buffer.writer.partition, partitionCount, bytes })
-    this.uncheckedBytes += bytes
+  /** Whether the open batch of this buffer belongs to the current group. */
+  isInGroup(buffer: PartitionBuffer): boolean {
+    return this.#group.batches.has(buffer)
   }
 
-  needsLookup(record: number): boolean {
-    return this.#unchecked.has(record)
+  fitsInGroup(keyHash: Uint8Array, recordBytes: number): boolean {
+    const { ids, bytes } = this.#group
+    return ids.size < this.#groupKeysMax && bytes + recordBytes <= GROUP_BYTES_MAX && !ids.has(idOf(keyHash))
   }
 
-  /** Asks the topic's leaders about the oldest keys that have not been looked up. */
-  async lookUp(topic: TopicImage): Promise<ProduceRefusal | null> {
-    const asked = [...this.#unchecked.entries().take(limits.IDEMPOTENCY_LOOKUP_KEYS_MAX)]
-    const keys = asked.map(([, key]) => key)
-    const found = await this.#host.findRecordKeys(topic, keys, this.#request.timeoutMs)
-    if ('kind' in found) return found
-    for (const [record, { bytes }] of asked) {
-      this.#unchecked.delete(record)
-      this.uncheckedBytes -= bytes
+  /** Adds a record to the current group, after it was added to the buffer's builder. */
+  add(keyed: KeyedRecord, buffer: PartitionBuffer, bytes: number): void {
+    const group = this.#group
+    this.#recordCount++
+    group.batches.getOrInsertComputed(buffer, () => []).push(keyed)
+    group.ids.add(idOf(keyed.keyHash))
+    group.bytes += bytes
+    if (keyed.partitionCount > 1) this.#buffersByKey.set(keyed.key, buffer)
+  }
+
+  /** Ends the current group. `finishBatch` must finish the open batch of the buffer with this entry. */
+  endGroup(finishBatch: (buffer: PartitionBuffer, entry: IdempotencyEntry | RecordKeysEntry) => void): void {
+    const group = this.#group
+    this.#group = new RecordGroup()
+    const uncheckedCount = this.#unchecked.size
+    for (const [buffer, records] of group.batches) {
+      const [{ record, partitionCount }] = records
+      this.#unacknowledged.set(record, records)
+      if (partitionCount > 1) this.#unchecked.add(record)
+      finishBatch(buffer, this.#entryFor(records))
     }
-    for (const { key, partition, offset, appendedAt } of found)
-      this.#found.set(asked[key][0], { partition, baseOffset: offset, lastOffset: offset, count: 1, appendedAt })
+    if (this.#unchecked.size === uncheckedCount) return
+    this.#uncheckedGroups.push(group)
+    this.uncheckedBytes += memoryBytesOf(group)
+  }
+
+  #entryFor(records: readonly KeyedRecord[]): IdempotencyEntry | RecordKeysEntry {
+    const [{ keyHash, partitionCount }] = records
+    if (records.length === 1) return { keyHash, firstOrdinal: 0, partitionCount, digest: this.#digest }
+    const keyHashes = new Uint8Array(records.length * KEY_HASH_BYTES)
+    for (let i = 0; i < records.length; i++) keyHashes.set(records[i].keyHash, i * KEY_HASH_BYTES)
+    return { keyHashes, partitionCount, digest: this.#digest }
+  }
+
+  needsLookup(firstRecord: number): boolean {
+    return this.#unchecked.has(firstRecord)
+  }
+
+  /** Asks the topic's leaders about the oldest groups that have not been looked up. */
+  async lookUp(topic: TopicImage): Promise<ProduceRefusal | null> {
+    let keyCount = 0
+    const end = this.#uncheckedGroups.findIndex(
+      ({ ids }) => (keyCount += ids.size) > limits.IDEMPOTENCY_LOOKUP_KEYS_MAX,
+    )
+    const groups = this.#uncheckedGroups.splice(0, end < 0 ? Infinity : end)
+    const batches = groups.flatMap((group) => [...group.batches.values()])
+    const asked = batches.flat()
+    const found = await this.#host.findRecordKeys(topic, asked, this.#request.timeoutMs)
+    if ('kind' in found) return found
+    for (const group of groups) this.uncheckedBytes -= memoryBytesOf(group)
+    for (const [{ record }] of batches) this.#unchecked.delete(record)
+    for (const original of found) asked[original.key].original = original
     return null
   }
 
-  /** Returns the position at which a lookup found the record's key. */
-  findOriginal(record: number): PartitionProduceResult | undefined {
-    return this.#found.get(record)
+  /** Acknowledges the records of a batch that a lookup has found. Returns the batch of the others, or null if none remain. */
+  dequeue(firstRecord: number, batch: Uint8Array): Uint8Array | null {
+    const records = this.#unacknowledged.get(firstRecord)
+    if (records === undefined || records[0].partitionCount === 1) return batch
+    const found = new Set<number>()
+    for (const [ordinal, { record, key, original }] of records.entries()) {
+      this.#buffersByKey.delete(key)
+      if (original === null) continue
+      found.add(ordinal)
+      this.#acknowledgeRecord(record, original.partition, original, true)
+    }
+    if (found.size === 0) return batch
+    this.#unacknowledged.delete(firstRecord)
+    if (found.size === records.length) return null
+    this.#unacknowledged.set(
+      firstRecord,
+      records.filter(({ original }) => original === null),
+    )
+    return withoutRecords(batch, found, this.#host.codec)
   }
 
-  /** Called for each acknowledged batch, with the index of its first record. Returns whether that record has its own key. */
+  /** Called for each acknowledged batch. Returns false, and does nothing, unless its records have their own keys. */
   acknowledge(
-    record: number,
+    firstRecord: number,
     { partition, baseOffset, appendedAt }: PartitionProduceResult,
-    duplicate: boolean,
+    isDuplicate: boolean,
+    repeats: readonly RepeatedRecord[] = [],
   ): boolean {
-    if (!this.#unacknowledged.delete(record)) return false
-    this.#found.delete(record)
-    if (duplicate) this.duplicateCount++
-    if (!this.#request.streaming) this.positions.push({ record, partition, offset: baseOffset, appendedAt, duplicate })
+    const records = this.#unacknowledged.get(firstRecord)
+    if (records === undefined) return false
+    this.#unacknowledged.delete(firstRecord)
+    for (let ordinal = 0, removed = 0; ordinal < records.length; ordinal++) {
+      const isRepeat = repeats.at(removed)?.ordinal === ordinal
+      const position = isRepeat ? repeats[removed++] : { offset: baseOffset + ordinal - removed, appendedAt }
+      this.#acknowledgeRecord(records[ordinal].record, partition, position, isRepeat || isDuplicate)
+    }
     return true
   }
+
+  #acknowledgeRecord(
+    record: number,
+    partition: number,
+    { offset, appendedAt }: Omit<RepeatedRecord, 'ordinal'>,
+    duplicate: boolean,
+  ): void {
+    if (duplicate) this.duplicateCount++
+    if (!this.#request.streaming) this.positions.push({ record, partition, offset, appendedAt, duplicate })
+    this.#onStored({ partition, baseOffset: offset, lastOffset: offset, count: 1, appendedAt }, record, duplicate)
+  }
+}
+
+function idOf(keyHash: Uint8Array): number {
+  return readU32(keyHash, 0) >>> 2
+}
+
+function memoryBytesOf({ bytes, ids }: RecordGroup): number {
+  return bytes + ids.size * TRACKING_BYTES
 }
 
 /** Claims the keys, and returns the committed records that the local leaders store under them. */
@@ -144,27 +246,33 @@ export async function findLocalRecordKeys(
 ): Promise<RecordKeyReport | ProduceRefusal> {
   const leadsLowest = replicas.some(({ partition }) => partition === topic.partitions[0].partition)
   const contested = leadsLowest ? host.recordKeyClaims.claim(topic, partitionCount, keys, host.monotonicMs()) : []
-  const results = await Promise.all(keys.map(({ keyHash }) => findRecordsByIdempotencyKey(replicas, keyHash)))
+  if (replicas.some(({ isLoading }) => isLoading)) return { kind: 'loading' }
+  // Almost all keys are new, and need no wait for a commit.
+  const stored = [...keys.keys()].filter((key) =>
+    replicas.some((replica) => replica.findStoredKey(keys[key].keyHash) !== null),
+  )
+  const results = await Promise.all(stored.map((key) => findRecordsByIdempotencyKey(replicas, keys[key].keyHash)))
   const found: FoundRecordKey[] = []
-  for (const [key, parts] of results.entries()) {
+  for (const [i, parts] of results.entries()) {
     if ('kind' in parts) return parts
     if (parts.length === 0) continue
     const { baseOffset, appendedAt } = parts[0].held.ranges[0]
-    found.push({ key, partition: parts[0].partition, offset: baseOffset, appendedAt })
+    found.push({ key: stored[i], partition: parts[0].partition, offset: baseOffset, appendedAt })
   }
   return { found, contested }
 }
 
-/** Returns an error if the batch is a record with its own idempotency key that was routed before the topic grew. */
+/** Returns an error if the batch has records with their own idempotency keys that were routed before the topic grew. */
 export function validateRecordKeyRouting(
   { codec, featureLevel }: ProduceSessionDependencies,
   batch: Uint8Array,
   topic: TopicImage,
 ): ProduceRefusal | null {
-  const at = topic.nextPartition === 1 ? -1 : findIdempotencyEntry(batch, 0)
-  if (at < 0 || !hasFeature(featureLevel, 'recordIdempotency')) return null
-  const { partitionCount, digest } = readIdempotencyEntry(batch, at)
-  const isStale = partitionCount < topic.nextPartition && digest === recordKeyDigest(codec)
+  if (topic.nextPartition === 1 || !hasFeature(featureLevel, 'recordIdempotency')) return null
+  const at = findIdempotencyEntry(batch, 0)
+  const entry = at < 0 ? readRecordKeys(batch, 0) : readIdempotencyEntry(batch, at)
+  const isStale =
+    entry !== null && entry.partitionCount < topic.nextPartition && entry.digest === recordKeyDigest(codec)
   return isStale ? { kind: 'topic-resizing', topic: topic.name } : null
 }
 

@@ -229,7 +229,7 @@ class ForwardedAppend implements CommitWaiter {
       replica.settled().then(() => this.#refuse(refusal), this.#context.onFailure)
       return
     }
-    const { baseOffset, lastOffset, count, appendedAt } = appended
+    const { baseOffset, lastOffset, count, appendedAt, repeats } = appended
     this.lastOffset = lastOffset
     const isDuplicate = appended.kind === 'duplicate' && hasFeature(this.#context.host, 'leaderDeduplication')
     this.#successResponse = {
@@ -240,6 +240,7 @@ class ForwardedAppend implements CommitWaiter {
       count,
       appendedAt,
       ...(isDuplicate && { isDuplicate }),
+      ...(repeats && { repeats }),
     }
     if (item.acks === '0' || replica.isAcknowledged(lastOffset, item.acks)) return this.#respondSuccess()
     replica.notifyWhenAcknowledged(this, item.acks)

@@ -14,19 +14,17 @@ import {
   estimateEncodedRecordBytes,
   type IdempotencyEntry,
   RecordFieldSpans,
+  type RecordKeysEntry,
 } from '../../storage/record/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 import { addPartitionResult, AppendQueue } from './append-queue.ts'
 import type { PreviousProduceAttempt } from './idempotency.ts'
 import { type PartitionBuffer, PartitionBuffers } from './partition-buffers.ts'
-import { RecordDeduplicator } from './record-deduplicator.ts'
+import { TRACKING_BYTES } from './record-deduplicator.ts'
 import { validateRecordForTopic } from './record-refusal.ts'
 import type { AppendedBatch, ProduceSessionDependencies, ProduceOutcome, ProduceRequest } from './request.ts'
 import { WriterHeaderPolicy } from './writer-policy.ts'
-
-/** The approximate memory of the objects that track one batch until it is committed. */
-const BATCH_TRACKING_BYTES = 512
 
 export class ProduceSession {
   readonly topic: TopicImage
@@ -45,7 +43,8 @@ export class ProduceSession {
   readonly #queue: AppendQueue
   readonly #policy: WriterHeaderPolicy | null
   #freshCount = 0
-  #batchCount = 0
+  /** The number of records with their own keys, and of finished batches of other records. */
+  #trackedCount = 0
   /** The running digest, including the record that is being added. Used only with an Idempotency-Key. */
   #pendingDigest = 0n
   /** True from a flush until the next record, which may arrive much later. */
@@ -98,7 +97,7 @@ export class ProduceSession {
 
   /** The approximate memory that the records of a buffered request use. */
   get heldBytes(): number {
-    return this.storedBytes + this.#batchCount * BATCH_TRACKING_BYTES
+    return this.storedBytes + this.#trackedCount * TRACKING_BYTES
   }
 
   /** The memory of the buffers in which batches are built. */
@@ -115,7 +114,7 @@ export class ProduceSession {
 
   /** Whether all records so far are valid, and in one batch that is not finished yet. */
   protected get isOneOpenBatch(): boolean {
-    return this.refusal === null && this.#batchCount === 0 && this.#buffers.list.length === 1
+    return this.refusal === null && this.#trackedCount === 0 && this.#buffers.list.length === 1
   }
 
   drained(): Promise<void> {
@@ -168,6 +167,7 @@ export class ProduceSession {
       buffer = this.#bufferFor(record, index, undefined, buffer.successor)
     }
     if (buffer === null) return
+    this.#endKeyedGroup()
     const stored = this.withWriter(record)
     while (!buffer.builder.add(stored, this.#nowMs)) {
       if (keyTarget !== undefined)
@@ -184,21 +184,37 @@ export class ProduceSession {
   }
 
   #addWithOwnKey(record: RecordFieldSpans, key: string, index: number): void {
-    const deduplicator = (this.#queue.deduplicator ??= new RecordDeduplicator(this.#host, this.#request))
+    const deduplicator = this.#queue.openDeduplicator()
     const refusal = deduplicator.validate(index)
     if (refusal !== null) return this.#refuseRecord(refusal)
-    const entry = deduplicator.entryFor(key, this.#buffers.route.topic)
-    let buffer = deduplicator.bufferOf(key) ?? this.#bufferFor(record, index, entry.keyHash)
-    while (buffer?.successor) buffer = this.#bufferFor(record, index, entry.keyHash, buffer.successor)
+    const keyHash = deduplicator.hashOf(key)
+    let buffer = deduplicator.bufferOf(key) ?? this.#bufferFor(record, index, keyHash)
+    while (buffer?.successor) buffer = this.#bufferFor(record, index, keyHash, buffer.successor)
     if (buffer === null) return
-    if (buffer.builder.recordCount > 0) this.#finishBatch(buffer)
+    const { builder, writer } = buffer
     const stored = this.withWriter(record)
-    buffer.builder.add(stored, this.#nowMs)
-    buffer.firstRecord = index
+    const bytes = estimateEncodedRecordBytes(stored)
+    if (!deduplicator.fitsInGroup(keyHash, bytes)) this.#endKeyedGroup()
+    if (builder.recordCount > 0 && !deduplicator.isInGroup(buffer)) this.#finishBatch(buffer)
+    while (!builder.add(stored, this.#nowMs)) this.#endKeyedGroup()
+    if (builder.recordCount === 1) buffer.firstRecord = index
     this.#freshCount++
-    this.storedBytes += estimateEncodedRecordBytes(stored)
-    deduplicator.add(index, key, entry, buffer, buffer.builder.batchBytes + BATCH_TRACKING_BYTES)
-    this.#finishBatch(buffer, entry)
+    this.#trackedCount++
+    this.storedBytes += bytes
+    const partitionCount = this.#buffers.route.topic.nextPartition
+    deduplicator.add(
+      { record: index, key, keyHash, partition: writer.partition, partitionCount, original: null },
+      buffer,
+      bytes,
+    )
+  }
+
+  /** Finishes the open batches of records with their own keys. */
+  #endKeyedGroup(): void {
+    const { deduplicator } = this.#queue
+    if (!deduplicator?.hasOpenGroup) return
+    deduplicator.endGroup(this.#finishBatch.bind(this))
+    if (this.#request.streaming) this.#queue.start()
   }
 
   /** Validates and counts a record without keeping it. Unless a record is rejected, the session must be abandoned. */
@@ -214,6 +230,7 @@ export class ProduceSession {
 
   /** Finishes all open batches, even if they are not full. A streaming request appends them immediately. */
   flush(): void {
+    this.#endKeyedGroup()
     for (const buffer of this.#buffers.list) if (buffer.builder.recordCount > 0) this.#finishBatch(buffer)
     this.#isFlushed = true
   }
@@ -231,6 +248,7 @@ export class ProduceSession {
       const { streaming, producer } = this.#request
       if (queue.refusal === null) this.#checkRetryLength()
       if (queue.refusal === null && !streaming) queue.checkPartitions()
+      if (queue.refusal === null) this.#endKeyedGroup()
       const isJoined = queue.refusal === null && queue.tryJoin(this.#compression)
       if (!isJoined && (queue.refusal === null || streaming)) this.flush()
       this.#buffers.releaseBuilders()
@@ -315,7 +333,7 @@ export class ProduceSession {
     return this.#buffers.rotateSticky(full, record) ? (this.#bufferFor(record, index) ?? full) : full
   }
 
-  #finishBatch(buffer: PartitionBuffer, recordEntry?: IdempotencyEntry): void {
+  #finishBatch(buffer: PartitionBuffer, recordEntry?: IdempotencyEntry | RecordKeysEntry): void {
     const { idempotency, producer } = this.#request
     const count = buffer.builder.recordCount
     const fields: BatchHeaderOptions = { compression: this.#compression }
@@ -330,13 +348,14 @@ export class ProduceSession {
       fields.idempotency = { keyHash, firstOrdinal: buffer.batchOrdinal, partitionCount, digest: buffer.digest }
     }
     this.storedBytes += buffer.builder.overheadBytes
-    this.#batchCount++
     const batch = buffer.builder.finish(fields)
     if (producer !== null) producer.sequence = (producer.sequence + count) % 0x1_0000_0000
     buffer.batches ??= []
     buffer.firstRecords ??= []
     buffer.batches.push(batch)
     buffer.firstRecords.push(buffer.firstRecord)
+    if (recordEntry !== undefined) return
+    this.#trackedCount++
     if (this.#request.streaming) this.#queue.start()
   }
 

@@ -114,16 +114,18 @@ export class Replica extends ReadableReplica implements PartitionWriter {
     return appended
   }
 
-  #count({ kind }: AppendSuccess | AppendRefusal, batch: Uint8Array, requestCount: number): void {
+  #count(result: AppendSuccess | AppendRefusal, batch: Uint8Array, requestCount: number): void {
+    if (result.kind !== 'appended' && result.kind !== 'duplicate') return
     const { traffic } = this.#context
-    if (kind === 'duplicate') traffic.replayedBySequence++
-    if (kind !== 'appended') return
+    const { kind, count, repeats } = result
+    traffic.replayedBySequence += repeats?.length ?? Number(kind === 'duplicate')
+    if (kind === 'duplicate') return
+    const bytes = repeats === undefined ? batch.length : Math.round((batch.length * count) / recordCountOf(batch, 0))
     traffic.producedBatches += requestCount
-    const records = recordCountOf(batch, 0)
-    traffic.producedRecords += records
-    traffic.producedBytes += batch.length
-    this.#topicMetrics.producedRecords += records
-    this.#topicMetrics.producedBytes += batch.length
+    traffic.producedRecords += count
+    traffic.producedBytes += bytes
+    this.#topicMetrics.producedRecords += count
+    this.#topicMetrics.producedBytes += bytes
   }
 
   /** Notifies the listeners that the high watermark advanced or appended batches were rolled back. */

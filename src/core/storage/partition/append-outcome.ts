@@ -2,7 +2,16 @@
 // outcome may depend on uncommitted batches, so the caller must await `whenCommitted(endOffset - 1)` before it returns
 // the outcome to a client. For a duplicate, `whenCommitted(lastOffset)` is enough.
 
+/** A record of a batch whose own idempotency key is already stored, with the position of the original. */
+export interface RepeatedRecord {
+  readonly ordinal: number
+  readonly offset: number
+  readonly appendedAt: number
+}
+
 interface BatchPosition {
+  /** The records that were removed from a batch with record keys, in order. */
+  repeats?: readonly RepeatedRecord[]
   baseOffset: number
   lastOffset: number
   count: number

@@ -3,7 +3,8 @@
 // are exceeded, the oldest entries are evicted earlier. An expired or evicted key is treated as new.
 
 import { limits, readU32 } from '../../foundation/base/index.ts'
-import type { IdempotencyEntry } from '../record/index.ts'
+import { type IdempotencyEntry, KEY_HASH_BYTES, type RecordKeysEntry } from '../record/index.ts'
+import type { RepeatedRecord } from './append-outcome.ts'
 import { IdempotencyKeyIndex } from './idempotency-key-index.ts'
 import { IdempotencyKeyPool } from './idempotency-key-pool.ts'
 import {
@@ -111,6 +112,40 @@ export class IdempotencyKeys {
     this.#evictOverLimit()
   }
 
+  /** Returns the records of a batch whose own keys are already stored. */
+  findRepeats({ keyHashes }: RecordKeysEntry): RepeatedRecord[] {
+    const repeats: RepeatedRecord[] = []
+    for (let at = 0; at < keyHashes.length; at += KEY_HASH_BYTES) {
+      const range = this.#find(keyHashes, at)
+      if (range < 0) continue
+      const { baseOffset, appendedAt } = this.#rangeOf(range)
+      repeats.push({ ordinal: at / KEY_HASH_BYTES, offset: baseOffset, appendedAt })
+    }
+    return repeats
+  }
+
+  /** Records an appended batch whose records have their own keys. */
+  applyRecordKeys(
+    { keyHashes, partitionCount, digest }: RecordKeysEntry,
+    baseOffset: number,
+    appendedAt: number,
+  ): void {
+    const ring = this.#ring
+    const [digestLow, digestHigh] = [Number(digest & 0xffff_ffffn), Number(digest >> 32n)]
+    for (let at = 0; at < keyHashes.length; at += KEY_HASH_BYTES) {
+      const range = ring.push()
+      for (let i = 0; i < 4; i++) ring.set(range, i, readU32(keyHashes, at + i * 4))
+      ring.setNumber(range, 4, baseOffset + at / KEY_HASH_BYTES)
+      ring.setNumber(range, 6, appendedAt)
+      ring.set(range, 8, digestLow)
+      ring.set(range, 9, digestHigh)
+      ring.set(range, 10, 0)
+      ring.set(range, 11, 1 | (partitionCount << 16))
+      this.#link(range)
+      this.#evictOverLimit()
+    }
+  }
+
   lookup(keyHash: Uint8Array): IdempotencyKeyState | null {
     const latest = this.#find(keyHash)
     if (latest < 0) return null
@@ -146,8 +181,8 @@ export class IdempotencyKeys {
     this.#evictOverLimit()
   }
 
-  #find(keyHash: Uint8Array): number {
-    return this.#index.find(readU32(keyHash, 0), readU32(keyHash, 4), readU32(keyHash, 8), readU32(keyHash, 12))
+  #find(bytes: Uint8Array, at = 0): number {
+    return this.#index.find(readU32(bytes, at), readU32(bytes, at + 4), readU32(bytes, at + 8), readU32(bytes, at + 12))
   }
 
   /** Returns the entry of the previous batch with the same idempotency key, or -1 if there is none. */

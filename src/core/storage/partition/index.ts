@@ -1,4 +1,4 @@
-export type { AppendSuccess, AppendRefusal } from './append-outcome.ts'
+export type { AppendSuccess, AppendRefusal, RepeatedRecord } from './append-outcome.ts'
 export type { FetchPosition, FollowerState, LeaderLogOffsets } from './follower-state.ts'
 export type { CommitOutcome, CommitWaiter } from './high-watermark.ts'
 export type { PartitionConfig } from './partition-maintenance.ts'

@@ -12,8 +12,15 @@
 import { assert, isBugInjected, SerialExecutor } from '../../foundation/base/index.ts'
 import { Log, type LogListener } from '../log/index.ts'
 import { DiskError } from '../../foundation/ports/index.ts'
-import { writeLeaderAssignedFields, batchBytesOf, lastOffsetDeltaOf, recordCountOf } from '../record/index.ts'
-import type { AppendSuccess, AppendRefusal } from './append-outcome.ts'
+import {
+  writeLeaderAssignedFields,
+  batchBytesOf,
+  lastOffsetDeltaOf,
+  recordCountOf,
+  readRecordKeys,
+  withoutRecords,
+} from '../record/index.ts'
+import type { AppendSuccess, AppendRefusal, RepeatedRecord } from './append-outcome.ts'
 import { FollowerState, type LeaderLogOffsets } from './follower-state.ts'
 import { type CommitOutcome, type CommitWaiter, HighWatermark } from './high-watermark.ts'
 import { PartitionMaintenance, type PartitionConfig, type TrimOutcome } from './partition-maintenance.ts'
@@ -444,6 +451,9 @@ export class Partition extends ReadablePartition implements LogListener {
     const { state } = this.keeper
     const role = this.#role
     if (state === null || role?.kind !== 'leader') return { kind: 'loading' }
+    const recordKeys = readRecordKeys(batch, 0)
+    const repeats = recordKeys && state.keys.findRepeats(recordKeys)
+    if (repeats !== null && repeats.length > 0) return this.#appendWithout(repeats, batch, offer)
     const baseOffset = log.endOffset
     const appendedAt = log.clock.stampMs(log.appendedAtMax)
     const expiryMs = this.config.idempotencyMs
@@ -465,6 +475,21 @@ export class Partition extends ReadablePartition implements LogListener {
     if (role.inSync.hasFollowers) this.#onChange('appended')
     const lastOffset = baseOffset + lastOffsetDeltaOf(batch, 0)
     return { kind: 'appended', baseOffset, lastOffset, count: recordCountOf(batch, 0), appendedAt }
+  }
+
+  /** Appends the other records of a batch. The result's `lastOffset` is committed only after all the originals are. */
+  #appendWithout(
+    repeats: readonly RepeatedRecord[],
+    batch: Uint8Array,
+    offer: PartitionAppendOptions,
+  ): AppendSuccess | AppendRefusal {
+    if (repeats.length === recordCountOf(batch, 0)) {
+      const { offset, appendedAt } = repeats.reduce((a, b) => (a.offset > b.offset ? a : b))
+      return { kind: 'duplicate', baseOffset: offset, lastOffset: offset, count: 1, appendedAt, repeats }
+    }
+    const ordinals = new Set(repeats.map(({ ordinal }) => ordinal))
+    const result = this.append(withoutRecords(batch, ordinals, this.context.codec), offer)
+    return result.kind === 'appended' ? { ...result, repeats } : result
   }
 
   /**

@@ -9,6 +9,7 @@ import {
   type IdempotencyEntry,
   META_ENTRY_HEADER_BYTES,
   metaSectionBytes,
+  type RecordKeysEntry,
   TTL_ENTRY_BYTES,
   writeMetaSection,
 } from './meta/meta.ts'
@@ -26,7 +27,8 @@ export interface BatchHeaderOptions {
   baseSequence?: number
   /** A bit mask of `BatchAttribute` flags. */
   attributes?: number
-  idempotency?: IdempotencyEntry
+  /** For record keys, the caller must leave room in the batch. */
+  idempotency?: IdempotencyEntry | RecordKeysEntry
 }
 
 /**
@@ -182,7 +184,7 @@ export class BatchBuilder {
     if (this.#records.length > INITIAL_CAPACITY_BYTES) this.#records = new Uint8Array(INITIAL_CAPACITY_BYTES)
   }
 
-  #metaBytes(idempotency: IdempotencyEntry | undefined): number {
+  #metaBytes(idempotency: BatchHeaderOptions['idempotency']): number {
     return metaSectionBytes(this.#tags.bytesFor(this.recordCount), idempotency, this.#ttlMs, this.headers)
   }
 

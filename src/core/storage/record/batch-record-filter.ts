@@ -137,10 +137,18 @@ export class BatchRecordFilter {
   }
 
   /** Returns the retained records as a new uncompressed batch. The caller must then call `recomputeBatchChecksums`. */
-  finish(deleteHorizon: number | null): Uint8Array {
+  finish(deleteHorizon: number | null, keepsKeys = false): Uint8Array {
     const metaAt = this.#batchAt + BATCH_HEADER_BYTES
     const metaEnd = metaAt + metaBytesOf(this.#batch, this.#batchAt)
-    const meta = filterMetaSection(this.#batch, metaAt, metaEnd, this.#isRetained, this.retainedCount, deleteHorizon)
+    const meta = filterMetaSection(
+      this.#batch,
+      metaAt,
+      metaEnd,
+      this.#isRetained,
+      this.retainedCount,
+      deleteHorizon,
+      keepsKeys,
+    )
     let recordsBytes = 0
     for (let i = 0; i < this.#runs.length; i += 2) recordsBytes += this.#runs[i + 1] - this.#runs[i]
     const batch = new Uint8Array(BATCH_HEADER_BYTES + meta.length + recordsBytes)

@@ -52,6 +52,8 @@ export {
   findMetaEntry,
   hasTtl,
   type IdempotencyEntry,
+  KEY_HASH_BYTES,
+  type RecordKeysEntry,
   MetaEntryType,
   readDeleteHorizon,
   readIdempotencyEntry,
@@ -101,3 +103,4 @@ export { holdsJobResults, markAsJobResults } from './job-results-mark.ts'
 export { validateRecordIdempotencyKey } from './record/idempotency-key.ts'
 export { withTagsOf } from './inherited-tags.ts'
 export { ClientRecordValidator } from './record/record-validator.ts'
+export { readRecordKeys, withoutRecords } from './record-keys.ts'

@@ -42,6 +42,7 @@ import {
   type RecordFieldSpans,
   recomputeBatchChecksums,
   withCompressedRecords,
+  readRecordKeys,
 } from '../../record/index.ts'
 import type { LogContext } from '../log-context.ts'
 import type { SealedSegment } from '../segment-set.ts'
@@ -330,7 +331,9 @@ export class Compaction {
     const { codec } = this.#context
     const sieve = this.#sieve
     const isSame = sieve.droppedCount === 0 && this.#horizonToSet === null
-    const plain = isSame ? bytes.slice(at, at + batchBytesOf(bytes, at)) : sieve.finish(this.#horizonToSet)
+    const plain = isSame
+      ? bytes.slice(at, at + batchBytesOf(bytes, at))
+      : sieve.finish(this.#horizonToSet, !this.#hasExpiredIdentity(bytes, at))
     const codecId = compressionCodecIdOf(bytes, at)
     let batch = plain
     if (!isSame && codecId !== CompressionCodecId.none && sieve.retainedCount > 0) {
@@ -403,11 +406,11 @@ export function isDeleteHorizonTooFarInFuture(horizon: number, nowMs: number, de
   return horizon > nowMs + deleteRetentionMs + HORIZON_SLACK_MS
 }
 
-/** Returns true if the batch has an Idempotency-Key or a producer sequence number. */
+/** Returns true if the batch has idempotency keys or a producer sequence number. */
 function hasDeduplicationId(bytes: Uint8Array, at: number): boolean {
   const metaAt = at + BATCH_HEADER_BYTES
   const hasKey = findMetaEntry(bytes, metaAt, metaAt + metaBytesOf(bytes, at), MetaEntryType.idempotency) >= 0
-  return hasKey || hasProducerSequence(bytes, at)
+  return hasKey || hasProducerSequence(bytes, at) || readRecordKeys(bytes, at) !== null
 }
 
 /** Limits compaction to half of the event loop's time, in short slices, so that requests are served in between. */

@@ -15,6 +15,7 @@ import {
   producerEpochOf,
   producerIdOf,
   readIdempotencyEntry,
+  readRecordKeys,
 } from '../../record/index.ts'
 import { IdempotencyKeys, type IdempotencyKeyBudget } from '../idempotency-keys.ts'
 import { PartitionTransactions } from '../transactions/transactions.ts'
@@ -50,6 +51,8 @@ export class ProducerState {
     this.expire(appendedAt - expiryMs)
     this.transactions.expire(appendedAt - Math.max(expiryMs, limits.TRANSACTION_MS_MAX))
     this.transactions.apply(bytes, at)
+    const recordKeys = readRecordKeys(bytes, at)
+    if (recordKeys !== null) return this.keys.applyRecordKeys(recordKeys, baseOffset, appendedAt)
     const hasSequence = hasProducerSequence(bytes, at)
     const keyAt = findIdempotencyEntry(bytes, at)
     if (!hasSequence && keyAt < 0) return

@@ -8,6 +8,7 @@
 //   4 ttl           u64 ms: how long after `appendedAt` the records are visible to readers      (8 bytes)
 //   5 headers       shared by all records (shared-headers.ts). Not critical, so older versions ignore it
 //   6 jobResults    empty: a queue stored the records as job results. Not critical
+//   7 recordKeys    u32 partitionCount · u64 digest · a 16 B key hash per offset. Not critical, so older clients skip it
 //
 // An ordinal is a record's index among its request's records for this partition. The digest is a rolling hash of those
 // records, through the last one in this batch. `partitionCount` is the topic's partition count when the key was first
@@ -23,12 +24,22 @@ import { type BatchValidationError, batchStructureError, batchVersionError } fro
 import { validateSharedHeaders } from './shared-headers.ts'
 import type { TagTable } from './tag-table.ts'
 
-export const MetaEntryType = { tags: 1, idempotency: 2, deleteHorizon: 3, ttl: 4, headers: 5, jobResults: 6 } as const
+export const MetaEntryType = {
+  tags: 1,
+  idempotency: 2,
+  deleteHorizon: 3,
+  ttl: 4,
+  headers: 5,
+  jobResults: 6,
+  recordKeys: 7,
+} as const
 const MetaFlag = { critical: 1 } as const
 export const META_ENTRY_HEADER_BYTES = 8
 const IDEMPOTENCY_BYTES = 32
 const DELETE_HORIZON_BYTES = 8
 const TTL_BYTES = 8
+export const KEY_HASH_BYTES = 16
+export const RECORD_KEY_HASHES_AT = 12
 export const IDEMPOTENCY_ENTRY_BYTES = META_ENTRY_HEADER_BYTES + IDEMPOTENCY_BYTES
 export const TTL_ENTRY_BYTES = META_ENTRY_HEADER_BYTES + TTL_BYTES
 
@@ -40,21 +51,32 @@ export interface IdempotencyEntry {
   digest: bigint
 }
 
+/** Stands for one `IdempotencyEntry` per record, as if each record were a batch of its own. */
+export interface RecordKeysEntry {
+  readonly keyHashes: Uint8Array
+  readonly partitionCount: number
+  readonly digest: bigint
+}
+
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
 /** Returns the size of a meta section. Pass 0 as `ttlMs` if there is no TTL. For `headers`, see shared-headers.ts. */
 export function metaSectionBytes(
   tagsBytes: number,
-  idempotency: IdempotencyEntry | undefined,
+  idempotency: IdempotencyEntry | RecordKeysEntry | undefined,
   ttlMs: number,
   headers: Uint8Array | null,
 ): number {
   return (
     (tagsBytes === 0 ? 0 : META_ENTRY_HEADER_BYTES + tagsBytes) +
-    (idempotency === undefined ? 0 : IDEMPOTENCY_ENTRY_BYTES) +
+    (idempotency === undefined ? 0 : META_ENTRY_HEADER_BYTES + payloadBytesOf(idempotency)) +
     (ttlMs === 0 ? 0 : TTL_ENTRY_BYTES) +
     (headers === null ? 0 : META_ENTRY_HEADER_BYTES + headers.length)
   )
+}
+
+function payloadBytesOf(entry: IdempotencyEntry | RecordKeysEntry): number {
+  return 'keyHashes' in entry ? RECORD_KEY_HASHES_AT + entry.keyHashes.length : IDEMPOTENCY_BYTES
 }
 
 export function writeMetaSection(
@@ -62,7 +84,7 @@ export function writeMetaSection(
   at: number,
   tags: TagTable,
   recordCount: number,
-  idempotency: IdempotencyEntry | undefined,
+  idempotency: IdempotencyEntry | RecordKeysEntry | undefined,
   ttlMs: number,
   headers: Uint8Array | null,
 ): void {
@@ -72,21 +94,29 @@ export function writeMetaSection(
     tags.write(into, at, recordCount)
     at += tagsBytes
   }
-  if (idempotency !== undefined) {
-    at = writeEntryHeader(into, at, MetaEntryType.idempotency, IDEMPOTENCY_BYTES)
-    into.set(idempotency.keyHash, at)
-    writeU32(into, at + 16, idempotency.firstOrdinal)
-    writeU32(into, at + 20, idempotency.partitionCount)
-    writeU32(into, at + 24, Number(idempotency.digest & 0xffff_ffffn))
-    writeU32(into, at + 28, Number(idempotency.digest >> 32n))
-    at += IDEMPOTENCY_BYTES
-  }
+  if (idempotency !== undefined) at = writeKeyEntry(into, at, idempotency)
   if (ttlMs > 0) {
     at = writeEntryHeader(into, at, MetaEntryType.ttl, TTL_BYTES)
     writeU64(into, at, ttlMs)
     at += TTL_BYTES
   }
   if (headers !== null) into.set(headers, writeEntryHeader(into, at, MetaEntryType.headers, headers.length))
+}
+
+function writeKeyEntry(into: Uint8Array, at: number, entry: IdempotencyEntry | RecordKeysEntry): number {
+  const bytes = payloadBytesOf(entry)
+  const isPerRecord = 'keyHashes' in entry
+  at = writeEntryHeader(into, at, isPerRecord ? MetaEntryType.recordKeys : MetaEntryType.idempotency, bytes)
+  if (isPerRecord) into.set(entry.keyHashes, at + RECORD_KEY_HASHES_AT)
+  else {
+    into.set(entry.keyHash, at)
+    writeU32(into, at + 16, entry.firstOrdinal)
+  }
+  const countAt = isPerRecord ? at : at + 20
+  writeU32(into, countAt, entry.partitionCount)
+  writeU32(into, countAt + 4, Number(entry.digest & 0xffff_ffffn))
+  writeU32(into, countAt + 8, Number(entry.digest >> 32n))
+  return at + bytes
 }
 
 function writeEntryHeader(into: Uint8Array, at: number, type: number, bytes: number): number {
@@ -97,7 +127,9 @@ function writeEntryHeader(into: Uint8Array, at: number, type: number, bytes: num
 }
 
 const flagsOf = (type: number): number =>
-  type === MetaEntryType.headers || type === MetaEntryType.jobResults ? 0 : MetaFlag.critical
+  type === MetaEntryType.headers || type === MetaEntryType.jobResults || type === MetaEntryType.recordKeys
+    ? 0
+    : MetaFlag.critical
 
 /** Returns the position of the payload of the entry of `type`, or -1. The section must have been validated. */
 export function findMetaEntry(bytes: Uint8Array, sectionStart: number, sectionEnd: number, type: number): number {
@@ -156,7 +188,7 @@ export function hasTtl(batches: Uint8Array): boolean {
 
 /**
  * Builds the meta section for the records that `isRetained` selects by ordinal. A non-null `deleteHorizon` replaces the
- * existing one.
+ * existing one. The record keys are large, and only a log needs them, so they are dropped unless `keepsKeys` is set.
  */
 export function filterMetaSection(
   bytes: Uint8Array,
@@ -165,15 +197,22 @@ export function filterMetaSection(
   isRetained: Uint8Array,
   retainedCount: number,
   deleteHorizon: number | null,
+  keepsKeys = false,
 ): Uint8Array {
-  const section = new Uint8Array(sectionEnd - sectionStart + META_ENTRY_HEADER_BYTES + DELETE_HORIZON_BYTES)
+  const keysAt = keepsKeys ? -1 : findMetaEntry(bytes, sectionStart, sectionEnd, MetaEntryType.recordKeys)
+  const droppedBytes = keysAt < 0 ? 0 : readU32(bytes, keysAt - 4)
+  const section = new Uint8Array(
+    sectionEnd - sectionStart - droppedBytes + META_ENTRY_HEADER_BYTES + DELETE_HORIZON_BYTES,
+  )
   let to = 0
   for (let at = sectionStart; at < sectionEnd;) {
     const end = at + META_ENTRY_HEADER_BYTES + readU32(bytes, at + 4)
     const isReplaced = bytes[at] === MetaEntryType.deleteHorizon && deleteHorizon !== null
+    const isNeeded =
+      bytes[at] === MetaEntryType.recordKeys ? keepsKeys : retainedCount > 0 || bytes[at] === MetaEntryType.idempotency
     if (bytes[at] === MetaEntryType.tags) {
       if (retainedCount > 0) to = filterTags(bytes, at, end, isRetained, section, to)
-    } else if (!isReplaced && (retainedCount > 0 || bytes[at] === MetaEntryType.idempotency)) {
+    } else if (!isReplaced && isNeeded) {
       section.set(bytes.subarray(at, end), to)
       to += end - at
     }
@@ -259,7 +298,8 @@ export function validateClientMetaSection(
   for (let at = sectionStart; at < sectionEnd; at += META_ENTRY_HEADER_BYTES + readU32(bytes, at + 4)) {
     const type = bytes[at]
     if (!isKnownType(type)) return batchVersionError(`unknown metadata entry type ${type}`)
-    if (type === MetaEntryType.idempotency) return batchStructureError('only brokers can write idempotency entries')
+    if (type === MetaEntryType.idempotency || type === MetaEntryType.recordKeys)
+      return batchStructureError('only brokers can write idempotency entries')
     if (type === MetaEntryType.deleteHorizon)
       return batchStructureError('only brokers can write delete horizon entries')
     // A client may copy the stored batches of a results topic.
@@ -274,12 +314,17 @@ export function validateClientMetaSection(
   return null
 }
 
-const isKnownType = (type: number): boolean => type >= MetaEntryType.tags && type <= MetaEntryType.jobResults
+const isKnownType = (type: number): boolean => type >= MetaEntryType.tags && type <= MetaEntryType.recordKeys
 
 function validateEntry(bytes: Uint8Array, type: number, at: number, end: number, recordCount: number): string | null {
   if (type === MetaEntryType.tags) return validateTagsEntry(bytes, at, end, recordCount)
   if (type === MetaEntryType.idempotency) {
     return end - at === IDEMPOTENCY_BYTES ? null : 'the idempotency entry has the wrong length'
+  }
+  if (type === MetaEntryType.recordKeys) {
+    // Compaction keeps the keys of the records that it removes.
+    const keys = (end - at - RECORD_KEY_HASHES_AT) / KEY_HASH_BYTES
+    return Number.isInteger(keys) && keys >= recordCount ? null : 'the record keys entry has the wrong length'
   }
   if (type === MetaEntryType.deleteHorizon) {
     return end - at === DELETE_HORIZON_BYTES ? null : 'the delete horizon entry has the wrong length'
