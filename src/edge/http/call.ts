@@ -66,8 +66,20 @@ export interface HttpRequestContext {
   readonly span: RequestSpan | null
 }
 
+type Queues = Broker['queues']
+
+/** The queue operations that run at the queue's coordinator, which may be another broker. */
+export interface RoutedQueueCalls extends Pick<Queues, 'settle'> {
+  isRemote(address: Parameters<Queues['receive']>[0]): boolean
+  /** If the queue is remote, `settle` can run first in the same call. The result has `lost` if that has succeeded. */
+  receive(
+    ...call: [...Parameters<Queues['receive']>, settle?: Parameters<Queues['settle']>[0]]
+  ): Promise<Awaited<ReturnType<Queues['receive']>> & { readonly lost?: readonly number[] }>
+}
+
 /** The dependencies shared by all data-path handlers. */
 export interface DataPathDeps {
+  readonly queues: RoutedQueueCalls
   readonly broker: Broker
   readonly authenticator: RequestAuthenticator
   readonly bodies: RequestBodyReader

@@ -36,6 +36,7 @@ export type {
   HttpRequestContext,
   ServerConnectionControls,
   DataPathDeps,
+  RoutedQueueCalls,
   RequestHeaderMap,
   PushUpgradeHandler,
   EventStreamRequest,

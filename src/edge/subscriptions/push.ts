@@ -23,6 +23,7 @@ import {
 import { BodyMemoryBudget, DeadlineList } from '../http/index.ts'
 import { CoordinatorRouter } from './coordinator/coordinator-router.ts'
 import { GroupCoordinatorClient } from './coordinator/group-coordinator-client.ts'
+import { HttpQueueClient } from './coordinator/http-queue-client.ts'
 import { SqsCoordinatorClient } from './coordinator/sqs-coordinator-client.ts'
 import { QueueCoordinatorClient } from './coordinator/queue-coordinator-client.ts'
 import { PushEventStream } from './event-stream.ts'
@@ -93,6 +94,7 @@ const FRAME_MARGIN_BYTES = limits.CURSOR_BYTES_MAX + 1024
 export class PushServer {
   readonly #options: PushServerOptions
   readonly sqsQueues: SqsCoordinatorClient
+  readonly httpQueues: HttpQueueClient
   readonly #context: PushContext
   readonly #sockets = new Set<PushSocket>()
   readonly #streams = new Set<PushEventStream>()
@@ -109,6 +111,7 @@ export class PushServer {
     const slow = new SlowConsumerTracker(bufferedBytesMax)
     const onFailure = (error: unknown): void => reportPushFailure(options.events, error)
     const router = new CoordinatorRouter(broker, options.peers ?? NO_PEER_NETWORK, clock, onFailure)
+    this.httpQueues = new HttpQueueClient(broker, router)
     this.sqsQueues = new SqsCoordinatorClient(broker, router)
     this.#context = {
       broker,
@@ -227,6 +230,7 @@ export class PushServer {
   async drain(afterMs: number): Promise<void> {
     this.#isDraining = true
     this.#context.router.stopRetrying()
+    this.httpQueues.stop()
     for (const stream of this.#streams) stream.drain(afterMs)
     for (const socket of this.#sockets) socket.drain(afterMs)
     if (this.#isEmpty) return

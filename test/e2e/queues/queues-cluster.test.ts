@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { Producer, type Queue, Worker } from '../../../src/client/index.ts'
-import { pollUntilTrue } from '../../support/broker-process.ts'
+import { pollUntilTrue, waitUntil } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 const JOB_COUNT = 3_000
@@ -178,5 +178,39 @@ test("every broker refuses to redrive or delete a queue's dead records while the
       }),
     )
     expect(await Promise.all(answers)).toEqual(answers.map(() => [503, 'copies-pending']))
+  })
+})
+
+test('a receive through another broker acknowledges first, and ends when its client leaves or that broker stops', async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    const path = '/v1/topics/jobs/queues/q'
+    await waitUntil(() => cluster.broker(1).call('PUT', path, { results: 'out' }).then(Boolean))
+    const post = (id: number, action: string, body?: object, signal?: AbortSignal): Promise<Response> =>
+      fetch(`${cluster.urlOf(id)}${path}/${action}`, {
+        method: 'POST',
+        headers: { 'content-type': 'application/json' },
+        body: JSON.stringify(body),
+        signal,
+      })
+    const other = (await post(1, 'receive')).headers.has('naru-leader') ? 1 : 2
+    const receive = async (body?: object) =>
+      (await (await post(other, 'receive?wait=20s', body)).json()) as { records: { receipt: string }[] }
+
+    await post(other, 'receive?wait=60s', undefined, AbortSignal.timeout(300)).catch(() => {})
+    await Bun.sleep(500)
+    await cluster.broker(other).produce('jobs', [{ value: 1 }, { value: 2 }, { value: 3 }])
+    const first = await receive()
+    expect(first.records).toMatchObject([{ value: 1, attempt: 1 }])
+    const receipts = [first.records[0].receipt, '0.2.unknown']
+    const second = await receive({ receipts })
+    expect(second).toMatchObject({ records: [{ value: 2 }], lost: [receipts[1]] })
+    // The call escapes the JSON of this result once more, which doubles its size.
+    const third = await receive({ receipts: [second.records[0].receipt], values: ['"'.repeat(500_000)] })
+    expect(third).toMatchObject({ records: [{ value: 3 }], lost: [] })
+
+    const waiting = post(other, 'receive?wait=60s', { receipts: [third.records[0].receipt] })
+    await waitUntil(async () => (await cluster.broker(3).call<{ completed: number }>('GET', path)).completed === 3)
+    await cluster.stop(other)
+    expect(await (await waiting).json()).toMatchObject({ records: [], lost: [] })
   })
 })

@@ -149,6 +149,8 @@ export const FEATURE_LEVELS = {
   powerLossRecovery: 9,
   /** Records with their own idempotency keys share a batch, which has a `recordKeys` entry. */
   sharedKeyBatches: 9,
+  /** HTTP receives and settlements use the coordinator call, and a receive call can carry acknowledgements. */
+  httpQueueCalls: 9,
   /** Kafka addresses, producer ids and group members, and the topic settings `kafkaProducers` and `compactionLagMs`. */
   kafka: 9,
 } as const

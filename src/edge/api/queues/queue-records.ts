@@ -15,6 +15,7 @@ import { PartitionNumberSchema, Problem } from '../../wire/index.ts'
 import { queueRefusalToProblem } from './queue-problems.ts'
 import {
   type RouteParams,
+  type RoutedQueueCalls,
   problemResponse,
   parseContentLength,
   type HttpRequestContext,
@@ -79,12 +80,17 @@ interface ReceiveCall extends Pick<
   readonly hasBody: boolean
 }
 
-/** The result of the acknowledgements in the body of a receive request. */
-interface Acknowledged {
-  readonly count: number
-  /** The receipts whose leases were lost. */
-  readonly lost: readonly string[]
+/** The acknowledgements in the body of a receive request. */
+interface Acknowledgements {
+  readonly receipts: readonly string[]
+  /** The indexes of the receipts whose leases were lost. Undefined until the others have been acknowledged. */
+  lost: readonly number[] | undefined
+  /** Set if they travel to another broker together with the receive, which saves a round trip. */
+  readonly deferred?: Parameters<RoutedQueueCalls['settle']>[0]
 }
+
+/** Larger acknowledgements are sent at once, so that a long poll does not hold their memory. */
+const DEFERRED_BODY_BYTES_MAX = 16 << 10
 
 export async function receiveFromQueue(
   path: DataPathDeps,
@@ -98,8 +104,9 @@ export async function receiveFromQueue(
   const acknowledged = receiveCall.hasBody ? await acknowledgeBody(path, { topic, queue }, call) : null
   if (acknowledged instanceof Response) return acknowledged
   const refuse = (problem: Problem): Response => {
-    const isPartial = acknowledged !== null && acknowledged.count > 0 && problem.outcome === 'none'
-    return problemResponse(isPartial ? problem.with({ ...acknowledged }, 'partial') : problem)
+    const count = acknowledged?.lost === undefined ? 0 : acknowledged.receipts.length - acknowledged.lost.length
+    const isPartial = count > 0 && problem.outcome === 'none'
+    return problemResponse(isPartial ? problem.with({ count, lost: lostReceipts(acknowledged!) }, 'partial') : problem)
   }
   const { waitMs, isLines: _, hasBody: __, ...ask } = receiveCall
   const { broker } = path
@@ -114,7 +121,7 @@ export async function receiveFromQueue(
   try {
     // Reserve memory for the response first. Otherwise the broker could lease records and then be unable to send them.
     if (!share.admits(Math.min(ask.bytesMax, limits.FETCH_BYTES_DEFAULT))) return refuse(share.refusal())
-    const delivery = await broker.queues.receive(
+    const delivery = await path.queues.receive(
       { topic, queue },
       {
         ...ask,
@@ -125,7 +132,9 @@ export async function receiveFromQueue(
           if (signal.aborted || denied() !== null) cancel()
         },
       },
+      acknowledged?.deferred,
     )
+    if (acknowledged !== null) acknowledged.lost ??= delivery.lost
     if (delivery.kind !== 'delivery') return refuse(queueRefusalToProblem(delivery, topic))
     const refusal = denied()
     if (refusal !== null) return refuse(refusal)
@@ -140,10 +149,10 @@ export async function receiveFromQueue(
 
 /** Acknowledges the receipts in the request body. Returns null if the body is empty, and a response on an error. */
 async function acknowledgeBody(
-  { bodies, bodyMemory, broker }: DataPathDeps,
+  { bodies, bodyMemory, queues }: DataPathDeps,
   address: Pick<RouteParams, 'topic' | 'queue'>,
   { request, headers, caller }: HttpRequestContext,
-): Promise<Acknowledged | Response | null> {
+): Promise<Acknowledgements | Response | null> {
   const declared = parseContentLength(headers['content-length'])
   const share = bodyMemory.reserve()
   try {
@@ -153,15 +162,22 @@ async function acknowledgeBody(
     const given = parseAckBody(QueueReceiveRequestSchema, body, caller)
     if (given instanceof Problem) return problemResponse(given)
     const { receipts: texts, settlement } = given
-    if (texts.length === 0) return { count: 0, lost: [] }
+    if (texts.length === 0) return { receipts: texts, lost: [] }
     const receipts = parseReceipts(texts, caller)
     if (receipts instanceof Problem) return problemResponse(receipts)
-    const done = await broker.queues.settle({ ...address, receipts, settlement })
+    const settling = { ...address, receipts, settlement }
+    if (body.length <= DEFERRED_BODY_BYTES_MAX && queues.isRemote(address))
+      return { receipts: texts, lost: undefined, deferred: settling }
+    const done = await queues.settle(settling)
     if ('kind' in done) return queueErrorResponse(done, address.topic)
-    return { count: receipts.length - done.lost.length, lost: done.lost.map((i) => texts[i]) }
+    return { receipts: texts, lost: done.lost }
   } finally {
     share.end()
   }
+}
+
+function lostReceipts({ receipts, lost = [] }: Acknowledgements): string[] {
+  return lost.map((i) => receipts[i])
 }
 
 function readReceiveCall({ request, queryText, headers }: HttpRequestContext): ReceiveCall | Problem {
@@ -211,7 +227,7 @@ function deliveryResponse(
   receiveCall: ReceiveCall,
   share: ResponseMemoryReservation,
   caller: AuthenticatedCaller,
-  acknowledged: Acknowledged | null,
+  acknowledged: Acknowledgements | null,
 ): Response {
   const out = share.buffer()
   if (!receiveCall.isLines) out.append(RECORDS_JSON_PREFIX)
@@ -220,7 +236,7 @@ function deliveryResponse(
   path.broker.throughput.recordFetch('queue', topic, count, out.length)
   if (receiveCall.isLines) return share.lines(full.length === 0 ? {} : { 'naru-full': full.join(', ') })
   const isFull = full.length === 0 ? '' : `,"full":${JSON.stringify(full)}`
-  const lost = acknowledged === null ? '' : `,"lost":${JSON.stringify(acknowledged.lost)}`
+  const lost = acknowledged === null ? '' : `,"lost":${JSON.stringify(lostReceipts(acknowledged))}`
   const flags = (isAlone ? ',"alone":true' : '') + (storesResults ? ',"storesResults":true' : '')
   out.text(`],"ready":${ready},"waiting":${waiting}${isFull}${lost}${flags}}`)
   return share.json()

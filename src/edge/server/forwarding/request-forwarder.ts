@@ -5,7 +5,7 @@
 // is forwarded at most once: a broker that receives a forwarded request and is not the leader returns an error.
 
 import type { Broker } from '../../../core/broker/index.ts'
-import { type ClusterImage, hasFeature } from '../../../core/cluster/metadata/index.ts'
+import { type ClusterImage, hasFeature, QUEUES_TOPIC } from '../../../core/cluster/metadata/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { refusalToProblem } from '../../wire/index.ts'
 import {
@@ -43,6 +43,18 @@ const REMOTE_PARTITION_ROUTES: ReadonlySet<RouteTarget> = new Set<RouteTarget>([
   'topic-view',
 ])
 
+/** The queue operations that are not forwarded, because their handlers call the coordinator. */
+const CALLING_OPERATIONS: ReadonlySet<string | undefined> = new Set([
+  'receive',
+  'ackRecord',
+  'ackRecords',
+  'nackRecords',
+  'releaseRecords',
+  'postponeRecords',
+  'extendLeases',
+  'setVisibility',
+])
+
 export class RequestForwarder {
   readonly #broker: Broker
   readonly #context: ForwardedRequestDeps
@@ -68,6 +80,7 @@ export class RequestForwarder {
     const broker = this.#broker
     if (leader === 'group')
       return this.#forwardToCoordinator(route, createGroupCoordinatorLookup(broker, address), call)
+    if (this.#callsCoordinator(route) && this.#hasTopics([address.topic, QUEUES_TOPIC])) return call
     if (leader === 'queue')
       return this.#forwardToCoordinator(route, createQueueCoordinatorLookup(broker, address), call)
     if (leader === 'scheduled')
@@ -132,11 +145,19 @@ export class RequestForwarder {
         confirmed === problem ? response : problemResponse(confirmed),
       )
     }
+    const coordinator = this.#callsCoordinator(route) ? this.#broker.queues.remoteCoordinator(address)?.leader : null
+    if (coordinator) response.headers.set('naru-leader', coordinator.address)
     const topics = this.#usesRemotePartitions(route) ? topicsOf(route.leader, address, call) : null
     if (topics === null) return response
     const other = this.#broker.checkLocalLeadership(topics, address.partition)
     if (other?.kind === 'not-leader' && other.leader !== null) response.headers.set('naru-leader', other.leader.address)
     return response
+  }
+
+  #callsCoordinator({ leader, operation }: Route): boolean {
+    return (
+      leader === 'queue' && CALLING_OPERATIONS.has(operation?.id) && hasFeature(this.#broker.image, 'httpQueueCalls')
+    )
   }
 
   #hasTopics(topics: readonly string[]): boolean {

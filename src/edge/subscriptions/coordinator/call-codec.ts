@@ -1,4 +1,4 @@
-// The calls that a broker makes to a coordinator on behalf of a WebSocket or an SQS request, and their encoding.
+// The calls that a broker makes to a coordinator on behalf of a client, and their encoding.
 // A call is a JSON object.
 // A reply consists of the length of a JSON object (u32, little-endian), that object, and the batches of a queue delivery.
 
@@ -51,6 +51,18 @@ const isUndecidedList = listOf(
   }),
 ) as Validator<CoordinatorGroupPollReply['undecided']>
 const QUEUE_FIELDS = { topic: isString, queue: isString }
+const isSettleRequest = strictObject({
+  ...QUEUE_FIELDS,
+  receipts: listOf(strictObject({ partition: isCount, offset: isCount, lease: isString })),
+  settlement: unionByKind({
+    ack: { values: optional(listOf(isString)), isAnyLease: optional(oneOf(true)) },
+    release: {},
+    nack: { delayMs: nullable(isCount), isDead: isBoolean, reason: nullable(isString), detail: optional(isString) },
+    postpone: { delayMs: isCount },
+    'set-visibility': { leaseMs: isCount },
+    extend: { leaseMs: nullable(isCount) },
+  }),
+})
 
 const CALLS = {
   join: {
@@ -98,6 +110,8 @@ const CALLS = {
   },
   leave: { ...MEMBER_FIELDS, generation: isCount },
   receive: {
+    /** Runs first, and the reply lists its lost receipts. It is not sent below feature level 9. */
+    settle: optional(isSettleRequest),
     address: strictObject(QUEUE_FIELDS),
     request: objectWith({
       recordsMax: isCount,
@@ -125,20 +139,7 @@ const CALLS = {
   purge: { address: strictObject(QUEUE_FIELDS) },
   count: { address: strictObject(QUEUE_FIELDS) },
   'retry-now': { address: strictObject(QUEUE_FIELDS) },
-  settle: {
-    request: strictObject({
-      ...QUEUE_FIELDS,
-      receipts: listOf(strictObject({ partition: isCount, offset: isCount, lease: isString })),
-      settlement: unionByKind({
-        ack: { values: optional(listOf(isString)), isAnyLease: optional(oneOf(true)) },
-        release: {},
-        nack: { delayMs: nullable(isCount), isDead: isBoolean, reason: nullable(isString), detail: optional(isString) },
-        postpone: { delayMs: isCount },
-        'set-visibility': { leaseMs: isCount },
-        extend: { leaseMs: nullable(isCount) },
-      }),
-    }),
-  },
+  settle: { request: isSettleRequest },
 }
 const isCall = unionByKind(CALLS)
 
@@ -147,6 +148,7 @@ const isCall = unionByKind(CALLS)
  * byte length of each batch.
  */
 const isEncodedDelivery = objectWith({
+  lost: optional(listOf(isCount)),
   full: listOf(isPartitionNumber),
   parts: listOf(
     objectWith({

@@ -1,4 +1,4 @@
-// Runs the group and queue calls of WebSocket clients at the responsible coordinator, which may be this broker or
+// Runs the group and queue calls of clients at the responsible coordinator, which may be this broker or
 // another one. The state of a subscription stays on the broker that holds its socket, so the subscription continues if
 // the coordinator changes.
 
@@ -15,6 +15,7 @@ import {
   encodeCoordinatorCall,
   encodeCoordinatorCallReply,
   type QueueAddress,
+  type QueueSettleRequest,
 } from './call-codec.ts'
 import { configureQueue, countRecords, purgeQueue, retryNow } from './sqs-queue-calls.ts'
 
@@ -23,10 +24,6 @@ const REPLY_TIMEOUT_MS = 15_000
 /** How long a client's operation is retried while its coordinator changes. */
 export const FAILOVER_TIMEOUT_MS = 15_000
 const FAILOVER_RETRY_INTERVAL_MS = 100
-/**
- * Maximum number of concurrent calls from other brokers. A group member has two calls in progress, and a queue receiver
- * has one.
- */
 const NO_COORDINATOR: NotCoordinatorRefusal = { kind: 'not-coordinator', leader: null }
 
 export class CoordinatorRouter {
@@ -137,7 +134,7 @@ export class CoordinatorRouter {
       const reply = await this.#runLocally(call, onPark)
       // This broker is shutting down, but the calling broker is not. Report a missing coordinator, so that the caller
       // continues at the next coordinator.
-      return 'kind' in reply && reply.kind === 'closing' ? NO_COORDINATOR : reply
+      return 'kind' in reply && reply.kind === 'closing' ? { ...reply, ...NO_COORDINATOR } : reply
     } catch (error) {
       this.#onFailure(error)
       return { kind: 'unknown-outcome' }
@@ -151,6 +148,15 @@ export class CoordinatorRouter {
     const target = targetOf(call)
     if (typeof target === 'string') return false
     return call.kind === 'configure' || this.#broker.image.topicNamed(target.topic) === null
+  }
+
+  async #settleFirst(
+    request: QueueSettleRequest,
+    call: CoordinatorCall,
+    onPark: CancelCallbackRegistrar,
+  ): Promise<object> {
+    const settled = await this.#broker.queues.settle(request)
+    return 'kind' in settled ? settled : { ...(await this.#runLocally(call, onPark)), lost: settled.lost }
   }
 
   #runLocally(call: CoordinatorCall, onPark: CancelCallbackRegistrar): Promise<object> {
@@ -173,6 +179,7 @@ export class CoordinatorRouter {
       case 'leave':
         return groups.leave(call.group, call.member, { generation: call.generation })
       case 'receive':
+        if (call.settle !== undefined) return this.#settleFirst(call.settle, { ...call, settle: undefined }, onPark)
         return queues.receive(call.address, { ...call.request, ...parking } as Parameters<typeof queues.receive>[1])
       case 'settle':
         return queues.settle(call.request)
