@@ -1,7 +1,6 @@
 export { isBatchExpired } from './expiry.ts'
 export { FetchService } from './fetch-service.ts'
 export { countLocalRecords, RecordCounter } from './record-counter.ts'
-export { resolveReplicaPosition } from './positions.ts'
 export { type FetchSessionDependencies, FetchSession, type FetchedBatches, type FetchReadOutcome } from './session.ts'
 export { StateLagGuard } from './state-lag-guard.ts'
 export { openFetchOrState, StateSession } from './state-session.ts'

@@ -1,6 +1,5 @@
 export { appendResultToRefusal, isForwardableBatch } from './batches.ts'
 export { BatchBuilderPool } from './builder-pool.ts'
-export { findRecordsByIdempotencyKey, IdempotencyKeyLocks } from './idempotency.ts'
 export { awaitCommittedAppend } from './committed-append.ts'
 export { ProduceService } from './produce-service.ts'
 export { validateKeyPartition, validateRecordForTopic } from './record-refusal.ts'

@@ -43,7 +43,9 @@ test('assigns a new partition to a group member only after the partition is open
     rig.pass(0.05)
   }
   expect(rig.broker.routeOf('late')).toEqual({ kind: 'loading' })
-  expect(formatMemberAssignment(rig, rig.joined('h', 'b', ['late']))).toBe('')
+  // A join waits for the partition.
+  expect(formatMemberAssignment(rig, rig.joined('h', 'b', ['late']))).toBe('late 0')
+  expect(rig.broker.routeOf('late')).not.toEqual({ kind: 'loading' })
   rig.run(creating)
   rig.pass(10)
   expect(['a', 'b'].map((member, i) => formatMemberAssignment(rig, rig.standing('gh'[i], member)))).toEqual([
