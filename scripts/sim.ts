@@ -12,6 +12,7 @@
 //   … --keys                       does the same for creating and revoking API keys; the four flags can be combined
 //   … --key-index                  does the same for key operations and from=state, also in `backup` and `disaster`
 //   … --kafka                      adds Kafka producers, a consumer and classic group members
+//   … --keep                       cleans a topic with `keep` around its unfinished jobs, also in `backup`
 //   … --relays                     repeats records with idempotency keys while partitions change
 //   … --resizes                    resizes a topic under its producers and readers, also in `backup`
 //   … --impairments                begins with a slow, hung or full disk, a stalling process or a clock step
@@ -88,6 +89,8 @@ const QUORUM: World<quorum.QuorumSimResult, quorum.QuorumInjectedBug> = {
     `unknown ${sum((it) => it.unknown)}`,
 }
 
+const CLEANUP_BUGS = new Set<string | undefined>(['release-retries', 'expire-without-release', 'skip-cleaning'])
+
 const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
   bugs: bugsDetectedBy('cluster'),
   run: (seed, options) => {
@@ -101,6 +104,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       queueBatches: queues,
       results: queues || options.bug === 'settle-before-result' || options.bug === 'overwrite-result',
       deleteDone: queues,
+      keptJobs: values.keep || CLEANUP_BUGS.has(options.bug) ? 'run' : undefined,
       debounce: schedules,
       push,
       keys,
@@ -121,7 +125,17 @@ const BACKUP: World<BackupSimResult, BugDetectedBy<'backup'>> = {
   bugs: bugsDetectedBy('backup'),
   run: (seed, options) => {
     const { transactions, schedules, queues, push, keys, resizes } = values
-    return runBackupSim(seed, { ...options, transactions, schedules, queues, push, keys, resizes, ...keyIndexOption() })
+    return runBackupSim(seed, {
+      ...options,
+      transactions,
+      schedules,
+      queues,
+      push,
+      keys,
+      resizes,
+      keptJobs: values.keep ? 'leave' : undefined,
+      ...keyIndexOption(),
+    })
   },
   counts: (sum) => `backups ${sum((it) => it.backups)}  restores ${sum((it) => it.restores)}`,
 }
@@ -181,6 +195,7 @@ const { values } = parseArgs({
     'key-index': { type: 'boolean', default: false },
     impairments: { type: 'boolean', default: false },
     kafka: { type: 'boolean', default: false },
+    keep: { type: 'boolean', default: false },
     relays: { type: 'boolean', default: false },
     resizes: { type: 'boolean', default: false },
     cuts: { type: 'boolean', default: false },

@@ -3,7 +3,7 @@
 
 import { type InjectedBug, injectBug } from '../../src/core/foundation/base/index.ts'
 
-type Simulation = 'raft' | 'group' | 'queue' | 'cluster' | 'disaster' | 'backup'
+type Simulation = 'raft' | 'group' | 'queue' | 'ledger' | 'cluster' | 'disaster' | 'backup'
 
 /** The simulation that must detect each bug. */
 const SIMULATION_BY_BUG = {
@@ -24,6 +24,11 @@ const SIMULATION_BY_BUG = {
   'return-without-turns': 'queue',
   'skip-late-keys': 'queue',
   'empty-rate-buckets': 'queue',
+  'release-retries': 'cluster',
+  'expire-without-release': 'cluster',
+  'skip-cleaning': 'cluster',
+  'release-deferred': 'ledger',
+  'hold-without-keep': 'ledger',
   'trust-compaction-checkpoint': 'backup',
   'expire-restored-archive': 'backup',
   'resume-below-archive': 'disaster',

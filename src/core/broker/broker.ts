@@ -20,7 +20,7 @@ import { countLocalRecords, type FetchSession } from '../data/fetch/index.ts'
 import type { GroupService } from '../services/groups/index.ts'
 import type { GroupRetryService } from '../services/redelivery/index.ts'
 import type { AttemptHistory } from '../services/attempts/index.ts'
-import type { DeadLetterUsage, QueueService } from '../services/queues/index.ts'
+import { type DeadLetterUsage, type QueueService, type WorkSurvey } from '../services/queues/index.ts'
 import type { ScheduleService } from '../services/schedules/index.ts'
 import type { BatchBuilderPool, ProduceOutcome, ProduceRequest, ProduceSession } from '../data/produce/index.ts'
 import {
@@ -64,6 +64,7 @@ export class Broker {
   readonly keys: KeyService
   readonly groups: GroupService
   readonly deadLetterUsage: DeadLetterUsage
+  readonly workSurvey: WorkSurvey
   /** Retries the records that group members failed to process. */
   readonly retries: GroupRetryService
   readonly queues: QueueService
@@ -91,6 +92,7 @@ export class Broker {
     this.keys = parts.keys
     this.groups = parts.groups
     this.deadLetterUsage = parts.deadLetterUsage
+    this.workSurvey = parts.workSurvey
     this.retries = parts.retries
     this.queues = parts.queues
     this.attempts = parts.attempts

@@ -97,6 +97,16 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     remedy: 'Retry, redrive or discard failed jobs, or raise `--queue-state-bytes-max`.',
     measure: ({ queues, budgets }) => [{ used: queues.stateBytes, max: budgets.queueStateBytesMax }],
   },
+  overdueBytesMax: {
+    counts: 'bytes of unfinished work near or beyond their retention',
+    per: 'partition',
+    atLimit: 'New records are rejected.',
+    remedy: 'Process, purge or delete the queue or group that `naru topic describe` names, or raise the topic setting.',
+    measurePartition: ({ heldWork, overdueBytesMax }) => ({
+      used: heldWork?.agingBytes ?? 0,
+      max: Math.min(overdueBytesMax, Number.MAX_SAFE_INTEGER),
+    }),
+  },
   queueLeasedMax: {
     counts: 'jobs in flight',
     per: 'partition',

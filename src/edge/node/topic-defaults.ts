@@ -17,6 +17,11 @@ export function parseTopicDefaults({
   }
   const { partitions = 1, replicationFactor = 3, ...rest } = given
   const { patch, errors } = checkTopicConfig(rest, '', false)
+  if ((patch.keep ?? 'recent') !== 'recent')
+    throw new StartupError(
+      '--topic-defaults: keep must be set on each topic, because it suits only topics with queues or groups',
+      NON_RETRYABLE_STARTUP_ERROR_OPTIONS,
+    )
   if (errors.length > 0) {
     throw new StartupError(
       `--topic-defaults: ${errors.map((e) => `${e.pointer.slice(1)}: ${e.message}`).join('; ')}`,

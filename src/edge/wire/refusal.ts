@@ -169,6 +169,14 @@ const rows: Rows = {
       'replicas have caught up, or produce with acks=1. `naru cluster health` shows why replicas are out of sync.'
     return new Problem('not-enough-replicas', detail, { inSyncReplicas, minInSyncReplicas })
   },
+  'work-overdue': ({ holder, overdueBytes, overdueBytesMax }) => {
+    const cause =
+      holder === null
+        ? 'it has no queue or group that could finish them. Create one, or set keep=recent'
+        : `${holder.kind} "${holder.name}" has not finished them. Process its backlog or delete it, or raise overdueBytesMax`
+    const detail = `A partition of the topic keeps ${overdueBytes} bytes beyond their retention (the limit is ${overdueBytesMax}), because ${cause}.`
+    return new Problem('work-overdue', detail)
+  },
   'disk-low': ({ freeBytes, freeBytesMin }) =>
     new Problem(
       'disk-low',

@@ -42,6 +42,7 @@ import { RoamingCursorReader } from './roaming-reader.ts'
 import { ClusterInvariantError, ReplicationInvariantChecker } from './replication-checker.ts'
 import { RelayClients } from './relay-clients.ts'
 import { ResizeClients } from './resize-clients.ts'
+import { FREQUENT_CLEANUP, KeptJobClients } from './kept-job-clients.ts'
 
 export interface ClusterSimResult {
   readonly seed: number
@@ -79,7 +80,9 @@ export function runClusterSim(seed: number, options: ClusterSimOptions = {}): Cl
   // The queue workloads list all their dead records, and this limit also bounds how many a queue retains.
   const { QUEUE_HELD_MAX: _, ...drawn } = drawLimits(seed)
   try {
-    withLimits(drawn, () => withInjectedBug(options.bug, () => cluster.run()))
+    withLimits({ ...drawn, ...(options.keptJobs && FREQUENT_CLEANUP) }, () =>
+      withInjectedBug(options.bug, () => cluster.run()),
+    )
   } catch (error) {
     const { message, stack = '', name } = error as Error
     cluster.fail(error instanceof ClusterInvariantError || name === 'PromiseBroken' ? message : `${message}\n${stack}`)
@@ -95,6 +98,7 @@ export class ClusterSimulation {
   readonly ledger: ClusterLedger
   readonly watch: ReplicationInvariantChecker
   readonly random: SimRandom
+  readonly keptJobs: KeptJobClients | null
   readonly #options: ClusterSimOptions
   readonly #clients: SimBrokerClient[]
   readonly #queue: QueueClients | null
@@ -189,6 +193,8 @@ export class ClusterSimulation {
     this.#clients.push(...(this.#results?.clients ?? []))
     this.#deleteDone = swarm.hasDeleteDone ? new DeleteDoneClients(this, new SimRandom(swarm.seed, 'chores')) : null
     this.#clients.push(...(this.#deleteDone?.clients ?? []))
+    this.keptJobs = options.keptJobs ? new KeptJobClients(this, new SimRandom(swarm.seed, 'kept jobs')) : null
+    this.#clients.push(...(this.keptJobs?.clients ?? []))
     this.#relays = options.relays === true ? new RelayClients(new SimRandom(swarm.seed, 'relays')) : null
     this.#clients.push(...(this.#relays?.clients ?? []))
     this.#kafka = options.kafka === true ? new KafkaClients(this, new SimRandom(swarm.seed, 'kafka')) : null
@@ -285,6 +291,7 @@ export class ClusterSimulation {
       if (queue !== null) this.#workOff(queue)
     this.#results?.check()
     this.#deleteDone?.check()
+    this.keptJobs?.check(this.#options.keptJobs === 'leave')
     this.#resizes?.check()
     for (const { life } of brokers) {
       if (life === null) continue

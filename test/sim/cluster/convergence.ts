@@ -131,6 +131,8 @@ export class ConvergenceChecker {
 
   check(): void {
     for (const topic of this.#cluster.image!.topics()) {
+      // Replicas remove finished jobs independently. `KeptJobClients` compares their records.
+      if (topic.config.keep !== undefined) continue
       for (const one of topic.partitions) {
         const lives = this.#livesOf(topic, one) as Partition[]
         // Compare from the highest start offset, because a trim may not have reached all replicas yet.

@@ -233,7 +233,8 @@ export class ReplicationInvariantChecker {
    * checks that the replica was not in the ISR or ELR.
    */
   #beginsAnew({ topicId, live }: LocalPartition): boolean {
-    const isCompacted = this.#newest?.topicById(topicId)?.config.cleanup === 'compact'
+    const { cleanup, keep } = this.#newest?.topicById(topicId)?.config ?? {}
+    const isCompacted = cleanup === 'compact' || keep !== undefined
     return isCompacted && !live.isLeading && live.startOffset === live.endOffset
   }
 

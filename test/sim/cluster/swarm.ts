@@ -75,6 +75,8 @@ export interface RequiredWorkloads {
   readonly queueBatches?: boolean
   readonly results?: boolean
   readonly deleteDone?: boolean
+  /** With `leave`, the unfinished jobs stay for a backup. */
+  readonly keptJobs?: 'run' | 'leave' | undefined
   readonly resizes?: boolean
   readonly relays?: boolean
   readonly kafka?: boolean

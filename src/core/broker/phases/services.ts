@@ -11,6 +11,10 @@ import { KeyService } from '../../services/keys/index.ts'
 import { GroupRetryService } from '../../services/redelivery/index.ts'
 import { ATTEMPT_PROTOCOL, AttemptHistory } from '../../services/attempts/index.ts'
 import {
+  CLEANUP_PROTOCOL,
+  CleanupPlanner,
+  WORK_SURVEY_PROTOCOL,
+  WorkSurvey,
   createQueueTopicLookup,
   QueueService,
   QUEUE_PROTOCOL,
@@ -42,6 +46,7 @@ export interface ServiceComponents extends DataComponents {
   readonly queues: QueueService
   readonly attempts: AttemptHistory
   readonly deadLetterUsage: DeadLetterUsage
+  readonly workSurvey: WorkSurvey
   readonly retries: GroupRetryService
   readonly schedules: ScheduleService
   readonly transactions: TransactionService
@@ -210,6 +215,7 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
     attempts,
     keys,
     hasRunningBackup: () => backups.runningCount > 0,
+    announceDeleting: (topicId) => cleanupPlanner.announceDeleting(topicId),
     pushSender: options.pushSender ?? NO_PUSH_SENDER,
     meter,
     schedules,
@@ -273,6 +279,26 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
     localPartitions: () => replicas.localPartitions(),
     callRemoteBroker: commands.register(RESULTS_PROTOCOL, () => resultEvictor.listLocalTopics()),
   })
+  const workSurvey: WorkSurvey = new WorkSurvey({
+    queues: queues.coordinators,
+    groups: groups.coordinators,
+    image,
+    isUpToDate,
+    yieldToEventLoop: () => yieldToEventLoop(clock),
+    callRemoteCoordinator: commands.register(WORK_SURVEY_PROTOCOL, (command) => workSurvey.answer(command)),
+  })
+  const cleanupPlanner: CleanupPlanner = new CleanupPlanner({
+    nodeId,
+    clock,
+    timers,
+    image,
+    halt,
+    survey: workSurvey,
+    topicDefaults: topicDefaults.config,
+    localPartitions: () => replicas.localPartitions(),
+    hasRunningBackup: () => backups.runningCount > 0,
+    callRemoteBroker: commands.register(CLEANUP_PROTOCOL, (command) => cleanupPlanner.noteDeleting(command)),
+  })
 
   // The archive service comes first, so that a topic's archived records are readable before any other service reads the
   // topic.
@@ -284,10 +310,19 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
     schedules,
     transactions,
     resumer,
-    new PartitionSealer({ nodeId, clock, timers, routes, forwarding, halt }),
+    new PartitionSealer({
+      nodeId,
+      clock,
+      timers,
+      routes,
+      forwarding,
+      halt,
+      statuses: (topic) => fetchPath.statuses(topic),
+    }),
     powerLossRecovery,
     markerRepair,
     resultEvictor,
+    cleanupPlanner,
   ]
 
   const retries = new GroupRetryService({
@@ -309,6 +344,7 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
     queues,
     attempts,
     deadLetterUsage,
+    workSurvey,
     retries,
     schedules,
     transactions,

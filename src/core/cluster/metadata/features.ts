@@ -153,6 +153,8 @@ export const FEATURE_LEVELS = {
   httpQueueCalls: 9,
   /** Kafka addresses, producer ids and group members, and the topic settings `kafkaProducers` and `compactionLagMs`. */
   kafka: 9,
+  /** The topic setting `keep`, and the removal of finished records from between unfinished ones. */
+  keepUnfinished: 9,
 } as const
 
 export type Feature = keyof typeof FEATURE_LEVELS

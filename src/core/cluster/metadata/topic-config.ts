@@ -26,6 +26,8 @@ export interface TopicConfig {
   keyIndex: 'off' | 'on'
   compactionLagMs: number
   kafkaProducers: 'off' | 'on'
+  keep: 'recent' | 'unfinished' | 'both'
+  overdueBytesMax: number
 }
 
 export type TopicConfigKey = keyof TopicConfig
@@ -266,6 +268,26 @@ export const TOPIC_SETTINGS: TopicSettings = {
     about:
       'Set to "on" when a Kafka client creates the topic or writes to it. Kafka producers would keep writing to ' +
       'closed partitions, so such a topic can gain partitions, but cannot be resized or have a partition retired.',
+  },
+  keep: {
+    kind: 'choice',
+    default: 'recent',
+    choices: ['recent', 'unfinished', 'both'],
+    about:
+      'Which records cleanup spares. With "recent", retention and compaction ignore queues and groups. With ' +
+      '"unfinished", a record is deleted once every queue and group has finished it, whatever its age. With "both", it ' +
+      'must also be due for retention or compaction. Trims, TTLs and size limits apply regardless.',
+  },
+  overdueBytesMax: {
+    kind: 'integer',
+    unit: 'bytes',
+    default: 1024 * MIB,
+    min: 64 * KIB,
+    max: 2 ** 50,
+    orNone: true,
+    about:
+      'How much "keep" may hold beyond retentionMs in a partition before new records are rejected. -1 means no ' +
+      'limit. While disk space is low, the limit is at most one segment.',
   },
 }
 

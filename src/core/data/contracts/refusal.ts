@@ -76,7 +76,7 @@ export type ProduceRefusal =
   | { kind: 'key-index-off'; topic: string }
   /** The partition has so many keys that its index was discarded. */
   | { kind: 'key-index-too-large'; topic: string; partition: number }
-  | Extract<AppendRefusal, { kind: 'indexed-transaction' | 'misplaced-key' | 'too-many-keys' }>
+  | Extract<AppendRefusal, { kind: 'indexed-transaction' | 'misplaced-key' | 'too-many-keys' | 'work-overdue' }>
   /** The condition of a write to a key is not met. `etag` is the key's tag, or null if the key does not exist. */
   | { kind: 'precondition-failed'; etag: string | null }
   /** A record of a write to one key has another key, or does not fit in the batch of the earlier records. */

@@ -1,7 +1,7 @@
 export { RemoteAppendStream, type RemoteAppendStreamContext, type UnusedKeyCondition } from './remote-append-stream.ts'
 export { AppendSendWindows } from './append-windows.ts'
 export { LeaderLocator } from './locator.ts'
-export { isBoundedPeerString } from './message-fields.ts'
+export { isBoundedPeerString, isWorkHolder } from './message-fields.ts'
 export type {
   PeerResponseItem,
   PeerAppendRequest,

@@ -31,6 +31,9 @@ const TEXT_CHARS_MAX = 1_024
 /** Accepts a name or message in a peer item or a coordinator reply. */
 export const isBoundedPeerString = stringUpTo(TEXT_CHARS_MAX)
 
+/** Accepts the queue or group that holds records back, or null. */
+export const isWorkHolder = nullable(objectWith({ kind: oneOf('queue', 'group'), name: isBoundedPeerString }))
+
 const isEntry = objectWith({
   topicId: nullable(isTopicIdField),
   partition: isPartitionNumber,
@@ -162,6 +165,7 @@ const PRODUCE_REFUSAL_SCHEMAS = {
   'key-index-too-large': { topic: isBoundedPeerString, partition: isPartitionNumber },
   'indexed-transaction': {},
   'misplaced-key': { partition: isPartitionNumber, keyPartition: isPartitionNumber },
+  'work-overdue': { holder: isWorkHolder, overdueBytes: isCount, overdueBytesMax: isCount },
   'too-many-keys': { scope: oneOf('partition', 'broker'), keysMax: isCount },
   'precondition-failed': { etag: nullable(isBoundedPeerString) },
   'invalid-key-write': { reason: oneOf('other-key', 'several-batches'), record: isCount },

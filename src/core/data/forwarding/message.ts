@@ -13,6 +13,7 @@ import {
   isFetchEndBound,
   isBoundedPeerString,
   isProduceRefusal,
+  isWorkHolder,
 } from './message-fields.ts'
 
 const {
@@ -58,6 +59,10 @@ const isReportedStatus = objectWith({
   endOffset: isCount,
   epochStart: isCount,
   isDamaged: isBoolean,
+  heldWork: optional(
+    objectWith({ holder: isWorkHolder, offset: isCount, bytes: isCount, overdueBytes: isCount, agingBytes: isCount }),
+  ),
+  compactedEnd: optional(isCount),
   bytes: isCount,
   behind: isLaggingReplicaList,
   lastStableOffset: optional(isCount),

@@ -255,6 +255,11 @@ export class Replica extends ReadableReplica implements PartitionWriter {
     this.live.archivedEnd = endOffset
   }
 
+  /** Exposes what the services need that delete old records. */
+  get cleanupAccess(): Pick<Partition, 'cleanupBounds' | 'hasEnded' | 'trim'> {
+    return this.live
+  }
+
   // --- Backup and restore ---
 
   /** Exposes the properties and methods of the partition that backups and restores need. */

@@ -109,6 +109,16 @@ type BrokerBug =
   | 'empty-rate-buckets'
   /** The limits per key miss the jobs that a queue read before it became fair. */
   | 'skip-late-keys'
+  /** Cleanup treats a job that waits for its retry as finished. */
+  | 'release-retries'
+  /** Retention ignores `keep` until the replica has heard from the coordinators. */
+  | 'expire-without-release'
+  /** Finished records stay if they follow an unfinished one. */
+  | 'skip-cleaning'
+  /** Cleanup treats the jobs of a deferred key as finished. */
+  | 'release-deferred'
+  /** Retention waits for the queues of a topic without `keep`. */
+  | 'hold-without-keep'
   /** A paused queue delivers records. */
   | 'ignore-pause'
   /** A queue leases more records than `inFlightMax` allows. */

@@ -187,6 +187,12 @@ export const GROUPS_MAX = 5_000
 export const GROUP_IDLE_MS = 604_800_000
 /** How long an idle group still keeps its unread records from being deleted as finished. It restarts with the broker. */
 export const GROUP_IDLE_GRACE_MS = 86_400_000
+/** Unfinished work is reported once it has used this much of its topic's retention. */
+export const RETENTION_NOTICE_PERCENT = 75
+/** Interval at which a broker asks the coordinators which records of its `keep` topics are finished. */
+export const CLEANUP_PLAN_INTERVAL_MS = 5_000
+/** Interval at which sparse cleaning examines a closed segment again. */
+export const CLEANING_INTERVAL_MS = 30_000
 /** How long a group without members and offsets is retained, so that its generations are not reused immediately. */
 export const UNUSED_GROUP_RETENTION_MS = 3_600_000
 /** Maximum number of members in a group. */

@@ -202,12 +202,14 @@ export class ArchivedLog implements ArchiveTier {
   retainedStart(
     { archiveRetentionMs, archiveRetentionBytes }: ArchiveRetention,
     ageMsOf: (stamp: number) => number,
+    expirableEnd: number,
   ): number {
     let bytes = archiveRetentionBytes < 0 ? 0 : this.#parts.reduce((sum, part) => sum + part.bytes, 0)
     let start = this.#startOffset
     for (const part of this.#parts) {
       const isExcess = archiveRetentionBytes >= 0 && bytes - part.bytes >= archiveRetentionBytes
-      const isExpired = archiveRetentionMs >= 0 && ageMsOf(part.lastAppendedAt) > archiveRetentionMs
+      const isExpired =
+        archiveRetentionMs >= 0 && part.nextOffset <= expirableEnd && ageMsOf(part.lastAppendedAt) > archiveRetentionMs
       if (part.nextOffset > this.#local.localStartOffset || !(isExcess || isExpired)) return start
       start = part.nextOffset
       bytes -= part.bytes

@@ -17,3 +17,9 @@ export {
   type MinRequiredOffsetsRequest,
   queryMinRequiredOffsets,
 } from './min-offset-tracker.ts'
+export {
+  combineProgress,
+  PARTITION_PROGRESS_SCHEMA,
+  type PartitionProgress,
+  type ReaderProgress,
+} from './reader-progress.ts'

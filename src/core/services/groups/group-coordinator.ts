@@ -6,6 +6,7 @@ import { yieldToEventLoop, type TopicId, limits } from '../../foundation/base/in
 import { GROUPS_TOPIC, type TopicImage } from '../../cluster/metadata/index.ts'
 import type { TimerListener, Timers } from '../../foundation/timers/index.ts'
 import type {
+  CommittedOffset,
   GroupCommand,
   GroupReply,
   JoinCommand,
@@ -22,7 +23,9 @@ import {
   Coordinator,
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
-  MinOffsetTracker,
+  combineProgress,
+  type PartitionProgress,
+  type ReaderProgress,
   type MinRequiredOffsets,
   type StateBatchEncoder,
 } from '../coordinator/index.ts'
@@ -185,33 +188,47 @@ export class GroupCoordinator implements TimerListener {
    * For each partition of a topic, returns the lowest offset that any group still has to read. A group without a
    * committed offset needs the entire partition.
    */
-  async needed({ id, name, partitions }: TopicImage): Promise<MinRequiredOffsets | CoordinatorRefusal> {
+  async needed(topic: TopicImage): Promise<MinRequiredOffsets | CoordinatorRefusal> {
+    const progress = await this.progress(topic)
+    if (progress.kind !== 'progress') return progress
+    const offsets = progress.partitions.map(({ partition, firstOffset }) => ({ partition, offset: firstOffset }))
+    return { kind: 'needed', offsets, queues: [] }
+  }
+
+  async progress(topic: TopicImage): Promise<ReaderProgress | CoordinatorRefusal> {
     const loading = await this.#coordinator.confirmLeadership()
     if (loading !== null) return loading
-    const lowest = new MinOffsetTracker()
-    const committedIn = new Map<string, Set<number>>()
-    for (const group of this.groups.values()) {
-      const isReader = [...group.members.values()].some(({ topics }) => topics.includes(name))
-      if (isReader) committedIn.set(group.name, new Set())
-    }
-    const abandoned = this.#abandonedGroups()
-    for (const { group, offsets } of this.committed()) {
-      if (abandoned.has(group)) continue
-      for (const offset of offsets) {
-        const { topicId, partition } = offset
-        if (topicId !== id) continue
-        lowest.add(partition, firstUnreadOffset(offset, this.#context.topics))
-        const committed = committedIn.get(group)
-        if (committed === undefined) committedIn.set(group, new Set([partition]))
-        else committed.add(partition)
-      }
-    }
-    for (const committed of committedIn.values()) {
-      for (const { partition } of partitions) if (!committed.has(partition)) lowest.add(partition, 0)
-    }
+    const partitions = combineProgress(this.#progressOfGroups(topic))
     // Confirm leadership again and wait for the commit, because the offsets that were just read may not be replicated
     // yet.
-    return (await this.#coordinator.confirmLeadership()) ?? { kind: 'needed', offsets: lowest.all(), queues: [] }
+    return (
+      (await this.#coordinator.confirmLeadership()) ?? { kind: 'progress', partitions, queueCount: 0, deletingCount: 0 }
+    )
+  }
+
+  *#progressOfGroups({ id, name, partitions }: TopicImage): Generator<PartitionProgress> {
+    const readers = new Map<string, Map<number, CommittedOffset>>()
+    for (const group of this.groups.values())
+      if (group.members.values().some(({ topics }) => topics.includes(name))) readers.set(group.name, new Map())
+    const abandoned = this.#abandonedGroups()
+    for (const { group, offsets } of this.committed())
+      for (const offset of abandoned.has(group) ? [] : offsets)
+        if (offset.topicId === id) readers.getOrInsertComputed(group, () => new Map()).set(offset.partition, offset)
+    for (const [group, offsets] of readers) {
+      for (const { partition } of partitions) {
+        const committed = offsets.get(partition)
+        const nextOffset = committed === undefined ? 0 : firstUnreadOffset(committed, this.#context.topics)
+        const epoch = committed?.leaderEpoch ?? null
+        const unread = { nextOffset, firstOffset: nextOffset, firstUncopiedOffset: nextOffset }
+        yield {
+          partition,
+          ...unread,
+          holder: { kind: 'group', name: group },
+          epoch,
+          lossEpoch: epoch ?? committed?.lossEpoch ?? 0,
+        }
+      }
+    }
   }
 
   /**

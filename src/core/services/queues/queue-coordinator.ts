@@ -14,6 +14,7 @@ import {
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
   MinOffsetTracker,
+  type ReaderProgress,
   type MinRequiredOffsets,
   type StateBatchEncoder,
 } from '../coordinator/index.ts'
@@ -49,6 +50,7 @@ import { fetchRequestAtOffset, readRecordsAtOffsets } from '../redelivery/index.
 import { QueueDispatcher, type QueueDispatcherContext } from './delivery/queue-dispatcher.ts'
 import type { QueueOperations } from './queue-operations.ts'
 import { QueueTurns } from './scheduling/queue-turns.ts'
+import { measureQueueProgress } from './cleanup/queue-progress.ts'
 
 /** Dependencies shared by all queue coordinators of a broker. */
 export interface QueueCoordinatorContext
@@ -195,6 +197,17 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     if (this.#loadedMachine() === null) return { kind: 'coordinator-loading' }
     const queues = listed.views.map(({ queue, settings }) => ({ queue, deletesDone: settings.deleteDone }))
     return { kind: 'needed', offsets: lowest.all(), queues }
+  }
+
+  /** Returns how far the queues of a topic had come at some time during the call. That progress is committed. */
+  async progress(topic: TopicImage): Promise<ReaderProgress | CoordinatorRefusal> {
+    const loading = await this.#coordinator.confirmLeadership()
+    const machine = this.#loadedMachine()
+    if (loading !== null || machine === null) return loading ?? { kind: 'coordinator-loading' }
+    const progress = measureQueueProgress(machine.queuesOf(topic.id), topic)
+    const refusal = await this.#coordinator.confirmLeadership()
+    // A failed write replaces the state machine.
+    return refusal ?? (this.#loadedMachine() === machine ? progress : { kind: 'coordinator-loading' })
   }
 
   /** Returns the offset from which a crash has cut off records that the queue had read, or infinity. New records reuse it. */

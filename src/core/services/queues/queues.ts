@@ -86,6 +86,7 @@ export interface QueueServiceOptions
    * delete in the meantime.
    */
   readonly hasRunningBackup: () => boolean
+  readonly announceDeleting: (topicId: QueueId['topicId']) => boolean
   readonly callRemoteCoordinator: QueueCommandSender
   readonly clock: Clock
   readonly codec: Codec
@@ -108,7 +109,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
   readonly #fetchPath: FetchSessionDependencies
   readonly #random: Random
   readonly #timers: Timers
-  readonly #coordinators: CoordinatorRegistry<QueueCoordinator>
+  readonly coordinators: CoordinatorRegistry<QueueCoordinator>
   readonly #trimmer: AcknowledgedRecordTrimmer
   readonly #describer: QueueDescriber
 
@@ -128,6 +129,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
       groups: options.groups,
       callRemoteCoordinator: options.callRemoteCoordinator,
       timers: options.timers,
+      announceDeleting: options.announceDeleting,
       isDeleted: (topicId) => routes.image.isDeleted(topicId),
       trim: async (topicId, partition, beforeOffset) => {
         if (options.hasRunningBackup()) return false
@@ -165,9 +167,9 @@ export class QueueService implements CoordinatorServiceLifecycle {
       // An earlier version could not cope with a larger state.
       freeBytes: () => (has('queueBlocks') ? options.stateBytesMax - this.stateBytes : 0),
       now: () => clock.now(),
-      notCoordinator: (partition: number) => this.#coordinators.notCoordinator(partition),
+      notCoordinator: (partition: number) => this.coordinators.notCoordinator(partition),
     }
-    this.#coordinators = new CoordinatorRegistry(
+    this.coordinators = new CoordinatorRegistry(
       options,
       QUEUES_TOPIC,
       (replica) => new QueueCoordinator(replica, context),
@@ -179,22 +181,22 @@ export class QueueService implements CoordinatorServiceLifecycle {
    * loaded.
    */
   start(): void {
-    this.#coordinators.start()
+    this.coordinators.start()
   }
 
   /** Called when a topic is created, gains or retires partitions, or changes leaders. */
   topicChanged(topic: string): void {
-    if (topic === QUEUES_TOPIC) this.#coordinators.syncWithMetadata()
+    if (topic === QUEUES_TOPIC) this.coordinators.syncWithMetadata()
     else this.topicRemoved()
   }
 
   topicRemoved(): void {
-    for (const coordinator of this.#coordinators.all()) coordinator.refresh()
+    for (const coordinator of this.coordinators.all()) coordinator.refresh()
   }
 
   close(): Promise<void> {
     this.#trimmer.close()
-    return this.#coordinators.close()
+    return this.coordinators.close()
   }
 
   /**
@@ -203,17 +205,17 @@ export class QueueService implements CoordinatorServiceLifecycle {
    */
   remoteCoordinator(address: QualifiedQueueName): NotCoordinatorRefusal | null {
     const name = this.#nameOf(address)
-    return 'kind' in name ? null : this.#coordinators.remoteCoordinator(queueKey(name))
+    return 'kind' in name ? null : this.coordinators.remoteCoordinator(queueKey(name))
   }
 
   /** Returns the addresses of the other brokers that coordinate queues. */
   otherCoordinators(): { readonly addresses: readonly string[] } | NotCoordinatorRefusal {
-    return this.#coordinators.remoteAddresses()
+    return this.coordinators.remoteAddresses()
   }
 
   /** Lists the partitions of `__queues`, each with its coordinator if that is another broker. */
   coordinated(): ReturnType<CoordinatorRegistry<QueueCoordinator>['partitions']> {
-    return this.#coordinators.partitions()
+    return this.coordinators.partitions()
   }
 
   /**
@@ -221,7 +223,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
    * queues that are stored in one partition of `__queues`. This broker must be the coordinator of that partition.
    */
   localMinRequiredOffsets(request: MinRequiredOffsetsRequest): Promise<MinRequiredOffsets | CoordinatorRefusal> {
-    return queryMinRequiredOffsets(this.#coordinators, this.#routes, request)
+    return queryMinRequiredOffsets(this.coordinators, this.#routes, request)
   }
 
   /** Creates `__queues` if it does not exist. Resolves to null on success. */
@@ -229,7 +231,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const { featureLevel } = this.#routes.image
     return !hasFeature(featureLevel, 'queues')
       ? queueUpgradeRefusal(featureLevel, FEATURE_LEVELS.queues)
-      : this.#coordinators.ensureTopic()
+      : this.coordinators.ensureTopic()
   }
 
   // --- queues --------------------------------------------------------------------------------------------------------
@@ -248,9 +250,6 @@ export class QueueService implements CoordinatorServiceLifecycle {
     // Workers declare their queue on every start. Read the current settings first, so that no other broker is contacted
     // if they are unchanged.
     const known = await this.#submit(name, { kind: 'describe', ...name })
-    const previousDeleteDone = known.kind === 'described' ? known.view.settings.deleteDone : null
-    const unfit = await this.#validateSettings(name, request.settings, previousDeleteDone)
-    if (unfit !== null) return unfit
     const starts = await this.#startsOf(request, known.kind !== 'described')
     if ('kind' in starts) return starts
     const creationError = await this.ensureTopic()
@@ -273,34 +272,11 @@ export class QueueService implements CoordinatorServiceLifecycle {
       const reply = await this.#submit(name, put)
       if (reply.kind === 'put') {
         const { isNew, isPushNew, isPushChanged, view } = reply
-        const { deleteDone } = view.settings
-        const isChecked = hasFeature(this.#routes.image, 'orderedQueues')
-        const isOther = isChecked && (isNew || (previousDeleteDone !== null && previousDeleteDone !== deleteDone))
-        const differing = isOther ? await this.#trimmer.checkDeleteDoneConflict(name, deleteDone) : null
         const readWithOldTags = known.kind === 'described' ? countReadWithOldTags(known.view, view) : 0
-        if (differing?.kind !== 'queue-differs')
-          return { isNew, isPushNew, isPushChanged, readWithOldTags, queue: await this.#describer.describe(view) }
-        // Another coordinator concurrently gave a queue of this topic a different `deleteDone` setting. Each
-        // coordinator checks again after its own write, so at least one of them sees the conflict and undoes its
-        // change.
-        if (isNew) await this.delete(request)
-        else if (previousDeleteDone !== null)
-          await this.#submit(name, { ...put, settings: { deleteDone: previousDeleteDone } })
-        return differing
+        return { isNew, isPushNew, isPushChanged, readWithOldTags, queue: await this.#describer.describe(view) }
       }
       if (reply.kind !== 'deleting' && reply.kind !== 'deleted') return reply
     }
-  }
-
-  /** Checks the settings against the topic's other queues. Returns null if they are valid. */
-  async #validateSettings(
-    name: QueueId,
-    { deleteDone }: PutQueueRequest['settings'],
-    previousDeleteDone: boolean | null,
-  ): Promise<QueueServiceRefusal | null> {
-    if (!hasFeature(this.#routes.image, 'orderedQueues')) return null
-    if (previousDeleteDone !== null && (deleteDone ?? previousDeleteDone) === previousDeleteDone) return null
-    return this.#trimmer.checkDeleteDoneConflict(name, deleteDone ?? false)
   }
 
   /**
@@ -338,10 +314,9 @@ export class QueueService implements CoordinatorServiceLifecycle {
     return reply.kind === 'described' ? this.#describer.describe(reply.view) : reply
   }
 
-  /** Returns a queue of the topic that has `deleteDone`. Returns null if there is none or a coordinator is unavailable. */
-  async findDeletingQueue(topicId: QueueId['topicId']): Promise<string | null> {
-    const conflict = await this.#trimmer.checkDeleteDoneConflict({ topicId, queue: '' }, false)
-    return conflict?.kind === 'queue-differs' ? conflict.queue : null
+  /** Lists a topic's queues on all brokers. Returns none if a coordinator is unavailable. */
+  listEverywhere(topicId: QueueId['topicId']): Promise<MinRequiredOffsets['queues']> {
+    return this.#trimmer.listQueues(topicId)
   }
 
   /** Lists the queues of a topic that this broker coordinates, sorted by name. */
@@ -387,7 +362,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
 
   async #committedViews(topicId: QueueId['topicId'] | null): Promise<QueueView[] | QueueServiceRefusal> {
     const views: QueueView[] = []
-    for (const coordinator of this.#coordinators.all()) {
+    for (const coordinator of this.coordinators.all()) {
       const reply = await coordinator.submit({ kind: 'list', topicId })
       if (reply.kind !== 'listed') return reply
       views.push(...reply.views)
@@ -403,23 +378,23 @@ export class QueueService implements CoordinatorServiceLifecycle {
   /** Estimated memory of the unacknowledged records of the queues that this broker coordinates. */
   get stateBytes(): number {
     let bytes = 0
-    for (const coordinator of this.#coordinators.all()) bytes += coordinator.stateBytes
+    for (const coordinator of this.coordinators.all()) bytes += coordinator.stateBytes
     return bytes
   }
 
   /** Yields the number of keys whose rate is being tracked, for each local queue with `ratePerKeyPerS`. */
   *rateLimitedKeyCounts(): Iterable<QueueId & { readonly count: number }> {
-    for (const coordinator of this.#coordinators.all()) yield* coordinator.rateLimitedKeyCounts()
+    for (const coordinator of this.coordinators.all()) yield* coordinator.rateLimitedKeyCounts()
   }
 
   /** Returns the keys with the most unfinished records in a local queue. */
   async busiestKeys(name: QueueId): Promise<BusyKey[]> {
-    return (await this.#coordinators.localCoordinator(queueKey(name))?.busiestKeys(name)) ?? []
+    return (await this.coordinators.localCoordinator(queueKey(name))?.busiestKeys(name)) ?? []
   }
 
   /** Yields the current views of the queues that this broker coordinates. */
   *localQueues(): Iterable<QueueView> {
-    for (const coordinator of this.#coordinators.all()) yield* coordinator.views()
+    for (const coordinator of this.coordinators.all()) yield* coordinator.views()
   }
 
   /**
@@ -427,7 +402,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
    * the queue is not coordinated locally.
    */
   async earliestTimerExpiry(name: QueueId, partitions: readonly number[]): Promise<number | null> {
-    return (await this.#coordinators.localCoordinator(queueKey(name))?.earliestTimerExpiry(name, partitions)) ?? null
+    return (await this.coordinators.localCoordinator(queueKey(name))?.earliestTimerExpiry(name, partitions)) ?? null
   }
 
   /** Describes the first of these local queues, up to `partitionsMax` partitions in total. */
@@ -440,18 +415,18 @@ export class QueueService implements CoordinatorServiceLifecycle {
 
   /** Whether a local queue would be unattended if it had old records. */
   lacksReceivers(name: QueueId): boolean {
-    const queue = this.#coordinators.localCoordinator(queueKey(name))?.queue(name) ?? null
+    const queue = this.coordinators.localCoordinator(queueKey(name))?.queue(name) ?? null
     return queue !== null && lacksReceivers(queue.view, this.#receiversOf(name)!.silentMs(this.#timers.nowMs()))
   }
 
   /** Returns why a local queue cannot store the results of its jobs, or null if nothing prevents it. */
   resultsObstacleOf(name: QueueId): string | null {
-    const queue = this.#coordinators.localCoordinator(queueKey(name))?.queue(name) ?? null
+    const queue = this.coordinators.localCoordinator(queueKey(name))?.queue(name) ?? null
     return queue === null ? null : this.results.obstacleOf(queue)
   }
 
   #receiversOf(name: QueueId): ReceiverTracker | null {
-    return this.#coordinators.localCoordinator(queueKey(name))?.receiversOf(name) ?? null
+    return this.coordinators.localCoordinator(queueKey(name))?.receiversOf(name) ?? null
   }
 
   /** Deletes a queue, after waiting for its dead records to be copied to the dead-letter topic. */
@@ -494,7 +469,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
   ): Promise<QueueDelivery | QueueServiceRefusal> {
     const name = this.#nameOf(address)
     if ('kind' in name) return name
-    const coordinator = await this.#coordinators.of(queueKey(name), false)
+    const coordinator = await this.coordinators.of(queueKey(name), false)
     if (coordinator === null) return { kind: 'unknown-queue', ...name }
     return coordinator instanceof QueueCoordinator ? coordinator.receive(name, request) : coordinator
   }
@@ -537,9 +512,9 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const described = await this.#request(address, (name) => ({ kind: 'describe', ...name }))
     if (described.kind !== 'described') return described
     const { view } = described
-    const coordinator = this.#coordinators.localCoordinator(queueKey(view))
+    const coordinator = this.coordinators.localCoordinator(queueKey(view))
     const route = this.#fetchPath.route(view.topicId)
-    if (coordinator === null) return this.#coordinators.refusalOf(queueKey(view))
+    if (coordinator === null) return this.coordinators.refusalOf(queueKey(view))
     if (route === null) return { kind: 'unreadable', refusal: { kind: 'loading' } }
     return { view, coordinator, route }
   }
@@ -649,7 +624,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
 
   #queueCount(): number {
     let count = 0
-    for (const coordinator of this.#coordinators.all()) count += coordinator.queueCount
+    for (const coordinator of this.coordinators.all()) count += coordinator.queueCount
     return count
   }
 
@@ -670,7 +645,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
   }
 
   async #submit<Command extends QueueCommand>(name: QueueId, command: Command): Promise<ReplyTo<Command['kind']>> {
-    const coordinator = await this.#coordinators.of(queueKey(name), command.kind === 'put-queue')
+    const coordinator = await this.coordinators.of(queueKey(name), command.kind === 'put-queue')
     if (coordinator === null) return { kind: 'unknown-queue', ...name }
     return coordinator instanceof QueueCoordinator ? coordinator.submit(command) : coordinator
   }

@@ -1,13 +1,14 @@
 // Reports to the controller where the read-only partitions that this broker leads end (see cluster/topics/resizing.ts).
 // It keeps watching a sealed partition, so that the controller can remove it once it is empty.
 
-import { type TopicId, finalOffsetOf, isSealed } from '../../foundation/base/index.ts'
-import { type ClusterCommandOf, findPartition, hasFeature } from '../../cluster/metadata/index.ts'
+import { type TopicId, finalOffsetOf, isSealed, setStartOf } from '../../foundation/base/index.ts'
+import { type ClusterCommandOf, findPartition, hasFeature, type TopicImage } from '../../cluster/metadata/index.ts'
 import type { ClusterMember } from '../../cluster/membership/index.ts'
 import type { CoordinatorServiceLifecycle } from '../coordinator/index.ts'
 import { type Clock, DiskError } from '../../foundation/ports/index.ts'
 import type { Replica, TopicRouter, TopicRoutingTable } from '../../data/replicas/index.ts'
 import type { TimerHandle, Timers } from '../../foundation/timers/index.ts'
+import type { PartitionStatus } from '../../storage/partition/index.ts'
 
 export interface PartitionSealerContext {
   readonly nodeId: number
@@ -15,6 +16,7 @@ export interface PartitionSealerContext {
   readonly timers: Timers
   readonly routes: TopicRouter
   readonly forwarding: Pick<ClusterMember['forwarding'], 'submit'>
+  readonly statuses: (topic: TopicImage) => Promise<ReadonlyMap<number, PartitionStatus>>
   readonly halt: (why: string, error: unknown) => void
 }
 
@@ -92,6 +94,7 @@ export class PartitionSealer implements CoordinatorServiceLifecycle {
         sealingEpoch: topic.sealing?.epoch ?? null,
         partitions,
       })
+    if (isCurrent() && topic.sealing === undefined) await this.#cleanSealed(route)
     if (!this.#isRunning) return
     const afterMs = !isCurrent()
       ? 0
@@ -99,6 +102,26 @@ export class PartitionSealer implements CoordinatorServiceLifecycle {
         ? SEALING_RETRY_MS
         : CHECK_INTERVAL_MS
     this.#watched.set(topicId, timers.at(timers.nowMs() + afterMs, { expire: () => this.#run(topicId) }))
+  }
+
+  /**
+   * Makes cleanup follow the order of the sets. A sealed partition closes its last segment for the archive. It is emptied
+   * once the size limit has deleted newer records, because the history of a key would otherwise have a hole.
+   */
+  async #cleanSealed({ topic, config, replicas }: TopicRoutingTable): Promise<void> {
+    const sealed = replicas.filter((one) => isSealed(topic, one.partition) && one.localStartOffset < one.highWatermark)
+    for (const { cleanupAccess } of sealed) cleanupAccess.hasEnded = true
+    if (config.retentionBytes < 0 || sealed.length === 0) return
+    let cutSetStart = 0
+    for (const [partition, { bytes, startOffset, localStartOffset = startOffset }] of await this.#context.statuses(
+      topic,
+    ))
+      if (localStartOffset > 0 && bytes >= config.retentionBytes)
+        cutSetStart = Math.max(cutSetStart, setStartOf(topic, partition))
+    for (const { partition, cleanupAccess, highWatermark, hasEnded } of sealed) {
+      if (partition >= cutSetStart || hasEnded || this.#routeOf(topic.id)?.topic !== topic) continue
+      await cleanupAccess.trim(Math.min(highWatermark, cleanupAccess.cleanupBounds.bySize))
+    }
   }
 
   /** Returns what the controller does not know about the partition yet, or null if there is nothing. */

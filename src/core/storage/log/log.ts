@@ -38,11 +38,21 @@ import { recoverLog, type RecoveredLogState } from './recover/recovery.ts'
 import { LogRepair, type RepairableLog } from './repair/log-repair.ts'
 import type { SegmentSet } from './segment-set.ts'
 import type { Segment } from './segment.ts'
+import { SparseCleaner } from './compact/sparse-cleaner.ts'
+
+export interface LogMaintenanceOptions {
+  /** Retention by age deletes only below this offset. */
+  readonly expirableEnd?: number
+  readonly isCleanedSparsely?: boolean
+  /** Whether the log takes no more records, so that its active segment can be closed. */
+  readonly hasEnded?: boolean
+}
 
 export class Log implements CompactableLog, RepairableLog {
   readonly folder: string
   #config: LogConfig
   readonly compactor: Compactor
+  readonly cleaner: SparseCleaner
   readonly repairer: LogRepair
   readonly clock: AppendTimeClock
   readonly #context: LogContext
@@ -99,6 +109,7 @@ export class Log implements CompactableLog, RepairableLog {
     this.#reader = new LogReader(this, context)
     this.#tail = new LogAppender(this, context, listener, recovered, this.#reader)
     this.compactor = new Compactor(this, context, this.#reader)
+    this.cleaner = new SparseCleaner(this, this.compactor, context)
     this.repairer = new LogRepair(this, context)
   }
 
@@ -175,7 +186,7 @@ export class Log implements CompactableLog, RepairableLog {
   }
 
   get isCompacted(): boolean {
-    return this.#config.cleanup !== 'delete' || this.compactor.cleanEnd > 0
+    return this.#config.cleanup !== 'delete' || this.compactor.cleanEnd > 0 || this.cleaner.gapsEnd > 0
   }
 
   get generation(): number {
@@ -373,18 +384,19 @@ export class Log implements CompactableLog, RepairableLog {
   }
 
   /** Rolls the active segment by age, applies retention below `deletableBelow`, and releases idle files and memory. */
-  maintain(deletableBelow = Number.POSITIVE_INFINITY): Promise<void> {
+  maintain(deletableBelow = Number.POSITIVE_INFINITY, options: LogMaintenanceOptions = {}): Promise<void> {
     return this.#exclusive.run(async () => {
       if (this.#isClosed) return
       const { writer } = this.#tail
+      if (options.hasEnded === true) writer.seal()
       writer.sealAged(this.clock.stampMs(this.appendedAtMax), this.#config)
       if (this.#config.cleanup !== 'compact') {
-        await this.#raiseStart(Math.min(await this.#retentionStart(), deletableBelow))
+        await this.#raiseStart(Math.min(await this.#retentionStart(options.expirableEnd), deletableBelow))
       }
       // Move the log's end position to a new segment. The recovery checkpoint then no longer points into the last
       // sealed segment, so that segment can be compacted.
-      if (this.#config.cleanup !== 'delete' && this.#tail.isSettled && writer.active === null)
-        this.#tail.startNewSegment()
+      const isRewritten = this.#config.cleanup !== 'delete' || options.isCleanedSparsely === true
+      if (isRewritten && this.#tail.isSettled && writer.active === null) this.#tail.startNewSegment()
       const { isBusy } = this.#tail
       writer.releaseIdle(isBusy)
       if (isBusy || !writer.isClean) return
@@ -521,11 +533,11 @@ export class Log implements CompactableLog, RepairableLog {
     }
   }
 
-  #retentionStart(): Promise<number> {
+  #retentionStart(expirableEnd?: number): Promise<number> {
     const { writer } = this.#tail
     const sealed = this.segments.sealed(writer.active, this.writtenEnd)
     const active = writer.active === null ? null : { segment: writer.active, end: this.writtenEnd }
     const lastAppendedAt = (segment: Segment): Promise<number> => this.#reader.lastAppendedAt(segment)
-    return computeRetentionStartOffset(sealed, active, this, this.#tail.synced.end, lastAppendedAt)
+    return computeRetentionStartOffset(sealed, active, this, this.#tail.synced.end, lastAppendedAt, expirableEnd)
   }
 }

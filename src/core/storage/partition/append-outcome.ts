@@ -2,6 +2,8 @@
 // outcome may depend on uncommitted batches, so the caller must await `whenCommitted(endOffset - 1)` before it returns
 // the outcome to a client. For a duplicate, `whenCommitted(lastOffset)` is enough.
 
+import type { HeldWork } from './cleanup-holds.ts'
+
 /** A record of a batch whose own idempotency key is already stored, with the position of the original. */
 export interface RepeatedRecord {
   readonly ordinal: number
@@ -36,6 +38,8 @@ export type AppendRefusal =
   | { kind: 'misplaced-key'; partition: number; keyPartition: number }
   /** The batch has new keys that would exceed a limit of the key index. */
   | { kind: 'too-many-keys'; scope: 'partition' | 'broker'; keysMax: number }
+  /** The topic's `keep` setting holds too many bytes beyond their retention. */
+  | { kind: 'work-overdue'; holder: HeldWork['holder']; overdueBytes: number; overdueBytesMax: number }
   | { kind: 'offset-mismatch'; nextOffset: number }
   | { kind: 'producer-fenced'; currentEpoch: number }
   /**

@@ -14,9 +14,14 @@ import {
   producerEpochOf,
   producerIdOf,
   readIdempotencyEntry,
+  isControlBatch,
+  needsAsyncInflate,
+  RecordAttribute,
+  RecordReader,
 } from '../record/index.ts'
 import type { AppendSuccess, AppendRefusal } from './append-outcome.ts'
 import { findIdempotencyEntry, type ProducerState } from './producers/producer-state.ts'
+import type { Codec } from '../../foundation/ports/index.ts'
 
 export interface AppendCheckContext {
   /** The base offset and timestamp that the batch would receive. */
@@ -88,4 +93,14 @@ function checkExpectedOffset(
   const seenEnd = transactions.openCount > 0 ? baseOffset : transactions.visibleEnd(baseOffset)
   if (expectOffset >= seenEnd && expectOffset < baseOffset) return null
   return { kind: 'offset-mismatch', nextOffset: baseOffset }
+}
+
+/** Whether a batch is a marker, or is small and consists of tombstones. */
+export function addsNoData(batch: Uint8Array, codec: Codec): boolean {
+  if (isControlBatch(batch, 0)) return true
+  const reader = new RecordReader()
+  if (needsAsyncInflate(batch, 0) || !reader.open(batch, 0, codec)) return false
+  for (let record = reader.next(); record !== null; record = reader.next())
+    if ((record.attributes & RecordAttribute.tombstone) === 0) return false
+  return true
 }

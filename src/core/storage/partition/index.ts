@@ -24,3 +24,4 @@ export type { ProducerSnapshotChunk, ProducerSnapshotStream } from './producers/
 export { maskHiddenBatches } from './transactions/visible-batches.ts'
 export type { OpenTransaction } from './transactions/transactions.ts'
 export { findIdempotencyEntry } from './producers/producer-state.ts'
+export type { HeldWork } from './cleanup-holds.ts'

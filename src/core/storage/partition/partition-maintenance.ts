@@ -3,7 +3,7 @@
 // `Partition` uses this class.
 
 import { SerialExecutor } from '../../foundation/base/index.ts'
-import type { Log, LogConfig, LogContext } from '../log/index.ts'
+import type { Log, LogConfig, LogContext, LogMaintenanceOptions } from '../log/index.ts'
 import type { CommitOutcome } from './high-watermark.ts'
 import type { ProducerStateManager } from './producer-state-manager.ts'
 
@@ -13,6 +13,9 @@ export interface PartitionConfig extends LogConfig {
   compactionLagMs?: number
   /** If set to `copy`, retention deletes a record only after it has been archived. Ignored for compacted topics. */
   archive?: 'off' | 'copy'
+  keyIndex?: 'off' | 'on'
+  keep?: 'recent' | 'unfinished' | 'both'
+  overdueBytesMax?: number
 }
 
 export type TrimOutcome = 'trimmed' | 'closed' | 'uncommitted'
@@ -57,14 +60,19 @@ export class PartitionMaintenance {
    * Runs retention and expires old producer state. Only offsets below `deletableBelow` may be deleted. Followers pass
    * `appliesRetention: false`, because they delete only up to the leader's log start offset.
    */
-  async maintain(config: PartitionConfig, deletableBelow: number, appliesRetention: boolean): Promise<void> {
+  async maintain(
+    config: PartitionConfig,
+    deletableBelow: number,
+    appliesRetention: boolean,
+    options: LogMaintenanceOptions,
+  ): Promise<void> {
     await this.#runExclusive(async () => {
       const { clock, appendedAtMax } = this.#log
       if (this.#keeper.state === null) await this.#keeper.reload()
       // Retention may delete records only after the producer state derived from them has been saved in a snapshot.
       const isSaved = this.#keeper.savedEnd >= this.#retentionLimit(config, deletableBelow)
       const mayDelete = appliesRetention && (isSaved || (await this.#save()))
-      await this.#log.maintain(mayDelete ? deletableBelow : 0)
+      await this.#log.maintain(mayDelete ? deletableBelow : 0, options)
       this.#keeper.expire(clock.stampMs(appendedAtMax) - config.idempotencyMs)
       await this.#saveAfterDeletion()
       if (this.#keeper.transactions.abortedCount > 0) this.#forgetAborted()
@@ -116,7 +124,7 @@ export class PartitionMaintenance {
    */
   #forgetAborted(): void {
     this.#keeper.transactions.forgetAborted(this.#settledEnd)
-    this.#settledEnd = Math.max(this.#log.startOffset, this.#log.compactor.cleanEnd)
+    this.#settledEnd = Math.max(this.#log.startOffset, this.#log.compactor.cleanEnd, this.#log.cleaner.settledEnd)
   }
 
   /**

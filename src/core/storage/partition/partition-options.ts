@@ -3,6 +3,7 @@
 import type { LogContext } from '../log/index.ts'
 import type { PartitionConfig } from './partition-maintenance.ts'
 import type { IdempotencyKeyBudget } from './idempotency-keys.ts'
+import type { HeldWork } from './cleanup-holds.ts'
 
 /** The kind of change reported to `PartitionOptions.onChange`. */
 export type PartitionChange = 'committed' | 'appended' | 'synced' | 'cut' | 'refused' | 'damaged'
@@ -67,6 +68,9 @@ export interface PartitionStatus {
   readonly bytes: number
   /** The lagging followers and the number of bytes that each still has to fetch. */
   readonly behind: readonly { readonly nodeId: number; readonly left: number }[]
+  readonly heldWork?: HeldWork | undefined
+  /** In a compacted topic, the offset below which records may have been removed. */
+  readonly compactedEnd?: number | undefined
 }
 
 export interface PartitionAppendOptions {

@@ -24,6 +24,7 @@ import type { ProducerSnapshotStream } from './producers/producer-snapshot-strea
 import type { ProducerStateManager } from './producer-state-manager.ts'
 import { type HiddenBatchPredicate, maskHiddenBatches } from './transactions/visible-batches.ts'
 import type { OpenTransaction, PartitionTransactions } from './transactions/transactions.ts'
+import { type CleanupBounds, type CleanupRelease, computeCleanupBounds, type HeldWork } from './cleanup-holds.ts'
 
 /** The result of validating a follower's fetch position. */
 export type FetchPositionCheck =
@@ -46,6 +47,9 @@ export abstract class ReadablePartition {
   archivedEnd = 0
   /** On a leader, returns whether the archive can serve records that the log no longer contains. */
   hasOlderArchived: () => boolean = () => false
+  release: CleanupRelease | null = null
+  /** Null unless this replica leads a partition in which `keep` holds records. */
+  heldWork: HeldWork | null = null
   #backupOffset = Number.POSITIVE_INFINITY
   /** Called by the log when a read detects corruption. */
   readonly onDamaged: () => void
@@ -125,9 +129,9 @@ export abstract class ReadablePartition {
     if (offset !== Number.POSITIVE_INFINITY) this.log.compactor.interrupt()
   }
 
-  /** Compaction has processed the records below this offset. 0 if the log has never been compacted. */
+  /** Compaction or sparse cleaning has processed the records below this offset. 0 if neither has run. */
   get compactedEnd(): number {
-    return this.log.compactor.cleanEnd
+    return Math.max(this.log.compactor.cleanEnd, this.log.cleaner.gapsEnd)
   }
 
   get damage(): LogCorruption | null {
@@ -174,11 +178,27 @@ export abstract class ReadablePartition {
 
   /** Retention may delete only offsets below this one. */
   get retainedEnd(): number {
-    const { archive, cleanup } = this.config
-    const isArchived = archive === 'copy' && cleanup === 'delete'
-    const end = isArchived ? Math.min(this.archivedEnd, this.highWatermark) : this.highWatermark
-    // A slow backup must not fill the disk.
-    return this.context.space?.isSoftLow === true ? end : Math.min(end, this.backupOffset)
+    return Math.min(this.highWatermark, this.cleanupBounds.byAge)
+  }
+
+  get cleanupBounds(): CleanupBounds {
+    const { config, archivedEnd, backupOffset, release } = this
+    return computeCleanupBounds({
+      config,
+      archivedEnd,
+      backupOffset,
+      release,
+      isDiskLow: this.context.space?.isSoftLow === true,
+    })
+  }
+
+  /** The number of overdue bytes above which new records are rejected. */
+  get overdueBytesMax(): number {
+    const { overdueBytesMax = -1, segmentBytes } = this.config
+    return Math.min(
+      overdueBytesMax < 0 ? Infinity : overdueBytesMax,
+      this.context.space?.isSoftLow === true ? segmentBytes : Infinity,
+    )
   }
 
   /** All offsets below this are synced to this replica's disk. */
@@ -365,7 +385,8 @@ export abstract class ReadablePartition {
   offsetOfLast(count: number, isUncommitted = false): number | Promise<number> {
     const end = this.readableEnd(isUncommitted)
     const { transactions } = this.keeper
-    const isDense = this.config.cleanup === 'delete' && transactions.end <= Math.max(0, end - count)
+    const isDense =
+      this.config.cleanup === 'delete' && Math.max(transactions.end, this.compactedEnd) <= Math.max(0, end - count)
     if (isDense) return Math.max(this.startOffset, end - count)
     // Start from the last visible record, because thousands of aborted transactions may follow it.
     const countedFrom = isUncommitted || count === 0 ? end : this.visibleEnd

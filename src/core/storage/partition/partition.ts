@@ -29,7 +29,7 @@ import { type LeaderAssignment, type FollowerLogOffsets, InSyncReplicaTracker } 
 import { KeyIndex, type KeyPlacement } from './keys/key-index.ts'
 import type { KeyIndexBudget } from './keys/key-index-budget.ts'
 import { KeySnapshotFile } from './keys/key-snapshot-file.ts'
-import { validateAppend } from './append-validation.ts'
+import { addsNoData, validateAppend } from './append-validation.ts'
 import type {
   HighWatermarkWithEpoch,
   PartitionChange,
@@ -45,7 +45,12 @@ type Role =
   | { readonly kind: 'leader'; readonly inSync: InSyncReplicaTracker }
   | { readonly kind: 'follower'; readonly of: FollowerState }
 
+/** The settings on which a release depends. */
+const RELEASE_SETTINGS = ['keep', 'retentionMs', 'cleanup', 'keyIndex', 'archive'] as const
+
 export class Partition extends ReadablePartition implements LogListener {
+  /** Set on the leader once a resize has sealed the partition. */
+  hasEnded = false
   readonly #nodeId: number
   readonly #onChange: (change: PartitionChange) => void
   #housekeeping!: PartitionMaintenance
@@ -181,6 +186,7 @@ export class Partition extends ReadablePartition implements LogListener {
     }
     if (!this.#isNewEpoch(assignment.leaderEpoch)) return this.#staleEpoch(assignment.leaderEpoch)
     this.#leaderEpoch = assignment.leaderEpoch
+    this.revokeRelease()
     if (inSync === null) this.#role = null
     await this.#truncations.idle()
     // If a write failed because the disk was full, wait until the log is rolled back. Only then choose the start offset
@@ -207,6 +213,8 @@ export class Partition extends ReadablePartition implements LogListener {
     if (leaderEpoch === this.#leaderEpoch && this.following !== null) return 'follows'
     if (leaderEpoch < Math.max(this.#leaderEpoch, this.log.latestEpoch)) return 'stale-epoch'
     this.#leaderEpoch = leaderEpoch
+    this.revokeRelease()
+    this.heldWork = null
     const of = new FollowerState(leaderEpoch, {
       log: this.log,
       keeper: this.keeper,
@@ -369,7 +377,15 @@ export class Partition extends ReadablePartition implements LogListener {
     const { leaderEpoch, startOffset, highWatermark, lastStableOffset, endOffset, damage, bytes } = this
     const behind = this.followerLags.filter((lag) => lag.bytes > 0).map(({ nodeId, bytes: left }) => ({ nodeId, left }))
     const ends = { leaderEpoch, startOffset, highWatermark, lastStableOffset, endOffset }
-    return { ...ends, epochStart: this.inSync?.epochStart ?? endOffset, isDamaged: damage !== null, bytes, behind }
+    return {
+      ...ends,
+      epochStart: this.inSync?.epochStart ?? endOffset,
+      isDamaged: damage !== null,
+      bytes,
+      behind,
+      ...(this.heldWork !== null && { heldWork: this.heldWork }),
+      ...(this.config.cleanup !== 'delete' && { compactedEnd: this.log.compactor.touchedEnd }),
+    }
   }
 
   /** The offset after the last record that this replica has stored durably. */
@@ -402,6 +418,11 @@ export class Partition extends ReadablePartition implements LogListener {
   }
 
   configure(config: PartitionConfig): void {
+    if (RELEASE_SETTINGS.some((name) => config[name] !== this.config[name])) {
+      if (config.keep !== this.config.keep) this.log.compactor.interrupt()
+      this.revokeRelease()
+      this.heldWork = null
+    }
     this.config = config
     this.log.configure(config)
     this.keeper.configure(config.idempotencyMs)
@@ -467,8 +488,8 @@ export class Partition extends ReadablePartition implements LogListener {
     if (offer.isRetiring === true && result?.kind === 'sequence-gap' && result.isAhead) return { kind: 'retiring' }
     if (result !== null) return result
     if (offer.isRetiring === true) return { kind: 'retiring' }
-    const keyRefusal = this.#keyIndex?.validate(batch) ?? null
-    if (keyRefusal !== null) return keyRefusal
+    const refusal = this.#checkOverdue(batch) ?? this.#keyIndex?.validate(batch) ?? null
+    if (refusal !== null) return refusal
     writeLeaderAssignedFields(batch, 0, baseOffset, appendedAt, this.#leaderEpoch)
     log.append(batch)
     this.keeper.apply(batch, 0, batch.length, true)
@@ -490,6 +511,16 @@ export class Partition extends ReadablePartition implements LogListener {
     const ordinals = new Set(repeats.map(({ ordinal }) => ordinal))
     const result = this.append(withoutRecords(batch, ordinals, this.context.codec), offer)
     return result.kind === 'appended' ? { ...result, repeats } : result
+  }
+
+  #checkOverdue(batch: Uint8Array): AppendRefusal | null {
+    if (this.heldWork === null) return null
+    const {
+      heldWork: { holder, overdueBytes },
+      overdueBytesMax,
+    } = this
+    if (overdueBytes <= overdueBytesMax || addsNoData(batch, this.context.codec)) return null
+    return { kind: 'work-overdue', holder, overdueBytes, overdueBytesMax }
   }
 
   /**
@@ -559,31 +590,65 @@ export class Partition extends ReadablePartition implements LogListener {
   /** Rolls segments by age, applies retention if this replica is the leader, and expires producer state. */
   async maintain(): Promise<void> {
     const { startOffset } = this.log
-    await this.#housekeeping.maintain(this.config, this.retainedEnd, this.isLeading)
+    const { bySize, byAge, cleaning } = this.cleanupBounds
+    const options = {
+      expirableEnd: byAge < bySize ? byAge : Infinity,
+      isCleanedSparsely: cleaning > 0,
+      hasEnded: this.hasEnded,
+    }
+    await this.#housekeeping.maintain(this.config, Math.min(this.highWatermark, bySize), this.isLeading, options)
     if (this.keyIndex === null) return
     this.keyIndex.maintain()
     // A key is reported as deleted only after the followers have adopted the new start offset.
     if (this.log.startOffset > startOffset && this.inSync?.hasFollowers === true) this.#onChange('appended')
   }
 
+  /** Forgets which records are finished, and stops a sparse cleaning that relies on it. */
+  revokeRelease(): void {
+    if (this.release !== null) this.log.compactor.interrupt()
+    this.release = null
+  }
+
   get isCompactionDue(): boolean {
-    if (this.#isClosed || this.backupOffset !== Number.POSITIVE_INFINITY) return false
+    const { compactor, cleaner } = this.log
+    if (this.#isClosed) return false
+    if (this.config.cleanup === 'delete')
+      return (
+        this.release !== null &&
+        !this.isLoading &&
+        cleaner.isDue({ from: this.release.finishedEnd, upTo: this.cleanupBounds.cleaning })
+      )
     // Compaction could remove a tombstone that the index has yet to read.
     if (this.#keyIndex?.state === 'loading') return false
-    return this.log.compactor.isDue(this.#compactableEnd, this.stableEnd)
+    return this.cleanupBounds.compaction >= compactor.cleanEnd && compactor.isDue(this.#compactableEnd, this.stableEnd)
   }
 
   get #compactableEnd(): number {
-    return Math.min(this.lastStableOffset, this.#housekeeping.agedEnd(this.config))
+    return Math.min(this.lastStableOffset, this.cleanupBounds.compaction, this.#housekeeping.agedEnd(this.config))
   }
 
-  /** Compacts the log if it is due. Runs concurrently with appends and reads, and stops if the partition is closed. */
+  /** Compacts or sparsely cleans the log if that is due. Runs concurrently with appends and reads, until the partition closes. */
   async compact(): Promise<void> {
-    const upTo = this.#compactableEnd
-    const { stableEnd, config, keeper } = this
+    if (!this.isCompactionDue) return
+    const { stableEnd, config, keeper, cleanupBounds, log } = this
     const { isAborted } = keeper.transactions
-    const options = { upTo, stableEnd, markersEnd: keeper.savedStart, identityMs: config.idempotencyMs, isAborted }
-    if (this.isCompactionDue) await this.log.compactor.run(options)
+    const options = { stableEnd, markersEnd: keeper.savedStart, identityMs: config.idempotencyMs, isAborted }
+    if (config.cleanup !== 'delete')
+      return void (await log.compactor.run({
+        ...options,
+        upTo: this.#compactableEnd,
+      }))
+    const { finishedEnd, findUnfinished } = this.release!
+    await log.cleaner.run({
+      ...options,
+      from: finishedEnd,
+      upTo: cleanupBounds.cleaning,
+      expiresByAge: config.keep === 'recent',
+      findUnfinished: async (from, until) => {
+        const unfinished = await findUnfinished(from, until)
+        return until <= this.cleanupBounds.cleaning ? unfinished : null
+      },
+    })
   }
 
   /**

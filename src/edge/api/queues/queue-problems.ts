@@ -20,12 +20,6 @@ export function queueRefusalToProblem(refusal: QueueServiceRefusal, topic: strin
     }
     case 'queue-differs': {
       const { queue, setting } = refusal
-      if (setting === 'deleteDone') {
-        const detail =
-          `Queue "${queue}" has a different "deleteDone" setting (whether processed records are deleted). All ` +
-          'queues of a topic must use the same value.'
-        return new Problem('queue-differs', detail, { queue, setting })
-      }
       return new Problem(
         'queue-differs',
         `The ${setting} setting of queue "${queue}" cannot be changed. Delete the queue and create it again.`,

@@ -44,6 +44,8 @@ function isKeyed(config: Settings): boolean {
 function* topicConflicts(settings: Settings, current: Settings | undefined): Generator<string> {
   const config = groupOf(settings, 'config')!
   if (!isKeyed(config)) return
+  if (config['keep'] === 'unfinished')
+    yield 'a compacted or indexed topic cannot have keep: unfinished. Use keep: both.'
   if (config['archive'] === 'copy') yield 'a compacted or indexed topic cannot be archived'
   if (current !== undefined && (settings['partitions'] ?? current['partitions']) !== current['partitions'])
     yield `a compacted or indexed topic cannot be resized. Set partitions to ${Number(current['partitions'])}.`
@@ -53,9 +55,6 @@ function* topicConflicts(settings: Settings, current: Settings | undefined): Gen
 function* queueConflicts({ name, settings }: Resource, siblings: readonly Resource[]): Generator<string> {
   if (siblings.some((queue) => queue.name === name && queue.settings['order'] !== settings['order']))
     yield 'order cannot be changed. Declare a queue with another name.'
-  const other = siblings.find((queue) => queue.name !== name && queue.settings['deleteDone'] !== settings['deleteDone'])
-  if (other !== undefined)
-    yield `deleteDone must equal that of queue ${other.name}, and can change only while the topic has one queue`
   for (const limit of ['inFlightPerKeyMax', 'ratePerKeyPerS'])
     if (settings[limit] !== null && settings['fair'] !== true) yield `${limit} requires fair: true`
   if (settings['inFlightPerKeyMax'] !== null && settings['order'] === 'key')

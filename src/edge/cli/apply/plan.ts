@@ -205,6 +205,9 @@ function describeWeakening({ setting, from, to }: Difference, { kind }: Resource
       return from === 'group' ? 'a power failure may lose acknowledged records' : null
     case 'config.idempotencyMs':
       return mayBeLower ? 'late retries may be stored twice' : null
+    case 'config.keep':
+      if (to === 'unfinished') return 'records that every queue and group has finished will be deleted'
+      return to === 'both' ? null : 'retention and compaction may delete unfinished jobs'
     case 'config.writerHeader':
       return from === 'on' ? 'writers may be able to forge the naru-writer header' : null
     case 'config.archiveCaching':

@@ -23,11 +23,12 @@ export async function findKeyIndexWarnings(
         'To keep every key, set cleanup=compact. Do not set it for job results, which must expire.',
     )
   if (isNew || !changed.includes('keyIndex')) return warnings
-  const [queue, misplaced] = await Promise.all([
-    broker.queues.findDeletingQueue(topic.id),
+  const [queues, misplaced] = await Promise.all([
+    broker.queues.listEverywhere(topic.id),
     countMisplacedRecords(broker, topic),
   ])
-  if (queue !== null) warnings.push(deleteDoneWarning(topic.name, queue))
+  const deleting = queues.find(({ deletesDone }) => deletesDone)
+  if (deleting !== undefined) warnings.push(deleteDoneWarning(topic.name, deleting.queue))
   if (misplaced !== 0)
     warnings.push(
       (misplaced === null

@@ -746,6 +746,16 @@ export const problemCodes = {
       'The atomic produce request did not finish in time and was aborted. None of its records are committed.',
     remedy: 'Retry the request, with a longer timeout if necessary.',
   },
+  'work-overdue': {
+    status: 503,
+    title: 'Too much unfinished work',
+    retryable: true,
+    explanation:
+      'The topic keeps unfinished records beyond their retention, and a partition has more of them than overdueBytesMax.',
+    remedy:
+      'Process, purge or delete the queue or group that the error names, or raise overdueBytesMax. Writes resume ' +
+      'automatically.',
+  },
   'disk-low': {
     status: 503,
     title: 'Not enough disk space',

@@ -222,6 +222,16 @@ export const PartitionSchema = z
     finalOffset: OffsetSchema.optional().describe(
       'Offset after the last record of a `retiring` partition, once it is known.',
     ),
+    kept: z
+      .object({
+        queue: z.string().optional().describe('The queue that needs the oldest unfinished record, if a queue does.'),
+        group: z.string().optional().describe('The consumer group that needs it, if a group does.'),
+        offset: OffsetSchema.describe('Offset of the oldest unfinished record.'),
+        bytes: z.int().min(0).describe('Estimated size of the local log from that offset on.'),
+        overdueBytes: z.int().min(0).describe('The part of `bytes` that is older than `retentionMs`.'),
+      })
+      .optional()
+      .describe('What the topic setting `keep` holds, as of a few seconds ago. Absent if it holds nothing.'),
   })
   .openapi('Partition')
 
@@ -316,7 +326,17 @@ export function partitionView(
     ...(losses.length > 0 && { losses }),
     ...(topic.resizes && { set: partitionSetOf(topic, partition) }),
     ...(finalOffset !== null && { finalOffset }),
+    ...(status?.heldWork && { kept: keptView(status.heldWork) }),
   }
+}
+
+function keptView({
+  holder,
+  offset,
+  bytes,
+  overdueBytes,
+}: NonNullable<PartitionStatus['heldWork']>): z.output<typeof PartitionSchema>['kept'] {
+  return { ...(holder && { [holder.kind]: holder.name }), offset, bytes, overdueBytes }
 }
 
 export function topicView(

@@ -14,6 +14,7 @@ import { type CompletedBackup, readPartition, type ServedPartition } from './ope
 import { connectTool, createToolContext, requestAtAny, requesterFor } from './tool.ts'
 import { GROUP, JOBS, produce, receiveJobs } from './workload.ts'
 import { checkRestoredOrder } from '../resize-clients.ts'
+import { runKeptJobs } from '../kept-job-clients.ts'
 
 /** The age of a backup when it is restored. It exceeds the sum of the clock jumps in the source. */
 const BACKUP_AGE_MS = 12 * 3_600_000
@@ -116,7 +117,7 @@ export class RestoredCluster {
     const { cluster } = this
     cluster.form()
     // Without retention and compaction, the counts must be exact.
-    const isCleanupPaused = this.#random.chance(0.7)
+    const isCleanupPaused = this.#random.chance(0.7) && this.#source.keptJobs === null
     if (isCleanupPaused) for (const { life } of cluster.brokers) cluster.finish(life!.parts!.maintenance.close())
     const { records, expiredRecords } = this.#restore(!isCleanupPaused)
     cluster.pass(3_000)
@@ -195,6 +196,8 @@ export class RestoredCluster {
   ) {
     const { partition, startOffset, stableOffset, endOffset } = range
     const restored = readPartitionNow(this.cluster, { topicId, partition })
+    // Its finished jobs are deleted at any time. `#checkConsumers` looks for the others.
+    if (config.keep !== undefined) return restored.records.length
     const served = this.#backup.served.get(`${topicId}/${partition}`)
     // If archiving ended before anything was uploaded, the size limit applies in the source too.
     const isArchived = config.archive === 'copy' || served?.isPartlyArchived || range.archivedOffset! > startOffset
@@ -246,6 +249,8 @@ export class RestoredCluster {
       committed >= before.committed && committed <= after.mayBeCommitted,
       `B5: the group is at offset ${committed}, but was between ${before.committed} and ${after.mayBeCommitted}`,
     )
+    if (before.kept && after.kept)
+      runKeptJobs(this.cluster, before.kept.produced.difference(after.kept.mayBeAcknowledged), before.kept.acknowledged)
     if (!before.hasQueue) return
     this.#insist('producing', (broker) => produce(broker, JOBS, [{ value: 'new|' }]))
     const pending = new Set(readValues(this.cluster, [JOBS])).difference(after.mayBeAcknowledged)

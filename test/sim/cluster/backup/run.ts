@@ -19,6 +19,8 @@ import { BackupOperator } from './operator.ts'
 import { createSimArchive, RestoredCluster } from './restored-cluster.ts'
 import { requestAtAny } from './tool.ts'
 import { ARCHIVED, BackupWorkload, COMPACTED } from './workload.ts'
+import { FREQUENT_CLEANUP } from '../kept-job-clients.ts'
+import { withLimits } from '../../small-limits.ts'
 
 /** Long enough for compaction to give a tombstone its delete horizon, and to remove it in the next round. */
 const TOMBSTONE_REMOVAL_MS = 24_000
@@ -36,7 +38,7 @@ interface BackupSimOptions extends ClusterSimOptions {
 export function runBackupSim(seed: number, options: BackupSimOptions = {}): BackupSimResult {
   const simulation = new BackupSimulation(seed, options)
   try {
-    withInjectedBug(options.bug, () => simulation.run())
+    withLimits(options.keptJobs ? FREQUENT_CLEANUP : {}, () => withInjectedBug(options.bug, () => simulation.run()))
   } catch (error) {
     simulation.source.fail((error as Error).stack ?? String(error))
   }

@@ -9,6 +9,7 @@ import { addRecordsToSession, buildProduceRequest, type TestRecordInput } from '
 import type { SimRandom } from '../../random.ts'
 import type { ClusterSimulation } from '../cluster.ts'
 import { leaderOf, requestAt, requestAtAny } from './tool.ts'
+import type { KeptJobs } from '../kept-job-clients.ts'
 
 export const COMPACTED = 'backup-compacted'
 export const ARCHIVED = 'backup-archived'
@@ -28,6 +29,7 @@ const PADDING = 'x'.repeat(33_000)
 
 /** What the consumers had done at some point in time. */
 export interface ConsumerProgress {
+  readonly kept: KeptJobs | undefined
   readonly hasQueue: boolean
   readonly acknowledged: ReadonlySet<string>
   /** Includes the jobs whose acknowledgement has an unknown outcome. */
@@ -75,7 +77,7 @@ export class BackupWorkload {
   }
 
   get progress(): ConsumerProgress {
-    return structuredClone(this.#progress)
+    return structuredClone({ ...this.#progress, kept: this.#cluster.keptJobs?.jobs })
   }
 
   /** Resolves to true if all topics exist. Otherwise tries to create the missing ones. */

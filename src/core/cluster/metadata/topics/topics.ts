@@ -40,6 +40,7 @@ import { validateKeyIndex, validateKeyIndexLevel, validatePartitionChange } from
 import { checkTopicConfig, type InvalidField } from '../topic-config-check.ts'
 import { resolveTopicConfig, TOPIC_CONFIG_KEYS, type TopicConfigPatch, TOPIC_SETTINGS } from '../topic-config.ts'
 import { isImpaired } from '../broker-condition.ts'
+import { validateKeep } from './keeping.ts'
 
 /** How long automatic creation is blocked after a deletion, so that a late producer does not recreate the topic. */
 const RECENTLY_DELETED_MS = 60_000
@@ -80,6 +81,7 @@ export function decideCreateTopic(
       ...validateArchiveChange(image, config.patch, config.patch, defaults),
       ...validateWriterHeader(image, config.patch),
       ...validateKafkaSettingsLevel(image, config.patch),
+      ...validateKeep(image.featureLevel, config.patch, defaults.config, command.sqs !== undefined),
       ...validateKeyIndexLevel(image.featureLevel, config.patch),
       ...validateKeyIndex({ config: config.patch, partitions: [] }, defaults.config),
     )
@@ -152,6 +154,7 @@ export function decideAlterTopic(
       ...validateArchiveChange(image, patch, config, defaults),
       ...validateWriterHeader(image, patch),
       ...validateKafkaSettingsLevel(image, patch),
+      ...validateKeep(image.featureLevel, config, defaults.config, topic.sqs !== undefined),
       ...validateKeyIndexLevel(image.featureLevel, patch),
       ...validateKeyIndex({ config, partitions: topic.partitions }, defaults.config),
       ...validateSealedTopic(topic, config, defaults),

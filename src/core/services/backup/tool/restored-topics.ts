@@ -57,7 +57,7 @@ export function withArchivedRecordsRetained(
 
 /** Returns how long a topic keeps its records in any tier, or infinity if time does not delete them. */
 export function retentionPeriodMs(config: Readonly<TopicConfig>): number {
-  if (config.cleanup === 'compact') return Infinity
+  if (config.cleanup === 'compact' || config.keep !== 'recent') return Infinity
   const ms = isArchived(config) ? longerRetention(config.retentionMs, config.archiveRetentionMs) : config.retentionMs
   return ms < 0 ? Infinity : ms
 }

@@ -1,11 +1,10 @@
 // Deletes acknowledged records from topics whose queues use `deleteDone`. Shortly after a queue makes progress, the
 // trimmer asks every queue coordinator and group coordinator for the lowest offset that it still requires. It then
 // trims each partition below the minimum. Nothing is trimmed if a coordinator does not respond or if any queue of the
-// topic has `deleteDone` disabled.
+// topic has `deleteDone` disabled. The cleanup planners remove the finished records above that minimum.
 
 import type { TopicId } from '../../../foundation/base/index.ts'
 import type { TimerListener, TimerHandle, Timers } from '../../../foundation/timers/index.ts'
-import type { QueueId, QueueRefusal } from '../machine/commands.ts'
 import {
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
@@ -27,6 +26,8 @@ export interface RecordTrimmerContext {
   readonly callRemoteCoordinator: QueueCommandSender
   readonly timers: Timers
   readonly isDeleted: (topicId: TopicId) => boolean
+  /** See `CleanupPlanner.announceDeleting`. */
+  readonly announceDeleting: (topicId: TopicId) => boolean
   /** Trims a partition below `beforeOffset`. Resolves to false if that is currently not possible. */
   readonly trim: (topicId: TopicId, partition: number, beforeOffset: number) => Promise<boolean>
 }
@@ -66,20 +67,10 @@ export class AcknowledgedRecordTrimmer implements TimerListener {
     this.#cancel()
   }
 
-  /**
-   * Returns an error if another queue of the topic has a different `deleteDone` setting, or null if there is no
-   * conflict.
-   */
-  async checkDeleteDoneConflict(
-    { topicId, queue }: QueueId,
-    deleteDone: boolean,
-  ): Promise<QueueRefusal | CoordinatorRefusal | null> {
+  /** Returns the queues of a topic, or none if a coordinator does not respond. */
+  async listQueues(topicId: TopicId): Promise<MinRequiredOffsets['queues']> {
     const all = await this.#collectRequiredOffsets(topicId, 'queues')
-    // A record is never trimmed while a queue requires it. It is therefore safe to create a queue without `deleteDone`
-    // even if some coordinators did not respond.
-    if (all.kind !== 'needed') return deleteDone ? all : null
-    const other = all.queues.find((one) => one.queue !== queue && one.deletesDone !== deleteDone)
-    return other === undefined ? null : { kind: 'queue-differs', queue: other.queue, setting: 'deleteDone' }
+    return all.kind === 'needed' ? all.queues : []
   }
 
   #cancel(): void {
@@ -109,10 +100,14 @@ export class AcknowledgedRecordTrimmer implements TimerListener {
     const queues = await this.#collectRequiredOffsets(topicId, 'queues')
     const groups = await this.#collectRequiredOffsets(topicId, 'groups')
     if (queues.kind !== 'needed' || groups.kind !== 'needed') return false
-    if (queues.queues.some(({ deletesDone }) => !deletesDone)) return true
+    const deletingCount = queues.queues.filter(({ deletesDone }) => deletesDone).length
+    if (deletingCount === 0) return true
+    // The deletion of a queue without the setting is not reported as progress.
+    if (deletingCount < queues.queues.length) return false
     const unread = new MinOffsetTracker()
     for (const { partition, offset } of groups.offsets) unread.add(partition, offset)
-    let isComplete = true
+    // The announcement is repeated, because a broker forgets it when it restarts.
+    let isComplete = !this.#context.announceDeleting(topicId)
     for (const { partition, offset } of queues.offsets) {
       const beforeOffset = Math.min(offset, unread.of(partition))
       const isTrimmed = beforeOffset === 0 || (await this.#context.trim(topicId, partition, beforeOffset))

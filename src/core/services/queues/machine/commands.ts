@@ -236,7 +236,15 @@ export interface PurgeQueueCommand extends QueueId {
   readonly ends: ReadonlyMap<number, number>
 }
 
+export interface UnfinishedRange {
+  readonly topicId: TopicId
+  readonly partition: number
+  readonly from: number
+  readonly until: number
+}
+
 export type QueueCommand =
+  | (UnfinishedRange & { readonly kind: 'list-unfinished' })
   | PurgeQueueCommand
   | GroupDeadRecordsCommand
   | DeadLetterCopiedCommand
@@ -301,7 +309,7 @@ export type QueueRefusal =
   | { readonly kind: 'unknown-queue'; readonly topicId: TopicId; readonly queue: string }
   | { readonly kind: 'invalid-name'; readonly field: 'queue'; readonly name: string }
   /** The request conflicts with a setting of an existing queue that cannot be changed. */
-  | { readonly kind: 'queue-differs'; readonly queue: string; readonly setting: 'order' | 'deleteDone' }
+  | { readonly kind: 'queue-differs'; readonly queue: string; readonly setting: 'order' }
   /** A limit per key conflicts with another setting, or with at-most-once delivery. */
   | {
       readonly kind: 'key-limit-conflict'
@@ -383,6 +391,13 @@ export type QueueReply =
   /** If `isMore` is set, the command must be resubmitted. */
   | { readonly kind: 'refreshed'; readonly isMore: boolean }
   | { readonly kind: 'time-taken'; readonly failed?: FailedDeliveries }
+  /** Below `until`, the records in `ranges` are unfinished, and so are those of each key from its offset on. */
+  | {
+      readonly kind: 'unfinished'
+      readonly until: number
+      readonly ranges: readonly (readonly [from: number, until: number])[]
+      readonly keys: readonly (readonly [keyHash: number, offset: number])[]
+    }
   | { readonly kind: 'grouped' }
   /** The records from `nextOffset` on did not fit in the decision. */
   | { readonly kind: 'keys-set'; readonly nextOffset: number }
@@ -410,6 +425,7 @@ interface ReplyKindByCommand {
   'continue-purge': 'purged'
   describe: 'described'
   list: 'listed'
+  'list-unfinished': 'unfinished'
   refresh: 'refreshed'
 }
 
@@ -417,4 +433,5 @@ export type QueueCommandKind = QueueCommand['kind']
 
 /** The state machine's reply to a command. Only a command that names a queue can be rejected. */
 export type QueueReplyTo<Kind extends QueueCommandKind> =
-  Extract<QueueReply, { kind: ReplyKindByCommand[Kind] }> | (Kind extends 'list' | 'refresh' ? never : QueueRefusal)
+  | Extract<QueueReply, { kind: ReplyKindByCommand[Kind] }>
+  | (Kind extends 'list' | 'list-unfinished' | 'refresh' ? never : QueueRefusal)

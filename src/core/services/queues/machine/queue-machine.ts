@@ -38,6 +38,7 @@ import { decideLeaseRecords } from './leasing.ts'
 import { countRemovedRecords, countUntouchedRecords } from './removed-partitions.ts'
 import { servedTimeTombstones } from './served-times.ts'
 import { decideSetKeys } from './late-keys.ts'
+import { listUnfinished } from './unfinished.ts'
 
 export interface QueueMachineOptions extends QueueStateHost {
   readonly topics: QueueTopicLookup
@@ -133,6 +134,8 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   decide(command: QueueCommand, now: number): QueueDecision {
     if (command.kind === 'refresh') return this.#decideRefresh(now)
     if (command.kind === 'list') return { records: [], reply: { kind: 'listed', views: this.views(command.topicId) } }
+    if (command.kind === 'list-unfinished')
+      return { records: [], reply: listUnfinished(this.queuesOf(command.topicId), command) }
     const queue = this.#queues.get(queueKey(command)) ?? new QueueState(command, this.#options)
     const readsTopic =
       queue.record !== null && (command.kind === 'take' || command.kind === 'resume-key' || command.kind === 'truncate')
@@ -362,11 +365,13 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
 
   /** Returns the views of one topic's queues, or of all queues if `topicId` is null. */
   views(topicId: TopicId | null): QueueView[] {
-    const views: QueueView[] = []
-    for (const queue of this.#queues.values()) {
-      if (queue.record !== null && (topicId === null || queue.name.topicId === topicId)) views.push(queue.view)
-    }
-    return views
+    return this.queuesOf(topicId).map(({ view }) => view)
+  }
+
+  queuesOf(topicId: TopicId | null): QueueState[] {
+    return [...this.#queues.values()].filter(
+      ({ record, name }) => record !== null && (topicId === null || name.topicId === topicId),
+    )
   }
 
   /**

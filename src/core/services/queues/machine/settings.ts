@@ -66,7 +66,8 @@ export const QUEUE_SETTINGS = {
     featureLevel: 4,
     about:
       'If true, a record is deleted from the topic once every queue of the topic has finished processing it ' +
-      'and every consumer group has consumed it. Must be the same for all queues of the topic.',
+      'and every consumer group has consumed it. It takes effect once all queues of the topic have it. The topic ' +
+      'setting `keep` also protects unfinished records from retention.',
     summary:
       'True if records are deleted from the topic once all queues and consumer groups have finished processing them.',
     help: 'delete a record from the topic once all queues have processed it and all consumer groups have read it',

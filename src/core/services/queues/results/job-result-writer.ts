@@ -71,6 +71,8 @@ export class JobResultWriter {
     const jobs = await this.#readJobs(queue, receipts)
     if (jobs === null) return { kind: 'results-unavailable', queue: command.queue, why: 'the jobs cannot be read' }
     const values = settlement.kind === 'ack' ? settlement.values : undefined
+    const { keep = 'recent' } = this.#context.routes.image.topicById(command.topicId)?.config ?? {}
+    const deletesFinished = keep !== 'recent' || queue.record?.settings.deleteDone === true
     const results: JobResult[] = []
     const lost = new Set<number>()
     const repeated: number[] = []
@@ -86,8 +88,8 @@ export class JobResultWriter {
         results.push({ key: job.key, tags: job.tags, status: 'completed', value, run })
       } else if (state !== undefined || !wasDelivered(queue, receipt)) lost.add(index)
       else if (job !== null) repeated.push(index)
-      // `deleteDone` deletes a record after its acknowledgement, whose response may have been lost.
-      else if (!queue.record?.settings.deleteDone) lost.add(index)
+      // `keep` and `deleteDone` delete a record after its acknowledgement, whose response may have been lost.
+      else if (!deletesFinished) lost.add(index)
     }
     const refusal =
       (await this.#store(queue, topic, results)) ??

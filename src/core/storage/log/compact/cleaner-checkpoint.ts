@@ -5,6 +5,8 @@
 //
 // The file is not synced. If it is lost or corrupt, the next compaction starts at the beginning of the log. It is
 // durably removed before a truncation, so that it never applies to records that were appended afterwards.
+//
+// Sparse cleaning uses the same format in the file `cleaned`, where `end` only says that lower offsets may have gaps.
 
 import { readI64, readU32, readU64, writeU32, writeU64 } from '../../../foundation/base/index.ts'
 import { type Codec, type Disk, DiskError } from '../../../foundation/ports/index.ts'
@@ -18,7 +20,6 @@ export interface CleanerCheckpointFields {
 
 export const NO_DELETE_HORIZON = Number.MAX_SAFE_INTEGER
 
-const FILE_NAME = 'compacted'
 const FILE_BYTES = 20
 const EMPTY_CHECKPOINT: CleanerCheckpointFields = { end: 0, nextHorizon: NO_DELETE_HORIZON }
 
@@ -26,9 +27,15 @@ export class CleanerCheckpoint {
   readonly #disk: Disk
   readonly #codec: Codec
   readonly #folder: string
+  readonly #path: string
   #fields: CleanerCheckpointFields | null = null
 
-  constructor({ disk, codec }: { disk: Disk; codec: Codec }, folder: string) {
+  constructor(
+    { disk, codec }: { disk: Disk; codec: Codec },
+    folder: string,
+    name: 'compacted' | 'cleaned' = 'compacted',
+  ) {
+    this.#path = `${folder}/${name}`
     this.#disk = disk
     this.#codec = codec
     this.#folder = folder
@@ -60,10 +67,6 @@ export class CleanerCheckpoint {
     if (!this.#disk.exists(this.#path)) return
     this.#disk.remove(this.#path)
     await commits.syncNow([], [this.#folder])
-  }
-
-  get #path(): string {
-    return `${this.#folder}/${FILE_NAME}`
   }
 
   #read(): CleanerCheckpointFields {

@@ -15,6 +15,8 @@
 // All transactions below `upTo` are decided. Aborted records are removed, and committed batches become
 // non-transactional. Markers are then unnecessary on this replica, but expire like tombstones, because another replica
 // may have the transaction's records without the marker.
+//
+// Sparse cleaning uses only the second phase, and decides by a predicate instead of by keys (see sparse-cleaner.ts).
 
 import { assert, limits } from '../../../foundation/base/index.ts'
 import { type Clock, DiskError } from '../../../foundation/ports/index.ts'
@@ -93,6 +95,14 @@ export interface CompactionPlan {
 /** The outcome of a compaction run. `too-large` means that a rewritten batch would exceed the batch size limit. */
 export type CompactionOutcome = 'done' | 'stopped' | 'no-space' | 'unreadable' | 'too-large'
 
+/** What remains of a group of segments after `clean`. */
+export interface CleanedSegment {
+  readonly segment: Segment
+  readonly recordCount: number
+  /** Whether it has markers or headers of emptied batches, which a later run can remove. */
+  readonly hasResidue: boolean
+}
+
 /** Compaction alternates between working for `SLICE_MS` and pausing for `REST_MS`. */
 const SLICE_MS = 2
 const REST_MS = 2
@@ -125,6 +135,9 @@ export class Compaction {
   #horizonToSet: number | null = null
   #recordsUntilClockCheck = CLOCK_CHECK_INTERVAL_RECORDS
   #isStopped = false
+  /** Selects the records to retain in sparse cleaning. Null in a compaction by key. */
+  #isNeeded: ((record: RecordFieldSpans) => boolean) | null = null
+  #remainder = { recordCount: 0, hasResidue: false }
 
   constructor(log: CompactionTarget, context: LogContext, plan: CompactionPlan) {
     this.#log = log
@@ -141,11 +154,10 @@ export class Compaction {
     this.#isStopped = true
   }
 
-  async run(): Promise<CompactionOutcome> {
+  /** Compacts by key, or runs `work`, which may call `clean`. */
+  async run(work = (): Promise<void> => this.#compactByKey()): Promise<CompactionOutcome> {
     try {
-      do {
-        await this.#pass()
-      } while (this.#to < this.#plan.upTo)
+      await work()
       return 'done'
     } catch (error) {
       if (error instanceof CompactionAborted) return error.end
@@ -154,6 +166,27 @@ export class Compaction {
       if (error.code === 'not-found') return 'stopped'
       return error.code === 'no-space' ? 'no-space' : 'unreadable'
     }
+  }
+
+  /** Replaces adjacent segments with one that has only the needed records. */
+  async clean(
+    group: readonly SealedSegment[],
+    isNeeded: (record: RecordFieldSpans) => boolean,
+  ): Promise<CleanedSegment> {
+    this.#isNeeded = isNeeded
+    this.#remainder = { recordCount: 0, hasResidue: false }
+    let { segment } = group[0]
+    if (group.length > 1 || (await this.#hasChanges(segment))) {
+      this.#remainder = { recordCount: 0, hasResidue: false }
+      segment = await this.#rewrite(group)
+    }
+    return { segment, ...this.#remainder }
+  }
+
+  async #compactByKey(): Promise<void> {
+    do {
+      await this.#pass()
+    } while (this.#to < this.#plan.upTo)
   }
 
   async #pass(): Promise<void> {
@@ -235,7 +268,7 @@ export class Compaction {
     return false
   }
 
-  async #rewrite(group: readonly SealedSegment[]): Promise<void> {
+  async #rewrite(group: readonly SealedSegment[]): Promise<Segment> {
     const { disk, codec } = this.#context
     const { folder } = this.#log
     const first = group[0].segment
@@ -250,12 +283,14 @@ export class Compaction {
     try {
       for (const { segment } of group) await this.#copy(segment, file)
       await file.finish()
+      if (this.#isNeeded !== null) this.#throwIfStopped()
       isInPlace = await this.#log.replace(group, fresh)
     } finally {
       file.close()
       if (!isInPlace) disk.remove(compactionTempFilePath(folder, first.base))
     }
     if (!isInPlace) throw new CompactionAborted('stopped')
+    return fresh
   }
 
   async #copy(segment: Segment, file: CompactedSegmentWriter): Promise<void> {
@@ -277,6 +312,7 @@ export class Compaction {
   async #filterBatch(bytes: Uint8Array, at: number): Promise<BatchOutcome> {
     const isEnd = isTransactionMarker(bytes, at)
     if (isControlBatch(bytes, at) && !isEnd) return 'as-is'
+    this.#remainder.hasResidue ||= isEnd || (hasDeduplicationId(bytes, at) && !this.#hasExpiredIdentity(bytes, at))
     if (recordCountOf(bytes, at) === 0) return 'empty'
     await this.#open(bytes, at)
     const sieve = this.#sieve
@@ -286,13 +322,15 @@ export class Compaction {
     /** Number of tombstones and markers that are retained until their delete horizon. */
     let passing = 0
     for (let record = sieve.next(); record !== null; record = sieve.next()) {
-      const isPassing = isEnd || (record.attributes & RecordAttribute.tombstone) !== 0
-      if (isAborted || this.#isSuperseded(record) || (isPassing && isRemovable && this.#isOverdue(record))) sieve.drop()
+      const isPassing = isEnd || (this.#isNeeded === null && (record.attributes & RecordAttribute.tombstone) !== 0)
+      const isObsolete = this.#isNeeded === null ? this.#isSuperseded(record) : !isEnd && !this.#isNeeded(record)
+      if (isAborted || isObsolete || (isPassing && isRemovable && this.#isOverdue(record))) sieve.drop()
       else if (isPassing) passing++
       if (this.#isRestDue()) await this.#rest()
     }
     this.#checkAllRecordsRead()
     this.#horizonToSet = null
+    if (!isEnd) this.#remainder.recordCount += sieve.retainedCount
     if (sieve.retainedCount === 0) return 'empty'
     if (passing > 0 && baseOffsetOf(bytes, at) < this.#to) {
       const { nowMs, deleteRetentionMs } = this.#plan

@@ -62,6 +62,7 @@ export class Compactor implements CompactionTarget {
   readonly #checkpoint: CleanerCheckpoint
   #running: { compaction: Compaction; end: Promise<CompactionOutcome> } | null = null
   #isStopped = false
+  #begunEnd = 0
   readonly #backoff = new Backoff(RETRY_MS_MIN, RETRY_MS_MAX)
   #notBeforeMs = Number.NEGATIVE_INFINITY
 
@@ -81,14 +82,23 @@ export class Compactor implements CompactionTarget {
     return this.#checkpoint.fields.end
   }
 
+  /** Like `cleanEnd`, but includes what a compaction has begun to remove. */
+  get touchedEnd(): number {
+    return Math.max(this.cleanEnd, this.#begunEnd)
+  }
+
+  /** Whether a run may start. */
+  get isReady(): boolean {
+    if (this.#log.damage !== null || this.#running !== null || this.#isStopped) return false
+    return this.#context.clock.monotonic() >= this.#notBeforeMs
+  }
+
   /**
    * Returns true if enough dirty data has accumulated below the committed offset `upTo`, or if fully replicated
    * tombstones can be removed.
    */
   isDue(upTo: number, stableEnd = Number.POSITIVE_INFINITY): boolean {
-    const { config, damage } = this.#log
-    if (config.cleanup === 'delete' || damage !== null || this.#running !== null || this.#isStopped) return false
-    if (this.#context.clock.monotonic() < this.#notBeforeMs) return false
+    if (this.#log.config.cleanup === 'delete' || !this.isReady) return false
     const { end, nextHorizon } = this.#checkpoint.fields
     let clean = 0
     let dirty = 0
@@ -101,16 +111,19 @@ export class Compactor implements CompactionTarget {
 
   /**
    * Compacts the log, retaining the latest record of each key at its original offset. Returns null if no segment is
-   * eligible, the log is corrupt or the compactor is stopped.
+   * eligible, the log is corrupt or the compactor is stopped. `cleanSparsely` replaces the compaction by key.
    */
-  async run({
-    upTo,
-    identityMs,
-    isAborted = () => false,
-    slotsMax,
-    stableEnd = Number.POSITIVE_INFINITY,
-    markersEnd = Number.POSITIVE_INFINITY,
-  }: CompactionOptions): Promise<CompactionOutcome | null> {
+  async run(
+    {
+      upTo,
+      identityMs,
+      isAborted = () => false,
+      slotsMax,
+      stableEnd = Number.POSITIVE_INFINITY,
+      markersEnd = Number.POSITIVE_INFINITY,
+    }: CompactionOptions,
+    cleanSparsely?: (compaction: Compaction) => Promise<void>,
+  ): Promise<CompactionOutcome | null> {
     assert(this.#running === null, 'one compaction of a log at a time')
     const end = this.sealedBelow(upTo).at(-1)?.end
     if (this.#isStopped || end === undefined || this.#log.damage !== null) return null
@@ -118,7 +131,7 @@ export class Compactor implements CompactionTarget {
     const startedMs = clock.monotonic()
     const before = this.#log.segments
     const compaction = new Compaction(this, this.#context, {
-      from: Math.min(Math.max(this.#checkpoint.fields.end, this.#log.startOffset), end),
+      from: cleanSparsely ? end : Math.min(Math.max(this.#checkpoint.fields.end, this.#log.startOffset), end),
       upTo: end,
       stableEnd,
       nowMs: clock.now(),
@@ -129,7 +142,8 @@ export class Compactor implements CompactionTarget {
       isAborted,
       ...(slotsMax === undefined ? null : { slotsMax }),
     })
-    const running = { compaction, end: compaction.run() }
+    if (cleanSparsely === undefined) this.#begunEnd = end
+    const running = { compaction, end: compaction.run(cleanSparsely && (() => cleanSparsely(compaction))) }
     this.#running = running
     try {
       const outcome = await running.end
@@ -171,6 +185,7 @@ export class Compactor implements CompactionTarget {
   /** Stops any running compaction and durably deletes the cleaner checkpoint. Call this before truncating the log. */
   async clearCheckpoint(): Promise<void> {
     this.#running?.compaction.stop()
+    this.#begunEnd = 0
     await this.#checkpoint.forget(this.#context.commits)
   }
 
@@ -185,9 +200,12 @@ export class Compactor implements CompactionTarget {
    * Groups adjacent segments whose combined size fits `segmentBytes`. If time-based retention also applies, a group
    * spans at most `segmentMs`.
    */
-  async groupForMerge(sealed: readonly SealedSegment[]): Promise<SealedSegment[][]> {
+  async groupForMerge(
+    sealed: readonly SealedSegment[],
+    expiresByAge = this.#log.config.cleanup === 'both',
+  ): Promise<SealedSegment[][]> {
     const { config } = this.#log
-    const isByAge = config.cleanup === 'both' && config.retentionMs >= 0 && config.segmentMs >= 0
+    const isByAge = expiresByAge && config.retentionMs >= 0 && config.segmentMs >= 0
     const groups: SealedSegment[][] = []
     let bytes = 0
     let firstAppendedAt = 0

@@ -35,7 +35,7 @@ interface RetainedLog {
  * in offset order. The active segment is deleted only when all of its records have expired, which leaves the log empty.
  *
  * `lastAppendedAt` is called for as few segments as possible. If it returns NaN (unknown), that segment does not expire
- * by age.
+ * by age. Nor does a segment that ends after `expirableEnd`.
  */
 export async function computeRetentionStartOffset<S extends RetainedSegment>(
   sealed: readonly SealedSegment<S>[],
@@ -43,11 +43,12 @@ export async function computeRetentionStartOffset<S extends RetainedSegment>(
   log: RetainedLog,
   limit: number,
   lastAppendedAt: (segment: S) => Promise<number>,
+  expirableEnd = Infinity,
 ): Promise<number> {
   const { config, clock } = log
   const nowMs = clock.nowMs()
-  const isExpired = async (segment: S): Promise<boolean> => {
-    if (config.retentionMs < 0) return false
+  const isExpired = async (segment: S, end: number): Promise<boolean> => {
+    if (config.retentionMs < 0 || end > expirableEnd) return false
     // Append times never decrease, so the last batch has not expired if the first has not.
     if (nowMs - clock.wallMsOf(segment.firstAppendedAt ?? Number.NaN) <= config.retentionMs) return false
     return nowMs - clock.wallMsOf(await lastAppendedAt(segment)) > config.retentionMs
@@ -57,10 +58,10 @@ export async function computeRetentionStartOffset<S extends RetainedSegment>(
   for (const { segment, end } of sealed) {
     if (end > limit) return start
     const isExcess = config.retentionBytes >= 0 && bytes - segment.bytes >= config.retentionBytes
-    if (!isExcess && !(await isExpired(segment))) return start
+    if (!isExcess && !(await isExpired(segment, end))) return start
     start = Math.max(start, end)
     bytes -= segment.bytes
   }
-  if (active === null || active.end > limit || !(await isExpired(active.segment))) return start
+  if (active === null || active.end > limit || !(await isExpired(active.segment, active.end))) return start
   return Math.max(start, active.end)
 }

@@ -1,0 +1,246 @@
+// Releases the finished records of this broker's replicas for cleanup (see storage/partition/cleanup-holds.ts). It
+// serves the topics with `keep`, and those for which a queue coordinator has reported `deleteDone`.
+//
+// A release covers only records that were committed before the coordinators were asked, so a queue that existed when a
+// record was written always has its say. Each replica checks the readers' epochs against its own log.
+
+import {
+  firstReusedOffset,
+  isBugInjected,
+  isResuming,
+  limits,
+  schema,
+  type TopicId,
+} from '../../../foundation/base/index.ts'
+import {
+  type ClusterImage,
+  findPartition,
+  hasFeature,
+  isArchived,
+  resolveTopicConfig,
+  type TopicConfig,
+  type TopicConfigPatch,
+  type TopicImage,
+} from '../../../cluster/metadata/index.ts'
+import type { LocalPartition } from '../../../data/replicas/index.ts'
+import { type Clock, DiskError } from '../../../foundation/ports/index.ts'
+import { PeriodicTask, type Timers } from '../../../foundation/timers/index.ts'
+import type { HeldWork, Partition } from '../../../storage/partition/index.ts'
+import type {
+  CoordinatorRefusal,
+  CoordinatorServiceLifecycle,
+  PartitionProgress,
+  PeerProtocol,
+  RemoteCoordinatorCall,
+} from '../../coordinator/index.ts'
+import type { WorkSurvey } from './work-survey.ts'
+
+interface PlanCommand {
+  readonly kind: 'plan-cleanup'
+  readonly topicId: TopicId
+}
+
+export const CLEANUP_PROTOCOL: PeerProtocol<PlanCommand> = {
+  commands: { 'plan-cleanup': { topicId: schema.isTopicIdField } },
+  replies: { 'cleanup-planned': {} },
+}
+
+export interface CleanupPlannerContext {
+  readonly nodeId: number
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly survey: WorkSurvey
+  readonly topicDefaults: TopicConfigPatch
+  readonly image: () => ClusterImage
+  readonly localPartitions: () => Iterable<LocalPartition>
+  /** The queue state in a running backup may refer to records that have been finished since. */
+  readonly hasRunningBackup: () => boolean
+  readonly callRemoteBroker: RemoteCoordinatorCall<
+    PlanCommand,
+    { 'plan-cleanup': { kind: 'cleanup-planned' } | CoordinatorRefusal }
+  >
+  readonly halt: (why: string, error: unknown) => void
+}
+
+/** A replica as it was before the coordinators were asked. */
+interface SurveyedReplica {
+  readonly local: LocalPartition
+  readonly topic: TopicImage
+  readonly leaderEpoch: number
+  readonly committedEnd: number
+}
+
+/** A tick plans for this many topics, and the others wait for their turn. */
+const TOPICS_PER_TICK = 100
+
+export class CleanupPlanner implements CoordinatorServiceLifecycle {
+  readonly #context: CleanupPlannerContext
+  readonly #task: PeriodicTask
+  readonly #deletingTopics = new Set<TopicId>()
+  /** The replicas that the current round has yet to visit, by topic. */
+  #round: LocalPartition[][] = []
+  /** The replicas whose cleanup is waiting for a disk or for other replicas. They must not delay the rest. */
+  readonly #busy = new Set<LocalPartition>()
+
+  constructor(context: CleanupPlannerContext) {
+    this.#context = context
+    this.#task = new PeriodicTask(context.timers, limits.CLEANUP_PLAN_INTERVAL_MS, () =>
+      this.#tick().catch((error: unknown) => this.#fail(error)),
+    )
+  }
+
+  start(): void {
+    this.#task.start()
+  }
+
+  topicChanged(): void {}
+
+  /** Does not wait for unresponsive coordinators. A late answer is ignored. */
+  close(): Promise<void> {
+    void this.#task.close()
+    return Promise.resolve()
+  }
+
+  /** Tells every broker with a replica of the topic that its queues have `deleteDone`. Returns false if that has no effect. */
+  announceDeleting(topicId: TopicId): boolean {
+    const { image, nodeId: self, callRemoteBroker } = this.#context
+    const topic = image().topicById(topicId)
+    if (topic === null || topic.sqs !== undefined || !hasFeature(image(), 'keepUnfinished')) return false
+    const command = { kind: 'plan-cleanup', topicId } as const
+    for (const nodeId of new Set(topic.partitions.flatMap(({ isr }) => isr)))
+      void (nodeId === self
+        ? this.noteDeleting(command)
+        : callRemoteBroker({ kind: 'not-coordinator', leader: { nodeId, address: '' } }, command))
+    return true
+  }
+
+  noteDeleting({ topicId }: PlanCommand): Promise<{ kind: 'cleanup-planned' }> {
+    if (this.#context.image().topicById(topicId) !== null) this.#deletingTopics.add(topicId)
+    return Promise.resolve({ kind: 'cleanup-planned' })
+  }
+
+  async #tick(): Promise<void> {
+    const { image, localPartitions } = this.#context
+    if (this.#round.length === 0) {
+      for (const id of this.#deletingTopics) if (image().isDeleted(id)) this.#deletingTopics.delete(id)
+      const served = [...localPartitions()].filter(
+        ({ topic }) => (topic.config.keep ?? 'recent') !== 'recent' || this.#deletingTopics.has(topic.id),
+      )
+      this.#round = [...Map.groupBy(served, ({ topicId }) => topicId).values()]
+    }
+    for (const replicas of this.#round.splice(0, TOPICS_PER_TICK)) await this.#planTopic(replicas)
+  }
+
+  async #planTopic(replicas: readonly LocalPartition[]): Promise<void> {
+    const { survey, image, topicDefaults } = this.#context
+    const topic = image().topicById(replicas[0].topicId)
+    if (topic === null || topic.restoreId !== undefined) return
+    const surveyed = replicas
+      .map((local): SurveyedReplica => ({
+        local,
+        topic,
+        leaderEpoch: local.live.leaderEpoch,
+        committedEnd: local.live.lastStableOffset,
+      }))
+      .filter((one) => this.#isCurrent(one) && hasRecordsToPlan(one.local) && !this.#busy.has(one.local))
+    if (surveyed.length === 0) return
+    const progress = await survey.progress(topic)
+    const { config } = resolveTopicConfig(topic.config, topicDefaults)
+    const haveDeleteDone =
+      progress !== null && progress.queueCount > 0 && progress.deletingCount === progress.queueCount
+    if (progress === null || (config.keep === 'recent' && !haveDeleteDone)) {
+      if (progress !== null) this.#deletingTopics.delete(topic.id)
+      for (const { live } of replicas) live.revokeRelease()
+      return
+    }
+    const byPartition = new Map(progress.partitions.map((one) => [one.partition, one]))
+    for (const replica of surveyed) {
+      this.#busy.add(replica.local)
+      void this.#release(replica, config, byPartition.get(replica.local.partition), haveDeleteDone)
+        .catch((error: unknown) => this.#fail(error))
+        .finally(() => this.#busy.delete(replica.local))
+    }
+  }
+
+  /** Whether the replica is in sync, and neither its leader nor its topic's settings have changed. */
+  #isCurrent({ local, topic, leaderEpoch }: SurveyedReplica): boolean {
+    const latest = this.#context.image().topicById(topic.id)
+    const partition = latest?.config === topic.config ? findPartition(latest, local.partition) : null
+    if (this.#task.isClosed || local.isClosed || local.live.isOffline || local.live.leaderEpoch !== leaderEpoch)
+      return false
+    return (
+      partition?.leaderEpoch === leaderEpoch &&
+      partition.isr.includes(this.#context.nodeId) &&
+      !isResuming(partition.losses)
+    )
+  }
+
+  /** Without `progress`, the topic has no readers, and all of its records are unfinished. */
+  async #release(
+    replica: SurveyedReplica,
+    config: TopicConfig,
+    progress: PartitionProgress | undefined,
+    haveDeleteDone: boolean,
+  ): Promise<void> {
+    if (!this.#isCurrent(replica)) return
+    const { survey, hasRunningBackup } = this.#context
+    const { live, topicId, partition } = replica.local
+    const mayDelete = (): boolean => this.#isCurrent(replica) && !hasRunningBackup()
+    const readEnd = progress === undefined ? 0 : this.#confirmedEnd(replica, progress)
+    const finishedEnd = Math.min(readEnd, progress?.firstOffset ?? 0)
+    const dueEnd =
+      haveDeleteDone || config.keep === 'unfinished' ? Infinity : await this.#offsetAtAge(live, config.retentionMs)
+    if (mayDelete()) {
+      live.release = {
+        finishedEnd,
+        compactableEnd: Math.min(readEnd, progress?.firstUncopiedOffset ?? 0),
+        cleanableEnd: NARU_INJECT_BUGS && isBugInjected('skip-cleaning') ? 0 : Math.min(readEnd, dueEnd),
+        findUnfinished: async (from, until) => {
+          const unfinished = await survey.unfinished({ topicId, partition, from, until })
+          return mayDelete() ? unfinished : null
+        },
+      }
+      const leader = replica.local.replica
+      if (config.keep === 'unfinished' && leader !== null && finishedEnd > leader.startOffset)
+        await leader.trim(finishedEnd)
+    } else live.revokeRelease()
+    if (config.keep === 'recent' || !live.isLeading || !this.#isCurrent(replica)) return
+    const offset = Math.max(finishedEnd, replica.local.replica?.startOffset ?? 0)
+    const held = offset < live.visibleEnd ? await this.#measure(live, config, offset, progress?.holder ?? null) : null
+    if (this.#isCurrent(replica)) live.heldWork = held
+  }
+
+  /** Returns the offset up to which the readers have read the records of this log, and not others that were lost. */
+  #confirmedEnd({ local, committedEnd }: SurveyedReplica, { nextOffset, epoch, lossEpoch }: PartitionProgress): number {
+    const epochEnd = epoch === null ? undefined : local.live.endOffsetOfEpoch(epoch)?.endOffset
+    const reusedOffset = firstReusedOffset(this.#context.image().losses(local.topicId, local.partition), lossEpoch)
+    return Math.min(nextOffset, committedEnd, epochEnd ?? Infinity, reusedOffset)
+  }
+
+  async #measure(live: Partition, config: TopicConfig, offset: number, holder: HeldWork['holder']): Promise<HeldWork> {
+    // The archive takes the records off the local disk.
+    const retentionMs = isArchived(config) ? -1 : config.retentionMs
+    const bytesUntil = (end: number): number => (end > offset ? live.bytesBetween(offset, end) : 0)
+    return {
+      holder,
+      offset,
+      bytes: bytesUntil(live.endOffset),
+      overdueBytes: bytesUntil(await this.#offsetAtAge(live, retentionMs)),
+      agingBytes: bytesUntil(await this.#offsetAtAge(live, (retentionMs * limits.RETENTION_NOTICE_PERCENT) / 100)),
+    }
+  }
+
+  /** Returns the end of the records that are older than `ageMs`. A negative age stands for no limit. */
+  async #offsetAtAge(live: Partition, ageMs: number): Promise<number> {
+    return ageMs < 0 ? 0 : live.offsetAtTime(this.#context.clock.now() - ageMs)
+  }
+
+  #fail(error: unknown): void {
+    // A read may meet a deleted file, and a failed sync already halts the process.
+    if (!(error instanceof DiskError)) this.#context.halt('cleanup cannot be planned', error)
+  }
+}
+
+function hasRecordsToPlan({ live, replica }: LocalPartition): boolean {
+  return live.heldWork !== null || (replica ?? live).startOffset < live.endOffset
+}
