@@ -307,7 +307,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       }
       case 'evicted':
         this.bytes -= queue.bytes
-        queue.putEvictedPage(record)
+        queue.putBitmapPage(record)
         this.bytes += queue.bytes
         return NO_TIMERS
       case 'block-removed':

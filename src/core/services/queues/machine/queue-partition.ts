@@ -3,7 +3,7 @@
 
 import { isBugInjected, assert } from '../../../foundation/base/index.ts'
 import type { QueuePartitionPosition, UnacknowledgedState } from './commands.ts'
-import { EvictedOffsets } from './evicted-offsets.ts'
+import { OffsetBitmap } from './offset-bitmap.ts'
 import type { UnacknowledgedOffsetBlock } from './offset-block.ts'
 import {
   type DeferredKey,
@@ -66,7 +66,7 @@ export class QueuePartition {
   /** The number of records in `blocks`, by state. */
   readonly unacknowledgedCounts: Record<UnacknowledgedState, number> = { ready: 0, leased: 0, waiting: 0, dead: 0 }
   /** The dead records that are in no block and not in `unacknowledgedCounts`. */
-  readonly evicted = new EvictedOffsets()
+  readonly evicted = new OffsetBitmap()
   uncopiedCount = 0
   /** The number of dead records without a copy in the dead-letter topic, by lease name. */
   readonly uncopiedByLease = new Map<string, number>()

@@ -9,7 +9,7 @@ import type { QueueCommand, QueueId, QueueView } from './commands.ts'
 import { KeyIndex, NO_KEY_HASH } from './key-index.ts'
 import { UnacknowledgedOffsetBlock } from './offset-block.ts'
 import { QueuePartition } from './queue-partition.ts'
-import type { EvictedPageRecord, QueueBlockRecord, QueueRecord, QueueSettingsRecord } from './records.ts'
+import type { BitmapPageRecord, QueueBlockRecord, QueueRecord, QueueSettingsRecord } from './records.ts'
 import {
   isSameState,
   rangeOf,
@@ -216,11 +216,11 @@ export class QueueState {
     return changes
   }
 
-  putEvictedPage({ partition: number, page, bits }: EvictedPageRecord): void {
+  putBitmapPage({ partition: number, page, bits }: BitmapPageRecord): void {
     const partition = this.partition(number)
     const pagesBefore = partition.evicted.pages.size
     partition.evicted.put(page, bits)
-    this.#blockBytes += (partition.evicted.pages.size - pagesBefore) * STATE_BYTES.evictedPage
+    this.#blockBytes += (partition.evicted.pages.size - pagesBefore) * STATE_BYTES.bitmapPage
     if (partition.hasNoState) this.partitions.delete(number)
   }
 

@@ -14,7 +14,7 @@
 import { type Infer, isTopicId, isValidResourceName, schema } from '../../../foundation/base/index.ts'
 import { type StoredRecord, parseStoredJson, UnreadableRecordError } from '../../../foundation/machine/index.ts'
 import type { QueueId } from './commands.ts'
-import { isEvictedPage } from './evicted-offsets.ts'
+import { isBitmapPage } from './offset-bitmap.ts'
 import { PUSH_SETTINGS, type PushCredentials } from './push-settings.ts'
 import { storedSettings, storedSettingsSchema, withDefaults } from './setting-table.ts'
 import { QUEUE_SETTINGS, type QueueSettings } from './settings.ts'
@@ -107,8 +107,8 @@ export interface QueueBlockRecord extends QueueId, Infer<typeof BLOCK_SCHEMA> {
   readonly block: number
 }
 
-/** A page of `EvictedOffsets`, or its tombstone if `bits` is null. Stored from feature level 8. */
-export interface EvictedPageRecord extends QueueId {
+/** A page of `OffsetBitmap`, or its tombstone if `bits` is null. Stored from feature level 8. */
+export interface BitmapPageRecord extends QueueId {
   readonly kind: 'evicted'
   readonly partition: number
   readonly page: number
@@ -124,7 +124,7 @@ export interface ServedTimeRecord extends QueueId {
 
 export type QueueRecord =
   | ServedTimeRecord
-  | EvictedPageRecord
+  | BitmapPageRecord
   | QueueSettingsRecord
   | QueuePositionRecord
   | QueueBlockRecord
@@ -215,7 +215,7 @@ export const queueRecordCodec = {
       return { kind, topicId, queue, partition, block, runs }
     }
     if (kind === 'evicted' && numbers.length === 2) {
-      const bits = value === null ? null : parseStoredJson(kind, value, { bits: isEvictedPage }).bits
+      const bits = value === null ? null : parseStoredJson(kind, value, { bits: isBitmapPage }).bits
       return { kind, topicId, queue, partition, page: block, bits }
     }
     if (kind === 'served' && numbers.length === 1) {

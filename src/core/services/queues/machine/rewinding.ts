@@ -3,7 +3,7 @@
 // and deferred keys. A position stores the epoch of the latest loss for which this has been done.
 
 import { firstReusedOffset, lossEpochField, lossEpochOf, type PartitionLoss } from '../../../foundation/base/index.ts'
-import { encodeEvictedPage, evictedPageOf } from './evicted-offsets.ts'
+import { encodeBitmapPage, bitmapPageOf } from './offset-bitmap.ts'
 import type { QueueState } from './queue.ts'
 import { OFFSETS_PER_QUEUE_BLOCK, queuePositionRecord, type QueueRecord } from './records.ts'
 
@@ -52,12 +52,12 @@ export function rewindTo(queue: QueueState, partition: number, end: number, loss
     records.push(runs.length === 0 ? { kind: 'block-removed', ...key } : { kind: 'block', ...key, runs })
   }
   for (const page of known?.evicted.pages.keys() ?? []) {
-    const all = page < evictedPageOf(end) ? [] : known!.evicted.offsetsOf(page)
+    const all = page < bitmapPageOf(end) ? [] : known!.evicted.offsetsOf(page)
     const kept = all.filter((offset) => offset < end)
     if (kept.length === all.length) continue
     if (records.length === BLOCKS_PER_REWIND_MAX) return { records, lostCount }
     lostCount += all.length - kept.length
-    records.push({ kind: 'evicted', ...queue.name, partition, page, bits: encodeEvictedPage(kept) })
+    records.push({ kind: 'evicted', ...queue.name, partition, page, bits: encodeBitmapPage(kept) })
   }
   const deferred = (known?.deferred ?? []).filter(({ offset }) => offset < end)
   for (const { offset, count } of known?.deferred ?? []) if (offset >= end) lostCount += count

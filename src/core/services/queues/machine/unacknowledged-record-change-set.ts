@@ -5,7 +5,7 @@
 // A decision must fit in one batch, so the caller checks `isFull` before each change and leaves the rest to the next
 // decision.
 
-import { encodeEvictedPage, evictedPageOf } from './evicted-offsets.ts'
+import { encodeBitmapPage, bitmapPageOf } from './offset-bitmap.ts'
 import type { QueueState } from './queue.ts'
 import {
   OFFSETS_PER_QUEUE_BLOCK,
@@ -37,7 +37,7 @@ interface DraftBlock {
 export class UnacknowledgedRecordChangeSet {
   readonly #queue: QueueState
   readonly #blocks = new Map<string, DraftBlock>()
-  #evictedPages: Map<string, { partition: number; page: number; offsets: Set<number> }> | null = null
+  #bitmapPages: Map<string, { partition: number; page: number; offsets: Set<number> }> | null = null
   /** The room for dead records that remains in each partition. */
   #deadRooms: Map<number, number> | null = null
   #bytes = 0
@@ -80,13 +80,13 @@ export class UnacknowledgedRecordChangeSet {
   }
 
   setEvicted(partition: number, offset: number, isEvicted: boolean): void {
-    const page = evictedPageOf(offset)
+    const page = bitmapPageOf(offset)
     const key = `${partition}/${page}`
-    this.#evictedPages ??= new Map()
-    let offsets = this.#evictedPages.get(key)?.offsets
+    this.#bitmapPages ??= new Map()
+    let offsets = this.#bitmapPages.get(key)?.offsets
     if (offsets === undefined) {
       offsets = new Set(this.#queue.partitions.get(partition)?.evicted.offsetsOf(page))
-      this.#evictedPages.set(key, { partition, page, offsets })
+      this.#bitmapPages.set(key, { partition, page, offsets })
       this.#bytes += PAGE_BYTES
     }
     if (isEvicted) offsets.add(offset)
@@ -104,8 +104,8 @@ export class UnacknowledgedRecordChangeSet {
         records.push({ kind: 'block-removed', topicId, queue, partition, block })
       }
     }
-    for (const { partition, page, offsets } of this.#evictedPages?.values() ?? [])
-      records.push({ kind: 'evicted', topicId, queue, partition, page, bits: encodeEvictedPage([...offsets]) })
+    for (const { partition, page, offsets } of this.#bitmapPages?.values() ?? [])
+      records.push({ kind: 'evicted', topicId, queue, partition, page, bits: encodeBitmapPage([...offsets]) })
     return records
   }
 

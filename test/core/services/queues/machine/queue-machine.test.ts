@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'bun:test'
 import { limits } from '../../../../../src/core/foundation/base/index.ts'
-import { encodeEvictedPage } from '../../../../../src/core/services/queues/machine/evicted-offsets.ts'
+import { encodeBitmapPage } from '../../../../../src/core/services/queues/machine/offset-bitmap.ts'
 import { TEST_QUEUE_NAME, QueueMachineRig, TEST_TOPIC_ID } from './queue-machine-rig.ts'
 
 const formatAttempts = (taken: { offset: number; attempt: number }[]): string =>
@@ -277,7 +277,7 @@ test('an SQS receipt from before a redrive does not delete the redriven record',
 
 test('a redrive stops at an evicted record whose key could not be read', () => {
   const rig = new QueueMachineRig().put({ order: 'key' })
-  rig.machine.apply({ kind: 'evicted', ...TEST_QUEUE_NAME, partition: 0, page: 0, bits: encodeEvictedPage([0, 1]) })
+  rig.machine.apply({ kind: 'evicted', ...TEST_QUEUE_NAME, partition: 0, page: 0, bits: encodeBitmapPage([0, 1]) })
   const operation = { id: 'id', action: 'redrive', count: 0, ranges: [{ partition: 0, from: 0, until: 2 }] } as const
   const read = { offsets: [0, 1], end: 2, gone: new Set<number>(), keyHashes: new Map([[0, 7]]) }
   const reply = rig.get({ kind: 'bulk-step', ...TEST_QUEUE_NAME, operation, isStored: true, ...read }, 'bulk-stepped')

@@ -4,33 +4,33 @@
 
 import { insertRange, lowerBound, removeRange } from './sorted-numbers.ts'
 
-const OFFSETS_PER_EVICTED_PAGE = 1_024
+const OFFSETS_PER_PAGE = 1_024
 
-const PAGE_BYTES = OFFSETS_PER_EVICTED_PAGE / 8
+const PAGE_BYTES = OFFSETS_PER_PAGE / 8
 const PAGE_PATTERN = new RegExp(`^[0-9a-f]{${2 * PAGE_BYTES}}$`)
 
-export function isEvictedPage(value: unknown): value is string {
+export function isBitmapPage(value: unknown): value is string {
   return typeof value === 'string' && PAGE_PATTERN.test(value)
 }
 
-export function evictedPageOf(offset: number): number {
-  return Math.floor(offset / OFFSETS_PER_EVICTED_PAGE)
+export function bitmapPageOf(offset: number): number {
+  return Math.floor(offset / OFFSETS_PER_PAGE)
 }
 
 /** Returns the bits for offsets of one page, or null if there are no offsets. */
-export function encodeEvictedPage(offsets: readonly number[]): string | null {
+export function encodeBitmapPage(offsets: readonly number[]): string | null {
   const bytes = new Uint8Array(PAGE_BYTES)
-  for (const offset of offsets) bytes[(offset % OFFSETS_PER_EVICTED_PAGE) >> 3] |= 0x80 >> (offset % 8)
+  for (const offset of offsets) bytes[(offset % OFFSETS_PER_PAGE) >> 3] |= 0x80 >> (offset % 8)
   return offsets.length === 0 ? null : bytes.toHex()
 }
 
-export class EvictedOffsets {
+export class OffsetBitmap {
   count = 0
   readonly pages = new Map<number, string>()
   readonly #ascendingPages: number[] = []
 
   has(offset: number): boolean {
-    const digit = this.pages.get(evictedPageOf(offset))?.[(offset % OFFSETS_PER_EVICTED_PAGE) >> 2]
+    const digit = this.pages.get(bitmapPageOf(offset))?.[(offset % OFFSETS_PER_PAGE) >> 2]
     return digit !== undefined && (Number.parseInt(digit, 16) & (8 >> (offset % 4))) !== 0
   }
 
@@ -39,7 +39,7 @@ export class EvictedOffsets {
     const bytes = Uint8Array.fromHex(this.pages.get(page) ?? '')
     const offsets: number[] = []
     for (let i = 0; i < 8 * bytes.length; i++)
-      if ((bytes[i >> 3] & (0x80 >> (i % 8))) !== 0) offsets.push(page * OFFSETS_PER_EVICTED_PAGE + i)
+      if ((bytes[i >> 3] & (0x80 >> (i % 8))) !== 0) offsets.push(page * OFFSETS_PER_PAGE + i)
     return offsets
   }
 
@@ -47,7 +47,7 @@ export class EvictedOffsets {
   lowest(limit: number, from = 0, until = Infinity): number[] {
     const pages = this.#ascendingPages
     const offsets: number[] = []
-    for (let i = lowerBound(pages, evictedPageOf(from)); i < pages.length; i++) {
+    for (let i = lowerBound(pages, bitmapPageOf(from)); i < pages.length; i++) {
       for (const offset of this.offsetsOf(pages[i])) {
         if (offset >= until || offsets.length === limit) return offsets
         if (offset >= from) offsets.push(offset)
