@@ -1,7 +1,8 @@
 // Runs deterministic simulations. The same seed always produces the same history, byte for byte. `--world` selects the
 // system: `raft` (the default) for Raft alone, `quorum` for the brokers' metadata quorum, `cluster` for complete
 // brokers, `backup` for such clusters with backups and restores, `disaster` for clusters that lose data and are
-// recovered, `group` for consumer groups, or `queue` for one queue that is compared with a model.
+// recovered, `group` for consumer groups, `queue` for one queue that is compared with a model, or `ledger` for the
+// outcomes of its jobs over months.
 //
 //   scripts/sim --seed 17          prints the trace of one seed, then its result
 //   scripts/sim --seeds 1..2000    prints each failing seed, then totals, injected faults and events per second
@@ -40,6 +41,7 @@ import { RAFT_INJECTED_BUGS, type RaftSimInjectedBug } from '../test/sim/raft/sw
 import { findExcessiveCounts } from '../test/sim/scale/growth-rules.ts'
 import { runScaleSim, type ScaleShape } from '../test/sim/scale/scale.ts'
 import { watchSeeds } from '../test/sim/watchdog.ts'
+import { type LedgerSimResult, runLedgerSim } from '../test/sim/ledger/run.ts'
 
 interface SimulationOutcome {
   readonly failure: string | null
@@ -78,6 +80,12 @@ const QUEUE: World<QueueSimResult, BugDetectedBy<'queue'>> = {
   bugs: bugsDetectedBy('queue'),
   run: runQueueSim,
   counts: (sum) => `events ${sum((it) => it.events)}  jobs ${sum((it) => it.jobs)}`,
+}
+
+const LEDGER: World<LedgerSimResult, BugDetectedBy<'ledger'>> = {
+  bugs: bugsDetectedBy('ledger'),
+  run: runLedgerSim,
+  counts: (sum) => `days ${sum((it) => it.days)}  jobs ${sum((it) => it.jobs)}`,
 }
 
 const QUORUM: World<quorum.QuorumSimResult, quorum.QuorumInjectedBug> = {
@@ -301,7 +309,7 @@ function runFromArguments<Of extends SimulationOutcome>(world: World<Of>): Promi
   if (values.seed !== undefined && /^\d+$/.test(values.seed)) return runSingleSeed(world, Number(values.seed))
   if (range === null)
     exitWithUsageError(
-      'usage: scripts/sim [--world raft|quorum|cluster|backup|disaster|group|queue] --seed N | --seeds A..B ' +
+      'usage: scripts/sim [--world raft|quorum|cluster|backup|disaster|group|queue|ledger] --seed N | --seeds A..B ' +
         '[--transactions] [--bug NAME | --search]',
     )
   const [from, to] = [Number(range[1]), Number(range[2])]
@@ -315,7 +323,8 @@ if (values.world === 'cluster') await runFromArguments(CLUSTER)
 if (values.world === 'disaster') await runFromArguments(DISASTER)
 if (values.world === 'group') await runFromArguments(GROUP)
 if (values.world === 'queue') await runFromArguments(QUEUE)
+if (values.world === 'ledger') await runFromArguments(LEDGER)
 if (values.world === 'quorum') await runFromArguments(QUORUM)
 if (values.world !== 'raft')
-  exitWithUsageError('--world must be one of: raft quorum cluster backup disaster group queue scale')
+  exitWithUsageError('--world must be one of: raft quorum cluster backup disaster group queue ledger scale')
 await runFromArguments(RAFT)

@@ -435,9 +435,45 @@ export const HEALTH_FINDING_CATALOGUE = {
       'Run `naru queue describe TOPIC QUEUE` to see the backlog and whether the queue is paused or limited. If ' +
       'retention deleted the records, start more workers or increase the retention of the topic. Produce the lost ' +
       'records again if they are still needed.',
-    prevent:
-      'If only queues read the topic, set its retentionMs to -1 and enable deleteDone on the queues, so that ' +
-      'records are deleted only after they are processed.',
+    prevent: 'Set `keep` on the topic, so that records are deleted only after they are processed.',
+  },
+  'work-at-risk': {
+    severity: 'notice',
+    scope: 'topic',
+    means:
+      'Cleanup may soon delete records that a queue or consumer group has not finished. They have used 75% of the ' +
+      'retention of their topic, wait for a retry that is due after it, or can be removed by compaction.',
+    doNext:
+      'Process the backlog, and redrive or discard the dead jobs. To protect them instead, run ' +
+      '`naru topic alter TOPIC --config keep=both`.',
+    prevent: 'Create the topics of jobs with `keep=unfinished`.',
+  },
+  'work-lost': {
+    severity: 'notice',
+    scope: 'topic',
+    means:
+      'Within the last day, dead jobs were deleted, waiting jobs were removed by compaction, or records were deleted ' +
+      'before a consumer group read them.',
+    doNext:
+      'The description of the queue or group lists the offsets. Produce the records again if they are still needed. ' +
+      'To prevent further losses, run `naru topic alter TOPIC --config keep=both`.',
+    prevent: 'Act on the notice `work-at-risk`.',
+  },
+  'group-idle': {
+    severity: 'notice',
+    scope: 'group',
+    means:
+      'A consumer group has unread records, but has not been used for seven days. It keeps its offsets. From the ' +
+      'eighth day on, `keep` and `deleteDone` no longer wait for it.',
+    doNext: 'Start its consumers. If it is no longer needed, run `naru group delete GROUP`.',
+    prevent: 'For a reader that runs less than weekly, use a queue, or a retention that covers its interval.',
+  },
+  'delete-done-blocked': {
+    severity: 'notice',
+    scope: 'topic',
+    means: 'Only some queues of a topic have `deleteDone`, so finished jobs stay until retention deletes them.',
+    doNext: 'Enable `deleteDone` on the other queues, or run `naru topic alter TOPIC --config keep=unfinished`.',
+    prevent: 'Use the topic setting `keep` instead of `deleteDone`.',
   },
   'queue-dead': {
     severity: 'warning',

@@ -16,6 +16,7 @@ import { keyOrderFindings, missingListenerFindings } from './kafka-findings.ts'
 import { collectQuorumFindings } from './quorum-findings.ts'
 import { StalledReplicaDetector } from './stalled-replicas.ts'
 import { WebhookMonitor } from './webhook-monitor.ts'
+import { WorkMonitor } from './work-monitor.ts'
 
 export interface TrackedHealthFinding extends HealthFinding {
   readonly sinceMs: number
@@ -42,6 +43,7 @@ export class HealthMonitor {
   /** Returns the current measurements of the process and host. */
   readonly host: () => HostMeasurements
   readonly webhooks: WebhookMonitor
+  readonly work: WorkMonitor
   readonly capacities: CapacityMonitor
   readonly #known = new Map<string, { readonly sinceMs: number; seenMs: number }>()
   #cluster: ClusterFindingsCache | null = null
@@ -57,6 +59,7 @@ export class HealthMonitor {
     edgeCounts = (): EdgeCounts => ({ requests: 0, calls: 0 }),
   ) {
     this.capacities = new CapacityMonitor(broker, edgeCounts)
+    this.work = new WorkMonitor(broker)
     this.#broker = broker
     this.#hot = new HotPartitionDetector(broker)
     this.#stalled = new StalledReplicaDetector(broker)
@@ -79,7 +82,7 @@ export class HealthMonitor {
    * request.
    */
   async measure(): Promise<void> {
-    await Promise.all([this.#findUnattended(), this.#broker.groups.lag.refresh()])
+    await Promise.all([this.#findUnattended(), this.#broker.groups.lag.refresh(), this.work.measure()])
   }
 
   /** Measures the queues without a receiver. They take turns, so that many empty ones cannot hide one with jobs. */
@@ -120,6 +123,7 @@ export class HealthMonitor {
       ...this.webhooks.findings(),
       ...keyOrderFindings(this.#broker),
       ...this.capacities.findings,
+      ...this.work.findings,
     ])
     const nowMs = this.#broker.monotonicMs()
     for (const [key, { seenMs }] of this.#known) if (nowMs - seenMs > RESOLVED_AFTER_MS) this.#known.delete(key)

@@ -89,3 +89,4 @@ export {
   formatTraceparent,
 } from './trace-context.ts'
 export { deleteDoneWarning } from './operation/key-index-warnings.ts'
+export { findQueueWarnings, findTrimWarnings, lateRetryWarning } from './operation/work-warnings.ts'

@@ -335,10 +335,18 @@ export const METRIC_CATALOGUE = {
   naru_queue_completed_total: counter('Records of each queue that were acknowledged.', 'topic', 'queue'),
   naru_queue_failed_total: counter('Failed delivery attempts (nack or expired lease), by queue.', 'topic', 'queue'),
   naru_queue_lost_total: counter(
-    'Records that retention or a trim deleted before the queue processed them. Each offset counts as one record.',
+    'Records that were deleted or compacted before the queue processed them. Each offset counts as one record.',
     'topic',
     'queue',
   ),
+  naru_queue_removed_total: counter(
+    'Jobs of each queue with the outcome `cancelled`, `expired`, `deadMoved` or `deadLost`.',
+    'topic',
+    'queue',
+    'outcome',
+  ),
+  naru_group_lost_total: counter('Offsets that were deleted before the consumer group read them.', 'group'),
+  naru_work_notices: gauge('Health notices about unfinished work that is at risk, lost or held back, by code.', 'code'),
   naru_queue_oldest_seconds: gauge(
     'Age in seconds of the oldest record in each queue that is neither acknowledged nor dead-lettered. 0 ' +
       'if there is none.',

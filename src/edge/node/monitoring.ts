@@ -38,6 +38,8 @@ export function startMonitoring(
   metrics.beforeScrape(() => capacities.measure())
   metrics.gauges('naru_limit_used', () => Array.from(capacities.fullest, ([limit, { used }]) => [{ limit }, used]))
   metrics.gauges('naru_limit_max', () => Array.from(capacities.fullest, ([limit, { max }]) => [{ limit }, max]))
+  metrics.beforeScrape(() => health.work.measure())
+  metrics.gauges('naru_work_notices', () => health.work.counts.map(([code, count]) => [{ code }, count]))
   metrics.gauge('naru_partitions_hot', () => health.hotPartitions)
   metrics.gauge('naru_raft_voters_target', () => targetVoterCount([...broker.image.brokers()]))
   metrics.gauge('naru_brokers_impaired', () => health.countClusterFindings('broker-impaired'))

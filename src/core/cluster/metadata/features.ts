@@ -155,6 +155,10 @@ export const FEATURE_LEVELS = {
   kafka: 9,
   /** The topic setting `keep`, and the removal of finished records from between unfinished ones. */
   keepUnfinished: 9,
+  /** Queues count every outcome of a job and cancel jobs. Queues and groups store their latest losses. */
+  jobOutcomes: 9,
+  /** The order of a queue changes in place. */
+  reordering: 9,
 } as const
 
 export type Feature = keyof typeof FEATURE_LEVELS

@@ -7,6 +7,7 @@ export { openFetchOrState, StateSession } from './state-session.ts'
 export {
   type UnreadOffsetWithAppendTime,
   type GroupFirstUnreadOffset,
+  appendedAtOffset,
   OldestUnreadTimestampCache,
 } from './unread-times.ts'
 export { RemoteFetchHandler } from './remote-fetch-handler.ts'

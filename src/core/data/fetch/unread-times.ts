@@ -69,7 +69,7 @@ export class OldestUnreadTimestampCache {
 }
 
 /** Returns the append time from the header of the batch at the offset, or null if it cannot be read. */
-async function appendedAtOffset(
+export async function appendedAtOffset(
   host: FetchSessionDependencies,
   { topicId, partition, nextOffset: offset }: FirstUnreadOffset,
 ): Promise<number | null> {

@@ -119,6 +119,16 @@ type BrokerBug =
   | 'release-deferred'
   /** Retention waits for the queues of a topic without `keep`. */
   | 'hold-without-keep'
+  /** A dead job that retention deletes is not counted. */
+  | 'forget-dead-losses'
+  /** A job that was cancelled before the queue read it is delivered. */
+  | 'lease-cancelled'
+  /** A change to key order ignores the jobs that the queue has already read. */
+  | 'reorder-without-keys'
+  /** A retry that is due after its deletion gets no warning. */
+  | 'accept-late-retry'
+  /** Work that nears the end of its retention is not reported. */
+  | 'miss-aging-work'
   /** A paused queue delivers records. */
   | 'ignore-pause'
   /** A queue leases more records than `inFlightMax` allows. */

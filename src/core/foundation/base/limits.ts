@@ -189,6 +189,10 @@ export const GROUP_IDLE_MS = 604_800_000
 export const GROUP_IDLE_GRACE_MS = 86_400_000
 /** Unfinished work is reported once it has used this much of its topic's retention. */
 export const RETENTION_NOTICE_PERCENT = 75
+/** Number of its latest losses that a queue or group stores. */
+export const LOSSES_MAX = 20
+/** Maximum number of spans of 1,024 offsets in a partition for which a queue remembers cancelled jobs. */
+export const QUEUE_CANCELLED_SPANS_MAX = 4_000
 /** Interval at which a broker asks the coordinators which records of its `keep` topics are finished. */
 export const CLEANUP_PLAN_INTERVAL_MS = 5_000
 /** Interval at which sparse cleaning examines a closed segment again. */

@@ -524,6 +524,11 @@ export const LOG_EVENT_CATALOGUE = {
   ),
 
   // --- Groups, queues, schedules and transactions ---
+  'group-records-lost': warn(
+    'Records were deleted before a consumer group read them. The count is the number of offsets. Increase the ' +
+      'retention of the topic, or set `keep` on it.',
+    'group topic partition count from until',
+  ),
   'group-evicted': warn(
     'The broker reached its limit of consumer groups, and deleted the group that had been idle the longest, ' +
       'including its offsets.',
@@ -600,10 +605,14 @@ export const LOG_EVENT_CATALOGUE = {
     'topic partition offset count',
   ),
   'queue-records-lost': warn(
-    'Retention or a trim deleted records before a queue processed them. The count is the number of deleted ' +
-      'offsets, which can include records that the queue would have skipped. Increase the retention of the topic, ' +
-      'or add workers.',
-    'topic queue partition count',
+    'Records were deleted or compacted before a queue processed them. The count is the number of offsets, which can ' +
+      'include records that the queue would have skipped. Set `keep` on the topic, or add workers.',
+    'topic queue partition count cause from until',
+  ),
+  'queue-dead-lost': warn(
+    'Dead jobs were deleted from their topic, so they can no longer be redriven. Their copies in the dead-letter ' +
+      'topic are not affected. Set `keep` on the topic to prevent this.',
+    'topic queue partition count cause from until',
   ),
   'push-endpoint-down': warn(
     "Several consecutive requests to a queue's push URL have failed. The broker sends only probes until the endpoint " +

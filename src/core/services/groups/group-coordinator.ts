@@ -15,7 +15,7 @@ import type {
 } from './machine/commands.ts'
 import { firstUnreadOffset } from './machine/commands/rewinding.ts'
 import { GroupMachine } from './machine/group-machine.ts'
-import { type GroupRecord, groupRecordCodec } from './machine/state/records.ts'
+import { type GroupRecord, groupRecordCodec, type GroupLosses } from './machine/state/records.ts'
 import type { GroupsView } from './machine/view.ts'
 import type { GroupTopicLookup } from './machine/state/topics.ts'
 import type { Clock, EventLogger } from '../../foundation/ports/index.ts'
@@ -142,7 +142,7 @@ export class GroupCoordinator implements TimerListener {
     if (command.kind === 'join') this.#joins.delete(command)
     this.#context.traffic.recordReply(command, reply)
     if (reply.kind === 'settled' && this.#view !== null) this.#checkWatchers(command.group, this.#view)
-    if (command.kind !== 'refresh' && this.#view?.groups.has(command.group) === true) {
+    if (command.kind !== 'refresh' && command.kind !== 'note-loss' && this.#view?.groups.has(command.group) === true) {
       this.#context.lag.markUsed(command.group)
     }
     if (reply.kind === 'polled')
@@ -168,6 +168,10 @@ export class GroupCoordinator implements TimerListener {
     const { clock, timers, startedAtMs } = this.#context
     if (this.#machine === null || timers.nowMs() - startedAtMs < limits.GROUP_IDLE_GRACE_MS) return new Map()
     return this.#machine.idleGroups(clock.now() - limits.GROUP_IDLE_GRACE_MS)
+  }
+
+  lossesOf(group: string): GroupLosses | null {
+    return this.#machine?.lossesOf(group) ?? null
   }
 
   committedOffset(group: string, topicId: TopicId, partition: number): number | null {

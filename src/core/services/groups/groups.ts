@@ -70,6 +70,7 @@ import { type TransactionResolver, PendingOffsetResolver } from './pending-offse
 import type { GroupCommandSender, GroupPeerCommand, GroupPeerReplies } from './peer-commands.ts'
 import { SealedTailSkipper } from './sealed-tail-skipper.ts'
 import { evictIdleGroup } from './idle-group-eviction.ts'
+import { GroupLossTracker } from './group-loss-tracker.ts'
 
 /** The broker services and settings that the group service depends on. */
 export interface GroupServiceOptions extends CoordinatorRegistryContext, TransactionResolver {
@@ -125,6 +126,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
   readonly metrics = new GroupMetrics()
   readonly lag: GroupLagTracker
   readonly classic: ClassicMemberService
+  readonly unreadLosses: GroupLossTracker
 
   constructor(options: GroupServiceOptions) {
     const { nodeId, routes, fetchPath, clock, codec, events, timers } = options
@@ -144,6 +146,14 @@ export class GroupService implements CoordinatorServiceLifecycle {
       isRemote: (topicId, partition) => routes.forwardsPerPartition && topics.endOffset(topicId, partition) === null,
       endOf: (topicId, partition) => fetchOffsetBounds(fetchPath, topicId, partition),
       nowMs: () => timers.nowMs(),
+    })
+    this.unreadLosses = new GroupLossTracker({
+      routes,
+      fetchPath,
+      clock,
+      timers,
+      events,
+      coordinators: () => this.coordinators,
     })
     this.#tailSkipper = new SealedTailSkipper({
       routes,
@@ -201,6 +211,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
    */
   start(): void {
     this.coordinators.start()
+    this.unreadLosses.task.start()
   }
 
   /**
@@ -225,6 +236,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
 
   close(): Promise<void> {
     this.#tailSkipper.close()
+    void this.unreadLosses.task.close()
     return this.coordinators.close()
   }
 
@@ -363,6 +375,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
     const session = new FetchSession(this.#fetchPath, assigned.positions, [], false, watcher.waitList)
     for (const missed of polled.missed ?? []) session.noteMissed(missed.topic, missed)
     session.onJumpsTaken = (jumps) => {
+      this.unreadLosses.noteResets(polled.group, jumps)
       const offsets = finishingCommits(this.#routes.image, polled, jumps)
       const { member, generation } = polled.member
       // If the commit fails, the next poll reports the resets again.
@@ -624,7 +637,11 @@ export class GroupService implements CoordinatorServiceLifecycle {
     const described = await this.describe(name)
     if ('kind' in described) return described
     const { group, places } = described
-    return { group, places: await countLagRecords(this.#fetchPath, places, group.settings) }
+    return {
+      group,
+      places: await countLagRecords(this.#fetchPath, places, group.settings),
+      losses: this.unreadLosses.of(name),
+    }
   }
 
   /** Deletes an empty group and its offsets, using several decisions if necessary. */

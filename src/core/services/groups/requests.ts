@@ -14,6 +14,7 @@ import type {
 import type { GroupStateName, GroupView } from './machine/view.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
 import type { FetchStart, FetchRefusal } from '../../data/contracts/index.ts'
+import type { GroupLosses } from './machine/state/records.ts'
 
 /** All errors that a group request can return. The edge maps each to a problem response in one table. */
 export type GroupServiceRefusal =
@@ -83,6 +84,7 @@ export interface GroupPartitionPosition {
 
 /** A group together with its position in each partition. */
 export interface DescribedGroup {
+  readonly losses?: GroupLosses | null
   readonly group: GroupView
   /**
    * Every partition that the group subscribes to, owns or has a committed offset for. Sorted by topic name and

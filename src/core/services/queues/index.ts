@@ -36,10 +36,12 @@ export {
   type SettingTable,
   type SettingValues,
 } from './machine/setting-table.ts'
-export { QUEUE_SETTINGS, type QueueSettings } from './machine/settings.ts'
+export { QUEUE_SETTINGS, type QueueSettings, redeliveryBackoffMs } from './machine/settings.ts'
 export { createQueueTopicLookup } from './queue-topics.ts'
 export { RECEIVER_TRANSPORTS, type ReceiverId } from './receiver-tracker.ts'
-export { needsSettlementDetails, JOB_STATES } from './requests.ts'
+export { needsSettlementDetails } from './requests.ts'
+export { JOB_STATES } from './machine/commands.ts'
+export { LOSS_CAUSES } from './machine/outcomes.ts'
 export { QueueService } from './queues.ts'
 export { deriveSqsMessageId, SQS_DEDUPLICATION_HEADER, SQS_ID_HEADER, sqsMessageIdOf } from './sqs-message-id.ts'
 export { QUEUE_PROTOCOL } from './peer-commands.ts'

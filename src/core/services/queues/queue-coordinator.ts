@@ -38,7 +38,7 @@ import { AcknowledgementRetrier } from './results/acknowledgement-retrier.ts'
 import { BulkOperationRunner } from './dead-letters/bulk-operation-runner.ts'
 import { type BusyKey, findBusiestKeys } from './inspection/busiest-keys.ts'
 import { JobFinder } from './inspection/job-finder.ts'
-import { JobLister, jobStateOf } from './inspection/job-lister.ts'
+import { JobLister } from './inspection/job-lister.ts'
 import { JobResultWriter, type JobResultWriterContext } from './results/job-result-writer.ts'
 import { type ReceiverId, ReceiverTracker } from './receiver-tracker.ts'
 import { type FailureRecordingContext, recordFailedDeliveries } from './delivery/failed-deliveries.ts'
@@ -51,6 +51,10 @@ import { QueueDispatcher, type QueueDispatcherContext } from './delivery/queue-d
 import type { QueueOperations } from './queue-operations.ts'
 import { QueueTurns } from './scheduling/queue-turns.ts'
 import { measureQueueProgress } from './cleanup/queue-progress.ts'
+import { jobStateOf, skipReasonOf } from './machine/job-state.ts'
+import type { Removal } from './machine/outcomes.ts'
+import { JobCanceller } from './cleanup/job-canceller.ts'
+import { KeyScanner } from './delivery/key-scanner.ts'
 
 /** Dependencies shared by all queue coordinators of a broker. */
 export interface QueueCoordinatorContext
@@ -60,6 +64,7 @@ export interface QueueCoordinatorContext
     FailureRecordingContext,
     JobResultWriterContext,
     QueueMachineOptions {
+  readonly fetchPath: QueueDispatcherContext['fetchPath']
   readonly events: EventLogger
   readonly pen: StateBatchEncoder
   readonly push: QueuePushService
@@ -76,6 +81,8 @@ const IDLE_FEED_CHECK_MS = 30_000
 
 export class QueueCoordinator implements QueueOperations, TimerListener {
   readonly bulk: BulkOperationRunner
+  readonly canceller: JobCanceller
+  readonly #keyScanner: KeyScanner
   readonly #context: QueueCoordinatorContext
   readonly #coordinator: Coordinator<QueueCommand, QueueRecord, QueueReply, null>
   /** The most recently loaded state machine. */
@@ -101,6 +108,8 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     this.#results = new JobResultWriter(this, context)
     this.#acknowledgements = new AcknowledgementRetrier(this, context, this.#results)
     this.bulk = new BulkOperationRunner(this, context, this.#results)
+    this.canceller = new JobCanceller(this, context, this.#results)
+    this.#keyScanner = new KeyScanner(this, context)
     this.#deadLetters = new DeadLetterWriter(this, context, this.#results)
     this.#trimmedRecordSweeper = new TrimmedRecordSweeper(this, context, () => this.views())
     const { clock, timers, events, pen, notCoordinator, hasLease } = context
@@ -114,7 +123,8 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
       batchEncoder: pen,
       hasLease,
       loadsLatestOnly: true,
-      create: () => (this.#machine = new QueueMachine(context)),
+      create: () =>
+        (this.#machine = new QueueMachine({ ...context, onLoss: (name, loss) => this.#logLoss(name, loss) })),
       records: { ...queueRecordCodec, encode: (record) => queueRecordCodec.encode(record, context.has('queueBlocks')) },
       onView: () => this.#wakeReady(),
       onTimerReply: (command, reply) => void this.#recordFailures(command, reply),
@@ -142,11 +152,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
       return submitted.then((reply) => this.#recordFailures(command, reply))
     if (command.kind === 'settle')
       return submitted.then((reply) => (reply.kind === 'results-due' ? this.#acknowledge(command, reply.topic) : reply))
-    const mayFindLoss =
-      command.kind === 'resume-key' ||
-      (command.kind === 'take' &&
-        (command.gone.length > 0 || (command.next?.from ?? Infinity) < command.logStartOffset))
-    return mayFindLoss ? submitted.then((reply) => this.#logLoss(command, reply)) : submitted
+    return submitted
   }
 
   async #acknowledge(command: SettleReceiptsCommand, topic: string): Promise<QueueCoordinatorReply<'settle'>> {
@@ -163,14 +169,17 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     return reply
   }
 
-  #logLoss(
-    { topicId, queue, partition }: QueueId & { readonly partition: number },
-    reply: QueueReply | CoordinatorRefusal,
-  ): QueueReply | CoordinatorRefusal {
-    if (reply.kind !== 'taken' || reply.lostCount === 0) return reply
+  #logLoss({ topicId, queue }: QueueId, { partition, count, cause, from, until, isDead }: Removal): void {
     const topic = this.#context.fetchPath.route(topicId)?.topic.name ?? topicId
-    this.#context.events.warn('queue-records-lost', { topic, queue, partition, count: reply.lostCount })
-    return reply
+    this.#context.events.warn(isDead ? 'queue-dead-lost' : 'queue-records-lost', {
+      topic,
+      queue,
+      partition,
+      count,
+      cause,
+      from,
+      until,
+    })
   }
 
   /** Returns the applied state of all queues. It may be uncommitted, which is acceptable for metrics. */
@@ -191,7 +200,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
       const begun = new Map(places.map((position) => [position.partition, position.firstHeld ?? position.nextOffset]))
       for (const { partition } of partitions) lowest.add(partition, begun.get(partition) ?? 0)
       for (const { partition } of settings.deleteDone ? partitions : [])
-        lowest.add(partition, await this.#truncatedAt(view, partition))
+        lowest.add(partition, await this.truncatedAt(view, partition))
     }
     // Without its state, an ended coordinator finds no truncation.
     if (this.#loadedMachine() === null) return { kind: 'coordinator-loading' }
@@ -210,8 +219,8 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     return refusal ?? (this.#loadedMachine() === machine ? progress : { kind: 'coordinator-loading' })
   }
 
-  /** Returns the offset from which a crash has cut off records that the queue had read, or infinity. New records reuse it. */
-  async #truncatedAt(name: QueueId, partition: number): Promise<number> {
+  /** Returns the offset from which a crash has cut off records that the queue had read, or infinity. 0 if that is unknown. */
+  async truncatedAt(name: QueueId, partition: number): Promise<number> {
     const { fetchPath } = this.#context
     const { nextOffset = null, epoch } = this.queue(name)?.partitions.get(partition) ?? {}
     const route = fetchPath.route(name.topicId)
@@ -221,7 +230,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
       partition,
       fetchRequestAtOffset(route, partition, nextOffset, epoch),
     )
-    if (!('reader' in position)) return Infinity
+    if (!('reader' in position)) return 0
     position.reader.leave()
     return position.offset < nextOffset ? position.offset : Infinity
   }
@@ -343,8 +352,22 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     if (stored !== null && 'kind' in stored) return stored
     const isDropped = state === 'waiting' && record?.isExpired === true && !settings.deadLetterExpired
     const attempts = tracked?.attempts ?? (state === 'waiting' ? 0 : (stored?.run?.attempts ?? 0))
+    const isCompleted =
+      stored?.isFailure === false &&
+      stored.run?.offset === record?.offset &&
+      stored.run?.partition === record?.partition
+    const ending =
+      record !== null && state === 'finished'
+        ? (skipReasonOf(queue, record) ?? (isCompleted ? 'completed' : undefined))
+        : undefined
     return {
-      job: record && { ...record, ...statusOf(request.id, tracked), attempts, state: isDropped ? 'finished' : state },
+      job: record && {
+        ...record,
+        ...statusOf(request.id, tracked),
+        attempts,
+        state: isDropped ? 'finished' : state,
+        outcome: isDropped ? 'expired' : ending,
+      },
       position: record ?? stored?.run ?? null,
       result: stored && { topic: settings.results!, text: stored.text },
       isComplete: record !== null || finder.isComplete,
@@ -461,6 +484,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
       // The time without a receiver counts from the moment at which the queue is created or loaded.
       this.receiversOf(name)
       this.#context.push.sync(this, name)
+      void this.#keyScanner.sync(name)
     }
     this.#trimmedRecordSweeper.watch()
     for (const { topicId } of this.#machine.takeProgressed()) this.#context.trimmer.progressed(topicId)

@@ -35,6 +35,8 @@ import type { TransactionService } from '../transactions/index.ts'
 import {
   type BulkResult,
   type DeadRecordSelection,
+  type JobCancelRequest,
+  type JobCancelResult,
   type JobFindRequest,
   type JobListRequest,
   type JobPage,
@@ -70,6 +72,8 @@ import { ResultsMonitor } from './results/results-monitor.ts'
 import { QueuePushService, type QueuePushServiceOptions } from './push/push-service.ts'
 import { createQueueTopicLookup } from './queue-topics.ts'
 import type { QueueCommandSender } from './peer-commands.ts'
+import { LateRetryDetector } from './cleanup/late-retry-detector.ts'
+import { type ExposedJob, ExposedJobFinder } from './inspection/exposed-job-finder.ts'
 
 /** The broker services that the queue service depends on. */
 export interface QueueServiceOptions
@@ -79,7 +83,7 @@ export interface QueueServiceOptions
   readonly transactions: TransactionService
   readonly schedules: ScheduleService
   readonly createTopic: (name: string) => Promise<unknown>
-  readonly fetchPath: FetchSessionDependencies & Pick<FetchService, 'trim'>
+  readonly fetchPath: FetchSessionDependencies & Pick<FetchService, 'trim' | 'statuses'>
   readonly groups: MinRequiredOffsetProviders
   /**
    * Whether a backup is running. The queue state in the backup may refer to records that the `deleteDone` setting would
@@ -106,11 +110,13 @@ export class QueueService implements CoordinatorServiceLifecycle {
   readonly attempts: QueueAttemptService
   readonly results: ResultsMonitor
   readonly #routes: TopicRouter
-  readonly #fetchPath: FetchSessionDependencies
+  readonly #fetchPath: QueueServiceOptions['fetchPath']
   readonly #random: Random
   readonly #timers: Timers
   readonly coordinators: CoordinatorRegistry<QueueCoordinator>
   readonly #trimmer: AcknowledgedRecordTrimmer
+  readonly #lateRetries: LateRetryDetector
+  readonly #exposedJobs: ExposedJobFinder
   readonly #describer: QueueDescriber
 
   constructor(options: QueueServiceOptions) {
@@ -119,6 +125,8 @@ export class QueueService implements CoordinatorServiceLifecycle {
     this.#fetchPath = fetchPath
     this.#random = options.random
     this.#timers = options.timers
+    this.#lateRetries = new LateRetryDetector(fetchPath, options.timers)
+    this.#exposedJobs = new ExposedJobFinder(fetchPath)
     this.#describer = new QueueDescriber({
       ...options,
       receiversOf: (name) =>
@@ -267,6 +275,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
       deadLetterIfNew,
       isPausedIfNew,
       starts,
+      compactedEnds: known.kind === 'described' ? undefined : await this.#compactedEndsOf(name),
     } as const
     for (;;) {
       const reply = await this.#submit(name, put)
@@ -307,6 +316,23 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const reply = await this.#request(address, (name) => ({ kind: 'set-paused', ...name, paused, until }))
     if (reply.kind === 'described' && !paused) this.push.resume(reply.view)
     return reply.kind === 'described' ? this.#describer.describe(reply.view) : reply
+  }
+
+  /** Changes the order of a queue. If it has too many jobs to finish that in time, the description says so. */
+  async setOrder(
+    address: QualifiedQueueName,
+    order: QueueView['settings']['order'],
+  ): Promise<DescribedQueue | QueueServiceRefusal> {
+    const { image } = this.#routes
+    if (!hasFeature(image, 'reordering')) return queueUpgradeRefusal(image.featureLevel, FEATURE_LEVELS.reordering)
+    if (image.topicNamed(address.topic)?.sqs !== undefined)
+      return { kind: 'order-fixed', queue: address.queue, why: 'sqs' }
+    const deadlineMs = this.#timers.nowMs() + BULK_WAIT_MS
+    let reply = await this.#request(address, (name) => ({ kind: 'set-order', ...name, order }))
+    if (reply.kind !== 'described') return reply
+    while (reply.kind === 'described' && reply.view.isReordering && (await this.#pauseBefore(deadlineMs)))
+      reply = await this.#request(address, (name) => ({ kind: 'describe', ...name }))
+    return reply.kind === 'described' ? this.#describer.describe(reply.view) : { kind: 'unknown-outcome' }
   }
 
   async describe(address: QualifiedQueueName): Promise<DescribedQueue | QueueServiceRefusal> {
@@ -413,15 +439,24 @@ export class QueueService implements CoordinatorServiceLifecycle {
     return this.#describer.measure(views, partitionsMax)
   }
 
+  findExposedJobs(): Promise<ExposedJob[]> {
+    return this.#exposedJobs.find([...this.localQueues()].flatMap((view) => this.localQueue(view) ?? []))
+  }
+
+  /** For each topic in which only some queues have `deleteDone`, one that lacks it. */
+  get lackingDeleteDone(): ReadonlyMap<QueueId['topicId'], string> {
+    return this.#trimmer.lacking
+  }
+
   /** Whether a local queue would be unattended if it had old records. */
   lacksReceivers(name: QueueId): boolean {
-    const queue = this.coordinators.localCoordinator(queueKey(name))?.queue(name) ?? null
+    const queue = this.localQueue(name)
     return queue !== null && lacksReceivers(queue.view, this.#receiversOf(name)!.silentMs(this.#timers.nowMs()))
   }
 
   /** Returns why a local queue cannot store the results of its jobs, or null if nothing prevents it. */
   resultsObstacleOf(name: QueueId): string | null {
-    const queue = this.coordinators.localCoordinator(queueKey(name))?.queue(name) ?? null
+    const queue = this.localQueue(name)
     return queue === null ? null : this.results.obstacleOf(queue)
   }
 
@@ -434,7 +469,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const deadlineMs = this.#timers.nowMs() + BULK_WAIT_MS
     for (;;) {
       const reply = await this.#request(address, (name) => ({ kind: 'delete-queue', ...name }))
-      if (reply.kind === 'uncopied' && (await this.#waitForCopies(deadlineMs))) continue
+      if (reply.kind === 'uncopied' && (await this.#pauseBefore(deadlineMs))) continue
       if (reply.kind !== 'deleting') return reply
     }
   }
@@ -451,7 +486,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const deadlineMs = this.#timers.nowMs() + BULK_WAIT_MS
     let reply: ReplyTo<'purge'>
     do reply = await this.#request(address, (name) => ({ kind: 'purge', ...name, ends }))
-    while (reply.kind === 'moved' || (reply.kind === 'uncopied' && (await this.#waitForCopies(deadlineMs))))
+    while (reply.kind === 'moved' || (reply.kind === 'uncopied' && (await this.#pauseBefore(deadlineMs))))
     if (reply.kind !== 'purged') return reply
     while (reply.kind === 'purged' && reply.isMore)
       reply = await this.#request(address, (name) => ({ kind: 'continue-purge', ...name }))
@@ -492,6 +527,30 @@ export class QueueService implements CoordinatorServiceLifecycle {
   async findJob(request: JobFindRequest): Promise<JobSearchResult | QueueServiceRefusal> {
     const found = await this.#locate(request)
     return 'kind' in found ? found : found.coordinator.findJob(found.route, found.view, request)
+  }
+
+  /** Cancels a job in any state. A dead job is first copied to the dead-letter topic. */
+  async cancel(request: JobCancelRequest): Promise<JobCancelResult | QueueServiceRefusal> {
+    const { image } = this.#routes
+    if (!hasFeature(image, 'jobOutcomes')) return queueUpgradeRefusal(image.featureLevel, FEATURE_LEVELS.jobOutcomes)
+    for (const deadlineMs = this.#timers.nowMs() + BULK_WAIT_MS; ;) {
+      const found = await this.#locate(request)
+      const result =
+        'kind' in found ? found : await found.coordinator.canceller.cancel(found.route, found.view, request)
+      if (!('kind' in result) || result.kind !== 'uncopied' || !(await this.#pauseBefore(deadlineMs))) return result
+    }
+  }
+
+  /** Whether retention may delete one of these jobs before the retry for which it is waiting. */
+  async isDueAfterDeletion(address: QualifiedQueueName, jobs: readonly RecordLocation[]): Promise<boolean> {
+    const name = this.#nameOf(address)
+    const queue = 'kind' in name ? null : this.localQueue(name)
+    return queue !== null && this.#lateRetries.hasAny(queue, jobs)
+  }
+
+  /** Returns the applied state of a queue that this broker coordinates, or else null. */
+  localQueue(name: QueueId): QueueState | null {
+    return this.coordinators.localCoordinator(queueKey(name))?.queue(name) ?? null
   }
 
   /** Counts the dead records by reason, and returns the `limit` most frequent reasons. */
@@ -612,8 +671,8 @@ export class QueueService implements CoordinatorServiceLifecycle {
     return 'kind' in result || !skipsEvicted ? result : { ...result, deadEvicted: queue.evictedCount }
   }
 
-  /** Pauses while dead-letter copies are in progress. Returns false if the deadline has passed. */
-  async #waitForCopies(deadlineMs: number): Promise<boolean> {
+  /** Pauses before background work is checked again. Returns false if the deadline has passed. */
+  async #pauseBefore(deadlineMs: number): Promise<boolean> {
     const timers = this.#timers
     if (timers.nowMs() >= deadlineMs) return false
     await timers.sleep(DEAD_LETTER_POLL_INTERVAL_MS)
@@ -665,6 +724,16 @@ export class QueueService implements CoordinatorServiceLifecycle {
     if ('kind' in offsets) return isEarliest ? [] : offsets
     const starts = Array.from(offsets, ([partition, nextOffset]) => ({ partition, nextOffset }))
     return isEarliest ? starts.filter(({ nextOffset }) => nextOffset > 0) : starts
+  }
+
+  async #compactedEndsOf({ topicId }: QueueId): Promise<RecordLocation[] | undefined> {
+    const route = this.#fetchPath.route(topicId)
+    if (route === null || route.config.cleanup === 'delete' || !hasFeature(this.#routes.image, 'jobOutcomes'))
+      return undefined
+    return Array.from(await this.#fetchPath.statuses(route.topic), ([partition, { compactedEnd = 0 }]) => ({
+      partition,
+      offset: compactedEnd,
+    }))
   }
 
   /** Resolves a start position to an offset in each partition. */

@@ -3,6 +3,7 @@
 
 import type { UnacknowledgedRecord } from './machine/records.ts'
 import type {
+  JobState,
   UnacknowledgedState,
   PutQueueCommand,
   QueuePartitionPosition,
@@ -178,10 +179,6 @@ export interface QueuePeekRequest extends QualifiedQueueName {
   readonly bytesMax: number
 }
 
-/** The states of the jobs in a queue's topic. A delayed job is still in `__schedules`. */
-export const JOB_STATES = ['waiting', 'in-flight', 'retrying', 'dead'] as const
-export type JobState = (typeof JOB_STATES)[number]
-
 export interface JobListRequest extends QualifiedQueueName, Pick<DeadRecordSelection, 'reason'> {
   readonly state: JobState
   /** Selects the jobs whose id, reason, key or value contains this text, ignoring case. */
@@ -202,10 +199,31 @@ export interface JobFindRequest extends QualifiedQueueName {
   readonly id: string
 }
 
+export type JobOutcome = 'completed' | 'cancelled' | 'expired'
+
+export interface JobCancelRequest extends QualifiedQueueName {
+  /** A position, or an id and the offsets below which an earlier search has yet to look. */
+  readonly job: RecordLocation | { readonly id: string; readonly before?: readonly RecordLocation[] | undefined }
+}
+
+export interface JobCancelResult {
+  /** The job with the state that it had, or null if it was not found. */
+  readonly job: (RecordLocation & { readonly state: JobState | 'finished' }) | null
+  readonly isCancelled: boolean
+  /** Set if the search for an id must continue. */
+  readonly before?: readonly RecordLocation[]
+}
+
 export interface JobSearchResult {
   /** A job is `finished` if the queue no longer tracks it. Its batch may include other records. */
   readonly job:
-    (RecordLocation & JobStatus & { readonly state: JobState | 'finished'; readonly batch: Uint8Array }) | null
+    | (RecordLocation &
+        JobStatus & {
+          readonly state: JobState | 'finished'
+          readonly batch: Uint8Array
+          readonly outcome?: JobOutcome | undefined
+        })
+    | null
   /** The position of the job, which its result still names after its record is deleted. */
   readonly position: RecordLocation | null
   readonly result: { readonly topic: string; readonly text: string } | null

@@ -8,3 +8,4 @@ export {
   fetchRequestAtOffset,
 } from './record-reading.ts'
 export { GroupRetryService, type RetryRefusal, retryTopicsOf } from './group-retry-service.ts'
+export type { RecordGap } from './record-slicer.ts'

@@ -83,14 +83,14 @@ export interface RejectedRecordCopy {
 
 export type RecordCopyResult =
   /**
-   * The copy succeeded. `refused` lists the records that the destination rejected. `gone` counts the records that are
+   * The copy succeeded. `refused` lists the records that the destination rejected. `gone` lists the records that are
    * no longer in the source topic. All other records were copied.
    */
   | {
       readonly kind: 'copied'
       readonly result: string
       readonly refused: readonly RejectedRecordCopy[]
-      readonly gone: number
+      readonly gone: readonly number[]
     }
   /** The source topic no longer contains any of the records. */
   | { readonly kind: 'gone' }
@@ -121,7 +121,7 @@ export class RecordCopier {
     if (session === null) return RETRY_LATER
     if (!(session instanceof ProduceSession)) {
       const refused = request.offsets.map((offset) => ({ offset, topic, refusal: session }))
-      return { kind: 'copied', result: '', refused, gone: 0 }
+      return { kind: 'copied', result: '', refused, gone: [] }
     }
     const keyHash = codec.sha256(encoder.encode(request.key)).subarray(0, 16).toHex()
     const nowMs = fetchPath.nowMs()
@@ -129,7 +129,9 @@ export class RecordCopier {
     const refused: RejectedRecordCopy[] = []
     const writer = new ScheduledRecordWriter(codec, { scheduledAt: nowMs, topicId: session.topic.id, partition: null })
     const delayed = writer.written
+    const missing = new Set(request.offsets)
     for (const [record, appendedAt] of recordsIn(batches, codec, copiedAtMs)) {
+      missing.delete(record.offset)
       setRecordHeaders(record, request.copyOf(record, appendedAt).headers)
       const refusal = session.refusalOf(record)
       if (refusal !== null) refused.push({ offset: record.offset, topic, refusal })
@@ -138,7 +140,7 @@ export class RecordCopier {
         writer.add(session.withWriter(record), `${DELAYED_COPY_ID_PREFIX}${keyHash}`, nowMs + delayMs, delayMs)
       else session.add(record, record.value, record.valueStart, record.valueEnd)
     }
-    const gone = request.offsets.length - refused.length - delayed.count - session.recordCount
+    const gone = [...missing]
     const isNow = session.recordCount > 0
     if (!isNow) session.abandon()
     if (!isNow && delayed.count === 0) return { kind: 'copied', result: '', refused, gone }

@@ -109,6 +109,7 @@ export async function readRecordsFrom(
       const slicer = await readIntoRecordSlicer(host, session, position, lastOffset)
       if (slicer === null && position.problem === null) return null
       if (slicer === null) continue
+      slicer.gaps = []
       const part = await slicer.take(wanted)
       const { corruptUntilOffset, nextOffset } = slicer
       // Do not skip corrupt records, because another leader may have an intact copy.

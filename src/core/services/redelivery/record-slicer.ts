@@ -5,7 +5,9 @@
 import type { Codec } from '../../foundation/ports/index.ts'
 import {
   BATCH_HEADER_BYTES,
+  baseOffsetOf,
   batchBytesOf,
+  recordCountOf,
   BatchRecordFilter,
   findMetaEntry,
   hashOfKey,
@@ -13,6 +15,7 @@ import {
   isControlBatch,
   needsAsyncInflate,
   lastOffsetOf,
+  leaderEpochOf,
   metaBytesOf,
   MetaEntryType,
   type TagBitmask,
@@ -49,7 +52,19 @@ export interface RecordSlice {
   bytes: number
 }
 
+/** Offsets that a slicer has passed because their records have expired or do not exist. */
+export interface RecordGap {
+  readonly from: number
+  until: number
+  readonly isExpired: boolean
+}
+
 export class RecordSlicer {
+  /** If the caller sets a list, the gaps are added to it. */
+  gaps: RecordGap[] | null = null
+  /** The offset after the last record or gap that was seen. */
+  #seenEnd: number
+  readonly fromOffset: number
   /** The offset after the last record that was taken or skipped. */
   nextOffset: number
   /** If the batch at `nextOffset` is corrupt, the offset after that batch. Otherwise -1. */
@@ -69,11 +84,20 @@ export class RecordSlicer {
     this.#isExpired = isExpired
     this.#batches = batches
     this.nextOffset = fromOffset
+    this.#seenEnd = fromOffset
+    this.fromOffset = fromOffset
     this.#codec = codec
   }
 
   get sizeBytes(): number {
     return this.#batches.length
+  }
+
+  /** Returns the leader epoch of an offset that the batches cover. */
+  epochAt(offset: number): number {
+    let at = 0
+    while (lastOffsetOf(this.#batches, at) < offset) at += batchBytesOf(this.#batches, at)
+    return leaderEpochOf(this.#batches, at)
   }
 
   /** Whether all batches are consumed or corruption prevents further progress. */
@@ -108,6 +132,10 @@ export class RecordSlicer {
       const isSkipped =
         lastOffsetOf(batches, at) < this.nextOffset || isControlBatch(batches, at) || (isExpired && !takesExpired)
       if (isSkipped || (tags !== null && tagged === null)) {
+        // The records of a skipped batch are not decoded, so its missing offsets are taken to be the last ones.
+        const recordsEnd = baseOffsetOf(batches, at) + recordCountOf(batches, at)
+        if (isExpired && (tags === null || tagged !== null)) this.#noteGap(recordsEnd, true)
+        this.#seenEnd = Math.max(this.#seenEnd, recordsEnd)
         this.#leaveBatch()
         continue
       }
@@ -128,7 +156,16 @@ export class RecordSlicer {
     if (!this.#isOpen) this.corruptUntilOffset = lastOffsetOf(this.#batches, this.#at) + 1
   }
 
+  #noteGap(until: number, isExpired: boolean): void {
+    if (until <= this.#seenEnd) return
+    const last = this.gaps?.at(-1)
+    if (last?.until === this.#seenEnd && last.isExpired === isExpired) last.until = until
+    else this.gaps?.push({ from: this.#seenEnd, until, isExpired })
+    this.#seenEnd = until
+  }
+
   #leaveBatch(): void {
+    this.#noteGap(lastOffsetOf(this.#batches, this.#at) + 1, false)
     this.nextOffset = Math.max(this.nextOffset, lastOffsetOf(this.#batches, this.#at) + 1)
     this.#at += batchBytesOf(this.#batches, this.#at)
     this.#isOpen = false
@@ -145,6 +182,10 @@ export class RecordSlicer {
       const record = sieve.next()
       if (record === null) break
       const { offset, payloadBytes, key, keyStart, keyEnd } = record
+      this.#noteGap(offset, false)
+      // The record is seen again if it does not fit.
+      const seenBefore = this.#seenEnd
+      this.#seenEnd = Math.max(seenBefore, offset + 1)
       const ordinal = sieve.retainedCount + sieve.droppedCount - 1
       const isWanted =
         offset >= this.nextOffset &&
@@ -156,6 +197,7 @@ export class RecordSlicer {
       }
       if (part.offsets.length > 0 && part.bytes + payloadBytes > bytesMax) {
         sieve.back()
+        this.#seenEnd = seenBefore
         this.nextOffset = offset
         isFull = true
         break

@@ -31,6 +31,7 @@ import {
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
+  findTrimWarnings,
 } from '../../http/index.ts'
 
 export const topicOperations: readonly ControlOperation[] = [
@@ -241,9 +242,10 @@ async function trimTopic(path: ControlPathDeps, { address, body }: ControlReques
   const given = parseJsonWithSchema(TrimTopicRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const { partition, beforeOffset } = given
+  const warnings = await findTrimWarnings(path.broker, address.topic, partition, beforeOffset)
   const trimmed = await path.broker.trim(address.topic, partition, beforeOffset)
   if ('kind' in trimmed) return problemResponse(refusalToProblem(trimmed))
-  return jsonResponse({ topic: address.topic, partition, logStartOffset: trimmed.logStartOffset })
+  return jsonResponse({ topic: address.topic, partition, logStartOffset: trimmed.logStartOffset, warnings })
 }
 
 function getPartition(path: ControlPathDeps, { address }: ControlRequestContext): Response | Promise<Response> {

@@ -79,7 +79,7 @@ export function formatMemberStatusJson({ member, plan }: Membership, isTopicVisi
 }
 
 export function groupView(
-  { group, places }: DescribedGroup,
+  { group, places, losses }: DescribedGroup,
   image: ClusterImage,
   isTopicVisible: TopicVisibilityCheck,
 ): GroupDetailsView {
@@ -99,6 +99,15 @@ export function groupView(
     partitions: places.filter(({ topic }) => isTopicVisible(topic)).map(groupPartitionView),
     ...(classic && {
       kafka: { protocolType: classic.protocolType, protocol: classic.protocol, generation: classic.generation },
+    }),
+    ...(losses && {
+      lost: losses.lost,
+      losses: losses.latest.flatMap(({ topicId, partition, from: first, until, at }) => {
+        const topic = image.topicById(topicId)?.name
+        return topic !== undefined && isTopicVisible(topic)
+          ? [{ at: new Date(at).toISOString(), topic, partition, from: first, until }]
+          : []
+      }),
     }),
   }
 }

@@ -579,6 +579,23 @@ export const GroupSchema = z
       })
       .optional()
       .describe('Present while the members are Kafka clients. They ignore `from`, `delivery`, `tags` and `assignor`.'),
+    lost: z
+      .int()
+      .min(0)
+      .optional()
+      .describe('Total number of offsets that were deleted before the group read them. Absent if there are none.'),
+    losses: z
+      .array(
+        z.object({
+          at: Time.describe('Time when the loss was noticed.'),
+          topic: TopicNameSchema,
+          partition: PartitionNumberSchema,
+          from: z.int().min(0).describe('First lost offset.'),
+          until: z.int().min(0).describe('Offset after the last lost one.'),
+        }),
+      )
+      .optional()
+      .describe('The latest of these losses, oldest first.'),
   })
   .openapi('Group')
 

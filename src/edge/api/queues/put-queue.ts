@@ -8,6 +8,7 @@ import {
   type ControlPathDeps,
   type ControlRequestContext,
   deleteDoneWarning,
+  findQueueWarnings,
   jsonResponse,
   omitUndefined,
   problemResponse,
@@ -56,6 +57,8 @@ export async function putQueue(path: ControlPathDeps, call: ControlRequestContex
   }
   const view = buildQueueView(broker, caller, topic, put.queue, put.isPushNew ? push?.secretIfNew : undefined)
   const warnings = listWarnings(path, call, given, put)
+  const image = broker.image.topicNamed(topic)
+  if (image !== null) warnings.push(...(await findQueueWarnings(broker, image, put.queue.settings, given)))
   if (warnings.length > 0) view.warnings = warnings
   const current = put.queue.settings.push
   return withAuditedSettings(jsonResponse(view, put.isNew ? 201 : 200), {

@@ -63,7 +63,15 @@ const JobSearchSchema = z
         ...JobSchema.shape,
         state: z
           .enum([...JOB_STATES, 'finished'])
-          .describe('State of the job. It is `finished` if it was acknowledged, discarded, purged or skipped.'),
+          .describe(
+            'State of the job. It is `finished` if it was acknowledged, cancelled, discarded, purged or skipped.',
+          ),
+        outcome: z
+          .enum(['completed', 'cancelled', 'expired'])
+          .optional()
+          .describe(
+            'How a finished job ended, if that is known. `completed` needs a results topic. Discarded and purged jobs count as `cancelled`.',
+          ),
         attempts: z
           .int()
           .min(0)
@@ -259,7 +267,7 @@ async function findJob(
   const out = new ByteWriter()
   if (job !== null) {
     const extraFieldsAt = (offset: number): Uint8Array | null =>
-      offset === job.offset ? encodeJobFields(job.state, job) : null
+      offset === job.offset ? encodeJobFields(job.state, job, job.outcome) : null
     const part = { partition: job.partition, batches: [job.batch], extraFieldsAt }
     writeQueueRecords(new RecordsJsonWriter(broker.codec), out, [part], 'records')
   }
@@ -280,7 +288,11 @@ function isResultJson(text: string): boolean {
   }
 }
 
-function encodeJobFields(state: string, { id, attempts, until, failedAt, reason, receiver }: JobStatus): Uint8Array {
+function encodeJobFields(
+  state: string,
+  { id, attempts, until, failedAt, reason, receiver }: JobStatus,
+  outcome?: string,
+): Uint8Array {
   const fields = {
     state,
     attempts,
@@ -289,6 +301,7 @@ function encodeJobFields(state: string, { id, attempts, until, failedAt, reason,
     receiver: receiver?.name,
     id,
     failedAt: failedAt ?? undefined,
+    outcome,
   }
   return encoder.encode(`,${JSON.stringify(fields).slice(1, -1)}`)
 }

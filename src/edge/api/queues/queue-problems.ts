@@ -22,7 +22,7 @@ export function queueRefusalToProblem(refusal: QueueServiceRefusal, topic: strin
       const { queue, setting } = refusal
       return new Problem(
         'queue-differs',
-        `The ${setting} setting of queue "${queue}" cannot be changed. Delete the queue and create it again.`,
+        `The ${setting} setting of queue "${queue}" differs. To change it, run \`naru queue order\` or use POST /v1/topics/{topic}/queues/{queue}/order.`,
         {
           queue,
           setting,
@@ -41,6 +41,22 @@ export function queueRefusalToProblem(refusal: QueueServiceRefusal, topic: strin
       const detail = `Queue "${queue}" limits the leases per key, so it does not allow ack=now. Acknowledge each job after it has run.`
       return new Problem('queue-differs', detail, { queue, setting })
     }
+    case 'order-fixed': {
+      const { queue, why } = refusal
+      const reason =
+        why === 'sqs'
+          ? 'it belongs to an SQS queue'
+          : 'it has not read all partitions from before the last resize. Retry once it has'
+      return new Problem('queue-differs', `The order of queue "${queue}" cannot change, because ${reason}.`, {
+        queue,
+        setting: 'order',
+      })
+    }
+    case 'too-many-cancelled':
+      return new Problem(
+        'limit-reached',
+        `Queue "${refusal.queue}" has too many cancelled jobs in its backlog. Process or purge the backlog first.`,
+      )
     case 'not-pushing': {
       const { queue } = refusal
       return new Problem('queue-differs', `Queue "${queue}" does not push to a URL. Set "push" on the queue first.`, {

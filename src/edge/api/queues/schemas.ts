@@ -6,6 +6,7 @@ import {
   type DescribedQueue,
   QUEUE_SETTINGS,
   KEY_LIMITS,
+  LOSS_CAUSES,
   RECEIVER_TRANSPORTS,
   type UnacknowledgedState,
 } from '../../../core/services/queues/index.ts'
@@ -72,6 +73,10 @@ export const QueuePutOpenApiSchema = z
   .openapi('QueuePut', {
     description: 'Settings of a queue. Omitted settings keep their current value, or use the default for a new queue.',
   })
+
+export const QueueOrderRequestSchema = z
+  .strictObject({ order: z.enum(QUEUE_SETTINGS.order.choices).describe(QUEUE_SETTINGS.order.summary) })
+  .openapi('QueueOrder')
 
 const receipts = z
   .array(ReceiptSchema)
@@ -309,6 +314,22 @@ const BulkOperationSchema = z
   })
   .openapi('QueueOperation')
 
+const LossSchema = z
+  .object({
+    at: z.string().describe('Time when the loss was noticed, in RFC 3339 format.'),
+    cause: z
+      .enum(LOSS_CAUSES)
+      .describe(
+        '`deletion` is retention or a trim, `recovery` an accepted data loss, and `truncation` a power failure with `flush: os`.',
+      ),
+    isDead: z.boolean().describe('True if the jobs count toward `deadLost` instead of `lost`.'),
+    count: Count.describe('Number of jobs.'),
+    partition: PartitionNumberSchema,
+    from: Offset.describe('Start of the range of offsets that contained the jobs.'),
+    until: Offset.describe('Offset after that range.'),
+  })
+  .openapi('QueueLoss')
+
 export const QueueSchema = z
   .object({
     topic: TopicNameSchema,
@@ -361,14 +382,36 @@ export const QueueSchema = z
     completed: Count.describe('Total number of records that receivers have acknowledged.'),
     failed: Count.describe('Total number of failed deliveries, by `nack` or lease expiry. Each attempt counts.'),
     lost: Count.describe(
-      'Total number of records that retention or a trim deleted before the queue processed them. Deleted records ' +
+      'Total number of records that were deleted or compacted before the queue processed them. Deleted records ' +
         'are counted by offset, so the number can include records that the queue would have skipped.',
     ),
+    cancelled: Count.optional().describe(
+      'Total number of jobs that were cancelled, discarded or purged. Absent if there are none.',
+    ),
+    expired: Count.optional().describe(
+      'Total number of jobs that were skipped after their TTL. Absent if there are none.',
+    ),
+    deadMoved: Count.optional().describe(
+      'Total number of dead jobs of which only the dead-letter copy was kept. Absent if there are none.',
+    ),
+    deadLost: Count.optional().describe(
+      'Total number of dead jobs that were deleted from the topic. Absent if there are none.',
+    ),
+    losses: z
+      .array(LossSchema)
+      .optional()
+      .describe(`The latest ${limits.LOSSES_MAX} losses, oldest first. Absent if there are none.`),
+    isReordering: z
+      .literal(true)
+      .optional()
+      .describe(
+        'Present while delivery pauses after a change to key order, until the queue has read the keys of its jobs.',
+      ),
     warnings: z
       .array(z.string())
       .optional()
       .describe(
-        'Warnings about settings that the broker could not fully apply, such as the default dead-letter topic or changed tags. ' +
+        'Warnings about settings that the broker could not fully apply, or with which jobs can be lost. ' +
           'Present only in the response to the request that creates or updates the queue.',
       ),
     partitions: z
@@ -479,6 +522,10 @@ export const UnacknowledgedRecordsSchema = z
 export const QueueSettlementResponseSchema = z
   .object({
     count: Count.describe('Number of records affected.'),
+    warnings: z
+      .array(z.string())
+      .optional()
+      .describe('Present if retention may delete a record before its next attempt is due.'),
     deadEvicted: QueueSchema.shape.deadEvicted,
     operation: z
       .string()
@@ -516,7 +563,16 @@ export function queueView(
   }
   const about = settingsView(QUEUE_SETTINGS, given, isTopicVisible)
   const isEstimate = partitions.some((partition) => partition.isEstimate)
-  const { completed = 0, failed = 0, lost = 0, operations } = described.totals ?? {}
+  const {
+    completed = 0,
+    failed = 0,
+    lost = 0,
+    cancelled,
+    expired,
+    deadMoved,
+    deadLost,
+    operations,
+  } = described.totals ?? {}
   const waiting = sums.backlog === null ? null : sums.backlog + sums.ready
   const jobs = {
     waiting,
@@ -542,7 +598,19 @@ export function queueView(
     completed,
     failed,
     lost,
+    cancelled,
+    expired,
+    deadMoved,
+    deadLost,
     partitions,
+    ...(described.losses.length > 0 && {
+      losses: described.losses.map((loss) => ({
+        ...loss,
+        cause: loss.cause as (typeof LOSS_CAUSES)[number],
+        at: new Date(loss.at).toISOString(),
+      })),
+    }),
+    ...(described.isReordering && { isReordering: true }),
     ...(given.fair && { isFairnessLimited: described.isFairnessLimited }),
     ...(described.evictedCount > 0 && { deadEvicted: described.evictedCount }),
     ...(operations && {

@@ -7,6 +7,7 @@ import { type Problem, refusalToProblem, topicView, partitionChangeWarning } fro
 import { jsonResponse, problemResponse } from '../responses.ts'
 import { findKeyIndexWarnings } from './key-index-warnings.ts'
 import type { ControlPathDeps } from './table.ts'
+import { findCleanupWarnings } from './work-warnings.ts'
 
 const RESIZE_WARNING =
   'TypeScript producers of version 0.3.0 and earlier fail the sends that meet a sealed partition. ' +
@@ -14,12 +15,15 @@ const RESIZE_WARNING =
 
 export async function submitTopicCommand(path: ControlPathDeps, command: TopicCommand): Promise<Response> {
   const warnings = warningsAbout(path.broker, command) ?? (await deadLetterWarningsAbout(path.broker, command))
+  const known = command.kind === 'alter-topic' ? path.broker.image.topicNamed(command.name) : null
+  const before = known && path.broker.metadataRouteOf(known).config
   const reply = await path.broker.submit(command)
   if ((reply.kind === 'created' || reply.kind === 'altered') && 'config' in command) {
     const topic = path.broker.image.topicById(reply.topic.id)
     const changed = Object.keys(command.config ?? {})
     const found =
       topic === null ? [] : await findKeyIndexWarnings(path.broker, topic, changed, reply.kind === 'created')
+    if (topic !== null) found.push(...(await findCleanupWarnings(path.broker, topic, before)))
     if (found.length > 0) return topicCommandReplyToResponse(path, reply, [...(warnings ?? []), ...found])
   }
   return topicCommandReplyToResponse(path, reply, warnings)

@@ -23,6 +23,11 @@ export function registerGroupMetrics(registry: MetricsRegistry, broker: Broker):
   )
   registry.gauges('naru_group_lag_seconds', () => lagSeconds(broker))
   registry.gauges('naru_group_members', () => membersByGroup(groups))
+  registry.totals('naru_group_lost_total', () =>
+    [...groups.localGroups()]
+      .filter(({ name }) => lag.isTracked(name))
+      .map(({ name }): Sample => [{ group: name }, groups.unreadLosses.of(name)?.lost ?? 0]),
+  )
   // These gauges let a dashboard show how many groups and offsets are missing from the per-group series.
   registry.gauge('naru_metrics_untracked', () => untrackedCount(groups), { kind: 'groups' })
   registry.gauge('naru_metrics_untracked', () => lag.untrackedLags, { kind: 'group_topics' })

@@ -7,6 +7,7 @@ import type { MetricsRegistry } from '../registry.ts'
 
 /** Maximum number of partitions to measure per scrape. Each needs an end offset from its leader. */
 const MEASURED_PARTITIONS_MAX = 1_000
+const OUTCOMES = ['cancelled', 'expired', 'deadMoved', 'deadLost'] as const
 const STATES = ['ready', 'leased', 'waiting', 'dead'] as const
 
 type QueueView = ReturnType<Broker['queues']['localQueues']> extends Iterable<infer View> ? View : never
@@ -46,6 +47,11 @@ export function registerQueueMetrics(registry: MetricsRegistry, broker: Broker, 
   registry.totals('naru_queue_completed_total', () => samplesOf(({ totals }) => totals?.completed ?? 0))
   registry.totals('naru_queue_failed_total', () => samplesOf(({ totals }) => totals?.failed ?? 0))
   registry.totals('naru_queue_lost_total', () => samplesOf(({ totals }) => totals?.lost ?? 0))
+  registry.totals('naru_queue_removed_total', () =>
+    reported.flatMap(({ topic, queue, totals }) =>
+      OUTCOMES.map((outcome): Sample => [{ topic, queue, outcome }, totals?.[outcome] ?? 0]),
+    ),
+  )
   registry.gauges('naru_queue_push_down', () =>
     Array.from(queues.push.localStatuses(), ({ topic, queue, obstacle }): Sample => {
       return [{ topic, queue }, obstacle === null ? 0 : 1]

@@ -280,6 +280,10 @@ export const TrimResponseSchema = z
     topic: TopicNameSchema,
     partition: z.int().describe('Partition number, starting at 0.'),
     logStartOffset: OffsetSchema.describe('Offset of the oldest record that remains.'),
+    warnings: z
+      .array(z.string())
+      .optional()
+      .describe('Present if a queue or consumer group had not finished the deleted records.'),
   })
   .openapi('Trimmed')
 

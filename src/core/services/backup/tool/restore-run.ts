@@ -2,7 +2,13 @@
 // idempotent, so a second run continues an interrupted one. `../restore-target.ts` describes the steps.
 
 import { isInternalName, limits, type TopicId } from '../../../foundation/base/index.ts'
-import { GROUPS_TOPIC, hasFeature, NEWEST_FEATURE_LEVEL, resolveTopicConfig } from '../../../cluster/metadata/index.ts'
+import {
+  GROUPS_TOPIC,
+  hasFeature,
+  NEWEST_FEATURE_LEVEL,
+  resolveTopicConfig,
+  retentionPeriodMs,
+} from '../../../cluster/metadata/index.ts'
 import { appendedAtOf, batchBytesOf } from '../../../storage/record/index.ts'
 import type { TopicDefinition } from '../cut.ts'
 import { GroupLogRepair } from '../group-log-repair.ts'
@@ -11,7 +17,7 @@ import type { RestoredTopic, RestoreStep } from '../restore-target.ts'
 import { forEachConcurrently } from './concurrency.ts'
 import { type BackupCluster, BackupError, type BackupToolContext, type TransferObserver } from './context.ts'
 import { type Manifest, type PartitionBackupManifest, topicPartitionMapKey } from './manifest.ts'
-import { isBatchLive, retentionPeriodMs, withArchivedRecordsRetained, withoutExpiry } from './restored-topics.ts'
+import { isBatchLive, withArchivedRecordsRetained, withoutExpiry } from './restored-topics.ts'
 import { type BackupSummary, countRecords, summarizeBackup, totalFileBytes } from './summary.ts'
 import { damagedBackupError, readDataFile, verifyBackup } from './verify.ts'
 

@@ -1,13 +1,7 @@
 // Decides the settings with which a topic is restored, and which of its records have expired since the backup.
 
 import { isBugInjected, isInternalName } from '../../../foundation/base/index.ts'
-import {
-  isArchived,
-  mayTopicBeArchived,
-  resolveTopicConfig,
-  TOPIC_SETTINGS,
-  type TopicConfig,
-} from '../../../cluster/metadata/index.ts'
+import { isArchived, mayTopicBeArchived, resolveTopicConfig, TOPIC_SETTINGS } from '../../../cluster/metadata/index.ts'
 import { appendedAtOf, ttlMsOf } from '../../../storage/record/index.ts'
 import type { TopicDefinition } from '../cut.ts'
 import { longerRetention } from '../restore-target.ts'
@@ -53,13 +47,6 @@ export function withArchivedRecordsRetained(
   if (!hasArchivedRecords || (retentionMs === config.retentionMs && retentionBytes === config.retentionBytes))
     return topic
   return { ...topic, config: { ...topic.config, retentionMs, retentionBytes } }
-}
-
-/** Returns how long a topic keeps its records in any tier, or infinity if time does not delete them. */
-export function retentionPeriodMs(config: Readonly<TopicConfig>): number {
-  if (config.cleanup === 'compact' || config.keep !== 'recent') return Infinity
-  const ms = isArchived(config) ? longerRetention(config.retentionMs, config.archiveRetentionMs) : config.retentionMs
-  return ms < 0 ? Infinity : ms
 }
 
 /** Whether a batch has outlived neither its TTL nor the retention period. */

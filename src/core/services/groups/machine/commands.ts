@@ -322,7 +322,18 @@ export type GroupTimerCommand =
   | { kind: 'plan-expired'; group: string; epoch: number }
   | { kind: 'offsets-expired'; group: string }
 
+/** Reports that a partition no longer has the records from `from` up to `until`. */
+export interface NoteLossCommand {
+  kind: 'note-loss'
+  group: string
+  topicId: TopicId
+  partition: number
+  from: number
+  until: number
+}
+
 export type GroupCommand =
+  | NoteLossCommand
   | JoinCommand
   | HeartbeatCommand
   | PollCommand
@@ -364,6 +375,7 @@ export interface Membership {
 }
 
 export type GroupReply =
+  | { kind: 'loss-noted'; count: number }
   | ({ kind: 'joined' } & Membership)
   | ({ kind: 'alive' } & Membership)
   /** Each assigned partition appears either in `positions`, with its committed offset, or in `undecided`. */

@@ -47,10 +47,11 @@ import {
   scheduleGroupRefresh,
 } from './state/timers.ts'
 import { ConsumerGroupState, GroupMemberState } from './state/group.ts'
-import type { GroupRecord } from './state/records.ts'
+import { type GroupRecord, type GroupLosses } from './state/records.ts'
 import type { GroupTopicLookup } from './state/topics.ts'
 import type { GroupsView, GroupView } from './view.ts'
 import { mayChangeSet } from './assign/current-set.ts'
+import { decideNoteLoss, withoutOrphanedLosses } from './commands/losing.ts'
 
 /** Dependencies and settings of a group state machine. */
 export interface GroupMachineOptions {
@@ -112,6 +113,10 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
     return idle
   }
 
+  lossesOf(group: string): GroupLosses | null {
+    return this.#groups.get(group)?.losses ?? null
+  }
+
   committedOffset(group: string, topicId: TopicId, partition: number): number | null {
     return this.#groups.get(group)?.offsets.get(topicId, partition)?.nextOffset ?? null
   }
@@ -129,7 +134,7 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
   decide(command: GroupCommand, now: number): GroupDecision {
     const group = this.#groups.get(command.group)
     if (group !== undefined && group.record !== null) {
-      const decision = decideKnown(group, command, now, this.#context)
+      const decision = withoutOrphanedLosses(group, decideKnown(group, command, now, this.#context))
       if (!decision.records.some((record) => mayChangeSet(group, record, this.#context.topics))) return decision
       return { ...decision, timers: [...(decision.timers ?? []), scheduleGroupRefresh(group.name)] }
     }
@@ -167,6 +172,10 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
         // Reinsert the entry, so that the map stays ordered from oldest to newest.
         group.settled.delete(record.producerId)
         group.settled.set(record.producerId, record)
+        return NO_TIMERS
+      case 'losses':
+        group.losses = record.losses
+        this.#removeIfEmpty(group)
         return NO_TIMERS
       case 'settled-removed':
         group.settled.delete(record.producerId)
@@ -244,7 +253,9 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
 
   snapshot(): Iterable<GroupRecord> {
     const records: GroupRecord[] = []
-    for (const { record, members, classicMembers, classicPlan, offsets, pending, settled } of this.#groups.values()) {
+    for (const group of this.#groups.values()) {
+      const { record, members, classicMembers, classicPlan, offsets, pending, settled, losses } = group
+      if (losses !== null) records.push({ kind: 'losses', group: group.name, losses })
       if (record !== null) records.push(record)
       for (const member of members.values()) records.push(member.record)
       if (classicPlan !== null) records.push(classicPlan)
@@ -318,6 +329,8 @@ function decideKnown(
       return command.skipped === undefined
         ? decideRefreshGroup(group, context)
         : decideSkipTails(group, command.skipped, now, context)
+    case 'note-loss':
+      return decideNoteLoss(group, command, now)
     case 'describe':
       return { records: [], reply: described(group) }
     case 'session-expired':

@@ -37,6 +37,8 @@ const TRIM_AFTER_MS = 5_000
 const RECHECK_INTERVAL_MS = 30_000
 
 export class AcknowledgedRecordTrimmer implements TimerListener {
+  /** For each topic in which only some queues have `deleteDone`, one that lacks it. */
+  readonly lacking = new Map<TopicId, string>()
   readonly #context: RecordTrimmerContext
   readonly #topics = new Set<TopicId>()
   /** Topics that must be rechecked even if their queues make no progress. */
@@ -96,14 +98,16 @@ export class AcknowledgedRecordTrimmer implements TimerListener {
 
   /** Trims one topic. Returns false if it must be rechecked even without further acknowledgements. */
   async #trimTopic(topicId: TopicId): Promise<boolean> {
+    this.lacking.delete(topicId)
     if (this.#context.isDeleted(topicId)) return true
     const queues = await this.#collectRequiredOffsets(topicId, 'queues')
     const groups = await this.#collectRequiredOffsets(topicId, 'groups')
     if (queues.kind !== 'needed' || groups.kind !== 'needed') return false
-    const deletingCount = queues.queues.filter(({ deletesDone }) => deletesDone).length
-    if (deletingCount === 0) return true
+    if (!queues.queues.some(({ deletesDone }) => deletesDone)) return true
+    const lacking = queues.queues.find(({ deletesDone }) => !deletesDone)
+    if (lacking !== undefined) this.lacking.set(topicId, lacking.queue)
     // The deletion of a queue without the setting is not reported as progress.
-    if (deletingCount < queues.queues.length) return false
+    if (lacking !== undefined) return false
     const unread = new MinOffsetTracker()
     for (const { partition, offset } of groups.offsets) unread.add(partition, offset)
     // The announcement is repeated, because a broker forgets it when it restarts.

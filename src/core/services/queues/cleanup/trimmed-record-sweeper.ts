@@ -2,26 +2,28 @@
 // trimming or compaction, and can then no longer be delivered. Without the sweep, these records would stay in the
 // queue's counts, block later records with the same key and count toward the limit of unacknowledged records. The sweep
 // also moves the queue's position and deferred keys to the log start offset if retention has passed them. The state
-// machine counts trimmed records as lost.
+// machine counts trimmed records as lost. Under `keep`, a queue without receivers moves past the records that are not
+// its jobs, so that it does not hold them.
 
 import type { TimerListener, TimerHandle, Timers } from '../../../foundation/timers/index.ts'
-import type { QueueId, QueueView } from '../machine/commands.ts'
+import { type QueueId, type QueueView, type NextDeliverableRecords } from '../machine/commands.ts'
 import type { QueuePartition } from '../machine/queue-partition.ts'
 import type { QueueState } from '../machine/queue.ts'
-import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
 import { fetchOffsetBounds } from '../../groups/index.ts'
-import { readRecordsAtOffsets } from '../../redelivery/index.ts'
+import { readRecordsAtOffsets, readRecordsFrom } from '../../redelivery/index.ts'
 import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
 import type { QueueOperations } from '../queue-operations.ts'
+import { GapClassifier, type StatusSource } from '../delivery/gap-classifier.ts'
 
 export interface TrimmedRecordSweeperContext {
-  readonly fetchPath: FetchSessionDependencies
+  readonly fetchPath: StatusSource
   readonly timers: Timers
 }
 
 interface QueueOperationsForSweeper extends QueueOperations {
   /** Wakes the dispatcher of a queue. Returns false if no receiver is waiting. */
   wakeDispatcher(name: QueueId): boolean
+  truncatedAt(name: QueueId, partition: number): Promise<number>
 }
 
 /** Time for a woken dispatcher to store its position. */
@@ -121,7 +123,11 @@ export class TrimmedRecordSweeper implements TimerListener {
     const state = queue.partitions.get(partition)
     const gone = state === undefined ? [] : await this.#findGone(queue, state, route, logStartOffset)
     const from = state?.nextOffset ?? 0
-    const next = from < logStartOffset ? { from, nextOffset: logStartOffset, offsets: [], keyHashes: [] } : null
+    const maySkip = route.config.keep !== 'recent' && from < bounds.nextOffset
+    let next: NextDeliverableRecords | null = null
+    if (from < logStartOffset) next = { from, nextOffset: logStartOffset, offsets: [], keyHashes: [] }
+    else if (maySkip && (queue.record?.settings.paused === true || !this.#coordinator.wakeDispatcher(name)))
+      next = await this.#findSkippable(queue, route, partition)
     // The queue may have been deleted and created again during the reads.
     if ((gone.length === 0 && next === null) || this.#coordinator.queue(name) !== queue) return false
     // With `recordsMax: 0`, this command leases nothing.
@@ -134,10 +140,55 @@ export class TrimmedRecordSweeper implements TimerListener {
       gone,
       next,
       logStartOffset,
+      isCompacted: route.config.cleanup !== 'delete',
     })
+    const isRemoved = (offset: number): boolean =>
+      state!.at(offset) === undefined && !state!.evicted.has(offset) && !state!.cancelled.has(offset)
+    // A busy topic always has more to skip, and must not keep the sweep from the other queues.
     return (
-      reply.kind === 'taken' && gone.some((offset) => state!.at(offset) === undefined && !state!.evicted.has(offset))
+      reply.kind === 'taken' &&
+      (gone.some(isRemoved) ||
+        (maySkip && next !== null && bounds.nextOffset - next.nextOffset > next.nextOffset - from))
     )
+  }
+
+  /** Reads once from the queue's position, and returns the offsets before its next job, or null if there are none. */
+  async #findSkippable(
+    queue: QueueState,
+    route: TopicRoutingTable,
+    partition: number,
+  ): Promise<NextDeliverableRecords | null> {
+    const { fetchPath } = this.#context
+    const { record, rewinds } = queue
+    const state = queue.partitions.get(partition)
+    const from = state?.nextOffset ?? 0
+    // Moving on would hide a truncation.
+    if (record === null || (await this.#coordinator.truncatedAt(queue.name, partition)) !== Infinity) return null
+    const { tags, deadLetterExpired: takesExpired } = record.settings
+    const wanted = {
+      bytesMax: Infinity,
+      tags: tags.length === 0 ? null : new Set(tags),
+      offsets: null,
+      isKeyed: false,
+      takesExpired,
+    }
+    const slice = await readRecordsFrom(fetchPath, route, partition, from, {
+      ...wanted,
+      recordsMax: 1 + (state?.cancelled.count ?? 0),
+    })
+    if (slice?.slicer === undefined || slice.slicer.fromOffset !== from) return null
+    const nextOffset = slice.offsets.find((offset) => state?.cancelled.has(offset) !== true) ?? slice.nextOffset
+    const gaps = new GapClassifier(queue, fetchPath)
+    await gaps.add(partition, slice.slicer.gaps ?? [])
+    if (nextOffset === from || queue.record !== record || queue.rewinds !== rewinds) return null
+    return {
+      from,
+      nextOffset,
+      offsets: [],
+      keyHashes: [],
+      gaps: gaps.take(partition),
+      epoch: slice.slicer.epochAt(nextOffset - 1),
+    }
   }
 
   /** Returns the offsets of tracked records that can no longer be delivered. */
@@ -150,6 +201,8 @@ export class TrimmedRecordSweeper implements TimerListener {
     const { deadLetterExpired } = queue.record!.settings
     const isCompacted = route.config.cleanup !== 'delete'
     const gone = state.evicted.lowest(OFFSETS_MAX, 0, logStartOffset)
+    // The count of unread losses needs the cancelled offsets until the queue has passed them.
+    gone.push(...state.cancelled.lowest(OFFSETS_MAX, 0, Math.min(logStartOffset, state.nextOffset ?? 0)))
     for (const one of SWEPT_STATES) {
       const offsets = state.offsetsIn(one, OFFSETS_MAX)
       gone.push(...offsets.filter((offset) => offset < logStartOffset))

@@ -15,6 +15,7 @@ import { StaleFailureDeleter } from '../results/stale-failure-deleter.ts'
 import type { QueueOperations } from '../queue-operations.ts'
 import type { EventLogger } from '../../../foundation/ports/index.ts'
 import { matchesReason } from '../machine/failure-reasons.ts'
+import { fetchAbsence } from '../cleanup/absence.ts'
 
 /**
  * How long a request waits for an operation, or for dead records to be copied to the dead-letter topic. It must stay below
@@ -228,6 +229,7 @@ export class BulkOperationRunner {
       offsets: offsets.filter((offset) => offset < end),
       end,
       gone,
+      absence: gone.size > 0 ? await fetchAbsence(this.#context.fetchPath, queue.name.topicId, partition) : undefined,
       keyHashes,
     }
   }

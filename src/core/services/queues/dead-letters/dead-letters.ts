@@ -11,6 +11,7 @@ import type { JobResultWriter } from '../results/job-result-writer.ts'
 import { SQS_ID_HEADER, sqsMessageIdOf } from '../sqs-message-id.ts'
 import { type RecordCopyHeaders, RecordCopier, type RecordCopierContext } from '../../redelivery/index.ts'
 import type { QueueOperations } from '../queue-operations.ts'
+import { fetchAbsence } from '../cleanup/absence.ts'
 
 export interface DeadLetterWriterContext extends RecordCopierContext, DeadRecordGrouperContext {
   readonly clock: Clock
@@ -89,7 +90,7 @@ export class DeadLetterWriter {
     if (results !== null && !(await this.#results.storeFailures(queue, results, deaths))) return false
     const copied =
       topic === null
-        ? deaths.map(({ records }): CopyOutcome => ({ copied: [], refused: [...records.keys()] }))
+        ? deaths.map(({ records }): CopyOutcome => ({ copied: [], refused: [...records.keys()], gone: [] }))
         : await Promise.all(deaths.map((death) => this.#copyOne(queue, topic, death)))
     for (const kind of ['copied', 'refused'] as const) {
       const receipts = deaths.flatMap(({ partition, lease }, i) =>
@@ -102,6 +103,19 @@ export class DeadLetterWriter {
         // If the disk is full, the command fails immediately, so retrying without a backoff would block the event loop.
         if (noted.kind !== 'copies-kept') return false
       }
+    }
+    for (const [i, { partition, lease }] of deaths.entries()) {
+      if (copied[i].gone.length === 0) continue
+      const receipts = copied[i].gone.map((offset) => ({ partition, offset, lease }))
+      const absence = await fetchAbsence(this.#context.fetchPath, name.topicId, partition)
+      const noted = await this.#coordinator.submit({
+        kind: 'dead-copied',
+        ...name,
+        receipts,
+        wereCopied: false,
+        absence,
+      })
+      if (noted.kind !== 'copies-kept') return false
     }
     return !copied.includes(RETRY_LATER)
   }
@@ -132,7 +146,8 @@ export class DeadLetterWriter {
       },
     })
     if (result.kind === 'later') return RETRY_LATER
-    const count = result.kind === 'gone' ? offsets.length : result.gone
+    const gone = new Set(result.kind === 'gone' ? offsets : result.gone)
+    const count = gone.size
     if (count > 0) {
       this.#context.events.warn('dead-letter-gone', { topic: route.topic.name, partition, offset: offsets[0], count })
     }
@@ -141,17 +156,22 @@ export class DeadLetterWriter {
       this.#context.events.warn('dead-letter-refused', { topic, partition, offset, why: refusal.kind })
       refused.add(offset)
     }
-    return { copied: offsets.filter((offset) => !refused.has(offset)), refused: [...refused] }
+    return {
+      copied: offsets.filter((offset) => !refused.has(offset) && !gone.has(offset)),
+      refused: [...refused],
+      gone: [...gone],
+    }
   }
 }
 
-/** The offsets that were copied, and those that the dead-letter topic rejected permanently. */
+/** The offsets that were copied, that the dead-letter topic rejected permanently, and whose records no longer exist. */
 interface CopyOutcome {
   readonly copied: readonly number[]
   readonly refused: readonly number[]
+  readonly gone: readonly number[]
 }
 
-const RETRY_LATER: CopyOutcome = { copied: [], refused: [] }
+const RETRY_LATER: CopyOutcome = { copied: [], refused: [], gone: [] }
 
 interface DeadRecordOrigin {
   readonly topic: string

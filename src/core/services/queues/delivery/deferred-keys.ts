@@ -53,5 +53,6 @@ export async function readDeferredKeys(
     offsets,
     keyHashes,
     logStartOffset: bounds.logStartOffset,
+    isCompacted: route.config.cleanup !== 'delete',
   }
 }

@@ -25,6 +25,7 @@ import type { QueueTurns } from '../scheduling/queue-turns.ts'
 import { ALL_KEYS_HASH } from '../machine/served-times.ts'
 import { classLackingKeys, readKeys } from './late-keys.ts'
 import type { SelectionOptions } from '../scheduling/scheduler.ts'
+import { isTopicCompacted } from '../cleanup/absence.ts'
 
 export interface QueueDispatcherContext extends QueueRecordPrefetcherContext {
   readonly timers: Timers
@@ -392,6 +393,7 @@ export class QueueDispatcher {
       kind: 'take',
       ...this.#name,
       ...taking,
+      isCompacted: gone.length > 0 && isTopicCompacted(this.#context.fetchPath, this.#name.topicId),
       perKeyMax,
       ...leaseOptionsOf(ask),
     })

@@ -24,6 +24,7 @@ import {
   readIntoRecordSlicer,
   fetchRequestAtOffset,
 } from '../../redelivery/index.ts'
+import { GapClassifier, type StatusSource } from './gap-classifier.ts'
 
 /** Candidate records of one partition to propose for a lease. */
 export interface LeaseCandidates {
@@ -61,7 +62,7 @@ const REMOTE_READ_WAIT_MS = 50
 const NO_RECORDS: RecordSlice = { offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0 }
 
 export interface QueueRecordPrefetcherContext {
-  readonly fetchPath: FetchSessionDependencies
+  readonly fetchPath: StatusSource
   /** Budget for bytes that were read but not delivered, shared by all queues of this broker. */
   readonly readAhead: WeightedSemaphore
 }
@@ -82,6 +83,7 @@ export class QueueRecordPrefetcher {
   /** The unconsumed remainder of the last read at each position. */
   readonly #buffers = new Map<FetchPosition, RecordSlicer>()
   readonly #readAhead: WeightedSemaphore
+  readonly #gaps: GapClassifier
   readonly #readyReader: ReadyRecordReader
   /** The selected ready records that have not been proposed yet, most deserving first. */
   #ready: readonly RecordLocation[] = []
@@ -110,6 +112,7 @@ export class QueueRecordPrefetcher {
     this.queue = queue
     this.#readAhead = readAhead
     this.#readyReader = new ReadyRecordReader(queue, fetchPath, readAhead)
+    this.#gaps = new GapClassifier(queue, fetchPath)
     this.#host = fetchPath
     this.#session = session
     this.#expectedOffsets = expectedOffsets
@@ -244,7 +247,14 @@ export class QueueRecordPrefetcher {
     if (nextOffset <= from) return null
     this.#expectedOffsets.set(partition, nextOffset)
     const logStartOffset = this.#takeLostUntil(position)
-    const next = { from, nextOffset, offsets: [], keyHashes: [], epoch: lastReadEpoch(position) ?? undefined }
+    const next = {
+      from,
+      nextOffset,
+      offsets: [],
+      keyHashes: [],
+      epoch: lastReadEpoch(position) ?? undefined,
+      gaps: this.#gaps.take(partition),
+    }
     return foundOf(partition, NO_RECORDS, { recordsMax: 0, redeliveries: [], gone: [], next, logStartOffset })
   }
 
@@ -316,6 +326,7 @@ export class QueueRecordPrefetcher {
       const { partition } = position.reader
       const from = this.#expectedOffsets.get(partition) ?? 0
       const isKeyed = this.queue.record !== null && this.queue.needsKeys(partition)
+      slicer.gaps ??= []
       const part = await slicer.take({
         recordsMax: scanMax,
         bytesMax,
@@ -326,6 +337,7 @@ export class QueueRecordPrefetcher {
       })
       session.advance(position, slicer)
       if (slicer.isExhausted || this.#readAhead.isFull) this.#releaseBuffer(position)
+      if (slicer.gaps.length > 0) await this.#gaps.add(partition, slicer.gaps.splice(0))
       const { nextOffset } = slicer
       if (part.offsets.length === 0 && nextOffset < from + SKIPPED_OFFSETS_MAX) {
         if (++reads % READS_PER_YIELD === 0) await session.yieldToEventLoop()
@@ -334,7 +346,14 @@ export class QueueRecordPrefetcher {
       this.#expectedOffsets.set(partition, nextOffset)
       const logStartOffset = this.#takeLostUntil(position)
       const { offsets, keyHashes } = part
-      const next = { from, nextOffset, offsets, keyHashes, epoch: lastReadEpoch(position) ?? undefined }
+      const next = {
+        from,
+        nextOffset,
+        offsets,
+        keyHashes,
+        epoch: lastReadEpoch(position) ?? undefined,
+        gaps: this.#gaps.take(partition),
+      }
       this.readsAhead ||= this.#isFair && keyHashes.some((keyHash) => keyHash !== null)
       return foundOf(partition, part, {
         recordsMax: this.readsAhead ? 0 : recordsMax,

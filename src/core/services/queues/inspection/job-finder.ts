@@ -24,7 +24,7 @@ const TURN_OFFSETS_MAX = 32_000
 const POSITION_ID = /^(\d{1,5})-(\d{1,15})-\d+$/
 const encoder = new TextEncoder()
 
-interface JobFinderContext {
+export interface JobFinderContext {
   readonly fetchPath: FetchSessionDependencies
   readonly keys: Pick<KeyService, 'read'>
 }
@@ -45,6 +45,8 @@ interface OffsetRange {
 export class JobFinder {
   /** False once a part of the topic was left out, because it is unreadable or a limit was reached. */
   isComplete = true
+  /** For each partition that was not searched completely, the offset below which the search would continue. */
+  readonly unsearched = new Map<number, number>()
   readonly #context: JobFinderContext
   readonly #route: TopicRoutingTable
   readonly #settings: QueueSettings
@@ -72,9 +74,13 @@ export class JobFinder {
     return { kind: 'results-unavailable', queue, why: describeResultsRefusal(read.kind) }
   }
 
-  /** Returns the newest record with the id. `hint` is the position that its result names. */
-  async findRecord(hint: RecordLocation | null, places: readonly QueuePartitionPosition[]): Promise<JobRecord | null> {
-    let ranges = await this.#fetchRanges()
+  /** Returns the newest record with the id. `hint` is the position that its result names. `before` continues a search. */
+  async findRecord(
+    hint: RecordLocation | null,
+    places: readonly QueuePartitionPosition[],
+    before?: readonly RecordLocation[],
+  ): Promise<JobRecord | null> {
+    let ranges = await this.#fetchRanges(before)
     this.#deadlineMs = this.#context.fetchPath.monotonicMs() + DURATION_MS_MAX
     const named = POSITION_ID.exec(this.#request.id)
     const likely = hint ?? (named && { partition: Number(named[1]), offset: Number(named[2]) })
@@ -92,7 +98,10 @@ export class JobFinder {
         const from = Math.max(range.from, range.until - size)
         const found = await this.#search({ ...range, from })
         if (found !== null && (newest === null || found.appendedAt >= newest.appendedAt)) newest = found
-        if (!this.isComplete && this.#isAtLimit) return newest
+        if (!this.isComplete && this.#isAtLimit) {
+          for (const { partition, until } of ranges) this.unsearched.getOrInsert(partition, until)
+          return newest
+        }
         const isRestOlder = found !== null || (newest !== null && this.#searchedSince < newest.appendedAt)
         range.until = isRestOlder ? range.from : from
       }
@@ -105,11 +114,18 @@ export class JobFinder {
     return this.#readCount >= READS_MAX || this.#context.fetchPath.monotonicMs() > this.#deadlineMs
   }
 
-  async #fetchRanges(): Promise<OffsetRange[]> {
+  async #fetchRanges(before?: readonly RecordLocation[]): Promise<OffsetRange[]> {
     const { id, partitions } = this.#route.topic
     const ranges = partitions.map(async ({ partition }): Promise<OffsetRange[]> => {
+      const end =
+        before === undefined
+          ? Number.MAX_SAFE_INTEGER
+          : (before.find((one) => one.partition === partition)?.offset ?? 0)
+      if (end === 0) return []
       const bounds = await fetchOffsetBounds(this.#context.fetchPath, id, partition)
-      if (!('kind' in bounds)) return [{ partition, from: bounds.logStartOffset, until: bounds.visibleEnd }]
+      if (!('kind' in bounds))
+        return [{ partition, from: bounds.logStartOffset, until: Math.min(end, bounds.visibleEnd) }]
+      this.unsearched.set(partition, end)
       this.isComplete = false
       return []
     })
@@ -132,6 +148,7 @@ export class JobFinder {
         : await readRecordsFrom(fetchPath, this.#route, partition, next, bounds, until - 1)
       this.#readCount++
       if (slice === null) {
+        this.unsearched.set(partition, Math.max(until, this.unsearched.get(partition) ?? 0))
         this.isComplete = false
         break
       }

@@ -8,27 +8,12 @@ import { appendedAtOf, RecordReader } from '../../../storage/record/index.ts'
 import { readRecordsAtOffsets, readRecordsFrom, type RecordSlice } from '../../redelivery/index.ts'
 import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
 import { identifyJob } from '../job-identity.ts'
-import type { UnacknowledgedState } from '../machine/commands.ts'
-import { NO_KEY_HASH } from '../machine/key-index.ts'
+import { jobStateOf, TRACKED_STATES } from '../machine/job-state.ts'
 import type { QueueState } from '../machine/queue.ts'
 import type { UnacknowledgedRecord } from '../machine/records.ts'
 import { findNewestDead } from './newest-dead.ts'
-import {
-  JOB_STATES,
-  type JobListRequest,
-  type JobPage,
-  type JobState,
-  type QueueServiceRefusal,
-  type RecordLocation,
-} from '../requests.ts'
+import { type JobListRequest, type JobPage, type QueueServiceRefusal } from '../requests.ts'
 import { matchesReason } from '../machine/failure-reasons.ts'
-
-const TRACKED_STATES: Record<JobState, UnacknowledgedState> = {
-  waiting: 'ready',
-  'in-flight': 'leased',
-  retrying: 'waiting',
-  dead: 'dead',
-}
 
 /** Limits of one call. A read covers up to 256 KiB of the log. */
 const READS_MAX = 256
@@ -206,19 +191,4 @@ export class JobLister {
   #containsText(text: string): boolean {
     return text.toLowerCase().includes(this.#text)
   }
-}
-
-/** Returns the state of a record that has one of the queue's tags. */
-export function jobStateOf(
-  queue: QueueState,
-  { partition, offset }: RecordLocation,
-  keyHash: number | null,
-): JobState | 'finished' {
-  const known = queue.partitions.get(partition)
-  const tracked = known?.at(offset)
-  if (tracked !== undefined) return JOB_STATES.find((state) => TRACKED_STATES[state] === tracked.state)!
-  if (known === undefined || offset >= (known.nextOffset ?? 0)) return 'waiting'
-  if (known.evicted.has(offset)) return 'dead'
-  const isDeferred = known.deferred.some((key) => key.keyHash === (keyHash ?? NO_KEY_HASH) && offset >= key.offset)
-  return isDeferred ? 'waiting' : 'finished'
 }

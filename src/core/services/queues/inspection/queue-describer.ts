@@ -122,19 +122,24 @@ export class QueueDescriber {
     const topic = this.#routes.image.topicById(topicId)
     const known = new Map(view.places.map((position) => [position.partition, position]))
     const positions = (topic?.partitions ?? []).map(async ({ partition }): Promise<CountedPartition> => {
-      const position = known.get(partition) ?? { partition, nextOffset: 0, ...NO_UNACKNOWLEDGED_RECORDS }
-      const { nextOffset, deferredCount, firstLive } = position
+      const position: QueueView['places'][number] = known.get(partition) ?? {
+        partition,
+        nextOffset: 0,
+        ...NO_UNACKNOWLEDGED_RECORDS,
+      }
+      const { nextOffset, deferredCount, firstLive, cancelledUnread = 0 } = position
       const bounds = await fetchOffsetBounds(this.#fetchPath, topicId, partition)
       if ('kind' in bounds) return { ...position, backlog: null, isEstimate: false, oldestOffset: firstLive }
       const from = Math.max(nextOffset, bounds.logStartOffset)
       const unread = await counter.count({ topicId, partition, from, end: bounds.visibleEnd, ...filters })
+      const unreadCount = Math.max(0, unread.count - cancelledUnread)
       // Records of deferred keys may have expired or been deleted since they were counted.
       const isEstimate = unread.isEstimate || deferredCount > 0
       return {
         ...position,
-        backlog: unread.count + deferredCount,
+        backlog: unreadCount + deferredCount,
         isEstimate,
-        oldestOffset: firstLive ?? unread.firstOffset,
+        oldestOffset: firstLive ?? (unreadCount > 0 ? unread.firstOffset : null),
       }
     })
     return { ...view, places: await Promise.all(positions) }

@@ -7,6 +7,8 @@ import { isAwaitingDeadLetterCopy, type QueueState } from './queue.ts'
 import { type BulkOperation, ZERO_QUEUE_TOTALS } from './totals.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
 import { readyState, type UnacknowledgedRecord, returnedState } from './unacknowledged-record.ts'
+import { causeOfAbsence, removalAt } from './outcomes.ts'
+import { hasRoomToCancel } from './cancelling.ts'
 
 /** Maximum number of stored operations per queue. A further one ends with its coordinator. */
 const STORED_OPERATIONS_MAX = 4
@@ -27,6 +29,7 @@ export function decideBulkStep(
   const draft = new UnacknowledgedRecordChangeSet(queue)
   const uncopied: number[] = []
   const changed: number[] = []
+  const gone: number[] = []
   let { count } = step.operation
   let { end: from, waitingFor } = step
   const evicted = action === 'retry' ? undefined : queue.partitions.get(partition)?.evicted
@@ -35,6 +38,12 @@ export function decideBulkStep(
   const deletesFailures = action === 'redrive' && has('storedBulkOperations') && queue.record!.settings.results !== null
   const waitsForResults =
     deletesFailures && staleFailures.reduce((sum, { offsets }) => sum + offsets.length, 0) >= STALE_FAILURES_MAX
+  const noteChanged = (offset: number): void => {
+    changed.push(offset)
+    count++
+    if (action === 'discard-dead' && has('jobOutcomes') && hasRoomToCancel(queue.partitions.get(partition)!, offset))
+      draft.setBit('cancelled', partition, offset, true)
+  }
   for (const offset of step.offsets) {
     const isEvicted = evicted?.has(offset) === true
     const isRestored = isEvicted && action === 'redrive' && !step.gone.has(offset)
@@ -45,26 +54,26 @@ export function decideBulkStep(
       break
     }
     if (isEvicted) {
-      draft.setEvicted(partition, offset, false)
+      draft.setBit('evicted', partition, offset, false)
       if (isRestored)
         draft.set(
           partition,
           offset,
           returnedState(readyState(queue.trackedHashOf(step.keyHashes?.get(offset) ?? null))),
         )
-      if (step.gone.has(offset)) continue
-      changed.push(offset)
-      count++
+      if (step.gone.has(offset)) gone.push(offset)
+      else noteChanged(offset)
       continue
     }
     const record = draft.get(partition, offset)
     if (record?.state !== stateSelectedBy(action)) continue
     if (isAwaitingDeadLetterCopy(record, queue.record!.settings)) uncopied.push(offset)
-    else if (step.gone.has(offset)) draft.set(partition, offset, null)
-    else {
+    else if (step.gone.has(offset)) {
+      draft.set(partition, offset, null)
+      gone.push(offset)
+    } else {
       draft.set(partition, offset, stateAfter(action, record))
-      changed.push(offset)
-      count++
+      noteChanged(offset)
     }
   }
   if (from < until) ranges.unshift({ partition, from, until })
@@ -86,7 +95,14 @@ export function decideBulkStep(
     totals = { ...totals, operations }
   }
   if (totals !== totalsBefore) records.push({ kind: 'totals', ...queue.name, totals })
-  return { records, reply: { kind: 'bulk-stepped', operation, uncopied } }
+  return {
+    records,
+    reply: { kind: 'bulk-stepped', operation, uncopied },
+    counts: { cancelled: action === 'discard-dead' ? changed.length : 0 },
+    removals: gone.map((offset) =>
+      removalAt(partition, offset, step.absence ? causeOfAbsence(offset, step.absence) : 'deletion', true),
+    ),
+  }
 }
 
 export function decideFailuresDeleted(queue: QueueState, count: number): QueueDecision<'failures-deleted'> {

@@ -4,6 +4,7 @@ import type { TopicId } from '../../../foundation/base/index.ts'
 import type { PushUpdate } from './push-settings.ts'
 import type { QueueSettings } from './settings.ts'
 import type { BulkOperation, QueueTotals } from './totals.ts'
+import type { Absence, Removal, RemovalHistory } from './outcomes.ts'
 
 export interface QueueId {
   readonly topicId: TopicId
@@ -30,6 +31,15 @@ export interface PutQueueCommand extends QueueId {
   readonly isPausedIfNew?: boolean | undefined
   /** Start offsets of a new queue. Unlisted partitions start at their first record. Ignored if the queue exists. */
   readonly starts: readonly { readonly partition: number; readonly nextOffset: number }[]
+  readonly compactedEnds?: readonly { readonly partition: number; readonly offset: number }[] | undefined
+}
+
+/** Cancels a job that the caller has found in the topic. */
+export interface CancelJobCommand extends QueueId {
+  readonly kind: 'cancel'
+  readonly partition: number
+  readonly offset: number
+  readonly keyHash: number | null
 }
 
 /** Pauses or resumes the delivery of an existing queue. */
@@ -72,7 +82,7 @@ export interface SetKeysCommand extends QueueId {
 }
 
 /** Leases records of one partition to a receiver under a single lease. */
-export interface LeaseRecordsCommand extends QueueId, LeaseOptions {
+export interface LeaseRecordsCommand extends QueueId, LeaseOptions, Absence {
   readonly kind: 'take'
   readonly partition: number
   /** The lease name. It must be unique and unguessable, because receipts are validated against it. */
@@ -95,11 +105,6 @@ export interface LeaseRecordsCommand extends QueueId, LeaseOptions {
    */
   readonly gone: readonly number[]
   /**
-   * The partition's log start offset. If this command removes an unprocessed record below this offset, the record
-   * counts as lost.
-   */
-  readonly logStartOffset: number
-  /**
    * The offsets in `redeliveries` and `next` whose TTL has expired. These records become dead instead of being
    * delivered.
    */
@@ -121,14 +126,14 @@ export interface NextDeliverableRecords {
   readonly keyHashes: readonly (number | null)[]
   /** The leader epoch of the record before `nextOffset`, if it is known. */
   readonly epoch?: number | undefined
+  /** The skipped offsets whose jobs have expired or were compacted. */
+  readonly gaps?: readonly Pick<Removal, 'from' | 'until' | 'cause'>[]
 }
 
 /** Passes the queue records that were read again from `from`, which is the offset at which a deferred key resumes. */
-export interface ResumeKeysCommand extends QueueId, NextDeliverableRecords {
+export interface ResumeKeysCommand extends QueueId, NextDeliverableRecords, Absence {
   readonly kind: 'resume-key'
   readonly partition: number
-  /** The partition's log start offset. Deferred records below it count as lost. */
-  readonly logStartOffset: number
 }
 
 /** Moves the queue's position back from `from` to `end`, because a crash has cut off the partition's log there. */
@@ -201,8 +206,9 @@ export interface BulkStepCommand extends QueueId {
   /** The ascending offsets of the selected records below `end`. */
   readonly offsets: readonly number[]
   readonly end: number
-  /** Those of `offsets` that can no longer be delivered. They are removed and are not counted. */
+  /** Those of `offsets` that can no longer be delivered. They are removed, and do not count toward the operation. */
   readonly gone: ReadonlySet<number>
+  readonly absence?: Absence | undefined
   /** The key hashes of the records that were read, by offset. A redrive stops at an evicted record that is missing. */
   readonly keyHashes?: ReadonlyMap<number, number | null>
   /** What the operation must wait for at `end`. */
@@ -227,6 +233,8 @@ export interface DeadLetterCopiedCommand extends QueueId {
    * still tracks them.
    */
   readonly wereCopied: boolean
+  /** Set if the records were not copied because their topic no longer has them. */
+  readonly absence?: Absence | undefined
 }
 
 /** Drops all records that the queue tracks, and skips its unread records. */
@@ -246,6 +254,10 @@ export interface UnfinishedRange {
 export type QueueCommand =
   | (UnfinishedRange & { readonly kind: 'list-unfinished' })
   | PurgeQueueCommand
+  | CancelJobCommand
+  | (QueueId & { readonly kind: 'set-order'; readonly order: QueueSettings['order'] })
+  /** Reports that all tracked records have got their keys since `QueueState.reorders` had this value. */
+  | (QueueId & { readonly kind: 'end-reordering'; readonly reorders: number })
   | GroupDeadRecordsCommand
   | DeadLetterCopiedCommand
   | PutQueueCommand
@@ -266,6 +278,10 @@ export type QueueCommand =
   | { readonly kind: 'refresh' }
   | { readonly kind: 'list'; readonly topicId: TopicId | null }
 
+/** The states of the jobs in a queue's topic. A delayed job is still in `__schedules`. */
+export const JOB_STATES = ['waiting', 'in-flight', 'retrying', 'dead'] as const
+export type JobState = (typeof JOB_STATES)[number]
+
 export type UnacknowledgedState = 'ready' | 'leased' | 'waiting' | 'dead'
 
 /** The position and record counts of a queue in one partition. */
@@ -275,6 +291,8 @@ export interface QueuePartitionPosition {
   readonly nextOffset: number
   /** Number of records below `nextOffset` that belong to deferred keys and have not been delivered. */
   readonly deferredCount: number
+  /** Number of cancelled records from `nextOffset` on. */
+  readonly cancelledUnread?: number
   /** The lowest offset of an unacknowledged record, or null if there is none. */
   readonly firstHeld: number | null
   /** The lowest offset of an unacknowledged record that is not dead, or null if there is none. */
@@ -297,6 +315,8 @@ export interface QueueView extends QueueId {
   readonly isFairnessLimited: boolean
   /** Number of dead records of which the queue has kept only the offset. */
   readonly evictedCount: number
+  readonly losses: RemovalHistory['losses']
+  readonly isReordering: boolean
 }
 
 export interface LeasedRecord {
@@ -317,6 +337,8 @@ export type QueueRefusal =
       readonly setting: 'inFlightPerKeyMax' | 'ratePerKeyPerS'
       readonly conflict: 'not-fair' | 'key-order' | 'ack-now'
     }
+  | { readonly kind: 'order-fixed'; readonly queue: string; readonly why: 'sqs' | 'resized' }
+  | { readonly kind: 'too-many-cancelled'; readonly queue: string }
   /** The operation requires a queue that pushes to a URL. */
   | { readonly kind: 'not-pushing'; readonly queue: string }
   /** The caller is not allowed to change a queue that pushes. */
@@ -351,15 +373,13 @@ export type QueueReply =
     }
   /** `previousExpiresAt` is the time until which the old secret signs requests, or null if it no longer does. */
   | { readonly kind: 'push-secret-rotated'; readonly previousExpiresAt: number | null }
-  /**
-   * The records were leased. `nextOffset` is the queue's new position. `lostCount` is the number of offsets that were
-   * deleted from the log before the queue processed them.
-   */
+  /** `state` is the state that the job had. Nothing has changed if it was `finished`. */
+  | { readonly kind: 'cancelled'; readonly state: JobState | 'finished'; readonly isCancelled: boolean }
+  /** The records were leased. `nextOffset` is the queue's new position. */
   | {
       readonly kind: 'taken'
       readonly records: readonly LeasedRecord[]
       readonly nextOffset: number
-      readonly lostCount: number
     }
   /** Nothing was leased, because the queue's position or its limits changed after the records were read. */
   | { readonly kind: 'moved' }
@@ -421,6 +441,9 @@ interface ReplyKindByCommand {
   'failures-deleted': 'failures-forgotten'
   'set-keys': 'keys-set'
   truncate: 'moved'
+  cancel: 'cancelled' | 'moved'
+  'set-order': 'described'
+  'end-reordering': 'described'
   purge: 'purged' | 'moved'
   'continue-purge': 'purged'
   describe: 'described'

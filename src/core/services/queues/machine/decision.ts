@@ -4,14 +4,16 @@ import type { StateMachineDecision } from '../../../foundation/machine/index.ts'
 import type { QueueCommand, QueueCommandKind, QueueRefusal, QueueReplyTo } from './commands.ts'
 import type { QueueRecord } from './records.ts'
 import type { QueueTotals } from './totals.ts'
+import type { Removal } from './outcomes.ts'
 
 export type QueueDecision<Kind extends QueueCommandKind = QueueCommandKind> = StateMachineDecision<
   QueueRecord,
   QueueReplyTo<Kind>,
   QueueCommand
 > & {
-  /** The amounts to add to the queue's totals, and the cause of any loss. */
-  readonly counts?: Partial<Omit<QueueTotals, 'lostAt' | 'operations'>>
+  /** The amounts to add to the queue's totals, apart from those that follow from `removals`. */
+  readonly counts?: Partial<Pick<QueueTotals, 'completed' | 'failed' | 'cancelled' | 'deadMoved' | 'lastRemovalAt'>>
+  readonly removals?: readonly Removal[]
 }
 
 /** The entries of the cluster's table of features that decide what a queue may store. */
@@ -25,6 +27,7 @@ export type QueueFeature =
   | 'storedBulkOperations'
   | 'queuePositionEpochs'
   | 'storedRates'
+  | 'jobOutcomes'
 
 /** The circumstances under which a command is decided. */
 export interface DecisionContext {

@@ -9,6 +9,7 @@ import type { QueueState } from './queue.ts'
 import { type DeferredKey, queuePositionRecord } from './records.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
 import { readyState } from './unacknowledged-record.ts'
+import { causeOfAbsence, type Removal } from './outcomes.ts'
 
 /** Without key order, one key can fill whole responses, so this many times more of its records are tracked. */
 const UNORDERED_FACTOR = 20
@@ -64,33 +65,43 @@ export function decideResumeKeys(queue: QueueState, resume: ResumeKeysCommand): 
   for (const [i, offset] of offsets.entries()) {
     const keyHash = keyHashes[i] ?? NO_KEY_HASH
     const key = resumed.get(keyHash)
-    if (key === undefined || offset < key.start || offset >= key.end) continue
+    if (key === undefined || offset < key.start || offset >= key.end || known.cancelled.has(offset)) continue
     if (key.found >= key.room || draft.isFull || capacity-- <= 0) key.end = offset
     else {
-      draft.set(partition, offset, readyState(keyHash))
+      draft.set(
+        partition,
+        offset,
+        readyState(keyHash === NO_KEY_HASH && queue.record!.settings.order === 'key' ? undefined : keyHash),
+      )
       key.found++
     }
   }
-  const lostCount = assignLostOffsets([...resumed.values()], logStartOffset)
+  const removals: Removal[] = []
+  assignLostOffsets([...resumed.values()], logStartOffset)
   const deferred = known.deferred.flatMap((before): DeferredKey[] => {
     const key = resumed.get(before.keyHash)
     if (key === undefined) return [before]
     const count = Math.max(0, key.count - key.found - key.lost)
+    const removal = { isDead: false, partition, from: key.start }
+    removals.push({ ...removal, until: Math.min(logStartOffset, key.end), cause: 'deletion', count: key.lost })
+    // The rest of the key's records was not found.
+    if (key.end >= position)
+      removals.push({ ...removal, until: position, cause: causeOfAbsence(key.start, resume), count })
     return key.end < position ? [{ keyHash: before.keyHash, offset: key.end, count }] : []
   })
   return {
     records: [...draft.records(), queuePositionRecord(queue.name, partition, position, deferred, known.epoch)],
-    reply: { kind: 'taken', records: [], nextOffset: position, lostCount },
+    reply: { kind: 'taken', records: [], nextOffset: position },
     isLazy: true,
-    counts: { lost: lostCount },
+    removals,
   }
 }
 
 /**
- * Sets `lost` for each key, and returns the sum. The keys of deleted records are unknown, so the deleted offsets are
+ * Sets `lost` for each key. The keys of deleted records are unknown, so the deleted offsets are
  * divided in proportion to the most that each key can have lost.
  */
-function assignLostOffsets(keys: readonly ResumedKey[], logStartOffset: number): number {
+function assignLostOffsets(keys: readonly ResumedKey[], logStartOffset: number): void {
   const spans = keys.map(({ start, end }) => Math.max(0, Math.min(logStartOffset, end) - start))
   const bounds = keys.map(({ count, found }, i) => Math.min(spans[i], Math.max(0, count - found)))
   let boundsLeft = bounds.reduce((sum, bound) => sum + bound, 0)
@@ -100,5 +111,4 @@ function assignLostOffsets(keys: readonly ResumedKey[], logStartOffset: number):
     left -= keys[i].lost
     boundsLeft -= bounds[i]
   }
-  return lostCount
 }

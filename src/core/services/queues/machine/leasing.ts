@@ -15,6 +15,7 @@ import { NO_KEY_HASH } from './key-index.ts'
 import { readyState } from './unacknowledged-record.ts'
 import { earlierSetTest, mayReadPartition } from './set-order.ts'
 import { servedTimeRecords } from './served-times.ts'
+import { causeOfAbsence, type Removal, removalAt, removalOfUnread } from './outcomes.ts'
 
 const MOVED: QueueDecision<'take'> = { records: [], reply: { kind: 'moved' } }
 
@@ -41,7 +42,7 @@ export function decideLeaseRecords(
   const capacity = queue.roomFor('delivery', take.partition)
   const nextOffset = take.next === null ? from : taking.leaseUnread(take.next, capacity)
   const records = taking.draft.records()
-  let lostCount = taking.lostCount
+  const { removals } = taking
   if (nextOffset !== from) {
     const epoch =
       context.has('queuePositionEpochs') && nextOffset === take.next?.nextOffset ? take.next.epoch : undefined
@@ -50,18 +51,31 @@ export function decideLeaseRecords(
     // start offset may have been deleted before that queue was created, so they do not count as lost.
     const isStartKnown = (known?.nextOffset ?? null) !== null || queue.totals !== null
     const firstFound = take.next?.offsets[0] ?? nextOffset
-    if (isStartKnown) lostCount += Math.max(0, Math.min(take.logStartOffset, firstFound) - from)
+    const deletedEnd = Math.max(from, Math.min(take.logStartOffset, firstFound))
+    if (isStartKnown && deletedEnd > from)
+      removals.push(removalOfUnread(queue, take.partition, from, deletedEnd, 'deletion'))
+    for (const gap of take.next?.gaps ?? [])
+      removals.push(
+        removalOfUnread(
+          queue,
+          take.partition,
+          Math.max(gap.from, deletedEnd),
+          Math.min(gap.until, nextOffset),
+          gap.cause,
+        ),
+      )
   }
   const storesTimes = taking.taken.length > 0 && context.has('storedRates')
   const times = storesTimes ? servedTimeRecords(queue, taking.deliveredKeys.keys(), context.now) : []
   records.push(...times)
   return {
     records,
-    reply: { kind: 'taken', records: taking.taken, nextOffset, lostCount },
+    reply: { kind: 'taken', records: taking.taken, nextOffset },
     // With at-most-once delivery, the acknowledgement must be durable before the records are sent. So must the
     // use of a low rate.
     isLazy: onlyReadsAhead(take) ? 'always' : !take.isDone && times.length === 0,
-    counts: { completed: take.isDone ? taking.taken.length : 0, lost: lostCount },
+    counts: { completed: take.isDone ? taking.taken.length : 0 },
+    removals,
   }
 }
 
@@ -76,8 +90,7 @@ class LeaseBuilder {
   readonly taken: LeasedRecord[] = []
   /** The partition's deferred keys after this decision, by key hash. */
   readonly deferred = new Map<number, DeferredKey>()
-  /** Number of ready or waiting records that this decision removes because they are below the log start offset. */
-  lostCount = 0
+  readonly removals: Removal[] = []
   readonly #context: DecisionContext
   readonly #queue: QueueState
   readonly #take: LeaseRecordsCommand
@@ -112,15 +125,21 @@ class LeaseBuilder {
 
   leaseRedeliveries(): void {
     const { partition, redeliveries, gone, recordsMax, logStartOffset } = this.#take
+    const known = this.#queue.partitions.get(partition)
     for (const offset of gone) {
       if (this.draft.isFull) return
       const unacknowledged = this.draft.get(partition, offset)
-      if (this.#queue.partitions.get(partition)?.evicted.has(offset) === true)
-        this.draft.setEvicted(partition, offset, false)
+      const cause = causeOfAbsence(offset, this.#take)
+      if (offset < logStartOffset && known?.cancelled.has(offset) === true)
+        this.draft.setBit('cancelled', partition, offset, false)
+      if (known?.evicted.has(offset) === true) {
+        this.draft.setBit('evicted', partition, offset, false)
+        this.removals.push(removalAt(partition, offset, cause, true))
+      }
       if (unacknowledged === null || unacknowledged.state === 'leased') continue
       if (isAwaitingDeadLetterCopy(unacknowledged, this.#queue.record!.settings)) continue
       this.draft.set(partition, offset, null)
-      if (unacknowledged.state !== 'dead' && offset < logStartOffset) this.lostCount++
+      this.removals.push(removalAt(partition, offset, cause, unacknowledged.state === 'dead'))
     }
     for (const offset of redeliveries) {
       if (this.draft.isFull || this.taken.length >= recordsMax) return
@@ -170,7 +189,12 @@ class LeaseBuilder {
     const tracksKeys = fair || order === 'key'
     const noKey = fair && order !== 'key' && recordsMax === 0 ? NO_KEY_HASH : undefined
     let left = capacity
+    const cancelled =
+      NARU_INJECT_BUGS && isBugInjected('lease-cancelled')
+        ? undefined
+        : this.#queue.partitions.get(partition)?.cancelled
     for (const [i, offset] of offsets.entries()) {
+      if (cancelled !== undefined && cancelled.count > 0 && cancelled.has(offset)) continue
       const keyHash = tracksKeys ? (keyHashes[i] ?? noKey) : undefined
       if (keyHashes.length > 0 && this.#tryDefer(offset, keyHashes[i] ?? NO_KEY_HASH, keyHash !== undefined)) continue
       if (this.draft.isFull || left-- <= 0) return offset
@@ -227,6 +251,7 @@ class LeaseBuilder {
     const lease = deadLetterGroupLeaseId(this.#take.lease)
     const dueAt = this.#context.has('deathDetails') ? Math.floor(this.#context.now) : undefined
     const isRetained = this.#expiredMax-- > 0
+    if (!isRetained) this.removals.push(removalAt(partition, offset, 'ttl'))
     this.draft.set(
       partition,
       offset,

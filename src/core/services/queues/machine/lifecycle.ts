@@ -38,8 +38,7 @@ export function decidePutQueue(
       })
   }
   if (record !== null) {
-    // The `order` setting cannot change, because the queue has not stored the keys of the records that it has already
-    // read.
+    // Workers declare their queue when they start, and an old one must not undo a change of its order.
     const { order } = record.settings
     if ((settings.order ?? order) !== order)
       return rejectQueueCommand({ kind: 'queue-differs', queue: name, setting: 'order' })
@@ -70,6 +69,7 @@ export function decidePutQueue(
     queue: name,
     settings: { ...DEFAULT_QUEUE_SETTINGS, deadLetter, paused: put.isPausedIfNew === true },
     createdAt: now,
+    ...(put.compactedEnds && { compactedEnds: put.compactedEnds }),
   }
   const created = applyPut(defaults, put)
   const positions = starts.map(({ partition, nextOffset }) => {
@@ -84,6 +84,8 @@ export function decidePutQueue(
     totals,
     isFairnessLimited: false,
     evictedCount: 0,
+    losses: [],
+    isReordering: false,
     places: starts.map((start) => ({
       ...start,
       isFull: false,
@@ -177,6 +179,7 @@ export function decideRotatePushSecret(
 export function decideDeleteQueue(queue: QueueState): QueueDecision<'delete-queue'> {
   const records = queuePartitionTombstones(queue, () => true, REMOVED_PER_DECISION)
   records.push(...servedTimeTombstones(queue, REMOVED_PER_DECISION + 1 - records.length))
+  if (queue.history !== null) records.unshift({ kind: 'removals', ...queue.name, history: null })
   if (queue.totals !== null) records.unshift({ kind: 'totals-removed', ...queue.name })
   if (queue.record !== null) records.unshift({ kind: 'queue-removed', ...queue.name })
   return { records, reply: { kind: records.length > REMOVED_PER_DECISION ? 'deleting' : 'deleted' } }
@@ -199,6 +202,10 @@ export function queuePartitionTombstones(
     for (const tombstone of queue.recordTombstones(known)) {
       if (records.length > recordsMax) return records
       records.push(tombstone)
+    }
+    for (const page of known.cancelled.pages.keys()) {
+      if (records.length > recordsMax) return records
+      records.push({ kind: 'cancelled', ...queue.name, partition, page, bits: null })
     }
   }
   return records

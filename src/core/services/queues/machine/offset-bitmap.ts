@@ -1,10 +1,12 @@
-// The dead records of one partition for whose state the queue had no memory. Their attempts and reasons are only in the
-// dead-letter topic, if there is one. The queue keeps a bit for each offset until the topic deletes the record, so that
-// it can still be redriven. The bits are stored in pages, as hexadecimal strings.
+// A set of offsets of one partition, with a bit for each. The bits are stored in pages, as hexadecimal strings.
 
 import { insertRange, lowerBound, removeRange } from './sorted-numbers.ts'
 
 const OFFSETS_PER_PAGE = 1_024
+
+/** The bitmaps of a `QueuePartition`. */
+export const BITMAP_KINDS = ['evicted', 'cancelled'] as const
+export type BitmapKind = (typeof BITMAP_KINDS)[number]
 
 const PAGE_BYTES = OFFSETS_PER_PAGE / 8
 const PAGE_PATTERN = new RegExp(`^[0-9a-f]{${2 * PAGE_BYTES}}$`)
@@ -27,6 +29,7 @@ export function encodeBitmapPage(offsets: readonly number[]): string | null {
 export class OffsetBitmap {
   count = 0
   readonly pages = new Map<number, string>()
+  readonly #counts = new Map<number, number>()
   readonly #ascendingPages: number[] = []
 
   has(offset: number): boolean {
@@ -56,13 +59,27 @@ export class OffsetBitmap {
     return offsets
   }
 
+  countIn(from: number, until: number): number {
+    const pages = this.#ascendingPages
+    let count = 0
+    for (let i = lowerBound(pages, bitmapPageOf(from)); i < pages.length && pages[i] * OFFSETS_PER_PAGE < until; i++) {
+      const isWhole = pages[i] > bitmapPageOf(from) && pages[i] < bitmapPageOf(until)
+      count += isWhole
+        ? this.#counts.get(pages[i])!
+        : this.offsetsOf(pages[i]).filter((offset) => offset >= from && offset < until).length
+    }
+    return count
+  }
+
   /** Replaces a page. Null removes it. */
   put(page: number, bits: string | null): void {
-    this.count -= this.offsetsOf(page).length
+    this.count -= this.#counts.get(page) ?? 0
+    this.#counts.delete(page)
     if (bits !== null) {
       if (!this.pages.has(page)) insertRange(this.#ascendingPages, page)
       this.pages.set(page, bits)
+      this.#counts.set(page, this.offsetsOf(page).length)
     } else if (this.pages.delete(page)) removeRange(this.#ascendingPages, page)
-    this.count += this.offsetsOf(page).length
+    this.count += this.#counts.get(page) ?? 0
   }
 }

@@ -6,6 +6,9 @@ import type { PurgeQueueCommand, QueueCommand } from './commands.ts'
 import { type QueueDecision, rejectQueueCommand } from './decision.ts'
 import type { QueueState } from './queue.ts'
 import { queuePositionRecord, type QueueRecord } from './records.ts'
+import { type Removal, removalOfUnread } from './outcomes.ts'
+import { assert } from '../../../foundation/base/index.ts'
+import type { QueuePartition } from './queue-partition.ts'
 
 const BLOCKS_PER_DECISION = 1_000
 /** The delay after which a purge continues by itself, in case its request has ended. */
@@ -15,12 +18,18 @@ export function decidePurge(queue: QueueState, { ends }: PurgeQueueCommand): Que
   const { uncopied } = queue
   if (uncopied > 0) return rejectQueueCommand({ kind: 'uncopied', queue: queue.name.queue, uncopied, count: 0 })
   const positions: QueueRecord[] = []
+  const removals: Removal[] = []
+  let cancelled = 0
   for (const partition of new Set([...ends.keys(), ...queue.partitions.keys()])) {
     // The queue may have read further since the end offsets were looked up.
     const nextOffset = Math.max(ends.get(partition) ?? 0, queue.partitions.get(partition)?.nextOffset ?? 0)
+    const known = queue.partitions.get(partition)?.view
+    cancelled += known?.deferredCount ?? 0
+    removals.push(removalOfUnread(queue, partition, known?.nextOffset ?? 0, nextOffset, 'purge'))
     positions.push(queuePositionRecord(queue.name, partition, nextOffset, []))
   }
-  return removeBlocks(queue, positions)
+  const decision = removeBlocks(queue, positions)
+  return { ...decision, counts: { cancelled }, removals: [...decision.removals!, ...removals] }
 }
 
 export function decideContinuePurge(queue: QueueState): QueueDecision<'continue-purge'> {
@@ -36,16 +45,35 @@ export function continuePurgeTimer(queue: QueueState): TimerChange<QueueCommand>
 /** Builds a decision that consists of `records` and the removal of the next blocks. */
 function removeBlocks(queue: QueueState, records: QueueRecord[]): QueueDecision<'continue-purge'> {
   const { isPurging = false, ...settled } = queue.record!
+  const removals: Removal[] = []
   let left = BLOCKS_PER_DECISION
   for (const known of queue.partitions.values()) {
     for (const tombstone of queue.recordTombstones(known)) {
       if (left-- === 0) {
         if (!isPurging) records.unshift({ ...settled, isPurging: true })
-        return { records, reply: { kind: 'purged', isMore: true }, timers: [continuePurgeTimer(queue)] }
+        return { records, removals, reply: { kind: 'purged', isMore: true }, timers: [continuePurgeTimer(queue)] }
       }
       records.push(tombstone)
+      removals.push(describePurged(known, tombstone))
     }
   }
   if (isPurging) records.push(settled)
-  return { records, reply: { kind: 'purged', isMore: false } }
+  return { records, removals, reply: { kind: 'purged', isMore: false } }
+}
+
+function describePurged(known: QueuePartition, tombstone: QueueRecord): Removal {
+  const purged = { cause: 'purge', isDead: false, partition: known.partition } as const
+  if (tombstone.kind === 'evicted') {
+    const offsets = known.evicted.offsetsOf(tombstone.page)
+    return { ...purged, from: offsets[0], until: offsets.at(-1)! + 1, count: offsets.length }
+  }
+  assert(tombstone.kind === 'block-removed', 'a purge removes blocks and evicted pages')
+  const runs = known.runsOf(tombstone.block)
+  const last = runs.at(-1)!
+  return {
+    ...purged,
+    from: runs[0].offset,
+    until: last.offset + last.count,
+    count: runs.reduce((sum, { count }) => sum + count, 0),
+  }
 }

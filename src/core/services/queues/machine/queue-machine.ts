@@ -7,7 +7,6 @@ import {
   type PartitionLoss,
   type TopicId,
   unreachable,
-  assert,
 } from '../../../foundation/base/index.ts'
 import { type StateMachine, NO_TIMERS, type TimerChange } from '../../../foundation/machine/index.ts'
 import type { QueueCommand, QueueId, QueueReply, QueueView } from './commands.ts'
@@ -25,7 +24,6 @@ import { continuePurgeTimer, decideContinuePurge, decidePurge } from './purging.
 import { QueueState, type QueueStateHost, type TopicLayoutLookup } from './queue.ts'
 import { queuePositionRecord, type QueueRecord } from './records.ts'
 import { hasReadLostRecords, needsRewind, rewindPartition, rewindTo } from './rewinding.ts'
-import { ZERO_QUEUE_TOTALS } from './totals.ts'
 import {
   decideDeadLetterCopied,
   decideGroupDeadRecords,
@@ -39,11 +37,16 @@ import { countRemovedRecords, countUntouchedRecords } from './removed-partitions
 import { servedTimeTombstones } from './served-times.ts'
 import { decideSetKeys } from './late-keys.ts'
 import { listUnfinished } from './unfinished.ts'
+import { type Removal, summarizeLosses, withOutcomes } from './outcomes.ts'
+import { decideCancelJob } from './cancelling.ts'
+import { decideEndReordering, decideSetOrder } from './reordering.ts'
 
 export interface QueueMachineOptions extends QueueStateHost {
   readonly topics: QueueTopicLookup
   /** Returns the number of queues across all state machines of this broker. */
   readonly queueCount: () => number
+  /** Called when a decision finds a loss, which may be before it is committed. */
+  readonly onLoss?: (name: QueueId, loss: Removal) => void
 }
 
 /** The local broker's view of topics. The state machine consults it only while it decides a command. */
@@ -138,18 +141,20 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       return { records: [], reply: listUnfinished(this.queuesOf(command.topicId), command) }
     const queue = this.#queues.get(queueKey(command)) ?? new QueueState(command, this.#options)
     const readsTopic =
-      queue.record !== null && (command.kind === 'take' || command.kind === 'resume-key' || command.kind === 'truncate')
-    const rewind = readsTopic ? this.#decideRewind(queue, command.partition, now) : null
-    return rewind ?? this.#withLossEpochs(queue, this.#decideFor(queue, command, now))
+      queue.record !== null &&
+      (command.kind === 'take' ||
+        command.kind === 'resume-key' ||
+        command.kind === 'truncate' ||
+        command.kind === 'cancel')
+    const rewind = readsTopic ? this.#decideRewind(queue, command.partition) : null
+    return this.#withOutcomes(queue, rewind ?? this.#withLossEpochs(queue, this.#decideFor(queue, command, now)), now)
   }
 
   /** Rewinds the queue in one partition. Returns null if the queue has accounted for every data loss there. */
-  #decideRewind(queue: QueueState, partition: number, now: number): QueueDecision | null {
+  #decideRewind(queue: QueueState, partition: number): QueueDecision | null {
     const losses = this.#options.topics.losses(queue.name.topicId, partition)
     if (!needsRewind(queue, partition, losses)) return null
-    const { records, lostCount } = rewindPartition(queue, partition, losses)
-    const counts = { lost: lostCount, lostBy: 'recovery' } as const
-    return this.#withTotals(queue, { records, reply: { kind: 'moved' }, counts }, now)
+    return { ...rewindPartition(queue, partition, losses), reply: { kind: 'moved' } }
   }
 
   /** Adds `lossEpoch` to the positions that a decision stores. It stays unchanged while a rewind is due. */
@@ -178,16 +183,22 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     const context = { now, has }
     switch (command.kind) {
       case 'take':
-        return this.#withTotals(queue, decideLeaseRecords(queue, command, context), now)
+        return decideLeaseRecords(queue, command, context)
       case 'resume-key':
-        return this.#withTotals(queue, decideResumeKeys(queue, command), now)
+        return decideResumeKeys(queue, command)
+      case 'cancel':
+        return decideCancelJob(queue, command)
+      case 'set-order':
+        return decideSetOrder(queue, command.order)
+      case 'end-reordering':
+        return decideEndReordering(queue, command.reorders)
       case 'set-keys':
         return decideSetKeys(queue, command)
       case 'purge':
         // A later rewind would move the position back, and deliver the purged records that reuse lost offsets.
         for (const partition of queue.partitions.keys()) {
           const losses = this.#options.topics.losses(command.topicId, partition)
-          if (hasReadLostRecords(queue, partition, losses)) return this.#decideRewind(queue, partition, now)!
+          if (hasReadLostRecords(queue, partition, losses)) return this.#decideRewind(queue, partition)!
         }
         return decidePurge(queue, command)
       case 'continue-purge':
@@ -197,11 +208,11 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       case 'end-pause':
         return decideEndPause(queue, now)
       case 'settle':
-        return this.#withTotals(queue, decideSettleReceipts(queue, command, context), now)
+        return decideSettleReceipts(queue, command, context)
       case 'rotate-push-secret':
         return decideRotatePushSecret(queue.record, command, now)
       case 'time-up':
-        return this.#withTotals(queue, decideQueueTimerExpiry(queue, command.timer, context), now)
+        return decideQueueTimerExpiry(queue, command.timer, context)
       case 'group-dead':
         return decideGroupDeadRecords(queue, command)
       case 'dead-copied':
@@ -213,8 +224,10 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       case 'truncate': {
         const known = queue.partitions.get(command.partition)
         if (known?.nextOffset !== command.from) return { records: [], reply: { kind: 'moved' } }
-        const { records, lostCount: lost } = rewindTo(queue, command.partition, command.end, known.lossEpoch)
-        return this.#withTotals(queue, { records, reply: { kind: 'moved' }, counts: { lost } }, now)
+        return {
+          ...rewindTo(queue, command.partition, command.end, known.lossEpoch, 'truncation'),
+          reply: { kind: 'moved' },
+        }
       }
       case 'delete-queue':
         return decideDeleteQueue(queue)
@@ -225,26 +238,10 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     }
   }
 
-  /** If a decision changes the queue's counters (`totals`), adds a record with the new values to that decision. */
-  #withTotals(queue: QueueState, decision: QueueDecision, now: number, lastRemovalAt?: number): QueueDecision {
-    const { completed = 0, failed = 0, lost = 0 } = decision.counts ?? {}
-    assert(completed >= 0 && failed >= 0 && lost >= 0, 'the totals of a queue never decrease')
-    const isUnchanged = completed + failed + lost === 0 && lastRemovalAt === undefined
-    if (isUnchanged || !this.#options.has('queueControls')) return decision
-    // A queue without totals has not noted the earlier removals, so it must never count them.
-    const before = queue.totals ?? { ...ZERO_QUEUE_TOTALS, lastRemovalAt: queue.topic?.removalTimes && now }
-    const lostBy = lost > 0 ? decision.counts?.lostBy : before.lostBy
-    const totals = {
-      completed: before.completed + completed,
-      failed: before.failed + failed,
-      lost: before.lost + lost,
-      lostAt: lost > 0 ? now : before.lostAt,
-      lostBy,
-      lastRemovalAt: lastRemovalAt ?? before.lastRemovalAt,
-      operations: before.operations,
-      staleFailures: before.staleFailures,
-    }
-    return { ...decision, records: [...decision.records, { kind: 'totals', ...queue.name, totals }] }
+  #withOutcomes(queue: QueueState, decision: QueueDecision, now: number): QueueDecision {
+    const { has, onLoss } = this.#options
+    if (decision.removals?.length) for (const loss of summarizeLosses(decision.removals)) onLoss?.(queue.name, loss)
+    return withOutcomes(queue, decision, { now, has })
   }
 
   apply(record: QueueRecord): readonly TimerChange<QueueCommand>[] {
@@ -263,6 +260,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   #applyTo(queue: QueueState, record: QueueRecord): readonly TimerChange<QueueCommand>[] {
     switch (record.kind) {
       case 'queue':
+        if (queue.record?.settings.order !== record.settings.order) queue.reorders++
         queue.record = record
         queue.keys.setOrdered(record.settings.order === 'key')
         this.#died.set(queueKey(record), queue.name)
@@ -270,6 +268,9 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         return [...endPauseTimers(queue), ...(record.isPurging === true ? [continuePurgeTimer(queue)] : [])]
       case 'totals':
         queue.totals = record.totals
+        return NO_TIMERS
+      case 'removals':
+        queue.history = record.history
         return NO_TIMERS
       case 'served':
         queue.servedAt.delete(record.keyHash)
@@ -305,6 +306,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
           this.#died.set(queueKey(record), queue.name)
         return this.#putBlock(queue, record)
       }
+      case 'cancelled':
       case 'evicted':
         this.bytes -= queue.bytes
         queue.putBitmapPage(record)
@@ -346,17 +348,28 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
 
   snapshot(): Iterable<QueueRecord> {
     const records: QueueRecord[] = []
-    for (const { name, record, totals, partitions, servedAt } of this.#queues.values()) {
+    for (const { name, record, totals, history, partitions, servedAt } of this.#queues.values()) {
       if (record !== null) records.push(record)
       if (totals !== null) records.push({ kind: 'totals', ...name, totals })
+      if (history !== null) records.push({ kind: 'removals', ...name, history })
       for (const [keyHash, at] of servedAt) records.push({ kind: 'served', ...name, keyHash, at })
-      for (const { partition, nextOffset, deferred, epoch, lossEpoch, blocks, evicted } of partitions.values()) {
+      for (const {
+        partition,
+        nextOffset,
+        deferred,
+        epoch,
+        lossEpoch,
+        blocks,
+        evicted,
+        cancelled,
+      } of partitions.values()) {
         if (nextOffset !== null)
           records.push({
             ...queuePositionRecord(name, partition, nextOffset, deferred, epoch),
             ...lossEpochField(lossEpoch),
           })
         for (const { block, runs } of blocks.values()) records.push({ kind: 'block', ...name, partition, block, runs })
+        for (const [page, bits] of cancelled.pages) records.push({ kind: 'cancelled', ...name, partition, page, bits })
         for (const [page, bits] of evicted.pages) records.push({ kind: 'evicted', ...name, partition, page, bits })
       }
     }
@@ -386,6 +399,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       const isDeleted = queue.record === null || topics.isDeleted(topicId)
       if (isDeleted && queue.record !== null) records.push({ kind: 'queue-removed', ...queue.name })
       if (isDeleted && queue.totals !== null) records.push({ kind: 'totals-removed', ...queue.name })
+      if (isDeleted && queue.history !== null) records.push({ kind: 'removals', ...queue.name, history: null })
       const left = TOMBSTONES_PER_REFRESH_MAX - records.length
       const tombstones = queuePartitionTombstones(
         queue,
@@ -396,25 +410,25 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       if (isDeleted) records.push(...servedTimeTombstones(queue, TOMBSTONES_PER_REFRESH_MAX + 1 - records.length))
       else {
         const untouched = countUntouchedRecords(queue)
-        const counts = { lost: countRemovedRecords(queue, tombstones) + (untouched?.lost ?? 0) }
+        const removals = [...countRemovedRecords(queue, tombstones), ...(untouched?.removals ?? [])]
+        const counts = { lastRemovalAt: untouched?.lastRemovalAt }
         records.push(
-          ...this.#withTotals(queue, { records: [], reply: { kind: 'moved' }, counts }, now, untouched?.lastRemovalAt)
-            .records,
+          ...this.#withOutcomes(queue, { records: [], reply: { kind: 'moved' }, counts, removals }, now).records,
         )
       }
       if (records.length > TOMBSTONES_PER_REFRESH_MAX) break
     }
-    const rewind = this.#decideNextRewind(now)
-    if (rewind !== null && records.length === 0) return rewind
+    const rewind = this.#decideNextRewind()
+    if (rewind !== null && records.length === 0) return this.#withOutcomes(...rewind, now)
     const isMore = rewind !== null || records.length > TOMBSTONES_PER_REFRESH_MAX
     return { records, reply: { kind: 'refreshed', isMore } }
   }
 
   /** Rewinds the next queue that has read lost records. Other queues only update `lossEpoch` when they next read. */
-  #decideNextRewind(now: number): QueueDecision | null {
+  #decideNextRewind(): [QueueState, QueueDecision] | null {
     for (const queue of this.#queues.values()) {
       const records: QueueRecord[] = []
-      let lost = 0
+      const removals: Removal[] = []
       for (const partition of queue.record === null
         ? []
         : this.#options.topics.partitionsWithLosses(queue.name.topicId)) {
@@ -422,12 +436,11 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         if (!hasReadLostRecords(queue, partition, losses)) continue
         const rewind = rewindPartition(queue, partition, losses)
         records.push(...rewind.records)
-        lost += rewind.lostCount
+        removals.push(...rewind.removals)
         if (records.length >= REWOUND_RECORDS_PER_REFRESH_MAX) break
       }
       if (records.length === 0) continue
-      const counts = { lost, lostBy: 'recovery' } as const
-      return this.#withTotals(queue, { records, reply: { kind: 'refreshed', isMore: true }, counts }, now)
+      return [queue, { records, reply: { kind: 'refreshed', isMore: true }, removals }]
     }
     return null
   }

@@ -65,8 +65,10 @@ export class QueuePartition {
   readonly blocks = new Map<number, UnacknowledgedOffsetBlock>()
   /** The number of records in `blocks`, by state. */
   readonly unacknowledgedCounts: Record<UnacknowledgedState, number> = { ready: 0, leased: 0, waiting: 0, dead: 0 }
-  /** The dead records that are in no block and not in `unacknowledgedCounts`. */
+  /** The dead records for whose state there was no memory. They are in no block and not in `unacknowledgedCounts`. */
   readonly evicted = new OffsetBitmap()
+  /** The cancelled and discarded records that the topic may still have. None of them is tracked or evicted. */
+  readonly cancelled = new OffsetBitmap()
   uncopiedCount = 0
   /** The number of dead records without a copy in the dead-letter topic, by lease name. */
   readonly uncopiedByLease = new Map<string, number>()
@@ -87,7 +89,7 @@ export class QueuePartition {
   }
 
   get hasNoState(): boolean {
-    return this.nextOffset === null && this.blocks.size === 0 && this.evicted.pages.size === 0
+    return this.nextOffset === null && this.blocks.size === 0 && this.evicted.count + this.cancelled.count === 0
   }
 
   get unacknowledgedCount(): number {
@@ -102,6 +104,11 @@ export class QueuePartition {
   /** Returns the state of a record, or undefined if it is acknowledged or was never delivered. */
   at(offset: number): UnacknowledgedRecord | undefined {
     return this.blocks.get(Math.floor(offset / OFFSETS_PER_QUEUE_BLOCK))?.at(offset)
+  }
+
+  /** Counts the offsets of a range, apart from those of cancelled records. */
+  countUncancelled(from: number, until: number): number {
+    return until <= from ? 0 : until - from - this.cancelled.countIn(from, until)
   }
 
   has(kind: RecordClass): boolean {
@@ -182,6 +189,7 @@ export class QueuePartition {
     }
     const positions = {
       deferredCount,
+      ...(this.cancelled.count > 0 && { cancelledUnread: this.cancelled.countIn(nextOffset ?? 0, Infinity) }),
       firstHeld: finite(Math.min(firstLive, firstIn('dead'), ...this.evicted.lowest(1))),
       firstLive: finite(firstLive),
     }

@@ -20,6 +20,7 @@ import {
 import type { QueueSettings } from './settings.ts'
 import type { QueueTotals } from './totals.ts'
 import type { QueueFeature } from './decision.ts'
+import type { RemovalHistory } from './outcomes.ts'
 
 type Change = TimerChange<QueueCommand>
 
@@ -51,6 +52,7 @@ export class QueueState {
   record: QueueSettingsRecord | null = null
   /** Null until the first totals are stored. */
   totals: QueueTotals | null = null
+  history: RemovalHistory | null = null
   readonly partitions = new Map<number, QueuePartition>()
   readonly keys = new KeyIndex()
   /** The wall-clock time of the latest delivery of each key under a low rate limit, oldest first (see served-times.ts). */
@@ -62,6 +64,8 @@ export class QueueState {
   readonly timers = new Map<string, QueueTimer>()
   /** Increases with each rewind after a data loss. Records that were read before a rewind must be discarded. */
   rewinds = 0
+  /** Increases with each change of `order`. */
+  reorders = 0
   readonly #host: QueueStateHost
   /** The only copy of each failure reason, and the number of ranges that have it. */
   readonly #reasons = new Map<string, { readonly text: string; uses: number }>()
@@ -78,13 +82,18 @@ export class QueueState {
   }
 
   get hasNoState(): boolean {
-    return this.record === null && this.totals === null && this.partitions.size + this.servedAt.size === 0
+    return (
+      this.record === null &&
+      this.totals === null &&
+      this.history === null &&
+      this.partitions.size + this.servedAt.size === 0
+    )
   }
 
-  /** Number of additional records that may be leased, given `paused`, `inFlightMax` and any unfinished purge. */
+  /** Number of additional records that may be leased, given `paused`, `inFlightMax` and any unfinished purge or reordering. */
   get leasableCount(): number {
     const { paused, inFlightMax } = this.record!.settings
-    if (this.record!.isPurging === true) return 0
+    if (this.record!.isPurging === true || this.record!.isReordering === true) return 0
     if (paused && !(NARU_INJECT_BUGS && isBugInjected('ignore-pause'))) return 0
     if (inFlightMax === null || (NARU_INJECT_BUGS && isBugInjected('ignore-in-flight-limit'))) return Infinity
     let leased = 0
@@ -216,11 +225,11 @@ export class QueueState {
     return changes
   }
 
-  putBitmapPage({ partition: number, page, bits }: BitmapPageRecord): void {
+  putBitmapPage({ kind, partition: number, page, bits }: BitmapPageRecord): void {
     const partition = this.partition(number)
-    const pagesBefore = partition.evicted.pages.size
-    partition.evicted.put(page, bits)
-    this.#blockBytes += (partition.evicted.pages.size - pagesBefore) * STATE_BYTES.bitmapPage
+    const pagesBefore = partition[kind].pages.size
+    partition[kind].put(page, bits)
+    this.#blockBytes += (partition[kind].pages.size - pagesBefore) * STATE_BYTES.bitmapPage
     if (partition.hasNoState) this.partitions.delete(number)
   }
 
@@ -357,7 +366,17 @@ export class QueueState {
     const isFairnessLimited =
       settings.fair && positions.some(({ partition }) => this.roomFor('read-ahead', partition) <= 0)
     const { totals, evictedCount } = this
-    return { ...this.name, settings, createdAt, totals, places: positions, isFairnessLimited, evictedCount }
+    return {
+      ...this.name,
+      settings,
+      createdAt,
+      totals,
+      places: positions,
+      isFairnessLimited,
+      evictedCount,
+      losses: this.history?.losses ?? [],
+      isReordering: this.record!.isReordering === true,
+    }
   }
 }
 

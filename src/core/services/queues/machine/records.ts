@@ -6,6 +6,8 @@
 //   place/<topic id>/<queue>/<partition>         the queue's position and deferred keys in the partition
 //   block/<topic id>/<queue>/<partition>/<n>     the unacknowledged records among the 64 offsets from n × 64
 //   evicted/<topic id>/<queue>/<partition>/<n>   the evicted dead records among the 1,024 offsets from n × 1,024
+//   cancelled/<topic id>/<queue>/<partition>/<n> the cancelled records among the same offsets
+//   removals/<topic id>/<queue>                  the latest losses, expiries and purges
 //   served/<topic id>/<queue>/<key hash>         the time of a key's latest delivery under a low rate limit
 //
 // Names never contain a slash. A record without a value is a tombstone. An unknown field was written by a newer version
@@ -13,14 +15,15 @@
 
 import { type Infer, isTopicId, isValidResourceName, schema } from '../../../foundation/base/index.ts'
 import { type StoredRecord, parseStoredJson, UnreadableRecordError } from '../../../foundation/machine/index.ts'
-import type { QueueId } from './commands.ts'
-import { isBitmapPage } from './offset-bitmap.ts'
+import type { PutQueueCommand, QueueId } from './commands.ts'
+import { isBitmapPage, type BitmapKind } from './offset-bitmap.ts'
 import { PUSH_SETTINGS, type PushCredentials } from './push-settings.ts'
 import { storedSettings, storedSettingsSchema, withDefaults } from './setting-table.ts'
 import { QUEUE_SETTINGS, type QueueSettings } from './settings.ts'
 import { type QueueTotals, QUEUE_TOTALS_SCHEMA } from './totals.ts'
 import { PACKED_BLOCK_SCHEMA, packRuns, unpackRuns } from './packed-runs.ts'
 import { RUN_SCHEMA, type UnacknowledgedOffsetRange } from './unacknowledged-record.ts'
+import { REMOVAL_HISTORY_SCHEMA, type RemovalHistory } from './outcomes.ts'
 
 export type { UnacknowledgedOffsetRange, UnacknowledgedRecord } from './unacknowledged-record.ts'
 
@@ -50,6 +53,8 @@ const QUEUE_SCHEMA = {
   settings: strictObject({ ...storedSettingsSchema(QUEUE_SETTINGS), push: optional(strictObject(PUSH_SCHEMA)) }),
   createdAt: isCount,
   isPurging: optional(oneOf(true)),
+  isReordering: optional(oneOf(true)),
+  compactedEnds: optional(listOf(strictObject({ partition: isCount, offset: isCount }))),
   pushCredentials: optional(strictObject(PUSH_CREDENTIALS_SCHEMA)),
 }
 
@@ -59,6 +64,10 @@ export interface QueueSettingsRecord extends QueueId {
   readonly createdAt: number
   /** Present while a purge has not removed all tracked records. Stored from feature level 7. */
   readonly isPurging?: true
+  /** Present after a change to key order, until every tracked record has its key. Stored from feature level 9. */
+  readonly isReordering?: true
+  /** How far the topic was compacted when the queue was created. Those gaps are no losses. Stored from feature level 9. */
+  readonly compactedEnds?: PutQueueCommand['compactedEnds']
   /**
    * Present if and only if `settings.push` is not null. A record that contains credentials is never returned by a fetch
    * (see fetch/push-credentials.ts).
@@ -107,9 +116,9 @@ export interface QueueBlockRecord extends QueueId, Infer<typeof BLOCK_SCHEMA> {
   readonly block: number
 }
 
-/** A page of `OffsetBitmap`, or its tombstone if `bits` is null. Stored from feature level 8. */
+/** A page of `OffsetBitmap`, or its tombstone if `bits` is null. `evicted` needs feature level 8, and `cancelled` 9. */
 export interface BitmapPageRecord extends QueueId {
-  readonly kind: 'evicted'
+  readonly kind: BitmapKind
   readonly partition: number
   readonly page: number
   readonly bits: string | null
@@ -124,6 +133,7 @@ export interface ServedTimeRecord extends QueueId {
 
 export type QueueRecord =
   | ServedTimeRecord
+  | (QueueId & { readonly kind: 'removals'; readonly history: RemovalHistory | null })
   | BitmapPageRecord
   | QueueSettingsRecord
   | QueuePositionRecord
@@ -176,7 +186,11 @@ export const queueRecordCodec = {
     const [partition, block] = numbers.map(Number)
     if (kind === 'queue' && numbers.length === 0) {
       if (value === null) return { kind: 'queue-removed', topicId, queue }
-      const { settings, createdAt, isPurging, pushCredentials } = parseStoredJson(kind, value, QUEUE_SCHEMA)
+      const { settings, createdAt, isPurging, isReordering, compactedEnds, pushCredentials } = parseStoredJson(
+        kind,
+        value,
+        QUEUE_SCHEMA,
+      )
       const { push: stored } = settings
       const push = stored && {
         url: stored.url,
@@ -195,6 +209,8 @@ export const queueRecordCodec = {
         settings: complete,
         createdAt,
         ...(isPurging && { isPurging }),
+        ...(isReordering && { isReordering }),
+        ...(compactedEnds && { compactedEnds }),
         ...(pushCredentials && { pushCredentials }),
       }
     }
@@ -214,7 +230,9 @@ export const queueRecordCodec = {
       if (!areWithin(runs, block)) throw new UnreadableRecordError('the offset ranges do not match their block')
       return { kind, topicId, queue, partition, block, runs }
     }
-    if (kind === 'evicted' && numbers.length === 2) {
+    if (kind === 'removals' && numbers.length === 0)
+      return { kind, topicId, queue, history: value && parseStoredJson(kind, value, REMOVAL_HISTORY_SCHEMA) }
+    if ((kind === 'evicted' || kind === 'cancelled') && numbers.length === 2) {
       const bits = value === null ? null : parseStoredJson(kind, value, { bits: isBitmapPage }).bits
       return { kind, topicId, queue, partition, page: block, bits }
     }
@@ -243,8 +261,11 @@ function keyOf(record: QueueRecord): string {
       return `block/${name}/${record.partition}/${record.block}`
     case 'served':
       return `served/${name}/${record.keyHash}`
+    case 'removals':
+      return `removals/${name}`
+    case 'cancelled':
     case 'evicted':
-      return `evicted/${name}/${record.partition}/${record.page}`
+      return `${record.kind}/${name}/${record.partition}/${record.page}`
   }
 }
 
@@ -257,14 +278,24 @@ function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
       return null
     case 'served':
       return record.at === null ? null : encoder.encode(JSON.stringify({ at: record.at }))
+    case 'removals':
+      return record.history && encoder.encode(JSON.stringify(record.history))
+    case 'cancelled':
     case 'evicted':
       return record.bits === null ? null : encoder.encode(JSON.stringify({ bits: record.bits }))
     case 'totals':
       return encoder.encode(JSON.stringify(record.totals))
     case 'queue': {
-      const { settings, createdAt, isPurging, pushCredentials } = record
+      const { settings, createdAt, isPurging, isReordering, compactedEnds, pushCredentials } = record
       return encoder.encode(
-        JSON.stringify({ settings: storedQueueSettings(settings), createdAt, isPurging, pushCredentials }),
+        JSON.stringify({
+          settings: storedQueueSettings(settings),
+          createdAt,
+          isPurging,
+          isReordering,
+          compactedEnds,
+          pushCredentials,
+        }),
       )
     }
     case 'place': {

@@ -56,7 +56,7 @@ export const QUEUE_SETTINGS = {
     access: 'fixed',
     about:
       'Delivery order. With `key`, records with the same key are delivered one at a time, each after the previous ' +
-      'one is acknowledged or dead. Cannot be changed later.',
+      'one is acknowledged or dead. To change it later, use the `order` operation of the queue.',
     summary: 'Delivery order. With `key`, records with the same key are delivered one at a time.',
     help: 'delivery order; with "key", records that have the same key are delivered one at a time, in order',
   },

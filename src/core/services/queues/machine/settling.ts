@@ -28,6 +28,8 @@ import { deadLetterGroupLeaseId, type QueueState } from './queue.ts'
 import type { UnacknowledgedRecord } from './records.ts'
 import { redeliveryBackoffMs, type QueueSettings } from './settings.ts'
 import { UNGROUPED_LEASE, returnedState } from './unacknowledged-record.ts'
+import { causeOfAbsence, type Removal, removalAt } from './outcomes.ts'
+import { BITMAP_KINDS } from './offset-bitmap.ts'
 
 /** Once a queue has this many timers, retries that are due at nearly the same time share one. */
 const EXACT_TIMERS_MAX = 1_000
@@ -107,7 +109,7 @@ export function decideSettleReceipts(
       if (isFailure && !isInHistory) failures.push(describeFailure(queue, partition, offset, unacknowledged, next!))
     } else if (unacknowledged !== null || settlement.kind !== 'ack' || !wasDelivered(queue, receipts[count])) {
       lost.push(count)
-    } else if (queue.partitions.get(partition)!.evicted.has(offset)) lost.push(count)
+    } else if (BITMAP_KINDS.some((bitmap) => queue.partitions.get(partition)![bitmap].has(offset))) lost.push(count)
   }
   const counts = { completed: kind === 'ack' ? settled : 0, failed: isFailure ? settled : 0 }
   const reply = { kind: 'settled', count, lost, ...failedField(queue, failures) } as const
@@ -303,12 +305,14 @@ export function decideGroupDeadRecords(
 
 export function decideDeadLetterCopied(
   queue: QueueState,
-  { receipts, wereCopied }: DeadLetterCopiedCommand,
+  { receipts, wereCopied, absence }: DeadLetterCopiedCommand,
   { has }: DecisionContext,
 ): QueueDecision<'dead-copied'> {
   const draft = new UnacknowledgedRecordChangeSet(queue)
   /** The room for dead records that remains in each partition. */
   const rooms = new Map<number, number>()
+  const removals: Removal[] = []
+  let deadMoved = 0
   for (const { partition, offset, lease } of receipts) {
     const unacknowledged = draft.get(partition, offset)
     if (unacknowledged?.state !== 'dead' || unacknowledged.lease !== lease || draft.isFull) continue
@@ -317,12 +321,16 @@ export function decideDeadLetterCopied(
     const hasRoom = room >= 0
     // Without a dead-letter topic, a surplus expired record was kept only until its result was stored.
     const isSurplus = !hasRoom && deadLetter === null && unacknowledged.reason === TTL_EXPIRED_REASON
-    const isKept = wereCopied ? keepDead : !isSurplus
+    const isKept = wereCopied ? keepDead : !isSurplus && absence === undefined
     const isEvicted = isKept && !hasRoom && has('deadEviction')
     const isRetained = isKept && !isEvicted && (hasRoom || !wereCopied)
     rooms.set(partition, isRetained ? room : room + 1)
-    if (isEvicted) draft.setEvicted(partition, offset, true)
+    if (isEvicted) draft.setBit('evicted', partition, offset, true)
     draft.set(partition, offset, isRetained ? { ...unacknowledged, lease: null } : null)
+    if (isRetained || isEvicted) continue
+    if (wereCopied) deadMoved++
+    else
+      removals.push(removalAt(partition, offset, absence === undefined ? 'ttl' : causeOfAbsence(offset, absence), true))
   }
-  return { records: draft.records(), reply: { kind: 'copies-kept' } }
+  return { records: draft.records(), reply: { kind: 'copies-kept' }, counts: { deadMoved }, removals }
 }

@@ -28,7 +28,12 @@ export const QUEUE_TOTALS_SCHEMA = {
   failed: isCount,
   /** Number of offsets that were deleted from the topic before the queue processed them. */
   lost: isCount,
-  /** The time at which `lost` last increased. */
+  /** The other outcomes (see outcomes.ts). Stored from feature level 9. */
+  cancelled: optional(isCount),
+  expired: optional(isCount),
+  deadMoved: optional(isCount),
+  deadLost: optional(isCount),
+  /** The time at which `lost` last increased for another cause than compaction. */
   lostAt: nullable(isCount),
   /** Set if an accepted data loss caused that increase. Requires feature level 7. */
   lostBy: optional(oneOf('recovery')),

@@ -5,7 +5,7 @@
 // A decision must fit in one batch, so the caller checks `isFull` before each change and leaves the rest to the next
 // decision.
 
-import { encodeBitmapPage, bitmapPageOf } from './offset-bitmap.ts'
+import { encodeBitmapPage, bitmapPageOf, type BitmapKind } from './offset-bitmap.ts'
 import type { QueueState } from './queue.ts'
 import {
   OFFSETS_PER_QUEUE_BLOCK,
@@ -24,7 +24,7 @@ const DRAFT_BYTES_MAX = 512 * 1024
 const RUN_BYTES = 260
 /** Maximum JSON size of one character of a failure reason. */
 const CHAR_BYTES = 6
-/** Maximum JSON size of a page of evicted offsets, including its key. */
+/** Maximum JSON size of a page of a bitmap, including its key. */
 const PAGE_BYTES = 600
 
 interface DraftBlock {
@@ -37,7 +37,7 @@ interface DraftBlock {
 export class UnacknowledgedRecordChangeSet {
   readonly #queue: QueueState
   readonly #blocks = new Map<string, DraftBlock>()
-  #bitmapPages: Map<string, { partition: number; page: number; offsets: Set<number> }> | null = null
+  #bitmapPages: Map<string, { kind: BitmapKind; partition: number; page: number; offsets: Set<number> }> | null = null
   /** The room for dead records that remains in each partition. */
   #deadRooms: Map<number, number> | null = null
   #bytes = 0
@@ -75,21 +75,21 @@ export class UnacknowledgedRecordChangeSet {
     this.#deadRooms ??= new Map()
     const room = this.#deadRooms.get(partition) ?? this.#queue.roomFor('dead', partition)
     this.#deadRooms.set(partition, room - 1)
-    if (room <= 0) this.setEvicted(partition, offset, true)
+    if (room <= 0) this.setBit('evicted', partition, offset, true)
     this.set(partition, offset, room > 0 ? owned : null)
   }
 
-  setEvicted(partition: number, offset: number, isEvicted: boolean): void {
+  setBit(kind: BitmapKind, partition: number, offset: number, isSet: boolean): void {
     const page = bitmapPageOf(offset)
-    const key = `${partition}/${page}`
+    const key = `${kind}/${partition}/${page}`
     this.#bitmapPages ??= new Map()
     let offsets = this.#bitmapPages.get(key)?.offsets
     if (offsets === undefined) {
-      offsets = new Set(this.#queue.partitions.get(partition)?.evicted.offsetsOf(page))
-      this.#bitmapPages.set(key, { partition, page, offsets })
+      offsets = new Set(this.#queue.partitions.get(partition)?.[kind].offsetsOf(page))
+      this.#bitmapPages.set(key, { kind, partition, page, offsets })
       this.#bytes += PAGE_BYTES
     }
-    if (isEvicted) offsets.add(offset)
+    if (isSet) offsets.add(offset)
     else offsets.delete(offset)
   }
 
@@ -104,8 +104,8 @@ export class UnacknowledgedRecordChangeSet {
         records.push({ kind: 'block-removed', topicId, queue, partition, block })
       }
     }
-    for (const { partition, page, offsets } of this.#bitmapPages?.values() ?? [])
-      records.push({ kind: 'evicted', topicId, queue, partition, page, bits: encodeBitmapPage([...offsets]) })
+    for (const { kind, partition, page, offsets } of this.#bitmapPages?.values() ?? [])
+      records.push({ kind, topicId, queue, partition, page, bits: encodeBitmapPage([...offsets]) })
     return records
   }
 

@@ -13,6 +13,7 @@ import type { RecordLocation } from '../requests.ts'
 const POSITION_HEADER = 'job-position'
 const ATTEMPTS_HEADER = 'job-attempts'
 const FAILED_AT_HEADER = 'job-failed-at'
+const CANCELLED_HEADER = 'job-cancelled'
 const FAILURE_PREFIX = '{"status":"failed",'
 const decoder = new TextDecoder()
 
@@ -20,6 +21,7 @@ export interface JobRun extends RecordLocation {
   readonly attempts: number
   /** The time at which the job died. It is known from feature level 8. */
   readonly failedAt?: number | undefined
+  readonly isCancelled?: boolean
 }
 
 export interface StoredJobResult {
@@ -40,6 +42,7 @@ export function encodeJobResult(value: Uint8Array, tags: readonly string[], run:
     [POSITION_HEADER, `${run.partition}-${run.offset}`],
     [ATTEMPTS_HEADER, String(run.attempts)],
     [FAILED_AT_HEADER, run.failedAt?.toString() ?? null],
+    [CANCELLED_HEADER, run.isCancelled === true ? 'true' : null],
   ])
   return record
 }
@@ -65,6 +68,7 @@ export function decodeJobResult(batch: Uint8Array, codec: Codec): StoredJobResul
     offset: Number(position[2]),
     attempts: readCount(ATTEMPTS_HEADER) ?? 0,
     failedAt: readCount(FAILED_AT_HEADER),
+    isCancelled: readRecordHeader(record, CANCELLED_HEADER) !== null,
   }
   return { text, isFailure: text.startsWith(FAILURE_PREFIX), tags: reader.tags?.tagsOf(reader.ordinal) ?? [], run }
 }

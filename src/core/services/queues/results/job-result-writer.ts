@@ -1,6 +1,6 @@
 // Stores the results of jobs in their queue's results topic. A result is committed before its job is settled. The first
 // success is final, so a job that runs again after a crash between the two steps keeps it. A failure gives way to any
-// later outcome, and a redrive deletes it.
+// later outcome, and a redrive deletes it. Of the cancellation and the success of one job, the first that is stored wins.
 
 import { isBugInjected, jobResultKey, limits } from '../../../foundation/base/index.ts'
 import type { KeyCondition, ProduceRefusal } from '../../../data/contracts/index.ts'
@@ -17,7 +17,7 @@ import {
 import { readRecordsAtOffsets } from '../../redelivery/index.ts'
 import { type TopicRouter, TopicRoutingTable } from '../../../data/replicas/index.ts'
 import { identifyJob } from '../job-identity.ts'
-import { decodeJobResult, encodeJobResult, type JobRun } from './job-result-record.ts'
+import { decodeJobResult, encodeJobResult, type JobRun, type StoredJobResult } from './job-result-record.ts'
 import type { QueueRefusal, SettleReceiptsCommand } from '../machine/commands.ts'
 import type { DeadLetterRecordSet, QueueState } from '../machine/queue.ts'
 import { hasReadLostRecords } from '../machine/rewinding.ts'
@@ -46,6 +46,8 @@ interface JobResult extends Job {
   readonly status: 'completed' | 'failed'
   readonly value: Uint8Array
   readonly run: JobRun
+  /** Set by `#storeOne` to the earlier result of the same job, if that stays. */
+  prevailing?: StoredJobResult
 }
 
 /** Maximum number of concurrent requests to the results topic for one batch of jobs. */
@@ -100,6 +102,13 @@ export class JobResultWriter {
         return read.kind === 'absent' || read.kind === 'found' ? null : read
       }))
     if (refusal !== null) return refusal
+    // The cancellation has not reached the queue yet, or was interrupted.
+    for (const {
+      run: { partition, offset },
+    } of results.filter(({ prevailing }) => prevailing?.run?.isCancelled)) {
+      const reply = await this.#coordinator.submit({ kind: 'cancel', ...queue.name, partition, offset, keyHash: null })
+      if (reply.kind !== 'cancelled') return { kind: 'unknown-outcome' }
+    }
     const indexes = [...receipts.keys()].filter((index) => !lost.has(index))
     for (let at = 0; at < indexes.length;) {
       const left = indexes.slice(at).map((index) => receipts[index])
@@ -109,6 +118,28 @@ export class JobResultWriter {
       at += reply.count
     }
     return { kind: 'settled', count: receipts.length, lost: [...lost].sort((a, b) => a - b) }
+  }
+
+  /** Stores the result of a job that is about to be cancelled. Resolves to false if the job has completed first. */
+  async storeCancellation(
+    queue: QueueState,
+    topic: string,
+    { partition, offset }: RecordLocation,
+  ): Promise<boolean | QueueRefusal> {
+    const jobs = await this.#readJobs(queue, [{ partition, offset }], true)
+    if (jobs === null) return { kind: 'results-unavailable', queue: queue.name.queue, why: 'the job cannot be read' }
+    if (jobs[0] === null) return true
+    const attempts = queue.partitions.get(partition)?.at(offset)?.attempts ?? 0
+    const value = encoder.encode(JSON.stringify({ status: 'failed', reason: 'cancelled', attempts }))
+    const run = {
+      partition,
+      offset,
+      attempts,
+      failedAt: Math.floor(this.#context.fetchPath.nowMs()),
+      isCancelled: true,
+    }
+    const result: JobResult = { ...jobs[0], status: 'failed', value, run }
+    return (await this.#store(queue, topic, [result])) ?? result.prevailing?.isFailure !== false
   }
 
   /** Stores the failures of jobs whose death is committed. Resolves to false if that must be retried. */
@@ -146,7 +177,12 @@ export class JobResultWriter {
       if (read.kind !== 'found') return read.kind === 'absent' || read.kind === 'unknown-topic' ? null : read
       const stored = decodeJobResult(read.batch, codec)
       const record = queue.partitions.get(positions[index].partition)?.at(positions[index].offset)
-      if (stored?.isFailure === true && record !== undefined && record.state !== 'dead')
+      if (
+        stored?.isFailure === true &&
+        stored.run?.isCancelled !== true &&
+        record !== undefined &&
+        record.state !== 'dead'
+      )
         failures.push({ key: job.key, tags: stored.tags, etag: read.etag })
       return null
     })
@@ -166,7 +202,11 @@ export class JobResultWriter {
    * Reads the job at each position, or null for a record that the topic no longer has. Resolves to null if the records
    * are unreadable now, or if a data loss may have given their offsets to other jobs.
    */
-  async #readJobs(queue: QueueState, positions: readonly RecordLocation[]): Promise<(Job | null)[] | null> {
+  async #readJobs(
+    queue: QueueState,
+    positions: readonly RecordLocation[],
+    includesUnread = false,
+  ): Promise<(Job | null)[] | null> {
     const { fetchPath, routes, codec } = this.#context
     const { topicId } = queue.name
     const route = fetchPath.route(topicId)
@@ -175,7 +215,7 @@ export class JobResultWriter {
     const reader = new RecordReader()
     const partitions = Map.groupBy(positions, ({ partition }) => partition)
     for (const [partition, wanted] of partitions) {
-      const end = queue.partitions.get(partition)?.nextOffset ?? 0
+      const end = includesUnread ? Infinity : (queue.partitions.get(partition)?.nextOffset ?? 0)
       let left = [...new Set(wanted.map(({ offset }) => offset))].filter((one) => one < end).sort((a, b) => a - b)
       let newestEpoch = 0
       while (left.length > 0 && route.has(partition)) {
@@ -212,7 +252,8 @@ export class JobResultWriter {
     return refusal
   }
 
-  async #storeOne(topic: string, { key, tags, status, value, run }: JobResult): Promise<ProduceRefusal | null> {
+  async #storeOne(topic: string, result: JobResult): Promise<ProduceRefusal | null> {
+    const { key, tags, status, value, run } = result
     const { keys, codec, results: monitor } = this.#context
     const isOverwriting = NARU_INJECT_BUGS && isBugInjected('overwrite-result')
     let condition = isOverwriting ? { ifMatch: null, ifNoneMatch: null } : IF_ABSENT
@@ -228,7 +269,13 @@ export class JobResultWriter {
       }
       if (read.kind !== 'found') return read
       const stored = decodeJobResult(read.batch, codec)
-      const isNewer = status === 'completed' || (run.failedAt ?? 0) > (stored?.run?.failedAt ?? 0)
+      const isSameJob = stored?.run?.partition === run.partition && stored.run.offset === run.offset
+      if (isSameJob && (!stored.isFailure || stored.run?.isCancelled === true)) {
+        result.prevailing = stored
+        break
+      }
+      const isNewer =
+        status === 'completed' || run.isCancelled === true || (run.failedAt ?? 0) > (stored?.run?.failedAt ?? 0)
       if (stored?.isFailure !== true || !isNewer) break
       condition = ifUnchanged(read.etag)
     }

@@ -6,6 +6,7 @@ import { OwnedPartitions } from './owned-partitions.ts'
 import { buildGroupView, buildMemberView, withClassicMembers } from './build-views.ts'
 import type { ClassicMemberRecord, ClassicPlanRecord } from './classic-records.ts'
 import type {
+  GroupLosses,
   GroupStateRecord,
   MemberStateRecord,
   CommittedOffsetRecord,
@@ -55,6 +56,7 @@ export class ConsumerGroupState {
   readonly pending = new Offsets<PendingOffsetRecord>()
   /** For each producer id, the latest transaction whose outcome has been applied to the group. Ordered oldest first. */
   readonly settled = new Map<number, SettledTransactionRecord>()
+  losses: GroupLosses | null = null
   #view: GroupView | null = null
 
   constructor(name: string) {
@@ -68,7 +70,8 @@ export class ConsumerGroupState {
   /** Whether the group has no state left and can be removed from the state machine. */
   get hasNoState(): boolean {
     const { record, classicPlan, memberCount, offsets, pending, settled } = this
-    return record === null && classicPlan === null && memberCount + offsets.count + pending.count + settled.size === 0
+    if (record !== null || classicPlan !== null || this.losses !== null) return false
+    return memberCount + offsets.count + pending.count + settled.size === 0
   }
 
   /** Returns the time of the last leave or commit if the group is idle (see `GROUP_IDLE_MS`), and null otherwise. */

@@ -9,6 +9,7 @@
 //   settled/<group>/<producer id>          the producer's latest transaction that was settled in the group
 //   classic-member/<group>/<member>        a member that uses Kafka's protocol
 //   classic-plan/<group>                   the assignments of those members
+//   losses/<group>                         the records that were deleted before the group read them
 //
 // Names never contain a slash. A record without a value is a tombstone.
 
@@ -152,7 +153,21 @@ export interface SettledTransactionRecord extends Infer<typeof SETTLED_SCHEMA> {
   readonly producerId: number
 }
 
+const LOSS_END_SCHEMA = { topicId: isTopicIdField, partition: isCount, until: isCount }
+
+const LOSSES_SCHEMA = {
+  /** The total number of offsets, and the latest ranges, oldest first. */
+  lost: isCount,
+  latest: listOf(strictObject({ ...LOSS_END_SCHEMA, from: isCount, at: isCount })),
+  /** How far the losses have been counted in the partitions whose committed offset is lower. */
+  countedEnds: listOf(strictObject(LOSS_END_SCHEMA)),
+}
+
+/** Stored from feature level 9. */
+export type GroupLosses = Infer<typeof LOSSES_SCHEMA>
+
 export type GroupRecord =
+  | { readonly kind: 'losses'; readonly group: string; readonly losses: GroupLosses | null }
   | GroupStateRecord
   | MemberStateRecord
   | CommittedOffsetRecord
@@ -203,6 +218,8 @@ export const groupRecordCodec = {
       if (value === null) return { kind: 'pending-removed', ...offsetKey }
       return { kind, ...offsetKey, ...parseStoredJson(kind, value, PENDING_SCHEMA) }
     }
+    if (kind === 'losses' && names.length === 2)
+      return { kind, group, losses: value && parseStoredJson(kind, value, LOSSES_SCHEMA) }
     if (kind === 'settled' && names.length === 3 && /^\d{1,16}$/.test(third)) {
       const producerId = Number(third)
       if (value === null) return { kind: 'settled-removed', group, producerId }
@@ -237,6 +254,8 @@ function keyOf(record: GroupRecord): string {
     case 'offset':
     case 'offset-removed':
       return `offset/${record.group}/${record.topicId}/${record.partition}`
+    case 'losses':
+      return `losses/${record.group}`
     case 'settled':
     case 'settled-removed':
       return `settled/${record.group}/${record.producerId}`
@@ -256,6 +275,8 @@ function valueOf(record: GroupRecord): Uint8Array | null {
     case 'classic-member-removed':
     case 'classic-plan-removed':
       return null
+    case 'losses':
+      return record.losses && encoder.encode(JSON.stringify(record.losses))
     case 'settled': {
       const { producerEpoch, settledAt } = record
       return encoder.encode(JSON.stringify({ producerEpoch, settledAt }))

@@ -1,0 +1,150 @@
+// Reports the unfinished work of this broker's queues and groups that cleanup is about to delete, or has deleted.
+
+import { isBugInjected, limits, type TopicId } from '../foundation/base/index.ts'
+import type { Broker } from '../broker/index.ts'
+import { retentionPeriodMs, retentionSizeBytes, type TopicConfig } from '../cluster/metadata/index.ts'
+import { FINDINGS_PER_CODE_MAX, type HealthFinding } from './finding.ts'
+
+/** An unfinished record of a queue or group. */
+interface Work {
+  readonly topicId: TopicId
+  readonly partition: number
+  readonly nextOffset: number
+  readonly appendedAt: number
+  readonly queue?: string
+  readonly group?: string
+  /** The time of its retry. */
+  readonly dueAt?: number | undefined
+}
+
+type Statuses = Awaited<ReturnType<Broker['statuses']>>
+
+const CODES = ['work-at-risk', 'work-lost', 'group-idle', 'delete-done-blocked'] as const
+const MEASUREMENT_CACHE_MS = 2_000
+const LOSS_REPORT_MS = 24 * 3_600_000
+/** A job on a compacted topic is reported once it has waited this long. */
+const COMPACTION_EXPOSURE_MS = 60_000
+const SIZE_ADVICE = 'Process the backlog, or raise `retentionBytes` of the topic, which overrides `keep`.'
+
+export class WorkMonitor {
+  readonly #broker: Broker
+  #measured: readonly HealthFinding[] = []
+  #measuring: Promise<void> = Promise.resolve()
+  #nextAtMs = 0
+
+  constructor(broker: Broker) {
+    this.#broker = broker
+  }
+
+  get findings(): HealthFinding[] {
+    const all = [...this.#measured, ...this.#losses()]
+    return [...Map.groupBy(all, ({ code }) => code).values()].flatMap((alike) => alike.slice(0, FINDINGS_PER_CODE_MAX))
+  }
+
+  /** The number of findings with each code. */
+  get counts(): [code: string, count: number][] {
+    const { findings } = this
+    return CODES.map((code) => [code, findings.filter((finding) => finding.code === code).length])
+  }
+
+  /** Refreshes the findings that need reads, unless they are recent. Concurrent calls share one measurement. */
+  measure(): Promise<void> {
+    if (this.#broker.monotonicMs() < this.#nextAtMs) return this.#measuring
+    this.#nextAtMs = Infinity
+    this.#measuring = this.#measure().finally(() => {
+      this.#nextAtMs = this.#broker.monotonicMs() + MEASUREMENT_CACHE_MS
+    })
+    return this.#measuring
+  }
+
+  async #measure(): Promise<void> {
+    const broker = this.#broker
+    const [jobs] = await Promise.all([broker.queues.findExposedJobs(), broker.groups.lag.refresh()])
+    const risks = new Map<string, HealthFinding>()
+    for (const [topicId, works] of Map.groupBy<TopicId, Work>(
+      [...jobs, ...broker.groups.lag.unread],
+      (one) => one.topicId,
+    )) {
+      const topic = broker.image.topicById(topicId)
+      if (topic === null) continue
+      const { config } = broker.metadataRouteOf(topic)
+      const statuses = retentionSizeBytes(config) === Infinity ? null : await broker.statuses(topic)
+      for (const work of works.sort((a, b) => a.appendedAt - b.appendedAt)) {
+        const risk = this.#assess(work, config, statuses)
+        if (risk === null) continue
+        const subject = {
+          topic: topic.name,
+          ...(work.queue === undefined ? { group: work.group! } : { queue: work.queue }),
+        }
+        const owner =
+          work.queue === undefined
+            ? `Consumer group ${work.group} has unread records in topic ${topic.name}`
+            : `Queue ${work.queue} of topic ${topic.name} has unfinished jobs`
+        risks.getOrInsert(owner, { ...risk, code: 'work-at-risk', subject, what: `${owner} ${risk.what}` })
+      }
+    }
+    this.#measured = [...risks.values(), ...this.#idleGroups(), ...this.#ineffectiveDeleteDone()]
+  }
+
+  #assess(work: Work, config: TopicConfig, statuses: Statuses | null): Pick<HealthFinding, 'what' | 'doNext'> | null {
+    const share = NARU_INJECT_BUGS && isBugInjected('miss-aging-work') ? 2 : limits.RETENTION_NOTICE_PERCENT / 100
+    const ageMs = this.#broker.nowMs() - work.appendedAt
+    const periodMs = retentionPeriodMs(config)
+    const isDueLater = (work.dueAt ?? 0) >= work.appendedAt + periodMs
+    if (isDueLater || ageMs >= share * periodMs) {
+      const deadline = new Date(work.appendedAt + periodMs).toISOString()
+      return { what: `that retention may delete from ${deadline} on${isDueLater ? ', before their retry is due' : ''}` }
+    }
+    const status = statuses?.get(work.partition)
+    if (status !== undefined) {
+      const bytesPerOffset =
+        status.bytes / Math.max(1, status.endOffset - (status.localStartOffset ?? status.startOffset))
+      if (bytesPerOffset * (status.endOffset - work.nextOffset) >= share * retentionSizeBytes(config))
+        return { what: `that are near the size limit of partition ${work.partition}`, doNext: SIZE_ADVICE }
+    }
+    const isExposed = work.queue !== undefined && config.cleanup !== 'delete' && config.keep === 'recent'
+    return isExposed && ageMs >= COMPACTION_EXPOSURE_MS
+      ? { what: 'that compaction deletes if their keys are written again' }
+      : null
+  }
+
+  *#idleGroups(): Generator<HealthFinding> {
+    const { coordinators, lag } = this.#broker.groups
+    for (const coordinator of coordinators.all()) {
+      for (const [group, usedAt] of coordinator.idleGroups()) {
+        const unread = lag.of(group)?.records ?? 0
+        const what = `Consumer group ${group} has not been used since ${new Date(usedAt).toISOString()} (unread records: ${unread})`
+        if (unread > 0) yield { code: 'group-idle', subject: { group }, what }
+      }
+    }
+  }
+
+  #ineffectiveDeleteDone(): HealthFinding[] {
+    const { queues, image } = this.#broker
+    return [...queues.lackingDeleteDone].flatMap(([topicId, queue]): HealthFinding[] => {
+      const topic = image.topicById(topicId)?.name
+      const what = `Topic ${topic} keeps its finished jobs, because only some of its queues have deleteDone. Queue ${queue} does not`
+      return topic === undefined ? [] : [{ code: 'delete-done-blocked', subject: { topic, queue }, what }]
+    })
+  }
+
+  /** Yields the recent losses that `queue-records-lost` does not cover. */
+  *#losses(): Generator<HealthFinding> {
+    const { queues, groups, image } = this.#broker
+    const isRecent = ({ at }: { at: number }): boolean => this.#broker.nowMs() - at < LOSS_REPORT_MS
+    for (const { topicId, queue, losses } of queues.localQueues()) {
+      const loss = losses.findLast((one) => isRecent(one) && (one.isDead || one.cause === 'compaction'))
+      const topic = image.topicById(topicId)?.name
+      if (loss === undefined || topic === undefined) continue
+      const what = `Queue ${queue} of topic ${topic} lost ${loss.isDead ? 'dead' : 'waiting'} jobs to ${loss.cause} (most recently ${loss.count} in partition ${loss.partition})`
+      yield { code: 'work-lost', subject: { topic, queue }, what, sinceMs: loss.at }
+    }
+    for (const [group, { latest, lost }] of groups.unreadLosses.all()) {
+      const loss = latest.findLast(isRecent)
+      const topic = loss && image.topicById(loss.topicId)?.name
+      if (loss === undefined || topic === undefined) continue
+      const what = `Records of topic ${topic} were deleted before consumer group ${group} read them (up to ${lost} in total)`
+      yield { code: 'work-lost', subject: { topic, group }, what, sinceMs: loss.at }
+    }
+  }
+}

@@ -1,0 +1,100 @@
+// Notices the records that are deleted before a group reads them. A poll reports its own resets, and a periodic sweep
+// covers the groups that have stopped.
+
+import { forEachTimeSliced } from '../../foundation/base/index.ts'
+import { hasFeature } from '../../cluster/metadata/index.ts'
+import type { OutOfRangeOffsetReset } from '../../data/contracts/index.ts'
+import type { FetchSessionDependencies } from '../../data/fetch/index.ts'
+import type { TopicRouter } from '../../data/replicas/index.ts'
+import type { Clock, EventLogger } from '../../foundation/ports/index.ts'
+import { PeriodicTask, type Timers } from '../../foundation/timers/index.ts'
+import type { CoordinatorRegistry } from '../coordinator/index.ts'
+import { fetchOffsetBounds } from './end-offsets.ts'
+import type { GroupCoordinator } from './group-coordinator.ts'
+import type { CommittedOffset, NoteLossCommand } from './machine/commands.ts'
+import type { GroupLosses } from './machine/state/records.ts'
+
+interface GroupLossContext {
+  readonly routes: TopicRouter
+  readonly fetchPath: FetchSessionDependencies
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly events: EventLogger
+  readonly coordinators: () => CoordinatorRegistry<GroupCoordinator>
+}
+
+const SWEEP_INTERVAL_MS = 30_000
+
+export class GroupLossTracker {
+  readonly task: PeriodicTask
+  readonly #context: GroupLossContext
+
+  constructor(context: GroupLossContext) {
+    this.#context = context
+    this.task = new PeriodicTask(context.timers, SWEEP_INTERVAL_MS, () => this.#sweep())
+  }
+
+  /** Returns the losses of a group that this broker coordinates, or null if it has none. */
+  of(group: string): GroupLosses | null {
+    return this.#context.coordinators().localCoordinator(group)?.lossesOf(group) ?? null
+  }
+
+  *all(): Generator<[group: string, losses: GroupLosses]> {
+    for (const coordinator of this.#context.coordinators().all()) {
+      for (const group of coordinator.groups.keys()) {
+        const losses = coordinator.lossesOf(group)
+        if (losses !== null) yield [group, losses]
+      }
+    }
+  }
+
+  noteResets(group: string, resets: readonly OutOfRangeOffsetReset[]): void {
+    for (const { topic, from, refusal } of resets) {
+      const topicId = this.#context.routes.image.topicNamed(topic)?.id
+      if (topicId !== undefined && refusal.kind === 'below-start')
+        void this.#note({
+          group,
+          topicId,
+          partition: refusal.partition,
+          from: from ?? refusal.offset,
+          until: refusal.logStartOffset,
+        })
+    }
+  }
+
+  async #sweep(): Promise<void> {
+    const { coordinators, fetchPath, clock } = this.#context
+    const stopped = new Map<string, { group: string; offset: CommittedOffset }[]>()
+    for (const coordinator of coordinators().all()) {
+      await forEachTimeSliced(clock, coordinator.committed(), ({ group, offsets }) => {
+        // A member may have read more than it has committed.
+        if (coordinator.groups.get(group)?.members.size !== 0) return
+        for (const offset of offsets)
+          stopped.getOrInsert(`${offset.topicId}/${offset.partition}`, []).push({ group, offset })
+      })
+    }
+    for (const readers of stopped.values()) {
+      if (this.task.isClosed) return
+      const { topicId, partition } = readers[0].offset
+      const bounds = await fetchOffsetBounds(fetchPath, topicId, partition)
+      const until = 'kind' in bounds ? 0 : bounds.logStartOffset
+      for (const { group, offset } of readers.filter((one) => one.offset.nextOffset < until)) {
+        await this.#note({ group, topicId, partition, from: offset.nextOffset, until })
+        await fetchPath.waiting.yieldToEventLoop()
+      }
+      await fetchPath.waiting.yieldToEventLoop()
+    }
+  }
+
+  async #note(loss: Omit<NoteLossCommand, 'kind'>): Promise<void> {
+    const { coordinators, routes, events } = this.#context
+    const { group, topicId, partition, until } = loss
+    if (!hasFeature(routes.image, 'jobOutcomes')) return
+    const reply = await coordinators()
+      .localCoordinator(group)
+      ?.submit({ kind: 'note-loss', ...loss })
+    if (reply?.kind !== 'loss-noted' || reply.count === 0) return
+    const topic = routes.image.topicById(topicId)?.name ?? topicId
+    events.warn('group-records-lost', { group, topic, partition, count: reply.count, from: until - reply.count, until })
+  }
+}

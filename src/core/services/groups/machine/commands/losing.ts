@@ -1,0 +1,38 @@
+// Counts the records that were deleted before a group read them. The committed offset stays, so that the group's next
+// poll still reports a reset.
+
+import { limits } from '../../../../foundation/base/index.ts'
+import type { NoteLossCommand } from '../commands.ts'
+import type { ConsumerGroupState } from '../state/group.ts'
+import type { GroupDecision } from './decision.ts'
+
+/** Maximum number of partitions in which a group can have losses beyond its offset. Further ones are not counted. */
+const COUNTED_ENDS_MAX = 4_000
+
+export function decideNoteLoss(group: ConsumerGroupState, command: NoteLossCommand, now: number): GroupDecision {
+  const { topicId, partition, until } = command
+  const { lost = 0, latest = [], countedEnds = [] } = group.losses ?? {}
+  const committed = group.offsets.get(topicId, partition)?.nextOffset ?? Infinity
+  const counted = countedEnds.find((one) => one.topicId === topicId && one.partition === partition)
+  const from = Math.max(command.from, committed, counted?.until ?? 0)
+  const others = countedEnds.filter(
+    (one) => one !== counted && (group.offsets.get(one.topicId, one.partition)?.nextOffset ?? Infinity) < one.until,
+  )
+  if (from >= until || others.length >= COUNTED_ENDS_MAX)
+    return { records: [], reply: { kind: 'loss-noted', count: 0 } }
+  const losses = {
+    lost: lost + until - from,
+    latest: [...latest, { topicId, partition, from, until, at: Math.floor(now) }].slice(-limits.LOSSES_MAX),
+    countedEnds: [...others, { topicId, partition, until }],
+  }
+  return {
+    records: [{ kind: 'losses', group: group.name, losses }],
+    reply: { kind: 'loss-noted', count: until - from },
+  }
+}
+
+/** Makes a decision that removes a group remove its losses too. */
+export function withoutOrphanedLosses(group: ConsumerGroupState, decision: GroupDecision): GroupDecision {
+  if (group.losses === null || !decision.records.some(({ kind }) => kind === 'group-removed')) return decision
+  return { ...decision, records: [{ kind: 'losses', group: group.name, losses: null }, ...decision.records] }
+}

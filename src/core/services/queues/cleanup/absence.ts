@@ -1,0 +1,23 @@
+// Looks up the facts from which a queue infers why a record is missing.
+
+import type { TopicId } from '../../../foundation/base/index.ts'
+import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
+import { fetchOffsetBounds } from '../../groups/index.ts'
+import type { Absence } from '../machine/outcomes.ts'
+
+export function isTopicCompacted(host: FetchSessionDependencies, topicId: TopicId): boolean {
+  return (host.route(topicId)?.config.cleanup ?? 'delete') !== 'delete'
+}
+
+/** Call it after the read that missed the record. If the leader does not respond, the record counts as deleted. */
+export async function fetchAbsence(
+  host: FetchSessionDependencies,
+  topicId: TopicId,
+  partition: number,
+): Promise<Absence> {
+  const bounds = await fetchOffsetBounds(host, topicId, partition)
+  return {
+    logStartOffset: 'kind' in bounds ? Infinity : bounds.logStartOffset,
+    isCompacted: isTopicCompacted(host, topicId),
+  }
+}

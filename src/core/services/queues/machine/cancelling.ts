@@ -1,0 +1,57 @@
+// Decides the cancellation of one job. Its tracked state is removed, and a bit keeps the queue from reading it later.
+
+import { limits } from '../../../foundation/base/index.ts'
+import type { CancelJobCommand, QueueRefusal } from './commands.ts'
+import { type QueueDecision, rejectQueueCommand } from './decision.ts'
+import { jobStateOf, skipReasonOf } from './job-state.ts'
+import { NO_KEY_HASH } from './key-index.ts'
+import { bitmapPageOf } from './offset-bitmap.ts'
+import type { QueuePartition } from './queue-partition.ts'
+import { isAwaitingDeadLetterCopy, type QueueState } from './queue.ts'
+import { queuePositionRecord } from './records.ts'
+import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
+
+export function decideCancelJob(queue: QueueState, job: CancelJobCommand): QueueDecision<'cancel'> {
+  const { partition, offset, keyHash } = job
+  const state = jobStateOf(queue, job, keyHash)
+  if (state === 'finished')
+    return { records: [], reply: { kind: 'cancelled', state, isCancelled: skipReasonOf(queue, job) === 'cancelled' } }
+  const refusal = checkCancellable(queue, job)
+  if (refusal !== null) return rejectQueueCommand(refusal)
+  const known = queue.partitions.get(partition)
+  const isTracked = known?.at(offset) !== undefined
+  const draft = new UnacknowledgedRecordChangeSet(queue)
+  if (isTracked) draft.set(partition, offset, null)
+  else if (state === 'dead') draft.setBit('evicted', partition, offset, false)
+  draft.setBit('cancelled', partition, offset, true)
+  const records = draft.records()
+  if (known !== undefined && !hasRoomToCancel(known, offset))
+    records.push({ kind: 'cancelled', ...queue.name, partition, page: findPassedPage(known)!, bits: null })
+  if (known !== undefined && !isTracked && state === 'waiting' && offset < (known.nextOffset ?? 0)) {
+    const deferred = known.deferred.map((key) =>
+      key.keyHash === (keyHash ?? NO_KEY_HASH) ? { ...key, count: Math.max(0, key.count - 1) } : key,
+    )
+    records.push(queuePositionRecord(queue.name, partition, known.nextOffset!, deferred, known.epoch))
+  }
+  return { records, reply: { kind: 'cancelled', state, isCancelled: true }, counts: { cancelled: 1 } }
+}
+
+/** Returns why an unfinished job cannot be cancelled now, or null if it can. */
+export function checkCancellable(queue: QueueState, { partition, offset }: CancelJobCommand): QueueRefusal | null {
+  const known = queue.partitions.get(partition)
+  const tracked = known?.at(offset)
+  if (tracked !== undefined && isAwaitingDeadLetterCopy(tracked, queue.record!.settings))
+    return { kind: 'uncopied', queue: queue.name.queue, uncopied: 1, count: 0 }
+  const isFull = known !== undefined && !hasRoomToCancel(known, offset) && findPassedPage(known) === null
+  return isFull ? { kind: 'too-many-cancelled', queue: queue.name.queue } : null
+}
+
+export function hasRoomToCancel({ cancelled: { pages } }: QueuePartition, offset: number): boolean {
+  return pages.size < limits.QUEUE_CANCELLED_SPANS_MAX || pages.has(bitmapPageOf(offset))
+}
+
+/** Returns the oldest page if the queue will not read its offsets again, so that only lookups would miss it. */
+function findPassedPage({ cancelled, nextOffset, deferred }: QueuePartition): number | null {
+  const page = bitmapPageOf(cancelled.lowest(1)[0])
+  return page < bitmapPageOf(Math.min(nextOffset ?? 0, ...deferred.map(({ offset }) => offset))) ? page : null
+}
