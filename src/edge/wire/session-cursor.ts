@@ -42,13 +42,12 @@ function cursorPositions(session: FetchSession, startOffsets: readonly number[] 
     // Omit a partition whose leader has not responded yet. It starts at the position given in the request.
     if (!reader.isPositioned) continue
     // The entries tell the next fetch which removed partitions the client has not been told about.
-    const isRequired = offset === 0 && session.hasEndedPartitions(topic.id)
     const entry = {
       topicId: topic.id,
       partition: reader.partition,
       offset,
       epoch: lastReadEpoch(positions[i]),
-      isRequired,
+      isRequired: session.readsTopic(topic.id),
     }
     entries.push(startOffsets === null ? entry : { ...entry, read: offset - startOffsets[i] })
   }

@@ -215,11 +215,6 @@ export class FetchSession {
     return this.#routes.some(({ topic }) => topic.id === id)
   }
 
-  /** Whether the topic has retiring or removed partitions. Always false in the session of a group member. */
-  hasEndedPartitions(id: TopicId): boolean {
-    return this.#routes.some(({ topic }) => topic.id === id && topic.finalOffsets !== undefined)
-  }
-
   /** The error of a sealed partition if it keeps the session from reading a later set, and otherwise null. */
   get blockingProblem(): FetchRefusal | null {
     const current = this.#current()
