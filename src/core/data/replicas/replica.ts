@@ -265,7 +265,7 @@ export class Replica extends ReadableReplica implements PartitionWriter {
   /** Exposes the properties and methods of the partition that backups and restores need. */
   get backupAccess(): Pick<
     Partition,
-    'backupOffset' | 'compactedEnd' | 'openTransactions' | 'isAborted' | 'appendRestored'
+    'backupOffset' | 'compactedEnd' | 'openTransactions' | 'isAborted' | 'appendRestored' | 'captureDeletedKeys'
   > {
     return this.live
   }

@@ -5,7 +5,7 @@
 // retention does not delete records that the backup has yet to read. This state is in memory and belongs to one period
 // of leadership. After a restart or leader change, reads fail with `cut-expired` and the tool takes a new cut.
 
-import { limits, type TopicId } from '../../foundation/base/index.ts'
+import { limits, type TopicId, concatBytes } from '../../foundation/base/index.ts'
 import type { TopicPartitionId } from '../../cluster/metadata/index.ts'
 import type { Codec } from '../../foundation/ports/index.ts'
 import { producerEpochOf, producerIdOf } from '../../storage/record/index.ts'
@@ -15,6 +15,7 @@ import { toBackupBatches } from './backup-batches.ts'
 import { endOfCompactedBatches } from './compaction-traces.ts'
 import type { BackupCommand, BackupReply, CapturedPartition } from './peer-commands.ts'
 import { type BackupRefusal, backupConflictRefusal, describePartition, backupUnavailableRefusal } from './refusal.ts'
+import type { DeletedKeys } from '../../storage/partition/index.ts'
 
 /**
  * Maximum time for which coordinators pause while a backup captures a consistent set of partition offsets. They then
@@ -23,6 +24,7 @@ import { type BackupRefusal, backupConflictRefusal, describePartition, backupUna
 const PAUSE_TIMEOUT_MS = 5_000
 /** How long a backup waits for transactions and batches to finish committing when it captures the partition offsets. */
 const COMMIT_TIMEOUT_MS = 2_000
+const KEY_BATCHES_PER_READ = 1_000
 const READ_BYTES = 1024 * 1024
 
 export interface BackupSourceContext {
@@ -60,6 +62,8 @@ export type BackupReadResult =
 
 interface CapturedReplica {
   readonly replica: Replica
+  readonly deletedKeys: DeletedKeys | null
+  readonly startOffset: number
   readonly endOffset: number
   /**
    * The transactions that were open when the backup captured the partition's offsets. Each entry is a result of
@@ -153,7 +157,15 @@ export class BackupSource {
         const openTransactions = new Set(open.map((one) => transactionKey(one.producerId, one.producerEpoch)))
         const firstOpenOffset = open.reduce((lowest, one) => Math.min(lowest, one.firstOffset), endOffset)
         const key = partitionKey(topicId, partition)
-        running.replicas.set(key, { replica, endOffset, openTransactions, requiredOffset: startOffset })
+        const deletedKeys = replica.backupAccess.captureDeletedKeys(startOffset)
+        running.replicas.set(key, {
+          replica,
+          deletedKeys,
+          startOffset,
+          endOffset,
+          openTransactions,
+          requiredOffset: startOffset,
+        })
         this.#protect(replica)
         if (endOffset > replica.highWatermark) {
           const outcome = await timers.within(COMMIT_TIMEOUT_MS, Promise.resolve(replica.whenCommitted(endOffset - 1)))
@@ -170,6 +182,7 @@ export class BackupSource {
           compactedOffset,
           archivedOffset: replica.sealedEnd,
           ...(losses.length > 0 && { losses }),
+          ...(deletedKeys && { keysOffset: deletedKeys.firstOffset }),
           bytes,
         }
       }),
@@ -194,6 +207,10 @@ export class BackupSource {
     const to = Math.min(request.to, captured.endOffset)
     let bytes: Uint8Array = new Uint8Array(0)
     if (from >= to) return { kind: 'batches', bytes, compactedOffset: 0 }
+    if (captured.deletedKeys !== null && to <= captured.startOffset) {
+      const batches = captured.deletedKeys.batches(from, to, this.#context.codec).take(KEY_BATCHES_PER_READ)
+      return { kind: 'batches', bytes: concatBytes([...batches]), compactedOffset: 0 }
+    }
     if (!isProbe) {
       captured.requiredOffset = from
       this.#protect(replica)

@@ -37,6 +37,8 @@ export const PARTITION_BACKUP_RANGE_SCHEMA = {
   archivedOffset: optional(isCount),
   /** The accepted data losses, if there are any. The backup's stored offsets are checked against them. */
   losses: optional(isResumedLossList),
+  /** The first offset below `startOffset` that still has an idempotency key. Versions before 0.5.0 omit and ignore it. */
+  keysOffset: optional(isCount),
   /** Estimated size of the offset range. */
   bytes: isCount,
 }

@@ -25,6 +25,7 @@ import type { ProducerStateManager } from './producer-state-manager.ts'
 import { type HiddenBatchPredicate, maskHiddenBatches } from './transactions/visible-batches.ts'
 import type { OpenTransaction, PartitionTransactions } from './transactions/transactions.ts'
 import { type CleanupBounds, type CleanupRelease, computeCleanupBounds, type HeldWork } from './cleanup-holds.ts'
+import { DeletedKeys } from './deleted-keys.ts'
 
 /** The result of validating a follower's fetch position. */
 export type FetchPositionCheck =
@@ -368,6 +369,14 @@ export abstract class ReadablePartition {
   /** Visits every batch in the range, including uncommitted ones, and yields to the event loop between slices. */
   scan(from: number, upTo: number, visit: BatchVisitor): Promise<void> {
     return this.log.scan(from, upTo, visit)
+  }
+
+  /** Captures the idempotency keys if some of them belong to records below `startOffset`. */
+  captureDeletedKeys(startOffset: number): DeletedKeys | null {
+    const keys = this.keeper.state?.keys
+    if (keys === undefined || keys.count === 0) return null
+    const deleted = new DeletedKeys(keys.capture(), (offset) => this.log.epochAt(offset))
+    return deleted.firstOffset < startOffset ? deleted : null
   }
 
   /** Returns the ranges stored under an idempotency key, or null. Some may be uncommitted. */

@@ -4,7 +4,13 @@
 
 import { limits, writeU16, writeU32 } from '../../foundation/base/index.ts'
 import type { Codec } from '../../foundation/ports/index.ts'
-import { readDeleteHorizon, filterMetaSection } from './meta/meta.ts'
+import {
+  readDeleteHorizon,
+  filterMetaSection,
+  IDEMPOTENCY_ENTRY_BYTES,
+  type IdempotencyEntry,
+  writeKeyEntry,
+} from './meta/meta.ts'
 import { readRecord, RecordFieldSpans } from './record/record.ts'
 import {
   appendedAtOf,
@@ -173,4 +179,15 @@ export class BatchRecordFilter {
 export function recomputeBatchChecksums(batch: Uint8Array, codec: Codec): void {
   writeU32(batch, 24, codec.crc32(batch.subarray(28)))
   writeLeaderAssignedFields(batch, 0, baseOffsetOf(batch, 0), appendedAtOf(batch, 0), leaderEpochOf(batch, 0))
+}
+
+/** Returns a copy of a bare header with an idempotency entry, as compaction leaves it of an emptied batch. */
+export function withOnlyIdempotencyEntry(header: Uint8Array, entry: IdempotencyEntry, codec: Codec): Uint8Array {
+  const batch = new Uint8Array(BATCH_HEADER_BYTES + IDEMPOTENCY_ENTRY_BYTES)
+  batch.set(header)
+  writeKeyEntry(batch, BATCH_HEADER_BYTES, entry)
+  writeU32(batch, 28, batch.length)
+  writeU32(batch, 76, IDEMPOTENCY_ENTRY_BYTES)
+  recomputeBatchChecksums(batch, codec)
+  return batch
 }

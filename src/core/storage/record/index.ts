@@ -17,7 +17,7 @@ export {
   clearTransactionalFlag,
   withCompressedRecords,
 } from './batch/batch-rewrite.ts'
-export { BatchRecordFilter, recomputeBatchChecksums } from './batch-record-filter.ts'
+export { BatchRecordFilter, recomputeBatchChecksums, withOnlyIdempotencyEntry } from './batch-record-filter.ts'
 export {
   appendedAtOf,
   baseOffsetOf,

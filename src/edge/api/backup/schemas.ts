@@ -25,6 +25,12 @@ const PartitionCutSchema = z.object({
     ),
   endOffset: z.int().describe('Offset after the last record that the backup includes.'),
   compactedOffset: z.int().describe('Compaction has processed the records below this offset.'),
+  keysOffset: z
+    .int()
+    .optional()
+    .describe(
+      'Present if deleted records still have idempotency keys. A read from this offset up to `startOffset` returns them as batches without records.',
+    ),
   archivedOffset: z.int().optional().describe('Offset after the last archived record, or 0 if there is none.'),
   losses: z
     .array(

@@ -76,9 +76,21 @@ export class PartitionCopier {
         await this.#copyFile(this.#nextOffset < stableOffset ? stableOffset : endOffset, buffer, throwIfFailed)
         await this.#report()
       }
+      await this.#prependDeletedKeys(buffer, throwIfFailed)
     } finally {
       buffers.push(buffer)
     }
+  }
+
+  /** Adds files for the idempotency keys that have outlived their records. They end where the copied batches begin. */
+  async #prependDeletedKeys(buffer: Uint8Array, throwIfFailed: () => void): Promise<void> {
+    const { keysOffset = Infinity, startOffset } = this.#cut
+    const end = this.#files.at(0)?.offset ?? this.#startOffset
+    if (keysOffset >= end || end > startOffset) return
+    const keys = new PartitionCopier(this.#context, { ...this.#cut, startOffset: keysOffset })
+    while (keys.#nextOffset < end) await keys.#copyFile(end, buffer, throwIfFailed)
+    this.#files = [...keys.#files, ...this.#files]
+    await this.#report()
   }
 
   get #nextOffset(): number {

@@ -103,7 +103,7 @@ export function writeMetaSection(
   if (headers !== null) into.set(headers, writeEntryHeader(into, at, MetaEntryType.headers, headers.length))
 }
 
-function writeKeyEntry(into: Uint8Array, at: number, entry: IdempotencyEntry | RecordKeysEntry): number {
+export function writeKeyEntry(into: Uint8Array, at: number, entry: IdempotencyEntry | RecordKeysEntry): number {
   const bytes = payloadBytesOf(entry)
   const isPerRecord = 'keyHashes' in entry
   at = writeEntryHeader(into, at, isPerRecord ? MetaEntryType.recordKeys : MetaEntryType.idempotency, bytes)
