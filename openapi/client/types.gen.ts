@@ -111,7 +111,7 @@ export type Problem = {
     /**
      * Stable, machine-readable error code. Clients should branch on this field. See /docs/manual/errors.
      */
-    code: 'malformed' | 'unknown-parameter' | 'token-missing' | 'token-invalid' | 'signature-invalid' | 'token-expired' | 'not-allowed' | 'forbidden-host' | 'forbidden-origin' | 'internal-topic' | 'not-found' | 'unknown-topic' | 'unknown-partition' | 'unknown-group' | 'unknown-queue' | 'key-not-found' | 'unknown-schedule' | 'unknown-scheduled' | 'unknown-transaction' | 'unknown-key' | 'unknown-webhook' | 'unknown-broker' | 'method-not-allowed' | 'not-acceptable' | 'upload-stalled' | 'key-index-off' | 'voters-conflict' | 'upgrade-conflict' | 'backup-conflict' | 'backup-expired' | 'archive-conflict' | 'operation-conflict' | 'access-would-lock-out' | 'topic-exists' | 'partition-retiring' | 'topic-resizing' | 'last-partition' | 'resize-unavailable' | 'fenced' | 'not-held' | 'no-position' | 'lease-lost' | 'queue-differs' | 'group-differs' | 'group-not-empty' | 'not-leader-member' | 'stale-plan' | 'transaction-ended' | 'result-lost' | 'already-delivered' | 'already-cancelled' | 'gap' | 'unknown-producer' | 'below-log-start' | 'transaction-expired' | 'topic-recreated' | 'diverged' | 'precondition-failed' | 'offset-mismatch' | 'body-too-large' | 'record-too-large' | 'unsupported-media-type' | 'beyond-end' | 'invalid' | 'unsupported' | 'foreign-topic' | 'invalid-plan' | 'key-required' | 'bad-batch' | 'delivery-replayed' | 'key-conflict' | 'limit-reached' | 'quota' | 'damaged' | 'internal' | 'archive-unavailable' | 'issuer-unreachable' | 'busy' | 'not-enough-replicas' | 'not-leader' | 'not-coordinator' | 'partition-offline' | 'no-leader' | 'offsets-pending' | 'transaction-pending' | 'results-unavailable' | 'copies-pending' | 'not-in-time' | 'disk-low' | 'loading' | 'shutting-down' | 'outcome-unknown';
+    code: 'malformed' | 'unknown-parameter' | 'token-missing' | 'token-invalid' | 'signature-invalid' | 'token-expired' | 'not-allowed' | 'forbidden-host' | 'forbidden-origin' | 'internal-topic' | 'not-found' | 'unknown-topic' | 'unknown-partition' | 'unknown-group' | 'unknown-queue' | 'key-not-found' | 'unknown-schedule' | 'unknown-scheduled' | 'unknown-transaction' | 'unknown-key' | 'unknown-webhook' | 'unknown-broker' | 'method-not-allowed' | 'not-acceptable' | 'upload-stalled' | 'key-index-off' | 'voters-conflict' | 'upgrade-conflict' | 'backup-conflict' | 'backup-expired' | 'archive-conflict' | 'operation-conflict' | 'access-would-lock-out' | 'topic-exists' | 'partition-retiring' | 'topic-resizing' | 'last-partition' | 'resize-unavailable' | 'fenced' | 'not-held' | 'no-position' | 'lease-lost' | 'queue-differs' | 'group-differs' | 'group-not-empty' | 'not-leader-member' | 'stale-plan' | 'transaction-ended' | 'result-lost' | 'already-delivered' | 'already-cancelled' | 'gap' | 'unknown-producer' | 'below-log-start' | 'transaction-expired' | 'topic-recreated' | 'diverged' | 'precondition-failed' | 'offset-mismatch' | 'body-too-large' | 'record-too-large' | 'unsupported-media-type' | 'beyond-end' | 'invalid' | 'unsupported' | 'foreign-topic' | 'invalid-plan' | 'key-required' | 'bad-batch' | 'delivery-replayed' | 'key-conflict' | 'limit-reached' | 'quota' | 'damaged' | 'internal' | 'archive-unavailable' | 'issuer-unreachable' | 'busy' | 'not-enough-replicas' | 'not-leader' | 'not-coordinator' | 'partition-offline' | 'no-leader' | 'offsets-pending' | 'transaction-pending' | 'results-unavailable' | 'copies-pending' | 'not-in-time' | 'work-overdue' | 'disk-low' | 'loading' | 'shutting-down' | 'outcome-unknown';
     /**
      * Effect of the failed request. `none`: it had no effect. `partial`: part of it was applied, as the other fields describe. `unknown`: it may have been applied, so check the state or retry idempotently.
      */
@@ -434,6 +434,32 @@ export type Topic = {
              */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
+        keep?: {
+            /**
+             * Effective value of the setting.
+             */
+            value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
+            source: 'topic' | 'broker' | 'default';
+        };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
+        overdueBytesMax?: {
+            /**
+             * Effective value of the setting.
+             */
+            value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
+            source: 'topic' | 'broker' | 'default';
+        };
     };
     /**
      * For each setting of the topic itself, the value that applies if it is removed. Omitted if there are none.
@@ -549,6 +575,31 @@ export type Partition = {
      * Offset after the last record of a `retiring` partition, once it is known.
      */
     finalOffset?: number;
+    /**
+     * What the topic setting `keep` holds, as of a few seconds ago. Absent if it holds nothing.
+     */
+    kept?: {
+        /**
+         * The queue that needs the oldest unfinished record, if a queue does.
+         */
+        queue?: string;
+        /**
+         * The consumer group that needs it, if a group does.
+         */
+        group?: string;
+        /**
+         * Offset of the oldest unfinished record.
+         */
+        offset: number;
+        /**
+         * Estimated size of the local log from that offset on.
+         */
+        bytes: number;
+        /**
+         * The part of `bytes` that is older than `retentionMs`.
+         */
+        overdueBytes: number;
+    };
 };
 
 export type TopicCreate = {
@@ -651,6 +702,14 @@ export type TopicConfigPatch = {
      * Set to "on" when a Kafka client creates the topic or writes to it. Kafka producers would keep writing to closed partitions, so such a topic can gain partitions, but cannot be resized or have a partition retired.
      */
     kafkaProducers?: 'off' | 'on';
+    /**
+     * Which records cleanup spares. With "recent", retention and compaction ignore queues and groups. With "unfinished", a record is deleted once every queue and group has finished it, whatever its age. With "both", it must also be due for retention or compaction. Trims, TTLs and size limits apply regardless.
+     */
+    keep?: 'recent' | 'unfinished' | 'both';
+    /**
+     * How much "keep" may hold beyond retentionMs in a partition before new records are rejected. -1 means no limit. While disk space is low, the limit is at most one segment.
+     */
+    overdueBytesMax?: -1 | number;
 };
 
 export type TopicAlter = {
@@ -749,6 +808,14 @@ export type TopicConfigChange = {
      * Set to "on" when a Kafka client creates the topic or writes to it. Kafka producers would keep writing to closed partitions, so such a topic can gain partitions, but cannot be resized or have a partition retired.
      */
     kafkaProducers?: 'off' | 'on' | null;
+    /**
+     * Which records cleanup spares. With "recent", retention and compaction ignore queues and groups. With "unfinished", a record is deleted once every queue and group has finished it, whatever its age. With "both", it must also be due for retention or compaction. Trims, TTLs and size limits apply regardless.
+     */
+    keep?: 'recent' | 'unfinished' | 'both' | null;
+    /**
+     * How much "keep" may hold beyond retentionMs in a partition before new records are rejected. -1 means no limit. While disk space is low, the limit is at most one segment.
+     */
+    overdueBytesMax?: -1 | number | null;
 };
 
 export type TopicDeleted = {
@@ -796,6 +863,10 @@ export type Trimmed = {
      * Offset of the oldest record that remains.
      */
     logStartOffset: number;
+    /**
+     * Present if a queue or consumer group had not finished the deleted records.
+     */
+    warnings?: Array<string>;
 };
 
 /**
@@ -923,22 +994,34 @@ export type Group = {
      */
     partitions: Array<GroupPartition>;
     /**
-     * Present while the members are Kafka clients. They ignore `from`, `delivery`, `tags` and `assignor`.
+     * Total number of offsets that were deleted before the group read them. Absent if there are none.
      */
-    kafka?: {
+    lost?: number;
+    /**
+     * The latest of these losses, oldest first.
+     */
+    losses?: Array<{
         /**
-         * Kind of application, such as `consumer` or `connect`.
+         * Time when the loss was noticed.
          */
-        protocolType: string;
+        at: string;
         /**
-         * Assignment strategy that the members have chosen, if any.
+         * Name of the topic.
          */
-        protocol: string | null;
+        topic: string;
         /**
-         * Generation of the group.
+         * Partition number, starting at 0.
          */
-        generation: number;
-    };
+        partition: number;
+        /**
+         * First lost offset.
+         */
+        from: number;
+        /**
+         * Offset after the last lost one.
+         */
+        until: number;
+    }>;
 };
 
 export type GroupMember = {
@@ -1625,11 +1708,35 @@ export type Queue = {
      */
     failed: number;
     /**
-     * Total number of records that retention or a trim deleted before the queue processed them. Deleted records are counted by offset, so the number can include records that the queue would have skipped.
+     * Total number of records that were deleted or compacted before the queue processed them. Deleted records are counted by offset, so the number can include records that the queue would have skipped.
      */
     lost: number;
     /**
-     * Warnings about settings that the broker could not fully apply, such as the default dead-letter topic or changed tags. Present only in the response to the request that creates or updates the queue.
+     * Total number of jobs that were cancelled, discarded or purged. Absent if there are none.
+     */
+    cancelled?: number;
+    /**
+     * Total number of jobs that were skipped after their TTL. Absent if there are none.
+     */
+    expired?: number;
+    /**
+     * Total number of dead jobs of which only the dead-letter copy was kept. Absent if there are none.
+     */
+    deadMoved?: number;
+    /**
+     * Total number of dead jobs that were deleted from the topic. Absent if there are none.
+     */
+    deadLost?: number;
+    /**
+     * The latest 20 losses, oldest first. Absent if there are none.
+     */
+    losses?: Array<QueueLoss>;
+    /**
+     * Present while delivery pauses after a change to key order, until the queue has read the keys of its jobs.
+     */
+    isReordering?: true;
+    /**
+     * Warnings about settings that the broker could not fully apply, or with which jobs can be lost. Present only in the response to the request that creates or updates the queue.
      */
     warnings?: Array<string>;
     /**
@@ -1853,6 +1960,37 @@ export type QueueOperation = {
     waitingFor?: string;
 };
 
+export type QueueLoss = {
+    /**
+     * Time when the loss was noticed, in RFC 3339 format.
+     */
+    at: string;
+    /**
+     * `deletion` is retention or a trim, `recovery` an accepted data loss, and `truncation` a power failure with `flush: os`.
+     */
+    cause: 'deletion' | 'compaction' | 'partition-removal' | 'recovery' | 'truncation';
+    /**
+     * True if the jobs count toward `deadLost` instead of `lost`.
+     */
+    isDead: boolean;
+    /**
+     * Number of jobs.
+     */
+    count: number;
+    /**
+     * Partition number, starting at 0.
+     */
+    partition: number;
+    /**
+     * Start of the range of offsets that contained the jobs.
+     */
+    from: number;
+    /**
+     * Offset after that range.
+     */
+    until: number;
+};
+
 export type JobList = {
     /**
      * The jobs on this page, in the requested order.
@@ -2034,7 +2172,7 @@ export type JobSearch = {
          */
         ttlMs?: number;
         /**
-         * State of the job. It is `finished` if it was acknowledged, discarded, purged or skipped.
+         * State of the job. It is `finished` if it was acknowledged, cancelled, discarded, purged or skipped.
          */
         state: 'waiting' | 'in-flight' | 'retrying' | 'dead' | 'finished';
         /**
@@ -2061,6 +2199,10 @@ export type JobSearch = {
          * Time when a dead job failed for the last time, in Unix milliseconds. Stored from feature level 8.
          */
         failedAt?: number;
+        /**
+         * How a finished job ended, if that is known. `completed` needs a results topic. Discarded and purged jobs count as `cancelled`.
+         */
+        outcome?: 'completed' | 'cancelled' | 'expired';
     } | null;
     /**
      * The result. Null if there is none, or if you do not have `read` on the results topic.
@@ -2213,11 +2355,11 @@ export type QueuePut = {
      */
     backoffMs?: Array<number>;
     /**
-     * Delivery order. With `key`, records with the same key are delivered one at a time, each after the previous one is acknowledged or dead. Cannot be changed later. Defaults to `none`.
+     * Delivery order. With `key`, records with the same key are delivered one at a time, each after the previous one is acknowledged or dead. To change it later, use the `order` operation of the queue. Defaults to `none`.
      */
     order?: 'none' | 'key';
     /**
-     * If true, a record is deleted from the topic once every queue of the topic has finished processing it and every consumer group has consumed it. Must be the same for all queues of the topic. Defaults to false.
+     * If true, a record is deleted from the topic once every queue of the topic has finished processing it and every consumer group has consumed it. It takes effect once all queues of the topic have it. The topic setting `keep` also protects unfinished records from retention. Defaults to false.
      */
     deleteDone?: boolean;
     /**
@@ -2322,11 +2464,88 @@ export type QueueDeleted = {
     queue: string;
 };
 
+export type QueueOrder = {
+    /**
+     * Delivery order. With `key`, records with the same key are delivered one at a time.
+     */
+    order: 'none' | 'key';
+};
+
+export type JobCancellation = {
+    /**
+     * True if this or an earlier request has cancelled the job.
+     */
+    isCancelled: boolean;
+    /**
+     * The job, or null if it was not found. A delayed job is cancelled by the id of its scheduled record instead.
+     */
+    job: {
+        /**
+         * Partition number, starting at 0.
+         */
+        partition: number;
+        /**
+         * Offset of the record.
+         */
+        offset: number;
+        /**
+         * State of the job before this request.
+         */
+        state: 'waiting' | 'in-flight' | 'retrying' | 'dead' | 'finished';
+    } | null;
+    /**
+     * Present if the search for the id is incomplete. Repeat the request with this value.
+     */
+    before?: Array<{
+        /**
+         * Partition number, starting at 0.
+         */
+        partition: number;
+        /**
+         * Offset of the record.
+         */
+        offset: number;
+    }>;
+};
+
+export type JobCancel = {
+    /**
+     * Partition number, starting at 0.
+     */
+    partition: number;
+    /**
+     * Offset of the record.
+     */
+    offset: number;
+} | {
+    /**
+     * Id of the job. It selects the newest job with that id.
+     */
+    id: string;
+    /**
+     * Continues a search: the `before` value of the previous response.
+     */
+    before?: Array<{
+        /**
+         * Partition number, starting at 0.
+         */
+        partition: number;
+        /**
+         * Offset of the record.
+         */
+        offset: number;
+    }>;
+};
+
 export type Settled = {
     /**
      * Number of records affected.
      */
     count: number;
+    /**
+     * Present if retention may delete a record before its next attempt is due.
+     */
+    warnings?: Array<string>;
     /**
      * Number of dead jobs whose details did not fit in memory and are only in the dead-letter topic, if any. They can be redriven and discarded, but are not listed and cannot be selected by reason.
      */
@@ -3309,7 +3528,7 @@ export type Finding = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-impaired' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'restore-unfinished' | 'kafka-listener-missing' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'queue-results-blocked' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-impaired' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'restore-unfinished' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'queue-results-blocked' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
     /**
      * `critical` if client requests are failing or data is at risk, otherwise `warning`.
      */
@@ -3373,7 +3592,7 @@ export type HealthCause = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-impaired' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'restore-unfinished' | 'kafka-listener-missing' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'queue-results-blocked' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-impaired' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'restore-unfinished' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'queue-results-blocked' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
     /**
      * Highest severity of this root cause and of the health findings grouped under it.
      */
@@ -3441,7 +3660,7 @@ export type HealthNotice = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'kafka-key-order' | 'upgrade-unfinished' | 'move-blocked' | 'limit-near';
+    code: 'upgrade-unfinished' | 'move-blocked' | 'limit-near' | 'work-at-risk' | 'work-lost' | 'group-idle' | 'delete-done-blocked';
     /**
      * Always `notice`.
      */
@@ -3809,10 +4028,6 @@ export type BrokerList = {
          * Number of replicas assigned to the broker, including those that are still being copied.
          */
         replicas: number;
-        /**
-         * Advertised `host:port` of the Kafka listener of a cluster member.
-         */
-        kafkaAddress?: string;
     }>;
 };
 
@@ -4341,6 +4556,10 @@ export type BackupCut = {
              * Compaction has processed the records below this offset.
              */
             compactedOffset: number;
+            /**
+             * Present if deleted records still have idempotency keys. A read from this offset up to `startOffset` returns them as batches without records.
+             */
+            keysOffset?: number;
             /**
              * Offset after the last archived record, or 0 if there is none.
              */
@@ -8734,6 +8953,166 @@ export type PurgeQueueResponses = {
 };
 
 export type PurgeQueueResponse = PurgeQueueResponses[keyof PurgeQueueResponses];
+
+export type SetQueueOrderData = {
+    body: QueueOrder;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/queues/{queue}/order';
+};
+
+export type SetQueueOrderErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `queue-differs`: Queue settings conflict.
+     */
+    409: Problem;
+    /**
+     * `body-too-large`: Request body too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type SetQueueOrderError = SetQueueOrderErrors[keyof SetQueueOrderErrors];
+
+export type SetQueueOrderResponses = {
+    /**
+     * The queue with its new order.
+     */
+    200: Queue;
+};
+
+export type SetQueueOrderResponse = SetQueueOrderResponses[keyof SetQueueOrderResponses];
+
+export type CancelJobData = {
+    body: JobCancel;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/queues/{queue}/cancel';
+};
+
+export type CancelJobErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `body-too-large`: Request body too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `results-unavailable`: Job results cannot be stored. `copies-pending`: Dead-letter copies are pending. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type CancelJobError = CancelJobErrors[keyof CancelJobErrors];
+
+export type CancelJobResponses = {
+    /**
+     * Whether the job is cancelled, and the state that it had.
+     */
+    200: JobCancellation;
+};
+
+export type CancelJobResponse = CancelJobResponses[keyof CancelJobResponses];
 
 export type AckRecordsData = {
     body: QueueAck;

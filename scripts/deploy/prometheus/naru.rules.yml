@@ -323,6 +323,38 @@ groups:
           summary: 'Within the last hour, retention, a trim or an accepted data loss removed records from a topic before a queue had processed them. The queue will never deliver these records.'
           action: 'Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see the backlog and whether the queue is paused or limited. If retention deleted the records, start more workers or increase the retention of the topic. Produce the lost records again if they are still needed.'
           runbook: /docs/runbooks/queue-records-lost
+      - alert: NaruWorkAtRisk
+        expr: 'naru_work_notices{code="work-at-risk"} > 0'
+        for: 1m
+        labels: { severity: notice }
+        annotations:
+          summary: 'Cleanup may soon delete records that a queue or consumer group has not finished. They have used 75% of the retention of their topic, wait for a retry that is due after it, or can be removed by compaction.'
+          action: 'Process the backlog, and redrive or discard the dead jobs. To protect them instead, run `naru topic alter TOPIC --config keep=both`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
+          runbook: /docs/runbooks/work-at-risk
+      - alert: NaruWorkLost
+        expr: 'naru_work_notices{code="work-lost"} > 0'
+        for: 1m
+        labels: { severity: notice }
+        annotations:
+          summary: 'Within the last day, dead jobs were deleted, waiting jobs were removed by compaction, or records were deleted before a consumer group read them.'
+          action: 'The description of the queue or group lists the offsets. Produce the records again if they are still needed. To prevent further losses, run `naru topic alter TOPIC --config keep=both`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
+          runbook: /docs/runbooks/work-lost
+      - alert: NaruGroupIdle
+        expr: 'naru_work_notices{code="group-idle"} > 0'
+        for: 1m
+        labels: { severity: notice }
+        annotations:
+          summary: 'A consumer group has unread records, but has not been used for seven days. It keeps its offsets. From the eighth day on, `keep` and `deleteDone` no longer wait for it.'
+          action: 'Start its consumers. If it is no longer needed, run `naru group delete GROUP`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
+          runbook: /docs/runbooks/group-idle
+      - alert: NaruDeleteDoneBlocked
+        expr: 'naru_work_notices{code="delete-done-blocked"} > 0'
+        for: 1m
+        labels: { severity: notice }
+        annotations:
+          summary: 'Only some queues of a topic have `deleteDone`, so finished jobs stay until retention deletes them.'
+          action: 'Enable `deleteDone` on the other queues, or run `naru topic alter TOPIC --config keep=unfinished`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
+          runbook: /docs/runbooks/delete-done-blocked
       - alert: NaruQueueDead
         expr: 'sum by (cluster_id, topic, queue) (naru_queue_records{state="dead"} * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 0m
