@@ -150,6 +150,24 @@ export class Admin {
     return this.#idempotent((request) => api.findJob({ ...request, path: { topic, queue }, query: { id } }))
   }
 
+  /**
+   * Cancels a job in any state, given its position or id. If the job is running, its signal aborts when the worker next
+   * extends the lease. `isCancelled` is false if the job was not found or had already finished.
+   */
+  async cancelJob(topic: string, queue: string, job: RecordPosition | string): Promise<api.JobCancellation> {
+    const cancel = (body: api.JobCancel): Promise<api.JobCancellation> =>
+      this.#idempotent((request) => api.cancelJob({ ...request, path: { topic, queue }, body }))
+    if (typeof job !== 'string') return cancel({ partition: job.partition, offset: job.offset })
+    let result = await cancel({ id: job })
+    while (result.before !== undefined) result = await cancel({ id: job, before: result.before })
+    return result
+  }
+
+  /** Changes the delivery order of a queue. Its jobs keep their state. */
+  setQueueOrder(topic: string, queue: string, order: api.QueueOrder['order']): Promise<api.Queue> {
+    return this.#idempotent((request) => api.setQueueOrder({ ...request, path: { topic, queue }, body: { order } }))
+  }
+
   /** Returns the most frequent reasons of the dead jobs, with their counts. */
   listDeadReasons(
     topic: string,

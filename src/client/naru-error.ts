@@ -20,6 +20,7 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  * - `search-truncated`: `from: 'last:N'` may have missed older matches. This code is used only for warnings.
  * - `ignored-option`: an option has no effect. This code is used only for warnings.
  * - `invalid-record`: the record failed validation, so it was not sent or not passed to the application.
+ * - `job-at-risk`: retention may delete a job before its next attempt. This code is used only for warnings.
  * - `unreachable`: no broker responded.
  */
 export type ClientCode =
@@ -32,6 +33,7 @@ export type ClientCode =
   | 'ignored-option'
   | 'search-truncated'
   | 'invalid-record'
+  | 'job-at-risk'
   | 'unreachable'
 
 /**

@@ -1,5 +1,6 @@
 topics:
   shop.payments:
+    config: { keep: both }
     queues:
       # Without a limit on attempts, an outage cannot turn a paid order into a failed job.
       charge: { results: shop.results, attemptsMax: 0, leaseMs: 10000 }
@@ -7,6 +8,7 @@ topics:
     config: { keyIndex: 'on', cleanup: compact }
   # Compaction keeps only a key's latest record, so jobs have a topic of their own.
   shop.shipments:
+    config: { keep: both }
     queues:
       ship:
         push: { url: { env: WAREHOUSE_URL } }

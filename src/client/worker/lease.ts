@@ -30,7 +30,9 @@ export class WorkerLease {
 
   lose(): void {
     this.end()
-    this.abortJob(new Error('the lease expired, so the job may be redelivered to another worker'))
+    this.abortJob(
+      new Error('the lease expired, so the job may be redelivered to another worker, or the job was cancelled'),
+    )
   }
 
   /** Stops the expiry timer once the record is settled. */

@@ -2,7 +2,7 @@
 // idempotent and are retried here. A receive request is not retried here, because the worker recalculates how many jobs
 // it needs before each one.
 
-import type { Queue, QueueNack, Received } from '../../../openapi/client/index.ts'
+import type { Queue, QueueNack, Received, Settled } from '../../../openapi/client/index.ts'
 import { BrokerSelector, type FailedRequest, type Send, isProblem } from '../brokers.ts'
 import { parseWithValueParser } from '../consumer/value-parser.ts'
 import { NaruError } from '../naru-error.ts'
@@ -31,6 +31,7 @@ export class QueueApiClient {
   readonly #stopping: StopSignal
   /** Tracks the retryable errors of this queue. It is not shared, because a success in another queue would reset it. */
   readonly #refusals: ClientWarnings
+  readonly #reportedWarnings = new Set<string>()
 
   /** `stopping` aborts all requests. `outages` is told about requests that get no response. */
   constructor(
@@ -72,11 +73,21 @@ export class QueueApiClient {
   ): Promise<readonly string[]> {
     const send = this.#sender('post', `/${operation}`, { ...bodyOf(body), headers: JSON_HEADERS })
     try {
-      await requestWithRetries(this.#brokers, { ...REQUEST_OPTIONS, stopping: this.#stopping, shouldGiveUp }, send)
+      const policy = { ...REQUEST_OPTIONS, stopping: this.#stopping, shouldGiveUp }
+      const text = await requestWithRetries(this.#brokers, policy, send)
+      if (operation === 'nack' || operation === 'postpone') this.#reportWarnings(JSON.parse(text) as Settled)
       return []
     } catch (error) {
       if (error instanceof NaruError && error.code === 'lease-lost') return error.problem!['lost'] as string[]
       throw error
+    }
+  }
+
+  #reportWarnings({ warnings = [] }: Settled): void {
+    for (const message of warnings) {
+      if (this.#reportedWarnings.has(message)) continue
+      this.#reportedWarnings.add(message)
+      this.#refusals.warn(new NaruError('job-at-risk', message, { outcome: 'none', retryable: false }))
     }
   }
 

@@ -121,6 +121,8 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'POST /v1/topics/{topic}/queues/{queue}/extend': 'read topic + consume group',
   'POST /v1/topics/{topic}/queues/{queue}/visibility': 'read topic + consume group',
   'POST /v1/topics/{topic}/queues/{queue}/purge': 'alter topic',
+  'POST /v1/topics/{topic}/queues/{queue}/cancel': 'alter topic',
+  'POST /v1/topics/{topic}/queues/{queue}/order': 'alter topic',
   'POST /v1/topics/{topic}/queues/{queue}/release': 'read topic + consume group',
   'POST /v1/topics/{topic}/queues/{queue}/postpone': 'read topic + consume group',
   'GET /v1/topics/{topic}/queues/{queue}/attempts': 'read topic',

@@ -8,8 +8,6 @@ export function findConflicts(declared: readonly Resource[], existing: ReadonlyM
   const byLabel = new Map(declared.map((resource) => [labelOf(resource), resource]))
   const configOf = (topic: string): Settings | null =>
     groupOf(byLabel.get(`topic ${topic}`)?.settings ?? null, 'config')
-  const queues = [...declared, ...existing.values()].filter(({ kind }) => kind === 'queue')
-  const queuesByTopic = Map.groupBy(queues, ({ topic }) => topic)
   return declared.flatMap((resource) => {
     const { kind, topic, settings } = resource
     const label = labelOf(resource)
@@ -20,8 +18,7 @@ export function findConflicts(declared: readonly Resource[], existing: ReadonlyM
     if (current !== undefined && configOf(current.topic) === null)
       messages.push(`the name is in use for topic ${current.topic}, which the file does not declare`)
     if (kind === 'topic') messages.push(...topicConflicts(settings, current?.settings))
-    if (kind === 'queue')
-      messages.push(...queueConflicts(resource, queuesByTopic.get(topic)!), ...targetConflicts(resource, configOf))
+    if (kind === 'queue') messages.push(...queueConflicts(settings), ...targetConflicts(resource, configOf))
     const record = groupOf(settings, 'record')
     if (
       record !== null &&
@@ -51,10 +48,7 @@ function* topicConflicts(settings: Settings, current: Settings | undefined): Gen
     yield `a compacted or indexed topic cannot be resized. Set partitions to ${Number(current['partitions'])}.`
 }
 
-/** `siblings` has the declared and the existing queues of the topic, including this one. */
-function* queueConflicts({ name, settings }: Resource, siblings: readonly Resource[]): Generator<string> {
-  if (siblings.some((queue) => queue.name === name && queue.settings['order'] !== settings['order']))
-    yield 'order cannot be changed. Declare a queue with another name.'
+function* queueConflicts(settings: Settings): Generator<string> {
   for (const limit of ['inFlightPerKeyMax', 'ratePerKeyPerS'])
     if (settings[limit] !== null && settings['fair'] !== true) yield `${limit} requires fair: true`
   if (settings['inFlightPerKeyMax'] !== null && settings['order'] === 'key')

@@ -45,7 +45,7 @@ export async function executePlan(api: ApiClient, steps: readonly Step[], option
     try {
       for (const request of requestsOf(step)) {
         const reply = await callWithRetries<Reply>(api, ...request)
-        if (generatesSecret(step)) saveSecret(step, reply.url ?? reply.push?.secret, options)
+        if (request[0] === 'PUT' && generatesSecret(step)) saveSecret(step, reply.url ?? reply.push?.secret, options)
         for (const warning of reply.warnings ?? [])
           onWarning(`${label}: ${typeof warning === 'string' ? warning : warning.detail}`)
       }
@@ -77,11 +77,13 @@ function requestsOf({ action, resource, current }: Step): Request[] {
   if (kind === 'webhook') return [['PUT', path, changed]]
   // The broker would otherwise choose the retries of a push queue, and omit a dead-letter topic that is not permitted.
   const { attemptsMax, backoffMs, deadLetter } = settings
-  const body =
-    current === null
-      ? { ...changed, deadLetter }
-      : filterSettings(changed, (_, name) => !INITIAL_QUEUE_SETTINGS.includes(name))
-  return [['PUT', path, { ...body, attemptsMax, backoffMs }]]
+  if (current === null) return [['PUT', path, { ...changed, deadLetter, attemptsMax, backoffMs }]]
+  const { order, ...rest } = filterSettings(changed, (_, name) => !INITIAL_QUEUE_SETTINGS.includes(name))
+  const update: Request = ['PUT', path, { ...rest, attemptsMax, backoffMs }]
+  if (order === undefined) return [update]
+  const reorder: Request = ['POST', `${path}/order`, { order }]
+  // Key order excludes `inFlightPerKeyMax`, which the update may add or remove.
+  return order === 'key' ? [update, reorder] : [reorder, update]
 }
 
 function topicUpdates(path: string, settings: Settings, current: Settings): Request[] {

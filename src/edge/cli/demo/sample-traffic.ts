@@ -36,7 +36,7 @@ export class SampleTraffic {
   }
 
   async createResources(): Promise<void> {
-    await this.#put(`/v1/topics/${TOPIC}`, { partitions: 3, config: { retentionMs: 3_600_000 } })
+    await this.#put(`/v1/topics/${TOPIC}`, { partitions: 3, config: { retentionMs: 3_600_000, keep: 'both' } })
     await this.#put('/v1/topics/results', { partitions: 1, config: { keyIndex: 'on', retentionMs: 3_600_000 } })
     await this.#put(`/v1/topics/${TOPIC}/queues/emails`, { attemptsMax: 2, results: 'results' })
     await this.#put(`/v1/topics/${STATE_TOPIC}`, { partitions: 1, config: { keyIndex: 'on', cleanup: 'compact' } })

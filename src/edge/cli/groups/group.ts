@@ -4,7 +4,7 @@
 import type { Command } from 'commander'
 import type { GroupListView, OffsetResetView, GroupDetailsView, OffsetsDeletedView } from '../../api/groups/index.ts'
 import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'
-import { formatAge, UsageError, print, printJson, printTable, type TableData } from '../output.ts'
+import { formatAge, UsageError, print, printJson, printTable, type TableData, warn } from '../output.ts'
 import { formatCount } from '../estimated-count.ts'
 import { ApiClient } from '../api-client.ts'
 import { createRemoteSubcommandFactory } from '../remote-command.ts'
@@ -142,6 +142,10 @@ async function printGroup(options: GroupOptions, view: GroupDetailsView): Promis
     await print('\n')
   }
   await printTable(...buildGroupLagTable(view))
+  for (const loss of view.losses ?? [])
+    warn(
+      `${loss.at}: offsets ${loss.from} to ${loss.until - 1} of ${loss.topic}/${loss.partition} were deleted before the group read them`,
+    )
 }
 
 export function buildGroupLagTable(view: GroupDetailsView): TableData {

@@ -12,9 +12,12 @@ export async function runBulkOperation(
   api: ApiClient,
   queuePath: string,
   action: 'redrive' | 'discard' | 'retry',
-  body: object,
+  body: object | 'all-dead',
 ): Promise<Settled> {
-  const started = await api.call<Settled>('POST', `${queuePath}/${action}`, body)
+  const started =
+    body === 'all-dead'
+      ? await api.call<Settled>('DELETE', `${queuePath}/dead`)
+      : await api.call<Settled>('POST', `${queuePath}/${action}`, body)
   let { count } = started
   const reportedWaits = new Set<string>()
   for (let failures = 0; started.operation !== undefined;) {

@@ -1,15 +1,16 @@
-// `naru queue jobs`, `job` and `reasons`: list and search the jobs of a queue, find one by its id, and group the dead ones.
+// `naru queue jobs`, `job`, `cancel` and `reasons`: search the jobs of a queue, find or cancel one, and group the dead ones.
 
 import { Option } from 'commander'
-import type { DeadReasons, JobSearch } from '../../../../openapi/client/types.gen.ts'
+import type { DeadReasons, JobCancellation, JobSearch } from '../../../../openapi/client/types.gen.ts'
 import { escapeControlChars, limits } from '../../../core/foundation/base/index.ts'
 import { JOB_STATES } from '../../../core/services/queues/index.ts'
 import { ApiClient } from '../api-client.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
-import { CommandError, print, printJson, printRecords, printTable, warn } from '../output.ts'
+import { CommandError, print, printJson, printRecords, printTable, UsageError, warn } from '../output.ts'
 import type { createRemoteSubcommandFactory } from '../remote-command.ts'
 import { formatAttempt } from './attempts.ts'
+import { parseRecordLocation, type RecordLocation } from './record-location.ts'
 
 interface ListOptions {
   server: string
@@ -21,6 +22,10 @@ interface JobsOptions extends ListOptions {
   state: string
   search?: string
   reason?: string
+}
+
+interface CancelOptions extends Omit<ListOptions, 'limit'> {
+  record?: RecordLocation
 }
 
 /** A page of jobs or of delayed records. */
@@ -65,6 +70,12 @@ export function addJobCommands(
     },
   )
 
+  sub('cancel <topic> <queue> [id]', 'cancel the job with this id, whether it is waiting, running, retrying or dead')
+    .option('--record <partition:offset>', 'select the job by its position instead', parseRecordLocation)
+    .action((topic: string, queue: string, id: string | undefined, options: CancelOptions) =>
+      cancelJob(queuePath(topic, queue), id, options),
+    )
+
   sub('reasons <topic> <queue>', 'count the dead jobs by the reason of their last failure')
     .option('--limit <number>', 'maximum number of reasons', parseNonNegativeIntegerOption, 20)
     .action(async (topic: string, queue: string, options: ListOptions) => {
@@ -75,6 +86,18 @@ export function addJobCommands(
       if (counted.otherCount > 0) rows.push([counted.otherCount, '(other reasons)'])
       return printTable(['DEAD', 'REASON'], rows)
     })
+}
+
+async function cancelJob(path: string, id: string | undefined, options: CancelOptions): Promise<void> {
+  if ((id === undefined) === (options.record === undefined))
+    throw new UsageError('pass either the id of a job or --record')
+  const api = new ApiClient(options)
+  let result = await api.call<JobCancellation>('POST', `${path}/cancel`, options.record ?? { id })
+  while (result.before !== undefined) result = await api.call('POST', `${path}/cancel`, { id, before: result.before })
+  const { job, isCancelled } = result
+  if (job === null) throw new CommandError('the queue has no such job. A delayed job is found only once it is due.')
+  if (!isCancelled) throw new CommandError('the job has already finished')
+  return options.json === true ? printJson(result) : print(`cancelled ${job.partition}:${job.offset}\n`)
 }
 
 /** `exact` is the same response with its numbers as they were written. */
@@ -92,6 +115,7 @@ function formatJob({ job, result, history }: JobSearch, exact: JobSearch): strin
     reason: job?.reason,
     value: exact.job && JSON.stringify(exact.job.value),
     result: result && JSON.stringify(exact.result),
+    outcome: job?.outcome,
   }
   const lines = Object.entries(facts).map(([name, fact]) =>
     fact ? `${name.padEnd(10)}${escapeControlChars(String(fact))}\n` : '',

@@ -91,6 +91,14 @@ export function addQueueCommand(program: Command): void {
     (topic: string, queue: string, options: QueueCommandOptions) => setPaused(topic, queue, 'resume', options),
   )
 
+  sub(
+    'order <topic> <queue> <order>',
+    'change the delivery order to key or none, and keep the state of all jobs',
+  ).action(async (topic: string, queue: string, order: string, options: QueueCommandOptions) => {
+    const view = await new ApiClient(options).call<QueueView>('POST', `${queuePath(topic, queue)}/order`, { order })
+    return options.json === true ? printJson(view) : print(`set the order of ${queue} to ${view.order}\n`)
+  })
+
   sub('describe <topic> <queue>', 'show the settings of a queue, its job counts by state and its receivers').action(
     async (topic: string, queue: string, options: QueueCommandOptions) =>
       printQueue(options, await new ApiClient(options).call<QueueView>('GET', queuePath(topic, queue))),
@@ -191,22 +199,15 @@ export function addQueueCommand(program: Command): void {
   sub('discard <topic> <queue>', 'remove dead records from the queue, so that they can no longer be redriven')
     .option('--record <partition:offset>', 'the dead record to discard; can be repeated', addRecordLocation)
     .option('--reason <text>', 'discard the dead records with exactly this reason')
-    .action(
-      async (
-        topic: string,
-        queue: string,
-        options: Pick<RedriveOptions, keyof QueueCommandOptions | 'record' | 'reason'>,
-      ) => {
-        const { reason, record: records } = options
-        if (records === undefined && reason === undefined)
-          throw new CommandError('select the dead records with --record or --reason')
-        const done = await runBulkOperation(new ApiClient(options), queuePath(topic, queue), 'discard', {
-          records,
-          reason,
-        })
-        return options.json === true ? printJson(done) : print(`discarded ${formatRecordCount(done.count)}\n`)
-      },
-    )
+    .addOption(new Option('--all', 'discard all dead records').conflicts(['record', 'reason']))
+    .action(async (topic: string, queue: string, options: RedriveOptions & { all?: true }) => {
+      const { reason, record: records, all } = options
+      if (records === undefined && reason === undefined && !all)
+        throw new CommandError('select the dead records with --record or --reason, or pass --all')
+      const selection = all ? 'all-dead' : { records, reason }
+      const done = await runBulkOperation(new ApiClient(options), queuePath(topic, queue), 'discard', selection)
+      return options.json === true ? printJson(done) : print(`discarded ${formatRecordCount(done.count)}\n`)
+    })
 
   addPushCommands(sub, queuePath)
   addAttemptCommands(sub, queuePath)
@@ -282,6 +283,11 @@ async function printQueue(options: QueueCommandOptions, view: QueueView): Promis
         `${action} in progress: ${formatRecordCount(count)} so far${waitingFor === undefined ? '' : `, waiting for ${waitingFor}`}\n`,
       )
   warnOfEvictedRecords(deadEvicted)
+  for (const { at, cause, count, isDead, partition, from, until } of view.losses ?? [])
+    warn(
+      `${at}: ${cause} removed ${isDead ? 'dead' : 'unprocessed'} jobs: ${count} in partition ${partition}, offsets ${from} to ${until - 1}`,
+    )
+  if (view.isReordering === true) warn('delivery pauses until the queue has read the keys of its jobs')
   if (isFairnessLimited === true)
     warn('the queue lacks the memory to read further ahead, so unread records wait in offset order')
   if (!fair || busiestKeys.length === 0) return

@@ -172,6 +172,7 @@ Example (retain at most 1 GB per partition, for at most one day):
       )
       const body = { partition, beforeOffset: before }
       const response = await new ApiClient(options).call<TrimResponseView>('POST', `${path(name)}/trim`, body)
+      for (const warning of response.warnings ?? []) warn(warning)
       if (options.json === true) await printJson(response)
       else await print(`${name} partition ${options.partition} now starts at offset ${response.logStartOffset}\n`)
     })
@@ -230,10 +231,23 @@ async function printTopic(options: TopicOptions, topic: TopicView): Promise<void
     await printTable(['PARTITION', 'LOST FROM', 'RESUMED AT'], losses)
     await print('\n')
   }
+  await printKeptWork(topic)
   await printTable(
     ['SETTING', 'VALUE', 'SOURCE'],
     Object.entries(effectiveConfig(topic)).map(([key, { value, source }]) => [key, value, source]),
   )
+}
+
+async function printKeptWork({ partitions }: TopicView): Promise<void> {
+  const rows = partitions.flatMap(({ partition, kept }) =>
+    kept === undefined
+      ? []
+      : [[partition, kept.offset, formatBytes(kept.bytes), formatBytes(kept.overdueBytes), kept.queue, kept.group]],
+  )
+  if (rows.length === 0) return
+  await print('Kept for unfinished work:\n')
+  await printTable(['PARTITION', 'FROM', 'SIZE', 'OVERDUE', 'QUEUE', 'GROUP'], rows)
+  await print('\n')
 }
 
 /** Returns the settings that apply. The default of `minInSyncReplicas` is capped by the number of replicas. */

@@ -27,6 +27,7 @@ const PARTITION_ERRORS: ErrorTable<ProduceRefusal | FetchRefusal> = {
   'trim-unconfirmed': 'REQUEST_TIMED_OUT',
   'not-enough-replicas': 'NOT_ENOUGH_REPLICAS',
   'disk-low': 'KAFKA_STORAGE_ERROR',
+  'work-overdue': 'KAFKA_STORAGE_ERROR',
   damaged: 'KAFKA_STORAGE_ERROR',
   'archive-unavailable': 'KAFKA_STORAGE_ERROR',
   'partition-retiring': 'POLICY_VIOLATION',

@@ -84,6 +84,12 @@ function GroupStatus({ group }: { group: Group }) {
             {reason}
           </p>
         ))}
+        {group.lost !== undefined && (
+          <p class="notice warn">
+            Retention or a trim request deleted up to {formatCountWithNoun(group.lost, 'record')} that the group had not
+            read.
+          </p>
+        )}
         {never.length > 0 && <NeverCommitted partitions={never} />}
       </div>
       {isAllowedOnCluster('monitor') && never.length < partitions.length && <LagChart group={group.group} />}

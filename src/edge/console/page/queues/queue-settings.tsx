@@ -36,7 +36,7 @@ export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: 
           name: setting.name,
           explanation: setting.explanation,
           value: setting.format(queue),
-          onEdit: !setting.isFixed && mayConfigureQueue(queue) ? () => setEdited(setting) : null,
+          onEdit: mayConfigureQueue(queue) ? () => setEdited(setting) : null,
         }))}
       />
       {isAllowedOnTopic('alter', queue.topic) && (
@@ -105,14 +105,16 @@ function EditSettingDialog({
   const [initialText] = useState(() => setting.toText(queue))
   const [text, setText] = useState(initialText)
   const body = { [name]: parse(text) }
+  const [method, path] =
+    name === 'order' ? (['POST', `${queuePath(queue)}/order`] as const) : (['PUT', queuePath(queue)] as const)
   return (
     <FormDialog
       title={`Edit ${name}`}
       button="Save"
       canSubmit={text !== initialText}
-      curl={buildJsonCurlCommand('PUT', queuePath(queue), body)}
+      curl={buildJsonCurlCommand(method, path, body)}
       onSubmit={async () => {
-        const { warnings = [] } = await sendJson<Queue>('PUT', queuePath(queue), body)
+        const { warnings = [] } = await sendJson<Queue>(method, path, body)
         onWarnings(warnings)
         onClose()
       }}

@@ -49,6 +49,8 @@ export function QueueStatusSummary({ queue }: { queue: Queue }) {
           />
           <LabeledValue name="Completed" value={formatCount(queue.completed)} />
           <LabeledValue name="Failed attempts" value={formatCount(queue.failed)} />
+          {queue.cancelled !== undefined && <LabeledValue name="Cancelled" value={formatCount(queue.cancelled)} />}
+          {queue.expired !== undefined && <LabeledValue name="Expired" value={formatCount(queue.expired)} />}
         </div>
         <RateChart queue={queue} />
       </div>
@@ -78,6 +80,8 @@ function listWarnings({
   partitions,
   isFairnessLimited,
   deadEvicted,
+  deadLost,
+  isReordering,
 }: Queue): string[] {
   const fullCount = partitions.filter(({ isFull }) => isFull).length
   const end =
@@ -99,6 +103,9 @@ function listWarnings({
       `The queue had no memory for the details of ${formatCountWithNoun(deadEvicted, 'dead job')}. Only the dead-letter ` +
         'topic lists such jobs, but retrying or discarding all dead jobs includes them.',
     lost > 0 &&
-      `Retention or a trim request deleted up to ${formatCountWithNoun(lost, 'job')} that the queue had not processed.`,
+      `Retention, compaction or a trim request deleted up to ${formatCountWithNoun(lost, 'job')} that the queue had not processed.`,
+    deadLost !== undefined &&
+      `Retention, compaction or a trim request deleted ${formatCountWithNoun(deadLost, 'dead job')}.`,
+    isReordering === true && 'Delivery pauses until the queue has read the keys of its jobs.',
   ].filter((warning) => warning !== false)
 }

@@ -8,7 +8,6 @@ import { escapeBidiControls, formatCount, formatExactDuration } from '../parts/f
 export interface SettingField {
   readonly name: string
   readonly explanation: string
-  readonly isFixed: boolean
   /** Returns the displayed value of the setting, given the queue or its push settings. */
   readonly format: (owner: Readonly<Record<string, unknown>>) => string
   /** Returns the form input for the current value, or for the default if there is no owner yet. */
@@ -48,11 +47,9 @@ function buildFields(table: typeof TABLES.queue): readonly SettingField[] {
     const { kind, about, summary = about, emptyLabel } = setting
     const { parse, pattern, hint = '' } = KINDS[kind] ?? { parse: String }
     const choices = kind === 'choice' ? setting.choices : kind === 'boolean' ? ['false', 'true'] : undefined
-    const isFixed = setting.access === 'fixed'
     return {
       name,
-      explanation: (isFixed ? about : summary).replaceAll('`', '"') + hint,
-      isFixed,
+      explanation: summary.replaceAll('`', '"') + hint,
       format: ({ [name]: value }) => {
         if (value === undefined && kind === 'topic') return 'not visible to your API key'
         if (value === 0 && emptyLabel !== undefined) return emptyLabel

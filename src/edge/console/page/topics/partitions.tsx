@@ -5,7 +5,7 @@ import type { Partition, Topic } from '../../../../../openapi/client/types.gen.t
 import { isAllowedOnCluster, isAllowedOnTopic } from '../api/access.ts'
 import { TimeSeriesChart } from '../charts/chart.tsx'
 import { buildChartSeries, useStats } from '../charts/series.ts'
-import { formatCount } from '../parts/format.ts'
+import { formatBytes, formatCount } from '../parts/format.ts'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { buildRouteLink } from '../router.ts'
 import { ResizeTopicDialog } from './resize-topic.tsx'
@@ -21,6 +21,13 @@ const COLUMNS: readonly TableColumn<Partition>[] = [
   { title: 'Health', cell: (one) => <Health partition={one} /> },
 ]
 
+const KEPT_COLUMN: TableColumn<Partition> = {
+  title: 'Kept for',
+  kind: 'wraps',
+  cell: ({ kept }) =>
+    kept && `${kept.queue ?? kept.group ?? 'the first reader'}: ${formatBytes(kept.bytes)} from offset ${kept.offset}`,
+}
+
 interface TopicPartitionsTabProps {
   readonly topic: Topic
   readonly onChange: () => void
@@ -33,7 +40,7 @@ export function TopicPartitionsTab({ topic, onChange }: TopicPartitionsTabProps)
       {isAllowedOnCluster('monitor') && <Traffic topic={topic.topic} />}
       <DataTable
         label="Partitions"
-        columns={COLUMNS}
+        columns={topic.partitions.some(({ kept }) => kept !== undefined) ? [...COLUMNS, KEPT_COLUMN] : COLUMNS}
         rows={topic.partitions}
         keyOf={({ partition }) => partition}
         linkOf={({ partition }) => buildRouteLink(['topics', topic.topic], { partition })}

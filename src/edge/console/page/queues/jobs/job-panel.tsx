@@ -1,4 +1,4 @@
-// The detail panel for one job, with its state, attempts and payload. A dead job can be retried or discarded.
+// The detail panel for one job, with its state, attempts and payload. It retries, discards or cancels the job.
 
 import { useState } from 'preact/hooks'
 import type { AttemptPage, Queue, Settled } from '../../../../../../openapi/client/types.gen.ts'
@@ -19,6 +19,7 @@ import { AttemptTimeline } from '../attempts/attempt-timeline.tsx'
 import { SendNowButton } from '../attempts/send-now.tsx'
 import { queuePath } from '../queue-paths.ts'
 import { JOB_STATES } from '../queue-state.tsx'
+import { CancelJobButton } from './cancel-job.tsx'
 import { JobResultSection, mayReadResults } from './job-results.tsx'
 import { type FollowedJob, JOB_POLL_INTERVAL_MS, useJob } from './use-job.ts'
 
@@ -42,15 +43,15 @@ export function JobPanel({ queue, at, onChange }: JobPanelProps) {
   const [{ outcome, attemptAt }, setOutcome] = useState({ outcome: '', attemptAt: attempts[0]?.at })
   const [isDiscarding, setDiscarding] = useState(false)
   const body = { records: [{ partition, offset }] }
-  const settle = async (action: 'redrive' | 'discard', message: string): Promise<void> => {
-    const { count } = await sendJson<Settled>('POST', `${path}/${action}`, body)
-    setOutcome({
-      outcome: count === 0 ? 'The job was not changed, because it is no longer dead.' : message,
-      attemptAt: attempts[0]?.at,
-    })
-    setDiscarding(false)
+  const report = (message: string): void => {
+    setOutcome({ outcome: message, attemptAt: attempts[0]?.at })
     reload()
     onChange()
+  }
+  const settle = async (action: 'redrive' | 'discard', message: string): Promise<void> => {
+    const { count } = await sendJson<Settled>('POST', `${path}/${action}`, body)
+    setDiscarding(false)
+    report(count === 0 ? 'The job was not changed, because it is no longer dead.' : message)
   }
   const retry = useAsyncAction(() => settle('redrive', 'The job was queued for retry.'))
   const reason = status?.held?.reason
@@ -76,6 +77,9 @@ export function JobPanel({ queue, at, onChange }: JobPanelProps) {
               Discard this job…
             </button>
           </>
+        )}
+        {mayBePending(queue, status) && isAllowedOnTopic('alter', queue.topic) && (
+          <CancelJobButton queue={queue} job={{ partition, offset }} onDone={report} />
         )}
         {record !== undefined && record !== null && (
           <SendNowButton queue={queue} record={{ partition, offset }} onSent={history.reload} />
@@ -129,6 +133,11 @@ export function JobPanel({ queue, at, onChange }: JobPanelProps) {
       )}
     </aside>
   )
+}
+
+function mayBePending({ order, fair }: Queue, status: FollowedJob['status']): boolean {
+  if (status === null || status.state === 'dead') return false
+  return status.state !== 'unlisted' || order === 'key' || fair
 }
 
 function JobStatusLine({ queue, status }: { queue: Queue; status: NonNullable<FollowedJob['status']> }) {
