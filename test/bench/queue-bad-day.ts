@@ -1,9 +1,10 @@
 // Measures a queue with many failed jobs, and fair queues, on one partition.
 //
-//   bun test/bench/queue-bad-day.ts [fair] [sqs] [failures] [failover] [--jobs 1000000] [--per-nack 1]
+//   bun test/bench/queue-bad-day.ts [fair] [sqs] [failures] [failover] [keep] [--jobs 1000000] [--per-nack 1]
 //     [--beside FILE] [--bullmq NPM_PREFIX]
 //
-// `failover` runs `failures` on three brokers. `--beside` compares plain and fair queues with another executable. `--bullmq`
+// `failover` runs `failures` on three brokers. `keep` measures jobs during sparse cleaning, also on three brokers.
+// `--beside` compares plain and fair queues with another executable. `--bullmq`
 // needs `redis-server` in the path, and the `bullmq` package under the prefix.
 
 import assert from 'node:assert'
@@ -29,6 +30,7 @@ const MEASURED_JOBS = Math.min(JOBS, 100_000)
 const ROUNDS = 3
 const WAIT_MS_MAX = 3_600_000
 const RECEIVERS = 8
+const CLEANING_ROUND_MS = 25_000
 
 type KeyPattern = (job: number) => number
 
@@ -232,6 +234,31 @@ async function measureFailover(cluster: FailoverCluster): Promise<void> {
   await measureRerun()
 }
 
+/** Adds and runs jobs of 1 KB, of which one in a thousand dies. A round spans several cleaning passes. */
+async function measureCleaning(cluster: FailoverCluster): Promise<void> {
+  broker = cluster.broker(1)
+  const records = Array.from({ length: 500 }, () => ({ value: crypto.getRandomValues(new Uint8Array(750)).toBase64() }))
+  const cpuSeconds = (): number => cluster.up.reduce((sum, id) => sum + processCpuSeconds(cluster.broker(id).pid), 0)
+  const handle = async (jobs: Job[]): Promise<void> => {
+    const { good = [], bad } = Object.groupBy(jobs, ({ offset }) => (offset % 1_000 === 0 ? 'bad' : 'good'))
+    await Promise.all([settle('kept', 'ack', good), bad && settle('kept', 'nack', bad, { dead: true })])
+  }
+  await create('kept', {})
+  let total = 0
+  const measureWith = (keep: string) => async (): Promise<Rate> => {
+    await broker.call('POST', '/v1/topics/kept/trim', { partition: 0, beforeOffset: total })
+    await broker.call('PATCH', '/v1/topics/kept', { config: { keep, segmentBytes: 16 << 20 } })
+    const [startMs, startCpu, before] = [performance.now(), cpuSeconds(), total]
+    while (performance.now() - startMs < CLEANING_ROUND_MS) {
+      await Promise.all(Array.from({ length: RECEIVERS }, () => broker.produce('kept', records)))
+      total += await work('kept', 100, handle)
+    }
+    const count = total - before
+    return { perS: (count * 1_000) / (performance.now() - startMs), cpuUs: ((cpuSeconds() - startCpu) * 1e6) / count }
+  }
+  await compare({ 'keep: recent': measureWith('recent'), 'keep: unfinished': measureWith('unfinished') })
+}
+
 async function measureSqsInFlight(): Promise<void> {
   const call = async <Reply>(action: string, parameters: object): Promise<Reply> => {
     const headers = { 'content-type': 'application/x-amz-json-1.0', 'x-amz-target': `AmazonSQS.${action}` }
@@ -325,6 +352,7 @@ try {
   if (positionals.includes('sqs')) await measureSqsInFlight()
   await broker.kill()
   if (positionals.includes('failover')) await FailoverCluster.run(3, measureFailover)
+  if (positionals.includes('keep')) await FailoverCluster.run(3, measureCleaning)
   if (options.bullmq !== undefined) await measureBullMqFailures(options.bullmq, folder, JOBS)
 } finally {
   await broker.kill()

@@ -74,6 +74,20 @@ test('a restored topic has its key index, and the ETags from before the backup s
   expect(read(target).map(({ kind }) => kind)).toEqual(['found', 'absent'])
 })
 
+test.each([20, 50])('a restore keeps the idempotency keys of %d deleted records', (deleted) => {
+  const source = new BrokerRig().start().create('t')
+  const records = Array.from({ length: 50 }, (_, i) => ({ idempotencyKey: `job-${i}`, value: `${i}` }))
+  source.produce('t', records)
+  source.run(source.broker.trim('t', 0, deleted))
+  const location = new Location()
+  location.backUp(source)
+  location.backUp(source)
+  const { target, summary } = location.restore()
+  expect(target.restart().produce('t', [...records, { idempotencyKey: 'new', value: 'new' }]).refusal).toBeNull()
+  expect([summary.records, target.values('t')]).toEqual([50 - deleted, [...source.values('t'), 'new']])
+  expect(location.warnings).toEqual([])
+})
+
 function produceInTransaction(rig: BrokerRig, value: string): void {
   const { transactions } = rig.broker
   const begun = rig.run(

@@ -151,9 +151,12 @@ test.each<[string, (broker: QueueRig['broker']) => Promise<unknown>]>([
   withEvictedJobs({}, (rig) => {
     rig.run(remove(rig.broker))
     rig.pass(11_000)
-    expect(rig.broker.queues.stateBytes).toBe(0)
     expect(rig.values('jobs.q.dead')).toHaveLength(60)
     expect(describeQueue(rig.restart().put()).evictedCount).toBe(0)
+    // The queue remembers a discarded job until its record is deleted.
+    rig.run(rig.broker.trim('jobs', 0, 1_060))
+    rig.pass(31_000)
+    expect(rig.broker.queues.stateBytes).toBe(0)
   })
 })
 

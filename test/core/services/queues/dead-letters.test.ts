@@ -51,7 +51,7 @@ test('a queue backs off between dead-letter copy attempts if it cannot mark the 
   }
   const fetchPath = { route: () => ({ topic: { name: 't' } }) }
   const context = { timers: new Timers(clock), clock, fetchPath } as unknown as DeadLetterWriterContext
-  const copy = spyOn(RecordCopier.prototype, 'copy').mockResolvedValue({ kind: 'done', gone: 0, refused: [] } as never)
+  const copy = spyOn(RecordCopier.prototype, 'copy').mockResolvedValue({ kind: 'done', gone: [], refused: [] } as never)
   new DeadLetterWriter(coordinator as unknown as QueueOperations, context).copy('q', name)
   clock.pass(1_000)
   copy.mockRestore()

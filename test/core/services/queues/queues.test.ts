@@ -297,7 +297,7 @@ describe('dead-lettering of queue records', () => {
     rig.settle(inHand, DEAD)
     rig.pass(5_000)
     expect(rig.values('jobs.q.dead')).toEqual(['b'])
-    expect(rig.complaints).toEqual(['dead-letter-gone'])
+    expect(rig.complaints).toEqual(['dead-letter-gone', 'queue-dead-lost'])
   })
 
   test('copies a dead record even if its topic is trimmed shortly afterwards', () => {
@@ -378,13 +378,7 @@ describe('topic whose queues have deleteDone set', () => {
 
   test('trims the records that all queues have acknowledged and all groups have committed', () => {
     const rig = startRigWithJobs()
-    expect([put(rig, 'q', true), put(rig, 'r', true), put(rig, 's'), put(rig, 's', false)]).toEqual([
-      'made',
-      'made',
-      'queue-differs deleteDone',
-      'queue-differs deleteDone',
-    ])
-    expect([put(rig, 'q', false), put(rig, 'q')]).toEqual(['queue-differs deleteDone', 'made'])
+    for (const deleteDone of [false, true]) expect([put(rig, 'q', deleteDone), put(rig, 'r', deleteDone)]).toEqual(['made', 'made'])
     for (let n = 0; n < 10; n++) rig.produce('jobs', [`${n}`])
     const [first, second, ...rest] = rig.receive(8, { leaseMs: 600_000 })
     rig.settle([first, ...rest])

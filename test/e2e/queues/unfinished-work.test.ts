@@ -1,0 +1,104 @@
+// Tests cancelling, reordering and the warnings about unfinished work through the client and the command line.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { Admin, Worker } from '../../../src/client/index.ts'
+import { BrokerProcess, createScratchFolder, runCli, waitUntil } from '../../support/broker-process.ts'
+
+const MONTH_MS = 30 * 86_400_000
+const { folder, remove } = createScratchFolder('unfinished-work')
+let broker: BrokerProcess
+let admin: Admin
+
+beforeAll(async () => {
+  broker = await BrokerProcess.start({ data: folder })
+  admin = new Admin({ brokers: broker.url })
+})
+afterAll(async () => {
+  await broker.kill()
+  remove()
+})
+
+const add = (topic: string, ...ids: string[]) => broker.produce(topic, ids.map((id) => ({ idempotencyKey: id, key: 'k', value: id })))
+const post = <Reply>(topic: string, action: string, body?: object) => broker.call<Reply>('POST', `/v1/topics/${topic}/queues/q/${action}`, body)
+const receive = async (topic: string, query: string) => (await post<{ records: { receipt: string; value: string }[] }>(topic, `receive?${query}`)).records
+
+test('a job can be cancelled in every state, and its lookup and result say so', async () => {
+  await admin.createTopic('results', { config: { keyIndex: 'on' } })
+  await admin.putQueue('states', 'q', { results: 'results' })
+  await add('states', 'done', 'dead', 'retrying', 'in-flight', 'waiting', 'next')
+  const [done, dead, retrying, running] = (await receive('states', 'limit=4')).map(({ receipt }) => ({ receipts: [receipt] }))
+  await post('states', 'ack', done)
+  await post('states', 'nack', { ...dead, dead: true })
+  await post('states', 'nack', { ...retrying, delayMs: 60_000 })
+  for (const state of ['dead', 'retrying', 'in-flight', 'waiting']) {
+    expect(await admin.cancelJob('states', 'q', state)).toMatchObject({ isCancelled: true, job: { state } })
+    expect(await admin.findJob('states', 'q', state)).toMatchObject({
+      job: { state: 'finished', outcome: 'cancelled' },
+      result: { status: 'failed', reason: 'cancelled' },
+    })
+  }
+  expect(await post('states', 'ack', running).catch(String)).toContain('lease-lost')
+  expect(await broker.cli('queue', 'cancel', 'states', 'q', '--record', '0:4')).toMatchObject({ out: 'cancelled 0:4\n' })
+  expect((await broker.cli('queue', 'cancel', 'states', 'q', 'done')).err).toContain('already finished')
+  expect((await broker.cli('queue', 'job', 'states', 'q', 'done')).out).toContain('outcome   completed')
+  expect(await admin.cancelJob('states', 'q', 'unknown')).toEqual({ isCancelled: false, job: null })
+  expect(await admin.getQueue('states', 'q')).toMatchObject({ completed: 1, cancelled: 4, jobs: { waiting: 1 } })
+  expect(await receive('states', 'limit=9')).toMatchObject([{ value: 'next' }])
+})
+
+test('the signal of a running job aborts when the job is cancelled', async () => {
+  await admin.putQueue('running', 'q', { leaseMs: 3_000 })
+  await add('running', 'slow')
+  await using worker = new Worker({ brokers: broker.url, topic: 'running', queue: 'q' })
+  const aborted = Promise.withResolvers<unknown>()
+  void worker.run(async (job, { signal }) => {
+    signal.addEventListener('abort', () => aborted.resolve(signal.reason))
+    await admin.cancelJob('running', 'q', job)
+    await aborted.promise
+  })
+  expect(String(await aborted.promise)).toContain('cancelled')
+})
+
+test('a retry after the retention gets a warning, unless the topic keeps the job', async () => {
+  expect((await admin.putQueue('late', 'q', { backoffMs: [MONTH_MS] })).warnings).toEqual([expect.stringContaining('keep=both')])
+  await add('late', 'a', 'b')
+  const [{ receipt }] = await receive('late', 'limit=1')
+  const warned = Promise.withResolvers<unknown>()
+  await using worker = new Worker({ brokers: broker.url, topic: 'late', queue: 'q', onWarning: warned.resolve, onError() {} })
+  void worker.run(() => Promise.reject(new Error('later')))
+  expect(await warned.promise).toMatchObject({ code: 'job-at-risk' })
+  await admin.alterTopic('late', { config: { keep: 'both' } })
+  expect(await post<object>('late', 'nack', { receipts: [receipt] })).toEqual({ count: 1 })
+  expect((await broker.cli('topic', 'trim', 'late', '--partition', '0', '--before', '1', '--yes')).err).toContain('queue "q" had not finished')
+})
+
+test('naru queue discard --all removes every dead job', async () => {
+  await admin.putQueue('dead', 'q', { deadLetter: null })
+  await add('dead', 'a', 'b')
+  await post('dead', 'nack', { receipts: (await receive('dead', 'limit=2')).map(({ receipt }) => receipt), dead: true })
+  expect((await broker.cli('queue', 'discard', 'dead', 'q', '--all')).out).toBe('discarded 2 records\n')
+})
+
+test('naru apply changes the order in place, and asks before a replacement repeats finished jobs', async () => {
+  const apply = (queues: string, ...flags: string[]) => runCli(['apply', '-', '--server', broker.url, ...flags], { input: `topics: {mail: {queues: {${queues}}}}` })
+  await apply('q: {fair: true, inFlightPerKeyMax: 5}')
+  await add('mail', 'a', 'b', 'c')
+  await post('mail', 'ack', { receipts: [(await receive('mail', 'limit=1'))[0].receipt] })
+  expect(await apply('q: {order: key}')).toMatchObject({ code: 0 })
+  expect(await receive('mail', 'limit=9&wait=10s')).toMatchObject([{ value: 'b' }])
+  expect(await admin.putQueue('mail', 'q', { order: 'none' }).catch(String)).toContain('naru queue order')
+  expect((await broker.cli('queue', 'order', 'mail', 'q', 'none')).out).toBe('set the order of q to none\n')
+  expect(await receive('mail', 'limit=9')).toMatchObject([{ value: 'c' }])
+  expect(await apply('renamed: {}')).toMatchObject({ code: 1, err: expect.stringContaining('that queue q has finished') })
+  expect(await apply('q: {}, second: {}')).toMatchObject({ code: 0, err: expect.stringContaining('up to 3 records') })
+  expect(await apply('renamed: {from: earliest}')).toMatchObject({ code: 0 })
+})
+
+test('a cursor from an empty topic learns that a partition was removed with its records', async () => {
+  await admin.createTopic('empty', { partitions: 2 })
+  const { cursor } = await broker.call<{ cursor: string }>('GET', '/v1/topics/empty/records')
+  await broker.produce('empty', [{ value: 1 }], { partition: 1 })
+  expect(await broker.cli('topic', 'retire', 'empty', '--partition', '1', '--after', '1s', '--yes')).toMatchObject({ code: 0 })
+  await waitUntil(async () => (await admin.getTopic('empty')).partitions.length === 1)
+  expect(await broker.call<object>('GET', `/v1/topics/empty/records?cursor=${cursor}`)).toMatchObject({ resets: [{ partition: 1 }] })
+})
