@@ -29,7 +29,8 @@ beforeAll(async () => {
 afterAll(() => cluster.end())
 
 const eventually = (isTrue: () => Promise<boolean>): Promise<void> => pollUntilTrue(Date.now() + 120_000, isTrue)
-const kilobytes = (count: number) => Array.from({ length: count }, () => ({ value: crypto.getRandomValues(new Uint8Array(750)).toBase64() }))
+const kilobytes = (count: number) =>
+  Array.from({ length: count }, () => ({ value: crypto.getRandomValues(new Uint8Array(750)).toBase64() }))
 const offsetsOf = (jobs: readonly { offset: number }[]): number[] => jobs.map(({ offset }) => offset)
 
 async function receive(broker: BrokerProcess): Promise<Job[]> {
@@ -39,14 +40,15 @@ async function receive(broker: BrokerProcess): Promise<Job[]> {
 /** One job in a thousand fails. Half of those die, and the others wait for a day. */
 async function runJobs(broker: BrokerProcess): Promise<void> {
   const records = kilobytes(1_000)
-  for (let [added, handled] = [0, 0]; added < JOBS; ) {
+  for (let [added, handled] = [0, 0]; added < JOBS;) {
     await broker.produce('jobs', records)
-    for (added += records.length; handled < added; ) {
+    for (added += records.length; handled < added;) {
       const jobs = await receive(broker)
       handled += jobs.length
       const { good = [], bad = [] } = Object.groupBy(jobs, ({ offset }) => (offset % 1_000 === 0 ? 'bad' : 'good'))
       await broker.call('POST', `${QUEUE_PATH}/ack`, { receipts: good.map(({ receipt }) => receipt) })
-      for (const { receipt, offset } of bad) await broker.call('POST', `${QUEUE_PATH}/nack`, { receipts: [receipt], dead: offset % 2_000 === 0 })
+      for (const { receipt, offset } of bad)
+        await broker.call('POST', `${QUEUE_PATH}/nack`, { receipts: [receipt], dead: offset % 2_000 === 0 })
     }
   }
 }
@@ -73,7 +75,8 @@ test('every replica shrinks to the unfinished jobs, although the brokers are kil
   const shareOf = (id: number): number =>
     [...new Bun.Glob('**/*.log').scanSync({ cwd: join(cluster.folder, String(id)), absolute: true })]
       .filter((path) => path.includes(topicId))
-      .reduce((sum, path) => sum + statSync(path).size, 0) / (JOBS * 1_000)
+      .reduce((sum, path) => sum + statSync(path).size, 0) /
+    (JOBS * 1_000)
   await eventually(async () => cluster.up.every((id) => shareOf(id) > 0 && shareOf(id) < 0.0015))
   console.log(`share of the written bytes on each broker: ${cluster.up.map(shareOf).join(', ')}`)
   expect(await cluster.broker(1).cli('topic', 'verify', 'jobs')).toMatchObject({ code: 0 })
@@ -93,10 +96,16 @@ test('a queue that nobody serves gets a notice, and then stops only its own prod
   await admin.putQueue('unserved', 'forgotten')
   const broker = cluster.broker(1)
   await broker.produce('unserved', kilobytes(100))
-  await eventually(async () => JSON.stringify(await broker.call('GET', '/v1/cluster/health')).includes('overdueBytesMax'))
+  await eventually(async () =>
+    JSON.stringify(await broker.call('GET', '/v1/cluster/health')).includes('overdueBytesMax'),
+  )
   expect((await broker.tryProduce('unserved', 'job')).status).toBe(200)
   await eventually(async () => (await broker.tryProduce('unserved', 'job')).status === 503)
-  for (const id of cluster.up) expect(await (await cluster.broker(id).tryProduce('unserved', 'job')).json()).toMatchObject({ code: 'work-overdue', detail: expect.stringContaining('queue "forgotten"') })
+  for (const id of cluster.up)
+    expect(await (await cluster.broker(id).tryProduce('unserved', 'job')).json()).toMatchObject({
+      code: 'work-overdue',
+      detail: expect.stringContaining('queue "forgotten"'),
+    })
   await broker.produce('other', kilobytes(1))
 })
 

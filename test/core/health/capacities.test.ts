@@ -2,6 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { RESERVED_MEMORY_BYTES, STATE_BUDGETS, stateBudgetsFor } from '../../../src/core/foundation/base/index.ts'
+import { TOPIC_SETTINGS } from '../../../src/core/cluster/metadata/index.ts'
 import { CapacityMonitor } from '../../../src/core/health/capacity-monitor.ts'
 import { CAPACITIES } from '../../../src/core/health/index.ts'
 import { SETTINGS } from '../../../src/edge/config.ts'
@@ -19,7 +20,10 @@ function measure(rig: BrokerRig, requests = 0): CapacityMonitor {
 
 test('every row has the name and the value of a published limit', () => {
   const rig = new BrokerRig({ settings: { memoryBytes: 512 << 20 } }).start().create('t')
-  const published = limitsView({ ...rig.broker.budgets, pushConnectionsMax: 1 })
+  const published = {
+    ...limitsView({ ...rig.broker.budgets, pushConnectionsMax: 1 }),
+    overdueBytesMax: TOPIC_SETTINGS.overdueBytesMax.default,
+  }
   expect(Object.keys(CAPACITIES).filter((name) => !(name in published))).toEqual([])
   expect(published).toMatchObject(
     Object.fromEntries(Array.from(measure(rig).fullest, ([name, { max }]) => [name, max])),
@@ -34,7 +38,7 @@ const WITHOUT_ROW = {
     dispatchCacheBytesMax fetchScanBytesMax lastMatchesScanBytesMax connectionAnswerBytesMax countScanOffsetsMax
     countScanBytesMax queueHeldMax queueAheadBytesMax queueRecordsPerKeyMax queueDeferredKeysMax attemptHistoryBytesMax
     attemptSampleBytesMax attemptLogBytesMax queueReceiversMax queuePushBytesMax queuePushResponseBytesMax
-    sqsMoveTasksMax placeCreditBytesMax placeAppendBytesMax
+    sqsMoveTasksMax lossesMax queueCancelledSpansMax placeCreditBytesMax placeAppendBytesMax
     kafkaHandshakesMax kafkaProducesInFlightMax`,
   'the size of one request, connection, transaction or definition, which its client chooses': `
     recordBytesMax keyBytesMax recordHeadersMax recordHeadersBytesMax tagBytesMax batchBytesMax batchRecordsMax

@@ -308,7 +308,10 @@ test('the queue-dead health finding counts dead records until they are trimmed, 
   expect(found()).toEqual([`queue-dead: Queue q of topic jobs has 2 dead records. ${why}`])
   rig.run(rig.broker.trim('jobs', 0, 1))
   rig.pass(31_000)
-  expect(found()).toEqual([`queue-dead: Queue q of topic jobs has 1 dead record. ${why}`, expect.stringMatching(/^work-lost: Queue q/)])
+  expect(found()).toEqual([
+    `queue-dead: Queue q of topic jobs has 1 dead record. ${why}`,
+    expect.stringMatching(/^work-lost: Queue q/),
+  ])
   rig.restart()
   rig.run(rig.broker.trim('jobs', 0, 2))
   rig.pass(31_000)

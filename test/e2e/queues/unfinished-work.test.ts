@@ -18,15 +18,23 @@ afterAll(async () => {
   remove()
 })
 
-const add = (topic: string, ...ids: string[]) => broker.produce(topic, ids.map((id) => ({ idempotencyKey: id, key: 'k', value: id })))
-const post = <Reply>(topic: string, action: string, body?: object) => broker.call<Reply>('POST', `/v1/topics/${topic}/queues/q/${action}`, body)
-const receive = async (topic: string, query: string) => (await post<{ records: { receipt: string; value: string }[] }>(topic, `receive?${query}`)).records
+const add = (topic: string, ...ids: string[]) =>
+  broker.produce(
+    topic,
+    ids.map((id) => ({ idempotencyKey: id, key: 'k', value: id })),
+  )
+const post = <Reply>(topic: string, action: string, body?: object) =>
+  broker.call<Reply>('POST', `/v1/topics/${topic}/queues/q/${action}`, body)
+const receive = async (topic: string, query: string) =>
+  (await post<{ records: { receipt: string; value: string }[] }>(topic, `receive?${query}`)).records
 
 test('a job can be cancelled in every state, and its lookup and result say so', async () => {
   await admin.createTopic('results', { config: { keyIndex: 'on' } })
   await admin.putQueue('states', 'q', { results: 'results' })
   await add('states', 'done', 'dead', 'retrying', 'in-flight', 'waiting', 'next')
-  const [done, dead, retrying, running] = (await receive('states', 'limit=4')).map(({ receipt }) => ({ receipts: [receipt] }))
+  const [done, dead, retrying, running] = (await receive('states', 'limit=4')).map(({ receipt }) => ({
+    receipts: [receipt],
+  }))
   await post('states', 'ack', done)
   await post('states', 'nack', { ...dead, dead: true })
   await post('states', 'nack', { ...retrying, delayMs: 60_000 })
@@ -38,7 +46,9 @@ test('a job can be cancelled in every state, and its lookup and result say so', 
     })
   }
   expect(await post('states', 'ack', running).catch(String)).toContain('lease-lost')
-  expect(await broker.cli('queue', 'cancel', 'states', 'q', '--record', '0:4')).toMatchObject({ out: 'cancelled 0:4\n' })
+  expect(await broker.cli('queue', 'cancel', 'states', 'q', '--record', '0:4')).toMatchObject({
+    out: 'cancelled 0:4\n',
+  })
   expect((await broker.cli('queue', 'cancel', 'states', 'q', 'done')).err).toContain('already finished')
   expect((await broker.cli('queue', 'job', 'states', 'q', 'done')).out).toContain('outcome   completed')
   expect(await admin.cancelJob('states', 'q', 'unknown')).toEqual({ isCancelled: false, job: null })
@@ -60,16 +70,26 @@ test('the signal of a running job aborts when the job is cancelled', async () =>
 })
 
 test('a retry after the retention gets a warning, unless the topic keeps the job', async () => {
-  expect((await admin.putQueue('late', 'q', { backoffMs: [MONTH_MS] })).warnings).toEqual([expect.stringContaining('keep=both')])
+  expect((await admin.putQueue('late', 'q', { backoffMs: [MONTH_MS] })).warnings).toEqual([
+    expect.stringContaining('keep=both'),
+  ])
   await add('late', 'a', 'b')
   const [{ receipt }] = await receive('late', 'limit=1')
   const warned = Promise.withResolvers<unknown>()
-  await using worker = new Worker({ brokers: broker.url, topic: 'late', queue: 'q', onWarning: warned.resolve, onError() {} })
+  await using worker = new Worker({
+    brokers: broker.url,
+    topic: 'late',
+    queue: 'q',
+    onWarning: warned.resolve,
+    onError() {},
+  })
   void worker.run(() => Promise.reject(new Error('later')))
   expect(await warned.promise).toMatchObject({ code: 'job-at-risk' })
   await admin.alterTopic('late', { config: { keep: 'both' } })
   expect(await post<object>('late', 'nack', { receipts: [receipt] })).toEqual({ count: 1 })
-  expect((await broker.cli('topic', 'trim', 'late', '--partition', '0', '--before', '1', '--yes')).err).toContain('queue "q" had not finished')
+  expect((await broker.cli('topic', 'trim', 'late', '--partition', '0', '--before', '1', '--yes')).err).toContain(
+    'queue "q" had not finished',
+  )
 })
 
 test('naru queue discard --all removes every dead job', async () => {
@@ -80,7 +100,8 @@ test('naru queue discard --all removes every dead job', async () => {
 })
 
 test('naru apply changes the order in place, and asks before a replacement repeats finished jobs', async () => {
-  const apply = (queues: string, ...flags: string[]) => runCli(['apply', '-', '--server', broker.url, ...flags], { input: `topics: {mail: {queues: {${queues}}}}` })
+  const apply = (queues: string, ...flags: string[]) =>
+    runCli(['apply', '-', '--server', broker.url, ...flags], { input: `topics: {mail: {queues: {${queues}}}}` })
   await apply('q: {fair: true, inFlightPerKeyMax: 5}')
   await add('mail', 'a', 'b', 'c')
   await post('mail', 'ack', { receipts: [(await receive('mail', 'limit=1'))[0].receipt] })
@@ -89,7 +110,10 @@ test('naru apply changes the order in place, and asks before a replacement repea
   expect(await admin.putQueue('mail', 'q', { order: 'none' }).catch(String)).toContain('naru queue order')
   expect((await broker.cli('queue', 'order', 'mail', 'q', 'none')).out).toBe('set the order of q to none\n')
   expect(await receive('mail', 'limit=9')).toMatchObject([{ value: 'c' }])
-  expect(await apply('renamed: {}')).toMatchObject({ code: 1, err: expect.stringContaining('that queue q has finished') })
+  expect(await apply('renamed: {}')).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('that queue q has finished'),
+  })
   expect(await apply('q: {}, second: {}')).toMatchObject({ code: 0, err: expect.stringContaining('up to 3 records') })
   expect(await apply('renamed: {from: earliest}')).toMatchObject({ code: 0 })
 })
@@ -98,7 +122,11 @@ test('a cursor from an empty topic learns that a partition was removed with its 
   await admin.createTopic('empty', { partitions: 2 })
   const { cursor } = await broker.call<{ cursor: string }>('GET', '/v1/topics/empty/records')
   await broker.produce('empty', [{ value: 1 }], { partition: 1 })
-  expect(await broker.cli('topic', 'retire', 'empty', '--partition', '1', '--after', '1s', '--yes')).toMatchObject({ code: 0 })
+  expect(await broker.cli('topic', 'retire', 'empty', '--partition', '1', '--after-ms', '1000', '--yes')).toMatchObject(
+    { code: 0 },
+  )
   await waitUntil(async () => (await admin.getTopic('empty')).partitions.length === 1)
-  expect(await broker.call<object>('GET', `/v1/topics/empty/records?cursor=${cursor}`)).toMatchObject({ resets: [{ partition: 1 }] })
+  expect(await broker.call<object>('GET', `/v1/topics/empty/records?cursor=${cursor}`)).toMatchObject({
+    resets: [{ partition: 1 }],
+  })
 })

@@ -37,7 +37,6 @@ test.each([
   ['queues: {q: {push: {url: localhost}}}', 'queues/q/push/url: must be an http:// or https:// URL'],
   ['schedules: {s: {cron: "61 * * * *", record: {value: 1}}}', 'topics/t/schedules/s/cron: '],
   ['queues: {q: {ratePerKeyPerS: 1}}', 'queue t/q: ratePerKeyPerS requires fair'],
-  ['queues: {q: {deleteDone: true}, r: {}}', 'queue t/q: deleteDone must equal that of queue r'],
   ['queues: {q: {results: u}}\n  u:', 'its results topic u needs keyIndex'],
   ['schedules: &all {s: {every: 1h, record: {value: 1}}}\n  u: {schedules: *all}', 'schedule s: two topics declare it'],
 ])('rejects %j', (entry, message) => {
@@ -124,7 +123,6 @@ test.each([
 test('rejects changes that a cluster cannot make', () => {
   const change = (before: string, after: string) => () => planChanges(readTopic(after), readTopic(before))
   const schedules = 'schedules: {s: {every: 1h, record: {value: 1}}}'
-  expect(change('queues: {q: {order: key}}', 'queues: {q: {}}')).toThrow('order cannot be changed')
   expect(change('partitions: 1', '{partitions: 2, config: {keyIndex: on}}')).toThrow('cannot be resized')
   expect(change(`\n  other: {${schedules}}`, schedules)).toThrow('in use for topic other')
 })

@@ -2,13 +2,25 @@
 
 import { expect, test } from 'bun:test'
 import { runBackupSim } from '../cluster/backup/run.ts'
-import { runClusterSim } from '../cluster/run.ts'
+import { runClusterSim } from '../cluster/cluster.ts'
 import { runLedgerSim } from './run.ts'
 
 const TIMEOUT_MS = 120_000
 
-test.each([1, 2, 3, 4])('every job has one outcome after months with seed %d', (seed) => expect(runLedgerSim(seed).failure).toBeNull(), TIMEOUT_MS)
+test.each([1, 2, 3, 4])(
+  'every job has one outcome after months with seed %d',
+  (seed) => expect(runLedgerSim(seed).failure).toBeNull(),
+  TIMEOUT_MS,
+)
 
-test('a cluster under faults keeps exactly the unfinished jobs', () => expect(runClusterSim(1, { keptJobs: 'run' }).failure).toBeNull(), TIMEOUT_MS)
+test(
+  'a cluster under faults keeps exactly the unfinished jobs',
+  () => expect(runClusterSim(1, { keptJobs: 'run' }).failure).toBeNull(),
+  TIMEOUT_MS,
+)
 
-test('unfinished jobs run after a restore', () => expect(runBackupSim(1, { keptJobs: 'leave' }).failure).toBeNull(), TIMEOUT_MS)
+test(
+  'unfinished jobs run after a restore',
+  () => expect(runBackupSim(1, { keptJobs: 'leave' }).failure).toBeNull(),
+  TIMEOUT_MS,
+)

@@ -11,6 +11,7 @@ import { listTopicNames, readClusterResources, requireVisibleSettings } from './
 import { executePlan } from './execute.ts'
 import { buildManifest } from './export.ts'
 import { readManifest } from './manifest.ts'
+import { checkNewQueues } from './new-queues.ts'
 import { findUncompared, formatStep, hasSecrets, planChanges, type PlanOptions, type Step } from './plan.ts'
 import { labelOf, type Resource } from './resources.ts'
 import { findWarnings } from './warnings.ts'
@@ -118,7 +119,7 @@ async function plan(
   if (!options.dryRun) requireVisibleSettings(cluster)
   const steps = planChanges(declared, cluster, options)
   for (const warning of await findWarnings(api, steps)) onWarning(warning)
-  return steps
+  return checkNewQueues(api, steps, onWarning)
 }
 
 function topicNames(resources: readonly Resource[]): string[] {

@@ -8,13 +8,20 @@ import type { Step } from './plan.ts'
 import { labelOf } from './resources.ts'
 
 /** Warns of those records. A queue that evidently replaces another needs a confirmation, unless it has `from`. */
-export async function checkNewQueues(api: ApiClient, steps: readonly Step[], onWarning: (message: string) => void): Promise<Step[]> {
-  const kept = new Set(steps.filter(({ action }) => action === 'keep' || action === 'update').map(({ resource }) => labelOf(resource)))
+export async function checkNewQueues(
+  api: ApiClient,
+  steps: readonly Step[],
+  onWarning: (message: string) => void,
+): Promise<Step[]> {
+  const kept = new Set(
+    steps.filter(({ action }) => action === 'keep' || action === 'update').map(({ resource }) => labelOf(resource)),
+  )
   const checked = [...steps]
   for (const [i, step] of steps.entries()) {
     const { resource } = step
     const { kind, topic, settings } = resource
-    if (step.action !== 'create' || kind !== 'queue' || settings['from'] !== undefined || !kept.has(`topic ${topic}`)) continue
+    if (step.action !== 'create' || kind !== 'queue' || settings['from'] !== undefined || !kept.has(`topic ${topic}`))
+      continue
     const path = `/v1/topics/${encodeURIComponent(topic)}`
     const { partitions } = await callWithRetries<Topic>(api, 'GET', path)
     const count = partitions.reduce((sum, one) => sum + (one.highWatermark ?? 0) - (one.logStartOffset ?? 0), 0)
@@ -22,12 +29,21 @@ export async function checkNewQueues(api: ApiClient, steps: readonly Step[], onW
     const { queues } = await callWithRetries<{ queues: Queue[] }>(api, 'GET', `${path}/queues`)
     const replaced = queues.find(
       ({ queue: name, completed, tags }) =>
-        completed > 0 && !kept.has(labelOf({ ...resource, name })) && Bun.deepEquals(new Set(tags), new Set(settings['tags'] as string[])),
+        completed > 0 &&
+        !kept.has(labelOf({ ...resource, name })) &&
+        Bun.deepEquals(new Set(tags), new Set(settings['tags'] as string[])),
     )
     const backlog = `it will deliver up to ${formatRecordCount(count)} that the topic already has`
     const advice = 'Set from to choose where it starts'
     if (replaced === undefined) onWarning(`${labelOf(resource)}: ${backlog}. ${advice}`)
-    else checked[i] = { ...step, losses: [...step.losses, `${backlog}, and may repeat jobs that queue ${replaced.queue} has finished. ${advice}`] }
+    else
+      checked[i] = {
+        ...step,
+        losses: [
+          ...step.losses,
+          `${backlog}, and may repeat jobs that queue ${replaced.queue} has finished. ${advice}`,
+        ],
+      }
   }
   return checked
 }

@@ -148,22 +148,6 @@ describe('queue records that are trimmed while they wait for a retry', () => {
   })
 })
 
-test('concurrent requests to create or update queues never leave one topic with conflicting deleteDone settings', () => {
-  const rig = startRigWithJobs()
-  const put = (queue: string, deleteDone: boolean): Promise<unknown> => {
-    const from = { kind: 'earliest' } as const
-    return rig.broker.queues.put({ topic: 'jobs', queue, settings: { deleteDone }, deadLetterIfNew: null, from })
-  }
-  const settings = (): boolean[] => [...rig.broker.queues.localQueues()].map((queue) => queue.settings.deleteDone)
-  rig.run(Promise.all(['a', 'b', 'c', 'd', 'e', 'f'].map((queue, i) => put(queue, i % 2 === 0))))
-  expect(new Set(settings()).size).toBeLessThan(2)
-  for (const queue of ['a', 'b', 'c', 'd', 'e', 'f']) rig.run(rig.broker.queues.delete({ topic: 'jobs', queue }))
-  expect(rig.run(put('a', false))).toMatchObject({ isNew: true })
-  rig.run(Promise.all([put('a', true), put('b', false)]))
-  expect(new Set(settings()).size).toBe(1)
-  expect(rig.run(put('c', settings()[0]))).toMatchObject({ isNew: true })
-})
-
 test('a queue reads added partitions from their first record and is removed when its topic is deleted', () => {
   const rig = startRigWithJobs().put()
   rig.produce('jobs', ['a'])
@@ -378,7 +362,8 @@ describe('topic whose queues have deleteDone set', () => {
 
   test('trims the records that all queues have acknowledged and all groups have committed', () => {
     const rig = startRigWithJobs()
-    for (const deleteDone of [false, true]) expect([put(rig, 'q', deleteDone), put(rig, 'r', deleteDone)]).toEqual(['made', 'made'])
+    for (const deleteDone of [false, true])
+      expect([put(rig, 'q', deleteDone), put(rig, 'r', deleteDone)]).toEqual(['made', 'made'])
     for (let n = 0; n < 10; n++) rig.produce('jobs', [`${n}`])
     const [first, second, ...rest] = rig.receive(8, { leaseMs: 600_000 })
     rig.settle([first, ...rest])

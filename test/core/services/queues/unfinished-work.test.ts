@@ -13,7 +13,8 @@ const SMALL_SEGMENTS = { segmentBytes: 64 * 1024, segmentMs: 5_000 }
 const REJECT = { kind: 'nack', delayMs: null, isDead: true, reason: null } as const
 const CLEANUP_MS = 90_000
 
-const start = (config: TopicConfigPatch): QueueRig => new QueueRig().start().create('jobs', 1, { ...SMALL_SEGMENTS, ...config })
+const start = (config: TopicConfigPatch): QueueRig =>
+  new QueueRig().start().create('jobs', 1, { ...SMALL_SEGMENTS, ...config })
 const offsetsOf = (records: readonly { offset: number }[]): number[] => records.map(({ offset }) => offset)
 const stored = (rig: QueueRig): number[] => offsetsOf(rig.records('jobs')[0])
 const kilobytes = (count: number): string[] => Array.from({ length: count }, () => 'x'.repeat(1_000))
@@ -56,7 +57,7 @@ test('a power loss at any step of a cleaning pass loses no unfinished job', () =
   const { id } = source.broker.image.topicNamed('jobs')!
   source.run(source.stopping())
   let crashAt = 0
-  for (let hasCrashed = true; hasCrashed; ) {
+  for (let hasCrashed = true; hasCrashed;) {
     const rig = new QueueRig()
     const disk = (rig.disk = source.disk.snapshot(new SimClock()))
     rig.clock.wallOffsetMs += HOUR_MS
@@ -98,7 +99,11 @@ test.each([
   ['both', 100, 0],
 ] as const)('with keep %s, compaction leaves %d waiting jobs, and %d count as lost', (keep, left, lost) => {
   const rig = start({ cleanup: 'compact', keep }).put({ tags: ['paid'] })
-  for (const tag of ['paid', 'invoiced']) rig.produce('jobs', Array.from({ length: 100 }, (_, i) => ({ key: `k${i}`, value: tag, tags: [tag] })))
+  for (const tag of ['paid', 'invoiced'])
+    rig.produce(
+      'jobs',
+      Array.from({ length: 100 }, (_, i) => ({ key: `k${i}`, value: tag, tags: [tag] })),
+    )
   rig.pass(CLEANUP_MS)
   expect(rig.receive(1_000, { isDone: true })).toHaveLength(left)
   rig.pass(CLEANUP_MS)
@@ -117,7 +122,9 @@ test('a queue that nobody serves stops the producers of its topic until it catch
 })
 
 test('the archive keeps unfinished records, while local retention continues', () => {
-  const rig = new ArchiveRig().start().create('jobs', 1, { ...ARCHIVE_COPY_CONFIG, keep: 'both', archiveRetentionMs: HOUR_MS })
+  const rig = new ArchiveRig()
+    .start()
+    .create('jobs', 1, { ...ARCHIVE_COPY_CONFIG, keep: 'both', archiveRetentionMs: HOUR_MS })
   rig.run(rig.broker.queues.put({ ...JOBS_QUEUE, settings: {}, deadLetterIfNew: null, from: { kind: 'earliest' } }))
   const values = rig.fillSegments('jobs', 3)
   rig.restart(3 * HOUR_MS).pass(5 * 60_000)
