@@ -354,6 +354,7 @@ const LAYERS: readonly Layer[] = [
         'core/data/replication',
         'core/services/coordinator',
         'core/services/archive',
+        'core/storage/partition',
       ],
     },
     'core/services/backup': {
@@ -369,6 +370,7 @@ const LAYERS: readonly Layer[] = [
         'core/data/replicas',
         'core/services/coordinator',
         'core/services/groups',
+        'core/storage/partition',
       ],
     },
     'core/services/attempts': {
@@ -425,6 +427,7 @@ const LAYERS: readonly Layer[] = [
         'core/services/redelivery',
         'core/services/attempts',
         'core/services/keys',
+        'core/storage/log',
       ],
     },
   },
@@ -576,6 +579,8 @@ const LAYERS: readonly Layer[] = [
         'core/health',
         'edge/wire',
         'edge/auth',
+        'core/services/coordinator',
+        'core/services/queues',
       ],
       packages: ['@hono/zod-openapi', 'content-type', 'negotiator'],
     },

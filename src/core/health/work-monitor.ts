@@ -21,7 +21,8 @@ type Statuses = Awaited<ReturnType<Broker['statuses']>>
 
 const CODES = ['work-at-risk', 'work-lost', 'group-idle', 'delete-done-blocked'] as const
 const MEASUREMENT_CACHE_MS = 2_000
-const LOSS_REPORT_MS = 24 * 3_600_000
+const HOUR_MS = 3_600_000
+const LOSS_REPORT_MS = 24 * HOUR_MS
 /** A job on a compacted topic is reported once it has waited this long. */
 const COMPACTION_EXPOSURE_MS = 60_000
 const SIZE_ADVICE = 'Process the backlog, or raise `retentionBytes` of the topic, which overrides `keep`.'
@@ -92,8 +93,9 @@ export class WorkMonitor {
     const periodMs = retentionPeriodMs(config)
     const isDueLater = (work.dueAt ?? 0) >= work.appendedAt + periodMs
     if (isDueLater || ageMs >= share * periodMs) {
-      const deadline = new Date(work.appendedAt + periodMs).toISOString()
-      return { what: `that retention may delete from ${deadline} on${isDueLater ? ', before their retry is due' : ''}` }
+      const hoursLeft = Math.floor((periodMs - ageMs) / HOUR_MS)
+      const deadline = hoursLeft < 2 ? 'within two hours' : `in ${hoursLeft} hours`
+      return { what: `that retention may delete ${deadline}${isDueLater ? ', before their retry is due' : ''}` }
     }
     const status = statuses?.get(work.partition)
     if (status !== undefined) {
@@ -113,7 +115,8 @@ export class WorkMonitor {
     for (const coordinator of coordinators.all()) {
       for (const [group, usedAt] of coordinator.idleGroups()) {
         const unread = lag.of(group)?.records ?? 0
-        const what = `Consumer group ${group} has not been used since ${new Date(usedAt).toISOString()} (unread records: ${unread})`
+        const days = Math.floor((this.#broker.nowMs() - usedAt) / (24 * HOUR_MS))
+        const what = `Consumer group ${group} has not been used for ${days} days (unread records: ${unread})`
         if (unread > 0) yield { code: 'group-idle', subject: { group }, what }
       }
     }
@@ -136,7 +139,9 @@ export class WorkMonitor {
       const loss = losses.findLast((one) => isRecent(one) && (one.isDead || one.cause === 'compaction'))
       const topic = image.topicById(topicId)?.name
       if (loss === undefined || topic === undefined) continue
-      const what = `Queue ${queue} of topic ${topic} lost ${loss.isDead ? 'dead' : 'waiting'} jobs to ${loss.cause} (most recently ${loss.count} in partition ${loss.partition})`
+      const what =
+        `Queue ${queue} of topic ${topic} lost ${loss.isDead ? 'dead' : 'waiting'} jobs to ${loss.cause} ` +
+        `(most recently ${loss.count} in partition ${loss.partition})`
       yield { code: 'work-lost', subject: { topic, queue }, what, sinceMs: loss.at }
     }
     for (const [group, { latest, lost }] of groups.unreadLosses.all()) {

@@ -1,3 +1,5 @@
+// Parses the flag that sets the defaults of new topics.
+
 import type { Broker } from '../../core/broker/index.ts'
 import { checkTopicConfig } from '../../core/cluster/metadata/index.ts'
 import type { Config } from '../config.ts'

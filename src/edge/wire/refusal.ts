@@ -174,7 +174,9 @@ const rows: Rows = {
       holder === null
         ? 'it has no queue or group that could finish them. Create one, or set keep=recent'
         : `${holder.kind} "${holder.name}" has not finished them. Process its backlog or delete it, or raise overdueBytesMax`
-    const detail = `A partition of the topic keeps ${overdueBytes} bytes beyond their retention (the limit is ${overdueBytesMax}), because ${cause}.`
+    const detail =
+      `A partition of the topic keeps ${overdueBytes} bytes beyond their retention ` +
+      `(the limit is ${overdueBytesMax}), because ${cause}.`
     return new Problem('work-overdue', detail)
   },
   'disk-low': ({ freeBytes, freeBytesMin }) =>

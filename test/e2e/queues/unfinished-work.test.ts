@@ -21,7 +21,7 @@ afterAll(async () => {
 const add = (topic: string, ...ids: string[]) =>
   broker.produce(
     topic,
-    ids.map((id) => ({ idempotencyKey: id, key: 'k', value: id })),
+    ids.map((id) => ({ headers: { 'job-id': id }, key: 'k', value: id })),
   )
 const post = <Reply>(topic: string, action: string, body?: object) =>
   broker.call<Reply>('POST', `/v1/topics/${topic}/queues/q/${action}`, body)
@@ -61,7 +61,7 @@ test('the signal of a running job aborts when the job is cancelled', async () =>
   await add('running', 'slow')
   await using worker = new Worker({ brokers: broker.url, topic: 'running', queue: 'q' })
   const aborted = Promise.withResolvers<unknown>()
-  void worker.run(async (job, { signal }) => {
+  void worker.run(async (job, signal) => {
     signal.addEventListener('abort', () => aborted.resolve(signal.reason))
     await admin.cancelJob('running', 'q', job)
     await aborted.promise

@@ -52,7 +52,7 @@ import type { QueueOperations } from './queue-operations.ts'
 import { QueueTurns } from './scheduling/queue-turns.ts'
 import { measureQueueProgress } from './cleanup/queue-progress.ts'
 import { jobStateOf, skipReasonOf } from './machine/job-state.ts'
-import type { Removal } from './machine/outcomes.ts'
+import type { Removal } from './machine/removals.ts'
 import { JobCanceller } from './cleanup/job-canceller.ts'
 import { KeyScanner } from './delivery/key-scanner.ts'
 

@@ -9,8 +9,14 @@
 // unreachable coordinator can only delay cleanup.
 
 import { isBugInjected } from '../../foundation/base/index.ts'
-import type { CleaningOptions } from '../log/index.ts'
-import type { PartitionConfig } from './partition-maintenance.ts'
+import type { CleaningOptions, LogConfig } from '../log/index.ts'
+
+export interface CleanupConfig extends LogConfig {
+  /** If set to `copy`, retention deletes a record only after it has been archived. Ignored for compacted topics. */
+  archive?: 'off' | 'copy'
+  keyIndex?: 'off' | 'on'
+  keep?: 'recent' | 'unfinished' | 'both'
+}
 
 /** States which records of a replica every queue and group has finished. It lapses with the leader epoch. */
 export interface CleanupRelease {
@@ -37,7 +43,7 @@ export interface HeldWork {
 }
 
 export interface CleanupHolds {
-  readonly config: PartitionConfig
+  readonly config: CleanupConfig
   readonly archivedEnd: number
   readonly backupOffset: number
   readonly release: CleanupRelease | null

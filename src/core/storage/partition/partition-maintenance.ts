@@ -2,19 +2,16 @@
 // Producer state must remain after its source records are deleted, so a snapshot is synced before any deletion. Only
 // `Partition` uses this class.
 
+import type { CleanupConfig } from './cleanup-holds.ts'
 import { SerialExecutor } from '../../foundation/base/index.ts'
-import type { Log, LogConfig, LogContext, LogMaintenanceOptions } from '../log/index.ts'
+import type { Log, LogContext, LogMaintenanceOptions } from '../log/index.ts'
 import type { CommitOutcome } from './high-watermark.ts'
 import type { ProducerStateManager } from './producer-state-manager.ts'
 
-export interface PartitionConfig extends LogConfig {
+export interface PartitionConfig extends CleanupConfig {
   idempotencyMs: number
   /** The age below which compaction keeps every record. */
   compactionLagMs?: number
-  /** If set to `copy`, retention deletes a record only after it has been archived. Ignored for compacted topics. */
-  archive?: 'off' | 'copy'
-  keyIndex?: 'off' | 'on'
-  keep?: 'recent' | 'unfinished' | 'both'
   overdueBytesMax?: number
 }
 

@@ -29,7 +29,8 @@ const PartitionCutSchema = z.object({
     .int()
     .optional()
     .describe(
-      'Present if deleted records still have idempotency keys. A read from this offset up to `startOffset` returns them as batches without records.',
+      'Present if deleted records still have idempotency keys. ' +
+        'A read from this offset up to `startOffset` returns them as batches without records.',
     ),
   archivedOffset: z.int().optional().describe('Offset after the last archived record, or 0 if there is none.'),
   losses: z

@@ -70,7 +70,7 @@ const JobSearchSchema = z
           .enum(['completed', 'cancelled', 'expired'])
           .optional()
           .describe(
-            'How a finished job ended, if that is known. `completed` needs a results topic. Discarded and purged jobs count as `cancelled`.',
+            'How a finished job ended, if known. `completed` needs a results topic. Discarded and purged jobs count as `cancelled`.',
           ),
         attempts: z
           .int()

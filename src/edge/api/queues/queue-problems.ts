@@ -22,7 +22,8 @@ export function queueRefusalToProblem(refusal: QueueServiceRefusal, topic: strin
       const { queue, setting } = refusal
       return new Problem(
         'queue-differs',
-        `The ${setting} setting of queue "${queue}" differs. To change it, run \`naru queue order\` or use POST /v1/topics/{topic}/queues/{queue}/order.`,
+        `The ${setting} setting of queue "${queue}" differs. ` +
+          `To change it, run \`naru queue order\` or use POST /v1/topics/{topic}/queues/{queue}/order.`,
         {
           queue,
           setting,

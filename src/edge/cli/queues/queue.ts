@@ -285,7 +285,8 @@ async function printQueue(options: QueueCommandOptions, view: QueueView): Promis
   warnOfEvictedRecords(deadEvicted)
   for (const { at, cause, count, isDead, partition, from, until } of view.losses ?? [])
     warn(
-      `${at}: ${cause} removed ${isDead ? 'dead' : 'unprocessed'} jobs: ${count} in partition ${partition}, offsets ${from} to ${until - 1}`,
+      `${at}: ${cause} removed ${isDead ? 'dead' : 'unprocessed'} jobs: ` +
+        `${count} in partition ${partition}, offsets ${from} to ${until - 1}`,
     )
   if (view.isReordering === true) warn('delivery pauses until the queue has read the keys of its jobs')
   if (isFairnessLimited === true)

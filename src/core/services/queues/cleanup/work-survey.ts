@@ -18,7 +18,7 @@ import type { QueueReplyTo, UnfinishedRange } from '../machine/commands.ts'
 import { NO_KEY_HASH } from '../machine/key-index.ts'
 import { lowerBound } from '../machine/sorted-numbers.ts'
 import { mergeRanges, UNFINISHED_ENTRIES_MAX } from '../machine/unfinished.ts'
-import type { QueueCoordinator } from '../queue-coordinator.ts'
+import type { QueueOperations } from '../queue-operations.ts'
 
 const { isCount, isPartitionNumber, isTopicIdField, listOf, objectWith, oneOf } = schema
 
@@ -61,14 +61,16 @@ export const WORK_SURVEY_PROTOCOL: PeerProtocol<SurveyCommand> = {
   },
 }
 
-type Coordinators<Method extends keyof QueueCoordinator> = Pick<
-  CoordinatorRegistry<Pick<QueueCoordinator, Method | 'close'>>,
-  'at' | 'partitions'
->
+interface SurveyedCoordinator {
+  progress(topic: TopicImage): Promise<ReaderProgress | CoordinatorRefusal>
+  close(): Promise<void>
+}
+
+type Coordinators<One extends SurveyedCoordinator> = Pick<CoordinatorRegistry<One>, 'at' | 'partitions'>
 
 export interface WorkSurveyContext {
-  readonly queues: Coordinators<'progress' | 'submit'>
-  readonly groups: Coordinators<'progress'>
+  readonly queues: Coordinators<SurveyedCoordinator & QueueOperations>
+  readonly groups: Coordinators<SurveyedCoordinator>
   readonly callRemoteCoordinator: RemoteCoordinatorCall<SurveyCommand, SurveyReplies>
   readonly image: () => ClusterImage
   readonly isUpToDate: () => Promise<boolean>

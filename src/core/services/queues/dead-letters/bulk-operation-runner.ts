@@ -15,7 +15,7 @@ import { StaleFailureDeleter } from '../results/stale-failure-deleter.ts'
 import type { QueueOperations } from '../queue-operations.ts'
 import type { EventLogger } from '../../../foundation/ports/index.ts'
 import { matchesReason } from '../machine/failure-reasons.ts'
-import { fetchAbsence } from '../cleanup/absence.ts'
+import { fetchAbsence } from '../delivery/absence.ts'
 
 /**
  * How long a request waits for an operation, or for dead records to be copied to the dead-letter topic. It must stay below

@@ -11,7 +11,7 @@ import type { JobResultWriter } from '../results/job-result-writer.ts'
 import { SQS_ID_HEADER, sqsMessageIdOf } from '../sqs-message-id.ts'
 import { type RecordCopyHeaders, RecordCopier, type RecordCopierContext } from '../../redelivery/index.ts'
 import type { QueueOperations } from '../queue-operations.ts'
-import { fetchAbsence } from '../cleanup/absence.ts'
+import { fetchAbsence } from '../delivery/absence.ts'
 
 export interface DeadLetterWriterContext extends RecordCopierContext, DeadRecordGrouperContext {
   readonly clock: Clock

@@ -25,7 +25,7 @@ import type { QueueTurns } from '../scheduling/queue-turns.ts'
 import { ALL_KEYS_HASH } from '../machine/served-times.ts'
 import { classLackingKeys, readKeys } from './late-keys.ts'
 import type { SelectionOptions } from '../scheduling/scheduler.ts'
-import { isTopicCompacted } from '../cleanup/absence.ts'
+import { isTopicCompacted } from './absence.ts'
 
 export interface QueueDispatcherContext extends QueueRecordPrefetcherContext {
   readonly timers: Timers

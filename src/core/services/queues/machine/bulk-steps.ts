@@ -7,7 +7,7 @@ import { isAwaitingDeadLetterCopy, type QueueState } from './queue.ts'
 import { type BulkOperation, ZERO_QUEUE_TOTALS } from './totals.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
 import { readyState, type UnacknowledgedRecord, returnedState } from './unacknowledged-record.ts'
-import { causeOfAbsence, removalAt } from './outcomes.ts'
+import { causeOfAbsence, removalAt } from './removals.ts'
 import { hasRoomToCancel } from './cancelling.ts'
 
 /** Maximum number of stored operations per queue. A further one ends with its coordinator. */

@@ -4,7 +4,7 @@ import type { TopicId } from '../../../foundation/base/index.ts'
 import type { PushUpdate } from './push-settings.ts'
 import type { QueueSettings } from './settings.ts'
 import type { BulkOperation, QueueTotals } from './totals.ts'
-import type { Absence, Removal, RemovalHistory } from './outcomes.ts'
+import type { Absence, Removal, RemovalHistory } from './removals.ts'
 
 export interface QueueId {
   readonly topicId: TopicId

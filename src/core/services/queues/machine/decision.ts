@@ -4,7 +4,7 @@ import type { StateMachineDecision } from '../../../foundation/machine/index.ts'
 import type { QueueCommand, QueueCommandKind, QueueRefusal, QueueReplyTo } from './commands.ts'
 import type { QueueRecord } from './records.ts'
 import type { QueueTotals } from './totals.ts'
-import type { Removal } from './outcomes.ts'
+import type { Removal } from './removals.ts'
 
 export type QueueDecision<Kind extends QueueCommandKind = QueueCommandKind> = StateMachineDecision<
   QueueRecord,

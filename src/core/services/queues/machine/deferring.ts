@@ -9,7 +9,7 @@ import type { QueueState } from './queue.ts'
 import { type DeferredKey, queuePositionRecord } from './records.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
 import { readyState } from './unacknowledged-record.ts'
-import { causeOfAbsence, type Removal } from './outcomes.ts'
+import { causeOfAbsence, type Removal } from './removals.ts'
 
 /** Without key order, one key can fill whole responses, so this many times more of its records are tracked. */
 const UNORDERED_FACTOR = 20

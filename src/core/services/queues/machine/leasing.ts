@@ -15,7 +15,8 @@ import { NO_KEY_HASH } from './key-index.ts'
 import { readyState } from './unacknowledged-record.ts'
 import { earlierSetTest, mayReadPartition } from './set-order.ts'
 import { servedTimeRecords } from './served-times.ts'
-import { causeOfAbsence, type Removal, removalAt, removalOfUnread } from './outcomes.ts'
+import { removalOfUnread } from './outcomes.ts'
+import { causeOfAbsence, type Removal, removalAt } from './removals.ts'
 
 const MOVED: QueueDecision<'take'> = { records: [], reply: { kind: 'moved' } }
 

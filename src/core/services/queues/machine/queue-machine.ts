@@ -37,7 +37,8 @@ import { countRemovedRecords, countUntouchedRecords } from './removed-partitions
 import { servedTimeTombstones } from './served-times.ts'
 import { decideSetKeys } from './late-keys.ts'
 import { listUnfinished } from './unfinished.ts'
-import { type Removal, summarizeLosses, withOutcomes } from './outcomes.ts'
+import { summarizeLosses, withOutcomes } from './outcomes.ts'
+import type { Removal } from './removals.ts'
 import { decideCancelJob } from './cancelling.ts'
 import { decideEndReordering, decideSetOrder } from './reordering.ts'
 

@@ -20,7 +20,7 @@ import {
 import type { QueueSettings } from './settings.ts'
 import type { QueueTotals } from './totals.ts'
 import type { QueueFeature } from './decision.ts'
-import type { RemovalHistory } from './outcomes.ts'
+import type { RemovalHistory } from './removals.ts'
 
 type Change = TimerChange<QueueCommand>
 

@@ -23,7 +23,7 @@ import { QUEUE_SETTINGS, type QueueSettings } from './settings.ts'
 import { type QueueTotals, QUEUE_TOTALS_SCHEMA } from './totals.ts'
 import { PACKED_BLOCK_SCHEMA, packRuns, unpackRuns } from './packed-runs.ts'
 import { RUN_SCHEMA, type UnacknowledgedOffsetRange } from './unacknowledged-record.ts'
-import { REMOVAL_HISTORY_SCHEMA, type RemovalHistory } from './outcomes.ts'
+import { REMOVAL_HISTORY_SCHEMA, type RemovalHistory } from './removals.ts'
 
 export type { UnacknowledgedOffsetRange, UnacknowledgedRecord } from './unacknowledged-record.ts'
 

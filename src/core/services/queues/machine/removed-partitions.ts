@@ -3,7 +3,8 @@
 import type { QueueState } from './queue.ts'
 import type { QueueRecord } from './records.ts'
 import { finalOffsetOf } from '../../../foundation/base/index.ts'
-import { type Removal, removalOfUnread } from './outcomes.ts'
+import { removalOfUnread } from './outcomes.ts'
+import type { Removal } from './removals.ts'
 
 /**
  * Counts the records of newly removed partitions in which the queue has no position. Returns null if no removal is new.

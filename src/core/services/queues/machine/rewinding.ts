@@ -6,7 +6,7 @@ import { firstReusedOffset, lossEpochField, lossEpochOf, type PartitionLoss } fr
 import { encodeBitmapPage, bitmapPageOf, BITMAP_KINDS } from './offset-bitmap.ts'
 import type { QueueState } from './queue.ts'
 import { OFFSETS_PER_QUEUE_BLOCK, queuePositionRecord, type QueueRecord } from './records.ts'
-import type { Removal } from './outcomes.ts'
+import type { Removal } from './removals.ts'
 
 /** Maximum number of state blocks that one decision rewrites. */
 const BLOCKS_PER_REWIND_MAX = 2_000

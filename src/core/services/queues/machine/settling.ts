@@ -28,7 +28,7 @@ import { deadLetterGroupLeaseId, type QueueState } from './queue.ts'
 import type { UnacknowledgedRecord } from './records.ts'
 import { redeliveryBackoffMs, type QueueSettings } from './settings.ts'
 import { UNGROUPED_LEASE, returnedState } from './unacknowledged-record.ts'
-import { causeOfAbsence, type Removal, removalAt } from './outcomes.ts'
+import { causeOfAbsence, type Removal, removalAt } from './removals.ts'
 import { BITMAP_KINDS } from './offset-bitmap.ts'
 
 /** Once a queue has this many timers, retries that are due at nearly the same time share one. */

@@ -3,7 +3,7 @@
 import type { TopicId } from '../../../foundation/base/index.ts'
 import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
 import { fetchOffsetBounds } from '../../groups/index.ts'
-import type { Absence } from '../machine/outcomes.ts'
+import type { Absence } from '../machine/removals.ts'
 
 export function isTopicCompacted(host: FetchSessionDependencies, topicId: TopicId): boolean {
   return (host.route(topicId)?.config.cleanup ?? 'delete') !== 'delete'
