@@ -9,7 +9,7 @@ import type { QueueState } from '../machine/queue.ts'
 
 /** Returns the class of records in a partition whose keys a fair queue must learn next, or null if there is none. */
 export function classLackingKeys(queue: QueueState, at: QueuePartition): 'leasedUnkeyed' | 'unkeyed' | null {
-  if (queue.record?.settings.order !== 'none' || !queue.rotatesKeys) return null
+  if (queue.record?.settings.order !== 'none' || !queue.record.settings.fair) return null
   if (NARU_INJECT_BUGS && isBugInjected('skip-late-keys')) return null
   if (at.has('leasedUnkeyed') && queue.record.settings.inFlightPerKeyMax !== null) return 'leasedUnkeyed'
   // Keys take memory, so a full queue learns more of them only when it has delivered the others.

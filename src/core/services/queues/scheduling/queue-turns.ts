@@ -1,6 +1,7 @@
 // Holds the turns and the rate limits of one loaded queue, and asks the scheduler that its settings call for.
 
 import { isBugInjected } from '../../../foundation/base/index.ts'
+import { needsIsolation } from '../machine/failure-reasons.ts'
 import type { QueueState } from '../machine/queue.ts'
 import { ALL_KEYS_HASH, isLowRate } from '../machine/served-times.ts'
 import { isReturning, type UnacknowledgedRecord } from '../machine/unacknowledged-record.ts'
@@ -23,6 +24,9 @@ export class QueueTurns {
   readonly #byKeyOrder: KeyOrderScheduler
   readonly #fair: FairScheduler
   #isUnkeyedTurn = false
+  /** The latest isolated job that was delivered in its turn. */
+  #isolated: (RecordLocation & { readonly attempts: number }) | null = null
+  #isOutOfTurn = false
 
   constructor(queue: QueueState) {
     this.#queue = queue
@@ -61,6 +65,9 @@ export class QueueTurns {
     this.#fair.advanceTo(nowMs)
     this.prefersUnread = false
     if (!queue.hasReady) return []
+    const released = this.#takeReleasedIsolated(options)
+    this.#isOutOfTurn = released !== null
+    if (released !== null) return [released]
     let selected = this.#scheduler.select(options).take(options.limit).toArray()
     const hasUnkeyed = queue.record!.settings.order === 'key' || (NARU_INJECT_BUGS && isBugInjected('skip-late-keys'))
     if (queue.rotatesKeys && hasUnkeyed) {
@@ -75,6 +82,17 @@ export class QueueTurns {
     return selected
   }
 
+  /** A busy worker releases an isolated job, and asks again when it is idle. The job is therefore offered once out of turn. */
+  #takeReleasedIsolated({ isSkipped }: SelectionOptions): RecordLocation | null {
+    if (this.#isolated === null || this.#queue.hasKeyLimits) return null
+    const { partition, offset, attempts } = this.#isolated
+    const record = this.#queue.partitions.get(partition)?.at(offset)
+    if (record?.state === 'leased') return null
+    this.#isolated = null
+    const isReleased = record?.state === 'ready' && record.attempts === attempts
+    return isReleased && isSkipped?.(partition, offset) !== true ? { partition, offset } : null
+  }
+
   /** Registers that unread jobs have had their turn. */
   noteUnread(): void {
     this.#rotation.isFreshTurn = false
@@ -83,8 +101,9 @@ export class QueueTurns {
   /** Registers the delivery of a job that was ready in the state `record`. */
   noteDelivered(partition: number, offset: number, record: UnacknowledgedRecord, nowMs: number): void {
     const at = this.#queue.partitions.get(partition)
-    if (at === undefined || this.#queue.record === null) return
-    const { keyHash } = record
+    if (at === undefined || this.#queue.record === null || this.#isOutOfTurn) return
+    const { keyHash, attempts } = record
+    if (needsIsolation(record, this.#queue.record.settings)) this.#isolated = { partition, offset, attempts }
     const kind = this.#isReturning(record) ? 'returning' : 'fresh'
     this.#isUnkeyedTurn = keyHash !== undefined
     if (keyHash === undefined || !this.#queue.rotatesKeys) return this.#rotation.noteDelivered(kind, at, offset)
