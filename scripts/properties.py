@@ -256,6 +256,8 @@ def after_load_schema(context, schema) -> None:
         "listAttempts": lambda: {"path_parameters": jobs},
         "postponeRecords": lambda: {"path_parameters": jobs, "body": {"receipts": [receipt()], "delayMs": 0}, **json_type},
         "retryNow": lambda: {"path_parameters": jobs, "body": {}, **json_type},
+        "cancelJob": lambda: {"path_parameters": jobs, "body": {"partition": 0, "offset": 0}, **json_type},
+        "setQueueOrder": lambda: {"path_parameters": jobs, "body": {"order": "none"}, **json_type},
         "discardDead": lambda: {"path_parameters": jobs},
         "ackRecord": lambda: {"path_parameters": {**jobs, "receipt": receipt()}},
         **{

@@ -450,6 +450,10 @@ export const purgeQueue = <ThrowOnError extends boolean = false>(options: Option
 
 /**
  * Change the delivery order of a queue
+ *
+ * Turns key order on or off. All jobs keep their state. After a change to key order, delivery pauses until the queue has read the keys of its jobs. Requires feature level 9.
+ *
+ * **Permission:** `alter` on the topic.
  */
 export const setQueueOrder = <ThrowOnError extends boolean = false>(options: Options<SetQueueOrderData, ThrowOnError>): RequestResult<SetQueueOrderResponses, SetQueueOrderErrors, ThrowOnError> => (options.client ?? client).post<SetQueueOrderResponses, SetQueueOrderErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/order',
@@ -462,6 +466,10 @@ export const setQueueOrder = <ThrowOnError extends boolean = false>(options: Opt
 
 /**
  * Cancel a job
+ *
+ * Removes one job from the queue, whether it is waiting, in flight, retrying or dead. Its receipt becomes invalid, and its result is a failure with the reason `cancelled`. Requires feature level 9.
+ *
+ * **Permission:** `alter` on the topic.
  */
 export const cancelJob = <ThrowOnError extends boolean = false>(options: Options<CancelJobData, ThrowOnError>): RequestResult<CancelJobResponses, CancelJobErrors, ThrowOnError> => (options.client ?? client).post<CancelJobResponses, CancelJobErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/cancel',

@@ -994,6 +994,23 @@ export type Group = {
      */
     partitions: Array<GroupPartition>;
     /**
+     * Present while the members are Kafka clients. They ignore `from`, `delivery`, `tags` and `assignor`.
+     */
+    kafka?: {
+        /**
+         * Kind of application, such as `consumer` or `connect`.
+         */
+        protocolType: string;
+        /**
+         * Assignment strategy that the members have chosen, if any.
+         */
+        protocol: string | null;
+        /**
+         * Generation of the group.
+         */
+        generation: number;
+    };
+    /**
      * Total number of offsets that were deleted before the group read them. Absent if there are none.
      */
     lost?: number;
@@ -2200,7 +2217,7 @@ export type JobSearch = {
          */
         failedAt?: number;
         /**
-         * How a finished job ended, if that is known. `completed` needs a results topic. Discarded and purged jobs count as `cancelled`.
+         * How a finished job ended, if known. `completed` needs a results topic. Discarded and purged jobs count as `cancelled`.
          */
         outcome?: 'completed' | 'cancelled' | 'expired';
     } | null;
@@ -3528,7 +3545,7 @@ export type Finding = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-impaired' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'restore-unfinished' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'queue-results-blocked' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-impaired' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'restore-unfinished' | 'kafka-listener-missing' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'queue-results-blocked' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
     /**
      * `critical` if client requests are failing or data is at risk, otherwise `warning`.
      */
@@ -3592,7 +3609,7 @@ export type HealthCause = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-impaired' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'restore-unfinished' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'queue-results-blocked' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-impaired' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'restore-unfinished' | 'kafka-listener-missing' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'queue-results-blocked' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
     /**
      * Highest severity of this root cause and of the health findings grouped under it.
      */
@@ -3660,7 +3677,7 @@ export type HealthNotice = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'upgrade-unfinished' | 'move-blocked' | 'limit-near' | 'work-at-risk' | 'work-lost' | 'group-idle' | 'delete-done-blocked';
+    code: 'kafka-key-order' | 'upgrade-unfinished' | 'move-blocked' | 'limit-near' | 'work-at-risk' | 'work-lost' | 'group-idle' | 'delete-done-blocked';
     /**
      * Always `notice`.
      */
@@ -4028,6 +4045,10 @@ export type BrokerList = {
          * Number of replicas assigned to the broker, including those that are still being copied.
          */
         replicas: number;
+        /**
+         * Advertised `host:port` of the Kafka listener of a cluster member.
+         */
+        kafkaAddress?: string;
     }>;
 };
 

@@ -183,6 +183,12 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     purgeQueue:
       'Drops the backlog of a queue and all its leased, waiting and dead records. The records stay in the topic, ' +
       'and delayed records are not cancelled. The request first waits for pending copies to the dead-letter topic.',
+    cancelJob:
+      'Removes one job from the queue, whether it is waiting, in flight, retrying or dead. Its receipt becomes invalid, ' +
+      'and its result is a failure with the reason `cancelled`. Requires feature level 9.',
+    setQueueOrder:
+      'Turns key order on or off. All jobs keep their state. After a change to key order, delivery pauses until the ' +
+      'queue has read the keys of its jobs. Requires feature level 9.',
     postponeRecords:
       'Returns records to the queue and redelivers them after `delayMs`. The delivery does not count as an attempt, ' +
       'so a record can be postponed any number of times. Requires feature level 7.',

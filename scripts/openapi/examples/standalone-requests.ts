@@ -159,6 +159,20 @@ export const STANDALONE_REQUESTS: ExampleRequests = {
   },
   discardDead: { before: [ENQUEUE, RECEIVE, DEAD_LETTER], parameters: QUEUE },
   purgeQueue: { before: [ENQUEUE], parameters: QUEUE },
+  cancelJob: {
+    before: [
+      [
+        'produce',
+        {
+          parameters: { topic: 'emails' },
+          body: { value: { to: 'bob@example.com' }, headers: { 'job-id': 'welcome-bob' } },
+        },
+      ],
+    ],
+    parameters: QUEUE,
+    body: { id: 'welcome-bob' },
+  },
+  setQueueOrder: { parameters: QUEUE, body: { order: 'key' } },
   deleteQueue: { parameters: QUEUE },
   listScheduled: {
     before: [

@@ -81,7 +81,6 @@ test('a retry after the retention gets a warning, unless the topic keeps the job
     topic: 'late',
     queue: 'q',
     onWarning: warned.resolve,
-    onError() {},
   })
   void worker.run(() => Promise.reject(new Error('later')))
   expect(await warned.promise).toMatchObject({ code: 'job-at-risk' })

@@ -4,7 +4,11 @@ import { expect, test } from 'bun:test'
 import { JOBS_QUEUE, QueueRig } from './queue-rig.ts'
 
 test.each([{}, { fair: true }])('a released isolated job is offered once more before new jobs with %j', (settings) => {
-  const rig = new QueueRig().start().create('jobs').put({ ...settings, attemptsMax: 2, backoffMs: [0] }).add(20)
+  const rig = new QueueRig()
+    .start()
+    .create('jobs')
+    .put({ ...settings, attemptsMax: 2, backoffMs: [0] })
+    .add(20)
   rig.receive(1, { leaseMs: 1_000 })
   rig.pass(2_000)
   const offsets = Array.from({ length: 6 }, () => {
@@ -16,7 +20,11 @@ test.each([{}, { fair: true }])('a released isolated job is offered once more be
 })
 
 test('redriven jobs take turns by key although they died in a plain queue', () => {
-  const rig = new QueueRig().start().create('jobs').put({ deadLetter: null }).add(500, (i) => (i < 499 ? 'a' : 'b'))
+  const rig = new QueueRig()
+    .start()
+    .create('jobs')
+    .put({ deadLetter: null })
+    .add(500, (i) => (i < 499 ? 'a' : 'b'))
   rig.settle(rig.receive(500), { kind: 'nack', delayMs: null, isDead: true, reason: null })
   rig.run(rig.put({ fair: true }).broker.queues.settleDead(JOBS_QUEUE, 'redrive', Infinity))
   expect(rig.receive(2).map(({ value }) => value)).toEqual(['a', 'b'])
