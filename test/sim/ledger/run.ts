@@ -138,20 +138,15 @@ class LedgerSimulation {
           : random.pick(['retry', 'cancel', job.expiresAt === Infinity ? 'die' : 'retry'])
         const delayMs = random.pick([0.5, 3.5, 20.5]) * DAY_MS
         if (fate === 'cancel') this.#cancel(job)
-        const lost = rig.settle(
-          [receipt],
-          fate === 'ack' || fate === 'cancel'
-            ? { kind: 'ack' }
-            : { kind: 'nack', delayMs, isDead: fate === 'die', reason: null },
-        )
+        const failure = { kind: 'nack', delayMs, isDead: fate === 'die', reason: null } as const
+        const settlement = fate === 'ack' || fate === 'cancel' ? ({ kind: 'ack' } as const) : failure
+        const settled = rig.run(rig.broker.queues.settle({ ...JOBS_QUEUE, receipts: [receipt], settlement }))
+        if ('kind' in settled) throw new Error(settled.kind)
         assertGuarantee(
-          lost.length === Number(fate === 'cancel'),
+          settled.lost.length === Number(fate === 'cancel'),
           `L1: the settlement of job ${job.offset} has the wrong result`,
         )
-        job.promisedAt =
-          fate === 'retry' && !rig.run(rig.broker.queues.isDueAfterDeletion(JOBS_QUEUE, [receipt]))
-            ? rig.clock.now() + delayMs
-            : 0
+        job.promisedAt = fate === 'retry' && !settled.isLate ? rig.clock.now() + delayMs : 0
         if (fate === 'ack') this.#set(job, 'completed')
         if (fate === 'die') this.#set(job, this.#keepsDead ? 'dead' : 'deadMoved')
       }

@@ -541,13 +541,6 @@ export class QueueService implements CoordinatorServiceLifecycle {
     }
   }
 
-  /** Whether retention may delete one of these jobs before the retry for which it is waiting. */
-  async isDueAfterDeletion(address: QualifiedQueueName, jobs: readonly RecordLocation[]): Promise<boolean> {
-    const name = this.#nameOf(address)
-    const queue = 'kind' in name ? null : this.localQueue(name)
-    return queue !== null && this.#lateRetries.hasAny(queue, jobs)
-  }
-
   /** Returns the applied state of a queue that this broker coordinates, or else null. */
   localQueue(name: QueueId): QueueState | null {
     return this.coordinators.localCoordinator(queueKey(name))?.queue(name) ?? null
@@ -580,9 +573,11 @@ export class QueueService implements CoordinatorServiceLifecycle {
 
   /**
    * Settles the leased records that the receipts identify. Resolves to the indexes of the receipts that failed because
-   * their lease was lost. All other records were settled.
+   * their lease was lost. All other records were settled. `isLate` is set if retention may delete one before its retry.
    */
-  async settle(request: QueueSettleRequest): Promise<{ readonly lost: readonly number[] } | QueueServiceRefusal> {
+  async settle(
+    request: QueueSettleRequest,
+  ): Promise<{ readonly lost: readonly number[]; readonly isLate?: true } | QueueServiceRefusal> {
     const { receipts, settlement } = request
     const { featureLevel } = this.#routes.image
     if (!hasFeature(featureLevel, 'settlementDetails') && needsSettlementDetails(settlement))
@@ -600,7 +595,9 @@ export class QueueService implements CoordinatorServiceLifecycle {
       for (const i of reply.lost) lost.push(at + i)
       at += reply.count
     } while (at < receipts.length)
-    return { lost }
+    const mayWait = settlement.kind === 'nack' || settlement.kind === 'postpone'
+    const queue = mayWait && !('kind' in known) ? this.localQueue(known) : null
+    return queue !== null && (await this.#lateRetries.hasAny(queue, receipts)) ? { lost, isLate: true } : { lost }
   }
 
   /**
