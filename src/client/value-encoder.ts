@@ -14,10 +14,10 @@ export function bytesOf(value: unknown): Uint8Array | null {
   return kind === 'ArrayBuffer' || kind === 'SharedArrayBuffer' ? new Uint8Array(value as ArrayBufferLike) : null
 }
 
-/** Like `JSON.stringify`, but throws instead of losing the contents of an object. */
-export function jsonOf(value: unknown): string | undefined {
+/** Like `JSON.stringify`, but throws instead of losing the contents of an object whose type matches `kinds`. */
+export function jsonOf(value: unknown, kinds?: RegExp): string | undefined {
   const text = JSON.stringify(value) as string | undefined
-  if (text?.includes('{}') === true) checkSerializable(value)
+  if (text?.includes('{}') === true) checkSerializable(value, kinds)
   return text
 }
 
@@ -25,15 +25,14 @@ export function jsonOf(value: unknown): string | undefined {
  * Throws if the value contains, at any depth, an object that `JSON.stringify` silently turns into `{}`, such as a Map,
  * Blob or ArrayBuffer. Called only if the serialized text contains `{}`.
  */
-function checkSerializable(value: unknown): void {
+function checkSerializable(value: unknown, kinds?: RegExp): void {
   JSON.stringify(value, (_, part: unknown) => {
     if (typeof part !== 'object' || part === null || Array.isArray(part)) return part
     const kind = kindOf(part)
     const isEmpty = kind !== 'Object' && !BOXED.has(kind) && Object.keys(part).length === 0
-    if (isEmpty)
+    if (isEmpty && kinds?.test(kind) !== false)
       throw invalidRecordError(
-        `the value contains a ${kind}, which cannot be serialized as JSON. Convert it to a plain object, array, ` +
-          'string or bytes.',
+        `the value contains a ${kind}, which cannot be serialized as JSON. Convert it to a plain object, array or string.`,
       )
     return part
   })

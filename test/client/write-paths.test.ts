@@ -32,15 +32,27 @@ test('no path stores an object whose JSON is empty although the object is not', 
   await using producer = new Producer({ brokers: fixture.url })
   await admin.putQueue('jobs', 'q', { results: 'keys' })
   await using worker = new Worker<number>({ brokers: fixture.url, topic: 'jobs', queue: 'q' })
-  void worker.run(({ value }) => values[value])
+  void worker.run(({ value }) => values[value] ?? { response: new Response(), error: new Error() })
   for (const [index, value] of values.entries()) {
     const writes = [producer.send('t', { value }), store.put('k', value), store.append('k', [value])]
     expect(await Promise.allSettled(writes)).toMatchObject(writes.map(() => ({ reason: { code: 'invalid-record' } })))
     const job = { ...(await producer.send('jobs', { value: index })), queue: 'q' }
     expect(await store.waitForResult(job)).toMatchObject({ status: 'failed' })
   }
+  const job = { ...(await producer.send('jobs', { value: -1 })), queue: 'q' }
+  expect(await store.waitForResult(job)).toMatchObject({ status: 'completed' })
   await store.put('k', Uint8Array.of(255).buffer)
   expect((await store.get('k'))?.value).toEqual(Uint8Array.of(255))
+})
+
+test('the first of two sends with one idempotency key is stored, although their partitions differ', async () => {
+  await admin.createTopic('pairs', { partitions: 6 })
+  await using producer = new Producer({ brokers: fixture.url, batchBytes: 200 })
+  const send = (_: unknown, i: number) =>
+    producer.send('pairs', { key: `${i}`, value: i % 2, idempotencyKey: `${i >> 1}` })
+  await Promise.all(Array.from({ length: 200 }, send))
+  const response = await fetch(`${fixture.url}/v1/topics/pairs/records?limit=200`)
+  expect(await response.json()).toMatchObject({ records: Array(100).fill({ value: 0 }) })
 })
 
 test('records with idempotency keys are compressed, overlap, and keep the order of each partition', async () => {

@@ -23,6 +23,7 @@ const encoder = new TextEncoder()
 interface JsonBatch {
   readonly batch: PendingBatch
   readonly records: string[]
+  readonly keys: string[]
   readonly lane: number
   isSending: boolean
 }
@@ -32,6 +33,8 @@ export class DeduplicatedSendQueue {
   readonly #topic: string
   readonly #flushEarlier: () => Promise<unknown>
   readonly #queue: JsonBatch[] = []
+  /** The idempotency keys in the queue. A repeat must not overtake its original in another lane. */
+  readonly #keys = new Set<string | null>()
   /** The batches that are being filled. No later batch shares a partition with one of them. */
   #open: JsonBatch[] = []
   /** The batch of the latest record that has an idempotency key. */
@@ -80,19 +83,26 @@ export class DeduplicatedSendQueue {
     if (slots !== this.#slots || (this.#open[0]?.batch.partition === ANY_PARTITION) !== (partition === ANY_PARTITION))
       this.#open = []
     // Without a backlog, one request is cheaper. A new table moves keys between lanes, so the old lanes finish first.
-    const lane = target === null || this.isEmpty || slots !== this.#slots ? ALL_LANES : target % Math.floor(inFlightMax)
+    const lane =
+      target === null || this.#keys.has(spans.idempotencyKey) || this.isEmpty || slots !== this.#slots
+        ? ALL_LANES
+        : target % Math.floor(inFlightMax)
     this.#slots = slots
     let open = this.#open.find((it) => it.batch.partition === partition && [lane, ALL_LANES].includes(it.lane))
     if (open === undefined || deadlineMs - open.batch.deadlineMs > deliveryTimeoutMs * BATCH_AGE_SPREAD) {
       this.#open = this.#open.filter((other) => other !== open && lane !== ALL_LANES)
       const batch = new PendingBatch(this.#topic, partition, deadlineMs + lingerMs, !this.isEmpty)
-      open = { batch, records: [], lane, isSending: false }
+      open = { batch, records: [], keys: [], lane, isSending: false }
       this.#open.push(open)
       this.#queue.push(open)
       if (this.#queue[0].isSending) this.endLinger()
     }
     const { batch, records } = open
-    if (spans.idempotencyKey !== null) this.#lastKeyed = open
+    if (spans.idempotencyKey !== null) {
+      this.#lastKeyed = open
+      this.#keys.add(spans.idempotencyKey)
+      open.keys.push(spans.idempotencyKey)
+    }
     batch.recordCount = records.push(`{"idempotencyKey":${key}${formatRecordJsonFields(record, spans)}}`)
     if (batch.recordCount >= BATCH_RECORDS_MAX || batch.costBytes + spans.payloadBytes >= batchBytes) {
       this.#open = this.#open.filter((other) => other !== open)
@@ -124,6 +134,7 @@ export class DeduplicatedSendQueue {
       next.batch.fail(failure)
     }
     this.#queue.splice(this.#queue.indexOf(next), 1)
+    for (const key of next.keys) this.#keys.delete(key)
     this.#context.settled(next.batch, failure)
     this.endLinger()
   }

@@ -7,6 +7,8 @@ import { jsonOf } from '../value-encoder.ts'
 
 /** Maximum size of the values in one request. The rest is left for a receipt. */
 export const RESULT_BYTES_MAX = limits.CONTROL_REQUEST_BYTES_MAX - 1_024
+/** Other objects, such as a `Response` or an `Error`, are often returned in passing, and must not fail a finished job. */
+const DATA_KINDS = /^(Map|Set|Blob|File|ArrayBuffer)$/
 
 export interface EncodedResult {
   readonly json: string
@@ -16,7 +18,7 @@ export interface EncodedResult {
 /** Returns undefined if the handler has returned nothing. */
 export function encodeResult(value: unknown): EncodedResult | undefined | NonRetryableError {
   try {
-    const json = jsonOf(value)
+    const json = jsonOf(value, DATA_KINDS)
     if (json === undefined) return undefined
     const bytes = json.length > RESULT_BYTES_MAX ? json.length : new TextEncoder().encode(json).length
     if (bytes > RESULT_BYTES_MAX) throw new RangeError(`its JSON is larger than ${RESULT_BYTES_MAX} bytes`)
