@@ -13,6 +13,7 @@ import {
   compareBalancedCluster,
   compareClusterPages,
   compareCompression,
+  compareKeyedBatches,
   comparePolls,
   compareSmallReads,
 } from './scenarios/http.ts'
@@ -32,6 +33,7 @@ import {
   compareBrokerCounts,
   compareConsumers,
   compareLatency,
+  compareReplicatedSingles,
   compareReplication,
   compareSingleRecords,
   compareSlowSyncLatency,
@@ -75,8 +77,8 @@ const SCENARIO_GROUPS: Scenarios[] = [
   { 'slow-syncs': compareSlowSyncLatency },
   { feeds: compareFeeds },
   { 'small-reads': compareSmallReads, polls: comparePolls, compression: compareCompression },
-  { pages: compareClusterPages, balanced: compareBalancedCluster },
-  { replication: compareReplication, failover: compareFailover },
+  { pages: compareClusterPages, balanced: compareBalancedCluster, 'keyed-batches': compareKeyedBatches },
+  { replication: compareReplication, 'replicated-singles': compareReplicatedSingles, failover: compareFailover },
   { start: compareStartup },
   { brokers: compareBrokerCounts },
   { partitions: compareManyPartitions },
@@ -93,11 +95,18 @@ const IN_PROCESS_SCENARIOS = [
   'compression',
   'pages',
   'balanced',
+  'keyed-batches',
   ...Object.keys(FEATURE_SCENARIOS),
 ]
 /** The scenarios that mean something only beside another version of Naru. */
 const VERSION_SCENARIOS = ['small-reads', 'polls', 'compression']
-const OPTIONAL_SCENARIOS = [...VERSION_SCENARIOS, 'kafka-port', 'kafka-replicas', ...Object.keys(FEATURE_SCENARIOS)]
+const OPTIONAL_SCENARIOS = [
+  ...VERSION_SCENARIOS,
+  'keyed-batches',
+  'kafka-port',
+  'kafka-replicas',
+  ...Object.keys(FEATURE_SCENARIOS),
+]
 const PEERS: Peer[] = ['kafka', 'nats', 'redis']
 /** The defaults with `--targets`. Many short rounds give steadier ratios than a few long ones. */
 const TARGET_DEFAULTS = {
@@ -178,7 +187,7 @@ const program = new Command('scripts/compare')
   .addOption(new Option('--short', 'run a few scenarios briefly, without downloads').implies(SHORT_DEFAULTS))
   .addOption(
     new Option('--cluster', 'run the scenarios with three brokers').implies({
-      only: ['pages', 'balanced', 'replication', 'failover'],
+      only: ['pages', 'balanced', 'replication', 'replicated-singles', 'failover'],
     }),
   )
   .option('--strict', 'with --targets, exit with code 1 if a target is missed')

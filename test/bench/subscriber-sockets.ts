@@ -5,6 +5,10 @@ const CONNECT_CONCURRENCY = 100
 export const VALUE = `${'x'.repeat(99)}~`
 export const NATS_CONNECT = 'CONNECT {"verbose":false}\r\n'
 
+export function natsPublish(subjects: string, body: string): string {
+  return `PUB ${subjects} ${body.length}\r\n${body}\r\n`
+}
+
 /** Counts deliveries, and lets one caller wait for a total. */
 export class Deliveries {
   count = 0
@@ -52,23 +56,25 @@ export async function openSockets(
   return Object.assign(deliveries, { [Symbol.dispose]: () => sockets.forEach((socket) => socket.close()) })
 }
 
-/** Returns a function that publishes to the subjects of users. A ping stands in for the acknowledgement. */
+/** Returns a function that publishes to the subjects of users. Without a stream, a ping stands in for the acknowledgement. */
 export async function openNatsPublishers(
   url: string,
   count: number,
+  isStored = false,
 ): Promise<(users: number[], producer: number) => Promise<void>> {
   const pongs: (() => void)[] = []
   const producers = await Promise.all(
     Array.from({ length: count }, async (_, i) => {
       const socket = new WebSocket(url)
-      socket.addEventListener('message', ({ data }) => String(data).includes('PONG') && pongs[i]())
+      socket.addEventListener('message', ({ data }) => String(data).includes(isStored ? '"seq"' : 'PONG') && pongs[i]())
       await new Promise((resolve) => socket.addEventListener('open', resolve))
-      socket.send(NATS_CONNECT)
+      socket.send(`${NATS_CONNECT}SUB reply.${i} 1\r\n`)
       return socket
     }),
   )
   return (users, i) => {
-    producers[i].send(`${users.map((user) => `PUB u${user} ${VALUE.length}\r\n${VALUE}\r\n`).join('')}PING\r\n`)
+    const messages = users.map((user) => natsPublish(isStored ? `feed.u${user} reply.${i}` : `u${user}`, VALUE))
+    producers[i].send(messages.join('') + (isStored ? '' : 'PING\r\n'))
     return new Promise((resolve) => (pongs[i] = resolve))
   }
 }

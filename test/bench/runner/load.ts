@@ -15,6 +15,7 @@ export type Workload =
   | 'create-topic'
   | 'delete-topic'
   | 'single'
+  | 'single-jobs'
   | 'batches'
   | 'consume'
   | 'jobs'
@@ -59,7 +60,7 @@ export interface LoadResult {
   readonly p50Ms: number
   readonly p99Ms: number
   readonly gapMs: number
-  readonly leader: number
+  readonly leaders: readonly number[]
   readonly serverCpuSeconds: number
 }
 

@@ -134,14 +134,15 @@ function defineNats({ natsServer }: ToolPaths): System {
   }
 }
 
-/** NATS without JetStream. The node's port accepts WebSockets. */
-export function defineCoreNats(tools: ToolPaths): System {
+/** NATS, with JetStream only if `isStored` is set. The node's port accepts WebSockets. */
+export function defineWebSocketNats(tools: ToolPaths, isStored = false): System {
   return {
     ...defineNats(tools),
-    name: `Core NATS ${VERSIONS.nats}, not stored`,
+    name: isStored ? `JetStream ${VERSIONS.nats}, synced` : `Core NATS ${VERSIONS.nats}, not stored`,
     configure({ folder, port, clusterPort }) {
       const file = join(folder, 'nats.conf')
-      const settings = { listen: `${HOST}:${clusterPort}`, websocket: { host: HOST, port, no_tls: true } }
+      const jetstream = isStored && { store_dir: join(folder, 'data'), sync_interval: 'always' }
+      const settings = { jetstream, listen: `${HOST}:${clusterPort}`, websocket: { host: HOST, port, no_tls: true } }
       writeFileSync(file, JSON.stringify(settings, null, 2))
       return [tools.natsServer, '--config', file]
     },

@@ -8,7 +8,7 @@ import type { Durability, ServerNode } from './systems.ts'
 
 export interface TopicOptions {
   readonly durability: Durability
-  /** Only Naru supports more than one. Default: 1. */
+  /** NATS has a stream for each, and Redis supports only one. Default: 1. */
   readonly partitions?: number
   /** Default: one replica on each server. */
   readonly replicas?: number
@@ -49,10 +49,13 @@ export class BenchTopic {
     const leaderIds =
       deployment.system.protocol === 'naru'
         ? await waitFor(`the leaders of ${topic.name}`, () => topic.#createInNaru())
-        : [(await topic.run('create-topic')).leader]
+        : (await topic.run('create-topic')).leaders
     topic.leaders = leaderIds.map((id) => deployment.nodes[id - 1])
     // A Kafka broker lists a new topic in its metadata before it accepts writes. Readers skip the empty record.
-    if (deployment.system.protocol === 'kafka') await topic.run('first-write', { recordBytes: 0 })
+    if (deployment.system.protocol === 'kafka') {
+      for (const [partition, { port }] of topic.leaders.entries())
+        await topic.run('first-write', { recordBytes: 0, targets: [{ port, partition }] })
+    }
     return topic
   }
 

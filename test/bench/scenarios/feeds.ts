@@ -1,11 +1,18 @@
-// Compares delivery to WebSocket subscribers with core NATS, which stores nothing. Naru syncs each record first.
+// Compares delivery to WebSocket subscribers with core NATS, which stores nothing, and with JetStream. Naru syncs each record first.
 
 import { JSON_CONTENT_TYPE } from '../payloads.ts'
-import { type Deliveries, NATS_CONNECT, openNatsPublishers, openSockets, VALUE } from '../subscriber-sockets.ts'
+import {
+  type Deliveries,
+  NATS_CONNECT,
+  natsPublish,
+  openNatsPublishers,
+  openSockets,
+  VALUE,
+} from '../subscriber-sockets.ts'
 import type { Deployment } from '../runner/deployment.ts'
 import { rateAndCpuMetrics } from '../runner/results.ts'
 import type { ComparisonRun } from '../runner/run.ts'
-import { defineCoreNats, HOST, type System } from '../runner/systems.ts'
+import { defineWebSocketNats, HOST, type System } from '../runner/systems.ts'
 import { measureLoad, repeatFor, type TimedLoad } from '../runner/timed-load.ts'
 
 const SUBSCRIBERS = 1_000
@@ -41,21 +48,42 @@ async function openNaruFeed(run: ComparisonRun, system: System, isPrivate: boole
 }
 
 async function openNatsFeed(run: ComparisonRun, isPrivate: boolean): Promise<Feed> {
-  const deployment = await run.deploy(defineCoreNats(run.options.tools), 1, 'unsynced')
+  const deployment = await run.deploy(defineWebSocketNats(run.options.tools), 1, 'unsynced')
   const url = `ws://${HOST}:${deployment.nodes[0].port}`
   const subscribe = (user: number): string => `${NATS_CONNECT}SUB ${isPrivate ? `u${user}` : '*'} 1\r\nPING\r\n`
   const deliveries = await openSockets(url, SUBSCRIBERS, subscribe, 'PONG')
   return { deployment, deliveries, publish: await openNatsPublishers(url, PRODUCERS) }
 }
 
+/** Gives each subscriber a filtered consumer of one stream. Like Naru's subscriptions, they store no position. */
+async function openJetStreamFeed(run: ComparisonRun): Promise<Feed> {
+  const deployment = await run.deploy(defineWebSocketNats(run.options.tools, true), 1, 'synced')
+  const url = `ws://${HOST}:${deployment.nodes[0].port}`
+  const create = (kind: string, user: number, body: object): string =>
+    `${NATS_CONNECT}SUB to.${user} 1\r\nSUB api.${user} 2\r\n${natsPublish(`$JS.API.${kind}.CREATE.feed api.${user}`, JSON.stringify(body))}`
+  using _ = await openSockets(url, 1, () => create('STREAM', -1, { name: 'feed', subjects: ['feed.*'] }), '"created"')
+  const subscribe = (user: number): string => {
+    const config = {
+      filter_subject: `feed.u${user}`,
+      deliver_subject: `to.${user}`,
+      ack_policy: 'none',
+      mem_storage: true,
+    }
+    return create('CONSUMER', user, { stream_name: 'feed', config })
+  }
+  const deliveries = await openSockets(url, SUBSCRIBERS, subscribe, '"created"')
+  return { deployment, deliveries, publish: await openNatsPublishers(url, PRODUCERS, true) }
+}
+
 export async function compareFeeds(run: ComparisonRun): Promise<void> {
   for (const isPrivate of [true, false]) {
     using sockets = new DisposableStack()
     const contenders: { name: string; deployment: Deployment; load: TimedLoad }[] = []
-    for (const system of run.select('nats')) {
-      const { deployment, deliveries, publish } = await (system.protocol === 'naru'
-        ? openNaruFeed(run, system, isPrivate)
-        : openNatsFeed(run, isPrivate))
+    const hasNats = run.select('nats').length > 1
+    const feeds = [await openNaruFeed(run, run.options.naru, isPrivate)]
+    if (hasNats) feeds.push(await openNatsFeed(run, isPrivate))
+    if (hasNats && isPrivate) feeds.push(await openJetStreamFeed(run))
+    for (const { deployment, deliveries, publish } of feeds) {
       sockets.use(deliveries)
       let sent = 0
       const send = (producer: number): Promise<void> => publish([sent++ % SUBSCRIBERS], producer)
@@ -68,7 +96,7 @@ export async function compareFeeds(run: ComparisonRun): Promise<void> {
         if (isPrivate) await deliveries.reach(sent)
         return count
       }
-      await run.warmUp([system], (_, seconds) => load(seconds))
+      await run.warmUp([deployment.system], (_, seconds) => load(seconds))
       contenders.push({ name: deployment.system.name, deployment, load })
     }
     const label = `${isPrivate ? 'Private feeds' : 'Broadcast'}, ${SUBSCRIBERS.toLocaleString('en-US')} subscribers`

@@ -213,6 +213,32 @@ export async function compareClusterPages(run: ComparisonRun): Promise<void> {
   }
 }
 
+export async function compareKeyedBatches(run: ComparisonRun): Promise<void> {
+  let id = 0
+  const { value } = orderRecord(0)
+  const prefix = `{"value":${JSON.stringify(value)},"idempotencyKey":`
+  const body = (): string =>
+    `[${range(100)
+      .map(() => `${prefix}"${id++}"}`)
+      .join()}]`
+  for (const [brokers, partitions, where] of [
+    [1, 1, 'one partition'],
+    [3, PARTITIONS, 'three brokers'],
+  ] as const) {
+    await compareLoad(
+      run,
+      `Posts of 100 records with their own keys, ${where}`,
+      await createTopics(run, brokers, { partitions }),
+      (topic) =>
+        replayRequests(
+          topic.deployment.nodes,
+          [() => encodeHttpRequest('POST', `${pathOf(topic)}/records`, body(), JSON_CONTENT_TYPE)],
+          9,
+        ),
+    )
+  }
+}
+
 /** Measures single posts and jobs on one broker, and on three brokers behind a balancer. */
 export async function compareBalancedCluster(run: ComparisonRun): Promise<void> {
   const post = (topic: BenchTopic, headers = {}): Promise<unknown> =>

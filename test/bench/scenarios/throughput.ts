@@ -292,6 +292,34 @@ export async function compareReplication(run: ComparisonRun): Promise<void> {
   })
 }
 
+/** Measures single records and jobs on three servers. Each client connects to the leader of its partition. */
+export async function compareReplicatedSingles(run: ComparisonRun): Promise<void> {
+  for (const workload of ['single', 'single-jobs'] as const) {
+    const systems = workload === 'single' ? run.select('beside', 'kafka', 'nats') : run.select('beside', 'nats')
+    const noun = workload === 'single' ? 'records' : 'jobs'
+    for (const partitions of [1, 16]) {
+      await using topics = new AsyncDisposableStack()
+      const topicOf = new Map<System, BenchTopic>()
+      for (const system of systems) {
+        const deployment = await run.deploy(system, 3, 'synced')
+        topicOf.set(
+          system,
+          topics.use(await BenchTopic.create(run.options, deployment, { durability: 'synced', partitions })),
+        )
+      }
+      const measure = (system: System, seconds: number) =>
+        topicOf.get(system)!.run(workload, { concurrency: 32, seconds })
+      await run.warmUp(systems, (system, seconds) =>
+        measure(system, system.protocol === 'naru' ? 3 * seconds : seconds),
+      )
+      const label = `Three replicas, single ${noun}, synced, ${partitions === 1 ? 'one partition' : `${partitions} partitions`}`
+      await run.interleave([rateMetric('Replication', label, `${noun}/s`)], systems, async (system) =>
+        rateAndCpu(await measure(system, run.options.seconds)),
+      )
+    }
+  }
+}
+
 /** Compares two Naru brokers with one. Both write to two unreplicated partitions, and clients connect to the leaders. */
 export async function compareBrokerCounts(run: ComparisonRun): Promise<void> {
   const contenders = [

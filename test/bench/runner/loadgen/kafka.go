@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -46,10 +47,10 @@ func encodeRecordBatch(value []byte) []byte {
 	return encoded
 }
 
-func (kafkaDriver) connect(s *socket, _ target) (sender, error) {
+func (kafkaDriver) connect(s *socket, to target) (sender, error) {
 	const version, acksAll = 7, -1
 	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID("loadgen"))
-	partitions := make([]kmsg.ProduceRequestTopicPartition, 1)
+	partitions := []kmsg.ProduceRequestTopicPartition{{Partition: int32(to.Partition)}}
 	request := kmsg.ProduceRequest{
 		Version:       version,
 		Acks:          acksAll,
@@ -112,34 +113,39 @@ func (d kafkaDriver) tail(onRecord func([]byte)) {
 	scanForever(d, onRecord)
 }
 
-func (kafkaDriver) createTopic() (int, error) {
+func (kafkaDriver) createTopic() ([]int, error) {
 	client := newKafkaClient()
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 
-	topic := kmsg.CreateTopicsRequestTopic{Topic: spec.Topic, NumPartitions: 1, ReplicationFactor: int16(spec.Replicas)}
+	topic := kmsg.CreateTopicsRequestTopic{Topic: spec.Topic, NumPartitions: int32(spec.Partitions), ReplicationFactor: int16(spec.Replicas)}
 	if spec.IsSynced {
 		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "flush.messages", Value: kmsg.StringPtr("1")}}
 	}
 	create := kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{topic}}
 	created, err := create.RequestWith(ctx, client)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	if err := kerr.ErrorForCode(created.Topics[0].ErrorCode); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
-		return 0, err
+		return nil, err
 	}
 	describe := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &spec.Topic}}}
 	metadata, err := describe.RequestWith(ctx, client)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	partitions := metadata.Topics[0].Partitions
-	if len(partitions) == 0 || len(partitions[0].ISR) < spec.Replicas {
-		return 0, errors.New("not all replicas are in sync")
+	leaders := make([]int, spec.Partitions)
+	for _, partition := range metadata.Topics[0].Partitions {
+		if len(partition.ISR) == spec.Replicas {
+			leaders[partition.Partition] = int(partition.Leader)
+		}
 	}
-	return int(partitions[0].Leader), nil
+	if slices.Min(leaders) < 1 {
+		return nil, errors.New("not all replicas are in sync")
+	}
+	return leaders, nil
 }
 
 func (kafkaDriver) deleteTopic() error {

@@ -44,7 +44,7 @@ type loadResult struct {
 	P50Ms   float64 `json:"p50Ms"`
 	P99Ms   float64 `json:"p99Ms"`
 	GapMs   float64 `json:"gapMs"`
-	Leader  int     `json:"leader"`
+	Leaders []int   `json:"leaders"`
 }
 
 // driver adapts the workloads to one system.
@@ -68,8 +68,8 @@ type bulkDriver interface {
 
 // adminDriver is implemented for the systems that need a client library to manage topics.
 type adminDriver interface {
-	// createTopic returns the node id of the leader, or an error if the topic is not ready yet.
-	createTopic() (leader int, err error)
+	// createTopic returns the node id of each partition's leader, or an error if the topic is not ready yet.
+	createTopic() (leaders []int, err error)
 	deleteTopic() error
 }
 
@@ -77,6 +77,12 @@ type adminDriver interface {
 type keyDriver interface {
 	// connectToKeys opens a connection that writes or reads one key at a time without a client library.
 	connectToKeys(socket *socket, to target) (put func(key int, value []byte) error, get func(key int) error)
+}
+
+// jobDriver is implemented for the systems that acknowledge single records.
+type jobDriver interface {
+	// connectWorker creates the queue, and returns a function that receives one job and waits for its acknowledgement.
+	connectWorker(socket *socket, to target) func() error
 }
 
 var spec loadSpec
@@ -92,6 +98,7 @@ var workloads = map[string]func(driver) loadResult{
 	"create-topic": createTopic,
 	"delete-topic": deleteTopic,
 	"single":       produceSingleRecords,
+	"single-jobs":  runSingleJobs,
 	"batches":      produceBatches,
 	"consume":      consume,
 	"key-fill":     fillKeys,

@@ -4,8 +4,11 @@ import (
 	"bufio"
 	"bytes"
 	"fmt"
+	"io"
 	"log"
 	"net/http"
+	"net/http/httputil"
+	"time"
 )
 
 type naruDriver struct{}
@@ -50,14 +53,33 @@ func (naruDriver) connectToKeys(s *socket, to target) (func(int, []byte) error, 
 	return put, get
 }
 
+func (naruDriver) connectWorker(s *socket, to target) func() error {
+	const request = "%s /v1/topics/%s/queues/jobs%s HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
+	call := func(method, action, body string) error {
+		must(fmt.Fprintf(s, request, method, spec.Topic, action, to.address(), len(body), body))
+		return readHTTPResponse(s)
+	}
+	// The coordinator of a new cluster may still be loading.
+	for attempt := 0; attempt < 100 && call("PUT", "", "{}") != nil; attempt++ {
+		time.Sleep(50 * time.Millisecond)
+	}
+	return func() error {
+		check(call("POST", "/receive?wait=10s", ""))
+		_, rest, _ := bytes.Cut(s.scratch, []byte(`"receipt":"`))
+		receipt, _, _ := bytes.Cut(rest, []byte(`"`))
+		return call("POST", "/ack", `{"receipts":["`+string(receipt)+`"]}`)
+	}
+}
+
 // readHTTPResponse skips one response, and returns an error unless its status is 200. It uses less CPU than net/http,
 // which would take time from the server on a small machine.
 func readHTTPResponse(s *socket) error {
 	line, err := s.readLine()
 	isOK := bytes.HasPrefix(line, []byte("HTTP/1.1 200"))
-	bodyBytes := 0
+	bodyBytes, isChunked := 0, false
 	for err == nil && len(line) > 0 {
 		line, err = s.readLine()
+		isChunked = isChunked || bytes.HasSuffix(line, []byte(": chunked"))
 		if name, value, _ := bytes.Cut(line, []byte(":")); bytes.EqualFold(name, []byte("content-length")) {
 			bodyBytes = parseInt(value)
 		}
@@ -66,6 +88,11 @@ func readHTTPResponse(s *socket) error {
 		return err
 	}
 	body, err := s.readBytes(bodyBytes)
+	if isChunked {
+		body = must(io.ReadAll(httputil.NewChunkedReader(s.reader)))
+		s.scratch = body
+		_, err = s.readLine()
+	}
 	if err == nil && !isOK {
 		return fmt.Errorf("request failed: %s", body)
 	}

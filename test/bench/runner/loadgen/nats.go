@@ -20,6 +20,14 @@ func connectToNats() (*nats.Conn, error) {
 	return nats.Connect(spec.Targets[0].address(), nats.NoReconnect())
 }
 
+// streamOf returns the name and subject of the stream that stands for a partition.
+func streamOf(partition int) string {
+	if partition == 0 {
+		return spec.Topic
+	}
+	return fmt.Sprintf("%s-%d", spec.Topic, partition)
+}
+
 // subscribeToInbox opens the protocol on a socket, and returns the subject on which it receives replies.
 func subscribeToInbox(s *socket) (string, error) {
 	const options = `{"verbose":false,"protocol":1,"headers":true,"no_responders":true}`
@@ -28,9 +36,9 @@ func subscribeToInbox(s *socket) (string, error) {
 	return inbox, err
 }
 
-func (natsDriver) connect(s *socket, _ target) (sender, error) {
+func (natsDriver) connect(s *socket, to target) (sender, error) {
 	inbox, err := subscribeToInbox(s)
-	command := fmt.Appendf(nil, "PUB %s %s %d\r\n", spec.Topic, inbox, spec.RecordBytes)
+	command := fmt.Appendf(nil, "PUB %s %s %d\r\n", streamOf(to.Partition), inbox, spec.RecordBytes)
 	prefixBytes := len(command)
 	return func(value []byte) error {
 		command = append(append(command[:prefixBytes], value...), "\r\n"...)
@@ -39,6 +47,20 @@ func (natsDriver) connect(s *socket, _ target) (sender, error) {
 		}
 		return readReply(s)
 	}, err
+}
+
+func (natsDriver) connectWorker(s *socket, to target) func() error {
+	inbox, stream := must(subscribeToInbox(s)), streamOf(to.Partition)
+	call := func(subject, body string) error {
+		must(fmt.Fprintf(s, "PUB %s %s %d\r\n%s\r\n", subject, inbox, len(body), body))
+		return readReply(s)
+	}
+	config := `{"stream_name":"` + stream + `","config":{"durable_name":"jobs","ack_policy":"explicit"}}`
+	check(call("$JS.API.CONSUMER.CREATE."+stream+".jobs", config))
+	return func() error {
+		check(call("$JS.API.CONSUMER.MSG.NEXT."+stream+".jobs", "1"))
+		return call(string(bytes.Fields(s.messageLine)[3]), "+ACK")
+	}
 }
 
 // connectToKeys sends the requests that the Put and Get methods of the NATS client send for a key-value bucket.
@@ -74,6 +96,7 @@ func readReply(s *socket) error {
 				return err
 			}
 		case "MSG":
+			s.messageLine = append(s.messageLine[:0], line...)
 			body, err := s.readBytes(parseInt(line[bytes.LastIndexByte(line, ' '):]) + len("\r\n"))
 			if err == nil && bytes.Contains(body, []byte(`"error"`)) {
 				return fmt.Errorf("publish failed: %s", body)
@@ -171,7 +194,15 @@ func (d natsDriver) tail(onRecord func([]byte)) {
 	scanForever(d, onRecord)
 }
 
-func (natsDriver) createTopic() (int, error) {
+func (natsDriver) createTopic() (leaders []int, err error) {
+	leaders = make([]int, spec.Partitions)
+	for i := 0; i < len(leaders) && err == nil; i++ {
+		leaders[i], err = createStream(streamOf(i))
+	}
+	return leaders, err
+}
+
+func createStream(name string) (int, error) {
 	conn, err := connectToNats()
 	if err != nil {
 		return 0, err
@@ -184,8 +215,8 @@ func (natsDriver) createTopic() (int, error) {
 		return 1, err
 	}
 	stream, err := must(jetstream.New(conn)).CreateStream(ctx, jetstream.StreamConfig{
-		Name:              spec.Topic,
-		Subjects:          []string{spec.Topic},
+		Name:              name,
+		Subjects:          []string{name},
 		Storage:           jetstream.FileStorage,
 		Replicas:          spec.Replicas,
 		AllowBatchPublish: true,
@@ -212,5 +243,8 @@ func (natsDriver) deleteTopic() error {
 	if spec.HasKeys {
 		return streams.DeleteKeyValue(ctx, spec.Topic)
 	}
-	return streams.DeleteStream(ctx, spec.Topic)
+	for partition := range spec.Partitions {
+		check(streams.DeleteStream(ctx, streamOf(partition)))
+	}
+	return nil
 }

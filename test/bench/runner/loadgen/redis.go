@@ -100,8 +100,8 @@ func (d redisDriver) tail(onRecord func([]byte)) {
 	scanForever(d, onRecord)
 }
 
-func (redisDriver) createTopic() (int, error) {
-	return 1, nil // The first XADD creates the stream.
+func (redisDriver) createTopic() ([]int, error) {
+	return []int{1}, nil // The first XADD creates the stream.
 }
 
 func (redisDriver) deleteTopic() error {

@@ -15,6 +15,8 @@ type socket struct {
 	net.Conn
 	reader  *bufio.Reader
 	scratch []byte
+	// messageLine is the first line of the latest NATS message, which has its reply subject.
+	messageLine []byte
 }
 
 // dial opens a connection on which all reads and writes fail after the timeout.

@@ -26,9 +26,9 @@ const (
 func createTopic(d driver) loadResult {
 	deadline := startMeasuring().Add(workloadTimeout)
 	for {
-		leader, err := d.(adminDriver).createTopic()
+		leaders, err := d.(adminDriver).createTopic()
 		if err == nil {
-			return loadResult{Leader: leader}
+			return loadResult{Leaders: leaders}
 		}
 		if time.Now().After(deadline) {
 			log.Fatal(err)
@@ -56,6 +56,20 @@ func openSenders(d driver, count int) []sender {
 // produceSingleRecords keeps one record in flight on each connection.
 func produceSingleRecords(d driver) loadResult {
 	return sendRepeatedly(openSenders(d, spec.Concurrency))
+}
+
+// runSingleJobs makes each client add, receive and acknowledge one job at a time.
+func runSingleJobs(d driver) loadResult {
+	senders := openSenders(d, spec.Concurrency)
+	for i, send := range senders {
+		to := spec.Targets[i%len(spec.Targets)]
+		work := d.(jobDriver).connectWorker(must(dial(to, workloadTimeout)), to)
+		senders[i] = func(value []byte) error {
+			check(send(value))
+			return work()
+		}
+	}
+	return sendRepeatedly(senders)
 }
 
 // sendRepeatedly calls each sender in its own loop, and counts the calls.
