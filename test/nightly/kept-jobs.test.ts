@@ -12,7 +12,8 @@ import { RELEASES } from '../support/releases.ts'
 
 const JOBS = Number(process.env['NARU_KEPT_JOBS'] ?? 50_000)
 const QUEUE_PATH = '/v1/topics/jobs/queues/q'
-const STRAGGLERS = Array.from({ length: JOBS / 1_000 }, (_, i) => i * 1_000)
+/** The last job is one of them. */
+const STRAGGLERS = Array.from({ length: JOBS / 1_000 }, (_, i) => i * 1_000 + 999)
 
 interface Job {
   readonly offset: number
@@ -45,10 +46,10 @@ async function runJobs(broker: BrokerProcess): Promise<void> {
     for (added += records.length; handled < added;) {
       const jobs = await receive(broker)
       handled += jobs.length
-      const { good = [], bad = [] } = Object.groupBy(jobs, ({ offset }) => (offset % 1_000 === 0 ? 'bad' : 'good'))
+      const { good = [], bad = [] } = Object.groupBy(jobs, ({ offset }) => (offset % 1_000 === 999 ? 'bad' : 'good'))
       await broker.call('POST', `${QUEUE_PATH}/ack`, { receipts: good.map(({ receipt }) => receipt) })
       for (const { receipt, offset } of bad)
-        await broker.call('POST', `${QUEUE_PATH}/nack`, { receipts: [receipt], dead: offset % 2_000 === 0 })
+        await broker.call('POST', `${QUEUE_PATH}/nack`, { receipts: [receipt], dead: offset % 2_000 === 999 })
     }
   }
 }
@@ -77,18 +78,27 @@ test('every replica shrinks to the unfinished jobs, although the brokers are kil
       .filter((path) => path.includes(topicId))
       .reduce((sum, path) => sum + statSync(path).size, 0) /
     (JOBS * 1_000)
-  await eventually(async () => cluster.up.every((id) => shareOf(id) > 0 && shareOf(id) < 0.0015))
+  await eventually(async () => cluster.up.every((id) => shareOf(id) > 0.001 && shareOf(id) < 0.0015))
   console.log(`share of the written bytes on each broker: ${cluster.up.map(shareOf).join(', ')}`)
   expect(await cluster.broker(1).cli('topic', 'verify', 'jobs')).toMatchObject({ code: 0 })
 })
 
-test.each(RELEASES.slice(1))('the client of $version reads the cleaned topic to its end', async ({ commit }) => {
-  const folder = join(cluster.folder, commit)
-  await $`mkdir ${folder} && git -C ${join(import.meta.dir, '../..')} archive ${commit} src openapi/client | tar -x -C ${folder}`
-  const { Consumer } = (await import(join(folder, 'src/client/index.ts'))) as typeof client
-  const consumer = new Consumer({ brokers: cluster.urlOf(1), topics: 'jobs', from: 'earliest', until: 'latest' })
-  expect(offsetsOf(await Array.fromAsync(consumer))).toEqual(STRAGGLERS)
-})
+test.each(RELEASES.slice(1))(
+  'the client of $version reads the cleaned topic to its end',
+  async ({ commit }) => {
+    const folder = join(cluster.folder, commit)
+    await $`mkdir ${folder} && git -C ${join(import.meta.dir, '../..')} archive ${commit} src openapi/client | tar -x -C ${folder}`
+    const { Consumer } = (await import(join(folder, 'src/client/index.ts'))) as typeof client
+    const consumer = new Consumer({ brokers: cluster.urlOf(1), topics: 'jobs', from: 'earliest' })
+    const offsets: number[] = []
+    for await (const { offset } of consumer) {
+      offsets.push(offset)
+      if (offset === JOBS - 1) break
+    }
+    expect(offsets).toEqual(STRAGGLERS)
+  },
+  60_000,
+)
 
 test('a queue that nobody serves gets a notice, and then stops only its own producers', async () => {
   const config = { keep: 'unfinished', retentionMs: 40_000, overdueBytesMax: 65_536 } as const

@@ -71,6 +71,8 @@ const OTHER_COMMANDS = [
   'naru queue attempts jobs send',
   'naru queue test jobs send',
   'naru queue resend jobs send --record 0:0',
+  'naru queue cancel jobs send --record 0:0',
+  'naru queue order jobs send key',
   'naru queue purge jobs send --yes',
   'naru queue delete jobs send --yes',
   'naru schedule put report --cron "0 9 1 1 *" --time-zone Asia/Seoul --topic jobs --value 1',

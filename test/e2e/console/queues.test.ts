@@ -323,6 +323,22 @@ test('the Connect commands authenticate with the key in the environment, and the
   await page.getByText('How long records are retained.').waitFor()
 })
 
+test('cancels a waiting job, and changes the order of its queue', async () => {
+  const queue = '/v1/topics/unwanted/queues/q'
+  await call('PUT', queue)
+  await call('POST', '/v1/topics/unwanted/records', { value: 1 })
+  await open('queues/unwanted/q/waiting?at=0.0')
+  await click('Cancel this job…')
+  await click('Remove from the queue')
+  await page.getByText('The job was cancelled.').waitFor()
+  await open('queues/unwanted/q/settings')
+  await click('Edit order')
+  await page.getByRole('dialog').getByRole('combobox').selectOption('key')
+  await click('Save')
+  await page.getByRole('dialog').waitFor({ state: 'hidden' })
+  expect(await call<object>('GET', queue)).toMatchObject({ cancelled: 1, order: 'key' })
+})
+
 test('discards the delayed records of a topic and purges its queue after the user has typed their names', async () => {
   const topic = '/v1/topics/stale'
   await call('PUT', `${topic}/queues/old`)

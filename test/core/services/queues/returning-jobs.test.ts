@@ -29,3 +29,10 @@ test('redriven jobs take turns by key although they died in a plain queue', () =
   rig.run(rig.put({ fair: true }).broker.queues.settleDead(JOBS_QUEUE, 'redrive', Infinity))
   expect(rig.receive(2).map(({ value }) => value)).toEqual(['a', 'b'])
 })
+
+test('the jobs that a queue read ahead while it was fair go before newer ones', () => {
+  const rig = new QueueRig().start().create('jobs').put({ fair: true }).add(4)
+  rig.receive(1)
+  rig.put({ fair: false }).add(2)
+  expect(Array.from({ length: 5 }, () => rig.receive(1)[0].offset)).toEqual([1, 2, 3, 4, 5])
+})

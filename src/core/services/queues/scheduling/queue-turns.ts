@@ -78,7 +78,7 @@ export class QueueTurns {
     // Unread jobs are the last of the new ones.
     const first =
       selected.length === 0 ? undefined : queue.partitions.get(selected[0].partition)?.at(selected[0].offset)
-    this.prefersUnread = this.#rotation.isFreshTurn && first !== undefined && this.#isReturning(first)
+    this.prefersUnread = this.#rotation.isFreshTurn && first !== undefined && isReturning(first)
     return selected
   }
 
@@ -104,15 +104,11 @@ export class QueueTurns {
     if (at === undefined || this.#queue.record === null || this.#isOutOfTurn) return
     const { keyHash, attempts } = record
     if (needsIsolation(record, this.#queue.record.settings)) this.#isolated = { partition, offset, attempts }
-    const kind = this.#isReturning(record) ? 'returning' : 'fresh'
+    const kind = isReturning(record) || this.#scheduler === this.#byOffset ? 'returning' : 'fresh'
     this.#isUnkeyedTurn = keyHash !== undefined
     if (keyHash === undefined || !this.#queue.rotatesKeys) return this.#rotation.noteDelivered(kind, at, offset)
     this.#rotation.isFreshTurn = kind === 'returning'
     this.#fair.noteDelivered(keyHash, kind, at, offset)
     this.keyRates.consume(keyHash, 1, nowMs)
-  }
-
-  #isReturning(record: UnacknowledgedRecord): boolean {
-    return isReturning(record) || this.#scheduler === this.#byOffset
   }
 }

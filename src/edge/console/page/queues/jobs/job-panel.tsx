@@ -33,7 +33,10 @@ interface JobPanelProps {
 export function JobPanel({ queue, at, onChange }: JobPanelProps) {
   const [partition, offset] = at.split('.').map(Number)
   const path = queuePath(queue)
-  const { status, record, problem, reload } = useJob(queue, partition, offset)
+  const { status: polled, record, problem, reload } = useJob(queue, partition, offset)
+  // An unread job still appears to be waiting after it was cancelled.
+  const [hasEnded, setEnded] = useState(false)
+  const status = hasEnded ? null : polled
   const history = usePolledResource<AttemptPage>(
     withQueryParams(`${path}/attempts`, { partition, offset }),
     JOB_POLL_INTERVAL_MS,
@@ -79,7 +82,14 @@ export function JobPanel({ queue, at, onChange }: JobPanelProps) {
           </>
         )}
         {mayBePending(queue, status) && isAllowedOnTopic('alter', queue.topic) && (
-          <CancelJobButton queue={queue} job={{ partition, offset }} onDone={report} />
+          <CancelJobButton
+            queue={queue}
+            job={{ partition, offset }}
+            onDone={(message) => {
+              setEnded(true)
+              report(message)
+            }}
+          />
         )}
         {record !== undefined && record !== null && (
           <SendNowButton queue={queue} record={{ partition, offset }} onSent={history.reload} />
