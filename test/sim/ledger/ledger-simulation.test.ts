@@ -24,3 +24,17 @@ test(
   () => expect(runBackupSim(1, { keptJobs: 'leave' }).failure).toBeNull(),
   TIMEOUT_MS,
 )
+
+test.each([
+  ['forget-dead-losses', 'L1', 1],
+  ['release-deferred', 'L2', 3],
+  ['accept-late-retry', 'L3', 2],
+  ['miss-aging-work', 'L4', 2],
+  ['hold-without-keep', 'L6', 1],
+  ['lease-cancelled', 'L7', 1],
+  ['reorder-without-keys', 'L7', 3],
+] as const)(
+  'the ledger detects the injected bug %s as a violation of %s',
+  (bug, invariant, seed) => expect(runLedgerSim(seed, { bug }).failure).toContain(`${invariant}:`),
+  TIMEOUT_MS,
+)
