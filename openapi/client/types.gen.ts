@@ -655,7 +655,7 @@ export type TopicConfigPatch = {
      */
     replicaLagMessagesMax?: -1 | number;
     /**
-     * A follower that has not caught up with the leader for this long is removed from the in-sync replicas.
+     * A follower that has not caught up with the leader for this long is removed from the in-sync replicas, unless `minInSyncReplicas` needs it and it has stored records in that time.
      */
     replicaLagMsMax?: number;
     /**
@@ -761,7 +761,7 @@ export type TopicConfigChange = {
      */
     replicaLagMessagesMax?: -1 | number | null;
     /**
-     * A follower that has not caught up with the leader for this long is removed from the in-sync replicas.
+     * A follower that has not caught up with the leader for this long is removed from the in-sync replicas, unless `minInSyncReplicas` needs it and it has stored records in that time.
      */
     replicaLagMsMax?: number | null;
     /**

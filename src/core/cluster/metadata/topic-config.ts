@@ -166,7 +166,9 @@ export const TOPIC_SETTINGS: TopicSettings = {
     min: SECOND_MS,
     max: 60 * 60 * SECOND_MS,
     orNone: false,
-    about: 'A follower that has not caught up with the leader for this long is removed from the in-sync replicas.',
+    about:
+      'A follower that has not caught up with the leader for this long is removed from the in-sync replicas, ' +
+      'unless `minInSyncReplicas` needs it and it has stored records in that time.',
   },
   flush: {
     kind: 'choice',

@@ -74,6 +74,8 @@ interface Follower {
   brokerEpoch: number
   /** The last time at which the follower is known to have had the leader's entire log. */
   caughtUpMs: number
+  /** The last time at which the follower reported newly synced records. */
+  advancedMs: number
   /** The time of the follower's latest fetch. `leaderEnd` is the leader's log end offset at that time. */
   fetchedMs: number
   leaderEnd: number
@@ -139,6 +141,7 @@ export class InSyncReplicaTracker {
         startOffset: -1,
         brokerEpoch: 0,
         caughtUpMs: nowMs,
+        advancedMs: -Infinity,
         fetchedMs: nowMs,
         leaderEnd: Infinity,
       })
@@ -191,6 +194,7 @@ export class InSyncReplicaTracker {
     if (follower === undefined) return
     if (syncedEnd >= leaderEnd) follower.caughtUpMs = nowMs
     else if (syncedEnd >= follower.leaderEnd) follower.caughtUpMs = Math.max(follower.caughtUpMs, follower.fetchedMs)
+    if (follower.syncedEnd >= 0 && syncedEnd > follower.syncedEnd) follower.advancedMs = nowMs
     follower.syncedEnd = syncedEnd
     follower.divergentEpoch = divergentEpoch
     follower.startOffset = startOffset
@@ -275,7 +279,7 @@ export class InSyncReplicaTracker {
       this.#mustRepeat = false
       return this.#proposed
     }
-    const { isr, replicas, leaderEpoch, partitionEpoch } = this.#assignment
+    const { isr, replicas, leaderEpoch, partitionEpoch, minInSync } = this.#assignment
     const wanted = replicas.filter((nodeId) => {
       const follower = this.#followers.get(nodeId)
       if (follower === undefined) return nodeId === this.#nodeId
@@ -290,6 +294,8 @@ export class InSyncReplicaTracker {
         return hasAll && mayJoin(nodeId, follower.brokerEpoch)
       }
       if (mustLeave(nodeId)) return false
+      // Without this follower nothing would commit, so removing it would turn slow writes into failed ones.
+      if (isr.length === minInSync && nowMs - follower.advancedMs <= lagMsMax) return true
       const isFar = lagMessagesMax < 0 || log.endOffset - syncedEnd > lagMessagesMax
       return nowMs - follower.caughtUpMs <= lagMsMax || !isFar
     })
