@@ -18,12 +18,13 @@ beforeAll(async () => {
   await $`git clone --shared --no-checkout ${ROOT} . && git checkout ${LATEST.commit}`.cwd(folder).quiet()
   await $`mkdir -p ${ROOT}/.tools`
   symlinkSync(join(ROOT, '.tools'), join(folder, '.tools'))
-  await $`bun install --frozen-lockfile && bun scripts/build.ts --client`.cwd(folder).quiet()
+  await $`bun install --frozen-lockfile && bun ${join(folder, 'scripts/build.ts')} --client`.cwd(folder).quiet()
 })
 afterAll(remove)
 
 test.each(['conformance', 'client'] as const)(`the %s tests of release ${LATEST.version} pass`, async (suite) => {
-  const { stderr } = await $`bun test --only-failures --timeout=${TEST_TIMEOUT_MS} --parallel=3 ./test/${suite}`
+  const command = ['bun', 'test', '--only-failures', `--timeout=${TEST_TIMEOUT_MS}`, '--parallel=3', `./test/${suite}`]
+  const { stderr } = await $`${command}`
     .cwd(folder)
     .env({ ...process.env, NARU_BINARY: binaryPath(), NARU_CLIENT: join(folder, 'dist/client') })
     .nothrow()
