@@ -125,6 +125,14 @@ test('consume --group --follow resumes at its position after a broker restart', 
 test('naru group lists, describes, resets and deletes consumer groups', async () => {
   await produce('reads', ['0', '1', '2', '3'])
   await broker.cli('consume', 'reads', '--group', 'reader', '--limit', '3')
+  // The list can show a measurement from shortly before the commit.
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+    const { groups } = await broker.call<{ groups: { stats: { lagRecords: number } }[] }>(
+      'GET',
+      '/v1/groups?prefix=read&stats=true',
+    )
+    return groups[0].stats.lagRecords === 1
+  })
   expect((await broker.cli('group', 'list', '--prefix', 'read')).out).toMatch(
     /^GROUP +STATE +MEMBERS +LAG +LAG TIME\nreader +empty +0 +1 +\d+s\n$/,
   )
