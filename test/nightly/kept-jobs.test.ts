@@ -106,9 +106,7 @@ test('a queue that nobody serves gets a notice, and then stops only its own prod
   await admin.putQueue('unserved', 'forgotten')
   const broker = cluster.broker(1)
   await broker.produce('unserved', kilobytes(100))
-  await eventually(async () =>
-    JSON.stringify(await broker.call('GET', '/v1/cluster/health')).includes('overdueBytesMax'),
-  )
+  await eventually(async () => JSON.stringify(await broker.call('GET', '/v1/health')).includes('overdueBytesMax'))
   expect((await broker.tryProduce('unserved', 'job')).status).toBe(200)
   await eventually(async () => (await broker.tryProduce('unserved', 'job')).status === 503)
   for (const id of cluster.up)

@@ -13,8 +13,6 @@ export const PARTITION_PROGRESS_SCHEMA = {
   /** The first unfinished offset, and the reader that needs it. */
   firstOffset: isCount,
   holder: isWorkHolder,
-  /** Like `firstOffset`, but ignores the dead jobs that have a copy. */
-  firstUncopiedOffset: isCount,
   /** The leader epoch of the last record that was read, and of the last data loss that was noticed. Both reveal reused offsets. */
   epoch: nullable(isCount),
   lossEpoch: isCount,
@@ -39,7 +37,6 @@ export function combineProgress(entries: Iterable<PartitionProgress>): Partition
     combined.set(one.partition, {
       ...(one.firstOffset < known.firstOffset ? one : known),
       nextOffset: Math.min(known.nextOffset, one.nextOffset),
-      firstUncopiedOffset: Math.min(known.firstUncopiedOffset, one.firstUncopiedOffset),
       epoch: known.epoch === null ? one.epoch : Math.min(known.epoch, one.epoch ?? Infinity),
       lossEpoch: Math.min(known.lossEpoch, one.lossEpoch),
     })

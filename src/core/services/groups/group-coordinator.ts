@@ -212,9 +212,14 @@ export class GroupCoordinator implements TimerListener {
 
   *#progressOfGroups({ id, name, partitions }: TopicImage): Generator<PartitionProgress> {
     const readers = new Map<string, Map<number, CommittedOffset>>()
-    for (const group of this.groups.values())
-      if (group.members.values().some(({ topics }) => topics.includes(name))) readers.set(group.name, new Map())
     const abandoned = this.#abandonedGroups()
+    for (const { name: group, members } of this.groups.values()) {
+      const isReader =
+        members.size > 0
+          ? members.values().some(({ topics }) => topics.includes(name))
+          : this.#machine?.uncommittedTopicsOf(group).includes(id)
+      if (isReader === true && !abandoned.has(group)) readers.set(group, new Map())
+    }
     for (const { group, offsets } of this.committed())
       for (const offset of abandoned.has(group) ? [] : offsets)
         if (offset.topicId === id) readers.getOrInsertComputed(group, () => new Map()).set(offset.partition, offset)
@@ -223,10 +228,10 @@ export class GroupCoordinator implements TimerListener {
         const committed = offsets.get(partition)
         const nextOffset = committed === undefined ? 0 : firstUnreadOffset(committed, this.#context.topics)
         const epoch = committed?.leaderEpoch ?? null
-        const unread = { nextOffset, firstOffset: nextOffset, firstUncopiedOffset: nextOffset }
         yield {
           partition,
-          ...unread,
+          nextOffset,
+          firstOffset: nextOffset,
           holder: { kind: 'group', name: group },
           epoch,
           lossEpoch: epoch ?? committed?.lossEpoch ?? 0,

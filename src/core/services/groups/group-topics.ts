@@ -26,6 +26,7 @@ export function createGroupTopicLookup(routes: TopicRouter, nodeId: number): Gro
       }
     },
     imageOf: (topicId) => routes.image.topicById(topicId),
+    keepsUnfinished: (topicId) => (routes.image.topicById(topicId)?.config.keep ?? 'recent') !== 'recent',
     isDeleted: (topicId) => routes.image.isDeleted(topicId),
     hasPartition(topicId, partition) {
       const topic = routes.image.topicById(topicId)

@@ -106,21 +106,21 @@ export class PartitionSealer implements CoordinatorServiceLifecycle {
 
   /**
    * Makes cleanup follow the order of the sets. A sealed partition closes its last segment for the archive. It is emptied
-   * once the size limit has deleted newer records, because the history of a key would otherwise have a hole.
+   * once the size limit has deleted newer records of its keys, whose history would otherwise have a hole. `keep` overrides that.
    */
   async #cleanSealed({ topic, config, replicas }: TopicRoutingTable): Promise<void> {
     const sealed = replicas.filter((one) => isSealed(topic, one.partition) && one.localStartOffset < one.highWatermark)
     for (const { cleanupAccess } of sealed) cleanupAccess.hasEnded = true
     if (config.retentionBytes < 0 || sealed.length === 0) return
-    let cutSetStart = 0
-    for (const [partition, { bytes, startOffset, localStartOffset = startOffset }] of await this.#context.statuses(
-      topic,
-    ))
-      if (localStartOffset > 0 && bytes >= config.retentionBytes)
-        cutSetStart = Math.max(cutSetStart, setStartOf(topic, partition))
+    const statuses = await this.#context.statuses(topic)
     for (const { partition, cleanupAccess, highWatermark, hasEnded } of sealed) {
-      if (partition >= cutSetStart || hasEnded || this.#routeOf(topic.id)?.topic !== topic) continue
-      await cleanupAccess.trim(Math.min(highWatermark, cleanupAccess.cleanupBounds.bySize))
+      if (hasEnded || this.#routeOf(topic.id)?.topic !== topic) continue
+      const later = topic.partitions.filter((one) => setStartOf(topic, one.partition) > partition)
+      const cutCount = later.filter((one) => statuses.get(one.partition)?.wasCutBySize === true).length
+      // One hot key must not delete the records of a partition that is below the limit.
+      const isFull = (statuses.get(partition)?.bytes ?? 0) >= config.retentionBytes
+      if (cutCount === 0 || (!isFull && cutCount < later.length)) continue
+      await cleanupAccess.trim(Math.min(highWatermark, cleanupAccess.cleanupBounds.byAge))
     }
   }
 

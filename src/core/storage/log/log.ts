@@ -53,6 +53,8 @@ export class Log implements CompactableLog, RepairableLog {
   #config: LogConfig
   readonly compactor: Compactor
   readonly cleaner: SparseCleaner
+  /** Whether `retentionBytes` has deleted records since the log was opened. */
+  wasCutBySize = false
   readonly repairer: LogRepair
   readonly clock: AppendTimeClock
   readonly #context: LogContext
@@ -391,11 +393,16 @@ export class Log implements CompactableLog, RepairableLog {
       if (options.hasEnded === true) writer.seal()
       writer.sealAged(this.clock.stampMs(this.appendedAtMax), this.#config)
       if (this.#config.cleanup !== 'compact') {
+        const { startOffset } = this
         await this.#raiseStart(Math.min(await this.#retentionStart(options.expirableEnd), deletableBelow))
+        const { retentionBytes } = this.#config
+        this.wasCutBySize ||= this.startOffset > startOffset && retentionBytes >= 0 && this.bytes >= retentionBytes
       }
       // Move the log's end position to a new segment. The recovery checkpoint then no longer points into the last
       // sealed segment, so that segment can be compacted.
       const isRewritten = this.#config.cleanup !== 'delete' || options.isCleanedSparsely === true
+      // With `flush: os`, only the next write would sync a segment that was sealed by age.
+      if (isRewritten && writer.hasUnsyncedSealed) await this.#tail.settled(writer.written.end)
       if (isRewritten && this.#tail.isSettled && writer.active === null) this.#tail.startNewSegment()
       const { isBusy } = this.#tail
       writer.releaseIdle(isBusy)

@@ -22,8 +22,6 @@ export interface CleanupConfig extends LogConfig {
 export interface CleanupRelease {
   /** All records below this offset are finished. */
   readonly finishedEnd: number
-  /** All records below this offset are finished, or are dead and have a copy. */
-  readonly compactableEnd: number
   /** Below this offset, the records that `findUnfinished` does not select may be removed. 0 forbids sparse cleaning. */
   readonly cleanableEnd: number
   readonly findUnfinished: CleaningOptions['findUnfinished']
@@ -66,7 +64,6 @@ export function computeCleanupBounds({
   const holdsWork = keep !== 'recent' || (NARU_INJECT_BUGS && isBugInjected('hold-without-keep'))
   const unreleasedEnd = NARU_INJECT_BUGS && isBugInjected('expire-without-release') ? Infinity : 0
   const finishedEnd = holdsWork ? (release?.finishedEnd ?? unreleasedEnd) : Infinity
-  const compactableEnd = holdsWork ? (release?.compactableEnd ?? unreleasedEnd) : Infinity
   const bySize = Math.min(isArchived ? archivedEnd : Infinity, isDiskLow ? Infinity : backupOffset)
   // Sparing an old value while removing a later one could revive a deleted key.
   const keysReplace = cleanup !== 'delete' || keyIndex === 'on'
@@ -74,7 +71,7 @@ export function computeCleanupBounds({
     bySize,
     byAge: isArchived ? bySize : Math.min(bySize, finishedEnd),
     archiveByAge: finishedEnd,
-    compaction: isBackingUp ? 0 : compactableEnd,
+    compaction: isBackingUp ? 0 : finishedEnd,
     cleaning: isBackingUp || isArchived || keysReplace ? 0 : (release?.cleanableEnd ?? 0),
   }
 }

@@ -71,6 +71,7 @@ export interface PartitionStatus {
   readonly heldWork?: HeldWork | undefined
   /** In a compacted topic, the offset below which records may have been removed. */
   readonly compactedEnd?: number | undefined
+  readonly wasCutBySize?: boolean | undefined
 }
 
 export interface PartitionAppendOptions {

@@ -383,6 +383,7 @@ export class Partition extends ReadablePartition implements LogListener {
       isDamaged: damage !== null,
       bytes,
       behind,
+      ...(this.log.wasCutBySize && { wasCutBySize: true }),
       ...(this.heldWork !== null && { heldWork: this.heldWork }),
       ...(this.config.cleanup !== 'delete' && { compactedEnd: this.log.compactor.touchedEnd }),
     }

@@ -133,3 +133,29 @@ test('the archive keeps unfinished records, while local retention continues', ()
   rig.pass(15 * 60_000)
   expect(rig.values('jobs')).toHaveLength(0)
 })
+
+test('a group that leaves before its first commit still holds its records', () => {
+  const rig = start({ keep: 'unfinished' }).put()
+  rig.run(rig.broker.groups.join({ group: 'g', member: 'm', topics: ['jobs'] }))
+  rig.add(5).receive(5, { isDone: true })
+  rig.run(rig.broker.groups.leave('g', 'm', {}))
+  rig.restart().pass(CLEANUP_MS)
+  expect(stored(rig)).toHaveLength(5)
+})
+
+test('compaction spares a dead job', () => {
+  const rig = start({ cleanup: 'compact', keep: 'both' }).put().add(3)
+  rig.settle(rig.receive(1), REJECT)
+  rig.settle(rig.receive())
+  rig.pass(CLEANUP_MS)
+  expect(redrive(rig)).toEqual([0])
+})
+
+test('a new reader of an old compacted topic does not stop its producers', () => {
+  const rig = start({ cleanup: 'compact', keep: 'both', retentionMs: 1_000, overdueBytesMax: 64 * 1024 }).put()
+  rig.add(200, (i) => String(i).padEnd(500)).receive(200, { isDone: true })
+  rig.pass(CLEANUP_MS)
+  rig.run(rig.broker.groups.join({ group: 'g', member: 'm', topics: ['jobs'] }))
+  rig.pass(7_000)
+  expect(rig.produce('jobs', [{ key: 'k', value: 'v' }]).refusal).toBeNull()
+})

@@ -24,3 +24,17 @@ test('the last segment of a sealed partition is archived', () => {
   rig.pass(5 * 60_000)
   expect([rig.localStart('t'), rig.values('t')]).toEqual([1, ['only']])
 })
+
+test('a small sealed partition is emptied only once the size limit has cut every new one', () => {
+  const rig = new BrokerRig().start().create('t', 1, { segmentBytes: 64 * 1024, retentionBytes: 10_000 })
+  rig.produce('t', ['old'])
+  rig.submit({ kind: 'resize-topic', name: 't', count: 2 })
+  rig.pass(1_000)
+  for (const partition of [2, 1, 1, 1]) rig.produce('t', ['first', 'x'.repeat(40_000)], { partition })
+  rig.run(rig.broker.trim('t', 2, 1))
+  rig.pass(90_000)
+  expect(rig.values('t')[0]).toBe('old')
+  rig.produce('t', ['x'.repeat(40_000)], { partition: 2 })
+  rig.pass(90_000)
+  expect(rig.values('t').includes('old')).toBe(false)
+})

@@ -51,7 +51,7 @@ import { type GroupRecord, type GroupLosses } from './state/records.ts'
 import type { GroupTopicLookup } from './state/topics.ts'
 import type { GroupsView, GroupView } from './view.ts'
 import { mayChangeSet } from './assign/current-set.ts'
-import { decideNoteLoss, withoutOrphanedLosses } from './commands/losing.ts'
+import { decideNoteLoss, withoutOrphanedLosses, withUncommittedTopics } from './commands/losing.ts'
 
 /** Dependencies and settings of a group state machine. */
 export interface GroupMachineOptions {
@@ -113,6 +113,10 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
     return idle
   }
 
+  uncommittedTopicsOf(group: string): readonly TopicId[] {
+    return this.#groups.get(group)?.record?.uncommittedTopics ?? []
+  }
+
   lossesOf(group: string): GroupLosses | null {
     return this.#groups.get(group)?.losses ?? null
   }
@@ -134,7 +138,8 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
   decide(command: GroupCommand, now: number): GroupDecision {
     const group = this.#groups.get(command.group)
     if (group !== undefined && group.record !== null) {
-      const decision = withoutOrphanedLosses(group, decideKnown(group, command, now, this.#context))
+      const decided = withoutOrphanedLosses(group, decideKnown(group, command, now, this.#context))
+      const decision = withUncommittedTopics(group, decided, this.#context)
       if (!decision.records.some((record) => mayChangeSet(group, record, this.#context.topics))) return decision
       return { ...decision, timers: [...(decision.timers ?? []), scheduleGroupRefresh(group.name)] }
     }

@@ -193,7 +193,6 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
     if (mayDelete()) {
       live.release = {
         finishedEnd,
-        compactableEnd: Math.min(readEnd, progress?.firstUncopiedOffset ?? 0),
         cleanableEnd: NARU_INJECT_BUGS && isBugInjected('skip-cleaning') ? 0 : Math.min(readEnd, dueEnd),
         findUnfinished: async (from, until) => {
           const unfinished = await survey.unfinished({ topicId, partition, from, until })
@@ -220,13 +219,17 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
   async #measure(live: Partition, config: TopicConfig, offset: number, holder: HeldWork['holder']): Promise<HeldWork> {
     // The archive takes the records off the local disk.
     const retentionMs = isArchived(config) ? -1 : config.retentionMs
-    const bytesUntil = (end: number): number => (end > offset ? live.bytesBetween(offset, end) : 0)
+    // Even without `keep`, a compacted log has its clean part, and up to as much again that awaits compaction.
+    const cleanEnd = config.cleanup === 'compact' ? live.compactedEnd : 0
+    const bytesBetween = (from: number, end: number): number => (end > from ? live.bytesBetween(from, end) : 0)
+    const heldUntil = (end: number): number =>
+      Math.max(0, bytesBetween(Math.max(offset, cleanEnd), end) - bytesBetween(live.startOffset, cleanEnd))
     return {
       holder,
       offset,
-      bytes: bytesUntil(live.endOffset),
-      overdueBytes: bytesUntil(await this.#offsetAtAge(live, retentionMs)),
-      agingBytes: bytesUntil(await this.#offsetAtAge(live, (retentionMs * limits.RETENTION_NOTICE_PERCENT) / 100)),
+      bytes: bytesBetween(offset, live.endOffset),
+      overdueBytes: heldUntil(await this.#offsetAtAge(live, retentionMs)),
+      agingBytes: heldUntil(await this.#offsetAtAge(live, (retentionMs * limits.RETENTION_NOTICE_PERCENT) / 100)),
     }
   }
 

@@ -17,13 +17,11 @@ export function measureQueueProgress(queues: readonly QueueState[], { partitions
 
 function progressIn(queue: QueueState, partition: number): PartitionProgress {
   const at = queue.partitions.get(partition)
-  const { nextOffset = 0, firstHeld = null, firstLive = null } = at?.view ?? {}
-  const areDeadCopied = queue.record!.settings.deadLetter !== null && at?.uncopiedCount === 0
+  const { nextOffset = 0, firstHeld = null } = at?.view ?? {}
   return {
     partition,
     nextOffset,
     firstOffset: firstHeld ?? nextOffset,
-    firstUncopiedOffset: (areDeadCopied ? firstLive : firstHeld) ?? nextOffset,
     holder: { kind: 'queue', name: queue.name.queue },
     epoch: at?.epoch ?? null,
     lossEpoch: at?.lossEpoch ?? 0,

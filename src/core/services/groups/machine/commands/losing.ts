@@ -4,7 +4,7 @@
 import { limits } from '../../../../foundation/base/index.ts'
 import type { NoteLossCommand } from '../commands.ts'
 import type { ConsumerGroupState } from '../state/group.ts'
-import type { GroupDecision } from './decision.ts'
+import type { GroupDecision, GroupDecisionContext } from './decision.ts'
 
 /** Maximum number of partitions in which a group can have losses beyond its offset. Further ones are not counted. */
 const COUNTED_ENDS_MAX = 4_000
@@ -35,4 +35,21 @@ export function decideNoteLoss(group: ConsumerGroupState, command: NoteLossComma
 export function withoutOrphanedLosses(group: ConsumerGroupState, decision: GroupDecision): GroupDecision {
   if (group.losses === null || !decision.records.some(({ kind }) => kind === 'group-removed')) return decision
   return { ...decision, records: [{ kind: 'losses', group: group.name, losses: null }, ...decision.records] }
+}
+
+/** Lets a group that becomes empty before its first commit keep holding the records of its topics. */
+export function withUncommittedTopics(
+  group: ConsumerGroupState,
+  decision: GroupDecision,
+  { topics }: GroupDecisionContext,
+): GroupDecision {
+  const emptied = group.memberCount === 0 ? undefined : decision.records.findLast((record) => record.kind === 'group')
+  if (emptied === undefined || emptied.emptySince === null) return decision
+  const names = new Set(group.view!.members.values().flatMap((member) => member.topics))
+  const ids = [...names]
+    .flatMap((name) => topics.topicNamed(name)?.id ?? [])
+    .filter((id) => topics.keepsUnfinished?.(id) === true && !group.offsets.has(id))
+  const { uncommittedTopics: _, ...rest } = emptied
+  const amended = ids.length === 0 ? rest : { ...rest, uncommittedTopics: ids }
+  return { ...decision, records: decision.records.map((record) => (record === emptied ? amended : record)) }
 }

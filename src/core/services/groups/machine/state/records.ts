@@ -68,6 +68,8 @@ const GROUP_SCHEMA = {
   emptySince: nullable(isCount),
   /** The time at which the group was created or an operator last set its offsets. Stored from feature level 5 on. */
   begunAt: optional(isCount),
+  /** The topics with `keep` in which the group had no offset when its last member left. */
+  uncommittedTopics: optional(listOf(isTopicIdField)),
   /** Present once the group has had classic members. Its phase is `empty` exactly if it has none now. */
   classic: optional(isClassicGeneration),
 }
