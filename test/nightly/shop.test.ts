@@ -123,6 +123,11 @@ test('each order gives one job and a true result while the relay, the worker and
   await page.getByText('Live').waitFor()
   await sql`DELETE FROM orders WHERE customer = 'ann'`
   await until(async () => (await page.locator('li').count()) === 0)
+  await sql.begin(async (transaction) => {
+    await transaction`INSERT INTO orders VALUES (gen_random_uuid(), 'cy', 100)`
+    await transaction`DELETE FROM orders WHERE customer = 'cy'`
+  })
+  await until(async () => (await readAll('shop.results')).some(({ value }) => value.value === 'deleted'))
   expect(
     (await $`${binaryPath()} apply naru.yaml --key-file deploy.key --dry-run`.cwd(folder).env(env).nothrow()).exitCode,
   ).toBe(0)
