@@ -53,7 +53,7 @@ test('a Kafka group shows its lag, is in a backup, and hands its offsets to HTTP
   expect(await joinOverHttp().catch(String)).toContain('409')
   await client.send('OffsetCommit', {
     groupId: 'my group',
-    topics: [{ name: 'orders', partitions: [{ committedOffset: 2 }] }],
+    topics: [{ name: 'orders', partitions: [{ committedOffset: 2, committedLeaderEpoch: 1 }] }],
   })
 
   const restored = await start('restored')

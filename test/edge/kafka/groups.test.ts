@@ -83,3 +83,24 @@ test('a member that is too large is rejected without a rebalance', () => {
   expect(errorOf(rig.run(join(new Uint8Array(limits.KAFKA_MEMBER_BYTES_MAX))))).toBe('GROUP_MAX_SIZE_REACHED')
   expect(heartbeat(member)).toBeNull()
 })
+
+// Sarama commits the epoch that it fetched with the previous offset.
+test.each([-1, 0, 1, 2, 3, 4, 99])(
+  'a commit with the leader epoch %d frees exactly the records below it, and returns that epoch',
+  (committedLeaderEpoch) => {
+    rig.create('kept', 1, { keep: 'unfinished' })
+    const commitAt = (committedOffset: number) =>
+      rig.send('OffsetCommit', {
+        groupId,
+        topics: [{ name: 'kept', partitions: [{ committedOffset, committedLeaderEpoch }] }],
+      })
+    commitAt(0)
+    rig.write('kept', ['a', 'b'])
+    rig.restart().write('kept', ['c', 'd'])
+    commitAt(3)
+    rig.restart().pass(600_000)
+    expect(rig.values('kept')).toEqual(['d'])
+    const [{ topics }] = rig.send('OffsetFetch', { groups: [{ groupId, topics: null }] }).groups
+    expect(topics[0].partitions).toMatchObject([{ committedOffset: 3, committedLeaderEpoch }])
+  },
+)

@@ -143,7 +143,7 @@ async function fetchGroupOffsets(
           partitionIndex: partition,
           committedOffset: offset?.nextOffset ?? -1,
           // An HTTP client can commit an epoch that no leader has had.
-          committedLeaderEpoch: Math.min(offset?.leaderEpoch ?? -1, 2 ** 31 - 1),
+          committedLeaderEpoch: Math.min(offset?.kafkaEpoch ?? offset?.leaderEpoch ?? -1, 2 ** 31 - 1),
           metadata: offset?.metadata ?? '',
           errorCode,
         }

@@ -31,6 +31,8 @@ export interface CommittedOffset {
   readonly leaderEpoch: number | null
   /** For an offset without a leader epoch, the epoch of the latest data loss before the commit, if any. */
   readonly lossEpoch?: number | undefined
+  /** The leader epoch that a Kafka client committed. It is only returned, because some clients send a stale one. */
+  readonly kafkaEpoch?: number | undefined
   readonly metadata: string | null
   readonly committedAt: number
 }

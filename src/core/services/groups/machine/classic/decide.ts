@@ -103,11 +103,12 @@ function decideCommit(
     const pending = group.pending.get(topicId, partition)
     if (pending !== null) return rejectGroupCommand(offsetsPendingRefusal(pending))
     const key = { group: group.name, topicId, partition }
+    const echoed = { metadata, ...(leaderEpoch !== null && { kafkaEpoch: leaderEpoch }) }
     records.push(
       nextOffset < 0
         ? { kind: 'offset-removed', ...key }
         : inCurrentLog(
-            { kind: 'offset', ...key, nextOffset, leaderEpoch, metadata, committedAt: now } as const,
+            { kind: 'offset', ...key, nextOffset, leaderEpoch: null, ...echoed, committedAt: now } as const,
             topics,
           ),
     )

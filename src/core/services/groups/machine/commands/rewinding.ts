@@ -35,8 +35,8 @@ export function rewindCommittedOffsets(group: ConsumerGroupState, topics: GroupT
   const records: CommittedOffsetRecord[] = []
   for (const offset of group.offsets.all()) {
     const moved = rewound(offset, topics)
-    // The metadata described the lost position.
-    if (moved !== offset) records.push({ ...moved, metadata: null })
+    // The metadata and the epoch described the lost position.
+    if (moved !== offset) records.push({ ...moved, metadata: null, kafkaEpoch: undefined })
     if (records.length === OFFSETS_REMOVED_PER_DECISION_MAX / 2) break
   }
   return records

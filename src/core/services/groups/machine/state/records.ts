@@ -120,6 +120,7 @@ const OFFSET_SCHEMA = {
   leaderEpoch: nullable(isCount),
   /** Stored from feature level 7 on. */
   lossEpoch: optional(isCount),
+  kafkaEpoch: optional(isCount),
   metadata: nullable(isString),
   committedAt: isCount,
 }
@@ -211,8 +212,13 @@ export const groupRecordCodec = {
       const partition = Number(fourth)
       if (value === null) return { kind: 'offset-removed', group, topicId, partition }
       // Copy the fields explicitly for speed, because most records read at startup are offsets.
-      const { nextOffset, leaderEpoch, lossEpoch, metadata, committedAt } = parseStoredJson(kind, value, OFFSET_SCHEMA)
+      const { nextOffset, leaderEpoch, lossEpoch, kafkaEpoch, metadata, committedAt } = parseStoredJson(
+        kind,
+        value,
+        OFFSET_SCHEMA,
+      )
       const record = { kind, group, topicId, partition, nextOffset, leaderEpoch, metadata, committedAt } as const
+      if (kafkaEpoch !== undefined) return { ...record, lossEpoch, kafkaEpoch }
       return lossEpoch === undefined ? record : { ...record, lossEpoch }
     }
     if (kind === 'pending' && names.length === 4 && isTopicId(third) && /^\d{1,9}$/.test(fourth)) {
@@ -290,8 +296,8 @@ function valueOf(record: GroupRecord): Uint8Array | null {
       )
     }
     case 'offset': {
-      const { nextOffset, leaderEpoch, lossEpoch, metadata, committedAt } = record
-      return encoder.encode(JSON.stringify({ nextOffset, leaderEpoch, lossEpoch, metadata, committedAt }))
+      const { nextOffset, leaderEpoch, lossEpoch, kafkaEpoch, metadata, committedAt } = record
+      return encoder.encode(JSON.stringify({ nextOffset, leaderEpoch, lossEpoch, kafkaEpoch, metadata, committedAt }))
     }
     case 'classic-member':
     case 'member': {
