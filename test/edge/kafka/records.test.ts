@@ -88,6 +88,22 @@ test('a producer continues after the partition has forgotten it, but a new one c
   expect([1, 2].map(() => rig.write('idle', ['d'], { producerId, sequence: 2 }))).toEqual([3, 3])
 })
 
+test.each(['a clock that was ahead', 'a longer idempotencyMs'])(
+  'a forgotten producer continues after %s and a restart',
+  (change) => {
+    const DAY_MS = 86_400_000
+    if (change.includes('clock')) {
+      rig.restart(365 * DAY_MS).newProducerId()
+      rig.restart(-365 * DAY_MS)
+    }
+    const producerId = rig.newProducerId()
+    rig.write('t', ['a'], { producerId, sequence: 0 })
+    rig.restart(2 * DAY_MS).write('t', ['b'], { producerId: rig.newProducerId(), sequence: 0 })
+    if (!change.includes('clock')) rig.submit({ kind: 'alter-topic', name: 't', config: { idempotencyMs: 7 * DAY_MS } })
+    expect(rig.restart().write('t', ['c'], { producerId, sequence: 1 })).toBe(2)
+  },
+)
+
 test('the id of an HTTP producer is rejected', () => {
   const producerId = rig.numbered()(0).producer!.id
   expect(rig.write('t', ['x'], { producerId, sequence: 0 })).toBe('OUT_OF_ORDER_SEQUENCE_NUMBER')

@@ -30,7 +30,7 @@ import {
 } from '../transactions/transaction-rows.ts'
 import type { PartitionTransactionsSnapshot } from '../transactions/transactions.ts'
 import { ProducerState } from './producer-state.ts'
-import { KAFKA_PARTS_KEPT, type ProducerStateEntry, type ProducerBatch } from './producers.ts'
+import { isRemovalMark, KAFKA_PARTS_KEPT, type ProducerStateEntry, type ProducerBatch } from './producers.ts'
 import {
   locateIdempotencyRangeInSnapshot,
   countRangesBelowOffset,
@@ -93,7 +93,7 @@ export function captureProducerStateBelow(state: ProducerState, offset: number, 
 /** The maximum size of a producer snapshot. */
 export const PRODUCER_SNAPSHOT_BYTES_MAX =
   HEADER_BYTES +
-  limits.PRODUCERS_PER_PARTITION_MAX * (PRODUCER_BYTES + KAFKA_PARTS_KEPT * PRODUCER_BATCH_BYTES) +
+  (limits.PRODUCERS_PER_PARTITION_MAX + 1) * (PRODUCER_BYTES + KAFKA_PARTS_KEPT * PRODUCER_BATCH_BYTES) +
   limits.IDEMPOTENCY_RANGES_PER_PARTITION_MAX * RANGE_BYTES +
   TRANSACTION_STATE_BYTES_MAX +
   CRC_BYTES
@@ -153,7 +153,12 @@ export function producerSnapshotChecksum(state: ProducerStateSnapshot, codec: Co
   let sum = 0
   const { open = [], ended = [] } = state.transactions ?? {}
   const isKnown = open.length > 0 || ended.length > 0
-  const capture = { ...state, transactions: isKnown ? { end: 0, visibleEnd: 0, open, ended, aborted: [] } : null }
+  const producers = state.producers.filter((producer) => !isRemovalMark(producer))
+  const capture = {
+    ...state,
+    producers,
+    transactions: isKnown ? { end: 0, visibleEnd: 0, open, ended, aborted: [] } : null,
+  }
   for (const chunk of encodeSnapshot(capture, codec)) sum = chunk.length === CRC_BYTES ? readU32(chunk, 0) : sum
   return sum
 }

@@ -38,6 +38,12 @@ export const KAFKA_PARTS_KEPT = limits.KAFKA_PRODUCES_IN_FLIGHT_MAX * limits.KAF
 const SEQUENCES = 0x1_0000_0000
 const NEXT: SequenceCheckResult = { kind: 'next' }
 const UNKNOWN: SequenceCheckResult = { kind: 'producer-unknown' }
+const NO_BATCH: ProducerBatch = { baseSequence: 0, count: 0, baseOffset: 0, appendedAt: 0 }
+
+/** Whether a captured entry only carries the highest id of a removed Kafka producer. */
+export function isRemovalMark({ producerId, batches }: ProducerStateEntry): boolean {
+  return isKafkaProducerId(producerId) && batches[0].count === 0
+}
 
 /** A node in the list of producers, which is ordered from least to most recently active. */
 interface LruNode {
@@ -53,6 +59,8 @@ export class ProducerTable {
   readonly #producersMax: number
   /** Batches appended before this time have expired, even if their producer is still active. */
   #sinceMs = Number.NEGATIVE_INFINITY
+  /** The highest id of a Kafka producer that has been removed. A replay of a trimmed log can find a lower one. */
+  #removedKafkaId = -1
 
   constructor(producersMax: number = limits.PRODUCERS_PER_PARTITION_MAX) {
     this.#producersMax = producersMax
@@ -62,9 +70,10 @@ export class ProducerTable {
     return this.#byId.size
   }
 
-  /** Returns the current producers, least recently active first. */
+  /** Returns the current producers, least recently active first, after the removal mark if there is one. */
   capture(): readonly ProducerStateEntry[] {
     const producers: ProducerStateEntry[] = []
+    if (this.#removedKafkaId >= 0) producers.push({ producerId: this.#removedKafkaId, epoch: 0, batches: [NO_BATCH] })
     for (let node = this.#leastRecent; node !== null; node = node.after) {
       producers.push(withoutExpiredBatches(node.producer, this.#sinceMs))
     }
@@ -90,7 +99,8 @@ export class ProducerTable {
     const isKafka = isKafkaProducerId(producerId)
     if (producer === null) {
       const mayBeRemoved =
-        this.count >= this.#producersMax || producerId <= lowestKafkaProducerIdAt(appendedAt - expiryMs)
+        this.#byId.has(producerId) ||
+        producerId <= Math.max(this.#removedKafkaId, lowestKafkaProducerIdAt(appendedAt - expiryMs))
       return baseSequence === 0 || (isKafka && mayBeRemoved) ? NEXT : UNKNOWN
     }
     if (epoch < producer.epoch) return { kind: 'producer-fenced', currentEpoch: producer.epoch }
@@ -129,7 +139,8 @@ export class ProducerTable {
 
   /** Restores one producer. Producers must be restored in snapshot order. */
   restore(producer: ProducerStateEntry): void {
-    this.#append(producer)
+    if (isRemovalMark(producer)) this.#removedKafkaId = producer.producerId
+    else this.#append(producer)
   }
 
   #append(producer: ProducerStateEntry): void {
@@ -142,7 +153,9 @@ export class ProducerTable {
 
   #forget(node: LruNode): void {
     this.#unlink(node)
-    this.#byId.delete(node.producer.producerId)
+    const { producerId } = node.producer
+    this.#byId.delete(producerId)
+    if (isKafkaProducerId(producerId)) this.#removedKafkaId = Math.max(this.#removedKafkaId, producerId)
   }
 
   #unlink({ before, after }: LruNode): void {
