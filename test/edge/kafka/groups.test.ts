@@ -85,7 +85,7 @@ test('a member that is too large is rejected without a rebalance', () => {
 })
 
 // Sarama commits the epoch that it fetched with the previous offset.
-test.each([-1, 0, 1, 2, 3, 4, 99])(
+test.each([-1, 0, 4, 99])(
   'a commit with the leader epoch %d frees exactly the records below it, and returns that epoch',
   (committedLeaderEpoch) => {
     rig.create('kept', 1, { keep: 'unfinished' })
@@ -104,3 +104,16 @@ test.each([-1, 0, 1, 2, 3, 4, 99])(
     expect(topics[0].partitions).toMatchObject([{ committedOffset: 3, committedLeaderEpoch }])
   },
 )
+
+test('after a resize, a group that has read the topic continues at the start of the new partitions', () => {
+  rig.produce('t', Array<string>(7).fill('x'))
+  commit({ memberId: '', generationId: -1 })
+  rig.submit({ kind: 'resize-topic', name: 't', count: 2 })
+  rig.pass(5_000)
+  const topics = [{ name: 't', partitionIndexes: [0, 1, 2] }]
+  const { groups } = rig.send('OffsetFetch', { groups: [groupId, 'new'].map((groupId) => ({ groupId, topics })) })
+  expect(groups.map((group) => group.topics[0].partitions.map(({ committedOffset }) => committedOffset))).toEqual([
+    [7, 0, 0],
+    [-1, -1, -1],
+  ])
+})

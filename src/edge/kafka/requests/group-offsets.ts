@@ -1,6 +1,6 @@
 // The requests for a group's offsets: OffsetCommit, OffsetFetch and OffsetDelete. HTTP clients use the same offsets.
 
-import { limits, type TopicId } from '../../../core/foundation/base/index.ts'
+import { limits, setStartOf, type TopicId } from '../../../core/foundation/base/index.ts'
 import type { TopicImage } from '../../../core/cluster/metadata/index.ts'
 import type { ClassicOffset } from '../../../core/services/groups/index.ts'
 import { CONSUMER_PROTOCOL_TYPE } from '../protocol/consumer-protocol.ts'
@@ -124,6 +124,8 @@ async function fetchGroupOffsets(
   const keyOf = (one: { topicId: TopicId | undefined; partition: number }): string => `${one.topicId}/${one.partition}`
   const committed = new Map(await call.map(offsets, (offset) => [keyOf(offset), offset] as const))
   const unstable = new Set(requireStable ? pending.map(keyOf) : [])
+  const lowestPartitionOf = (topicId: TopicId): number =>
+    offsets.reduce((lowest, one) => (one.topicId === topicId ? Math.min(lowest, one.partition) : lowest), Infinity)
   const wanted =
     topics ??
     offsets.flatMap(({ topicId, partition }) => {
@@ -134,14 +136,18 @@ async function fetchGroupOffsets(
     Map.groupBy(wanted, ({ name }) => name),
     async ([name, entries]) => {
       const denial = call.topicDenial('describe', name)
-      const topicId = broker.image.topicNamed(name)?.id
+      const topic = broker.image.topicNamed(name)
+      const topicId = topic?.id
+      const lowestRead = topic?.resizes === undefined ? Infinity : lowestPartitionOf(topic.id)
       const partitions = await call.map(new Set(entries.flatMap((one) => one.partitionIndexes)), (partition) => {
         const key = keyOf({ topicId, partition })
         const errorCode = denial?.errorCode ?? (unstable.has(key) ? ErrorCode.UNSTABLE_OFFSET_COMMIT : 0)
         const offset = errorCode === 0 ? committed.get(key) : undefined
+        // After a resize, a client that defaults to the latest offset would skip the first records of the new partitions.
+        const isContinued = errorCode === 0 && lowestRead < setStartOf(topic, partition)
         return {
           partitionIndex: partition,
-          committedOffset: offset?.nextOffset ?? -1,
+          committedOffset: offset?.nextOffset ?? (isContinued ? 0 : -1),
           // An HTTP client can commit an epoch that no leader has had.
           committedLeaderEpoch: Math.min(offset?.kafkaEpoch ?? offset?.leaderEpoch ?? -1, 2 ** 31 - 1),
           metadata: offset?.metadata ?? '',
