@@ -63,6 +63,7 @@ test('a Kafka group shows its lag, is in a backup, and hands its offsets to HTTP
     groups: ['billing', 'my group'].map((groupId) => ({ groupId, topics: null })),
   })
   expect(groups.map(({ topics }) => topics[0].partitions[0].committedOffset)).toEqual([1, 2])
+  expect(await restored.broker.call('GET', '/v1/groups/billing')).toMatchObject({ state: 'empty', members: [] })
   expect((await restored.broker.cli('group', 'describe', 'my~20group')).out).toContain('orders')
 
   await consumer.disconnect()

@@ -4,6 +4,8 @@
 // - A committed offset beyond the end of its partition is lowered to that end. It keeps its leader epoch, so that a
 //   group still detects a truncation that happened before the backup.
 // - The offset retention of an empty group starts again, so that the offsets in an old backup do not expire at once.
+// - Classic members are removed. A Kafka consumer fetches its offset only when it joins, so one that outlived the restore
+//   would otherwise skip the new records below its position.
 
 import type { TopicId } from '../../foundation/base/index.ts'
 import { StateBatchEncoder } from '../coordinator/index.ts'
@@ -78,7 +80,15 @@ export class GroupLogRepair {
         const endOffset = this.#endOffsetOf(record.topicId, record.partition)
         return record.nextOffset > endOffset ? { ...record, nextOffset: endOffset } : null
       }
+      case 'classic-member':
+        return { kind: 'classic-member-removed', group: record.group, member: record.member }
+      case 'classic-plan':
+        return { kind: 'classic-plan-removed', group: record.group }
       case 'group':
+        if (record.classic !== undefined && record.classic.phase !== 'empty') {
+          const classic = { ...record.classic, phase: 'empty', protocol: null, leader: null } as const
+          return { ...record, classic, emptySince: this.#clock.now() }
+        }
         return record.emptySince === null ? null : { ...record, emptySince: this.#clock.now() }
       default:
         return null
