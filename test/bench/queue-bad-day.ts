@@ -30,7 +30,6 @@ const MEASURED_JOBS = Math.min(JOBS, 100_000)
 const ROUNDS = 3
 const WAIT_MS_MAX = 3_600_000
 const RECEIVERS = 8
-const CLEANING_ROUND_MS = 25_000
 
 type KeyPattern = (job: number) => number
 
@@ -234,7 +233,7 @@ async function measureFailover(cluster: FailoverCluster): Promise<void> {
   await measureRerun()
 }
 
-/** Adds and runs jobs of 1 KB, of which one in a thousand dies. A round spans several cleaning passes. */
+/** Adds and runs jobs of 1 KB, of which one in a thousand dies. The first round warms up, and the third spans five cleaning passes. */
 async function measureCleaning(cluster: FailoverCluster): Promise<void> {
   broker = cluster.broker(1)
   const records = Array.from({ length: 500 }, () => ({ value: crypto.getRandomValues(new Uint8Array(750)).toBase64() }))
@@ -245,18 +244,23 @@ async function measureCleaning(cluster: FailoverCluster): Promise<void> {
   }
   await create('kept', {})
   let total = 0
-  const measureWith = (keep: string) => async (): Promise<Rate> => {
+  for (const [keep, seconds] of [
+    ['recent', 8],
+    ['recent', 20],
+    ['unfinished', 55],
+    ['recent', 20],
+  ] as const) {
     await broker.call('POST', '/v1/topics/kept/trim', { partition: 0, beforeOffset: total })
     await broker.call('PATCH', '/v1/topics/kept', { config: { keep, segmentBytes: 16 << 20 } })
     const [startMs, startCpu, before] = [performance.now(), cpuSeconds(), total]
-    while (performance.now() - startMs < CLEANING_ROUND_MS) {
+    while (performance.now() - startMs < seconds * 1_000) {
       await Promise.all(Array.from({ length: RECEIVERS }, () => broker.produce('kept', records)))
       total += await work('kept', 100, handle)
     }
-    const count = total - before
-    return { perS: (count * 1_000) / (performance.now() - startMs), cpuUs: ((cpuSeconds() - startCpu) * 1e6) / count }
+    const perS = Math.round(((total - before) * 1_000) / (performance.now() - startMs))
+    const cpuUs = ((cpuSeconds() - startCpu) * 1e6) / (total - before)
+    console.log(`keep: ${keep}: ${perS} jobs/s, ${cpuUs.toFixed(1)} µs of broker CPU per job`)
   }
-  await compare({ 'keep: recent': measureWith('recent'), 'keep: unfinished': measureWith('unfinished') })
 }
 
 async function measureSqsInFlight(): Promise<void> {
