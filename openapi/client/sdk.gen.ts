@@ -374,7 +374,7 @@ export const listQueues = <ThrowOnError extends boolean = false>(options: Option
 /**
  * Delete a queue
  *
- * Deletes a queue and its delivery state. The records stay in the topic. The request fails with `copies-pending` while dead records are still being copied to the dead-letter topic.
+ * Deletes a queue and its delivery state. Other readers still get its records. The request fails with `copies-pending` while dead records are still being copied to the dead-letter topic.
  *
  * **Permission:** `alter` on the topic.
  */
@@ -442,7 +442,7 @@ export const resumeQueue = <ThrowOnError extends boolean = false>(options: Optio
 /**
  * Purge a queue
  *
- * Drops the backlog of a queue and all its leased, waiting and dead records. The records stay in the topic, and delayed records are not cancelled. The request first waits for pending copies to the dead-letter topic.
+ * Drops the backlog of a queue and all its leased, waiting and dead records. Other readers still get them, and delayed records are not cancelled. The request first waits for pending copies to the dead-letter topic.
  *
  * **Permission:** `alter` on the topic.
  */

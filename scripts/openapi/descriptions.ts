@@ -181,7 +181,7 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Resumes the delivery of records from a paused queue. A push queue also stops waiting for `Retry-After` ' +
       'and for its next probe. The request is idempotent.',
     purgeQueue:
-      'Drops the backlog of a queue and all its leased, waiting and dead records. The records stay in the topic, ' +
+      'Drops the backlog of a queue and all its leased, waiting and dead records. Other readers still get them, ' +
       'and delayed records are not cancelled. The request first waits for pending copies to the dead-letter topic.',
     cancelJob:
       'Removes one job from the queue, whether it is waiting, in flight, retrying or dead. Its receipt becomes invalid, ' +
@@ -238,7 +238,7 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'grace period, each request is signed with both the old and the new secret, so that the endpoint can switch ' +
       'secrets without rejecting requests. A further rotation does not shorten that period, unless its `graceMs` is 0.',
     deleteQueue:
-      'Deletes a queue and its delivery state. The records stay in the topic. The request fails with ' +
+      'Deletes a queue and its delivery state. Other readers still get its records. The request fails with ' +
       '`copies-pending` while dead records are still being copied to the dead-letter topic.',
     receive:
       'Leases up to `limit` records to the caller. Acknowledge each record with its receipt before the lease ' +

@@ -242,7 +242,7 @@ export class Admin {
       .count
   }
 
-  /** Drops all jobs of a queue except the delayed ones. The records stay in the topic. */
+  /** Drops all jobs of a queue except the delayed ones. Other readers still get the records. */
   purgeQueue(topic: string, queue: string): Promise<api.Queue> {
     return this.#once((request) => api.purgeQueue({ ...request, path: { topic, queue } }))
   }
@@ -271,7 +271,7 @@ export class Admin {
     )
   }
 
-  /** Deletes a queue. Its records stay in the topic. */
+  /** Deletes a queue. Other readers still get its records. */
   async deleteQueue(topic: string, queue: string): Promise<void> {
     await this.#once((request) => api.deleteQueue({ ...request, path: { topic, queue } }))
   }

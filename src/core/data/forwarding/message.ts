@@ -63,6 +63,7 @@ const isReportedStatus = objectWith({
     objectWith({ holder: isWorkHolder, offset: isCount, bytes: isCount, overdueBytes: isCount, agingBytes: isCount }),
   ),
   compactedEnd: optional(isCount),
+  cleanedEnd: optional(isCount),
   wasCutBySize: optional(isBoolean),
   bytes: isCount,
   behind: isLaggingReplicaList,

@@ -4,7 +4,7 @@
 import { forEachTimeSliced } from '../../foundation/base/index.ts'
 import { hasFeature } from '../../cluster/metadata/index.ts'
 import type { OutOfRangeOffsetReset } from '../../data/contracts/index.ts'
-import type { FetchSessionDependencies } from '../../data/fetch/index.ts'
+import type { FetchService } from '../../data/fetch/index.ts'
 import type { TopicRouter } from '../../data/replicas/index.ts'
 import type { Clock, EventLogger } from '../../foundation/ports/index.ts'
 import { PeriodicTask, type Timers } from '../../foundation/timers/index.ts'
@@ -16,7 +16,7 @@ import type { GroupLosses } from './machine/state/records.ts'
 
 interface GroupLossContext {
   readonly routes: TopicRouter
-  readonly fetchPath: FetchSessionDependencies
+  readonly fetchPath: FetchService
   readonly clock: Clock
   readonly timers: Timers
   readonly events: EventLogger
@@ -81,6 +81,27 @@ export class GroupLossTracker {
       for (const { group, offset } of readers.filter((one) => one.offset.nextOffset < until)) {
         await this.#note({ group, topicId, partition, from: offset.nextOffset, until })
         await fetchPath.waiting.yieldToEventLoop()
+      }
+      await fetchPath.waiting.yieldToEventLoop()
+    }
+    await this.#sweepIdle([...stopped.values()].flat())
+  }
+
+  /** Sparse cleaning passes an idle group without raising the start of the log. */
+  async #sweepIdle(stopped: readonly { group: string; offset: CommittedOffset }[]): Promise<void> {
+    const { coordinators, fetchPath, routes } = this.#context
+    const idle = new Set([...coordinators().all()].flatMap((one) => [...one.idleGroups().keys()]))
+    for (const [topicId, readers] of Map.groupBy(
+      stopped.filter(({ group }) => idle.has(group)),
+      ({ offset }) => offset.topicId,
+    )) {
+      const topic = routes.image.topicById(topicId)
+      if (topic === null || this.task.isClosed) continue
+      const statuses = await fetchPath.statuses(topic)
+      for (const { group, offset } of readers) {
+        const { partition, nextOffset: from } = offset
+        const until = statuses.get(partition)?.cleanedEnd ?? 0
+        if (from < until) await this.#note({ group, topicId, partition, from, until })
       }
       await fetchPath.waiting.yieldToEventLoop()
     }

@@ -32,6 +32,7 @@ import {
   StateBatchEncoder,
 } from '../coordinator/index.ts'
 import {
+  type FetchService,
   type FetchSessionDependencies,
   FetchSession,
   OldestUnreadTimestampCache,
@@ -75,7 +76,7 @@ import { GroupLossTracker } from './group-loss-tracker.ts'
 /** The broker services and settings that the group service depends on. */
 export interface GroupServiceOptions extends CoordinatorRegistryContext, TransactionResolver {
   nodeId: number
-  fetchPath: FetchSessionDependencies
+  fetchPath: FetchService
   clock: Clock
   codec: Codec
   events: EventLogger

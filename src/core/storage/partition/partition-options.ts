@@ -71,6 +71,8 @@ export interface PartitionStatus {
   readonly heldWork?: HeldWork | undefined
   /** In a compacted topic, the offset below which records may have been removed. */
   readonly compactedEnd?: number | undefined
+  /** Sparse cleaning may have removed records below this offset. */
+  readonly cleanedEnd?: number | undefined
   readonly wasCutBySize?: boolean | undefined
 }
 

@@ -383,6 +383,7 @@ export class Partition extends ReadablePartition implements LogListener {
       isDamaged: damage !== null,
       bytes,
       behind,
+      ...(this.log.cleaner.gapsEnd > 0 && { cleanedEnd: this.log.cleaner.gapsEnd }),
       ...(this.log.wasCutBySize && { wasCutBySize: true }),
       ...(this.heldWork !== null && { heldWork: this.heldWork }),
       ...(this.config.cleanup !== 'delete' && { compactedEnd: this.log.compactor.touchedEnd }),
@@ -614,14 +615,16 @@ export class Partition extends ReadablePartition implements LogListener {
     const { compactor, cleaner } = this.log
     if (this.#isClosed) return false
     if (this.config.cleanup === 'delete')
-      return (
-        this.release !== null &&
-        !this.isLoading &&
-        cleaner.isDue({ from: this.release.finishedEnd, upTo: this.cleanupBounds.cleaning })
-      )
+      return this.release !== null && !this.isLoading && cleaner.isDue(this.#cleanableRange)
     // Compaction could remove a tombstone that the index has yet to read.
     if (this.#keyIndex?.state === 'loading') return false
     return this.cleanupBounds.compaction >= compactor.cleanEnd && compactor.isDue(this.#compactableEnd, this.stableEnd)
+  }
+
+  get #cleanableRange(): Record<'from' | 'upTo', number> {
+    // Retention deletes the leader's segments, so it may leave a finished segment of a follower.
+    const from = this.config.keep === 'both' && !this.isLeading ? 0 : this.release!.finishedEnd
+    return { from, upTo: this.cleanupBounds.cleaning }
   }
 
   get #compactableEnd(): number {
@@ -631,7 +634,7 @@ export class Partition extends ReadablePartition implements LogListener {
   /** Compacts or sparsely cleans the log if that is due. Runs concurrently with appends and reads, until the partition closes. */
   async compact(): Promise<void> {
     if (!this.isCompactionDue) return
-    const { stableEnd, config, keeper, cleanupBounds, log } = this
+    const { stableEnd, config, keeper, log } = this
     const { isAborted } = keeper.transactions
     const options = { stableEnd, markersEnd: keeper.savedStart, identityMs: config.idempotencyMs, isAborted }
     if (config.cleanup !== 'delete')
@@ -639,11 +642,10 @@ export class Partition extends ReadablePartition implements LogListener {
         ...options,
         upTo: this.#compactableEnd,
       }))
-    const { finishedEnd, findUnfinished } = this.release!
+    const { findUnfinished } = this.release!
     await log.cleaner.run({
       ...options,
-      from: finishedEnd,
-      upTo: cleanupBounds.cleaning,
+      ...this.#cleanableRange,
       expiresByAge: config.keep === 'recent',
       findUnfinished: async (from, until) => {
         const unfinished = await findUnfinished(from, until)

@@ -212,7 +212,10 @@ export function addQueueCommand(program: Command): void {
   addPushCommands(sub, queuePath)
   addAttemptCommands(sub, queuePath)
 
-  sub('purge <topic> <queue>', 'drop all records of a queue, including leased and dead ones; they remain in the topic')
+  sub(
+    'purge <topic> <queue>',
+    'drop all records of a queue, including leased and dead ones; other readers still get them',
+  )
     .option(...SKIP_CONFIRMATION_OPTION)
     .action(async (topic: string, queue: string, options: QueueCommandOptions & { yes?: boolean }) => {
       await confirmByTypingName(options, queue, () => `Drop all records of queue ${queue} of topic ${topic}?`)
@@ -220,7 +223,7 @@ export function addQueueCommand(program: Command): void {
       return options.json === true ? printJson(view) : print(`purged ${queue}\n`)
     })
 
-  sub('delete <topic> <queue>', 'delete a queue and its delivery state; the records remain in the topic')
+  sub('delete <topic> <queue>', 'delete a queue and its delivery state; other readers still get its records')
     .option(...SKIP_CONFIRMATION_OPTION)
     .action(async (topic: string, queue: string, options: QueueCommandOptions & { yes?: boolean }) => {
       await confirmByTypingName(options, queue, () => `Delete queue ${queue} of topic ${topic}?`)

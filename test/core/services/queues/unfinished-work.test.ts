@@ -6,6 +6,7 @@ import { isSegmentPath } from '../../../../src/core/storage/log/index.ts'
 import { SimClock } from '../../../sim/clock.ts'
 import { randomPowerLossPolicy } from '../../../sim/disk.ts'
 import { SimRandom } from '../../../sim/random.ts'
+import { withLimits } from '../../../sim/small-limits.ts'
 import { ARCHIVE_COPY_CONFIG, ArchiveRig, HOUR_MS } from '../archive/archive-rig.ts'
 import { JOBS_QUEUE, QueueRig } from './queue-rig.ts'
 
@@ -158,4 +159,28 @@ test('a new reader of an old compacted topic does not stop its producers', () =>
   rig.run(rig.broker.groups.join({ group: 'g', member: 'm', topics: ['jobs'] }))
   rig.pass(7_000)
   expect(rig.produce('jobs', [{ key: 'k', value: 'v' }]).refusal).toBeNull()
+})
+
+function commit(rig: QueueRig, nextOffset: number): void {
+  const offsets = [{ topicId: rig.broker.image.topicNamed('jobs')!.id, partition: 0, nextOffset }]
+  rig.run(rig.broker.groups.commit({ group: 'g', member: null, generation: null, offsets }))
+}
+
+test.each([6, 8, 9.9])('a group that rewinds after %d seconds keeps the records that remain', (seconds) => {
+  const rig = start({ keep: 'unfinished' }).put()
+  leaveDeadJobs(rig)
+  commit(rig, 150)
+  rig.pass(seconds * 1_000)
+  commit(rig, 0)
+  const left = stored(rig)
+  rig.pass(CLEANUP_MS)
+  expect(stored(rig)).toEqual(left)
+})
+
+test('an idle group counts the records that sparse cleaning removes', () => {
+  const rig = start({ keep: 'unfinished' }).put()
+  const dead = leaveDeadJobs(rig)
+  commit(rig, 10)
+  withLimits({ GROUP_IDLE_GRACE_MS: 10_000 }, () => rig.restart(8 * 24 * HOUR_MS).pass(CLEANUP_MS))
+  expect([stored(rig), rig.broker.groups.unreadLosses.of('g')?.lost]).toEqual([dead, 140])
 })

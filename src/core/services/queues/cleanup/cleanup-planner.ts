@@ -196,7 +196,9 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
         cleanableEnd: NARU_INJECT_BUGS && isBugInjected('skip-cleaning') ? 0 : Math.min(readEnd, dueEnd),
         findUnfinished: async (from, until) => {
           const unfinished = await survey.unfinished({ topicId, partition, from, until })
-          return mayDelete() ? unfinished : null
+          // A group may have been created or rewound since the release.
+          const latest = (await survey.progress(replica.topic))?.partitions.find((one) => one.partition === partition)
+          return mayDelete() && (latest?.nextOffset ?? 0) >= until ? unfinished : null
         },
       }
       const leader = replica.local.replica

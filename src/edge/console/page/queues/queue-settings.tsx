@@ -64,7 +64,7 @@ export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: 
         >
           <p>
             The queue drops all jobs that are waiting, in flight, retrying or dead, and never delivers them. The records
-            remain in the topic.
+            remain in the topic, unless it keeps only unfinished work.
           </p>
         </ConfirmDialog>
       )}
@@ -82,7 +82,7 @@ export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: 
         >
           <p>
             The queue, its delivery state and its list of <strong>{formatCountWithNoun(queue.dead, 'dead job')}</strong>{' '}
-            will be deleted. The records remain in the topic.
+            will be deleted. The records remain in the topic, unless it keeps only unfinished work.
           </p>
         </ConfirmDialog>
       )}
