@@ -117,3 +117,11 @@ test('after a resize, a group that has read the topic continues at the start of 
     [-1, -1, -1],
   ])
 })
+
+test('a commit past the end frees no record', () => {
+  rig.submit({ kind: 'alter-topic', name: 't', config: { keep: 'unfinished' } })
+  expect(commit({ memberId: '', generationId: -1 })).toBeNull()
+  rig.write('t', ['a', 'b'])
+  rig.pass(600_000)
+  expect(rig.values('t')).toEqual(['a', 'b'])
+})

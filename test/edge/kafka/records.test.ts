@@ -158,4 +158,5 @@ test('compaction spares records for min.compaction.lag.ms', () => {
   expect(rig.values('c')).toEqual(numbers(4))
   rig.pass(3_600_000)
   expect(rig.values('c')).not.toContain('0')
+  expect(rig.read('c')).toMatchObject({ records: rig.records('c')[0], nextOffset: 4 })
 })
