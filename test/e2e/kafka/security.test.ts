@@ -92,6 +92,23 @@ test('no request shows or changes a topic or group for which the API key has no 
   expect(await describeAll()).toEqual(before)
 })
 
+test('a static member with a new API key retries until its predecessor is gone, which only an operator can force', async () => {
+  const grants = [{ actions: ['consume'], groups: ['static'] }]
+  const connectAs = async (name: string) =>
+    logIn((await call<{ key: string }>('POST', '/v1/keys', { name, grants })).key)
+  const [before, after] = [await connectAs('before'), await connectAs('after')]
+  const member = { groupId: 'static', groupInstanceId: 'pod-0', sessionTimeoutMs: 600_000, rebalanceTimeoutMs: 100 }
+  const joinAs = (client: WireClient) =>
+    client.send('JoinGroup', { ...member, protocolType: 'app', protocols: [{ name: 'p' }] })
+  const removeAs = async (client: WireClient) =>
+    errorOf((await client.send('LeaveGroup', { ...member, members: [member] })).members[0])
+  await before.send('FindCoordinator', { coordinatorKeys: [member.groupId] })
+  expect(errorOf(await before.send('SyncGroup', { ...member, ...(await joinAs(before)) }))).toBeNull()
+  expect(errorOf(await joinAs(after))).toBe('COORDINATOR_LOAD_IN_PROGRESS')
+  expect([await removeAs(after), await removeAs(await logIn(adminKey))]).toEqual(['GROUP_AUTHORIZATION_FAILED', null])
+  expect(errorOf(await joinAs(after))).toBeNull()
+})
+
 test('the broker sets the writer header, whatever the client sends', async () => {
   const { id, key } = await createKey('writer')
   const client = await logIn(key)

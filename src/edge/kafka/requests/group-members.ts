@@ -57,6 +57,9 @@ export async function joinGroup(request: KafkaRequest<'JoinGroup'>, call: Call):
     topics: protocolType === CONSUMER_PROTOCOL_TYPE ? subscribedTopics(request.protocols[0].metadata, call) : [],
   } as const
   const joined = await call.broker.groups.classic.join(command, () => call.session.isClosed)
+  // A static member that restarts with another API key must retry until the session of its predecessor has expired.
+  if ('kind' in joined && joined.kind === 'foreign-member' && command.isNew)
+    return fail(new Failure('COORDINATOR_LOAD_IN_PROGRESS'))
   if ('kind' in joined) return fail(groupFailure(joined, 'UNKNOWN_MEMBER_ID'))
 
   const { group, replacedLeader } = joined
@@ -159,13 +162,16 @@ export async function leaveGroup(
   call: Call,
 ): Promise<KafkaResponse<'LeaveGroup'>> {
   const { groupId, memberId } = request
-  const denial = call.groupDenial('consume', escapeName(groupId))
+  // An operator may remove the members of any principal.
+  const isOperator = call.caller.mayOnGroup('alter', escapeName(groupId))
+  const denial = call.groupDenial(isOperator ? 'alter' : 'consume', escapeName(groupId))
   if (denial !== null) return denial
   const isBatched = call.header.version >= 3
   const leaving: Omit<MemberFields, 'groupId'>[] = isBatched ? request.members : [{ memberId, groupInstanceId: null }]
   const members = await call.mapConcurrently(leaving, async (member) => {
-    const sender = senderOf({ groupId, ...member }, call)
-    const refusal = await call.broker.groups.classic.submit({ kind: 'classic-leave', ...sender })
+    const { by, ...sender } = senderOf({ groupId, ...member }, call)
+    const owner = isOperator || by === undefined ? null : { by }
+    const refusal = await call.broker.groups.classic.submit({ kind: 'classic-leave', ...sender, ...owner })
     return { ...member, errorCode: refusal === null ? 0 : groupFailure(refusal, 'UNKNOWN_MEMBER_ID').errorCode }
   })
   return members.find(({ errorCode }) => !isBatched || errorCode === ErrorCode.NOT_COORDINATOR) ?? { members }
