@@ -28,9 +28,8 @@ test('FastStream passes a message through two handlers', async () => {
 })
 
 test('the command-line tools manage topics, settings, records and groups', async () => {
-  const run = (main: string, args: string, input = '') =>
-    $`${JAVA} ${main} --bootstrap-server ${address} ${args.split(' ')} < ${new Blob([input])}`.text()
-  const tool = (name: string, args: string, input?: string) => run(`org.apache.kafka.tools.${name}`, args, input)
+  const tool = (name: string, args: string, input = '') =>
+    $`${JAVA} org.apache.kafka.tools.${name} --bootstrap-server ${address} ${args.split(' ')} < ${new Blob([input])}`.text()
   const groups = (args: string) => tool('consumer.group.ConsumerGroupCommand', `--group shell ${args}`)
 
   await tool('ConsoleProducer', '--topic lines', 'one\ntwo\nthree\n')
@@ -45,7 +44,7 @@ test('the command-line tools manage topics, settings, records and groups', async
 
   await tool('TopicCommand', '--create --topic managed --partitions 2 --config segment.ms=3600000')
   await tool('TopicCommand', '--alter --topic managed --partitions 4')
-  await run('kafka.admin.ConfigCommand', '--alter --topic managed --add-config retention.ms=7200000')
+  await tool('ConfigCommand', '--alter --topic managed --add-config retention.ms=7200000')
   expect(await tool('TopicCommand', '--describe --topic managed')).toMatch(
     /PartitionCount: 4\s+ReplicationFactor: 3.*retention.ms=7200000/,
   )
@@ -53,9 +52,9 @@ test('the command-line tools manage topics, settings, records and groups', async
   expect(await tool('TopicCommand', '--list')).not.toContain('managed')
 })
 
-// Other tests of franz-go dial fixed addresses, so they must not run.
+// Other tests of franz-go dial fixed addresses, so they must not run. This one skips the newer group protocol itself.
 test("franz-go's TestGroupETL passes with the classic protocol", async () => {
-  const selection = ['-test.v', '-test.run', '^TestGroupETL$', '-test.skip', 'TestGroupETL/.*/848|TestGroupETL/.*848']
+  const selection = ['-test.v', '-test.run', '^TestGroupETL$']
   const environment = { KGO_SEEDS: address, KGO_TEST_RF: '3', KGO_LOG_LEVEL: 'none' }
   const output = await $`${TOOLS}/go/kgo.test ${selection}`
     .env({ ...process.env, ...environment })
