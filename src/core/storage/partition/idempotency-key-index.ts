@@ -13,8 +13,12 @@ const NONE = -1
 
 class Shard {
   slots = new Uint32Array(SLOTS_MIN)
+  /** One byte of each slot's key hash, or 0 if it is empty. A search for a new key then rarely reads the ring. */
+  tags = new Uint8Array(SLOTS_MIN)
   count = 0
 }
+
+const tagOf = (b: number): number => b >>> 24 || 1
 
 export class IdempotencyKeyIndex {
   readonly #ring: IdempotencyRangeRingBuffer
@@ -33,7 +37,7 @@ export class IdempotencyKeyIndex {
     const shard = this.#shards?.[a >>> 24]
     if (shard === undefined) return NONE
     const slot = this.#slotOf(shard, a, b, c, d)
-    return shard.slots[slot] === 0 ? NONE : this.#rangeAt(shard, slot)
+    return shard.tags[slot] === 0 ? NONE : this.#rangeAt(shard, slot)
   }
 
   /** Records that the entry numbered `range` is the latest one for its idempotency key. */
@@ -45,6 +49,7 @@ export class IdempotencyKeyIndex {
     const slot = this.#slotOfRange(shard, range, a)
     if (shard.slots[slot] === 0) shard.count++
     shard.slots[slot] = (range % NUMBERS) + 1
+    shard.tags[slot] = tagOf(this.#ring.word(range, 1))
   }
 
   /**
@@ -67,9 +72,12 @@ export class IdempotencyKeyIndex {
 
   /** Returns the key's slot, or the empty slot at which it would be inserted. */
   #slotOf(shard: Shard, a: number, b: number, c: number, d: number): number {
-    const mask = shard.slots.length - 1
+    const { tags } = shard
+    const mask = tags.length - 1
+    const tag = tagOf(b)
     for (let slot = b & mask; ; slot = (slot + 1) & mask) {
-      if (shard.slots[slot] === 0) return slot
+      if (tags[slot] === 0) return slot
+      if (tags[slot] !== tag) continue
       const range = this.#rangeAt(shard, slot)
       const ring = this.#ring
       if (ring.word(range, 1) !== b || ring.word(range, 0) !== a) continue
@@ -80,6 +88,7 @@ export class IdempotencyKeyIndex {
   #rangeAt(shard: Shard, slot: number): number {
     const { first } = this.#ring
     const number = shard.slots[slot] - 1
+    if (this.#ring.next < NUMBERS) return number
     return first + ((number - (first % NUMBERS) + NUMBERS) % NUMBERS)
   }
 
@@ -91,14 +100,17 @@ export class IdempotencyKeyIndex {
       const home = this.#ring.word(this.#rangeAt(shard, slot), 1) & mask
       if (((slot - home) & mask) < ((slot - hole) & mask)) continue
       slots[hole] = slots[slot]
+      shard.tags[hole] = shard.tags[slot]
       hole = slot
     }
+    shard.tags[hole] = 0
     slots[hole] = 0
   }
 
   #grow(shard: Shard): void {
     const old = shard.slots
     shard.slots = new Uint32Array(old.length * 2)
+    shard.tags = new Uint8Array(old.length * 2)
     const mask = shard.slots.length - 1
     const { first } = this.#ring
     for (const value of old) {
@@ -107,6 +119,7 @@ export class IdempotencyKeyIndex {
       let slot = this.#ring.word(range, 1) & mask
       while (shard.slots[slot] !== 0) slot = (slot + 1) & mask
       shard.slots[slot] = value
+      shard.tags[slot] = tagOf(this.#ring.word(range, 1))
     }
   }
 }

@@ -56,7 +56,7 @@ export class IdempotencyRangeRingBuffer {
   }
 
   setNumber(range: number, word: number, value: number): void {
-    const low = ((value % TWO_32) + TWO_32) % TWO_32
+    const low = value >>> 0
     this.set(range, word, low)
     this.set(range, word + 1, (value - low) / TWO_32)
   }

@@ -3,6 +3,8 @@
 
 import { createInt32ViewForJsonScan, skipJsonSpace, skipJsonValue } from '../../../core/storage/record/index.ts'
 
+const QUOTE = 0x22
+const BACKSLASH = 0x5c
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 const ZERO = 0x30
 const OPEN_ARRAY = 0x5b
@@ -15,9 +17,18 @@ export function decodeUtf8Span(bytes: Uint8Array, start: number, end: number): s
   return decoder.decode(bytes.subarray(start, end))
 }
 
-/** Parses a span like `JSON.parse`, with a fast path for positive integers that avoids creating a string. */
+/** Parses a span like `JSON.parse`, with fast paths for positive integers and for strings without escapes. */
 export function parseJsonSpan(bytes: Uint8Array, start: number, end: number): unknown {
+  if (isPlainString(bytes, start, end)) return decodeUtf8Span(bytes, start + 1, end - 1)
   return parseSmallInteger(bytes, start, end) ?? JSON.parse(decodeUtf8Span(bytes, start, end))
+}
+
+/** Whether the span is a short string of printable ASCII without escapes. */
+function isPlainString(bytes: Uint8Array, start: number, end: number): boolean {
+  if (end - start < 2 || end - start > 64 || bytes[start] !== QUOTE || bytes[end - 1] !== QUOTE) return false
+  for (let at = start + 1; at < end - 1; at++)
+    if (bytes[at] < 0x20 || bytes[at] > 0x7e || bytes[at] === QUOTE || bytes[at] === BACKSLASH) return false
+  return true
 }
 
 /** Parses up to 15 digits without a leading zero. Returns null for any other input. */
