@@ -60,7 +60,8 @@ test('applies a file once, exports it for another broker, and resets the setting
   expect(await apply(MANIFEST, ['--dry-run'])).toMatchObject({ code: 6, err: '6 to change, 0 unchanged\n' })
   expect(await apply(MANIFEST, ['--secrets-dir', folder])).toMatchObject({ code: 0, err: '6 changed, 0 unchanged\n' })
   expect(statSync(join(folder, 'orders/notify.secret')).mode & 0o777).toBe(0o600)
-  expect(await apply(MANIFEST)).toMatchObject({ code: 0, out: '' })
+  expect(await apply(MANIFEST)).toMatchObject({ code: 0, out: '', err: expect.not.stringContaining('paused') })
+  expect((await apply(MANIFEST, ['--dry-run'], {})).err).toContain('ORDERS_GITHUB_SECRET is not set')
 
   const exported = (await broker.cli('export')).out
   expect(exported).toContain('id: 12345678901234567890\n')

@@ -248,6 +248,10 @@ export async function getQueueAttributes(call: SqsCall, parameters: Parameters):
     QueueArn: call.arnOf(queue.name),
     CreatedTimestamp: Math.floor(queue.createdAt / 1_000),
     LastModifiedTimestamp: Math.floor(Math.max(queue.createdAt, queue.sqs.modifiedAt) / 1_000),
+    MaximumMessageSize: Math.min(
+      Number(attributeOf(queue, 'MaximumMessageSize')),
+      call.broker.metadataRouteOf(queue).config.recordBytesMax,
+    ),
     MessageRetentionPeriod: Math.floor(call.broker.metadataRouteOf(queue).config.retentionMs / 1_000),
   }
   const hasCounts = [VISIBLE, IN_FLIGHT, DELAYED].some((name) => names.includes(name))

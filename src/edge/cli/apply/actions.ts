@@ -29,9 +29,9 @@ export interface ExportOptions extends ApiClientOptions {
 }
 
 export async function applyManifest(file: string, options: ApplyOptions): Promise<void> {
-  const declared = readManifest(file, { needsSecrets: !options.dryRun })
-  const api = new ApiClient(options)
   const onWarning = (message: string): void => warn(escapeControlChars(message))
+  const declared = readManifest(file, options.dryRun && onWarning)
+  const api = new ApiClient(options)
   const steps = await plan(api, declared, onWarning, options)
   const changes = steps.filter(isChange)
   if (!options.json) await tryPrint(escapeControlCharsPerLine(changes.map(formatStep).join('')))
@@ -118,7 +118,7 @@ async function plan(
   const cluster = await readClusterResources(api, topicNames(declared))
   if (!options.dryRun) requireVisibleSettings(cluster)
   const steps = planChanges(declared, cluster, options)
-  for (const warning of await findWarnings(api, steps)) onWarning(warning)
+  for (const warning of await findWarnings(api, steps, cluster)) onWarning(warning)
   return checkNewQueues(api, steps, onWarning)
 }
 

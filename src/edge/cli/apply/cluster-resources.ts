@@ -125,7 +125,13 @@ function toQueueResource({ topic, queue: name, push: view, ...rest }: Queue): Re
     url: view.url,
     headers: Object.fromEntries(view.headerNames.map((header) => [header, ''])),
   }
-  return withoutStatus({ kind: 'queue', topic, name, settings: { ...rest, deadLetter, results, push: push ?? null } })
+  return withoutStatus({
+    kind: 'queue',
+    isPaused: rest.paused,
+    topic,
+    name,
+    settings: { ...rest, deadLetter, results, push: push ?? null },
+  })
 }
 
 function withoutStatus(resource: Resource): Resource {

@@ -22,10 +22,11 @@ type SecretReader = (source: unknown, pointer: string) => string | Problem
 const PLACEHOLDERS = { url: 'https://hidden.invalid/', secret: `whsec_${'A'.repeat(32)}` }
 
 /** Returns the declared resources with their defaults, in creation order. Throws an error that lists invalid entries. */
-export function readManifest(file: string, { needsSecrets = true } = {}): Resource[] {
+export function readManifest(file: string, onMissingSecret?: (message: string) => void): Resource[] {
   const read: SecretReader = (source, pointer) => {
     const value = readSecret(source, pointer, dirname(file))
-    if (needsSecrets || typeof source === 'string' || !(value instanceof Problem)) return value
+    if (onMissingSecret === undefined || typeof source === 'string' || !(value instanceof Problem)) return value
+    onMissingSecret(`only a dry run works without this secret: ${value.detail}`)
     return pointer === '/push/url' ? PLACEHOLDERS.url : PLACEHOLDERS.secret
   }
   const text = readText(file)

@@ -31,6 +31,8 @@ export interface Resource extends ResourceName {
   readonly inheritedConfig?: Settings
   /** True for a topic in a cluster that was created through the SQS API. */
   readonly isSqsQueue?: boolean
+  /** Set for a queue in a cluster. */
+  readonly isPaused?: boolean
 }
 
 /** Returns the name of a resource in messages. It is unique in a cluster. */

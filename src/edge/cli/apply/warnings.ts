@@ -3,19 +3,29 @@
 import type { BrokerList } from '../../../../openapi/client/types.gen.ts'
 import type { ApiClient } from '../api-client.ts'
 import { flatten, type Step } from './plan.ts'
-import { groupOf, labelOf } from './resources.ts'
+import { groupOf, labelOf, type Resource } from './resources.ts'
 
 const SHELL_VARIABLE = /\$[A-Z_][A-Z\d_]+\b/
 
-export async function findWarnings(api: ApiClient, steps: readonly Step[]): Promise<string[]> {
+export async function findWarnings(
+  api: ApiClient,
+  steps: readonly Step[],
+  cluster: readonly Resource[],
+): Promise<string[]> {
   const brokers = steps.some((step) => minInSyncReplicasOf(step) > 1) ? await countBrokers(api) : Infinity
-  return steps.flatMap((step) => Array.from(warningsOf(step, brokers), (text) => `${labelOf(step.resource)}: ${text}`))
+  const paused = new Set(cluster.filter(({ isPaused }) => isPaused).map(labelOf))
+  return steps.flatMap((step) =>
+    Array.from(
+      warningsOf(step, brokers, paused.has(labelOf(step.resource))),
+      (text) => `${labelOf(step.resource)}: ${text}`,
+    ),
+  )
 }
 
-function* warningsOf(step: Step, brokers: number): Generator<string> {
+function* warningsOf(step: Step, brokers: number, isPaused: boolean): Generator<string> {
   const { topic, name, given = {} } = step.resource
   const { paused } = given
-  if (step.current !== null && paused !== undefined && paused !== step.current['paused'])
+  if (step.current !== null && paused !== undefined && paused !== isPaused)
     yield `paused applies only to a new queue. Run naru queue ${paused === true ? 'pause' : 'resume'} ${topic} ${name}`
   for (const [setting, value] of Object.entries(flatten(given))) {
     if (setting.startsWith('push.') && typeof value === 'string' && SHELL_VARIABLE.test(value))
