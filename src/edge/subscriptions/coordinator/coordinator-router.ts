@@ -89,10 +89,8 @@ export class CoordinatorRouter {
   }
 
   /** Waits before the next attempt of a call. */
-  pause(): Promise<void> {
-    return new Promise(
-      (resolve) => void this.#clock.wakeAt(this.#clock.monotonic() + FAILOVER_RETRY_INTERVAL_MS, resolve),
-    )
+  pause(ms = FAILOVER_RETRY_INTERVAL_MS): Promise<void> {
+    return new Promise((resolve) => void this.#clock.wakeAt(this.#clock.monotonic() + ms, resolve))
   }
 
   #findRemote(call: CoordinatorCall): NotCoordinatorRefusal | null {

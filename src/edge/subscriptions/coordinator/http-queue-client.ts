@@ -7,6 +7,9 @@ import type { RoutedQueueCalls } from '../../http/index.ts'
 import type { QueueAddress, QueueSettleRequest } from './call-codec.ts'
 import type { CoordinatorRouter } from './coordinator-router.ts'
 
+/** How long a stopping broker waits for the reply to a cancelled receive. */
+const SHUTDOWN_GRACE_MS = 1_000
+
 export class HttpQueueClient implements RoutedQueueCalls {
   readonly #broker: Broker
   readonly #router: CoordinatorRouter
@@ -51,12 +54,17 @@ export class HttpQueueClient implements RoutedQueueCalls {
   ): ReturnType<RoutedQueueCalls['receive']> {
     const waitMs = Math.max(0, Math.ceil(deadlineMs - this.#broker.monotonicMs()))
     let endWait = (): void => {}
-    const end = (): void => endWait()
+    const { promise, resolve, reject } = Promise.withResolvers<Awaited<ReturnType<RoutedQueueCalls['receive']>>>()
+    const end = (): void => {
+      endWait()
+      void this.#router.pause(SHUTDOWN_GRACE_MS).then(() => resolve({ kind: 'unknown-outcome' }))
+    }
     this.#waits.add(end)
-    return this.#router
+    this.#router
       .call<QueueDelivery>({ kind: 'receive', address, request, waitMs, settle }, (cancel) =>
         onPark((endWait = cancel)),
       )
-      .finally(() => this.#waits.delete(end))
+      .then(resolve, reject)
+    return promise.finally(() => this.#waits.delete(end))
   }
 }
