@@ -352,8 +352,10 @@ describe('producer under broker failures', () => {
     const topic = await newTopic(3)
     await withProducer({ brokers: fixture.url, batchBytes: 1_000 }, async (producer) => {
       const sending = sendNumbers(producer, topic, 3_000, 10)
+      // Only the retries of produce requests are counted, so the first kill must not hit the producer's setup.
+      while (producer.metrics.requests === 0) await Bun.sleep(1)
       for (let round = 0; round < 3; round++) {
-        await Bun.sleep(60)
+        await Bun.sleep(60 * round)
         await fixture.broker.kill()
         await fixture.start()
       }
