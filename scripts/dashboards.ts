@@ -234,6 +234,7 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       panel('Broker IDs and racks', 'naru_broker_info', 'instance', 'broker', 'rack'),
       panel('Rack placement warnings', 'naru_rack_loss_risks', 'instance'),
       panel('Host placement warnings', 'naru_host_loss_risks', 'instance'),
+      panel('Recoveries with possible loss', 'naru_partitions_recovered', 'instance'),
       panel('Moves that do not fit', 'naru_moves_blocked', 'instance'),
       panel('Unfinished restores', 'naru_restores_unfinished', 'instance'),
       panel('Feature level', 'naru_feature_level', 'instance', 'level'),

@@ -71,6 +71,7 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
   'rack-loss-stops-writes': { for: '15m', expr: 'naru_rack_loss_risks > 0' },
   'host-loss-stops-writes': { for: '15m', expr: 'naru_host_loss_risks > 0' },
   'peer-down': { for: '5m', expr: 'naru_peer_up == 0' },
+  'partition-recovered': { for: '0m', expr: 'naru_partitions_recovered > 0' },
   'move-blocked': { for: '15m', expr: 'naru_moves_blocked > 0' },
   'restore-unfinished': { for: '15m', expr: 'naru_restores_unfinished > 0' },
   'kafka-listener-missing': { for: '15m', expr: 'naru_kafka_listeners_missing > 0' },

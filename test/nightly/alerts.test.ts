@@ -310,7 +310,7 @@ test(
     }
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isDue, 200)
     await call('POST', '/v1/topics/pair/partitions/0/recover', { broker: 3, acceptDataLoss: true })
-    await expectAlertsTriggered(['unclean-election'])
+    await expectAlertsTriggered(['unclean-election', 'partition-recovered'])
     await start(2)
     await expectAlertsTriggered(['controller-changes'], async () => {
       const id = await cluster.controller()

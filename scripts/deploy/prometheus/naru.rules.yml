@@ -80,7 +80,7 @@ groups:
         for: 0m
         labels: { severity: critical }
         annotations:
-          summary: 'An operator forced an out-of-sync replica to become a partition leader. Acknowledged records that this replica did not have are lost.'
+          summary: 'An operator, or a power loss under `flush: os`, made an out-of-sync replica a partition leader. Acknowledged records that this replica did not have are lost.'
           action: "Search the new leader's log for the event `partition-recovered`. Its `lostFrom` field is the first lost offset. Produce the lost records again from their source."
           runbook: /docs/runbooks/unclean-election
       - alert: NaruVoterCountMismatch
@@ -115,6 +115,14 @@ groups:
           summary: 'A broker cannot connect to another broker that is still registered as live. Requests that involve both brokers fail or are slow.'
           action: 'Check that broker BROKER is running. Then look up its address with `naru cluster status`, and try to connect to that address with curl from the other broker hosts. Look for firewall, DNS and TLS certificate errors. If only large messages do not arrive, compare the MTU of the hosts and of the network between them. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/peer-down
+      - alert: NaruPartitionRecovered
+        expr: 'naru_partitions_recovered > 0'
+        for: 0m
+        labels: { severity: notice }
+        annotations:
+          summary: 'Within the last hour, a partition resumed from a replica that may lack acknowledged records. Either all replicas of a topic with `flush: os` lost power, or an operator accepted the loss.'
+          action: 'Run `naru topic describe TOPIC --json`. Earlier records from the offset `resumedAt` on are lost. Produce them again if they are still needed. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
+          runbook: /docs/runbooks/partition-recovered
       - alert: NaruMoveBlocked
         expr: 'naru_moves_blocked > 0'
         for: 15m

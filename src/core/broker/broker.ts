@@ -241,6 +241,14 @@ export class Broker {
     return this.#parts.replication.reachability.faultyMs(nodeId)
   }
 
+  /** The partitions for which this broker was elected with accepted data loss in the last hour. */
+  get recentRecoveries(): { topic: string; partition: number; atMs: number }[] {
+    return [...this.#parts.replicas.recoveries.values()].flatMap(({ topicId, partition, atMs }) => {
+      const topic = this.image.topicById(topicId)?.name
+      return topic !== undefined && this.nowMs() - atMs < 3_600_000 ? { topic, partition, atMs } : []
+    })
+  }
+
   /** The replicas that cannot be copied to this broker for lack of disk space. */
   get blockedMoves(): BlockedMove[] {
     return this.#parts.replication.moves.blocked

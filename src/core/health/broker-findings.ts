@@ -57,6 +57,7 @@ export async function collectBrokerFindings(broker: Broker, host: HostMeasuremen
     ...corruptionFindings(broker),
     ...diskFindings(broker),
     ...blockedMoveFindings(broker),
+    ...recoveryFindings(broker),
     ...(await archiveFindings(broker)),
     ...hostFindings(nodeId, host, broker.nowMs()),
     ...peerFindings(broker, host),
@@ -146,6 +147,22 @@ function diskFindings(broker: Broker): HealthFinding[] {
     : `Broker ${nodeId} is low on disk space (${freeSpaceText}). ` +
       `It will reject writes if free space falls below ${formatMib(freeBytesMin)}`
   return [{ code: isLow ? 'disk-refusing' : 'disk-low', subject: { broker: nodeId }, what }]
+}
+
+function recoveryFindings({ recentRecoveries }: Broker): HealthFinding[] {
+  return reportWorst(
+    Map.groupBy(recentRecoveries, ({ topic }) => topic),
+    ([, all]) => all.length,
+    ([topic, all]) => {
+      const partitions = all.map(({ partition }) => partition).sort((a, b) => a - b)
+      return {
+        code: 'partition-recovered',
+        subject: { topic, partitions: partitions.slice(0, FINDING_PARTITIONS_MAX) },
+        what: `Topic ${topic} may have lost acknowledged records in the recovery of ${formatPartitionList(partitions)}`,
+        sinceMs: all[0].atMs,
+      }
+    },
+  )
 }
 
 function blockedMoveFindings({ blockedMoves, identity: { nodeId }, status }: Broker): HealthFinding[] {

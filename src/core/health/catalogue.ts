@@ -240,6 +240,16 @@ export const HEALTH_FINDING_CATALOGUE = {
       'retention (see `naru topic alter --help`).',
     prevent: 'Set `retentionBytes` on topics that keep growing.',
   },
+  'partition-recovered': {
+    severity: 'notice',
+    means:
+      'Within the last hour, a partition resumed from a replica that may lack acknowledged records. Either all replicas ' +
+      'of a topic with `flush: os` lost power, or an operator accepted the loss.',
+    doNext:
+      'Run `naru topic describe TOPIC --json`. Earlier records from the offset `resumedAt` on are lost. Produce them ' +
+      'again if they are still needed.',
+    prevent: 'Use `flush: group` and a replication factor of 3 for important topics.',
+  },
   'move-blocked': {
     severity: 'notice',
     means:

@@ -17,8 +17,8 @@ export const METRIC_ALERT_CATALOGUE = {
   'unclean-election': {
     severity: 'critical',
     means:
-      'An operator forced an out-of-sync replica to become a partition leader. Acknowledged records that this ' +
-      'replica did not have are lost.',
+      'An operator, or a power loss under `flush: os`, made an out-of-sync replica a partition leader. Acknowledged ' +
+      'records that this replica did not have are lost.',
     doNext:
       "Search the new leader's log for the event `partition-recovered`. Its `lostFrom` field is the first lost " +
       'offset. Produce the lost records again from their source.',

@@ -403,6 +403,9 @@ export const METRIC_CATALOGUE = {
     'Number of rack placement warnings from the health check. Each warning means that the failure of one ' +
       'rack would stop writes. Updated every 10 s.',
   ),
+  naru_partitions_recovered: gauge(
+    'Number of partitions that resumed on this broker in the last hour, and may have lost acknowledged records.',
+  ),
   naru_moves_blocked: gauge(
     'Number of replicas that are not copied to this broker, because its disk has no room for them.',
   ),

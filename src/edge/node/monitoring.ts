@@ -43,6 +43,7 @@ export function startMonitoring(
   metrics.gauge('naru_partitions_hot', () => health.hotPartitions)
   metrics.gauge('naru_raft_voters_target', () => targetVoterCount([...broker.image.brokers()]))
   metrics.gauge('naru_brokers_impaired', () => health.countClusterFindings('broker-impaired'))
+  metrics.gauge('naru_partitions_recovered', () => broker.recentRecoveries.length)
   metrics.gauge('naru_moves_blocked', () => broker.blockedMoves.length)
   metrics.gauge('naru_rack_loss_risks', () => health.countClusterFindings('rack-loss-stops-writes'))
   metrics.gauge('naru_host_loss_risks', () => health.countClusterFindings('host-loss-stops-writes'))

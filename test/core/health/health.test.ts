@@ -406,6 +406,7 @@ test('peer-down is not reported for a link that broke a moment ago, whatever hap
       archives: { status: null, lacksStorage: () => false },
       corruptPartitions: () => [],
       blockedMoves: [],
+      recentRecoveries: [],
       nowMs: () => 0,
       peerUnreachableMs: () => ms,
       hostClockAheadMs: 0,

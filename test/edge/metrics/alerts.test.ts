@@ -56,6 +56,7 @@ const FIRING_SCENARIOS: Readonly<Record<keyof typeof ALERT_RULES, AlertScenario>
   },
   'broker-impaired': singleSeriesScenario('naru_brokers_impaired{instance="a"}', '1x60'),
   'peer-down': singleSeriesScenario('naru_peer_up{instance="a", peer="2"}', '0x60'),
+  'partition-recovered': singleSeriesScenario('naru_partitions_recovered{instance="a"}', '1x60'),
   'move-blocked': singleSeriesScenario('naru_moves_blocked{instance="a"}', '1x60', '30m'),
   'restore-unfinished': singleSeriesScenario('naru_restores_unfinished{instance="a"}', '1x60', '30m'),
   'kafka-listener-missing': singleSeriesScenario('naru_kafka_listeners_missing{instance="a"}', '1x60', '30m'),

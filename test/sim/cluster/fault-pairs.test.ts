@@ -43,6 +43,19 @@ test('a rebuild that does not fit waits, is reported, and finishes when the volu
   scenario.heal()
 })
 
+test('a rebuild goes to another broker if its first target has no room', () => {
+  const scenario = new FaultPairScenario(1, { brokers: 5 })
+  const { cluster } = scenario
+  scenario.inject('crowded-disks', cluster.brokers[0], 1)
+  for (const { disk } of cluster.brokers) disk.totalBytes *= 3
+  const { disk } = cluster.brokers[3]
+  disk.totalBytes = Math.ceil(disk.usedBytes / 0.88)
+  cluster.pass(10_000)
+  scenario.inject('killed', cluster.brokers[2])
+  cluster.until('the rebuild has finished', 30_000, () => [...cluster.image!.partitionsOn(3)].length === 0)
+  scenario.heal()
+})
+
 test('a controller whose disk hangs resigns, although the election needs the vote of a slow broker', () => {
   const scenario = new FaultPairScenario(1, { brokers: 3 })
   const { brokers } = scenario.cluster
@@ -94,6 +107,7 @@ test.each([0, 1, 2])(
     brokers[2].start()
     cluster.until('all replicas are in sync', 15_000, () => partitions().every(({ isr }) => isr.length === 3))
     expect(partitions().map(({ losses }) => losses?.map(({ offset }) => offset))).toEqual([[1], [1], [1]])
+    expect(findingsOf(cluster, 'partition-recovered').flatMap(({ subject }) => subject.partitions)).toHaveLength(3)
     cluster.pass(1_000)
     expect(cluster.finish(Promise.all([0, 1, 2].map(write)))).toEqual([null, null, null])
   },

@@ -30,6 +30,7 @@ import type { CoordinatorServiceLifecycle } from '../../services/coordinator/ind
 import { TopicCommandService } from '../../services/topics/index.ts'
 import type { BrokerOptions } from '../options.ts'
 import type { ClusterComponents } from './cluster.ts'
+import { hasFeature } from '../../cluster/metadata/index.ts'
 
 export interface ReplicaComponents extends ClusterComponents {
   readonly waiting: FetchWaitManager
@@ -97,6 +98,10 @@ export function createReplicas(
     },
     space,
     leaderSizes: (topic) => later().fetchPath.statuses(topic),
+    declineMoves(partitions) {
+      if (hasFeature(metadata.image, 'declinedMoves'))
+        void forwarding.submit({ kind: 'decline-moves', nodeId, partitions })
+    },
     catchUpBytesPerS: settings.replicationBytesPerS ?? 0,
     hasLease: () => member.hasLease,
   })

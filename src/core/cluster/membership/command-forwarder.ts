@@ -303,7 +303,8 @@ function validateSender(from: Peer, command: ControllerCommand): ControllerComma
   const { kind } = command
   const isOfLeader =
     kind === 'alter-partition' || kind === 'resume-partitions' || kind === 'end-partitions' || kind === 'leave-leads'
-  if (kind !== 'register-broker' && kind !== 'broker-heartbeat' && !isOfLeader) return command
+  if (kind !== 'register-broker' && kind !== 'broker-heartbeat' && kind !== 'decline-moves' && !isOfLeader)
+    return command
   if (command.nodeId !== from.nodeId)
     throw new InvalidPeerMessageError(`broker ${from.nodeId} sent a command on behalf of another broker`)
   if (kind !== 'register-broker') return command

@@ -81,6 +81,7 @@ import {
   withPartitionEnds,
   withResize,
 } from './topics/resizing.ts'
+import { DeclinedMoves } from './placement/declined-moves.ts'
 
 export interface ClusterMachineOptions {
   /** The id of the local broker. */
@@ -103,6 +104,7 @@ export interface ClusterMachineOptions {
 export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage> {
   readonly #options: ClusterMachineOptions
   readonly #state: ClusterState
+  readonly #declinedMoves = new DeclinedMoves()
   /** Grows until a resize of the topic succeeds. It affects only a timer, so snapshots omit it. */
   readonly #sealingTimeout = new GrowingTimeout<TopicId>(GROWING_TIMEOUTS.sealing, () => 0)
 
@@ -163,7 +165,7 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
       case 'end-quiet-period':
         return decideEndQuietPeriod(image, command)
       case 'rebuild-step':
-        return decideRebuildStep(image, command)
+        return decideRebuildStep(image, command, this.#declinedMoves)
       case 'grow-replicas':
         return decideAddMissingReplicas(image)
       case 'alter-partition':
@@ -174,6 +176,9 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
         return decideMoveLeader(image, command)
       case 'recover-partition':
         return decideRecoverPartition(image, command)
+      case 'decline-moves':
+        this.#declinedMoves.add(image, command)
+        return { records: [], reply: { kind: 'done' } }
       case 'resume-partitions':
         return decideResumePartitions(image, command)
       case 'balance-leaders':
@@ -191,7 +196,7 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
       case 'drain-broker':
         return decideDrainBroker(image, command)
       case 'drain-step':
-        return decideDrainStep(image, command)
+        return decideDrainStep(image, command, this.#declinedMoves)
       case 'forget-broker':
         return decideUnregisterBroker(image, command)
       case 'raise-feature-level':

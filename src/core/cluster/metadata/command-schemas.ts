@@ -225,6 +225,14 @@ const BROKER_COMMANDS = {
       limits.PARTITIONS_PER_TOPIC_MAX,
     ),
   },
+  /** Sent repeatedly by a broker whose disk has no room for these moving partitions (feature level 9). */
+  'decline-moves': {
+    nodeId: isNodeId,
+    partitions: listOf(
+      objectWith({ topicId: isTopicIdField, partition: isPartitionNumber }),
+      limits.PARTITIONS_PER_TOPIC_MAX,
+    ),
+  },
   /** Sent by a leader to report where its read-only partitions end (feature level 8). */
   'end-partitions': {
     nodeId: isNodeId,

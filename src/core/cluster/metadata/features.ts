@@ -147,6 +147,8 @@ export const FEATURE_LEVELS = {
   storedRates: 9,
   /** Brokers compare the logs of a `flush: os` partition whose replicas have all lost power. */
   powerLossRecovery: 9,
+  /** A broker tells the controller which moves do not fit on its disk. */
+  declinedMoves: 9,
   /** Records with their own idempotency keys share a batch, which has a `recordKeys` entry. */
   sharedKeyBatches: 9,
   /** HTTP receives and settlements use the coordinator call, and a receive call can carry acknowledgements. */

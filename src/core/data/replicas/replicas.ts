@@ -70,6 +70,8 @@ interface TopicUpdate {
 }
 
 export class ReplicaManager {
+  /** When this broker was elected with accepted data loss, for each partition for which it was. */
+  readonly recoveries = new Map<string, { topicId: TopicId; partition: number; atMs: number }>()
   readonly #options: ReplicaManagerOptions
   readonly #partitions = new Map<TopicId, Map<number, LocalPartition>>()
   /** The routes of the topics in which this broker leads partitions. */
@@ -394,6 +396,7 @@ export class ReplicaManager {
     if (election !== 'unclean') return
     const { partition } = after
     const lostFrom = this.localPartition(topic.id, partition)?.live.endOffset ?? 0
+    this.recoveries.set(`${topic.id}/${partition}`, { topicId: topic.id, partition, atMs: world.clock.now() })
     world.events.warn('partition-recovered', { topic: topic.name, partition, lostFrom })
   }
 

@@ -15,6 +15,8 @@ export interface MoveSpaceContext {
   readonly space: Pick<DiskSpaceMonitor, 'freeBytes' | 'totalBytes' | 'spareBytes'>
   /** Returns the size of each partition's log on its leader. It omits leaders that do not respond. */
   leaderSizes(topic: TopicImage): Promise<ReadonlyMap<number, { readonly bytes: number }>>
+  /** Tells the controller about blocked moves of one topic, so that it can choose another broker. */
+  declineMoves(partitions: Pick<LocalPartition, 'topicId' | 'partition'>[]): void
 }
 
 export interface BlockedMove {
@@ -91,6 +93,11 @@ export class MoveSpaceGuard {
       spareBytes -= remainingBytes(replica, move)
       this.#resume(replica)
     }
+    const blocked = waiting.flatMap(([{ topicId, partition }, { state }]) =>
+      state === 'blocked' ? { topicId, partition } : [],
+    )
+    for (const partitions of Map.groupBy(blocked, ({ topicId }) => topicId).values())
+      this.#context.declineMoves(partitions)
   }
 
   #isMoving({ isClosed, image }: LocalPartition): boolean {

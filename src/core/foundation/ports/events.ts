@@ -459,12 +459,12 @@ export const LOG_EVENT_CATALOGUE = {
     'folder offset highWatermark',
   ),
   'partition-recovered': warn(
-    'An operator forced an unclean leader election, so acknowledged records may have been lost. The `lostFrom` ' +
-      'field gives the first offset that may be affected. Produce the lost records again.',
+    'An operator, or a power loss under `flush: os`, forced an unclean leader election, so acknowledged records may ' +
+      'have been lost. The `lostFrom` field gives the first offset that may be affected. Produce the lost records again.',
     'topic partition lostFrom',
   ),
   'partition-resumed': info(
-    'A partition accepts requests again after an operator accepted data loss. New records begin at `offset`, and ' +
+    'A partition accepts requests again after an accepted data loss. New records begin at `offset`, and ' +
       'queues and consumer groups continue there. Acknowledged records may be missing from `lostFrom` on.',
     'topic partition offset lostFrom',
   ),

@@ -12,6 +12,7 @@ import type { BrokerImage, ClusterImage, PartitionImage, TopicImage } from '../i
 import { isImpaired } from '../broker-condition.ts'
 import { replicasChangedRecord } from '../placement/alter-partition.ts'
 import { withAcceptedLoss } from '../placement/data-loss.ts'
+import type { DeclinedMoves } from '../placement/declined-moves.ts'
 import {
   electLeader,
   isEligibleReplica,
@@ -28,7 +29,7 @@ import {
   type OperatorDecision,
   refuseOperation,
 } from '../placement/reassignment.ts'
-import { type ClusterRecord } from '../records.ts'
+import type { ClusterRecord } from '../records.ts'
 import { PENDING_REPLACEMENT_DIRECTORY_ID } from './brokers.ts'
 
 const DRAIN_STEP_INTERVAL_MS = 1_000
@@ -89,6 +90,7 @@ export function drainStepTimer(nodeId: number): TimerChange<ClusterCommand> {
 export function decideDrainStep(
   image: ClusterImage,
   { nodeId }: ClusterCommandOf<'drain-step'>,
+  declined: DeclinedMoves,
 ): StateMachineDecision<ClusterRecord, BrokerReply, ClusterCommand> {
   const reply = { kind: 'done' } as const
   if (image.broker(nodeId)?.drains !== 'replicas') return { records: [], reply }
@@ -97,6 +99,7 @@ export function decideDrainStep(
     nodeId,
     [...image.partitionsOn(nodeId)],
     nodeIdsOf(candidateBrokers(image, nodeId)),
+    declined,
   )
   return { records, reply, timers: [drainStepTimer(nodeId)] }
 }
@@ -112,6 +115,7 @@ export function rebuildStepTimer(nodeId: number, afterMs: number): TimerChange<C
 export function decideRebuildStep(
   image: ClusterImage,
   { nodeId }: ClusterCommandOf<'rebuild-step'>,
+  declined: DeclinedMoves,
 ): StateMachineDecision<ClusterRecord, BrokerReply, ClusterCommand> {
   const reply = { kind: 'done' } as const
   if (!hasFeature(image, 'replication') || image.broker(nodeId)?.isFenced !== true) return { records: [], reply }
@@ -128,29 +132,42 @@ export function decideRebuildStep(
   const movable = [...image.partitionsOn(nodeId)].filter(
     ([, known]) => known.leader !== null && (known.removing.includes(nodeId) || keepsRacks(known)),
   )
-  const records = startMovesOff(image, nodeId, movable, candidates)
+  const records = startMovesOff(image, nodeId, movable, candidates, declined)
   return { records, reply, timers: [rebuildStepTimer(nodeId, DRAIN_STEP_INTERVAL_MS)] }
 }
 
-/** Starts to move the broker's replicas of the next few `hosted` partitions to `candidates`. */
+/**
+ * Starts to move the broker's replicas of the next few `hosted` partitions to `candidates`. A move that its target has
+ * declined takes no slot, and goes to another candidate if one keeps the partition on as many racks.
+ */
 function startMovesOff(
   image: ClusterImage,
   nodeId: number,
   hosted: readonly (readonly [TopicImage, PartitionImage])[],
   candidates: ReadonlySet<number>,
+  declined: DeclinedMoves,
 ): ClusterRecord[] {
-  const freeSlots = CONCURRENT_MOVES_MAX - hosted.filter(([, known]) => known.removing.includes(nodeId)).length
-  if (freeSlots <= 0) return []
-  // Plan more moves than can start now, so that the early moves leave room for partitions with fewer choices.
-  const waiting = hosted
-    .filter(([, known]) => !known.removing.includes(nodeId) && canMoveReplica(known, nodeId, candidates))
-    .slice(0, PARTITIONS_PER_STEP)
-  if (waiting.length === 0) return []
-  const requests = waiting.map(([, known]) => {
+  declined.forgetEnded(image)
+  const rackCount = (ids: readonly number[]): number => new Set(ids.map((id) => image.broker(id)?.rack ?? id)).size
+  let freeSlots = CONCURRENT_MOVES_MAX
+  const waiting: (typeof hosted)[number][] = []
+  const requests = []
+  for (const [topic, known] of hosted) {
+    const isMoving = known.removing.includes(nodeId)
+    const full = isMoving ? declined.brokersOf(topic.id, known.partition) : null
+    const leaving = full === null ? nodeId : known.adding.find((id) => full.has(id) && !known.isr.includes(id))
+    if (leaving === undefined) freeSlots--
+    // Plan more moves than can start now, so that the early moves leave room for partitions with fewer choices.
+    if (leaving === undefined || waiting.length === PARTITIONS_PER_STEP) continue
     const wanted = targetReplicas(known)
-    const replicas = wanted.filter((id) => id !== nodeId)
-    return { count: wanted.length, replicas, candidates, rotation: known.partition }
-  })
+    const replicas = wanted.filter((id) => id !== leaving)
+    const isAlternative = (id: number): boolean => !full!.has(id) && rackCount([...replicas, id]) >= rackCount(wanted)
+    const takers = isMoving ? new Set(candidates.values().filter(isAlternative)) : candidates
+    if (!canMoveReplica(known, leaving, takers)) continue
+    waiting.push([topic, known])
+    requests.push({ count: wanted.length, replicas, candidates: takers, rotation: known.partition })
+  }
+  if (freeSlots <= 0 || waiting.length === 0) return []
   const targets = placeReplicasInCluster(
     image,
     requests,
