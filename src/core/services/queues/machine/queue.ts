@@ -96,9 +96,13 @@ export class QueueState {
     if (this.record!.isPurging === true || this.record!.isReordering === true) return 0
     if (paused && !(NARU_INJECT_BUGS && isBugInjected('ignore-pause'))) return 0
     if (inFlightMax === null || (NARU_INJECT_BUGS && isBugInjected('ignore-in-flight-limit'))) return Infinity
+    return Math.max(0, inFlightMax - this.leasedCount)
+  }
+
+  get leasedCount(): number {
     let leased = 0
     for (const { unacknowledgedCounts } of this.partitions.values()) leased += unacknowledgedCounts.leased
-    return Math.max(0, inFlightMax - leased)
+    return leased
   }
 
   /** Estimated memory of the unacknowledged records. */

@@ -24,7 +24,7 @@ export class QueueTurns {
   readonly #byKeyOrder: KeyOrderScheduler
   readonly #fair: FairScheduler
   #isUnkeyedTurn = false
-  /** The latest isolated job that was delivered in its turn. */
+  /** The isolated job that goes first if its receiver releases it. */
   #isolated: (RecordLocation & { readonly attempts: number }) | null = null
   #isOutOfTurn = false
 
@@ -82,9 +82,12 @@ export class QueueTurns {
     return selected
   }
 
-  /** A busy worker releases an isolated job, and asks again when it is idle. The job is therefore offered once out of turn. */
+  /**
+   * A busy worker releases an isolated job, and takes no other job for as long as it is offered that one. The job is
+   * therefore offered out of turn until it has been the only one in flight.
+   */
   #takeReleasedIsolated({ isSkipped }: SelectionOptions): RecordLocation | null {
-    if (this.#isolated === null || this.#queue.hasKeyLimits) return null
+    if (this.#isolated === null || this.#queue.record!.settings.ratePerKeyPerS !== null) return null
     const { partition, offset, attempts } = this.#isolated
     const record = this.#queue.partitions.get(partition)?.at(offset)
     if (record?.state === 'leased') return null
@@ -101,9 +104,11 @@ export class QueueTurns {
   /** Registers the delivery of a job that was ready in the state `record`. */
   noteDelivered(partition: number, offset: number, record: UnacknowledgedRecord, nowMs: number): void {
     const at = this.#queue.partitions.get(partition)
-    if (at === undefined || this.#queue.record === null || this.#isOutOfTurn) return
+    if (at === undefined || this.#queue.record === null) return
     const { keyHash, attempts } = record
-    if (needsIsolation(record, this.#queue.record.settings)) this.#isolated = { partition, offset, attempts }
+    if (needsIsolation(record, this.#queue.record.settings) && (!this.#isOutOfTurn || this.#queue.leasedCount > 1))
+      this.#isolated = { partition, offset, attempts }
+    if (this.#isOutOfTurn) return
     const kind = isReturning(record) || this.#scheduler === this.#byOffset ? 'returning' : 'fresh'
     this.#isUnkeyedTurn = keyHash !== undefined
     if (keyHash === undefined || !this.#queue.rotatesKeys) return this.#rotation.noteDelivered(kind, at, offset)
