@@ -118,10 +118,12 @@ test('after a resize, a group that has read the topic continues at the start of 
   ])
 })
 
-test('a commit past the end frees no record', () => {
+test.each([false, true])('a commit past the end frees no record (another group has read them: %p)', (isRead) => {
   rig.submit({ kind: 'alter-topic', name: 't', config: { keep: 'unfinished' } })
   expect(commit({ memberId: '', generationId: -1 })).toBeNull()
   rig.write('t', ['a', 'b'])
+  const topics = [{ name: 't', partitions: [{ committedOffset: 2 }] }]
+  if (isRead) rig.send('OffsetCommit', { groupId: 'other', generationIdOrMemberEpoch: -1, topics })
   rig.pass(600_000)
   expect(rig.values('t')).toEqual(['a', 'b'])
 })

@@ -1,4 +1,4 @@
-// How far the queues or groups of a topic have come. Every field is a minimum over the readers, so the answers of
+// How far the queues or groups of a topic have come. Every field is an extreme over the readers, so the answers of
 // several coordinators combine into one.
 
 import { type Infer, schema } from '../../foundation/base/index.ts'
@@ -16,6 +16,8 @@ export const PARTITION_PROGRESS_SCHEMA = {
   /** The leader epoch of the last record that was read, and of the last data loss that was noticed. Both reveal reused offsets. */
   epoch: nullable(isCount),
   lossEpoch: isCount,
+  /** The highest offset that a group has committed without an epoch, or 0. It may lie past the end of the log. */
+  uncheckedOffset: isCount,
 }
 
 export type PartitionProgress = Infer<typeof PARTITION_PROGRESS_SCHEMA>
@@ -39,6 +41,7 @@ export function combineProgress(entries: Iterable<PartitionProgress>): Partition
       nextOffset: Math.min(known.nextOffset, one.nextOffset),
       epoch: known.epoch === null ? one.epoch : Math.min(known.epoch, one.epoch ?? Infinity),
       lossEpoch: Math.min(known.lossEpoch, one.lossEpoch),
+      uncheckedOffset: Math.max(known.uncheckedOffset, one.uncheckedOffset),
     })
   }
   return [...combined.values()]

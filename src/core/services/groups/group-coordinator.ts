@@ -235,6 +235,7 @@ export class GroupCoordinator implements TimerListener {
           holder: { kind: 'group', name: group },
           epoch,
           lossEpoch: epoch ?? committed?.lossEpoch ?? 0,
+          uncheckedOffset: epoch === null ? nextOffset : 0,
         }
       }
     }

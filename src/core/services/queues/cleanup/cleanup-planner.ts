@@ -212,9 +212,10 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
   }
 
   /** Returns the offset up to which the readers have read the records of this log, and not others that were lost. */
-  #confirmedEnd({ local, committedEnd }: SurveyedReplica, { nextOffset, epoch, lossEpoch }: PartitionProgress): number {
+  #confirmedEnd({ local, committedEnd }: SurveyedReplica, progress: PartitionProgress): number {
+    const { nextOffset, epoch, lossEpoch, uncheckedOffset } = progress
     // A Kafka client may commit past the end, for example after its topic was replaced. That confirms no record.
-    if (epoch === null && nextOffset > local.live.endOffset) return 0
+    if (uncheckedOffset > local.live.endOffset) return 0
     const epochEnd = epoch === null ? undefined : local.live.endOffsetOfEpoch(epoch)?.endOffset
     const reusedOffset = firstReusedOffset(this.#context.image().losses(local.topicId, local.partition), lossEpoch)
     return Math.min(nextOffset, committedEnd, epochEnd ?? Infinity, reusedOffset)

@@ -22,6 +22,7 @@ function progressIn(queue: QueueState, partition: number): PartitionProgress {
     partition,
     nextOffset,
     firstOffset: firstHeld ?? nextOffset,
+    uncheckedOffset: 0,
     holder: { kind: 'queue', name: queue.name.queue },
     epoch: at?.epoch ?? null,
     lossEpoch: at?.lossEpoch ?? 0,
