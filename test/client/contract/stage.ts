@@ -93,11 +93,14 @@ export class Stage {
   async request<Answer = unknown>(key: string, method: string, path: string, body?: object): Promise<Answer> {
     const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json' }
     const deadline = Date.now() + WAIT_TIMEOUT_MS
-    for (;;) {
+    for (let mayHaveRun = false; ;) {
       const response = await fetch(this.brokers[0] + path, { method, headers, body: JSON.stringify(body) ?? null })
       const text = await response.text()
       if (response.ok) return JSON.parse(text || 'null')
-      if (!JSON.parse(text).retryable || Date.now() > deadline) throw new Error(`${method} ${path}: ${text}`)
+      if (mayHaveRun && method === 'DELETE' && response.status === 404) return null as Answer
+      const { retryable, outcome } = JSON.parse(text)
+      mayHaveRun ||= outcome === 'unknown'
+      if (!retryable || Date.now() > deadline) throw new Error(`${method} ${path}: ${text}`)
       await sleep(200)
     }
   }

@@ -90,7 +90,10 @@ beforeEach(async () => {
   acknowledged = []
   expect(await runExample('cluster')).toBe(readDocExampleOutput('cluster'))
   await Promise.all([...brokers.values()].map((broker) => broker.ready(WAIT_TIMEOUT_MS)))
-  await produce()
+  // Creating the topic fails without effect if a busy machine makes the new cluster lose its controller.
+  await produce().catch((error: Error) =>
+    error.message.includes('"code":"no-leader"') ? produce() : Promise.reject(error),
+  )
 })
 
 afterEach(async () => {
