@@ -2481,7 +2481,7 @@ export type QueueDeleted = {
     queue: string;
 };
 
-export type QueueOrder = {
+export type QueueOrderChange = {
     /**
      * Delivery order. With `key`, records with the same key are delivered one at a time.
      */
@@ -8976,7 +8976,7 @@ export type PurgeQueueResponses = {
 export type PurgeQueueResponse = PurgeQueueResponses[keyof PurgeQueueResponses];
 
 export type SetQueueOrderData = {
-    body: QueueOrder;
+    body: QueueOrderChange;
     path: {
         /**
          * Name of the topic.

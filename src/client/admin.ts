@@ -164,7 +164,7 @@ export class Admin {
   }
 
   /** Changes the delivery order of a queue. Its jobs keep their state. */
-  setQueueOrder(topic: string, queue: string, order: api.QueueOrder['order']): Promise<api.Queue> {
+  setQueueOrder(topic: string, queue: string, order: api.QueueOrderChange['order']): Promise<api.Queue> {
     return this.#idempotent((request) => api.setQueueOrder({ ...request, path: { topic, queue }, body: { order } }))
   }
 

@@ -76,7 +76,7 @@ export const QueuePutOpenApiSchema = z
 
 export const QueueOrderRequestSchema = z
   .strictObject({ order: z.enum(QUEUE_SETTINGS.order.choices).describe(QUEUE_SETTINGS.order.summary) })
-  .openapi('QueueOrder')
+  .openapi('QueueOrderChange')
 
 const receipts = z
   .array(ReceiptSchema)

@@ -6,10 +6,12 @@ import { ACTIONS, GRANTS_MAX, GRANT_PATTERNS_MAX, QUOTA_MAX } from '../../../cor
 import { limits } from '../../../core/foundation/base/index.ts'
 import { TopicNameSchema } from './topics.ts'
 
-const Patterns = z
-  .array(z.string().regex(/^(?:[A-Za-z0-9._~-]{1,249}\*?|\*)$/, 'must be a name, a prefix followed by *, or * alone'))
-  .max(GRANT_PATTERNS_MAX)
-  .describe('Topics that the grant applies to: exact names, prefixes followed by `*`, or `*` for all.')
+function patternList(pattern: RegExp): z.ZodOptional<z.ZodArray<z.ZodString>> {
+  return z
+    .array(z.string().regex(pattern, 'must be a name, a prefix followed by *, or * alone'))
+    .max(GRANT_PATTERNS_MAX)
+    .optional()
+}
 
 const GrantSchema = z
   .strictObject({
@@ -23,8 +25,10 @@ const GrantSchema = z
           '`work`, to receive and settle jobs, and `consume`, which also allows creating and changing the queue. ' +
           'Cluster actions are `monitor`, `operate` and `access`.',
       ),
-    topics: Patterns.optional(),
-    groups: Patterns.optional().describe(
+    topics: patternList(/^(?:[A-Za-z0-9._-]{1,249}\*?|\*)$/).describe(
+      'Topics that the grant applies to: exact names, prefixes followed by `*`, or `*` for all.',
+    ),
+    groups: patternList(/^(?:[A-Za-z0-9._~-]{1,249}\*?|\*)$/).describe(
       'Consumer groups and queues that the grant applies to: exact names, prefixes followed by `*`, or `*` for all.',
     ),
     cluster: z
