@@ -3,12 +3,36 @@
 
 declare const SwaggerUIBundle: (options: Record<string, unknown>) => void
 
+/** The parts of Swagger UI's plugin API that this page uses. */
+interface PluginSystem {
+  React: { createElement(component: unknown, props: object): unknown }
+}
+interface OperationsByTag {
+  keys(): Iterable<string>
+  filter(isKept: (operations: unknown, tag: string) => boolean): OperationsByTag
+}
+interface OperationsProps {
+  specSelectors: { taggedOperations(): OperationsByTag }
+}
+
+/** Renders one list per tag. Of a long list, Swagger UI renders only the visible rows, which defeats the browser's search. */
+function splitByTag(list: unknown, { React }: PluginSystem): (props: OperationsProps) => unknown[] {
+  return (props) => {
+    const all = props.specSelectors.taggedOperations()
+    return Array.from(all.keys(), (key) => {
+      const taggedOperations = (): OperationsByTag => all.filter((_, tag) => tag === key)
+      return React.createElement(list, { ...props, key, specSelectors: { ...props.specSelectors, taggedOperations } })
+    })
+  }
+}
+
 async function show(): Promise<void> {
   const response = await fetch('openapi.json')
   const description = (await response.json()) as Record<string, unknown>
   SwaggerUIBundle({
     dom_id: '#reference',
     spec: { ...description, servers: [{ url: new URL('.', document.baseURI).href.slice(0, -1) }] },
+    plugins: [{ wrapComponents: { operations: splitByTag } }],
     deepLinking: true,
     docExpansion: 'list',
     defaultModelsExpandDepth: 0,
