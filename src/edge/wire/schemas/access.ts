@@ -28,7 +28,7 @@ const GrantSchema = z
     topics: patternList(/^(?:[A-Za-z0-9._-]{1,249}\*?|\*)$/).describe(
       'Topics that the grant applies to: exact names, prefixes followed by `*`, or `*` for all.',
     ),
-    groups: patternList(/^(?:[A-Za-z0-9._~-]{1,249}\*?|\*)$/).describe(
+    groups: patternList(/^(?:(?:[A-Za-z0-9._-]|~[0-9A-F]{2}){1,249}\*?|\*)$/).describe(
       'Consumer groups and queues that the grant applies to: exact names, prefixes followed by `*`, or `*` for all.',
     ),
     cluster: z
