@@ -122,7 +122,9 @@ export function startDeterministicProxy(url: string, aliases: Readonly<Record<st
       if (canned !== undefined) return Response.json(canned)
       const path = pathname.replaceAll(/[^/]+/g, (part) => aliases[part] ?? part)
       headers.delete('transfer-encoding')
-      const answer = await fetch(url + path + search, { method, headers, proxy: '', ...(body.length > 0 && { body }) })
+      // The rates are replaced, and the order of the real ones depends on timing.
+      const query = search.replace('sort=in&', 'stats=true&')
+      const answer = await fetch(url + path + query, { method, headers, proxy: '', ...(body.length > 0 && { body }) })
       if (answer.headers.get('content-type')?.startsWith('application/json') !== true) return answer
       return Response.json(JSON.parse(await answer.text(), steady), { status: answer.status })
     },

@@ -36,6 +36,8 @@ let wrongSecretBroker: BrokerProcess
 beforeAll(async () => {
   cluster = new ClusterProcesses(TLS, {}, CERTIFICATE)
   const flags = (id: number): string[] => [
+    '--kafka-port',
+    '0',
     '--archive',
     `file://${join(cluster.folder, 'archive')}`,
     '--audit-file',
