@@ -14,7 +14,7 @@ const PAGES: Readonly<Record<string, string>> = {
   limits: renderLimitsPage(),
   metrics: renderMetricsPage(),
   'log-events': renderLogEventsPage(),
-  kafka: renderKafkaPage(),
+  'kafka-protocol': renderKafkaPage(),
   cli: await renderCliPage(),
 }
 

@@ -240,6 +240,12 @@ test('the repository root contains exactly the expected entries', () => {
 describe('documents', () => {
   const documents = tracked.filter((path) => path.endsWith('.md'))
 
+  test('no two pages of the manual have the same file name, which is their address on a broker', () => {
+    const pages = documents.filter((path) => path.startsWith('docs/') && !path.endsWith('/README.md'))
+    const byName = Map.groupBy(pages, (path) => path.split('/').at(-1))
+    expect([...byName.values()].filter((paths) => paths.length > 1)).toEqual([])
+  })
+
   test('every file that a document names in backticks exists', () => {
     const missing = documents.flatMap((path) =>
       findFileNames(readText(path))
