@@ -424,6 +424,19 @@ export type Topic = {
         /**
          * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
          */
+        compactionLagMsMax?: {
+            /**
+             * Effective value of the setting.
+             */
+            value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
+            source: 'topic' | 'broker' | 'default';
+        };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
         kafkaProducers?: {
             /**
              * Effective value of the setting.
@@ -699,6 +712,10 @@ export type TopicConfigPatch = {
      */
     compactionLagMs?: number;
     /**
+     * Compaction runs once a new record is this old and its segment is closed, which bounds how long a replaced or deleted value stays on disk. With -1, compaction waits until the log has doubled in size.
+     */
+    compactionLagMsMax?: -1 | number;
+    /**
      * Set to "on" when a Kafka client creates the topic or writes to it. Kafka producers would keep writing to closed partitions, so such a topic can gain partitions, but cannot be resized or have a partition retired.
      */
     kafkaProducers?: 'off' | 'on';
@@ -804,6 +821,10 @@ export type TopicConfigChange = {
      * Compaction keeps every record for at least this long, so that consumers that lag less see every change.
      */
     compactionLagMs?: number | null;
+    /**
+     * Compaction runs once a new record is this old and its segment is closed, which bounds how long a replaced or deleted value stays on disk. With -1, compaction waits until the log has doubled in size.
+     */
+    compactionLagMsMax?: -1 | number | null;
     /**
      * Set to "on" when a Kafka client creates the topic or writes to it. Kafka producers would keep writing to closed partitions, so such a topic can gain partitions, but cannot be resized or have a partition retired.
      */

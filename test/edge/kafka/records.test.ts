@@ -147,6 +147,25 @@ test('a search by time finds the first record at or after it, while unordered ti
   fc.assert(property, { numRuns: 100, endOnFailure: true })
 })
 
+test.each([
+  ['300000', false],
+  ['9223372036854775807', true],
+])('with max.compaction.lag.ms=%s, a quiet topic keeps a deleted value: %p', (lag, isKept) => {
+  const settings = { 'cleanup.policy': 'compact', 'segment.ms': '60000', 'max.compaction.lag.ms': lag }
+  const configs = Object.entries(settings).map(([name, value]) => ({ name, value }))
+  rig.send('CreateTopics', { topics: [{ name: 'c', numPartitions: 1, replicationFactor: 1, configs }] })
+  rig.write(
+    'c',
+    numbers(100).map((value) => ({ key: value, value })),
+  )
+  rig.pass(600_000)
+  rig.write('c', [{ key: '7', value: null }])
+  rig.pass(200_000)
+  expect(rig.values('c')).toContain('7')
+  rig.pass(200_000)
+  expect(rig.values('c').includes('7')).toBe(isKept)
+})
+
 test('compaction spares records for min.compaction.lag.ms', () => {
   const settings = { 'cleanup.policy': 'compact', 'segment.ms': '60000', 'min.compaction.lag.ms': '3600000' }
   const configs = Object.entries(settings).map(([name, value]) => ({ name, value }))

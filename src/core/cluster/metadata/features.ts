@@ -153,7 +153,7 @@ export const FEATURE_LEVELS = {
   sharedKeyBatches: 9,
   /** HTTP receives and settlements use the coordinator call, and a receive call can carry acknowledgements. */
   httpQueueCalls: 9,
-  /** Kafka addresses, producer ids and group members, and the topic settings `kafkaProducers` and `compactionLagMs`. */
+  /** Kafka addresses, producer ids and group members, the topic setting `kafkaProducers`, and compaction lags. */
   kafka: 9,
   /** The topic setting `keep`, and the removal of finished records from between unfinished ones. */
   keepUnfinished: 9,

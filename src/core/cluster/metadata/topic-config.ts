@@ -25,6 +25,7 @@ export interface TopicConfig {
   writerHeader: 'off' | 'on'
   keyIndex: 'off' | 'on'
   compactionLagMs: number
+  compactionLagMsMax: number
   kafkaProducers: 'off' | 'on'
   keep: 'recent' | 'unfinished' | 'both'
   overdueBytesMax: number
@@ -262,6 +263,17 @@ export const TOPIC_SETTINGS: TopicSettings = {
     max: YEARS_MS,
     orNone: false,
     about: 'Compaction keeps every record for at least this long, so that consumers that lag less see every change.',
+  },
+  compactionLagMsMax: {
+    kind: 'integer',
+    unit: 'ms',
+    default: -1,
+    min: 1_000,
+    max: YEARS_MS,
+    orNone: true,
+    about:
+      'Compaction runs once a new record is this old and its segment is closed, which bounds how long a replaced or ' +
+      'deleted value stays on disk. With -1, compaction waits until the log has doubled in size.',
   },
   kafkaProducers: {
     kind: 'choice',

@@ -12,6 +12,8 @@ export interface PartitionConfig extends CleanupConfig {
   idempotencyMs: number
   /** The age below which compaction keeps every record. */
   compactionLagMs?: number
+  /** The age at which an uncompacted record in a closed segment starts a compaction, or -1. */
+  compactionLagMsMax?: number
   overdueBytesMax?: number
 }
 
@@ -28,6 +30,8 @@ const RETENTION_MARGIN_MS = 60_000
 const COMMIT_TIMEOUT_MS = 10_000
 
 export class PartitionMaintenance {
+  /** The records below this offset were older than `compactionLagMsMax` at the last maintenance. */
+  compactionOverdueEnd = 0
   readonly #log: Log
   readonly #keeper: ProducerStateManager
   readonly #context: LogContext
@@ -73,9 +77,11 @@ export class PartitionMaintenance {
       this.#keeper.expire(clock.stampMs(appendedAtMax) - config.idempotencyMs)
       await this.#saveAfterDeletion()
       if (this.#keeper.transactions.abortedCount > 0) this.#forgetAborted()
-      const { cleanup, compactionLagMs: lagMs = 0 } = config
-      if (cleanup !== 'delete' && lagMs > 0)
-        this.#aged = { lagMs, endOffset: await this.#log.offsetAtTime(clock.stampMs(appendedAtMax) - lagMs) }
+      const { cleanup, compactionLagMs: lagMs = 0, compactionLagMsMax: lagMsMax = -1 } = config
+      if (cleanup === 'delete') return
+      const nowMs = clock.stampMs(appendedAtMax)
+      if (lagMs > 0) this.#aged = { lagMs, endOffset: await this.#log.offsetAtTime(nowMs - lagMs) }
+      this.compactionOverdueEnd = lagMsMax < 0 ? 0 : await this.#log.offsetAtTime(nowMs - lagMsMax)
     })
   }
 

@@ -618,7 +618,10 @@ export class Partition extends ReadablePartition implements LogListener {
       return this.release !== null && !this.isLoading && cleaner.isDue(this.#cleanableRange)
     // Compaction could remove a tombstone that the index has yet to read.
     if (this.#keyIndex?.state === 'loading') return false
-    return this.cleanupBounds.compaction >= compactor.cleanEnd && compactor.isDue(this.#compactableEnd, this.stableEnd)
+    return (
+      this.cleanupBounds.compaction >= compactor.cleanEnd &&
+      compactor.isDue(this.#compactableEnd, this.stableEnd, this.#housekeeping.compactionOverdueEnd)
+    )
   }
 
   get #cleanableRange(): Record<'from' | 'upTo', number> {

@@ -71,6 +71,11 @@ export const MAPPED_SETTINGS: ReadonlyMap<string, MappedSetting> = new Map(
       format: ({ compression }) => (compression === 'none' ? 'uncompressed' : compression),
     },
     'delete.retention.ms': integerSetting('deleteRetentionMs', 'long', 0),
+    'max.compaction.lag.ms': {
+      ...integerSetting('compactionLagMsMax', 'long', 1),
+      // Kafka rejects -1 for this setting.
+      format: ({ compactionLagMsMax }) => String(compactionLagMsMax < 0 ? 2n ** 63n - 1n : compactionLagMsMax),
+    },
     'max.message.bytes': integerSetting('recordBytesMax', 'int', 0),
     'min.compaction.lag.ms': integerSetting('compactionLagMs', 'long', 0),
     'min.insync.replicas': integerSetting('minInSyncReplicas', 'int', 1),
@@ -102,7 +107,6 @@ const IGNORED_SETTINGS: ReadonlyMap<string, RegExp> = new Map(
     'leader.replication.throttled.replicas': REPLICA_LIST,
     'local.retention.bytes': INTEGER,
     'local.retention.ms': INTEGER,
-    'max.compaction.lag.ms': COUNT,
     'max.decompressed.message.bytes': COUNT,
     'message.downconversion.enable': BOOLEAN,
     'message.format.version': /^[\w.-]+$/,

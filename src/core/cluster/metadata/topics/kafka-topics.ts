@@ -13,7 +13,7 @@ export const KAFKA_PARTITIONS_MESSAGE =
 export function validateKafkaSettingsLevel(image: ClusterImage, given: TopicConfigPatch): InvalidField[] {
   if (hasFeature(image, 'kafka')) return []
   const message = 'requires feature level 9. Upgrade all brokers, then run `naru cluster upgrade`.'
-  return (['kafkaProducers', 'compactionLagMs'] as const)
+  return (['kafkaProducers', 'compactionLagMs', 'compactionLagMsMax'] as const)
     .filter((key) => given[key] !== undefined)
     .map((key) => ({ pointer: `/config/${key}`, code: 'unknown', message }))
 }

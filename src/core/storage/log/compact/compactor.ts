@@ -94,10 +94,10 @@ export class Compactor implements CompactionTarget {
   }
 
   /**
-   * Returns true if enough dirty data has accumulated below the committed offset `upTo`, or if fully replicated
-   * tombstones can be removed.
+   * Returns true if enough dirty data has accumulated below the committed offset `upTo`, if any of it is below
+   * `overdueEnd`, or if fully replicated tombstones can be removed.
    */
-  isDue(upTo: number, stableEnd = Number.POSITIVE_INFINITY): boolean {
+  isDue(upTo: number, stableEnd = Number.POSITIVE_INFINITY, overdueEnd = 0): boolean {
     if (this.#log.config.cleanup === 'delete' || !this.isReady) return false
     const { end, nextHorizon } = this.#checkpoint.fields
     let clean = 0
@@ -106,7 +106,8 @@ export class Compactor implements CompactionTarget {
       if (segmentEnd <= end) clean += segment.bytes
       else dirty += segment.bytes
     }
-    return (dirty > 0 && dirty >= clean) || (clean > 0 && end <= stableEnd && this.#isReached(nextHorizon))
+    if (dirty > 0 && (dirty >= clean || end < overdueEnd)) return true
+    return clean > 0 && end <= stableEnd && this.#isReached(nextHorizon)
   }
 
   /**
