@@ -4,6 +4,7 @@
 import { limits } from '../foundation/base/index.ts'
 import type { Broker } from '../broker/index.ts'
 import type { Partition } from '../storage/partition/index.ts'
+import type { CapacityName } from './capacity-names.ts'
 import type { HealthFindingSubject } from './finding.ts'
 
 /** The fraction of a limit from which its use is reported. */
@@ -131,6 +132,25 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
         const topic = image.topicById(topicId)?.name
         if (topic !== undefined)
           yield { used: count, max: limits.QUEUE_RATE_LIMITED_KEYS_MAX, subject: { topic, queue } }
+      }
+    },
+  },
+  queueCancelledSpansMax: {
+    counts: 'spans of 1,024 offsets with cancelled jobs that the queue has yet to pass',
+    per: 'partition',
+    atLimit: 'Jobs in further spans cannot be cancelled.',
+    remedy: 'Let the workers catch up, or purge the queue.',
+    *measure({ queues, image }) {
+      for (const coordinator of queues.coordinators.all()) {
+        for (const { topicId, queue, partition, count } of coordinator.cancelledSpanCounts()) {
+          const topic = image.topicById(topicId)?.name
+          if (topic === undefined) continue
+          yield {
+            used: count,
+            max: limits.QUEUE_CANCELLED_SPANS_MAX,
+            subject: { topic, queue, partitions: [partition] },
+          }
+        }
       }
     },
   },
@@ -413,7 +433,7 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     remedy: 'Run fewer idle workers, or add brokers.',
     measure: (_, { calls }) => [{ used: calls, max: limits.FORWARDED_CALLS_MAX }],
   },
-}
+} satisfies Record<CapacityName, Capacity>
 
 function describeBlockedEviction(offset: number | null): NonNullable<CapacityUse['obstacle']> | null {
   if (offset === null) return null

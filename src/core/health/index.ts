@@ -9,6 +9,7 @@ export {
   clockFinding,
   type HostMeasurements,
 } from './broker-findings.ts'
+export type { CapacityName, FillingLimit } from './capacity-names.ts'
 export { CAPACITIES, CAPACITY_NOTICE_SHARE, type EdgeCounts } from './capacities.ts'
 export { type HealthFindingCode, type HealthFindingDefinition, HEALTH_FINDING_CATALOGUE } from './catalogue.ts'
 export { GROUP_STUCK_MS, TRANSACTION_HANG_MS } from './coordinator-findings.ts'

@@ -1,13 +1,17 @@
 // Describes this broker's settings and build for the log and for `GET /v1/settings`. Secrets are stored in files, so
 // settings contain only their paths. The credentials and query of a URL are redacted.
 
+import type { CapacityName, FillingLimit } from '../../core/health/index.ts'
 import { type Config, settingFlagName, type SettingName, SETTINGS, settingEnvVarName } from '../config.ts'
 import type { SettingsView } from '../wire/index.ts'
 import { version } from '../../../package.json'
 
 export const BUILD_INFO = { version, commit: process.env.NARU_COMMIT || 'unknown', bun: Bun.version }
 
-const SETTING_NAMES = Object.keys(SETTINGS) as SettingName[]
+/** A setting that state accumulates toward is missing from this type until it has a row in `CAPACITIES`. */
+type MonitoredSettingName = Exclude<SettingName, Exclude<FillingLimit<SettingName>, CapacityName>>
+
+const SETTING_NAMES: readonly MonitoredSettingName[] = Object.keys(SETTINGS) as SettingName[]
 
 export function describeSettings(config: Config): Omit<SettingsView, 'broker'> {
   const settings = SETTING_NAMES.map((name) => ({

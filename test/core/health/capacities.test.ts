@@ -5,7 +5,6 @@ import { RESERVED_MEMORY_BYTES, STATE_BUDGETS, stateBudgetsFor } from '../../../
 import { TOPIC_SETTINGS } from '../../../src/core/cluster/metadata/index.ts'
 import { CapacityMonitor } from '../../../src/core/health/capacity-monitor.ts'
 import { CAPACITIES } from '../../../src/core/health/index.ts'
-import { SETTINGS } from '../../../src/edge/config.ts'
 import { limitsView } from '../../../src/edge/wire/index.ts'
 import { BrokerRig } from '../../support/broker-rig.ts'
 import { QueueRig } from '../services/queues/queue-rig.ts'
@@ -28,40 +27,6 @@ test('every row has the name and the value of a published limit', () => {
   expect(published).toMatchObject(
     Object.fromEntries(Array.from(measure(rig).fullest, ([name, { max }]) => [name, max])),
   )
-})
-
-/** The limits that need no row, by reason. Limits on a time, a text length, a ratio or a rate never accumulate. */
-const WITHOUT_ROW = {
-  'a memory pool, which has its own gauge': `
-    requestBytesMax answerBytesMax recentBytesMax pushBufferedBytesMax placeReadBytesMax placeServedBytesMax`,
-  'work waits, is shortened or evicts the oldest instead of being rejected': `
-    dispatchCacheBytesMax fetchScanBytesMax lastMatchesScanBytesMax connectionAnswerBytesMax countScanOffsetsMax
-    countScanBytesMax queueHeldMax queueAheadBytesMax queueRecordsPerKeyMax queueDeferredKeysMax attemptHistoryBytesMax
-    attemptSampleBytesMax attemptLogBytesMax queueReceiversMax queuePushBytesMax queuePushResponseBytesMax
-    sqsMoveTasksMax lossesMax queueCancelledSpansMax placeCreditBytesMax placeAppendBytesMax
-    kafkaHandshakesMax kafkaProducesInFlightMax`,
-  'the size of one request, connection, transaction or definition, which its client chooses': `
-    recordBytesMax keyBytesMax recordHeadersMax recordHeadersBytesMax tagBytesMax batchBytesMax batchRecordsMax
-    batchTagsMax batchInflatedBytesMax jsonDepthMax partitionsPerTopicMax controlRequestBytesMax lineBytesMax
-    bufferedRecordsBytesMax produceBytesMax idempotentRecordsMax idempotencyLookupKeysMax conditionEtagsMax
-    fetchBytesMax fetchRecordsMax fetchTopicsMax fetchPartitionsMax cursorBytesMax socketFrameBytesMax
-    socketSubscriptionsMax socketProduceBytesMax creditMax groupTopicsMax pollPartitionsMax groupRetriesMax
-    commitOffsetsMax commitMetadataBytesMax commitMetadataBytesTotalMax queueAttemptsMax queueBackoffsMax queueTagsMax
-    queueRecordsMax queueInFlightMax queueDetailBytesMax queuePushConcurrencyMax queuePushHeadersMax filterKeysMax
-    sqsRequestBytesMax sqsTagsMax webhookKeptHeadersMax rotatedSecretsMax scheduledPerRequestMax
-    scheduledBytesPerRequestMax cronRecordBytesMax cronTimesMax transactionPartitionsMax transactionGroupsMax
-    transactionOffsetsMax placeKeyRangesMax restoreRequestBytesMax
-    kafkaAssignmentsBytesMax kafkaBatchBytesMax kafkaBatchPartsMax kafkaBatchRecordsMax kafkaHandshakeBytesMax
-    kafkaHeadersBytesMax kafkaHeadersMax kafkaMemberBytesMax kafkaMemberProtocolsMax kafkaProduceBytesMax
-    kafkaRequestBytesMax kafkaRequestItemsMax`,
-}
-
-test('every limit and every limiting setting has a row, or a reason to have none', () => {
-  const exempt = new Set(Object.values(WITHOUT_ROW).flatMap((names) => names.trim().split(/\s+/)))
-  const names = Object.keys({ ...limitsView({}), ...SETTINGS }).filter((name) =>
-    /(?<!Ms|Chars|Ratio|PerS)Max$/.test(name),
-  )
-  expect([...exempt.symmetricDifference(new Set(names.filter((name) => !(name in CAPACITIES))))]).toEqual([])
 })
 
 test('a limit is reported from 80%, and a truncated report starts with the fullest subject', () => {
@@ -91,4 +56,18 @@ test('every use of a limit per partition names its partition', () => {
   const uses = [...measure(rig).fullest].filter(([name, { used }]) => CAPACITIES[name].per === 'partition' && used > 0)
   expect(uses.map(([name]) => name)).toContain('queueLeasedMax')
   for (const [, { subject }] of uses) expect(subject?.partitions).toHaveLength(1)
+})
+
+test('a span with cancelled jobs counts until the queue has passed it', () => {
+  const rig = new QueueRig().start().create('jobs').put({})
+  rig.produce(
+    'jobs',
+    Array.from({ length: 2_100 }, () => 'a'),
+  )
+  for (const offset of [1, 2, 2_099])
+    rig.run(rig.broker.queues.cancel({ topic: 'jobs', queue: 'q', job: { partition: 0, offset } }))
+  const used = () => measure(rig).fullest.get('queueCancelledSpansMax')?.used
+  expect(used()).toBe(2)
+  for (let i = 0; i < 2; i++) rig.receive(600)
+  expect(used()).toBe(1)
 })

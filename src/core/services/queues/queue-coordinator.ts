@@ -51,6 +51,7 @@ import { QueueDispatcher, type QueueDispatcherContext } from './delivery/queue-d
 import type { QueueOperations } from './queue-operations.ts'
 import { QueueTurns } from './scheduling/queue-turns.ts'
 import { measureQueueProgress } from './cleanup/queue-progress.ts'
+import { countUnpassedSpans } from './machine/cancelling.ts'
 import { jobStateOf, skipReasonOf } from './machine/job-state.ts'
 import type { Removal } from './machine/removals.ts'
 import { JobCanceller } from './cleanup/job-canceller.ts'
@@ -301,6 +302,13 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
       const queue = view.settings.ratePerKeyPerS === null ? null : this.queue(view)
       return queue === null ? [] : [{ ...queue.name, count: this.turnsOf(queue).keyRates.buckets.size }]
     })
+  }
+
+  *cancelledSpanCounts(): Iterable<QueueId & { readonly partition: number; readonly count: number }> {
+    for (const { topicId, queue } of this.views()) {
+      for (const [partition, state] of this.queue({ topicId, queue })?.partitions ?? [])
+        if (state.cancelled.count > 0) yield { topicId, queue, partition, count: countUnpassedSpans(state) }
+    }
   }
 
   async busiestKeys(name: QueueId): Promise<BusyKey[]> {

@@ -51,7 +51,17 @@ export function hasRoomToCancel({ cancelled: { pages } }: QueuePartition, offset
 }
 
 /** Returns the oldest page if the queue will not read its offsets again, so that only lookups would miss it. */
-function findPassedPage({ cancelled, nextOffset, deferred }: QueuePartition): number | null {
-  const page = bitmapPageOf(cancelled.lowest(1)[0])
-  return page < bitmapPageOf(Math.min(nextOffset ?? 0, ...deferred.map(({ offset }) => offset))) ? page : null
+function findPassedPage(partition: QueuePartition): number | null {
+  const page = bitmapPageOf(partition.cancelled.lowest(1)[0])
+  return page < firstUnpassedPage(partition) ? page : null
+}
+
+/** Counts the pages that cannot make room for a further cancellation. */
+export function countUnpassedSpans(partition: QueuePartition): number {
+  const first = firstUnpassedPage(partition)
+  return partition.cancelled.pages.keys().reduce((count, page) => count + Number(page >= first), 0)
+}
+
+function firstUnpassedPage({ nextOffset, deferred }: QueuePartition): number {
+  return bitmapPageOf(Math.min(nextOffset ?? 0, ...deferred.map(({ offset }) => offset)))
 }
