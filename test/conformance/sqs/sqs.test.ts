@@ -151,6 +151,20 @@ forEachTarget((target) => {
     expect((await native('POST', `${queue.name}/partitions`, { count: 2 })).text).toContain('FIFO')
   })
 
+  test('dead-letter sources and the retention follow changes through the native API', async () => {
+    const [before, after] = [await sqs.createQueue({}), await sqs.createQueue({})]
+    const queue = await sqs.createQueue(redrive(before.arn))
+    await native('PUT', `${queue.name}/queues/${queue.name}`, { deadLetter: after.name })
+    expect(await before.call('ListDeadLetterSourceQueues')).toEqual({ queueUrls: [] })
+    await before.call('DeleteQueue')
+    expect(await after.call('ListDeadLetterSourceQueues')).toEqual({ queueUrls: [expect.stringContaining(queue.name)] })
+    expect(await sqs.call('StartMessageMoveTask', { SourceArn: after.arn })).toHaveProperty('TaskHandle')
+    await native('PATCH', queue.name, { config: { retentionMs: -1 } })
+    expect(await queue.call('GetQueueAttributes', { AttributeNames: ['MessageRetentionPeriod'] })).toEqual({
+      Attributes: { MessageRetentionPeriod: '2147483647' },
+    })
+  })
+
   test.each([{}, FIFO])('a dead letter keeps its id, and a move task returns it: %j', async (kind) => {
     const dead = await sqs.createQueue(kind)
     const queue = await sqs.createQueue({ ...kind, ...redrive(dead.arn) })

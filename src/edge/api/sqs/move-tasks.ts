@@ -5,15 +5,14 @@ import { limits } from '../../../core/foundation/base/index.ts'
 import type { SqsMoveTask } from '../../../core/cluster/metadata/index.ts'
 import { invalidParameter, SqsError } from './errors.ts'
 import type { Parameters } from './parameters.ts'
-import { alterQueue, countMessages, sourcesOf } from './queue-actions.ts'
+import { alterQueue, countMessages, findSourcesInEffect, sourcesOf } from './queue-actions.ts'
 import { isFifoName, parseQueueArn, type SqsCall, type SqsQueue } from './sqs-call.ts'
 
 const RATE_PER_S_MAX = 500
 
 export async function startMessageMoveTask(call: SqsCall, parameters: Parameters): Promise<object> {
   const source = await openByArn(call, parameters, 'SourceArn', 'consume')
-  const sources = sourcesOf(call, source.name)
-  if (sources.length === 0)
+  if (sourcesOf(call, source.name).length === 0 && (await findSourcesInEffect(call, source.name)).length === 0)
     throw new SqsError('InvalidParameterValue', 'Source queue must be configured as a Dead Letter Queue.')
   const destination = parameters.string('DestinationArn')
     ? await openByArn(call, parameters, 'DestinationArn', 'write')

@@ -14,6 +14,7 @@ import {
   parseQueueAttributes,
   type QueueAttributes,
   redrivePolicyOf,
+  retentionPeriodOf,
   retentionSettings,
   SETTABLE_ATTRIBUTE_NAMES,
   unknownAttribute,
@@ -33,6 +34,7 @@ type QueueChange = Omit<Extract<TopicCommand, { kind: 'alter-sqs-queue' }>, 'kin
 const QUEUE_NAME = /^(?:[\w-]{1,80}|[\w-]{1,75}\.fifo)$/
 const DEDUPLICATION_MS = 300_000
 const PAGE_MAX = 1_000
+const CONCURRENT_LOOKUPS_MAX = 64
 const VISIBLE = 'ApproximateNumberOfMessages'
 const IN_FLIGHT = 'ApproximateNumberOfMessagesNotVisible'
 const DELAYED = 'ApproximateNumberOfMessagesDelayed'
@@ -174,15 +176,40 @@ async function checkDeadLetterQueue(call: SqsCall, name: string, attributes: Que
 
 /** Returns the queues whose redrive policy names this queue. */
 export function sourcesOf(call: SqsCall, name: string): SqsQueue[] {
-  return [...call.broker.image.topics()]
-    .filter(isSqsQueue)
-    .filter(({ sqs }) => redrivePolicyOf(sqs.attributes)?.target === name)
+  return allQueues(call).filter(({ sqs }) => redrivePolicyOf(sqs.attributes)?.target === name)
+}
+
+/**
+ * Returns the candidates that send their dead letters to this queue, including changes through the native API. The
+ * stored policy counts for a candidate whose coordinator is unavailable.
+ */
+export async function findSourcesInEffect(
+  call: SqsCall,
+  name: string,
+  candidates: readonly SqsQueue[] = allQueues(call),
+): Promise<SqsQueue[]> {
+  const sources: SqsQueue[] = []
+  for (let at = 0; at < candidates.length; at += CONCURRENT_LOOKUPS_MAX) {
+    const lookups = candidates.slice(at, at + CONCURRENT_LOOKUPS_MAX).map(async (queue) => {
+      const reply = await call.deps.queues.count(addressOf(queue))
+      const { attemptsMax, deadLetter } =
+        (reply.kind === 'counted' && reply.redrive) || redriveSettingsFor(call, redrivePolicyOf(queue.sqs.attributes))
+      if (deadLetter === name && attemptsMax > 0) sources.push(queue)
+    })
+    await Promise.all(lookups)
+    await new Promise(setImmediate)
+  }
+  return sources
+}
+
+function allQueues(call: SqsCall): SqsQueue[] {
+  return [...call.broker.image.topics()].filter(isSqsQueue)
 }
 
 export async function deleteQueue(call: SqsCall, parameters: Parameters): Promise<null> {
   const { name } = await call.openQueue(parameters, 'delete', true)
   // A dead-letter copy would otherwise recreate the topic as an ordinary one.
-  for (const source of sourcesOf(call, name)) await configure(call, source, null)
+  for (const source of await findSourcesInEffect(call, name, sourcesOf(call, name))) await configure(call, source, null)
   await call.retry(false, async () => {
     const reply = await call.broker.submit({ kind: 'delete-topic', name })
     if (reply.kind !== 'deleted')
@@ -207,14 +234,14 @@ export async function getQueueUrl(call: SqsCall, parameters: Parameters): Promis
 export async function listQueues(call: SqsCall, parameters: Parameters): Promise<object> {
   const prefix = parameters.string('QueueNamePrefix') ?? ''
   await call.catchUp()
-  const queues = [...call.broker.image.topics()].filter(isSqsQueue).filter(({ name }) => name.startsWith(prefix))
+  const queues = allQueues(call).filter(({ name }) => name.startsWith(prefix))
   const { urls, NextToken } = pageOf(call, parameters, queues)
   return { QueueUrls: urls.length === 0 ? undefined : urls, NextToken }
 }
 
 export async function listDeadLetterSourceQueues(call: SqsCall, parameters: Parameters): Promise<object> {
   const { name } = await call.openQueue(parameters, 'describe', true)
-  const { urls, NextToken } = pageOf(call, parameters, sourcesOf(call, name))
+  const { urls, NextToken } = pageOf(call, parameters, await findSourcesInEffect(call, name))
   return { queueUrls: urls, NextToken }
 }
 
@@ -252,7 +279,7 @@ export async function getQueueAttributes(call: SqsCall, parameters: Parameters):
       Number(attributeOf(queue, 'MaximumMessageSize')),
       call.broker.metadataRouteOf(queue).config.recordBytesMax,
     ),
-    MessageRetentionPeriod: Math.floor(call.broker.metadataRouteOf(queue).config.retentionMs / 1_000),
+    MessageRetentionPeriod: retentionPeriodOf(call.broker.metadataRouteOf(queue).config.retentionMs),
   }
   const hasCounts = [VISIBLE, IN_FLIGHT, DELAYED].some((name) => names.includes(name))
   if (hasCounts) await call.authorize('read', queue.name)

@@ -150,8 +150,13 @@ export function attributeOf(queue: SqsQueue, name: string): string {
   if (definition.isFifoOnly === true && !isFifoName(queue.name)) return ''
   // The native API can change the retention too.
   const { retentionMs } = queue.config
-  if (name === 'MessageRetentionPeriod' && retentionMs !== undefined) return String(Math.floor(retentionMs / 1_000))
+  if (name === 'MessageRetentionPeriod' && retentionMs !== undefined) return String(retentionPeriodOf(retentionMs))
   return queue.sqs.attributes[name] ?? definition.default
+}
+
+/** Returns `MessageRetentionPeriod`. SQS has no unlimited retention, so it is the largest value that every SDK can parse. */
+export function retentionPeriodOf(retentionMs: number): number {
+  return retentionMs < 0 ? 2 ** 31 - 1 : Math.floor(retentionMs / 1_000)
 }
 
 /** Returns the topic settings that implement `MessageRetentionPeriod`. Retention deletes only closed segments. */
