@@ -126,7 +126,9 @@ test.each([
   if (isOld) location.downgrade(rig)
   const { target, summary } = location.restore(hasArchive ? { target: new ArchiveRig() } : {})
   expect([target.values('t'), summary.records]).toEqual([values, values.length + 1])
-  expect(location.warnings).toEqual([expect.stringContaining('topic "t" now has retentionMs=-1 and retentionBytes=-1')])
+  expect(location.warnings).toEqual([
+    expect.stringContaining('topic "t" now has retentionMs=-1 (unlimited) and retentionBytes=-1 (unlimited)'),
+  ])
 })
 
 test.each(['compact', 'delete'] as const)(

@@ -87,9 +87,10 @@ export class RestoreRun {
       if (changed === topic) continue
       this.#topics.set(id, changed)
       const { retentionMs, retentionBytes } = changed.config
+      const format = (limit: number | undefined): string => (limit === -1 ? '-1 (unlimited)' : String(limit))
       this.#context.warn(
-        `topic "${topic.name}" now has retentionMs=${retentionMs} and retentionBytes=${retentionBytes}, because its ` +
-          'archiving is off and its archived records are restored to local disks',
+        `topic "${topic.name}" now has retentionMs=${format(retentionMs)} and retentionBytes=${format(retentionBytes)}, ` +
+          'because its archiving is off and its archived records are restored to local disks',
       )
     }
   }
