@@ -155,6 +155,23 @@ test('warns of lines that do not do what they suggest, and removes a setting tha
   expect(code).toBe(0)
 })
 
+test('a new queue on a shared topic warns of repeated jobs, and needs a confirmation only with --prune', async () => {
+  const path = '/v1/topics/shared/queues/first'
+  await apply('topics: {shared: {queues: {first: {}}}}')
+  await broker.produce('shared', [{ value: 1 }])
+  const { records } = await broker.call<{ records: { receipt: string }[] }>('POST', `${path}/receive?wait=20s`)
+  await broker.call('POST', `${path}/ack`, { receipts: [records[0].receipt] })
+  const second = 'topics: {shared: {queues: {second: {}}}}'
+  for (const [options, exitCode] of [
+    [['--prune'], 1],
+    [[], 0],
+  ] as const) {
+    const { code, err } = await apply(second, [...options])
+    expect(err).toMatch(/up to 1 record.*may repeat jobs that queue first has finished/)
+    expect(code).toBe(exitCode)
+  }
+})
+
 test('a manifest is applied before a waiting client can create its topic, and a reader can check it', async () => {
   const [file, keyFile] = [join(folder, 'start.yaml'), join(folder, 'admin.key')]
   writeFileSync(file, MANIFEST)

@@ -7,7 +7,10 @@ import { callWithRetries } from './cluster-resources.ts'
 import type { Step } from './plan.ts'
 import { labelOf } from './resources.ts'
 
-/** Warns of those records. A queue that evidently replaces another needs a confirmation, unless it has `from`. */
+/**
+ * Warns of those records, unless the queue has `from`. It needs a confirmation only if the plan deletes the queue that
+ * it replaces, because an undeclared queue that stays may belong to another manifest.
+ */
 export async function checkNewQueues(
   api: ApiClient,
   steps: readonly Step[],
@@ -34,16 +37,12 @@ export async function checkNewQueues(
         Bun.deepEquals(new Set(tags), new Set(settings['tags'] as string[])),
     )
     const backlog = `it will deliver up to ${formatRecordCount(count)} that the topic already has`
-    const advice = 'Set from to choose where it starts'
-    if (replaced === undefined) onWarning(`${labelOf(resource)}: ${backlog}. ${advice}`)
-    else
-      checked[i] = {
-        ...step,
-        losses: [
-          ...step.losses,
-          `${backlog}, and may repeat jobs that queue ${replaced.queue} has finished. ${advice}`,
-        ],
-      }
+    const repeats = replaced === undefined ? '' : `, and may repeat jobs that queue ${replaced.queue} has finished`
+    const message = `${backlog}${repeats}. Set from to choose where it starts`
+    const replacedLabel = replaced && labelOf({ ...resource, name: replaced.queue })
+    if (steps.some((other) => other.action === 'delete' && labelOf(other.resource) === replacedLabel))
+      checked[i] = { ...step, losses: [...step.losses, message] }
+    else onWarning(`${labelOf(resource)}: ${message}`)
   }
   return checked
 }
