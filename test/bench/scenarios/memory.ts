@@ -7,7 +7,8 @@ import { waitFor } from '../runner/processes.ts'
 import type { ComparisonRun } from '../runner/run.ts'
 import { readMetric, rssBytes, withBroker } from '../servers.ts'
 
-const PARTITIONS = 2_000
+/** The first partitions include one-time allocations for code and the heap. */
+const PARTITIONS = { first: 2_000, next: 6_000 }
 const POLLS = 5_000
 const DELAYED_RECORDS = 10_000_000
 const RECORDS_PER_REQUEST = 1_000
@@ -16,9 +17,11 @@ const HOUR_MS = 3_600_000
 
 export async function measureObjectMemory(run: ComparisonRun): Promise<void> {
   await withBroker(run, async (broker) => {
-    const before = rssBytes(broker.pid)
-    for (let i = 0; i < 4; i++) await broker.call('PUT', `/v1/topics/t${i}`, { partitions: PARTITIONS / 4 })
-    run.addFigures('Memory', 'A partition', { KB: (rssBytes(broker.pid) - before) / PARTITIONS / 1e3 })
+    for (const [pass, count] of Object.entries(PARTITIONS)) {
+      const before = rssBytes(broker.pid)
+      for (let i = 0; i < count; i += 500) await broker.call('PUT', `/v1/topics/${pass}${i}`, { partitions: 500 })
+      run.addFigures('Memory', `A partition, ${pass} ${count}`, { KB: (rssBytes(broker.pid) - before) / count / 1e3 })
+    }
   })
   await withBroker(run, async (broker) => {
     await broker.call('PUT', '/v1/topics/t', {})

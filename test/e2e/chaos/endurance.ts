@@ -19,8 +19,10 @@ const BACKUP_TIMES = [0.25, 0.6]
 /** A fault can interrupt a backup, which then exits with this code and is run again. */
 const UNAVAILABLE_EXIT_CODE = 5
 const BACKUP_ATTEMPTS_MAX = 20
-/** The allowed growth of each median from the second third of the run to the last, as a factor and a constant. */
+/** The allowed growth of each level from the second third of the run to the last, as a factor and a constant. */
 const GROWTH_MAX = { residentMib: [1.05, 0], descriptors: [1, 8] } as const
+/** Memory is compared at its troughs, because garbage can wait many minutes for a full collection. */
+const LEVELS = { residentMib: troughOf, descriptors: medianOf }
 
 type Usage = Record<keyof typeof GROWTH_MAX, number>
 
@@ -95,14 +97,14 @@ export class Endurance {
     this.#report(`${count} acknowledged records of the feature workload; none is lost`)
   }
 
-  /** Reports the median usage in each third of the run, and returns the resources that have grown in the last. */
+  /** Reports the usage in each third of the run, and returns the resources that have grown in the last. */
   findGrowth(): string[] {
     return (['residentMib', 'descriptors'] as const).flatMap((resource) => {
-      const medians = this.#thirds.map((samples) => medianOf(samples.map((usage) => usage[resource])))
-      const line = `${resource} of broker ${SURVIVOR}, median of each third: ${medians.join(', ')}`
+      const levels = this.#thirds.map((samples) => LEVELS[resource](samples.map((usage) => usage[resource])))
+      const line = `${resource} of broker ${SURVIVOR}, level in each third: ${levels.join(', ')}`
       this.#report(line)
       const [factor, constant] = GROWTH_MAX[resource]
-      return medians[2] <= medians[1] * factor + constant ? [] : `not flat: ${line}`
+      return levels[2] <= levels[1] * factor + constant ? [] : `not flat: ${line}`
     })
   }
 }
@@ -116,6 +118,10 @@ async function measureUsage({ pid, url }: BrokerProcess): Promise<Usage> {
     residentMib: Math.round((residentKib - cachedKib) / 1024),
     descriptors: readdirSync(`/proc/${pid}/fd`).length,
   }
+}
+
+function troughOf(values: readonly number[]): number {
+  return values.toSorted((a, b) => a - b)[0]
 }
 
 function medianOf(values: readonly number[]): number {
