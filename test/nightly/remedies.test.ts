@@ -2,14 +2,22 @@
 // appear only after a minute or two, so the cases run side by side. The end-to-end tests cover lost brokers
 // (cluster/advice), corruption (disk/corruption) and interrupted restores (backup/standalone).
 
-import { expect, test } from 'bun:test'
+import { afterAll, expect, test } from 'bun:test'
+import { rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import type { HealthFindingView, HealthReportView } from '../../src/edge/wire/index.ts'
-import { type BrokerProcess, pollUntilTrue } from '../support/broker-process.ts'
+import { TestCertificateAuthority } from '../e2e/http/certificate-authority.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
 import { type ClusterProcesses, FailoverCluster } from '../support/cluster.ts'
+import { fakeClockEnvironment } from '../support/fake-time.ts'
 import { PushEndpoint } from '../support/push-endpoint.ts'
 
 const WAIT_TIMEOUT_MS = 240_000
 const QUEUE = '/v1/topics/t/queues/q'
+
+const scratch = createScratchFolder('remedies')
+afterAll(scratch.remove)
+const archiveMount = join(scratch.folder, 'mount')
 
 interface Incident {
   readonly cluster: ClusterProcesses
@@ -47,6 +55,19 @@ const STANDALONE: Record<string, (incident: Incident) => Promise<void>> = {
     cluster.host(1).set({ freeBytes: 1 << 20 })
     await follow(/./, () => write(broker))
     cluster.host(1).set({ freeBytes: null })
+  },
+  async 'archive-stuck'({ broker, follow }) {
+    const pendingBytes = async () =>
+      Number(/^naru_archive_pending_bytes (\S+)/m.exec(await (await fetch(`${broker.url}/metrics`)).text())![1])
+    rmSync(archiveMount, { recursive: true, force: true })
+    writeFileSync(archiveMount, '')
+    await broker.call('PATCH', '/v1/topics/t', { config: { archive: 'copy', segmentBytes: 64 << 10 } })
+    for (let i = 0; i < 4; i++)
+      await broker.produce('t', [{ value: crypto.getRandomValues(new Uint8Array(60_000)).toHex() }])
+    await follow(/./)
+    expect(await pendingBytes()).toBeGreaterThan(0)
+    rmSync(archiveMount)
+    await eventually(async () => (await pendingBytes()) === 0)
   },
   async 'transaction-hangs'({ broker, follow }) {
     const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', {
@@ -142,6 +163,7 @@ for (const [code, run] of Object.entries({ ...STANDALONE, ...CLUSTERED })) {
   test.concurrent(`work resumes after the remedy for ${code}`, async () => {
     const brokers = code in CLUSTERED ? 3 : 1
     const flags = ['--push-allow', '127.0.0.1', '--queue-state-bytes-max', '1']
+    if (code === 'archive-stuck') flags.push('--archive', `file://${archiveMount}/archive`)
     await using cleanups = new AsyncDisposableStack()
     const cluster = await FailoverCluster.startUnder({ freeBytes: null }, brokers, flags)
     cleanups.defer(() => cluster.end())
@@ -167,3 +189,24 @@ for (const [code, run] of Object.entries({ ...STANDALONE, ...CLUSTERED })) {
     await eventually(async () => (await find()) === undefined && write(broker))
   })
 }
+
+test.concurrent('work resumes after the remedy for certificate-expired', async () => {
+  const authority = await TestCertificateAuthority.make(scratch.folder, 'authority')
+  // The certificate is valid for one day, of which half a minute is left.
+  const { cert, key } = await authority.sign('broker', 'broker', 1, fakeClockEnvironment(Date.now() - 86_370_000))
+  const flags = ['--tls-cert', cert, '--tls-key', key]
+  const broker = await BrokerProcess.start({ data: join(scratch.folder, 'data'), flags, caFile: authority.path })
+  await using cleanups = new AsyncDisposableStack()
+  cleanups.defer(async () => void (await broker.kill()))
+  const find = async () => {
+    const response = await fetch(`${broker.url}/v1/health`, { tls: { rejectUnauthorized: false } })
+    return ((await response.json()) as HealthReportView).findings.find(({ code }) => code === 'certificate-expired')
+  }
+  const createTopic = () => broker.cli('topic', 'create', 't', '--ca', authority.path)
+  await eventually(find)
+  expect((await find())!.doNext).toContain('replace the file that `--tls-cert` points to')
+  expect((await createTopic()).err).toContain('expired')
+  await authority.sign('broker', 'broker')
+  await eventually(async () => (await find()) === undefined)
+  expect(await createTopic()).toMatchObject({ code: 0 })
+})

@@ -3,7 +3,7 @@
 import { afterAll, expect, test } from 'bun:test'
 import { chmodSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { testRequiring } from '../../support/requirements.ts'
 import { TestCertificateAuthority } from '../http/certificate-authority.ts'
 
@@ -101,4 +101,19 @@ test('doctor warns about an unsynchronised clock, a broker with clock skew and a
     'clock of broker 2': expect.stringMatching(/^warn: 3[56]\d\d\.\d s ahead$/),
     'broker 3': 'warn: unreachable',
   })
+})
+
+test('doctor prints the notice of a limit that is nearly reached', async () => {
+  const broker = await BrokerProcess.start({ data: join(folder, 'near'), readyMs: 60_000 })
+  try {
+    await broker.call('PUT', '/v1/topics/t', {})
+    await Promise.all(Array.from({ length: 80 }, (_, i) => broker.call('PUT', `/v1/topics/t/webhooks/w${i}`, {})))
+    await pollUntilTrue(Date.now() + 60_000, async () =>
+      JSON.stringify(await broker.call('GET', '/v1/health')).includes('limit-near'),
+    )
+    const { out } = await broker.cli('doctor', '--data', '/dev/null/data')
+    expect(out).toMatch(/Topic t has 80 of at most 100 webhooks.*limit-near.*Delete unused webhooks/s)
+  } finally {
+    await broker.kill()
+  }
 })

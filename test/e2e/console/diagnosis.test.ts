@@ -218,6 +218,32 @@ test('on a phone, long names neither overlap nor hide a column', async () => {
   await page.setViewportSize(DESKTOP_VIEWPORT)
 })
 
+test('a group shows which partition it must finish after a resize', async () => {
+  await broker.call('PUT', '/v1/topics/grown', { partitions: 1 })
+  await broker.produce('grown', [{ key: 'k', value: 1 }])
+  await broker.call('PUT', '/v1/groups/lagging/members/m', { topics: ['grown'], from: 'earliest' })
+  await broker.call('POST', '/v1/topics/grown/resize', { count: 2 })
+  await open('groups/lagging')
+  const waiting = rows().getByText('waits for partition 0')
+  await waiting.nth(1).waitFor()
+  expect(await waiting.count()).toBe(2)
+})
+
+test('a push queue with one failure in many shows the share that fails', async () => {
+  using flaky = new PushEndpoint()
+  let count = 0
+  flaky.respond = () => new Response(null, { status: ++count === 10 ? 422 : 200 })
+  await broker.call('PUT', '/v1/topics/pings/queues/flaky', { attemptsMax: 1, push: { url: flaky.url } })
+  await broker.produce(
+    'pings',
+    Array.from({ length: 50 }, () => ({ value: 1 })),
+  )
+  await open('queues')
+  const row = rows().filter({ hasText: 'flaky' })
+  await row.getByText(/^[12](\.\d)?% of pushes fail$/).waitFor()
+  expect(await row.innerText()).not.toContain('failing')
+})
+
 // This test must run last, because it makes the broker require API keys.
 test('a key that may only read one topic sees its queue without errors, controls or response bodies', async () => {
   const createKey = async (grant: object): Promise<string> =>
