@@ -23,7 +23,7 @@ const WAITING_LANES = BUSY_LANES + 1
 
 const SHOWN_CHARS_MAX = 20_000
 const SLOWEST_SHOWN = 8
-const XML_ENTITIES: Readonly<Record<string, string>> = { amp: '&', apos: "'", gt: '>', lt: '<', quot: '"' }
+const SKIPPED_FILES_SHOWN = 3
 
 interface Step {
   name: string
@@ -40,7 +40,6 @@ interface Step {
 interface Outcome {
   passed: number
   failed: number
-  skipped?: number
 }
 
 const options = new Command('scripts/test')
@@ -95,6 +94,8 @@ const EXECUTABLE_FILES = FILES.filter(needsExecutable)
 const TEST = ['bun', 'test', '--only-failures', `--timeout=${TEST_TIMEOUT_MS}`, `--timings=${TIMINGS}`]
 /** The duration of each test file that has run, in milliseconds. */
 const fileDurations = new Map<string, number>()
+/** An entry for each skipped test or step. `source` is the test's file or the step's name. */
+const skips: { reason: string; source: string }[] = []
 
 const UNIT_FILES = FILES.filter((file) => !needsExecutable(file))
 const usesVirtualHost = (file: string): boolean => /^test\/(core|sim)\//.test(file)
@@ -187,8 +188,8 @@ async function run({
   }
   const missing = requires.filter((requirement) => !isAvailable(requirement))
   if (missing.length > 0) {
-    console.log(`skip  ${name}: requires ${missing.join(', ')}`)
-    return { passed: 0, failed: 0, skipped: 1 }
+    skips.push({ reason: `requires ${missing.join(', ')}`, source: name })
+    return { passed: 0, failed: 0 }
   }
   const started = performance.now()
   const isTests = files.length > 0
@@ -212,13 +213,16 @@ async function run({
   for (const [file, ms] of durations) fileDurations.set(file, ms)
   const slowest = durations
     .slice(0, SLOWEST_SHOWN)
-    .map(([file, ms]) => `${file.slice('test/'.length, -'.test.ts'.length)} ${(ms / 1000).toFixed(0)} s`)
+    .map(([file, ms]) => `${shortenTestPath(file)} ${(ms / 1000).toFixed(0)} s`)
   if (slowest.length > 0) console.log(`      slowest: ${slowest.join(', ')}`)
-  const skipped = listSkippedTests(report, out + err)
-  for (const line of skipped) console.log(`skip  ${line}`)
+  skips.push(...listSkippedTests(report, out + err))
   if (!ok) console.log(summarizeFailure(`${out}${err}`))
   if (counted === null) return ok ? { passed: 1, failed: 0 } : { passed: 0, failed: 1 }
-  return { passed: counted.passed, failed: Math.max(counted.failed, ok ? 0 : 1), skipped: skipped.length }
+  return { passed: counted.passed, failed: Math.max(counted.failed, ok ? 0 : 1) }
+}
+
+function shortenTestPath(file: string): string {
+  return file.slice('test/'.length, -'.test.ts'.length)
 }
 
 /** Returns the text of a file and deletes the file. Returns an empty string if it does not exist. */
@@ -231,17 +235,15 @@ async function readAndDelete(path: string): Promise<string> {
 }
 
 /** Lists each skipped test in the runner's JUnit report, with the missing requirements that its file logged. */
-function listSkippedTests(report: string, output: string): string[] {
+function listSkippedTests(report: string, output: string): typeof skips {
   const notices = [
     ...Bun.stripANSI(output).matchAll(new RegExp(`${MISSING_REQUIREMENT_PREFIX}(.+) requires (.+)`, 'g')),
   ]
-  return [...report.matchAll(/<testcase name="([^"]*)"[^>]* file="([^"]+)"[^>]*>\s*<skipped/g)].map(
-    ([, title, file]) => {
-      const missing = new Set(notices.filter(([, path]) => path.endsWith(file)).map(([, , requirement]) => requirement))
-      const reason = missing.size > 0 ? `requires ${[...missing].join(', ')}` : 'not applicable to this configuration'
-      return `${file} (${reason}): ${title.replaceAll(/&(\w+);/g, (entity, name: string) => XML_ENTITIES[name] ?? entity)}`
-    },
-  )
+  return [...report.matchAll(/<testcase name="[^"]*"[^>]* file="([^"]+)"[^>]*>\s*<skipped/g)].map(([, file]) => {
+    const missing = new Set(notices.filter(([, path]) => path.endsWith(file)).map(([, , requirement]) => requirement))
+    const reason = missing.size > 0 ? `requires ${[...missing].join(', ')}` : 'not applicable to this configuration'
+    return { reason, source: shortenTestPath(file) }
+  })
 }
 
 /** Returns the duration of each test file in the runner's JUnit report, slowest first. */
@@ -279,6 +281,15 @@ async function runAll(steps: readonly Step[], lanes = BUSY_LANES): Promise<Outco
 /** Returns the steps of a part, without those that have no test files in this tier. Returns none if `--part` excludes it. */
 function select(part: Part, ...steps: Step[]): Step[] {
   return options.part?.includes(part) === false ? [] : steps.filter(({ files }) => files?.length !== 0)
+}
+
+/** Prints one line for each reason for which tests were skipped. */
+function printSkips(): void {
+  for (const [reason, group] of Map.groupBy(skips, (skip) => skip.reason)) {
+    const sources = [...new Set(group.map(({ source }) => source))]
+    const more = sources.length > SKIPPED_FILES_SHOWN ? ` and ${sources.length - SKIPPED_FILES_SHOWN} more` : ''
+    console.log(`skip  ${reason}: ${group.length} in ${sources.slice(0, SKIPPED_FILES_SHOWN).join(', ')}${more}`)
+  }
 }
 
 /** Prints what only the full tier runs, with the number of test files in each folder. */
@@ -323,7 +334,6 @@ if (options.updateTimings) {
 }
 const passed = outcomes.reduce((sum, outcome) => sum + outcome.passed, 0)
 const failed = outcomes.reduce((sum, outcome) => sum + outcome.failed, 0)
-const skipped = outcomes.reduce((sum, outcome) => sum + (outcome.skipped ?? 0), 0)
-if (skipped > 0) console.log(`${skipped} skipped (listed above)`)
+printSkips()
 if (!options.list) console.log(`${passed} passed, ${failed} failed`)
 process.exitCode = failed === 0 ? 0 : 1
