@@ -1,4 +1,4 @@
-// Tests the ways to install the npm package that scripts/test does not cover. A git URL installs the last commit.
+// Tests the ways to install Naru that scripts/test does not cover. A git URL installs the last commit.
 
 import { $ } from 'bun'
 import { expect, test } from 'bun:test'
@@ -64,4 +64,28 @@ testRequiring('root', 'setpriv')(
       expect(readdirSync(join(home, '.cache/naru'))).toHaveLength(1)
     }),
   TIMEOUT_MS,
+)
+
+testRequiring('root')('the Debian package creates its user, serves clients, and keeps the data on purge', () =>
+  withProject([], (project) => {
+    // The package is installed into overlays in a private mount namespace, so the host is not changed.
+    const script = `set -e
+      mkdir layers && mount -t tmpfs tmpfs layers && mount -t tmpfs tmpfs /run
+      for top in etc usr var; do
+        mkdir layers/$top layers/$top.work
+        mount -t overlay overlay -o "lowerdir=/$top,upperdir=$PWD/layers/$top,workdir=$PWD/layers/$top.work" /$top
+      done
+      dpkg --install ${ROOT}/dist/release/naru_${version}_$(dpkg --print-architecture).deb >/dev/null
+      test "$(id -gn naru)" = naru
+      systemd-analyze verify /lib/systemd/system/naru.service
+      test "$(/usr/bin/naru --version | cut -d' ' -f1)" = ${version}
+      /usr/bin/naru "$@"
+      mkdir /var/lib/naru && touch /var/lib/naru/identity
+      dpkg --purge naru >/dev/null
+      test ! -e /usr/bin/naru && test ! -e /etc/naru && test -e /var/lib/naru/identity`
+    return project.withBroker(
+      ['unshare', '--mount', '--propagation', 'private', 'sh', '-c', script, 'sh'],
+      expectWorkingBroker,
+    )
+  }),
 )

@@ -8,8 +8,7 @@ import { version } from '../../package.json'
 import { type Platform, PLATFORMS } from '../../scripts/build.ts'
 import { createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
 import { Container } from '../support/container.ts'
-import { testRequiring } from '../support/requirements.ts'
-import { expectWorkingBroker } from '../support/smoke-test.ts'
+import { expectWorkingBroker, findListeners } from '../support/smoke-test.ts'
 
 const RELEASE = join(import.meta.dir, '../../dist/release')
 const scratch = createScratchFolder('release')
@@ -99,12 +98,11 @@ test.each(['x64', 'arm64'])(
         uid: spec.user.uid,
         mounts: [{ source: volume, target: '/var/lib/naru', isReadOnly: false }],
       })
-    const broker = run('--host', '127.0.0.1')
+    const broker = run('--host', '127.0.0.1', '--kafka-port', '0')
     try {
-      const findUrl = (): string | undefined => /"listening".*?"(http:[^"]+)"/.exec(broker.output)?.[1]
-      await pollUntilTrue(Date.now() + 300_000, async () => !broker.isRunning || findUrl() !== undefined)
+      await pollUntilTrue(Date.now() + 300_000, async () => !broker.isRunning || findListeners(broker.output) !== null)
       expect(broker.isRunning, broker.output).toBe(true)
-      await expectWorkingBroker(findUrl()!)
+      await expectWorkingBroker(...findListeners(broker.output)!)
       expect(await broker.stop(), broker.output).toBe(0)
       expect(broker.output).not.toContain('"level":"error"')
     } finally {
@@ -119,28 +117,6 @@ test.each(['amd64', 'arm64'])('lintian accepts the %s Debian package', async (ar
     .quiet()
     .nothrow()
   expect([stdout.toString(), exitCode]).toEqual(['', 0])
-})
-
-testRequiring('root')('the Debian package creates the user on installation and keeps the data on purge', async () => {
-  // The package is installed into overlays in a private mount namespace, so the host is not changed.
-  const folder = join(scratch.folder, 'debian')
-  mkdirSync(folder)
-  const script = `set -e
-    mount -t tmpfs tmpfs "$PWD" && cd "$PWD" && mount -t tmpfs tmpfs /run
-    for top in etc usr var; do
-      mkdir $top $top.work
-      mount -t overlay overlay -o "lowerdir=/$top,upperdir=$PWD/$top,workdir=$PWD/$top.work" /$top
-    done
-    dpkg --install ${RELEASE}/naru_${version}_$(dpkg --print-architecture).deb >/dev/null
-    id -gn naru
-    systemd-analyze verify /lib/systemd/system/naru.service
-    /usr/bin/naru --version | cut -d' ' -f1
-    mkdir /var/lib/naru && touch /var/lib/naru/identity
-    dpkg --purge naru >/dev/null
-    test ! -e /usr/bin/naru && test ! -e /etc/naru && ls /var/lib/naru`
-  expect(await $`unshare --mount --propagation private sh -c ${script}`.cwd(folder).text()).toBe(
-    `naru\n${version}\nidentity\n`,
-  )
 })
 
 test('the release has the chart, both npm packages and a bill of materials for this version', async () => {

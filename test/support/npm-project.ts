@@ -3,6 +3,7 @@
 import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { createScratchFolder, pollUntilTrue } from './broker-process.ts'
+import { findListeners } from './smoke-test.ts'
 
 /** Disables install scripts, as newer npm versions do, and every request that an installation does not need. */
 export const NPM_INSTALL = ['npm', 'install', '--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline']
@@ -43,20 +44,20 @@ export class NpmProject {
     return join(this.folder, stdout.trim())
   }
 
-  /** Starts a broker with `launcher`, such as `npx naru`, calls `use` with its URL, and stops it with SIGTERM. */
-  async withBroker(launcher: readonly string[], use: (url: string) => Promise<void>): Promise<void> {
+  /** Starts a broker with `launcher`, such as `npx naru`, calls `use` with its addresses, and stops it with SIGTERM. */
+  async withBroker(launcher: readonly string[], use: (url: string, kafkaPort: number) => Promise<void>): Promise<void> {
     const log = join(this.folder, 'broker.log')
-    const child = Bun.spawn([...launcher, 'serve', '--port', '0'], {
+    const child = Bun.spawn([...launcher, 'serve', '--port', '0', '--kafka-port', '0'], {
       cwd: this.folder,
       env: this.#environment,
       stderr: Bun.file(log),
       detached: true,
     })
-    const findUrl = (): string | undefined => /"listening".*?"(http:[^"]+)"/.exec(readFileSync(log, 'utf8'))?.[1]
+    const listeners = () => findListeners(readFileSync(log, 'utf8'))
     try {
-      await pollUntilTrue(Date.now() + 240_000, async () => child.exitCode !== null || findUrl() !== undefined)
+      await pollUntilTrue(Date.now() + 240_000, async () => child.exitCode !== null || listeners() !== null)
       if (child.exitCode !== null) throw new Error(`the broker exited:\n${readFileSync(log, 'utf8')}`)
-      await use(findUrl()!)
+      await use(...listeners()!)
       // The launcher is not the broker's process, so the process id comes from the data directory.
       const holder = readFileSync(join(this.folder, 'data/lock.holder'), 'utf8')
       process.kill(Number(/^process (\d+)/.exec(holder)![1]), 'SIGTERM')

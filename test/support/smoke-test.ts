@@ -1,7 +1,16 @@
+import { SQS } from '@aws-sdk/client-sqs'
 import { expect } from 'bun:test'
+import { Kafka, logLevel, Partitioners } from 'kafkajs'
 
-/** Checks that the broker at `url` stores and returns a record, and serves its embedded console and manual. */
-export async function expectWorkingBroker(url: string): Promise<void> {
+/** Returns the addresses in the log of a broker that has `--kafka-port`, or null if it is not listening yet. */
+export function findListeners(log: string): [url: string, kafkaPort: number] | null {
+  const url = /"listening".*?"(http:[^"]+)"/.exec(log)?.[1]
+  const port = /kafka-listening.*?"port":(\d+)/.exec(log)?.[1]
+  return url === undefined || port === undefined ? null : [url, Number(port)]
+}
+
+/** Checks that the broker at `url` serves HTTP, SQS and Kafka clients, and its embedded console and manual. */
+export async function expectWorkingBroker(url: string, kafkaPort: number): Promise<void> {
   const records = `${url}/v1/topics/greetings/records`
   expect((await fetch(records, { method: 'POST', body: 'hello' })).status).toBe(200)
   expect(await (await fetch(records)).json()).toMatchObject({ records: [{ offset: 0, value: 'hello' }] })
@@ -9,4 +18,16 @@ export async function expectWorkingBroker(url: string): Promise<void> {
     const page = await fetch(url + path, { headers: { accept: 'text/html' } })
     expect([page.status, await page.text()]).toEqual([200, expect.stringContaining('<html')])
   }
+  const sqs = new SQS({ endpoint: url, region: 'local', credentials: { accessKeyId: 'any', secretAccessKey: 'any' } })
+  const { QueueUrl } = await sqs.createQueue({ QueueName: 'jobs' })
+  const kafka = new Kafka({
+    brokers: [`127.0.0.1:${kafkaPort}`],
+    logLevel: logLevel.NOTHING,
+    connectionTimeout: 30_000,
+  })
+  const producer = kafka.producer({ createPartitioner: Partitioners.DefaultPartitioner })
+  await producer.connect()
+  await producer.send({ topic: 'jobs', messages: [{ value: 'from Kafka' }] }).finally(() => producer.disconnect())
+  expect((await sqs.receiveMessage({ QueueUrl, WaitTimeSeconds: 20 })).Messages).toMatchObject([{ Body: 'from Kafka' }])
+  sqs.destroy()
 }

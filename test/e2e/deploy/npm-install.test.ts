@@ -27,8 +27,8 @@ testRequiring('npm')(
         const files = readdirSync(join(project.folder, 'node_modules', name), { recursive: true, encoding: 'utf8' })
         expect(files.filter((path) => /^test\/|^(?!node_modules).*\.test\./.test(path))).toEqual([])
       }
-      await project.withBroker(['npx', '--no', '--', 'naru'], async (url) => {
-        await expectWorkingBroker(url)
+      await project.withBroker(['npx', '--no', '--', 'naru'], async (url, kafkaPort) => {
+        await expectWorkingBroker(url, kafkaPort)
         const { stdout } = await project.run('node', '--input-type=module', '-e', CLIENT_PROGRAM, url)
         expect(stdout).toBe('offset 1\n')
       })
