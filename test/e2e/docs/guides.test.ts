@@ -9,7 +9,7 @@ import { readMarkedDocSection, readDocExample, DOCUMENTATION_PAGES } from '../..
 import { runShellScript, ShellRun } from '../../support/shell.ts'
 import { testRequiring } from '../../support/requirements.ts'
 
-const test = testRequiring('curl', 'jq')
+const test = testRequiring('curl', 'jq', 'python3')
 
 const SHELL_EXAMPLE_PATTERN = /(?<!-->\n)```sh\n([^]*?)```(?:\n\n```(?:json|text)\n([^]*?)```)?/g
 
