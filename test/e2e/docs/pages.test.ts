@@ -73,6 +73,15 @@ test('the order status page shows the current state and then follows changes and
   await page.getByText('Offline').waitFor()
 })
 
+test('the live page of the README shows a record', async () => {
+  await broker.call('POST', '/v1/topics/orders/records', { value: 'tea' })
+  const page = await browser.newPage()
+  await page.goto(site.url.href)
+  await page.addScriptTag({ content: exampleWithBrokerAddress('live-page') })
+  await page.getByText('tea').waitFor()
+  expect(await page.locator('body').innerText()).toEndWith('tea')
+})
+
 test('the manual is searchable, accessible, and loads nothing from other hosts', async () => {
   const page = await browser.newPage()
   const complaints: string[] = []
