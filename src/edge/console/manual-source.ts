@@ -71,10 +71,10 @@ function compile(file: string, section: string): CompiledManualPage {
         return `<a href="${file === INDEX ? 'manual/' : ''}${basename(target, '.md')}${anchor as string}">${text}</a>`
       },
     )
-    // The manual serves no image files, so each SVG is embedded in its page.
-    .replaceAll(/<img src="([^":]+\.svg)"/g, (_, target: string) => {
-      const svg = read(posix.join(posix.dirname(file), target))
-      return `<img src="data:image/svg+xml;base64,${Buffer.from(svg).toString('base64')}"`
+    // The manual serves no image files, so each image is embedded in its page.
+    .replaceAll(/<img src="([^":]+\.(svg|webp))"/g, (_, target: string, type: string) => {
+      const image = readFileSync(join(DOCS, posix.dirname(file), target), 'base64')
+      return `<img src="data:image/${type === 'svg' ? 'svg+xml' : type};base64,${image}"`
     })
     // Keyboard users must be able to focus the elements that scroll horizontally.
     .replaceAll(/<(pre|table)>/g, '<$1 tabindex="0">')
