@@ -85,7 +85,11 @@ const CANNED_RESPONSES: Readonly<Record<string, object>> = {
   } satisfies BrokerView,
   'DELETE /v1/cluster/voters/3': { voters: [1, 2, 4] } satisfies VotersView,
   'DELETE /v1/brokers/3': { broker: 3, left: 0 } satisfies BrokerRemovalView,
-  'POST /v1/topics/orders/partitions/0/recover': { ...REPLICAS, lostFrom: 4 } satisfies RecoveredPartitionView,
+  'POST /v1/topics/orders/partitions/0/recover': {
+    ...REPLICAS,
+    lostFrom: 4,
+    resumedAt: 4,
+  } satisfies RecoveredPartitionView,
   'POST /v1/archive/verify': {
     objects: 3,
     bytes: 150 * MIB,

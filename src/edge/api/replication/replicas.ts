@@ -238,11 +238,11 @@ async function recover({ broker }: ControlPathDeps, { address, body }: ControlRe
   // Below feature level 7, the metadata does not record losses.
   if (partition.losses === undefined) {
     const lostFrom = await awaitEpochStartOffset(broker, topic, partition)
-    return jsonResponse({ ...view, lostFrom } satisfies RecoveredPartitionView)
+    return jsonResponse({ ...view, lostFrom, resumedAt: lostFrom } satisfies RecoveredPartitionView)
   }
   const { offset = null, lostFrom } = (await awaitResumedLoss(broker, topic, partition)) ?? {}
   const uncertain = offset !== null && lostFrom !== undefined && lostFrom < offset ? { uncertainFrom: lostFrom } : null
-  return jsonResponse({ ...view, lostFrom: offset, ...uncertain } satisfies RecoveredPartitionView)
+  return jsonResponse({ ...view, lostFrom: offset, ...uncertain, resumedAt: offset } satisfies RecoveredPartitionView)
 }
 
 /**

@@ -70,18 +70,22 @@ export const PartitionReplicasSchema = z
   .openapi('PartitionReplicas')
 
 export const RecoveredPartitionSchema = PartitionReplicasSchema.extend({
-  lostFrom: z
+  resumedAt: z
     .int()
     .nullable()
     .describe(
       'Offset at which the new leader continues. Records that other replicas had from this offset onward are lost. ' +
         'Null if the new leader has not reported it yet.',
     ),
+  lostFrom: z
+    .int()
+    .nullable()
+    .describe('The earlier name of `resumedAt`. The `lostFrom` of a topic description corresponds to `uncertainFrom`.'),
   uncertainFrom: z
     .int()
     .optional()
     .describe(
-      'Set if the new leader did not know that its records from this offset up to `lostFrom` were committed. They ' +
+      'Set if the new leader did not know that its records from this offset up to `resumedAt` were committed. They ' +
         'may stand in the place of other records that were acknowledged.',
     ),
 }).openapi('Recovered')
