@@ -69,7 +69,11 @@ export class Problem {
 
   /** Returns a copy with additional extension fields, and optionally a different outcome. */
   with(numbers: ProblemExtensions, outcome: RequestOutcome = this.outcome): Problem {
-    return new Problem(this.code, this.detail, { ...this.numbers, ...numbers }, outcome, this.headers)
+    const detail =
+      outcome === 'none'
+        ? this.detail
+        : this.detail.replace(' The request had no effect.', '').replace('had no effect', 'failed')
+    return new Problem(this.code, detail, { ...this.numbers, ...numbers }, outcome, this.headers)
   }
 
   body(): Record<string, unknown> {
