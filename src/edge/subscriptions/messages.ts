@@ -85,8 +85,8 @@ export function encodeResetMessage(sub: string, reset: SubscriptionOffsetReset):
   return JSON.stringify({ op: 'reset', sub, ...resetFields(reset) })
 }
 
-export function encodeReplyMessage(op: 'ok' | 'pong', id: string): string {
-  return `{"op":"${op}","id":${JSON.stringify(id)}}`
+export function encodeReplyMessage(op: 'ok' | 'pong', id: string, warnings?: readonly string[]): string {
+  return JSON.stringify({ op, id, warnings })
 }
 
 export function encodeErrorMessage(target: { id?: string | null; sub?: string | null }, problem: Problem): string {

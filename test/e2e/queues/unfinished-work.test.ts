@@ -129,3 +129,19 @@ test('a cursor from an empty topic learns that a partition was removed with its 
     resets: [{ partition: 1 }],
   })
 })
+
+test('a late retry over a WebSocket gets the warning too', async () => {
+  await admin.putQueue('socket', 'q', {})
+  await add('socket', 'late')
+  const socket = new WebSocket(`${broker.url.replace('http', 'ws')}/v1/ws`, 'naru.v1.json')
+  const reply = Promise.withResolvers<unknown>()
+  socket.onopen = () => socket.send(JSON.stringify({ op: 'receive', id: 'r', topic: 'socket', queue: 'q' }))
+  socket.onmessage = ({ data }) => {
+    const message = JSON.parse(data) as { id?: string; records?: { receipt: string }[] }
+    if (message.id === 'n') reply.resolve(message)
+    for (const { receipt } of message.records ?? [])
+      socket.send(JSON.stringify({ op: 'nack', id: 'n', sub: 'r', receipts: [receipt], delayMs: MONTH_MS }))
+  }
+  expect(await reply.promise).toMatchObject({ op: 'ok', warnings: [expect.stringContaining('keep=both')] })
+  socket.close()
+})

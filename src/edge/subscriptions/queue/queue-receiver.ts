@@ -29,6 +29,7 @@ import type { ReceiveOp, QueueSettleOp } from '../schemas/push-ops.ts'
 import type { PushContext } from '../context.ts'
 import type { QueueCoordinatorClient } from '../coordinator/queue-coordinator-client.ts'
 import type { ActiveSubscription } from '../subscription.ts'
+import { lateRetryWarning } from '../../http/index.ts'
 
 /** The socket operations that a queue receiver uses. */
 export interface QueueDeliverySink {
@@ -152,8 +153,8 @@ export class PushQueueReceiver implements ActiveSubscription {
     if (receipts.length > 0) void this.#applySettlement(receipts, settlement)
   }
 
-  /** Applies an ack, a nack or a change of leases. Resolves to null on success, or to the error. */
-  async settle(op: QueueSettleOp): Promise<Problem | null> {
+  /** Applies an ack, a nack or a change of leases. Resolves to the error, to warnings, or to null. */
+  async settle(op: QueueSettleOp): Promise<Problem | string[] | null> {
     const receipts = parseReceipts(op.receipts, this.#holder)
     if (receipts instanceof Problem) return receipts
     const settlement = toSettlement(op)
@@ -165,7 +166,7 @@ export class PushQueueReceiver implements ActiveSubscription {
     for (const text of op.op === 'extend' ? lost : op.receipts) this.#unacknowledged.delete(text)
     if (op.op === 'extend') this.#updateLeaseExpiry(op.receipts, this.#broker.nowMs() + op.leaseMs)
     this.resume()
-    if (lost.length === 0) return null
+    if (lost.length === 0) return done.isLate ? [lateRetryWarning(this.#op.topic)] : null
     const count = op.receipts.length - lost.length
     const detail =
       `${lost.length} receipts are no longer valid: the leases of their records expired, or the records were ` +

@@ -131,6 +131,10 @@ export const ServerMessageSchema = z
     }),
     z.strictObject({
       op: z.literal('ok'),
+      warnings: z
+        .array(z.string())
+        .optional()
+        .describe('Present if retention may delete a job before its next attempt.'),
       id: z.string().describe('The `id` of the client message that this message responds to.'),
     }),
     z.strictObject({

@@ -415,10 +415,18 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
    * Sends the response when `done` settles. The operation's position in the execution order is already fixed, so later
    * operations do not wait for it.
    */
-  #respondWhenDone(op: { readonly id: string; readonly sub: string }, done: Promise<Problem | null>, bytes = 0): void {
+  #respondWhenDone(
+    op: { readonly id: string; readonly sub: string },
+    done: Promise<Problem | string[] | null>,
+    bytes = 0,
+  ): void {
     this.#beginOperation(bytes)
-    const response = (problem: Problem | null): void => {
-      this.#send(problem === null ? encodeReplyMessage('ok', op.id) : encodeErrorMessage(op, problem))
+    const response = (result: Problem | string[] | null): void => {
+      this.#send(
+        result instanceof Problem
+          ? encodeErrorMessage(op, result)
+          : encodeReplyMessage('ok', op.id, result ?? undefined),
+      )
       this.#endOperation(bytes)
     }
     done.then(response, (error: unknown) => {
