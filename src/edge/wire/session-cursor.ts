@@ -50,6 +50,12 @@ function cursorPositions(session: FetchSession, startOffsets: readonly number[] 
       isRequired: session.readsTopic(topic.id),
     }
     entries.push(startOffsets === null ? entry : { ...entry, read: offset - startOffsets[i] })
+    const removed = positions.at(i + 1)?.topic.id === topic.id ? null : session.removedEndOf(topic.id)
+    if (
+      removed !== null &&
+      !positions.some((p, j) => p.topic.id === topic.id && (j > i || p.reader.partition >= removed.partition))
+    )
+      entries.push({ topicId: topic.id, ...removed, epoch: null })
   }
   return entries
 }

@@ -148,14 +148,17 @@ export class FetchService implements FetchSessionDependencies {
     const picksUpNew = request.partition === null && request.until === null
     const session = new FetchSession(this, positions, routes, picksUpNew, null, dispatch)
     const { start } = request
-    for (const { topic } of routes) {
+    for (const { topic, config } of routes) {
       if (topic.finalOffsets === undefined || start.kind !== 'cursor' || request.partition !== null) continue
       const entries = start.entries.filter(({ topicId }) => (topicId ?? topic.id) === topic.id)
       const offsets = new Map(entries.map(({ partition, offset }) => [partition, offset]))
       // A cursor that was issued after a resize lists the partitions of the new set.
       const highest = offsets.size === 0 ? Infinity : Math.max(...offsets.keys())
       const issuedBeforeMs = topic.resizes?.find(({ firstPartition }) => firstPartition > highest)?.resizedAt
-      for (const range of findMissedRanges(topic, offsets, issuedBeforeMs)) session.noteMissed(topic.name, range)
+      // The cursor of a state does not list removed partitions.
+      const listsNewest = config.cleanup === 'delete' && config.keyIndex === 'off'
+      for (const range of findMissedRanges(topic, offsets, issuedBeforeMs, listsNewest))
+        session.noteMissed(topic.name, range)
     }
     return session
   }

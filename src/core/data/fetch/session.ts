@@ -9,6 +9,7 @@ import {
   unreachable,
   type BorrowedBytesCallback,
   finalOffsetOf,
+  findUnseenRanges,
   hasFinished,
   isSealed,
   type MissedRange,
@@ -39,6 +40,7 @@ import type { DispatcherRegistry } from './dispatch/dispatcher-registry.ts'
 import { SessionDispatch } from './dispatch/session-dispatch.ts'
 import { hideExpiredBatches } from './expiry.ts'
 import { hidePushCredentials } from './push-credentials.ts'
+import { CleanedGaps } from './cleaned-gaps.ts'
 
 const NO_JUMPS: readonly OutOfRangeOffsetReset[] = []
 
@@ -91,7 +93,7 @@ export class FetchSession {
   isSearchTruncated = false
   /** Whether the partitions of a resized topic are read only after those of all earlier sets. */
   keepsSetOrder = true
-  /** Called with the offset resets that are about to be reported to the client. */
+  /** Called with the offset resets that are about to be reported to the client, apart from those of cleaned gaps. */
   onJumpsTaken: ((jumps: readonly OutOfRangeOffsetReset[]) => void) | null = null
   readonly host: FetchSessionDependencies
   readonly #picksUpNew: boolean
@@ -106,6 +108,7 @@ export class FetchSession {
   #wakesSeen: number
   /** The unreported resets of removed partitions, which have no position. */
   #missed: OutOfRangeOffsetReset[] | null = null
+  #gaps: CleanedGaps | null = null
   #roundRobinIndex = 0
   #dispatch: SessionDispatch | null
   #cancelWait: (() => void) | null = null
@@ -209,6 +212,13 @@ export class FetchSession {
     const refusal = { kind: 'below-start', topic, partition, offset: from, logStartOffset: to } as const
     this.#missed ??= []
     this.#missed.push({ topic, partition, from, to, refusal })
+  }
+
+  /** Returns the end of a topic's newest partition if it was removed with records, or else null. See `findUnseenRanges`. */
+  removedEndOf(id: TopicId): { partition: number; offset: number } | null {
+    const topic = this.#routes.find((route) => route.topic.id === id)?.topic
+    const last = topic?.finalOffsets && findUnseenRanges(topic, topic.partitions.at(-1)!.partition).at(-1)
+    return last === undefined ? null : { partition: last.partition, offset: last.to }
   }
 
   readsTopic(id: TopicId): boolean {
@@ -334,6 +344,8 @@ export class FetchSession {
       const { codec } = this.host
       const live = this.includesExpired ? bytes : hideExpiredBatches(bytes, position.reader, this.host.nowMs(), codec)
       const visible = position.topic.name === QUEUES_TOPIC ? hidePushCredentials(live, codec) : live
+      const gaps = CleanedGaps.findIn(visible)
+      if (gaps !== null) (this.#gaps ??= new CleanedGaps()).noteRead(position, gaps)
       use(visible as typeof bytes, nextOffset)
     }
     const readResult = position.reader.readBorrowed(
@@ -351,6 +363,7 @@ export class FetchSession {
    * Moves a position past the consumed records. If the reader stopped at a corrupt batch, sets the position's error.
    */
   advance(position: FetchPosition, { nextOffset, corruptUntilOffset }: BatchReadProgress): void {
+    this.#gaps?.noteAdvance(position, nextOffset)
     position.offset = nextOffset
     // Find the next match while the index has it, because the caller may not read again for a long time.
     if (position.reader instanceof DispatchedReader) position.reader.skipFrom(nextOffset)
@@ -389,7 +402,12 @@ export class FetchSession {
       position.jump = null
     }
     if (jumps !== null) this.onJumpsTaken?.(jumps)
-    return jumps ?? NO_JUMPS
+    return this.hasPassedGaps ? [...(jumps ?? []), ...this.#gaps!.takeResets()] : (jumps ?? NO_JUMPS)
+  }
+
+  /** Whether `takeJumps` has a reset for records that sparse cleaning removed. */
+  get hasPassedGaps(): boolean {
+    return this.#gaps?.hasPassedAny === true
   }
 
   /**
@@ -541,6 +559,7 @@ export class FetchSession {
       const bounds = { untilMs, ...resolveReadMode(mode) }
       const last = known.topic.partitions.at(-1)?.partition ?? -1
       const { topic } = route
+      for (const range of findUnseenRanges(topic, known.topic.nextPartition - 1)) this.noteMissed(topic.name, range)
       for (const { partition } of topic.partitions) {
         if (partition <= last) continue
         const reader = route.replica(partition)

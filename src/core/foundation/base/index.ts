@@ -57,6 +57,7 @@ export { forEachTimeSliced, TimeSlicer, yieldToEventLoop } from './time-slicer.t
 export {
   finalOffsetOf,
   findMissedRanges,
+  findUnseenRanges,
   hasFinished,
   isPartitionRemoved,
   isSealed,

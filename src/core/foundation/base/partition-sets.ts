@@ -55,12 +55,13 @@ export interface MissedRange {
 /**
  * Returns what a reader has missed in removed partitions. `offsets` maps partitions to its positions. A partition
  * without a position counts if it was removed after `readsSinceMs`, or if all positions are in earlier sets. Otherwise
- * the reader may have started after the removal, or have been told already.
+ * the reader may have started after the removal, or have been told already. For `listsNewest`, see `findUnseenRanges`.
  */
 export function findMissedRanges(
   topic: TopicLayout,
   offsets: ReadonlyMap<number, number>,
   readsSinceMs = Infinity,
+  listsNewest = false,
 ): MissedRange[] {
   const missed: MissedRange[] = []
   const check = (partition: number, from: number): void => {
@@ -73,11 +74,23 @@ export function findMissedRanges(
     highest = Math.max(highest, partition)
   }
   const unseen = highest < 0 ? undefined : topic.resizes?.at(partitionSetOf(topic, highest))
-  const firstUnseen = unseen?.firstPartition ?? Infinity
+  const firstUnseen = listsNewest && highest >= 0 ? highest + 1 : (unseen?.firstPartition ?? Infinity)
   for (const [key, removedAt] of Object.entries(topic.removalTimes ?? {})) {
     const partition = Number(key)
     if (removedAt > readsSinceMs && partition < firstUnseen && !offsets.has(partition)) check(partition, 0)
   }
-  for (let partition = firstUnseen; partition < topic.nextPartition; partition++) check(partition, 0)
+  return [...missed, ...findUnseenRanges(topic, firstUnseen - 1)]
+}
+
+/**
+ * Returns the records of the removed partitions after `newest`. A cursor lists the newest partition that had records when
+ * it was issued, even a removed one, so its reader has missed these.
+ */
+export function findUnseenRanges(topic: TopicLayout, newest: number): MissedRange[] {
+  const missed: MissedRange[] = []
+  for (let partition = newest + 1; partition < topic.nextPartition; partition++) {
+    const to = finalOffsetOf(topic, partition) ?? 0
+    if (to > 0 && isPartitionRemoved(topic, partition)) missed.push({ partition, from: 0, to })
+  }
   return missed
 }

@@ -9,6 +9,7 @@ import {
   filterMetaSection,
   IDEMPOTENCY_ENTRY_BYTES,
   type IdempotencyEntry,
+  META_ENTRY_HEADER_BYTES,
   writeKeyEntry,
 } from './meta/meta.ts'
 import { readRecord, RecordFieldSpans } from './record/record.ts'
@@ -190,4 +191,20 @@ export function withOnlyIdempotencyEntry(header: Uint8Array, entry: IdempotencyE
   writeU32(batch, 76, IDEMPOTENCY_ENTRY_BYTES)
   recomputeBatchChecksums(batch, codec)
   return batch
+}
+
+/** Returns a copy of a batch with a further meta entry, which is not critical. */
+export function withMetaEntry(batch: Uint8Array, type: number, payload: Uint8Array, codec: Codec): Uint8Array {
+  const metaEnd = BATCH_HEADER_BYTES + metaBytesOf(batch, 0)
+  const entryBytes = META_ENTRY_HEADER_BYTES + payload.length
+  const marked = new Uint8Array(batch.length + entryBytes)
+  codec.copy(marked, 0, batch, 0, metaEnd)
+  marked[metaEnd] = type
+  writeU32(marked, metaEnd + 4, payload.length)
+  marked.set(payload, metaEnd + META_ENTRY_HEADER_BYTES)
+  codec.copy(marked, metaEnd + entryBytes, batch, metaEnd, batch.length)
+  writeU32(marked, 28, marked.length)
+  writeU32(marked, 76, metaBytesOf(batch, 0) + entryBytes)
+  recomputeBatchChecksums(marked, codec)
+  return marked
 }

@@ -468,7 +468,14 @@ export class ChunkReader {
       isCaughtUp,
     })
     this.#drafts.release(draft)
-    if (recordCount > 0 && !draft.hasTtl && this.state === null && this.#cacheKey !== null)
+    // A reader that takes the chunk from the cache would not learn of its gaps.
+    if (
+      recordCount > 0 &&
+      !draft.hasTtl &&
+      !this.#session.hasPassedGaps &&
+      this.state === null &&
+      this.#cacheKey !== null
+    )
       this.#drafts.chunkCache.put(this.key, this.#cacheKey, { chunk, moves: this.#listAdvances() })
     return chunk
   }

@@ -348,7 +348,7 @@ export const OffsetResetListSchema = z
   .min(1)
   .describe(
     'Offset resets. If a requested offset is unavailable, the broker moves the read position to the nearest readable record. ' +
-      'Each reset is reported once.',
+      'Each reset is reported once. Unfinished jobs that remain within its range are still returned.',
   )
 
 export const SearchTruncated = z

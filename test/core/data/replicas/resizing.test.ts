@@ -185,6 +185,27 @@ test.each([
   }
 })
 
+test.each([1, 2])(
+  'a cursor gets one reset for the removed partition %d, even if that was added after the cursor',
+  (partition) => {
+    const rig = new BrokerRig().start().create('t', 2)
+    const standing = rig.fetch('t')
+    let cursor = fetchSessionCursor(standing)
+    rig.submit({ kind: 'add-partitions', name: 't', count: 3 })
+    rig.produce('t', ['a'], { partition })
+    rig.submit({ kind: 'retire-partition', name: 't', partition, afterMs: 10 })
+    rig.pass(100)
+    const missed = [{ partition, from: 0, to: 1 }]
+    standing.refreshPartitions()
+    expect(standing.takeJumps()).toMatchObject(missed)
+    for (const resets of [missed, []]) {
+      const session = rig.fetch('t', { start: { kind: 'cursor', entries: readCursor(cursor) as CursorEntry[] } })
+      expect(session.takeJumps()).toMatchObject(resets)
+      cursor = fetchSessionCursor(session)
+    }
+  },
+)
+
 test('a final offset is lowered if the restored log is shorter', () => {
   const { id } = startRig().broker.image.topicNamed('t')!
   const rig = new BrokerRig({ seed: 2 }).start()

@@ -10,6 +10,7 @@ import {
   createEmptyBatch,
   lastOffsetOf,
   leaderEpochOf,
+  markAsCleaned,
 } from '../../record/index.ts'
 import type { GroupCommit } from '../../volume/index.ts'
 import type { Segment } from '../segment.ts'
@@ -29,6 +30,7 @@ interface Gap {
    * never appears older than any of them.
    */
   appendedAt: number
+  isCleaned: boolean
 }
 
 export class CompactedSegmentWriter {
@@ -56,18 +58,19 @@ export class CompactedSegmentWriter {
     this.#appendBatch(bytes, at)
   }
 
-  /** Omits the records of the batch at `at` and preserves only its offset range. */
-  omit(bytes: Uint8Array, at: number): void {
+  /** Omits the records of the batch at `at` and preserves only its offset range. For `isCleaned`, see cleaned-mark.ts. */
+  omit(bytes: Uint8Array, at: number, isCleaned: boolean): void {
     const gap = this.#gap
     const last = lastOffsetOf(bytes, at)
     const epoch = leaderEpochOf(bytes, at)
     if (gap !== null && gap.epoch === epoch && last - gap.base < SPAN_MAX) {
       gap.last = last
+      gap.isCleaned ||= isCleaned
       gap.appendedAt = appendedAtOf(bytes, at)
       return
     }
     this.#closeGap()
-    this.#gap = { base: baseOffsetOf(bytes, at), last, epoch, appendedAt: appendedAtOf(bytes, at) }
+    this.#gap = { base: baseOffsetOf(bytes, at), last, epoch, appendedAt: appendedAtOf(bytes, at), isCleaned }
   }
 
   /** Syncs the file if at least `SYNC_EVERY_BYTES` are unsynced. Call this periodically. */
@@ -93,7 +96,8 @@ export class CompactedSegmentWriter {
     const gap = this.#gap
     if (gap === null) return
     this.#gap = null
-    this.#appendBatch(createEmptyBatch(gap.base, gap.last - gap.base, gap.appendedAt, gap.epoch, this.#codec), 0)
+    const empty = createEmptyBatch(gap.base, gap.last - gap.base, gap.appendedAt, gap.epoch, this.#codec)
+    this.#appendBatch(gap.isCleaned ? markAsCleaned(empty, [], this.#codec) : empty, 0)
   }
 
   #appendBatch(bytes: Uint8Array, at: number): void {

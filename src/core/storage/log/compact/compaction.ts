@@ -45,6 +45,8 @@ import {
   recomputeBatchChecksums,
   withCompressedRecords,
   readRecordKeys,
+  cleanedRangesOf,
+  markAsCleaned,
 } from '../../record/index.ts'
 import type { LogContext } from '../log-context.ts'
 import type { SealedSegment } from '../segment-set.ts'
@@ -95,6 +97,9 @@ export interface CompactionPlan {
 /** The outcome of a compaction run. `too-large` means that a rewritten batch would exceed the batch size limit. */
 export type CompactionOutcome = 'done' | 'stopped' | 'no-space' | 'unreadable' | 'too-large'
 
+/** Is called for each record of the batch at byte position `at`, in order. `ordinal` is its index in the batch. */
+export type RecordPredicate = (record: RecordFieldSpans, bytes: Uint8Array, at: number, ordinal: number) => boolean
+
 /** What remains of a group of segments after `clean`. */
 export interface CleanedSegment {
   readonly segment: Segment
@@ -136,7 +141,9 @@ export class Compaction {
   #recordsUntilClockCheck = CLOCK_CHECK_INTERVAL_RECORDS
   #isStopped = false
   /** Selects the records to retain in sparse cleaning. Null in a compaction by key. */
-  #isNeeded: ((record: RecordFieldSpans) => boolean) | null = null
+  #isNeeded: RecordPredicate | null = null
+  /** In sparse cleaning, the offsets of the records that the current batch retains. */
+  #neededOffsets: number[] = []
   #remainder = { recordCount: 0, hasResidue: false }
 
   constructor(log: CompactionTarget, context: LogContext, plan: CompactionPlan) {
@@ -169,10 +176,7 @@ export class Compaction {
   }
 
   /** Replaces adjacent segments with one that has only the needed records. */
-  async clean(
-    group: readonly SealedSegment[],
-    isNeeded: (record: RecordFieldSpans) => boolean,
-  ): Promise<CleanedSegment> {
+  async clean(group: readonly SealedSegment[], isNeeded: RecordPredicate): Promise<CleanedSegment> {
     this.#isNeeded = isNeeded
     this.#remainder = { recordCount: 0, hasResidue: false }
     let { segment } = group[0]
@@ -300,7 +304,8 @@ export class Compaction {
         const outcome = await this.#filterBatch(bytes, at)
         if (outcome === 'as-is') file.put(bytes, at)
         else if (outcome === 'changed') file.put(await this.#encodeRetained(bytes, at), 0)
-        else if (!hasDeduplicationId(bytes, at) || this.#hasExpiredIdentity(bytes, at)) file.omit(bytes, at)
+        else if (!hasDeduplicationId(bytes, at) || this.#hasExpiredIdentity(bytes, at))
+          file.omit(bytes, at, this.#needsMark(bytes, at))
         else if (recordCountOf(bytes, at) === 0) file.put(bytes, at)
         else file.put(await this.#encodeRetained(bytes, at), 0)
       }
@@ -321,11 +326,16 @@ export class Compaction {
     const isRemovable = !isEnd || (appendedAtOf(bytes, at) < markersFromMs && baseOffsetOf(bytes, at) < markersEnd)
     /** Number of tombstones and markers that are retained until their delete horizon. */
     let passing = 0
+    this.#neededOffsets = []
     for (let record = sieve.next(); record !== null; record = sieve.next()) {
       const isPassing = isEnd || (this.#isNeeded === null && (record.attributes & RecordAttribute.tombstone) !== 0)
-      const isObsolete = this.#isNeeded === null ? this.#isSuperseded(record) : !isEnd && !this.#isNeeded(record)
+      const isObsolete =
+        this.#isNeeded === null
+          ? this.#isSuperseded(record)
+          : !isEnd && !this.#isNeeded(record, bytes, at, sieve.retainedCount + sieve.droppedCount - 1)
       if (isAborted || isObsolete || (isPassing && isRemovable && this.#isOverdue(record))) sieve.drop()
       else if (isPassing) passing++
+      else if (this.#isNeeded !== null) this.#neededOffsets.push(record.offset)
       if (this.#isRestDue()) await this.#rest()
     }
     this.#checkAllRecordsRead()
@@ -345,6 +355,12 @@ export class Compaction {
     }
     const isSettled = isEnd || !isTransactional(bytes, at)
     return sieve.droppedCount > 0 || this.#horizonToSet !== null || !isSettled ? 'changed' : 'as-is'
+  }
+
+  /** Whether the gaps of a batch that loses records, or has none left, are records that a reader could have seen. */
+  #needsMark(bytes: Uint8Array, at: number): boolean {
+    if (this.#isNeeded === null || isControlBatch(bytes, at) || this.#plan.isAborted(bytes, at)) return false
+    return recordCountOf(bytes, at) > 0 || cleanedRangesOf(bytes, at) !== null
   }
 
   #isSuperseded(record: RecordFieldSpans): boolean {
@@ -369,9 +385,10 @@ export class Compaction {
     const { codec } = this.#context
     const sieve = this.#sieve
     const isSame = sieve.droppedCount === 0 && this.#horizonToSet === null
-    const plain = isSame
+    let plain = isSame
       ? bytes.slice(at, at + batchBytesOf(bytes, at))
       : sieve.finish(this.#horizonToSet, !this.#hasExpiredIdentity(bytes, at))
+    if (!isSame && this.#needsMark(bytes, at)) plain = markAsCleaned(plain, this.#neededOffsets, codec)
     const codecId = compressionCodecIdOf(bytes, at)
     let batch = plain
     if (!isSame && codecId !== CompressionCodecId.none && sieve.retainedCount > 0) {

@@ -9,6 +9,7 @@
 //   5 headers       shared by all records (shared-headers.ts). Not critical, so older versions ignore it
 //   6 jobResults    empty: a queue stored the records as job results. Not critical
 //   7 recordKeys    u32 partitionCount · u64 digest · a 16 B key hash per offset. Not critical, so older clients skip it
+//   8 cleaned       sparse cleaning removed records: a bit per offset up to the last remaining record. Not critical
 //
 // An ordinal is a record's index among its request's records for this partition. The digest is a rolling hash of those
 // records, through the last one in this batch. `partitionCount` is the topic's partition count when the key was first
@@ -32,6 +33,7 @@ export const MetaEntryType = {
   headers: 5,
   jobResults: 6,
   recordKeys: 7,
+  cleaned: 8,
 } as const
 const MetaFlag = { critical: 1 } as const
 export const META_ENTRY_HEADER_BYTES = 8
@@ -127,7 +129,10 @@ function writeEntryHeader(into: Uint8Array, at: number, type: number, bytes: num
 }
 
 const flagsOf = (type: number): number =>
-  type === MetaEntryType.headers || type === MetaEntryType.jobResults || type === MetaEntryType.recordKeys
+  type === MetaEntryType.headers ||
+  type === MetaEntryType.jobResults ||
+  type === MetaEntryType.recordKeys ||
+  type === MetaEntryType.cleaned
     ? 0
     : MetaFlag.critical
 
@@ -207,7 +212,8 @@ export function filterMetaSection(
   let to = 0
   for (let at = sectionStart; at < sectionEnd;) {
     const end = at + META_ENTRY_HEADER_BYTES + readU32(bytes, at + 4)
-    const isReplaced = bytes[at] === MetaEntryType.deleteHorizon && deleteHorizon !== null
+    const isReplaced =
+      bytes[at] === MetaEntryType.cleaned || (bytes[at] === MetaEntryType.deleteHorizon && deleteHorizon !== null)
     const isNeeded =
       bytes[at] === MetaEntryType.recordKeys ? keepsKeys : retainedCount > 0 || bytes[at] === MetaEntryType.idempotency
     if (bytes[at] === MetaEntryType.tags) {
@@ -302,6 +308,7 @@ export function validateClientMetaSection(
       return batchStructureError('only brokers can write idempotency entries')
     if (type === MetaEntryType.deleteHorizon)
       return batchStructureError('only brokers can write delete horizon entries')
+    if (type === MetaEntryType.cleaned) return batchStructureError('only brokers can mark a batch as cleaned')
     // A client may copy the stored batches of a results topic.
     if (type === MetaEntryType.ttl || type === MetaEntryType.jobResults) continue
     const payload = at + META_ENTRY_HEADER_BYTES
@@ -314,7 +321,7 @@ export function validateClientMetaSection(
   return null
 }
 
-const isKnownType = (type: number): boolean => type >= MetaEntryType.tags && type <= MetaEntryType.recordKeys
+const isKnownType = (type: number): boolean => type >= MetaEntryType.tags && type <= MetaEntryType.cleaned
 
 function validateEntry(bytes: Uint8Array, type: number, at: number, end: number, recordCount: number): string | null {
   if (type === MetaEntryType.tags) return validateTagsEntry(bytes, at, end, recordCount)
@@ -330,6 +337,7 @@ function validateEntry(bytes: Uint8Array, type: number, at: number, end: number,
     return end - at === DELETE_HORIZON_BYTES ? null : 'the delete horizon entry has the wrong length'
   }
   if (type === MetaEntryType.headers) return validateSharedHeaders(bytes, at, end, null)
+  if (type === MetaEntryType.cleaned) return null
   if (type === MetaEntryType.jobResults) return end === at ? null : 'the job results entry is not empty'
   if (end - at !== TTL_BYTES) return 'the ttl entry has the wrong length'
   const ttlMs = readU64(bytes, at)
