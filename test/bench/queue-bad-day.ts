@@ -15,6 +15,7 @@ import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/br
 import { FailoverCluster } from '../support/cluster.ts'
 import { measureBullMqFailures } from './bullmq-bad-day.ts'
 import { processCpuSeconds, rssBytes } from './servers.ts'
+import { isSegmentPath } from '../../src/core/storage/log/index.ts'
 
 const { values: options, positionals } = parseArgs({
   allowPositionals: true,
@@ -30,6 +31,7 @@ const MEASURED_JOBS = Math.min(JOBS, 100_000)
 const ROUNDS = 3
 const WAIT_MS_MAX = 3_600_000
 const RECEIVERS = 8
+const CLEANING_LAG_S_MAX = 20
 
 type KeyPattern = (job: number) => number
 
@@ -233,7 +235,10 @@ async function measureFailover(cluster: FailoverCluster): Promise<void> {
   await measureRerun()
 }
 
-/** Adds and runs jobs of 1 KB, of which one in a thousand dies. The first round warms up, and the third spans five cleaning passes. */
+/**
+ * Adds and runs jobs of 1 KB, of which one in a thousand dies. The first round warms up. With `keep`, every replica must
+ * end with less than it received in the last `CLEANING_LAG_S_MAX`, which allows for the intervals of planning and cleaning.
+ */
 async function measureCleaning(cluster: FailoverCluster): Promise<void> {
   broker = cluster.broker(1)
   const records = Array.from({ length: 500 }, () => ({ value: crypto.getRandomValues(new Uint8Array(750)).toBase64() }))
@@ -245,10 +250,10 @@ async function measureCleaning(cluster: FailoverCluster): Promise<void> {
   await create('kept', {})
   let total = 0
   for (const [keep, seconds] of [
-    ['recent', 8],
-    ['recent', 20],
-    ['unfinished', 55],
-    ['recent', 20],
+    ['recent', 6],
+    ['recent', 10],
+    ['unfinished', 50],
+    ['recent', 10],
   ] as const) {
     await broker.call('POST', '/v1/topics/kept/trim', { partition: 0, beforeOffset: total })
     await broker.call('PATCH', '/v1/topics/kept', { config: { keep, segmentBytes: 16 << 20 } })
@@ -260,7 +265,26 @@ async function measureCleaning(cluster: FailoverCluster): Promise<void> {
     const perS = Math.round(((total - before) * 1_000) / (performance.now() - startMs))
     const cpuUs = ((cpuSeconds() - startCpu) * 1e6) / (total - before)
     console.log(`keep: ${keep}: ${perS} jobs/s, ${cpuUs.toFixed(1)} µs of broker CPU per job`)
+    if (keep === 'recent') continue
+    const { id } = await broker.call<{ id: string }>('GET', '/v1/topics/kept')
+    const lagsS = cluster.up.map(
+      (node) => storedBytes(`${cluster.folder}/${node}`, id) / records[0].value.length / perS,
+    )
+    console.log(
+      `the replicas still have the jobs of ${lagsS.map((lagS) => lagS.toFixed(1)).join(', ')} of ${seconds} s`,
+    )
+    assert(
+      lagsS.every((lagS) => lagS > 0 && lagS < CLEANING_LAG_S_MAX),
+      'cleaning did not keep up',
+    )
   }
+}
+
+function storedBytes(data: string, topicId: string): number {
+  const paths = [...new Bun.Glob('**').scanSync({ cwd: data, absolute: true })]
+  return paths
+    .filter((path) => path.includes(topicId) && isSegmentPath(path))
+    .reduce((sum, path) => sum + Bun.file(path).size, 0)
 }
 
 async function measureSqsInFlight(): Promise<void> {
