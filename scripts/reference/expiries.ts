@@ -24,6 +24,7 @@ export const EXPIRIES = {
     effect: 'Records that only an idle group has not read count as finished.',
     countsDowntime: false,
   },
+  queueHandoverMs: { effect: 'A deleted queue stops holding its jobs.', countsDowntime: false },
   attemptHistoryMsMax: { effect: 'An entry leaves the attempt history. The job stays.', countsDowntime: true },
   scheduledEndedRetentionMs: {
     effect: 'The id of a delivered or cancelled record is forgotten.',

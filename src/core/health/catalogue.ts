@@ -462,7 +462,7 @@ export const HEALTH_FINDING_CATALOGUE = {
     severity: 'notice',
     scope: 'topic',
     means:
-      'Within the last day, dead jobs were deleted, waiting jobs were removed by compaction, or records were deleted ' +
+      'Within the last seven days, unfinished jobs were deleted, or records were deleted ' +
       'before a consumer group read them.',
     doNext:
       'The description of the queue or group lists the offsets. Produce the records again if they are still needed. ' +
@@ -473,8 +473,8 @@ export const HEALTH_FINDING_CATALOGUE = {
     severity: 'notice',
     scope: 'group',
     means:
-      'A consumer group has unread records, but has not been used for seven days. It keeps its offsets. From the ' +
-      'eighth day on, `keep` and `deleteDone` no longer wait for it.',
+      'A consumer group has unread records, but has not been used for seven days. It keeps its offsets. After seven ' +
+      'days of this notice, `keep` and `deleteDone` no longer wait for it.',
     doNext: 'Start its consumers. If it is no longer needed, run `naru group delete GROUP`.',
     prevent: 'For a reader that runs less than weekly, use a queue, or a retention that covers its interval.',
   },

@@ -17,7 +17,7 @@ const GROUP_REPEATING_MS = MINUTE_MS
 /** How long a queue must stay full before it is reported. Fast workers drain a full queue quickly. */
 const QUEUE_FULL_MS = 2 * MINUTE_MS
 /** How long the health finding remains after a queue has lost records. */
-const QUEUE_LOSS_REPORT_MS = 60 * MINUTE_MS
+export const QUEUE_LOSS_REPORT_MS = 60 * MINUTE_MS
 const ACCEPTED_LOSS_ADVICE =
   'Run `naru topic describe TOPIC` to see the offsets from which records were lost, and produce those records again ' +
   'if they are still needed. The queue continues with new records, and this finding ends an hour after the loss. ' +

@@ -4,6 +4,7 @@ import { isBugInjected, limits, type TopicId } from '../foundation/base/index.ts
 import type { Broker } from '../broker/index.ts'
 import { retentionPeriodMs, retentionSizeBytes, type TopicConfig } from '../cluster/metadata/index.ts'
 import { FINDINGS_PER_CODE_MAX, type HealthFinding } from './finding.ts'
+import { QUEUE_LOSS_REPORT_MS } from './coordinator-findings.ts'
 
 /** An unfinished record of a queue or group. */
 interface Work {
@@ -22,7 +23,7 @@ type Statuses = Awaited<ReturnType<Broker['statuses']>>
 const CODES = ['work-at-risk', 'work-lost', 'group-idle', 'delete-done-blocked'] as const
 const MEASUREMENT_CACHE_MS = 2_000
 const HOUR_MS = 3_600_000
-const LOSS_REPORT_MS = 24 * HOUR_MS
+const LOSS_REPORT_MS = 7 * 24 * HOUR_MS
 /** A job on a compacted topic is reported once it has waited this long. */
 const COMPACTION_EXPOSURE_MS = 60_000
 const SIZE_ADVICE = 'Process the backlog, or raise `retentionBytes` of the topic, which overrides `keep`.'
@@ -116,7 +117,10 @@ export class WorkMonitor {
       for (const [group, usedAt] of coordinator.idleGroups()) {
         const unread = lag.of(group)?.records ?? 0
         const days = Math.floor((this.#broker.nowMs() - usedAt) / (24 * HOUR_MS))
-        const what = `Consumer group ${group} has not been used for ${days} days (unread records: ${unread})`
+        const hoursLeft = Math.ceil(coordinator.graceLeftMs(group, usedAt) / HOUR_MS)
+        const what =
+          `Consumer group ${group} has not been used for ${days} days (unread records: ${unread}). ` +
+          (hoursLeft > 0 ? `They count as unfinished for ${hoursLeft} more hours` : 'They now count as finished')
         if (unread > 0) yield { code: 'group-idle', subject: { group }, what }
       }
     }
@@ -131,12 +135,13 @@ export class WorkMonitor {
     })
   }
 
-  /** Yields the recent losses that `queue-records-lost` does not cover. */
+  /** Yields the recent losses that `queue-records-lost` does not cover, or no longer does. */
   *#losses(): Generator<HealthFinding> {
     const { queues, groups, image } = this.#broker
     const isRecent = ({ at }: { at: number }): boolean => this.#broker.nowMs() - at < LOSS_REPORT_MS
-    for (const { topicId, queue, losses } of queues.localQueues()) {
-      const loss = losses.findLast((one) => isRecent(one) && (one.isDead || one.cause === 'compaction'))
+    for (const { topicId, queue, losses, totals } of queues.localQueues()) {
+      const hasWarning = this.#broker.nowMs() - (totals?.lostAt ?? 0) < QUEUE_LOSS_REPORT_MS
+      const loss = losses.findLast((one) => isRecent(one) && (!hasWarning || one.isDead || one.cause === 'compaction'))
       const topic = image.topicById(topicId)?.name
       if (loss === undefined || topic === undefined) continue
       const what =

@@ -19,6 +19,7 @@ const SHORT_MS = 200_000
 const TEST_LIMITS = {
   GROUPS_MAX: 2,
   GROUP_IDLE_GRACE_MS: SHORT_MS,
+  QUEUE_HANDOVER_MS: SHORT_MS,
   SCHEDULED_ENDED_RETENTION_MS: SHORT_MS,
   UNNAMED_TRANSACTION_RETENTION_MS: SHORT_MS,
   NAMED_TRANSACTION_RETENTION_MS: SHORT_MS,
@@ -98,6 +99,20 @@ const SCENARIOS: Record<keyof typeof EXPIRIES, () => Stored> = {
     rig.run(rig.broker.groups.commit({ group: 'g', member: null, generation: null, offsets }))
     rig.produce('jobs', ['a'])
     rig.settle(rig.receive())
+    return [rig, () => rig.values('jobs').length > 0]
+  },
+  queueHandoverMs() {
+    const rig = new QueueRig().start().create('jobs', 1, { keep: 'unfinished' }).put().add(1)
+    rig.run(
+      rig.broker.queues.put({
+        topic: 'jobs',
+        queue: 'other',
+        settings: {},
+        deadLetterIfNew: null,
+        from: { kind: 'latest' },
+      }),
+    )
+    rig.run(rig.broker.queues.delete(JOBS_QUEUE))
     return [rig, () => rig.values('jobs').length > 0]
   },
   attemptHistoryMsMax() {

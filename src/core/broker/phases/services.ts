@@ -289,6 +289,7 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
   })
   const cleanupPlanner: CleanupPlanner = new CleanupPlanner({
     nodeId,
+    isDiskLow: () => space.isLow,
     clock,
     timers,
     image,
@@ -318,6 +319,7 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
       forwarding,
       halt,
       statuses: (topic) => fetchPath.statuses(topic),
+      progress: (topic) => workSurvey.progress(topic),
     }),
     powerLossRecovery,
     markerRepair,

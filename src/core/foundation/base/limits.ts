@@ -185,8 +185,10 @@ export const PUSH_BUFFERED_BYTES_MAX = 256 * MIB
 export const GROUPS_MAX = 5_000
 /** Time without members and commits after which a group is idle. An idle group gives way to a new one at `GROUPS_MAX`. */
 export const GROUP_IDLE_MS = 604_800_000
-/** How long an idle group still keeps its unread records from being deleted as finished. It restarts with the broker. */
-export const GROUP_IDLE_GRACE_MS = 86_400_000
+/** How long an idle group still keeps its unread records from being deleted as finished. Downtime does not count. */
+export const GROUP_IDLE_GRACE_MS = 604_800_000
+/** How long `keep` holds the jobs that a deleted or changed queue leaves, and the old records that the first reader skips. */
+export const QUEUE_HANDOVER_MS = 3_600_000
 /** Unfinished work is reported once it has used this much of its topic's retention. */
 export const RETENTION_NOTICE_PERCENT = 75
 /** Number of its latest losses that a queue or group stores. */

@@ -18,6 +18,10 @@ export {
   queryMinRequiredOffsets,
 } from './min-offset-tracker.ts'
 export {
+  type Claim,
+  CLAIM_SCHEMA,
+  CLAIMS_MAX,
+  combineClaims,
   combineProgress,
   PARTITION_PROGRESS_SCHEMA,
   type PartitionProgress,

@@ -4,7 +4,7 @@
 import { type Infer, schema } from '../../foundation/base/index.ts'
 import { isWorkHolder } from '../../data/forwarding/index.ts'
 
-const { isCount, isPartitionNumber, nullable } = schema
+const { isCount, isPartitionNumber, isString, nullable } = schema
 
 export const PARTITION_PROGRESS_SCHEMA = {
   partition: isPartitionNumber,
@@ -22,6 +22,20 @@ export const PARTITION_PROGRESS_SCHEMA = {
 
 export type PartitionProgress = Infer<typeof PARTITION_PROGRESS_SCHEMA>
 
+export const CLAIM_SCHEMA = {
+  /** Null stands for all records. */
+  tag: nullable(isString),
+  /** The reader may have skipped the records that were appended before this time. */
+  since: isCount,
+  createdAt: isCount,
+}
+
+/** Selects the records that a reader processes. A record that every reader skips has not been finished by anyone. */
+export type Claim = Infer<typeof CLAIM_SCHEMA>
+
+/** Further claims are ignored, which leaves their records to retention. */
+export const CLAIMS_MAX = 2_000
+
 export interface ReaderProgress {
   readonly kind: 'progress'
   /** Has every partition, or none if the topic has no readers. */
@@ -29,6 +43,9 @@ export interface ReaderProgress {
   readonly queueCount: number
   /** Number of queues that have `deleteDone`. */
   readonly deletingCount: number
+  readonly claims: readonly Claim[]
+  /** The records from these offsets on are held for the successor of a deleted or changed queue. */
+  readonly reserved: readonly { readonly partition: number; readonly offset: number }[]
 }
 
 /** Returns one entry for each partition. */
@@ -45,4 +62,16 @@ export function combineProgress(entries: Iterable<PartitionProgress>): Partition
     })
   }
   return [...combined.values()]
+}
+
+/** Returns one claim for each tag, beginning with the claim to all records. */
+export function combineClaims(claims: readonly Claim[]): Claim[] {
+  const widen = (a: Claim, b: Claim): Claim => ({
+    tag: a.tag,
+    since: Math.min(a.since, b.since),
+    createdAt: Math.min(a.createdAt, b.createdAt),
+  })
+  return Array.from(Map.groupBy(claims, ({ tag }) => tag).values(), (alike) => alike.reduce(widen))
+    .sort((a, b) => Number(b.tag === null) - Number(a.tag === null))
+    .slice(0, CLAIMS_MAX)
 }

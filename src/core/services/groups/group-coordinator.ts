@@ -23,6 +23,8 @@ import {
   Coordinator,
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
+  type Claim,
+  combineClaims,
   combineProgress,
   type PartitionProgress,
   type ReaderProgress,
@@ -45,8 +47,6 @@ export interface GroupCoordinatorContext {
   readonly topics: GroupTopicLookup
   /** Returns the total number of groups in all coordinators of this broker. This number is limited. */
   readonly groupCount: () => number
-  /** The monotonic time at which the broker started. */
-  readonly startedAtMs: number
   /** Whether the cluster's feature level allows `begunAt`, the group's start time, to be stored in group records. */
   readonly canStoreStartTime: () => boolean
   readonly notCoordinator: (partition: number) => NotCoordinatorRefusal
@@ -59,6 +59,8 @@ const NO_GROUPS: GroupsView['groups'] = new Map()
 /** Maximum number of groups that are refreshed concurrently. */
 const CONCURRENT_REFRESHES_MAX = 64
 const REFRESH_RETRY_MS = 1_000
+/** The commands that do not count as a use of their group. */
+const BACKGROUND_COMMANDS = new Set<GroupCommand['kind']>(['refresh', 'note-loss', 'note-idle'])
 /**
  * The reply kinds that end the retries of a refresh. They mean that the refresh succeeded, that the group no longer
  * exists, or that this coordinator cannot perform the refresh.
@@ -142,7 +144,7 @@ export class GroupCoordinator implements TimerListener {
     if (command.kind === 'join') this.#joins.delete(command)
     this.#context.traffic.recordReply(command, reply)
     if (reply.kind === 'settled' && this.#view !== null) this.#checkWatchers(command.group, this.#view)
-    if (command.kind !== 'refresh' && command.kind !== 'note-loss' && this.#view?.groups.has(command.group) === true) {
+    if (!BACKGROUND_COMMANDS.has(command.kind) && this.#view?.groups.has(command.group) === true) {
       this.#context.lag.markUsed(command.group)
     }
     if (reply.kind === 'polled')
@@ -163,11 +165,10 @@ export class GroupCoordinator implements TimerListener {
     return this.#machine?.idleGroups(this.#context.clock.now()) ?? new Map()
   }
 
-  /** Returns the groups that hold no records any more. After downtime, their members first get time to return. */
-  #abandonedGroups(): ReadonlyMap<string, number> {
-    const { clock, timers, startedAtMs } = this.#context
-    if (this.#machine === null || timers.nowMs() - startedAtMs < limits.GROUP_IDLE_GRACE_MS) return new Map()
-    return this.#machine.idleGroups(clock.now() - limits.GROUP_IDLE_GRACE_MS)
+  /** Returns how much longer a group that has been idle since `usedAt` holds its unread records. */
+  graceLeftMs(group: string, usedAt: number): number {
+    const idle = this.lossesOf(group)?.idle
+    return Math.max(0, limits.GROUP_IDLE_GRACE_MS - (idle?.usedAt === usedAt ? idle.noticedMs : 0))
   }
 
   lossesOf(group: string): GroupLosses | null {
@@ -202,17 +203,27 @@ export class GroupCoordinator implements TimerListener {
   async progress(topic: TopicImage): Promise<ReaderProgress | CoordinatorRefusal> {
     const loading = await this.#coordinator.confirmLeadership()
     if (loading !== null) return loading
-    const partitions = combineProgress(this.#progressOfGroups(topic))
+    const readers = this.#readersOf(topic)
+    const partitions = combineProgress(this.#progressOf(readers, topic))
+    const claims = combineClaims(Array.from(readers.keys(), (group) => claimOf(this.groups.get(group))))
     // Confirm leadership again and wait for the commit, because the offsets that were just read may not be replicated
     // yet.
     return (
-      (await this.#coordinator.confirmLeadership()) ?? { kind: 'progress', partitions, queueCount: 0, deletingCount: 0 }
+      (await this.#coordinator.confirmLeadership()) ?? {
+        kind: 'progress',
+        partitions,
+        queueCount: 0,
+        deletingCount: 0,
+        claims,
+        reserved: [],
+      }
     )
   }
 
-  *#progressOfGroups({ id, name, partitions }: TopicImage): Generator<PartitionProgress> {
+  /** Returns the groups that hold records of a topic, with their offsets by partition. */
+  #readersOf({ id, name }: TopicImage): Map<string, Map<number, CommittedOffset>> {
     const readers = new Map<string, Map<number, CommittedOffset>>()
-    const abandoned = this.#abandonedGroups()
+    const abandoned = new Map([...this.idleGroups()].filter(([group, usedAt]) => this.graceLeftMs(group, usedAt) === 0))
     for (const { name: group, members } of this.groups.values()) {
       const isReader =
         members.size > 0
@@ -223,6 +234,13 @@ export class GroupCoordinator implements TimerListener {
     for (const { group, offsets } of this.committed())
       for (const offset of abandoned.has(group) ? [] : offsets)
         if (offset.topicId === id) readers.getOrInsertComputed(group, () => new Map()).set(offset.partition, offset)
+    return readers
+  }
+
+  *#progressOf(
+    readers: Map<string, Map<number, CommittedOffset>>,
+    { partitions }: TopicImage,
+  ): Generator<PartitionProgress> {
     for (const [group, offsets] of readers) {
       for (const { partition } of partitions) {
         const committed = offsets.get(partition)
@@ -397,6 +415,11 @@ export class MembershipWatcher {
 
 /** The current view of a group, or undefined if the group no longer exists. */
 type CurrentGroup = ReturnType<GroupsView['groups']['get']>
+
+function claimOf(group: CurrentGroup): Claim {
+  const createdAt = group?.begunAt ?? 0
+  return { tag: null, since: group?.settings.from === 'latest' ? createdAt + 1 : 0, createdAt }
+}
 
 /** Whether the membership has changed in a way that a waiting poll or heartbeat must report. */
 function hasChanged({ member: told, plan }: Membership, group: CurrentGroup): boolean {

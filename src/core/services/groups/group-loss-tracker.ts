@@ -1,7 +1,7 @@
 // Notices the records that are deleted before a group reads them. A poll reports its own resets, and a periodic sweep
 // covers the groups that have stopped.
 
-import { forEachTimeSliced } from '../../foundation/base/index.ts'
+import { forEachTimeSliced, limits } from '../../foundation/base/index.ts'
 import { hasFeature } from '../../cluster/metadata/index.ts'
 import type { OutOfRangeOffsetReset } from '../../data/contracts/index.ts'
 import type { FetchService } from '../../data/fetch/index.ts'
@@ -24,10 +24,14 @@ interface GroupLossContext {
 }
 
 const SWEEP_INTERVAL_MS = 30_000
+/** The grace period of an idle group is stored in this many steps. A restart repeats at most one of them. */
+const GRACE_STEPS = 168
 
 export class GroupLossTracker {
   readonly task: PeriodicTask
   readonly #context: GroupLossContext
+  /** The running time since the last step of the grace periods. */
+  #elapsedMs = 0
 
   constructor(context: GroupLossContext) {
     this.#context = context
@@ -36,7 +40,8 @@ export class GroupLossTracker {
 
   /** Returns the losses of a group that this broker coordinates, or null if it has none. */
   of(group: string): GroupLosses | null {
-    return this.#context.coordinators().localCoordinator(group)?.lossesOf(group) ?? null
+    const losses = this.#context.coordinators().localCoordinator(group)?.lossesOf(group) ?? null
+    return losses?.lost === 0 ? null : losses
   }
 
   *all(): Generator<[group: string, losses: GroupLosses]> {
@@ -85,6 +90,19 @@ export class GroupLossTracker {
       await fetchPath.waiting.yieldToEventLoop()
     }
     await this.#sweepIdle([...stopped.values()].flat())
+    await this.#advanceGracePeriods()
+  }
+
+  async #advanceGracePeriods(): Promise<void> {
+    const { coordinators, routes } = this.#context
+    if (!hasFeature(routes.image, 'jobOutcomes')) return
+    const elapsedMs = (this.#elapsedMs += SWEEP_INTERVAL_MS)
+    if (elapsedMs < limits.GROUP_IDLE_GRACE_MS / GRACE_STEPS) return
+    this.#elapsedMs = 0
+    for (const coordinator of coordinators().all())
+      for (const [group, usedAt] of coordinator.idleGroups())
+        if (coordinator.graceLeftMs(group, usedAt) > 0)
+          await coordinator.submit({ kind: 'note-idle', group, elapsedMs })
   }
 
   /** Sparse cleaning passes an idle group without raising the start of the log. */

@@ -185,7 +185,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
       waiting,
       pen: batchEncoder,
       topics,
-      startedAtMs: timers.nowMs(),
+
       traffic: this.metrics,
       lag: this.lag,
       canStoreStartTime: () => hasFeature(routes.image, 'groupStartTime'),

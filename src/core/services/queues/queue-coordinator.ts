@@ -46,7 +46,7 @@ import { DeadLetterWriter, type DeadLetterWriterContext } from './dead-letters/d
 import type { AcknowledgedRecordTrimmer } from './cleanup/acknowledged-record-trimmer.ts'
 import type { QueuePushService } from './push/push-service.ts'
 import { TrimmedRecordSweeper } from './cleanup/trimmed-record-sweeper.ts'
-import { fetchRequestAtOffset, readRecordsAtOffsets } from '../redelivery/index.ts'
+import { readRecordsAtOffsets } from '../redelivery/index.ts'
 import { QueueDispatcher, type QueueDispatcherContext } from './delivery/queue-dispatcher.ts'
 import type { QueueOperations } from './queue-operations.ts'
 import { QueueTurns } from './scheduling/queue-turns.ts'
@@ -56,6 +56,7 @@ import { jobStateOf, skipReasonOf } from './machine/job-state.ts'
 import type { Removal } from './machine/removals.ts'
 import { JobCanceller } from './cleanup/job-canceller.ts'
 import { KeyScanner } from './delivery/key-scanner.ts'
+import { fetchTruncation } from './cleanup/truncation-detector.ts'
 
 /** Dependencies shared by all queue coordinators of a broker. */
 export interface QueueCoordinatorContext
@@ -201,7 +202,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
       const begun = new Map(places.map((position) => [position.partition, position.firstHeld ?? position.nextOffset]))
       for (const { partition } of partitions) lowest.add(partition, begun.get(partition) ?? 0)
       for (const { partition } of settings.deleteDone ? partitions : [])
-        lowest.add(partition, await this.truncatedAt(view, partition))
+        lowest.add(partition, await this.#truncatedAt(view, partition))
     }
     // Without its state, an ended coordinator finds no truncation.
     if (this.#loadedMachine() === null) return { kind: 'coordinator-loading' }
@@ -214,26 +215,32 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     const loading = await this.#coordinator.confirmLeadership()
     const machine = this.#loadedMachine()
     if (loading !== null || machine === null) return loading ?? { kind: 'coordinator-loading' }
-    const progress = measureQueueProgress(machine.queuesOf(topic.id), topic)
+    const progress = measureQueueProgress(machine, topic)
     const refusal = await this.#coordinator.confirmLeadership()
     // A failed write replaces the state machine.
     return refusal ?? (this.#loadedMachine() === machine ? progress : { kind: 'coordinator-loading' })
   }
 
   /** Returns the offset from which a crash has cut off records that the queue had read, or infinity. 0 if that is unknown. */
-  async truncatedAt(name: QueueId, partition: number): Promise<number> {
-    const { fetchPath } = this.#context
-    const { nextOffset = null, epoch } = this.queue(name)?.partitions.get(partition) ?? {}
-    const route = fetchPath.route(name.topicId)
-    if (nextOffset === null || epoch === undefined || route?.has(partition) !== true) return Infinity
-    const position = await fetchPath.positionIn(
-      route,
-      partition,
-      fetchRequestAtOffset(route, partition, nextOffset, epoch),
-    )
-    if (!('reader' in position)) return 0
-    position.reader.leave()
-    return position.offset < nextOffset ? position.offset : Infinity
+  async #truncatedAt(name: QueueId, partition: number): Promise<number> {
+    const queue = this.queue(name)
+    return queue === null ? Infinity : ((await fetchTruncation(this.#context.fetchPath, queue, partition)) ?? 0)
+  }
+
+  async rewindIfTruncated(
+    queue: QueueState,
+    partition: number,
+    foundAt?: number,
+  ): Promise<'intact' | 'rewound' | 'unknown'> {
+    const at = queue.partitions.get(partition)
+    const [from, epoch, rewinds] = [at?.knownEnd ?? 0, at?.cancelledEpoch, queue.rewinds]
+    const end = foundAt ?? (await fetchTruncation(this.#context.fetchPath, queue, partition))
+    if (end === Infinity) return 'intact'
+    // If the cause is an accepted data loss, the state machine must know it, or the queue would move back twice.
+    if (end === null || !(await this.#context.isUpToDate()) || this.queue(queue.name) !== queue) return 'unknown'
+    if (queue.rewinds !== rewinds || at?.cancelledEpoch !== epoch) return 'rewound'
+    const { kind } = await this.submit({ kind: 'truncate', ...queue.name, partition, from, end })
+    return kind === 'moved' ? 'rewound' : 'unknown'
   }
 
   queue(name: QueueId): QueueState | null {
@@ -350,6 +357,8 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     const earlier = await finder.readResult()
     if (earlier !== null && 'kind' in earlier) return earlier
     const record = await finder.findRecord(earlier?.run ?? null, view.places)
+    const known = this.queue(view)
+    if (record !== null && known !== null) await this.rewindIfTruncated(known, record.partition)
     const statusOf = await this.#jobStatusLookup(view)
     const queue = this.queue(view)
     if (queue === null) return { kind: 'coordinator-loading' }

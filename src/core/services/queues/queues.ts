@@ -142,7 +142,8 @@ export class QueueService implements CoordinatorServiceLifecycle {
       trim: async (topicId, partition, beforeOffset) => {
         if (options.hasRunningBackup()) return false
         const topic = routes.image.topicById(topicId)
-        if (topic === null) return true
+        // Under `keep`, the cleanup planners trim.
+        if (topic === null || (topic.config.keep ?? 'recent') !== 'recent') return true
         let offset = beforeOffset
         // A backup has a deduplication id only if it has the message, so keep FIFO messages until their ids expire.
         if (topic.sqs !== undefined && topic.name.endsWith('.fifo')) {
@@ -275,6 +276,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
       deadLetterIfNew,
       isPausedIfNew,
       starts,
+      startsLate: request.from.kind !== 'earliest',
       compactedEnds: known.kind === 'described' ? undefined : await this.#compactedEndsOf(name),
     } as const
     for (;;) {

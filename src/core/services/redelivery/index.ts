@@ -1,5 +1,5 @@
 export { type RecordCopyHeaders, RecordCopier, type RecordCopierContext } from './record-copier.ts'
-export { type RecordSlice, RecordSlicer, type RecordSliceOptions } from './record-slicer.ts'
+export { type RecordSlice, RecordSlicer, type RecordSliceOptions, tagsOf } from './record-slicer.ts'
 export {
   readIntoRecordSlicer,
   readRecordsAtOffsets,

@@ -100,6 +100,13 @@ export class RecordSlicer {
     return leaderEpochOf(this.#batches, at)
   }
 
+  /** Returns the first offset in the batches that has a higher leader epoch, or infinity. */
+  endOfEpoch(epoch: number): number {
+    for (let at = 0; at < this.#batches.length; at += batchBytesOf(this.#batches, at))
+      if (leaderEpochOf(this.#batches, at) > epoch) return baseOffsetOf(this.#batches, at)
+    return Infinity
+  }
+
   /** Whether all batches are consumed or corruption prevents further progress. */
   get isExhausted(): boolean {
     return this.#at >= this.#batches.length || this.corruptUntilOffset >= 0
@@ -227,7 +234,7 @@ interface Tagged {
 }
 
 /** Returns the tag reader and mask for a batch, or null if none of its records has a wanted tag. */
-function tagsOf(batches: Uint8Array, at: number, wanted: ReadonlySet<string>): Tagged | null {
+export function tagsOf(batches: Uint8Array, at: number, wanted: ReadonlySet<string>): Tagged | null {
   const metaStart = at + BATCH_HEADER_BYTES
   const tags = findMetaEntry(batches, metaStart, metaStart + metaBytesOf(batches, at), MetaEntryType.tags)
   if (tags < 0) return null

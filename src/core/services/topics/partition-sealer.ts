@@ -4,7 +4,7 @@
 import { type TopicId, finalOffsetOf, isSealed, setStartOf } from '../../foundation/base/index.ts'
 import { type ClusterCommandOf, findPartition, hasFeature, type TopicImage } from '../../cluster/metadata/index.ts'
 import type { ClusterMember } from '../../cluster/membership/index.ts'
-import type { CoordinatorServiceLifecycle } from '../coordinator/index.ts'
+import type { CoordinatorServiceLifecycle, ReaderProgress } from '../coordinator/index.ts'
 import { type Clock, DiskError } from '../../foundation/ports/index.ts'
 import type { Replica, TopicRouter, TopicRoutingTable } from '../../data/replicas/index.ts'
 import type { TimerHandle, Timers } from '../../foundation/timers/index.ts'
@@ -17,6 +17,7 @@ export interface PartitionSealerContext {
   readonly routes: TopicRouter
   readonly forwarding: Pick<ClusterMember['forwarding'], 'submit'>
   readonly statuses: (topic: TopicImage) => Promise<ReadonlyMap<number, PartitionStatus>>
+  readonly progress: (topic: TopicImage) => Promise<ReaderProgress | null>
   readonly halt: (why: string, error: unknown) => void
 }
 
@@ -106,13 +107,16 @@ export class PartitionSealer implements CoordinatorServiceLifecycle {
 
   /**
    * Makes cleanup follow the order of the sets. A sealed partition closes its last segment for the archive. It is emptied
-   * once the size limit has deleted newer records of its keys, whose history would otherwise have a hole. `keep` overrides that.
+   * once the size limit has deleted newer records of its keys, whose history would otherwise have a hole. The records
+   * are within the limit of their own partition, so they stay for as long as a queue or group needs them.
    */
   async #cleanSealed({ topic, config, replicas }: TopicRoutingTable): Promise<void> {
     const sealed = replicas.filter((one) => isSealed(topic, one.partition) && one.localStartOffset < one.highWatermark)
     for (const { cleanupAccess } of sealed) cleanupAccess.hasEnded = true
-    if (config.retentionBytes < 0 || sealed.length === 0) return
+    if (config.retentionBytes < 0 || sealed.length === 0 || !hasFeature(this.#context.routes.image, 'keepUnfinished'))
+      return
     const statuses = await this.#context.statuses(topic)
+    let readers: ReaderProgress | null = null
     for (const { partition, cleanupAccess, highWatermark, hasEnded } of sealed) {
       if (hasEnded || this.#routeOf(topic.id)?.topic !== topic) continue
       const later = topic.partitions.filter((one) => setStartOf(topic, one.partition) > partition)
@@ -120,7 +124,10 @@ export class PartitionSealer implements CoordinatorServiceLifecycle {
       // One hot key must not delete the records of a partition that is below the limit.
       const isFull = (statuses.get(partition)?.bytes ?? 0) >= config.retentionBytes
       if (cutCount === 0 || (!isFull && cutCount < later.length)) continue
-      await cleanupAccess.trim(Math.min(highWatermark, cleanupAccess.cleanupBounds.byAge))
+      readers ??= await this.#context.progress(topic)
+      if (readers === null || this.#routeOf(topic.id)?.topic !== topic) return
+      const finishedEnd = readers.partitions.find((one) => one.partition === partition)?.firstOffset ?? Infinity
+      await cleanupAccess.trim(Math.min(highWatermark, finishedEnd, cleanupAccess.cleanupBounds.byAge))
     }
   }
 

@@ -24,6 +24,8 @@ export interface CleanupRelease {
   readonly finishedEnd: number
   /** Below this offset, the records that `findUnfinished` does not select may be removed. 0 forbids sparse cleaning. */
   readonly cleanableEnd: number
+  /** Whether some records below `finishedEnd` were only skipped. They stay until their retention ends. */
+  readonly mayHaveUnclaimed: boolean
   readonly findUnfinished: CleaningOptions['findUnfinished']
 }
 

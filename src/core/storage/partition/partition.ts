@@ -626,7 +626,8 @@ export class Partition extends ReadablePartition implements LogListener {
 
   get #cleanableRange(): Record<'from' | 'upTo', number> {
     // Retention deletes the leader's segments, so it may leave a finished segment of a follower.
-    const from = this.config.keep === 'both' && !this.isLeading ? 0 : this.release!.finishedEnd
+    const staysBehind = this.config.keep === 'both' ? !this.isLeading : this.release!.mayHaveUnclaimed
+    const from = staysBehind ? 0 : this.release!.finishedEnd
     return { from, upTo: this.cleanupBounds.cleaning }
   }
 

@@ -59,12 +59,6 @@ export async function putQueue(path: ControlPathDeps, call: ControlRequestContex
   const warnings = listWarnings(path, call, given, put)
   const image = broker.image.topicNamed(topic)
   if (image !== null) warnings.push(...(await findQueueWarnings(broker, image, put.queue.settings, given)))
-  const skipsRecords = put.isNew && (from.kind !== 'earliest' || put.queue.settings.tags.length > 0)
-  if (skipsRecords && image?.config.keep === 'unfinished')
-    warnings.push(
-      `Topic "${topic}" deletes the records that this queue skips within seconds, unless another queue or group needs them. ` +
-        'Set keep=both if you add readers later.',
-    )
   if (warnings.length > 0) view.warnings = warnings
   const current = put.queue.settings.push
   return withAuditedSettings(jsonResponse(view, put.isNew ? 201 : 200), {

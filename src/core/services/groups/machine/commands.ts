@@ -334,7 +334,15 @@ export interface NoteLossCommand {
   until: number
 }
 
+/** Adds to the time for which an idle group has been reported. */
+export interface NoteIdleCommand {
+  kind: 'note-idle'
+  group: string
+  elapsedMs: number
+}
+
 export type GroupCommand =
+  | NoteIdleCommand
   | NoteLossCommand
   | JoinCommand
   | HeartbeatCommand

@@ -51,7 +51,7 @@ import { type GroupRecord, type GroupLosses } from './state/records.ts'
 import type { GroupTopicLookup } from './state/topics.ts'
 import type { GroupsView, GroupView } from './view.ts'
 import { mayChangeSet } from './assign/current-set.ts'
-import { decideNoteLoss, withoutOrphanedLosses, withUncommittedTopics } from './commands/losing.ts'
+import { decideNoteIdle, decideNoteLoss, withoutOrphanedLosses, withUncommittedTopics } from './commands/losing.ts'
 
 /** Dependencies and settings of a group state machine. */
 export interface GroupMachineOptions {
@@ -334,6 +334,8 @@ function decideKnown(
       return command.skipped === undefined
         ? decideRefreshGroup(group, context)
         : decideSkipTails(group, command.skipped, now, context)
+    case 'note-idle':
+      return decideNoteIdle(group, command, now)
     case 'note-loss':
       return decideNoteLoss(group, command, now)
     case 'describe':

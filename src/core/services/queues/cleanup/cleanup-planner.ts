@@ -31,9 +31,12 @@ import type {
   CoordinatorServiceLifecycle,
   PartitionProgress,
   PeerProtocol,
+  ReaderProgress,
   RemoteCoordinatorCall,
 } from '../../coordinator/index.ts'
 import type { WorkSurvey } from './work-survey.ts'
+import { allClaimedSince, awaitsMoreReaders, withUnclaimed } from './unclaimed-records.ts'
+import type { UnfinishedRecords } from '../../../storage/log/index.ts'
 
 interface PlanCommand {
   readonly kind: 'plan-cleanup'
@@ -55,6 +58,7 @@ export interface CleanupPlannerContext {
   readonly localPartitions: () => Iterable<LocalPartition>
   /** The queue state in a running backup may refer to records that have been finished since. */
   readonly hasRunningBackup: () => boolean
+  readonly isDiskLow: () => boolean
   readonly callRemoteBroker: RemoteCoordinatorCall<
     PlanCommand,
     { 'plan-cleanup': { kind: 'cleanup-planned' } | CoordinatorRefusal }
@@ -156,7 +160,7 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
     const byPartition = new Map(progress.partitions.map((one) => [one.partition, one]))
     for (const replica of surveyed) {
       this.#busy.add(replica.local)
-      void this.#release(replica, config, byPartition.get(replica.local.partition), haveDeleteDone)
+      void this.#release(replica, config, progress, byPartition.get(replica.local.partition), haveDeleteDone)
         .catch((error: unknown) => this.#fail(error))
         .finally(() => this.#busy.delete(replica.local))
     }
@@ -179,36 +183,72 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
   async #release(
     replica: SurveyedReplica,
     config: TopicConfig,
+    readers: ReaderProgress,
     progress: PartitionProgress | undefined,
     haveDeleteDone: boolean,
   ): Promise<void> {
     if (!this.#isCurrent(replica)) return
-    const { survey, hasRunningBackup } = this.#context
-    const { live, topicId, partition } = replica.local
-    const mayDelete = (): boolean => this.#isCurrent(replica) && !hasRunningBackup()
+    const { live } = replica.local
     const readEnd = progress === undefined ? 0 : this.#confirmedEnd(replica, progress)
     const finishedEnd = Math.min(readEnd, progress?.firstOffset ?? 0)
     const dueEnd =
       haveDeleteDone || config.keep === 'unfinished' ? Infinity : await this.#offsetAtAge(live, config.retentionMs)
-    if (mayDelete()) {
+    if (this.#mayDelete(replica)) {
+      const reservedFrom = this.#reservedFrom(replica, config, readers)
+      // While more readers may follow, only records that a reader has processed are deleted.
+      const isEarly = config.keep !== 'recent' && awaitsMoreReaders(readers.claims, this.#context.clock.now())
       live.release = {
-        finishedEnd,
-        cleanableEnd: NARU_INJECT_BUGS && isBugInjected('skip-cleaning') ? 0 : Math.min(readEnd, dueEnd),
-        findUnfinished: async (from, until) => {
-          const unfinished = await survey.unfinished({ topicId, partition, from, until })
-          // A group may have been created or rewound since the release.
-          const latest = (await survey.progress(replica.topic))?.partitions.find((one) => one.partition === partition)
-          return mayDelete() && (latest?.nextOffset ?? 0) >= until ? unfinished : null
-        },
+        finishedEnd: isEarly ? 0 : Math.min(finishedEnd, reservedFrom),
+        cleanableEnd: NARU_INJECT_BUGS && isBugInjected('skip-cleaning') ? 0 : Math.min(readEnd, dueEnd, reservedFrom),
+        mayHaveUnclaimed: config.keep !== 'recent' && allClaimedSince(readers.claims) > 0,
+        findUnfinished: (from, until) => this.#findUnfinished(replica, config, from, until),
       }
-      const leader = replica.local.replica
-      if (config.keep === 'unfinished' && leader !== null && finishedEnd > leader.startOffset)
-        await leader.trim(finishedEnd)
+      if (config.keep !== 'recent' && dueEnd === Infinity)
+        await this.#trim(replica, readers, Math.min(finishedEnd, reservedFrom))
     } else live.revokeRelease()
     if (config.keep === 'recent' || !live.isLeading || !this.#isCurrent(replica)) return
     const offset = Math.max(finishedEnd, replica.local.replica?.startOffset ?? 0)
     const held = offset < live.visibleEnd ? await this.#measure(live, config, offset, progress?.holder ?? null) : null
     if (this.#isCurrent(replica)) live.heldWork = held
+  }
+
+  #mayDelete(replica: SurveyedReplica): boolean {
+    return this.#isCurrent(replica) && !this.#context.hasRunningBackup()
+  }
+
+  /** A reservation yields to a low disk, so that deleting an abandoned queue frees space. */
+  #reservedFrom({ local }: SurveyedReplica, { keep }: TopicConfig, { reserved }: ReaderProgress): number {
+    if (keep === 'recent' || this.#context.isDiskLow()) return Infinity
+    return Math.min(...reserved.filter(({ partition }) => partition === local.partition).map(({ offset }) => offset))
+  }
+
+  /** Raises the start of a leader's log, unless that could delete unclaimed records. */
+  async #trim(replica: SurveyedReplica, { claims }: ReaderProgress, end: number): Promise<void> {
+    const leader = replica.local.replica
+    const since = allClaimedSince(claims)
+    if (leader === null || end <= leader.startOffset || since === Infinity) return
+    const claimedFrom = since === 0 ? 0 : await leader.offsetAtTime(since)
+    if (claimedFrom !== null && claimedFrom <= leader.startOffset && this.#mayDelete(replica)) await leader.trim(end)
+  }
+
+  async #findUnfinished(
+    replica: SurveyedReplica,
+    config: TopicConfig,
+    from: number,
+    until: number,
+  ): Promise<UnfinishedRecords | null> {
+    const { survey, clock } = this.#context
+    const { live, topicId, partition } = replica.local
+    const agedEnd = await this.#offsetAtAge(live, config.retentionMs)
+    const unfinished = await survey.unfinished({ topicId, partition, from, until })
+    // A reader may have been created, rewound or deleted since the release.
+    const readers = await survey.progress(replica.topic)
+    if (unfinished === null || readers === null || !this.#mayDelete(replica)) return null
+    const readEnd = readers.partitions.find((one) => one.partition === partition)?.nextOffset ?? 0
+    if (Math.min(readEnd, this.#reservedFrom(replica, config, readers)) < until) return null
+    const keptFrom = awaitsMoreReaders(readers.claims, clock.now()) ? 0 : agedEnd
+    const mayHaveUnclaimed = config.keep !== 'recent' && keptFrom < until && allClaimedSince(readers.claims) > 0
+    return mayHaveUnclaimed ? withUnclaimed(unfinished, readers.claims, keptFrom, live) : unfinished
   }
 
   /** Returns the offset up to which the readers have read the records of this log, and not others that were lost. */

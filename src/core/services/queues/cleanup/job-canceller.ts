@@ -8,21 +8,22 @@ import { checkCancellable } from '../machine/cancelling.ts'
 import type { QueueId } from '../machine/commands.ts'
 import { jobStateOf } from '../machine/job-state.ts'
 import type { QueueState } from '../machine/queue.ts'
-import type { QueueOperations } from '../queue-operations.ts'
+import type { RewindingQueueOperations } from './truncation-detector.ts'
+import { leaderEpochOf } from '../../../storage/record/index.ts'
 import type { JobCancelRequest, JobCancelResult, QueueServiceRefusal, RecordLocation } from '../requests.ts'
 import type { JobResultWriter } from '../results/job-result-writer.ts'
 
-type FoundJob = RecordLocation & { readonly keyHash: number | null }
+type FoundJob = RecordLocation & { readonly keyHash: number | null; readonly batch?: Uint8Array }
 
 const NOT_FOUND: JobCancelResult = { job: null, isCancelled: false }
 const UNREADABLE: QueueServiceRefusal = { kind: 'unreadable', refusal: { kind: 'loading' } }
 
 export class JobCanceller {
-  readonly #coordinator: QueueOperations
+  readonly #coordinator: RewindingQueueOperations
   readonly #context: JobFinderContext
   readonly #results: JobResultWriter
 
-  constructor(coordinator: QueueOperations, context: JobFinderContext, results: JobResultWriter) {
+  constructor(coordinator: RewindingQueueOperations, context: JobFinderContext, results: JobResultWriter) {
     this.#coordinator = coordinator
     this.#context = context
     this.#results = results
@@ -38,9 +39,18 @@ export class JobCanceller {
     const { rewinds } = queue
     const found = await this.#find(route, queue, request)
     if (!('keyHash' in found)) return found
+    const log = await this.#coordinator.rewindIfTruncated(queue, found.partition)
+    if (log !== 'intact') return log === 'rewound' ? this.cancel(route, name, request) : UNREADABLE
     if (this.#coordinator.queue(name) !== queue || queue.rewinds !== rewinds) return { kind: 'coordinator-loading' }
-    const { partition, offset, keyHash } = found
-    const command = { kind: 'cancel', ...queue.name, partition, offset, keyHash } as const
+    const { partition, offset, keyHash, batch } = found
+    const command = {
+      kind: 'cancel',
+      ...queue.name,
+      partition,
+      offset,
+      keyHash,
+      epoch: batch && leaderEpochOf(batch, 0),
+    } as const
     const { results } = queue.record!.settings
     const storesResult = results !== null && jobStateOf(queue, found, keyHash) !== 'finished'
     if (storesResult) {
@@ -92,6 +102,8 @@ export class JobCanceller {
     }
     const slice = await readRecordsFrom(fetchPath, route, partition, offset, wanted, offset)
     if (slice === null) return UNREADABLE
-    return slice.offsets.length === 0 ? NOT_FOUND : { partition, offset, keyHash: slice.keyHashes[0] }
+    return slice.offsets.length === 0
+      ? NOT_FOUND
+      : { partition, offset, keyHash: slice.keyHashes[0], batch: slice.batches[0] }
   }
 }

@@ -1,10 +1,22 @@
 // Summarizes the state of a topic's queues for the cleanup planners.
 
 import type { TopicImage } from '../../../cluster/metadata/index.ts'
-import { combineProgress, type PartitionProgress, type ReaderProgress } from '../../coordinator/index.ts'
+import {
+  type Claim,
+  combineClaims,
+  combineProgress,
+  MinOffsetTracker,
+  type PartitionProgress,
+  type ReaderProgress,
+} from '../../coordinator/index.ts'
 import type { QueueState } from '../machine/queue.ts'
+import type { QueueMachine } from '../machine/queue-machine.ts'
 
-export function measureQueueProgress(queues: readonly QueueState[], { partitions }: TopicImage): ReaderProgress {
+export function measureQueueProgress(machine: QueueMachine, { id, partitions }: TopicImage): ReaderProgress {
+  const queues = machine.queuesOf(id)
+  const reserved = new MinOffsetTracker()
+  for (const starts of machine.reservations.of(id))
+    for (const { partition } of partitions) reserved.add(partition, starts.get(partition) ?? 0)
   return {
     kind: 'progress',
     partitions: combineProgress(
@@ -12,7 +24,18 @@ export function measureQueueProgress(queues: readonly QueueState[], { partitions
     ),
     queueCount: queues.length,
     deletingCount: queues.filter(({ record }) => record!.settings.deleteDone).length,
+    claims: combineClaims(queues.flatMap(claimsOf)),
+    reserved: reserved.all(),
   }
+}
+
+function claimsOf({ record }: QueueState): Claim[] {
+  const {
+    settings: { tags },
+    skippedBefore: since = 0,
+    createdAt,
+  } = record!
+  return (tags.length === 0 ? [null] : tags).map((tag) => ({ tag, since, createdAt }))
 }
 
 function progressIn(queue: QueueState, partition: number): PartitionProgress {

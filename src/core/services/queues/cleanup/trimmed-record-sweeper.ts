@@ -3,7 +3,7 @@
 // queue's counts, block later records with the same key and count toward the limit of unacknowledged records. The sweep
 // also moves the queue's position and deferred keys to the log start offset if retention has passed them. The state
 // machine counts trimmed records as lost. Under `keep`, a queue without receivers moves past the records that are not
-// its jobs, so that it does not hold them.
+// its jobs, so that it does not hold them. It also moves past the jobs that compaction has deleted, which counts them.
 
 import type { TimerListener, TimerHandle, Timers } from '../../../foundation/timers/index.ts'
 import { type QueueId, type QueueView, type NextDeliverableRecords } from '../machine/commands.ts'
@@ -12,7 +12,7 @@ import type { QueueState } from '../machine/queue.ts'
 import { fetchOffsetBounds } from '../../groups/index.ts'
 import { readRecordsAtOffsets, readRecordsFrom } from '../../redelivery/index.ts'
 import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
-import type { QueueOperations } from '../queue-operations.ts'
+import { findReusedOffset, type RewindingQueueOperations } from './truncation-detector.ts'
 import { GapClassifier, type StatusSource } from '../delivery/gap-classifier.ts'
 
 export interface TrimmedRecordSweeperContext {
@@ -20,10 +20,9 @@ export interface TrimmedRecordSweeperContext {
   readonly timers: Timers
 }
 
-interface QueueOperationsForSweeper extends QueueOperations {
+interface QueueOperationsForSweeper extends RewindingQueueOperations {
   /** Wakes the dispatcher of a queue. Returns false if no receiver is waiting. */
   wakeDispatcher(name: QueueId): boolean
-  truncatedAt(name: QueueId, partition: number): Promise<number>
 }
 
 /** Time for a woken dispatcher to store its position. */
@@ -90,11 +89,13 @@ export class TrimmedRecordSweeper implements TimerListener {
       for (const view of views) {
         const route = fetchPath.route(view.topicId)
         if (route === null) continue
+        const statuses = isFull && route.config.cleanup !== 'delete' ? await fetchPath.statuses(route.topic) : null
         for (const { partition } of route.topic.partitions) {
           const state = this.#coordinator.queue(view)?.partitions.get(partition)
           const isDue = isFull || SWEPT_STATES.some((one) => (state?.unacknowledgedCounts[one] ?? 0) > 0)
           if (!isDue || this.#isClosed) continue
-          while (await this.#sweep(view, route, partition)) await fetchPath.waiting.yieldToEventLoop()
+          const skipEnd = route.config.keep === 'recent' ? (statuses?.get(partition)?.compactedEnd ?? 0) : Infinity
+          while (await this.#sweep(view, route, partition, skipEnd)) await fetchPath.waiting.yieldToEventLoop()
           await fetchPath.waiting.yieldToEventLoop()
         }
       }
@@ -104,8 +105,8 @@ export class TrimmedRecordSweeper implements TimerListener {
     }
   }
 
-  /** Resolves to true if it has removed records, in which case there may be more. */
-  async #sweep(name: QueueId, route: TopicRoutingTable, partition: number): Promise<boolean> {
+  /** Resolves to true if it has removed records, in which case there may be more. It skips no offset from `skipEnd` on. */
+  async #sweep(name: QueueId, route: TopicRoutingTable, partition: number, skipEnd: number): Promise<boolean> {
     const bounds = await fetchOffsetBounds(this.#context.fetchPath, name.topicId, partition)
     const queue = this.#coordinator.queue(name)
     if (queue === null || 'kind' in bounds) return false
@@ -119,15 +120,17 @@ export class TrimmedRecordSweeper implements TimerListener {
       const skipped = { from: deferred.offset, nextOffset: logStartOffset, offsets: [], keyHashes: [] }
       await this.#coordinator.submit({ kind: 'resume-key', ...queue.name, partition, ...skipped, logStartOffset })
     }
+    if (queue.partitions.get(partition)?.cancelledEpoch !== undefined)
+      await this.#coordinator.rewindIfTruncated(queue, partition)
     if (queue.record === null) return false
     const state = queue.partitions.get(partition)
     const gone = state === undefined ? [] : await this.#findGone(queue, state, route, logStartOffset)
     const from = state?.nextOffset ?? 0
-    const maySkip = route.config.keep !== 'recent' && from < bounds.nextOffset
+    const maySkip = from < Math.min(skipEnd, bounds.nextOffset)
     let next: NextDeliverableRecords | null = null
     if (from < logStartOffset) next = { from, nextOffset: logStartOffset, offsets: [], keyHashes: [] }
     else if (maySkip && (queue.record?.settings.paused === true || !this.#coordinator.wakeDispatcher(name)))
-      next = await this.#findSkippable(queue, route, partition)
+      next = await this.#findSkippable(queue, route, partition, skipEnd)
     // The queue may have been deleted and created again during the reads.
     if ((gone.length === 0 && next === null) || this.#coordinator.queue(name) !== queue) return false
     // With `recordsMax: 0`, this command leases nothing.
@@ -157,13 +160,14 @@ export class TrimmedRecordSweeper implements TimerListener {
     queue: QueueState,
     route: TopicRoutingTable,
     partition: number,
+    skipEnd: number,
   ): Promise<NextDeliverableRecords | null> {
     const { fetchPath } = this.#context
     const { record, rewinds } = queue
     const state = queue.partitions.get(partition)
     const from = state?.nextOffset ?? 0
     // Moving on would hide a truncation.
-    if (record === null || (await this.#coordinator.truncatedAt(queue.name, partition)) !== Infinity) return null
+    if (record === null || (await this.#coordinator.rewindIfTruncated(queue, partition)) !== 'intact') return null
     const { tags, deadLetterExpired: takesExpired } = record.settings
     const wanted = {
       bytesMax: Infinity,
@@ -177,7 +181,8 @@ export class TrimmedRecordSweeper implements TimerListener {
       recordsMax: 1 + (state?.cancelled.count ?? 0),
     })
     if (slice?.slicer === undefined || slice.slicer.fromOffset !== from) return null
-    const nextOffset = slice.offsets.find((offset) => state?.cancelled.has(offset) !== true) ?? slice.nextOffset
+    const nextJob = slice.offsets.find((offset) => state?.cancelled.has(offset) !== true) ?? slice.nextOffset
+    const nextOffset = Math.min(nextJob, skipEnd, findReusedOffset(state, slice.slicer))
     const gaps = new GapClassifier(queue, fetchPath)
     await gaps.add(partition, slice.slicer.gaps ?? [])
     if (nextOffset === from || queue.record !== record || queue.rewinds !== rewinds) return null

@@ -5,6 +5,9 @@ import type { ClusterImage, TopicImage } from '../../../cluster/metadata/index.t
 import type { UnfinishedRecords } from '../../../storage/log/index.ts'
 import { hashOfKey } from '../../../storage/record/index.ts'
 import {
+  CLAIM_SCHEMA,
+  CLAIMS_MAX,
+  combineClaims,
   combineProgress,
   type CoordinatorRefusal,
   type CoordinatorRegistry,
@@ -52,6 +55,8 @@ export const WORK_SURVEY_PROTOCOL: PeerProtocol<SurveyCommand> = {
       partitions: listOf(objectWith(PARTITION_PROGRESS_SCHEMA), limits.LIFETIME_PARTITIONS_MAX),
       queueCount: isCount,
       deletingCount: isCount,
+      claims: listOf(objectWith(CLAIM_SCHEMA), CLAIMS_MAX),
+      reserved: listOf(objectWith({ partition: isPartitionNumber, offset: isCount }), limits.LIFETIME_PARTITIONS_MAX),
     },
     unfinished: {
       until: isCount,
@@ -100,11 +105,15 @@ export class WorkSurvey {
       )
     )
       return null
+    // A group that has read a job has not run it, so groups claim records only in a topic without queues.
+    const withQueues = replies.filter(({ queueCount }) => queueCount > 0)
     return {
       kind: 'progress',
       partitions: combineProgress(replies.flatMap((reply) => reply.partitions)),
       queueCount: replies.reduce((sum, reply) => sum + reply.queueCount, 0),
       deletingCount: replies.reduce((sum, reply) => sum + reply.deletingCount, 0),
+      claims: combineClaims((withQueues.length > 0 ? withQueues : replies).flatMap(({ claims }) => claims)),
+      reserved: replies.flatMap(({ reserved }) => reserved),
     }
   }
 
@@ -139,7 +148,7 @@ export class WorkSurvey {
     const has: UnfinishedRecords['has'] = ({ offset, key, keyStart, keyEnd }) =>
       offset >= (starts.at(lowerBound(ends, offset + 1)) ?? Infinity) ||
       (keys.size > 0 && offset >= (keys.get(keyStart < 0 ? NO_KEY_HASH : hashOfKey(key, keyStart, keyEnd)) ?? Infinity))
-    return { offsetCount, hasKeys: keys.size > 0, has }
+    return { offsetCount, hasUncounted: keys.size > 0, has }
   }
 
   /** Answers for a coordinator on this broker. */

@@ -20,7 +20,7 @@ import {
   type QueueRecordPrefetcherContext,
 } from './queue-record-prefetcher.ts'
 import type { ResultsMonitor } from '../results/results-monitor.ts'
-import type { QueueOperations } from '../queue-operations.ts'
+import type { RewindingQueueOperations } from '../cleanup/truncation-detector.ts'
 import type { QueueTurns } from '../scheduling/queue-turns.ts'
 import { ALL_KEYS_HASH } from '../machine/served-times.ts'
 import { classLackingKeys, readKeys } from './late-keys.ts'
@@ -36,7 +36,7 @@ export interface QueueDispatcherContext extends QueueRecordPrefetcherContext {
   isUpToDate(): Promise<boolean>
 }
 
-export interface QueueOperationsForDispatcher extends QueueOperations {
+export interface QueueOperationsForDispatcher extends RewindingQueueOperations {
   turnsOf(queue: QueueState): QueueTurns
 }
 
@@ -167,6 +167,7 @@ export class QueueDispatcher {
     const source = this.#source ?? (await QueueRecordPrefetcher.open(queue, this.#context, this.#waitList))
     if (!(source instanceof QueueRecordPrefetcher)) return { kind: 'unreadable', refusal: source }
     this.#source = source
+    if (source.rewinds !== queue.rewinds) return null
     if (source.findTruncation() !== null) return this.#truncate(source)
     const resumed = findResumePositions(queue).length > 0 ? await this.#resumeKeys(queue) : 'none'
     const refusal = this.#mayReadAhead(queue) ? await this.#readAhead(queue, source) : null
@@ -246,12 +247,10 @@ export class QueueDispatcher {
 
   /** Moves the queue back to where a crash has cut off the log, because new records reuse the offsets from there. */
   async #truncate(source: QueueRecordPrefetcher): Promise<QueueServiceRefusal | null> {
-    const command = source.findTruncation()!
+    const { partition, offset } = source.findTruncation()!
     this.close()
-    // If the cause is an accepted data loss, the state machine must know it, or the queue would move back twice.
-    if (!(await this.#context.isUpToDate())) return { kind: 'coordinator-loading' }
-    const reply = await this.#coordinator.submit(command)
-    return reply.kind === 'moved' ? null : reply
+    const log = await this.#coordinator.rewindIfTruncated(source.queue, partition, offset)
+    return log === 'unknown' ? { kind: 'coordinator-loading' } : null
   }
 
   /** A fair queue must know its waiting keys, and so must a response that is filled by key. */

@@ -5,7 +5,7 @@
 // Records that were read but not delivered stay buffered for later receivers, within a budget that all queues share.
 
 import { type WeightedSemaphore, setStartOf } from '../../../foundation/base/index.ts'
-import type { NextDeliverableRecords, TruncateCommand } from '../machine/commands.ts'
+import type { NextDeliverableRecords } from '../machine/commands.ts'
 import { needsIsolation } from '../machine/failure-reasons.ts'
 import type { QueueState } from '../machine/queue.ts'
 import type { QueueSettings } from '../machine/settings.ts'
@@ -25,6 +25,7 @@ import {
   fetchRequestAtOffset,
 } from '../../redelivery/index.ts'
 import { GapClassifier, type StatusSource } from './gap-classifier.ts'
+import { findReusedOffset } from '../cleanup/truncation-detector.ts'
 
 /** Candidate records of one partition to propose for a lease. */
 export interface LeaseCandidates {
@@ -220,16 +221,20 @@ export class QueueRecordPrefetcher {
     return count
   }
 
-  /** Returns the command that moves the queue back if it has read records that a partition no longer has, or else null. */
-  findTruncation(): TruncateCommand | null {
-    for (const {
-      reader: { partition },
-      offset: end,
-    } of this.#session.positions) {
-      const from = this.#expectedOffsets.get(partition) ?? 0
-      if (end < from) return { kind: 'truncate', ...this.queue.name, partition, from, end }
+  /** Returns where a partition has lost records that the queue has read or cancelled, or else null. */
+  findTruncation(): RecordLocation | null {
+    for (const position of this.#session.positions) {
+      const offset = this.#truncationAt(position)
+      if (offset !== Infinity) return { partition: position.reader.partition, offset }
     }
     return null
+  }
+
+  #truncationAt(position: FetchPosition): number {
+    const { partition } = position.reader
+    if (position.offset < (this.#expectedOffsets.get(partition) ?? 0)) return position.offset
+    const slicer = this.#buffers.get(position)
+    return slicer === undefined ? Infinity : findReusedOffset(this.queue.partitions.get(partition), slicer)
   }
 
   /**
@@ -318,10 +323,10 @@ export class QueueRecordPrefetcher {
     let reads = 0
     for (let position = session.ready(); position !== null || session.skipUnreadable(); position = session.ready()) {
       if (position === null) continue
-      if (position.offset < (this.#expectedOffsets.get(position.reader.partition) ?? 0)) return null
       const skipped = this.#takeSkippedBefore(position)
       if (skipped !== null) return skipped
       const slicer = await this.#bufferAt(position)
+      if (this.#truncationAt(position) !== Infinity) return null
       if (slicer === null) continue
       const { partition } = position.reader
       const from = this.#expectedOffsets.get(partition) ?? 0

@@ -27,7 +27,16 @@ export function decideCancelJob(queue: QueueState, job: CancelJobCommand): Queue
   const records = draft.records()
   if (known !== undefined && !hasRoomToCancel(known, offset))
     records.push({ kind: 'cancelled', ...queue.name, partition, page: findPassedPage(known)!, bits: null })
-  if (known !== undefined && !isTracked && state === 'waiting' && offset < (known.nextOffset ?? 0)) {
+  if (offset >= (known?.nextOffset ?? 0)) {
+    const position = queuePositionRecord(
+      queue.name,
+      partition,
+      known?.nextOffset ?? 0,
+      known?.deferred ?? [],
+      known?.epoch,
+    )
+    records.push({ ...position, cancelledEpoch: Math.max(job.epoch ?? 0, known?.cancelledEpoch ?? 0) })
+  } else if (known !== undefined && !isTracked && state === 'waiting') {
     const deferred = known.deferred.map((key) =>
       key.keyHash === (keyHash ?? NO_KEY_HASH) ? { ...key, count: Math.max(0, key.count - 1) } : key,
     )

@@ -29,6 +29,8 @@ export interface PutQueueCommand extends QueueId {
   /** The dead-letter topic to use if the queue is new and the settings do not specify one. */
   readonly deadLetterIfNew: string | null
   readonly isPausedIfNew?: boolean | undefined
+  /** Whether `starts` may lie after the first records. */
+  readonly startsLate?: boolean
   /** Start offsets of a new queue. Unlisted partitions start at their first record. Ignored if the queue exists. */
   readonly starts: readonly { readonly partition: number; readonly nextOffset: number }[]
   readonly compactedEnds?: readonly { readonly partition: number; readonly offset: number }[] | undefined
@@ -40,6 +42,8 @@ export interface CancelJobCommand extends QueueId {
   readonly partition: number
   readonly offset: number
   readonly keyHash: number | null
+  /** The leader epoch of the record, unless the queue tracks it. */
+  readonly epoch?: number | undefined
 }
 
 /** Pauses or resumes the delivery of an existing queue. */
@@ -136,7 +140,7 @@ export interface ResumeKeysCommand extends QueueId, NextDeliverableRecords, Abse
   readonly partition: number
 }
 
-/** Moves the queue's position back from `from` to `end`, because a crash has cut off the partition's log there. */
+/** Makes a queue forget the offsets from `end` on, where a crash has cut off the log. `from` is its `knownEnd`. */
 export interface TruncateCommand extends QueueId {
   readonly kind: 'truncate'
   readonly partition: number
@@ -272,6 +276,7 @@ export type QueueCommand =
   /** Removes the first `count` entries of `staleFailures`. */
   | (QueueId & { readonly kind: 'failures-deleted'; readonly count: number })
   | (QueueId & { readonly kind: 'delete-queue' | 'describe' | 'continue-purge' | 'end-pause' })
+  | (QueueId & { readonly kind: 'end-reservation' })
   /** Expires the leases and backoffs that belong to this timer. */
   | (QueueId & { readonly kind: 'time-up'; readonly timer: string })
   /** Removes the queue state of deleted topics and removed partitions. */
@@ -435,6 +440,7 @@ interface ReplyKindByCommand {
   'resume-key': 'taken' | 'moved'
   settle: 'settled' | 'results-due'
   'time-up': 'time-taken'
+  'end-reservation': 'time-taken'
   'group-dead': 'grouped'
   'dead-copied': 'copies-kept'
   'bulk-step': 'bulk-stepped'

@@ -3,7 +3,7 @@
 import { isValidResourceName, limits, retainRotatedSecrets } from '../../../foundation/base/index.ts'
 import type { TimerChange } from '../../../foundation/machine/index.ts'
 import type { PutQueueCommand, QueueCommand, QueueView, RotatePushSecretCommand, SetPausedCommand } from './commands.ts'
-import { type QueueDecision, rejectQueueCommand } from './decision.ts'
+import { type DecisionContext, type QueueDecision, rejectQueueCommand } from './decision.ts'
 import { DEFAULT_PUSH_RETRIES, mergePushUpdate, rotatedSecrets } from './push-settings.ts'
 import type { QueueState } from './queue.ts'
 import { type QueueSettingsRecord, type QueueRecord } from './records.ts'
@@ -19,9 +19,8 @@ const PAUSE_CHECK_INTERVAL_MS = 60_000
 export function decidePutQueue(
   queue: QueueState,
   put: PutQueueCommand,
-  now: number,
+  { now, has }: DecisionContext,
   queueCount: () => number,
-  hasTotals: boolean,
 ): QueueDecision<'put-queue'> {
   const { topicId, queue: name, settings, starts, deadLetterIfNew: deadLetter } = put
   const { record } = queue
@@ -37,12 +36,13 @@ export function decidePutQueue(
         conflict: merged.fair ? 'key-order' : 'not-fair',
       })
   }
+  const skipped = has('jobOutcomes') ? { skippedBefore: Math.floor(now) + 1 } : null
   if (record !== null) {
     // Workers declare their queue when they start, and an old one must not undo a change of its order.
     const { order } = record.settings
     if ((settings.order ?? order) !== order)
       return rejectQueueCommand({ kind: 'queue-differs', queue: name, setting: 'order' })
-    const changed = applyPut(record, put)
+    const changed = { ...applyPut(record, put), ...(selectsMore(merged.tags, record.settings.tags) && skipped) }
     const isSame = serializeConfiguration(changed) === serializeConfiguration(record)
     // Every setting affects which records are pushed, or when.
     const isPushChanged = !isSame && record.settings.push !== null
@@ -70,13 +70,14 @@ export function decidePutQueue(
     settings: { ...DEFAULT_QUEUE_SETTINGS, deadLetter, paused: put.isPausedIfNew === true },
     createdAt: now,
     ...(put.compactedEnds && { compactedEnds: put.compactedEnds }),
+    ...(put.startsLate === true && starts.some(({ nextOffset }) => nextOffset > 0) && skipped),
   }
   const created = applyPut(defaults, put)
   const positions = starts.map(({ partition, nextOffset }) => {
     return { kind: 'place', topicId, queue: name, partition, nextOffset } as const
   })
   const counts = { ready: 0, leased: 0, waiting: 0, dead: 0 }
-  const totals = hasTotals ? ZERO_QUEUE_TOTALS : null
+  const totals = has('queueControls') ? ZERO_QUEUE_TOTALS : null
   const view: QueueView = {
     ...queue.name,
     settings: created.settings,
@@ -98,6 +99,11 @@ export function decidePutQueue(
   const records: QueueRecord[] = [created, ...positions]
   if (totals !== null) records.push({ kind: 'totals', ...queue.name, totals })
   return { records, reply: { kind: 'put', isNew: true, isPushNew, isPushChanged: false, view } }
+}
+
+/** Whether a queue with `tags` delivers any record that one with `others` skips. */
+export function selectsMore(tags: readonly string[], others: readonly string[]): boolean {
+  return others.length > 0 && (tags.length === 0 || tags.some((tag) => !others.includes(tag)))
 }
 
 export function decideSetPaused(

@@ -32,6 +32,11 @@ export class OffsetBitmap {
   readonly #counts = new Map<number, number>()
   readonly #ascendingPages: number[] = []
 
+  /** The offset after the highest one in the set, or 0 if it is empty. */
+  get end(): number {
+    return this.count === 0 ? 0 : this.offsetsOf(this.#ascendingPages.at(-1)!).at(-1)! + 1
+  }
+
   has(offset: number): boolean {
     const digit = this.pages.get(bitmapPageOf(offset))?.[(offset % OFFSETS_PER_PAGE) >> 2]
     return digit !== undefined && (Number.parseInt(digit, 16) & (8 >> (offset % 4))) !== 0

@@ -19,10 +19,11 @@ import {
   decideSetPaused,
   endPauseTimers,
   queuePartitionTombstones,
+  selectsMore,
 } from './lifecycle.ts'
 import { continuePurgeTimer, decideContinuePurge, decidePurge } from './purging.ts'
 import { QueueState, type QueueStateHost, type TopicLayoutLookup } from './queue.ts'
-import { queuePositionRecord, type QueueRecord } from './records.ts'
+import { queuePositionRecord, type QueueRecord, type ReservationRecord } from './records.ts'
 import { hasReadLostRecords, needsRewind, rewindPartition, rewindTo } from './rewinding.ts'
 import {
   decideDeadLetterCopied,
@@ -41,6 +42,7 @@ import { summarizeLosses, withOutcomes } from './outcomes.ts'
 import type { Removal } from './removals.ts'
 import { decideCancelJob } from './cancelling.ts'
 import { decideEndReordering, decideSetOrder } from './reordering.ts'
+import { Reservations } from './reservations.ts'
 
 export interface QueueMachineOptions extends QueueStateHost {
   readonly topics: QueueTopicLookup
@@ -62,6 +64,7 @@ export interface QueueTopicLookup extends TopicLayoutLookup {
   /** Returns the data losses that an operator has accepted in the partition. */
   losses(topicId: TopicId, partition: number): readonly PartitionLoss[]
   partitionsWithLosses(topicId: TopicId): readonly number[]
+  keepsUnfinished?(topicId: TopicId): boolean
 }
 
 const NONE: readonly string[] = []
@@ -73,6 +76,7 @@ const REWOUND_RECORDS_PER_REFRESH_MAX = 100
 export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, QueueReply, null> {
   /** Estimated memory of the unacknowledged records of all queues. */
   bytes = 0
+  readonly reservations = new Reservations()
   readonly #options: QueueMachineOptions
   readonly #queues = new Map<string, QueueState>()
   /** Queues in which records became ready since the last call to `takeWoken`. */
@@ -148,7 +152,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         command.kind === 'truncate' ||
         command.kind === 'cancel')
     const rewind = readsTopic ? this.#decideRewind(queue, command.partition) : null
-    return this.#withOutcomes(queue, rewind ?? this.#withLossEpochs(queue, this.#decideFor(queue, command, now)), now)
+    return this.#withOutcomes(queue, rewind ?? this.#withEpochs(queue, this.#decideFor(queue, command, now)), now)
   }
 
   /** Rewinds the queue in one partition. Returns null if the queue has accounted for every data loss there. */
@@ -158,8 +162,8 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     return { ...rewindPartition(queue, partition, losses), reply: { kind: 'moved' } }
   }
 
-  /** Adds `lossEpoch` to the positions that a decision stores. It stays unchanged while a rewind is due. */
-  #withLossEpochs(queue: QueueState, decision: QueueDecision): QueueDecision {
+  /** Adds `cancelledEpoch` and `lossEpoch` to the positions that a decision stores. The latter stays unchanged while a rewind is due. */
+  #withEpochs(queue: QueueState, decision: QueueDecision): QueueDecision {
     const stamp = (record: QueueRecord): QueueRecord => {
       if (record.kind !== 'place') return record
       const { topicId, partition } = record
@@ -167,21 +171,26 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       const known = queue.partitions.get(partition)?.lossEpoch ?? 0
       const isBehind = hasReadLostRecords(queue, partition, losses)
       const field = lossEpochField(isBehind ? known : Math.max(known, lossEpochOf(losses)))
-      return field === null ? record : { ...record, ...field }
+      const cancelledEpoch =
+        record.cancelledEpoch ?? queue.partitions.get(partition)?.cancelledEpochFrom(record.nextOffset)
+      return field === null && cancelledEpoch === undefined ? record : { ...record, ...field, cancelledEpoch }
     }
     return { ...decision, records: decision.records.map(stamp) }
   }
 
   #decideFor(queue: QueueState, command: Extract<QueueCommand, QueueId>, now: number): QueueDecision {
     const { queueCount, has } = this.#options
-    if (command.kind === 'put-queue') return decidePutQueue(queue, command, now, queueCount, has('queueControls'))
+    const context = { now, has }
+    if (command.kind === 'end-reservation')
+      return { records: this.reservations.decideEnd(command), reply: { kind: 'time-taken' } }
+    if (command.kind === 'put-queue')
+      return this.#withReservation(queue, decidePutQueue(queue, command, context, queueCount))
     if (command.kind === 'delete-queue' && !queue.hasNoState) {
       const uncopied = queue.record === null ? 0 : queue.uncopied
       if (uncopied > 0) return rejectQueueCommand({ kind: 'uncopied', queue: command.queue, uncopied, count: 0 })
-      return decideDeleteQueue(queue)
+      return this.#withReservation(queue, decideDeleteQueue(queue))
     }
     if (queue.record === null) return rejectQueueCommand({ kind: 'unknown-queue', ...queue.name })
-    const context = { now, has }
     switch (command.kind) {
       case 'take':
         return decideLeaseRecords(queue, command, context)
@@ -224,7 +233,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         return decideFailuresDeleted(queue, command.count)
       case 'truncate': {
         const known = queue.partitions.get(command.partition)
-        if (known?.nextOffset !== command.from) return { records: [], reply: { kind: 'moved' } }
+        if (known?.knownEnd !== command.from) return { records: [], reply: { kind: 'moved' } }
         return {
           ...rewindTo(queue, command.partition, command.end, known.lossEpoch, 'truncation'),
           reply: { kind: 'moved' },
@@ -239,6 +248,19 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     }
   }
 
+  /** Begins a reservation if a decision leaves jobs without their queue, or ends it if the queue returns for all of them. */
+  #withReservation(queue: QueueState, decision: QueueDecision): QueueDecision {
+    if (decision.records.length === 0 || this.#options.topics.keepsUnfinished?.(queue.name.topicId) !== true)
+      return decision
+    const [before, after] = [queue.record, decision.records.find((record) => record.kind === 'queue')]
+    const records = [...decision.records]
+    if (before !== null && (after === undefined || selectsMore(before.settings.tags, after.settings.tags)))
+      records.push(...this.reservations.decideBegin(queue))
+    else if (before === null && after?.settings.tags.length === 0 && after.skippedBefore === undefined)
+      records.push(...this.reservations.decideEnd(queue.name))
+    return { ...decision, records }
+  }
+
   #withOutcomes(queue: QueueState, decision: QueueDecision, now: number): QueueDecision {
     const { has, onLoss } = this.#options
     if (decision.removals?.length) for (const loss of summarizeLosses(decision.removals)) onLoss?.(queue.name, loss)
@@ -246,6 +268,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   }
 
   apply(record: QueueRecord): readonly TimerChange<QueueCommand>[] {
+    if (record.kind === 'reserved') return this.reservations.apply(record)
     const key = queueKey(record)
     let queue = this.#queues.get(key)
     if (queue === undefined) this.#queues.set(key, (queue = new QueueState(record, this.#options)))
@@ -258,7 +281,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     return changes
   }
 
-  #applyTo(queue: QueueState, record: QueueRecord): readonly TimerChange<QueueCommand>[] {
+  #applyTo(queue: QueueState, record: Exclude<QueueRecord, ReservationRecord>): readonly TimerChange<QueueCommand>[] {
     switch (record.kind) {
       case 'queue':
         if (queue.record?.settings.order !== record.settings.order) queue.reorders++
@@ -289,6 +312,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         const isForward = record.nextOffset >= (partition.nextOffset ?? 0)
         partition.nextOffset = record.nextOffset
         partition.epoch = record.epoch
+        partition.cancelledEpoch = record.cancelledEpoch
         partition.deferred = record.deferred ?? []
         if (isForward && partition.lossEpoch === (record.lossEpoch ?? 0)) return NO_TIMERS
         partition.lossEpoch = record.lossEpoch ?? 0
@@ -348,7 +372,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   }
 
   snapshot(): Iterable<QueueRecord> {
-    const records: QueueRecord[] = []
+    const records: QueueRecord[] = [...this.reservations.records.values()]
     for (const { name, record, totals, history, partitions, servedAt } of this.#queues.values()) {
       if (record !== null) records.push(record)
       if (totals !== null) records.push({ kind: 'totals', ...name, totals })
@@ -360,6 +384,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         deferred,
         epoch,
         lossEpoch,
+        cancelledEpoch,
         blocks,
         evicted,
         cancelled,
@@ -368,6 +393,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
           records.push({
             ...queuePositionRecord(name, partition, nextOffset, deferred, epoch),
             ...lossEpochField(lossEpoch),
+            cancelledEpoch,
           })
         for (const { block, runs } of blocks.values()) records.push({ kind: 'block', ...name, partition, block, runs })
         for (const [page, bits] of cancelled.pages) records.push({ kind: 'cancelled', ...name, partition, page, bits })

@@ -69,6 +69,11 @@ export class QueuePartition {
   readonly evicted = new OffsetBitmap()
   /** The cancelled and discarded records that the topic may still have. None of them is tracked or evicted. */
   readonly cancelled = new OffsetBitmap()
+  /**
+   * The highest leader epoch of the cancelled records from `nextOffset` on. A record below `knownEnd` with a higher
+   * epoch has reused an offset, so no cancellation applies to it.
+   */
+  cancelledEpoch: number | undefined
   uncopiedCount = 0
   /** The number of dead records without a copy in the dead-letter topic, by lease name. */
   readonly uncopiedByLease = new Map<string, number>()
@@ -90,6 +95,16 @@ export class QueuePartition {
 
   get hasNoState(): boolean {
     return this.nextOffset === null && this.blocks.size === 0 && this.evicted.count + this.cancelled.count === 0
+  }
+
+  /** The offset after the last record that the queue has read or cancelled. */
+  get knownEnd(): number {
+    return Math.max(this.nextOffset ?? 0, this.cancelled.end)
+  }
+
+  /** Returns the `cancelledEpoch` to store with a new position. */
+  cancelledEpochFrom(nextOffset: number): number | undefined {
+    return this.cancelledEpoch !== undefined && this.cancelled.end > nextOffset ? this.cancelledEpoch : undefined
   }
 
   get unacknowledgedCount(): number {

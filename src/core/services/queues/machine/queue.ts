@@ -186,7 +186,7 @@ export class QueueState {
   removePosition(number: number): void {
     const partition = this.partition(number)
     partition.nextOffset = null
-    partition.epoch = undefined
+    partition.epoch = partition.cancelledEpoch = undefined
     partition.deferred = []
     partition.lossEpoch = 0
     if (partition.hasNoState) this.partitions.delete(number)

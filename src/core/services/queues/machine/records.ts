@@ -8,6 +8,7 @@
 //   evicted/<topic id>/<queue>/<partition>/<n>   the evicted dead records among the 1,024 offsets from n × 1,024
 //   cancelled/<topic id>/<queue>/<partition>/<n> the cancelled records among the same offsets
 //   removals/<topic id>/<queue>                  the latest losses, expiries and purges
+//   reserved/<topic id>/<queue>                  the jobs that are held for the successor of the queue
 //   served/<topic id>/<queue>/<key hash>         the time of a key's latest delivery under a low rate limit
 //
 // Names never contain a slash. A record without a value is a tombstone. An unknown field was written by a newer version
@@ -49,12 +50,15 @@ const PUSH_CREDENTIALS_SCHEMA = {
   headers: listOf(strictObject({ name: isString, value: isString })),
 }
 
+const isOffsetList = listOf(strictObject({ partition: isCount, offset: isCount }))
+
 const QUEUE_SCHEMA = {
   settings: strictObject({ ...storedSettingsSchema(QUEUE_SETTINGS), push: optional(strictObject(PUSH_SCHEMA)) }),
   createdAt: isCount,
   isPurging: optional(oneOf(true)),
   isReordering: optional(oneOf(true)),
-  compactedEnds: optional(listOf(strictObject({ partition: isCount, offset: isCount }))),
+  compactedEnds: optional(isOffsetList),
+  skippedBefore: optional(isCount),
   pushCredentials: optional(strictObject(PUSH_CREDENTIALS_SCHEMA)),
 }
 
@@ -68,6 +72,8 @@ export interface QueueSettingsRecord extends QueueId {
   readonly isReordering?: true
   /** How far the topic was compacted when the queue was created. Those gaps are no losses. Stored from feature level 9. */
   readonly compactedEnds?: PutQueueCommand['compactedEnds']
+  /** Older records may have been skipped because of `from` or earlier tags. Stored from feature level 9. */
+  readonly skippedBefore?: number
   /**
    * Present if and only if `settings.push` is not null. A record that contains credentials is never returned by a fetch
    * (see fetch/push-credentials.ts).
@@ -98,6 +104,8 @@ const POSITION_SCHEMA = {
   lossEpoch: optional(isCount),
   /** The leader epoch of the record before `nextOffset`, which reveals a truncated log. Stored from feature level 8. */
   epoch: optional(isCount),
+  /** See `QueuePartition.cancelledEpoch`. Stored from feature level 9. */
+  cancelledEpoch: optional(isCount),
 }
 
 export interface QueuePositionRecord extends QueueId, Infer<typeof POSITION_SCHEMA> {
@@ -131,7 +139,14 @@ export interface ServedTimeRecord extends QueueId {
   readonly at: number | null
 }
 
+/** An entry of `Reservations`, or its tombstone if `starts` is null. Stored from feature level 9. */
+export interface ReservationRecord extends QueueId {
+  readonly kind: 'reserved'
+  readonly starts: readonly { readonly partition: number; readonly offset: number }[] | null
+}
+
 export type QueueRecord =
+  | ReservationRecord
   | ServedTimeRecord
   | (QueueId & { readonly kind: 'removals'; readonly history: RemovalHistory | null })
   | BitmapPageRecord
@@ -186,11 +201,8 @@ export const queueRecordCodec = {
     const [partition, block] = numbers.map(Number)
     if (kind === 'queue' && numbers.length === 0) {
       if (value === null) return { kind: 'queue-removed', topicId, queue }
-      const { settings, createdAt, isPurging, isReordering, compactedEnds, pushCredentials } = parseStoredJson(
-        kind,
-        value,
-        QUEUE_SCHEMA,
-      )
+      const { settings, createdAt, isPurging, isReordering, compactedEnds, skippedBefore, pushCredentials } =
+        parseStoredJson(kind, value, QUEUE_SCHEMA)
       const { push: stored } = settings
       const push = stored && {
         url: stored.url,
@@ -211,6 +223,7 @@ export const queueRecordCodec = {
         ...(isPurging && { isPurging }),
         ...(isReordering && { isReordering }),
         ...(compactedEnds && { compactedEnds }),
+        ...(skippedBefore !== undefined && { skippedBefore }),
         ...(pushCredentials && { pushCredentials }),
       }
     }
@@ -230,6 +243,8 @@ export const queueRecordCodec = {
       if (!areWithin(runs, block)) throw new UnreadableRecordError('the offset ranges do not match their block')
       return { kind, topicId, queue, partition, block, runs }
     }
+    if (kind === 'reserved' && numbers.length === 0)
+      return { kind, topicId, queue, starts: value && parseStoredJson(kind, value, { starts: isOffsetList }).starts }
     if (kind === 'removals' && numbers.length === 0)
       return { kind, topicId, queue, history: value && parseStoredJson(kind, value, REMOVAL_HISTORY_SCHEMA) }
     if ((kind === 'evicted' || kind === 'cancelled') && numbers.length === 2) {
@@ -262,7 +277,8 @@ function keyOf(record: QueueRecord): string {
     case 'served':
       return `served/${name}/${record.keyHash}`
     case 'removals':
-      return `removals/${name}`
+    case 'reserved':
+      return `${record.kind}/${name}`
     case 'cancelled':
     case 'evicted':
       return `${record.kind}/${name}/${record.partition}/${record.page}`
@@ -278,6 +294,8 @@ function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
       return null
     case 'served':
       return record.at === null ? null : encoder.encode(JSON.stringify({ at: record.at }))
+    case 'reserved':
+      return record.starts && encoder.encode(JSON.stringify({ starts: record.starts }))
     case 'removals':
       return record.history && encoder.encode(JSON.stringify(record.history))
     case 'cancelled':
@@ -286,7 +304,7 @@ function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
     case 'totals':
       return encoder.encode(JSON.stringify(record.totals))
     case 'queue': {
-      const { settings, createdAt, isPurging, isReordering, compactedEnds, pushCredentials } = record
+      const { settings, createdAt, isPurging, isReordering, compactedEnds, skippedBefore, pushCredentials } = record
       return encoder.encode(
         JSON.stringify({
           settings: storedQueueSettings(settings),
@@ -294,13 +312,14 @@ function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
           isPurging,
           isReordering,
           compactedEnds,
+          skippedBefore,
           pushCredentials,
         }),
       )
     }
     case 'place': {
-      const { nextOffset, deferred, lossEpoch, epoch } = record
-      return encoder.encode(JSON.stringify({ nextOffset, deferred, lossEpoch, epoch }))
+      const { nextOffset, deferred, lossEpoch, epoch, cancelledEpoch } = record
+      return encoder.encode(JSON.stringify({ nextOffset, deferred, lossEpoch, epoch, cancelledEpoch }))
     }
     case 'block':
       return encoder.encode(JSON.stringify(isPacked ? packRuns(record.runs) : { runs: record.runs }))

@@ -22,10 +22,10 @@ export function needsRewind(queue: QueueState, partition: number, losses: readon
   return (queue.partitions.get(partition)?.lossEpoch ?? 0) < lossEpochOf(losses)
 }
 
-/** Whether the queue's position in the partition lies among offsets that have since been reused. */
+/** Whether the queue has read or cancelled records whose offsets have since been reused. */
 export function hasReadLostRecords(queue: QueueState, partition: number, losses: readonly PartitionLoss[]): boolean {
-  const { nextOffset = null, lossEpoch = 0 } = queue.partitions.get(partition) ?? {}
-  return nextOffset !== null && nextOffset > firstReusedOffset(losses, lossEpoch)
+  const known = queue.partitions.get(partition)
+  return known !== undefined && losses.length > 0 && known.knownEnd > firstReusedOffset(losses, known.lossEpoch)
 }
 
 /** Returns the records that rewind one partition. If `needsRewind` is still true afterwards, it must be repeated. */
@@ -73,7 +73,9 @@ export function rewindTo(
     }
   const deferred = (known?.deferred ?? []).filter(({ offset }) => offset < end)
   for (const { offset, count } of known?.deferred ?? []) if (offset >= end) lostCount += count
-  const position = queuePositionRecord(queue.name, partition, Math.min(known?.nextOffset ?? 0, end), deferred)
-  records.push({ ...position, ...lossEpochField(lossEpoch) })
+  const nextOffset = Math.min(known?.nextOffset ?? 0, end)
+  const epoch = nextOffset === known?.nextOffset ? known.epoch : undefined
+  const position = queuePositionRecord(queue.name, partition, nextOffset, deferred, epoch)
+  records.push({ ...position, ...lossEpochField(lossEpoch), cancelledEpoch: known?.cancelledEpoch })
   return result()
 }

@@ -5,7 +5,7 @@
 // A finished record stays finished, so the log is valid after each swap, and replicas need not agree on their progress.
 // What is known about a segment is not stored. After a restart, each is assumed to have a record at every offset.
 
-import type { RecordFieldSpans } from '../../record/index.ts'
+import type { RecordPredicate } from './compaction.ts'
 import type { LogContext } from '../log-context.ts'
 import type { SealedSegment } from '../segment-set.ts'
 import type { Segment } from '../segment.ts'
@@ -18,9 +18,9 @@ import { limits } from '../../../foundation/base/index.ts'
 export interface UnfinishedRecords {
   /** Number of records that are known by their offset. */
   readonly offsetCount: number
-  /** Whether further records are known only by their key. */
-  readonly hasKeys: boolean
-  readonly has: (record: RecordFieldSpans) => boolean
+  /** Whether further records are known only by their key or their tags. */
+  readonly hasUncounted: boolean
+  readonly has: RecordPredicate
 }
 
 export interface CleaningOptions extends CompactionOptions {
@@ -117,14 +117,13 @@ export class SparseCleaner {
     return outcome === 'done'
   }
 
-  #isWorthCleaning({ segment, end }: SealedSegment, { offsetCount, hasKeys }: UnfinishedRecords): boolean {
+  #isWorthCleaning({ segment, end }: SealedSegment, { offsetCount, hasUncounted }: UnfinishedRecords): boolean {
     const nowMs = this.#context.clock.monotonic()
     const dueAtMs = nowMs + this.#log.config.segmentMs
     const span = end - segment.base
     const notes = this.#notes.getOrInsert(segment, { recordCount: span, offsetCount: span, isCleaned: false, dueAtMs })
-    // The number of records of an unfinished key is unknown.
-    const finishedCount = (hasKeys ? notes.offsetCount : notes.recordCount) - offsetCount
-    if (finishedCount > 0 || hasKeys) notes.dueAtMs = Math.min(notes.dueAtMs, dueAtMs)
+    const finishedCount = (hasUncounted ? notes.offsetCount : notes.recordCount) - offsetCount
+    if (finishedCount > 0 || hasUncounted) notes.dueAtMs = Math.min(notes.dueAtMs, dueAtMs)
     return nowMs >= notes.dueAtMs || (finishedCount > 0 && 2 * finishedCount >= notes.recordCount)
   }
 }

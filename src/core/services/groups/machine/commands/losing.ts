@@ -2,7 +2,7 @@
 // poll still reports a reset.
 
 import { limits } from '../../../../foundation/base/index.ts'
-import type { NoteLossCommand } from '../commands.ts'
+import type { NoteIdleCommand, NoteLossCommand } from '../commands.ts'
 import type { ConsumerGroupState } from '../state/group.ts'
 import type { GroupDecision, GroupDecisionContext } from './decision.ts'
 
@@ -21,6 +21,7 @@ export function decideNoteLoss(group: ConsumerGroupState, command: NoteLossComma
   if (from >= until || others.length >= COUNTED_ENDS_MAX)
     return { records: [], reply: { kind: 'loss-noted', count: 0 } }
   const losses = {
+    ...group.losses,
     lost: lost + until - from,
     latest: [...latest, { topicId, partition, from, until, at: Math.floor(now) }].slice(-limits.LOSSES_MAX),
     countedEnds: [...others, { topicId, partition, until }],
@@ -29,6 +30,15 @@ export function decideNoteLoss(group: ConsumerGroupState, command: NoteLossComma
     records: [{ kind: 'losses', group: group.name, losses }],
     reply: { kind: 'loss-noted', count: until - from },
   }
+}
+
+export function decideNoteIdle(group: ConsumerGroupState, { elapsedMs }: NoteIdleCommand, now: number): GroupDecision {
+  const reply = { kind: 'loss-noted', count: 0 } as const
+  const usedAt = group.idleSince(now)
+  if (usedAt === null) return { records: [], reply }
+  const noticedMs = elapsedMs + (group.losses?.idle?.usedAt === usedAt ? group.losses.idle.noticedMs : 0)
+  const losses = { lost: 0, latest: [], countedEnds: [], ...group.losses, idle: { usedAt, noticedMs } }
+  return { records: [{ kind: 'losses', group: group.name, losses }], reply }
 }
 
 /** Makes a decision that removes a group remove its losses too. */

@@ -164,6 +164,8 @@ const LOSSES_SCHEMA = {
   latest: listOf(strictObject({ ...LOSS_END_SCHEMA, from: isCount, at: isCount })),
   /** How far the losses have been counted in the partitions whose committed offset is lower. */
   countedEnds: listOf(strictObject(LOSS_END_SCHEMA)),
+  /** For how long coordinators have reported the group as idle since its use at `usedAt`. */
+  idle: optional(strictObject({ usedAt: isCount, noticedMs: isCount })),
 }
 
 /** Stored from feature level 9. */
