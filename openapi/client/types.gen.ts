@@ -4155,9 +4155,13 @@ export type Recovered = PartitionReplicas & {
     /**
      * Offset at which the new leader continues. Records that other replicas had from this offset onward are lost. Null if the new leader has not reported it yet.
      */
+    resumedAt: number | null;
+    /**
+     * The earlier name of `resumedAt`. The `lostFrom` of a topic description corresponds to `uncertainFrom`.
+     */
     lostFrom: number | null;
     /**
-     * Set if the new leader did not know that its records from this offset up to `lostFrom` were committed. They may stand in the place of other records that were acknowledged.
+     * Set if the new leader did not know that its records from this offset up to `resumedAt` were committed. They may stand in the place of other records that were acknowledged.
      */
     uncertainFrom?: number;
 };
@@ -5997,7 +6001,7 @@ export type Fetched = {
         problem?: Problem;
     }>;
     /**
-     * Offset resets. If a requested offset is unavailable, the broker moves the read position to the nearest readable record. Each reset is reported once.
+     * Offset resets. If a requested offset is unavailable, the broker moves the read position to the nearest readable record. Each reset is reported once. Unfinished jobs that remain within its range are still returned.
      */
     resets?: Array<{
         /**
@@ -6266,7 +6270,7 @@ export type GroupPolled = {
         problem?: Problem;
     }>;
     /**
-     * Offset resets. If a requested offset is unavailable, the broker moves the read position to the nearest readable record. Each reset is reported once.
+     * Offset resets. If a requested offset is unavailable, the broker moves the read position to the nearest readable record. Each reset is reported once. Unfinished jobs that remain within its range are still returned.
      */
     resets?: Array<{
         /**
