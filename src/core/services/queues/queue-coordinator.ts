@@ -56,7 +56,7 @@ import { jobStateOf, skipReasonOf } from './machine/job-state.ts'
 import type { Removal } from './machine/removals.ts'
 import { JobCanceller } from './cleanup/job-canceller.ts'
 import { KeyScanner } from './delivery/key-scanner.ts'
-import { fetchTruncation } from './cleanup/truncation-detector.ts'
+import { fetchTruncation } from './delivery/truncation-detector.ts'
 
 /** Dependencies shared by all queue coordinators of a broker. */
 export interface QueueCoordinatorContext

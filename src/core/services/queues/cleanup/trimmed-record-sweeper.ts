@@ -12,7 +12,7 @@ import type { QueueState } from '../machine/queue.ts'
 import { fetchOffsetBounds } from '../../groups/index.ts'
 import { readRecordsAtOffsets, readRecordsFrom } from '../../redelivery/index.ts'
 import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
-import { findReusedOffset, type RewindingQueueOperations } from './truncation-detector.ts'
+import { findReusedOffset, type RewindingQueueOperations } from '../delivery/truncation-detector.ts'
 import { GapClassifier, type StatusSource } from '../delivery/gap-classifier.ts'
 
 export interface TrimmedRecordSweeperContext {

@@ -20,7 +20,7 @@ import {
   type QueueRecordPrefetcherContext,
 } from './queue-record-prefetcher.ts'
 import type { ResultsMonitor } from '../results/results-monitor.ts'
-import type { RewindingQueueOperations } from '../cleanup/truncation-detector.ts'
+import type { RewindingQueueOperations } from './truncation-detector.ts'
 import type { QueueTurns } from '../scheduling/queue-turns.ts'
 import { ALL_KEYS_HASH } from '../machine/served-times.ts'
 import { classLackingKeys, readKeys } from './late-keys.ts'

@@ -25,7 +25,7 @@ import {
   fetchRequestAtOffset,
 } from '../../redelivery/index.ts'
 import { GapClassifier, type StatusSource } from './gap-classifier.ts'
-import { findReusedOffset } from '../cleanup/truncation-detector.ts'
+import { findReusedOffset } from './truncation-detector.ts'
 
 /** Candidate records of one partition to propose for a lease. */
 export interface LeaseCandidates {
