@@ -23,7 +23,7 @@ import { killChildren } from './runner/processes.ts'
 import { type Results, withoutBeside } from './runner/results.ts'
 import { ComparisonRun } from './runner/run.ts'
 import { defineNaru, definePeer } from './runner/systems.ts'
-import { formatConditions, formatTables } from './runner/tables.ts'
+import { formatConditions, formatSummary, formatTables } from './runner/tables.ts'
 import { formatTargets } from './runner/targets.ts'
 import {
   compareKeys,
@@ -119,6 +119,7 @@ const TARGET_DEFAULTS = {
 const SHORT_DEFAULTS = { only: ['small-reads', 'polls', 'record-keys', 'sqs'], peers: [], warmup: 3, seconds: 0.25 }
 const SOURCE_CLIENT = join(import.meta.dir, '../../src/client/index.ts')
 const PAGE_SECTION = /(?<=<!-- comparison -->\n)[^]*(?=<!-- \/comparison -->)/
+const PAGE_SUMMARY = /(?<=<!-- summary -->\n)[^]*(?=<!-- \/summary -->)/
 
 interface Options {
   only: string[]
@@ -296,7 +297,9 @@ function report(results: Results): void {
     const page = readFileSync(options.page, 'utf8')
     writeFileSync(
       options.page,
-      page.replace(PAGE_SECTION, () => `${formatTables(withoutBeside(results))}\n\n`),
+      page
+        .replace(PAGE_SUMMARY, () => `${formatSummary(withoutBeside(results))}\n\n`)
+        .replace(PAGE_SECTION, () => `${formatTables(withoutBeside(results))}\n\n`),
     )
   }
 }

@@ -5,12 +5,40 @@ import { compareColumns, median, type Results, type Row } from './results.ts'
 export const NUMBER_FORMAT = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 3 })
 const RATIO_FORMAT = new Intl.NumberFormat('en-US', { minimumSignificantDigits: 2, maximumSignificantDigits: 2 })
 
+/** The labels of the rows in the summary. */
+const SUMMARY_LABELS = [
+  'Single records, synced, 32 connections',
+  'Single records, unsynced, 32 connections',
+  '1 KB batches, unsynced',
+  'Consume 100 B records',
+  'Consume 1 KB records',
+  'Three replicas, 1 KB batches, synced',
+  'Three replicas, single records, synced, one partition',
+  'Three replicas, single jobs, synced, one partition',
+  'One worker, 100 jobs at a time, synced',
+  'End-to-end p99 at 1,000 records/s, synced',
+  'Write pause after the leader is killed',
+  'Idle memory',
+]
+
 export function formatRatio(ratio: number): string {
   return `${RATIO_FORMAT.format(ratio)}×`
 }
 
 export function formatConditions({ machine, rounds, seconds, syncMs }: Results): string {
   return `Measured on ${machine}, with ${rounds} rounds and \`--seconds ${seconds}\`. A synced append of 4 KiB took ${syncMs.toFixed(2)} ms.`
+}
+
+/** Formats the medians of the main rows. A median is bold if it beats the first column. */
+export function formatSummary(results: Results): string {
+  const rows = SUMMARY_LABELS.flatMap((label) => results.rows.find((row) => row.label === label) ?? [])
+  const columns = [...new Set(rows.flatMap(({ samples }) => Object.keys(samples)))]
+  const formatMedian = (row: Row, column: string): string => {
+    const text = row.samples[column]?.length > 0 ? NUMBER_FORMAT.format(median(row.samples[column])) : ''
+    return (compareColumns(row, column)?.advantage ?? 1) < 1 ? `**${text}**` : text
+  }
+  const cells = rows.map((row) => [`${row.label} (${row.unit})`, ...columns.map((column) => formatMedian(row, column))])
+  return formatTable(['Measurement', ...columns], cells)
 }
 
 export function formatTables(results: Results): string {
