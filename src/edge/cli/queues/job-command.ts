@@ -2,6 +2,9 @@
 // errors, such as a missing program, would affect every job. They stop the worker and do not count as a failed attempt
 // of the job.
 
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { type Job, NonRetryableError, PostponeError, RetryAfterError, StopWorkerError } from '../../../client/index.ts'
 import { limits } from '../../../core/foundation/base/index.ts'
 import { inspectOutputPipe } from '../../host/index.ts'
@@ -29,6 +32,8 @@ export interface JobCommand {
 export class ShutdownError extends StopWorkerError {}
 
 const STANDARD_OUTPUT = 1
+/** Linux limits an environment variable to 128 KiB, including its name and a final zero byte. */
+const HEADERS_VARIABLE_BYTES_MAX = 128 * 1024 - 'NARU_HEADERS='.length - 1
 /**
  * How long to wait for standard error or output to close after a command exits. A background process started by the command may
  * keep it open indefinitely.
@@ -50,7 +55,8 @@ type JobProcess = Bun.Subprocess<Uint8Array, 'inherit' | 'pipe', 'pipe'>
  * `signal` aborts, the command and its children are killed.
  */
 export async function runJobCommand(command: JobCommand, job: Job, signal: AbortSignal): Promise<unknown> {
-  const running = spawnJobProcess(command.argv, job)
+  using cleanup = new DisposableStack()
+  const running = spawnJobProcess(command.argv, job, cleanup)
   const output = new JobOutput()
   const outputEnded = running.stdout instanceof ReadableStream ? output.forward(running.stdout).catch(() => {}) : null
   const stderrTail = { latest: '' }
@@ -80,11 +86,30 @@ function attachStderr(error: object, stderr: string): object {
   return Object.assign(error, { attemptDetail: bytes.toString('utf8', start) })
 }
 
-function spawnJobProcess(argv: readonly string[], job: Job): JobProcess {
+/** Returns the variables with a job's headers. If they do not all fit, a file has them until `cleanup` is disposed. */
+function headerVariables(headers: object, cleanup: DisposableStack): Record<string, string | undefined> {
+  const all = JSON.stringify(headers)
+  if (Buffer.byteLength(all) <= HEADERS_VARIABLE_BYTES_MAX) return { NARU_HEADERS: all, NARU_HEADERS_FILE: undefined }
+  const folder = mkdtempSync(join(tmpdir(), 'naru-job-'))
+  cleanup.defer(() => rmSync(folder, { recursive: true, force: true }))
+  const path = join(folder, 'headers.json')
+  writeFileSync(path, all)
+  let bytesLeft = HEADERS_VARIABLE_BYTES_MAX
+  const fitting = Object.entries(headers).filter((header) => {
+    const bytes = Buffer.byteLength(JSON.stringify(header))
+    if (bytes > bytesLeft) return false
+    bytesLeft -= bytes
+    return true
+  })
+  return { NARU_HEADERS: JSON.stringify(Object.fromEntries(fitting)), NARU_HEADERS_FILE: path }
+}
+
+function spawnJobProcess(argv: readonly string[], job: Job, cleanup: DisposableStack): JobProcess {
   const { topic, queue, partition, offset, attempt, key, value, headers = {} } = job
   // An environment variable cannot contain a zero byte.
   const isText = key === undefined || (typeof key === 'string' && !key.includes('\0'))
   const keyText = isText ? ((key as string | undefined) ?? '') : Buffer.from(key).toString('base64')
+  const variables = headerVariables(headers, cleanup)
   try {
     return Bun.spawn([...argv], {
       stdin: value instanceof Uint8Array ? value : new TextEncoder().encode(typeof value === 'string' ? value : ''),
@@ -102,7 +127,7 @@ function spawnJobProcess(argv: readonly string[], job: Job): JobProcess {
         NARU_ATTEMPT: String(attempt),
         NARU_KEY: keyText,
         NARU_KEY_BASE64: isText ? '' : keyText,
-        NARU_HEADERS: JSON.stringify(headers),
+        ...variables,
       },
     })
   } catch (error) {

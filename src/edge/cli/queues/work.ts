@@ -94,7 +94,8 @@ The command receives the record value on standard input, and the environment
 variables NARU_KEY, NARU_ATTEMPT, NARU_TOPIC, NARU_QUEUE, NARU_PARTITION,
 NARU_OFFSET and NARU_HEADERS (JSON). If the key is not UTF-8 or contains a zero
 byte, NARU_KEY and NARU_KEY_BASE64 both contain it in Base64. For other keys,
-NARU_KEY_BASE64 is empty.
+NARU_KEY_BASE64 is empty. If the headers exceed 128 KiB, NARU_HEADERS has those
+that fit, and NARU_HEADERS_FILE is the path of a file with all of them.
 
 Exit code 0 acknowledges the record. By default, other exit codes count as a
 failed attempt, with the last line of standard error as the reason and its last
