@@ -1502,7 +1502,7 @@ export type GroupOffsetsPut = {
 
 export type GroupOffsetsDeleted = {
     /**
-     * Name of the consumer group.
+     * Name of the consumer group. In the id of a Kafka group, `~XX` stands for a byte that a name cannot have.
      */
     group: string;
     /**
@@ -3451,7 +3451,7 @@ export type TransactionEnded = {
 
 export type TransactionOffsets = {
     /**
-     * Name of the consumer group.
+     * Name of the consumer group. In the id of a Kafka group, `~XX` stands for a byte that a name cannot have.
      */
     group: string;
     /**
@@ -3468,7 +3468,7 @@ export type TransactionOffsets = {
     generation?: number;
 } | {
     /**
-     * Name of the consumer group.
+     * Name of the consumer group. In the id of a Kafka group, `~XX` stands for a byte that a name cannot have.
      */
     group: string;
     /**

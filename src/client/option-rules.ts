@@ -1,5 +1,6 @@
 // Validates the options of a client class against a table that has one rule for each option.
 
+import { isValidGroupName } from '../core/foundation/base/index.ts'
 import type { ClientWarnings } from './warnings.ts'
 
 /** The longest delay that `setTimeout` supports. If the delay is longer, `setTimeout` runs the callback immediately. */
@@ -127,7 +128,16 @@ export const rule = {
     isMethod: true,
   } satisfies OptionRule as OptionRule,
 
-  /** The name of a topic, group, queue or member. */
+  /** In the name of a Kafka group, `~XX` stands for a byte that other names cannot have. */
+  groupName: {
+    expected: 'a name of 1 to 249 characters from A-Z a-z 0-9 . _ -',
+    read: (value) => {
+      const text = typeof value === 'number' ? String(value) : value
+      return typeof text === 'string' && isValidGroupName(text) ? text : undefined
+    },
+  } satisfies OptionRule as OptionRule,
+
+  /** The name of a topic, queue or member. */
   name: {
     expected: 'a name of 1 to 249 characters from A-Z a-z 0-9 . _ -',
     read: (value) => {

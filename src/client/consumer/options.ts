@@ -82,7 +82,7 @@ export interface ConsumerOptions<T = unknown> extends GroupOptions, ValueOptions
 }
 
 const GROUP_RULES: OptionRules<GroupOptions> = {
-  group: rule.name,
+  group: rule.groupName,
   member: rule.name,
   delivery: rule.oneOf(['at-least-once', 'at-most-once']),
   assignor: rule.oneOf(['sticky', 'range', 'leader']),

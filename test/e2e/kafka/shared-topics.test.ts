@@ -3,7 +3,8 @@
 import { afterAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { Kafka, logLevel } from 'kafkajs'
-import { BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
+import { Consumer } from '../../../src/client/index.ts'
+import { BrokerProcess, createScratchFolder, runCli, waitUntil } from '../../support/broker-process.ts'
 import { decodeBatches, encodeBatch } from '../../support/kafka/batches.ts'
 import { kafkaPortOf, WireClient } from '../../support/kafka/wire-client.ts'
 
@@ -116,4 +117,50 @@ test('a record with headers beyond the limits of HTTP becomes a job and a dead l
   expect(await broker.cli('backup', 'create', join(folder, 'traces'))).toMatchObject({ code: 0 })
   expect(await restored.broker.cli('backup', 'restore', join(folder, 'traces'))).toMatchObject({ code: 0 })
   expect(decodeBatches((await restored.client.fetch('traces', 0)).records).records).toMatchObject([{ headers }])
+})
+
+test('an HTTP consumer continues a group whose name is escaped', async () => {
+  await broker.produce('escaped', [{ value: 'read' }, { value: 'unread' }])
+  await client.send('OffsetCommit', {
+    groupId: 'a b',
+    topics: [{ name: 'escaped', partitions: [{ committedOffset: 1 }] }],
+  })
+  const consumer = cleanup.adopt(new Consumer({ brokers: [broker.url], group: 'a~20b', topics: ['escaped'] }), (one) =>
+    one.close(),
+  )
+  for await (const { value } of consumer) return expect(value).toBe('unread')
+  expect.unreachable()
+})
+
+test('naru work passes headers that exceed an environment variable in a file', async () => {
+  await broker.call('PUT', '/v1/topics/traces', { partitions: 1 })
+  await client.produce(
+    'traces',
+    encodeBatch([
+      {
+        value: 'v',
+        headers: [
+          ['trace', 'x'.repeat(140_000)],
+          ['id', '7'],
+        ],
+      },
+    ]),
+  )
+  await broker.cli('queue', 'create', 'traces', 'q')
+  const script = 'echo "$NARU_HEADERS"; wc -c <"$NARU_HEADERS_FILE"; exit 9'
+  const { out } = await runCli([
+    'work',
+    'traces',
+    '--server',
+    broker.url,
+    '--queue',
+    'q',
+    '--stop-on',
+    '9',
+    '--',
+    'sh',
+    '-c',
+    script,
+  ])
+  expect(out).toMatch(/{"id":"7"}\s+140021/)
 })

@@ -4,7 +4,7 @@
 // Validators check a value in place and never copy it, so unknown fields and the field order are preserved. Each format
 // chooses between `objectWith`, which ignores unknown fields, and `strictObject`, which rejects them.
 
-import { isTopicId, isValidResourceName, type TopicId } from './ids.ts'
+import { isTopicId, isValidGroupName, isValidResourceName, type TopicId } from './ids.ts'
 import { TIMESTAMP_MS_MAX, TIMESTAMP_MS_MIN } from './limits.ts'
 
 /** Returns true if a parsed JSON value is a valid `T`. An absent field is passed as undefined. */
@@ -104,6 +104,7 @@ export const isEpochOrNone = integerBetween(-1, Number.MAX_SAFE_INTEGER)
 export const isPartitionNumber = integerBetween(0, PARTITION_NUMBER_MAX)
 export const isTimestampMs = integerBetween(TIMESTAMP_MS_MIN, TIMESTAMP_MS_MAX)
 export const isResourceName = stringWhere(isValidResourceName)
+export const isGroupName = stringWhere(isValidGroupName)
 export const isBoolean = (value: unknown): value is boolean => typeof value === 'boolean'
 export const isNumber = (value: unknown): value is number => typeof value === 'number'
 export const isString = (value: unknown): value is string => typeof value === 'string'

@@ -4,7 +4,7 @@
 // A call for a group that another broker coordinates fails with `not-coordinator`, which identifies that broker. The
 // edge is responsible for forwarding the request.
 
-import { isValidResourceName, limits, type TopicId } from '../../foundation/base/index.ts'
+import { isValidGroupName, isValidResourceName, limits, type TopicId } from '../../foundation/base/index.ts'
 import { findPartition, GROUPS_TOPIC, hasFeature, LossObserver } from '../../cluster/metadata/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import type { Assignment, GroupView } from './machine/view.ts'
@@ -282,7 +282,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
    */
   async join(request: Omit<JoinCommand, 'kind'>): Promise<MembershipResult> {
     // A group with an invalid name has no coordinator, so reject the request here instead of redirecting it.
-    if (!isValidResourceName(request.group)) return { kind: 'invalid-name', field: 'group', name: request.group }
+    if (!this.#isValidName(request.group)) return { kind: 'invalid-name', field: 'group', name: request.group }
     const coordinator = await this.coordinators.of(request.group, true)
     if (coordinator !== null && 'kind' in coordinator) return coordinator
     for (const name of request.topics) {
@@ -467,6 +467,8 @@ export class GroupService implements CoordinatorServiceLifecycle {
    * necessary.
    */
   commit(request: OffsetCommitRequest): Promise<{ kind: 'committed' } | GroupServiceRefusal> {
+    if (request.member === null && !this.#isValidName(request.group))
+      return Promise.resolve({ kind: 'invalid-name', field: 'group', name: request.group })
     return this.#request({ kind: 'commit', ...request }, 'committed', request.member === null)
   }
 
@@ -478,7 +480,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
   async commitPendingOffsets(
     request: TransactionalOffsetCommitRequest,
   ): Promise<{ kind: 'held' } | GroupServiceRefusal> {
-    if (!isValidResourceName(request.group)) return { kind: 'invalid-name', field: 'group', name: request.group }
+    if (!this.#isValidName(request.group)) return { kind: 'invalid-name', field: 'group', name: request.group }
     if (!this.#supportsTransactions) return { kind: 'coordinator-loading' }
     // The group's coordinator is known only after `__groups` exists.
     const creationError = request.member === null ? await this.ensureTopic() : null
@@ -667,6 +669,11 @@ export class GroupService implements CoordinatorServiceLifecycle {
    */
   get #supportsTransactions(): boolean {
     return hasFeature(this.#routes.image, 'transactions')
+  }
+
+  /** Older brokers cannot read a record with the escaped name of a Kafka group. */
+  #isValidName(group: string): boolean {
+    return (hasFeature(this.#routes.image, 'kafka') ? isValidGroupName : isValidResourceName)(group)
   }
 
   #groupCount(): number {

@@ -136,7 +136,7 @@ export class TransactionService implements CoordinatorServiceLifecycle {
     if (!hasFeature(featureLevel, 'transactions')) {
       return { kind: 'transactions-need-upgrade', featureLevel, needed: FEATURE_LEVELS.transactions }
     }
-    const refusal = await this.#coordinators.ensureTopic()
+    const refusal = this.#validateGroups(handleLocally.groups ?? []) ?? (await this.#coordinators.ensureTopic())
     if (refusal !== null) return refusal
     const coordinator = this.#partitionFor(handleLocally)
     const begun = await this.#callCoordinator({ kind: 'begin-transaction', coordinator, ...handleLocally })
@@ -157,8 +157,17 @@ export class TransactionService implements CoordinatorServiceLifecycle {
     if (handle.beganWith?.(partitions, groups) === true) return null
     const { coordinator, producerId, producerEpoch, token } = handle
     const id = { producerId, producerEpoch, token }
-    const reply = await this.#callCoordinator({ kind: 'join-transaction', coordinator, id, partitions, groups })
+    const reply =
+      this.#validateGroups(groups) ??
+      (await this.#callCoordinator({ kind: 'join-transaction', coordinator, id, partitions, groups }))
     return reply.kind === 'joined' ? null : reply
+  }
+
+  /** Older brokers cannot read a record with the escaped name of a Kafka group. */
+  #validateGroups(groups: readonly string[]): TransactionServiceRefusal | null {
+    const { featureLevel } = this.#options.routes.image
+    if (hasFeature(featureLevel, 'kafka') || !groups.some((group) => group.includes('~'))) return null
+    return { kind: 'transactions-need-upgrade', featureLevel, needed: FEATURE_LEVELS.kafka }
   }
 
   /** Adds group offsets that take effect when the transaction commits. */

@@ -256,9 +256,10 @@ export function retryRefusalToProblem(refusal: RetryRefusal, image: ClusterImage
       return refusalToProblem({ kind: 'unknown-topic', topic: refusal.topic, recentlyDeleted: false })
     case 'retry-unread': {
       const { group, topic } = refusal
-      const detail =
-        `No member of group "${group}" subscribes to the retry topic "${topic}". Add it to the topics of the join ` +
-        'request first.'
+      const detail = group.includes('~')
+        ? `Group "${group}" cannot retry records, because a topic name cannot contain "~".`
+        : `No member of group "${group}" subscribes to the retry topic "${topic}". Add it to the topics of the join ` +
+          'request first.'
       return new Problem('invalid', detail, { group, topic })
     }
     case 'not-copied': {

@@ -37,16 +37,13 @@ const Epoch = z
   .describe('Epoch of the group. It increases when the members, subscriptions or topics change.')
 const Metadata = z.string().describe('Application-defined text stored with the committed offset, at most 4 KiB.')
 
-/** In responses, a name can be that of a Kafka group or instance. */
-const ListedNameSchema = z
+export const GroupNameSchema = z
   .string()
-  .regex(/^[A-Za-z0-9._~-]{1,249}$/)
+  .max(249)
+  .regex(/^(?:[A-Za-z0-9._-]|~[0-9A-F]{2})+$/, 'must be a name of 1 to 249 characters from A-Z a-z 0-9 . _ -')
   .openapi({ example: 'billing' })
   .describe('Name of the consumer group. In the id of a Kafka group, `~XX` stands for a byte that a name cannot have.')
 
-export const GroupNameSchema = ResourceNameSchema.openapi({ example: 'billing' }).describe(
-  'Name of the consumer group.',
-)
 const MemberName = z.string().openapi({ example: 'worker-1' }).describe('Name of the group member.')
 
 const TopicPartitionsInputSchema = z.strictObject({
@@ -144,7 +141,7 @@ export const GroupJoinOpenApiSchema = z
         'members.',
     ),
     ...memberTimeoutFields,
-    static: GroupNameSchema.optional().describe(
+    static: ResourceNameSchema.optional().describe(
       'Static membership id. A member that joins with the same id within the session timeout inherits the ' +
         'partitions without a rebalance.',
     ),
@@ -475,7 +472,7 @@ export const GroupListSchema = z
     groups: z
       .array(
         z.object({
-          group: ListedNameSchema,
+          group: GroupNameSchema,
           state: GroupState,
           members: z.int().describe('Number of members.'),
           stats: GroupStatsSchema.optional(),
@@ -498,7 +495,7 @@ const GroupMemberSchema = z
     assignment: AssignmentSchema.describe('Partitions assigned to the member, excluding those being revoked.'),
     revoke: AssignmentSchema.describe('Partitions that the member must release.'),
     target: AssignmentSchema.describe('Partitions that the member will have when the rebalance completes.'),
-    static: ListedNameSchema.nullable().describe('Static membership id. Null if the member is not static.'),
+    static: GroupNameSchema.nullable().describe('Static membership id. Null if the member is not static.'),
     sessionMs: z.int().describe('Session timeout of the member, in milliseconds.'),
     pollMs: z.int().describe('Maximum time between polls or commits, in milliseconds.'),
     rebalanceMs: z.int().describe('Time that the member has to release revoked partitions, in milliseconds.'),
@@ -552,7 +549,7 @@ const GroupPartitionSchema = z
 
 export const GroupSchema = z
   .object({
-    group: ListedNameSchema,
+    group: GroupNameSchema,
     state: GroupState,
     epoch: Epoch,
     from: StartPositionSchema.describe('Start position for partitions without a committed offset.'),
@@ -601,7 +598,7 @@ export const GroupSchema = z
 
 export const GroupOffsetsSchema = z
   .object({
-    group: ListedNameSchema,
+    group: GroupNameSchema,
     offsets: z.array(GroupPartitionSchema).describe('Partitions that have a committed or pending offset.'),
     cursor: z
       .string()
@@ -610,12 +607,12 @@ export const GroupOffsetsSchema = z
   .openapi('GroupOffsets')
 
 export const OffsetCommitResponseSchema = z
-  .object({ group: ListedNameSchema, count: z.int().describe('Number of offsets in the commit.') })
+  .object({ group: GroupNameSchema, count: z.int().describe('Number of offsets in the commit.') })
   .openapi('GroupCommitted')
 
 export const OffsetResetResponseSchema = z
   .object({
-    group: ListedNameSchema,
+    group: GroupNameSchema,
     dryRun: z.boolean().describe('True if this was a dry run and no offsets were changed.'),
     offsets: z
       .array(
@@ -630,9 +627,9 @@ export const OffsetResetResponseSchema = z
   })
   .openapi('GroupResetDone')
 
-export const GroupDeletedSchema = z.object({ group: ListedNameSchema }).openapi('GroupDeleted')
-export const LeaveGroupResponseSchema = z.object({ group: ListedNameSchema, member: MemberName }).openapi('GroupLeft')
-export const AssignmentPlanResponseSchema = z.object({ group: ListedNameSchema, epoch: Epoch }).openapi('GroupPlanned')
+export const GroupDeletedSchema = z.object({ group: GroupNameSchema }).openapi('GroupDeleted')
+export const LeaveGroupResponseSchema = z.object({ group: GroupNameSchema, member: MemberName }).openapi('GroupLeft')
+export const AssignmentPlanResponseSchema = z.object({ group: GroupNameSchema, epoch: Epoch }).openapi('GroupPlanned')
 
 export type AssignmentView = z.output<typeof AssignmentSchema>
 export type GroupMembershipView = z.output<typeof GroupMembershipSchema>

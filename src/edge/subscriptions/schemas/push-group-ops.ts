@@ -2,7 +2,7 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/foundation/base/index.ts'
-import { Problem, TopicNameSchema } from '../../wire/index.ts'
+import { Problem, ResourceNameSchema, TopicNameSchema } from '../../wire/index.ts'
 import { GroupNameSchema, memberTimeoutFields } from '../../api/groups/index.ts'
 
 const DurationMsSchema = z.int().min(0)
@@ -57,7 +57,7 @@ export const documentedGroupSubscribeFields = {
   group: GroupNameSchema.describe(
     'Consumer group to join. The connection is a member for as long as the subscription is open.',
   ),
-  member: GroupNameSchema.describe(
+  member: ResourceNameSchema.describe(
     'Name of this member in the group. If another client later joins with the same name, that client ' +
       'replaces this member.',
   ),
@@ -73,7 +73,7 @@ export const documentedGroupSubscribeFields = {
   sessionMs: memberTimeoutFields.sessionMs,
   pollMs: memberTimeoutFields.pollMs,
   rebalanceMs: memberTimeoutFields.rebalanceMs,
-  static: GroupNameSchema.optional().describe(
+  static: ResourceNameSchema.optional().describe(
     'Static membership id. If this member stops, its partitions stay reserved until its session times out. ' +
       'A member that joins with the same id during that time receives those partitions without a rebalance.',
   ),

@@ -2,13 +2,7 @@
 // and the resulting records are applied here. Each record holds the full state of its key and applies independently, so
 // replaying a compacted log produces the same groups.
 
-import {
-  isValidGroupName,
-  isValidResourceName,
-  limits,
-  unreachable,
-  type TopicId,
-} from '../../../foundation/base/index.ts'
+import { isValidGroupName, limits, unreachable, type TopicId } from '../../../foundation/base/index.ts'
 import { type StateMachine, NO_TIMERS, type TimerChange } from '../../../foundation/machine/index.ts'
 import {
   decideAssignmentPlan,
@@ -148,7 +142,7 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
     // A group that does not exist has no pending offsets to settle.
     if (command.kind === 'settle') return { records: [], reply: { kind: 'settled' } }
     if (!createsGroup) return rejectGroupCommand({ kind: 'unknown-group', group: command.group })
-    if (!(isClassic ? isValidGroupName : isValidResourceName)(command.group))
+    if (!isValidGroupName(command.group))
       return rejectGroupCommand({ kind: 'invalid-name', field: 'group', name: command.group })
     if (this.#context.groupCount() >= limits.GROUPS_MAX) {
       return rejectGroupCommand({ kind: 'too-many-groups', groupsMax: limits.GROUPS_MAX })

@@ -10,7 +10,18 @@
 import { type Infer, schema, type TopicId } from '../../../foundation/base/index.ts'
 import { type StoredRecord, parseStoredJson, UnreadableRecordError } from '../../../foundation/machine/index.ts'
 
-const { isCount, isResourceName, isString, isTopicIdField, listOf, nullable, oneOf, optional, strictObject } = schema
+const {
+  isCount,
+  isGroupName,
+  isResourceName,
+  isString,
+  isTopicIdField,
+  listOf,
+  nullable,
+  oneOf,
+  optional,
+  strictObject,
+} = schema
 
 /**
  * The state of a transaction. In `committing` and `aborting`, the outcome is decided and the participants are being
@@ -58,7 +69,7 @@ const TRANSACTION_SCHEMA = {
   partitions: arePartitions,
   /** The epoch of the latest data loss in `partitions` before they were added, if there was one (feature level 7). */
   partitionsLossEpoch: optional(isCount),
-  groups: listOf(isResourceName),
+  groups: listOf(isGroupName),
   startedAt: isCount,
   timeoutMs: isCount,
   /** The hash of the Idempotency-Key, if this is a retryable one-shot transaction. */
