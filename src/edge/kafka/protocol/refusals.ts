@@ -2,13 +2,22 @@
 
 import type { ClusterReply } from '../../../core/cluster/metadata/index.ts'
 import type { MetadataReply } from '../../../core/cluster/membership/index.ts'
-import type { FetchRefusal, PartitionLimitRefusal, ProduceRefusal } from '../../../core/data/contracts/index.ts'
+import type {
+  CoordinatorRefusal,
+  FetchRefusal,
+  PartitionLimitRefusal,
+  ProduceRefusal,
+} from '../../../core/data/contracts/index.ts'
 import type { ClassicRefusal, ClassicServiceRefusal } from '../../../core/services/groups/index.ts'
 import { refusalToProblem } from '../../wire/index.ts'
 import { type ErrorName, Failure } from './errors.ts'
 
-/** A refusal that is missing from one of these tables concerns a feature that no Kafka request uses. */
-type ErrorTable<Refusal extends { kind: string }> = Readonly<Partial<Record<Refusal['kind'], ErrorName>>>
+/** Null marks a refusal that no Kafka request can cause, or that reports a bug in the broker. */
+type ErrorTable<Refusal extends { kind: string }> = Readonly<Record<Refusal['kind'], ErrorName | null>>
+
+function unexpected<const Kind extends string>(...kinds: Kind[]): Record<Kind, null> {
+  return Object.fromEntries(kinds.map((kind) => [kind, null])) as Record<Kind, null>
+}
 
 const PARTITION_ERRORS: ErrorTable<ProduceRefusal | FetchRefusal> = {
   'unknown-topic': 'UNKNOWN_TOPIC_OR_PARTITION',
@@ -39,6 +48,27 @@ const PARTITION_ERRORS: ErrorTable<ProduceRefusal | FetchRefusal> = {
   'producer-unknown': 'OUT_OF_ORDER_SEQUENCE_NUMBER',
   'below-start': 'OFFSET_OUT_OF_RANGE',
   'beyond-end': 'OFFSET_OUT_OF_RANGE',
+  diverged: 'OFFSET_OUT_OF_RANGE',
+  'topic-recreated': 'UNKNOWN_TOPIC_OR_PARTITION',
+  'record-too-large': 'MESSAGE_TOO_LARGE',
+  'key-required': 'INVALID_RECORD',
+  'key-index-too-large': 'POLICY_VIOLATION',
+  'indexed-transaction': 'POLICY_VIOLATION',
+  'transaction-ended': 'INVALID_PRODUCER_EPOCH',
+  'transaction-fenced': 'INVALID_PRODUCER_EPOCH',
+  'unknown-transaction': 'INVALID_PRODUCER_ID_MAPPING',
+  // A producer expects no coordinator errors from a partition.
+  'too-many-transactions': 'NOT_ENOUGH_REPLICAS',
+  'not-coordinator': 'NOT_ENOUGH_REPLICAS',
+  'coordinator-loading': 'NOT_ENOUGH_REPLICAS',
+  'coordinator-offline': 'NOT_ENOUGH_REPLICAS',
+  'unknown-outcome': 'NOT_ENOUGH_REPLICAS',
+  'no-space': 'NOT_ENOUGH_REPLICAS',
+  ...unexpected('may-not-create', 'too-many-topics', 'too-many-partitions', 'outside-ticket', 'ttl-unsupported'),
+  ...unexpected('too-many-batches', 'record-key-unsupported', 'offset-mismatch', 'foreign-producer', 'key-conflict'),
+  ...unexpected('key-index-off', 'precondition-failed', 'invalid-key-write', 'undecidable', 'request-conflict'),
+  ...unexpected('request-lost', 'transaction-expired', 'transaction-too-large', 'transaction-pending'),
+  ...unexpected('transactions-need-upgrade'),
 }
 
 export function partitionFailure(refusal: ProduceRefusal | FetchRefusal): Failure {
@@ -55,13 +85,18 @@ const CLASSIC_ERRORS: Readonly<Record<ClassicRefusal['reason'], ErrorName>> = {
 }
 
 /** Some clients do not expect `COORDINATOR_LOAD_IN_PROGRESS` in every response, but all handle `NOT_COORDINATOR`. */
-const GROUP_ERRORS: ErrorTable<ClassicServiceRefusal> = {
+const COORDINATOR_ERRORS: ErrorTable<CoordinatorRefusal> = {
   'not-coordinator': 'NOT_COORDINATOR',
   'coordinator-loading': 'NOT_COORDINATOR',
   'unknown-outcome': 'NOT_COORDINATOR',
   closing: 'NOT_COORDINATOR',
   'coordinator-offline': 'COORDINATOR_NOT_AVAILABLE',
   'no-space': 'COORDINATOR_NOT_AVAILABLE',
+  undecidable: null,
+}
+
+const GROUP_ERRORS: ErrorTable<Exclude<ClassicServiceRefusal, { kind: 'classic-refused' | 'unknown-group' }>> = {
+  ...COORDINATOR_ERRORS,
   'offsets-pending': 'COORDINATOR_LOAD_IN_PROGRESS',
   'invalid-name': 'INVALID_GROUP_ID',
   'foreign-member': 'GROUP_AUTHORIZATION_FAILED',
@@ -69,6 +104,14 @@ const GROUP_ERRORS: ErrorTable<ClassicServiceRefusal> = {
   'too-many-groups': 'POLICY_VIOLATION',
   'group-not-empty': 'NON_EMPTY_GROUP',
   'topic-subscribed': 'GROUP_SUBSCRIBED_TO_TOPIC',
+  'unknown-member': 'UNKNOWN_MEMBER_ID',
+  'unknown-partition': 'UNKNOWN_TOPIC_OR_PARTITION',
+  'metadata-too-large': 'INVALID_COMMIT_OFFSET_SIZE',
+  'too-many-offsets': 'INVALID_COMMIT_OFFSET_SIZE',
+  'offsets-settled': 'INVALID_PRODUCER_EPOCH',
+  ...unexpected('fenced', 'not-held', 'foreign-topic', 'topic-opening', 'invalid-offset', 'beyond-end'),
+  ...unexpected('offsets-moved', 'group-differs', 'out-of-bounds', 'not-leader-member', 'stale-plan', 'invalid-plan'),
+  ...unexpected('held-elsewhere', 'no-position', 'nothing-to-reset', 'unreadable'),
 }
 
 /** `ifUnknown` is the error for a group that does not exist, which differs between requests. */
