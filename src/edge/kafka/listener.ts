@@ -1,5 +1,6 @@
 // The TCP port of the Kafka listener. It is bound before the broker starts, so that a taken port fails the start early
-// and the broker can register its address. Until `open` is called, it closes every connection.
+// and the broker can register its address. A fixed port is then released until `open` is called, because some clients
+// retry a refused connection, but fail on one that is accepted and closed.
 
 import type { KafkaConnection } from './connection/connection.ts'
 import { KafkaServer, type KafkaServerDeps } from './connection/server.ts'
@@ -25,12 +26,16 @@ export class KafkaListener {
     this.#options = options
     this.#listener = this.#listen(options.port)
     this.port = this.#listener.port
+    if (options.port === 0) return
+    this.#listener.stop(true)
+    this.#listener = null
   }
 
   /** Starts serving. If `advertised` is null, each client is given the address to which it has connected. */
   open(deps: KafkaServerDeps, advertised: string | null): void {
     this.#server = new KafkaServer(deps)
     this.#advertised = advertised
+    this.#listener ??= this.#listen(this.port)
   }
 
   /** Serves new connections with the current certificate. Open connections continue. */
