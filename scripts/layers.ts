@@ -769,6 +769,8 @@ const LAYERS: readonly Layer[] = [
         'core/foundation/base',
         'core/foundation/ports',
         'core/foundation/access',
+        'core/storage/partition',
+        'core/services/transactions',
         'core/storage/record',
         'core/cluster/metadata',
         'core/cluster/membership',

@@ -56,7 +56,7 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
       seenAs: /^Produce of a future timestamp/,
     },
     {
-      text: "A new producer's first batch must have sequence 0, so that a rejected first batch cannot be skipped.",
+      text: "If a partition lacks a producer's earlier batches, as after a restore, the next batch gets `NOT_ENOUGH_REPLICAS`, and its retry is accepted.",
       seenAs: /^Produce that skips the first sequence/,
     },
     {

@@ -78,6 +78,13 @@ test('a group continues with its offsets and a higher generation after a month',
   expect(topics).toMatchObject([{ name: 't', partitions: [{ committedOffset: 7 }] }])
 })
 
+test('a client that has lost its membership cannot commit without a generation, but another client can', () => {
+  const nobody = { memberId: '', generationId: -1 }
+  expect([heartbeat({ memberId: 'old', generationId: 4 }), commit(nobody)]).toEqual(Array(2).fill('UNKNOWN_MEMBER_ID'))
+  rig.client.close()
+  expect(commit(nobody)).toBeNull()
+})
+
 test('a member that is too large is rejected without a rebalance', () => {
   const [member] = formGroup(1)
   expect(errorOf(rig.run(join(new Uint8Array(limits.KAFKA_MEMBER_BYTES_MAX))))).toBe('GROUP_MAX_SIZE_REACHED')
@@ -126,4 +133,25 @@ test.each([false, true])('a commit past the end frees no record (another group h
   if (isRead) rig.send('OffsetCommit', { groupId: 'other', generationIdOrMemberEpoch: -1, topics })
   rig.pass(600_000)
   expect(rig.values('t')).toEqual(['a', 'b'])
+})
+
+test('under keep, a group holds the finished jobs that it has not read, and fetches cross the cleaned gaps', () => {
+  rig.create('jobs', 1, { keep: 'unfinished', segmentBytes: 64 * 1024, segmentMs: 5_000 }).put()
+  const offsetsAfterCommit = (committedOffset: number): number[] => {
+    rig.send('OffsetCommit', { groupId, topics: [{ name: 'jobs', partitions: [{ committedOffset }] }] })
+    rig.pass(600_000)
+    return rig.read('jobs').records.map(({ offset }) => offset)
+  }
+  offsetsAfterCommit(0)
+  for (let i = 0; i < 3; i++) {
+    rig.write('jobs', Array<string>(50).fill('x'.repeat(1_000)))
+    const [first, ...rest] = rig.receive()
+    rig.settle([first], { kind: 'nack', delayMs: null, isDead: true, reason: null })
+    rig.settle(rest)
+  }
+  expect(offsetsAfterCommit(0)).toHaveLength(150)
+  expect(offsetsAfterCommit(100)).toEqual([0, 50, ...Array.from({ length: 50 }, (_, i) => 100 + i)])
+  expect(offsetsAfterCommit(150)).toEqual([0, 50, 100])
+  expect(rig.read('jobs', 7).records[0].offset).toBe(50)
+  expect(rig.read('jobs', 101)).toEqual({ records: [], nextOffset: 150 })
 })

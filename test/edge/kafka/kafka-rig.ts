@@ -3,8 +3,8 @@
 import type { KafkaServerDeps } from '../../../src/edge/kafka/connection/server.ts'
 import { ErrorCode } from '../../../src/edge/kafka/protocol/errors.ts'
 import type { ApiName } from '../../../src/edge/kafka/protocol/frames.ts'
+import { QueueRig } from '../../core/services/queues/queue-rig.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { BrokerRig } from '../../support/broker-rig.ts'
 import { decodeBatches, encodeBatch } from '../../support/kafka/batches.ts'
 import { InProcessListener } from '../../support/kafka/in-process.ts'
 import type { Request, Response, WireClient } from '../../support/kafka/wire-client.ts'
@@ -13,7 +13,7 @@ export function errorOf({ errorCode }: { errorCode: number }): string | null {
   return errorCode === 0 ? null : Object.entries(ErrorCode).find(([, code]) => code === errorCode)![0]
 }
 
-export class KafkaRig extends BrokerRig {
+export class KafkaRig extends QueueRig {
   listener!: InProcessListener
   readonly #random = new SimRandom(1, 'kafka')
   #client: WireClient | null = null

@@ -80,9 +80,7 @@ test('a producer continues after the partition has forgotten it, but a new one c
   expect(rig.write('idle', ['a', 'b'], { producerId, sequence: 0 })).toBe(0)
   rig.pass(600_000)
   expect(rig.write('idle', ['c'], { producerId: rig.newProducerId(), sequence: 0 })).toBe(2)
-  expect(rig.write('idle', ['x'], { producerId: rig.newProducerId(), sequence: 1 })).toBe(
-    'OUT_OF_ORDER_SEQUENCE_NUMBER',
-  )
+  expect(rig.write('idle', ['x'], { producerId: rig.newProducerId(), sequence: 1 })).toBe('NOT_ENOUGH_REPLICAS')
   expect(rig.write('idle', [{ key: 'k'.repeat(40_000) }], { producerId, sequence: 2 })).toBe('INVALID_RECORD')
   expect(rig.write('idle', ['x'], { producerId, sequence: 3 })).toBe('OUT_OF_ORDER_SEQUENCE_NUMBER')
   expect([1, 2].map(() => rig.write('idle', ['d'], { producerId, sequence: 2 }))).toEqual([3, 3])
@@ -103,6 +101,16 @@ test.each(['a clock that was ahead', 'a longer idempotencyMs'])(
     expect(rig.restart().write('t', ['c'], { producerId, sequence: 1 })).toBe(2)
   },
 )
+
+test('a producer continues in a recreated topic once it retries its oldest batch', () => {
+  const producerId = rig.newProducerId()
+  const write = (sequence: number) => rig.write('t', [String(sequence)], { producerId, sequence })
+  write(0)
+  rig.submit({ kind: 'delete-topic', name: 't' })
+  rig.create('t')
+  expect([2, 1, 2, 2].map(write)).toEqual(Array(4).fill('NOT_ENOUGH_REPLICAS'))
+  expect([1, 2, 1, 4, 4].map(write)).toEqual([0, 1, 0, ...Array<string>(2).fill('OUT_OF_ORDER_SEQUENCE_NUMBER')])
+})
 
 test('the id of an HTTP producer is rejected', () => {
   const producerId = rig.numbered()(0).producer!.id

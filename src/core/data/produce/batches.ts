@@ -123,7 +123,10 @@ export async function appendBatches(
     at += batch.length
     if (index !== null && needsAsyncInflate(batch, 0)) await index.inflate(batch)
     // Without an await, no other request can append between the parts of a Kafka batch.
-    const offered = request.converted ? writer.append(batch, null) : appendInSequence(host, writer, batch, expectOffset)
+    const offered =
+      request.converted && writer instanceof Replica
+        ? writer.append(batch, null, 1, request.converted)
+        : appendInSequence(host, writer, batch, expectOffset)
     const appended = offered instanceof Promise ? await offered : offered
     if (appended.kind !== 'appended' && appended.kind !== 'duplicate' && appended.kind !== 'kept') {
       refused = appendResultToRefusal(appended, route.topic, writer.partition)

@@ -11,6 +11,7 @@ import type {
   PartitionWriter,
   TransactionHandle,
 } from '../contracts/index.ts'
+import type { KafkaSequenceRule } from '../../storage/partition/index.ts'
 import type { RecordFieldSpans } from '../../storage/record/index.ts'
 import type { UnusedKeyCondition } from '../forwarding/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
@@ -71,7 +72,7 @@ export interface ProduceRequest {
    * Set for the parts of a Kafka batch, which the broker has built and validated. They are appended only by the leader,
    * and never wait for an earlier sequence. `onAppended` is called when only their acknowledgement is outstanding.
    */
-  readonly converted?: { onAppended(): void }
+  readonly converted?: KafkaSequenceRule & { onAppended(): void }
 }
 
 /** The destination of a request whose records all get the same key and must fit in one batch. */

@@ -15,9 +15,11 @@ import type {
   CommitOutcome,
   CommitWaiter,
   IdempotencyKeyState,
+  KafkaSequenceRule,
   KeyIndex,
   Partition,
   PartitionStatus,
+  ProducerStateEntry,
 } from '../../storage/partition/index.ts'
 import { isControlBatch, recordCountOf } from '../../storage/record/index.ts'
 import type { DiskSpaceMonitor } from '../../storage/volume/index.ts'
@@ -98,6 +100,7 @@ export class Replica extends ReadableReplica implements PartitionWriter {
     batch: Uint8Array,
     expectOffset: number | null,
     requestCount = 1,
+    sequenceRule?: KafkaSequenceRule,
   ): AppendSuccess | AppendRefusal | ReplicaUnavailableRefusal {
     this.openBatch?.append()
     if (this.endReason !== null) return { kind: this.endReason }
@@ -105,7 +108,7 @@ export class Replica extends ReadableReplica implements PartitionWriter {
     if (this.isRestoring) return { kind: 'loading' }
     // A retiring partition still accepts transaction markers.
     const isRetiring = this.isRetiring && !isControlBatch(batch, 0)
-    const offer = expectOffset === null ? { isRetiring } : { isRetiring, expectOffset }
+    const offer = expectOffset === null ? { isRetiring, sequenceRule } : { isRetiring, expectOffset }
     const appended = this.live.append(batch, offer)
     if (appended.kind === 'retiring' && this.isSealing) return { kind: 'sealing' }
     // A retry will succeed after the corrupt log is repaired, or after another replica has become the leader.
@@ -301,8 +304,8 @@ export class Replica extends ReadableReplica implements PartitionWriter {
     return this.live.isLoading
   }
 
-  knowsProducer(producerId: number): boolean {
-    return this.live.knowsProducer(producerId)
+  findProducer(producerId: number): ProducerStateEntry | null {
+    return this.live.findProducer(producerId)
   }
 
   findStoredKey(keyHash: Uint8Array): IdempotencyKeyState | null {

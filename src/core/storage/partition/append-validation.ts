@@ -21,6 +21,7 @@ import {
 } from '../record/index.ts'
 import type { AppendSuccess, AppendRefusal } from './append-outcome.ts'
 import { findIdempotencyEntry, type ProducerState } from './producers/producer-state.ts'
+import type { KafkaSequenceRule } from './producers/producers.ts'
 import type { Codec } from '../../foundation/ports/index.ts'
 
 export interface AppendCheckContext {
@@ -29,6 +30,7 @@ export interface AppendCheckContext {
   appendedAt: number
   expectOffset: number | null
   expiryMs: number
+  sequenceRule?: KafkaSequenceRule | undefined
 }
 
 /**
@@ -64,6 +66,7 @@ function checkProducerSequence(
     lastOffsetDeltaOf(batch, 0) + 1,
     offer.appendedAt,
     offer.expiryMs,
+    offer.sequenceRule,
   )
   if (result.kind === 'next') return null
   if (result.kind !== 'duplicate') return result

@@ -4,6 +4,7 @@ import type { LogContext } from '../log/index.ts'
 import type { PartitionConfig } from './partition-maintenance.ts'
 import type { IdempotencyKeyBudget } from './idempotency-keys.ts'
 import type { HeldWork } from './cleanup-holds.ts'
+import type { KafkaSequenceRule } from './producers/producers.ts'
 
 /** The kind of change reported to `PartitionOptions.onChange`. */
 export type PartitionChange = 'committed' | 'appended' | 'synced' | 'cut' | 'refused' | 'damaged'
@@ -80,4 +81,5 @@ export interface PartitionAppendOptions {
   expectOffset?: number
   /** If true, new batches are rejected. */
   isRetiring?: boolean
+  sequenceRule?: KafkaSequenceRule | undefined
 }

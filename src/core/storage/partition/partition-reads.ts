@@ -20,6 +20,7 @@ import { HighWatermark } from './high-watermark.ts'
 import type { PartitionConfig } from './partition-maintenance.ts'
 import type { IdempotencyKeyState } from './idempotency-keys.ts'
 import { findOffsetOfLastRecords } from './producers/last-records.ts'
+import type { ProducerStateEntry } from './producers/producers.ts'
 import type { ProducerSnapshotStream } from './producers/producer-snapshot-stream.ts'
 import type { ProducerStateManager } from './producer-state-manager.ts'
 import { type HiddenBatchPredicate, maskHiddenBatches } from './transactions/visible-batches.ts'
@@ -385,9 +386,9 @@ export abstract class ReadablePartition {
   }
 
   /** Whether the next batch of this producer will be validated against an earlier one. */
-  knowsProducer(producerId: number): boolean {
+  findProducer(producerId: number): ProducerStateEntry | null {
     const sinceMs = this.log.clock.stampMs(this.log.appendedAtMax) - this.config.idempotencyMs
-    return (this.keeper.state?.producers.find(producerId, sinceMs) ?? null) !== null
+    return this.keeper.state?.producers.find(producerId, sinceMs) ?? null
   }
 
   /** Returns the offset at which the last `count` visible records of the partition begin. */

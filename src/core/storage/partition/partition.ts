@@ -485,6 +485,7 @@ export class Partition extends ReadablePartition implements LogListener {
       appendedAt,
       expectOffset: offer.expectOffset ?? null,
       expiryMs,
+      sequenceRule: offer.sequenceRule,
     })
     // A gap in a retiring partition can never be filled, so the batch need not wait for its predecessor.
     if (offer.isRetiring === true && result?.kind === 'sequence-gap' && result.isAhead) return { kind: 'retiring' }

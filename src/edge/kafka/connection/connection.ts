@@ -68,6 +68,7 @@ export class KafkaConnection {
       isClosed: false,
       cancelWait: null,
       fetchCount: 0,
+      expulsion: null,
       refusedSequences: new RefusedSequences(),
     }
   }

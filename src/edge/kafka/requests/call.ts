@@ -21,6 +21,8 @@ export interface ClientSession {
   /** Ends the wait of a fetch. */
   cancelWait: (() => void) | null
   fetchCount: number
+  /** The group that has rejected this client's membership, until the client joins it again. */
+  expulsion: { readonly group: string; readonly atMs: number } | null
   readonly refusedSequences: RefusedSequences
 }
 

@@ -10,6 +10,8 @@ import { groupFailure } from '../protocol/refusals.ts'
 import { type Call, distinctBy } from './call.ts'
 
 const INVITATIONS_MAX = 10_000
+/** How long the commits of an expelled client are rejected if it does not join again. */
+const EXPULSION_MS = 300_000
 const MEMBER_PREFIX_LENGTH_MAX = 200
 
 interface MemberFields {
@@ -28,6 +30,21 @@ export function senderOf({ groupId, memberId, groupInstanceId }: MemberFields, c
   }
 }
 
+/**
+ * Notes an error that makes a client forget its membership, and returns it. aiokafka then commits its positions without a
+ * generation, which an empty group would accept. After a restore, that would skip the records that reuse those offsets.
+ */
+export function noteExpulsion({ session, broker }: Call, { group, member }: ClassicSender, failure: Failure): Failure {
+  const { errorCode } = failure
+  if (member !== '' && (errorCode === ErrorCode.UNKNOWN_MEMBER_ID || errorCode === ErrorCode.ILLEGAL_GENERATION))
+    session.expulsion = { group, atMs: broker.monotonicMs() }
+  return failure
+}
+
+export function isExpelled({ session: { expulsion }, broker }: Call, group: string): boolean {
+  return expulsion?.group === group && broker.monotonicMs() - expulsion.atMs < EXPULSION_MS
+}
+
 export async function joinGroup(request: KafkaRequest<'JoinGroup'>, call: Call): Promise<KafkaResponse<'JoinGroup'>> {
   const { version, clientId } = call.header
   const { invitations } = call.context
@@ -36,6 +53,7 @@ export async function joinGroup(request: KafkaRequest<'JoinGroup'>, call: Call):
   const sender = senderOf(request, call)
   const invalid = call.groupDenial('consume', sender.group) ?? validateJoin(request, sender, call)
   if (invalid !== null) return fail(invalid)
+  call.session.expulsion = null
   const member = memberId || newMemberId(call, request.groupInstanceId || clientId)
   if (memberId === '' && sender.instance === null && version >= 4) {
     // The client learns its id first, so that a retried join does not add a second member.
@@ -154,7 +172,7 @@ export async function heartbeat(request: KafkaRequest<'Heartbeat'>, call: Call):
   if (denial !== null) return denial
   const command = { kind: 'classic-heartbeat', ...sender, generation: request.generationId } as const
   const refusal = await call.broker.groups.classic.submit(command)
-  return refusal === null ? {} : groupFailure(refusal, 'UNKNOWN_MEMBER_ID')
+  return refusal === null ? {} : noteExpulsion(call, sender, groupFailure(refusal, 'UNKNOWN_MEMBER_ID'))
 }
 
 export async function leaveGroup(

@@ -10,7 +10,7 @@ import { escapeName } from '../protocol/identifiers.ts'
 import { groupFailure } from '../protocol/refusals.ts'
 import { type Call, distinctBy } from './call.ts'
 import { isListed } from './cluster.ts'
-import { senderOf } from './group-members.ts'
+import { isExpelled, noteExpulsion, senderOf } from './group-members.ts'
 import { findTopic, UNKNOWN_PARTITION } from './leaders.ts'
 
 type CommittedPartition = KafkaRequest<'OffsetCommit'>['topics'][number]['partitions'][number]
@@ -31,7 +31,9 @@ export async function offsetCommit(
   const generation = request.generationIdOrMemberEpoch
   // A consumer that assigns its own partitions also commits without a generation. It could do the same by joining.
   const isOperator = generation < 0 && call.caller.mayOnGroup('alter', sender.group)
-  const denial = call.groupDenial(isOperator ? 'alter' : 'consume', sender.group)
+  const denial =
+    call.groupDenial(isOperator ? 'alter' : 'consume', sender.group) ??
+    (generation < 0 && isExpelled(call, sender.group) ? new Failure('UNKNOWN_MEMBER_ID') : null)
   await call.catchUpIfUnknown(request.topics.map(({ name }) => name))
   const pending: PendingCommit[] = []
   const topics = await call.map(request.topics, async ({ name, partitions }) => {
@@ -52,7 +54,8 @@ export async function offsetCommit(
     const offsets = commits.map(({ offset }) => offset)
     const refusal = await call.broker.groups.classic.submit({ kind: 'classic-commit', ...sender, generation, offsets })
     if (refusal !== null)
-      for (const { result } of commits) result.errorCode = groupFailure(refusal, ifUnknown).errorCode
+      for (const { result } of commits)
+        result.errorCode = noteExpulsion(call, sender, groupFailure(refusal, ifUnknown)).errorCode
     else if (isOperator) call.auditChange({ group: sender.group })
   }
   return { topics }

@@ -1,10 +1,16 @@
 // The Produce and InitProducerId requests. The batches of a connection are appended strictly one after the other. Only
 // the waits for their acknowledgements overlap.
 
-import { isValidResourceName, limits } from '../../../core/foundation/base/index.ts'
+import {
+  isKafkaProducerId,
+  isValidResourceName,
+  limits,
+  RESTORE_EPOCH_MARGIN,
+} from '../../../core/foundation/base/index.ts'
 import type { TopicImage } from '../../../core/cluster/metadata/index.ts'
 import { Replica } from '../../../core/data/replicas/index.ts'
-import { Failure } from '../protocol/errors.ts'
+import type { KafkaSequenceRule } from '../../../core/storage/partition/index.ts'
+import { ErrorCode, Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
 import { ProtocolError } from '../protocol/message-reader.ts'
 import { partitionFailure } from '../protocol/refusals.ts'
@@ -16,6 +22,18 @@ import { findLeader, findTopic, NOT_LEADER, UNKNOWN_PARTITION } from './leaders.
 /** Kafka applies the timeout only to replication, so some clients send 0. Here it also covers the leader's sync. */
 const ACK_TIMEOUT_MS_MIN = 5_000
 const ACK_TIMEOUT_MS_MAX = 120_000
+const RETRIABLE_ERRORS: ReadonlySet<number> = new Set([
+  ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+  ErrorCode.NOT_LEADER_OR_FOLLOWER,
+  ErrorCode.REQUEST_TIMED_OUT,
+  ErrorCode.NOT_ENOUGH_REPLICAS,
+  ErrorCode.KAFKA_STORAGE_ERROR,
+])
+/** Every client retries this code on the same connection, and knows that nothing has been stored. */
+const RETRY_OLDEST = new Failure(
+  'NOT_ENOUGH_REPLICAS',
+  'The partition lacks earlier batches of this producer. Retry the oldest unacknowledged one.',
+)
 
 type ProduceRequest = KafkaRequest<'Produce'>
 type AppendResult = ({ readonly baseOffset: number } | Failure) & { readonly logStartOffset?: number }
@@ -65,7 +83,11 @@ async function offerBatch(
   }
   const result = appendBatch(request, call, { name, partition, batch, onAppended }).then((result) => {
     if ('errorCode' in result && batch.producer !== null)
-      refusedSequences.noteRefused(name, partition, batch.producer, call.broker.monotonicMs())
+      refusedSequences.noteRefused(name, partition, {
+        ...batch.producer,
+        atMs: call.broker.monotonicMs(),
+        isRetriable: RETRIABLE_ERRORS.has(result.errorCode),
+      })
     return result
   })
   result.then(appended.resolve, appended.reject)
@@ -101,7 +123,9 @@ async function appendBatch(request: ProduceRequest, call: Call, write: Partition
     expansionMemory.release(reserved - expansion)
     reserved = expansion
     if (topic.config.kafkaProducers !== 'on' && !(await markTopic(call, topic))) return NOT_LEADER
-    const result = validateFirstSequence(call, replica, write) ?? (await appendStored(request, call, write, stored))
+    const result = await appendInOrder(call, replica, write, (maySkip) =>
+      appendStored(request, call, write, stored, { maySkip }),
+    )
     // After a sequence error, the start offset tells a client whether retention has deleted its earlier batches.
     return { ...result, logStartOffset: replica.startOffset }
   } finally {
@@ -114,6 +138,7 @@ async function appendStored(
   { broker, session }: Call,
   { name, partition, onAppended }: PartitionWrite,
   stored: Uint8Array,
+  rule: KafkaSequenceRule,
 ): Promise<AppendResult> {
   const request = {
     topic: name,
@@ -127,7 +152,7 @@ async function appendStored(
     author: session.caller,
     mayCreate: () => false,
     producerRefusal: () => null,
-    converted: { onAppended },
+    converted: { ...rule, onAppended },
   } as const
   const outcome = await broker.produceBatches(request, stored, true)
   if ('kind' in outcome) return partitionFailure(outcome)
@@ -147,20 +172,35 @@ function validateWritable({ name, partitions, nextPartition, config, sqs }: Topi
   return sqs !== undefined && name.endsWith('.fifo') ? refuse('it is an SQS FIFO queue') : null
 }
 
-/** Rejects a batch of a producer that the partition does not know, if an earlier batch must be missing. */
-function validateFirstSequence(
+/**
+ * Calls `append`, unless the batch would overtake an earlier one. If the partition may have lost the producer's earlier
+ * batches, a gap is accepted once the client has retried the batch. Most clients cannot recover from a sequence error.
+ */
+async function appendInOrder(
   call: Call,
   replica: Replica,
-  { name, partition, batch }: PartitionWrite,
-): Failure | null {
-  const { producer } = batch
-  if (producer === null) return null
-  const isAhead =
-    producer.baseSequence > replica.endOffset ||
-    call.session.refusedSequences.hasEarlier(name, partition, producer, call.broker.monotonicMs())
-  if (!isAhead || replica.knowsProducer(producer.producerId)) return null
+  { name, partition, batch: { producer } }: PartitionWrite,
+  append: (maySkip: boolean) => Promise<AppendResult>,
+): Promise<AppendResult> {
+  if (producer === null || !isKafkaProducerId(producer.producerId)) return append(false)
   if (replica.isLoading || replica.hasEnded) return NOT_LEADER
-  return new Failure('OUT_OF_ORDER_SEQUENCE_NUMBER', 'An earlier batch of this producer has not been stored')
+  if (!mayLackBatches(replica, producer.producerId)) return append(false)
+  const refused = call.session.refusedSequences.find(name, partition, producer, call.broker.monotonicMs())
+  if (refused?.baseSequence === producer.baseSequence) return append(true)
+  if (refused !== null && replica.findProducer(producer.producerId) === null)
+    return refused.isRetriable
+      ? RETRY_OLDEST
+      : new Failure('OUT_OF_ORDER_SEQUENCE_NUMBER', 'An earlier batch of this producer has been rejected')
+  if (producer.baseSequence > replica.endOffset) return RETRY_OLDEST
+  const result = await append(false)
+  return 'errorCode' in result && result.errorCode === ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER ? RETRY_OLDEST : result
+}
+
+/** Whether the producer is unknown, or its latest batch predates a restore or an accepted data loss. */
+function mayLackBatches(replica: Replica, producerId: number): boolean {
+  const latest = replica.findProducer(producerId)?.batches.at(-1)
+  const intactSinceEpoch = Math.max(replica.lossEpoch, replica.leaderEpoch - RESTORE_EPOCH_MARGIN)
+  return latest === undefined || (intactSinceEpoch > 0 && replica.epochAt(latest.baseOffset) < intactSinceEpoch)
 }
 
 /** Turns on the topic's `kafkaProducers` setting. Resolves to false if that has failed, or a resize came first. */

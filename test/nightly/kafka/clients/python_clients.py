@@ -85,8 +85,9 @@ def kafka_python_consume(topic, group):
             return consumer.close()
 
 
-async def aiokafka_produce(topic, codec):
-    async with aiokafka.AIOKafkaProducer(**SETTINGS, compression_type=None if codec == "none" else codec) as producer:
+async def aiokafka_produce(topic, codec, idempotent=False):
+    settings = dict(compression_type=None if codec == "none" else codec, enable_idempotence=bool(idempotent))
+    async with aiokafka.AIOKafkaProducer(**SETTINGS, **settings) as producer:
         for batch in batches():
             await asyncio.gather(*[await producer.send(topic, **record) for record in batch])
 

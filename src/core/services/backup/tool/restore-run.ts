@@ -73,6 +73,11 @@ export class RestoreRun {
     this.#records.all = records
     this.#retainArchivedRecords(oldest)
     this.#warnIfExpired()
+    if (this.#topics.values().some(({ config }) => config.kafkaProducers === 'on'))
+      this.#context.warn(
+        'restart the Kafka consumers that are not group members, and rewind the offsets that applications store ' +
+          'themselves. New records reuse the offsets after the backup, so such consumers can skip them',
+      )
   }
 
   #retainArchivedRecords(oldest: ReadonlyMap<TopicId, number>): void {

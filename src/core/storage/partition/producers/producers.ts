@@ -26,6 +26,14 @@ export interface ProducerStateEntry {
   readonly batches: readonly ProducerBatch[]
 }
 
+/** What the leader knows about a Kafka batch beyond its header. It affects only whether the batch is accepted. */
+export interface KafkaSequenceRule {
+  /** True if the producer's earlier batches are lost for good, so that its sequence may skip ahead. */
+  readonly maySkip: boolean
+  /** The epoch of the first transaction of the producer's session. Sequences continue across its transactions. */
+  readonly firstEpoch?: number | undefined
+}
+
 export type SequenceCheckResult =
   | { kind: 'next' }
   | { kind: 'duplicate'; first: ProducerBatch }
@@ -94,23 +102,26 @@ export class ProducerTable {
     count: number,
     appendedAt: number,
     expiryMs: number,
+    rule?: KafkaSequenceRule,
   ): SequenceCheckResult {
     const producer = this.find(producerId, appendedAt - expiryMs)
     const isKafka = isKafkaProducerId(producerId)
+    const mayStart = baseSequence === 0 || rule?.maySkip === true
     if (producer === null) {
       const mayBeRemoved =
         this.#byId.has(producerId) ||
         producerId <= Math.max(this.#removedKafkaId, lowestKafkaProducerIdAt(appendedAt - expiryMs))
-      return baseSequence === 0 || (isKafka && mayBeRemoved) ? NEXT : UNKNOWN
+      return mayStart || (isKafka && mayBeRemoved && rule?.firstEpoch === undefined) ? NEXT : UNKNOWN
     }
     if (epoch < producer.epoch) return { kind: 'producer-fenced', currentEpoch: producer.epoch }
-    if (epoch > producer.epoch) return baseSequence === 0 ? NEXT : sequenceGap(baseSequence, 0)
+    if ((rule?.firstEpoch ?? epoch) > producer.epoch) return mayStart ? NEXT : sequenceGap(baseSequence, 0)
     for (const first of withoutExpiredBatches(producer, appendedAt - expiryMs).batches) {
       if (first.baseSequence === baseSequence && first.count === count) return { kind: 'duplicate', first }
     }
     const last = producer.batches.at(-1)!
     const sequences = isKafka ? KAFKA_SEQUENCES : SEQUENCES
     const expectedSequence = (last.baseSequence + last.count) % sequences
+    if (rule?.maySkip === true && baseSequence > expectedSequence) return NEXT
     return baseSequence % sequences === expectedSequence ? NEXT : sequenceGap(baseSequence, expectedSequence)
   }
 
