@@ -109,7 +109,7 @@ test('naru apply changes the order in place, and asks before a replacement repea
   expect(await admin.putQueue('mail', 'q', { order: 'none' }).catch(String)).toContain('naru queue order')
   expect((await broker.cli('queue', 'order', 'mail', 'q', 'none')).out).toBe('set the order of q to none\n')
   expect(await receive('mail', 'limit=9')).toMatchObject([{ value: 'c' }])
-  expect(await apply('renamed: {}')).toMatchObject({
+  expect(await apply('renamed: {}', '--prune')).toMatchObject({
     code: 1,
     err: expect.stringContaining('that queue q has finished'),
   })
