@@ -12,6 +12,7 @@ export const NO_QUOTAS = { requestsPerS: 0, produceBytesPerS: 0, fetchBytesPerS:
 export class InProcessListener {
   /** The exceptions that handlers have thrown. Each is a bug. */
   readonly errors: unknown[] = []
+  readonly #blocked: (() => void)[] = []
   readonly #server: KafkaServer
 
   constructor(broker: Broker, clock: Clock, random: Random, overrides: Partial<KafkaServerDeps> = {}) {
@@ -42,7 +43,10 @@ export class InProcessListener {
       connection?.onClosed()
     }
     const write = (bytes: Uint8Array): number => {
-      if (!isReading()) return 0
+      if (!isReading()) {
+        this.#blocked.push(() => connection?.channel.flush())
+        return 0
+      }
       client.onData(bytes)
       return bytes.length
     }
@@ -51,5 +55,10 @@ export class InProcessListener {
     const connection = this.#server.accept(transport, { remoteAddress: '127.0.0.1', brokerAddress: 'localhost:9092' })
     if (connection === null) client.onClosed()
     return client
+  }
+
+  /** Retries the writes that their clients did not accept. */
+  drain(): void {
+    for (const flush of this.#blocked.splice(0)) flush()
   }
 }

@@ -1,13 +1,14 @@
 // Buffers the bytes of one connection in both directions, and stops reading while nobody takes them.
 
 import { Deque, type WeightedSemaphore } from '../../../core/foundation/base/index.ts'
+import { recycleBuffer } from '../protocol/buffer-pool.ts'
 
 /** Up to this backlog the socket is still read, which is the only way to notice that the client has gone. */
 const BACKLOG_BYTES_MAX = 64 * 1024
 
 /** The part of a socket that a connection uses. */
 export interface Transport {
-  /** Returns how many of the bytes were accepted. If not all, the socket calls `Channel.flush` later. */
+  /** Returns how many of the bytes were copied. If not all, the socket calls `Channel.flush` later. */
   write(bytes: Uint8Array): number
   pause(): void
   resume(): void
@@ -84,6 +85,7 @@ export class Channel {
       this.#output.shift()
       this.#outputAt = 0
       this.#memory.release(chunk.length)
+      recycleBuffer(chunk)
     }
     this.#onFlushed()
   }

@@ -7,6 +7,7 @@
 import { limits, TimeSlicer } from '../../../core/foundation/base/index.ts'
 import type { PrincipalQuota, QuotaRegistry } from '../../auth/index.ts'
 import type { BodyMemoryBudget } from '../../http/index.ts'
+import { recycleBuffer, takeBuffer } from '../protocol/buffer-pool.ts'
 import { type ApiName, decodeRequest, encodeResponse, type KafkaRequest } from '../protocol/frames.ts'
 import { ProtocolError } from '../protocol/message-reader.ts'
 import { APIS } from '../protocol/messages.gen.ts'
@@ -140,7 +141,8 @@ export class KafkaConnection {
       // Small requests other than writes never wait for memory, so that heartbeats pass while producers are held back.
       if (isProduce || size > limits.KAFKA_HANDSHAKE_BYTES_MAX)
         while (!this.#isEnding && !(await memory.acquire(size)));
-      const frame = Buffer.allocUnsafe(size)
+      // A Produce request keeps no part of its frame, because the records are converted.
+      const frame = isProduce ? takeBuffer(size) : new Uint8Array(size)
       head.copy(frame, 0, SIZE_BYTES)
       if (this.#isEnding || !(await this.#read(frame, API_KEY_BYTES, false)) || this.#isEnding) return memory.end()
       // A join can wait for minutes, and for members that need this memory.
@@ -212,6 +214,7 @@ export class KafkaConnection {
     const respond = async (): Promise<void> => {
       try {
         const chunks = await this.#handle(frame, slices, allowNext)
+        recycleBuffer(frame)
         await earlier
         this.channel.send(chunks)
       } catch (error) {

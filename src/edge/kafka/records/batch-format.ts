@@ -4,7 +4,7 @@
 //   length · u8 attributes · timestamp delta · offset delta · key length · key · value length · value
 //   header count · { name length · name · value length · value }…
 
-import { createCRC32 } from 'hash-wasm'
+import { crc32c } from './crc32c.ts'
 
 /** The position of each header field. The length and the checksum each cover all bytes after their own field. */
 export const BatchField = {
@@ -30,12 +30,8 @@ export const KafkaAttribute = { codec: 7, transactional: 16, control: 32 } as co
 export const KAFKA_CODECS = ['none', 'gzip', 'snappy', 'lz4', 'zstd'] as const
 export type KafkaCodec = (typeof KAFKA_CODECS)[number]
 
-const CASTAGNOLI_POLYNOMIAL = 0x82f63b78
-const crc32c = await createCRC32(CASTAGNOLI_POLYNOMIAL)
-
 export function checksumOf(batch: Uint8Array): number {
-  const [a, b, c, d] = crc32c.init().update(batch.subarray(BatchField.attributes)).digest('binary')
-  return (a << 24) | (b << 16) | (c << 8) | d
+  return crc32c(batch.subarray(BatchField.attributes))
 }
 
 /** Sets the length and the checksum of an otherwise complete batch. */

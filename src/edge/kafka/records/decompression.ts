@@ -3,8 +3,9 @@
 import { promisify } from 'node:util'
 import { constants, gunzip, gunzipSync, zstdDecompress, zstdDecompressSync } from 'node:zlib'
 import { snappyUncompressor } from 'hysnappy'
-import { equalBytes, limits, readVarint, type TimeSlicer } from '../../../core/foundation/base/index.ts'
+import { equalBytes, limits, readVarint, type TimeSlicer, varintEnd } from '../../../core/foundation/base/index.ts'
 import { type KafkaCodec, viewOf } from './batch-format.ts'
+import { decodeSnappyElements } from './long-snappy-block.ts'
 import { decodeLz4Frame, type DecompressionFault } from './lz4.ts'
 
 /** Java and Python put snappy blocks in the xerial format: this magic number, two versions, and blocks with lengths. */
@@ -57,12 +58,13 @@ async function decodeSnappy(
   output: Uint8Array,
   slices: TimeSlicer,
 ): Promise<Uint8Array | DecompressionFault> {
-  if (!equalBytes(input.subarray(0, XERIAL_MAGIC.length), XERIAL_MAGIC)) return decodeSnappyBlock(input, output.length)
+  if (!equalBytes(input.subarray(0, XERIAL_MAGIC.length), XERIAL_MAGIC)) return decodeSnappyBlock(input, output, slices)
   const view = viewOf(input)
   let to = 0
   for (let at = XERIAL_HEADER_BYTES; at < input.length;) {
     const end = at + 4 > input.length ? Infinity : at + 4 + view.getUint32(at)
-    const block = end > input.length ? 'corrupt' : decodeSnappyBlock(input.subarray(at + 4, end), output.length - to)
+    const block =
+      end > input.length ? 'corrupt' : await decodeSnappyBlock(input.subarray(at + 4, end), output.subarray(to), slices)
     if (typeof block === 'string') return block
     output.set(block, to)
     to += block.length
@@ -72,10 +74,19 @@ async function decodeSnappy(
   return output.subarray(0, to)
 }
 
-function decodeSnappyBlock(block: Uint8Array, bytesMax: number): Uint8Array | DecompressionFault {
+/** The result must fit in `room`, and may be its start. */
+async function decodeSnappyBlock(
+  block: Uint8Array,
+  room: Uint8Array,
+  slices: TimeSlicer,
+): Promise<Uint8Array | DecompressionFault> {
   const declaredBytes = readVarint(block, 0, block.length)
   if (declaredBytes < 0) return 'corrupt'
-  if (declaredBytes > bytesMax) return 'too-large'
+  if (declaredBytes > room.length) return 'too-large'
+  if (declaredBytes > SYNC_OUTPUT_BYTES_MAX) {
+    const output = room.subarray(0, declaredBytes)
+    return (await decodeSnappyElements(block.subarray(varintEnd), output, slices)) ? output : 'corrupt'
+  }
   try {
     return uncompressSnappy(block, declaredBytes)
   } catch (error) {

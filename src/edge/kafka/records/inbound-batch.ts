@@ -11,6 +11,7 @@ import {
   exceedsRecordSize,
   withCompressedRecords,
 } from '../../../core/storage/record/index.ts'
+import { recycleBuffer, takeBuffer } from '../protocol/buffer-pool.ts'
 import { Failure, RecordFailure } from '../protocol/errors.ts'
 import {
   BatchField,
@@ -27,7 +28,7 @@ import { RecordParser } from './record-parser.ts'
 
 /** Each conversion in progress holds buffers of several times `KAFKA_BATCH_BYTES_MAX`. */
 const CONCURRENT_CONVERSIONS_MAX = 3
-const STEP_BYTES = 32 * 1024
+const STEP_BYTES = 8 * 1024
 /** zstd compresses this much at level 1 in about three milliseconds. Larger parts use another thread. */
 const SYNC_COMPRESSION_BYTES_MAX = 1024 * 1024
 const TOO_LARGE = new Failure(
@@ -119,6 +120,7 @@ export class InboundConverterPool {
 interface Conversion {
   readonly batch: InboundBatch
   readonly config: ConversionConfig
+  readonly compression: BatchCompression
   readonly parser: RecordParser
   readonly parts: Uint8Array[]
   index: number
@@ -141,7 +143,8 @@ class InboundConverter {
     if (records === 'corrupt') return new Failure('INVALID_RECORD', `The records cannot be decompressed with ${codec}`)
     const parser = new RecordParser(records, batch.firstTimestamp, this.#codec)
     const parts: Uint8Array[] = []
-    const conversion = { batch, config, parser, parts, index: 0 }
+    const compression = config.compression !== 'producer' ? config.compression : codec === 'none' ? 'none' : 'zstd'
+    const conversion = { batch, config, compression, parser, parts, index: 0 }
     this.#builder.clear()
     for (;;) {
       const failure = this.#convertSome(conversion)
@@ -152,12 +155,11 @@ class InboundConverter {
     if (parser.at !== records.length) return new Failure('INVALID_RECORD', 'Extra bytes follow the last record')
     this.#finishPart(conversion)
 
-    const compression = config.compression !== 'producer' ? config.compression : codec === 'none' ? 'none' : 'zstd'
     for (let i = 0; i < parts.length && compression !== 'none'; i++) {
       await slices.pause()
       parts[i] = await this.#compress(parts[i], compression)
     }
-    const stored = parts.length === 1 ? parts[0] : Bun.concatArrayBuffers(parts, Infinity, true)
+    const stored = parts.length === 1 ? parts[0] : await joinParts(parts, slices)
     return { stored, isKeyed: parser.record.keyStart >= 0 }
   }
 
@@ -189,10 +191,10 @@ class InboundConverter {
     return null
   }
 
-  #finishPart({ batch: { producer }, parts, index }: Conversion): void {
+  #finishPart({ batch: { producer }, compression, parts, index }: Conversion): void {
     const first = index - this.#builder.recordCount
     const fields = producer && { ...producer, baseSequence: (producer.baseSequence + first) % KAFKA_SEQUENCES }
-    parts.push(this.#builder.finish(fields ?? {}))
+    parts.push(this.#builder.finish(fields ?? {}, compression === 'none' ? null : { take: takeBuffer }))
   }
 
   async #compress(part: Uint8Array, compression: Exclude<BatchCompression, 'none'>): Promise<Uint8Array> {
@@ -201,6 +203,19 @@ class InboundConverter {
       compression === 'zstd' && records.length <= SYNC_COMPRESSION_BYTES_MAX
         ? Bun.zstdCompressSync(records, { level: 1 })
         : await this.#codec.compressAsync(compression, records)
-    return withCompressedRecords(part, compressed, this.#codec, compression)
+    const stored = withCompressedRecords(part, compressed, this.#codec, compression)
+    if (stored !== part) recycleBuffer(part)
+    return stored
   }
+}
+
+async function joinParts(parts: readonly Uint8Array[], slices: TimeSlicer): Promise<Uint8Array> {
+  const joined = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0))
+  let at = 0
+  for (const part of parts) {
+    joined.set(part, at)
+    at += part.length
+    await slices.pause()
+  }
+  return joined
 }

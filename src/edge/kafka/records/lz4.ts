@@ -9,7 +9,7 @@ const Flag = { version: 0xc0, blockChecksums: 0x10, contentSize: 0x08, dictionar
 const VERSION_1 = 0x40
 const UNCOMPRESSED_BLOCK = 0x8000_0000
 const MATCH_BYTES_MIN = 4
-const NATIVE_MATCH_BYTES_MIN = 64
+const NATIVE_MATCH_BYTES_MIN = 32
 const STEP_BYTES = 256 * 1024
 
 export type DecompressionFault = 'corrupt' | 'too-large'
@@ -71,15 +71,21 @@ function decodeSequences(
     if (at >= end || from < 0 || from === to) return 'corrupt'
     const matchEnd = to + length + MATCH_BYTES_MIN
     if (matchEnd > output.length) return 'too-large'
-    if (length < NATIVE_MATCH_BYTES_MIN) for (let i = from; to < matchEnd;) output[to++] = output[i++]
-    // A match may overlap its own output. Each copy then doubles the bytes that the next one can take.
-    while (to < matchEnd) {
-      const count = Math.min(to - from, matchEnd - to)
-      output.copyWithin(to, from, from + count)
-      to += count
-    }
+    to = copyMatch(output, from, to, matchEnd)
   }
   cursor.at = at
   cursor.to = to
   return null
+}
+
+/** Fills the output from `to` until `end` with the bytes from `from` on, and returns `end`. */
+export function copyMatch(output: Uint8Array, from: number, to: number, end: number): number {
+  if (end - to < NATIVE_MATCH_BYTES_MIN) while (to < end) output[to++] = output[from++]
+  // A match may overlap its own output. Each copy then doubles the bytes that the next one can take.
+  while (to < end) {
+    const count = Math.min(to - from, end - to)
+    output.copyWithin(to, from, from + count)
+    to += count
+  }
+  return end
 }

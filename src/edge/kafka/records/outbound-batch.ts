@@ -4,6 +4,7 @@
 import { readVarint, varintBytes, varintEnd, writeVarint, zigzag } from '../../../core/foundation/base/index.ts'
 import type { Codec } from '../../../core/foundation/ports/index.ts'
 import { ClientRecordValidator, RecordAttribute, type RecordFieldSpans } from '../../../core/storage/record/index.ts'
+import { recycleBuffer, shortenBuffer, takeBuffer } from '../protocol/buffer-pool.ts'
 import { BatchField, copyBytes, KAFKA_CODECS, KAFKA_MAGIC, sealBatch, setInt64, viewOf } from './batch-format.ts'
 import {
   isJsonString,
@@ -21,6 +22,10 @@ const NULL_LENGTH = 1
 const DELTA_MAX = 2 ** 30
 /** An upper bound on the bytes that one record adds to its key, value and headers, even if it starts a batch. */
 export const RECORD_OVERHEAD_BYTES_MAX = 128
+/** The size of a chunk, unless one record needs more. It is still in the processor's cache when its checksum is computed. */
+const CHUNK_BYTES = 288 * 1024
+/** The cost of each part of a conversion, in bytes that could be copied instead. */
+const Work = { record: 256, header: 256, escape: 4096, parsedByte: 8 } as const
 const encoder = new TextEncoder()
 
 /** The header fields of a Kafka batch. */
@@ -35,9 +40,13 @@ interface BatchSummary {
 
 /** All fetches share a writer, so each must call `take` before it yields. */
 export class OutboundBatchWriter {
-  /** The number of bytes written since `take`. */
-  length = 0
-  #bytes = new Uint8Array(64 * 1024)
+  /** The cost of the conversions since `take`. See `Work`. */
+  work = 0
+  /** The output is these chunks, which have `#chunkedBytes`, followed by `#bytes` up to `#at`. */
+  #chunks: Uint8Array[] = []
+  #chunkedBytes = 0
+  #bytes = takeBuffer(CHUNK_BYTES)
+  #at = 0
   #open: (BatchSummary & { readonly start: number }) | null = null
   /** The encoded headers of the current record. */
   #headers = new Uint8Array(1024)
@@ -50,6 +59,11 @@ export class OutboundBatchWriter {
     this.#validator = new ClientRecordValidator(new Uint8Array(0), codec, Infinity)
   }
 
+  /** The number of bytes written since `take`. */
+  get length(): number {
+    return this.#chunkedBytes + this.#at
+  }
+
   /** Adds a record, whose spans it may change. */
   add(record: RecordFieldSpans, leaderEpoch: number): void {
     this.#isValueNull = (record.attributes & RecordAttribute.tombstone) !== 0
@@ -59,7 +73,9 @@ export class OutboundBatchWriter {
     if ((record.attributes === RecordAttribute.json) !== startsLikeContainer(record)) this.#preserveValueType(record)
     const { keyStart, keyEnd, valueStart, valueEnd } = record
     const contentBytes = keyEnd - keyStart + valueEnd - valueStart + this.#headersEnd
-    if (this.length + contentBytes + RECORD_OVERHEAD_BYTES_MAX > this.#bytes.length) this.#grow(contentBytes)
+    const bytesMax = contentBytes + RECORD_OVERHEAD_BYTES_MAX
+    if (this.#at + bytesMax > this.#bytes.length) this.#startChunk(Math.max(CHUNK_BYTES, bytesMax))
+    this.work += Work.record + contentBytes
 
     const batch = this.#batchFor(record, leaderEpoch)
     batch.recordCount++
@@ -74,21 +90,23 @@ export class OutboundBatchWriter {
     const recordBytes = 1 + varintBytes(timestampDelta) + varintBytes(offsetDelta) + lengthsBytes + contentBytes
 
     const bytes = this.#bytes
-    let at = writeVarint(bytes, this.length, recordBytes << 1)
+    let at = writeVarint(bytes, this.#at, recordBytes << 1)
     bytes[at++] = 0
     at = writeVarint(bytes, at, timestampDelta)
     at = writeVarint(bytes, at, offsetDelta)
     at = copyBytes(bytes, writeVarint(bytes, at, keyLength), record.key, keyStart, keyEnd)
     at = copyBytes(bytes, writeVarint(bytes, at, valueLength), record.value, valueStart, valueEnd)
-    this.length = copyBytes(bytes, writeVarint(bytes, at, headerCount), this.#headers, 0, this.#headersEnd)
+    this.#at = copyBytes(bytes, writeVarint(bytes, at, headerCount), this.#headers, 0, this.#headersEnd)
   }
 
-  /** Returns a copy of the written batches, and empties the writer. */
-  take(): Uint8Array {
-    this.#closeBatch()
-    const batches = this.#bytes.slice(0, this.length)
-    this.length = 0
-    return batches
+  /** Returns the written batches in recyclable chunks, and empties the writer. */
+  take(): Uint8Array[] {
+    if (this.#at > 0) this.#startChunk(CHUNK_BYTES)
+    const chunks = this.#chunks
+    this.#chunks = []
+    this.#chunkedBytes = 0
+    this.work = 0
+    return chunks
   }
 
   #batchFor({ offset, timestamp }: RecordFieldSpans, leaderEpoch: number): BatchSummary {
@@ -99,9 +117,13 @@ export class OutboundBatchWriter {
       Math.abs(timestamp - open.firstTimestamp) < DELTA_MAX
     )
       return open
+    return this.#openBatch(offset, timestamp, leaderEpoch)
+  }
+
+  #openBatch(offset: number, timestamp: number, leaderEpoch: number): BatchSummary {
     this.#closeBatch()
     this.#open = {
-      start: this.length,
+      start: this.#at,
       baseOffset: offset,
       lastOffset: offset,
       leaderEpoch,
@@ -109,17 +131,18 @@ export class OutboundBatchWriter {
       maxTimestamp: timestamp,
       recordCount: 0,
     }
-    this.length += BatchField.records
+    this.#at += BatchField.records
     return this.#open
   }
 
   #closeBatch(): void {
-    if (this.#open !== null) writeBatchHeader(this.#bytes.subarray(this.#open.start, this.length), this.#open)
+    if (this.#open !== null) writeBatchHeader(this.#bytes.subarray(this.#open.start, this.#at), this.#open)
     this.#open = null
   }
 
   /** Unquotes a JSON string, and declares the type of a value that would otherwise be stored with another type. */
   #preserveValueType(record: RecordFieldSpans): void {
+    this.work += Work.escape + Work.parsedByte * (record.valueEnd - record.valueStart)
     if (record.attributes === RecordAttribute.json) {
       if (!isJsonString(record)) return this.#addHeader(VALUE_TYPE_HEADER, encoder.encode('json'))
       record.value = encoder.encode(JSON.parse(textOf(record.value, record.valueStart, record.valueEnd)) as string)
@@ -134,6 +157,7 @@ export class OutboundBatchWriter {
     const { headers, headersStart, headersEnd } = record
     const bytesMax = 2 * (headersEnd - headersStart) + RECORD_OVERHEAD_BYTES_MAX
     if (bytesMax > this.#headers.length) this.#headers = new Uint8Array(bytesMax)
+    this.work += Work.header * record.headerCount
     for (let i = 0, at = headersStart; i < record.headerCount; i++) {
       const nameEnd = readVarint(headers, at, headersEnd) + varintEnd
       const nameStart = varintEnd
@@ -145,6 +169,7 @@ export class OutboundBatchWriter {
         this.#headerCount++
         continue
       }
+      this.work += Work.escape + Work.parsedByte * (at - nameStart)
       const name = textOf(headers, nameStart, nameEnd)
       if (name === NULL_VALUE_HEADER && record.keyStart < 0 && record.valueEnd === record.valueStart)
         this.#isValueNull = true
@@ -165,10 +190,21 @@ export class OutboundBatchWriter {
     this.#headersEnd = copyBytes(this.#headers, at, from, start, end)
   }
 
-  #grow(extraBytes: number): void {
-    const wider = new Uint8Array(2 * this.#bytes.length + extraBytes)
-    wider.set(this.#bytes)
-    this.#bytes = wider
+  #startChunk(capacity: number): void {
+    this.#closeBatch()
+    const [bytes, length] = [this.#bytes, this.#at]
+    this.#chunkedBytes += length
+    this.#at = 0
+    // A chunk is charged by its length, so a short one must not keep the whole buffer.
+    if (length > 0.75 * bytes.length) this.#chunks.push(shortenBuffer(bytes, length))
+    else {
+      const copy = takeBuffer(length)
+      copyBytes(copy, 0, bytes, 0, length)
+      if (length > 0) this.#chunks.push(copy)
+      if (capacity === bytes.length) return
+      recycleBuffer(bytes)
+    }
+    this.#bytes = takeBuffer(capacity)
   }
 }
 

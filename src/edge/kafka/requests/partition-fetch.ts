@@ -8,7 +8,11 @@ import { findPartition, type TopicImage } from '../../../core/cluster/metadata/i
 import { FetchSession } from '../../../core/data/fetch/index.ts'
 import type { Replica } from '../../../core/data/replicas/index.ts'
 import {
+  baseOffsetOf,
   batchBytesOf,
+  CompressionCodecId,
+  compressionCodecIdOf,
+  inflateRecords,
   inflateRecordsAsync,
   lastOffsetOf,
   leaderEpochOf,
@@ -17,6 +21,7 @@ import {
   RecordReader,
   recordsBytesOf,
 } from '../../../core/storage/record/index.ts'
+import { recycleBuffer, takeBuffer } from '../protocol/buffer-pool.ts'
 import { Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
 import { partitionFailure } from '../protocol/refusals.ts'
@@ -24,8 +29,11 @@ import { compressBatches, createGapBatch, RECORD_OVERHEAD_BYTES_MAX } from '../r
 import type { Call } from './call.ts'
 import { NOT_LEADER } from './leaders.ts'
 
-/** The bytes that are converted between two chances to yield. Rounded up to a stored batch. */
-const STEP_BYTES = 256 * 1024
+/** The bytes that are read between two chances to yield. Rounded up to a stored batch. */
+const STEP_BYTES = 512 * 1024
+/** After this much work, which takes a few milliseconds, a step ends even within a batch. See `OutboundBatchWriter`. */
+const STEP_WORK_MAX = 2 << 20
+const STEP_RECORDS_MAX = 4_096
 const READ_BYTES_MIN = 32 * 1024
 /** How long a fetch searches for the end of a gap. */
 const SEARCH_MS_MAX = 5_000
@@ -159,41 +167,48 @@ export class PartitionFetch {
     let large = null as Uint8Array | null
     const readBytes = Math.max(READ_BYTES_MIN, Math.min(STEP_BYTES, this.#bytesLeft))
     const outcome = await session.read(session.positions[0], readBytes, (bytes): undefined => {
-      if (needsAsyncInflate(bytes, 0)) large = bytes.slice(0, batchBytesOf(bytes, 0))
-      else this.#convert(bytes, null)
+      if (!needsSeveralSteps(bytes, 0)) return void this.#convert(bytes, null)
+      large = takeBuffer(batchBytesOf(bytes, 0))
+      large.set(bytes.subarray(0, large.length))
     })
     if (large !== null && this.#admits(large, 0)) {
-      const inflated = await inflateRecordsAsync(large, 0, this.#call.broker.codec)
-      this.#convert(large, inflated instanceof Uint8Array ? inflated : null)
+      const isCompressed = compressionCodecIdOf(large, 0) !== CompressionCodecId.none
+      const inflate = needsAsyncInflate(large, 0) ? inflateRecordsAsync : inflateRecords
+      const inflated = isCompressed ? await inflate(large, 0, this.#call.broker.codec) : null
+      while (this.#convert(large, inflated instanceof Uint8Array ? inflated : null)) await this.#call.slices.pause()
     }
+    if (large !== null) recycleBuffer(large)
     return outcome === 'batches'
   }
 
-  #convert(bytes: Uint8Array, inflated: Uint8Array | null): void {
+  /** Returns true if the step has ended within a batch, whose conversion can continue. */
+  #convert(bytes: Uint8Array, inflated: Uint8Array | null): boolean {
     const { outbound, responseMemory } = this.#call.context
     // Other fetches may have filled the memory during the read.
-    if (responseMemory.isFull) return
-    let chunk: Uint8Array
+    if (responseMemory.isFull) return false
     try {
-      for (let at = 0; at < bytes.length && outbound.length < STEP_BYTES; at += batchBytesOf(bytes, at)) {
-        if (at > 0 && needsAsyncInflate(bytes, at)) break
-        if (recordCountOf(bytes, at) > 0 && !(this.#admits(bytes, at) && this.#convertBatch(bytes, at, inflated))) break
+      for (let at = 0; at < bytes.length && outbound.work < 0.75 * STEP_WORK_MAX; at += batchBytesOf(bytes, at)) {
+        if (at > 0 && needsSeveralSteps(bytes, at)) break
+        if (recordCountOf(bytes, at) > 0 && !(this.#admits(bytes, at) && this.#convertBatch(bytes, at, inflated)))
+          return !this.isFull && this.failure === null
         this.#offset = lastOffsetOf(bytes, at) + 1
       }
+      return false
     } finally {
       // The writer is shared, so no record may stay in it.
-      chunk = outbound.take()
+      const { length } = outbound
+      this.#chunks.push(...outbound.take())
+      this.#bytes += length
+      this.#response.bytes += length
+      responseMemory.take(length)
     }
-    if (chunk.length > 0) this.#chunks.push(chunk)
-    this.#bytes += chunk.length
-    this.#response.bytes += chunk.length
-    responseMemory.take(chunk.length)
   }
 
   /** Only a partition's first batch is sent in part, because the next fetch must read such a batch again. */
   #admits(bytes: Uint8Array, at: number): boolean {
     const { length } = this.#call.context.outbound
-    this.isFull = this.#bytes + length > 0 && length + recordsBytesOf(bytes, at) > this.#bytesLeft
+    const isStarted = this.#offset > baseOffsetOf(bytes, at)
+    this.isFull = !isStarted && this.#bytes + length > 0 && length + recordsBytesOf(bytes, at) > this.#bytesLeft
     return !this.isFull
   }
 
@@ -205,6 +220,7 @@ export class PartitionFetch {
     reader.open(bytes, at, broker.codec, inflated)
     reader.skipTo(this.#offset)
     for (let record = reader.next(); record !== null; record = reader.next()) {
+      if (outbound.work > STEP_WORK_MAX) return false
       // The first record of a response is sent whatever its size, so that the consumer always makes progress.
       if (outbound.length + record.payloadBytes > bytesMax && this.#response.bytes + outbound.length > 0) {
         this.isFull = true
@@ -217,6 +233,11 @@ export class PartitionFetch {
     if (reader.isDamaged) this.failure = new Failure('CORRUPT_MESSAGE')
     return !reader.isDamaged
   }
+}
+
+/** Such a batch is copied, so that it need not be read and decompressed again for each step. */
+function needsSeveralSteps(bytes: Uint8Array, at: number): boolean {
+  return needsAsyncInflate(bytes, at) || recordCountOf(bytes, at) > STEP_RECORDS_MAX
 }
 
 export function failedPartition(partitionIndex: number, { errorCode }: Failure): FetchedPartition {
