@@ -7,16 +7,13 @@ import { yieldToEventLoop, type TopicId } from '../../foundation/base/index.ts'
 import type { TimerListener, TimerHandle, Timers } from '../../foundation/timers/index.ts'
 import type { Clock } from '../../foundation/ports/index.ts'
 import type { GroupCommit } from '../../storage/volume/index.ts'
+import { FetchPacer } from './fetch-pacer.ts'
 import { CATCH_UP_READER_PACING, ReaderScheduler } from './reader-scheduler.ts'
 
 export type WakeReason = 'advanced' | 'deadline' | 'cancelled' | 'closing'
 
-/**
- * Limits how many waiting fetches are woken per event-loop tick. Waking a fetch costs one unit for each partition that
- * it reads, plus `WAKE_COST` units for building its response.
- */
-const WAKE_BUDGET_PER_TICK = 512
-const WAKE_COST = 15
+/** Fetches of this many partitions are slow, so they take turns among themselves and delay no other fetch. */
+const WIDE_FETCH_PARTITIONS_MIN = 64
 
 /** The waiters of one replica. */
 export class FetchWaitList {
@@ -84,14 +81,18 @@ export class FetchWaitManager {
   readonly #clock: Clock
   readonly #timers: Timers
   readonly #waiters = new Set<FetchWaiter>()
-  readonly #woken: { waiter: FetchWaiter; wake: WakeReason }[] = []
-  #wakeScheduled = false
+  readonly #wakes: FetchPacer
+  readonly #wideWakes: FetchPacer
+  readonly #wideStarts: FetchPacer
   #closing = false
 
   constructor(clock: Clock, timers: Timers, commits: Pick<GroupCommit, 'quietSinceMs' | 'afterRound'>) {
     this.readerScheduler = new ReaderScheduler(clock, commits, CATCH_UP_READER_PACING)
     this.#clock = clock
     this.#timers = timers
+    this.#wakes = new FetchPacer(clock)
+    this.#wideWakes = new FetchPacer(clock)
+    this.#wideStarts = new FetchPacer(clock)
   }
 
   get count(): number {
@@ -126,6 +127,15 @@ export class FetchWaitManager {
     })
   }
 
+  /**
+   * Resolves when a fetch of this many partitions may start, or returns null if it may start now. The clients that one
+   * record has woken send their next fetches at the same time.
+   */
+  whenMayStart(partitions: number): Promise<void> | null {
+    if (partitions < WIDE_FETCH_PARTITIONS_MIN) return null
+    return new Promise((resolve) => this.#wideStarts.add(partitions, resolve))
+  }
+
   /** Wakes all waiters on the list, a limited number per tick. */
   wake(waitList: FetchWaitList): void {
     waitList.wakeCount++
@@ -154,8 +164,8 @@ export class FetchWaitManager {
   #queueWake(waiter: FetchWaiter, wake: WakeReason): void {
     if (waiter.isWoken) return
     waiter.isWoken = true
-    this.#woken.push({ waiter, wake })
-    this.#scheduleWake()
+    const pacer = waiter.waitListCount < WIDE_FETCH_PARTITIONS_MIN ? this.#wakes : this.#wideWakes
+    pacer.add(waiter.waitListCount, () => this.release(waiter, wake))
   }
 
   release(waiter: FetchWaiter, wake: WakeReason): void {
@@ -172,22 +182,5 @@ export class FetchWaitManager {
   /** Resolves in a later tick of the event loop. */
   yieldToEventLoop(): Promise<void> {
     return yieldToEventLoop(this.#clock)
-  }
-
-  #scheduleWake(): void {
-    if (this.#wakeScheduled) return
-    this.#wakeScheduled = true
-    this.#clock.yieldToEventLoop(() => this.#wakeSome())
-  }
-
-  #wakeSome(): void {
-    this.#wakeScheduled = false
-    let count = 0
-    for (let cost = 0; count < this.#woken.length; count++) {
-      cost += WAKE_COST + this.#woken[count].waiter.waitListCount
-      if (cost > WAKE_BUDGET_PER_TICK && count > 0) break
-    }
-    for (const { waiter, wake } of this.#woken.splice(0, count)) this.release(waiter, wake)
-    if (this.#woken.length > 0) this.#scheduleWake()
   }
 }

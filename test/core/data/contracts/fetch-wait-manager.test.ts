@@ -31,3 +31,25 @@ test.each([
     expect(new Set(await Promise.all(wakes))).toEqual(new Set(['advanced']))
   },
 )
+
+test('wide fetches start one per tick, and neither their starts nor their wake-ups delay a narrow fetch', async () => {
+  const clock = new SimClock()
+  const turns: (() => void)[] = []
+  clock.yieldToEventLoop = (run) => void turns.push(run)
+  const waiting = new FetchWaitManager(clock, new Timers(clock), {
+    quietSinceMs: -Infinity,
+    afterRound: () => () => {},
+  })
+  const lists = Array.from({ length: 300 }, () => new FetchWaitList())
+  const events: string[] = []
+  for (let i = 0; i < 10; i++) {
+    void waiting.whenMayStart(lists.length)?.then(() => events.push('wide start'))
+    void waiting.wait(lists, Infinity, () => {}).then(() => events.push('wide wake'))
+  }
+  void waiting.wait([lists[0]], Infinity, () => {}).then(() => events.push('narrow wake'))
+  waiting.wake(lists[0])
+  expect(waiting.whenMayStart(1)).toBeNull()
+  for (const turn of turns.splice(0)) turn()
+  await Promise.resolve()
+  expect(events).toEqual(['wide start', 'wide wake', 'narrow wake'])
+})
