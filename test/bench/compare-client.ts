@@ -19,6 +19,8 @@ interface BullMq {
 }
 
 const RECORDS_PER_CLOCK_CHECK = 100
+/** Compressed values differ in their first fifth, and do not repeat within a batch. */
+const COMPRESSED_VALUE_COUNT = 16_384
 const JOBS_PER_BULK = 1_000
 
 const spec = JSON.parse(process.argv[2]) as LoadSpec
@@ -27,7 +29,8 @@ const { Admin, Consumer, Producer, Worker } = (await import(
   spec.client ?? '../../src/client/index.ts'
 )) as typeof Client
 const brokers = `http://${HOST}:${spec.targets[0].port}`
-const value = Uint8Array.from({ length: spec.recordBytes }, () => 'a'.charCodeAt(0) + Math.random() * 26)
+const randomLetter = (): number => 'a'.charCodeAt(0) + Math.random() * 26
+const value = Uint8Array.from({ length: spec.recordBytes }, randomLetter)
 const job = { text: new TextDecoder().decode(value.subarray('{"text":""}'.length)) }
 
 function fail(error: unknown): never {
@@ -36,12 +39,19 @@ function fail(error: unknown): never {
 }
 
 function prepareProducer(): Phase {
-  const producer = new Producer({ brokers, batchBytes: 1_000_000, onError: fail })
+  const { batchBytes, isCompressed } = spec
+  const producer = new Producer({ brokers, batchBytes, onError: fail, ...(isCompressed && { compression: 'zstd' }) })
+  const values = Array.from({ length: isCompressed ? COMPRESSED_VALUE_COUNT : 1 }, () =>
+    value.map((letter, i) => (i < value.length / 5 ? randomLetter() : letter)),
+  )
   return async (deadline, limit) => {
     let records = 0
     while (records < limit && performance.now() < deadline) {
       for (const end = records + RECORDS_PER_CLOCK_CHECK; records < end; records++) {
-        const backpressure = producer.add(topic, { value, partition: records % spec.partitions })
+        const backpressure = producer.add(topic, {
+          value: values[records % values.length],
+          partition: records % spec.partitions,
+        })
         if (backpressure !== undefined) await backpressure
       }
     }

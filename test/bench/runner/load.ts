@@ -41,6 +41,9 @@ export interface LoadSpec {
   readonly usesWebSocket: boolean
   /** Whether Naru's `Consumer` returns bytes instead of strings. */
   readonly returnsBytes: boolean
+  /** Whether `batches` are compressed: with snappy by a Kafka client, and with zstd by Naru's. */
+  readonly isCompressed: boolean
+  readonly batchBytes: number
   /** The entry file of Naru's client. */
   readonly client: string | undefined
   readonly seconds: number

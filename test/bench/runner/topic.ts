@@ -73,6 +73,8 @@ export class BenchTopic {
       hasKeys,
       usesWebSocket: false,
       returnsBytes: false,
+      isCompressed: false,
+      batchBytes: 1_000_000,
       client: this.deployment.system.client,
       seconds,
       warmupSeconds: Math.min(seconds / 4, ROUND_WARMUP_SECONDS_MAX),

@@ -19,11 +19,15 @@ interface Row {
 }
 
 const BATCHES: Row = { label: '1 KB batches', workload: 'batches', spec: { recordBytes: 1_000 } }
+const SMALL = { recordBytes: 100, batchBytes: 128 << 10 }
+const COMPRESSED = { ...SMALL, isCompressed: true }
 const ROWS: readonly Row[] = [
   { label: 'Single records, 32 connections', workload: 'single', spec: { recordBytes: 100, concurrency: 32 } },
-  { label: '100 B batches', workload: 'batches', spec: { recordBytes: 100 } },
+  { label: '100 B batches', workload: 'batches', spec: SMALL },
+  { label: '100 B batches, compressed', workload: 'batches', spec: COMPRESSED },
   BATCHES,
-  { label: 'Consume 100 B records', workload: 'consume', spec: { recordBytes: 100 } },
+  { label: 'Consume 100 B records', workload: 'consume', spec: SMALL },
+  { label: 'Consume 100 B records, compressed', workload: 'consume', spec: COMPRESSED },
   { label: 'Consume 1 KB records', workload: 'consume', spec: { recordBytes: 1_000 } },
 ]
 

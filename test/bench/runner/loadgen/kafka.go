@@ -81,10 +81,14 @@ func (kafkaDriver) connect(s *socket, to target) (sender, error) {
 }
 
 func (kafkaDriver) producer() (func([]byte), func()) {
+	codec := kgo.NoCompression()
+	if spec.IsCompressed {
+		codec = kgo.SnappyCompression()
+	}
 	client := newKafkaClient(
 		kgo.DefaultProduceTopic(spec.Topic),
-		kgo.ProducerBatchCompression(kgo.NoCompression()),
-		kgo.ProducerBatchMaxBytes(1_000_000),
+		kgo.ProducerBatchCompression(codec),
+		kgo.ProducerBatchMaxBytes(spec.BatchBytes),
 		kgo.ProducerLinger(5*time.Millisecond),
 		kgo.MaxBufferedRecords((32<<20)/spec.RecordBytes),
 	)

@@ -35,6 +35,8 @@ type loadSpec struct {
 	Replicas, Partitions    int
 	IsSynced, HasKeys       bool
 	UsesWebSocket           bool
+	IsCompressed            bool
+	BatchBytes              int32
 	Seconds, WarmupSeconds  float64
 }
 

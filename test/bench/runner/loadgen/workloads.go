@@ -19,6 +19,8 @@ const (
 	latencyConnections   = 32
 	timestampMarker      = '@'
 	timestampDigits      = 15
+	// Compressed values differ in their first fifth, and do not repeat within a batch.
+	compressedValueCount = 16_384
 	// A failover measurement ends when this many writes have succeeded through a surviving server.
 	writesAfterFailover = 100
 )
@@ -100,12 +102,17 @@ func sendRepeatedly(senders []sender) loadResult {
 // produceBatches writes until the time or the record limit is reached, and waits for all acknowledgements.
 func produceBatches(d driver) loadResult {
 	add, flush := d.(bulkDriver).producer()
-	value := randomValue()
+	values := [][]byte{randomValue()}
+	for spec.IsCompressed && len(values) < compressedValueCount {
+		value := slices.Clone(values[0])
+		copy(value[:len(value)/5], randomValue())
+		values = append(values, value)
+	}
 	run := func(seconds float64, limit int) (records int) {
 		deadline := time.Now().Add(duration(seconds))
 		for ; records < limit && time.Now().Before(deadline); records += recordsPerClockCheck {
-			for range recordsPerClockCheck {
-				add(value)
+			for i := range recordsPerClockCheck {
+				add(values[(records+i)%len(values)])
 			}
 		}
 		if records > 0 {
