@@ -2,7 +2,7 @@
 // byte for byte. Only the header's counts and sizes change: the offset range, timestamps, producer, sequence and
 // idempotency key stay the same. The caller must have verified the batch's checksums.
 
-import { limits, writeU16, writeU32 } from '../../foundation/base/index.ts'
+import { writeU16, writeU32 } from '../../foundation/base/index.ts'
 import type { Codec } from '../../foundation/ports/index.ts'
 import {
   readDeleteHorizon,
@@ -37,7 +37,7 @@ export class BatchRecordFilter {
   /** The time from which the batch's tombstones may be removed, or null if it is not set. */
   deleteHorizon: number | null = null
   readonly #record = new RecordFieldSpans()
-  readonly #isRetained = new Uint8Array(limits.BATCH_RECORDS_MAX)
+  #isRetained = NO_BYTES
   #batch: Uint8Array = NO_BYTES
   #batchAt = 0
   #baseOffset = 0
@@ -63,7 +63,8 @@ export class BatchRecordFilter {
     this.#baseOffset = baseOffsetOf(bytes, at)
     this.#firstTimestamp = firstTimestampOf(bytes, at)
     this.#recordCount = recordCountOf(bytes, at)
-    this.#isRetained.fill(0, 0, this.#recordCount)
+    if (this.#recordCount > this.#isRetained.length) this.#isRetained = new Uint8Array(this.#recordCount)
+    else this.#isRetained.fill(0, 0, this.#recordCount)
     this.retainedCount = 0
     this.droppedCount = 0
     this.deleteHorizon = readDeleteHorizon(bytes, metaAt, recordsAt)
