@@ -77,6 +77,19 @@ export interface RoutedQueueCalls extends Pick<Queues, 'settle'> {
   ): Promise<Awaited<ReturnType<Queues['receive']>> & { readonly lost?: readonly number[] }>
 }
 
+type Groups = Broker['groups']
+
+/** The group operations that run at the group's coordinator, which may be another broker. */
+export interface RoutedGroupCalls extends Pick<Groups, 'join' | 'commit' | 'leave'> {
+  isRemote(group: string): boolean
+  heartbeat(
+    request: Omit<Parameters<Groups['heartbeat']>[0], 'owned'> & {
+      readonly owned: readonly { readonly topic: string; readonly partitions: readonly number[] }[] | null
+    },
+    parking: Parameters<Groups['heartbeat']>[1],
+  ): ReturnType<Groups['heartbeat']>
+}
+
 /** The dependencies shared by all data-path handlers. */
 export interface DataPathDeps {
   readonly queues: RoutedQueueCalls

@@ -36,6 +36,7 @@ export type {
   HttpRequestContext,
   ServerConnectionControls,
   DataPathDeps,
+  RoutedGroupCalls,
   RoutedQueueCalls,
   RequestHeaderMap,
   PushUpgradeHandler,

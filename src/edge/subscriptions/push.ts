@@ -23,7 +23,9 @@ import {
 import { BodyMemoryBudget, DeadlineList } from '../http/index.ts'
 import { CoordinatorRouter } from './coordinator/coordinator-router.ts'
 import { GroupCoordinatorClient } from './coordinator/group-coordinator-client.ts'
+import { HttpGroupClient } from './coordinator/http-group-client.ts'
 import { HttpQueueClient } from './coordinator/http-queue-client.ts'
+import { StoppableCalls } from './coordinator/stoppable-calls.ts'
 import { SqsCoordinatorClient } from './coordinator/sqs-coordinator-client.ts'
 import { QueueCoordinatorClient } from './coordinator/queue-coordinator-client.ts'
 import { PushEventStream } from './event-stream.ts'
@@ -95,6 +97,8 @@ export class PushServer {
   readonly #options: PushServerOptions
   readonly sqsQueues: SqsCoordinatorClient
   readonly httpQueues: HttpQueueClient
+  readonly httpGroups: HttpGroupClient
+  readonly #httpCalls: StoppableCalls
   readonly #context: PushContext
   readonly #sockets = new Set<PushSocket>()
   readonly #streams = new Set<PushEventStream>()
@@ -111,7 +115,9 @@ export class PushServer {
     const slow = new SlowConsumerTracker(bufferedBytesMax)
     const onFailure = (error: unknown): void => reportPushFailure(options.events, error)
     const router = new CoordinatorRouter(broker, options.peers ?? NO_PEER_NETWORK, clock, onFailure)
-    this.httpQueues = new HttpQueueClient(broker, router)
+    this.#httpCalls = new StoppableCalls(router)
+    this.httpQueues = new HttpQueueClient(broker, this.#httpCalls)
+    this.httpGroups = new HttpGroupClient(broker, this.#httpCalls)
     this.sqsQueues = new SqsCoordinatorClient(broker, router)
     this.#context = {
       broker,
@@ -230,7 +236,7 @@ export class PushServer {
   async drain(afterMs: number): Promise<void> {
     this.#isDraining = true
     this.#context.router.stopRetrying()
-    this.httpQueues.stop()
+    this.#httpCalls.stop()
     for (const stream of this.#streams) stream.drain(afterMs)
     for (const socket of this.#sockets) socket.drain(afterMs)
     if (this.#isEmpty) return

@@ -181,3 +181,22 @@ test.each(Object.keys(CHANGES))('a cursor covers every partition of a topic that
   )
   for (const { body } of pages) if (body.retryable !== true) expect(body.partitions?.length ?? body).toBe(PARTITIONS)
 })
+
+test.each(['created', 'recreated'])('a member sees and commits a topic that was just %s', async (change) => {
+  const topic = `member-${change}`
+  await CHANGES[change](topic)
+  const results = NAMES.map(async (name) => {
+    const group = `/v1/groups/${topic}-${name}`
+    const { assignment } = await insist(other, 'PUT', `${group}/members/m`, { topics: [topic] })
+    // The lagging broker coordinates this group, and has yet to assign the topic.
+    if (assignment[0]?.partitions.length !== PARTITIONS) return false
+    const [heartbeat, commit] = await Promise.all([
+      cluster.ask(lagging, 'POST', `${group}/members/m/heartbeat`, { owned: assignment }),
+      cluster.ask(lagging, 'PUT', `${group}/offsets`, { member: 'm', offsets: [{ topic, partition, nextOffset: 0 }] }),
+    ])
+    if (heartbeat.body.retryable !== true) expect(heartbeat.body).toMatchObject({ assignment })
+    if (commit.body.retryable !== true) expect(commit.body).toMatchObject({ count: 1 })
+    return true
+  })
+  expect(await Promise.all(results)).toContain(true)
+})

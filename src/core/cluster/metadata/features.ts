@@ -151,8 +151,8 @@ export const FEATURE_LEVELS = {
   declinedMoves: 9,
   /** Records with their own idempotency keys share a batch, which has a `recordKeys` entry. */
   sharedKeyBatches: 9,
-  /** HTTP receives and settlements use the coordinator call, and a receive call can carry acknowledgements. */
-  httpQueueCalls: 9,
+  /** HTTP workers and group members use the coordinator call, and a receive call can carry acknowledgements. */
+  httpCoordinatorCalls: 9,
   /** Kafka addresses, producer ids and group members, the topic setting `kafkaProducers`, and compaction lags. */
   kafka: 9,
   /** The topic setting `keep`, and the removal of finished records from between unfinished ones. */

@@ -126,7 +126,17 @@ async function getOffsets(path: ControlPathDeps, { address, caller }: ControlReq
   return jsonResponse(groupOffsetsView(described, (topic) => caller.mayOnTopic('describe', topic)))
 }
 
-async function putOffsets(path: ControlPathDeps, { address, caller, body }: ControlRequestContext): Promise<Response> {
+/** If another broker coordinates the group, the member may have read a topic that this broker does not know yet. */
+async function putOffsets(
+  path: ControlPathDeps,
+  call: ControlRequestContext,
+  mayBeBehind = path.groups.isRemote(call.address.group),
+): Promise<Response> {
+  const { address, caller, body } = call
+  const retry = async (): Promise<Response> => {
+    const refusal = await path.broker.member.catchUp()
+    return refusal === null ? putOffsets(path, call, false) : problemResponse(refusalToProblem(refusal))
+  }
   const { group } = address
   const given = parseJsonWithSchema(OffsetCommitRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
@@ -134,9 +144,12 @@ async function putOffsets(path: ControlPathDeps, { address, caller, body }: Cont
   const denied = (given.member ?? null) === null ? caller.groupRefusal('alter', group) : null
   if (denied !== null) return problemResponse(denied)
   const offsets = parseOffsetCommits(path, caller, given)
-  if (offsets instanceof Problem) return problemResponse(offsets)
+  if (offsets instanceof Problem)
+    return mayBeBehind && offsets.code === 'unknown-topic' ? retry() : problemResponse(offsets)
+  // The permission on an unknown topic has not been checked.
+  if (mayBeBehind && offsets.some(({ topicId }) => path.broker.image.topicById(topicId) === null)) return retry()
   const { member = null, generation = null } = given
-  const reply = await path.broker.groups.commit({
+  const reply = await path.groups.commit({
     group,
     member,
     generation,
@@ -144,6 +157,7 @@ async function putOffsets(path: ControlPathDeps, { address, caller, body }: Cont
     ...caller.memberOwnerAt(path.broker.image.featureLevel),
   })
   if (reply.kind === 'committed') return jsonResponse({ group, count: offsets.length })
+  if (mayBeBehind && (reply.kind === 'foreign-topic' || reply.kind === 'unknown-partition')) return retry()
   return member === null
     ? groupErrorResponse(path, reply)
     : problemResponse(memberRefusalToProblem(reply, member, path.broker.image))

@@ -2,12 +2,7 @@
 // operations are in group-offsets.ts.
 
 import { limits } from '../../../core/foundation/base/index.ts'
-import type {
-  GroupServiceRefusal,
-  LongPollOptions,
-  MembershipResult,
-  Assignment,
-} from '../../../core/services/groups/index.ts'
+import type { GroupServiceRefusal, LongPollOptions, MembershipResult } from '../../../core/services/groups/index.ts'
 import { retryTopicsOf } from '../../../core/services/redelivery/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { Problem, parseJsonWithSchema } from '../../wire/index.ts'
@@ -231,7 +226,7 @@ async function joinGroup(path: ControlPathDeps, { address, caller, body }: Contr
     path,
     caller,
     member,
-    await path.broker.groups.join({ group, member, ...omitUndefined(given), ...principalField(path, caller) }),
+    await path.groups.join({ group, member, ...omitUndefined(given), ...principalField(path, caller) }),
   )
 }
 
@@ -242,17 +237,17 @@ async function heartbeat(path: ControlPathDeps, call: ControlRequestContext<Quer
   // An error in the body takes precedence over one in the query, so this operation does not use `defineQueryParamHandler`.
   const query = parseQueryValues(HEARTBEAT_QUERY, call.query, path)
   if (query instanceof Problem) return problemResponse(query)
-  const { generation = null, owned } = given
+  const { generation = null, owned = null } = given
   const request = {
     group: address.group,
     member: address.member,
     generation,
-    owned: owned === undefined ? null : resolveOwnedPartitions(path, owned),
+    owned,
     ...principalField(path, call.caller),
   }
   const parked = query.wait === 0 ? null : new ParkedHeartbeat(path, call, query.wait)
   try {
-    const result = await path.broker.groups.heartbeat(request, parked)
+    const result = await path.groups.heartbeat(request, parked)
     const denied = parked?.denied ?? null
     return denied === null ? membershipResponse(path, call.caller, request.member, result) : problemResponse(denied)
   } finally {
@@ -266,24 +261,6 @@ async function heartbeat(path: ControlPathDeps, call: ControlRequestContext<Quer
  */
 function principalField({ broker }: ControlPathDeps, caller: AuthenticatedCaller): { readonly by?: string } {
   return caller.memberOwnerAt(broker.image.featureLevel)
-}
-
-/** Converts the partitions that a member reports as owned from topic names to topic ids. Deleted topics are skipped. */
-function resolveOwnedPartitions(
-  { broker }: ControlPathDeps,
-  owned: readonly { topic: string; partitions: number[] }[],
-): Assignment {
-  const partitionsByTopic = new Map<Assignment[number]['topicId'], Set<number>>()
-  for (const { topic, partitions } of owned) {
-    const image = broker.image.topicNamed(topic)
-    if (image === null) continue
-    const known = partitionsByTopic.get(image.id) ?? new Set()
-    partitionsByTopic.set(image.id, known.union(new Set(partitions)))
-  }
-  return [...partitionsByTopic].map(([topicId, partitions]) => ({
-    topicId,
-    partitions: [...partitions].sort((a, b) => a - b),
-  }))
 }
 
 async function retryRecords(
@@ -310,7 +287,7 @@ async function leaveGroup(
   const { group, member } = address
   const { generation } = query
   const of = generation === undefined ? {} : { generation }
-  const reply = await path.broker.groups.leave(group, member, { ...of, ...principalField(path, caller) })
+  const reply = await path.groups.leave(group, member, { ...of, ...principalField(path, caller) })
   if (reply.kind === 'left') return jsonResponse({ group, member })
   return problemResponse(memberRefusalToProblem(reply, member, path.broker.image))
 }

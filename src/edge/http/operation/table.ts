@@ -5,7 +5,7 @@ import type { z } from '@hono/zod-openapi'
 import type { Broker } from '../../../core/broker/index.ts'
 import type { LimitsView, ProblemCode } from '../../wire/index.ts'
 import type { AuthenticatedCaller, RequestAuthenticator } from '../../auth/index.ts'
-import type { ServerConnectionControls, RequestHeaderMap, RoutedQueueCalls } from '../call.ts'
+import type { ServerConnectionControls, RequestHeaderMap, RoutedGroupCalls, RoutedQueueCalls } from '../call.ts'
 import type { ProcessMonitor } from '../monitor.ts'
 import type { QueryParams } from '../query.ts'
 import type { RouteParams, RouteTarget, HttpMethod, RoutePermissions, RouteLabel } from '../address.ts'
@@ -13,6 +13,7 @@ import type { RouteParams, RouteTarget, HttpMethod, RoutePermissions, RouteLabel
 /** The dependencies shared by all control operation handlers. */
 export interface ControlPathDeps {
   readonly broker: Broker
+  readonly groups: RoutedGroupCalls
   readonly queues: RoutedQueueCalls
   readonly authenticator: RequestAuthenticator
   readonly clusterId: string

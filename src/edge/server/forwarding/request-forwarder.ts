@@ -5,7 +5,7 @@
 // is forwarded at most once: a broker that receives a forwarded request and is not the leader returns an error.
 
 import type { Broker } from '../../../core/broker/index.ts'
-import { type ClusterImage, hasFeature, QUEUES_TOPIC } from '../../../core/cluster/metadata/index.ts'
+import { type ClusterImage, GROUPS_TOPIC, hasFeature, QUEUES_TOPIC } from '../../../core/cluster/metadata/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { refusalToProblem } from '../../wire/index.ts'
 import {
@@ -43,8 +43,15 @@ const REMOTE_PARTITION_ROUTES: ReadonlySet<RouteTarget> = new Set<RouteTarget>([
   'topic-view',
 ])
 
-/** The queue operations that are not forwarded, because their handlers call the coordinator. */
+/**
+ * The operations that are not forwarded, because their handlers call the coordinator as WebSockets do. A group's poll is
+ * forwarded, because a call followed by a read would take one more round trip.
+ */
 const CALLING_OPERATIONS: ReadonlySet<string | undefined> = new Set([
+  'joinGroup',
+  'heartbeat',
+  'putGroupOffsets',
+  'leaveGroup',
   'receive',
   'ackRecord',
   'ackRecords',
@@ -78,9 +85,13 @@ export class RequestForwarder {
     const { leader } = route
     if (leader === 'any') return call
     const broker = this.#broker
+    if (
+      this.#callsCoordinator(route) &&
+      this.#hasTopics(leader === 'group' ? [GROUPS_TOPIC] : [address.topic, QUEUES_TOPIC])
+    )
+      return call
     if (leader === 'group')
       return this.#forwardToCoordinator(route, createGroupCoordinatorLookup(broker, address), call)
-    if (this.#callsCoordinator(route) && this.#hasTopics([address.topic, QUEUES_TOPIC])) return call
     if (leader === 'queue')
       return this.#forwardToCoordinator(route, createQueueCoordinatorLookup(broker, address), call)
     if (leader === 'scheduled')
@@ -145,8 +156,12 @@ export class RequestForwarder {
         confirmed === problem ? response : problemResponse(confirmed),
       )
     }
-    const coordinator = this.#callsCoordinator(route) ? this.#broker.queues.remoteCoordinator(address)?.leader : null
-    if (coordinator) response.headers.set('naru-leader', coordinator.address)
+    if (this.#callsCoordinator(route)) {
+      const { groups, queues } = this.#broker
+      const remote =
+        route.leader === 'group' ? groups.remoteCoordinator(address.group) : queues.remoteCoordinator(address)
+      if (remote?.leader) response.headers.set('naru-leader', remote.leader.address)
+    }
     const topics = this.#usesRemotePartitions(route) ? topicsOf(route.leader, address, call) : null
     if (topics === null) return response
     const other = this.#broker.checkLocalLeadership(topics, address.partition)
@@ -154,10 +169,8 @@ export class RequestForwarder {
     return response
   }
 
-  #callsCoordinator({ leader, operation }: Route): boolean {
-    return (
-      leader === 'queue' && CALLING_OPERATIONS.has(operation?.id) && hasFeature(this.#broker.image, 'httpQueueCalls')
-    )
+  #callsCoordinator({ operation }: Route): boolean {
+    return CALLING_OPERATIONS.has(operation?.id) && hasFeature(this.#broker.image, 'httpCoordinatorCalls')
   }
 
   #hasTopics(topics: readonly string[]): boolean {

@@ -15,7 +15,7 @@ export type QueueSettleRequest = Parameters<QueueService['settle']>[0]
 export type CoordinatorGroupPollReply = Parameters<GroupService['openPoll']>[0]
 
 export type CoordinatorCall = InferByKind<typeof CALLS>
-export type GroupCallRequest<Kind extends 'poll' | 'commit' | 'claim'> = Extract<
+export type GroupCallRequest<Kind extends 'heartbeat' | 'poll' | 'commit' | 'claim'> = Extract<
   CoordinatorCall,
   { kind: Kind }
 >['request']
@@ -82,7 +82,16 @@ const CALLS = {
       takeOver: optional(isBoolean),
     }),
   },
-  heartbeat: { request: strictObject({ ...MEMBER_FIELDS, owned: oneOf(null) }), waitMs: isWaitMs },
+  // Only HTTP requests use `by`, `owned`, `metadata` and `from` in a heartbeat, commit or leave, or omit a commit's member
+  // or a leave's generation. They make no calls below feature level 9.
+  heartbeat: {
+    request: strictObject({
+      ...MEMBER_FIELDS,
+      by: optional(isString),
+      owned: nullable(listOf(strictObject({ topic: isString, partitions: listOf(isCount) }))),
+    }),
+    waitMs: isWaitMs,
+  },
   poll: {
     request: strictObject({
       ...MEMBER_FIELDS,
@@ -100,7 +109,21 @@ const CALLS = {
     undecided: isUndecidedList,
     waitMs: isWaitMs,
   },
-  commit: { request: strictObject({ ...MEMBER_FIELDS, offsets: listOf(strictObject(OFFSET_FIELDS)) }) },
+  commit: {
+    request: strictObject({
+      ...MEMBER_FIELDS,
+      member: nullable(isString),
+      by: optional(isString),
+      offsets: listOf(
+        strictObject({
+          ...OFFSET_FIELDS,
+          leaderEpoch: optional(nullable(isNumber)),
+          metadata: optional(nullable(isString)),
+          from: optional(nullable(isNumber)),
+        }),
+      ),
+    }),
+  },
   claim: {
     request: strictObject({
       ...MEMBER_FIELDS,
@@ -108,7 +131,7 @@ const CALLS = {
       claims: listOf(strictObject({ ...OFFSET_FIELDS, from: isCount })),
     }),
   },
-  leave: { ...MEMBER_FIELDS, generation: isCount },
+  leave: { ...MEMBER_FIELDS, generation: optional(isCount), by: optional(isString) },
   receive: {
     /** Runs first, and the reply lists its lost receipts. It is not sent below feature level 9. */
     settle: optional(isSettleRequest),

@@ -4,9 +4,10 @@
 
 import { limits } from '../../../core/foundation/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
-import { hasFeature } from '../../../core/cluster/metadata/index.ts'
+import { GROUPS_TOPIC, hasFeature } from '../../../core/cluster/metadata/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../../../core/data/contracts/index.ts'
 import type { Clock, PeerNetwork } from '../../../core/foundation/ports/index.ts'
+import { omitUndefined } from '../../http/index.ts'
 import { CoordinatorCallChannel, type CancelCallbackRegistrar } from './call-channel.ts'
 import {
   type CoordinatorCall,
@@ -14,6 +15,7 @@ import {
   decodeCoordinatorCallReply,
   encodeCoordinatorCall,
   encodeCoordinatorCallReply,
+  type GroupCallRequest,
   type QueueAddress,
   type QueueSettleRequest,
 } from './call-codec.ts'
@@ -143,9 +145,12 @@ export class CoordinatorRouter {
 
   /** Returns true if the call's topic may have been created, or created again, without this broker knowing it yet. */
   #mayBeBehind(call: CoordinatorCall): boolean {
+    const { image } = this.#broker
+    for (const { topicId, partition } of call.kind === 'commit' ? call.request.offsets : [])
+      if (partition >= (image.topicById(topicId)?.nextPartition ?? 0) && !image.isDeleted(topicId)) return true
     const target = targetOf(call)
-    if (typeof target === 'string') return false
-    return call.kind === 'configure' || this.#broker.image.topicNamed(target.topic) === null
+    if (typeof target === 'string') return image.topicNamed(GROUPS_TOPIC) === null
+    return call.kind === 'configure' || image.topicNamed(target.topic) === null
   }
 
   async #settleFirst(
@@ -165,17 +170,17 @@ export class CoordinatorRouter {
       case 'join':
         return groups.join(call.request as Parameters<typeof groups.join>[0])
       case 'heartbeat':
-        return groups.heartbeat(call.request, waitMs === 0 ? null : parking)
+        return groups.heartbeat(resolveOwnedPartitions(this.#broker, call.request), waitMs === 0 ? null : parking)
       case 'poll':
         return groups.submitPoll(call.request)
       case 'watch':
         return groups.waitForChange(call.membership, call.undecided, parking)
       case 'commit':
-        return groups.commit(call.request)
+        return groups.commit(call.request as Parameters<typeof groups.commit>[0])
       case 'claim':
         return groups.claim(call.request)
       case 'leave':
-        return groups.leave(call.group, call.member, { generation: call.generation })
+        return groups.leave(call.group, call.member, omitUndefined({ generation: call.generation, by: call.by }))
       case 'receive':
         if (call.settle !== undefined) return this.#settleFirst(call.settle, { ...call, settle: undefined }, onPark)
         return queues.receive(call.address, { ...call.request, ...parking } as Parameters<typeof queues.receive>[1])
@@ -211,4 +216,21 @@ function targetOf(call: CoordinatorCall): QueueAddress | string {
     default:
       return call.request.group
   }
+}
+
+/**
+ * Converts the topic names of a heartbeat to ids, and skips deleted topics. Only the coordinator may do so: a broker that
+ * did not know a topic yet would release partitions that the member still processes.
+ */
+export function resolveOwnedPartitions(
+  { image }: Broker,
+  { owned, by, ...member }: GroupCallRequest<'heartbeat'>,
+): Parameters<Broker['groups']['heartbeat']>[0] {
+  const resolved = [...Map.groupBy(owned ?? [], ({ topic }) => image.topicNamed(topic)?.id)].flatMap(
+    ([topicId, entries]) => {
+      const partitions = new Set(entries.flatMap((entry) => entry.partitions))
+      return topicId === undefined ? [] : [{ topicId, partitions: [...partitions].sort((a, b) => a - b) }]
+    },
+  )
+  return { ...member, ...omitUndefined({ by }), owned: owned && resolved }
 }
