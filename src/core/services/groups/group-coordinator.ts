@@ -205,7 +205,7 @@ export class GroupCoordinator implements TimerListener {
     if (loading !== null) return loading
     const readers = this.#readersOf(topic)
     const partitions = combineProgress(this.#progressOf(readers, topic))
-    const claims = combineClaims(Array.from(readers.keys(), (group) => claimOf(this.groups.get(group))))
+    const claims = combineClaims([...readers.keys()].flatMap((group) => claimsOf(this.groups.get(group))))
     // Confirm leadership again and wait for the commit, because the offsets that were just read may not be replicated
     // yet.
     return (
@@ -416,9 +416,11 @@ export class MembershipWatcher {
 /** The current view of a group, or undefined if the group no longer exists. */
 type CurrentGroup = ReturnType<GroupsView['groups']['get']>
 
-function claimOf(group: CurrentGroup): Claim {
-  const createdAt = group?.begunAt ?? 0
-  return { tag: null, since: group?.settings.from === 'latest' ? createdAt + 1 : 0, createdAt }
+/** A Kafka client chooses its own start, which by default is the end of the topic. */
+function claimsOf(group: CurrentGroup): Claim[] {
+  const { begunAt: createdAt = 0, settings, classic } = group ?? {}
+  const since = settings?.from === 'latest' || classic !== undefined ? createdAt + 1 : 0
+  return (settings?.tags.length ? settings.tags : [null]).map((tag) => ({ tag, since, createdAt }))
 }
 
 /** Whether the membership has changed in a way that a waiting poll or heartbeat must report. */

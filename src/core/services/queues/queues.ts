@@ -283,8 +283,17 @@ export class QueueService implements CoordinatorServiceLifecycle {
       const reply = await this.#submit(name, put)
       if (reply.kind === 'put') {
         const { isNew, isPushNew, isPushChanged, view } = reply
-        const readWithOldTags = known.kind === 'described' ? countReadWithOldTags(known.view, view) : 0
-        return { isNew, isPushNew, isPushChanged, readWithOldTags, queue: await this.#describer.describe(view) }
+        const oldTags = new Set(known.kind === 'described' ? known.view.settings.tags : [])
+        const hasNewTags = oldTags.symmetricDifference(new Set(view.settings.tags)).size > 0
+        const readWithOldTags = hasNewTags && known.kind === 'described' ? countReadAhead(view) : 0
+        return {
+          isNew,
+          isPushNew,
+          isPushChanged,
+          readWithOldTags,
+          hasNewTags,
+          queue: await this.#describer.describe(view),
+        }
       }
       if (reply.kind !== 'deleting' && reply.kind !== 'deleted') return reply
     }
@@ -763,7 +772,6 @@ function groupOffsetsByPartition(records: readonly RecordLocation[]): Map<number
 
 const ALL_OFFSETS: ReadonlyMap<number, number> = new Map()
 
-function countReadWithOldTags(before: QueueView, after: QueueView): number {
-  if (new Set(before.settings.tags).symmetricDifference(new Set(after.settings.tags)).size === 0) return 0
-  return after.places.reduce((sum, { held, deferredCount }) => sum + held.ready + deferredCount, 0)
+function countReadAhead({ places }: QueueView): number {
+  return places.reduce((sum, { held, deferredCount }) => sum + held.ready + deferredCount, 0)
 }

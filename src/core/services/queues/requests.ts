@@ -99,6 +99,7 @@ export interface PutQueueResult {
   readonly isPushChanged: boolean
   /** Number of ready and deferred records at the time that this request changed the tags, or 0 if it did not. */
   readonly readWithOldTags: number
+  readonly hasNewTags: boolean
   readonly queue: DescribedQueue
 }
 

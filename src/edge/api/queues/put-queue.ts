@@ -59,6 +59,11 @@ export async function putQueue(path: ControlPathDeps, call: ControlRequestContex
   const warnings = listWarnings(path, call, given, put)
   const image = broker.image.topicNamed(topic)
   if (image !== null) warnings.push(...(await findQueueWarnings(broker, image, put.queue.settings, given)))
+  if ((image?.config.keep ?? 'recent') !== 'recent' && (put.hasNewTags || (put.isNew && from.kind !== 'earliest')))
+    warnings.push(
+      `The queue does not return to records that it has skipped. Topic "${topic}" deletes them after its retentionMs, ` +
+        'unless another queue has them as jobs by then.',
+    )
   if (warnings.length > 0) view.warnings = warnings
   const current = put.queue.settings.push
   return withAuditedSettings(jsonResponse(view, put.isNew ? 201 : 200), {
