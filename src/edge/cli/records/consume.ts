@@ -139,6 +139,8 @@ async function consume(topic: string, options: ConsumeOptions): Promise<void> {
     const response = await remote.send(`${path}?${query}`, NDJSON_REQUEST)
     if (response.headers.has('naru-search-truncated'))
       warn('the search for the last matches stopped at its limit, so older matches may be missing')
+    if (options.from !== 'state' && response.headers.has('naru-resets'))
+      warn('some records no longer exist; skipping them')
     left -= await printLines(response)
     const cursor = response.headers.get('naru-cursor')
     if (left <= 0 || cursor === null || response.headers.get('naru-state-complete') === 'true') return

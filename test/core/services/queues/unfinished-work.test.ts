@@ -110,10 +110,18 @@ type Step = (rig: QueueRig) => unknown
 const NO_READER: Step = () => {}
 const DELETE: Step = (rig) => rig.run(rig.broker.queues.delete(JOBS_QUEUE))
 
+function passAsGroup(rig: QueueRig, settings: { tags?: string[]; from?: 'latest' }): void {
+  rig.run(rig.broker.groups.join({ group: 'g', member: 'm', topics: ['jobs'], ...settings }))
+  rig.run(rig.broker.groups.leave('g', 'm', {}))
+  commit(rig, 3)
+}
+
 /** What exists while the jobs wait, and the step after which no queue wants them. */
 const DEPLOYMENTS: [name: string, before: Step, step: Step][] = [
   ['a queue for other tags comes first', NO_READER, (rig) => putOther(rig, ['sms'])],
   ['a queue for new records comes first', NO_READER, (rig) => putOther(rig, [], 'latest')],
+  ['a group for other tags comes first', NO_READER, (rig) => passAsGroup(rig, { tags: ['sms'] })],
+  ['a group for new records comes first', NO_READER, (rig) => passAsGroup(rig, { from: 'latest' })],
   ['their queue is deleted beside another', (rig) => putOther(rig.put(), ['sms']), DELETE],
   ['their queue gets other tags', (rig) => rig.put(), (rig) => rig.put({ tags: ['sms'] })],
 ]
@@ -166,6 +174,20 @@ test.each([false, true])(
     }
   },
 )
+
+test('readers with a filter each get the reset, although they share their reads', () => {
+  const rig = start({ keep: 'unfinished' }).put()
+  leaveDeadJobs(rig)
+  rig.pass(CLEANUP_MS)
+  const dispatch = { keys: null, tags: new Set(['other']), storesPosition: false }
+  for (const session of [1, 2, 3].map(() => rig.fetch('jobs', { dispatch }))) {
+    session.ready()
+    rig.pass(100)
+    for (let read; (read = rig.run(Promise.resolve(session.next(1 << 20)))) !== null;)
+      session.advance(read.position, { nextOffset: read.nextOffset, corruptUntilOffset: -1 })
+    expect(session.takeJumps()).toMatchObject([{ from: 1, to: 150 }])
+  }
+})
 
 const cancel = (rig: QueueRig, offset: number) =>
   rig.run(rig.broker.queues.cancel({ ...JOBS_QUEUE, job: { partition: 0, offset } }))

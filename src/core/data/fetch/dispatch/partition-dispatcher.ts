@@ -17,6 +17,7 @@ import type { Codec } from '../../../foundation/ports/index.ts'
 import {
   baseOffsetOf,
   batchBytesOf,
+  cleanedRangesOf,
   CompressionCodecId,
   compressionCodecIdOf,
   inflateRecords,
@@ -183,7 +184,8 @@ export class PartitionDispatcher {
       const endOffset = lastOffsetOf(batches, at) + 1
       if (endOffset <= from) continue
       if (this.hasEnded || endOffset > this.position.offset || this.serves(from)) return
-      if (needsAsyncInflate(batches, at)) return
+      // A reader must read a cleaned batch itself, because it would skip the gaps without a reset.
+      if (needsAsyncInflate(batches, at) || cleanedRangesOf(batches, at) !== null) return
       const batch = batches.slice(at, at + batchBytesOf(batches, at))
       const records = this.#needsInflate(batch) ? inflateRecords(batch, 0, this.#pool.host.codec) : null
       if (records !== null && 'kind' in records) return
@@ -289,6 +291,7 @@ export class PartitionDispatcher {
   }
 
   #dispatch(batch: Uint8Array, records: Uint8Array | null): number {
+    if (cleanedRangesOf(batch, 0) !== null) return -1
     const { position } = this
     const added = this.spans.add(position.offset, batch, records, this.#pool.host.monotonicMs(), this.#noteTerm)
     if (added < 0) return added
