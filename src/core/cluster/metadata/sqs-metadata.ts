@@ -29,6 +29,8 @@ const MOVE_TASK_SCHEMA = {
   /** The number of visible messages when the task started. The task moves no more than that. */
   total: isCount,
   moved: isCount,
+  /** The queue's total of completed messages, less `moved`. It reveals the moves since the last save. From feature level 9. */
+  othersCompleted: schema.optional(isCount),
   failure: nullable(isText),
 }
 

@@ -3,7 +3,7 @@
 // coordinator can continue a task without losing a message.
 
 import type { TopicId } from '../../../core/foundation/base/index.ts'
-import type { ClusterImage, SqsMoveTask } from '../../../core/cluster/metadata/index.ts'
+import { type ClusterImage, hasFeature, type SqsMoveTask } from '../../../core/cluster/metadata/index.ts'
 import type { DeliveryReceipt } from '../../../core/services/queues/index.ts'
 import { RecordFieldSpans, setRecordHeaders } from '../../../core/storage/record/index.ts'
 import { BATCH_ENTRIES_MAX } from './batch.ts'
@@ -14,6 +14,7 @@ import { lease } from './receive.ts'
 import { append } from './send.ts'
 import { settle } from './settle.ts'
 import { addressOf, isFifoName, isSqsQueue, SqsCall, type SqsDeps, type SqsQueue } from './sqs-call.ts'
+import { queueRefusalToProblem } from '../queues/index.ts'
 
 const CHECK_INTERVAL_MS = 500
 /** How often the progress of a task is written to the metadata. */
@@ -81,6 +82,7 @@ export class MoveTaskRunner {
     let savedAtMs = broker.monotonicMs()
     let idleUntilMs = savedAtMs + 2 * LEASE_MS
     try {
+      await saveProgress(newCall(), source, move, true)
       while (move.moved < move.total && this.#currentTask(source.id)?.id === move.id) {
         const startedMs = broker.monotonicMs()
         const count = await moveSome(newCall(), source, move)
@@ -96,7 +98,7 @@ export class MoveTaskRunner {
         if (move.ratePerS !== null && move.moved < move.total)
           await Bun.sleep(Math.max(0, startedMs + (count * 1_000) / move.ratePerS - broker.monotonicMs()))
         if (broker.monotonicMs() - savedAtMs < SAVE_INTERVAL_MS) continue
-        await alterQueue(newCall(), source, { move })
+        await saveProgress(newCall(), source, move, false)
         savedAtMs = broker.monotonicMs()
       }
       if (this.#currentTask(source.id)?.id === move.id) move.status = 'COMPLETED'
@@ -110,6 +112,19 @@ export class MoveTaskRunner {
     }
     await alterQueue(newCall(), source, { move })
   }
+}
+
+/** When a task resumes, the messages that its queue has completed since the last save count as moved. */
+async function saveProgress(call: SqsCall, source: SqsQueue, move: SqsMoveTask, isResuming: boolean): Promise<void> {
+  if (hasFeature(call.broker.image, 'jobOutcomes')) {
+    const described = await call.broker.queues.describe(addressOf(source))
+    if ('kind' in described) throw SqsError.of(queueRefusalToProblem(described, source.name))
+    const completed = described.totals?.completed ?? 0
+    const counted = isResuming ? completed - (move.othersCompleted ?? completed) : 0
+    const moved = Math.min(move.total, Math.max(move.moved, counted))
+    Object.assign(move, { moved, othersCompleted: Math.max(0, completed - moved) })
+  }
+  await alterQueue(call, source, { move })
 }
 
 /** Moves the next messages in order, and adds them to `move.moved`. Returns 0 if the queue has no more to deliver. */
@@ -130,8 +145,8 @@ async function moveSome(call: SqsCall, source: SqsQueue, move: SqsMoveTask & { m
       count++
     }
   } finally {
-    move.moved += count
     if (count > 0) await settle(call, source, receipts.slice(0, count), { kind: 'ack' })
+    move.moved += count
     if (count < receipts.length) await settle(call, source, receipts.slice(count), { kind: 'release' })
   }
   return count
