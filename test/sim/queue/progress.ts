@@ -4,9 +4,10 @@
 //   P1  A deliverable job is delivered within a bounded number of other responses.
 //   P2  Neither the queue nor a key exceeds its rate, and no key exceeds `inFlightPerKeyMax`.
 //   P3  A limit on one key delays no other: no response is empty while the limits allow a job.
+//   P4  A job that must run alone does so within a bounded number of other jobs, even if the only worker is always busy.
 
 import type { QueueSettings, QueueSettlement } from '../../../src/core/services/queues/index.ts'
-import { JOBS_QUEUE, QueueRig, type ReceivedQueueRecord } from '../../core/services/queues/queue-rig.ts'
+import { decodeDelivery, JOBS_QUEUE, QueueRig, type ReceivedQueueRecord } from '../../core/services/queues/queue-rig.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 import { SimRandom } from '../random.ts'
 
@@ -77,6 +78,33 @@ export class ProgressSimulation {
       this.#rig.pass(random.chance(0.02) ? 65_000 : SETTLE_MS)
       this.#receive(recordsMax)
     }
+    this.#checkIsolatedJob()
+  }
+
+  /** Like the client's worker, this one releases an isolated job while it is busy, and starts any other job that it gets. */
+  #checkIsolatedJob(): void {
+    const rig = this.#rig
+    const { ratePerS, ratePerKeyPerS } = this.#limits
+    rig.run(rig.broker.queues.purge(JOBS_QUEUE))
+    rig.put({ ratePerS: null, ratePerKeyPerS: null }).add(1, () => 'busy')
+    let running = rig.receive(1)
+    rig.add(1, () => 'isolated')
+    for (let expiries = 0; expiries < 2; expiries++) {
+      rig.receive(1, { leaseMs: 100 })
+      rig.pass(SETTLE_MS)
+    }
+    rig.put({ ratePerS: ratePerS && 20, ratePerKeyPerS: ratePerKeyPerS && 2 }).add(2 * RESPONSES_MAX, String)
+    for (let responses = 0; responses < RESPONSES_MAX; responses++) {
+      const delivery = rig.run(rig.receiving(1))
+      const records = decodeDelivery(delivery)
+      const isAlone = delivery.kind === 'delivery' && delivery.isAlone
+      if (isAlone && running.length === 0) return
+      if (isAlone) rig.settle(records, RETURNS.release)
+      rig.settle(running)
+      running = isAlone ? [] : records
+      rig.pass(100)
+    }
+    assertGuarantee(false, 'P4: the isolated job is starving')
   }
 
   #add(key: string, returnsBy: PendingJob['returnsBy']): void {

@@ -145,6 +145,8 @@ export const FEATURE_LEVELS = {
 
   /** A queue with a low rate limit stores when it last served each key. */
   storedRates: 9,
+  /** A queue stores a small change to a block of jobs instead of the whole block. */
+  blockPatches: 9,
   /** Brokers compare the logs of a `flush: os` partition whose replicas have all lost power. */
   powerLossRecovery: 9,
   /** A broker tells the controller which moves do not fit on its disk. */

@@ -128,7 +128,12 @@ export class FetchSession {
     this.#routes = [...routes]
     this.#extraWaitList = extraWaitList
     this.#wakesSeen = this.#totalWakeCount()
-    this.#roundRobinIndex = firstPartitionIndex(positions)
+    this.chooseFirstPartition()
+  }
+
+  /** Call it again if the positions were added after the session was created. */
+  chooseFirstPartition(): void {
+    this.#roundRobinIndex = firstPartitionIndex(this.positions)
   }
 
   /**
@@ -232,6 +237,12 @@ export class FetchSession {
     return (
       current.find((p) => p.problem !== null && this.#isUnfinished(p, this.#latestImageOf(p.topic)))?.problem ?? null
     )
+  }
+
+  /** An error if every partition has one, or waits for a sealed partition that has one. Otherwise null. */
+  get problemOfAll(): FetchRefusal | null {
+    for (const { problem } of this.positions) if (problem === null) return this.blockingProblem
+    return this.positions[0]?.problem ?? null
   }
 
   /** Returns the positions that are not waiting for an earlier set of their topic. */

@@ -73,6 +73,7 @@ export interface QueueCoordinatorContext
   readonly trimmer: AcknowledgedRecordTrimmer
   readonly notCoordinator: (partition: number) => NotCoordinatorRefusal
   readonly hasLease: () => boolean
+  isUpToDate(): Promise<boolean>
 }
 
 /** Stands for a receiver whose request came from a broker of an earlier version, which only WebSockets do. */
@@ -252,10 +253,12 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     const machine = this.#coordinator.isActive && !this.#coordinator.hasEnded ? this.#machine : null
     if (machine === null || machine === this.#resumed) return machine
     this.#resumed = machine
-    const { has, clock, timers } = this.#context
+    const { clock, timers } = this.#context
     for (const view of this.views()) {
-      if ((view.settings.ratePerS ?? view.settings.ratePerKeyPerS) !== null)
-        this.turnsOf(machine.queue(view)!).restoreRates(has('storedRates'), clock.now(), timers.nowMs())
+      if ((view.settings.ratePerS ?? view.settings.ratePerKeyPerS) !== null) {
+        const { rate, keyRates } = this.turnsOf(machine.queue(view)!)
+        for (const limiter of [rate, keyRates]) limiter.restore(clock.now(), timers.nowMs())
+      }
       this.bulk.resume(view)
     }
     return machine

@@ -5,6 +5,7 @@ export {
   readRecordsAtOffsets,
   readRecordsFrom,
   type RecordRead,
+  emptySlice,
   fetchRequestAtOffset,
 } from './record-reading.ts'
 export { GroupRetryService, type RetryRefusal, retryTopicsOf } from './group-retry-service.ts'

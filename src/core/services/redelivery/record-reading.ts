@@ -60,7 +60,7 @@ export interface RecordRead extends RecordSlice {
   readonly slicer?: RecordSlicer
 }
 
-const emptySlice = (): RecordSlice => ({ offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0 })
+export const emptySlice = (): RecordSlice => ({ offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0 })
 
 /**
  * Performs one read that starts at the first of `offsets`, which must be in ascending order. Returns the requested

@@ -54,7 +54,6 @@ import {
   estimateFetchResponseBytes,
   fetchPositionHeaders,
   formatFetchPositionJson,
-  refusalIfAllPartitionsFailed,
 } from '../records/index.ts'
 
 interface PollCall {
@@ -256,10 +255,7 @@ async function tryBuildPollResponse(
       return problemResponse(refusalToProblem(refusal))
     }
     const canKeepWaiting =
-      !waiter.hasEnded &&
-      !gathering.isScanLimitReached &&
-      !poll.isFull &&
-      refusalIfAllPartitionsFailed(session) === null
+      !waiter.hasEnded && !gathering.isScanLimitReached && !poll.isFull && session.problemOfAll === null
     if (canKeepWaiting && (gathering.scannedBytes > 0 || session.isCaughtUp)) {
       share.releaseBuffer()
       return null

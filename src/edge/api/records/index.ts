@@ -6,7 +6,7 @@ export {
 } from './fetch/fetch-call.ts'
 export { FetchResponseBuilder } from './fetch/fetch-response-builder.ts'
 export { LongPoll, authorizeFetchSession } from './fetch/long-poll.ts'
-export { fetchPositionHeaders, formatFetchPositionJson, refusalIfAllPartitionsFailed } from './fetch/fetch-position.ts'
+export { fetchPositionHeaders, formatFetchPositionJson } from './fetch/fetch-position.ts'
 export { searchRecords } from './fetch/fetch-search.ts'
 export { fetchRecordValue } from './fetch/fetch-value.ts'
 export { REMOTE_FETCH_TIMEOUT_MS, fetchBatches, fetchRecords, estimateFetchResponseBytes } from './fetch/fetch.ts'

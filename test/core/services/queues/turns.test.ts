@@ -7,6 +7,7 @@ import { QueueTurns } from '../../../../src/core/services/queues/scheduling/queu
 import { RateLimiter } from '../../../../src/core/services/queues/scheduling/rate-limiter.ts'
 import { PushRig, response } from './push-rig.ts'
 import { JOBS_QUEUE, QueueRig } from './queue-rig.ts'
+import { QueueMachineRig, TEST_QUEUE_NAME } from './machine/queue-machine-rig.ts'
 
 const HOUR_MS = 3_600_000
 const HOURLY = 1 / 3_600
@@ -51,6 +52,20 @@ test('an hourly limit per key delays only the keys that were served before a cra
   rig.run(rig.broker.queues.delete(JOBS_QUEUE))
   expect(rig.restart().run(rig.broker.queues.list('jobs'))).toEqual([])
   expect(rig.broker.queues.count).toBe(0)
+})
+
+test.each([
+  [8, 0, 0],
+  [8, HOUR_MS - 1, 0],
+  [8, HOUR_MS, 1],
+  [9, 0, 1],
+])('an hourly limit from level %d, loaded %d ms after the upgrade, allows %d jobs', (featureLevel, ms, count) => {
+  const rig = Object.assign(new QueueMachineRig(), { featureLevel, nowMs: 100 * HOUR_MS })
+  rig.put({ fair: true, ratePerKeyPerS: HOURLY }).featureLevel = 9
+  rig.put({ leaseMs: HOUR_MS }).ask({ kind: 'refresh' })
+  const limiter = new RateLimiter(rig.machine.queue(TEST_QUEUE_NAME)!, 'ratePerKeyPerS')
+  limiter.restore(rig.nowMs + ms, 0)
+  expect(limiter.available(7, 0)).toBe(count)
 })
 
 test.each(['retry', 'redrive'])('a new limit per key counts earlier leases and binds a %s', (action) => {

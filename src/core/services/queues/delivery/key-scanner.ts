@@ -9,7 +9,7 @@ import type { QueueId } from '../machine/commands.ts'
 import { TRACKED_STATES } from '../machine/job-state.ts'
 import type { QueueState } from '../machine/queue.ts'
 import type { QueueOperations } from '../queue-operations.ts'
-import { readKeys } from './late-keys.ts'
+import { readKeys } from './key-reading.ts'
 
 interface KeyScannerContext {
   readonly fetchPath: FetchSessionDependencies

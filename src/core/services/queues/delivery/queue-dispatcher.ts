@@ -10,9 +10,8 @@ import { buildLeaseId } from '../machine/lease-name.ts'
 import { lowerBound } from '../machine/sorted-numbers.ts'
 import type { QueueState } from '../machine/queue.ts'
 import type { LeaseOptions, QueueId } from '../machine/commands.ts'
-import { FetchWaitList } from '../../../data/contracts/index.ts'
+import { type FetchRefusal, FetchWaitList } from '../../../data/contracts/index.ts'
 import type { LeasedPartitionRecords, QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from '../requests.ts'
-import { findResumePositions, readDeferredKeys } from './deferred-keys.ts'
 import { generateLeaseId } from '../lease-name.ts'
 import {
   type LeaseCandidates,
@@ -23,9 +22,10 @@ import type { ResultsMonitor } from '../results/results-monitor.ts'
 import type { RewindingQueueOperations } from './truncation-detector.ts'
 import type { QueueTurns } from '../scheduling/queue-turns.ts'
 import { ALL_KEYS_HASH } from '../machine/served-times.ts'
-import { classLackingKeys, readKeys } from './late-keys.ts'
+import { classLackingKeys, lacksKeys, readLackingKeys } from './key-reading.ts'
 import type { SelectionOptions } from '../scheduling/scheduler.ts'
 import { isTopicCompacted } from './absence.ts'
+import { findAtMostOnceConflict } from '../machine/leasing.ts'
 
 export interface QueueDispatcherContext extends QueueRecordPrefetcherContext {
   readonly timers: Timers
@@ -33,7 +33,6 @@ export interface QueueDispatcherContext extends QueueRecordPrefetcherContext {
   readonly events: EventLogger
   readonly random: Random
   readonly results: ResultsMonitor
-  isUpToDate(): Promise<boolean>
 }
 
 export interface QueueOperationsForDispatcher extends RewindingQueueOperations {
@@ -52,14 +51,11 @@ const RECEIVERS_PER_ROUND = 64
 const READ_RETRY_INTERVAL_MS = 1_000
 /** Delay before the next round if records were skipped and the queue's new position could not be stored. */
 const REOPEN_DELAY_MS = 100
-const NO_PARTS: readonly LeasedPartitionRecords[] = []
 
 /** A pending receive request. It first waits for records, and then waits until their leases are committed. */
 interface Receiver {
   readonly ask: QueueReceiveRequest
   readonly respond: (respond: QueueDelivery | QueueServiceRefusal) => void
-  /** Whether the request has been completed or its client has disconnected. */
-  isFinished: boolean
 }
 
 export class QueueDispatcher {
@@ -68,15 +64,11 @@ export class QueueDispatcher {
   readonly #coordinator: QueueOperationsForDispatcher
   /** Whether a fair queue has more to read ahead, which it does even without receivers. */
   #isBehind = false
-  #receivers: Receiver[] = []
-  /** The receivers that the current round has taken from `#receivers`. */
-  #serving: readonly Receiver[] = []
+  /** The receivers that have no response yet, in arrival order. */
+  readonly #receivers = new Set<Receiver>()
   readonly #waitList = new FetchWaitList()
   #source: QueueRecordPrefetcher | null = null
-  /** The value of `queue.rewinds` at the start of the current round. */
-  #roundRewinds = 0
   #isRunning = false
-  #wakeCount = 0
 
   constructor(name: QueueId, coordinator: QueueOperationsForDispatcher, context: QueueDispatcherContext) {
     this.#name = name
@@ -91,10 +83,10 @@ export class QueueDispatcher {
 
   receive(ask: QueueReceiveRequest): Promise<QueueDelivery | QueueServiceRefusal> {
     return new Promise((resolve) => {
-      const receiver: Receiver = { ask, respond: resolve, isFinished: false }
-      this.#receivers.push(receiver)
+      const receiver: Receiver = { ask, respond: resolve }
+      this.#receivers.add(receiver)
       ask.onPark(() => {
-        this.#respond(receiver, this.#delivery(NO_PARTS))
+        this.#respond(receiver, this.#delivery())
         this.wake()
       })
       if (this.#isRunning) this.wake()
@@ -104,7 +96,6 @@ export class QueueDispatcher {
 
   /** Wakes the dispatcher because records may have become ready or the queue was deleted. */
   wake(): void {
-    this.#wakeCount++
     this.#context.fetchPath.waiting.wake(this.#waitList)
   }
 
@@ -116,38 +107,24 @@ export class QueueDispatcher {
 
   async #run(): Promise<void> {
     this.#isRunning = true
-    try {
-      for (;;) {
-        this.#receivers = this.#receivers.filter(({ isFinished }) => !isFinished)
-        if (this.#receivers.length === 0 && !this.#isBehind) break
-        this.#isBehind = false
-        const refusal = await this.#round()
-        if (refusal !== null) this.#rejectAll(refusal)
-        // Yield, because a round may read many records without finding any to deliver.
-        if (this.#receivers.length > 0) await this.#context.fetchPath.waiting.yieldToEventLoop()
-      }
-    } catch (error) {
-      this.#context.events.error('queue-task-failed', { queue: this.#name.queue, task: 'delivery', why: String(error) })
-      this.#receivers.push(...this.#serving)
-      this.#rejectAll({ kind: 'undecidable', why: String(error) })
-      this.close()
+    while (this.#receivers.size > 0 || this.#isBehind) {
+      this.#isBehind = false
+      const refusal = await this.#round().catch((error: unknown) => this.#fail(String(error)))
+      if (refusal !== null) for (const receiver of this.#receivers) this.#respond(receiver, refusal)
+      // Yield, because a round may read many records without finding any to deliver.
+      if (this.#receivers.size > 0) await this.#context.fetchPath.waiting.yieldToEventLoop()
     }
-    this.#serving = []
     this.#isRunning = false
   }
 
+  #fail(why: string): QueueServiceRefusal {
+    this.#context.events.error('queue-task-failed', { queue: this.#name.queue, task: 'delivery', why })
+    this.close()
+    return { kind: 'undecidable', why }
+  }
+
   #respond(receiver: Receiver, response: QueueDelivery | QueueServiceRefusal): void {
-    receiver.isFinished = true
-    receiver.respond(response)
-  }
-
-  #rejectAll(refusal: QueueServiceRefusal): void {
-    for (const receiver of this.#receivers.splice(0)) this.#respond(receiver, refusal)
-  }
-
-  #rejectAtMostOnce(refusal: QueueServiceRefusal): void {
-    for (const receiver of this.#receivers) if (receiver.ask.isDone) this.#respond(receiver, refusal)
-    this.#receivers = this.#receivers.filter(({ ask }) => !ask.isDone)
+    if (this.#receivers.delete(receiver)) receiver.respond(response)
   }
 
   // --- delivery rounds -----------------------------------------------------------------------------------------------
@@ -155,221 +132,174 @@ export class QueueDispatcher {
   /** Runs one round. Resolves to an error if no receiver can be served, or otherwise to null. */
   async #round(): Promise<QueueServiceRefusal | null> {
     const queue = this.#coordinator.queue(this.#name)
+    const source = this.#source
+    // A recreated, reloaded or rewound queue may have different positions, so reopen the prefetcher.
+    if (queue === null || source?.queue !== queue || source.rewinds !== queue.rewinds) return this.#reopen(queue)
+    const cut = source.findTruncation()
+    if (cut !== null) {
+      this.close()
+      const log = await this.#coordinator.rewindIfTruncated(queue, cut.partition, cut.offset)
+      return log === 'unknown' ? { kind: 'coordinator-loading' } : null
+    }
+    const keys = lacksKeys(queue) ? await this.#completeKeys(queue) : 'complete'
+    const refusal = this.#mayReadAhead(queue) ? await this.#readAhead(source) : null
+    if (refusal !== null || this.#source !== source || this.#coordinator.queue(this.#name) !== queue) return refusal
+    const conflict = findAtMostOnceConflict(queue)
+    if (conflict !== null) for (const one of this.#receivers) if (one.ask.isDone) this.#respond(one, conflict)
+    if (this.#receivers.size === 0) return null
+    const nowMs = this.#context.timers.nowMs()
+    const retryAtMs = nowMs + READ_RETRY_INTERVAL_MS
+    // A lease whose key is unknown would not count toward the limit of that key.
+    if (keys !== 'complete' && queue.partitions.values().some((at) => classLackingKeys(queue, at) === 'leasedUnkeyed'))
+      return keys === 'advanced' ? null : this.#park(retryAtMs)
+    if (this.#context.results.holdsDeliveries(queue)) return this.#park(retryAtMs)
+    const turns = this.#coordinator.turnsOf(queue)
+    const tokens = turns.rate.available(ALL_KEYS_HASH, nowMs)
+    let allowance = Math.min(queue.leasableCount, tokens)
+    if (allowance === 0) return this.#park(tokens === 0 ? turns.rate.nextTokenAtMs(ALL_KEYS_HASH, nowMs) : Infinity)
+    const receivers = this.#receivers.values().take(RECEIVERS_PER_ROUND).toArray()
+    const skipping = receivers.find(({ ask }) => ask.skipped !== undefined)?.ask.skipped
+    const wakesBefore = this.#waitList.wakeCount
+    source.syncWithQueue()
+    source.selected = turns.select({ ...selectionOptionsOf(receivers, allowance), isSkipped: skipping?.has }, nowMs)
+    const leasing: Promise<QueueServiceRefusal | null>[] = []
+    for (const receiver of receivers) {
+      const found = await this.#findFor(receiver.ask, source, Math.min(receiver.ask.recordsMax, allowance))
+      // No records are available for the later receivers either.
+      if (found.length === 0) break
+      for (const { take, slice } of found) allowance -= Math.min(countUnexpired(slice), take.recordsMax)
+      leasing.push(this.#lease(receiver, source, found, nowMs))
+    }
+    if (leasing.length > 0) return (await Promise.all(leasing)).find((one) => one !== null) ?? null
+    if ((keys !== 'failed' && lacksKeys(queue)) || source.findTruncation() !== null) return null
+    // Store the offset that follows the skipped records as the queue's position, so that those records count as
+    // processed.
+    const storing: Promise<unknown>[] = []
+    for (let skipped; (skipped = source.takeSkipped()) !== null;) storing.push(this.#propose(source, skipped))
+    await Promise.all(storing)
+    // Records may have become ready since they were selected.
+    if (this.#waitList.wakeCount !== wakesBefore) this.#expireReceivers(receivers)
+    if (queue.rewinds !== source.rewinds || this.#waitList.wakeCount !== wakesBefore) return null
+    skipping?.onNoOthers()
+    if (this.#source !== source) return this.#park(this.#context.timers.nowMs() + REOPEN_DELAY_MS)
+    // Nothing wakes a full queue when another queue frees memory.
+    const mustRetry = keys === 'failed' || source.hasUnreadable || source.full.size > 0
+    const untilMs = Math.min(turns.wakeAtMs, mustRetry ? retryAtMs : Infinity)
+    return this.#closeOn(source.session.problemOfAll) ?? this.#park(untilMs, source)
+  }
+
+  /** Opens the prefetcher at the queue's positions, and then runs the round. */
+  async #reopen(queue: QueueState | null): Promise<QueueServiceRefusal | null> {
+    this.close()
     if (queue === null) {
       // `describe` waits for the coordinator to load. It then finds the queue, or reports that it is unknown or
       // coordinated by another broker.
       const known = await this.#coordinator.submit({ kind: 'describe', ...this.#name })
       return known.kind === 'described' ? null : known
     }
-    // A recreated, reloaded or rewound queue may have different positions, so reopen the prefetcher.
-    if (this.#source?.queue !== queue || this.#source.rewinds !== queue.rewinds) this.close()
-    this.#roundRewinds = queue.rewinds
-    const source = this.#source ?? (await QueueRecordPrefetcher.open(queue, this.#context, this.#waitList))
-    if (!(source instanceof QueueRecordPrefetcher)) return { kind: 'unreadable', refusal: source }
+    const route = this.#context.fetchPath.route(this.#name.topicId)
+    if (route === null) return this.#closeOn({ kind: 'loading' })
+    const source = new QueueRecordPrefetcher(queue, route, this.#context, this.#waitList)
+    const refusal = await source.open(route)
     this.#source = source
-    if (source.rewinds !== queue.rewinds) return null
-    if (source.findTruncation() !== null) return this.#truncate(source)
-    const resumed = findResumePositions(queue).length > 0 ? await this.#resumeKeys(queue) : 'none'
-    const refusal = this.#mayReadAhead(queue) ? await this.#readAhead(queue, source) : null
-    const keyed = queue.record?.settings.fair === true ? await this.#learnKeys(queue) : 'none'
-    if (refusal !== null || this.#source !== source || this.#receivers.length === 0) return refusal
-    if (queue.record === null || this.#coordinator.queue(this.#name) !== queue) return null
-    const { settings } = queue.record
-    if (settings.results !== null) this.#rejectAtMostOnce({ kind: 'results-need-ack', queue: this.#name.queue })
-    if (settings.inFlightPerKeyMax !== null)
-      this.#rejectAtMostOnce({
-        kind: 'key-limit-conflict',
-        queue: this.#name.queue,
-        setting: 'inFlightPerKeyMax',
-        conflict: 'ack-now',
-      })
-    // A lease whose key is unknown would not count toward the limit of that key.
-    const hasUncountedLeases =
-      keyed !== 'none' && queue.partitions.values().some((at) => classLackingKeys(queue, at) === 'leasedUnkeyed')
-    if (hasUncountedLeases && keyed === 'advanced') return null
-    if (hasUncountedLeases || this.#context.results.holdsDeliveries(queue))
-      return this.#parkUntilAllowed(this.#context.timers.nowMs() + READ_RETRY_INTERVAL_MS)
-    const turns = this.#coordinator.turnsOf(queue)
-    const nowMs = this.#context.timers.nowMs()
-    const tokens = turns.rate.available(ALL_KEYS_HASH, nowMs)
-    let allowance = Math.min(queue.leasableCount, tokens)
-    if (allowance === 0)
-      return this.#parkUntilAllowed(tokens === 0 ? turns.rate.nextTokenAtMs(ALL_KEYS_HASH, nowMs) : Infinity)
-    const receivers = (this.#serving = this.#receivers.splice(0, RECEIVERS_PER_ROUND))
-    const skipping = receivers.find(({ ask }) => ask.skipped !== undefined)?.ask.skipped
-    const wakesBefore = this.#wakeCount
-    source.syncWithQueue(queue, settings)
-    source.setReady(turns.select({ ...selectionOptionsOf(receivers, allowance), isSkipped: skipping?.has }, nowMs))
-    const leasing: Promise<QueueServiceRefusal | null>[] = []
-    for (const [i, receiver] of receivers.entries()) {
-      const found = await this.#findFor(receiver, source, allowance)
-      if (found.length === 0) {
-        // No records are available for the later receivers either.
-        this.#receivers.unshift(...receivers.slice(i))
-        break
-      }
-      for (const { count, recordsMax: countMax } of found) allowance -= Math.min(count, countMax)
-      leasing.push(this.#lease(receiver, queue, settings.leaseMs, found, nowMs))
-    }
-    if (leasing.length > 0) return (await Promise.all(leasing)).find((refusal) => refusal !== null) ?? null
-    if (resumed === 'advanced' || (resumed === 'none' && findResumePositions(queue).length > 0)) return null
-    if (keyed === 'advanced' || source.findTruncation() !== null) return null
-    // Store the offset that follows the skipped records as the queue's position, so that those records count as
-    // processed.
-    await Promise.all(source.takeSkipped().map((skipped) => this.#propose(queue, skipped)))
-    // Records may have become ready since they were selected.
-    if (this.#wakeCount !== wakesBefore) this.#expireReceivers(receivers)
-    if (queue.rewinds !== this.#roundRewinds || this.#wakeCount !== wakesBefore) return null
-    skipping?.onNoOthers()
-    return this.#source === source
-      ? this.#park(source, resumed === 'failed' || keyed === 'failed')
-      : this.#parkUntilAllowed(this.#context.timers.nowMs() + REOPEN_DELAY_MS)
+    return this.#closeOn(refusal) ?? this.#round()
   }
 
-  /** Stores the keys of the next records that the queue read before it became fair. */
-  async #learnKeys(queue: QueueState): Promise<'none' | 'advanced' | 'failed'> {
-    let outcome: 'none' | 'advanced' | 'failed' = 'none'
-    for (const at of queue.partitions.values()) {
-      const kind = classLackingKeys(queue, at)
-      if (kind === null) continue
-      const command = await readKeys(
-        this.#context.fetchPath,
-        queue,
-        at.partition,
-        at.offsetsIn(kind, limits.QUEUE_RECORDS_MAX),
-      )
-      if (command !== null && (await this.#coordinator.submit(command)).kind === 'keys-set') outcome = 'advanced'
-      else if (outcome === 'none') outcome = 'failed'
+  #closeOn(refusal: FetchRefusal | null): QueueServiceRefusal | null {
+    if (refusal !== null) this.close()
+    return refusal && { kind: 'unreadable', refusal }
+  }
+
+  async #completeKeys(queue: QueueState): Promise<'advanced' | 'failed'> {
+    let hasAdvanced = false
+    for await (const command of readLackingKeys(this.#context.fetchPath, queue)) {
+      const reply = command && (await this.#coordinator.submit(command))
+      hasAdvanced ||= reply?.kind === 'taken' || reply?.kind === 'keys-set'
       await this.#context.fetchPath.waiting.yieldToEventLoop()
     }
-    return outcome
-  }
-
-  /** Moves the queue back to where a crash has cut off the log, because new records reuse the offsets from there. */
-  async #truncate(source: QueueRecordPrefetcher): Promise<QueueServiceRefusal | null> {
-    const { partition, offset } = source.findTruncation()!
-    this.close()
-    const log = await this.#coordinator.rewindIfTruncated(source.queue, partition, offset)
-    return log === 'unknown' ? { kind: 'coordinator-loading' } : null
+    return hasAdvanced ? 'advanced' : 'failed'
   }
 
   /** A fair queue must know its waiting keys, and so must a response that is filled by key. */
   #mayReadAhead(queue: QueueState): boolean {
     if (queue.record === null || queue.record.isPurging === true || queue.record.settings.paused) return false
     const { fair, order } = queue.record.settings
-    if (
-      fair ||
-      order !== 'key' ||
-      !this.#receivers.some(({ ask }) => leaseOptionsOf(ask)?.fillsByKey && ask.recordsMax > 1)
+    if (fair || order !== 'key') return fair
+    return (
+      this.#receivers.values().some(({ ask }) => leaseOptionsOf(ask)?.fillsByKey && ask.recordsMax > 1) &&
+      queue.partitions.values().every((at) => at.unacknowledgedCounts.ready < limits.QUEUE_RECORDS_MAX)
     )
-      return fair
-    return queue.partitions
-      .values()
-      .every(({ unacknowledgedCounts }) => unacknowledgedCounts.ready < limits.QUEUE_RECORDS_MAX)
   }
 
   /** Makes the queue track the records that are unread now, as far as time and memory allow. */
-  async #readAhead(queue: QueueState, source: QueueRecordPrefetcher): Promise<QueueServiceRefusal | null> {
+  async #readAhead(source: QueueRecordPrefetcher): Promise<QueueServiceRefusal | null> {
     const { timers, fetchPath } = this.#context
-    const { settings } = queue.record!
-    source.syncWithQueue(queue, settings)
+    const { settings } = source.queue.record!
+    source.syncWithQueue()
     if (settings.fair && !source.readsAhead) return null
     const deadlineMs = timers.nowMs() + READ_AHEAD_MS_MAX
     let left = Math.min(source.unreadCount, settings.fair ? Infinity : limits.QUEUE_RECORDS_MAX)
     while (left > 0 && this.#source === source && !this.#isBehind) {
       const found = await source.findAhead()
       if (found === null) break
-      const result = await this.#propose(queue, found)
+      const result = await this.#propose(source, found)
       if (result !== null && 'kind' in result) return result
-      left -= found.next!.nextOffset - found.next!.from
+      left -= found.take.next!.nextOffset - found.take.next!.from
       if (left > 0) await fetchPath.waiting.yieldToEventLoop()
       this.#isBehind = left > 0 && timers.nowMs() >= deadlineMs
     }
     return null
   }
 
-  /** Reads the next records of each deferred key that can now be resumed, and marks those records as ready. */
-  async #resumeKeys(queue: QueueState): Promise<'none' | 'advanced' | 'failed'> {
-    let outcome: 'none' | 'advanced' | 'failed' = 'none'
-    const readUntil = new Map<number, number>()
-    for (const position of findResumePositions(queue)) {
-      if (position.offset < (readUntil.get(position.partition) ?? 0)) continue
-      const command = await readDeferredKeys(this.#context.fetchPath, queue, position)
-      readUntil.set(position.partition, command?.nextOffset ?? position.offset + 1)
-      const reply = command === null ? null : await this.#coordinator.submit(command)
-      if (reply?.kind === 'taken') outcome = 'advanced'
-      else if (outcome === 'none') outcome = 'failed'
-      await this.#context.fetchPath.waiting.yieldToEventLoop()
-    }
-    return outcome
-  }
-
   async #findFor(
-    { ask }: Receiver,
+    ask: QueueReceiveRequest,
     source: QueueRecordPrefetcher,
-    allowance: number,
-  ): Promise<readonly LeaseCandidates[]> {
+    countMax: number,
+  ): Promise<LeaseCandidates[]> {
+    const turns = this.#coordinator.turnsOf(source.queue)
     const all: LeaseCandidates[] = []
-    const countMax = Math.min(ask.recordsMax, allowance)
-    let recordsMax = countMax
     // Always allow at least one record.
-    let bytesMax = Math.max(1, ask.bytesMax)
-    while (recordsMax > 0 && bytesMax > 0) {
-      const found = await this.#findMore(source, recordsMax, bytesMax, recordsMax === countMax)
+    for (let left = countMax, bytesLeft = Math.max(1, ask.bytesMax); left > 0 && bytesLeft > 0;) {
+      if (turns.prefersUnread) await source.waitForRemoteRecords()
+      let found = turns.prefersUnread ? await source.findUnread(left, bytesLeft) : null
+      turns.prefersUnread = found !== null && !source.readsAhead
+      found ??= await source.findReady(left, bytesLeft, left === countMax)
+      found ??= await source.findUnread(left, bytesLeft)
       if (found === null) break
       all.push(found)
+      const count = countUnexpired(found.slice)
       // Submit expired records before reading more, because their number is unbounded.
-      if (found.isAlone || found.recordsMax === 0 || (found.count === 0 && found.expired.length > 0)) break
-      recordsMax -= found.count
-      bytesMax -= found.bytes
+      if (found.isAlone || found.take.recordsMax === 0 || (count === 0 && found.slice.expired.length > 0)) break
+      left -= count
+      bytesLeft -= found.slice.bytes
     }
     return all
   }
 
-  async #findMore(
-    source: QueueRecordPrefetcher,
-    recordsMax: number,
-    bytesMax: number,
-    isFirst: boolean,
-  ): Promise<LeaseCandidates | null> {
-    const turns = this.#coordinator.turnsOf(source.queue)
-    if (turns.prefersUnread) {
-      turns.prefersUnread = false
-      await source.waitForRemoteRecords()
-      const unread = await source.findUnread(recordsMax, bytesMax)
-      turns.prefersUnread = unread !== null && !source.readsAhead
-      if (unread !== null) return unread
-    }
-    return (await source.findReady(recordsMax, bytesMax, isFirst)) ?? source.findUnread(recordsMax, bytesMax)
-  }
-
-  /** Commits the leases and sends the records to the receiver. Requeues the receiver if nothing was leased. */
+  /** Commits the leases and sends the records to the receiver. The receiver keeps its place if nothing was leased. */
   async #lease(
     receiver: Receiver,
-    queue: QueueState,
-    defaultLeaseMs: number,
+    source: QueueRecordPrefetcher,
     all: readonly LeaseCandidates[],
     roundAtMs: number,
   ): Promise<QueueServiceRefusal | null> {
-    const ask = { ...receiver.ask, leaseMs: receiver.ask.leaseMs ?? defaultLeaseMs }
-    const parts: LeasedPartitionRecords[] = []
-    let refusal: QueueServiceRefusal | null = null
-    for (const result of await Promise.all(all.map((found) => this.#propose(queue, found, ask)))) {
-      if (result === null) continue
-      if ('kind' in result) refusal ??= result
-      else parts.push(result)
-    }
+    const { queue } = source
+    const results = await Promise.all(all.map((found) => this.#propose(source, found, receiver.ask)))
+    const parts = results.filter((result) => result !== null && 'attempts' in result)
     for (const { attempts } of parts)
       this.#coordinator.turnsOf(queue).rate.consume(ALL_KEYS_HASH, attempts.size, roundAtMs)
-    this.#source?.reportLeaseResult(parts.length > 0)
-    if (receiver.isFinished) await this.#releaseLeases(parts)
-    else if (parts.length === 0) this.#receivers.unshift(receiver)
-    else {
+    source.reportLeaseResult(parts.length > 0)
+    if (!this.#receivers.has(receiver)) await this.#releaseLeases(parts)
+    else if (parts.length > 0) {
       const isAlone = all.some((found) => found.isAlone)
       // A coordinator that has closed meanwhile no longer returns the queue, but the leases stay valid.
-      this.#respond(receiver, this.#delivery(queue.rotatesKeys ? parts : inOffsetOrder(parts), isAlone, queue))
+      this.#respond(receiver, {
+        ...this.#delivery(queue),
+        parts: queue.rotatesKeys ? parts : inOffsetOrder(parts),
+        isAlone,
+      })
     }
-    return refusal
+    return results.find((result) => result !== null && 'kind' in result) ?? null
   }
 
   /**
@@ -377,39 +307,34 @@ export class QueueDispatcher {
    * leased.
    */
   async #propose(
-    queue: QueueState,
-    { partition, recordsMax, redeliveries, gone, expired, next, logStartOffset, batches }: LeaseCandidates,
+    { queue, rewinds }: QueueRecordPrefetcher,
+    { take, slice: { expired, batches } }: LeaseCandidates,
     ask: Partial<QueueReceiveRequest> = {},
   ): Promise<LeasedPartitionRecords | QueueServiceRefusal | null> {
     // The records were read before a rewind, so other records may have their offsets now.
-    if (queue.rewinds !== this.#roundRewinds) return null
-    const { leaseMs = 0, isDone = false, perKeyMax = 1 } = ask
+    if (queue.rewinds !== rewinds || queue.record === null) return null
+    const { partition, redeliveries, next } = take
+    const { isDone = false, perKeyMax = 1 } = ask
+    const leaseMs = ask.leaseMs ?? queue.record.settings.leaseMs
     const before = redeliveries.map((offset) => queue.partitions.get(partition)?.at(offset))
     const lease = buildLeaseId(queue, partition, generateLeaseId(this.#context.random))
     const leasedUntil = this.#context.clock.now() + leaseMs
-    const taking = { partition, lease, leaseMs, isDone, recordsMax, redeliveries, gone, expired, next, logStartOffset }
-    const reply = await this.#coordinator.submit({
-      kind: 'take',
-      ...this.#name,
-      ...taking,
-      isCompacted: gone.length > 0 && isTopicCompacted(this.#context.fetchPath, this.#name.topicId),
-      perKeyMax,
-      ...leaseOptionsOf(ask),
-    })
+    const isCompacted = take.gone.length > 0 && isTopicCompacted(this.#context.fetchPath, this.#name.topicId)
+    const terms = { lease, leaseMs, isDone, perKeyMax, expired, isCompacted, ...leaseOptionsOf(ask) }
+    const reply = await this.#coordinator.submit({ kind: 'take', ...this.#name, ...take, ...terms })
     // The prefetcher's position no longer matches the state machine, so it must be reopened.
     if (reply.kind !== 'taken' || (next !== null && reply.nextOffset !== next.nextOffset)) this.close()
     if (reply.kind !== 'taken') return reply.kind === 'moved' ? null : reply
     const turns = this.#coordinator.turnsOf(queue)
-    if (next !== null && (reply.records.length > 0 || recordsMax === 0)) turns.noteUnread()
-    if (reply.records.length === 0) return null
+    if (next !== null && (reply.records.length > 0 || take.recordsMax === 0)) turns.noteUnread()
     const nowMs = this.#context.timers.nowMs()
-    for (const { offset } of next === null ? reply.records : []) {
-      const record = before[lowerBound(redeliveries, offset)]
+    const attempts = new Map<number, number>()
+    for (const { offset, attempt } of reply.records) {
+      attempts.set(offset, attempt)
+      const record = next === null ? before[lowerBound(redeliveries, offset)] : undefined
       if (record !== undefined) turns.noteDelivered(partition, offset, record, nowMs)
     }
-    const attempts = new Map<number, number>()
-    for (const { offset, attempt } of reply.records) attempts.set(offset, attempt)
-    return { partition, lease, leasedUntil, attempts, batches }
+    return attempts.size === 0 ? null : { partition, lease, leasedUntil, attempts, batches }
   }
 
   async #releaseLeases(parts: readonly LeasedPartitionRecords[]): Promise<void> {
@@ -420,65 +345,46 @@ export class QueueDispatcher {
     }
   }
 
-  /**
-   * Waits until records may be available. Pass `mustRetry` if some records could not be read. The wait then ends in
-   * time to retry the read.
-   */
-  async #park(source: QueueRecordPrefetcher, mustRetry: boolean): Promise<QueueServiceRefusal | null> {
-    const { problem } = source
-    if (problem !== null) {
-      this.close()
-      return { kind: 'unreadable', refusal: problem }
-    }
-    const tokenAtMs = this.#coordinator.turnsOf(source.queue).wakeAtMs
-    // Nothing wakes a full queue when another queue frees memory.
-    const retryAtMs =
-      mustRetry || source.hasUnread || source.full.size > 0
-        ? this.#context.timers.nowMs() + READ_RETRY_INTERVAL_MS
-        : Infinity
-    const deadlineMs = this.#expireReceivers()
-    if (deadlineMs === null) return null
-    return (await source.wait(Math.min(deadlineMs, retryAtMs, tokenAtMs))) === 'closing' ? { kind: 'closing' } : null
+  /** Waits until the queue's state changes or until `untilMs`. New records end the wait only if `source` is given. */
+  async #park(untilMs: number, source?: QueueRecordPrefetcher): Promise<QueueServiceRefusal | null> {
+    const endMs = Math.min(untilMs, this.#expireReceivers(this.#receivers))
+    if (this.#receivers.size === 0) return null
+    const waking =
+      source?.session.wait(endMs) ?? this.#context.fetchPath.waiting.wait([this.#waitList], endMs, () => {})
+    return (await waking) === 'closing' ? { kind: 'closing' } : null
   }
 
-  /** Waits until the queue's state changes or until `allowedAtMs`. New records do not end the wait. */
-  async #parkUntilAllowed(allowedAtMs: number): Promise<QueueServiceRefusal | null> {
-    const deadlineMs = this.#expireReceivers()
-    if (deadlineMs === null) return null
-    const { waiting } = this.#context.fetchPath
-    const reason = await waiting.wait([this.#waitList], Math.min(deadlineMs, allowedAtMs), () => {})
-    return reason === 'closing' ? { kind: 'closing' } : null
-  }
-
-  /**
-   * Sends empty responses to receivers whose deadline has passed. Returns the earliest remaining deadline, or null if
-   * no receiver is left.
-   */
-  #expireReceivers(receivers = this.#receivers): number | null {
+  /** Sends empty responses to receivers whose deadline has passed. Returns the earliest remaining deadline. */
+  #expireReceivers(receivers: Iterable<Receiver>): number {
     const nowMs = this.#context.timers.nowMs()
-    let deadlineMs: number | null = null
+    let deadlineMs = Infinity
     for (const receiver of receivers) {
-      if (receiver.ask.deadlineMs <= nowMs) this.#respond(receiver, this.#delivery(NO_PARTS))
-      else if (!receiver.isFinished) deadlineMs = Math.min(deadlineMs ?? Infinity, receiver.ask.deadlineMs)
+      if (receiver.ask.deadlineMs <= nowMs) this.#respond(receiver, this.#delivery())
+      else deadlineMs = Math.min(deadlineMs, receiver.ask.deadlineMs)
     }
     return deadlineMs
   }
 
-  #delivery(
-    parts: readonly LeasedPartitionRecords[],
-    isAlone = false,
-    queue: QueueState | null = this.#coordinator.queue(this.#name),
-  ): QueueDelivery {
+  #delivery(queue = this.#coordinator.queue(this.#name)): QueueDelivery {
     const source = this.#source
-    let ready = queue === null || source === null ? 0 : source.backlogOf(queue)
+    let ready = source?.unreadCount ?? 0
     let waiting = 0
-    for (const { unacknowledgedCounts } of queue?.partitions.values() ?? []) {
+    for (const { partition, deferred, unacknowledgedCounts } of queue?.partitions.values() ?? []) {
+      if (source?.full.has(partition) === false) for (const { count } of deferred) ready += count
       ready += unacknowledgedCounts.ready
       waiting += unacknowledgedCounts.waiting
     }
     const storesResults = (queue?.record?.settings.results ?? null) !== null
     const full = [...(source?.full ?? [])]
-    return { kind: 'delivery', parts, full, ready, waiting, isAlone, ...(storesResults && { storesResults }) }
+    return {
+      kind: 'delivery',
+      parts: [],
+      full,
+      ready,
+      waiting,
+      isAlone: false,
+      ...(storesResults && { storesResults }),
+    }
   }
 }
 
@@ -491,6 +397,10 @@ function inOffsetOrder(parts: readonly LeasedPartitionRecords[]): readonly Lease
   )
 }
 
+function countUnexpired({ offsets, expired }: LeaseCandidates['slice']): number {
+  return offsets.length - expired.length
+}
+
 function leaseOptionsOf({ receiver }: Partial<QueueReceiveRequest>): LeaseOptions | null {
   return receiver?.transport === 'sqs' ? SQS_LEASE_OPTIONS : null
 }
@@ -499,11 +409,9 @@ function leaseOptionsOf({ receiver }: Partial<QueueReceiveRequest>): LeaseOption
 function selectionOptionsOf(receivers: readonly Receiver[], allowance: number): SelectionOptions {
   const counts = receivers.map(({ ask }) => ask.recordsMax)
   const options = new Set(receivers.map(({ ask }) => leaseOptionsOf(ask)))
+  const total = counts.reduce((sum, count) => sum + count, 0)
   return {
-    limit: Math.min(
-      allowance,
-      counts.reduce((sum, count) => sum + count, 0),
-    ),
+    limit: Math.min(allowance, total),
     perKeyMax: Math.max(1, ...receivers.map(({ ask }) => ask.perKeyMax ?? 1)),
     turnLength: Math.ceil(Math.min(allowance, ...counts) / TURNS_PER_RESPONSE_MIN),
     ...(options.size === 1 && [...options][0]),

@@ -34,8 +34,8 @@ export async function fetchTruncation(
 }
 
 /** Returns the first offset of a read that is newer than the cancellations at or after it, or infinity. */
-export function findReusedOffset(at: QueuePartition | undefined, slicer: RecordSlicer): number {
-  if (at?.cancelledEpoch === undefined) return Infinity
+export function findReusedOffset(at: QueuePartition | undefined, slicer: RecordSlicer | undefined): number {
+  if (at?.cancelledEpoch === undefined || slicer === undefined) return Infinity
   const offset = Math.max(slicer.fromOffset, slicer.endOfEpoch(at.cancelledEpoch))
   return offset < at.cancelled.end ? offset : Infinity
 }

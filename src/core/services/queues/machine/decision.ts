@@ -27,6 +27,7 @@ export type QueueFeature =
   | 'storedBulkOperations'
   | 'queuePositionEpochs'
   | 'storedRates'
+  | 'blockPatches'
   | 'jobOutcomes'
 
 /** The circumstances under which a command is decided. */

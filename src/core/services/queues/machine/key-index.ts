@@ -47,18 +47,19 @@ export interface KeyBacklog {
 
 export class KeyIndex {
   readonly all = new Map<number, KeyBacklog>()
-  /** The keys with ready records, by their number of leased records. Each set is in the order of the keys' turns. */
+  /**
+   * The unthrottled keys with ready records, by their number of leased records. Each set is in the order of the keys' turns.
+   * With key order, it has the keys with an offset in `headsIn`, all under 0.
+   */
   readonly turns = new Map<number, Set<KeyBacklog>>()
-  /** The keys that have an offset in `headsIn` and are not throttled, in the order of their turns. */
-  readonly unblocked = new Set<KeyBacklog>()
   readonly #heads = new Map<number, Heads>()
   #isOrdered = false
 
-  /** Chooses whether to maintain `unblocked` and `headsIn`, which key order needs, or else `turns`. */
+  /** Chooses whether to maintain `headsIn`, which key order needs. */
   setOrdered(isOrdered: boolean): void {
     if (isOrdered === this.#isOrdered) return
     this.#isOrdered = isOrdered
-    for (const index of [this.turns, this.unblocked, this.#heads]) index.clear()
+    for (const index of [this.turns, this.#heads]) index.clear()
     for (const key of this.all.values()) {
       key.level = null
       for (const lane of key.lanes) lane.head = null
@@ -69,11 +70,6 @@ export class KeyIndex {
   setThrottled(key: KeyBacklog, isThrottled: boolean): void {
     key.isThrottled = isThrottled
     this.#update(key, false)
-  }
-
-  #update(key: KeyBacklog, wasServed: boolean): void {
-    if (this.#isOrdered) this.#updateHeads(key, wasServed)
-    else this.#updateTurn(key, wasServed)
   }
 
   /** Applies the change of one block, which `partition` must already contain. */
@@ -107,19 +103,18 @@ export class KeyIndex {
       key.readyBefore = key.ready
       changed.push(key)
     }
-    if (state === 'ready') key.ready += sign * count
-    else if (state === 'leased') key.leased += sign * count
-    else key.waiting += sign * count
+    key[state] += sign * count
     updateLane(openLane(key, partition), run, sign > 0)
   }
 
-  #updateHeads(key: KeyBacklog, wasServed: boolean): void {
+  /** Returns whether the key has a head. */
+  #updateHeads(key: KeyBacklog): boolean {
     let hasHead = false
     for (const lane of key.lanes) {
       const first = lane.offsets.at(0)
       const isReady = first !== undefined && key.ready > 0 && lane.partition.at(first)?.state === 'ready'
       const head = isReady && (key.leased === 0 || wasReturned(key, lane)) ? first : null
-      hasHead ||= head !== null && !key.isThrottled
+      hasHead ||= head !== null
       const isHeadReturning = head !== null && lane.returning[0] === head
       if (head === lane.head && isHeadReturning === lane.isHeadReturning) continue
       const { fresh, returning } = this.headsIn(lane.partition.partition)
@@ -128,12 +123,12 @@ export class KeyIndex {
       lane.head = head
       lane.isHeadReturning = isHeadReturning
     }
-    if (!hasHead || wasServed) this.unblocked.delete(key)
-    if (hasHead) this.unblocked.add(key)
+    return hasHead
   }
 
-  #updateTurn(key: KeyBacklog, wasServed: boolean): void {
-    const level = key.ready > 0 && !key.isThrottled ? key.leased : null
+  #update(key: KeyBacklog, wasServed: boolean): void {
+    const hasTurn = (this.#isOrdered ? this.#updateHeads(key) : key.ready > 0) && !key.isThrottled
+    const level = hasTurn ? (this.#isOrdered ? 0 : key.leased) : null
     if (level === key.level && !wasServed) return
     if (key.level !== null) {
       const keys = this.turns.get(key.level)!

@@ -4,7 +4,7 @@
 // crash loses these recent leases, and their records become ready as if they had not been delivered.
 
 import { isBugInjected, limits, isPartitionRemoved } from '../../../foundation/base/index.ts'
-import type { NextDeliverableRecords, LeaseRecordsCommand, LeasedRecord } from './commands.ts'
+import type { NextDeliverableRecords, LeaseRecordsCommand, LeasedRecord, QueueRefusal } from './commands.ts'
 import type { DecisionContext, QueueDecision } from './decision.ts'
 import { isUnexplainedFailure, TTL_EXPIRED_REASON } from './failure-reasons.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
@@ -14,7 +14,7 @@ import { roomForKey } from './deferring.ts'
 import { NO_KEY_HASH } from './key-index.ts'
 import { readyState } from './unacknowledged-record.ts'
 import { earlierSetTest, mayReadPartition } from './set-order.ts'
-import { servedTimeRecords } from './served-times.ts'
+import { beginServedTimes, servedTimeRecords } from './served-times.ts'
 import { removalOfUnread } from './outcomes.ts'
 import { causeOfAbsence, type Removal, removalAt } from './removals.ts'
 
@@ -32,8 +32,7 @@ export function decideLeaseRecords(
   // The records of a removed partition have been counted as lost.
   if (known === undefined && queue.topic !== null && isPartitionRemoved(queue.topic, take.partition)) return MOVED
   if (take.next !== null && take.next.offsets.length > 0 && !mayReadPartition(queue, take.partition)) return MOVED
-  const { results, inFlightPerKeyMax } = queue.record!.settings
-  if (take.isDone && (results !== null || inFlightPerKeyMax !== null)) return MOVED
+  if (take.isDone && findAtMostOnceConflict(queue) !== null) return MOVED
   if (take.next !== null && take.next.keyHashes.length < take.next.offsets.length && queue.needsKeys(take.partition))
     return MOVED
   const recordsMax = Math.min(take.recordsMax, queue.leasableCount)
@@ -68,7 +67,7 @@ export function decideLeaseRecords(
   }
   const storesTimes = taking.taken.length > 0 && context.has('storedRates')
   const times = storesTimes ? servedTimeRecords(queue, taking.deliveredKeys.keys(), context.now) : []
-  records.push(...times)
+  if (times.length > 0) records.push(...beginServedTimes(queue, context.now), ...times)
   return {
     records,
     reply: { kind: 'taken', records: taking.taken, nextOffset },
@@ -78,6 +77,13 @@ export function decideLeaseRecords(
     counts: { completed: take.isDone ? taking.taken.length : 0 },
     removals,
   }
+}
+
+/** Returns why a queue cannot acknowledge its jobs on delivery, or null if it can. */
+export function findAtMostOnceConflict({ name: { queue }, record }: QueueState): QueueRefusal | null {
+  if (record!.settings.results !== null) return { kind: 'results-need-ack', queue }
+  if (record!.settings.inFlightPerKeyMax === null) return null
+  return { kind: 'key-limit-conflict', queue, setting: 'inFlightPerKeyMax', conflict: 'ack-now' }
 }
 
 /** Whether a command leases, skips and removes no record. If its decision is lost, the records are simply read again. */

@@ -9,10 +9,10 @@ import type { QueueState } from './queue.ts'
 import { type QueueSettingsRecord, type QueueRecord } from './records.ts'
 import { ZERO_QUEUE_TOTALS } from './totals.ts'
 import { DEFAULT_QUEUE_SETTINGS } from './settings.ts'
-import { servedTimeTombstones } from './served-times.ts'
+import { lacksRatesSince, servedTimeTombstones } from './served-times.ts'
 
 /** Maximum number of state blocks that one decision deletes. These blocks hold the state of unacknowledged records. */
-const REMOVED_PER_DECISION = 4_000
+const REMOVED_PER_DECISION = 2_000
 /** Maximum interval between checks for the end of a pause, because the wall clock may jump. */
 const PAUSE_CHECK_INTERVAL_MS = 60_000
 
@@ -37,12 +37,18 @@ export function decidePutQueue(
       })
   }
   const skipped = has('jobOutcomes') ? { skippedBefore: Math.floor(now) + 1 } : null
+  const update = (before: QueueSettingsRecord): QueueSettingsRecord => {
+    const after = applyPut(before, put)
+    return has('storedRates') && lacksRatesSince(after) && !lacksRatesSince(before)
+      ? { ...after, ratesSince: 0 }
+      : after
+  }
   if (record !== null) {
     // Workers declare their queue when they start, and an old one must not undo a change of its order.
     const { order } = record.settings
     if ((settings.order ?? order) !== order)
       return rejectQueueCommand({ kind: 'queue-differs', queue: name, setting: 'order' })
-    const changed = { ...applyPut(record, put), ...(selectsMore(merged.tags, record.settings.tags) && skipped) }
+    const changed = { ...update(record), ...(selectsMore(merged.tags, record.settings.tags) && skipped) }
     const isSame = serializeConfiguration(changed) === serializeConfiguration(record)
     // Every setting affects which records are pushed, or when.
     const isPushChanged = !isSame && record.settings.push !== null
@@ -72,7 +78,7 @@ export function decidePutQueue(
     ...(put.compactedEnds && { compactedEnds: put.compactedEnds }),
     ...(put.startsLate === true && starts.some(({ nextOffset }) => nextOffset > 0) && skipped),
   }
-  const created = applyPut(defaults, put)
+  const created = update(defaults)
   const positions = starts.map(({ partition, nextOffset }) => {
     return { kind: 'place', topicId, queue: name, partition, nextOffset } as const
   })

@@ -4,6 +4,7 @@
 
 import { OFFSETS_PER_QUEUE_BLOCK } from './records.ts'
 import { isSameDelivery, rangeOf, type UnacknowledgedOffsetRange } from './unacknowledged-record.ts'
+import type { BlockMask } from './block-patches.ts'
 
 /** Fewer ranges are not worth folding. */
 const FOLDED_RUNS_MIN = 4
@@ -14,6 +15,8 @@ export class UnacknowledgedOffsetBlock {
   readonly block: number
   /** The bits of the record classes that occur in `runs`. */
   classes = 0
+  /** The offsets that the stored patch covers, or null if the block has no patch. */
+  patched: BlockMask | null = null
   /** All ranges or, if the block is folded, one range for each distinct state. */
   #ranges: readonly UnacknowledgedOffsetRange[] = []
   /** If the block is folded, three character codes per range: its start in the block, its length and its state's index. */

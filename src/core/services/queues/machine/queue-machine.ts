@@ -1,5 +1,5 @@
-// The state machine for all queues in one partition of `__queues`. Each record holds the full state of its key and
-// applies independently, so replaying a compacted log produces the same queues.
+// The state machine for all queues in one partition of `__queues`. Each record holds the full state of its key,
+// so replaying a compacted log produces the same queues.
 
 import {
   lossEpochField,
@@ -35,7 +35,7 @@ import { decideBulkStep, decideFailuresDeleted } from './bulk-steps.ts'
 import { decideResumeKeys } from './deferring.ts'
 import { decideLeaseRecords } from './leasing.ts'
 import { countRemovedRecords, countUntouchedRecords } from './removed-partitions.ts'
-import { servedTimeTombstones } from './served-times.ts'
+import { beginServedTimes, servedTimeTombstones } from './served-times.ts'
 import { decideSetKeys } from './late-keys.ts'
 import { listUnfinished } from './unfinished.ts'
 import { summarizeLosses, withOutcomes } from './outcomes.ts'
@@ -68,8 +68,8 @@ export interface QueueTopicLookup extends TopicLayoutLookup {
 }
 
 const NONE: readonly string[] = []
-/** Maximum number of tombstones that one refresh writes. */
-const TOMBSTONES_PER_REFRESH_MAX = 4_000
+/** Maximum number of tombstones that one refresh writes, apart from those of patches. */
+const TOMBSTONES_PER_REFRESH_MAX = 2_000
 /** A refresh rewinds no further partition once it has this many records. */
 const REWOUND_RECORDS_PER_REFRESH_MAX = 100
 
@@ -140,6 +140,19 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   }
 
   decide(command: QueueCommand, now: number): QueueDecision {
+    const decision = this.#decide(command, now)
+    const tombstones: QueueRecord[] = []
+    // A patch is obsolete once its block is stored whole or removed.
+    for (const record of decision.records) {
+      if (record.kind !== 'block' && record.kind !== 'block-removed') continue
+      const { topicId, queue, partition, block } = record
+      if (this.#queues.get(queueKey(record))?.partitions.get(partition)?.blocks.get(block)?.patched)
+        tombstones.push({ kind: 'patch-removed', topicId, queue, partition, block })
+    }
+    return tombstones.length === 0 ? decision : { ...decision, records: [...tombstones, ...decision.records] }
+  }
+
+  #decide(command: QueueCommand, now: number): QueueDecision {
     if (command.kind === 'refresh') return this.#decideRefresh(now)
     if (command.kind === 'list') return { records: [], reply: { kind: 'listed', views: this.views(command.topicId) } }
     if (command.kind === 'list-unfinished')
@@ -325,6 +338,9 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         // Its deferred keys may have blocked a later set.
         if (queue.record !== null) this.#woken.add(queueKey(record))
         return NO_TIMERS
+      case 'patch-removed':
+        return NO_TIMERS
+      case 'patch':
       case 'block': {
         if (record.runs.some(({ state }) => state === 'ready')) this.#woken.add(queueKey(record))
         if (record.runs.some(({ state, lease }) => state === 'dead' && lease !== null))
@@ -419,7 +435,11 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
    * Then rewinds the queues whose topics have lost data.
    */
   #decideRefresh(now: number): QueueDecision {
-    const { topics } = this.#options
+    const { topics, has } = this.#options
+    for (const queue of has('storedRates') ? this.#queues.values() : []) {
+      const begun = beginServedTimes(queue, now)
+      if (begun.length > 0) return { records: begun, reply: { kind: 'refreshed', isMore: true } }
+    }
     const records: QueueRecord[] = []
     for (const queue of this.#queues.values()) {
       const { topicId } = queue.name

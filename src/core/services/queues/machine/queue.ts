@@ -21,8 +21,10 @@ import type { QueueSettings } from './settings.ts'
 import type { QueueTotals } from './totals.ts'
 import type { QueueFeature } from './decision.ts'
 import type { RemovalHistory } from './removals.ts'
+import { applyPatch, type BlockMask } from './block-patches.ts'
 
 type Change = TimerChange<QueueCommand>
+type BlockChange = Pick<QueueBlockRecord, 'partition' | 'block' | 'runs'> & { readonly mask?: BlockMask }
 
 /** After a load, a lease with a stored deadline lasts at least this long, so that its receiver can still settle it. */
 const LEASE_GRACE_MS = 5_000
@@ -79,6 +81,10 @@ export class QueueState {
   /** The local metadata of the queue's topic. Applying a record must not depend on it. */
   get topic(): TopicLayout | null {
     return this.#host.topics?.imageOf?.(this.name.topicId) ?? null
+  }
+
+  get storesPatches(): boolean {
+    return this.#host.has('blockPatches')
   }
 
   get hasNoState(): boolean {
@@ -167,7 +173,7 @@ export class QueueState {
 
   /** Whether keys take turns. A fair queue that has neither keys nor limits for them works like a plain one. */
   get rotatesKeys(): boolean {
-    return this.record!.settings.fair && (this.keys.all.size > 0 || this.hasKeyLimits)
+    return this.record?.settings.fair === true && (this.keys.all.size > 0 || this.hasKeyLimits)
   }
 
   /** Returns the hash to store for a record, given the hash of its key or null if it has none. */
@@ -192,17 +198,20 @@ export class QueueState {
     if (partition.hasNoState) this.partitions.delete(number)
   }
 
-  /** Replaces the contents of a block and returns the timers to start or cancel as a result. */
-  putBlock({ partition: number, block: at, runs }: Pick<QueueBlockRecord, 'partition' | 'block' | 'runs'>): Change[] {
+  /** Replaces or patches a block, and returns the timers to start or cancel as a result. */
+  putBlock({ partition: number, block: at, runs: given, mask }: BlockChange): Change[] {
     const partition = this.partition(number)
     const block = partition.blocks.get(at) ?? new UnacknowledgedOffsetBlock(number, at)
     const before = block.runs
+    const runs = mask === undefined ? given : applyPatch(before, mask, given)
+    block.patched = mask ?? null
     const changes: Change[] = []
     const added: UnacknowledgedOffsetRange[] = []
     const removed: UnacknowledgedOffsetRange[] = []
     let i = 0
     // Most ranges are unchanged, and need no work.
     const after = runs.map((run) => {
+      if (i < before.length && before[i] === run) return before[i++]
       const { offset, count } = run
       while (i < before.length && before[i].offset < offset) removed.push(before[i++])
       if (i < before.length && before[i].offset === offset && before[i].count === count && isSameState(before[i], run))

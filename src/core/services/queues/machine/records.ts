@@ -1,10 +1,11 @@
 // The records of `__queues`, stored as JSON under readable keys. Each record holds the full state of its key and is
-// independent of the order of other keys, so the topic can be compacted.
+// independent of the order of other keys, apart from a patch, so the topic can be compacted.
 //
 //   queue/<topic id>/<queue>                     the settings, and the credentials for push requests
 //   totals/<topic id>/<queue>                    the numbers of completed, failed and lost records
 //   place/<topic id>/<queue>/<partition>         the queue's position and deferred keys in the partition
 //   block/<topic id>/<queue>/<partition>/<n>     the unacknowledged records among the 64 offsets from n × 64
+//   patch/<topic id>/<queue>/<partition>/<n>     the changes to that block since it was stored (see block-patches.ts)
 //   evicted/<topic id>/<queue>/<partition>/<n>   the evicted dead records among the 1,024 offsets from n × 1,024
 //   cancelled/<topic id>/<queue>/<partition>/<n> the cancelled records among the same offsets
 //   removals/<topic id>/<queue>                  the latest losses, expiries and purges
@@ -25,6 +26,7 @@ import { type QueueTotals, QUEUE_TOTALS_SCHEMA } from './totals.ts'
 import { PACKED_BLOCK_SCHEMA, packRuns, unpackRuns } from './packed-runs.ts'
 import { RUN_SCHEMA, type UnacknowledgedOffsetRange } from './unacknowledged-record.ts'
 import { REMOVAL_HISTORY_SCHEMA, type RemovalHistory } from './removals.ts'
+import { type BlockMask, isBlockMask, isWithinMask } from './block-patches.ts'
 
 export type { UnacknowledgedOffsetRange, UnacknowledgedRecord } from './unacknowledged-record.ts'
 
@@ -59,6 +61,7 @@ const QUEUE_SCHEMA = {
   isReordering: optional(oneOf(true)),
   compactedEnds: optional(isOffsetList),
   skippedBefore: optional(isCount),
+  ratesSince: optional(isCount),
   pushCredentials: optional(strictObject(PUSH_CREDENTIALS_SCHEMA)),
 }
 
@@ -74,6 +77,8 @@ export interface QueueSettingsRecord extends QueueId {
   readonly compactedEnds?: PutQueueCommand['compactedEnds']
   /** Older records may have been skipped because of `from` or earlier tags. Stored from feature level 9. */
   readonly skippedBefore?: number
+  /** Deliveries under a low rate before this time have no `ServedTimeRecord`. Stored from feature level 9. */
+  readonly ratesSince?: number
   /**
    * Present if and only if `settings.push` is not null. A record that contains credentials is never returned by a fetch
    * (see fetch/push-credentials.ts).
@@ -124,6 +129,12 @@ export interface QueueBlockRecord extends QueueId, Infer<typeof BLOCK_SCHEMA> {
   readonly block: number
 }
 
+/** Replaces the offsets of `mask` in a block. Stored from feature level 9. */
+interface BlockPatchRecord extends Omit<QueueBlockRecord, 'kind'> {
+  readonly kind: 'patch'
+  readonly mask: BlockMask
+}
+
 /** A page of `OffsetBitmap`, or its tombstone if `bits` is null. `evicted` needs feature level 8, and `cancelled` 9. */
 export interface BitmapPageRecord extends QueueId {
   readonly kind: BitmapKind
@@ -153,6 +164,8 @@ export type QueueRecord =
   | QueueSettingsRecord
   | QueuePositionRecord
   | QueueBlockRecord
+  | BlockPatchRecord
+  | (QueueId & { readonly kind: 'patch-removed'; readonly partition: number; readonly block: number })
   | (QueueId & { readonly kind: 'totals'; readonly totals: QueueTotals })
   | (QueueId & { readonly kind: 'queue-removed' })
   | (QueueId & { readonly kind: 'totals-removed' })
@@ -201,8 +214,16 @@ export const queueRecordCodec = {
     const [partition, block] = numbers.map(Number)
     if (kind === 'queue' && numbers.length === 0) {
       if (value === null) return { kind: 'queue-removed', topicId, queue }
-      const { settings, createdAt, isPurging, isReordering, compactedEnds, skippedBefore, pushCredentials } =
-        parseStoredJson(kind, value, QUEUE_SCHEMA)
+      const {
+        settings,
+        createdAt,
+        isPurging,
+        isReordering,
+        compactedEnds,
+        skippedBefore,
+        ratesSince,
+        pushCredentials,
+      } = parseStoredJson(kind, value, QUEUE_SCHEMA)
       const { push: stored } = settings
       const push = stored && {
         url: stored.url,
@@ -224,6 +245,7 @@ export const queueRecordCodec = {
         ...(isReordering && { isReordering }),
         ...(compactedEnds && { compactedEnds }),
         ...(skippedBefore !== undefined && { skippedBefore }),
+        ...(ratesSince !== undefined && { ratesSince }),
         ...(pushCredentials && { pushCredentials }),
       }
     }
@@ -242,6 +264,14 @@ export const queueRecordCodec = {
         : parseStoredJson(kind, value, BLOCK_SCHEMA).runs
       if (!areWithin(runs, block)) throw new UnreadableRecordError('the offset ranges do not match their block')
       return { kind, topicId, queue, partition, block, runs }
+    }
+    if (kind === 'patch' && numbers.length === 2) {
+      if (value === null) return { kind: 'patch-removed', topicId, queue, partition, block }
+      const { mask, ...packed } = parseStoredJson(kind, value, { ...PACKED_BLOCK_SCHEMA, mask: isBlockMask })
+      const runs = unpackRuns(packed)
+      if (!areWithin(runs, block) || !isWithinMask(runs, mask))
+        throw new UnreadableRecordError('the offset ranges do not match their patch')
+      return { kind, topicId, queue, partition, block, runs, mask }
     }
     if (kind === 'reserved' && numbers.length === 0)
       return { kind, topicId, queue, starts: value && parseStoredJson(kind, value, { starts: isOffsetList }).starts }
@@ -274,6 +304,9 @@ function keyOf(record: QueueRecord): string {
     case 'block':
     case 'block-removed':
       return `block/${name}/${record.partition}/${record.block}`
+    case 'patch':
+    case 'patch-removed':
+      return `patch/${name}/${record.partition}/${record.block}`
     case 'served':
       return `served/${name}/${record.keyHash}`
     case 'removals':
@@ -290,8 +323,13 @@ function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
     case 'queue-removed':
     case 'totals-removed':
     case 'place-removed':
+    case 'patch-removed':
     case 'block-removed':
       return null
+    case 'patch': {
+      const { packed, strings } = packRuns(record.runs)
+      return encoder.encode(JSON.stringify({ packed, strings, mask: record.mask }))
+    }
     case 'served':
       return record.at === null ? null : encoder.encode(JSON.stringify({ at: record.at }))
     case 'reserved':
@@ -304,7 +342,16 @@ function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
     case 'totals':
       return encoder.encode(JSON.stringify(record.totals))
     case 'queue': {
-      const { settings, createdAt, isPurging, isReordering, compactedEnds, skippedBefore, pushCredentials } = record
+      const {
+        settings,
+        createdAt,
+        isPurging,
+        isReordering,
+        compactedEnds,
+        skippedBefore,
+        ratesSince,
+        pushCredentials,
+      } = record
       return encoder.encode(
         JSON.stringify({
           settings: storedQueueSettings(settings),
@@ -313,6 +360,7 @@ function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
           isReordering,
           compactedEnds,
           skippedBefore,
+          ratesSince,
           pushCredentials,
         }),
       )

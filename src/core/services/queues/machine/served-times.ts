@@ -4,7 +4,7 @@
 
 import { NO_KEY_HASH } from './key-index.ts'
 import type { QueueState } from './queue.ts'
-import type { ServedTimeRecord } from './records.ts'
+import type { QueueSettingsRecord, ServedTimeRecord } from './records.ts'
 
 /** Stands for the whole queue, to which `ratePerS` applies. No key has this hash. */
 export const ALL_KEYS_HASH = NO_KEY_HASH + 1
@@ -13,6 +13,20 @@ const EXTRA_REMOVALS = 16
 
 export function isLowRate(ratePerS: number | null): boolean {
   return ratePerS !== null && ratePerS < 1
+}
+
+/** Whether a queue has a low rate, but no `ratesSince`. A stored queue then got that rate below feature level 9. */
+export function lacksRatesSince(record: QueueSettingsRecord | null): boolean {
+  return (
+    record !== null &&
+    record.ratesSince === undefined &&
+    (isLowRate(record.settings.ratePerS) || isLowRate(record.settings.ratePerKeyPerS))
+  )
+}
+
+/** Returns the record that notes when an upgraded queue began to store its times, unless it has that already. */
+export function beginServedTimes({ record }: QueueState, now: number): QueueSettingsRecord[] {
+  return lacksRatesSince(record) ? [{ ...record!, ratesSince: Math.ceil(now) }] : []
 }
 
 /** Returns the records for a delivery of these keys, and removes times that no longer delay anything. */

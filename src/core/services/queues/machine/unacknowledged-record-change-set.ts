@@ -14,6 +14,7 @@ import {
   type QueueRecord,
 } from './records.ts'
 import { isSameState, rangeOf } from './unacknowledged-record.ts'
+import { addToMask, type BlockMask, maskHas } from './block-patches.ts'
 
 /**
  * Size limit for the JSON records of one decision. The last block that is added may exceed this limit, which is safe
@@ -27,11 +28,18 @@ const CHAR_BYTES = 6
 /** Maximum JSON size of a page of a bitmap, including its key. */
 const PAGE_BYTES = 600
 
+/** A patch is stored if it is at most a third of its block and omits this many ranges, which pays for its tombstone. */
+const PATCH_SAVING_MIN = 8
+const ALL_OFFSETS: BlockMask = [0xffff_ffff, 0xffff_ffff]
+
 interface DraftBlock {
   readonly partition: number
   readonly block: number
   readonly slots: (UnacknowledgedRecord | null)[]
   isChanged: boolean
+  /** The offsets that differ from the block as it was last stored whole. */
+  readonly mask: [number, number]
+  readonly runs: readonly UnacknowledgedOffsetRange[]
 }
 
 export class UnacknowledgedRecordChangeSet {
@@ -64,6 +72,7 @@ export class UnacknowledgedRecordChangeSet {
     const block = this.#blockOf(partition, offset)
     if (!block.isChanged) this.#bytes += RUN_BYTES
     block.isChanged = true
+    addToMask(block.mask, offset)
     block.slots[offset % OFFSETS_PER_QUEUE_BLOCK] = owned
     if (owned !== null && owned !== this.#last) this.#bytes += bytesOf(owned)
     this.#last = owned
@@ -96,9 +105,16 @@ export class UnacknowledgedRecordChangeSet {
   records(): QueueRecord[] {
     const { topicId, queue } = this.#queue.name
     const records: QueueRecord[] = []
-    for (const { partition, block, slots, isChanged } of this.#blocks.values()) {
+    for (const { partition, block, slots, isChanged, mask, runs: before } of this.#blocks.values()) {
       if (!isChanged) continue
-      const runs = runsOf(slots, block * OFFSETS_PER_QUEUE_BLOCK)
+      const from = block * OFFSETS_PER_QUEUE_BLOCK
+      const patch =
+        countUntouched(before, mask) >= PATCH_SAVING_MIN && this.#queue.storesPatches ? runsOf(slots, from, mask) : null
+      if (patch !== null && 3 * patch.length <= before.length) {
+        records.push({ kind: 'patch', topicId, queue, partition, block, runs: patch, mask })
+        continue
+      }
+      const runs = runsOf(slots, from, ALL_OFFSETS)
       if (runs.length > 0) records.push({ kind: 'block', topicId, queue, partition, block, runs })
       else if (this.#queue.partitions.get(partition)?.blocks.has(block) === true) {
         records.push({ kind: 'block-removed', topicId, queue, partition, block })
@@ -122,11 +138,12 @@ export class UnacknowledgedRecordChangeSet {
 
   #copy(partition: number, block: number): DraftBlock {
     const slots = new Array<UnacknowledgedRecord | null>(OFFSETS_PER_QUEUE_BLOCK).fill(null)
-    for (const run of this.#queue.partitions.get(partition)?.runsOf(block) ?? []) {
+    const { runs = [], patched } = this.#queue.partitions.get(partition)?.blocks.get(block) ?? {}
+    for (const run of runs) {
       this.#bytes += bytesOf(run)
-      for (let i = 0; i < run.count; i++) slots[(run.offset + i) % OFFSETS_PER_QUEUE_BLOCK] = run
+      for (let i = 0; i < run.count; i++) slots[(run.offset + i) & (OFFSETS_PER_QUEUE_BLOCK - 1)] = run
     }
-    return { partition, block, slots, isChanged: false }
+    return { partition, block, slots, isChanged: false, mask: [patched?.[0] ?? 0, patched?.[1] ?? 0], runs }
   }
 }
 
@@ -134,12 +151,22 @@ function bytesOf({ reason }: UnacknowledgedRecord): number {
   return RUN_BYTES + (reason?.length ?? 0) * CHAR_BYTES
 }
 
-function runsOf(slots: readonly (UnacknowledgedRecord | null)[], from: number): UnacknowledgedOffsetRange[] {
+function countUntouched(runs: readonly UnacknowledgedOffsetRange[], mask: BlockMask): number {
+  let count = 0
+  for (let i = 0; i < runs.length && count < PATCH_SAVING_MIN; i++) if (!maskHas(mask, runs[i].offset)) count++
+  return count
+}
+
+function runsOf(
+  slots: readonly (UnacknowledgedRecord | null)[],
+  from: number,
+  mask: BlockMask,
+): UnacknowledgedOffsetRange[] {
   const runs: UnacknowledgedOffsetRange[] = []
   for (let start = 0, end = 1; start < slots.length; start = end++) {
     const held: (UnacknowledgedRecord & Partial<UnacknowledgedOffsetRange>) | null = slots[start]
-    if (held === null) continue
-    while (end < slots.length && slots[end] !== null && isSameState(held, slots[end]!)) end++
+    if (held === null || !maskHas(mask, start)) continue
+    while (end < slots.length && slots[end] !== null && maskHas(mask, end) && isSameState(held, slots[end]!)) end++
     const isIntact = held.offset === from + start && held.count === end - start
     runs.push(isIntact ? (held as UnacknowledgedOffsetRange) : rangeOf(held, from + start, end - start))
   }

@@ -6,7 +6,7 @@ import { type KeyBacklog, NO_KEY_HASH } from '../machine/key-index.ts'
 import type { QueuePartition } from '../machine/queue-partition.ts'
 import type { QueueState } from '../machine/queue.ts'
 import { earlierSetTest } from '../machine/set-order.ts'
-import { numbersBetween, lowerBound } from '../machine/sorted-numbers.ts'
+import { lowerBound } from '../machine/sorted-numbers.ts'
 import type { RecordLocation } from '../requests.ts'
 import { nextInOrder } from './key-order-scheduler.ts'
 import type { RateLimiter } from './rate-limiter.ts'
@@ -14,7 +14,7 @@ import { type JobKind, Rotation } from './rotation.ts'
 import type { Scheduler, SelectionOptions } from './scheduler.ts'
 import { OFFSETS_PER_QUEUE_BLOCK } from '../machine/records.ts'
 
-type Jobs = Generator<RecordLocation, undefined>
+type Jobs = Generator<RecordLocation & { readonly hasNeighbour?: boolean }, undefined>
 
 export class FairScheduler implements Scheduler {
   readonly #queue: QueueState
@@ -55,17 +55,11 @@ export class FairScheduler implements Scheduler {
       this.#rotations.getOrInsertComputed(key, () => new Rotation()).noteDelivered(kind, at, offset)
   }
 
-  select(options: SelectionOptions): Jobs {
-    return this.#queue.record!.settings.order === 'key'
-      ? this.#selectUnblocked(options)
-      : this.#selectLeastServed(options)
-  }
-
   *#selectUnblocked(options: SelectionOptions): Jobs {
     const tests = new Map<QueuePartition, (keyHash: number) => boolean>()
     const isInEarlierSet = (keyHash: number, at: QueuePartition): boolean =>
       tests.getOrInsertComputed(at, () => earlierSetTest(this.#queue, at.partition))(keyHash)
-    for (const key of this.#queue.keys.unblocked) {
+    for (const key of this.#queue.keys.turns.get(0) ?? []) {
       const lane = key.lanes.find(({ head, partition }) => head !== null && !isInEarlierSet(key.keyHash, partition))
       if (lane === undefined) continue
       for (const offset of nextInOrder(key, lane, Math.min(options.perKeyMax, this.#admit(key)), options))
@@ -74,7 +68,8 @@ export class FairScheduler implements Scheduler {
   }
 
   /** Each selected job counts as leased, which moves its key to the end of a higher level. */
-  *#selectLeastServed(options: SelectionOptions): Jobs {
+  *select(options: SelectionOptions): Jobs {
+    if (this.#queue.record!.settings.order === 'key') return yield* this.#selectUnblocked(options)
     const levels = [...this.#queue.keys.turns.keys()].sort((a, b) => b - a)
     const promoted = new Map<number, Jobs[]>()
     for (let level = 0; promoted.size + levels.length > 0; level++) {
@@ -84,7 +79,7 @@ export class FairScheduler implements Scheduler {
         for (const jobs of line) {
           for (let count = 1, job = jobs.next().value; job !== undefined; count++, job = jobs.next().value) {
             yield job
-            if (count < options.turnLength && this.#hasNeighbour(job)) continue
+            if (count < options.turnLength && job.hasNeighbour === true) continue
             promoted.getOrInsertComputed(level + count, () => []).push(jobs)
             break
           }
@@ -102,14 +97,6 @@ export class FairScheduler implements Scheduler {
     return unlimited?.level === level ? [unlimited] : []
   }
 
-  /** Whether a later job of the key is in the same block. Such jobs share a stored record, so they cost little more. */
-  #hasNeighbour({ partition, offset }: RecordLocation): boolean {
-    const { keys, partitions } = this.#queue
-    const { offsets } = keys.laneOf(partitions.get(partition)!.at(offset)!.keyHash!, partition)!
-    const next = offsets.at(lowerBound(offsets, offset + 1)) ?? Infinity
-    return Math.floor(next / OFFSETS_PER_QUEUE_BLOCK) === Math.floor(offset / OFFSETS_PER_QUEUE_BLOCK)
-  }
-
   /** Returns the number of further leases that the limits of a key allow, and throttles a key without tokens. */
   #admit(key: KeyBacklog): number {
     const { keyHash, leased } = key
@@ -125,17 +112,16 @@ export class FairScheduler implements Scheduler {
   *#jobsOf(key: KeyBacklog, { isSkipped }: SelectionOptions): Jobs {
     const rotation = this.#rotations.get(key) ?? this.#initialRotation
     let left = this.#admit(key)
-    for (const kind of rotation.kinds) {
-      for (const lane of rotation.inTurn(kind, key.lanes, ({ partition }) => partition.partition)) {
-        const { partition } = lane.partition
-        if (lane[kind].length === 0) continue
-        for (const [from, until] of rotation.rangesOf(kind, partition)) {
-          for (const offset of numbersBetween(lane[kind], from, until)) {
-            if (isSkipped?.(partition, offset) === true) continue
-            if (left-- <= 0) return
-            yield { partition, offset }
-          }
-        }
+    for (const [lane, kind, from, until] of rotation.stretchesOf(key.lanes, ({ partition }) => partition.partition)) {
+      const { partition } = lane.partition
+      const offsets = lane[kind]
+      for (let i = lowerBound(offsets, from); i < offsets.length && offsets[i] < until; i++) {
+        const offset = offsets[i]
+        if (isSkipped?.(partition, offset) === true) continue
+        if (left-- <= 0) return
+        // Jobs in the same block share a stored record, so a neighbour costs little more.
+        const blockEnd = offset - (offset % OFFSETS_PER_QUEUE_BLOCK) + OFFSETS_PER_QUEUE_BLOCK
+        yield { partition, offset, hasNeighbour: i + 1 < offsets.length && offsets[i + 1] < blockEnd }
       }
     }
   }

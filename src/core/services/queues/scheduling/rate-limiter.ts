@@ -3,6 +3,8 @@
 
 import { isBugInjected, limits } from '../../../foundation/base/index.ts'
 import { NO_KEY_HASH } from '../machine/key-index.ts'
+import type { QueueState } from '../machine/queue.ts'
+import { ALL_KEYS_HASH, isLowRate } from '../machine/served-times.ts'
 
 /** A bucket holds one token plus the tokens that accrue in this time, so that short delays do not lower the rate. */
 const BURST_MS = 100
@@ -10,25 +12,34 @@ const BURST_MS = 100
 export class RateLimiter {
   /** The buckets that may not be full, least recently used first. */
   readonly buckets = new Map<number, number>()
-  readonly #ratePerS: () => number | null
+  readonly #queue: QueueState
+  readonly #setting: 'ratePerS' | 'ratePerKeyPerS'
   /** The bucket of every key without its own, until `#sharedUntilMs`. After that, such keys have a full bucket. */
   #sharedEmptyAtMs = -Infinity
   #sharedUntilMs = -Infinity
 
-  constructor(ratePerS: () => number | null) {
-    this.#ratePerS = ratePerS
+  constructor(queue: QueueState, setting: 'ratePerS' | 'ratePerKeyPerS') {
+    this.#queue = queue
+    this.#setting = setting
   }
 
   /** The time in which one token accrues, or 0 if there is no limit. */
   get #intervalMs(): number {
     if (NARU_INJECT_BUGS && isBugInjected('ignore-queue-rate')) return 0
-    return 1_000 / (this.#ratePerS() ?? Infinity)
+    return 1_000 / (this.#queue.record?.settings[this.#setting] ?? Infinity)
   }
 
-  /** Assumes that every key has just used up its rate. */
-  emptyAll(nowMs: number): void {
-    this.#sharedEmptyAtMs = nowMs
-    this.#sharedUntilMs = nowMs + this.#intervalMs + BURST_MS
+  /** Accounts for the deliveries of the previous coordinator. `now` is the wall-clock time, and `nowMs` the monotonic one. */
+  restore(now: number, nowMs: number): void {
+    const { settings, ratesSince = now } = this.#queue.record!
+    if (settings[this.#setting] === null) return
+    const isStored = isLowRate(settings[this.#setting]) && !(NARU_INJECT_BUGS && isBugInjected('empty-rate-buckets'))
+    // Every key may have used up its rate just before the stored times begin.
+    this.#sharedEmptyAtMs = nowMs - (isStored ? Math.max(0, now - ratesSince) : 0)
+    this.#sharedUntilMs = this.#sharedEmptyAtMs + this.#intervalMs + BURST_MS
+    for (const [keyHash, at] of isStored ? this.#queue.servedAt : [])
+      if ((keyHash === ALL_KEYS_HASH) === (this.#setting === 'ratePerS'))
+        this.buckets.set(keyHash, nowMs - Math.max(0, now - at))
   }
 
   /** Returns the number of records of a key that may be delivered. Records without a key have no limit. */

@@ -7,13 +7,10 @@
 import { isBugInjected } from '../../../foundation/base/index.ts'
 import type { QueuePartition } from '../machine/queue-partition.ts'
 
-type OffsetRange = readonly [from: number, until: number]
-
 export type JobKind = 'returning' | 'fresh'
 
-const RETURNING_FIRST = ['returning', 'fresh'] as const
-const FRESH_FIRST = ['fresh', 'returning'] as const
-const ALL_OFFSETS: readonly OffsetRange[] = [[0, Infinity]]
+/** The jobs of one kind in a range of offsets of one partition. */
+type Stretch<Item> = readonly [item: Item, kind: JobKind, from: number, until: number]
 
 export class Rotation {
   /** Whether new jobs go first in the next delivery. */
@@ -23,26 +20,18 @@ export class Rotation {
   /** The partition that is served first, for each kind of job. */
   readonly #firstPartitions = { fresh: 0, returning: 0 }
 
-  /** The two kinds of job in the order of their turns. */
-  get kinds(): readonly JobKind[] {
-    return this.isFreshTurn ? FRESH_FIRST : RETURNING_FIRST
-  }
-
-  /** Sorts items by the turn of their partition. */
-  inTurn<Item>(kind: JobKind, items: readonly Item[], partitionOf: (item: Item) => number): readonly Item[] {
-    const rank = (item: Item): number => (partitionOf(item) - this.#firstPartitions[kind]) >>> 0
-    return items.length > 1 ? items.toSorted((a, b) => rank(a) - rank(b)) : items
-  }
-
-  /** Returns the offsets of a partition in the order in which they are served. */
-  rangesOf(kind: JobKind, partition: number): readonly OffsetRange[] {
-    const pass = kind === 'returning' ? this.#passes.get(partition) : undefined
-    if (pass === undefined) return ALL_OFFSETS
-    return [
-      [pass.from, pass.until],
-      [0, pass.from],
-      [pass.until, Infinity],
-    ]
+  /** Divides items, of which each has its own partition, into stretches in the order of their turns. */
+  stretchesOf<Item>(items: readonly Item[], partitionOf: (item: Item) => number): Stretch<Item>[] {
+    const stretches: Stretch<Item>[] = []
+    for (const kind of this.isFreshTurn ? (['fresh', 'returning'] as const) : (['returning', 'fresh'] as const)) {
+      const rank = (item: Item): number => (partitionOf(item) - this.#firstPartitions[kind]) >>> 0
+      for (const item of items.length > 1 ? items.toSorted((a, b) => rank(a) - rank(b)) : items) {
+        const pass = kind === 'returning' ? this.#passes.get(partitionOf(item)) : undefined
+        if (pass !== undefined) stretches.push([item, kind, pass.from, pass.until], [item, kind, 0, pass.from])
+        stretches.push([item, kind, pass?.until ?? 0, Infinity])
+      }
+    }
+    return stretches
   }
 
   noteDelivered(kind: JobKind, { partition, nextOffset }: QueuePartition, offset: number): void {

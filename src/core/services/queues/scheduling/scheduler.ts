@@ -15,5 +15,5 @@ export interface SelectionOptions extends LeaseOptions {
 
 export interface Scheduler {
   /** Yields ready jobs that may be delivered together, most deserving first. The caller takes up to `limit`. */
-  select(options: SelectionOptions): IteratorObject<RecordLocation, undefined>
+  select(options: SelectionOptions): IteratorObject<RecordLocation, void>
 }

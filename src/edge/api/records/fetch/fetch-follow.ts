@@ -17,7 +17,7 @@ import {
 } from '../../../http/index.ts'
 import type { ParsedFetchRequest } from './fetch-call.ts'
 import { FetchResponseBuilder } from './fetch-response-builder.ts'
-import { fetchPositionHeaders, refusalIfAllPartitionsFailed } from './fetch-position.ts'
+import { fetchPositionHeaders } from './fetch-position.ts'
 import { authorizeFetchSession } from './long-poll.ts'
 import { LineResponseStream } from './line-stream.ts'
 
@@ -35,7 +35,7 @@ export function streamFollowResponse(
     session.close()
     return problemResponse(denied)
   }
-  const refusal = refusalIfAllPartitionsFailed(session)
+  const refusal = session.problemOfAll
   const share = path.responseMemory.reserve(call)
   if (refusal !== null || share.isFull) {
     session.close()

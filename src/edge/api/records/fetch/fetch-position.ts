@@ -1,6 +1,6 @@
 // Serializes the position that a fetch has reached, either as the end of a JSON response or as response headers.
 
-import type { FetchPosition, FetchRefusal } from '../../../../core/data/contracts/index.ts'
+import type { FetchPosition } from '../../../../core/data/contracts/index.ts'
 import { type FetchSession, StateSession } from '../../../../core/data/fetch/index.ts'
 import {
   changesCursor,
@@ -82,12 +82,6 @@ function formatResetsJson(session: FetchSession): string | null {
  */
 function isAtEnd(session: FetchSession): boolean {
   return session.isAtEnd && session.positions.every(({ problem }) => problem === null)
-}
-
-/** Returns an error if every partition has one, or waits for a sealed partition that has one. Otherwise returns null. */
-export function refusalIfAllPartitionsFailed(session: FetchSession): FetchRefusal | null {
-  for (const { problem } of session.positions) if (problem === null) return session.blockingProblem
-  return session.positions[0]?.problem ?? null
 }
 
 /** Returns true if an open transaction prevents the reader from reaching the high watermark. */

@@ -30,7 +30,6 @@ import {
 import { SEARCH_QUERY } from './fetch-parameters.ts'
 import { FetchResponseBuilder } from './fetch-response-builder.ts'
 import { authorizeFetchSession } from './long-poll.ts'
-import { refusalIfAllPartitionsFailed } from './fetch-position.ts'
 import { LineResponseStream } from './line-stream.ts'
 
 const SEARCH_PARAMETERS = Object.keys(SEARCH_QUERY)
@@ -186,7 +185,7 @@ class RecordSearch {
       const drained = lines.waitForCapacity()
       this.#share.set(lines.queuedBytes)
       if (drained !== null) await this.#waitForDrain(drained)
-      const refusal = refusalIfAllPartitionsFailed(session)
+      const refusal = session.problemOfAll
       if (refusal !== null) return this.#end({ problem: refusalToProblem(refusal).body() })
       if (scannedBytes === 0 && session.ready() === null && !session.isComplete) {
         if (!session.isPending || !(await session.waitForInFlight(broker.monotonicMs() + REMOTE_READ_TIMEOUT_MS))) break
