@@ -50,6 +50,7 @@ type YieldingLimit =
   | 'placeCreditBytesMax'
   | 'placeAppendBytesMax'
   | 'kafkaHandshakesMax'
+  | 'kafkaTransactionalIdsMax'
   | 'kafkaProducesInFlightMax'
   | 'replicaLagMessagesMax'
 
@@ -118,6 +119,7 @@ type RequestLimit =
   | 'kafkaHeadersMax'
   | 'kafkaMemberBytesMax'
   | 'kafkaMemberProtocolsMax'
+  | 'kafkaMemberTopicsMax'
   | 'kafkaProduceBytesMax'
   | 'kafkaRequestBytesMax'
   | 'kafkaRequestItemsMax'

@@ -155,7 +155,7 @@ export const FEATURE_LEVELS = {
   sharedKeyBatches: 9,
   /** HTTP workers and group members use the coordinator call, and a receive call can carry acknowledgements. */
   httpCoordinatorCalls: 9,
-  /** Kafka addresses, producer ids and group members, the topic setting `kafkaProducers`, and compaction lags. */
+  /** Kafka addresses, producers, transactions and members, the topic setting `kafkaProducers`, and compaction lags. */
   kafka: 9,
   /** The topic setting `keep`, and the removal of finished records from between unfinished ones. */
   keepUnfinished: 9,

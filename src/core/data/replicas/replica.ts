@@ -304,6 +304,10 @@ export class Replica extends ReadableReplica implements PartitionWriter {
     return this.live.isLoading
   }
 
+  get producerAccess(): Pick<Partition, 'producers' | 'openTransactions'> {
+    return this.live
+  }
+
   findProducer(producerId: number): ProducerStateEntry | null {
     return this.live.findProducer(producerId)
   }

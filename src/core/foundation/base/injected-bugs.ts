@@ -55,6 +55,8 @@ type GroupBug =
   | 'older-position-while-pending'
 
 type BrokerBug =
+  /** The timeout of a Kafka transaction does not fence its producer. */
+  | 'timeout-without-fencing'
   /** A queue settles a job without waiting for the commit of its result. */
   | 'settle-before-result'
   /** A job that runs again replaces its first result. */

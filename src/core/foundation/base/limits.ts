@@ -533,6 +533,14 @@ export const KAFKA_MEMBER_BYTES_MAX = MIB
 export const KAFKA_ASSIGNMENTS_BYTES_MAX = 1_536 * KIB
 /** Maximum stored size of the Kafka members and assignments in one partition of `__groups`. */
 export const KAFKA_COORDINATOR_BYTES_MAX = 16 * MIB
+/** Maximum number of topics of a member with `group.protocol=consumer`. */
+export const KAFKA_MEMBER_TOPICS_MAX = 1_000
+/** Maximum length of such a member's topic pattern, with its counted repetitions written out. */
+export const KAFKA_PATTERN_CHARS_MAX = 2_000
+/** Longest timeout of a Kafka transaction. Flink asks for this much by default. */
+export const KAFKA_TRANSACTION_MS_MAX = 3_600_000
+/** Maximum number of transactional ids in each transaction coordinator. A further one evicts the longest unused. */
+export const KAFKA_TRANSACTIONAL_IDS_MAX = 20_000
 
 // --- Backups ---
 

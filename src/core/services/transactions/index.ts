@@ -1,7 +1,7 @@
-export type { DescribedTransaction, TransactionOffsetsRefusal } from './requests.ts'
+export type { DescribedTransaction, SessionTransaction, TransactionOffsetsRefusal } from './requests.ts'
 export { TransactionMarkerWriter } from './marker-writer.ts'
 export { LostMarkerRepair } from './lost-marker-repair.ts'
-export type { TransactionCommand, TransactionReply } from './machine/commands.ts'
+export type { SessionId, TransactionCommand, TransactionReply } from './machine/commands.ts'
 export { type TransactionStateRecord, transactionRecordCodec, type TransactionLogRecord } from './machine/records.ts'
 export { TransactionMachine } from './machine/transaction-machine.ts'
 export {
@@ -11,3 +11,6 @@ export {
 } from './deferred-transaction-handle.ts'
 export { TransactionService } from './transactions.ts'
 export { TRANSACTION_PROTOCOL } from './peer-commands.ts'
+export { includesPartition } from './machine/joining.ts'
+export { hasSession, type SessionRecord } from './machine/sessions.ts'
+export type { TransactionCoordinator } from './transaction-coordinator.ts'

@@ -10,7 +10,9 @@ import type {
   EndTransactionRequest,
   TransactionEndResult,
   JoinTransactionRequest,
+  SessionTransaction,
 } from './requests.ts'
+import type { SessionId } from './machine/commands.ts'
 import { TRANSACTION_REPLY_SCHEMAS } from './peer-replies.ts'
 
 const { isBoolean, isCount, isString, isTopicIdField, listOf, nullable, oneOf, optional, strictObject } = schema
@@ -25,8 +27,10 @@ export type TransactionPeerCommand =
   | ({ readonly kind: 'join-transaction' } & CoordinatorAddress & JoinTransactionRequest)
   | ({ readonly kind: 'end-transaction' } & CoordinatorAddress & EndTransactionRequest)
   | ({ readonly kind: 'describe-transaction' } & CoordinatorAddress & Pick<EndTransactionRequest, 'id'>)
+  | ({ readonly kind: 'find-session-transaction'; readonly id: SessionId } & CoordinatorAddress)
 
 interface Replies {
+  'find-session-transaction': SessionTransaction | TransactionServiceRefusal
   'begin-transaction': TransactionBeginResult | TransactionServiceRefusal
   'join-transaction': { kind: 'joined' } | TransactionServiceRefusal
   'end-transaction': TransactionEndResult | TransactionServiceRefusal
@@ -72,6 +76,11 @@ export const TRANSACTION_PROTOCOL: PeerProtocol<TransactionPeerCommand> = {
       waitMs: isCount,
     },
     'describe-transaction': { coordinator: isCount, id: isAnyId },
+    // Sent only from feature level 9.
+    'find-session-transaction': {
+      coordinator: isCount,
+      id: strictObject({ name: isString, owner: optional(isString), producerId: isCount, epoch: isCount }),
+    },
   },
   replies: TRANSACTION_REPLY_SCHEMAS,
 }

@@ -28,28 +28,35 @@ const isHandle = objectWith({
   coordinator: isPartitionNumber,
 })
 const ENDINGS = [null, 'holder', 'successor', 'time-out', 'operator', 'broker-gone']
-const isDescribed = objectWith({
+const idAndParticipants = {
   producerId: isCount,
   producerEpoch: isCount,
   coordinator: isPartitionNumber,
-  name: nullable(isBoundedPeerString),
-  state: oneOf('open', 'committing', 'aborting', 'committed', 'aborted'),
-  by: oneOf(...ENDINGS),
   partitions: listOf(
     objectWith({ topicId: isTopicIdField, partitions: listOf(isPartitionNumber, limits.TRANSACTION_PARTITIONS_MAX) }),
     limits.TRANSACTION_PARTITIONS_MAX,
   ),
   groups: listOf(isBoundedPeerString, limits.TRANSACTION_GROUPS_MAX),
+}
+const isDescribed = objectWith({
+  ...idAndParticipants,
+  name: nullable(isBoundedPeerString),
+  state: oneOf('open', 'committing', 'aborting', 'committed', 'aborted'),
+  by: oneOf(...ENDINGS),
   startedAt: isTimestampMs,
   timeoutMs: isCount,
 })
 
 export const TRANSACTION_REPLY_SCHEMAS: ReplySchemasByKind<
-  TransactionBeginResult | TransactionEndResult | { kind: 'joined' | 'described' } | TransactionServiceRefusal
+  | TransactionBeginResult
+  | TransactionEndResult
+  | { kind: 'joined' | 'described' | 'session-transaction' }
+  | TransactionServiceRefusal
 > = {
   begun: { handle: isHandle, expiresAt: isTimestampMs },
   'request-kept': { result: isString },
   joined: {},
+  'session-transaction': { ...idAndParticipants, firstEpoch: isCount },
   ended: { isCommitted: isBoolean, isVisible: isBoolean },
   described: { transaction: isDescribed },
   'unknown-transaction': {},

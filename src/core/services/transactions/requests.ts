@@ -45,6 +45,17 @@ export interface TransactionEndResult {
   readonly isVisible: boolean
 }
 
+/** The open transaction of a Kafka producer's session. */
+export interface SessionTransaction extends Pick<
+  TransactionStateRecord,
+  'producerId' | 'producerEpoch' | 'partitions' | 'groups'
+> {
+  readonly kind: 'session-transaction'
+  readonly coordinator: number
+  /** The `producerEpoch` of the session's first transaction. */
+  readonly firstEpoch: number
+}
+
 export interface JoinTransactionRequest {
   readonly id: TransactionId
   readonly partitions: readonly TransactionPartition[]

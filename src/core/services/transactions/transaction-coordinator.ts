@@ -8,17 +8,22 @@ import type { ProducerIdAllocator } from '../../cluster/membership/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import type { Clock, Codec, EventLogger, Random } from '../../foundation/ports/index.ts'
 import type {
+  JoinSessionCommand,
+  SessionId,
+  StartSessionCommand,
   UnusedProducerId,
   TransactionPartition,
   TransactionCommand,
   TransactionReply,
 } from './machine/commands.ts'
+import { hasSession, type SessionRecord } from './machine/sessions.ts'
 import { includesPartition } from './machine/joining.ts'
 import {
   isTransactionComplete,
   TransactionMachine,
   type TransactionMachineOptions,
   type TransactionsByProducerId,
+  wasCommitted,
 } from './machine/transaction-machine.ts'
 import {
   type TransactionOwnerBroker,
@@ -41,6 +46,7 @@ import type {
   EndTransactionRequest,
   TransactionEndResult,
   JoinTransactionRequest,
+  SessionTransaction,
 } from './requests.ts'
 import type { TransactionMarkerWriter } from './marker-writer.ts'
 import type { TransactionMetrics } from './transaction-metrics.ts'
@@ -76,6 +82,8 @@ interface Waiter {
   settle(isNotified: boolean): void
 }
 
+/** How long a Kafka producer's request waits for the markers of its previous transaction. The client then retries. */
+const SESSION_WAIT_MS = 2_000
 const SUBMIT_RETRY_INTERVAL_MS = 1_000
 const encoder = new TextEncoder()
 
@@ -149,33 +157,35 @@ export class TransactionCoordinator {
         return this.#end(command)
       case 'describe-transaction':
         return this.#describe(command)
+      case 'find-session-transaction':
+        return this.#findSessionTransaction(command.id)
     }
   }
 
   /** Begins a transaction, after waiting for any earlier one with the same name or key to end. */
   async #begin(handle: BeginTransactionRequest): Promise<TransactionBeginResult | TransactionServiceRefusal> {
     const { waitMs, name, owner, runner, timeoutMs, partitions, groups, request } = handle
+    const command = { kind: 'begin', name, owner, runner, timeoutMs, partitions, groups, request } as const
+    const reply = await this.#submitInTurn(waitMs, (fresh) => ({ ...command, fresh }))
+    if (reply.kind !== 'begun') return reply as TransactionBeginResult | TransactionServiceRefusal
+    return { kind: 'begun', handle: { ...reply.id, coordinator: this.partition }, expiresAt: reply.expiresAt }
+  }
+
+  /** Submits a command again while it needs a new producer id, or must wait for an earlier transaction. */
+  async #submitInTurn(
+    waitMs: number,
+    commandWith: (fresh: UnusedProducerId | null) => TransactionCommand,
+  ): Promise<TransactionReply | TransactionServiceRefusal> {
     const { timers, producerIds, random } = this.#context
     const untilMs = timers.nowMs() + waitMs
     let fresh: UnusedProducerId | null = null
     let waitedFor = ''
     for (;;) {
-      const reply = await this.#submit({
-        kind: 'begin',
-        name,
-        owner,
-        runner,
-        timeoutMs,
-        partitions,
-        groups,
-        request,
-        fresh,
-      })
+      const command = commandWith(fresh)
+      const reply = await this.#submit(command)
       switch (reply.kind) {
-        case 'begun':
-          return { kind: 'begun', handle: { ...reply.id, coordinator: this.partition }, expiresAt: reply.expiresAt }
         case 'needs-producer-id': {
-          const next = await producerIds.next()
+          const next = await (command.kind === 'begin' ? producerIds.next() : producerIds.nextForKafka())
           if (!('producerId' in next)) return { kind: 'coordinator-loading' }
           fresh = { producerId: next.producerId, secret: hexOf(randomBytes(random, 16)) }
           break
@@ -189,12 +199,85 @@ export class TransactionCoordinator {
           if (this.#coordinator.hasEnded) return this.#context.notCoordinator(this.partition)
           return { kind: 'transaction-pending', producerId, producerEpoch }
         }
-        case 'request-kept':
-          return reply
         default:
-          return reply as TransactionServiceRefusal
+          return reply
       }
     }
+  }
+
+  async startSession(
+    request: Omit<StartSessionCommand, 'kind' | 'fresh'>,
+  ): Promise<Extract<TransactionReply, { kind: 'session-started' }> | TransactionServiceRefusal> {
+    const reply = await this.#submitInTurn(SESSION_WAIT_MS, (fresh) => ({ kind: 'start-session', ...request, fresh }))
+    return reply.kind === 'session-started' ? reply : (reply as TransactionServiceRefusal)
+  }
+
+  /** Resolves to null on success. */
+  async joinSession(request: Omit<JoinSessionCommand, 'kind'>): Promise<TransactionServiceRefusal | null> {
+    const reply = await this.#submitInTurn(SESSION_WAIT_MS, () => ({ kind: 'join-session', ...request }))
+    return reply.kind === 'joined' ? null : (reply as TransactionServiceRefusal)
+  }
+
+  /**
+   * Ends the session's latest transaction, and resolves to null on success. The request is bound to that transaction
+   * first, so that no later delay, such as that of a backup, can make it end the next one. It is dropped if its client
+   * has given up by then.
+   */
+  async endInSession(
+    session: SessionId,
+    isCommitted: boolean,
+    isAbandoned: () => boolean,
+  ): Promise<TransactionServiceRefusal | null> {
+    const found = await this.#readSession(session)
+    if (found.kind !== 'transaction') return found
+    if (isAbandoned()) return { kind: 'closing' }
+    if (found.session.isUnused) return { kind: 'transaction-ended', isCommitted: false, by: null }
+    const id = { producerId: found.producerId, producerEpoch: found.producerEpoch, token: null }
+    const reply = await this.#end({ id, by: 'holder', isCommitted, result: null, waitMs: SESSION_WAIT_MS })
+    if (reply.kind === 'transaction-ended' && reply.by !== 'holder')
+      return { kind: 'transaction-fenced', currentEpoch: session.epoch + 1 }
+    return reply.kind === 'ended' ? null : reply
+  }
+
+  async #findSessionTransaction(id: SessionId): Promise<SessionTransaction | TransactionServiceRefusal> {
+    const found = await this.#readSession(id)
+    if (found.kind !== 'transaction') return found
+    const {
+      state,
+      by,
+      producerId,
+      producerEpoch,
+      partitions,
+      groups,
+      session: { firstEpoch },
+    } = found
+    if (state !== 'open') return { kind: 'transaction-ended', isCommitted: wasCommitted(found), by }
+    return {
+      kind: 'session-transaction',
+      coordinator: this.partition,
+      producerId,
+      producerEpoch,
+      firstEpoch,
+      partitions,
+      groups,
+    }
+  }
+
+  async #readSession(id: SessionId): Promise<SessionRecord | TransactionServiceRefusal> {
+    const reply = await this.#submit({ kind: 'describe-session', id })
+    return (reply.kind === 'described' ? reply.transaction : reply) as SessionRecord | TransactionServiceRefusal
+  }
+
+  /** Resolves to the latest committed record of each producer id. */
+  async records(): Promise<TransactionsByProducerId | CoordinatorRefusal> {
+    const read = await this.#coordinator.view()
+    return 'view' in read ? read.view : read
+  }
+
+  /** Returns the committed session of a principal's transactional id. */
+  sessionNamed(name: string, owner: string | undefined): SessionRecord | null {
+    const found = this.#view?.get(String(this.#machine?.producerIdOfSession(name, owner)))
+    return hasSession(found) ? found : null
   }
 
   async #join({

@@ -12,7 +12,7 @@ export class TransactionMetrics {
   /** Counts a state change. `before` is the previous committed record of the same producer id, if there is one. */
   recordStateChange(before: TransactionStateRecord | undefined, now: TransactionStateRecord): void {
     const isNewOutcome = before?.producerEpoch !== now.producerEpoch || before.state === 'open'
-    if (now.state === 'open' || !isNewOutcome) return
+    if (now.state === 'open' || !isNewOutcome || now.producerEpoch === 0) return
     if (wasCommitted(now)) this.commits++
     else if (now.by === 'time-out') this.timeOuts++
     else this.aborts++

@@ -4,7 +4,7 @@
 
 import { FEATURE_LEVELS, hasFeature, TRANSACTIONS_TOPIC } from '../../cluster/metadata/index.ts'
 import { isTransactionComplete } from './machine/transaction-machine.ts'
-import type { TransactionPartition } from './machine/commands.ts'
+import type { SessionId, TransactionPartition } from './machine/commands.ts'
 import type { TransactionOwnerBroker } from './machine/records.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import {
@@ -20,6 +20,7 @@ import type {
   TransactionBeginResult,
   DescribedTransaction,
   EndTransactionRequest,
+  SessionTransaction,
   TransactionEndResult,
   TransactionOffsetsRequest,
   TransactionOffsetsRefusal,
@@ -46,7 +47,7 @@ export class TransactionService implements CoordinatorServiceLifecycle {
   /** Transaction counters for the metrics endpoint. */
   readonly metrics = new TransactionMetrics()
   readonly #options: TransactionServiceOptions
-  readonly #coordinators: CoordinatorRegistry<TransactionCoordinator>
+  readonly coordinators: CoordinatorRegistry<TransactionCoordinator>
   /** Round-robin counter that spreads transactions without a name or key over the local coordinators. */
   #roundRobin = 0
   /** One callback per in-flight remote call, which checks whether its coordinator has moved. */
@@ -59,7 +60,7 @@ export class TransactionService implements CoordinatorServiceLifecycle {
       ...options,
       traffic: this.metrics,
       pen: new StateBatchEncoder(codec, clock),
-      notCoordinator: (partition) => this.#coordinators.notCoordinator(partition),
+      notCoordinator: (partition) => this.coordinators.notCoordinator(partition),
       isBrokerGone: (runner) => this.#isBrokerGone(runner),
       machine: {
         countsRows: () => hasFeature(options.routes.image, 'transactionOutcomeCounts'),
@@ -69,12 +70,12 @@ export class TransactionService implements CoordinatorServiceLifecycle {
     }
     const open = (replica: ConstructorParameters<typeof TransactionCoordinator>[0]): TransactionCoordinator =>
       new TransactionCoordinator(replica, context)
-    this.#coordinators = new CoordinatorRegistry(options, TRANSACTIONS_TOPIC, open)
+    this.coordinators = new CoordinatorRegistry(options, TRANSACTIONS_TOPIC, open)
   }
 
   /** Starts loading the `__transactions` partitions that this broker leads and completes their decided transactions. */
   start(): void {
-    this.#coordinators.start()
+    this.coordinators.start()
   }
 
   get timers(): Timers {
@@ -89,7 +90,7 @@ export class TransactionService implements CoordinatorServiceLifecycle {
   /** Called when a topic is created or its leaders change. */
   topicChanged(topic: string): void {
     if (topic !== TRANSACTIONS_TOPIC) return
-    this.#coordinators.syncWithMetadata()
+    this.coordinators.syncWithMetadata()
     for (const checkLeader of this.#remoteCallChecks) checkLeader()
   }
 
@@ -98,11 +99,11 @@ export class TransactionService implements CoordinatorServiceLifecycle {
    * running.
    */
   brokersChanged(): void {
-    for (const coordinator of this.#coordinators.all()) coordinator.abortOrphaned()
+    for (const coordinator of this.coordinators.all()) coordinator.abortOrphaned()
   }
 
   close(): Promise<void> {
-    return this.#coordinators.close()
+    return this.coordinators.close()
   }
 
   /**
@@ -136,7 +137,7 @@ export class TransactionService implements CoordinatorServiceLifecycle {
     if (!hasFeature(featureLevel, 'transactions')) {
       return { kind: 'transactions-need-upgrade', featureLevel, needed: FEATURE_LEVELS.transactions }
     }
-    const refusal = this.#validateGroups(handleLocally.groups ?? []) ?? (await this.#coordinators.ensureTopic())
+    const refusal = this.#validateGroups(handleLocally.groups ?? []) ?? (await this.coordinators.ensureTopic())
     if (refusal !== null) return refusal
     const coordinator = this.#partitionFor(handleLocally)
     const begun = await this.#callCoordinator({ kind: 'begin-transaction', coordinator, ...handleLocally })
@@ -196,6 +197,13 @@ export class TransactionService implements CoordinatorServiceLifecycle {
     return this.#callCoordinator({ kind: 'end-transaction', coordinator, ...handleLocally })
   }
 
+  /** Asks the coordinator of a Kafka producer's session for its open transaction. */
+  async findSessionTransaction(id: SessionId): Promise<SessionTransaction | TransactionServiceRefusal> {
+    const refusal = await this.coordinators.ensureTopic()
+    const coordinator = this.coordinators.partitionOf(id.name) ?? 0
+    return refusal ?? this.#callCoordinator({ kind: 'find-session-transaction', coordinator, id })
+  }
+
   // --- operator API --------------------------------------------------------------------------------------------------
 
   async describe(
@@ -217,22 +225,22 @@ export class TransactionService implements CoordinatorServiceLifecycle {
 
   /** Returns the addresses of the other brokers that coordinate transactions. */
   otherCoordinators(): ReturnType<CoordinatorRegistry<TransactionCoordinator>['remoteAddresses']> {
-    return this.#coordinators.remoteAddresses()
+    return this.coordinators.remoteAddresses()
   }
 
   /** The table sizes of each local coordinator. */
   get counts(): NonNullable<TransactionCoordinator['counts']>[] {
-    return [...this.#coordinators.all()].flatMap(({ counts }) => counts ?? [])
+    return [...this.coordinators.all()].flatMap(({ counts }) => counts ?? [])
   }
 
   /** Yields the latest transaction of each producer id that this broker coordinates. */
   *all(): Iterable<DescribedTransaction> {
-    for (const coordinator of this.#coordinators.all()) yield* coordinator.described()
+    for (const coordinator of this.coordinators.all()) yield* coordinator.described()
   }
 
   /** Pauses the commits of one local coordinator for a backup. See `TransactionCoordinator.pauseCommits`. */
   async pauseCommits(partition: number, released: Promise<void>, waitMs: number): Promise<boolean> {
-    const coordinator = await this.#coordinators.at(partition)
+    const coordinator = await this.coordinators.at(partition)
     return coordinator instanceof TransactionCoordinator && coordinator.pauseCommits(released, waitMs)
   }
 
@@ -244,8 +252,8 @@ export class TransactionService implements CoordinatorServiceLifecycle {
    */
   #partitionFor({ name, request }: BeginTransactionRequest): number {
     const text = name ?? request?.keyHash ?? null
-    if (text !== null) return this.#coordinators.partitionOf(text) ?? 0
-    const localResult = [...this.#coordinators.all()].filter(({ canCommit }) => canCommit)
+    if (text !== null) return this.coordinators.partitionOf(text) ?? 0
+    const localResult = [...this.coordinators.all()].filter(({ canCommit }) => canCommit)
     return localResult.length === 0 ? 0 : localResult[this.#roundRobin++ % localResult.length].partition
   }
 
@@ -287,7 +295,7 @@ export class TransactionService implements CoordinatorServiceLifecycle {
     let checkLeader!: () => void
     const hasMoved = new Promise<{ kind: 'unknown-outcome' }>((resolve) => {
       checkLeader = () => {
-        const { leader } = this.#coordinators.notCoordinator(command.coordinator)
+        const { leader } = this.coordinators.notCoordinator(command.coordinator)
         if (leader?.nodeId !== refusal.leader?.nodeId) resolve({ kind: 'unknown-outcome' })
       }
     })
@@ -308,7 +316,7 @@ export class TransactionService implements CoordinatorServiceLifecycle {
       if (!(await this.#options.isUpToDate())) return { kind: 'coordinator-loading' }
       if (!this.#isCoordinator(command.coordinator)) return { kind: 'unknown-transaction' }
     }
-    const found = await this.#coordinators.at(command.coordinator)
+    const found = await this.coordinators.at(command.coordinator)
     return found instanceof TransactionCoordinator ? found.handle(command) : found
   }
 

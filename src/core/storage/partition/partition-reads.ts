@@ -20,7 +20,7 @@ import { HighWatermark } from './high-watermark.ts'
 import type { PartitionConfig } from './partition-maintenance.ts'
 import type { IdempotencyKeyState } from './idempotency-keys.ts'
 import { findOffsetOfLastRecords } from './producers/last-records.ts'
-import type { ProducerStateEntry } from './producers/producers.ts'
+import { isRemovalMark, type ProducerStateEntry } from './producers/producers.ts'
 import type { ProducerSnapshotStream } from './producers/producer-snapshot-stream.ts'
 import type { ProducerStateManager } from './producer-state-manager.ts'
 import { type HiddenBatchPredicate, maskHiddenBatches } from './transactions/visible-batches.ts'
@@ -389,6 +389,11 @@ export abstract class ReadablePartition {
   findProducer(producerId: number): ProducerStateEntry | null {
     const sinceMs = this.log.clock.stampMs(this.log.appendedAtMax) - this.config.idempotencyMs
     return this.keeper.state?.producers.find(producerId, sinceMs) ?? null
+  }
+
+  /** The idempotent producers that the partition remembers. */
+  get producers(): readonly ProducerStateEntry[] {
+    return this.keeper.state?.producers.capture().filter((one) => !isRemovalMark(one)) ?? []
   }
 
   /** Returns the offset at which the last `count` visible records of the partition begin. */

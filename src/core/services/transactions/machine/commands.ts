@@ -1,8 +1,8 @@
 // Commands and replies of the transaction state machine. Errors are members of the reply union and mean that nothing
-// changed. All commands except `begin` are idempotent.
+// changed. All commands except `begin` and `start-session` are idempotent.
 
 import type { TopicId, TransactionEndCause, TransactionId, TransactionRefusal } from '../../../foundation/base/index.ts'
-import type { TransactionOwnerBroker, TransactionStateRecord } from './records.ts'
+import type { KafkaSession, TransactionOwnerBroker, TransactionStateRecord } from './records.ts'
 
 /**
  * Begins a transaction. An open transaction with the same name is aborted first, because its producer has been
@@ -78,7 +78,32 @@ export interface EndTransactionCommand {
   readonly result: string | null
 }
 
+/** The credentials that a Kafka producer presents for all transactions of a session. */
+export interface SessionId {
+  readonly name: string
+  readonly owner?: string | undefined
+  readonly producerId: number
+  readonly epoch: number
+}
+
+/** Starts a session. The previous session with the name is fenced, and its open transaction is aborted first. */
+export interface StartSessionCommand extends Pick<BeginTransactionCommand, 'owner' | 'timeoutMs' | 'fresh'> {
+  readonly kind: 'start-session'
+  readonly name: string
+  /** If set, the command fails unless this is the current session. */
+  readonly replaces: KafkaSession['replaces']
+}
+
+/** Adds partitions and groups to a session's open transaction, and begins one if there is none. */
+export interface JoinSessionCommand extends Pick<JoinTransactionCommand, 'partitions' | 'groups'> {
+  readonly kind: 'join-session'
+  readonly id: SessionId
+}
+
 export type TransactionCommand =
+  | StartSessionCommand
+  | JoinSessionCommand
+  | { readonly kind: 'describe-session'; readonly id: SessionId }
   | BeginTransactionCommand
   | JoinTransactionCommand
   | EndTransactionCommand
@@ -101,6 +126,7 @@ export type TransactionReply =
   /** The one-shot transaction with this key has already committed. */
   | { readonly kind: 'request-kept'; readonly result: string }
   | { readonly kind: 'joined' }
+  | { readonly kind: 'session-started'; readonly producerId: number; readonly epoch: number }
   /**
    * The transaction was decided by this or an earlier command. `isComplete` is true if every participant has received
    * the outcome.

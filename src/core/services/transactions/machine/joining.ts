@@ -29,7 +29,7 @@ export function addTransactionParticipants(
 }
 
 export function includesPartition(
-  { partitions }: TransactionStateRecord,
+  { partitions }: Pick<TransactionStateRecord, 'partitions'>,
   { topicId, partition }: TransactionPartition,
 ): boolean {
   return partitions.some((topic) => topic.topicId === topicId && topic.partitions.includes(partition))

@@ -10,18 +10,8 @@
 import { type Infer, schema, type TopicId } from '../../../foundation/base/index.ts'
 import { type StoredRecord, parseStoredJson, UnreadableRecordError } from '../../../foundation/machine/index.ts'
 
-const {
-  isCount,
-  isGroupName,
-  isResourceName,
-  isString,
-  isTopicIdField,
-  listOf,
-  nullable,
-  oneOf,
-  optional,
-  strictObject,
-} = schema
+const { isBoolean, isCount, isGroupName, isString, isTopicIdField, listOf, nullable, oneOf, optional, strictObject } =
+  schema
 
 /**
  * The state of a transaction. In `committing` and `aborting`, the outcome is decided and the participants are being
@@ -54,11 +44,24 @@ export interface TopicPartitions {
 
 const arePartitions = listOf(strictObject({ topicId: isTopicIdField, partitions: listOf(isCount) }))
 
+const SESSION_SCHEMA = {
+  /** Kafka's producer epoch. Only a producer that presents it may continue. */
+  epoch: isCount,
+  /** The `producerEpoch` of the session's first transaction, which may not have begun yet. */
+  firstEpoch: isCount,
+  /** True from the start of the session until its first transaction. The record then has only an earlier outcome. */
+  isUnused: isBoolean,
+  /** The previous session, if its producer may claim this one. Null once a transaction has begun. */
+  replaces: nullable(strictObject({ producerId: isCount, epoch: isCount })),
+}
+
+export type KafkaSession = Infer<typeof SESSION_SCHEMA>
+
 const TRANSACTION_SCHEMA = {
   producerEpoch: isCount,
   /** The secret from which the transaction tokens are derived. */
   secret: isString,
-  name: nullable(isResourceName),
+  name: nullable(isGroupName),
   /** The principal that began a named transaction. Absent if the cluster does not distinguish between clients. */
   owner: optional(isString),
   /** The broker that runs a one-shot transaction. Absent if a client ends the transaction. */
@@ -81,6 +84,8 @@ const TRANSACTION_SCHEMA = {
   stretchAt: isCount,
   /** The epoch of the latest data loss in this log before the producer id was first used (feature level 7). */
   lossEpoch: optional(isCount),
+  /** Present if the name is a Kafka transactional id (feature level 9). See `sessions.ts`. */
+  session: optional(strictObject(SESSION_SCHEMA)),
 }
 
 /** The stored state of a producer id's latest transaction. */

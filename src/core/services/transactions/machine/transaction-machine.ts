@@ -30,7 +30,10 @@ import {
 import type {
   BeginTransactionCommand,
   EndTransactionCommand,
+  JoinSessionCommand,
   JoinTransactionCommand,
+  SessionId,
+  StartSessionCommand,
   IdempotentRequestDigest,
   TransactionCommand,
   TransactionPartition,
@@ -40,10 +43,21 @@ import { addTransactionParticipants } from './joining.ts'
 import { lookUpPastTransactionOutcome, prependTransactionOutcome } from './outcomes.ts'
 import type {
   IdempotentRequestRecord,
+  KafkaSession,
   TopicPartitions,
   TransactionStateRecord,
   TransactionLogRecord,
 } from './records.ts'
+import {
+  asStarted,
+  EXHAUSTED_SESSION_EPOCH,
+  fenceUnlessHolder,
+  hasSession,
+  isSameSession,
+  type SessionRecord,
+  validateSession,
+  withNextSession,
+} from './sessions.ts'
 
 /** The latest transaction of each producer id, keyed by the id in decimal. */
 export type TransactionsByProducerId = PersistentMap<TransactionStateRecord>
@@ -95,6 +109,8 @@ export class TransactionMachine implements StateMachine<
    */
   readonly #ready = new Set<number>()
   readonly #resting = new Set<number>()
+  /** The producer ids that have a session, starting with the one that has been unused longest. */
+  readonly #sessions = new Set<number>()
   /** Idempotent requests by key hash, oldest first. */
   readonly #requests = new Map<string, IdempotentRequestRecord>()
   /** When each request began. Unknown if compaction has removed its transaction before the load. */
@@ -115,7 +131,12 @@ export class TransactionMachine implements StateMachine<
     const [oldest] = this.#requests.values()
     const isFull = this.#requests.size >= limits.TRANSACTION_REQUESTS_PER_COORDINATOR_MAX
     const requestsSince = isFull ? this.#requestTimes.get(oldest) : undefined
-    return { open: this.#incompleteCount, ids: this.#transactions.size, requests: this.#requests.size, requestsSince }
+    return { open: this.#incompleteCount, ids: this.#nativeIdCount, requests: this.#requests.size, requestsSince }
+  }
+
+  /** Sessions have a limit of their own, because Flink uses a new name for each checkpoint. */
+  get #nativeIdCount(): number {
+    return this.#transactions.size - this.#sessions.size
   }
 
   decide(command: TransactionCommand, now: number): TransactionDecision {
@@ -126,6 +147,14 @@ export class TransactionMachine implements StateMachine<
         return this.#decideJoin(command)
       case 'end':
         return this.#decideEnd(command)
+      case 'start-session':
+        return this.#decideStartSession(command, now)
+      case 'join-session':
+        return this.#decideJoinSession(command, now)
+      case 'describe-session': {
+        const found = this.#lookUpSession(command.id)
+        return replyOnly('secret' in found ? { kind: 'described', transaction: found } : found)
+      }
       case 'describe': {
         const found = this.#lookUp(command.id)
         if ('secret' in found) return replyOnly({ kind: 'described', transaction: found })
@@ -175,8 +204,9 @@ export class TransactionMachine implements StateMachine<
         const { producerId, name, owner } = record
         this.#unindex(producerId)
         this.#transactions = this.#transactions.with(String(producerId), record)
+        if (hasSession(record)) this.#sessions.add(producerId)
         if (isTransactionComplete(record) && !this.#isReusable(record)) return [timerChangeFor(record)]
-        if (name !== null) this.#byName.set(nameKey(name, owner), producerId)
+        if (name !== null) this.#byName.set(nameKey(name, owner, hasSession(record)), producerId)
         else if (isTransactionComplete(record)) (isRateLimited(record) ? this.#resting : this.#ready).add(producerId)
         if (!isTransactionComplete(record)) this.#incompleteCount++
         return [timerChangeFor(record)]
@@ -219,8 +249,8 @@ export class TransactionMachine implements StateMachine<
    * Whether a producer id may begin another transaction. If it predates a data loss, its next epochs may already have
    * been used, and partitions would confuse the new transaction with a lost one.
    */
-  #isReusable({ lossEpoch = 0 }: TransactionStateRecord): boolean {
-    return lossEpoch >= this.#lossEpoch
+  #isReusable({ lossEpoch = 0, session }: TransactionStateRecord): boolean {
+    return lossEpoch >= this.#lossEpoch && session?.epoch !== EXHAUSTED_SESSION_EPOCH
   }
 
   #latestLossIn(partitions: readonly TopicPartitions[]): number {
@@ -241,9 +271,11 @@ export class TransactionMachine implements StateMachine<
   #unindex(producerId: number): void {
     const before = this.#transactions.get(String(producerId))
     if (before !== undefined && !isTransactionComplete(before)) this.#incompleteCount--
-    const key = before === undefined || before.name === null ? '' : nameKey(before.name, before.owner)
+    const key =
+      before === undefined || before.name === null ? '' : nameKey(before.name, before.owner, hasSession(before))
     if (this.#byName.get(key) === producerId) this.#byName.delete(key)
     this.#ready.delete(producerId)
+    this.#sessions.delete(producerId)
     this.#resting.delete(producerId)
   }
 
@@ -253,7 +285,7 @@ export class TransactionMachine implements StateMachine<
     const { name, owner, request, runner } = command
     const earlier = request === null ? null : this.#earlierRequest(request, runner?.attempt)
     if (earlier !== null) return replyOnly(earlier)
-    const before = name === null ? this.#findReusableId(now) : this.#named(name, owner)
+    const before = name === null ? this.#findReusableId(now) : this.#named(name, owner, false)
     if (before !== null && !isTransactionComplete(before)) {
       const { producerId, producerEpoch } = before
       const records = before.state === 'open' ? [ended(before, false, 'successor')] : []
@@ -262,7 +294,7 @@ export class TransactionMachine implements StateMachine<
     if (this.#incompleteCount >= limits.TRANSACTIONS_PER_COORDINATOR_MAX) {
       return replyOnly({ kind: 'too-many-transactions', transactionsMax: limits.TRANSACTIONS_PER_COORDINATOR_MAX })
     }
-    if (before === null && this.#transactions.size >= limits.TRANSACTION_IDS_PER_COORDINATOR_MAX) {
+    if (before === null && this.#nativeIdCount >= limits.TRANSACTION_IDS_PER_COORDINATOR_MAX) {
       return replyOnly({ kind: 'too-many-transactions', transactionsMax: limits.TRANSACTION_IDS_PER_COORDINATOR_MAX })
     }
     const begun =
@@ -322,8 +354,9 @@ export class TransactionMachine implements StateMachine<
    * Finds the transaction with this name and owner. If there is none, falls back to an unowned transaction with the
    * same name. The calling principal then becomes its owner.
    */
-  #named(name: string, owner: string | undefined): TransactionStateRecord | null {
-    const producerId = this.#byName.get(nameKey(name, owner)) ?? this.#byName.get(nameKey(name, undefined))
+  #named(name: string, owner: string | undefined, isSession: boolean): TransactionStateRecord | null {
+    const producerId =
+      this.#byName.get(nameKey(name, owner, isSession)) ?? this.#byName.get(nameKey(name, undefined, isSession))
     return producerId === undefined ? null : this.#transactions.get(String(producerId))!
   }
 
@@ -337,6 +370,72 @@ export class TransactionMachine implements StateMachine<
     if (transaction === null || (isRateLimited(transaction) && now - transaction.stretchAt < OUTCOME_RETENTION_MS))
       return null
     return transaction
+  }
+
+  // --- sessions ------------------------------------------------------------------------------------------------------
+
+  /** Returns the producer id of a principal's Kafka transactional id. It may not be committed yet. */
+  producerIdOfSession(name: string, owner: string | undefined): number | undefined {
+    return this.#named(name, owner, true)?.producerId
+  }
+
+  #decideStartSession(command: StartSessionCommand, now: number): TransactionDecision {
+    const { name, owner, replaces } = command
+    const before = this.#named(name, owner, true)
+    if (!hasSession(before)) return this.#decideFirstSession(command, now, [])
+    const { producerId, producerEpoch, session } = before
+    const isRepeat = isSameSession(replaces, session.replaces)
+    if (replaces !== null && !isRepeat && !isSameSession(replaces, { producerId, epoch: session.epoch }))
+      return replyOnly({ kind: 'transaction-fenced', currentEpoch: session.epoch })
+    if (!isTransactionComplete(before)) {
+      const records = before.state === 'open' ? [ended(before, false, 'successor', replaces)] : []
+      return { records, reply: { kind: 'wait-for', producerId, producerEpoch } }
+    }
+    const next = isRepeat ? before : withNextSession(before, replaces)
+    if (!this.#isReusable(next)) return this.#decideFirstSession(command, now, [next])
+    return {
+      records: [asStarted(next, command)],
+      reply: { kind: 'session-started', producerId, epoch: next.session.epoch },
+    }
+  }
+
+  /** Gives a name a new producer id. `retired` fences its previous one. */
+  #decideFirstSession(command: StartSessionCommand, now: number, retired: SessionRecord[]): TransactionDecision {
+    const first = firstTransaction({ ...command, request: null }, now, this.#lossEpoch)
+    if (first === null) return replyOnly({ kind: 'needs-producer-id' })
+    const session = { epoch: 0, firstEpoch: 1, isUnused: true, replaces: command.replaces }
+    const records: TransactionLogRecord[] = [...retired, { ...first, producerEpoch: 0, state: 'aborted', session }]
+    if (this.#sessions.size >= limits.KAFKA_TRANSACTIONAL_IDS_MAX) {
+      const producerId = this.#sessions
+        .values()
+        .find((id) => isTransactionComplete(this.#transactions.get(String(id))!))
+      if (producerId !== undefined) records.push({ kind: 'transaction-removed', producerId })
+    }
+    return { records, reply: { kind: 'session-started', producerId: first.producerId, epoch: 0 } }
+  }
+
+  #decideJoinSession({ id, partitions, groups }: JoinSessionCommand, now: number): TransactionDecision {
+    const found = this.#lookUpSession(id)
+    if (!('secret' in found)) return replyOnly(found)
+    let open: TransactionStateRecord = found
+    if (found.state !== 'open') {
+      const { producerId, producerEpoch, owner, timeoutMs, session } = found
+      if (!isTransactionComplete(found)) return replyOnly({ kind: 'wait-for', producerId, producerEpoch })
+      if (this.#incompleteCount >= limits.TRANSACTIONS_PER_COORDINATOR_MAX)
+        return replyOnly({ kind: 'too-many-transactions', transactionsMax: limits.TRANSACTIONS_PER_COORDINATOR_MAX })
+      const next = nextTransaction(found, { owner, timeoutMs, request: null }, now, true)
+      open = { ...next, session: { ...session, isUnused: false, replaces: null } }
+    }
+    const joined = this.#addParticipants(open, partitions, groups)
+    if ('max' in joined) return replyOnly(joined)
+    return { records: joined === found ? [] : [joined], reply: { kind: 'joined' } }
+  }
+
+  /** After a data loss, the stored transaction need not be the one that the producer means, so its session is over. */
+  #lookUpSession(id: SessionId): SessionRecord | TransactionRefusal {
+    const found = this.#transactions.get(String(id.producerId))
+    if (!hasSession(found)) return { kind: 'unknown-transaction' }
+    return validateSession(found, id) ?? (this.#isReusable(found) ? found : { kind: 'unknown-transaction' })
   }
 
   // --- join and end --------------------------------------------------------------------------------------------------
@@ -444,10 +543,9 @@ export function wasCommitted({ state }: TransactionStateRecord): boolean {
   return state === 'committing' || state === 'committed'
 }
 
-/** Scopes a name to its owner, so that principals with the same transaction name do not block each other. */
-function nameKey(name: string, owner = ''): string {
-  return `${name}
-${owner}`
+/** Scopes a name to its API and owner, so that principals with the same transaction name do not block each other. */
+function nameKey(name: string, owner: string | undefined, isSession: boolean): string {
+  return `${isSession} ${name} ${owner ?? ''}`
 }
 
 /**
@@ -468,10 +566,12 @@ function refusalOf(transaction: TransactionStateRecord): TransactionRefusal {
  * Returns the transaction with its outcome decided. If the transaction has no participants, it is complete immediately.
  */
 function ended(
-  transaction: TransactionStateRecord,
+  open: TransactionStateRecord,
   isCommitted: boolean,
   by: TransactionEndCause,
+  replaces: KafkaSession['replaces'] = null,
 ): TransactionStateRecord {
+  const transaction = fenceUnlessHolder(open, by, replaces)
   const hasNoParticipants = transaction.partitions.length === 0 && transaction.groups.length === 0
   if (isCommitted) return { ...transaction, by, state: hasNoParticipants ? 'committed' : 'committing' }
   return { ...transaction, by, state: hasNoParticipants ? 'aborted' : 'aborting' }
@@ -482,7 +582,7 @@ function ended(
  * start at 1, because 0 is reserved for non-transactional producers.
  */
 function firstTransaction(
-  { name, owner, runner, timeoutMs, fresh, request }: BeginTransactionCommand,
+  { name, owner, runner, timeoutMs, fresh, request }: Omit<BeginTransactionCommand, 'kind' | 'partitions'>,
   now: number,
   lossEpoch: number,
 ): TransactionStateRecord | null {
@@ -510,7 +610,7 @@ function firstTransaction(
 
 function nextTransaction(
   before: TransactionStateRecord,
-  { owner, runner, timeoutMs, request }: BeginTransactionCommand,
+  { owner, runner, timeoutMs, request }: Pick<BeginTransactionCommand, 'owner' | 'runner' | 'timeoutMs' | 'request'>,
   now: number,
   countsRows: boolean,
 ): TransactionStateRecord {

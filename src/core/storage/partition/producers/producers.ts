@@ -115,7 +115,10 @@ export class ProducerTable {
     }
     if (epoch < producer.epoch) return { kind: 'producer-fenced', currentEpoch: producer.epoch }
     if ((rule?.firstEpoch ?? epoch) > producer.epoch) return mayStart ? NEXT : sequenceGap(baseSequence, 0)
-    for (const first of withoutExpiredBatches(producer, appendedAt - expiryMs).batches) {
+    // A batch of an earlier transaction does not share this one's outcome, so it cannot stand in for the new batch.
+    for (const first of epoch === producer.epoch
+      ? withoutExpiredBatches(producer, appendedAt - expiryMs).batches
+      : []) {
       if (first.baseSequence === baseSequence && first.count === count) return { kind: 'duplicate', first }
     }
     const last = producer.batches.at(-1)!
