@@ -27,6 +27,10 @@ const SERVED_VERSIONS: Readonly<Record<string, readonly [number, number]>> = {
   DeleteRecords: [0, 2],
   InitProducerId: [0, 4],
   OffsetForLeaderEpoch: [2, 4],
+  AddPartitionsToTxn: [0, 3],
+  AddOffsetsToTxn: [0, 3],
+  EndTxn: [0, 3],
+  TxnOffsetCommit: [0, 3],
   DescribeAcls: [1, 3],
   DescribeConfigs: [1, 4],
   AlterConfigs: [0, 2],
@@ -38,6 +42,11 @@ const SERVED_VERSIONS: Readonly<Record<string, readonly [number, number]>> = {
   ListPartitionReassignments: [0, 0],
   OffsetDelete: [0, 0],
   DescribeCluster: [0, 1],
+  DescribeProducers: [0, 0],
+  DescribeTransactions: [0, 0],
+  ListTransactions: [0, 1],
+  ConsumerGroupHeartbeat: [0, 1],
+  ConsumerGroupDescribe: [0, 0],
 }
 /** The messages that consumers embed in group requests. Their later versions only append fields to version 0. */
 const EMBEDDED_MESSAGES = ['ConsumerProtocolSubscription', 'ConsumerProtocolAssignment']
@@ -62,13 +71,20 @@ interface FieldSpecification {
 interface MessageSpecification {
   readonly apiKey: number
   readonly flexibleVersions: string
+  readonly commonStructs?: readonly FieldSpecification[]
   readonly fields: readonly FieldSpecification[]
 }
 
 const [jar] = process.argv.slice(2)
 
 async function readSpecification(name: string): Promise<MessageSpecification> {
-  return Bun.JSONC.parse(await $`unzip -p ${jar} common/message/${name}.json`.text()) as MessageSpecification
+  const message = Bun.JSONC.parse(await $`unzip -p ${jar} common/message/${name}.json`.text()) as MessageSpecification
+  const inlineStructs = (field: FieldSpecification): FieldSpecification => {
+    const inner =
+      field.fields ?? message.commonStructs?.find((one) => one.name === field.type.replace('[]', ''))?.fields
+    return inner === undefined ? field : { ...field, fields: inner.map(inlineStructs) }
+  }
+  return { ...message, fields: message.fields.map(inlineStructs) }
 }
 
 function parseVersions(text = 'none'): [first: number, last: number] {

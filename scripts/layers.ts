@@ -784,7 +784,7 @@ const LAYERS: readonly Layer[] = [
         'edge/auth',
         'edge/http',
       ],
-      packages: ['node', 'hash-wasm', 'hysnappy'],
+      packages: ['node', 'hash-wasm', 'hysnappy', 're2js'],
     },
     'edge/subscriptions': {
       summary: 'Delivery over WebSockets and server-sent events',

@@ -12,7 +12,7 @@
 //   … --queues                     does the same for queue receivers, queue limits and `deleteDone`
 //   … --keys                       does the same for creating and revoking API keys; the four flags can be combined
 //   … --key-index                  does the same for key operations and from=state, also in `backup` and `disaster`
-//   … --kafka                      adds Kafka producers, a consumer and classic group members
+//   … --kafka                      adds Kafka producers, transactions, and members of both group protocols
 //   … --keep                       cleans a topic with `keep` around its unfinished jobs, also in `backup`
 //   … --relays                     repeats records with idempotency keys while partitions change
 //   … --resizes                    resizes a topic under its producers and readers, also in `backup`

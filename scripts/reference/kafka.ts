@@ -13,13 +13,7 @@ interface KafkaDifference {
 const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
   'Missing features': [
     {
-      text: 'Kafka transactions are not supported. A producer with a `transactional.id` gets `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`.',
-      seenAs: /^InitProducerId for a transaction: \/errorCode is 53/,
-    },
-    {
-      text:
-        'Groups use the classic protocol, so `group.protocol=consumer`, share groups and Streams groups fail. ' +
-        "So do Kafka's commands for ACLs, quotas and reassignments. Use those of `naru`.",
+      text: "Share groups and `group.protocol=streams` fail. So do Kafka's commands for ACLs, quotas, reassignments and aborting a transaction. Use those of `naru`.",
       seenAs: /^ApiVersions of all requests/,
     },
     { text: 'There are no fetch sessions, and only leaders serve fetches.', seenAs: /^Fetch that opens a session/ },
@@ -64,6 +58,29 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
       seenAs: /^Fetch of one byte: \S+\/records\//,
     },
     { text: 'The limit `max.message.bytes` applies to each uncompressed record, not to a batch.' },
+  ],
+  Transactions: [
+    {
+      text: 'Transactions follow the protocol from before KIP-890, without `TRANSACTION_ABORTABLE`.',
+      seenAs: /^Produce after a commit: \S+ is 48, but 120/,
+    },
+    { text: 'The timeout may be up to one hour.', seenAs: /^InitProducerId with a timeout of an hour/ },
+    { text: 'Each API key or JWT subject has its own transactional ids.' },
+    { text: 'A topic with a key index rejects transactions with `POLICY_VIOLATION`.' },
+    { text: 'A `read_committed` fetch omits aborted records, and no fetch returns markers.' },
+    {
+      text: 'DescribeProducers shows an epoch that counts transactions, and no coordinator epoch.',
+      seenAs: /^DescribeProducers .*(producer|coordinator)Epoch is/,
+    },
+  ],
+  'Groups with `group.protocol=consumer`': [
+    { text: 'Such members wait until all classic members have left. Classic members cannot join them.' },
+    { text: 'The first member chooses the assignor. Racks are ignored, and the session timeout is always 45 seconds.' },
+    { text: 'An empty group has the type `classic`.', seenAs: /^\w+ after the last consumer/ },
+    {
+      text: 'A heartbeat for an unknown group gets `UNKNOWN_MEMBER_ID`, and each new epoch repeats the assignment.',
+      seenAs: /^ConsumerGroupHeartbeat (in an unknown group: \S+ is 25|that releases .*but null)/,
+    },
   ],
   'Details of responses': [
     {

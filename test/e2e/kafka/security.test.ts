@@ -13,6 +13,7 @@ import { SimRandom } from '../../sim/random.ts'
 import { BrokerProcess, createScratchFolder, runCli, waitUntil } from '../../support/broker-process.ts'
 import { decodeBatches, encodeBatch } from '../../support/kafka/batches.ts'
 import { startSecuredBroker } from '../../support/kafka/secured-broker.ts'
+import { addPartitionsRequest, firstError } from '../../support/kafka/transactions.ts'
 import { DisconnectedError, kafkaPortOf, WireClient } from '../../support/kafka/wire-client.ts'
 import { TestCertificateAuthority } from '../http/certificate-authority.ts'
 
@@ -51,6 +52,22 @@ test('a wrong API key is rejected, and a revoked one ends its open connection', 
   const client = await logIn(key)
   await call('DELETE', `/v1/keys/${id}`)
   expect(await failureOf(client.fetch('orders', 0))).toBeInstanceOf(DisconnectedError)
+})
+
+test('an API key cannot see, end or fence the transaction of another', async () => {
+  const [owner, other] = await Promise.all(['owner', 'other'].map(async (name) => logIn((await createKey(name)).key)))
+  const named = { transactionalId: 'shared', transactionTimeoutMs: 120_000 }
+  const session = { ...named, ...(await owner.send('InitProducerId', named)) }
+  expect(
+    errorOf(firstError(await owner.send('AddPartitionsToTxn', addPartitionsRequest(session, 'orders', [])))),
+  ).toBeNull()
+  expect((await other.send('ListTransactions', {})).transactionStates).toEqual([])
+  const describe = async (client: WireClient) =>
+    errorOf(firstError(await client.send('DescribeTransactions', { transactionalIds: ['shared'] })))
+  expect([await describe(other), await describe(await logIn(adminKey))]).toEqual(['TRANSACTIONAL_ID_NOT_FOUND', null])
+  expect(errorOf(await other.send('EndTxn', session))).toBe('INVALID_PRODUCER_ID_MAPPING')
+  expect(errorOf(await other.send('InitProducerId', named))).toBeNull()
+  expect(errorOf(await owner.send('EndTxn', { ...session, committed: true }))).toBeNull()
 })
 
 test('no request shows or changes a topic or group for which the API key has no grant', async () => {

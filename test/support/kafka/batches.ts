@@ -31,6 +31,8 @@ export interface BatchOptions {
   readonly producerId?: number
   readonly producerEpoch?: number
   readonly sequence?: number
+  /** Makes the batch transactional. */
+  readonly transactionalId?: string
 }
 
 export const BASE_TIMESTAMP = 1_700_000_000_000
@@ -52,7 +54,7 @@ export function encodeBatch(given: readonly (Partial<KafkaRecord> | string)[], o
   })
   const header = Buffer.alloc(BATCH_HEADER_BYTES)
   header[16] = 2
-  header.writeInt16BE(CODECS[codec].id, 21)
+  header.writeInt16BE(CODECS[codec].id | (options.transactionalId === undefined ? 0 : 0x10), 21)
   header.writeInt32BE(records.length - 1, 23)
   header.writeBigInt64BE(BigInt(first), 27)
   header.writeBigInt64BE(BigInt(records.reduce((max, { timestamp }) => Math.max(max, timestamp), first)), 35)

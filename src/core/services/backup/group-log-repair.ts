@@ -5,9 +5,10 @@
 //   group still detects a truncation that happened before the backup.
 // - The offset retention of an empty group starts again, so that the offsets in an old backup do not expire at once.
 // - Classic members are removed. A Kafka consumer fetches its offset only when it joins, so one that outlived the restore
-//   would otherwise skip the new records below its position.
+//   would otherwise skip the new records below its position. Members of the consumer protocol are marked as away,
+//   which also makes them join again.
 
-import type { TopicId } from '../../foundation/base/index.ts'
+import { limits, type TopicId } from '../../foundation/base/index.ts'
 import { StateBatchEncoder } from '../coordinator/index.ts'
 import { type GroupRecord, groupRecordCodec } from '../groups/index.ts'
 import { UnreadableRecordError } from '../../foundation/machine/index.ts'
@@ -80,6 +81,9 @@ export class GroupLogRepair {
         const endOffset = this.#endOffsetOf(record.topicId, record.partition)
         return record.nextOffset > endOffset ? { ...record, nextOffset: endOffset } : null
       }
+      case 'member':
+        if (record.kafka === undefined) return null
+        return { ...record, isAway: true, revoking: [], sessionMs: limits.GROUP_SESSION_MS_MIN }
       case 'classic-member':
         return { kind: 'classic-member-removed', group: record.group, member: record.member }
       case 'classic-plan':

@@ -1,4 +1,4 @@
-// Implements `broker.groups.classic`, the requests of Kafka's group protocol. A join waits for the next generation, and a
+// Implements `broker.groups.classic`, the requests of Kafka's group protocols. A join waits for the next generation, and a
 // sync for the leader's assignments. Both are answered from the committed view.
 
 import type { FetchWaitManager } from '../../data/contracts/index.ts'
@@ -13,10 +13,12 @@ import type {
   ClassicRefusal,
   ClassicSender,
   ClassicSyncCommand,
+  ConsumerHeartbeatCommand,
+  ConsumerHeartbeatReply,
 } from './machine/classic-commands.ts'
 import { classicRefusal } from './machine/classic/senders.ts'
 import type { GroupCommand, GroupReply } from './machine/commands.ts'
-import type { ClassicGroupView } from './machine/view.ts'
+import type { ClassicGroupView, MemberView } from './machine/view.ts'
 import type { GroupServiceRefusal } from './requests.ts'
 
 /** How often a waiting request renews its member's session, which also confirms that this broker is the coordinator. */
@@ -69,6 +71,20 @@ export class ClassicMemberService {
     const reply = await this.#context.submit(command, command.kind === 'classic-commit')
     const isDone = reply.kind === 'classic-accepted' || reply.kind === 'left' || reply.kind === 'committed'
     return isDone ? null : (reply as ClassicServiceRefusal)
+  }
+
+  /** Resolves to the committed state of a member, or to null if the group has no such member. */
+  async findMember({ group, member }: ClassicSender): Promise<MemberView | GroupServiceRefusal | null> {
+    const coordinator = await this.#context.coordinators.of(group, true)
+    const read = coordinator === null || 'kind' in coordinator ? coordinator : await coordinator.view()
+    return read === null || 'kind' in read ? read : (read.view.groups.get(group)?.members.get(member) ?? null)
+  }
+
+  async consumerHeartbeat(
+    command: ConsumerHeartbeatCommand,
+  ): Promise<ConsumerHeartbeatReply | { kind: 'left' } | ClassicServiceRefusal> {
+    const reply = await this.#context.submit(command, true)
+    return reply.kind === 'consumer-alive' || reply.kind === 'left' ? reply : (reply as ClassicServiceRefusal)
   }
 
   async #waitUntil(

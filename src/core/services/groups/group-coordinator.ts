@@ -88,7 +88,7 @@ export class GroupCoordinator implements TimerListener {
   /** Groups that still have to be reconciled with the topic metadata. */
   readonly #stale = new Set<string>()
   /** The joins in flight. They may have been decided before a topic changed, but are not in the view yet. */
-  readonly #joins = new Set<JoinCommand>()
+  readonly #joins = new Set<Pick<JoinCommand, 'group' | 'topics'>>()
   #isRefreshing = false
   /** The partition of `__groups` that this coordinator leads. */
   readonly partition: number
@@ -139,9 +139,10 @@ export class GroupCoordinator implements TimerListener {
 
   /** Submits a command and resolves to its reply once the result is committed. */
   async submit(command: GroupCommand): Promise<GroupReply | CoordinatorRefusal> {
-    if (command.kind === 'join') this.#joins.add(command)
+    const subscribes = command.kind === 'join' || command.kind === 'consumer-heartbeat'
+    if (subscribes) this.#joins.add(command)
     const reply = await this.#coordinator.submit(command)
-    if (command.kind === 'join') this.#joins.delete(command)
+    if (subscribes) this.#joins.delete(command)
     this.#context.traffic.recordReply(command, reply)
     if (reply.kind === 'settled' && this.#view !== null) this.#checkWatchers(command.group, this.#view)
     if (!BACKGROUND_COMMANDS.has(command.kind) && this.#view?.groups.has(command.group) === true) {

@@ -15,6 +15,7 @@ import type {
   HeartbeatCommand,
   JoinCommand,
   Membership,
+  PendingOffset,
   PollCommand,
   SubmitAssignmentPlanCommand,
 } from './machine/commands.ts'
@@ -523,6 +524,11 @@ export class GroupService implements CoordinatorServiceLifecycle {
     )
     if (!isKnown && !(await this.#isUpToDate())) return { kind: 'coordinator-loading' }
     return this.#request({ ...request, kind: 'commit' }, 'held', request.member === null)
+  }
+
+  /** Starts to discard the pending offsets that arrived after their transaction had ended. */
+  dropOrphanedOffsets(group: string, pending: readonly PendingOffset[]): void {
+    for (const { transaction } of pending) void this.#undecided.forceResolution(group, transaction, true)
   }
 
   settleLocally(request: ResolvePendingOffsetsRequest): Promise<{ kind: 'settled' } | GroupServiceRefusal> {

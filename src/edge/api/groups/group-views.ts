@@ -84,7 +84,10 @@ export function groupView(
   isTopicVisible: TopicVisibilityCheck,
 ): GroupDetailsView {
   const { from, delivery, tags, assignor } = group.settings
-  const classic = group.members.size > 0 ? group.classic : undefined
+  const consumers = group.members.values().every(({ kafka }) => kafka !== undefined)
+    ? { protocolType: 'consumer', protocol: assignor, generation: group.epoch }
+    : undefined
+  const kafka = group.members.size > 0 ? (group.classic ?? consumers) : undefined
   return {
     group: group.name,
     state: group.state,
@@ -97,8 +100,8 @@ export function groupView(
     emptySince: toIsoTime(group.emptySince),
     members: [...group.members.values()].map((member) => memberView(member, image, isTopicVisible)),
     partitions: places.filter(({ topic }) => isTopicVisible(topic)).map(groupPartitionView),
-    ...(classic && {
-      kafka: { protocolType: classic.protocolType, protocol: classic.protocol, generation: classic.generation },
+    ...(kafka && {
+      kafka: { protocolType: kafka.protocolType, protocol: kafka.protocol, generation: kafka.generation },
     }),
     ...(losses && {
       lost: losses.lost,

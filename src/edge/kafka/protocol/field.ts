@@ -59,7 +59,12 @@ export function defaultValueOf(field: Field): unknown {
   return field.default === undefined ? zeroValueOf(field) : field.default
 }
 
-/** In the served messages, a struct occurs only as the element of an array. */
 export function zeroValueOf({ type, isArray }: Field): unknown {
-  return isArray === true || typeof type !== 'string' ? [] : ZERO_VALUES[type]
+  if (isArray) return []
+  return typeof type === 'string' ? ZERO_VALUES[type] : {}
+}
+
+/** Whether the field is a single struct that can be null. A byte before it then says whether it is. */
+export function isOptionalStruct(field: Field, version: number): boolean {
+  return !field.isArray && typeof field.type !== 'string' && isNullable(field, version)
 }

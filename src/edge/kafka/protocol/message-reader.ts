@@ -3,7 +3,7 @@
 
 import { Buffer, isUtf8 } from 'node:buffer'
 import { limits } from '../../../core/foundation/base/index.ts'
-import { defaultValueOf, type Field, isInVersion, isNullable } from './field.ts'
+import { defaultValueOf, type Field, isInVersion, isNullable, isOptionalStruct } from './field.ts'
 
 const STRING_BYTES_MAX = 0x7fff
 
@@ -59,6 +59,7 @@ export class MessageReader {
   }
 
   #field(field: Field): unknown {
+    if (isOptionalStruct(field, this.version) && this.#value('int8') === -1) return null
     const value = field.isArray ? this.#array(field) : this.#value(field.type)
     if (value === null && !isNullable(field, this.version)) throw new ProtocolError(`${field.name} is null`)
     return value

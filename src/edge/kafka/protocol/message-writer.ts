@@ -2,7 +2,7 @@
 
 import { Buffer } from 'node:buffer'
 import { varintBytes, writeVarint } from '../../../core/foundation/base/index.ts'
-import { defaultValueOf, type Field, isInVersion, isNullable, zeroValueOf } from './field.ts'
+import { defaultValueOf, type Field, isInVersion, isNullable, isOptionalStruct, zeroValueOf } from './field.ts'
 
 const CHUNK_BYTES_MIN = 256
 const CHUNK_BYTES_MAX = 64 * 1024
@@ -68,7 +68,12 @@ export class MessageWriter {
     return value === null && !isNullable(field, this.version) ? zeroValueOf(field) : value
   }
 
-  #field({ type, isArray }: Field, value: unknown): void {
+  #field(field: Field, value: unknown): void {
+    const { type, isArray } = field
+    if (isOptionalStruct(field, this.version)) {
+      this.#value('int8', value === null ? -1 : 1)
+      if (value === null) return
+    }
     if (value === null && (isArray || type === 'bytes')) return this.#length(-1)
     if (!isArray) return this.#value(type, value)
     this.#length((value as unknown[]).length)

@@ -360,6 +360,53 @@ export interface ApiMessages {
       }[]
     }
   }
+  AddPartitionsToTxn: {
+    request: {
+      v3AndBelowTransactionalId: string
+      v3AndBelowProducerId: number
+      v3AndBelowProducerEpoch: number
+      v3AndBelowTopics: { name: string; partitions: number[] }[]
+    }
+    response: {
+      throttleTimeMs: number
+      resultsByTopicV3AndBelow: {
+        name: string
+        resultsByPartition: { partitionIndex: number; partitionErrorCode: number }[]
+      }[]
+    }
+  }
+  AddOffsetsToTxn: {
+    request: { transactionalId: string; producerId: number; producerEpoch: number; groupId: string }
+    response: { throttleTimeMs: number; errorCode: number }
+  }
+  EndTxn: {
+    request: { transactionalId: string; producerId: number; producerEpoch: number; committed: boolean }
+    response: { throttleTimeMs: number; errorCode: number }
+  }
+  TxnOffsetCommit: {
+    request: {
+      transactionalId: string
+      groupId: string
+      producerId: number
+      producerEpoch: number
+      generationIdOrMemberEpoch: number
+      memberId: string
+      groupInstanceId: string | null
+      topics: {
+        name: string
+        partitions: {
+          partitionIndex: number
+          committedOffset: number
+          committedLeaderEpoch: number
+          committedMetadata: string | null
+        }[]
+      }[]
+    }
+    response: {
+      throttleTimeMs: number
+      topics: { name: string; partitions: { partitionIndex: number; errorCode: number }[] }[]
+    }
+  }
   DescribeAcls: {
     request: {
       resourceTypeFilter: number
@@ -501,6 +548,104 @@ export interface ApiMessages {
       controllerId: number
       brokers: { brokerId: number; host: string; port: number; rack: string | null }[]
       clusterAuthorizedOperations: number
+    }
+  }
+  DescribeProducers: {
+    request: { topics: { name: string; partitionIndexes: number[] }[] }
+    response: {
+      throttleTimeMs: number
+      topics: {
+        name: string
+        partitions: {
+          partitionIndex: number
+          errorCode: number
+          errorMessage: string | null
+          activeProducers: {
+            producerId: number
+            producerEpoch: number
+            lastSequence: number
+            lastTimestamp: number
+            coordinatorEpoch: number
+            currentTxnStartOffset: number
+          }[]
+        }[]
+      }[]
+    }
+  }
+  DescribeTransactions: {
+    request: { transactionalIds: string[] }
+    response: {
+      throttleTimeMs: number
+      transactionStates: {
+        errorCode: number
+        transactionalId: string
+        transactionState: string
+        transactionTimeoutMs: number
+        transactionStartTimeMs: number
+        producerId: number
+        producerEpoch: number
+        topics: { topic: string; partitions: number[] }[]
+      }[]
+    }
+  }
+  ListTransactions: {
+    request: { stateFilters: string[]; producerIdFilters: number[]; durationFilter: number }
+    response: {
+      throttleTimeMs: number
+      errorCode: number
+      unknownStateFilters: string[]
+      transactionStates: { transactionalId: string; producerId: number; transactionState: string }[]
+    }
+  }
+  ConsumerGroupHeartbeat: {
+    request: {
+      groupId: string
+      memberId: string
+      memberEpoch: number
+      instanceId: string | null
+      rackId: string | null
+      rebalanceTimeoutMs: number
+      subscribedTopicNames: string[] | null
+      subscribedTopicRegex: string | null
+      serverAssignor: string | null
+      topicPartitions: { topicId: string; partitions: number[] }[] | null
+    }
+    response: {
+      throttleTimeMs: number
+      errorCode: number
+      errorMessage: string | null
+      memberId: string | null
+      memberEpoch: number
+      heartbeatIntervalMs: number
+      assignment: { topicPartitions: { topicId: string; partitions: number[] }[] } | null
+    }
+  }
+  ConsumerGroupDescribe: {
+    request: { groupIds: string[]; includeAuthorizedOperations: boolean }
+    response: {
+      throttleTimeMs: number
+      groups: {
+        errorCode: number
+        errorMessage: string | null
+        groupId: string
+        groupState: string
+        groupEpoch: number
+        assignmentEpoch: number
+        assignorName: string
+        members: {
+          memberId: string
+          instanceId: string | null
+          rackId: string | null
+          memberEpoch: number
+          clientId: string
+          clientHost: string
+          subscribedTopicNames: string[]
+          subscribedTopicRegex: string | null
+          assignment: { topicPartitions: { topicId: string; topicName: string; partitions: number[] }[] }
+          targetAssignment: { topicPartitions: { topicId: string; topicName: string; partitions: number[] }[] }
+        }[]
+        authorizedOperations: number
+      }[]
     }
   }
 }
@@ -1350,6 +1495,125 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
       },
     ],
   },
+  AddPartitionsToTxn: {
+    key: 24,
+    versionMin: 0,
+    versionMax: 3,
+    flexibleSince: 3,
+    request: [
+      { name: 'v3AndBelowTransactionalId', type: 'string' },
+      { name: 'v3AndBelowProducerId', type: 'int64' },
+      { name: 'v3AndBelowProducerEpoch', type: 'int16' },
+      {
+        name: 'v3AndBelowTopics',
+        isArray: true,
+        type: [
+          { name: 'name', type: 'string' },
+          { name: 'partitions', isArray: true, type: 'int32' },
+        ],
+      },
+    ],
+    response: [
+      { name: 'throttleTimeMs', type: 'int32' },
+      {
+        name: 'resultsByTopicV3AndBelow',
+        isArray: true,
+        type: [
+          { name: 'name', type: 'string' },
+          {
+            name: 'resultsByPartition',
+            isArray: true,
+            type: [
+              { name: 'partitionIndex', type: 'int32' },
+              { name: 'partitionErrorCode', type: 'int16' },
+            ],
+          },
+        ],
+      },
+    ],
+  },
+  AddOffsetsToTxn: {
+    key: 25,
+    versionMin: 0,
+    versionMax: 3,
+    flexibleSince: 3,
+    request: [
+      { name: 'transactionalId', type: 'string' },
+      { name: 'producerId', type: 'int64' },
+      { name: 'producerEpoch', type: 'int16' },
+      { name: 'groupId', type: 'string' },
+    ],
+    response: [
+      { name: 'throttleTimeMs', type: 'int32' },
+      { name: 'errorCode', type: 'int16' },
+    ],
+  },
+  EndTxn: {
+    key: 26,
+    versionMin: 0,
+    versionMax: 3,
+    flexibleSince: 3,
+    request: [
+      { name: 'transactionalId', type: 'string' },
+      { name: 'producerId', type: 'int64' },
+      { name: 'producerEpoch', type: 'int16' },
+      { name: 'committed', type: 'bool' },
+    ],
+    response: [
+      { name: 'throttleTimeMs', type: 'int32' },
+      { name: 'errorCode', type: 'int16' },
+    ],
+  },
+  TxnOffsetCommit: {
+    key: 28,
+    versionMin: 0,
+    versionMax: 3,
+    flexibleSince: 3,
+    request: [
+      { name: 'transactionalId', type: 'string' },
+      { name: 'groupId', type: 'string' },
+      { name: 'producerId', type: 'int64' },
+      { name: 'producerEpoch', type: 'int16' },
+      { name: 'generationIdOrMemberEpoch', since: 3, default: -1, type: 'int32' },
+      { name: 'memberId', since: 3, type: 'string' },
+      { name: 'groupInstanceId', since: 3, nullableSince: 3, default: null, type: 'string' },
+      {
+        name: 'topics',
+        isArray: true,
+        type: [
+          { name: 'name', type: 'string' },
+          {
+            name: 'partitions',
+            isArray: true,
+            type: [
+              { name: 'partitionIndex', type: 'int32' },
+              { name: 'committedOffset', type: 'int64' },
+              { name: 'committedLeaderEpoch', since: 2, default: -1, type: 'int32' },
+              { name: 'committedMetadata', nullableSince: 0, type: 'string' },
+            ],
+          },
+        ],
+      },
+    ],
+    response: [
+      { name: 'throttleTimeMs', type: 'int32' },
+      {
+        name: 'topics',
+        isArray: true,
+        type: [
+          { name: 'name', type: 'string' },
+          {
+            name: 'partitions',
+            isArray: true,
+            type: [
+              { name: 'partitionIndex', type: 'int32' },
+              { name: 'errorCode', type: 'int16' },
+            ],
+          },
+        ],
+      },
+    ],
+  },
   DescribeAcls: {
     key: 29,
     versionMin: 1,
@@ -1740,6 +2004,228 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
         ],
       },
       { name: 'clusterAuthorizedOperations', default: -2147483648, type: 'int32' },
+    ],
+  },
+  DescribeProducers: {
+    key: 61,
+    versionMin: 0,
+    versionMax: 0,
+    flexibleSince: 0,
+    request: [
+      {
+        name: 'topics',
+        isArray: true,
+        type: [
+          { name: 'name', type: 'string' },
+          { name: 'partitionIndexes', isArray: true, type: 'int32' },
+        ],
+      },
+    ],
+    response: [
+      { name: 'throttleTimeMs', type: 'int32' },
+      {
+        name: 'topics',
+        isArray: true,
+        type: [
+          { name: 'name', type: 'string' },
+          {
+            name: 'partitions',
+            isArray: true,
+            type: [
+              { name: 'partitionIndex', type: 'int32' },
+              { name: 'errorCode', type: 'int16' },
+              { name: 'errorMessage', nullableSince: 0, default: null, type: 'string' },
+              {
+                name: 'activeProducers',
+                isArray: true,
+                type: [
+                  { name: 'producerId', type: 'int64' },
+                  { name: 'producerEpoch', type: 'int32' },
+                  { name: 'lastSequence', default: -1, type: 'int32' },
+                  { name: 'lastTimestamp', default: -1, type: 'int64' },
+                  { name: 'coordinatorEpoch', type: 'int32' },
+                  { name: 'currentTxnStartOffset', default: -1, type: 'int64' },
+                ],
+              },
+            ],
+          },
+        ],
+      },
+    ],
+  },
+  DescribeTransactions: {
+    key: 65,
+    versionMin: 0,
+    versionMax: 0,
+    flexibleSince: 0,
+    request: [{ name: 'transactionalIds', isArray: true, type: 'string' }],
+    response: [
+      { name: 'throttleTimeMs', type: 'int32' },
+      {
+        name: 'transactionStates',
+        isArray: true,
+        type: [
+          { name: 'errorCode', type: 'int16' },
+          { name: 'transactionalId', type: 'string' },
+          { name: 'transactionState', type: 'string' },
+          { name: 'transactionTimeoutMs', type: 'int32' },
+          { name: 'transactionStartTimeMs', type: 'int64' },
+          { name: 'producerId', type: 'int64' },
+          { name: 'producerEpoch', type: 'int16' },
+          {
+            name: 'topics',
+            isArray: true,
+            type: [
+              { name: 'topic', type: 'string' },
+              { name: 'partitions', isArray: true, type: 'int32' },
+            ],
+          },
+        ],
+      },
+    ],
+  },
+  ListTransactions: {
+    key: 66,
+    versionMin: 0,
+    versionMax: 1,
+    flexibleSince: 0,
+    request: [
+      { name: 'stateFilters', isArray: true, type: 'string' },
+      { name: 'producerIdFilters', isArray: true, type: 'int64' },
+      { name: 'durationFilter', since: 1, default: -1, type: 'int64' },
+    ],
+    response: [
+      { name: 'throttleTimeMs', type: 'int32' },
+      { name: 'errorCode', type: 'int16' },
+      { name: 'unknownStateFilters', isArray: true, type: 'string' },
+      {
+        name: 'transactionStates',
+        isArray: true,
+        type: [
+          { name: 'transactionalId', type: 'string' },
+          { name: 'producerId', type: 'int64' },
+          { name: 'transactionState', type: 'string' },
+        ],
+      },
+    ],
+  },
+  ConsumerGroupHeartbeat: {
+    key: 68,
+    versionMin: 0,
+    versionMax: 1,
+    flexibleSince: 0,
+    request: [
+      { name: 'groupId', type: 'string' },
+      { name: 'memberId', type: 'string' },
+      { name: 'memberEpoch', type: 'int32' },
+      { name: 'instanceId', nullableSince: 0, default: null, type: 'string' },
+      { name: 'rackId', nullableSince: 0, default: null, type: 'string' },
+      { name: 'rebalanceTimeoutMs', default: -1, type: 'int32' },
+      { name: 'subscribedTopicNames', isArray: true, nullableSince: 0, default: null, type: 'string' },
+      { name: 'subscribedTopicRegex', since: 1, nullableSince: 1, default: null, type: 'string' },
+      { name: 'serverAssignor', nullableSince: 0, default: null, type: 'string' },
+      {
+        name: 'topicPartitions',
+        isArray: true,
+        nullableSince: 0,
+        default: null,
+        type: [
+          { name: 'topicId', type: 'uuid' },
+          { name: 'partitions', isArray: true, type: 'int32' },
+        ],
+      },
+    ],
+    response: [
+      { name: 'throttleTimeMs', type: 'int32' },
+      { name: 'errorCode', type: 'int16' },
+      { name: 'errorMessage', nullableSince: 0, default: null, type: 'string' },
+      { name: 'memberId', nullableSince: 0, default: null, type: 'string' },
+      { name: 'memberEpoch', type: 'int32' },
+      { name: 'heartbeatIntervalMs', type: 'int32' },
+      {
+        name: 'assignment',
+        nullableSince: 0,
+        default: null,
+        type: [
+          {
+            name: 'topicPartitions',
+            isArray: true,
+            type: [
+              { name: 'topicId', type: 'uuid' },
+              { name: 'partitions', isArray: true, type: 'int32' },
+            ],
+          },
+        ],
+      },
+    ],
+  },
+  ConsumerGroupDescribe: {
+    key: 69,
+    versionMin: 0,
+    versionMax: 0,
+    flexibleSince: 0,
+    request: [
+      { name: 'groupIds', isArray: true, type: 'string' },
+      { name: 'includeAuthorizedOperations', type: 'bool' },
+    ],
+    response: [
+      { name: 'throttleTimeMs', type: 'int32' },
+      {
+        name: 'groups',
+        isArray: true,
+        type: [
+          { name: 'errorCode', type: 'int16' },
+          { name: 'errorMessage', nullableSince: 0, default: null, type: 'string' },
+          { name: 'groupId', type: 'string' },
+          { name: 'groupState', type: 'string' },
+          { name: 'groupEpoch', type: 'int32' },
+          { name: 'assignmentEpoch', type: 'int32' },
+          { name: 'assignorName', type: 'string' },
+          {
+            name: 'members',
+            isArray: true,
+            type: [
+              { name: 'memberId', type: 'string' },
+              { name: 'instanceId', nullableSince: 0, default: null, type: 'string' },
+              { name: 'rackId', nullableSince: 0, default: null, type: 'string' },
+              { name: 'memberEpoch', type: 'int32' },
+              { name: 'clientId', type: 'string' },
+              { name: 'clientHost', type: 'string' },
+              { name: 'subscribedTopicNames', isArray: true, type: 'string' },
+              { name: 'subscribedTopicRegex', nullableSince: 0, default: null, type: 'string' },
+              {
+                name: 'assignment',
+                type: [
+                  {
+                    name: 'topicPartitions',
+                    isArray: true,
+                    type: [
+                      { name: 'topicId', type: 'uuid' },
+                      { name: 'topicName', type: 'string' },
+                      { name: 'partitions', isArray: true, type: 'int32' },
+                    ],
+                  },
+                ],
+              },
+              {
+                name: 'targetAssignment',
+                type: [
+                  {
+                    name: 'topicPartitions',
+                    isArray: true,
+                    type: [
+                      { name: 'topicId', type: 'uuid' },
+                      { name: 'topicName', type: 'string' },
+                      { name: 'partitions', isArray: true, type: 'int32' },
+                    ],
+                  },
+                ],
+              },
+            ],
+          },
+          { name: 'authorizedOperations', default: -2147483648, type: 'int32' },
+        ],
+      },
     ],
   },
 }

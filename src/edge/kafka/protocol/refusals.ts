@@ -4,6 +4,7 @@ import type { ClusterReply } from '../../../core/cluster/metadata/index.ts'
 import type { MetadataReply } from '../../../core/cluster/membership/index.ts'
 import type {
   CoordinatorRefusal,
+  TransactionServiceRefusal,
   FetchRefusal,
   PartitionLimitRefusal,
   ProduceRefusal,
@@ -79,6 +80,8 @@ const CLASSIC_ERRORS: Readonly<Record<ClassicRefusal['reason'], ErrorName>> = {
   'unknown-member': 'UNKNOWN_MEMBER_ID',
   'instance-replaced': 'FENCED_INSTANCE_ID',
   'other-generation': 'ILLEGAL_GENERATION',
+  'instance-in-use': 'UNRELEASED_INSTANCE_ID',
+  'stale-epoch': 'STALE_MEMBER_EPOCH',
   rebalancing: 'REBALANCE_IN_PROGRESS',
   'other-protocol': 'INCONSISTENT_GROUP_PROTOCOL',
   'too-large': 'GROUP_MAX_SIZE_REACHED',
@@ -109,7 +112,8 @@ const GROUP_ERRORS: ErrorTable<Exclude<ClassicServiceRefusal, { kind: 'classic-r
   'metadata-too-large': 'INVALID_COMMIT_OFFSET_SIZE',
   'too-many-offsets': 'INVALID_COMMIT_OFFSET_SIZE',
   'offsets-settled': 'INVALID_PRODUCER_EPOCH',
-  ...unexpected('fenced', 'not-held', 'foreign-topic', 'topic-opening', 'invalid-offset', 'beyond-end'),
+  fenced: 'FENCED_MEMBER_EPOCH',
+  ...unexpected('not-held', 'foreign-topic', 'topic-opening', 'invalid-offset', 'beyond-end'),
   ...unexpected('offsets-moved', 'group-differs', 'out-of-bounds', 'not-leader-member', 'stale-plan', 'invalid-plan'),
   ...unexpected('held-elsewhere', 'no-position', 'nothing-to-reset', 'unreadable'),
 }
@@ -120,6 +124,24 @@ export function groupFailure(refusal: ClassicServiceRefusal, ifUnknown: ErrorNam
   return new Failure(
     refusal.kind === 'unknown-group' ? ifUnknown : (GROUP_ERRORS[refusal.kind] ?? 'UNKNOWN_SERVER_ERROR'),
   )
+}
+
+const TRANSACTION_ERRORS: ErrorTable<TransactionServiceRefusal> = {
+  ...COORDINATOR_ERRORS,
+  'unknown-transaction': 'INVALID_PRODUCER_ID_MAPPING',
+  'transaction-fenced': 'INVALID_PRODUCER_EPOCH',
+  'transaction-ended': 'INVALID_TXN_STATE',
+  'transaction-expired': 'INVALID_TXN_STATE',
+  'transaction-pending': 'CONCURRENT_TRANSACTIONS',
+  'too-many-transactions': 'COORDINATOR_LOAD_IN_PROGRESS',
+  'transaction-too-large': 'POLICY_VIOLATION',
+  ...unexpected('request-conflict', 'request-lost', 'transactions-need-upgrade'),
+}
+
+/** `knowsFenced` is true if the version of the request has the code `PRODUCER_FENCED`. */
+export function transactionFailure({ kind }: TransactionServiceRefusal, knowsFenced = false): Failure {
+  if (kind === 'transaction-fenced' && knowsFenced) return new Failure('PRODUCER_FENCED')
+  return new Failure(TRANSACTION_ERRORS[kind] ?? 'UNKNOWN_SERVER_ERROR')
 }
 
 const INVALID_FIELD_ERRORS: Readonly<Record<string, ErrorName>> = {

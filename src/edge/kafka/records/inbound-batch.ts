@@ -42,6 +42,7 @@ export interface InboundBatch {
   readonly codec: KafkaCodec
   readonly recordCount: number
   readonly firstTimestamp: number
+  readonly isTransactional: boolean
   readonly producer: ProducerFields | null
   readonly records: Uint8Array
 }
@@ -50,6 +51,8 @@ export interface ProducerFields {
   readonly producerId: number
   readonly producerEpoch: number
   readonly baseSequence: number
+  /** The attributes of the stored batch. */
+  readonly attributes?: number
 }
 
 type ConversionConfig = Pick<TopicConfig, 'cleanup' | 'compression' | 'recordBytesMax'>
@@ -65,8 +68,7 @@ export function readInboundBatch(bytes: Uint8Array | null): InboundBatch | Failu
   if (view.getInt32(BatchField.checksum) !== checksumOf(bytes))
     return new Failure('CORRUPT_MESSAGE', 'The checksum of the batch does not match')
   const attributes = view.getInt16(BatchField.attributes)
-  if (attributes & (KafkaAttribute.control | KafkaAttribute.transactional))
-    return new Failure('INVALID_RECORD', 'Control batches and transactional batches are not accepted')
+  if (attributes & KafkaAttribute.control) return new Failure('INVALID_RECORD', 'Control batches are not accepted')
   const codec = KAFKA_CODECS.at(attributes & KafkaAttribute.codec)
   if (codec === undefined) return new Failure('UNSUPPORTED_COMPRESSION_TYPE')
   const recordCount = view.getInt32(BatchField.recordCount)
@@ -82,6 +84,7 @@ export function readInboundBatch(bytes: Uint8Array | null): InboundBatch | Failu
     codec,
     recordCount,
     firstTimestamp: getInt64(view, BatchField.firstTimestamp),
+    isTransactional: (attributes & KafkaAttribute.transactional) !== 0,
     producer: producerId < 0 ? null : { producerId, producerEpoch, baseSequence },
     records: bytes.subarray(BatchField.records),
   }

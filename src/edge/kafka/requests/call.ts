@@ -73,6 +73,24 @@ export class Call {
     return problem && this.#deny('GROUP_AUTHORIZATION_FAILED', problem, { group })
   }
 
+  /** Also rejects an invalid name. As over HTTP, every producer may use transactions. `name` is the escaped id. */
+  transactionDenial(name: string): Failure | null {
+    if (!isValidGroupName(name))
+      return new Failure('INVALID_REQUEST', 'A transactional id must have 1 to 249 characters')
+    const { caller } = this
+    if (caller.mayOnSomeTopic('write')) return null
+    return this.#deny('TRANSACTIONAL_ID_AUTHORIZATION_FAILED', caller.refusal('write', { topic: '*' }), {})
+  }
+
+  /** The principal to which the caller's transactional ids are scoped, if the cluster tells clients apart. */
+  get owner(): string | undefined {
+    return this.caller.memberOwnerAt(this.broker.image.featureLevel).by
+  }
+
+  get mayMonitor(): boolean {
+    return this.caller.clusterRefusal('monitor') === null
+  }
+
   clusterDenial(action: ClusterAction): Failure | null {
     const problem = this.caller.clusterRefusal(action)
     return problem && this.#deny('CLUSTER_AUTHORIZATION_FAILED', problem, {})

@@ -1,21 +1,15 @@
-// Describes the brokers, and tells a client which of them coordinates a group.
+// Describes the brokers, and tells a client which of them coordinates a group or a transaction.
 
 import { isInternalName } from '../../../core/foundation/base/index.ts'
-import { findPartition, GROUPS_TOPIC } from '../../../core/cluster/metadata/index.ts'
+import { findPartition, GROUPS_TOPIC, TRANSACTIONS_TOPIC } from '../../../core/cluster/metadata/index.ts'
 import { Failure, SUCCESS } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
 import { escapeName } from '../protocol/identifiers.ts'
 import { clusterOperations } from './authorized-operations.ts'
 import type { Call } from './call.ts'
 
-const GROUP_COORDINATOR = 0
+const KeyType = { group: 0, transaction: 1 } as const
 const EndpointType = { brokers: 1, controllers: 2 } as const
-
-/** Every client treats this code as final, so an application fails at its start and does not retry forever. */
-export const NO_TRANSACTIONS = new Failure(
-  'TRANSACTIONAL_ID_AUTHORIZATION_FAILED',
-  'The Kafka listener does not support transactions. Remove transactional.id.',
-)
 
 export interface KafkaNode {
   readonly nodeId: number
@@ -65,12 +59,15 @@ export async function findCoordinator(
   call: Call,
 ): Promise<KafkaResponse<'FindCoordinator'>> {
   const { broker } = call
-  const find = async (group: string): Promise<KafkaNode | Failure> => {
-    const denial = request.keyType === GROUP_COORDINATOR ? call.groupDenial('describe', group) : NO_TRANSACTIONS
+  const isGroup = request.keyType === KeyType.group
+  const registry = (isGroup ? broker.groups : broker.transactions).coordinators
+  const find = async (name: string): Promise<KafkaNode | Failure> => {
+    if (!isGroup && request.keyType !== KeyType.transaction) return new Failure('INVALID_REQUEST')
+    const denial = isGroup ? call.groupDenial('describe', name) : call.mayMonitor ? null : call.transactionDenial(name)
     if (denial !== null) return denial
-    await broker.groups.ensureTopic()
-    const partition = broker.groups.coordinators.partitionOf(group) ?? 0
-    const leader = findPartition(broker.image.topicNamed(GROUPS_TOPIC), partition)?.leader ?? -1
+    await registry.ensureTopic()
+    const topic = broker.image.topicNamed(isGroup ? GROUPS_TOPIC : TRANSACTIONS_TOPIC)
+    const leader = findPartition(topic, registry.partitionOf(name) ?? 0)?.leader ?? -1
     return reachableBrokers(call).get(leader) ?? new Failure('COORDINATOR_NOT_AVAILABLE')
   }
   const isBatched = call.header.version >= 4

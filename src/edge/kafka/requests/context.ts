@@ -9,6 +9,7 @@ import type { AuditLog, RequestAuthenticator } from '../../auth/index.ts'
 import { InboundConverterPool } from '../records/inbound-batch.ts'
 import { OutboundBatchWriter } from '../records/outbound-batch.ts'
 import type { TimestampRange } from '../records/timestamp-search.ts'
+import { TopicPatterns } from './topic-patterns.ts'
 
 export interface HandlerDeps {
   readonly broker: Broker
@@ -33,6 +34,7 @@ export interface HandlerContext extends HandlerDeps {
   readonly topicMarks: Map<TopicId, Promise<unknown>>
   /** The member ids that have been issued but have not joined yet, oldest first. */
   readonly invitations: Set<string>
+  readonly patterns: TopicPatterns
   /** For each partition, the ranges of committed and of uncommitted reads. */
   readonly timestampRanges: WeakMap<Replica, readonly [TimestampRange[], TimestampRange[]]>
 }
@@ -46,6 +48,7 @@ export function createHandlerContext(deps: HandlerDeps): HandlerContext {
     responseMemory: new WeightedSemaphore('Kafka responses', deps.responseBytesMax),
     topicMarks: new Map(),
     invitations: new Set(),
+    patterns: new TopicPatterns(),
     timestampRanges: new WeakMap(),
   }
 }

@@ -23,7 +23,7 @@ interface MemberFields {
 export function senderOf({ groupId, memberId, groupInstanceId }: MemberFields, call: Call): ClassicSender {
   return {
     group: escapeName(groupId),
-    member: memberId,
+    member: escapeName(memberId),
     // Some clients send an empty string for a member that is not static.
     instance: groupInstanceId ? escapeName(groupInstanceId) : null,
     ...call.caller.memberOwnerAt(call.broker.image.featureLevel),
@@ -112,7 +112,7 @@ function validateJoin(
 }
 
 /** Returns an id that is also a valid member name in the HTTP API. */
-function newMemberId({ context }: Call, prefix: string): string {
+export function newMemberId({ context }: Call, prefix: string): string {
   const random = new Uint8Array(20)
   context.random.fill(random)
   return `${prefix.slice(0, MEMBER_PREFIX_LENGTH_MAX).replaceAll(/[^\w.-]/g, '_')}-${toBase32Letters(random)}`

@@ -1,4 +1,5 @@
-// The requests for a group's offsets: OffsetCommit, OffsetFetch and OffsetDelete. HTTP clients use the same offsets.
+// The requests for a group's offsets: OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete. HTTP clients use the
+// same offsets.
 
 import { limits, setStartOf, type TopicId } from '../../../core/foundation/base/index.ts'
 import type { TopicImage } from '../../../core/cluster/metadata/index.ts'
@@ -7,14 +8,18 @@ import { CONSUMER_PROTOCOL_TYPE } from '../protocol/consumer-protocol.ts'
 import { ErrorCode, Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
 import { escapeName } from '../protocol/identifiers.ts'
-import { groupFailure } from '../protocol/refusals.ts'
+import { groupFailure, transactionFailure } from '../protocol/refusals.ts'
 import { type Call, distinctBy } from './call.ts'
 import { isListed } from './cluster.ts'
 import { isExpelled, noteExpulsion, senderOf } from './group-members.ts'
 import { findTopic, UNKNOWN_PARTITION } from './leaders.ts'
+import { findTransaction, NOT_IN_TRANSACTION } from './transactions.ts'
 
 type CommittedPartition = KafkaRequest<'OffsetCommit'>['topics'][number]['partitions'][number]
-type GroupQuery = Pick<KafkaRequest<'OffsetFetch'>, 'groupId' | 'topics'>
+type GroupQuery = Pick<KafkaRequest<'OffsetFetch'>, 'groupId' | 'topics'> & {
+  memberId?: string | null
+  memberEpoch?: number
+}
 type GroupOffsets = NonNullable<KafkaResponse<'OffsetFetch'>['groups']>[number]
 
 /** A valid offset, and its entry in the response. */
@@ -34,10 +39,47 @@ export async function offsetCommit(
   const denial =
     call.groupDenial(isOperator ? 'alter' : 'consume', sender.group) ??
     (generation < 0 && isExpelled(call, sender.group) ? new Failure('UNKNOWN_MEMBER_ID') : null)
+  const ifUnknown = call.header.version >= 9 ? 'GROUP_ID_NOT_FOUND' : 'ILLEGAL_GENERATION'
+  return commitValidOffsets(request, call, denial ?? (isOperator ? 'describe' : 'read'), async (offsets) => {
+    const refusal = await call.broker.groups.classic.submit({ kind: 'classic-commit', ...sender, generation, offsets })
+    if (refusal === null && isOperator) call.auditChange({ group: sender.group })
+    return refusal && noteExpulsion(call, sender, groupFailure(refusal, ifUnknown))
+  })
+}
+
+export function txnOffsetCommit(
+  request: KafkaRequest<'TxnOffsetCommit'>,
+  call: Call,
+): Promise<KafkaResponse<'TxnOffsetCommit'>> {
+  const sender = senderOf(request, call)
+  return commitValidOffsets(request, call, call.groupDenial('consume', sender.group) ?? 'read', async (offsets) => {
+    if (offsets.some(({ nextOffset }) => nextOffset < 0)) return new Failure('OFFSET_OUT_OF_RANGE')
+    const found = await findTransaction(request, call, transactionFailure)
+    if (found instanceof Failure) return found
+    const { producerId, producerEpoch, coordinator, groups } = found
+    if (!groups.includes(sender.group)) return NOT_IN_TRANSACTION
+    const refusal = await call.broker.groups.classic.submit({
+      kind: 'classic-commit',
+      ...sender,
+      generation: request.generationIdOrMemberEpoch,
+      offsets,
+      transaction: { producerId, producerEpoch, coordinator },
+    })
+    return refusal && groupFailure(refusal, 'ILLEGAL_GENERATION')
+  })
+}
+
+/** `access` is the permission that each topic needs, or the failure of the whole request. */
+async function commitValidOffsets(
+  request: Pick<KafkaRequest<'OffsetCommit'>, 'topics'>,
+  call: Call,
+  access: 'describe' | 'read' | Failure,
+  commit: (offsets: ClassicOffset[]) => Promise<Failure | null>,
+): Promise<KafkaResponse<'OffsetCommit'>> {
   await call.catchUpIfUnknown(request.topics.map(({ name }) => name))
   const pending: PendingCommit[] = []
   const topics = await call.map(request.topics, async ({ name, partitions }) => {
-    const topic = denial ?? findTopic(call, isOperator ? 'describe' : 'read', name)
+    const topic = access instanceof Failure ? access : findTopic(call, access, name)
     const results = await call.map(partitions, (given) => {
       const offset = topic instanceof Failure ? topic : toOffset(topic, given)
       const result = {
@@ -49,14 +91,9 @@ export async function offsetCommit(
     })
     return { name, partitions: results }
   })
-  const ifUnknown = call.header.version >= 9 ? 'GROUP_ID_NOT_FOUND' : 'ILLEGAL_GENERATION'
   for (const commits of splitIntoDecisions(pending)) {
-    const offsets = commits.map(({ offset }) => offset)
-    const refusal = await call.broker.groups.classic.submit({ kind: 'classic-commit', ...sender, generation, offsets })
-    if (refusal !== null)
-      for (const { result } of commits)
-        result.errorCode = noteExpulsion(call, sender, groupFailure(refusal, ifUnknown)).errorCode
-    else if (isOperator) call.auditChange({ group: sender.group })
+    const failure = await commit(commits.map(({ offset }) => offset))
+    for (const { result } of commits) result.errorCode = failure?.errorCode ?? 0
   }
   return { topics }
 }
@@ -106,7 +143,7 @@ export async function offsetFetch(
 }
 
 async function fetchGroupOffsets(
-  { groupId, topics }: GroupQuery,
+  { groupId, topics, memberId, memberEpoch = -1 }: GroupQuery,
   requireStable: boolean,
   call: Call,
 ): Promise<GroupOffsets> {
@@ -122,7 +159,13 @@ async function fetchGroupOffsets(
     }))
     return { groupId, errorCode, topics: failed }
   }
+  if (memberId && memberEpoch >= 0 && reply.kind === 'described' && reply.group.classic === undefined) {
+    const generation = reply.group.members.get(escapeName(memberId))?.generation
+    if (generation !== memberEpoch)
+      return { groupId, ...new Failure(generation === undefined ? 'UNKNOWN_MEMBER_ID' : 'STALE_MEMBER_EPOCH') }
+  }
   const { offsets = [], pending = [] } = reply.kind === 'described' ? reply : {}
+  if (requireStable) broker.groups.dropOrphanedOffsets(group, pending)
   await call.catchUpIfUnknown(topics?.map(({ name }) => name) ?? [])
   const keyOf = (one: { topicId: TopicId | undefined; partition: number }): string => `${one.topicId}/${one.partition}`
   const committed = new Map(await call.map(offsets, (offset) => [keyOf(offset), offset] as const))

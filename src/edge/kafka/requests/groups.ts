@@ -1,10 +1,16 @@
 // Lists, describes and deletes groups. A group of HTTP members appears as a group of Kafka consumers.
 
-import type { ClassicGroupView, GroupView, MemberView } from '../../../core/services/groups/index.ts'
+import {
+  type Assignment,
+  type ClassicGroupView,
+  type GroupView,
+  MemberEpoch,
+  type MemberView,
+} from '../../../core/services/groups/index.ts'
 import { CONSUMER_PROTOCOL_TYPE, decodeEmbedded, encodeEmbedded } from '../protocol/consumer-protocol.ts'
 import { Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
-import { escapeName, unescapeName } from '../protocol/identifiers.ts'
+import { escapeName, unescapeName, uuidOfTopic } from '../protocol/identifiers.ts'
 import { groupFailure } from '../protocol/refusals.ts'
 import { groupOperations } from './authorized-operations.ts'
 import type { Call } from './call.ts'
@@ -14,12 +20,17 @@ import { assignmentOf, metadataOf } from './group-members.ts'
 type DescribedGroup = NonNullable<KafkaResponse<'DescribeGroups'>['groups']>[number]
 type DescribedMember = NonNullable<DescribedGroup['members']>[number]
 
-const GROUP_TYPE = 'classic'
 const STATE_NAMES: Readonly<Record<GroupView['state'], string>> = {
   empty: 'Empty',
   reconciling: 'PreparingRebalance',
   assigning: 'CompletingRebalance',
   stable: 'Stable',
+}
+
+const CONSUMER_STATE_NAMES: typeof STATE_NAMES = { ...STATE_NAMES, reconciling: 'Reconciling', assigning: 'Assigning' }
+
+function usesConsumerProtocol({ members }: GroupView): boolean {
+  return members.values().some(({ kafka }) => kafka !== undefined)
 }
 
 /** As in Kafka, a group that has never had members has no protocol type. */
@@ -47,11 +58,14 @@ export async function listGroups(
   }
   const passes = (filter: readonly string[], value: string): boolean =>
     filter.length === 0 || filter.some((one) => one.toLowerCase() === value.toLowerCase())
-  if (!passes(request.typesFilter, GROUP_TYPE)) return {}
   const listed = await call.map(groups.localGroups(), (group) => {
+    const groupType = usesConsumerProtocol(group) ? 'consumer' : 'classic'
+    const groupState = (groupType === 'consumer' ? CONSUMER_STATE_NAMES : STATE_NAMES)[group.state]
     const isWanted =
-      call.caller.mayOnGroup('describe', group.name) && passes(request.statesFilter, STATE_NAMES[group.state])
-    return isWanted ? [{ ...summarize(group), groupType: GROUP_TYPE }] : []
+      call.caller.mayOnGroup('describe', group.name) &&
+      passes(request.statesFilter, groupState) &&
+      passes(request.typesFilter, groupType)
+    return isWanted ? [{ ...summarize(group), groupState, groupType }] : []
   })
   return { groups: listed.flat() }
 }
@@ -69,16 +83,63 @@ export async function describeGroups(
     if (reply.kind !== 'described') return { groupId, ...groupFailure(reply) }
     const { group } = reply
     const members = await call.map(group.members.values(), (member) => ({
-      memberId: member.member,
+      memberId: unescapeName(member.member),
       groupInstanceId: member.static && unescapeName(member.static),
       ...(group.classic === undefined
-        ? { clientId: member.member, ...encodeVisibleParts(member, call) }
+        ? { ...clientOf(member), ...encodeVisibleParts(member, call) }
         : describeClassicMember(group.classic, member, call)),
     }))
     const protocolData = group.state === 'stable' ? (group.classic?.protocol ?? group.settings.assignor) : ''
     return { ...summarize(group), protocolData, members, authorizedOperations }
   })
   return { groups }
+}
+
+export async function consumerGroupDescribe(
+  request: KafkaRequest<'ConsumerGroupDescribe'>,
+  call: Call,
+): Promise<KafkaResponse<'ConsumerGroupDescribe'>> {
+  const describeAssignment = (assignment: Assignment): object => ({
+    topicPartitions: [...Map.groupBy(assignment, ({ topicId }) => topicId)].flatMap(([topicId, lists]) => {
+      const partitions = lists.flatMap((list) => list.partitions)
+      const topicName = call.broker.image.topicById(topicId)?.name
+      return topicName !== undefined && isListed(call, topicName)
+        ? [{ topicId: uuidOfTopic(topicId), topicName, partitions }]
+        : []
+    }),
+  })
+  const groups = await call.map(new Set(request.groupIds), async (groupId) => {
+    const name = escapeName(groupId)
+    const reply = call.groupDenial('describe', name) ?? (await call.broker.groups.read(name))
+    if (reply instanceof Failure) return { groupId, ...reply }
+    if (reply.kind !== 'described') return { groupId, ...groupFailure(reply) }
+    // The client then sends DescribeGroups.
+    if (!usesConsumerProtocol(reply.group)) return { groupId, ...new Failure('GROUP_ID_NOT_FOUND') }
+    const { state, epoch, settings, members } = reply.group
+    return {
+      groupId,
+      groupState: CONSUMER_STATE_NAMES[state],
+      groupEpoch: epoch,
+      assignmentEpoch: state === 'assigning' ? epoch - 1 : epoch,
+      assignorName: settings.assignor === 'range' ? 'range' : 'uniform',
+      authorizedOperations: request.includeAuthorizedOperations ? groupOperations(call.caller, name) : undefined,
+      members: await call.map(members.values(), (member) => ({
+        memberId: unescapeName(member.member),
+        instanceId: member.static && unescapeName(member.static),
+        memberEpoch: member.state === 'away' ? MemberEpoch.pause : member.generation,
+        ...clientOf(member),
+        subscribedTopicNames: (member.kafka?.names ?? member.topics).filter((topic) => isListed(call, topic)),
+        subscribedTopicRegex: member.kafka?.pattern,
+        assignment: describeAssignment([...member.assignment, ...member.revoke]),
+        targetAssignment: describeAssignment(member.target),
+      })),
+    }
+  })
+  return { groups }
+}
+
+function clientOf({ member, kafka }: MemberView): { clientId: string; clientHost?: string } {
+  return kafka === undefined ? { clientId: member } : { clientId: kafka.clientId, clientHost: `/${kafka.clientHost}` }
 }
 
 function describeClassicMember(group: ClassicGroupView, view: MemberView, call: Call): DescribedMember {

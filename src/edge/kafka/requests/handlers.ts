@@ -12,14 +12,17 @@ import {
   listPartitionReassignments,
 } from './cluster.ts'
 import { alterConfigs, describeConfigs, incrementalAlterConfigs } from './configs.ts'
+import { consumerGroupHeartbeat } from './consumer-heartbeat.ts'
 import { fetch } from './fetch.ts'
 import { heartbeat, joinGroup, leaveGroup, syncGroup } from './group-members.ts'
-import { offsetCommit, offsetDelete, offsetFetch } from './group-offsets.ts'
-import { deleteGroups, describeGroups, listGroups } from './groups.ts'
+import { offsetCommit, offsetDelete, offsetFetch, txnOffsetCommit } from './group-offsets.ts'
+import { consumerGroupDescribe, deleteGroups, describeGroups, listGroups } from './groups.ts'
 import { deleteRecords, listOffsets, offsetForLeaderEpoch } from './log-offsets.ts'
 import { metadata } from './metadata.ts'
-import { initProducerId, produce } from './produce.ts'
+import { produce } from './produce.ts'
 import { createPartitions, createTopics, deleteTopics } from './topics.ts'
+import { describeProducers, describeTransactions, listTransactions } from './transaction-views.ts'
+import { addOffsetsToTxn, addPartitionsToTxn, endTxn, initProducerId } from './transactions.ts'
 
 /** Resolves to null if the request has no response. */
 type Handler<Api extends ApiName> = (
@@ -47,6 +50,15 @@ export const HANDLERS: { readonly [Api in Exclude<ApiName, `Sasl${string}`>]: Ha
   ListGroups: listGroups,
   DescribeGroups: describeGroups,
   DeleteGroups: deleteGroups,
+  ConsumerGroupHeartbeat: consumerGroupHeartbeat,
+  ConsumerGroupDescribe: consumerGroupDescribe,
+  AddPartitionsToTxn: addPartitionsToTxn,
+  AddOffsetsToTxn: addOffsetsToTxn,
+  TxnOffsetCommit: txnOffsetCommit,
+  EndTxn: endTxn,
+  ListTransactions: listTransactions,
+  DescribeTransactions: describeTransactions,
+  DescribeProducers: describeProducers,
   CreateTopics: createTopics,
   CreatePartitions: createPartitions,
   DeleteTopics: deleteTopics,

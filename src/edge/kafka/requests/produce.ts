@@ -1,4 +1,4 @@
-// The Produce and InitProducerId requests. The batches of a connection are appended strictly one after the other. Only
+// The Produce request. The batches of a connection are appended strictly one after the other. Only
 // the waits for their acknowledgements overlap.
 
 import {
@@ -10,14 +10,16 @@ import {
 import type { TopicImage } from '../../../core/cluster/metadata/index.ts'
 import { Replica } from '../../../core/data/replicas/index.ts'
 import type { KafkaSequenceRule } from '../../../core/storage/partition/index.ts'
+import { includesPartition, type SessionTransaction } from '../../../core/services/transactions/index.ts'
+import { BatchAttribute } from '../../../core/storage/record/index.ts'
 import { ErrorCode, Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
 import { ProtocolError } from '../protocol/message-reader.ts'
 import { partitionFailure } from '../protocol/refusals.ts'
-import { type InboundBatch, readInboundBatch } from '../records/inbound-batch.ts'
+import { type InboundBatch, type ProducerFields, readInboundBatch } from '../records/inbound-batch.ts'
 import type { Call } from './call.ts'
-import { NO_TRANSACTIONS } from './cluster.ts'
 import { findLeader, findTopic, NOT_LEADER, UNKNOWN_PARTITION } from './leaders.ts'
+import { findTransaction, NOT_IN_TRANSACTION } from './transactions.ts'
 
 /** Kafka applies the timeout only to replication, so some clients send 0. Here it also covers the leader's sync. */
 const ACK_TIMEOUT_MS_MIN = 5_000
@@ -35,7 +37,10 @@ const RETRY_OLDEST = new Failure(
   'The partition lacks earlier batches of this producer. Retry the oldest unacknowledged one.',
 )
 
-type ProduceRequest = KafkaRequest<'Produce'>
+type ProduceRequest = KafkaRequest<'Produce'> & {
+  /** The result of the latest lookup, which the batches of a request share. */
+  verified?: { readonly producer: ProducerFields; readonly transaction: SessionTransaction | Failure }
+}
 type AppendResult = ({ readonly baseOffset: number } | Failure) & { readonly logStartOffset?: number }
 
 /** A batch that has been refused, or has taken its place in the log. */
@@ -109,12 +114,18 @@ async function appendBatch(request: ProduceRequest, call: Call, write: Partition
   if (topic instanceof Failure) return topic
   const replica = validateWritable(topic) ?? findLeader(call, topic, partition)
   if (!(replica instanceof Replica)) return replica instanceof Failure ? replica : UNKNOWN_PARTITION
+  const transaction = batch.isTransactional ? await transactionOf(request, call, batch, replica) : null
+  if (transaction instanceof Failure) return transaction
 
   const { expansionMemory } = context
   let reserved = batch.codec === 'none' ? 0 : limits.KAFKA_BATCH_BYTES_MAX
   if (reserved > 0 && !expansionMemory.tryTake(reserved)) await expansionMemory.wait(reserved).taken
   try {
-    const converted = await context.inbound.convert(batch, broker.metadataRouteOf(topic).config, call.slices)
+    const converted = await context.inbound.convert(
+      inTransaction(batch, transaction),
+      broker.metadataRouteOf(topic).config,
+      call.slices,
+    )
     if (converted instanceof Failure) return converted
     const { stored, isKeyed } = converted
     if (isKeyed && topic.partitions.length > 1)
@@ -124,13 +135,44 @@ async function appendBatch(request: ProduceRequest, call: Call, write: Partition
     reserved = expansion
     if (topic.config.kafkaProducers !== 'on' && !(await markTopic(call, topic))) return NOT_LEADER
     const result = await appendInOrder(call, replica, write, (maySkip) =>
-      appendStored(request, call, write, stored, { maySkip }),
+      appendStored(request, call, write, stored, { maySkip, firstEpoch: transaction?.firstEpoch }),
     )
     // After a sequence error, the start offset tells a client whether retention has deleted its earlier batches.
     return { ...result, logStartOffset: replica.startOffset }
   } finally {
     expansionMemory.release(reserved)
   }
+}
+
+/**
+ * Resolves to the open transaction of the batch's producer, which must include the partition. If the transaction ends
+ * before the append, its marker makes the partition reject the batch.
+ */
+async function transactionOf(
+  request: ProduceRequest,
+  call: Call,
+  { producer }: InboundBatch,
+  replica: Replica,
+): Promise<SessionTransaction | Failure> {
+  const { transactionalId } = request
+  if (transactionalId === null || producer === null) return new Failure('TRANSACTIONAL_ID_AUTHORIZATION_FAILED')
+  if (
+    request.verified?.producer.producerId !== producer.producerId ||
+    request.verified.producer.producerEpoch !== producer.producerEpoch
+  )
+    request.verified = {
+      producer,
+      transaction: await findTransaction({ transactionalId, ...producer }, call, partitionFailure),
+    }
+  const { transaction } = request.verified
+  return transaction instanceof Failure || includesPartition(transaction, replica) ? transaction : NOT_IN_TRANSACTION
+}
+
+/** Replaces the epoch of the producer's session with that of its transaction. */
+function inTransaction(batch: InboundBatch, transaction: SessionTransaction | null): InboundBatch {
+  if (transaction === null || batch.producer === null) return batch
+  const { producerEpoch } = transaction
+  return { ...batch, producer: { ...batch.producer, producerEpoch, attributes: BatchAttribute.transactional } }
 }
 
 async function appendStored(
@@ -143,7 +185,7 @@ async function appendStored(
   const request = {
     topic: name,
     partition,
-    acks: acks === -1 ? 'all' : '1',
+    acks: acks === -1 || rule.firstEpoch !== undefined ? 'all' : '1',
     timeoutMs: Math.min(Math.max(timeoutMs, ACK_TIMEOUT_MS_MIN), ACK_TIMEOUT_MS_MAX),
     streaming: false,
     expectOffset: null,
@@ -215,15 +257,4 @@ async function markTopic({ broker, context: { topicMarks } }: Call, { id, name }
   await topicMarks.get(id)
   const topic = broker.image.topicById(id)
   return topic?.config.kafkaProducers === 'on' && validateWritable(topic) === null
-}
-
-export async function initProducerId(
-  request: KafkaRequest<'InitProducerId'>,
-  call: Call,
-): Promise<KafkaResponse<'InitProducerId'>> {
-  const fail = (failure: Failure): KafkaResponse<'InitProducerId'> => ({ ...failure, producerEpoch: -1 })
-  if (request.transactionalId !== null) return fail(NO_TRANSACTIONS)
-  if (!call.caller.mayOnSomeTopic('write')) return fail(new Failure('CLUSTER_AUTHORIZATION_FAILED'))
-  const producer = await call.broker.newProducer('kafka')
-  return 'kind' in producer ? fail(new Failure('COORDINATOR_LOAD_IN_PROGRESS')) : producer
 }

@@ -6,9 +6,11 @@ import { APIS } from '../../../../src/edge/kafka/protocol/messages.gen.ts'
 import { BrokerProcess, createScratchFolder } from '../../../support/broker-process.ts'
 import { kafkaPortOf } from '../../../support/kafka/wire-client.ts'
 import { clusterSteps, settingSteps, topicSteps } from './admin-steps.ts'
+import { consumerSteps, staticConsumerSteps } from './consumer-steps.ts'
 import { memberSteps, offsetSteps, staticMemberSteps } from './group-steps.ts'
 import { readSteps, writeSteps } from './record-steps.ts'
 import { Round, type Transcript } from './round.ts'
+import { fencingSteps, transactionSteps } from './transaction-steps.ts'
 
 /** Kafka's transcript for `RECORDED_SEED`. test/nightly/kafka/oracle.test.ts verifies and rewrites it. */
 export const RECORDING_PATH = join(import.meta.dir, 'kafka-responses.json.gz')
@@ -23,6 +25,10 @@ const SCRIPTS = [
   offsetSteps,
   memberSteps,
   staticMemberSteps,
+  consumerSteps,
+  staticConsumerSteps,
+  transactionSteps,
+  fencingSteps,
 ]
 const ROUNDS = Math.max(...Object.values(APIS).map(({ versionMin, versionMax }) => versionMax - versionMin + 1))
 

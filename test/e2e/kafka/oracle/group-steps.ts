@@ -15,15 +15,15 @@ interface Member {
 
 const NOBODY: Member = { memberId: '', generationId: -1 }
 
-class GroupSteps {
+export class GroupSteps {
   readonly round: Round
   readonly groupId: string
-  readonly #topic: string
+  readonly topic: string
 
   private constructor(round: Round, groupId: string, topic: string) {
     this.round = round
     this.groupId = groupId
-    this.#topic = topic
+    this.topic = topic
   }
 
   static async open(round: Round, name: string): Promise<GroupSteps> {
@@ -36,7 +36,7 @@ class GroupSteps {
   }
 
   async join(step: string, client: WireClient, changes: Request<'JoinGroup'> = {}): Promise<Member> {
-    const metadata = encodeEmbedded('ConsumerProtocolSubscription', { topics: [this.#topic] })
+    const metadata = encodeEmbedded('ConsumerProtocolSubscription', { topics: [this.topic] })
     const protocols = ['range', client.clientId].map((name) => ({ name, metadata }))
     const timeouts = { sessionTimeoutMs: 120_000, rebalanceTimeoutMs: 120_000 }
     const request = { groupId: this.groupId, ...timeouts, protocolType: 'consumer', protocols, ...changes }
@@ -50,7 +50,7 @@ class GroupSteps {
     const assignments = assigned.map(({ memberId }, partition) => ({
       memberId,
       assignment: encodeEmbedded('ConsumerProtocolAssignment', {
-        assignedPartitions: [{ topic: this.#topic, partitions: [partition] }],
+        assignedPartitions: [{ topic: this.topic, partitions: [partition] }],
       }),
     }))
     const request = { groupId: this.groupId, ...member, protocolType: 'consumer', protocolName: 'range', assignments }
@@ -58,7 +58,7 @@ class GroupSteps {
   }
 
   commit(step: string, member: Member, ...partitions: object[]): Promise<unknown> {
-    const topics = [{ name: this.#topic, partitions }]
+    const topics = [{ name: this.topic, partitions }]
     return this.round.step('OffsetCommit', step, {
       groupId: this.groupId,
       ...member,
@@ -83,13 +83,13 @@ class GroupSteps {
     await round.step('DescribeGroups', step, { groups: [groupId] })
     const select = ({ groups }: Response<'ListGroups'>): unknown => groups.filter((one) => one.groupId === groupId)
     await round.step('ListGroups', step, { statesFilter: round.random.pick([[], ['stable'], ['Empty']]) }, { select })
-    const named = [this.#topic, 'missing'].map((name) => ({ name, partitionIndexes: [0, 1, 2] }))
+    const named = [this.topic, 'missing'].map((name) => ({ name, partitionIndexes: [0, 1, 2] }))
     const topics = round.version('OffsetFetch') < 2 ? named : round.random.pick([named, null])
     await round.step('OffsetFetch', step, { groupId, topics, groups: [{ groupId, topics }] })
   }
 
   async delete(step: string): Promise<void> {
-    const topics = [{ name: this.#topic, partitions: [{}, { partitionIndex: 2 }] }]
+    const topics = [{ name: this.topic, partitions: [{}, { partitionIndex: 2 }] }]
     await this.round.step('OffsetDelete', step, { groupId: this.groupId, topics })
     await this.inspect(`after deleting offsets ${step}`)
     await this.round.step('DeleteGroups', step, { groupsNames: [this.groupId] })

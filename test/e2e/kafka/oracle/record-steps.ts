@@ -116,5 +116,5 @@ export async function writeSteps(round: Round): Promise<void> {
   await produce('of a huge key', encodeBatch([{ key: 'k'.repeat(40_000) }]))
   await produce('of a future timestamp', encodeBatch([{ key: 'k', timestamp: 3 * BASE_TIMESTAMP }]), 1)
   await produce('that skips the first sequence', encodeBatch([record], { producerId, sequence: 2 }), 1)
-  await round.step('InitProducerId', 'for a transaction', { transactionalId: '', transactionTimeoutMs: 1_000 })
+  await round.step('InitProducerId', 'with an empty name', { transactionalId: '', transactionTimeoutMs: 1_000 })
 }

@@ -14,7 +14,20 @@ export type Transcript = Record<string, unknown>
 
 const IGNORED_FIELDS = new Set(['errorMessage', 'batchIndexErrorMessage', 'clusterId', 'logDir', 'documentation'])
 /** Of these numbers, only the presence is compared. */
-const ARBITRARY_NUMBERS = new Set(['port', 'leaderEpoch', 'producerId', 'partitionSize', 'totalBytes', 'usableBytes'])
+const ARBITRARY_NUMBERS = new Set([
+  'port',
+  'leaderEpoch',
+  'producerId',
+  'partitionSize',
+  'totalBytes',
+  'usableBytes',
+  'transactionStartTimeMs',
+  'lastTimestamp',
+  'heartbeatIntervalMs',
+  'memberEpoch',
+  'groupEpoch',
+  'assignmentEpoch',
+])
 
 export class Round {
   readonly random: SimRandom

@@ -1,7 +1,14 @@
-// Commands and replies of classic membership, which is Kafka's group protocol. See classic/rebalance.ts.
+// Commands and replies of Kafka's two group protocols. See classic/rebalance.ts and classic/consumer-protocol.ts.
 
 import type { TopicId } from '../../../foundation/base/index.ts'
-import type { ClassicAssignment, ClassicMember } from './view.ts'
+import type {
+  Assignment,
+  ClassicAssignment,
+  ClassicMember,
+  GroupTransaction,
+  KafkaConsumer,
+  MemberView,
+} from './view.ts'
 
 /** Identifies the member that sends a request. `by` is its principal, as in `CallerIdentity`. */
 export interface ClassicSender {
@@ -61,6 +68,31 @@ export interface ClassicCommitCommand extends ClassicSender {
   readonly kind: 'classic-commit'
   readonly generation: number
   readonly offsets: readonly ClassicOffset[]
+  /** Keeps the offsets pending, which must not be negative. A sender that is no member may then commit in any group. */
+  readonly transaction?: GroupTransaction
+}
+
+/** The only request of the consumer protocol. The caller validates it, and fills in what the client has omitted. */
+export interface ConsumerHeartbeatCommand extends ClassicSender {
+  readonly kind: 'consumer-heartbeat'
+  /** The member's generation, or one of `MemberEpoch`. */
+  readonly epoch: number
+  readonly kafka: KafkaConsumer
+  /** Sorted and without duplicates. */
+  readonly topics: readonly string[]
+  readonly rebalanceMs: number
+  /** The group's first member chooses the assignor. */
+  readonly assignor: 'sticky' | 'range'
+  /** Null if the member's partitions are those that it last reported. */
+  readonly owned: Assignment | null
+}
+
+/** A static member that leaves with `pause` keeps its partitions until its session expires. */
+export const MemberEpoch = { join: 0, leave: -1, pause: -2 } as const
+
+export interface ConsumerHeartbeatReply {
+  readonly kind: 'consumer-alive'
+  readonly member: MemberView
 }
 
 export type ClassicCommand =
@@ -79,6 +111,10 @@ export interface ClassicRefusal {
     /** Another process has joined with the member's static id. */
     | 'instance-replaced'
     | 'other-generation'
+    /** A running member has the static id. */
+    | 'instance-in-use'
+    /** The member did not own the partition in the generation of its commit. */
+    | 'stale-epoch'
     /** The member must join again. */
     | 'rebalancing'
     /** The member shares no protocol with the others, or they are native members. */
@@ -94,4 +130,5 @@ export type ClassicReply =
    */
   | { readonly kind: 'classic-joining'; readonly generation: number; readonly replacedLeader?: string }
   | { readonly kind: 'classic-accepted' }
+  | ConsumerHeartbeatReply
   | ClassicRefusal

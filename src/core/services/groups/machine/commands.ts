@@ -5,8 +5,8 @@
 // recreated is a different topic.
 
 import type { TopicId, MissedRange } from '../../../foundation/base/index.ts'
-import type { ClassicCommand, ClassicReply } from './classic-commands.ts'
-import type { Assignment, GroupSettings, GroupView, MemberView } from './view.ts'
+import type { ClassicCommand, ClassicReply, ConsumerHeartbeatCommand } from './classic-commands.ts'
+import type { Assignment, GroupSettings, GroupTransaction, GroupView, MemberView } from './view.ts'
 
 export interface OffsetCommit {
   readonly topicId: TopicId
@@ -37,13 +37,7 @@ export interface CommittedOffset {
   readonly committedAt: number
 }
 
-/** Identifies a transaction. No two transactions have the same combination of producer id and epoch. */
-export interface GroupTransaction {
-  readonly producerId: number
-  readonly producerEpoch: number
-  /** The partition of `__transactions` that coordinates the transaction. */
-  readonly coordinator: number
-}
+export type { GroupTransaction }
 
 /**
  * An offset that takes effect if its transaction commits. Until the transaction ends, the group's position in the
@@ -55,6 +49,7 @@ export interface PendingOffset {
   readonly nextOffset: number
   readonly leaderEpoch: number | null
   readonly lossEpoch?: number | undefined
+  readonly kafkaEpoch?: number | undefined
   readonly metadata: string | null
   readonly heldAt: number
   /**
@@ -359,6 +354,7 @@ export type GroupCommand =
   | DescribeGroupCommand
   | GroupTimerCommand
   | ClassicCommand
+  | ConsumerHeartbeatCommand
 
 // --- replies ---------------------------------------------------------------------------------------------------------
 

@@ -11,6 +11,7 @@ import {
   decideSkipTails,
 } from './rebalancing.ts'
 import { GROUP_CHANGE_SET_BYTES_MAX } from './assign/group-change-set.ts'
+import { MemberEpoch } from './classic-commands.ts'
 import { decideClassic } from './classic/decide.ts'
 import { type ClassicRecord, classicRecordBytes } from './state/classic-records.ts'
 import type { CommittedOffset, GroupCommand, GroupReply, PartitionWithPendingOffset } from './commands.ts'
@@ -28,6 +29,7 @@ import {
   rejectGroupCommand,
 } from './commands/decision.ts'
 import { decideJoin } from './commands/joining.ts'
+import { decideConsumerHeartbeat } from './classic/consumer-protocol.ts'
 import { decideMemberExpiry, decideHeartbeat, decideLeave, decideRenewSession } from './commands/membership.ts'
 import { decideResolvePendingOffsets, isPendingInTransaction } from './commands/pending.ts'
 import { decidePoll } from './commands/polling.ts'
@@ -137,8 +139,11 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
       if (!decision.records.some((record) => mayChangeSet(group, record, this.#context.topics))) return decision
       return { ...decision, timers: [...(decision.timers ?? []), scheduleGroupRefresh(group.name)] }
     }
-    const isClassic = command.kind === 'classic-join' || (command.kind === 'classic-commit' && command.generation < 0)
-    const createsGroup = isClassic || command.kind === 'join' || (command.kind === 'commit' && command.member === null)
+    const isKafka =
+      (command.kind === 'consumer-heartbeat' && command.epoch === MemberEpoch.join) ||
+      command.kind === 'classic-join' ||
+      (command.kind === 'classic-commit' && command.generation < 0)
+    const createsGroup = isKafka || command.kind === 'join' || (command.kind === 'commit' && command.member === null)
     // A group that does not exist has no pending offsets to settle.
     if (command.kind === 'settle') return { records: [], reply: { kind: 'settled' } }
     if (!createsGroup) return rejectGroupCommand({ kind: 'unknown-group', group: command.group })
@@ -302,6 +307,8 @@ function decideKnown(
       return decideJoin(group, command, now, context)
     case 'heartbeat':
       return decideHeartbeat(group, command, context)
+    case 'consumer-heartbeat':
+      return decideConsumerHeartbeat(group, command, now, context)
     case 'poll':
       return decidePoll(group, command, now, context)
     case 'touch':

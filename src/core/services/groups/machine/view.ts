@@ -31,6 +31,14 @@ export interface TopicPartitions {
 /** A list of partitions per topic, sorted by topic id. Each topic appears once and has at least one partition. */
 export type Assignment = readonly TopicPartitions[]
 
+/** Identifies a transaction. No two transactions have the same combination of producer id and epoch. */
+export interface GroupTransaction {
+  readonly producerId: number
+  readonly producerEpoch: number
+  /** The partition of `__transactions` that coordinates the transaction. */
+  readonly coordinator: number
+}
+
 export type GroupStateName =
   /** The group has no members. */
   | 'empty'
@@ -74,6 +82,16 @@ export interface MemberView {
   readonly pollMs: number
   readonly rebalanceMs: number
   readonly joinedAt: number
+  readonly kafka?: KafkaConsumer
+}
+
+/** The details of a member that uses Kafka's consumer protocol. Its topics are `names` and those that match `pattern`. */
+export interface KafkaConsumer {
+  readonly clientId: string
+  readonly clientHost: string
+  readonly names: readonly string[]
+  /** Empty if there is none. */
+  readonly pattern: string
 }
 
 export interface GroupView {

@@ -18,16 +18,22 @@ import type { GroupTopicLookup } from '../state/topics.ts'
 /** Maximum number of removed partitions that one poll reports. The report may have to fit in a response header. */
 const MISSED_PER_POLL_MAX = 16
 
+/** Whether all members are Kafka consumers. They need not commit, so they cannot be made to finish a set first. */
+export function readsAllSets(members: Iterable<MemberStateRecord>): boolean {
+  return Iterator.from(members).every(({ kafka }) => kafka !== undefined)
+}
+
 /** Returns a lookup in which each topic has only the partitions of the group's current set. */
 export function assignableTopics(
   group: ConsumerGroupState,
   topics: GroupTopicLookup,
+  members: () => Iterable<MemberStateRecord> = () => group.members.values().map(({ record }) => record),
 ): Pick<GroupTopicLookup, 'topicNamed'> {
   return {
     topicNamed(name) {
       const topic = topics.topicNamed(name)
       const image = topic && topics.imageOf?.(topic.id)
-      if (topic === null || image?.resizes === undefined) return topic
+      if (topic === null || image?.resizes === undefined || readsAllSets(members())) return topic
       const set = oldestUnfinishedSet(image, (partition) => group.offsets.get(topic.id, partition)?.nextOffset ?? 0)
       return {
         id: topic.id,

@@ -16,7 +16,7 @@ import type { ConsumableTopic, GroupTopicLookup } from '../state/topics.ts'
 import { isSameAssignment, PartitionSet } from '../partition-set.ts'
 import { rangeAssignment } from './range.ts'
 import { type AssignorMember, stickyAssignment } from './sticky.ts'
-import { assignableTopics } from './current-set.ts'
+import { assignableTopics, readsAllSets } from './current-set.ts'
 
 /**
  * Maximum total size of the member records that one decision changes. A decision of this size takes about 10 ms to
@@ -55,7 +55,7 @@ export class GroupChangeSet {
   }
 
   get assignableTopics(): Pick<GroupTopicLookup, 'topicNamed'> {
-    return assignableTopics(this.#before, this.#options.topics)
+    return assignableTopics(this.#before, this.#options.topics, () => this.members.values())
   }
 
   /** Stores a member record, ignoring the size limit. */
@@ -133,9 +133,9 @@ export class GroupChangeSet {
 
   /**
    * Revokes partitions that are not in a member's target assignment. Assigns unowned partitions to the members whose
-   * targets contain them.
+   * targets contain them. Of the running Kafka consumers, only `listening` changes.
    */
-  reconcile(): void {
+  reconcile(listening?: string): void {
     this.#setIncomplete(this.#areTargetsIncomplete)
     const owned = new PartitionSet()
     for (const member of this.members.values()) {
@@ -145,6 +145,7 @@ export class GroupChangeSet {
     }
     const wanting: string[] = []
     for (const [name, member] of this.members) {
+      if (member.kafka !== undefined && !member.isAway && name !== listening) continue
       if (member.revoking.length === 0 && ownsTarget(member)) continue
       if (!this.#revoke(member, owned)) wanting.push(name)
     }
@@ -158,7 +159,7 @@ export class GroupChangeSet {
    */
   #isSetFree(topicId: TopicId, partition: number, owned: PartitionSet, ownedSets: Map<TopicId, number>): boolean {
     const topic = this.#options.topics.imageOf?.(topicId)
-    if (topic?.resizes === undefined) return true
+    if (topic?.resizes === undefined || readsAllSets(this.members.values())) return true
     if (!ownedSets.has(topicId)) {
       const held = owned.toAssignment().find((list) => list.topicId === topicId)?.partitions[0]
       ownedSets.set(topicId, partitionSetOf(topic, held ?? partition))
@@ -338,8 +339,8 @@ function isSameRecord(a: GroupStateRecord, b: GroupStateRecord): boolean {
 }
 
 /** Returns an upper bound on the encoded size of a member record. */
-function bytesBound({ group, member, topics, holding, revoking, target }: MemberStateRecord): number {
-  let bytes = 600 + 2 * (group.length + member.length)
+function bytesBound({ group, member, topics, holding, revoking, target, kafka }: MemberStateRecord): number {
+  let bytes = 600 + 2 * (group.length + member.length) + (kafka === undefined ? 0 : JSON.stringify(kafka).length)
   for (const topic of topics) bytes += topic.length + 3
   for (const lists of [holding, revoking, target]) {
     for (const { partitions } of lists) bytes += 80 + 5 * partitions.length

@@ -1,25 +1,13 @@
 // Decides the commands of classic members and of their timers.
 
-import { isBugInjected, limits } from '../../../../foundation/base/index.ts'
-import type {
-  ClassicCommand,
-  ClassicCommitCommand,
-  ClassicHeartbeatCommand,
-  ClassicSender,
-  ClassicSyncCommand,
-} from '../classic-commands.ts'
-import {
-  type GroupDecision,
-  type GroupDecisionContext,
-  newGroupRecord,
-  rejectGroupCommand,
-} from '../commands/decision.ts'
-import { offsetsPendingRefusal } from '../commands/pending.ts'
-import { inCurrentLog } from '../commands/rewinding.ts'
+import { limits } from '../../../../foundation/base/index.ts'
+import type { ClassicCommand, ClassicHeartbeatCommand, ClassicSender, ClassicSyncCommand } from '../classic-commands.ts'
+import { type GroupDecision, type GroupDecisionContext } from '../commands/decision.ts'
+import { decideConsumerRemoval } from './consumer-protocol.ts'
 import { type ClassicPlanRecord, classicRecordBytes } from '../state/classic-records.ts'
 import type { ConsumerGroupState } from '../state/group.ts'
-import type { GroupRecord } from '../state/records.ts'
 import { renewClassicSession } from '../state/timers.ts'
+import { decideKafkaCommit } from './committing.ts'
 import { decideClassicJoin } from './joining.ts'
 import { ClassicChangeSet } from './rebalance.ts'
 import { classicRefusal, findInstance, findSender, refuse } from './senders.ts'
@@ -40,9 +28,11 @@ export function decideClassic(
     case 'classic-heartbeat':
       return decideHeartbeat(group, command)
     case 'classic-commit':
-      return decideCommit(group, command, now, context)
+      return decideKafkaCommit(group, command, now, context)
     case 'classic-leave':
-      return decideLeave(group, command, now)
+      return group.members.size > 0
+        ? decideConsumerRemoval(group, command, now, context)
+        : decideLeave(group, command, now)
     case 'classic-session-expired':
       return decideLeave(group, { ...command, instance: null }, now)
     case 'classic-phase-expired':
@@ -84,36 +74,6 @@ function decideHeartbeat(group: ConsumerGroupState, heartbeat: ClassicHeartbeatC
   if (sender.kind !== 'classic-member') return { records: [], reply: sender }
   const reply = heartbeat.generation !== null && isCollectingJoins(group) ? classicRefusal('rebalancing') : ACCEPTED
   return { records: [], reply, timers: [renewClassicSession(sender)] }
-}
-
-function decideCommit(
-  group: ConsumerGroupState,
-  commit: ClassicCommitCommand,
-  now: number,
-  { topics }: GroupDecisionContext,
-): GroupDecision {
-  const isUnfenced =
-    (commit.generation < 0 && group.memberCount === 0) || (NARU_INJECT_BUGS && isBugInjected('commit-without-fencing'))
-  const sender = isUnfenced ? null : findSender(group, commit, commit.generation)
-  if (sender !== null && sender.kind !== 'classic-member') return { records: [], reply: sender }
-  // The member does not know its new partitions yet. While others are joining, it still commits for its old ones.
-  if (group.record?.classic?.phase === 'syncing') return refuse('rebalancing')
-  const records: GroupRecord[] = group.record === null ? [{ ...newGroupRecord(group.name, now), begunAt: now }] : []
-  for (const { topicId, partition, nextOffset, leaderEpoch, metadata } of commit.offsets) {
-    const pending = group.pending.get(topicId, partition)
-    if (pending !== null) return rejectGroupCommand(offsetsPendingRefusal(pending))
-    const key = { group: group.name, topicId, partition }
-    const echoed = { metadata, ...(leaderEpoch !== null && { kafkaEpoch: leaderEpoch }) }
-    records.push(
-      nextOffset < 0
-        ? { kind: 'offset-removed', ...key }
-        : inCurrentLog(
-            { kind: 'offset', ...key, nextOffset, leaderEpoch: null, ...echoed, committedAt: now } as const,
-            topics,
-          ),
-    )
-  }
-  return { records, reply: { kind: 'committed' }, timers: sender === null ? [] : [renewClassicSession(sender)] }
 }
 
 function decideLeave(group: ConsumerGroupState, leave: ClassicSender, now: number): GroupDecision {

@@ -120,7 +120,7 @@ function addsTopicWithRemovals(
  * Adds the member to the change set. Returns true if the members or their subscriptions changed, which requires a
  * rebalance.
  */
-function addMember(
+export function addMember(
   draft: GroupChangeSet,
   { member, takeOver = false }: JoinCommand,
   params: MemberJoinParameters,
@@ -133,19 +133,22 @@ function addMember(
     draft.put(newMember(draft, member, params, now))
     return true
   }
-  if (previous === own && !own.isAway && !takeOver) {
+  if (previous === own && !own.isAway && !takeOver && own.kafka === undefined) {
     draft.put({ ...own, ...params })
     return !isSameList(own.topics, params.topics)
   }
   // The member inherits the previous assignment under a new generation, which fences commits from the previous
   // membership.
   if (previous !== own) draft.replace(previous.member)
-  const taken = draft.withNewGeneration({ ...previous, ...params, member, isAway: false, revoking: [] })
+  const { kafka, ...inherited } = previous
+  const taken = draft.withNewGeneration({ ...inherited, ...params, member, isAway: false, revoking: [] })
   const { generation } = taken
   const holding = previous.holding.map((owned) => ({ ...owned, since: generation }))
   draft.put({ ...taken, joinedGeneration: generation, holding })
   const hasLeftOwn = own !== null && own !== previous
-  return hasLeftOwn || !isSameList(previous.topics, params.topics)
+  return (
+    hasLeftOwn || (kafka === undefined) !== (params.kafka === undefined) || !isSameList(previous.topics, params.topics)
+  )
 }
 
 /** Builds the record of a new member without any partitions. */
@@ -174,7 +177,7 @@ function newMember(
 }
 
 /** Returns the member with the given static id, or null if there is none. */
-function findStaticMember(staticId: string, group: ConsumerGroupState): MemberStateRecord | null {
+export function findStaticMember(staticId: string, group: ConsumerGroupState): MemberStateRecord | null {
   for (const { record } of group.members.values()) if (record.static === staticId) return record
   return null
 }
@@ -184,6 +187,7 @@ function hasSameParameters(record: MemberStateRecord, params: MemberJoinParamete
   return (
     isSameList(record.topics, params.topics) &&
     record.static === params.static &&
+    record.kafka === undefined &&
     record.sessionMs === params.sessionMs &&
     record.pollMs === params.pollMs &&
     record.rebalanceMs === params.rebalanceMs &&

@@ -63,6 +63,15 @@ export function buildPendingOffsets(
     const since = member?.ownedPartitions.since(offset.topicId, offset.partition) ?? null
     records.push({ ...offset, kind: 'pending', heldAt, since, transaction })
   }
+  return validatePendingLimits(transaction, group, records) ?? records
+}
+
+/** Returns an error if the group cannot hold these further offsets of the transaction. Otherwise returns null. */
+export function validatePendingLimits(
+  transaction: GroupTransaction,
+  group: ConsumerGroupState,
+  records: readonly PendingOffsetRecord[],
+): GroupRefusal | null {
   const replaced = new Set(records.map(({ topicId, partition }) => `${topicId}/${partition}`))
   const all = [...records]
   let others = 0
@@ -72,7 +81,7 @@ export function buildPendingOffsets(
   }
   const error = checkTransactionLimits(all)
   if (error !== null) return error
-  if (others + all.length <= limits.PENDING_OFFSETS_MAX) return records
+  if (others + all.length <= limits.PENDING_OFFSETS_MAX) return null
   return { kind: 'too-many-offsets', given: others + all.length, offsetsMax: limits.PENDING_OFFSETS_MAX }
 }
 
@@ -109,10 +118,24 @@ export function decideResolvePendingOffsets(
       ]
   for (const pending of group.pending.all()) {
     if (!isPendingInTransaction(pending, command)) continue
-    const { topicId, partition, nextOffset, leaderEpoch, lossEpoch = 0, metadata } = rewound(pending, topics)
+    const {
+      topicId,
+      partition,
+      nextOffset,
+      leaderEpoch,
+      lossEpoch = 0,
+      kafkaEpoch,
+      metadata,
+    } = rewound(pending, topics)
     const key = { group: group.name, topicId, partition }
     records.push({ kind: 'pending-removed', ...key })
-    const offset = { nextOffset, leaderEpoch, ...lossEpochField(lossEpoch), metadata }
+    const offset = {
+      nextOffset,
+      leaderEpoch,
+      ...lossEpochField(lossEpoch),
+      ...(kafkaEpoch !== undefined && { kafkaEpoch }),
+      metadata,
+    }
     if (isCommitted) records.push({ kind: 'offset', ...key, ...offset, committedAt: now })
   }
   return { records, reply: { kind: 'settled' } }

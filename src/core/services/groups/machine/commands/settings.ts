@@ -4,7 +4,7 @@
 import { isValidResourceName, limits } from '../../../../foundation/base/index.ts'
 import { isSameList } from '../partition-set.ts'
 import type { JoinGroupFieldWithLimit, GroupRefusal, JoinCommand, GroupSettingMismatch } from '../commands.ts'
-import type { GroupSettings } from '../view.ts'
+import type { GroupSettings, KafkaConsumer } from '../view.ts'
 
 /** The parameters of a join that apply only to the joining member. */
 export interface MemberJoinParameters {
@@ -14,6 +14,7 @@ export interface MemberJoinParameters {
   readonly pollMs: number
   readonly rebalanceMs: number
   readonly owner?: string
+  readonly kafka?: KafkaConsumer
 }
 
 export const DEFAULT_GROUP_SETTINGS: GroupSettings = {

@@ -106,6 +106,10 @@ const MEMBER_SCHEMA = {
   revoking: isHolding,
   target: isAssignment,
   targetEpoch: isCount,
+  /** Present if the member is a Kafka consumer. Stored from feature level 9. */
+  kafka: optional(
+    strictObject({ clientId: isString, clientHost: isString, names: listOf(isString), pattern: isString }),
+  ),
 }
 
 /** The stored state of a group member. */
@@ -135,6 +139,7 @@ const PENDING_SCHEMA = {
   nextOffset: isCount,
   leaderEpoch: nullable(isCount),
   lossEpoch: optional(isCount),
+  kafkaEpoch: optional(isCount),
   metadata: nullable(isString),
   heldAt: isCount,
   since: nullable(isCount),
@@ -205,7 +210,7 @@ export const groupRecordCodec = {
       if (value === null) return { kind: 'group-removed', group }
       return { kind, group, ...parseStoredJson(kind, value, GROUP_SCHEMA) }
     }
-    if (kind === 'member' && names.length === 3 && isValidResourceName(third)) {
+    if (kind === 'member' && names.length === 3 && isValidGroupName(third)) {
       if (value === null) return { kind: 'member-removed', group, member: third }
       return { kind, group, member: third, ...parseStoredJson(kind, value, MEMBER_SCHEMA) }
     }
@@ -292,9 +297,9 @@ function valueOf(record: GroupRecord): Uint8Array | null {
       return encoder.encode(JSON.stringify({ producerEpoch, settledAt }))
     }
     case 'pending': {
-      const { nextOffset, leaderEpoch, lossEpoch, metadata, heldAt, since, transaction } = record
+      const { nextOffset, leaderEpoch, lossEpoch, kafkaEpoch, metadata, heldAt, since, transaction } = record
       return encoder.encode(
-        JSON.stringify({ nextOffset, leaderEpoch, lossEpoch, metadata, heldAt, since, transaction }),
+        JSON.stringify({ nextOffset, leaderEpoch, lossEpoch, kafkaEpoch, metadata, heldAt, since, transaction }),
       )
     }
     case 'offset': {

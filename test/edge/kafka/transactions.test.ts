@@ -1,0 +1,128 @@
+// Tests what happens to Kafka transactions as time passes, limits are reached and other parties interfere. The comparison
+// with Kafka covers the requests.
+
+import { beforeEach, expect, test } from 'bun:test'
+import { limits } from '../../../src/core/foundation/base/index.ts'
+import { TransactionMachine } from '../../../src/core/services/transactions/index.ts'
+import { withLimits } from '../../sim/small-limits.ts'
+import {
+  addPartitionsRequest,
+  firstError,
+  type Session,
+  transactionalProduceRequest,
+} from '../../support/kafka/transactions.ts'
+import { errorOf, KafkaRig } from './kafka-rig.ts'
+
+const TIMEOUT_MS = 10_000
+
+let rig: KafkaRig
+beforeEach(() => void (rig = new KafkaRig().start().create('t', 1, { idempotencyMs: 60_000, writerHeader: 'on' })))
+
+function init(transactionalId = 'app'): Session {
+  return { transactionalId, ...rig.send('InitProducerId', { transactionalId, transactionTimeoutMs: TIMEOUT_MS }) }
+}
+
+const send: (...request: Parameters<KafkaRig['send']>) => string | null = (...request) =>
+  errorOf(firstError(rig.send(...request)))
+const commit = (session: Session) => send('EndTxn', { ...session, committed: true })
+const write = (session: Session, sequence: number, values = [String(sequence)], topic = 't') =>
+  send('AddPartitionsToTxn', addPartitionsRequest(session, topic, [0])) ??
+  send('Produce', transactionalProduceRequest(session, topic, values, { sequence }))
+
+test('a transaction with a split batch survives a crash, and commits on another connection', () => {
+  const [session, values] = [init(), Array<string>(limits.BATCH_RECORDS_MAX + 1).fill('x')]
+  expect([write(session, 0, values), rig.crash().values('t')]).toEqual([null, []])
+  expect([write(session, 0, values), commit(session), write(session, values.length), commit(session)]).toEqual(
+    Array(4).fill(null),
+  )
+  expect(rig.crash().values('t')).toHaveLength(values.length + 1)
+  expect(commit(session)).toBeNull()
+})
+
+test.each(['its timeout', 'an operator'])(
+  'a producer cannot commit the rest of a transaction that %s has aborted',
+  (cause) => {
+    const session = init()
+    write(session, 0)
+    const [{ coordinator, producerId, producerEpoch }] = rig.broker.transactions.all()
+    const id = { producerId, producerEpoch, token: null }
+    if (cause === 'its timeout') rig.pass(2 * TIMEOUT_MS)
+    else
+      rig.run(
+        rig.broker.transactions.end(coordinator, {
+          id,
+          by: 'operator',
+          isCommitted: false,
+          result: null,
+          waitMs: 1_000,
+        }),
+      )
+    rig.restart()
+    expect([write(session, 1), commit(session), rig.values('t')]).toEqual(['PRODUCER_FENCED', 'PRODUCER_FENCED', []])
+  },
+)
+
+test('a batch that reuses the sequence of an aborted one is not acknowledged as its duplicate', () => {
+  const session = init()
+  write(session, 0)
+  send('EndTxn', { ...session, committed: false })
+  expect(write(session, 0)).toBe('OUT_OF_ORDER_SEQUENCE_NUMBER')
+})
+
+test('a producer continues with one retry after the partition has forgotten it', () => {
+  const session = init()
+  write(session, 0)
+  commit(session)
+  rig.pass(120_000)
+  expect([write(session, 1), write(session, 1), commit(session)]).toEqual(['NOT_ENOUGH_REPLICAS', null, null])
+  expect(rig.values('t')).toEqual(['0', '1'])
+})
+
+test('an HTTP transaction with the same name does not fence a Kafka producer', () => {
+  const session = init()
+  write(session, 0)
+  const request = { name: 'app', timeoutMs: TIMEOUT_MS, waitMs: 1_000, partitions: [], request: null }
+  expect([rig.run(rig.broker.transactions.begin(request)).kind, commit(session)]).toEqual(['begun', null])
+})
+
+test('a topic with a key index rejects a transaction', () => {
+  rig.create('indexed', 1, { keyIndex: 'on' })
+  expect(write(init(), 0, ['x'], 'indexed')).toBe('POLICY_VIOLATION')
+})
+
+test('new names evict unused ones at the limit, but not one with an open transaction', () => {
+  withLimits({ KAFKA_TRANSACTIONAL_IDS_MAX: 2 }, () => {
+    const [open, unused] = [init('open'), init('unused')]
+    write(open, 0)
+    for (let i = 0; i < 150; i++) expect(init(`checkpoint-${i}`).producerEpoch).toBe(0)
+    expect(rig.send('ListTransactions', {}).transactionStates).toHaveLength(2 * 16)
+    expect([commit(open), write(unused, 0)]).toEqual([null, 'INVALID_PRODUCER_ID_MAPPING'])
+  })
+})
+
+test('a name gets a new producer id before its epoch overflows, and the old id is fenced', () => {
+  const machine = new TransactionMachine({
+    tokenOf: () => '',
+    countsRows: () => true,
+    storesResultPartitions: () => true,
+    lossesOf: () => [],
+  })
+  const start = (producerId: number, replaces: { producerId: number; epoch: number } | null = null) => {
+    const { records, reply } = machine.decide(
+      { kind: 'start-session', name: 'app', timeoutMs: 1, replaces, fresh: { producerId, secret: '' } },
+      0,
+    )
+    for (const record of records) machine.apply(record)
+    return reply
+  }
+  for (let epoch = 0; epoch < 0x7ffe; epoch++) start(1)
+  const last = { producerId: 1, epoch: 0x7ffe }
+  expect([start(2), start(3, last), start(4, last)]).toMatchObject([
+    last,
+    { producerId: 3, epoch: 0 },
+    { producerId: 3, epoch: 0 },
+  ])
+  expect(machine.decide({ kind: 'describe-session', id: { name: 'app', ...last } }, 0).reply.kind).toBe(
+    'transaction-fenced',
+  )
+})
