@@ -4,7 +4,7 @@ import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync } from 'node:
 import { join } from 'node:path'
 import type { Subprocess } from 'bun'
 import { findFreePort } from '../../support/free-port.ts'
-import { readCpuSeconds, track, waitFor } from './processes.ts'
+import { readCompilerSeconds, readCpuSeconds, track, waitFor } from './processes.ts'
 import { type Durability, HOST, type ServerNode, type System } from './systems.ts'
 
 /** A server that is stopped keeps its ports, so no port is assigned twice in a run. */
@@ -66,6 +66,14 @@ export class Deployment {
   /** The total CPU time of the running servers. It excludes the kernel threads that write to the disk. */
   get cpuSeconds(): number {
     return this.pids.reduce((sum, pid) => sum + readCpuSeconds(pid), 0)
+  }
+
+  /** Returns a function that gives the share of the CPU time since this call that went into compiling code. */
+  watchCompilers(): () => number {
+    const [before, cpuSecondsBefore] = [new Map(this.pids.flatMap(readCompilerSeconds)), this.cpuSeconds]
+    return () =>
+      this.pids.flatMap(readCompilerSeconds).reduce((sum, [thread, now]) => sum + now - (before.get(thread) ?? 0), 0) /
+      (this.cpuSeconds - cpuSecondsBefore)
   }
 
   /** Starts the servers that are not running, and waits until all accept requests. */

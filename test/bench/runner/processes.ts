@@ -1,6 +1,6 @@
 // Starts the child processes of a comparison, tracks them for cleanup, and reads their resource use from /proc.
 
-import { readFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import type { Subprocess } from 'bun'
 
 /** Unit of the CPU times in /proc. It is the same on all Linux systems that Bun supports. */
@@ -43,7 +43,23 @@ export async function waitFor<Value>(subject: string, probe: () => Promise<Value
 
 /** Returns the user and system CPU time of all threads of a process. */
 export function readCpuSeconds(pid: number): number {
-  const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
+  return parseCpuSeconds(readFileSync(`/proc/${pid}/stat`, 'utf8'))
+}
+
+/** Returns the CPU time of each thread with which the JVM or Bun compiles code, by its id. */
+export function readCompilerSeconds(pid: number): [thread: string, seconds: number][] {
+  return readdirSync(`/proc/${pid}/task`).flatMap((thread): [string, number][] => {
+    try {
+      const stat = readFileSync(`/proc/${pid}/task/${thread}/stat`, 'utf8')
+      return /\((C\d Compiler|JITWorker)/.test(stat) ? [[thread, parseCpuSeconds(stat)]] : []
+    } catch {
+      // The thread has ended.
+      return []
+    }
+  })
+}
+
+function parseCpuSeconds(stat: string): number {
   const [userTicks, systemTicks] = stat
     .slice(stat.lastIndexOf(')') + 2)
     .split(' ')

@@ -5,7 +5,7 @@ import { waitFor } from '../runner/processes.ts'
 import type { ComparisonRun } from '../runner/run.ts'
 import { type Durability, HOST, type ServerNode, type System } from '../runner/systems.ts'
 import type { BenchTopic } from '../runner/topic.ts'
-import { cpuMetric, rateAndCpu, rateMetric } from './throughput.ts'
+import { cpuMetric, rateAndCpu, rateMetric, warmUpClusters } from './throughput.ts'
 
 const SECTION = 'Kafka listener'
 const LISTENER = 'Naru, Kafka port'
@@ -44,6 +44,7 @@ export async function compareReplicatedKafkaListener(run: ComparisonRun): Promis
         () => null,
       ),
     )
+  await warmUpClusters(run, [withListener(run.options.naru), ...run.select('kafka')])
   await measureRow(run, 3, { ...BATCHES, label: 'Three replicas, 1 KB batches' })
 }
 
@@ -88,7 +89,7 @@ async function measureRow(run: ComparisonRun, size: number, { label, workload, s
     return rateAndCpu(await topic.run(workload, { ...spec, seconds, records, returnsBytes: true }))
   }
   // The JVM compiles its request path during the first load, and does so sooner without syncs.
-  const isFirstLoad = workload === 'single' || size > 1
+  const isFirstLoad = workload === 'single'
   for (const one of contenders)
     await measure(one, isFirstLoad && one.durability === 'unsynced' ? warmupSeconds : seconds)
   const metrics = [{ ...rateMetric(SECTION, label), isCharted: false }, cpuMetric(SECTION, label)]

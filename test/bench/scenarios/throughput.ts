@@ -1,6 +1,7 @@
 // The scenarios that measure running servers: throughput, latency, jobs and keys.
 
 import { statfsSync } from 'node:fs'
+import type { Deployment } from '../runner/deployment.ts'
 import { VERSIONS } from '../runner/install.ts'
 import type { LoadResult, LoadSpec } from '../runner/load.ts'
 import type { Metric } from '../runner/results.ts'
@@ -28,6 +29,9 @@ const JOBS_PER_S = { naru: 100_000, bullmq: 15_000 }
 const KEYS_PER_S = 10_000
 /** The JavaScript clients start in a new process for each round, and must compile their code first. */
 const CLIENT_WARMUP_SECONDS_MAX = 0.6
+/** A cluster is warm once its compilers use less than this share of its CPU time. */
+const WARM_COMPILER_SHARE = 0.1
+const CLUSTER_WARMUP_STEPS_MAX = 15
 
 export function rateMetric(section: string, label: string, unit = 'records/s'): Metric {
   return { section, label, unit, better: 'higher', isCharted: true }
@@ -279,8 +283,32 @@ export async function compareWorkers(run: ComparisonRun): Promise<void> {
   }
 }
 
+const warmClusters = new WeakSet<Deployment>()
+
+/**
+ * Loads each cluster until its compilers are quiet, for up to five times `--warmup`. They count calls, so the load has no
+ * syncs. Every server leads a partition, because each compiles its own code.
+ */
+export async function warmUpClusters(run: ComparisonRun, systems: readonly System[]): Promise<void> {
+  await run.warmUp(systems, async (system) => {
+    const deployment = await run.deploy(system, 3, 'synced')
+    if (warmClusters.has(deployment)) return
+    warmClusters.add(deployment)
+    await using topic = await BenchTopic.create(run.options, deployment, { durability: 'unsynced', partitions: 3 })
+    for (let step = 0, share = 1; step < CLUSTER_WARMUP_STEPS_MAX && share > WARM_COMPILER_SHARE; step++) {
+      const readShare = deployment.watchCompilers()
+      const [rate] = rateAndCpu(
+        await topic.run('single', { concurrency: 32, seconds: run.options.warmupSeconds / 3, warmupSeconds: 0 }),
+      )
+      share = readShare()
+      console.error(`${system.name}, warm-up: ${Math.round(rate)} records/s, ${Math.round(100 * share)}% compiling`)
+    }
+  })
+}
+
 export async function compareReplication(run: ComparisonRun): Promise<void> {
   const systems = run.select('beside', 'kafka', 'nats')
+  await warmUpClusters(run, systems)
   await run.warmUp(systems, async (system, seconds) => {
     await using topic = await run.createTopic(system, 3, 'synced')
     await topic.run('batches', { records: 10_000_000, seconds: seconds / 2, warmupSeconds: 0 })
@@ -294,28 +322,36 @@ export async function compareReplication(run: ComparisonRun): Promise<void> {
 
 /** Measures single records and jobs on three servers. Each client connects to the leader of its partition. */
 export async function compareReplicatedSingles(run: ComparisonRun): Promise<void> {
+  await warmUpClusters(run, run.select('beside', 'kafka'))
   for (const workload of ['single', 'single-jobs'] as const) {
     const systems = workload === 'single' ? run.select('beside', 'kafka', 'nats') : run.select('beside', 'nats')
+    const synced = systems.map((system) => defineVariant(system, 'synced'))
+    const unsynced = systems.filter(({ protocol }) => protocol === 'kafka').map((one) => defineVariant(one, 'unsynced'))
     const noun = workload === 'single' ? 'records' : 'jobs'
     for (const partitions of [1, 16]) {
       await using topics = new AsyncDisposableStack()
-      const topicOf = new Map<System, BenchTopic>()
-      for (const system of systems) {
-        const deployment = await run.deploy(system, 3, 'synced')
-        topicOf.set(
-          system,
-          topics.use(await BenchTopic.create(run.options, deployment, { durability: 'synced', partitions })),
-        )
+      const topicOf = new Map<Variant, BenchTopic>()
+      const measure = async (variant: Variant, seconds: number): Promise<number[]> => {
+        const topic = topicOf.get(variant)!
+        const readShare = topic.deployment.watchCompilers()
+        const [rate] = rateAndCpu(await topic.run(workload, { concurrency: 32, seconds }))
+        // The second value appears only in the progress log, where it shows whether the warm-up was long enough.
+        return [rate, 100 * readShare()]
       }
-      const measure = (system: System, seconds: number) =>
-        topicOf.get(system)!.run(workload, { concurrency: 32, seconds })
-      await run.warmUp(systems, (system, seconds) =>
-        measure(system, system.protocol === 'naru' ? 3 * seconds : seconds),
-      )
-      const label = `Three replicas, single ${noun}, synced, ${partitions === 1 ? 'one partition' : `${partitions} partitions`}`
-      await run.interleave([rateMetric('Replication', label, `${noun}/s`)], systems, async (system) =>
-        rateAndCpu(await measure(system, run.options.seconds)),
-      )
+      for (const variant of [...unsynced, ...synced]) {
+        const { system, durability } = variant
+        const deployment = await run.deploy(system, 3, durability)
+        topicOf.set(variant, topics.use(await BenchTopic.create(run.options, deployment, { durability, partitions })))
+        await run.warmUp([system], () => measure(variant, run.options.warmupSeconds / (workload === 'single' ? 3 : 2)))
+      }
+      const [load, size] = [
+        `Three replicas, single ${noun}`,
+        partitions === 1 ? 'one partition' : `${partitions} partitions`,
+      ]
+      const rate = rateMetric('Replication', `${load}, synced, ${size}`, `${noun}/s`)
+      const samples = await run.sample(rate.label, [...topicOf.keys()], (one) => measure(one, run.options.seconds))
+      run.addRows([rate], samples, synced, ({ system }) => system.name)
+      addDefaultsRow(run, `${load}, ${size}`, samples, synced[0], unsynced)
     }
   }
 }
