@@ -145,3 +145,11 @@ test('a late retry over a WebSocket gets the warning too', async () => {
   expect(await reply.promise).toMatchObject({ op: 'ok', warnings: [expect.stringContaining('keep=both')] })
   socket.close()
 })
+
+test('a minimum compaction lag that overrides the maximum is a warning', async () => {
+  const config = { cleanup: 'compact', compactionLagMsMax: 60_000 }
+  expect(await broker.call('PUT', '/v1/topics/lagged', { config })).not.toHaveProperty('warnings')
+  expect(await broker.call('PATCH', '/v1/topics/lagged', { config: { compactionLagMs: 60_001 } })).toMatchObject({
+    warnings: [expect.stringContaining('overrides the shorter compactionLagMsMax')],
+  })
+})

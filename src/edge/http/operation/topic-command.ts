@@ -23,10 +23,23 @@ export async function submitTopicCommand(path: ControlPathDeps, command: TopicCo
     const changed = Object.keys(command.config ?? {})
     const found =
       topic === null ? [] : await findKeyIndexWarnings(path.broker, topic, changed, reply.kind === 'created')
-    if (topic !== null) found.push(...(await findCleanupWarnings(path.broker, topic, before)))
+    if (topic !== null)
+      found.push(
+        ...(await findCleanupWarnings(path.broker, topic, before)),
+        ...findLagWarnings(path.broker, topic, changed),
+      )
     if (found.length > 0) return topicCommandReplyToResponse(path, reply, [...(warnings ?? []), ...found])
   }
   return topicCommandReplyToResponse(path, reply, warnings)
+}
+
+function findLagWarnings(broker: Broker, topic: TopicImage, changed: readonly string[]): string[] {
+  const { compactionLagMs: min, compactionLagMsMax: max } = broker.metadataRouteOf(topic).config
+  if (max < 0 || max >= min || !changed.some((name) => name.startsWith('compactionLagMs'))) return []
+  return [
+    `compactionLagMs (${min}) overrides the shorter compactionLagMsMax (${max}), so replaced and deleted values of ` +
+      `topic "${topic.name}" stay readable for that long. Lower compactionLagMs.`,
+  ]
 }
 
 /** Returns the warnings about settings with which a dead-letter topic rejects copies. */
