@@ -336,7 +336,7 @@ groups:
         for: 1m
         labels: { severity: notice }
         annotations:
-          summary: 'Cleanup may soon delete records that a queue or consumer group has not finished. They have used 75% of the retention of their topic, wait for a retry that is due after it, or can be removed by compaction.'
+          summary: 'Cleanup may soon delete records that a queue or consumer group has not finished. They have used 75% of the retention of their topic, wait for a retry that is due after it, or can be removed by compaction. Or the topic of a recurring schedule is missing or rejects its record.'
           action: 'Process the backlog, and redrive or discard the dead jobs. To protect them instead, run `naru topic alter TOPIC --config keep=both`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/work-at-risk
       - alert: NaruWorkLost
@@ -344,7 +344,7 @@ groups:
         for: 1m
         labels: { severity: notice }
         annotations:
-          summary: 'Within the last day, dead jobs were deleted, waiting jobs were removed by compaction, or records were deleted before a consumer group read them.'
+          summary: 'Within the last seven days, unfinished jobs were deleted, or records were deleted before a consumer group read them.'
           action: 'The description of the queue or group lists the offsets. Produce the records again if they are still needed. To prevent further losses, run `naru topic alter TOPIC --config keep=both`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/work-lost
       - alert: NaruGroupIdle
@@ -352,7 +352,7 @@ groups:
         for: 1m
         labels: { severity: notice }
         annotations:
-          summary: 'A consumer group has unread records, but has not been used for seven days. It keeps its offsets. From the eighth day on, `keep` and `deleteDone` no longer wait for it.'
+          summary: 'A consumer group has unread records, but has not been used for seven days. It keeps its offsets. After seven days of this notice, `keep` and `deleteDone` no longer wait for it.'
           action: 'Start its consumers. If it is no longer needed, run `naru group delete GROUP`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/group-idle
       - alert: NaruDeleteDoneBlocked

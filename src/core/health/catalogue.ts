@@ -452,7 +452,8 @@ export const HEALTH_FINDING_CATALOGUE = {
     scope: 'topic',
     means:
       'Cleanup may soon delete records that a queue or consumer group has not finished. They have used 75% of the ' +
-      'retention of their topic, wait for a retry that is due after it, or can be removed by compaction.',
+      'retention of their topic, wait for a retry that is due after it, or can be removed by compaction. ' +
+      'Or the topic of a recurring schedule is missing or rejects its record.',
     doNext:
       'Process the backlog, and redrive or discard the dead jobs. To protect them instead, run ' +
       '`naru topic alter TOPIC --config keep=both`.',

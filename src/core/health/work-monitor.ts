@@ -85,7 +85,12 @@ export class WorkMonitor {
         risks.getOrInsert(owner, { ...risk, code: 'work-at-risk', subject, what: `${owner} ${risk.what}` })
       }
     }
-    this.#measured = [...risks.values(), ...this.#idleGroups(), ...this.#ineffectiveDeleteDone()]
+    this.#measured = [
+      ...(await this.#undeliverableSchedules()),
+      ...risks.values(),
+      ...this.#idleGroups(),
+      ...this.#ineffectiveDeleteDone(),
+    ]
   }
 
   #assess(work: Work, config: TopicConfig, statuses: Statuses | null): Pick<HealthFinding, 'what' | 'doNext'> | null {
@@ -109,6 +114,19 @@ export class WorkMonitor {
     return isExposed && ageMs >= COMPACTION_EXPOSURE_MS
       ? { what: 'that compaction deletes if their keys are written again' }
       : null
+  }
+
+  async #undeliverableSchedules(): Promise<HealthFinding[]> {
+    return Array.from(await this.#broker.schedules.crons.countUndeliverable(), ([topic, count]) => ({
+      code: 'work-at-risk',
+      subject: { topic },
+      what:
+        `Every occurrence of ${count} recurring schedule${count === 1 ? '' : 's'} is dropped, because topic ${topic} ` +
+        (this.#broker.image.topicNamed(topic) === null ? 'does not exist' : 'rejects the record'),
+      doNext:
+        'Run `naru schedule list` to find them, and change their records or the topic. A record must fit in ' +
+        '`recordBytesMax`, and on a compacted topic it needs a key and no TTL.',
+    }))
   }
 
   *#idleGroups(): Generator<HealthFinding> {

@@ -1,6 +1,7 @@
 // Tests scheduled records, which are delivered exactly once, never early, and never after cancellation.
 
 import { expect, test } from 'bun:test'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import {
   type TestResponse,
   sendRequest,
@@ -364,6 +365,8 @@ forEachTarget((target) => {
     expect((await sendGet(target(), path)).json).toMatchObject({ state: 'active' })
     await sendJson(target(), 'PATCH', `/v1/topics/${topic}`, { config: { recordBytesMax: 1 } })
     expect((await sendGet(target(), path)).json).toMatchObject({ state: 'refused' })
+    const notice = `1 recurring schedule is dropped, because topic ${topic} rejects the record`
+    await pollUntilTrue(Date.now() + 30_000, async () => (await sendGet(target(), '/v1/health')).text.includes(notice))
     expect((await sendRequest(target(), 'DELETE', path)).json).toEqual({ name: topic })
     expectProblem(await sendGet(target(), path), 404, 'unknown-schedule')
   })

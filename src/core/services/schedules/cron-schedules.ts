@@ -94,6 +94,27 @@ export class CronSchedules {
     return writer.written.parts[0].stored(0)
   }
 
+  /** Counts, by topic, the running schedules of this broker whose occurrences are dropped. */
+  async countUndeliverable(): Promise<ReadonlyMap<string, number>> {
+    const { clock, coordinators, routes } = this.#context
+    const counts = new Map<string, number>()
+    const crons = [...coordinators.all()].values().flatMap(({ machine }) => machine.crons.byName.values())
+    await forEachTimeSliced(clock, crons, ({ topic: name, record, isPaused, nextAt }) => {
+      if (isPaused || nextAt === null) return
+      const topic = routes.image.topicNamed(name)
+      const route = topic && routes.dataRoute(topic.id)
+      // Most records are evidently valid, and need not be decoded.
+      const mayRefuse =
+        route !== null && (route.config.cleanup !== 'delete' || record.length > route.config.recordBytesMax)
+      if (
+        topic === null ||
+        (mayRefuse && validateCronRecord(route, Uint8Array.fromBase64(record), routes.image.featureLevel))
+      )
+        counts.set(name, (counts.get(name) ?? 0) + 1)
+    })
+    return counts
+  }
+
   #toView({ record, ...cron }: CronScheduleRecord): CronScheduleView {
     const { cronTimes, clock, codec, routes } = this.#context
     const { image } = routes
