@@ -4,6 +4,7 @@ import { afterAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { Kafka, logLevel } from 'kafkajs'
 import { Consumer } from '../../../src/client/index.ts'
+import { ErrorCode } from '../../../src/edge/kafka/protocol/errors.ts'
 import { BrokerProcess, createScratchFolder, runCli, waitUntil } from '../../support/broker-process.ts'
 import { decodeBatches, encodeBatch } from '../../support/kafka/batches.ts'
 import { kafkaPortOf, WireClient } from '../../support/kafka/wire-client.ts'
@@ -56,6 +57,14 @@ test('a Kafka group shows its lag, is in a backup, and hands its offsets to HTTP
     groupId: 'my group',
     topics: [{ name: 'orders', partitions: [{ committedOffset: 2, committedLeaderEpoch: 1 }] }],
   })
+  const member = {
+    groupId: 'newer',
+    memberId: 'm',
+    rebalanceTimeoutMs: 1,
+    subscribedTopicNames: ['orders'],
+    topicPartitions: [],
+  }
+  const { memberEpoch, assignment } = await client.send('ConsumerGroupHeartbeat', member)
 
   const restored = await start('restored')
   expect(await broker.cli('backup', 'create', join(folder, 'backup'))).toMatchObject({ code: 0 })
@@ -66,6 +75,10 @@ test('a Kafka group shows its lag, is in a backup, and hands its offsets to HTTP
   expect(groups.map(({ topics }) => topics[0].partitions[0].committedOffset)).toEqual([1, 2])
   expect(await restored.broker.call('GET', '/v1/groups/billing')).toMatchObject({ state: 'empty', members: [] })
   expect((await restored.broker.cli('group', 'describe', 'my~20group')).out).toContain('orders')
+  expect(await restored.client.send('ConsumerGroupHeartbeat', { ...member, memberEpoch })).toMatchObject({
+    errorCode: ErrorCode.UNKNOWN_MEMBER_ID,
+  })
+  expect(await restored.client.send('ConsumerGroupHeartbeat', member)).toMatchObject({ errorCode: 0, assignment })
 
   await consumer.disconnect()
   await joinOverHttp()

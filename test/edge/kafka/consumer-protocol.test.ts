@@ -3,6 +3,7 @@
 
 import { beforeEach, expect, test } from 'bun:test'
 import { limits } from '../../../src/core/foundation/base/index.ts'
+import { withLimits } from '../../sim/small-limits.ts'
 import type { Request } from '../../support/kafka/wire-client.ts'
 import { errorOf, KafkaRig } from './kafka-rig.ts'
 
@@ -68,6 +69,15 @@ test.each([
   expect(live()).toBe(0)
   rig.pass(0.4 * timeoutMs)
   expect([live(), slow()]).toEqual([4, 'UNKNOWN_MEMBER_ID'])
+})
+
+test('subscriptions count toward the memory of their coordinator until their member has gone', () => {
+  withLimits({ KAFKA_COORDINATOR_BYTES_MAX: 800 }, () => {
+    const [first, second] = ['a', 'b'].map((id) => consumer(id, { subscribedTopicNames: ['t', id.repeat(200)] }))
+    expect([first(), second(), first()]).toEqual([4, 'GROUP_MAX_SIZE_REACHED', 4])
+    rig.pass(2 * limits.GROUP_SESSION_MS_DEFAULT)
+    expect(second()).toBe(4)
+  })
 })
 
 test('a pattern follows new and deleted topics, beyond the limit of an HTTP member', () => {

@@ -13,7 +13,7 @@ import {
 import { GROUP_CHANGE_SET_BYTES_MAX } from './assign/group-change-set.ts'
 import { MemberEpoch } from './classic-commands.ts'
 import { decideClassic } from './classic/decide.ts'
-import { type ClassicRecord, classicRecordBytes } from './state/classic-records.ts'
+import { type ClassicRecord, classicRecordBytes, subscriptionBytes } from './state/classic-records.ts'
 import type { CommittedOffset, GroupCommand, GroupReply, PartitionWithPendingOffset } from './commands.ts'
 import {
   decideClaimOffsets,
@@ -67,7 +67,7 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
   #view: GroupsView = { groups: new Map() }
   /** Groups that have changed since the view was last built. */
   readonly #outdated = new Set<string>()
-  /** The sum of `classicRecordBytes` over all groups. */
+  /** The sum of `classicRecordBytes` and `subscriptionBytes` over all groups. */
   #classicBytes = 0
 
   constructor({ draftBytesMax = GROUP_CHANGE_SET_BYTES_MAX, ...options }: GroupMachineOptions) {
@@ -187,12 +187,14 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
         return NO_TIMERS
       case 'member': {
         const before = group.members.get(record.member)?.record ?? null
+        this.#classicBytes += subscriptionBytes(record) - subscriptionBytes(before)
         group.members.set(record.member, new GroupMemberState(record))
         this.#invalidateView(group)
         return memberTimerChanges(before, record)
       }
       case 'member-removed': {
         const before = group.members.get(record.member)
+        this.#classicBytes -= subscriptionBytes(before?.record)
         group.members.delete(record.member)
         this.#invalidateView(group)
         this.#removeIfEmpty(group)

@@ -14,6 +14,7 @@ import {
 import { classicRefusal, refuse } from './senders.ts'
 import { isSameList, PartitionSet } from '../partition-set.ts'
 import { buildMemberView } from '../state/build-views.ts'
+import { subscriptionBytes } from '../state/classic-records.ts'
 import { type ConsumerGroupState, GroupMemberState } from '../state/group.ts'
 import { renewSessionTimers } from '../state/timers.ts'
 import {
@@ -38,6 +39,10 @@ export function decideConsumerHeartbeat(
   context: GroupDecisionContext,
 ): GroupDecision {
   const { epoch, owned, topics, kafka, rebalanceMs } = heartbeat
+  const addedBytes =
+    epoch < 0 ? 0 : subscriptionBytes(heartbeat) - subscriptionBytes(group.members.get(heartbeat.member)?.record)
+  if (addedBytes > 0 && context.classicBytes() + addedBytes > limits.KAFKA_COORDINATOR_BYTES_MAX)
+    return refuse('too-large')
   if (epoch === MemberEpoch.join) return decideConsumerJoin(group, heartbeat, now, context)
   if (epoch === MemberEpoch.leave) return decideConsumerRemoval(group, heartbeat, now, context)
   const member = findConsumer(group, heartbeat)

@@ -62,3 +62,10 @@ const encoder = new TextEncoder()
 export function classicRecordBytes(record: ClassicMemberRecord | ClassicPlanRecord | null | undefined): number {
   return record ? encoder.encode(JSON.stringify(record)).length : 0
 }
+
+/** Returns the size with which a native member counts toward the same limit. Only Kafka consumers count. */
+export function subscriptionBytes(
+  member: { readonly kafka?: object | undefined; readonly topics: readonly string[] } | null | undefined,
+): number {
+  return member?.kafka === undefined ? 0 : JSON.stringify([member.kafka, member.topics]).length
+}
