@@ -118,7 +118,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       keys,
       ...keyIndexOption(),
       relays: values.relays,
-      kafka: values.kafka,
+      kafka: values.kafka || options.bug === 'timeout-without-fencing',
       resizes: values.resizes || options.bug === 'create-before-sealing' || options.bug === 'ignore-deferred-keys',
       impairments: values.impairments,
       cuts: values.cuts || options.bug === 'keep-cut-off-leader',

@@ -74,6 +74,7 @@ const SIMULATION_BY_BUG = {
   'mark-undecided': 'cluster',
   'end-any-epoch': 'cluster',
   'join-after-append': 'cluster',
+  'timeout-without-fencing': 'cluster',
   'deliver-unbound': 'cluster',
   'deliver-slot-early': 'cluster',
   'cancel-bound': 'cluster',

@@ -37,6 +37,8 @@ export interface SimClientContext {
 }
 
 export interface SimBrokerClient {
+  /** Replaces the mean pause between steps in a cluster. */
+  readonly thinkMsMean?: number
   /** Attempts one operation. */
   step(site: SimClientContext): Promise<void>
 }

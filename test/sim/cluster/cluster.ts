@@ -441,7 +441,7 @@ export class ClusterSimulation {
   async work(client: SimBrokerClient): Promise<void> {
     this.#working++
     while (!this.isCalm) {
-      await this.sleep(this.random.exponential(this.swarm.thinkMsMean))
+      await this.sleep(this.random.exponential(client.thinkMsMean ?? this.swarm.thinkMsMean))
       const ready = this.ready()
       if (ready.length === 0) continue
       const { life } = this.random.pick(ready)

@@ -18,9 +18,13 @@ import type { SimBrokerClient } from '../broker/clients.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
 import type { ClusterSimulation } from './cluster.ts'
+import { KafkaConsumers } from './kafka-consumers.ts'
 import { KafkaMembers } from './kafka-members.ts'
+import { KafkaTransactions } from './kafka-transactions.ts'
 
 const TOPIC = 'kafka'
+const TRANSACTIONAL_TOPIC = 'kafka-transactional'
+const PARTITION_COUNTS = { [TOPIC]: 1, [TRANSACTIONAL_TOPIC]: 2 }
 /** Longer than any clock step. */
 const WINDOW_MS = 7 * 86_400_000
 const FINISH_ATTEMPTS_MAX = 300
@@ -38,6 +42,8 @@ export class KafkaClients {
   readonly clients: readonly SimBrokerClient[]
   readonly #cluster: ClusterSimulation
   readonly #random: SimRandom
+  readonly #transactions: KafkaTransactions
+  readonly #consumers: KafkaConsumers
   readonly #listeners = new WeakMap<Broker, InProcessListener>()
   readonly #producers = ['a', 'b'].map((name): Producer => ({ name, id: -1, sent: [], unacknowledged: [] }))
   /** The values that any client has seen, by offset. */
@@ -45,17 +51,25 @@ export class KafkaClients {
   #position = 0
   #readCount = 0
   #finishAttempts = 0
+  #areTransactionsChecked = false
 
   constructor(cluster: ClusterSimulation, random: SimRandom) {
     this.#cluster = cluster
     this.#random = random
-    cluster.ledger.checkedElsewhere.add(TOPIC)
+    cluster.ledger.checkedElsewhere.add(TOPIC).add(TRANSACTIONAL_TOPIC)
+    this.#transactions = new KafkaTransactions(TRANSACTIONAL_TOPIC, random, () => cluster.world.now)
+    this.#consumers = new KafkaConsumers(TRANSACTIONAL_TOPIC, random)
     const steps = [
       ...this.#producers.map((producer) => (client: WireClient) => this.#produce(client, producer)),
       (client: WireClient) => this.#consume(client),
       ...new KafkaMembers(TOPIC, random, (line) => cluster.say(line)).steps,
     ]
-    this.clients = steps.map((step) => ({ step: ({ broker }) => this.#connected(broker, step) }))
+    const toClient = (step: (client: WireClient) => Promise<void>): SimBrokerClient => ({
+      step: ({ broker }) => this.#connected(broker, step),
+    })
+    // These need many steps, most of which reach the wrong broker.
+    const hurried = [...this.#transactions.steps, ...this.#consumers.steps]
+    this.clients = [...steps.map(toClient), ...hurried.map((step) => ({ ...toClient(step), thinkMsMean: 60 }))]
   }
 
   /** Stores and reads the remaining records. Resolves to false if it must be called again. */
@@ -64,7 +78,12 @@ export class KafkaClients {
     await this.#connected(broker, async (client) => {
       for (const producer of this.#producers) await this.#flush(client, producer)
       await this.#consume(client, 8 << 20)
+      this.#areTransactionsChecked ||= await this.#transactions.finish(client)
     })
+    if (!this.#areTransactionsChecked) return false
+    this.#cluster.say(
+      `Kafka clients committed ${this.#transactions.commitCount} transactions, and were assigned ${this.#consumers.grants.length} partitions`,
+    )
     const total = this.#producers.flatMap(({ sent }) => sent).length
     if (this.#readCount < total || this.#producers.some(({ unacknowledged }) => unacknowledged.length > 0)) return false
     const session = await broker.openFetch(buildFetchRequest(TOPIC))
@@ -83,13 +102,14 @@ export class KafkaClients {
   }
 
   async #connected(broker: Broker, use: (client: WireClient) => Promise<void>): Promise<void> {
-    if (broker.image.topicNamed(TOPIC) === null)
-      return void (await broker.submit({
-        kind: 'create-topic',
-        name: TOPIC,
-        partitions: 1,
-        config: { idempotencyMs: WINDOW_MS },
-      }))
+    for (const [name, partitions] of Object.entries(PARTITION_COUNTS))
+      if (broker.image.topicNamed(name) === null)
+        return void (await broker.submit({
+          kind: 'create-topic',
+          name,
+          partitions,
+          config: { idempotencyMs: WINDOW_MS },
+        }))
     const { clock } = this.#cluster.brokerOf(broker.identity.nodeId)!.life!
     const listener = this.#listeners.getOrInsertComputed(
       broker,
