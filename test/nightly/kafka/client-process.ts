@@ -55,9 +55,11 @@ export class ClientProcess {
   }
 
   /** Like `waitUntil`, but fails as soon as the process ends. */
-  async until(isTrue: () => boolean): Promise<void> {
-    await waitUntil(() => this.#hasEnded || isTrue()).catch(() => this.#child.kill('SIGKILL'))
-    if (!isTrue()) throw new Error(`the client stopped after ${this.lines.length} lines: ${await this.#errors}`)
+  async until(isTrue: () => boolean | Promise<boolean>): Promise<void> {
+    let isReached = false as boolean
+    await waitUntil(async () => (isReached = await isTrue()) || this.#hasEnded).catch(() => this.#child.kill('SIGKILL'))
+    if (!isReached && !(await isTrue()))
+      throw new Error(`the client stopped after ${this.lines.length} lines: ${await this.#errors}`)
   }
 
   /** Closes the input, and returns the output once the process has succeeded. */

@@ -11,7 +11,7 @@ import { readDocExample } from '../../support/doc-examples.ts'
 import { findFreePort } from '../../support/free-port.ts'
 import { runShellScript } from '../../support/shell.ts'
 import { startPostgres } from '../postgres.ts'
-import { CloudCluster } from './cloud-cluster.ts'
+import { KafkaCluster } from './kafka-cluster.ts'
 import { JAVA } from './tools.ts'
 
 type Row = { id: number; status: string }
@@ -24,7 +24,9 @@ test('the changes of a table reach a topic, a queue, a webhook and a page', asyn
     '/hook': async (request: Request) => new Response(String(pushed.add(await request.text()).size)),
   }
   const site = cleanup.use(Bun.serve({ hostname: '127.0.0.1', port: 0, routes }))
-  const cloud = cleanup.use(new CloudCluster(['--allow-origins', site.url.origin, '--push-allow', '127.0.0.1']))
+  const cloud = cleanup.use(
+    new KafkaCluster('cloud', ['--allow-origins', site.url.origin, '--push-allow', '127.0.0.1']),
+  )
   await cloud.start()
   const { cluster } = cloud
   const { folder } = cluster

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { ClientProcess, CLIENTS, recordLine } from './client-process.ts'
-import { CloudCluster } from './cloud-cluster.ts'
+import { KafkaCluster } from './kafka-cluster.ts'
 
 const NAMES = ['Java', 'librdkafka', 'franz-go'] as const
 const RECORDS_PER_FLUSH = 300
@@ -10,7 +10,7 @@ const KEYS = 20
 
 test('every record is stored once and in the order of its key, and each group reads all of them in order', async () => {
   await using cleanup = new AsyncDisposableStack()
-  const cloud = cleanup.use(new CloudCluster())
+  const cloud = cleanup.use(new KafkaCluster('cloud'))
   await cloud.start()
   await cloud.cluster.broker(1).call('PUT', '/v1/topics/events', { partitions: 6 })
   const start = (...command: string[]) => cleanup.use(new ClientProcess(command, { KAFKA_BROKERS: cloud.bootstrap }))

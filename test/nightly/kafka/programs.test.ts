@@ -1,11 +1,11 @@
-// Runs frameworks, Kafka's command-line tools and a test of franz-go against three brokers.
+// Runs frameworks and Kafka's command-line tools against three brokers.
 
 import { $ } from 'bun'
 import { afterAll, expect, test } from 'bun:test'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { kafkaPortOf } from '../../support/kafka/wire-client.ts'
 import { ClientProcess, PYTHON_CLIENTS } from './client-process.ts'
-import { JAVA, TOOLS } from './tools.ts'
+import { JAVA } from './tools.ts'
 
 const cluster = await ClusterProcesses.start(3, ['--kafka-port', '0'])
 afterAll(() => cluster.end())
@@ -39,6 +39,8 @@ test('the command-line tools manage topics, settings, records and groups', async
   expect(await groups('--describe')).toMatch(/shell +lines +\d +2 +3 +1/)
   await groups('--reset-offsets --to-earliest --all-topics --execute')
   expect(await groups('--describe')).toMatch(/shell +lines +\d +0 +3 +3/)
+  const newer = '--include lin.* --group shell --command-property group.protocol=consumer --max-messages 1'
+  expect(await tool('consumer.ConsoleConsumer', newer)).toBe('one\n')
   expect(await groups('--delete')).toContain('successful')
   expect(await tool('GetOffsetShell', '--topic lines')).toMatch(/lines:\d:3/)
 
@@ -50,16 +52,4 @@ test('the command-line tools manage topics, settings, records and groups', async
   )
   await tool('TopicCommand', '--delete --topic managed')
   expect(await tool('TopicCommand', '--list')).not.toContain('managed')
-})
-
-// Other tests of franz-go dial fixed addresses, so they must not run. This one skips the newer group protocol itself.
-test("franz-go's TestGroupETL passes with the classic protocol", async () => {
-  const selection = ['-test.v', '-test.run', '^TestGroupETL$']
-  const environment = { KGO_SEEDS: address, KGO_TEST_RF: '3', KGO_LOG_LEVEL: 'none' }
-  const output = await $`${TOOLS}/go/kgo.test ${selection}`
-    .env({ ...process.env, ...environment })
-    .nothrow()
-    .text()
-  for (const name of ['', '/range', '/cooperative-sticky', '/cooperative-sticky/static'])
-    expect(output).toContain(`--- PASS: TestGroupETL${name} (`)
 })

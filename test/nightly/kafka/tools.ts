@@ -4,9 +4,16 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 
 export const TOOLS = join(import.meta.dir, '../../../.tools/kafka')
+const JVM = ['java', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC']
 /** Starts a JVM with Kafka, its tools, Connect, Spring and the programs of clients/ on its class path. */
-export const JAVA = ['java', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-cp', `${TOOLS}/libs/*:${TOOLS}/classes`]
+export const JAVA = [...JVM, '-cp', `${TOOLS}/libs/*:${TOOLS}/classes`]
 export const PYTHON = join(TOOLS, 'python/bin/python')
+
+/** Starts a JVM with the libraries and the program of one folder, which needs its own version of Kafka's client. */
+export function javaWith(folder: 'flink' | 'mirror' | 'streams', scratch: string): string[] {
+  const quiet = '-Dorg.slf4j.simpleLogger.defaultLogLevel=warn'
+  return [...JVM, quiet, `-Djava.io.tmpdir=${scratch}`, '-cp', `${TOOLS}/${folder}/*:${TOOLS}/${folder}`]
+}
 
 /** Returns `path`. */
 export function writeProperties(path: string, properties: Readonly<Record<string, string | number | boolean>>): string {

@@ -60,6 +60,23 @@ def librdkafka_consume(topic, group):
             return consumer.close()
 
 
+def librdkafka_transact(source, target):
+    """Copies a topic exactly once, with the consumer protocol and a pattern."""
+    group = {"group.id": target, "group.protocol": "consumer", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+    consumer = confluent_kafka.Consumer(LIBRDKAFKA_SETTINGS | group)
+    consumer.subscribe([f"^{source}$"])
+    producer = confluent_kafka.Producer(LIBRDKAFKA_SETTINGS | {"transactional.id": target})
+    producer.init_transactions()
+    while True:
+        if records := consumer.consume(100, 0.2):
+            producer.begin_transaction()
+            for record in records:
+                check(record.error())
+                producer.produce(target, record.value(), record.key())
+            producer.send_offsets_to_transaction(consumer.position(consumer.assignment()), consumer.consumer_group_metadata())
+            producer.commit_transaction()
+
+
 def librdkafka_end(topic):
     """Prints the offset at which a consumer reports the end of partition 0."""
     consumer = confluent_kafka.Consumer(LIBRDKAFKA_SETTINGS | {"group.id": "end", "enable.partition.eof": True})

@@ -1,0 +1,44 @@
+// Runs franz-go's own tests of groups and transactions while each broker is killed in turn. Its other tests dial fixed
+// addresses, so they must not run.
+
+import { expect, test } from 'bun:test'
+import { waitUntil } from '../../support/broker-process.ts'
+import { KafkaCluster } from './kafka-cluster.ts'
+import { TOOLS } from './tools.ts'
+
+const CLASSIC = ['range', 'cooperative-sticky', 'cooperative-sticky/static']
+const BOTH = [...CLASSIC, 'range/848', 'sticky/848', 'sticky/848/static']
+const DOWN_MS = 1_000
+
+test.each([
+  ['TestTxnEtl', 'local', 30_000, BOTH],
+  ['TestGroupETL', 'local', 20_000, BOTH],
+  ['TestGroupETL', 'cloud', 10_000, CLASSIC],
+] as const)('%s passes under the %s profile', async (name, profile, records, cases) => {
+  await using brokers = new KafkaCluster(profile)
+  await brokers.start()
+  const selection = ['-test.run', `^${name}$`, ...(cases === CLASSIC ? ['-test.skip', '//848'] : [])]
+  const env = {
+    KGO_SEEDS: brokers.bootstrap,
+    KGO_TEST_RF: '3',
+    KGO_TEST_RECORDS: String(records),
+    KGO_TEST_MAX_TOPIC_PARTS: '7',
+    KGO_LOG_LEVEL: process.env['KGO_LOG_LEVEL'] ?? 'none',
+  }
+  await using child = Bun.spawn([`${TOOLS}/go/kgo.test`, '-test.v', '-test.timeout=5m', ...selection], { env })
+  const output = child.stdout.text()
+  await waitUntil(
+    async () =>
+      (await brokers.broker.call<{ groups: unknown[] }>('GET', '/v1/groups')).groups.length >=
+      3 * Math.min(4, cases.length),
+  )
+  let kills = 0
+  await brokers.killEach(async () => {
+    if (child.exitCode === null) kills++
+    await Bun.sleep(DOWN_MS)
+  })
+  for (const path of [name, ...cases.map((one) => `${name}/${one}`)])
+    expect(await output).toContain(`--- PASS: ${path} (`)
+  expect(await output).not.toContain('skipping validation')
+  expect(kills).toBe(3)
+})
