@@ -266,9 +266,9 @@ async function measureCleaning(cluster: FailoverCluster): Promise<void> {
     const cpuUs = ((cpuSeconds() - startCpu) * 1e6) / (total - before)
     console.log(`keep: ${keep}: ${perS} jobs/s, ${cpuUs.toFixed(1)} µs of broker CPU per job`)
     if (keep === 'recent') continue
-    const { id } = await broker.call<{ id: string }>('GET', '/v1/topics/kept')
+    const { topicId } = await broker.call<{ topicId: string }>('GET', '/v1/topics/kept')
     const lagsS = cluster.up.map(
-      (node) => storedBytes(`${cluster.folder}/${node}`, id) / records[0].value.length / perS,
+      (node) => storedBytes(`${cluster.folder}/${node}`, topicId) / records[0].value.length / perS,
     )
     console.log(
       `the replicas still have the jobs of ${lagsS.map((lagS) => lagS.toFixed(1)).join(', ')} of ${seconds} s`,
