@@ -102,7 +102,8 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     counts: 'bytes of unfinished work near or beyond their retention',
     per: 'partition',
     atLimit: 'New records are rejected.',
-    remedy: 'Process, purge or delete the queue or group that `naru topic describe` names, or raise the topic setting.',
+    remedy:
+      'Process or skip the backlog of the queue or group that `naru topic describe` names, or raise the topic setting.',
     measurePartition: ({ heldWork, overdueBytesMax }) => ({
       used: heldWork?.agingBytes ?? 0,
       max: Math.min(overdueBytesMax, Number.MAX_SAFE_INTEGER),

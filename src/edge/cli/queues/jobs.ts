@@ -95,7 +95,10 @@ async function cancelJob(path: string, id: string | undefined, options: CancelOp
   let result = await api.call<JobCancellation>('POST', `${path}/cancel`, options.record ?? { id })
   while (result.before !== undefined) result = await api.call('POST', `${path}/cancel`, { id, before: result.before })
   const { job, isCancelled } = result
-  if (job === null) throw new CommandError('the queue has no such job. A delayed job is found only once it is due.')
+  if (job === null)
+    throw new CommandError(
+      'the queue has no such job. To cancel a delayed job before it is due, send DELETE /v1/topics/TOPIC/scheduled/ID.',
+    )
   if (!isCancelled) throw new CommandError('the job has already finished')
   return options.json === true ? printJson(result) : print(`cancelled ${job.partition}:${job.offset}\n`)
 }

@@ -20,6 +20,7 @@ import { addAttemptCommands } from './attempts.ts'
 import { addPushCommands, formatPushSummary } from './push.ts'
 import { parseRecordLocation, type RecordLocation } from './record-location.ts'
 import { addSettingOptions, formatNewerSettings, settingsFromOptions } from './setting-options.ts'
+import type { TopicView } from '../../wire/index.ts'
 
 interface QueueCommandOptions {
   server: string
@@ -227,7 +228,14 @@ export function addQueueCommand(program: Command): void {
     .option(...SKIP_CONFIRMATION_OPTION)
     .action(async (topic: string, queue: string, options: QueueCommandOptions & { yes?: boolean }) => {
       await confirmByTypingName(options, queue, () => `Delete queue ${queue} of topic ${topic}?`)
-      const deleted = await new ApiClient(options).call('DELETE', queuePath(topic, queue))
+      const api = new ApiClient(options)
+      const deleted = await api.call('DELETE', queuePath(topic, queue))
+      // The key may not be allowed to describe the topic.
+      const described = await api.call<TopicView>('GET', `/v1/topics/${encodeURIComponent(topic)}`).catch(() => null)
+      if (described?.partitions.some(({ kept }) => kept !== undefined) === true)
+        warn(
+          'any unfinished jobs stay for an hour, so that a new queue can take them. After that, cleanup may delete them',
+        )
       return options.json === true ? printJson(deleted) : print(`deleted ${queue}\n`)
     })
 }

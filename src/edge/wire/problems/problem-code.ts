@@ -753,7 +753,7 @@ export const problemCodes = {
     explanation:
       'The topic keeps unfinished records beyond their retention, and a partition has more of them than overdueBytesMax.',
     remedy:
-      'Process, purge or delete the queue or group that the error names, or raise overdueBytesMax. Writes resume ' +
+      'Process or skip the backlog of the queue or group that the error names, or raise overdueBytesMax. Writes resume ' +
       'automatically.',
   },
   'disk-low': {
