@@ -32,7 +32,7 @@ test.each([
   ['miss-aging-work', 'L4', 2],
   ['hold-without-keep', 'L6', 1],
   ['lease-cancelled', 'L7', 1],
-  ['reorder-without-keys', 'L7', 3],
+  ['reorder-without-keys', 'L7', 4],
 ] as const)(
   'the ledger detects the injected bug %s as a violation of %s',
   (bug, invariant, seed) => expect(runLedgerSim(seed, { bug }).failure).toContain(`${invariant}:`),

@@ -372,3 +372,28 @@ test('an idle group counts the records that sparse cleaning removes', () => {
   withLimits({ GROUP_IDLE_GRACE_MS: 10_000 }, () => rig.restart(8 * 24 * HOUR_MS).pass(CLEANUP_MS))
   expect([stored(rig), rig.broker.groups.unreadLosses.of('g')?.lost]).toEqual([dead, 140])
 })
+
+test.each([{}, { order: 'key' }, { fair: true }, { paused: true }] as const)(
+  'an undelivered job does not keep the finished and cancelled ones after it (%j)',
+  (settings) => {
+    const rig = start({ keep: 'unfinished' }).put({ ...settings, tags: ['rare'] })
+    putOther(rig, [])
+    for (const tag of ['rare', 'busy', 'rare', 'busy', 'rare'])
+      rig.produce('jobs', [{ key: 'k', value: tag, tags: [tag] }])
+    rig.run(rig.broker.queues.purge(OTHER_QUEUE))
+    cancel(rig, 2)
+    rig.pass(CLEANUP_MS)
+    expect(stored(rig)).toEqual([0, 4])
+    expect(offsetsOf(rig.restart().put({ paused: false }).receive(9, { perKeyMax: 9 }))).toEqual([0, 4])
+  },
+)
+
+test('a queue without tags or receivers frees the cancelled jobs behind a waiting one', () => {
+  const rig = start({ keep: 'unfinished' }).put().add(4)
+  for (const offset of [1, 2]) cancel(rig, offset)
+  rig.pass(CLEANUP_MS)
+  expect([stored(rig), offsetsOf(rig.receive())]).toEqual([
+    [0, 3],
+    [0, 3],
+  ])
+})

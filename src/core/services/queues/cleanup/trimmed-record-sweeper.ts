@@ -14,6 +14,9 @@ import { readRecordsAtOffsets, readRecordsFrom } from '../../redelivery/index.ts
 import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
 import { findReusedOffset, type RewindingQueueOperations } from '../delivery/truncation-detector.ts'
 import { GapClassifier, type StatusSource } from '../delivery/gap-classifier.ts'
+import { guaranteedRecords } from '../machine/capacity.ts'
+import type { ReceiverTracker } from '../receiver-tracker.ts'
+import { mayReadPartition } from '../machine/set-order.ts'
 
 export interface TrimmedRecordSweeperContext {
   readonly fetchPath: StatusSource
@@ -23,11 +26,14 @@ export interface TrimmedRecordSweeperContext {
 interface QueueOperationsForSweeper extends RewindingQueueOperations {
   /** Wakes the dispatcher of a queue. Returns false if no receiver is waiting. */
   wakeDispatcher(name: QueueId): boolean
+  receiversOf(name: QueueId): ReceiverTracker | null
 }
 
 /** Time for a woken dispatcher to store its position. */
 const POSITION_WAIT_MS = 10
 const SWEEP_INTERVAL_MS = 10_000
+/** A queue counts as unserved after this time without a receiver. */
+const UNSERVED_AFTER_MS = 20_000
 /**
  * One in this many sweeps is a full sweep. A full sweep also checks partitions in which a queue has no ready, waiting
  * or dead records.
@@ -155,7 +161,24 @@ export class TrimmedRecordSweeper implements TimerListener {
     )
   }
 
-  /** Reads once from the queue's position, and returns the offsets before its next job, or null if there are none. */
+  /**
+   * Returns how many jobs an unserved queue may mark as ready in order to pass them. Otherwise a single waiting job would
+   * hold every later record, including those with other tags and the cancelled ones.
+   */
+  #countPassableJobs(queue: QueueState, route: TopicRoutingTable, partition: number): number {
+    const { tags, paused } = queue.record!.settings
+    const at = queue.partitions.get(partition)
+    if (route.config.keep === 'recent' || (tags.length === 0 && (at?.knownEnd ?? 0) === (at?.nextOffset ?? 0))) return 0
+    const silentMs = this.#coordinator.receiversOf(queue.name)?.silentMs(this.#context.timers.nowMs()) ?? 0
+    if ((!paused && silentMs < UNSERVED_AFTER_MS) || !mayReadPartition(queue, partition)) return 0
+    const room = Math.min(
+      guaranteedRecords('read-ahead') - (at?.unacknowledgedCounts.ready ?? 0),
+      queue.roomFor('read-ahead', partition),
+    )
+    return Math.max(0, Math.min(OFFSETS_PER_READ, Math.floor(room)))
+  }
+
+  /** Reads once from the queue's position, and returns the offsets that it may pass, or null if there are none. */
   async #findSkippable(
     queue: QueueState,
     route: TopicRoutingTable,
@@ -168,29 +191,33 @@ export class TrimmedRecordSweeper implements TimerListener {
     const from = state?.nextOffset ?? 0
     // Moving on would hide a truncation.
     if (record === null || (await this.#coordinator.rewindIfTruncated(queue, partition)) !== 'intact') return null
+    if (queue.record !== record) return null
+    const passable = this.#countPassableJobs(queue, route, partition)
     const { tags, deadLetterExpired: takesExpired } = record.settings
     const wanted = {
       bytesMax: Infinity,
       tags: tags.length === 0 ? null : new Set(tags),
       offsets: null,
-      isKeyed: false,
+      isKeyed: queue.needsKeys(partition),
       takesExpired,
     }
     const slice = await readRecordsFrom(fetchPath, route, partition, from, {
       ...wanted,
-      recordsMax: 1 + (state?.cancelled.count ?? 0),
+      recordsMax: 1 + passable + (state?.cancelled.count ?? 0),
     })
     if (slice?.slicer === undefined || slice.slicer.fromOffset !== from) return null
-    const nextJob = slice.offsets.find((offset) => state?.cancelled.has(offset) !== true) ?? slice.nextOffset
+    const nextJob =
+      slice.offsets.filter((offset) => state?.cancelled.has(offset) !== true).at(passable) ?? slice.nextOffset
     const nextOffset = Math.min(nextJob, skipEnd, findReusedOffset(state, slice.slicer))
     const gaps = new GapClassifier(queue, fetchPath)
     await gaps.add(partition, slice.slicer.gaps ?? [])
     if (nextOffset === from || queue.record !== record || queue.rewinds !== rewinds) return null
+    const offsets = passable === 0 ? [] : slice.offsets.filter((offset) => offset < nextOffset)
     return {
       from,
       nextOffset,
-      offsets: [],
-      keyHashes: [],
+      offsets,
+      keyHashes: slice.keyHashes.slice(0, offsets.length),
       gaps: gaps.take(partition),
       epoch: slice.slicer.epochAt(nextOffset - 1),
     }

@@ -43,6 +43,7 @@ import type { Removal } from './removals.ts'
 import { decideCancelJob } from './cancelling.ts'
 import { decideEndReordering, decideSetOrder } from './reordering.ts'
 import { Reservations } from './reservations.ts'
+import { maskHas } from './block-patches.ts'
 
 export interface QueueMachineOptions extends QueueStateHost {
   readonly topics: QueueTopicLookup
@@ -411,7 +412,13 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
             ...lossEpochField(lossEpoch),
             cancelledEpoch,
           })
-        for (const { block, runs } of blocks.values()) records.push({ kind: 'block', ...name, partition, block, runs })
+        for (const { block, runs, patched: mask } of blocks.values()) {
+          const key = { ...name, partition, block }
+          records.push({ kind: 'block', ...key, runs })
+          // The next patch must still include the offsets of this one.
+          if (mask !== null)
+            records.push({ kind: 'patch', ...key, mask, runs: runs.filter(({ offset }) => maskHas(mask, offset)) })
+        }
         for (const [page, bits] of cancelled.pages) records.push({ kind: 'cancelled', ...name, partition, page, bits })
         for (const [page, bits] of evicted.pages) records.push({ kind: 'evicted', ...name, partition, page, bits })
       }

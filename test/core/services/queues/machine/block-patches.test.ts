@@ -55,7 +55,8 @@ test.each([1, 2, 3, 4, 5])(
         )
       }
       const loaded = new QueueMachineRig()
-      for (const record of compact(patched)) loaded.machine.apply(record)
+      for (const record of random.chance(0.3) ? patched.machine.snapshot() : compact(patched))
+        loaded.machine.apply(record)
       expect([statesOf(patched), statesOf(loaded)]).toEqual([statesOf(whole), statesOf(whole)])
       if (random.chance(0.3)) patched.machine = loaded.machine
     }
