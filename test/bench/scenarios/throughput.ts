@@ -4,7 +4,7 @@ import { statfsSync } from 'node:fs'
 import type { Deployment } from '../runner/deployment.ts'
 import { VERSIONS } from '../runner/install.ts'
 import type { LoadResult, LoadSpec } from '../runner/load.ts'
-import type { Metric } from '../runner/results.ts'
+import { median, type Metric } from '../runner/results.ts'
 import type { ComparisonRun, Contender, Samples } from '../runner/run.ts'
 import { type Durability, type System, withSlowSyncs } from '../runner/systems.ts'
 import { BenchTopic } from '../runner/topic.ts'
@@ -335,7 +335,6 @@ export async function compareReplicatedSingles(run: ComparisonRun): Promise<void
         const topic = topicOf.get(variant)!
         const readShare = topic.deployment.watchCompilers()
         const [rate] = rateAndCpu(await topic.run(workload, { concurrency: 32, seconds }))
-        // The second value appears only in the progress log, where it shows whether the warm-up was long enough.
         return [rate, 100 * readShare()]
       }
       for (const variant of [...unsynced, ...synced]) {
@@ -350,7 +349,15 @@ export async function compareReplicatedSingles(run: ComparisonRun): Promise<void
       ]
       const rate = rateMetric('Replication', `${load}, synced, ${size}`, `${noun}/s`)
       const samples = await run.sample(rate.label, [...topicOf.keys()], (one) => measure(one, run.options.seconds))
-      run.addRows([rate], samples, synced, ({ system }) => system.name)
+      const compiled = synced.filter(({ system }) => system.protocol !== 'nats')
+      const shares: Samples<Variant> = new Map(
+        compiled.map((one) => [one, samples.get(one)!.map(([, share]) => [share])]),
+      )
+      // The rate of a server that is still compiling is too low, so the table says so and the chart omits it.
+      const isWarm = [...shares.values()].every((rounds) => median(rounds.flat()) <= 100 * WARM_COMPILER_SHARE)
+      const compiling = { ...cpuMetric('Replication', rate.label), unit: '% of server CPU still spent on compiling' }
+      run.addRows([{ ...rate, isCharted: isWarm }], samples, synced, ({ system }) => system.name)
+      if (!isWarm) run.addRows([compiling], shares, compiled, ({ system }) => system.name)
       addDefaultsRow(run, `${load}, ${size}`, samples, synced[0], unsynced)
     }
   }
