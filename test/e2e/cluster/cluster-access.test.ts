@@ -97,7 +97,7 @@ test('every broker enforces API keys and rejects a key after it is revoked', asy
       expect((await ask((turn % 3) + 1, admin, 'DELETE', `/v1/keys/${one['id']}`)).status).toBe(200)
       expect(await seen()).toEqual([401, 401, 401])
     }
-    const controller = await cluster.controller().catch(() => 1)
+    const { controller } = (await ask(1, admin, 'GET', '/v1/cluster')).json
     const stopped = IDS.find((id) => id !== controller)!
     const asked = IDS.find((id) => id !== stopped)!
     process.kill(cluster.broker(stopped).pid, 'SIGSTOP')
