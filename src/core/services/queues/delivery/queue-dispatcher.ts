@@ -51,6 +51,8 @@ const RECEIVERS_PER_ROUND = 64
 const READ_RETRY_INTERVAL_MS = 1_000
 /** Delay before the next round if records were skipped and the queue's new position could not be stored. */
 const REOPEN_DELAY_MS = 100
+/** How long a receiver waits beyond its deadline for jobs that are on their way from another broker. */
+const REMOTE_GRACE_MS = 500
 
 /** A pending receive request. It first waits for records, and then waits until their leases are committed. */
 interface Receiver {
@@ -178,7 +180,7 @@ export class QueueDispatcher {
     for (let skipped; (skipped = source.takeSkipped()) !== null;) storing.push(this.#propose(source, skipped))
     await Promise.all(storing)
     // Records may have become ready since they were selected.
-    if (this.#waitList.wakeCount !== wakesBefore) this.#expireReceivers(receivers)
+    if (this.#waitList.wakeCount !== wakesBefore) this.#expireReceivers(receivers, source)
     if (queue.rewinds !== source.rewinds || this.#waitList.wakeCount !== wakesBefore) return null
     skipping?.onNoOthers()
     if (this.#source !== source) return this.#park(this.#context.timers.nowMs() + REOPEN_DELAY_MS)
@@ -347,7 +349,7 @@ export class QueueDispatcher {
 
   /** Waits until the queue's state changes or until `untilMs`. New records end the wait only if `source` is given. */
   async #park(untilMs: number, source?: QueueRecordPrefetcher): Promise<QueueServiceRefusal | null> {
-    const endMs = Math.min(untilMs, this.#expireReceivers(this.#receivers))
+    const endMs = Math.min(untilMs, this.#expireReceivers(this.#receivers, source))
     if (this.#receivers.size === 0) return null
     const waking =
       source?.session.wait(endMs) ?? this.#context.fetchPath.waiting.wait([this.#waitList], endMs, () => {})
@@ -355,14 +357,15 @@ export class QueueDispatcher {
   }
 
   /** Sends empty responses to receivers whose deadline has passed. Returns the earliest remaining deadline. */
-  #expireReceivers(receivers: Iterable<Receiver>): number {
+  #expireReceivers(receivers: Iterable<Receiver>, source?: QueueRecordPrefetcher): number {
+    const graceMs = source && source.unreadCount > 0 && source.session.isPending ? REMOTE_GRACE_MS : 0
     const nowMs = this.#context.timers.nowMs()
     let deadlineMs = Infinity
     for (const receiver of receivers) {
-      if (receiver.ask.deadlineMs <= nowMs) this.#respond(receiver, this.#delivery())
+      if (receiver.ask.deadlineMs + graceMs <= nowMs) this.#respond(receiver, this.#delivery())
       else deadlineMs = Math.min(deadlineMs, receiver.ask.deadlineMs)
     }
-    return deadlineMs
+    return deadlineMs > nowMs ? deadlineMs : deadlineMs + graceMs
   }
 
   #delivery(queue = this.#coordinator.queue(this.#name)): QueueDelivery {
