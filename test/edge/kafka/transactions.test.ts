@@ -78,6 +78,22 @@ test('a producer continues with one retry after the partition has forgotten it',
   expect(rig.values('t')).toEqual(['0', '1'])
 })
 
+test.each([
+  [1, undefined],
+  [0, 2],
+])('a stopped group at offset %d has lost %p offsets when a record and its marker expire', (committedOffset, lost) => {
+  const session = init()
+  rig.create('short', 1, { retentionMs: 300_000, segmentMs: 60_000 })
+  write(session, 0, ['x'], 'short')
+  commit(session)
+  for (const offset of [1, committedOffset]) {
+    send('OffsetCommit', { groupId: 'g', topics: [{ name: 'short', partitions: [{ committedOffset: offset }] }] })
+    rig.pass(100_000)
+  }
+  rig.restart().pass(900_000)
+  expect([rig.values('short'), rig.broker.groups.unreadLosses.of('g')?.lost]).toEqual([[], lost])
+})
+
 test('an HTTP transaction with the same name does not fence a Kafka producer', () => {
   const session = init()
   write(session, 0)

@@ -82,9 +82,16 @@ export class GroupLossTracker {
       if (this.task.isClosed) return
       const { topicId, partition } = readers[0].offset
       const bounds = await fetchOffsetBounds(fetchPath, topicId, partition)
-      const until = 'kind' in bounds ? 0 : bounds.logStartOffset
-      for (const { group, offset } of readers.filter((one) => one.offset.nextOffset < until)) {
-        await this.#note({ group, topicId, partition, from: offset.nextOffset, until })
+      if ('kind' in bounds) continue
+      for (const {
+        group,
+        offset: { nextOffset: from, committedAt },
+      } of readers) {
+        // Kafka clients commit the offset after their last record, which can be that of a marker.
+        const isBlank = from >= bounds.visibleEnd && clock.now() - committedAt > SWEEP_INTERVAL_MS
+        const until = isBlank ? bounds.nextOffset : bounds.logStartOffset
+        if (from >= until) continue
+        await this.#note({ group, topicId, partition, from, until, isBlank })
         await fetchPath.waiting.yieldToEventLoop()
       }
       await fetchPath.waiting.yieldToEventLoop()

@@ -322,6 +322,8 @@ export type GroupTimerCommand =
 /** Reports that a partition no longer has the records from `from` up to `until`. */
 export interface NoteLossCommand {
   kind: 'note-loss'
+  /** True if the range has only markers and aborted records, so that its later deletion loses nothing. */
+  isBlank?: boolean
   group: string
   topicId: TopicId
   partition: number

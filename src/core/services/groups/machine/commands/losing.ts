@@ -8,18 +8,25 @@ import type { GroupDecision, GroupDecisionContext } from './decision.ts'
 
 /** Maximum number of partitions in which a group can have losses beyond its offset. Further ones are not counted. */
 const COUNTED_ENDS_MAX = 4_000
+const BLANK_ENDS_MAX = 256
 
 export function decideNoteLoss(group: ConsumerGroupState, command: NoteLossCommand, now: number): GroupDecision {
-  const { topicId, partition, until } = command
+  const { topicId, partition, until, isBlank = false } = command
   const { lost = 0, latest = [], countedEnds = [] } = group.losses ?? {}
   const committed = group.offsets.get(topicId, partition)?.nextOffset ?? Infinity
   const counted = countedEnds.find((one) => one.topicId === topicId && one.partition === partition)
-  const from = Math.max(command.from, committed, counted?.until ?? 0)
+  const countedEnd = counted !== undefined && committed >= (counted.blankFrom ?? 0) ? counted.until : 0
+  const from = Math.max(command.from, committed, countedEnd)
   const others = countedEnds.filter(
     (one) => one !== counted && (group.offsets.get(one.topicId, one.partition)?.nextOffset ?? Infinity) < one.until,
   )
-  if (from >= until || others.length >= COUNTED_ENDS_MAX)
+  if (from >= until || others.length >= (isBlank ? BLANK_ENDS_MAX : COUNTED_ENDS_MAX))
     return { records: [], reply: { kind: 'loss-noted', count: 0 } }
+  if (isBlank) {
+    const ends = [...others, { topicId, partition, until, blankFrom: command.from }]
+    const losses = { ...group.losses, lost, latest, countedEnds: ends }
+    return { records: [{ kind: 'losses', group: group.name, losses }], reply: { kind: 'loss-noted', count: 0 } }
+  }
   const losses = {
     ...group.losses,
     lost: lost + until - from,

@@ -167,8 +167,11 @@ const LOSSES_SCHEMA = {
   /** The total number of offsets, and the latest ranges, oldest first. */
   lost: isCount,
   latest: listOf(strictObject({ ...LOSS_END_SCHEMA, from: isCount, at: isCount })),
-  /** How far the losses have been counted in the partitions whose committed offset is lower. */
-  countedEnds: listOf(strictObject(LOSS_END_SCHEMA)),
+  /**
+   * How far the losses have been counted in the partitions whose committed offset is lower. With `blankFrom`, the
+   * range has no records, which matters only while the offset is not reset below it.
+   */
+  countedEnds: listOf(strictObject({ ...LOSS_END_SCHEMA, blankFrom: optional(isCount) })),
   /** For how long coordinators have reported the group as idle since its use at `usedAt`. */
   idle: optional(strictObject({ usedAt: isCount, noticedMs: isCount })),
 }
