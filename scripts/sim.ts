@@ -13,6 +13,7 @@
 //   … --keys                       does the same for creating and revoking API keys; the four flags can be combined
 //   … --key-index                  does the same for key operations and from=state, also in `backup` and `disaster`
 //   … --kafka                      adds Kafka producers, transactions, and members of both group protocols
+//   … --kafka-only                 like --kafka, but without the other optional workloads
 //   … --keep                       cleans a topic with `keep` around its unfinished jobs, also in `backup`
 //   … --relays                     repeats records with idempotency keys while partitions change
 //   … --resizes                    resizes a topic under its producers and readers, also in `backup`
@@ -118,7 +119,8 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       keys,
       ...keyIndexOption(),
       relays: values.relays,
-      kafka: values.kafka || options.bug === 'timeout-without-fencing',
+      alone: values['kafka-only'],
+      kafka: values.kafka || values['kafka-only'] || options.bug === 'timeout-without-fencing',
       resizes: values.resizes || options.bug === 'create-before-sealing' || options.bug === 'ignore-deferred-keys',
       impairments: values.impairments,
       cuts: values.cuts || options.bug === 'keep-cut-off-leader',
@@ -203,6 +205,7 @@ const { values } = parseArgs({
     'key-index': { type: 'boolean', default: false },
     impairments: { type: 'boolean', default: false },
     kafka: { type: 'boolean', default: false },
+    'kafka-only': { type: 'boolean', default: false },
     keep: { type: 'boolean', default: false },
     relays: { type: 'boolean', default: false },
     resizes: { type: 'boolean', default: false },

@@ -74,7 +74,10 @@ export class KafkaClients {
 
   /** Stores and reads the remaining records. Resolves to false if it must be called again. */
   async finish(broker: Broker): Promise<boolean> {
-    assertGuarantee(this.#finishAttempts++ < FINISH_ATTEMPTS_MAX, 'F3: some records cannot be stored or read')
+    assertGuarantee(
+      this.#finishAttempts++ < FINISH_ATTEMPTS_MAX,
+      `F3: some records cannot be stored or read. Unchecked in transactions: ${[...this.#transactions.unchecked].join()}`,
+    )
     await this.#connected(broker, async (client) => {
       for (const producer of this.#producers) await this.#flush(client, producer)
       await this.#consume(client, 8 << 20)

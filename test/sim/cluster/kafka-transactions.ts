@@ -52,7 +52,7 @@ export class KafkaTransactions {
   readonly #newest = new Map<string, Producer>()
   readonly #zombies = new Set<Producer>()
   readonly #positions = PARTITIONS.map(() => 0)
-  readonly #unchecked = new Set<string | number>([...PARTITIONS, ...NAMES])
+  readonly unchecked = new Set<string | number>([...PARTITIONS, ...NAMES])
 
   constructor(topic: string, random: SimRandom, nowMs: () => number) {
     this.#topic = topic
@@ -74,15 +74,15 @@ export class KafkaTransactions {
 
   /** Checks the final state once no transaction is open. Resolves to false if it needs another broker. */
   async finish(client: WireClient): Promise<boolean> {
-    for (const partition of PARTITIONS) if (await this.#read(client, partition)) this.#unchecked.delete(partition)
-    if (PARTITIONS.some((partition) => this.#unchecked.has(partition))) return false
-    for (const name of NAMES) if (await this.#checkOffset(client, name)) this.#unchecked.delete(name)
+    for (const partition of PARTITIONS) if (await this.#read(client, partition)) this.unchecked.delete(partition)
+    if (PARTITIONS.some((partition) => this.unchecked.has(partition))) return false
+    for (const name of NAMES) if (await this.#checkOffset(client, name)) this.unchecked.delete(name)
     for (const [number, { commit, readIn, isOffsetSeen }] of this.#transactions.entries()) {
       if (readIn.length === PARTITIONS.length) continue
       assertGuarantee(readIn.length === 0 && !isOffsetSeen, `F10: only a part of transaction ${number} took effect`)
       assertGuarantee(commit !== 'acknowledged', `F9: the records of transaction ${number} are lost`)
     }
-    return this.#unchecked.size === 0
+    return this.unchecked.size === 0
   }
 
   async #stepNewest(client: WireClient, transactionalId: string): Promise<void> {

@@ -8,10 +8,7 @@ import { generateClusterSwarmConfig } from './swarm.ts'
 const SEEDS = Array.from({ length: Number(process.env['NARU_ROUNDS'] ?? 2) }, (_, i) => i + 2)
 
 function findViolation(seed: number, bug?: string): string | null {
-  const swarm = generateClusterSwarmConfig(seed, { kafka: true })
-  const workloads = Object.keys(swarm).filter((name) => name.startsWith('has'))
-  const others = { ...Object.fromEntries(workloads.map((name) => [name, false])), senders: 1 }
-  const cluster = new ClusterSimulation({ ...swarm, ...others }, { kafka: true })
+  const cluster = new ClusterSimulation(generateClusterSwarmConfig(seed, { kafka: true, alone: true }), { kafka: true })
   try {
     withInjectedBug(bug, () => cluster.run())
     return null

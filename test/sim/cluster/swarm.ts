@@ -80,6 +80,8 @@ export interface RequiredWorkloads {
   readonly resizes?: boolean
   readonly relays?: boolean
   readonly kafka?: boolean
+  /** Leaves out the optional workloads that the seed would choose. */
+  readonly alone?: boolean
   readonly push?: boolean
   readonly keys?: boolean
   readonly keyIndex?: boolean
@@ -90,6 +92,14 @@ export interface RequiredWorkloads {
 }
 
 export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkloads = {}): ClusterSwarmConfig {
+  const drawn = drawSwarmConfig(seed, needs)
+  // The Kafka clients have no credentials.
+  if (needs.alone !== true) return needs.kafka === true ? { ...drawn, hasKeys: false } : drawn
+  const workloads = Object.keys(drawn).filter((name) => name.startsWith('has'))
+  return { ...drawn, ...Object.fromEntries(workloads.map((name) => [name, false])), senders: 1 }
+}
+
+function drawSwarmConfig(seed: number, needs: RequiredWorkloads): ClusterSwarmConfig {
   const random = new SimRandom(seed, 'swarm')
   const isLong = needs.cuts === true || needs.impairments === true
   const brokers = random.pick(isLong ? [3, 3, 4, 4, 5] : [2, 3, 3, 3, 4])
@@ -167,6 +177,6 @@ export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkload
     faultMsMean: random.pick([150, 400, 1_000]),
     healMsMean: random.pick([100, 600, 2_500]),
     // The first rebalance of a Kafka group alone takes three seconds.
-    troubleMs: needs.kafka === true ? 25_000 : 10_000,
+    troubleMs: needs.kafka === true ? 20_000 : 10_000,
   }
 }
