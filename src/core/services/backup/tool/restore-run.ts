@@ -75,8 +75,9 @@ export class RestoreRun {
     this.#warnIfExpired()
     if (this.#topics.values().some(({ config }) => config.kafkaProducers === 'on'))
       this.#context.warn(
-        'restart the Kafka consumers that are not group members, and rewind the offsets that applications store ' +
-          'themselves. New records reuse the offsets after the backup, so such consumers can skip them',
+        'restart the Kafka consumers that are not group members and all transactional producers, and rewind the ' +
+          'offsets that applications store. ' +
+          'New records reuse the offsets after the backup, so such consumers can skip them',
       )
   }
 
