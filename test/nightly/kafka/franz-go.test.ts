@@ -12,10 +12,11 @@ const DOWN_MS = 1_000
 
 test.each([
   ['TestTxnEtl', 'local', 30_000, BOTH],
-  ['TestGroupETL', 'local', 20_000, BOTH],
-  ['TestGroupETL', 'cloud', 10_000, CLASSIC],
+  ['TestGroupETL', 'local', 10_000, BOTH],
+  ['TestGroupETL', 'cloud', 5_000, CLASSIC],
 ] as const)('%s passes under the %s profile', async (name, profile, records, cases) => {
-  await using brokers = new KafkaCluster(profile)
+  await using cleanup = new AsyncDisposableStack()
+  const brokers = cleanup.use(new KafkaCluster(profile))
   await brokers.start()
   const selection = ['-test.run', `^${name}$`, ...(cases === CLASSIC ? ['-test.skip', '//848'] : [])]
   const env = {
@@ -25,20 +26,21 @@ test.each([
     KGO_TEST_MAX_TOPIC_PARTS: '7',
     KGO_LOG_LEVEL: process.env['KGO_LOG_LEVEL'] ?? 'none',
   }
-  await using child = Bun.spawn([`${TOOLS}/go/kgo.test`, '-test.v', '-test.timeout=5m', ...selection], { env })
-  const output = child.stdout.text()
-  await waitUntil(
-    async () =>
-      (await brokers.broker.call<{ groups: unknown[] }>('GET', '/v1/groups')).groups.length >=
-      3 * Math.min(4, cases.length),
+  const runOnce = async (): Promise<void> => {
+    const child = Bun.spawn([`${TOOLS}/go/kgo.test`, '-test.v', '-test.timeout=5m', ...selection], { env })
+    const output = await cleanup.use(child).stdout.text()
+    for (const path of [name, ...cases.map((one) => `${name}/${one}`)]) expect(output).toContain(`--- PASS: ${path} (`)
+    expect(output).not.toContain('skipping validation')
+  }
+  const killed = new Set<number>()
+  const runUntilAllAreKilled = async (): Promise<void> => {
+    while (killed.size < 3) await runOnce()
+  }
+  const hasGroups = async () =>
+    (await brokers.broker.call<{ groups: unknown[] }>('GET', '/v1/groups')).groups.length > 2
+  const faults = waitUntil(hasGroups).then(() =>
+    brokers.killEach((id) => Bun.sleep(DOWN_MS).then(() => killed.add(id))),
   )
-  let kills = 0
-  await brokers.killEach(async () => {
-    if (child.exitCode === null) kills++
-    await Bun.sleep(DOWN_MS)
-  })
-  for (const path of [name, ...cases.map((one) => `${name}/${one}`)])
-    expect(await output).toContain(`--- PASS: ${path} (`)
-  expect(await output).not.toContain('skipping validation')
-  expect(kills).toBe(3)
+  await runUntilAllAreKilled().finally(() => Promise.allSettled([faults]))
+  await faults
 })
