@@ -535,6 +535,7 @@ const LAYERS: readonly Layer[] = [
         'core/cluster/metadata',
         'core/data/replicas',
         'core/data/replication',
+        'core/services/transactions',
         'core/broker',
         'core/health',
       ],

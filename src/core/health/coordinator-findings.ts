@@ -3,6 +3,7 @@
 import type { Broker } from '../broker/index.ts'
 import type { TopicConfig } from '../cluster/metadata/index.ts'
 import type { UnreadOffsetWithAppendTime } from '../data/fetch/index.ts'
+import { isOpenAsPlanned } from '../services/transactions/index.ts'
 import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, reportWorst } from './finding.ts'
 
 /** An open transaction is reported once it reaches this age. Most transactions end within their one-minute timeout. */
@@ -205,7 +206,9 @@ function pushFindings({ queues }: Broker): HealthFinding[] {
 
 function transactionFindings(broker: Broker): HealthFinding[] {
   const nowMs = broker.nowMs()
-  const hanging = Iterator.from(broker.transactions.all()).filter(({ state, startedAt, partitions, groups }) => {
+  const hanging = Iterator.from(broker.transactions.all()).filter((transaction) => {
+    if (isOpenAsPlanned(transaction, nowMs)) return false
+    const { state, startedAt, partitions, groups } = transaction
     const hangMs = partitions.length + groups.length > 0 ? TRANSACTION_BLOCKING_MS : TRANSACTION_HANG_MS
     return state !== 'committed' && state !== 'aborted' && nowMs - startedAt >= hangMs
   })

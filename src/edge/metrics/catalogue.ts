@@ -276,7 +276,9 @@ export const METRIC_CATALOGUE = {
       'committed records cannot read past the first record of such a transaction.',
     'state',
   ),
-  naru_transactions_oldest_seconds: gauge('Age of the oldest incomplete transaction in seconds. 0 if there is none.'),
+  naru_transactions_oldest_seconds: gauge(
+    'Age of the oldest incomplete transaction in seconds, except open Kafka transactions within their timeout. 0 if there is none.',
+  ),
   naru_transaction_ends_total: counter('Completed transactions, by outcome: commit, abort or time_out.', 'how'),
 
   // --- Queue metrics, reported by the queue coordinator ---

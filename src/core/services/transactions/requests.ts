@@ -1,6 +1,6 @@
 // Request and response types of the transaction service.
 
-import type { TransactionId } from '../../foundation/base/index.ts'
+import { isKafkaProducerId, type TransactionId } from '../../foundation/base/index.ts'
 import type { OffsetCommit, GroupServiceRefusal } from '../groups/index.ts'
 import type { EndTransactionCommand, TransactionPartition, IdempotentRequestDigest } from './machine/commands.ts'
 import type { TransactionOwnerBroker, TransactionStateRecord } from './machine/records.ts'
@@ -89,4 +89,15 @@ export interface DescribedTransaction extends Pick<
   ('producerId' | 'producerEpoch' | 'name' | 'state' | 'by') | ('partitions' | 'groups' | 'startedAt' | 'timeoutMs')
 > {
   readonly coordinator: number
+}
+
+/**
+ * Whether a Kafka transaction is open within its timeout. That is no hang: Flink keeps one open from checkpoint to
+ * checkpoint, and loses its records if an operator aborts it.
+ */
+export function isOpenAsPlanned(
+  { producerId, state, startedAt, timeoutMs }: DescribedTransaction,
+  nowMs: number,
+): boolean {
+  return state === 'open' && isKafkaProducerId(producerId) && nowMs - startedAt < timeoutMs
 }

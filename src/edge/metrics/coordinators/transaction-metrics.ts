@@ -1,5 +1,6 @@
 // Registers the transaction metrics. Each transaction is reported by its coordinator.
 
+import { isOpenAsPlanned } from '../../../core/services/transactions/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
 import type { MetricsRegistry } from '../registry.ts'
 
@@ -18,10 +19,11 @@ export function registerTransactionMetrics(registry: MetricsRegistry, broker: Br
     counts.clear()
     oldestMs = 0
     const nowMs = broker.nowMs()
-    for (const { state, startedAt } of broker.transactions.all()) {
+    for (const transaction of broker.transactions.all()) {
+      const { state, startedAt } = transaction
       if (state === 'committed' || state === 'aborted') continue
       counts.set(state, (counts.get(state) ?? 0) + 1)
-      oldestMs = Math.max(oldestMs, nowMs - startedAt)
+      if (!isOpenAsPlanned(transaction, nowMs)) oldestMs = Math.max(oldestMs, nowMs - startedAt)
     }
   })
   for (const state of INCOMPLETE_STATES) registry.gauge('naru_transactions', () => counts.get(state) ?? 0, { state })
