@@ -103,6 +103,7 @@ export const WRITTEN_EXAMPLES: Readonly<Record<string, OperationExample>> = {
       removing: [],
       isr: [5],
       lostFrom: 1,
+      resumedAt: 1,
     },
   },
 }
