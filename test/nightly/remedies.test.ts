@@ -197,7 +197,7 @@ test.concurrent('work resumes after the remedy for certificate-expired', async (
   const flags = ['--tls-cert', cert, '--tls-key', key]
   const broker = await BrokerProcess.start({ data: join(scratch.folder, 'data'), flags, caFile: authority.path })
   await using cleanups = new AsyncDisposableStack()
-  cleanups.defer(async () => void (await broker.kill()))
+  cleanups.defer(() => broker.kill())
   const find = async () => {
     const response = await fetch(`${broker.url}/v1/health`, { tls: { rejectUnauthorized: false } })
     return ((await response.json()) as HealthReportView).findings.find(({ code }) => code === 'certificate-expired')

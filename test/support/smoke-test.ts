@@ -27,7 +27,8 @@ export async function expectWorkingBroker(url: string, kafkaPort: number): Promi
   })
   const producer = kafka.producer({ createPartitioner: Partitioners.DefaultPartitioner })
   await producer.connect()
-  await producer.send({ topic: 'jobs', messages: [{ value: 'from Kafka' }] }).finally(() => producer.disconnect())
+  await producer.send({ topic: 'jobs', messages: [{ value: 'from Kafka' }] })
+  await producer.disconnect()
   expect((await sqs.receiveMessage({ QueueUrl, WaitTimeSeconds: 20 })).Messages).toMatchObject([{ Body: 'from Kafka' }])
   sqs.destroy()
 }
