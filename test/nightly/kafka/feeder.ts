@@ -14,12 +14,14 @@ export class Feeder {
   constructor(cluster: ClusterProcesses, topic: string, recordOf: (i: number) => { key: string; value: unknown }) {
     const producer = new Producer({ brokers: cluster.up.map((id) => cluster.urlOf(id)) })
     const feed = async (): Promise<void> => {
+      await using cleanup = new AsyncDisposableStack()
+      cleanup.defer(() => producer.close())
       for (; !this.#isStopped; await Bun.sleep(PAUSE_MS)) {
         await producer.send(topic, recordOf(this.count))
         this.count++
       }
     }
-    this.#done = feed().finally(() => producer.close())
+    this.#done = feed()
   }
 
   stop(): Promise<void> {

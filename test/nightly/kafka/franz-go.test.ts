@@ -1,5 +1,5 @@
-// Runs franz-go's own tests of groups and transactions while each broker is killed in turn. Its other tests dial fixed
-// addresses, so they must not run.
+// Runs franz-go's own tests of groups and transactions while each broker is killed in turn, and under the `cloud`
+// profile without faults. Its other tests dial fixed addresses, so they must not run.
 
 import { expect, test } from 'bun:test'
 import { waitUntil } from '../../support/broker-process.ts'
@@ -16,7 +16,8 @@ test.each([
   ['TestGroupETL', 'cloud', 5_000, CLASSIC],
 ] as const)('%s passes under the %s profile', async (name, profile, records, cases) => {
   await using cleanup = new AsyncDisposableStack()
-  const brokers = cleanup.use(new KafkaCluster(profile))
+  // These tests retry a closed connection, but can fail on a refused one, after which an application would join again.
+  const brokers = cleanup.use(new KafkaCluster(profile, [], { isPortMapped: true }))
   await brokers.start()
   const selection = ['-test.run', `^${name}$`, ...(cases === CLASSIC ? ['-test.skip', '//848'] : [])]
   const env = {
@@ -32,6 +33,8 @@ test.each([
     for (const path of [name, ...cases.map((one) => `${name}/${one}`)]) expect(output).toContain(`--- PASS: ${path} (`)
     expect(output).not.toContain('skipping validation')
   }
+  // These tests fail if a member must join again, which the slower failovers there cause. See failover.test.ts instead.
+  if (profile === 'cloud') return await runOnce()
   const killed = new Set<number>()
   const runUntilAllAreKilled = async (): Promise<void> => {
     while (killed.size < 3) await runOnce()
@@ -41,6 +44,6 @@ test.each([
   const faults = waitUntil(hasGroups).then(() =>
     brokers.killEach((id) => Bun.sleep(DOWN_MS).then(() => killed.add(id))),
   )
-  await runUntilAllAreKilled().finally(() => Promise.allSettled([faults]))
-  await faults
+  cleanup.defer(() => faults)
+  await Promise.all([faults, runUntilAllAreKilled()])
 })

@@ -15,11 +15,17 @@ export class KafkaCluster {
   readonly bootstrap: string
   readonly #proxies: DelayingProxy[]
   readonly #ports: number[]
+  readonly #isPortMapped: boolean
 
-  constructor(profile: 'local' | 'cloud', flags: readonly string[] = []) {
+  /** With `isPortMapped`, the address of a dead broker accepts connections and closes them, as behind a proxy. */
+  constructor(profile: 'local' | 'cloud', flags: readonly string[] = [], { isPortMapped = false } = {}) {
+    this.#isPortMapped = isPortMapped
     const isCloud = profile === 'cloud'
     this.cluster = isCloud ? new FailoverCluster(flags, {}, undefined, PROFILES.cloud) : new ClusterProcesses(flags)
-    this.#proxies = isCloud ? IDS.map(() => new DelayingProxy(() => PROFILES.cloud.clientRoundTripMs)) : []
+    this.#proxies =
+      isCloud || isPortMapped
+        ? IDS.map(() => new DelayingProxy(() => (isCloud ? PROFILES.cloud.clientRoundTripMs : 0)))
+        : []
     this.#ports = IDS.map((id) => this.#proxies.at(id - 1)?.port ?? findFreePort())
     this.bootstrap = this.#ports.map((port) => `127.0.0.1:${port}`).join()
   }
@@ -41,10 +47,10 @@ export class KafkaCluster {
       await this.#waitUntilInSync()
       await cluster.kill(id)
       // A dead broker refuses connections. franz-go takes one that is accepted and then closed for a configuration error.
-      this.#proxies.at(id - 1)?.stop()
+      if (!this.#isPortMapped) this.#proxies.at(id - 1)?.stop()
       await progress(id)
       await this.#startBroker(id)
-      this.#proxies.at(id - 1)?.resume()
+      if (!this.#isPortMapped) this.#proxies.at(id - 1)?.resume()
     }
     await this.#waitUntilInSync()
   }
