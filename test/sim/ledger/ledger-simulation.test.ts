@@ -7,7 +7,8 @@ import { runLedgerSim } from './run.ts'
 
 const TIMEOUT_MS = 120_000
 
-test.each([1, 2, 3, 4])(
+// With seed 57, retention deletes a job while a sweep is reading it.
+test.each([1, 2, 3, 4, 57])(
   'every job has one outcome after months with seed %d',
   (seed) => expect(runLedgerSim(seed).failure).toBeNull(),
   TIMEOUT_MS,

@@ -111,7 +111,7 @@ export class TrimmedRecordSweeper implements TimerListener {
     }
   }
 
-  /** Resolves to true if it has removed records, in which case there may be more. It skips no offset from `skipEnd` on. */
+  /** Resolves to true if there may be more records to remove. It skips no offset from `skipEnd` on. */
   async #sweep(name: QueueId, route: TopicRoutingTable, partition: number, skipEnd: number): Promise<boolean> {
     const bounds = await fetchOffsetBounds(this.#context.fetchPath, name.topicId, partition)
     const queue = this.#coordinator.queue(name)
@@ -131,6 +131,12 @@ export class TrimmedRecordSweeper implements TimerListener {
     if (queue.record === null) return false
     const state = queue.partitions.get(partition)
     const gone = state === undefined ? [] : await this.#findGone(queue, state, route, logStartOffset)
+    // A record that retention deleted during the reads would count as expired instead of lost, so start again.
+    if (gone.some((offset) => offset >= logStartOffset)) {
+      const latest = await fetchOffsetBounds(this.#context.fetchPath, name.topicId, partition)
+      if ('kind' in latest) return false
+      if (gone.some((offset) => offset >= logStartOffset && offset < latest.logStartOffset)) return true
+    }
     const from = state?.nextOffset ?? 0
     const maySkip = from < Math.min(skipEnd, bounds.nextOffset)
     let next: NextDeliverableRecords | null = null
