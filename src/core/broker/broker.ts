@@ -318,7 +318,7 @@ export class Broker {
   async newProducer(api: 'http' | 'kafka' = 'http'): Promise<ProducerIdResult> {
     const { lifecycle, producerIds } = this.#parts
     if (lifecycle.phase !== 'ready') return { kind: 'closing' }
-    return api === 'kafka' ? producerIds.nextForKafka() : producerIds.next()
+    return api === 'kafka' ? producerIds.nextForKafka('plain') : producerIds.next()
   }
 
   routeOf(topic: string): TopicRoutingTable | RoutingRefusal {

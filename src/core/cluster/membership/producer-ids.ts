@@ -1,6 +1,7 @@
 // Issues producer ids from blocks that the controller allocates, so that a new producer rarely waits for a commit. Also
 // checks that the id in a produce request has been allocated.
 
+import { isKafkaSessionId } from '../../foundation/base/index.ts'
 import type { ClusterImage } from '../metadata/index.ts'
 import type { CommandForwarder } from './command-forwarder.ts'
 import type { MetadataBarrier } from './metadata-barrier.ts'
@@ -58,13 +59,13 @@ export class ProducerIdAllocator {
 
   /**
    * Allocates the id of a Kafka producer. Such an id shows when it was issued, so none is kept in stock. Concurrent calls
-   * share one allocation instead.
+   * share one allocation instead. Each call takes two ids, and returns the one that suits its use.
    */
-  async nextForKafka(): Promise<ProducerIdResult> {
+  async nextForKafka(use: 'plain' | 'session'): Promise<ProducerIdResult> {
     if (this.#kafkaBlock === null || this.#kafkaBlock.count === IDS_PER_BLOCK) {
       const allocate = (): Promise<MetadataReply> => {
         if (this.#kafkaBlock === block) this.#kafkaBlock = null
-        return this.#context.forwarding.submit({ kind: 'allocate-producer-ids', count: block.count, isKafka: true })
+        return this.#context.forwarding.submit({ kind: 'allocate-producer-ids', count: 2 * block.count, isKafka: true })
       }
       const block = { count: 0, reply: this.#lastKafkaReply.then(allocate) }
       this.#kafkaBlock = block
@@ -72,7 +73,9 @@ export class ProducerIdAllocator {
     }
     const index = this.#kafkaBlock.count++
     const reply = await this.#kafkaBlock.reply
-    return reply.kind === 'producer-ids' ? { producerId: reply.firstId + index, producerEpoch: 0 } : reply
+    if (reply.kind !== 'producer-ids') return reply
+    const id = reply.firstId + 2 * index
+    return { producerId: isKafkaSessionId(id) === (use === 'session') ? id : id + 1, producerEpoch: 0 }
   }
 
   /**

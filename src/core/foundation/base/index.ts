@@ -68,4 +68,4 @@ export {
   type TopicLayout,
 } from './partition-sets.ts'
 export { GROWING_TIMEOUTS, GrowingTimeout } from './growing-timeout.ts'
-export { isKafkaProducerId, KAFKA_SEQUENCES, lowestKafkaProducerIdAt } from './kafka-producer-ids.ts'
+export { isKafkaProducerId, isKafkaSessionId, KAFKA_SEQUENCES, lowestKafkaProducerIdAt } from './kafka-producer-ids.ts'

@@ -15,6 +15,11 @@ export function isKafkaProducerId(producerId: number): boolean {
   return producerId >= FIRST_ID && producerId < END_ID
 }
 
+/** Transactional producers have the odd ids, so that a partition's leader can recognize them without a lookup. */
+export function isKafkaSessionId(producerId: number): boolean {
+  return isKafkaProducerId(producerId) && producerId % 2 === 1
+}
+
 /** Returns the lowest id that is allocated at this time. A clock that is far ahead cannot use up the range. */
 export function lowestKafkaProducerIdAt(ms: number): number {
   return FIRST_ID + Math.min(Math.max(0, Math.floor(ms / MS_PER_ID)), END_ID / 2)

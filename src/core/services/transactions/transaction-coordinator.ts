@@ -185,7 +185,7 @@ export class TransactionCoordinator {
       const reply = await this.#submit(command)
       switch (reply.kind) {
         case 'needs-producer-id': {
-          const next = await (command.kind === 'begin' ? producerIds.next() : producerIds.nextForKafka())
+          const next = await (command.kind === 'begin' ? producerIds.next() : producerIds.nextForKafka('session'))
           if (!('producerId' in next)) return { kind: 'coordinator-loading' }
           fresh = { producerId: next.producerId, secret: hexOf(randomBytes(random, 16)) }
           break

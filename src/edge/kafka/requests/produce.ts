@@ -3,6 +3,7 @@
 
 import {
   isKafkaProducerId,
+  isKafkaSessionId,
   isValidResourceName,
   limits,
   RESTORE_EPOCH_MARGIN,
@@ -114,6 +115,9 @@ async function appendBatch(request: ProduceRequest, call: Call, write: Partition
   if (topic instanceof Failure) return topic
   const replica = validateWritable(topic) ?? findLeader(call, topic, partition)
   if (!(replica instanceof Replica)) return replica instanceof Failure ? replica : UNKNOWN_PARTITION
+  // Only the lookup of a transaction proves that the caller owns such an id.
+  if (!batch.isTransactional && batch.producer !== null && isKafkaSessionId(batch.producer.producerId))
+    return new Failure('INVALID_TXN_STATE', 'A transactional producer can write only in a transaction')
   const transaction = batch.isTransactional ? await transactionOf(request, call, batch, replica) : null
   if (transaction instanceof Failure) return transaction
 
