@@ -5,6 +5,8 @@ import { expect, test } from 'bun:test'
 import { HealthMonitor, type HostMeasurements } from '../../../src/core/health/index.ts'
 import { collectBrokerFindings } from '../../../src/core/health/broker-findings.ts'
 import { registerQueueMetrics } from '../../../src/edge/metrics/coordinators/queue-metrics.ts'
+import { KafkaRig } from '../../edge/kafka/kafka-rig.ts'
+import { addPartitionsRequest } from '../../support/kafka/transactions.ts'
 import { GroupRig } from '../services/groups/group-rig.ts'
 import { decodeDelivery, QueueRig } from '../services/queues/queue-rig.ts'
 
@@ -231,6 +233,17 @@ test('the health check reports transaction-hangs once a transaction has blocked 
   rig.run(transactions.end(coordinator, { id, by: 'holder', isCommitted: false, result: null, waitMs: 5_000 }))
   rig.pass(5_000)
   expect(found()).toEqual([])
+})
+
+test('the health check does not report transaction-hangs for a Kafka transaction within its timeout', () => {
+  const rig = new KafkaRig().start().create('t')
+  const health = new HealthMonitor(rig.broker, () => HEALTHY_HOST)
+  const request = { transactionalId: 'app', transactionTimeoutMs: 10 * MINUTE_MS }
+  rig.send('AddPartitionsToTxn', addPartitionsRequest({ ...request, ...rig.send('InitProducerId', request) }, 't', [0]))
+  rig.pass(9 * MINUTE_MS)
+  rig.run(health.measure())
+  expect([...rig.broker.transactions.all()]).toMatchObject([{ state: 'open' }])
+  expect(rig.run(health.evaluate()).own).toEqual([])
 })
 
 test('the health check reports transaction-hangs for a transaction that has been open for 6 minutes, and disk-refusing for a full disk', () => {

@@ -108,3 +108,18 @@ test('a consumer that never commits gets the new partitions of a resized topic',
   rig.pass(5_000)
   expect(beat()).toBe(4 + 3)
 })
+
+test('a key cannot learn hidden topics from the member of another key', () => {
+  const actAs = (name: string, topics: string[]) =>
+    rig.actAs(name, [
+      { actions: ['read'], topics },
+      { actions: ['consume'], groups: ['g'] },
+    ])
+  const describe = () => JSON.stringify(rig.send('ConsumerGroupDescribe', { groupIds: ['g'] }))
+  actAs('owner', ['*']).create('secret')
+  consumer('a', { subscribedTopicNames: ['secret'], subscribedTopicRegex: 'secret|t' })()
+  expect(describe()).toContain('secret|t')
+  const response = actAs('other', ['t']).send('ConsumerGroupHeartbeat', { groupId: 'g', memberId: 'a', memberEpoch: 1 })
+  expect(errorOf(response)).toBe('GROUP_AUTHORIZATION_FAILED')
+  expect(JSON.stringify(response) + describe()).not.toContain('secret')
+})

@@ -1,5 +1,7 @@
 // A simulated broker with a Kafka listener and one client.
 
+import type { Grant } from '../../../src/core/foundation/access/index.ts'
+import { AuthenticatedCaller, RequestAuthenticator } from '../../../src/edge/auth/index.ts'
 import type { KafkaServerDeps } from '../../../src/edge/kafka/connection/server.ts'
 import { ErrorCode } from '../../../src/edge/kafka/protocol/errors.ts'
 import type { ApiName } from '../../../src/edge/kafka/protocol/frames.ts'
@@ -26,6 +28,13 @@ export class KafkaRig extends QueueRig {
     this.listener = new InProcessListener(this.broker, this.clock, this.#random, overrides)
     this.#client = null
     return this
+  }
+
+  /** Makes the following requests come from an API key with these grants. */
+  actAs(name: string, grants: Grant[]): this {
+    const gate = new RequestAuthenticator(this.broker, this.clock, null)
+    gate.callerForIdentity = () => AuthenticatedCaller.fixed(`key:${name}`, grants, false)
+    return this.listen({ gate })
   }
 
   /** Reconnects if necessary. */

@@ -28,6 +28,14 @@ const commit = (session: Session) => send('EndTxn', { ...session, committed: tru
 const write = (session: Session, sequence: number, values = [String(sequence)], topic = 't') =>
   send('AddPartitionsToTxn', addPartitionsRequest(session, topic, [0])) ??
   send('Produce', transactionalProduceRequest(session, topic, values, { sequence }))
+const join = (topic: string) =>
+  send('ConsumerGroupHeartbeat', {
+    groupId: 'g',
+    memberId: 'm',
+    subscribedTopicNames: [topic],
+    rebalanceTimeoutMs: 5_000,
+    topicPartitions: [],
+  })
 
 test('a transaction with a split batch survives a crash, and commits on another connection', () => {
   const [session, values] = [init(), Array<string>(limits.BATCH_RECORDS_MAX + 1).fill('x')]
@@ -92,6 +100,62 @@ test.each([
   }
   rig.restart().pass(900_000)
   expect([rig.values('short'), rig.broker.groups.unreadLosses.of('g')?.lost]).toEqual([[], lost])
+})
+
+test.each([
+  ['stopped', 1],
+  ['running', 1],
+  ['stopped', 260],
+])('a %s group resumes without a loss after the trailing markers of %d partitions expire', (state, count) => {
+  const partitionIndexes = [...Array(count).keys()]
+  rig.create('short', count, { retentionMs: 120_000, segmentMs: 60_000 })
+  const session = init()
+  send('AddPartitionsToTxn', addPartitionsRequest(session, 'short', partitionIndexes))
+  commit(session)
+  const partitions = partitionIndexes.map((partitionIndex) => ({ partitionIndex, committedOffset: 0 }))
+  send('OffsetCommit', { groupId: 'g', topics: [{ name: 'short', partitions }] })
+  const fetchOffsets = () =>
+    rig
+      .send('OffsetFetch', { groupId: 'g', topics: [{ name: 'short', partitionIndexes }] }, 7)
+      .topics[0].partitions.map(({ committedOffset }) => committedOffset)
+  for (let i = 0; i < 16; i++) {
+    if (state === 'running') expect(join('short')).toBeNull()
+    rig.pass(30_000)
+    if (i === 2) expect(fetchOffsets()).toEqual(Array(count).fill(0))
+  }
+  rig.pass(120_000)
+  rig.write('short', ['new'])
+  expect([fetchOffsets(), rig.broker.groups.unreadLosses.of('g')]).toEqual([Array(count).fill(1), null])
+  expect(rig.read('short', 1).records).toMatchObject([{ value: 'new' }])
+})
+
+test('a plain batch cannot use the id of a transactional producer', () => {
+  const session = init()
+  const { producerId } = session
+  expect(rig.write('t', ['x'], { producerId, producerEpoch: 30_000, sequence: 0 })).toBe('INVALID_TXN_STATE')
+  write(session, 0)
+  expect(rig.write('t', ['x'], { producerId, sequence: 1 })).toBe('INVALID_TXN_STATE')
+  expect([write(session, 1), commit(session), rig.values('t')]).toEqual([null, null, ['0', '1']])
+})
+
+test.each([
+  ['owner', 'consume', null],
+  ['other', 'consume', 'GROUP_AUTHORIZATION_FAILED'],
+  ['other', 'alter', null],
+] as const)('a commit without a generation in a running group by key %s with %s returns %p', (key, action, error) => {
+  const actAs = (name: string) =>
+    rig.actAs(name, [
+      { actions: ['read', 'write'], topics: ['t'] },
+      { actions: ['consume', action], groups: ['g'] },
+    ])
+  actAs('owner')
+  expect(join('t')).toBeNull()
+  actAs(key)
+  const request = { ...init(), groupId: 'g' }
+  send('AddOffsetsToTxn', request)
+  expect(send('TxnOffsetCommit', { ...request, topics: [{ name: 't', partitions: [{ committedOffset: 9 }] }] })).toBe(
+    error,
+  )
 })
 
 test('an HTTP transaction with the same name does not fence a Kafka producer', () => {

@@ -18,6 +18,7 @@ import type {
 } from './machine/classic-commands.ts'
 import { classicRefusal } from './machine/classic/senders.ts'
 import type { GroupCommand, GroupReply } from './machine/commands.ts'
+import { isOwnedByOtherPrincipal } from './machine/commands/decision.ts'
 import type { ClassicGroupView, MemberView } from './machine/view.ts'
 import type { GroupServiceRefusal } from './requests.ts'
 
@@ -73,11 +74,14 @@ export class ClassicMemberService {
     return isDone ? null : (reply as ClassicServiceRefusal)
   }
 
-  /** Resolves to the committed state of a member, or to null if the group has no such member. */
-  async findMember({ group, member }: ClassicSender): Promise<MemberView | GroupServiceRefusal | null> {
+  /** Resolves to the committed state of the sender's member, or to null if the group has no such member. */
+  async findMember(sender: ClassicSender): Promise<MemberView | GroupServiceRefusal | null> {
+    const { group, member } = sender
     const coordinator = await this.#context.coordinators.of(group, true)
     const read = coordinator === null || 'kind' in coordinator ? coordinator : await coordinator.view()
-    return read === null || 'kind' in read ? read : (read.view.groups.get(group)?.members.get(member) ?? null)
+    if (read === null || 'kind' in read) return read
+    const found = read.view.groups.get(group)?.members.get(member) ?? null
+    return found !== null && isOwnedByOtherPrincipal(found, sender) ? { kind: 'foreign-member', group, member } : found
   }
 
   async consumerHeartbeat(

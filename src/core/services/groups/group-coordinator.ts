@@ -60,7 +60,7 @@ const NO_GROUPS: GroupsView['groups'] = new Map()
 const CONCURRENT_REFRESHES_MAX = 64
 const REFRESH_RETRY_MS = 1_000
 /** The commands that do not count as a use of their group. */
-const BACKGROUND_COMMANDS = new Set<GroupCommand['kind']>(['refresh', 'note-loss', 'note-idle'])
+const BACKGROUND_COMMANDS = new Set<GroupCommand['kind']>(['refresh', 'note-loss', 'note-blanks', 'note-idle'])
 /**
  * The reply kinds that end the retries of a refresh. They mean that the refresh succeeded, that the group no longer
  * exists, or that this coordinator cannot perform the refresh.

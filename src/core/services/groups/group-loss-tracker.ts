@@ -1,5 +1,8 @@
 // Notices the records that are deleted before a group reads them. A poll reports its own resets, and a periodic sweep
 // covers the groups that have stopped.
+//
+// Kafka clients commit the offset after their last record, which can be that of a marker. The sweep stores such blank
+// ranges while they exist, so that their deletion causes neither a loss nor a reset.
 
 import { forEachTimeSliced, limits } from '../../foundation/base/index.ts'
 import { hasFeature } from '../../cluster/metadata/index.ts'
@@ -11,7 +14,7 @@ import { PeriodicTask, type Timers } from '../../foundation/timers/index.ts'
 import type { CoordinatorRegistry } from '../coordinator/index.ts'
 import { fetchOffsetBounds } from './end-offsets.ts'
 import type { GroupCoordinator } from './group-coordinator.ts'
-import type { CommittedOffset, NoteLossCommand } from './machine/commands.ts'
+import type { CommittedOffset, NoteBlanksCommand, NoteLossCommand } from './machine/commands.ts'
 import type { GroupLosses } from './machine/state/records.ts'
 
 interface GroupLossContext {
@@ -21,6 +24,13 @@ interface GroupLossContext {
   readonly timers: Timers
   readonly events: EventLogger
   readonly coordinators: () => CoordinatorRegistry<GroupCoordinator>
+}
+
+interface Reader {
+  readonly group: string
+  readonly offset: CommittedOffset
+  readonly blankEnd: number
+  readonly isStopped: boolean
 }
 
 const SWEEP_INTERVAL_MS = 30_000
@@ -67,36 +77,75 @@ export class GroupLossTracker {
     }
   }
 
-  async #sweep(): Promise<void> {
-    const { coordinators, fetchPath, clock } = this.#context
-    const stopped = new Map<string, { group: string; offset: CommittedOffset }[]>()
+  /** Resolves to the start of the log for each offset that only a deleted blank range separates from it. */
+  async skipDeletedBlanks(group: string, offsets: readonly CommittedOffset[]): Promise<Map<CommittedOffset, number>> {
+    const blankEndOf = this.#blankEnds(group)
+    const moved = new Map<CommittedOffset, number>()
+    const lookUp = async (offset: CommittedOffset): Promise<void> => {
+      const bounds = await fetchOffsetBounds(this.#context.fetchPath, offset.topicId, offset.partition)
+      if ('kind' in bounds) return
+      const start = bounds.logStartOffset
+      if (offset.nextOffset < start && start <= blankEndOf(offset)) moved.set(offset, start)
+    }
+    await Promise.all(offsets.filter((offset) => offset.nextOffset < blankEndOf(offset)).map(lookUp))
+    return moved
+  }
+
+  /** Returns a function that maps an offset to the end of the stored blank range that contains it, or else to itself. */
+  #blankEnds(group: string): (offset: CommittedOffset) => number {
+    const ends = this.#context.coordinators().localCoordinator(group)?.lossesOf(group)?.countedEnds
+    const byPartition = new Map(ends?.map((one) => [`${one.topicId}/${one.partition}`, one]))
+    return ({ topicId, partition, nextOffset }) => {
+      const { blankFrom = Infinity, until = 0 } = byPartition.get(`${topicId}/${partition}`) ?? {}
+      return nextOffset >= blankFrom ? Math.max(nextOffset, until) : nextOffset
+    }
+  }
+
+  /** Lists the offsets of stopped groups and of groups with Kafka members, by partition. */
+  async #listReaders(): Promise<Reader[][]> {
+    const { coordinators, clock } = this.#context
+    const readers = new Map<string, Reader[]>()
     for (const coordinator of coordinators().all()) {
       await forEachTimeSliced(clock, coordinator.committed(), ({ group, offsets }) => {
-        // A member may have read more than it has committed.
-        if (coordinator.groups.get(group)?.members.size !== 0) return
+        const view = coordinator.groups.get(group)
+        if (view === undefined) return
+        const isStopped = view.members.size === 0
+        if (!isStopped && view.classic === undefined && !view.members.values().some(({ kafka }) => kafka)) return
+        const blankEndOf = this.#blankEnds(group)
         for (const offset of offsets)
-          stopped.getOrInsert(`${offset.topicId}/${offset.partition}`, []).push({ group, offset })
+          readers
+            .getOrInsert(`${offset.topicId}/${offset.partition}`, [])
+            .push({ group, offset, blankEnd: blankEndOf(offset), isStopped })
       })
     }
-    for (const readers of stopped.values()) {
+    return [...readers.values()]
+  }
+
+  async #sweep(): Promise<void> {
+    const { coordinators, fetchPath, routes } = this.#context
+    const byPartition = await this.#listReaders()
+    const blanks = new Map<string, NoteBlanksCommand['ranges']>()
+    for (const readers of byPartition) {
       if (this.task.isClosed) return
       const { topicId, partition } = readers[0].offset
       const bounds = await fetchOffsetBounds(fetchPath, topicId, partition)
       if ('kind' in bounds) continue
-      for (const {
-        group,
-        offset: { nextOffset: from, committedAt },
-      } of readers) {
-        // Kafka clients commit the offset after their last record, which can be that of a marker.
-        const isBlank = from >= bounds.visibleEnd && clock.now() - committedAt > SWEEP_INTERVAL_MS
-        const until = isBlank ? bounds.nextOffset : bounds.logStartOffset
-        if (from >= until) continue
-        await this.#note({ group, topicId, partition, from, until, isBlank })
+      for (const { group, offset, blankEnd, isStopped } of readers) {
+        const from = offset.nextOffset
+        if (blankEnd >= bounds.visibleEnd && blankEnd < bounds.nextOffset)
+          blanks.getOrInsert(group, []).push({ topicId, partition, until: bounds.nextOffset, blankFrom: from })
+        // A member may have read more than it has committed.
+        if (!isStopped || blankEnd >= bounds.logStartOffset) continue
+        await this.#note({ group, topicId, partition, from, until: bounds.logStartOffset })
         await fetchPath.waiting.yieldToEventLoop()
       }
       await fetchPath.waiting.yieldToEventLoop()
     }
-    await this.#sweepIdle([...stopped.values()].flat())
+    for (const [group, ranges] of hasFeature(routes.image, 'jobOutcomes') ? blanks : []) {
+      await coordinators().localCoordinator(group)?.submit({ kind: 'note-blanks', group, ranges })
+      await fetchPath.waiting.yieldToEventLoop()
+    }
+    await this.#sweepIdle(byPartition.flat().filter(({ isStopped }) => isStopped))
     await this.#advanceGracePeriods()
   }
 
@@ -113,7 +162,7 @@ export class GroupLossTracker {
   }
 
   /** Sparse cleaning passes an idle group without raising the start of the log. */
-  async #sweepIdle(stopped: readonly { group: string; offset: CommittedOffset }[]): Promise<void> {
+  async #sweepIdle(stopped: readonly Reader[]): Promise<void> {
     const { coordinators, fetchPath, routes } = this.#context
     const idle = new Set([...coordinators().all()].flatMap((one) => [...one.idleGroups().keys()]))
     for (const [topicId, readers] of Map.groupBy(

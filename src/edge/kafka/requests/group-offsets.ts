@@ -64,6 +64,7 @@ export function txnOffsetCommit(
       generation: request.generationIdOrMemberEpoch,
       offsets,
       transaction: { producerId, producerEpoch, coordinator },
+      mayAlter: call.caller.mayOnGroup('alter', sender.group),
     })
     return refusal && groupFailure(refusal, 'ILLEGAL_GENERATION')
   })
@@ -185,17 +186,24 @@ async function fetchGroupOffsets(
       const topic = broker.image.topicNamed(name)
       const topicId = topic?.id
       const lowestRead = topic?.resizes === undefined ? Infinity : lowestPartitionOf(topic.id)
-      const partitions = await call.map(new Set(entries.flatMap((one) => one.partitionIndexes)), (partition) => {
+      const indexes = new Set(entries.flatMap((one) => one.partitionIndexes))
+      const moved = await broker.groups.unreadLosses.skipDeletedBlanks(
+        group,
+        [...indexes].flatMap((partition) => committed.get(keyOf({ topicId, partition })) ?? []),
+      )
+      const partitions = await call.map(indexes, (partition) => {
         const key = keyOf({ topicId, partition })
         const errorCode = denial?.errorCode ?? (unstable.has(key) ? ErrorCode.UNSTABLE_OFFSET_COMMIT : 0)
         const offset = errorCode === 0 ? committed.get(key) : undefined
+        const movedTo = offset && moved.get(offset)
+        const epoch = movedTo === undefined ? (offset?.kafkaEpoch ?? offset?.leaderEpoch) : null
         // After a resize, a client that defaults to the latest offset would skip the first records of the new partitions.
         const isContinued = errorCode === 0 && lowestRead < setStartOf(topic, partition)
         return {
           partitionIndex: partition,
-          committedOffset: offset?.nextOffset ?? (isContinued ? 0 : -1),
+          committedOffset: movedTo ?? offset?.nextOffset ?? (isContinued ? 0 : -1),
           // An HTTP client can commit an epoch that no leader has had.
-          committedLeaderEpoch: Math.min(offset?.kafkaEpoch ?? offset?.leaderEpoch ?? -1, 2 ** 31 - 1),
+          committedLeaderEpoch: Math.min(epoch ?? -1, 2 ** 31 - 1),
           metadata: offset?.metadata ?? '',
           errorCode,
         }

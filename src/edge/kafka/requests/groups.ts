@@ -129,7 +129,7 @@ export async function consumerGroupDescribe(
         memberEpoch: member.state === 'away' ? MemberEpoch.pause : member.generation,
         ...clientOf(member),
         subscribedTopicNames: (member.kafka?.names ?? member.topics).filter((topic) => isListed(call, topic)),
-        subscribedTopicRegex: member.kafka?.pattern,
+        subscribedTopicRegex: member.topics.every((topic) => isListed(call, topic)) ? member.kafka?.pattern : null,
         assignment: describeAssignment([...member.assignment, ...member.revoke]),
         targetAssignment: describeAssignment(member.target),
       })),

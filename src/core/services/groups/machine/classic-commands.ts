@@ -68,8 +68,10 @@ export interface ClassicCommitCommand extends ClassicSender {
   readonly kind: 'classic-commit'
   readonly generation: number
   readonly offsets: readonly ClassicOffset[]
-  /** Keeps the offsets pending, which must not be negative. A sender that is no member may then commit in any group. */
+  /** Keeps the offsets pending, which must not be negative. A sender that is no member may then commit beside members. */
   readonly transaction?: GroupTransaction
+  /** Lets such a sender commit even if all members belong to other principals. */
+  readonly mayAlter?: boolean
 }
 
 /** The only request of the consumer protocol. The caller validates it, and fills in what the client has omitted. */

@@ -319,11 +319,16 @@ export type GroupTimerCommand =
   | { kind: 'plan-expired'; group: string; epoch: number }
   | { kind: 'offsets-expired'; group: string }
 
+/** Reports ranges that have only markers and aborted records, so that their later deletion loses nothing. */
+export interface NoteBlanksCommand {
+  kind: 'note-blanks'
+  group: string
+  ranges: { topicId: TopicId; partition: number; until: number; blankFrom: number }[]
+}
+
 /** Reports that a partition no longer has the records from `from` up to `until`. */
 export interface NoteLossCommand {
   kind: 'note-loss'
-  /** True if the range has only markers and aborted records, so that its later deletion loses nothing. */
-  isBlank?: boolean
   group: string
   topicId: TopicId
   partition: number
@@ -341,6 +346,7 @@ export interface NoteIdleCommand {
 export type GroupCommand =
   | NoteIdleCommand
   | NoteLossCommand
+  | NoteBlanksCommand
   | JoinCommand
   | HeartbeatCommand
   | PollCommand

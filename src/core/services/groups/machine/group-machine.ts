@@ -47,7 +47,13 @@ import { type GroupRecord, type GroupLosses } from './state/records.ts'
 import type { GroupTopicLookup } from './state/topics.ts'
 import type { GroupsView, GroupView } from './view.ts'
 import { mayChangeSet } from './assign/current-set.ts'
-import { decideNoteIdle, decideNoteLoss, withoutOrphanedLosses, withUncommittedTopics } from './commands/losing.ts'
+import {
+  decideNoteBlanks,
+  decideNoteIdle,
+  decideNoteLoss,
+  withoutOrphanedLosses,
+  withUncommittedTopics,
+} from './commands/losing.ts'
 
 /** Dependencies and settings of a group state machine. */
 export interface GroupMachineOptions {
@@ -339,6 +345,8 @@ function decideKnown(
         : decideSkipTails(group, command.skipped, now, context)
     case 'note-idle':
       return decideNoteIdle(group, command, now)
+    case 'note-blanks':
+      return decideNoteBlanks(group, command)
     case 'note-loss':
       return decideNoteLoss(group, command, now)
     case 'describe':

@@ -83,6 +83,8 @@ export interface MemberView {
   readonly rebalanceMs: number
   readonly joinedAt: number
   readonly kafka?: KafkaConsumer
+  /** The principal that has joined. Present only with `kafka`. */
+  readonly owner?: string | undefined
 }
 
 /** The details of a member that uses Kafka's consumer protocol. Its topics are `names` and those that match `pattern`. */

@@ -6,6 +6,7 @@ import type { GroupRefusal } from '../commands.ts'
 import {
   type GroupDecision,
   type GroupDecisionContext,
+  isOwnedByOtherPrincipal,
   newGroupRecord,
   rejectGroupCommand,
 } from '../commands/decision.ts'
@@ -55,7 +56,12 @@ function validateSender(group: ConsumerGroupState, commit: ClassicCommitCommand)
   if (NARU_INJECT_BUGS && isBugInjected('commit-without-fencing')) return null
   // Older transactional producers do not name their consumer. Their transactional id fences them instead.
   const isAnonymous = transaction !== undefined && member === '' && instance === null
-  if (generation < 0 && (group.memberCount === 0 || isAnonymous)) return null
+  if (generation < 0 && group.memberCount === 0) return null
+  if (generation < 0 && isAnonymous) {
+    const members = [...group.classicMembers.values(), ...group.members.values().map(({ record }) => record)]
+    const isAllowed = commit.mayAlter === true || members.some((one) => !isOwnedByOtherPrincipal(one, commit))
+    return isAllowed ? null : { kind: 'foreign-member', group: group.name, member: members[0].member }
+  }
   if (group.members.size > 0) return validateConsumerCommit(group, commit)
   const sender = findSender(group, commit, generation)
   if (sender.kind !== 'classic-member') return sender

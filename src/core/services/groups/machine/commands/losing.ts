@@ -2,31 +2,27 @@
 // poll still reports a reset.
 
 import { limits } from '../../../../foundation/base/index.ts'
-import type { NoteIdleCommand, NoteLossCommand } from '../commands.ts'
+import type { NoteBlanksCommand, NoteIdleCommand, NoteLossCommand } from '../commands.ts'
 import type { ConsumerGroupState } from '../state/group.ts'
+import type { GroupLosses } from '../state/records.ts'
 import type { GroupDecision, GroupDecisionContext } from './decision.ts'
 
 /** Maximum number of partitions in which a group can have losses beyond its offset. Further ones are not counted. */
 const COUNTED_ENDS_MAX = 4_000
-const BLANK_ENDS_MAX = 256
 
 export function decideNoteLoss(group: ConsumerGroupState, command: NoteLossCommand, now: number): GroupDecision {
-  const { topicId, partition, until, isBlank = false } = command
+  const { topicId, partition, until } = command
   const { lost = 0, latest = [], countedEnds = [] } = group.losses ?? {}
   const committed = group.offsets.get(topicId, partition)?.nextOffset ?? Infinity
   const counted = countedEnds.find((one) => one.topicId === topicId && one.partition === partition)
   const countedEnd = counted !== undefined && committed >= (counted.blankFrom ?? 0) ? counted.until : 0
   const from = Math.max(command.from, committed, countedEnd)
-  const others = countedEnds.filter(
-    (one) => one !== counted && (group.offsets.get(one.topicId, one.partition)?.nextOffset ?? Infinity) < one.until,
-  )
-  if (from >= until || others.length >= (isBlank ? BLANK_ENDS_MAX : COUNTED_ENDS_MAX))
+  const others = unreachedEnds(group).filter((one) => one !== counted)
+  // At the limit, a loss takes the place of a blank range.
+  const blankIndex = others.findIndex(({ blankFrom }) => blankFrom !== undefined)
+  if (others.length >= COUNTED_ENDS_MAX && blankIndex >= 0) others.splice(blankIndex, 1)
+  if (from >= until || others.length >= COUNTED_ENDS_MAX)
     return { records: [], reply: { kind: 'loss-noted', count: 0 } }
-  if (isBlank) {
-    const ends = [...others, { topicId, partition, until, blankFrom: command.from }]
-    const losses = { ...group.losses, lost, latest, countedEnds: ends }
-    return { records: [{ kind: 'losses', group: group.name, losses }], reply: { kind: 'loss-noted', count: 0 } }
-  }
   const losses = {
     ...group.losses,
     lost: lost + until - from,
@@ -37,6 +33,29 @@ export function decideNoteLoss(group: ConsumerGroupState, command: NoteLossComma
     records: [{ kind: 'losses', group: group.name, losses }],
     reply: { kind: 'loss-noted', count: until - from },
   }
+}
+
+export function decideNoteBlanks(group: ConsumerGroupState, { ranges }: NoteBlanksCommand): GroupDecision {
+  const ends = new Map(unreachedEnds(group).map((one) => [`${one.topicId}/${one.partition}`, one]))
+  let isChanged = false
+  for (const range of ranges) {
+    const key = `${range.topicId}/${range.partition}`
+    if (group.offsets.get(range.topicId, range.partition)?.nextOffset !== range.blankFrom) continue
+    if (!ends.has(key) && ends.size >= COUNTED_ENDS_MAX) continue
+    ends.set(key, range)
+    isChanged = true
+  }
+  const losses = { lost: 0, latest: [], ...group.losses, countedEnds: [...ends.values()] }
+  return {
+    records: isChanged ? [{ kind: 'losses', group: group.name, losses }] : [],
+    reply: { kind: 'loss-noted', count: 0 },
+  }
+}
+
+function unreachedEnds({ losses, offsets }: ConsumerGroupState): GroupLosses['countedEnds'] {
+  return (losses?.countedEnds ?? []).filter(
+    (one) => (offsets.get(one.topicId, one.partition)?.nextOffset ?? Infinity) < one.until,
+  )
 }
 
 export function decideNoteIdle(group: ConsumerGroupState, { elapsedMs }: NoteIdleCommand, now: number): GroupDecision {

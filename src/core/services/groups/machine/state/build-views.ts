@@ -30,7 +30,7 @@ export function buildMemberView(record: MemberStateRecord): MemberView {
     pollMs,
     rebalanceMs,
     joinedAt,
-    ...(record.kafka && { kafka: record.kafka }),
+    ...(record.kafka && { kafka: record.kafka, owner: record.owner }),
   }
 }
 
