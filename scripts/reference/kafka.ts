@@ -13,7 +13,9 @@ interface KafkaDifference {
 const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
   'Missing features': [
     {
-      text: "Share groups and `group.protocol=streams` fail. So do Kafka's commands for ACLs, quotas, reassignments and aborting a transaction. Use those of `naru`.",
+      text:
+        'Share groups and `group.protocol=streams` fail. ' +
+        "So do Kafka's commands for ACLs, quotas, reassignments and aborting a transaction. Use those of `naru`.",
       seenAs: /^ApiVersions of all requests/,
     },
     { text: 'There are no fetch sessions, and only leaders serve fetches.', seenAs: /^Fetch that opens a session/ },
@@ -50,7 +52,9 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
       seenAs: /^Produce of a future timestamp/,
     },
     {
-      text: "If a partition lacks a producer's earlier batches, as after a restore, the next batch gets `NOT_ENOUGH_REPLICAS`, and its retry is accepted.",
+      text:
+        "If a partition lacks a producer's earlier batches, as after a restore, " +
+        'the next batch gets `NOT_ENOUGH_REPLICAS`, and its retry is accepted.',
       seenAs: /^Produce that skips the first sequence/,
     },
     {

@@ -173,7 +173,8 @@ const rows: Rows = {
     const cause =
       holder === null
         ? 'it has no queue or group that could finish them. Create one, or set keep=recent'
-        : `${holder.kind} "${holder.name}" has not finished them. Process or ${holder.kind === 'queue' ? 'purge' : 'skip'} its backlog, or raise overdueBytesMax`
+        : `${holder.kind} "${holder.name}" has not finished them. ` +
+          `Process or ${holder.kind === 'queue' ? 'purge' : 'skip'} its backlog, or raise overdueBytesMax`
     const detail =
       `A partition of the topic keeps ${overdueBytes} bytes beyond their retention ` +
       `(the limit is ${overdueBytesMax}), because ${cause}.`
