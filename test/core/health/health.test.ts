@@ -357,7 +357,7 @@ test('reports queue-full after a queue has been at its unacknowledged record lim
   expect(found()).toEqual([])
 })
 
-test('queue-records-lost keeps the time of the loss across restarts, and ends an hour after it', () => {
+test('queue-records-lost keeps the time of the loss across restarts, and becomes a notice for a week after an hour', () => {
   const rig = new QueueRig().start().create('jobs', 1).put()
   const found = () => rig.run(new HealthMonitor(rig.broker, () => HEALTHY_HOST).evaluate()).own
   rig.produce('jobs', ['a', 'b'])
@@ -370,6 +370,8 @@ test('queue-records-lost keeps the time of the loss across restarts, and ends an
   expect(found()).toMatchObject([{ code, sinceMs }])
   rig.pass(11 * MINUTE_MS)
   rig.restart().pass(1_000)
+  expect(found()).toMatchObject([{ code: 'work-lost' }])
+  rig.restart(7 * 24 * 60 * MINUTE_MS).pass(1_000)
   expect(found()).toEqual([])
 })
 
