@@ -39,8 +39,11 @@ const Metadata = z.string().describe('Application-defined text stored with the c
 
 export const GroupNameSchema = z
   .string()
-  .max(249)
-  .regex(/^(?:[A-Za-z0-9._-]|~[0-9A-F]{2})+$/, 'must be a name of 1 to 249 characters from A-Z a-z 0-9 . _ -')
+  .regex(/^(?:[A-Za-z0-9._-]|~[0-9A-F]{2}){1,249}$/, 'must be a name of 1 to 249 characters from A-Z a-z 0-9 . _ -')
+  .refine(
+    (name) => !name.includes('~') || name.length <= 249,
+    'must have at most 249 characters, including its escapes',
+  )
   .openapi({ example: 'billing' })
   .describe('Name of the consumer group. In the id of a Kafka group, `~XX` stands for a byte that a name cannot have.')
 
