@@ -155,15 +155,9 @@ test('a forwarded request produces one trace with a span on each broker', async 
       async (cluster) => {
         await cluster.broker(1).call('PUT', '/v1/topics/jobs', { partitions: 1 })
         const path = '/v1/groups/workers/offsets'
-        for (const id of [1, 2]) {
-          const answer = await fetch(`${cluster.broker(id).url}${path}`, {
-            method: 'PUT',
-            headers: { 'content-type': 'application/json' },
-            body: JSON.stringify({ topics: { jobs: { 0: 0 } } }),
-          })
-          await answer.text()
-        }
-        const name = 'PUT /v1/groups/{group}/offsets'
+        await cluster.broker(1).call('PUT', path, { offsets: [{ topic: 'jobs', partition: 0, offset: 0 }] })
+        for (const id of [1, 2]) await (await fetch(`${cluster.broker(id).url}${path}`)).text()
+        const name = 'GET /v1/groups/{group}/offsets'
         const passedOn = (): Span | undefined =>
           seen.spans.find((span) => span.name === name && attributesOf(span)['server.address'] !== undefined)
         const inner = (): Span | undefined => seen.spans.find(({ parentSpanId }) => parentSpanId === passedOn()?.spanId)
