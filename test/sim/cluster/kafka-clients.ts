@@ -3,7 +3,8 @@
 //
 //   F1  Acknowledgements, Kafka fetches and native fetches agree on the record at each offset.
 //   F2  Each record is stored once, in the order of its producer.
-//   F3  A fetch below the end advances or fails with a retriable error, and so does a producer's oldest batch.
+//   F3  A fetch below the end advances or fails with a retriable error, and so does a producer's oldest batch. At a
+//       corrupt batch, a fetch may be empty until the repair or failover.
 //   F4  The reported end of a partition is never below a record that has been acknowledged or read.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
@@ -61,11 +62,11 @@ export class KafkaClients {
     this.#consumers = new KafkaConsumers(TRANSACTIONAL_TOPIC, random)
     const steps = [
       ...this.#producers.map((producer) => (client: WireClient) => this.#produce(client, producer)),
-      (client: WireClient) => this.#consume(client),
+      (client: WireClient, broker: Broker) => this.#consume(client, broker),
       ...new KafkaMembers(TOPIC, random, (line) => cluster.say(line)).steps,
     ]
-    const toClient = (step: (client: WireClient) => Promise<void>): SimBrokerClient => ({
-      step: ({ broker }) => this.#connected(broker, step),
+    const toClient = (step: (client: WireClient, broker: Broker) => Promise<void>): SimBrokerClient => ({
+      step: ({ broker }) => this.#connected(broker, (client) => step(client, broker)),
     })
     // These need many steps, most of which reach the wrong broker.
     const hurried = [...this.#transactions.steps, ...this.#consumers.steps]
@@ -80,7 +81,7 @@ export class KafkaClients {
     )
     await this.#connected(broker, async (client) => {
       for (const producer of this.#producers) await this.#flush(client, producer)
-      await this.#consume(client, 8 << 20)
+      await this.#consume(client, broker, 8 << 20)
       this.#areTransactionsChecked ||= await this.#transactions.finish(client)
     })
     if (!this.#areTransactionsChecked) return false
@@ -150,15 +151,24 @@ export class KafkaClients {
     await Promise.all(sends)
   }
 
-  async #consume(client: WireClient, partitionMaxBytes = this.#random.pick([1, 500, 1 << 20])): Promise<void> {
+  async #consume(
+    client: WireClient,
+    broker: Broker,
+    partitionMaxBytes = this.#random.pick([1, 500, 1 << 20]),
+  ): Promise<void> {
     const [from, knownEnd] = [this.#position, this.#log.length]
     const { topics } = await client.send('ListOffsets', { topics: [{ name: TOPIC, partitions: [{ timestamp: -1 }] }] })
     const [end] = topics[0].partitions
     assertGuarantee(!succeeded(end) || end.offset >= knownEnd, `F4: the end went from ${knownEnd} to ${end.offset}`)
+    const replica = broker.route(broker.image.topicNamed(TOPIC)!.id)?.replica(0)
     const response = await client.fetch(TOPIC, from, { partitionMaxBytes, maxWaitMs: 100 })
     if (!succeeded(response)) return
     const { records, nextOffset } = decodeBatches(response.records, from)
-    assertGuarantee(nextOffset > from || end.offset <= from, `F3: a fetch stayed at ${from}, below ${end.offset}`)
+    const awaitsRepair = replica?.isAvailable(from) === false
+    assertGuarantee(
+      nextOffset > from || end.offset <= from || awaitsRepair,
+      `F3: a fetch stayed at ${from}, below ${end.offset}`,
+    )
     for (const { offset, value } of records) this.#see(offset, value!)
     this.#readCount += records.length
     this.#position = nextOffset
