@@ -66,7 +66,7 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
   Transactions: [
     {
       text: 'Transactions follow the protocol from before KIP-890, without `TRANSACTION_ABORTABLE`.',
-      seenAs: /^Produce after a commit: \S+ is 48, but 120/,
+      seenAs: /^Produce (before a transaction|outside its transaction|after a commit): \S+ is 48, but 120/,
     },
     { text: 'The timeout may be up to one hour.', seenAs: /^InitProducerId with a timeout of an hour/ },
     { text: 'Each API key or JWT subject has its own transactional ids.' },
