@@ -155,7 +155,7 @@ test('a forwarded request produces one trace with a span on each broker', async 
       async (cluster) => {
         await cluster.broker(1).call('PUT', '/v1/topics/jobs', { partitions: 1 })
         const path = '/v1/groups/workers/offsets'
-        await cluster.broker(1).call('PUT', path, { offsets: [{ topic: 'jobs', partition: 0, offset: 0 }] })
+        await cluster.broker(1).call('PUT', path, { offsets: [{ topic: 'jobs', partition: 0, nextOffset: 0 }] })
         for (const id of [1, 2]) await (await fetch(`${cluster.broker(id).url}${path}`)).text()
         const name = 'GET /v1/groups/{group}/offsets'
         const passedOn = (): Span | undefined =>
