@@ -7,6 +7,13 @@ import type { Request } from '../../../support/kafka/wire-client.ts'
 import { GroupSteps } from './group-steps.ts'
 import type { Round } from './round.ts'
 
+let lastWrite: Promise<unknown> = Promise.resolve()
+
+/** Kafka verifies concurrent transactional writes in one batch, and the version of one selects the error codes of all. */
+function writeAlone(write: () => Promise<unknown>): Promise<unknown> {
+  return (lastWrite = lastWrite.then(write, write))
+}
+
 class ProducerSteps {
   readonly group: GroupSteps
   readonly transactionalId: string
@@ -44,10 +51,12 @@ class ProducerSteps {
 
   produce(step: string, session: Session, sequence: number, partition = 0): Promise<unknown> {
     const request = transactionalProduceRequest(session, this.group.topic, ['x'], { partition, sequence })
-    return this.#round.step('Produce', step, request, {
-      select: ({ responses }) =>
-        responses[0].partitionResponses.map(({ errorCode, baseOffset }) => ({ errorCode, baseOffset })),
-    })
+    return writeAlone(() =>
+      this.#round.step('Produce', step, request, {
+        select: ({ responses }) =>
+          responses[0].partitionResponses.map(({ errorCode, baseOffset }) => ({ errorCode, baseOffset })),
+      }),
+    )
   }
 
   addGroup(step: string, session: Session): Promise<unknown> {
@@ -62,7 +71,8 @@ class ProducerSteps {
   ): Promise<unknown> {
     const { groupId, topic: name } = this.group
     const partitions = [{ committedOffset, committedLeaderEpoch: 3, committedMetadata: 'ü' }, { partitionIndex: 2 }]
-    return this.#round.step('TxnOffsetCommit', step, { ...session, groupId, ...member, topics: [{ name, partitions }] })
+    const request = { ...session, groupId, ...member, topics: [{ name, partitions }] }
+    return writeAlone(() => this.#round.step('TxnOffsetCommit', step, request))
   }
 
   async end(step: string, session: Session, committed: boolean): Promise<void> {
