@@ -297,6 +297,24 @@ describe('JournaledDisk', () => {
     for (let i = 0; i < 5; i++) expect(contentOf(next, `${i}.log`)).toEqual(new Uint8Array(100).fill(7))
   })
 
+  test.each(['close', 'crash'])('keeps no data of the previous run after a %s', (end) => {
+    const { clock, disk } = world()
+    const settings = { ...SMALL_JOURNAL_SETTINGS, halfBytes: 2 * 1024 * 1024 }
+    const journaled = clock.run(openJournaledDisk(disk, [], settings))
+    const files = clock.run(manyOn(journaled, 2))
+    const secret = Buffer.alloc(8_000, 'secret')
+    for (let round = 0; round < 250; round++) {
+      for (const file of files) file.write(secret, 0)
+      clock.run(journaled.sync(files))
+    }
+    if (end === 'close') clock.run(journaled.close())
+    const next = disk.powerLoss(loseAllUnsynced)
+    const hasSecret = (path: string) => Buffer.from(contentOf(next, path)).includes('secret')
+    expect(hasSecret('journal')).toBe(true)
+    next.clock.run(openJournaledDisk(next, [], settings))
+    expect(['journal', '0.log', '1.log'].map(hasSecret)).toEqual([false, true, true])
+  })
+
   test('the write-ahead journal fails all later syncs after a foreground or background sync fails', () => {
     for (let failing = 1; failing <= 6; failing++) {
       const { clock, disk } = world()

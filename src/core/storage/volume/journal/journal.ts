@@ -90,7 +90,7 @@ export class WriteAheadJournal {
   }
 
   /**
-   * Creates an empty journal and invalidates all earlier entries. Throws `DiskError('no-space')` if the minimum size
+   * Creates an empty journal and erases all earlier entries. Throws `DiskError('no-space')` if the minimum size
    * does not fit.
    */
   static async create(disk: Disk, codec: Codec, random: Random, halfBytes: number): Promise<WriteAheadJournal> {
@@ -106,6 +106,8 @@ export class WriteAheadJournal {
     journal.#slot.count++
     await journal.#writeSlot(journal.#slot)
     await disk.syncFolder('')
+    // The old entries may hold the last copies of deleted records.
+    file.truncate(JOURNAL_DATA_START_POSITION)
     journal.#grow(0, JOURNAL_REGION_BYTES_MIN)
     journal.#grow(1, JOURNAL_REGION_BYTES_MIN)
     await disk.sync([file])
