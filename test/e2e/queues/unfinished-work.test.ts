@@ -153,3 +153,11 @@ test('a minimum compaction lag that overrides the maximum is a warning', async (
     warnings: [expect.stringContaining('overrides the shorter compactionLagMsMax')],
   })
 })
+
+test('a maximum compaction lag on a topic without compaction is a warning, whichever is set last', async () => {
+  const change = (method: string, config: object) => broker.call(method, '/v1/topics/uncompacted', { config })
+  const warned = { warnings: expect.arrayContaining([expect.stringContaining('compactionLagMsMax has no effect')]) }
+  expect(await change('PUT', { compactionLagMsMax: 60_000 })).toMatchObject(warned)
+  expect(await change('PATCH', { cleanup: 'compact' })).not.toHaveProperty('warnings')
+  expect(await change('PATCH', { cleanup: 'delete' })).toMatchObject(warned)
+})

@@ -34,8 +34,14 @@ export async function submitTopicCommand(path: ControlPathDeps, command: TopicCo
 }
 
 function findLagWarnings(broker: Broker, topic: TopicImage, changed: readonly string[]): string[] {
-  const { compactionLagMs: min, compactionLagMsMax: max } = broker.metadataRouteOf(topic).config
-  if (max < 0 || max >= min || !changed.some((name) => name.startsWith('compactionLagMs'))) return []
+  const { cleanup, compactionLagMs: min, compactionLagMsMax: max } = broker.metadataRouteOf(topic).config
+  if (max < 0 || !changed.some((name) => name === 'cleanup' || name.startsWith('compactionLagMs'))) return []
+  if (cleanup === 'delete')
+    return [
+      `compactionLagMsMax has no effect, and a tombstone erases nothing, because topic "${topic.name}" is not ` +
+        'compacted. With cleanup=compact, it keeps only the latest record of each key.',
+    ]
+  if (max >= min) return []
   return [
     `compactionLagMs (${min}) overrides the shorter compactionLagMsMax (${max}), so replaced and deleted values of ` +
       `topic "${topic.name}" stay readable for that long. Lower compactionLagMs.`,
