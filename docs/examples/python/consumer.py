@@ -13,7 +13,7 @@ def process(records):
     offsets, deadline = {}, time.monotonic() + 5
     try:
         for record in records:
-            if stopping.is_set() or time.monotonic() > deadline:
+            if stopping or time.monotonic() > deadline:
                 return False  # The next poll returns the rest again.
             handle(record)
             topic, partition = record["topic"], record["partition"]
@@ -26,7 +26,7 @@ def process(records):
 def consume():
     call("PUT", member, {"topics": ["orders"], "sessionMs": SESSION_SECONDS * 1000})
     cursor = ""
-    while not stopping.is_set():
+    while not stopping:
         # The cursor also commits offsets that have no record, such as those of aborted transactions.
         response = call("POST", f"{member}/poll?wait=2s&limit=100&commit={cursor}")
         for reset in response.get("resets", []):  # For example, retention has deleted unread records.
@@ -36,7 +36,7 @@ def consume():
 
 stop_on_signals()
 try:
-    while not stopping.is_set():
+    while not stopping:
         try:
             consume()
         except NaruError as error:

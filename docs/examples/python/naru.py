@@ -3,7 +3,7 @@ import contextlib, http.client, json, logging, os, pathlib, random, signal, ssl,
 BROKER = urllib.parse.urlsplit(os.environ.get("NARU_SERVER", "http://localhost:7070"))
 KEY_FILE = os.environ.get("NARU_KEY_FILE")
 TLS = ssl.create_default_context(cafile=os.environ.get("NARU_CA")) if BROKER.scheme == "https" else None
-stopping = threading.Event()
+stopping = []  # The signals received. An Event can deadlock if a second signal interrupts its set().
 
 class NaruError(Exception):
     def __init__(self, code, detail, retryable):
@@ -21,7 +21,7 @@ def call(method, path, body=None, headers=None, timeout=120):
         try:
             return send(method, path, data, headers, min(30, max(1, deadline - time.monotonic())))
         except NaruError as error:
-            if stopping.is_set():
+            if stopping:
                 deadline = min(deadline, time.monotonic() + 10)
             if not error.retryable or time.monotonic() + delay > deadline:
                 raise
@@ -50,9 +50,9 @@ def send(method, path, data, headers, timeout):
     raise NaruError("proxy", f"status {status}", status == 429 or status >= 500)  # Not the broker's response.
 
 def stop_on_signals():
-    """Makes Ctrl-C and SIGTERM set `stopping`, so that the program can finish its current record."""
+    """Makes Ctrl-C and SIGTERM add to `stopping`, so that the program can finish its current record."""
     for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda *_: stopping.set())
+        signal.signal(number, lambda received, _: stopping.append(received))
 
 @contextlib.contextmanager
 def keep_alive(seconds, path, body):

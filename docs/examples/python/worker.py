@@ -36,7 +36,7 @@ try:
 except NaruError as error:
     if error.code != "not-allowed":  # A handler key can use a queue, but cannot create one.
         raise
-while not stopping.is_set():
+while not stopping:
     # The wait is short so that the worker stops promptly. Aborting the request could cost a job an attempt.
     received = call("POST", f"{queue}/receive?limit=1&wait=2s&lease={LEASE_SECONDS}s", headers=name)
     for record in received["records"]:
