@@ -74,8 +74,8 @@ test('the order status page shows the current state and then follows changes and
 })
 
 test('the live page of the README shows a record', async () => {
-  await broker.call('PUT', '/v1/topics/orders', { partitions: 1 })
-  await broker.call('POST', '/v1/topics/orders/records', { value: 'tea' })
+  await broker.call('PUT', '/v1/topics/drinks', { partitions: 1 })
+  await broker.call('POST', '/v1/topics/drinks/records', { value: 'tea' })
   const page = await browser.newPage()
   await page.goto(site.url.href)
   await page.addScriptTag({ content: exampleWithBrokerAddress('live-page') })
