@@ -7,8 +7,9 @@ import { runLedgerSim } from './run.ts'
 
 const TIMEOUT_MS = 120_000
 
-// With seed 57, retention deletes a job while a sweep is reading it.
-test.each([1, 2, 3, 4, 57])(
+// With seed 57, retention deletes a job while a sweep is reading it. With the last seed, it deletes the jobs of
+// deferred keys on several days.
+test.each([1, 2, 3, 4, 57, 25767192])(
   'every job has one outcome after months with seed %d',
   (seed) => expect(runLedgerSim(seed).failure).toBeNull(),
   TIMEOUT_MS,

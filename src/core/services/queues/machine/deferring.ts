@@ -103,7 +103,8 @@ export function decideResumeKeys(queue: QueueState, resume: ResumeKeysCommand): 
  */
 function assignLostOffsets(keys: readonly ResumedKey[], logStartOffset: number): void {
   const spans = keys.map(({ start, end }) => Math.max(0, Math.min(logStartOffset, end) - start))
-  const bounds = keys.map(({ count, found }, i) => Math.min(spans[i], Math.max(0, count - found)))
+  // Earlier estimates may have used up a key's count. Its further losses must still be reported.
+  const bounds = keys.map(({ count, found }, i) => Math.min(spans[i], count === 0 ? 1 : Math.max(0, count - found)))
   let boundsLeft = bounds.reduce((sum, bound) => sum + bound, 0)
   const lostCount = Math.min(boundsLeft, Math.max(0, ...spans))
   for (let i = 0, left = lostCount; left > 0; i++) {
