@@ -44,6 +44,28 @@ test('a broker without a listener is reported and leads nothing for Kafka client
   expect((await first.cli('doctor')).out).toContain('is also that of another broker')
 })
 
+test('a dead broker leads nothing, but stays in the list of brokers for a while', async () => {
+  await using cleanup = new AsyncDisposableStack()
+  const cluster = cleanup.adopt(new ClusterProcesses(), (one) => one.end())
+  for (const id of [1, 2, 3]) await cluster.startBroker(id, ['--kafka-port', '0'])
+  await cluster.settled(3)
+  await cluster.broker(1).call('PUT', '/v1/topics/spread', { partitions: 3, replicationFactor: 1 })
+  const describe = async () => {
+    using client = WireClient.connect(kafkaPortOf(cluster.broker(1)))
+    return await client.send('Metadata', { topics: [{ name: 'spread' }] }).catch(() => null)
+  }
+  await waitUntil(async () => (await describe())?.brokers.length === 3)
+  await cluster.kill(3)
+  let listed: number[] = []
+  await waitUntil(async () => {
+    const response = await describe()
+    listed = response?.brokers.map(({ nodeId }) => nodeId) ?? []
+    return response?.topics[0].partitions.every(({ leaderId }) => leaderId !== 3) === true
+  })
+  expect(listed).toContain(3)
+  await waitUntil(async () => (await describe())?.brokers.length === 2)
+})
+
 test('doctor finds a wrong address of a standalone broker', async () => {
   await using cleanup = new AsyncDisposableStack()
   const kafkaAdvertise = `127.0.0.1:${findFreePort()}`

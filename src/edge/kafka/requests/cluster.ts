@@ -10,6 +10,7 @@ import type { Call } from './call.ts'
 
 const KeyType = { group: 0, transaction: 1 } as const
 const EndpointType = { brokers: 1, controllers: 2 } as const
+const DEPARTURE_MS = 15_000
 
 export interface KafkaNode {
   readonly nodeId: number
@@ -27,11 +28,31 @@ export function reachableBrokers({ broker, session }: Call): Map<number, KafkaNo
     // A broker with a hung disk closes its connections.
     const isHung = condition?.cause === 'disk-hung' && !condition.isRecovering
     if (address === undefined || (!isSelf && (isFenced || isHung))) continue
-    const colon = address.lastIndexOf(':')
-    const host = address.slice(0, colon).replaceAll(/^\[|\]$/g, '')
-    nodes.set(nodeId, { nodeId, host, port: Number(address.slice(colon + 1)), rack })
+    nodes.set(nodeId, nodeAt(address, nodeId, rack))
   }
   return nodes
+}
+
+/**
+ * Returns the brokers that were fenced recently. Kafka lists a dead broker until its session ends, and librdkafka needs
+ * that time: a transactional producer hangs if its group's coordinator leaves the list before it has found the new one.
+ */
+export function departingBrokers({ broker, context: { clock, departures } }: Call): KafkaNode[] {
+  const nodes: KafkaNode[] = []
+  const nowMs = clock.monotonic()
+  for (const { nodeId, rack, isFenced, kafkaAddress, brokerEpoch } of broker.image.brokers()) {
+    if (!isFenced || departures.get(nodeId)?.brokerEpoch !== brokerEpoch) departures.delete(nodeId)
+    if (!isFenced || kafkaAddress === undefined || nodeId === broker.identity.nodeId) continue
+    const { atMs } = departures.getOrInsert(nodeId, { brokerEpoch, atMs: nowMs })
+    if (nowMs - atMs < DEPARTURE_MS) nodes.push(nodeAt(kafkaAddress, nodeId, rack))
+  }
+  return nodes
+}
+
+function nodeAt(address: string, nodeId: number, rack: string | null): KafkaNode {
+  const colon = address.lastIndexOf(':')
+  const host = address.slice(0, colon).replaceAll(/^\[|\]$/g, '')
+  return { nodeId, host, port: Number(address.slice(colon + 1)), rack }
 }
 
 /** Every broker forwards commands to the controller, so each names itself. */

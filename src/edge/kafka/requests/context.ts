@@ -37,6 +37,8 @@ export interface HandlerContext extends HandlerDeps {
   readonly patterns: TopicPatterns
   /** For each partition, the ranges of committed and of uncommitted reads. */
   readonly timestampRanges: WeakMap<Replica, readonly [TimestampRange[], TimestampRange[]]>
+  /** When a Metadata request first found each fenced broker, by id. */
+  readonly departures: Map<number, { readonly brokerEpoch: number; readonly atMs: number }>
 }
 
 export function createHandlerContext(deps: HandlerDeps): HandlerContext {
@@ -45,6 +47,7 @@ export function createHandlerContext(deps: HandlerDeps): HandlerContext {
     inbound: new InboundConverterPool(deps.broker.codec),
     outbound: new OutboundBatchWriter(deps.broker.codec),
     expansionMemory: new WeightedSemaphore('expanded Kafka batches', 4 * limits.KAFKA_BATCH_BYTES_MAX),
+    departures: new Map(),
     responseMemory: new WeightedSemaphore('Kafka responses', deps.responseBytesMax),
     topicMarks: new Map(),
     invitations: new Set(),

@@ -9,7 +9,7 @@ import { uuidOfTopic } from '../protocol/identifiers.ts'
 import { topicFailure } from '../protocol/refusals.ts'
 import { clusterOperations, topicOperations } from './authorized-operations.ts'
 import { type Call, distinctBy } from './call.ts'
-import { clusterIdentity, isListed, type KafkaNode, reachableBrokers } from './cluster.ts'
+import { clusterIdentity, departingBrokers, isListed, type KafkaNode, reachableBrokers } from './cluster.ts'
 import { findTopic, findTopicByUuid, UNKNOWN_PARTITION } from './leaders.ts'
 
 type TopicMetadata = NonNullable<KafkaResponse<'Metadata'>['topics']>[number]
@@ -18,6 +18,7 @@ export async function metadata(request: KafkaRequest<'Metadata'>, call: Call): P
   const named = call.header.version === 0 && request.topics?.length === 0 ? null : request.topics
   await call.catchUpIfUnknown(named?.map(({ name }) => name ?? '') ?? [])
   const brokers = reachableBrokers(call)
+  const departing = departingBrokers(call)
   const describe = (topic: TopicImage): TopicMetadata => ({
     name: topic.name,
     topicId: uuidOfTopic(topic.id),
@@ -45,7 +46,7 @@ export async function metadata(request: KafkaRequest<'Metadata'>, call: Call): P
         )
   return {
     ...clusterIdentity(call),
-    brokers: [...brokers.values()],
+    brokers: [...brokers.values(), ...departing],
     topics,
     clusterAuthorizedOperations: request.includeClusterAuthorizedOperations
       ? clusterOperations(call.caller)
