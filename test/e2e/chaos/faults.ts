@@ -2,6 +2,7 @@
 // Two faults may run concurrently on different brokers. No fault destroys the last intact copy of any data, so the
 // cluster must recover from each one without intervention.
 
+import { $ } from 'bun'
 import { cpSync, renameSync, rmSync } from 'node:fs'
 import type { SeededRandom } from '../soak/seeded-random.ts'
 import { corruptEveryReplica } from './corruption.ts'
@@ -119,7 +120,7 @@ const rollback: ChaosFault = {
   weight: 5,
   isGeneral: true,
   async strike(stage, id, random) {
-    const { folder } = stage.stand(id)
+    const { folder, volume } = stage.stand(id)
     const copy = `${folder}.copy`
     const isLive = random.chance(0.5)
     if (isLive) stage.pause(id)
@@ -135,6 +136,8 @@ const rollback: ChaosFault = {
     for (const one of down) await (isKilled ? stage.kill(one) : stage.stop(one))
     rmSync(folder, { recursive: true })
     renameSync(copy, folder)
+    // Otherwise a later power loss would destroy the copied files.
+    if (volume) await $`sync --file-system ${folder}`
     const starts = down.map(async (one) => {
       await Bun.sleep(random.between(0, DOWNTIME_MS_MAX))
       await stage.start(one)
