@@ -12,11 +12,12 @@ const DOWN_MS = 1_000
 const ROUNDS_MAX = 6
 /**
  * A case stops before its checks at two errors that a kill causes with any broker, and is then run again. franz-go
- * reports a lost session, for example because it does not retry the coordinator lookup of an OffsetFetch, and joins
- * again. A topic creation has an unknown outcome if the controller dies. Any other failure fails the test.
+ * reports a lost session and joins again, because it does not retry the coordinator lookup of an OffsetFetch, or has
+ * spent a heartbeat's retries on dead coordinators.
+ * A topic creation has an unknown outcome if the controller dies. Any other failure fails the test.
  */
 const INTERRUPTION =
-  /_test\.go:\d+: (poll got unexpected errs: \[\{ 0 unable to join group session: (EOF|broker closed|COORDINATOR_NOT_AVAILABLE|.*connection reset)|unable to create topic .*REQUEST_TIMED_OUT)/g
+  /_test\.go:\d+: (poll got unexpected errs: \[\{ 0 unable to join group session: (EOF|broker closed|NOT_COORDINATOR|COORDINATOR_NOT_AVAILABLE|.*connection reset)|unable to create topic .*REQUEST_TIMED_OUT)/g
 
 test.each([
   ['TestTxnEtl', 'local', 30_000, BOTH],
