@@ -153,6 +153,32 @@ test('compaction reports a corrupt batch and does not run again on that log', ()
   expect(found.log.compactor.isDue(found.durableEnd)).toBe(false)
 })
 
+test('after a trim, compaction either reports a corrupt byte for repair or is not stopped by it', () => {
+  const outcomes = new Set<string | null>()
+  for (let position = 0; position < 1_500; position += 23) {
+    const rig = LogRig.fresh({ ...COMPACTED_CONFIG, segmentBytes: 2_000 })
+    for (let i = 0; i < 30; i++) {
+      const records = [`k${i}`, 'shared'].map((key) => ({ key, value: 'x'.repeat(40) }))
+      new KeyedLogModel().append(rig, { records })
+    }
+    rig.settle()
+    rig.clock.run(rig.log.trim(9))
+    rig.clock.run(rig.log.close())
+    const disk = rig.disk.kill()
+    disk.flip(rig.log.segments.list[0].path, position, 3)
+    const found = rig.next(disk).open()
+    const outcome = compact(found)
+    outcomes.add(outcome)
+    if (found.log.damage !== null) continue
+    expect({ position, outcome }).toEqual({ position, outcome: 'done' })
+    const reopened = found.next(found.disk.kill()).open()
+    const keys = readKeyedBatches(reopened).flatMap(({ records }) => records.map(({ key }) => key))
+    for (let i = 5; i < 30; i++) expect(keys).toContain(`k${i}`)
+    expect(reopened.log.damage).toBeNull()
+  }
+  expect(outcomes).toEqual(new Set(['done', 'unreadable']))
+})
+
 test('with retention enabled, compaction merges segments only if they span at most segmentMs', () => {
   const config = {
     ...COMPACTED_CONFIG,

@@ -1,17 +1,21 @@
 // Reads a sealed segment from its start in windows of complete, validated batches. The buffer is private to this
 // reader, so the caller may use a window across several event-loop ticks.
 
-import { limits } from '../../../foundation/base/index.ts'
+import { concatBytes, limits } from '../../../foundation/base/index.ts'
 import type { Codec } from '../../../foundation/ports/index.ts'
 import {
+  appendedAtOf,
+  BATCH_HEADER_BYTES,
   batchBytesOf,
   type BatchValidationError,
+  createEmptyBatch,
   lastOffsetOf,
   leaderEpochOf,
   validateStoredBatch,
 } from '../../record/index.ts'
-import { validateBatchContinuity } from '../batch-walk.ts'
+import { findNextValidBatch, validateBatchContinuity } from '../batch-walk.ts'
 import type { Segment } from '../segment.ts'
+import { SPAN_MAX } from './compacted-segment-writer.ts'
 
 /** Size of a window. Validating this many bytes of small batches takes about a millisecond. */
 const WINDOW_BYTES = 256 * 1024
@@ -56,6 +60,32 @@ export class BufferedBatchReader {
       else size = this.#widen()
     }
     return false
+  }
+
+  /**
+   * Continues after an error if the corrupt bytes end at or below `startOffset`, where no repair replaces them. The window
+   * then holds the valid batches before them and empty batches in their place. Resolves to false if it cannot continue.
+   */
+  async skipTrimmedCorruption(startOffset: number): Promise<boolean> {
+    const segment = this.#segment
+    if (segment === null || this.offset >= startOffset) return false
+    const track = { position: this.#position, offset: this.offset, epoch: this.#epoch }
+    const next = await findNextValidBatch(segment, track, segment.bytes, startOffset + 1, this.#codec)
+    const header = new Uint8Array(BATCH_HEADER_BYTES)
+    if (next === null || (await segment.readCold(header, next.position)) < header.length) return false
+    const batches: Uint8Array[] = [this.bytes.subarray(0, this.end)]
+    for (let base = this.offset; base < next.offset; base += SPAN_MAX) {
+      const lastDelta = Math.min(SPAN_MAX, next.offset - base) - 1
+      batches.push(createEmptyBatch(base, lastDelta, appendedAtOf(header, 0), next.epoch, this.#codec))
+    }
+    const window = concatBytes(batches)
+    if (window.length > this.bytes.length) this.bytes = new Uint8Array(window.length)
+    this.bytes.set(window)
+    this.end = window.length
+    this.#position = next.position
+    this.offset = next.offset
+    this.error = null
+    return true
   }
 
   /** Grows the buffer for a batch that is larger than a window, and returns the new window size. */

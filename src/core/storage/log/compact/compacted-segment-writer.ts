@@ -19,7 +19,7 @@ const BUFFER_BYTES = 256 * 1024
 /** The file is synced in steps of this size, so that one long sync does not delay appends on the same device. */
 const SYNC_EVERY_BYTES = 4 * 1024 * 1024
 /** Maximum number of offsets that a batch spans, because its last offset delta has 16 bits. */
-const SPAN_MAX = 0x1_0000
+export const SPAN_MAX = 0x1_0000
 
 interface Gap {
   readonly base: number

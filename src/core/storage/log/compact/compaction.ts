@@ -60,6 +60,7 @@ import { compactionTempFilePath } from './segment-swap.ts'
 /** The log operations that a compaction run needs. */
 export interface CompactionTarget {
   readonly folder: string
+  readonly startOffset: number
   /** Returns the sealed segments that end at or below `end`, in order. The last segment of the log is excluded. */
   sealedBelow(end: number): readonly SealedSegment[]
   /** Groups adjacent segments that may be merged into one. */
@@ -417,7 +418,8 @@ export class Compaction {
     const windows = this.#windows
     if (await windows.next()) return true
     if (windows.error === null) return false
-    await this.#log.noteUnreadable(windows.offset)
+    if (await windows.skipTrimmedCorruption(this.#log.startOffset)) return true
+    await this.#log.noteUnreadable(Math.max(windows.offset, this.#log.startOffset))
     throw new CompactionAborted('unreadable')
   }
 

@@ -73,6 +73,10 @@ export class Compactor implements CompactionTarget {
     this.#checkpoint = new CleanerCheckpoint(context, log.folder)
   }
 
+  get startOffset(): number {
+    return this.#log.startOffset
+  }
+
   get folder(): string {
     return this.#log.folder
   }
