@@ -82,6 +82,20 @@ test('consumers that have stopped reading do not hold up another', () =>
     expect(await metric('naru_kafka_connections')).toBe(31)
   }))
 
+test('of the requests that a closed connection leaves behind, the writes run and the fetches do not', () =>
+  underWatch('abandoned', async () => {
+    const before = await countFetches()
+    const waiting = encodeRequest('Fetch', fetchRequest('abandoned', 0, { maxWaitMs: 60_000 }), { version: 12 })
+    const write = encodeRequest('Produce', { ...produceRequest('abandoned', encodeBatch(['last'])), acks: 0 })
+    const socket = connect(port, '127.0.0.1')
+    socket.write(Buffer.concat([...Array(100).fill(waiting), write]))
+    await waitUntil(async () => (await countFetches()) > before)
+    socket.destroy()
+    await waitUntil(async () => (await broker.call('GET', '/v1/topics/abandoned/records')).records.length === 1)
+    await waitUntil(async () => (await metric('naru_kafka_connections')) === 0)
+    expect(await countFetches()).toBe(before + 1)
+  }))
+
 test('a producer that floods with acks=0 is held back, and loses nothing', () =>
   underWatch('flooded', async () => {
     const request = encodeRequest('Produce', { ...produceRequest('flooded', LARGE_BATCH), acks: 0 })

@@ -147,6 +147,8 @@ export class KafkaConnection {
       if (this.#isEnding || !(await this.#read(frame, API_KEY_BYTES, false)) || this.#isEnding) return memory.end()
       // A join can wait for minutes, and for members that need this memory.
       if (!isProduce) memory.end()
+      // A closed connection can leave hundreds of fetches behind. Its writes and commits still take effect.
+      if (key === APIS.Fetch.key && this.channel.hasEnded) continue
       await (key === null ? this.#authenticateBareFrame(frame) : this.#start(frame, slices, memory))
     }
   }
