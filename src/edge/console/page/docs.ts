@@ -6,6 +6,7 @@ declare const SwaggerUIBundle: (options: Record<string, unknown>) => void
 /** The parts of Swagger UI's plugin API that this page uses. */
 interface PluginSystem {
   React: { createElement(component: unknown, props: object): unknown }
+  fn: { resolveSubtree: (spec: { paths: Record<string, unknown> }, path: string[], options: unknown) => unknown }
 }
 interface OperationsByTag {
   keys(): Iterable<string>
@@ -26,13 +27,25 @@ function splitByTag(list: unknown, { React }: PluginSystem): (props: OperationsP
   }
 }
 
+/** Hides the other paths from the resolver. It parses all that it is given whenever an operation opens, which takes seconds. */
+function resolveOnePath({ fn: { resolveSubtree } }: PluginSystem): Pick<PluginSystem, 'fn'> {
+  return {
+    fn: {
+      resolveSubtree(spec, path, options) {
+        const paths = path[0] === 'paths' ? { [path[1]]: spec.paths[path[1]] } : {}
+        return resolveSubtree({ ...spec, paths }, path, options)
+      },
+    },
+  }
+}
+
 async function show(): Promise<void> {
   const response = await fetch('openapi.json')
   const description = (await response.json()) as Record<string, unknown>
   SwaggerUIBundle({
     dom_id: '#reference',
     spec: { ...description, servers: [{ url: new URL('.', document.baseURI).href.slice(0, -1) }] },
-    plugins: [{ wrapComponents: { operations: splitByTag } }],
+    plugins: [{ wrapComponents: { operations: splitByTag } }, resolveOnePath],
     deepLinking: true,
     docExpansion: 'list',
     defaultModelsExpandDepth: 0,
