@@ -10,7 +10,14 @@ import { SmallVolume } from './small-volume.ts'
 export const MISSING_REQUIREMENT_PREFIX = 'Skipping tests: '
 
 const REPOSITORY = join(import.meta.dir, '../..')
-const BROWSER_NAMES = ['chromium', 'chromium-browser', 'google-chrome-stable', 'google-chrome']
+/** The headless shell comes first, because a full browser renders its own address bar for every context. */
+const BROWSER_NAMES = [
+  'chromium-headless-shell',
+  'chromium',
+  'chromium-browser',
+  'google-chrome-stable',
+  'google-chrome',
+]
 
 /** The checks for requirements that are more than a program on the PATH. */
 const CAPABILITIES: Readonly<Record<string, () => boolean>> = {
