@@ -18,7 +18,7 @@ const PAGE_FOLDER = 'src/edge/console/page'
 
 /** The number of steps or test files that run at once if each uses a whole core. The cap bounds their memory. */
 const BUSY_LANES = Math.min(availableParallelism(), 8)
-/** The number of files that each set of tests of the executable runs at once. These tests wait most of the time. */
+/** The number of contract test files that run at once. These tests wait most of the time. */
 const WAITING_LANES = BUSY_LANES + 1
 
 const SHOWN_CHARS_MAX = 20_000
@@ -104,6 +104,14 @@ const CORE_TESTS: Step = {
   name: tier === 'quick' ? 'unit tests of the core' : 'unit tests of the core, and simulations',
   command: [...TEST, `--parallel=${BUSY_LANES}`, '--no-isolate'],
   files: UNIT_FILES.filter(usesVirtualHost),
+  // The lanes leave no core for the helper threads of the compiler and the garbage collector.
+  env: {
+    BUN_JSC_useFTLJIT: '0',
+    BUN_JSC_numberOfGCMarkers: '1',
+    BUN_JSC_useConcurrentGC: '0',
+    BUN_JSC_largeHeapSize: '268435456',
+    MIMALLOC_PURGE_DELAY: '-1',
+  },
 }
 const OTHER_UNIT_TESTS: Step = {
   name: 'other unit tests',
@@ -152,13 +160,13 @@ const REMAINING_FILES = EXECUTABLE_FILES.filter((file) => !isContractTest(file))
 /** These tests mostly wait for elections and timeouts, so they run beside the others. */
 const CLUSTER_TESTS: Step = {
   name: 'cluster, group and soak tests',
-  command: [...TEST, `--parallel=${WAITING_LANES}`],
+  command: [...TEST, `--parallel=${BUSY_LANES}`],
   files: REMAINING_FILES.filter(dependsOnHeartbeats),
   env: EXECUTABLE_ENV,
 }
 const OTHER_TESTS: Step = {
   name: 'client, conformance and other end-to-end tests',
-  command: [...TEST, `--parallel=${WAITING_LANES}`],
+  command: [...TEST, `--parallel=${BUSY_LANES}`],
   files: REMAINING_FILES.filter((file) => !dependsOnHeartbeats(file)),
   env: EXECUTABLE_ENV,
   isLowPriority: true,
@@ -319,7 +327,7 @@ if (openApiSteps.length + contractSteps.length + remainingSteps.length > 0) {
     const openApi = runAll(openApiSteps)
     outcomes.push(
       ...(await runAll(contractSteps)),
-      ...(await runAll(remainingSteps, WAITING_LANES)),
+      ...(await runAll(remainingSteps, remainingSteps.length)),
       ...(await openApi),
     )
   }
