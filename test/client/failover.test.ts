@@ -6,6 +6,7 @@ import * as client from '../../src/client/index.ts'
 import { Admin, Consumer, KeyStore, NaruError, Producer, Worker } from '../../src/client/index.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { shuttingDownResponse } from './faulty-proxy.ts'
+import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 
 type Options = { brokers: string[]; onWarning: () => void }
 type Call = (options: Options) => Promise<unknown>
@@ -126,5 +127,5 @@ test.each([...FAULTS])(
     await Promise.all(calls.map(([name, call]) => call(options).catch((error) => failures.push(`${name}: ${error}`))))
     expect(failures).toEqual([])
   },
-  90_000,
+  TEST_TIMEOUT_MS,
 )

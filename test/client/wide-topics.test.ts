@@ -17,7 +17,7 @@ beforeAll(async () => {
   await fixture.broker.call('PUT', '/v1/topics/wide', { partitions: PARTITIONS, config: { flush: 'os' } })
   const producer = new Producer({ brokers: fixture.url })
   for (const n of VALUES) await producer.add('wide', { partition: n % PARTITIONS, key: 'k', value: n })
-  await producer.close()
+  await producer.close({ timeoutMs: Infinity })
 })
 
 afterAll(() => fixture.end())

@@ -10,6 +10,7 @@ import type { ConformanceTarget } from '../../conformance/target.ts'
 import { SqsTestClient } from '../../conformance/sqs/sqs-client.ts'
 import { BrokerProcess, createScratchFolder, runCliCombined, waitUntil } from '../../support/broker-process.ts'
 import { PushEndpoint } from '../../support/push-endpoint.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 /**
  * What is lost after the first run of the operations. `records` loses each case's topic, `delayed` also loses the
@@ -277,7 +278,7 @@ describe.each(DISASTERS)('after the loss of %s', (disaster) => {
     }
     expect((await runCliCombined('cluster', 'recover-quorum', '--accept-data-loss', '--data', data)).code).toBe(0)
     await start()
-  }, 180_000)
+  }, TEST_TIMEOUT_MS)
 
   afterAll(() => broker.kill().finally(remove))
 

@@ -9,6 +9,7 @@ import { alertName, ALERT_RULES, ALERT_RULES_PATH, renderAlertRules } from '../.
 import { HEALTH_FINDING_CATALOGUE, METRIC_ALERT_CATALOGUE } from '../../../src/core/health/index.ts'
 import { METRIC_CATALOGUE } from '../../../src/edge/metrics/catalogue.ts'
 import { testRequiring } from '../../support/requirements.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 interface AlertScenario {
   /** The values of each series in promtool notation, one sample per minute. */
@@ -267,5 +268,5 @@ testRequiring('promtool')(
     expect(await promtool('test', 'rules', path)).toBe('good')
     rmSync(folder, { recursive: true })
   },
-  60_000,
+  TEST_TIMEOUT_MS,
 )

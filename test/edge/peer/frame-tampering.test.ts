@@ -4,6 +4,7 @@
 import { expect, test } from 'bun:test'
 import { connect, createServer, type Socket } from 'node:net'
 import { waitForCondition, withPeerNodes } from './peer-rig.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const TEST_MESSAGE = 'a word that is long enough to be told from a sign of life'
 /** The mask bit of a WebSocket frame header. Only the dialer masks its frames. */
@@ -131,5 +132,5 @@ test.each(attacks)(
       }
     })
   },
-  60_000,
+  TEST_TIMEOUT_MS,
 )

@@ -14,6 +14,7 @@ import {
 import { loseAllUnsynced } from '../disk.ts'
 import { ClusterSimulation } from './cluster.ts'
 import { generateClusterSwarmConfig } from './swarm.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 class KeyReader {
   readonly offsets: number[] = []
@@ -115,5 +116,5 @@ test.each([1, 2])(
     for (const reader of readers.filter(({ isNearest }) => !isNearest))
       expect(() => reader.connect([{ ...reader.cursor[0], epoch: 0 }])).toThrow('diverged')
   },
-  60_000,
+  TEST_TIMEOUT_MS,
 )

@@ -8,6 +8,7 @@ import { randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
 import { ClusterSimulation } from './cluster.ts'
 import { generateClusterSwarmConfig } from './swarm.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const SEEDS = 30
 const SLOW_SYNC_MS = 100
@@ -76,7 +77,7 @@ test.each([
     })
     expect(levels).toEqual(levels.map(() => NEWEST_FEATURE_LEVEL))
   },
-  120_000,
+  TEST_TIMEOUT_MS,
 )
 
 test('a founding broker with a wiped disk does not form a new cluster if it cannot reach the other seed brokers', () => {

@@ -11,6 +11,7 @@ import type { QueueSettlement } from '../../../../src/core/services/queues/index
 import { loseAllUnsynced } from '../../../sim/disk-outcome.ts'
 import { SimRandom } from '../../../sim/random.ts'
 import { JOBS_QUEUE, QueueRig, type ReceivedQueueRecord, decodeDelivery } from './queue-rig.ts'
+import { TEST_TIMEOUT_MS } from '../../../support/test-timeout.ts'
 
 const SEED_COUNT = 4
 const BUG_SEARCH_SEED_COUNT = 40
@@ -146,9 +147,13 @@ class RandomQueueHistory {
   }
 }
 
-test('every queue record ends up either acknowledged or dead under random receiver failures and broker crashes', () => {
-  for (let seed = 1; seed <= SEED_COUNT; seed++) new RandomQueueHistory(seed).run()
-}, 60_000)
+test(
+  'every queue record ends up either acknowledged or dead under random receiver failures and broker crashes',
+  () => {
+    for (let seed = 1; seed <= SEED_COUNT; seed++) new RandomQueueHistory(seed).run()
+  },
+  TEST_TIMEOUT_MS,
+)
 
 test.each<[InjectedBug, string]>([
   ['ack-lapsed-lease', 'lapsed receipt'],
@@ -168,5 +173,5 @@ test.each<[InjectedBug, string]>([
       injectBug(null)
     }
   },
-  60_000,
+  TEST_TIMEOUT_MS,
 )

@@ -10,6 +10,7 @@ import { withLimits } from '../../../sim/small-limits.ts'
 import { ARCHIVE_COPY_CONFIG, ArchiveRig, HOUR_MS } from '../archive/archive-rig.ts'
 import { decodeDelivery, JOBS_QUEUE, QueueRig } from './queue-rig.ts'
 import { WorkMonitor } from '../../../../src/core/health/work-monitor.ts'
+import { TEST_TIMEOUT_MS } from '../../../support/test-timeout.ts'
 
 const SMALL_SEGMENTS = { segmentBytes: 64 * 1024, segmentMs: 5_000 }
 const REJECT = { kind: 'nack', delayMs: null, isDead: true, reason: null } as const
@@ -59,29 +60,33 @@ test.each<[TopicConfigPatch, boolean]>([
   expect(rig.describe().totals).toMatchObject({ completed: 147, lost: 0 })
 })
 
-test('a power loss at any step of a cleaning pass loses no unfinished job', () => {
-  const source = start({ keep: 'unfinished' }).put({ deadLetter: null })
-  const dead = leaveDeadJobs(source)
-  const { id } = source.broker.image.topicNamed('jobs')!
-  source.run(source.stopping())
-  let crashAt = 0
-  for (let hasCrashed = true; hasCrashed;) {
-    const rig = new QueueRig()
-    const disk = (rig.disk = source.disk.snapshot(new SimClock()))
-    rig.clock.wallOffsetMs += HOUR_MS
-    rig.start()
-    let left = ++crashAt
-    disk.onCall = ({ path }) => {
-      if (path.includes(id) && --left === 0) disk.die()
+test(
+  'a power loss at any step of a cleaning pass loses no unfinished job',
+  () => {
+    const source = start({ keep: 'unfinished' }).put({ deadLetter: null })
+    const dead = leaveDeadJobs(source)
+    const { id } = source.broker.image.topicNamed('jobs')!
+    source.run(source.stopping())
+    let crashAt = 0
+    for (let hasCrashed = true; hasCrashed;) {
+      const rig = new QueueRig()
+      const disk = (rig.disk = source.disk.snapshot(new SimClock()))
+      rig.clock.wallOffsetMs += HOUR_MS
+      rig.start()
+      let left = ++crashAt
+      disk.onCall = ({ path }) => {
+        if (path.includes(id) && --left === 0) disk.die()
+      }
+      for (let second = 0; second < 25 && !disk.isDead; second++) rig.pass(1_000)
+      hasCrashed = disk.isDead
+      rig.crash(randomPowerLossPolicy(new SimRandom(crashAt, 'power')))
+      rig.pass(25_000)
+      expect([crashAt, stored(rig), redrive(rig)]).toEqual([crashAt, dead, dead])
     }
-    for (let second = 0; second < 25 && !disk.isDead; second++) rig.pass(1_000)
-    hasCrashed = disk.isDead
-    rig.crash(randomPowerLossPolicy(new SimRandom(crashAt, 'power')))
-    rig.pass(25_000)
-    expect([crashAt, stored(rig), redrive(rig)]).toEqual([crashAt, dead, dead])
-  }
-  expect(crashAt).toBeGreaterThan(30)
-}, 120_000)
+    expect(crashAt).toBeGreaterThan(30)
+  },
+  TEST_TIMEOUT_MS,
+)
 
 test('a record stays until the second queue has finished it too', () => {
   const rig = start({ keep: 'unfinished' }).put()

@@ -19,6 +19,7 @@ import { GroupCommit } from '../../../../src/core/storage/volume/index.ts'
 import { systemClock, bunCodec, FileSystemDisk } from '../../../../src/edge/host/index.ts'
 import { buildKeyedBatch, decodeKeyedRecords } from './keyed-log-model.ts'
 import { TEST_LOG_CONFIG, EventRecorder, noopMeter } from './log-rig.ts'
+import { TEST_TIMEOUT_MS } from '../../../support/test-timeout.ts'
 
 test.each(['gzip', 'zstd'] as const)(
   'compaction keeps large %s batches compressed and retains the latest values',
@@ -73,5 +74,5 @@ test.each(['gzip', 'zstd'] as const)(
       rmSync(root, { recursive: true, force: true })
     }
   },
-  60_000,
+  TEST_TIMEOUT_MS,
 )

@@ -14,6 +14,7 @@ import {
   decodeKeyedRecords,
 } from './keyed-log-model.ts'
 import { TEST_LOG_CONFIG, TEST_LOG_FOLDER, LogRig } from './log-rig.ts'
+import { TEST_TIMEOUT_MS } from '../../../support/test-timeout.ts'
 
 const DAY_MS = 86_400_000
 const COMPACTED_CONFIG = {
@@ -355,7 +356,7 @@ test.each([
       twin.checkShape(rig, readKeyedBatches(rig.next().open()), 0)
     }
   },
-  60_000,
+  TEST_TIMEOUT_MS,
 )
 
 /** Returns true if no record remains in the offset range [`from`, `to`). */
