@@ -186,8 +186,11 @@ export const HEALTH_FINDING_CATALOGUE = {
     scope: 'topic',
     means:
       'The records of one key may be read out of order. Kafka and HTTP producers choose different partitions for the ' +
-      'same key, and Kafka consumers read the old and new partitions of a resized topic at the same time.',
-    doNext: 'If the order matters, write the topic through only one API, and read a resized topic over HTTP.',
+      'same key, and Kafka consumers read the old and new partitions of a resized topic at the same time. ' +
+      'A tombstone erases only the values in its own partition.',
+    doNext:
+      'If the order matters, write the topic through only one API, and read a resized topic over HTTP. ' +
+      'To erase a key, write its tombstone to each partition that holds it.',
     prevent: 'Give a topic a single partition if both kinds of clients write keyed records to it.',
   },
   'upgrade-unfinished': {

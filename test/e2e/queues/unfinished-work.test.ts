@@ -161,3 +161,16 @@ test('a maximum compaction lag on a topic without compaction is a warning, which
   expect(await change('PATCH', { cleanup: 'compact' })).not.toHaveProperty('warnings')
   expect(await change('PATCH', { cleanup: 'delete' })).toMatchObject(warned)
 })
+
+test.each([
+  [1, 'on', false],
+  [2, 'off', false],
+  [2, 'on', true],
+])(
+  'with %d partitions and kafkaProducers=%s, a maximum compaction lag warns of misplaced tombstones: %p',
+  async (partitions, kafkaProducers, isWarned) => {
+    const config = { cleanup: 'compact', compactionLagMsMax: 60_000, kafkaProducers }
+    const topic = await broker.call('PUT', `/v1/topics/erased-${partitions}-${kafkaProducers}`, { partitions, config })
+    expect(topic.warnings).toEqual(isWarned ? [expect.stringContaining('tombstone to each partition')] : undefined)
+  },
+)

@@ -34,18 +34,26 @@ export async function submitTopicCommand(path: ControlPathDeps, command: TopicCo
 }
 
 function findLagWarnings(broker: Broker, topic: TopicImage, changed: readonly string[]): string[] {
-  const { cleanup, compactionLagMs: min, compactionLagMsMax: max } = broker.metadataRouteOf(topic).config
+  const { config, active } = broker.metadataRouteOf(topic)
+  const { cleanup, compactionLagMs: min, compactionLagMsMax: max } = config
   if (max < 0 || !changed.some((name) => name === 'cleanup' || name.startsWith('compactionLagMs'))) return []
   if (cleanup === 'delete')
     return [
       `compactionLagMsMax has no effect, and a tombstone erases nothing, because topic "${topic.name}" is not ` +
         'compacted. With cleanup=compact, it keeps only the latest record of each key.',
     ]
-  if (max >= min) return []
-  return [
-    `compactionLagMs (${min}) overrides the shorter compactionLagMsMax (${max}), so replaced and deleted values of ` +
-      `topic "${topic.name}" stay readable for that long. Lower compactionLagMs.`,
-  ]
+  const warnings: string[] = []
+  if (max < min)
+    warnings.push(
+      `compactionLagMs (${min}) overrides the shorter compactionLagMsMax (${max}), so replaced and deleted values of ` +
+        `topic "${topic.name}" stay readable for that long. Lower compactionLagMs.`,
+    )
+  if (config.kafkaProducers === 'on' && active.length > 1)
+    warnings.push(
+      `Kafka and HTTP clients choose different partitions of topic "${topic.name}" for the same key. ` +
+        'To erase a key over HTTP, write its tombstone to each partition that holds it.',
+    )
+  return warnings
 }
 
 /** Returns the warnings about settings with which a dead-letter topic rejects copies. */
