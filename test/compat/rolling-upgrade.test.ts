@@ -8,6 +8,7 @@ import { releasedBinary } from '../support/released.ts'
 import { CLUSTER_RELEASES, type Release } from '../support/releases.ts'
 import { testRequiring } from '../support/requirements.ts'
 import { expectNothingLost, MixedLoad, PARTITIONS, TOPICS } from './mixed-load.ts'
+import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 
 const test = testRequiring('git history')
 
@@ -135,5 +136,5 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
 test.each(CLUSTER_RELEASES)(
   'loses no acknowledged record under load during a rolling upgrade from $version, a rollback of one broker and a feature level upgrade',
   upgradeFrom,
-  280_000,
+  TEST_TIMEOUT_MS,
 )

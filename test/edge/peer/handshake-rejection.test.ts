@@ -9,6 +9,7 @@ import type { RequestedPeerChannel, PeerIdentity } from '../../../src/edge/peer/
 import { PEER_FRAME_BYTES_MAX } from '../../../src/edge/peer/peer-message-assembler.ts'
 import { exchangePeerIdentities, PEER_PATH } from '../../../src/edge/peer/index.ts'
 import { TEST_CLUSTER_ID, type PeerNode, TEST_CLUSTER_SECRET, waitForCondition, withPeerNodes } from './peer-rig.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const UNKNOWN_PEER: PeerIdentity = {
   clusterId: TEST_CLUSTER_ID,
@@ -264,7 +265,7 @@ test(
       await two.end()
       await waitForCondition(() => copy.transport.upCount === 1, 20_000)
     }),
-  60_000,
+  TEST_TIMEOUT_MS,
 )
 
 test('escapes terminal control characters in a close reason from an untrusted server', async () => {

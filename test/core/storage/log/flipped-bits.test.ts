@@ -13,6 +13,7 @@ import { SimClock } from '../../../sim/clock.ts'
 import { loseAllUnsynced, SimDisk } from '../../../sim/disk.ts'
 import { SimRandom } from '../../../sim/random.ts'
 import { TEST_LOG_CONFIG, type TestDiskFactory, TEST_LOG_FOLDER, LogRig } from './log-rig.ts'
+import { TEST_TIMEOUT_MS } from '../../../support/test-timeout.ts'
 
 const ROUNDS = 14
 const FLIPS = Number(process.env.NARU_FLIPS ?? 80)
@@ -121,7 +122,7 @@ describe('log recovery after a flipped bit', () => {
       test(
         `log recovery returns no wrong value and reports any lost records after a bit flip (location: ${kind}, shutdown: ${outcome})`,
         () => flipEverywhere(journaled(bunCodec), kind, outcome, 1),
-        60_000,
+        TEST_TIMEOUT_MS,
       )
 })
 
