@@ -4,7 +4,7 @@
 import { expect } from 'bun:test'
 import { join } from 'node:path'
 import { type NaruError, Producer } from '../../src/client/index.ts'
-import { BrokerProcess, pollUntilTrue } from '../support/broker-process.ts'
+import { BrokerProcess, waitUntil } from '../support/broker-process.ts'
 import { SmallVolume } from '../support/small-volume.ts'
 import { suiteRequiring } from '../support/requirements.ts'
 
@@ -56,7 +56,7 @@ test('if the disk fills up and is freed, the producer reports each failed record
   await Promise.all(sends)
   // Retry the first record, because on a busy host loading the topic metadata can exceed the delivery timeout.
   const first = next++
-  await pollUntilTrue(Date.now() + 20_000, () => hasty.send('t', { value: { n: first } }).then(() => true))
+  await waitUntil(() => hasty.send('t', { value: { n: first } }).then(() => true))
   kept.push(first)
   await sendInGroups(hasty, 499)
   expect([kept.length, errors.length]).toEqual([1_000, 0])
@@ -74,7 +74,7 @@ test('if the disk fills up and is freed, the producer reports each failed record
 
   // The producer with the long delivery timeout retries until space is freed.
   send(patient, 500)
-  await pollUntilTrue(Date.now() + 20_000, async () => patient.metrics.retries > 0)
+  await waitUntil(async () => patient.metrics.retries > 0)
   volume.free()
   await Promise.all(sends)
   await sendInGroups(hasty, 500)

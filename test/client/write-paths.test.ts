@@ -4,7 +4,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from 'bun:test'
 import { Admin, KeyStore, Producer, Worker } from '../../src/client/index.ts'
 import { refusalToProblem } from '../../src/edge/wire/index.ts'
 import { SimRandom } from '../sim/random.ts'
-import { pollUntilTrue, runCli } from '../support/broker-process.ts'
+import { waitUntil, runCli } from '../support/broker-process.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { FaultyProxy, shuttingDownResponse } from './faulty-proxy.ts'
 
@@ -72,7 +72,7 @@ test('records with idempotency keys are compressed, overlap, and keep the order 
     const target = isIrregular ? random.pick([{}, { partition: random.int(0, 5) }]) : { key: `${value % 50}` }
     await producer.add('outbox', { ...target, value, idempotencyKey: `${value}` })
   }
-  await pollUntilTrue(Date.now() + 20_000, async () => encodings.length >= 4)
+  await waitUntil(async () => encodings.length >= 4)
   expect(encodings).toEqual(['gzip', 'gzip', 'gzip', 'gzip'])
   held.resolve()
   await producer.flush()

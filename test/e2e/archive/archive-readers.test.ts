@@ -6,7 +6,7 @@ import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { Consumer, type Transport } from '../../../src/client/index.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { createScratchFolder, pollUntilTrue, waitUntil } from '../../support/broker-process.ts'
 import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from './archived-topic.ts'
 
 const WAIT_TIMEOUT_MS = 60_000
@@ -93,7 +93,7 @@ test('leaders and followers return an ETag for archived ranges if archiveCaching
   for (const id of cluster.up) {
     const read = (from: number): Promise<Response> =>
       fetch(`${cluster.urlOf(id)}/v1/topics/t/partitions/0/batches?from=${from}&maxBytes=16KiB`)
-    await pollUntilTrue(Date.now() + 10_000, async () => (await read(0)).headers.has('etag'))
+    await waitUntil(async () => (await read(0)).headers.has('etag'))
     expect((await read(recordCount - 1)).headers.get('cache-control')).toBe('no-store')
   }
 })

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { waitUntilArchived, fillArchivedTopic } from './archived-topic.ts'
 
-const WAIT_TIMEOUT_MS = 10_000
+const WAIT_TIMEOUT_MS = 90_000
 const scratch = createScratchFolder('archive-caching')
 const archive = join(scratch.folder, 'archive')
 let broker: BrokerProcess

@@ -4,7 +4,13 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import type { ArchiveStatusView } from '../../../src/edge/api/archive/index.ts'
-import { BrokerProcess, createScratchFolder, pollUntilTrue, runCliCombined } from '../../support/broker-process.ts'
+import {
+  BrokerProcess,
+  createScratchFolder,
+  pollUntilTrue,
+  waitUntil,
+  runCliCombined,
+} from '../../support/broker-process.ts'
 import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from './archived-topic.ts'
 
 /** Returns an error response for a request, or null to serve it. `key` is empty for a listing. */
@@ -18,10 +24,10 @@ beforeAll(async () => {
   await withBroker(archived, null, async (broker) => {
     for (let round = 0; round < 3; round++) {
       await fillArchivedTopic(broker, 't', round * 500, 500)
-      await pollUntilTrue(Date.now() + 20_000, async () => recordKeys(archived).length > round)
+      await waitUntil(async () => recordKeys(archived).length > round)
     }
     await waitUntilArchived(broker, 't', 0)
-    await pollUntilTrue(Date.now() + 20_000, async () => {
+    await waitUntil(async () => {
       const [{ unarchived, pending }] = (await broker.call<ArchiveStatusView>('GET', '/v1/archive')).brokers
       archivedEnd = 1_500 - unarchived!.records
       return pending.partitions === 0 && archivedEnd >= 1_250 && archived.has('seen')

@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { FaultyProxy } from '../../client/faulty-proxy.ts'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 
 const { folder, remove } = createScratchFolder('follow')
 const followers: FollowProcess[] = []
@@ -43,7 +43,7 @@ class FollowProcess {
 
   async printed(lines: number): Promise<string[]> {
     const count = async () => this.out.split('\n').length - 1 >= lines
-    await pollUntilTrue(Date.now() + 10_000, count).catch(() => {
+    await waitUntil(count).catch(() => {
       throw new Error(`${this.out.split('\n').length - 1} lines of ${lines}; ${this.err}`)
     })
     return this.out.trimEnd().split('\n')
@@ -109,7 +109,7 @@ test('consume --follow honours --partition, --from, --limit and --tags', async (
   expect(await new FollowProcess(['parts', '--tags', 'new,other']).printed(1)).toEqual(['"tagged"'])
   const later = new FollowProcess(['parts', '--from', 'latest'])
   // The consumer skips records produced before it connects, so keep producing until it prints one.
-  await pollUntilTrue(Date.now() + 10_000, async () => {
+  await waitUntil(async () => {
     await broker.produce('parts', [{ value: 'late' }], { partition: 0 })
     return later.out !== ''
   })

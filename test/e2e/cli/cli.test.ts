@@ -10,7 +10,7 @@ import {
   BrokerProcess,
   type CliResult,
   createScratchFolder,
-  pollUntilTrue,
+  waitUntil,
   runCli,
 } from '../../support/broker-process.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
@@ -231,7 +231,7 @@ describe('CLI with a broker', () => {
       (await own.call<{ records: { value: string }[] }>('GET', '/v1/topics/lasting/records?limit=100000')).records
     try {
       await write(0, 1_000)
-      await pollUntilTrue(Date.now() + 10_000, async () => (await kept()).length > 0)
+      await waitUntil(async () => (await kept()).length > 0)
       const flags = ['--port', String(own.port)]
       await own.kill()
       await write(1_000, 2_000)
@@ -258,7 +258,7 @@ describe('CLI with a broker', () => {
       for await (const chunk of child.stdout) shown += Buffer.from(chunk).toString()
     })()
     lines.write('some line\n'.repeat(1_000))
-    await pollUntilTrue(Date.now() + 20_000, async () => /1000 records  \d+ records\/s  9.8 KiB  /.test(shown))
+    await waitUntil(async () => /1000 records  \d+ records\/s  9.8 KiB  /.test(shown))
     lines.end()
     await reading
     expect(await child.exited).toBe(0)

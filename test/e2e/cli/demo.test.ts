@@ -3,7 +3,7 @@
 import { afterAll, expect, test } from 'bun:test'
 import { mkdirSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { binaryPath, createScratchFolder, pollUntilTrue, waitUntil } from '../../support/broker-process.ts'
 import { WireClient } from '../../support/kafka/wire-client.ts'
 
 const { folder, remove } = createScratchFolder('demo')
@@ -58,7 +58,7 @@ test('demo --chaos shows a failing job and push, kills a broker and loses no rec
         () => false,
         () => true,
       )
-    await pollUntilTrue(Date.now() + 20_000, isDown)
+    await waitUntil(isDown)
   }
 })
 

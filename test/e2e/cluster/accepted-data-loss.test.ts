@@ -3,7 +3,13 @@
 import { expect, test } from 'bun:test'
 import { chownSync, lstatSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, createScratchFolder, pollUntilTrue, runCliCombined } from '../../support/broker-process.ts'
+import {
+  BrokerProcess,
+  createScratchFolder,
+  pollUntilTrue,
+  waitUntil,
+  runCliCombined,
+} from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { produceNumberedRecords, readRecordNumbers, waitUntilArchived } from '../archive/archived-topic.ts'
 
@@ -88,7 +94,7 @@ test('after recover-quorum loses the coordinator of an open transaction, the tra
     // Without the checks that follow a loss, the abort would take two intervals of one minute.
     await pollUntilTrue(Date.now() + 30_000, async () => (await survivor.readValues('t')).length > 0)
     expect(await survivor.readValues('t')).toEqual(['blocked'])
-    await pollUntilTrue(Date.now() + 10_000, async () => /transaction-end-lost\b.*aborted/.test(survivor.output))
+    await waitUntil(async () => /transaction-end-lost\b.*aborted/.test(survivor.output))
     const commit = await fetch(`${survivor.url}/v1/transactions/${transaction}/commit`, { method: 'POST' })
     expect(commit.status).toBe(404)
   }))

@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { pollUntilTrue } from '../../support/broker-process.ts'
+import { waitUntil } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 const SNAPSHOT_BYTES = 16 * 1024
@@ -34,7 +34,7 @@ test('an empty broker that joins the cluster catches up from a metadata snapshot
       rmSync(join(cluster.folder, '3'), { recursive: true })
       // A node id is bound to its data directory, so the empty broker joins with a new id.
       await cluster.startBroker(4)
-      await pollUntilTrue(Date.now() + 20_000, async () => {
+      await waitUntil(async () => {
         const view = await fetch(`${cluster.urlOf(4)}/v1/topics/changing`)
         return view.ok && ((await view.json()) as TopicView).config['retentionMs'].value === 12_345_678
       })
@@ -43,7 +43,7 @@ test('an empty broker that joins the cluster catches up from a metadata snapshot
       const firstLog = files.filter((name) => name.endsWith('.log')).toSorted()[0]
       expect(Number.parseInt(firstLog, 10)).toBeGreaterThan(1)
 
-      await pollUntilTrue(Date.now() + 20_000, async () => {
+      await waitUntil(async () => {
         const { voters } = await cluster.broker(1).call<{ voters: number[] }>('PUT', '/v1/cluster/voters/4')
         return voters.includes(4)
       })

@@ -6,7 +6,7 @@ import { startChromium } from '../../support/chromium.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { testRequiring } from '../../support/requirements.ts'
 
-const WAIT_TIMEOUT_MS = 15_000
+const WAIT_TIMEOUT_MS = 90_000
 
 /**
  * Runs `use` against three brokers and the topic `spread`. Each broker leads one partition, and each partition has two

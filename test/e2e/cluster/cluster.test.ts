@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { pollUntilTrue } from '../../support/broker-process.ts'
+import { waitUntil } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 test('at feature level 1, any broker can create, produce to and fetch from a topic, and responses name the leader', () =>
@@ -46,7 +46,7 @@ test('at feature level 1, any broker can create, produce to and fetch from a top
         const member = `${cluster.urlOf((i % 3) + 1)}/v1/groups/${group}/members/me`
         const body = JSON.stringify({ topics: [topic] })
         let code: string | undefined
-        await pollUntilTrue(Date.now() + 20_000, async () => {
+        await waitUntil(async () => {
           const joined = await fetch(member, { method: 'PUT', body, headers: { 'content-type': 'application/json' } })
           code = ((await joined.json()) as { code?: string }).code
           return joined.ok || code === 'unsupported'
@@ -154,8 +154,8 @@ test("a fourth broker replaces a dead voter, and a broker cannot join with a dup
     await cluster.startBroker(4)
     const vote = (method: string, id: number) =>
       cluster.broker(1).call<{ voters: number[] }>(method, `/v1/cluster/voters/${id}`)
-    await pollUntilTrue(Date.now() + 20_000, async () => (await vote('PUT', 4)).voters.includes(4))
-    await pollUntilTrue(Date.now() + 20_000, async () => (await vote('DELETE', 3)).voters.join() === '1,2,4')
+    await waitUntil(async () => (await vote('PUT', 4)).voters.includes(4))
+    await waitUntil(async () => (await vote('DELETE', 3)).voters.join() === '1,2,4')
     await cluster.settled(3)
 
     const refused = async (id: number, flags: readonly string[]): Promise<string> => {
@@ -170,7 +170,7 @@ test("a fourth broker replaces a dead voter, and a broker cannot join with a dup
     // The responding peer is not authenticated either, so the joining broker logs an error and retries instead of
     // exiting.
     const waiting = cluster.spawn(6, wrong)
-    await pollUntilTrue(Date.now() + 10_000, async () => waiting.output.includes('the cluster secrets differ'))
+    await waitUntil(async () => waiting.output.includes('the cluster secrets differ'))
     await waiting.kill()
     const alone = cluster.spawn(1, [...folder('other'), '--port', '0'])
     await alone.ready()

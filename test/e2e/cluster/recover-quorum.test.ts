@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { pollUntilTrue, runCliCombined } from '../../support/broker-process.ts'
+import { waitUntil, runCliCombined } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 function recover(cluster: ClusterProcesses, id: number, ...flags: readonly string[]) {
@@ -51,7 +51,7 @@ test('after recover-quorum, the surviving broker keeps its records, groups and q
 
     await Promise.all([2, 3].map((id) => cluster.startBroker(id)))
     await cluster.settled(3)
-    await pollUntilTrue(Date.now() + 20_000, async () => {
+    await waitUntil(async () => {
       const { partitions } = await call<{ partitions: { isr: number[] }[] }>('GET', '/v1/topics/t')
       return partitions[0].isr.length === 3
     })
@@ -68,7 +68,7 @@ test('after recover-quorum, former members are rejected even if they form a majo
     await cluster.broker(1).call('PUT', '/v1/topics/old-cluster', {})
     await cluster.startBroker(3)
     const rejection = 'broker 1 was removed by naru cluster recover-quorum'
-    await pollUntilTrue(Date.now() + 15_000, async () => cluster.broker(1).output.includes(rejection))
+    await waitUntil(async () => cluster.broker(1).output.includes(rejection))
     await cluster.broker(3).call('POST', '/v1/topics/t/records', { value: 'after' })
     expect(await cluster.broker(3).readValues('t')).toEqual(['before', 'after'])
     expect(await cluster.status(3)).toMatchObject({ voters: [3], brokers: [{ id: 3 }], topics: 1 })

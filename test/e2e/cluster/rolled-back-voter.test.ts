@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import { cpSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { pollUntilTrue } from '../../support/broker-process.ts'
+import { waitUntil } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 /** A block-level snapshot keeps file ids. A copy without the `origin` file is equally unrecognizable as a copy. */
@@ -27,7 +27,7 @@ async function topicNames(cluster: ClusterProcesses, id: number): Promise<string
 }
 
 function waitForLog(cluster: ClusterProcesses, id: number, text: string): Promise<void> {
-  return pollUntilTrue(Date.now() + 15_000, async () => cluster.broker(id).output.includes(text))
+  return waitUntil(async () => cluster.broker(id).output.includes(text))
 }
 
 /** Starts broker 3 and the lagging broker 2, checks that they elect no controller, and then starts broker 1. */

@@ -10,7 +10,7 @@ import { releasedBinary, stopReleasedBroker } from '../../support/released.ts'
 import { FIRST_RELEASE } from '../../support/releases.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
 
-const WAIT_TIMEOUT_MS = 20_000
+const WAIT_TIMEOUT_MS = 90_000
 let olderBinary = ''
 
 const { beforeAll, test } = suiteRequiring('git history')

@@ -1,7 +1,7 @@
 // Tests that the voter set adapts to the racks and the size of the cluster, and that health warns until it does.
 
 import { expect, test } from 'bun:test'
-import { pollUntilTrue } from '../../support/broker-process.ts'
+import { pollUntilTrue, waitUntil } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 async function findings(cluster: ClusterProcesses, id: number): Promise<{ code: string; what: string }[]> {
@@ -10,7 +10,7 @@ async function findings(cluster: ClusterProcesses, id: number): Promise<{ code: 
 }
 
 function waitForVoters(cluster: ClusterProcesses, id: number, voters: string): Promise<void> {
-  return pollUntilTrue(Date.now() + 15_000, async () => (await cluster.status(id)).voters.join() === voters)
+  return waitUntil(async () => (await cluster.status(id)).voters.join() === voters)
 }
 
 /** Retries while leaders fail over. */
@@ -60,7 +60,7 @@ test('a cluster that shrinks from three brokers to two keeps one voter', () =>
     )
     await broker.call('DELETE', '/v1/brokers/3?lost=true')
     await waitForVoters(cluster, 1, '1')
-    await pollUntilTrue(Date.now() + 15_000, async () => (await findings(cluster, 1)).length === 0)
+    await waitUntil(async () => (await findings(cluster, 1)).length === 0)
     await cluster.stop(2)
     await retryUntilSuccess(() => broker.call('POST', '/v1/topics/t/records?acks=1', { value: 1 }))
     await broker.call('PUT', '/v1/topics/later', {})

@@ -5,7 +5,7 @@
 import { $, Glob } from 'bun'
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue, waitUntil } from '../../support/broker-process.ts'
 
 const GOLDEN_FOLDER = join(import.meta.dir, 'golden/clock-ahead')
 const VALUES = ['one', 'two', 'three', 'ahead', 'after']
@@ -56,7 +56,7 @@ for (const archive of [...new Glob('*.tar.gz').scanSync(GOLDEN_FOLDER)].sort()) 
 
       const config = { retentionMs: 1_000, segmentMs: 1_000 }
       await broker.call('PATCH', '/v1/topics/t', { config })
-      await pollUntilTrue(Date.now() + 20_000, async () => (await read(broker, 'from=earliest')).length === 0)
+      await waitUntil(async () => (await read(broker, 'from=earliest')).length === 0)
       // Lengthen the retention, so that the next record cannot expire before it is read.
       await broker.call('PATCH', '/v1/topics/t', { config: { retentionMs: 3_600_000 } })
       expect(await append(broker, 'eight')).toBeGreaterThan(sixth)

@@ -5,7 +5,13 @@
 import { afterEach, beforeEach, describe, expect, test } from 'bun:test'
 import { chmodSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import {
+  binaryPath,
+  BrokerProcess,
+  createScratchFolder,
+  pollUntilTrue,
+  waitUntil,
+} from '../../support/broker-process.ts'
 
 let scratch: ReturnType<typeof createScratchFolder>
 let broker: BrokerProcess | null = null
@@ -46,7 +52,7 @@ interface Limits {
 async function fetchLimitsOverSocket(socket: Bun.Socket, said: Map<Bun.Socket, string>, host: string): Promise<Limits> {
   said.delete(socket)
   socket.write(`GET /v1/limits HTTP/1.1\r\n${host}\r\n`)
-  await pollUntilTrue(Date.now() + 20_000, async () => said.get(socket)?.trimEnd().endsWith('}') === true)
+  await waitUntil(async () => said.get(socket)?.trimEnd().endsWith('}') === true)
   return JSON.parse(said.get(socket)!.split('\r\n\r\n')[1]) as Limits
 }
 
@@ -105,7 +111,7 @@ test.skipIf(!isPosix)(
     }
     const host = `host: 127.0.0.1:${port}\r\n`
     const first = await open(`GET /healthz HTTP/1.1\r\n${host}\r\n`)
-    await pollUntilTrue(Date.now() + 20_000, async () => said.get(first)?.includes('200 OK') === true)
+    await waitUntil(async () => said.get(first)?.includes('200 OK') === true)
     const poll = `GET /v1/topics/t/partitions/0/records?from=latest&wait=60s HTTP/1.1\r\n${host}\r\n`
     const crowd: Bun.Socket[] = []
     for (let i = 0; i < CONNECTION_COUNT; i++) crowd.push(await open(poll))
@@ -115,7 +121,7 @@ test.skipIf(!isPosix)(
     const type = 'content-type: application/json\r\n'
     said.delete(first)
     first.write(`PUT /v1/topics/after HTTP/1.1\r\n${host}${type}content-length: ${body.length}\r\n\r\n${body}`)
-    await pollUntilTrue(Date.now() + 10_000, async () => said.get(first)?.includes('HTTP/1.1 201') === true)
+    await waitUntil(async () => said.get(first)?.includes('HTTP/1.1 201') === true)
     const isRefused = (socket: Bun.Socket): boolean => said.get(socket)?.startsWith('HTTP/1.1 503') === true
     const limits = await fetchLimitsOverSocket(first, said, host)
     await pollUntilTrue(
@@ -131,7 +137,7 @@ test.skipIf(!isPosix)(
     expect(crowd.filter((socket) => !isRefused(socket)).length).toBeGreaterThan(limits.connectionsMax / 2)
     // A health request on a new connection still gets a response.
     const found: unknown[] = []
-    await pollUntilTrue(Date.now() + 10_000, async () => {
+    await waitUntil(async () => {
       const response = await fetch(`${broker!.url}/v1/health`, { headers: { connection: 'close' } })
       const { findings } = (await response.json()) as { findings: { code: string; what: string }[] }
       found.push(...findings.map(({ code }) => code))
@@ -139,7 +145,7 @@ test.skipIf(!isPosix)(
     })
     expect(found).toContain('descriptors-low')
     for (const socket of [first, ...crowd]) socket.end()
-    await pollUntilTrue(Date.now() + 20_000, async () => {
+    await waitUntil(async () => {
       const response = await fetch(`${broker!.url}/healthz`, { signal: AbortSignal.timeout(1_000) })
       return response.ok
     })
@@ -205,7 +211,7 @@ describe.skipIf(process.platform !== 'linux').each(Object.keys(INCOMPLETE_REQUES
       }
       // An earlier connection with a pending long poll must not be treated as idle.
       const poll = fetch(`${url}/v1/topics/t/partitions/0/records?from=0&wait=60s`)
-      await pollUntilTrue(Date.now() + 20_000, async () => (await metric('naru_fetch_waiting')) === 1)
+      await waitUntil(async () => (await metric('naru_fetch_waiting')) === 1)
       await Promise.all(Array.from({ length: CONNECTION_COUNT }, join))
       // Bun alone would close no connection for twelve seconds. While the broker accepts and closes the idle
       // connections, it may also close a legitimate one, so these requests are retried.
@@ -220,7 +226,7 @@ describe.skipIf(process.platform !== 'linux').each(Object.keys(INCOMPLETE_REQUES
       const over = [...crowd]
       crowd.clear()
       for (const socket of over) socket.end()
-      await pollUntilTrue(Date.now() + 20_000, () => isTaken('POST', '/v1/topics/t/records', 'stored'))
+      await waitUntil(() => isTaken('POST', '/v1/topics/t/records', 'stored'))
       const { records } = (await (await poll).json()) as { records: { value: string }[] }
       expect(records.map(({ value }) => value)).toEqual(['stored'])
       expect(await broker!.stop()).toBe(0)
@@ -243,7 +249,7 @@ test.skipIf(process.platform !== 'linux')(
     const ask = async (): Promise<string> => {
       said.delete(first)
       first.write(`GET /v1/brokers/1 HTTP/1.1\r\nhost: 127.0.0.1:${port}\r\n\r\n`)
-      await pollUntilTrue(Date.now() + 10_000, async () => said.get(first)?.trimEnd().endsWith('}') === true)
+      await waitUntil(async () => said.get(first)?.trimEnd().endsWith('}') === true)
       return said.get(first)!
     }
     expect(await ask()).toContain('"memoryBytes":')

@@ -5,7 +5,7 @@
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { chmodSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 
 let scratch: ReturnType<typeof createScratchFolder>
 let data: string
@@ -66,7 +66,7 @@ test('a broker removes group and world permissions from partition files inside a
   const names = readdirSync(join(data, 'topics'), { recursive: true }) as string[]
   for (const name of names) chmodSync(join(data, 'topics', name), 0o755)
   broker = await BrokerProcess.start({ data })
-  await pollUntilTrue(Date.now() + 20_000, async () => broker!.output.includes('data-folder-tightened'))
+  await waitUntil(async () => broker!.output.includes('data-folder-tightened'))
   expect(findPathsOpenToOthers()).toEqual([])
 })
 

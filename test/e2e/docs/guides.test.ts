@@ -4,7 +4,7 @@
 import { expect } from 'bun:test'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 import { readMarkedDocSection, readDocExample, DOCUMENTATION_PAGES } from '../../support/doc-examples.ts'
 import { runShellScript, ShellRun } from '../../support/shell.ts'
 import { testRequiring } from '../../support/requirements.ts'
@@ -62,9 +62,9 @@ test('the shell consumer retries a record whose processing failed and skips none
     const loop = new ShellRun(readDocExample('group').replace('7070', String(broker.port)), folder)
     const file = join(folder, 'billed')
     const billed = (): string => (existsSync(file) ? readFileSync(file, 'utf8') : '')
-    await pollUntilTrue(Date.now() + 10_000, async () => billed().includes('rudder'))
+    await waitUntil(async () => billed().includes('rudder'))
     await broker.call('POST', '/v1/topics/orders/records', { value: 'sail' })
-    await pollUntilTrue(Date.now() + 10_000, async () => billed().includes('sail'))
+    await waitUntil(async () => billed().includes('sail'))
     await loop.end()
     expect(billed()).toBe('rudder\nsail\n')
   }))

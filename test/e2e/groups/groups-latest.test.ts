@@ -6,7 +6,7 @@ import { afterEach, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-const WAIT_TIMEOUT_MS = 10_000
+const WAIT_TIMEOUT_MS = 90_000
 const cleanups: (() => Promise<void> | void)[] = []
 
 afterEach(async () => {

@@ -5,7 +5,7 @@ import { readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { generateApiKey } from '../../../src/edge/auth/index.ts'
 import { cryptoRandom } from '../../../src/edge/host/index.ts'
-import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue, waitUntil } from '../../support/broker-process.ts'
 
 const WAIT_TIMEOUT_MS = 15_000
 const QUOTA_BYTES_PER_S = 100_000
@@ -201,7 +201,7 @@ test('a per-key quota limits that key and does not affect other keys', async () 
     await refused
     const last = (): { action: string } =>
       JSON.parse(readFileSync(join(folder, 'audit.log'), 'utf8').trim().split('\n').at(-1)!)
-    await pollUntilTrue(Date.now() + 10_000, async () => last().action === 'socket subscribe')
+    await waitUntil(async () => last().action === 'socket subscribe')
     expect(last()).toMatchObject({
       principal: `key:${small.id}`,
       address: '127.0.0.1',

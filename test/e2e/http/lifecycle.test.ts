@@ -2,7 +2,7 @@
 // responds to in-flight requests.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 
 const SECRET = 'a-payload-nobody-logs'
 
@@ -59,7 +59,7 @@ test('a broker keeps serving and shuts down cleanly after the reader of its log 
   const line = decoder.decode((await reader.read()).value)
   const port = Number(/"port":(\d+)/.exec(line)?.[1])
   const url = `http://127.0.0.1:${port}`
-  await pollUntilTrue(Date.now() + 20_000, async () => (await fetch(`${url}/readyz`)).ok)
+  await waitUntil(async () => (await fetch(`${url}/readyz`)).ok)
   expect((await fetch(`${url}/v1/topics/t/records`, { method: 'POST', body: 'kept' })).status).toBe(200)
   const holder = await Bun.file(`${scratch.folder}/lock.holder`).text()
   process.kill(Number(/\d+/.exec(holder)?.[0]), 'SIGTERM')
@@ -135,7 +135,7 @@ test('on SIGTERM, ends idle uploads promptly and reports how many records were a
   }
   const told = await upload('told', true)
   const untold = upload('untold', false)
-  await pollUntilTrue(Date.now() + 20_000, async () => (await broker.readValues('untold')).length === 2)
+  await waitUntil(async () => (await broker.readValues('untold')).length === 2)
   // `stop` rejects before the drain timeout ends, so it fails if the broker waits for the uploads.
   const stopped = broker.stop(20_000)
   const partial = { code: 'shutting-down', outcome: 'partial', accepted: 2 }

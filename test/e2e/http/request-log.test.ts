@@ -2,7 +2,7 @@
 // logged.
 
 import { expect, test } from 'bun:test'
-import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 
 interface AccessLogEntry {
   event: string
@@ -23,7 +23,7 @@ async function collectAccessLog(
     await use(broker)
     // Log lines are written in order, so wait for the line of one final request.
     await fetch(`${broker.url}/v1/last`, { headers: { 'naru-request-id': 'last' } })
-    await pollUntilTrue(Date.now() + 10_000, async () => broker.output.includes('"last"'))
+    await waitUntil(async () => broker.output.includes('"last"'))
   } finally {
     await broker.kill()
     remove()

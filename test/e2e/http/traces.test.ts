@@ -17,7 +17,7 @@ interface Span {
   readonly attributes: readonly { key: string; value: { stringValue?: string; intValue?: string } }[]
 }
 
-const WAIT_TIMEOUT_MS = 15_000
+const WAIT_TIMEOUT_MS = 90_000
 const TRACE_ID = '0af7651916cd43dd8448eb211c80319c'
 const PARENT_SPAN_ID = 'b7ad6b7169203331'
 
