@@ -31,11 +31,17 @@ const eventually = (check: () => Promise<unknown>) =>
 const write = (broker: BrokerProcess, query = '') => broker.call('POST', `/v1/topics/t/records${query}`, { value: 1 })
 
 async function receive(broker: BrokerProcess, limit = 1): Promise<string[]> {
-  const { records } = await broker.call<{ records: { receipt: string }[] }>(
-    'POST',
-    `${QUEUE}/receive?limit=${limit}&wait=1s`,
-  )
-  return records.map(({ receipt }) => receipt)
+  try {
+    const { records } = await broker.call<{ records: { receipt: string }[] }>(
+      'POST',
+      `${QUEUE}/receive?limit=${limit}&wait=1s`,
+    )
+    return records.map(({ receipt }) => receipt)
+  } catch (error) {
+    if (!String(error).includes('"code":"loading"')) throw error
+    await Bun.sleep(100)
+    return receive(broker, limit)
+  }
 }
 
 async function addJob(broker: BrokerProcess, settings: object = {}): Promise<void> {

@@ -28,11 +28,13 @@ export class GroupSteps {
 
   static async open(round: Round, name: string): Promise<GroupSteps> {
     const groupId = `${round.prefix}${name} ü/1`
+    // The topic comes first, because Kafka's coordinator learns of it later than its broker.
+    const topic = await round.createTopic(name)
     await waitUntil(async () => {
       const found = await round.client.send('FindCoordinator', { key: groupId }, 3)
       return found.errorCode === 0 && (await round.client.send('OffsetFetch', { groupId }, 7)).errorCode === 0
     })
-    return new GroupSteps(round, groupId, (await round.createTopic(name)).name)
+    return new GroupSteps(round, groupId, topic.name)
   }
 
   async join(step: string, client: WireClient, changes: Request<'JoinGroup'> = {}): Promise<Member> {

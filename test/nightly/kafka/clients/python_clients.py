@@ -112,6 +112,7 @@ async def aiokafka_produce(topic, codec, idempotent=False):
 async def aiokafka_consume(topic, group):
     async with aiokafka.AIOKafkaConsumer(topic, **SETTINGS, group_id=group, auto_offset_reset="earliest") as consumer:
         async for record in consumer:
+            await asyncio.sleep(0)  # Buffered records never yield to the heartbeat task.
             if show(record.partition, record.offset, record.key, record.value, record.headers):
                 return
 
