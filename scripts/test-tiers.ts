@@ -9,7 +9,7 @@ export const PARTS = ['static', 'unit', 'cluster', 'other', 'openapi'] as const
 export type Part = (typeof PARTS)[number]
 
 /** The default tier runs a simulation or a test of the executable only if its file took at most this long. */
-export const DEFAULT_TIER_FILE_MS_MAX = 8_000
+export const DEFAULT_TIER_FILE_MS_MAX = 5_000
 
 /**
  * Returns true if `tier` runs a test file. `durationMs` is the file's entry in test/timings.json. A file without an
