@@ -88,7 +88,7 @@ export class KeptJobClients {
   }
 
   async #work(broker: Broker): Promise<void> {
-    const receipts = await receive(broker, 10, false)
+    const receipts = await receive(broker, 10)
     if (receipts.length === 0) return
     const failure = { kind: 'nack', delayMs: MONTH_MS, isDead: this.#random.chance(0.5), reason: null } as const
     if (this.#random.chance(0.6))
@@ -111,7 +111,7 @@ export class KeptJobClients {
       // Only segments that the queue has read to their end are cleaned.
       for (const broker of brokersOf(cluster))
         cluster.finish(
-          receive(broker, 1_000, false)
+          receive(broker, 1_000)
             .then((receipts) => postpone(broker, receipts))
             .then(() => cleanUp(broker)),
         )
@@ -153,11 +153,13 @@ export function runKeptJobs(cluster: ClusterSimulation, unfinished: Set<string>,
   const drain = async (broker: Broker): Promise<void> => {
     await broker.queues.settleDead(QUEUE, 'redrive', Infinity)
     await broker.queues.retryNow(QUEUE)
-    for (let jobs; (jobs = await receive(broker, 1_000, true)).length > 0;) {
+    // A receive that also acknowledges is at most once, and leaders can still move back to their preferred brokers.
+    for (let jobs; (jobs = await receive(broker, 1_000)).length > 0;) {
       for (const { value } of jobs) {
         assertGuarantee(!finished.has(value), `L1: the finished job ${value} runs again`)
         unfinished.delete(value)
       }
+      await broker.queues.settle({ ...QUEUE, receipts: jobs, settlement: { kind: 'ack' } })
     }
   }
   repeatUntil(cluster, 'L2: every unfinished job has run', () => {
@@ -166,8 +168,8 @@ export function runKeptJobs(cluster: ClusterSimulation, unfinished: Set<string>,
   })
 }
 
-async function receive(broker: Broker, recordsMax: number, isDone: boolean) {
-  const ask = { recordsMax, bytesMax: 1 << 20, isDone, deadlineMs: broker.monotonicMs() + 50, onPark() {} }
+async function receive(broker: Broker, recordsMax: number) {
+  const ask = { recordsMax, bytesMax: 1 << 20, isDone: false, deadlineMs: broker.monotonicMs() + 50, onPark() {} }
   const delivery = await broker.queues.receive(QUEUE, ask)
   return delivery.kind === 'delivery' ? decodeDelivery(delivery) : []
 }
