@@ -200,7 +200,8 @@ export class ClusterMember {
   async changeAccess(command: AccessCommand): Promise<AccessReply | MetadataRefusal> {
     // An older controller cannot decode a grant with a newer action.
     const level = featureLevelOfGrants(command)
-    if (this.#deps.metadata.image.featureLevel < level) await this.catchUp()
+    const behind = this.#deps.metadata.image.featureLevel < level ? await this.catchUp() : null
+    if (behind !== null) return behind
     if (this.#deps.metadata.image.featureLevel < level) return { kind: 'access-refused', why: 'level-too-low' }
     return this.forwarding.submit(command)
   }

@@ -108,7 +108,9 @@ export class BackupService {
   }
 
   append(request: RestoreAppendRequest): ReturnType<RestoreTarget['append']> {
-    return this.#target.append(request)
+    if (this.#context.routes.image.topicById(request.topicId) !== null) return this.#target.append(request)
+    // An unknown topic ends the restore, so only the latest metadata may decide that.
+    return this.#checkCluster().then((refusal) => refusal ?? this.#target.append(request))
   }
 
   async #checkCluster(): Promise<BackupRefusal | null> {

@@ -2,7 +2,7 @@
 
 import { hasFeature } from '../../../core/cluster/metadata/index.ts'
 import { type ControlPathDeps, problemResponse, topicCommandReplyToResponse } from '../../http/index.ts'
-import { Problem } from '../../wire/index.ts'
+import { Problem, refusalToProblem } from '../../wire/index.ts'
 
 /**
  * Resolves to an error response, or to null if the request can proceed. The caller must have been authorized to write to
@@ -12,7 +12,8 @@ export async function prepareResultsTopic(path: ControlPathDeps, name: string): 
   const { broker } = path
   // The queue service rejects the setting.
   if (!hasFeature(broker.image, 'jobResults')) return null
-  if (broker.image.topicNamed(name)?.config.keyIndex !== 'on') await broker.member.catchUp()
+  const behind = broker.image.topicNamed(name)?.config.keyIndex === 'on' ? null : await broker.member.catchUp()
+  if (behind !== null) return problemResponse(refusalToProblem(behind))
   const topic = broker.image.topicNamed(name)
   if (topic === null) {
     let reply = await broker.submit({ kind: 'create-topic', name, config: { keyIndex: 'on' } })

@@ -2,6 +2,7 @@
 
 import type { Broker } from '../../../core/broker/index.ts'
 import { findPartition, isLastEligibleReplica, type PartitionImage } from '../../../core/cluster/metadata/index.ts'
+import { type Problem, refusalToProblem } from '../../wire/index.ts'
 import { type DiscardedView, DISCARDED_PARTITIONS_MAX } from './schemas.ts'
 
 const RESUME_POLL_INTERVAL_MS = 50
@@ -16,9 +17,9 @@ interface AffectedPartition {
 }
 
 /** Returns the partitions whose last up-to-date replica is on the broker `nodeId`. */
-export async function findLastReplicas(broker: Broker, nodeId: number): Promise<AffectedPartition[]> {
-  // If this fails, so does the operation that follows.
-  await broker.member.catchUp()
+export async function findLastReplicas(broker: Broker, nodeId: number): Promise<AffectedPartition[] | Problem> {
+  const behind = await broker.member.catchUp()
+  if (behind !== null) return refusalToProblem(behind)
   const found: AffectedPartition[] = []
   await broker.inSlices(broker.image.topics(), ({ name, partitions }) => {
     for (const before of partitions)

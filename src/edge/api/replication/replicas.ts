@@ -363,6 +363,7 @@ async function forgetBroker(
 ): Promise<Response> {
   const { lost: isLost, acceptDataLoss } = query
   const affected = acceptDataLoss ? await findLastReplicas(broker, address.broker) : []
+  if (affected instanceof Problem) return problemResponse(affected)
   const reply = await broker.member.operate({ kind: 'forget-broker', nodeId: address.broker, isLost, acceptDataLoss })
   if (reply.kind !== 'forgotten') return problemResponse(controllerReplyToProblem(reply))
   const discarded = await describeDiscarded(broker, reply.nodeId, affected)
@@ -374,6 +375,7 @@ async function replace({ broker }: ControlPathDeps, { address, body }: ControlRe
   if (given instanceof Problem) return problemResponse(given)
   const acceptDataLoss = given.acceptDataLoss === true
   const affected = acceptDataLoss ? await findLastReplicas(broker, address.broker) : []
+  if (affected instanceof Problem) return problemResponse(affected)
   const reply = await replaceBroker(broker.member, () => broker.image, address.broker, acceptDataLoss)
   if (reply.kind === 'forgotten') {
     const discarded = await describeDiscarded(broker, reply.nodeId, affected)

@@ -178,7 +178,8 @@ async function rotateWebhook(
 /** Returns an error if the cluster's feature level is too low for a setting of level 7, otherwise null. */
 async function requireLevel7({ broker }: ControlPathDeps, setting: string): Promise<Problem | null> {
   const needed = FEATURE_LEVELS.webhookOptions
-  if (broker.image.featureLevel < needed) await broker.member.catchUp()
+  const behind = broker.image.featureLevel < needed ? await broker.member.catchUp() : null
+  if (behind !== null) return refusalToProblem(behind)
   const { featureLevel } = broker.image
   if (featureLevel >= needed) return null
   const detail =
@@ -222,7 +223,8 @@ async function submit({ broker }: ControlPathDeps, command: WebhookCommand): Pro
     return problemResponse(new Problem('invalid', detail, { name: command.name.slice(0, 256) }))
   }
   // An older controller does not respond to a command that it does not know.
-  if (!hasFeature(broker.image, 'webhooks')) await broker.member.catchUp()
+  const behind = hasFeature(broker.image, 'webhooks') ? null : await broker.member.catchUp()
+  if (behind !== null) return problemResponse(refusalToProblem(behind))
   if (!hasFeature(broker.image, 'webhooks')) return refusalResponse('level-too-low', command.topic)
   const reply = await broker.member.changeWebhook(command)
   if (reply.kind === 'webhook') return reply.webhook

@@ -116,8 +116,8 @@ export async function authorizeRecordCopyToTopics(
     )
   if (denied !== null || mayNotCreate() === null) return denied
   // The topic may have just been created through another broker.
-  await broker.member.catchUp()
-  return mayNotCreate()
+  const behind = await broker.member.catchUp()
+  return behind === null ? mayNotCreate() : refusalToProblem(behind)
 }
 
 /** Returns a response that describes the topic's current state. */
