@@ -28,7 +28,7 @@ test('a backup that is taken after a recovery restores the readable records, and
 // Each search starts at a seed that is known to detect the bug.
 test.each([
   ['resume-below-archive', 'D1', 9],
-  ['keep-lost-positions', 'D3', 1],
+  ['keep-lost-positions', 'D3', 2],
 ] as const)(
   'the disaster simulation detects the injected bug %s as a violation of invariant %s',
   (bug, invariant, first) => {

@@ -77,7 +77,11 @@ test('a full idempotency key table evicts its oldest entries and reports up to w
 
 function filledTable(pool: IdempotencyKeyPool, topic: string, count: number): IdempotencyKeys {
   const table = new IdempotencyKeys(new IdempotencyKeyBudget(pool, topic))
-  for (let key = 0; key < count; key++) table.apply(entryOf(key, 0), 1, key, 0, EXPIRY_MS)
+  for (let key = 0; key < count; key++) {
+    // Thousands of colliding hashes would take quadratic time.
+    const keyHash = Bun.MD5.hash(String(key))
+    table.apply({ ...entryOf(key, 0), keyHash }, 1, key, 0, EXPIRY_MS)
+  }
   return table
 }
 
