@@ -137,7 +137,8 @@ const TOPIC_COMMANDS = {
     removedTags: optional(listOf(isText, limits.SQS_TAGS_MAX)),
     move: optional(isSqsMoveTask),
   },
-  'delete-topic': { name: isText },
+  /** With `id` (feature level 9), a later topic of the same name is not deleted. */
+  'delete-topic': { name: isText, id: optional(isTopicIdField) },
   'add-partitions': {
     name: isText,
     /** The desired number of active partitions. */

@@ -8,6 +8,7 @@ import {
 } from '../../../core/cluster/metadata/index.ts'
 import { Failure, SUCCESS } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
+import { topicFailure } from '../protocol/refusals.ts'
 import { type Call, distinctBy } from './call.ts'
 import { findTopic } from './leaders.ts'
 import { changeTopic } from './topic-changes.ts'
@@ -151,7 +152,7 @@ async function alterResources<Setting extends GivenSetting>(
   call: Call,
   changesOf: (configs: Setting[], topic: TopicImage) => GivenSetting[] | Failure,
 ): Promise<KafkaResponse<'AlterConfigs'>> {
-  await call.context.gate.awaitLatestAccess()
+  const behind = await call.broker.member.catchUp()
   const alter = async ({
     resourceType,
     resourceName: name,
@@ -161,6 +162,7 @@ async function alterResources<Setting extends GivenSetting>(
       return new Failure('INVALID_REQUEST', 'Only the settings of topics can be changed')
     if (distinctBy(configs, (one) => one.name).length < configs.length)
       return new Failure('INVALID_REQUEST', 'The request has a setting more than once')
+    if (behind !== null) return topicFailure(behind)
     const topic = findTopic(call, 'alter', name)
     if (topic instanceof Failure) return topic
     const changes = changesOf(configs, topic)

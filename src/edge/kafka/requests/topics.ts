@@ -71,8 +71,9 @@ export async function createPartitions(
   request: KafkaRequest<'CreatePartitions'>,
   call: Call,
 ): Promise<KafkaResponse<'CreatePartitions'>> {
-  await call.context.gate.awaitLatestAccess()
+  const behind = await call.broker.member.catchUp()
   const grow = async ({ name, count, assignments }: (typeof request.topics)[number]): Promise<TopicImage | Failure> => {
+    if (behind !== null) return topicFailure(behind)
     const topic = findTopic(call, 'alter', name)
     if (topic instanceof Failure) return topic
     if (count <= topic.nextPartition) return topicFailure({ kind: 'cannot-shrink', topic, given: count })
@@ -95,16 +96,16 @@ export async function deleteTopics(
   request: KafkaRequest<'DeleteTopics'>,
   call: Call,
 ): Promise<KafkaResponse<'DeleteTopics'>> {
-  // With stale metadata, the UUID of a deleted topic would lead to its successor of the same name.
-  await call.context.gate.awaitLatestAccess()
+  const behind = await call.broker.member.catchUp()
   const named = [...request.topics, ...request.topicNames.map((name) => ({ name, topicId: NO_UUID }))]
   const responses = await call.mapConcurrently(named, async (given) => {
     if ((given.name === null) === (given.topicId === NO_UUID))
       return { ...given, ...new Failure('INVALID_REQUEST', 'Give either the name or the id of the topic') }
+    if (behind !== null) return { ...given, ...topicFailure(behind) }
     const topic =
       given.name === null ? findTopicByUuid(call, 'delete', given.topicId) : findTopic(call, 'delete', given.name)
     if (topic instanceof Failure) return { ...given, ...topic }
-    const reply = await call.broker.submit({ kind: 'delete-topic', name: topic.name })
+    const reply = await call.broker.submit({ kind: 'delete-topic', name: topic.name, id: topic.id })
     if (reply.kind !== 'deleted') return { ...given, ...topicFailure(reply) }
     call.auditChange({ topic: topic.name })
     return { name: topic.name, topicId: uuidOfTopic(topic.id) }

@@ -217,6 +217,7 @@ export function decideDeleteTopic(
 ): TopicDecision {
   const topic = findTopic(image, command.name)
   if ('kind' in topic) return refused(topic)
+  if (command.id !== undefined && command.id !== topic.id) return refused({ kind: 'unknown-topic', name: topic.name })
   return {
     records: [{ kind: 'topic-deleted', id: topic.id, name: topic.name, deletedAt: now }],
     reply: { kind: 'deleted', topic },
