@@ -587,7 +587,7 @@ const LAYERS: readonly Layer[] = [
     },
   },
   {
-    'edge/api/schedules': {
+    'edge/frontends/api/schedules': {
       summary: 'Routes for delayed records and recurring schedules',
       imports: [
         'core/foundation/base',
@@ -605,17 +605,17 @@ const LAYERS: readonly Layer[] = [
       ],
       packages: ['@hono/zod-openapi'],
     },
-    'edge/api/archive': {
+    'edge/frontends/api/archive': {
       summary: 'Routes for archive status and restore',
       imports: ['core/foundation/ports', 'core/services/archive', 'edge/wire', 'edge/http'],
       packages: ['@hono/zod-openapi'],
     },
-    'edge/api/backup': {
+    'edge/frontends/api/backup': {
       summary: 'Routes for backup and restore',
       imports: ['core/foundation/base', 'core/services/backup', 'edge/wire', 'edge/http'],
       packages: ['@hono/zod-openapi'],
     },
-    'edge/api/admin': {
+    'edge/frontends/api/admin': {
       summary: 'Routes for topics, the cluster, access, health and statistics',
       imports: [
         'core/foundation/base',
@@ -632,7 +632,7 @@ const LAYERS: readonly Layer[] = [
     },
   },
   {
-    'edge/api/records': {
+    'edge/frontends/api/records': {
       summary: 'Routes that produce and fetch records',
       imports: [
         'core/foundation/base',
@@ -647,11 +647,11 @@ const LAYERS: readonly Layer[] = [
         'edge/wire',
         'edge/auth',
         'edge/http',
-        'edge/api/schedules',
+        'edge/frontends/api/schedules',
       ],
       packages: ['@hono/zod-openapi', 'node'],
     },
-    'edge/api/replication': {
+    'edge/frontends/api/replication': {
       summary: 'Routes for brokers, replica placement and verification',
       imports: [
         'core/cluster/metadata',
@@ -661,13 +661,13 @@ const LAYERS: readonly Layer[] = [
         'core/broker',
         'edge/wire',
         'edge/http',
-        'edge/api/admin',
+        'edge/frontends/api/admin',
       ],
       packages: ['@hono/zod-openapi'],
     },
   },
   {
-    'edge/api/webhooks': {
+    'edge/frontends/api/webhooks': {
       summary: 'Routes that manage inbound webhooks and receive their deliveries',
       imports: [
         'core/foundation/base',
@@ -681,11 +681,11 @@ const LAYERS: readonly Layer[] = [
         'edge/wire',
         'edge/auth',
         'edge/http',
-        'edge/api/admin',
+        'edge/frontends/api/admin',
       ],
       packages: ['@hono/zod-openapi', 'node'],
     },
-    'edge/api/queues': {
+    'edge/frontends/api/queues': {
       summary: 'Routes for queues',
       imports: [
         'core/foundation/base',
@@ -697,11 +697,11 @@ const LAYERS: readonly Layer[] = [
         'edge/auth',
         'edge/outbound',
         'edge/http',
-        'edge/api/records',
+        'edge/frontends/api/records',
       ],
       packages: ['@hono/zod-openapi'],
     },
-    'edge/api/groups': {
+    'edge/frontends/api/groups': {
       summary: 'Routes for consumer groups',
       imports: [
         'core/foundation/base',
@@ -713,13 +713,13 @@ const LAYERS: readonly Layer[] = [
         'edge/wire',
         'edge/auth',
         'edge/http',
-        'edge/api/records',
+        'edge/frontends/api/records',
       ],
       packages: ['@hono/zod-openapi'],
     },
   },
   {
-    'edge/api/sqs': {
+    'edge/frontends/sqs': {
       summary: 'The Amazon SQS API',
       imports: [
         'core/foundation/base',
@@ -735,12 +735,12 @@ const LAYERS: readonly Layer[] = [
         'edge/wire',
         'edge/auth',
         'edge/http',
-        'edge/api/schedules',
-        'edge/api/queues',
+        'edge/frontends/api/schedules',
+        'edge/frontends/api/queues',
       ],
       packages: ['node'],
     },
-    'edge/api/transactions': {
+    'edge/frontends/api/transactions': {
       summary: 'Routes for transactions',
       imports: [
         'core/foundation/base',
@@ -752,8 +752,8 @@ const LAYERS: readonly Layer[] = [
         'edge/wire',
         'edge/auth',
         'edge/http',
-        'edge/api/records',
-        'edge/api/groups',
+        'edge/frontends/api/records',
+        'edge/frontends/api/groups',
       ],
       packages: ['@hono/zod-openapi'],
     },
@@ -764,7 +764,7 @@ const LAYERS: readonly Layer[] = [
       imports: [],
       packages: ['node'],
     },
-    'edge/kafka': {
+    'edge/frontends/kafka': {
       summary: 'The optional listener for Kafka clients',
       imports: [
         'core/foundation/base',
@@ -787,7 +787,7 @@ const LAYERS: readonly Layer[] = [
       ],
       packages: ['node', 'hash-wasm', 'hysnappy', 're2js'],
     },
-    'edge/subscriptions': {
+    'edge/frontends/subscriptions': {
       summary: 'Delivery over WebSockets and server-sent events',
       imports: [
         'core/foundation/base',
@@ -805,10 +805,10 @@ const LAYERS: readonly Layer[] = [
         'edge/wire',
         'edge/auth',
         'edge/http',
-        'edge/api/schedules',
-        'edge/api/groups',
-        'edge/api/transactions',
-        'edge/api/queues',
+        'edge/frontends/api/schedules',
+        'edge/frontends/api/groups',
+        'edge/frontends/api/transactions',
+        'edge/frontends/api/queues',
       ],
       packages: ['@hono/zod-openapi'],
     },
@@ -827,18 +827,18 @@ const LAYERS: readonly Layer[] = [
         'edge/console',
         'edge/auth',
         'edge/http',
-        'edge/api/schedules',
-        'edge/api/records',
-        'edge/api/groups',
-        'edge/api/transactions',
-        'edge/api/queues',
-        'edge/api/archive',
-        'edge/api/backup',
-        'edge/api/admin',
-        'edge/api/replication',
-        'edge/api/webhooks',
-        'edge/api/sqs',
-        'edge/subscriptions',
+        'edge/frontends/api/schedules',
+        'edge/frontends/api/records',
+        'edge/frontends/api/groups',
+        'edge/frontends/api/transactions',
+        'edge/frontends/api/queues',
+        'edge/frontends/api/archive',
+        'edge/frontends/api/backup',
+        'edge/frontends/api/admin',
+        'edge/frontends/api/replication',
+        'edge/frontends/api/webhooks',
+        'edge/frontends/sqs',
+        'edge/frontends/subscriptions',
         'edge/documents',
       ],
       packages: ['@hono/zod-openapi', 'hono', 'node'],
@@ -863,8 +863,8 @@ const LAYERS: readonly Layer[] = [
         'edge/auth',
         'edge/http',
         'edge/outbound',
-        'edge/kafka',
-        'edge/subscriptions',
+        'edge/frontends/kafka',
+        'edge/frontends/subscriptions',
         'edge/server',
         'edge/peer',
         'edge/metrics',
@@ -888,14 +888,14 @@ const LAYERS: readonly Layer[] = [
         'edge/wire',
         'client',
         'edge/auth',
-        'edge/api/schedules',
-        'edge/api/groups',
-        'edge/api/transactions',
-        'edge/api/queues',
-        'edge/api/archive',
-        'edge/api/backup',
-        'edge/api/replication',
-        'edge/api/webhooks',
+        'edge/frontends/api/schedules',
+        'edge/frontends/api/groups',
+        'edge/frontends/api/transactions',
+        'edge/frontends/api/queues',
+        'edge/frontends/api/archive',
+        'edge/frontends/api/backup',
+        'edge/frontends/api/replication',
+        'edge/frontends/api/webhooks',
         'edge/node',
       ],
       packages: ['@hono/zod-openapi', 'bun', 'commander', 'node', 'yaml', GENERATED_CLIENT],
@@ -1026,7 +1026,7 @@ export function checkTree(tree: Tree): string[] {
 /** Returns the module that contains `path`, which is relative to `src`. */
 export function findModule(path: string): string | undefined {
   const parts = path.replace(/\.tsx?$/, '').split('/')
-  return [3, 2, 1].map((depth) => parts.slice(0, depth).join('/')).find((name) => MODULES.has(name))
+  return [4, 3, 2, 1].map((depth) => parts.slice(0, depth).join('/')).find((name) => MODULES.has(name))
 }
 
 function packageName(specifier: string): string {

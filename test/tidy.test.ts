@@ -172,8 +172,12 @@ describe('layers', () => {
     ['core/broker/a.ts', "const { Hono } = await import('hono')", 'may not use the package hono'],
     ['edge/wire/a.ts', "import { a } from '../http/index.ts'", 'may not import edge/http'],
     ['edge/server/a.ts', "import 'prom-client'", 'may not use the package prom-client'],
-    ['edge/api/records/a.ts', "import { a } from '../groups/index.ts'", 'may not import edge/api/groups'],
-    ['edge/api/groups/a.ts', "import { a } from '../records/b.ts'", 'through its entry point'],
+    [
+      'edge/frontends/api/records/a.ts',
+      "import { a } from '../groups/index.ts'",
+      'may not import edge/frontends/api/groups',
+    ],
+    ['edge/frontends/api/groups/a.ts', "import { a } from '../records/b.ts'", 'through its entry point'],
     [
       'core/services/queues/machine/a.ts',
       "import type { A } from '../../../cluster/metadata/index.ts'",
@@ -181,7 +185,7 @@ describe('layers', () => {
     ],
     ['core/services/queues/machine/a.ts', "import type { A } from '../b.ts'", 'a state machine may import only'],
     ['core/thing/a.ts', '', 'not in any module'],
-    ['edge/api/thing/a.ts', '', 'not in any module'],
+    ['edge/frontends/api/thing/a.ts', '', 'not in any module'],
   ])('rejects %s containing "%s"', (path, source, reason) => {
     expect(checkImports(path, source)).toEqual([expect.stringContaining(reason)])
   })
@@ -228,7 +232,7 @@ describe('layers', () => {
     const readme = readText('src/README.md')
     expect(readme).toContain('| `core/storage/log` |')
     expect(readme, 'run bun scripts/layers.ts --write').toBe(withModuleTable(readme))
-    expect(withModuleTable('<!-- modules -->\n\n<!-- /modules -->')).toContain('| `edge/api/queues` |')
+    expect(withModuleTable('<!-- modules -->\n\n<!-- /modules -->')).toContain('| `edge/frontends/api/queues` |')
   })
 })
 

@@ -4,7 +4,11 @@
 // send.
 
 import { OpenAPIHono, z } from '@hono/zod-openapi'
-import { clientOpSchemas, ServerSentEventSchema, ServerMessageSchema } from '../../src/edge/subscriptions/index.ts'
+import {
+  clientOpSchemas,
+  ServerSentEventSchema,
+  ServerMessageSchema,
+} from '../../src/edge/frontends/subscriptions/index.ts'
 import { PUSH_INTRODUCTION, asyncApiTags, WEBSOCKET_PROTOCOL_DESCRIPTION } from './introductions.ts'
 import { brokerMessageDocs, clientMessageDocs, type MessageDocsByName, streamEventDocs } from './messages.ts'
 

@@ -1,6 +1,6 @@
 // OpenAPI definitions of the request headers of the record routes.
 
-import { ReceiverNameSchema } from '../../src/edge/api/queues/index.ts'
+import { ReceiverNameSchema } from '../../src/edge/frontends/api/queues/index.ts'
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../src/core/foundation/base/index.ts'
 import type { QueryParameter } from '../../src/edge/http/index.ts'

@@ -12,21 +12,21 @@ import {
   PartitionReadStartSchema,
   PartitionStartPositionSchema,
 } from '../../src/edge/wire/index.ts'
-import { ServerSentEventSchema } from '../../src/edge/subscriptions/index.ts'
-import { GroupPollResponseSchema, POLL_QUERY } from '../../src/edge/api/groups/index.ts'
+import { ServerSentEventSchema } from '../../src/edge/frontends/subscriptions/index.ts'
+import { GroupPollResponseSchema, POLL_QUERY } from '../../src/edge/frontends/api/groups/index.ts'
 import {
   PEEK_QUERY,
   RECEIVE_QUERY,
   QueueReceiveRequestSchema,
   UnacknowledgedRecordsSchema,
   QueueReceiveResponseSchema,
-} from '../../src/edge/api/queues/index.ts'
-import { WebhookDeliverySchema } from '../../src/edge/api/webhooks/index.ts'
+} from '../../src/edge/frontends/api/queues/index.ts'
+import { WebhookDeliverySchema } from '../../src/edge/frontends/api/webhooks/index.ts'
 import {
   ATOMIC_PRODUCE_QUERY,
   AtomicProduceResponseSchema,
   AtomicProduceRequestSchema,
-} from '../../src/edge/api/transactions/index.ts'
+} from '../../src/edge/frontends/api/transactions/index.ts'
 import {
   BATCH_FETCH_QUERY,
   BATCH_PRODUCE_QUERY,
@@ -41,7 +41,7 @@ import {
   SEARCH_QUERY,
   STREAM_QUERY,
   TOPICS_QUERY,
-} from '../../src/edge/api/records/index.ts'
+} from '../../src/edge/frontends/api/records/index.ts'
 import {
   eventStreamHeaders,
   idempotencyKeyHeader,

@@ -1,7 +1,7 @@
 // The reference page for the Kafka listener, with the table of its differences from Apache Kafka.
 
-import { APIS } from '../../src/edge/kafka/protocol/messages.gen.ts'
-import { MAPPED_SETTINGS } from '../../src/edge/kafka/requests/topic-settings.ts'
+import { APIS } from '../../src/edge/frontends/kafka/protocol/messages.gen.ts'
+import { MAPPED_SETTINGS } from '../../src/edge/frontends/kafka/requests/topic-settings.ts'
 import { inlineCode, joinMarkdownBlocks, markdownTable } from './markdown.ts'
 
 interface KafkaDifference {

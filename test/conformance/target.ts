@@ -32,7 +32,7 @@ import {
 } from '../../src/edge/metrics/index.ts'
 import type { ServerConnectionControls } from '../../src/edge/http/index.ts'
 import { startMonitoring } from '../../src/edge/node/monitoring.ts'
-import { PushServer, type PushServerOptions } from '../../src/edge/subscriptions/index.ts'
+import { PushServer, type PushServerOptions } from '../../src/edge/frontends/subscriptions/index.ts'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 

@@ -2,7 +2,7 @@
 
 import type { Config } from '../config.ts'
 import type { TlsCertificateStore } from '../host/index.ts'
-import type { KafkaListener } from '../kafka/index.ts'
+import type { KafkaListener } from '../frontends/kafka/index.ts'
 import { isLoopback } from '../peer/index.ts'
 import { NON_RETRYABLE_STARTUP_ERROR_OPTIONS, StartupError } from './startup-error.ts'
 
@@ -19,7 +19,7 @@ export async function openKafkaPort(
       NON_RETRYABLE_STARTUP_ERROR_OPTIONS,
     )
   }
-  const { KafkaListener } = await import('../kafka/index.ts')
+  const { KafkaListener } = await import('../frontends/kafka/index.ts')
   try {
     return new KafkaListener({ host, port, tls: certificates && (() => certificates.serverTls) })
   } catch (error) {

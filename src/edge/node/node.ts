@@ -42,9 +42,9 @@ import {
   registerProcessMetrics,
 } from '../metrics/index.ts'
 import { ADDRESS_BOOK_FILES, PEER_PATH } from '../peer/index.ts'
-import type { KafkaListener } from '../kafka/index.ts'
+import type { KafkaListener } from '../frontends/kafka/index.ts'
 import { createNetworkPushSender } from '../outbound/index.ts'
-import { PushServer, type PushServerOptions } from '../subscriptions/index.ts'
+import { PushServer, type PushServerOptions } from '../frontends/subscriptions/index.ts'
 import { type ClusterConnection, type ClusterConnectionHooks, connectToCluster } from './cluster-connection.ts'
 import {
   loadAdminKey,

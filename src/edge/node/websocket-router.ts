@@ -1,4 +1,4 @@
-// Routes each WebSocket to edge/subscriptions if it belongs to a client, or to edge/peer if it belongs to another broker. The
+// Routes each WebSocket to edge/frontends/subscriptions if it belongs to a client, or to edge/peer if it belongs to another broker. The
 // port opens before those handlers exist, and no request is upgraded until its handler is registered.
 
 import type { Clock } from '../../core/foundation/ports/index.ts'
@@ -10,7 +10,7 @@ import {
   type PeerUpgradeServer,
   upgradePeerRequest,
 } from '../peer/index.ts'
-import { type PushServer, type PushSocketData, createWebSocketSettings } from '../subscriptions/index.ts'
+import { type PushServer, type PushSocketData, createWebSocketSettings } from '../frontends/subscriptions/index.ts'
 import { Problem } from '../wire/index.ts'
 
 type RawSocket = Bun.ServerWebSocket<PushSocketData | PeerSocketData>

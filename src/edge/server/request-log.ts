@@ -4,7 +4,7 @@
 // `<broker>-<start>-<number>`. Other successful requests get none, to avoid the overhead.
 
 import type { EventLogger } from '../../core/foundation/ports/index.ts'
-import { redactWebhookUrl } from '../api/webhooks/index.ts'
+import { redactWebhookUrl } from '../frontends/api/webhooks/index.ts'
 import type { Config } from '../config.ts'
 import type { HttpRequestContext } from '../http/index.ts'
 import type { RouteMatch } from './route.ts'

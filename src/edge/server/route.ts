@@ -14,7 +14,7 @@ import type {
   DataPathDeps,
   PushUpgradeHandler,
 } from '../http/index.ts'
-import type { SqsApi } from '../api/sqs/index.ts'
+import type { SqsApi } from '../frontends/sqs/index.ts'
 import type { Problem } from '../wire/index.ts'
 import type { DataEndpoint } from './data-endpoints.ts'
 

@@ -23,22 +23,26 @@ import {
   settingsOperations,
   statsOperations,
   topicListOperations,
-} from '../api/admin/index.ts'
-import { brokerOperations, replicaOperations, topicVerificationOperations } from '../api/replication/index.ts'
+} from '../frontends/api/admin/index.ts'
+import { brokerOperations, replicaOperations, topicVerificationOperations } from '../frontends/api/replication/index.ts'
 import { createControlHandler } from './control.ts'
 import {
   groupOffsetOperations,
   groupOperations,
   groupListOperations,
   handleGroupMemberPoll,
-} from '../api/groups/index.ts'
-import { archiveOperations } from '../api/archive/index.ts'
-import { backupOperations } from '../api/backup/index.ts'
+} from '../frontends/api/groups/index.ts'
+import { archiveOperations } from '../frontends/api/archive/index.ts'
+import { backupOperations } from '../frontends/api/backup/index.ts'
 import { monitoringOperations } from './operations.ts'
-import { queueOperations, queueStatsOperation, peekQueue, receiveFromQueue } from '../api/queues/index.ts'
-import { cronOperations, scheduledRecordOperations } from '../api/schedules/index.ts'
-import { transactionOperations, produceToTopicsAtomically } from '../api/transactions/index.ts'
-import { receiveWebhookDelivery, webhookOperations, webhookRejectionOperation } from '../api/webhooks/index.ts'
+import { queueOperations, queueStatsOperation, peekQueue, receiveFromQueue } from '../frontends/api/queues/index.ts'
+import { cronOperations, scheduledRecordOperations } from '../frontends/api/schedules/index.ts'
+import { transactionOperations, produceToTopicsAtomically } from '../frontends/api/transactions/index.ts'
+import {
+  receiveWebhookDelivery,
+  webhookOperations,
+  webhookRejectionOperation,
+} from '../frontends/api/webhooks/index.ts'
 import { dataEndpoints, type DataOperationId } from './data-endpoints.ts'
 import { runbookResponse, runbookPaths } from './runbooks.ts'
 import type { ServedDocumentName } from '../documents/index.ts'
@@ -56,7 +60,7 @@ import {
   listRecordKeys,
   putRecordKey,
   readRecordKey,
-} from '../api/records/index.ts'
+} from '../frontends/api/records/index.ts'
 import type { RouteContext, Route } from './route.ts'
 
 type RouteBinding = Omit<Route, 'method' | 'path' | 'operation'>

@@ -8,7 +8,7 @@
 import { InvariantViolationError } from '../../core/foundation/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import type { EventLogger, Meter } from '../../core/foundation/ports/index.ts'
-import { convertUnavailableResponse, isSqsRequest } from '../api/sqs/index.ts'
+import { convertUnavailableResponse, isSqsRequest } from '../frontends/sqs/index.ts'
 import type { Config } from '../config.ts'
 import { type LimitsView, Problem } from '../wire/index.ts'
 import { urlPathStartIndex } from './router.ts'

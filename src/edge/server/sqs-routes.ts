@@ -1,7 +1,7 @@
 // Matches requests to the SQS API. They are not in the route table, because their headers identify them. The SQS API
 // authorizes them itself.
 
-import { isSqsRequest } from '../api/sqs/index.ts'
+import { isSqsRequest } from '../frontends/sqs/index.ts'
 import type { RequestHeaderMap, RouteLabel } from '../http/index.ts'
 import type { RouteMatch } from './route.ts'
 import { EMPTY_ADDRESS } from './router.ts'

@@ -2,7 +2,7 @@
 // requests.
 
 import { expect, test } from 'bun:test'
-import { ServerSentEventSchema } from '../../../src/edge/subscriptions/index.ts'
+import { ServerSentEventSchema } from '../../../src/edge/frontends/subscriptions/index.ts'
 import { uniqueTopicName, sendGet, sendPost } from '../client.ts'
 import { forEachTarget, type ConformanceTarget } from '../target.ts'
 

@@ -1,4 +1,4 @@
-// Inbound webhooks. test/edge/api/webhook-signatures.test.ts checks the schemes against the senders' own libraries.
+// Inbound webhooks. test/edge/frontends/api/webhook-signatures.test.ts checks the schemes against the senders' own libraries.
 
 import { expect, test } from 'bun:test'
 import { createHmac } from 'node:crypto'

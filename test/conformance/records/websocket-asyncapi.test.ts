@@ -10,7 +10,7 @@ import { forEachTarget, type ConformanceTarget } from '../target.ts'
 
 /**
  * Messages that are sent only at shutdown or with the 15 s heartbeat. They are covered by the last test below and by
- * the virtual-time tests of edge/subscriptions.
+ * the virtual-time tests of edge/frontends/subscriptions.
  */
 const RARE_MESSAGES = ['drain', 'position']
 

@@ -3,7 +3,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import type { ArchiveStatusView } from '../../../src/edge/api/archive/index.ts'
+import type { ArchiveStatusView } from '../../../src/edge/frontends/api/archive/index.ts'
 import {
   BrokerProcess,
   createScratchFolder,

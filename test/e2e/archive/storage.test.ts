@@ -3,7 +3,7 @@
 import { expect } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { ArchiveStatusView } from '../../../src/edge/api/archive/index.ts'
+import type { ArchiveStatusView } from '../../../src/edge/frontends/api/archive/index.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { fakeClockEnvironment } from '../../support/fake-time.ts'
 import { suiteRequiring, testRequiring } from '../../support/requirements.ts'

@@ -3,7 +3,7 @@
 import { closeSync, openSync, readdirSync, readFileSync, writeSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { baseOffsetOf, batchBytesOf } from '../../../src/core/storage/record/index.ts'
-import type { TopicVerificationView } from '../../../src/edge/api/replication/index.ts'
+import type { TopicVerificationView } from '../../../src/edge/frontends/api/replication/index.ts'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import type { ChaosFault } from './faults.ts'
 import { replicaFolder } from './replica-bytes.ts'

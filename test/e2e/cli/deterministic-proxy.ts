@@ -10,9 +10,12 @@ import type {
   BrokerRemovalView,
   ReassignmentsView,
   RecoveredPartitionView,
-} from '../../../src/edge/api/replication/index.ts'
+} from '../../../src/edge/frontends/api/replication/index.ts'
 import type { HealthReportView, VotersView } from '../../../src/edge/wire/index.ts'
-import type { ArchiveRestoreProgressView, ArchiveVerifyResultView } from '../../../src/edge/api/archive/index.ts'
+import type {
+  ArchiveRestoreProgressView,
+  ArchiveVerifyResultView,
+} from '../../../src/edge/frontends/api/archive/index.ts'
 
 const FIXED_TIME = '2030-01-02T03:04:05.678Z'
 const MIB = 1 << 20

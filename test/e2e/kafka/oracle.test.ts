@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { gunzipSync } from 'node:zlib'
-import { APIS } from '../../../src/edge/kafka/protocol/messages.gen.ts'
+import { APIS } from '../../../src/edge/frontends/kafka/protocol/messages.gen.ts'
 import { compareTranscripts, RECORDED_SEED, RECORDING_PATH, transcribeNaru } from './oracle/comparison.ts'
 import type { Transcript } from './oracle/round.ts'
 

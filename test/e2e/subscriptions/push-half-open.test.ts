@@ -6,7 +6,7 @@ import { Broker } from '../../../src/core/broker/index.ts'
 import { type AuthenticatedCaller, RequestAuthenticator } from '../../../src/edge/auth/index.ts'
 import { systemClock, bunCodec, FileSystemDisk, cryptoRandom } from '../../../src/edge/host/index.ts'
 import { MetricsRegistry } from '../../../src/edge/metrics/index.ts'
-import { PushServer } from '../../../src/edge/subscriptions/index.ts'
+import { PushServer } from '../../../src/edge/frontends/subscriptions/index.ts'
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { WebSocketOpcode, RawWebSocketClient } from './raw-frames.ts'
 

@@ -10,7 +10,7 @@
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { FetchSession } from '../../../src/core/data/fetch/index.ts'
 import { limits } from '../../../src/core/foundation/base/index.ts'
-import { errorOf } from '../../edge/kafka/kafka-rig.ts'
+import { errorOf } from '../../edge/frontends/kafka/kafka-rig.ts'
 import { buildFetchRequest, drainFetchSession } from '../../support/broker-rig.ts'
 import { decodeBatches, encodeBatch } from '../../support/kafka/batches.ts'
 import { InProcessListener } from '../../support/kafka/in-process.ts'

@@ -4,7 +4,7 @@
 //   F12  A partition goes to another member only after its owner has released it or has been removed.
 //   F13  A member never commits in an epoch from before its partition went to another member.
 
-import { errorOf } from '../../edge/kafka/kafka-rig.ts'
+import { errorOf } from '../../edge/frontends/kafka/kafka-rig.ts'
 import { firstError } from '../../support/kafka/transactions.ts'
 import type { WireClient } from '../../support/kafka/wire-client.ts'
 import { assertGuarantee } from '../broker/ledger.ts'

@@ -4,7 +4,7 @@
 //   F6  A member never commits in a generation that has been replaced.
 //   F7  A fetched offset is never older than an acknowledged commit, and never one that was refused.
 
-import { errorOf } from '../../edge/kafka/kafka-rig.ts'
+import { errorOf } from '../../edge/frontends/kafka/kafka-rig.ts'
 import type { WireClient } from '../../support/kafka/wire-client.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'

@@ -6,7 +6,7 @@
 //   F10  No torn transaction: its records and its offset take effect together or not at all.
 //   F11  No zombie commit: a producer cannot begin to commit once its successor has started.
 
-import { errorOf } from '../../edge/kafka/kafka-rig.ts'
+import { errorOf } from '../../edge/frontends/kafka/kafka-rig.ts'
 import { decodeBatches } from '../../support/kafka/batches.ts'
 import {
   addPartitionsRequest,

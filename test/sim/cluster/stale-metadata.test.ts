@@ -2,9 +2,9 @@
 // Clients do not retry such errors.
 
 import { expect, spyOn, test } from 'bun:test'
-import { prepareResultsTopic } from '../../../src/edge/api/queues/results-topic.ts'
-import { replicaOperations } from '../../../src/edge/api/replication/replicas.ts'
-import { webhookOperations } from '../../../src/edge/api/webhooks/webhooks.ts'
+import { prepareResultsTopic } from '../../../src/edge/frontends/api/queues/results-topic.ts'
+import { replicaOperations } from '../../../src/edge/frontends/api/replication/replicas.ts'
+import { webhookOperations } from '../../../src/edge/frontends/api/webhooks/webhooks.ts'
 import { authorizeRecordCopyToTopics } from '../../../src/edge/http/index.ts'
 import { Problem } from '../../../src/edge/wire/index.ts'
 import { startHealthyCluster } from './healthy-cluster.ts'

@@ -2,11 +2,11 @@
 
 import { connect } from 'node:net'
 import { type ConnectionOptions, connect as connectTls } from 'node:tls'
-import type { Draft } from '../../../src/edge/kafka/protocol/field.ts'
-import type { ApiName, KafkaRequest } from '../../../src/edge/kafka/protocol/frames.ts'
-import { MessageReader } from '../../../src/edge/kafka/protocol/message-reader.ts'
-import { MessageWriter } from '../../../src/edge/kafka/protocol/message-writer.ts'
-import { type ApiMessages, APIS } from '../../../src/edge/kafka/protocol/messages.gen.ts'
+import type { Draft } from '../../../src/edge/frontends/kafka/protocol/field.ts'
+import type { ApiName, KafkaRequest } from '../../../src/edge/frontends/kafka/protocol/frames.ts'
+import { MessageReader } from '../../../src/edge/frontends/kafka/protocol/message-reader.ts'
+import { MessageWriter } from '../../../src/edge/frontends/kafka/protocol/message-writer.ts'
+import { type ApiMessages, APIS } from '../../../src/edge/frontends/kafka/protocol/messages.gen.ts'
 import type { BrokerProcess } from '../broker-process.ts'
 
 export type Request<Api extends ApiName> = Draft<KafkaRequest<Api>>

@@ -1,7 +1,7 @@
 // Reads the resources of a cluster through its API.
 
 import type { Queue, ScheduleList, Topic, TopicList, WebhookList } from '../../../../openapi/client/types.gen.ts'
-import { CronPutOpenApiSchema } from '../../api/schedules/index.ts'
+import { CronPutOpenApiSchema } from '../../frontends/api/schedules/index.ts'
 import { type ApiClient, BrokerResponseError } from '../api-client.ts'
 import { parseJsonPreservingNumbers } from '../exact-json.ts'
 import { CommandError, EXIT_CODES } from '../output.ts'

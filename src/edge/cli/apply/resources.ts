@@ -6,7 +6,7 @@ import {
   QUEUE_SETTINGS,
   type SettingTable,
 } from '../../../core/services/queues/index.ts'
-import { PutWebhookRequestSchema } from '../../api/webhooks/index.ts'
+import { PutWebhookRequestSchema } from '../../frontends/api/webhooks/index.ts'
 
 /** The kinds of resources, in the order in which they are created. */
 export const RESOURCE_KINDS = ['topic', 'queue', 'webhook', 'schedule'] as const

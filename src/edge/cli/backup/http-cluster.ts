@@ -9,7 +9,7 @@ import {
   type RestoreAppendRequest,
 } from '../../../core/services/backup/index.ts'
 import { batchBytesOf, validateStoredBatch } from '../../../core/storage/record/index.ts'
-import type { RestoreAppendResultView, RestoreStepResultView } from '../../api/backup/index.ts'
+import type { RestoreAppendResultView, RestoreStepResultView } from '../../frontends/api/backup/index.ts'
 import { bunCodec } from '../../host/index.ts'
 import { ApiClient, type ApiClientOptions, BrokerResponseError } from '../api-client.ts'
 import { CommandError, EXIT_CODES } from '../output.ts'

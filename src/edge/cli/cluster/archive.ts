@@ -2,7 +2,11 @@
 // restore a cluster from them after all brokers are lost.
 
 import type { Command } from 'commander'
-import type { ArchiveStatusView, ArchiveRestoreProgressView, ArchiveVerifyResultView } from '../../api/archive/index.ts'
+import type {
+  ArchiveStatusView,
+  ArchiveRestoreProgressView,
+  ArchiveVerifyResultView,
+} from '../../frontends/api/archive/index.ts'
 import type { TopicListView, TopicView } from '../../wire/index.ts'
 import {
   formatAge,

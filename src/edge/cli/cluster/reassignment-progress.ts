@@ -1,7 +1,7 @@
 // Implements `--wait` for `naru cluster drain`, `reassign` and `moves`. Shows the progress of each partition, the copy
 // rate and the estimated time left. Reassignments continue in the cluster if the command exits.
 
-import type { ReassignmentsView } from '../../api/replication/index.ts'
+import type { ReassignmentsView } from '../../frontends/api/replication/index.ts'
 import { formatBytes, CommandError, EXIT_CODES, formatTransferRate, ProgressDisplay, formatTable } from '../output.ts'
 import type { ApiClient } from '../api-client.ts'
 

@@ -12,7 +12,7 @@ import type {
   ReassignmentsView,
   RecoveredPartitionView,
   ReplacedBrokerView,
-} from '../../api/replication/index.ts'
+} from '../../frontends/api/replication/index.ts'
 import type { TopicView } from '../../wire/index.ts'
 import { parseDurationOption } from '../duration.ts'
 import { UsageError, print, printJson, printTable, QUIET_OPTION } from '../output.ts'

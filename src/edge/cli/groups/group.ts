@@ -2,7 +2,12 @@
 // for one topic.
 
 import type { Command } from 'commander'
-import type { GroupListView, OffsetResetView, GroupDetailsView, OffsetsDeletedView } from '../../api/groups/index.ts'
+import type {
+  GroupListView,
+  OffsetResetView,
+  GroupDetailsView,
+  OffsetsDeletedView,
+} from '../../frontends/api/groups/index.ts'
 import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'
 import { formatAge, UsageError, print, printJson, printTable, type TableData, warn } from '../output.ts'
 import { formatCount } from '../estimated-count.ts'

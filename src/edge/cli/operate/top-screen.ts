@@ -2,8 +2,8 @@
 
 import { escapeControlChars } from '../../../core/foundation/base/index.ts'
 import type { BrokerListView, HealthReportView, StatsView, TopicListView, TopicView } from '../../wire/index.ts'
-import type { BrokerView } from '../../api/replication/index.ts'
-import type { GroupListView, GroupDetailsView } from '../../api/groups/index.ts'
+import type { BrokerView } from '../../frontends/api/replication/index.ts'
+import type { GroupListView, GroupDetailsView } from '../../frontends/api/groups/index.ts'
 import { buildGroupLagTable } from '../groups/group.ts'
 import { formatAge, formatBytes, type TableCell, type TableData, formatTable } from '../output.ts'
 import { buildPartitionsTable } from '../records/topic.ts'

@@ -4,7 +4,7 @@
 import { type Command, Option } from 'commander'
 import type { HeldRecords, QueueList, QueuePage, Settled } from '../../../../openapi/client/types.gen.ts'
 import { QUEUE_SETTINGS } from '../../../core/services/queues/index.ts'
-import type { QueueView } from '../../api/queues/index.ts'
+import type { QueueView } from '../../frontends/api/queues/index.ts'
 import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'
 import { CommandError, print, printJson, printRecords, printTable, warn, formatRecordCount } from '../output.ts'
 import { ApiClient } from '../api-client.ts'

@@ -1,6 +1,6 @@
 // naru topic verify: verifies and repairs every replica of a topic, one partition at a time.
 
-import type { TopicVerificationView } from '../../api/replication/index.ts'
+import type { TopicVerificationView } from '../../frontends/api/replication/index.ts'
 import type { TopicView } from '../../wire/index.ts'
 import { formatBytes, CommandError, EXIT_CODES, printJson, printTable, ProgressDisplay } from '../output.ts'
 import { ApiClient } from '../api-client.ts'

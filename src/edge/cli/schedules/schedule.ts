@@ -3,7 +3,7 @@
 import type { Command } from 'commander'
 import type { ScheduledAllCancelled, ScheduleList } from '../../../../openapi/client/types.gen.ts'
 import { limits } from '../../../core/foundation/base/index.ts'
-import type { CronScheduleResponse, ScheduledRecordListView } from '../../api/schedules/index.ts'
+import type { CronScheduleResponse, ScheduledRecordListView } from '../../frontends/api/schedules/index.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'
 import { formatRecordCount, print, printJson, printTable, UsageError, warn } from '../output.ts'

@@ -2,7 +2,7 @@
 // any status other than 200, but reconnects if a stream ends.
 
 import { problemOfResponse, type RequestHeaderMap } from '../../http/index.ts'
-import { encodeErrorStream } from '../../subscriptions/index.ts'
+import { encodeErrorStream } from '../../frontends/subscriptions/index.ts'
 
 /**
  * Converts a temporary error to a 200 response if the client is an EventSource. The response stream sets the

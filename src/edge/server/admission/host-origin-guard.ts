@@ -2,7 +2,7 @@
 // untrusted web page. They apply to clients, WebSockets and other brokers, and also while the broker is starting.
 // Authentication is in edge/auth.
 
-import { WEBHOOK_PATH_PREFIX } from '../../api/webhooks/index.ts'
+import { WEBHOOK_PATH_PREFIX } from '../../frontends/api/webhooks/index.ts'
 import { Problem } from '../../wire/index.ts'
 import { urlPathStartIndex } from '../router.ts'
 import type { RequestHeaderMap } from '../../http/index.ts'

@@ -3,9 +3,9 @@
 
 import type { Broker } from '../../../core/broker/index.ts'
 import { GROUPS_TOPIC, QUEUES_TOPIC, SCHEDULES_TOPIC } from '../../../core/cluster/metadata/index.ts'
-import { groupRefusalToProblem } from '../../api/groups/index.ts'
-import { queueRefusalToProblem } from '../../api/queues/index.ts'
-import { scheduleRefusalToProblem } from '../../api/schedules/index.ts'
+import { groupRefusalToProblem } from '../../frontends/api/groups/index.ts'
+import { queueRefusalToProblem } from '../../frontends/api/queues/index.ts'
+import { scheduleRefusalToProblem } from '../../frontends/api/schedules/index.ts'
 import type { RouteParams } from '../../http/index.ts'
 import type { Problem } from '../../wire/index.ts'
 

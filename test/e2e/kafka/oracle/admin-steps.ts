@@ -1,6 +1,6 @@
 // The steps of the comparison that describe the cluster and change topics.
 
-import { APIS } from '../../../../src/edge/kafka/protocol/messages.gen.ts'
+import { APIS } from '../../../../src/edge/frontends/kafka/protocol/messages.gen.ts'
 import { waitUntil } from '../../../support/broker-process.ts'
 import type { Request, Response } from '../../../support/kafka/wire-client.ts'
 import type { Round } from './round.ts'

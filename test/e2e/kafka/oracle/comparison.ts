@@ -2,7 +2,7 @@
 
 import { join } from 'node:path'
 import { KAFKA_DIFFERENCES } from '../../../../scripts/reference/kafka.ts'
-import { APIS } from '../../../../src/edge/kafka/protocol/messages.gen.ts'
+import { APIS } from '../../../../src/edge/frontends/kafka/protocol/messages.gen.ts'
 import { BrokerProcess, createScratchFolder } from '../../../support/broker-process.ts'
 import { kafkaPortOf } from '../../../support/kafka/wire-client.ts'
 import { clusterSteps, settingSteps, topicSteps } from './admin-steps.ts'

@@ -1,7 +1,7 @@
 // The steps of the comparison that use groups.
 
-import { encodeEmbedded } from '../../../../src/edge/kafka/protocol/consumer-protocol.ts'
-import { ErrorCode } from '../../../../src/edge/kafka/protocol/errors.ts'
+import { encodeEmbedded } from '../../../../src/edge/frontends/kafka/protocol/consumer-protocol.ts'
+import { ErrorCode } from '../../../../src/edge/frontends/kafka/protocol/errors.ts'
 import { waitUntil } from '../../../support/broker-process.ts'
 import type { Request, Response, WireClient } from '../../../support/kafka/wire-client.ts'
 import type { Round } from './round.ts'

@@ -1,9 +1,9 @@
 // One round of the comparison with Kafka. It uses one version of each request, and notes each response under the name of
 // its step, without the values that differ between any two clusters.
 
-import { NO_UUID } from '../../../../src/edge/kafka/protocol/field.ts'
-import type { ApiName } from '../../../../src/edge/kafka/protocol/frames.ts'
-import { APIS } from '../../../../src/edge/kafka/protocol/messages.gen.ts'
+import { NO_UUID } from '../../../../src/edge/frontends/kafka/protocol/field.ts'
+import type { ApiName } from '../../../../src/edge/frontends/kafka/protocol/frames.ts'
+import { APIS } from '../../../../src/edge/frontends/kafka/protocol/messages.gen.ts'
 import { SimRandom } from '../../../sim/random.ts'
 import { waitUntil } from '../../../support/broker-process.ts'
 import { decodeBatches } from '../../../support/kafka/batches.ts'

@@ -1,6 +1,6 @@
 // The steps of the comparison that use transactions.
 
-import { ErrorCode } from '../../../../src/edge/kafka/protocol/errors.ts'
+import { ErrorCode } from '../../../../src/edge/frontends/kafka/protocol/errors.ts'
 import { waitUntil } from '../../../support/broker-process.ts'
 import { addPartitionsRequest, type Session, transactionalProduceRequest } from '../../../support/kafka/transactions.ts'
 import type { Request } from '../../../support/kafka/wire-client.ts'

@@ -1,0 +1,274 @@
+// Operations on topics and their partitions under /v1/topics. Reads use this broker's metadata image, and the
+// controller decides changes.
+
+import type { TopicRoutingTable } from '../../../../core/data/replicas/index.ts'
+import { hasFeature, REPLICATION_UPGRADE_REQUIRED_MESSAGE } from '../../../../core/cluster/metadata/index.ts'
+import {
+  RetirePartitionRequestSchema,
+  AddPartitionsRequestSchema,
+  AddPartitionsOpenApiSchema,
+  PartitionSchema,
+  partitionView,
+  Problem,
+  refusalToProblem,
+  parseJsonWithSchema,
+  AlterTopicRequestSchema,
+  AlterTopicOpenApiSchema,
+  CreateTopicRequestSchema,
+  CreateTopicOpenApiSchema,
+  TopicDeletedSchema,
+  TopicSchema,
+  TrimTopicRequestSchema,
+  TrimResponseSchema,
+  ResizeTopicOpenApiSchema,
+} from '../../../wire/index.ts'
+import {
+  jsonResponse,
+  problemResponse,
+  submitTopicCommand,
+  topicResponse,
+  omitUndefined,
+  type ControlRequestContext,
+  type ControlPathDeps,
+  type ControlOperation,
+  findTrimWarnings,
+} from '../../../http/index.ts'
+
+export const topicOperations: readonly ControlOperation[] = [
+  {
+    id: 'createTopic',
+    method: 'PUT',
+    path: '/v1/topics/{topic}',
+    leader: 'any',
+    needs: [['create', 'topic']],
+    tag: 'topics',
+    summary: 'Create a topic',
+    body: { shape: CreateTopicOpenApiSchema, isOptional: true },
+    responses: {
+      201: { about: 'The topic was created.', shape: TopicSchema },
+      200: { about: 'The topic already exists, and its settings match the request.', shape: TopicSchema },
+    },
+    problems: ['malformed', 'invalid', 'internal-topic', 'topic-exists', 'limit-reached'],
+    run: createTopic,
+  },
+  {
+    id: 'getTopic',
+    method: 'GET',
+    path: '/v1/topics/{topic}',
+    leader: 'topic-view',
+    needs: [['describe', 'topic']],
+    tag: 'topics',
+    summary: 'Get a topic',
+    responses: { 200: { about: 'The topic with its partitions and settings.', shape: TopicSchema } },
+    problems: ['invalid', 'unknown-topic'],
+    run: getTopic,
+  },
+  {
+    id: 'alterTopic',
+    method: 'PATCH',
+    path: '/v1/topics/{topic}',
+    leader: 'any',
+    needs: [['alter', 'topic']],
+    tag: 'topics',
+    summary: 'Change the settings or the replication factor of a topic',
+    body: { shape: AlterTopicOpenApiSchema, isOptional: false },
+    responses: { 200: { about: 'The updated topic.', shape: TopicSchema } },
+    problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic'],
+    run: alterTopic,
+  },
+  {
+    id: 'deleteTopic',
+    method: 'DELETE',
+    path: '/v1/topics/{topic}',
+    leader: 'any',
+    needs: [['delete', 'topic']],
+    tag: 'topics',
+    summary: 'Delete a topic and its records',
+    responses: { 200: { about: 'The topic was deleted.', shape: TopicDeletedSchema } },
+    problems: ['invalid', 'internal-topic', 'unknown-topic'],
+    run: deleteTopic,
+  },
+  {
+    id: 'resizeTopic',
+    method: 'POST',
+    path: '/v1/topics/{topic}/resize',
+    leader: 'any',
+    needs: [['alter', 'topic']],
+    tag: 'topics',
+    summary: 'Change the partition count of a topic and keep each key in order',
+    body: { shape: ResizeTopicOpenApiSchema, isOptional: false },
+    responses: { 200: { about: 'The resized topic.', shape: TopicSchema } },
+    problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic', 'limit-reached', 'resize-unavailable'],
+    run: resizeTopic,
+  },
+  {
+    id: 'addPartitions',
+    method: 'POST',
+    path: '/v1/topics/{topic}/partitions',
+    leader: 'any',
+    needs: [['alter', 'topic']],
+    tag: 'topics',
+    summary: 'Increase the partition count of a topic',
+    body: { shape: AddPartitionsOpenApiSchema, isOptional: false },
+    responses: { 200: { about: 'The updated topic.', shape: TopicSchema } },
+    problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic', 'limit-reached', 'resize-unavailable'],
+    run: addPartitions,
+  },
+  {
+    id: 'retirePartition',
+    method: 'POST',
+    path: '/v1/topics/{topic}/partitions/{partition}/retire',
+    leader: 'any',
+    needs: [['alter', 'topic']],
+    tag: 'topics',
+    summary: 'Retire a partition',
+    body: { shape: RetirePartitionRequestSchema, isOptional: false },
+    responses: {
+      200: {
+        about:
+          'The updated topic. The retired partition accepts no new records, and stays readable until it is ' +
+          'deleted. The request field `afterMs` sets the delay before deletion, in milliseconds.',
+        shape: TopicSchema,
+      },
+    },
+    problems: [
+      'malformed',
+      'invalid',
+      'internal-topic',
+      'unknown-topic',
+      'unknown-partition',
+      'last-partition',
+      'resize-unavailable',
+    ],
+    run: retirePartition,
+  },
+  {
+    id: 'trimTopic',
+    method: 'POST',
+    path: '/v1/topics/{topic}/trim',
+    leader: 'topic',
+    needs: [['alter', 'topic']],
+    tag: 'topics',
+    summary: 'Delete all records that precede a given offset in a partition',
+    body: { shape: TrimTopicRequestSchema, isOptional: false },
+    responses: { 200: { about: 'The new log start offset.', shape: TrimResponseSchema } },
+    problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic', 'unknown-partition', 'beyond-end'],
+    run: trimTopic,
+  },
+  {
+    id: 'getPartition',
+    method: 'GET',
+    path: '/v1/topics/{topic}/partitions/{partition}',
+    leader: 'partition-view',
+    needs: [['describe', 'topic']],
+    tag: 'topics',
+    summary: 'Get a partition',
+    responses: { 200: { about: 'The partition with its offsets and replicas.', shape: PartitionSchema } },
+    problems: ['invalid', 'unknown-topic', 'unknown-partition', 'loading'],
+    run: getPartition,
+  },
+  {
+    id: 'headPartition',
+    method: 'HEAD',
+    path: '/v1/topics/{topic}/partitions/{partition}',
+    leader: 'partition-view',
+    needs: [['describe', 'topic']],
+    tag: 'topics',
+    summary: 'Get the offsets of a partition as response headers',
+    responses: { 200: { about: 'The partition exists. Its offsets are in the response headers.' } },
+    problems: ['invalid', 'unknown-topic', 'unknown-partition', 'loading'],
+    run: getPartition,
+  },
+]
+
+function withTopicRoute(
+  path: ControlPathDeps,
+  topic: string,
+  respond: (route: TopicRoutingTable) => Response | Promise<Response>,
+): Response | Promise<Response> {
+  const route = path.broker.routeOf(topic)
+  return 'kind' in route ? problemResponse(refusalToProblem(route)) : respond(route)
+}
+
+/** Describes a topic. Partitions whose leader is unavailable are listed without offsets. */
+async function getTopic(path: ControlPathDeps, { address }: ControlRequestContext): Promise<Response> {
+  const topic = path.broker.image.topicNamed(address.topic)
+  if (topic === null) return withTopicRoute(path, address.topic, () => jsonResponse(null))
+  return topicResponse(path, topic)
+}
+
+async function createTopic(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
+  const given = body.length === 0 ? {} : parseJsonWithSchema(CreateTopicRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
+  return submitTopicCommand(path, { kind: 'create-topic', name: address.topic, ...omitUndefined(given) })
+}
+
+async function alterTopic(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
+  const given = parseJsonWithSchema(AlterTopicRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
+  const { config = {}, replicationFactor } = given
+  const factor = replicationFactor === undefined ? null : { replicationFactor }
+  // An older controller would ignore `replicationFactor` and still report success.
+  if (factor !== null && !hasFeature(path.broker.image, 'replication')) {
+    return problemResponse(Problem.at('/replicationFactor', REPLICATION_UPGRADE_REQUIRED_MESSAGE))
+  }
+  return submitTopicCommand(path, { kind: 'alter-topic', name: address.topic, config, ...factor })
+}
+
+async function resizeTopic(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
+  const given = parseJsonWithSchema(AddPartitionsRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
+  return submitTopicCommand(path, { kind: 'resize-topic', name: address.topic, count: given.count })
+}
+
+async function addPartitions(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
+  const given = parseJsonWithSchema(AddPartitionsRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
+  return submitTopicCommand(path, { kind: 'add-partitions', name: address.topic, count: given.count })
+}
+
+async function retirePartition(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
+  const partition = address.partition!
+  const given = parseJsonWithSchema(RetirePartitionRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
+  return submitTopicCommand(path, { kind: 'retire-partition', name: address.topic, partition, afterMs: given.afterMs })
+}
+
+function deleteTopic(path: ControlPathDeps, { address }: ControlRequestContext): Promise<Response> {
+  return submitTopicCommand(path, { kind: 'delete-topic', name: address.topic })
+}
+
+async function trimTopic(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
+  const given = parseJsonWithSchema(TrimTopicRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
+  const { partition, beforeOffset } = given
+  const warnings = await findTrimWarnings(path.broker, address.topic, partition, beforeOffset)
+  const trimmed = await path.broker.trim(address.topic, partition, beforeOffset)
+  if ('kind' in trimmed) return problemResponse(refusalToProblem(trimmed))
+  return jsonResponse({ topic: address.topic, partition, logStartOffset: trimmed.logStartOffset, warnings })
+}
+
+function getPartition(path: ControlPathDeps, { address }: ControlRequestContext): Response | Promise<Response> {
+  const partition = address.partition!
+  return withTopicRoute(path, address.topic, (route) => {
+    const replica = route.replica(partition)
+    const { topic } = route
+    const image = topic.partitions.find((known) => known.partition === partition)
+    if (replica === null || image === undefined) {
+      return problemResponse(
+        refusalToProblem(
+          path.broker.checkLocalLeadership([topic.name], partition) ?? route.missingPartitionRefusal(partition),
+        ),
+      )
+    }
+    const view = partitionView(path.broker.image, topic, image, replica.status)
+    return jsonResponse(view, 200, {
+      etag: `"${view.logEndOffset}"`,
+      'naru-log-start-offset': String(view.logStartOffset),
+      ...(view.highWatermark !== null && { 'naru-high-watermark': String(view.highWatermark) }),
+      'naru-log-end-offset': String(view.logEndOffset),
+      'naru-leader-epoch': String(view.leaderEpoch),
+      'naru-partition-state': view.state,
+    })
+  })
+}

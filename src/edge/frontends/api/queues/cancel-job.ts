@@ -1,0 +1,59 @@
+// The operation that cancels one job of a queue.
+
+import { z } from '@hono/zod-openapi'
+import { limits } from '../../../../core/foundation/base/index.ts'
+import { JOB_STATES } from '../../../../core/services/queues/index.ts'
+import { type ControlPathDeps, type ControlRequestContext, jsonResponse, problemResponse } from '../../../http/index.ts'
+import { parseJsonWithSchema, PartitionNumberSchema, Problem } from '../../../wire/index.ts'
+import { queueRefusalToProblem } from './queue-problems.ts'
+
+const Position = z.strictObject({
+  partition: PartitionNumberSchema,
+  offset: z.int().min(0).max(Number.MAX_SAFE_INTEGER).describe('Offset of the record.'),
+})
+const SearchPositions = z.array(Position).max(limits.PARTITIONS_PER_TOPIC_MAX).optional()
+
+export const CancelJobRequestSchema = z
+  .union(
+    [
+      Position,
+      z.strictObject({
+        id: z
+          .string()
+          .min(1)
+          .max(limits.JOB_ID_CHARS_MAX)
+          .describe('Id of the job. It selects the newest job with that id.'),
+        before: SearchPositions.describe('Continues a search: the `before` value of the previous response.'),
+      }),
+    ],
+    'must have either "id", or "partition" and "offset"',
+  )
+  .openapi('JobCancel')
+
+export const JobCancellationSchema = z
+  .object({
+    isCancelled: z.boolean().describe('True if this or an earlier request has cancelled the job.'),
+    job: z
+      .object({
+        ...Position.shape,
+        state: z.enum([...JOB_STATES, 'finished']).describe('State of the job before this request.'),
+      })
+      .nullable()
+      .describe(
+        'The job, or null if it was not found. A delayed job is cancelled by the id of its scheduled record instead.',
+      ),
+    before: SearchPositions.describe(
+      'Present if the search for the id is incomplete. Repeat the request with this value.',
+    ),
+  })
+  .openapi('JobCancellation')
+
+export async function cancelJob(
+  { broker }: ControlPathDeps,
+  { address: { topic, queue }, body }: ControlRequestContext,
+): Promise<Response> {
+  const job = parseJsonWithSchema(CancelJobRequestSchema, body)
+  if (job instanceof Problem) return problemResponse(job)
+  const result = await broker.queues.cancel({ topic, queue, job })
+  return 'kind' in result ? problemResponse(queueRefusalToProblem(result, topic)) : jsonResponse(result)
+}

@@ -1,0 +1,298 @@
+// Routes that return queue records. POST …/receive leases records to a receiver until it acknowledges them or the lease
+// expires. Its optional body acknowledges earlier records first. GET …/records lists the records that were delivered but
+// not acknowledged.
+
+import { z } from '@hono/zod-openapi'
+import { limits } from '../../../../core/foundation/base/index.ts'
+import type { QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from '../../../../core/services/queues/index.ts'
+import type { AuthenticatedCaller } from '../../../auth/index.ts'
+import { parseAckBody } from './ack-values.ts'
+import { toQueueOutputBatches, writeQueueRecords } from './queue-record-writer.ts'
+import { parseReceipts } from './receipt.ts'
+import { parseReceiverName } from './receiver-name.ts'
+import { QueueReceiveRequestSchema, UNACKNOWLEDGED_STATES } from './schemas.ts'
+import { PartitionNumberSchema, Problem } from '../../../wire/index.ts'
+import { queueRefusalToProblem } from './queue-problems.ts'
+import {
+  type RouteParams,
+  type RoutedQueueCalls,
+  problemResponse,
+  parseContentLength,
+  type HttpRequestContext,
+  type DataPathDeps,
+  disableIdleTimeout,
+  restoreIdleTimeout,
+  mediaTypeOf,
+  negotiateFormat,
+  enumParameter,
+  integerParameter,
+  optionalDurationParameter,
+  pickParameters,
+  QueryParams,
+  type ResponseMemoryReservation,
+} from '../../../http/index.ts'
+import { FETCH_QUERY } from '../records/index.ts'
+
+export const RECEIVE_QUERY = {
+  limit: integerParameter('Maximum number of records to receive.', z.int().min(1).max(limits.QUEUE_RECORDS_MAX), 1),
+  perKey: integerParameter(
+    'Maximum number of consecutive records of one key to receive from a queue with `order: key`. The key is ' +
+      'blocked while any of them is leased.',
+    z.int().min(1).max(limits.QUEUE_RECORDS_PER_KEY_MAX),
+    1,
+  ),
+  lease: optionalDurationParameter(
+    'How long the records stay leased to this receiver, at least 1s. Defaults to the `leaseMs` setting of ' +
+      'the queue.',
+    limits.QUEUE_LEASE_MS_MAX,
+    limits.QUEUE_LEASE_MS_MIN,
+  ),
+  ack: enumParameter(
+    '`later` leases the records until you acknowledge them. `now` acknowledges them on delivery (at most once).',
+    ['later', 'now'],
+    'later',
+  ),
+  ...pickParameters(FETCH_QUERY, 'wait', 'maxBytes'),
+}
+
+export const PEEK_QUERY = {
+  state: enumParameter('State of the records to return.', UNACKNOWLEDGED_STATES, 'dead'),
+  partition: integerParameter('Return only records of this partition.', PartitionNumberSchema),
+  offset: integerParameter(
+    'Return only records at or after this offset. Use it with `partition` to get one record or the next page.',
+    z.int().min(0).max(Number.MAX_SAFE_INTEGER),
+  ),
+  limit: integerParameter('Maximum number of records to return.', z.int().min(1).max(limits.QUEUE_RECORDS_MAX), 100),
+  maxBytes: FETCH_QUERY.maxBytes,
+}
+
+const RECEIVE_PARAMETERS = Object.keys(RECEIVE_QUERY)
+const PEEK_PARAMETERS = Object.keys(PEEK_QUERY)
+const encoder = new TextEncoder()
+const RECORDS_JSON_PREFIX = encoder.encode('{"records":[')
+
+interface ReceiveCall extends Pick<
+  QueueReceiveRequest,
+  'receiver' | 'recordsMax' | 'perKeyMax' | 'bytesMax' | 'leaseMs' | 'isDone'
+> {
+  readonly waitMs: number
+  readonly isLines: boolean
+  readonly hasBody: boolean
+}
+
+/** The acknowledgements in the body of a receive request. */
+interface Acknowledgements {
+  readonly receipts: readonly string[]
+  /** The indexes of the receipts whose leases were lost. Undefined until the others have been acknowledged. */
+  lost: readonly number[] | undefined
+  /** Set if they travel to another broker together with the receive, which saves a round trip. */
+  readonly deferred?: Parameters<RoutedQueueCalls['settle']>[0]
+}
+
+/** Larger acknowledgements are sent at once, so that a long poll does not hold their memory. */
+const DEFERRED_BODY_BYTES_MAX = 16 << 10
+
+export async function receiveFromQueue(
+  path: DataPathDeps,
+  { topic, queue }: RouteParams,
+  call: HttpRequestContext,
+): Promise<Response> {
+  const receiveCall = readReceiveCall(call)
+  if (receiveCall instanceof Problem) {
+    return path.bodies.refuse(call.request, parseContentLength(call.headers['content-length']), receiveCall)
+  }
+  const acknowledged = receiveCall.hasBody ? await acknowledgeBody(path, { topic, queue }, call) : null
+  if (acknowledged instanceof Response) return acknowledged
+  const refuse = (problem: Problem): Response => {
+    const count = acknowledged?.lost === undefined ? 0 : acknowledged.receipts.length - acknowledged.lost.length
+    const isPartial = count > 0 && problem.outcome === 'none'
+    return problemResponse(isPartial ? problem.with({ count, lost: lostReceipts(acknowledged!) }, 'partial') : problem)
+  }
+  const { waitMs, isLines: _, hasBody: __, ...ask } = receiveCall
+  const { broker } = path
+  const { signal } = call.request
+  let cancel = (): void => {}
+  const denied = (): Problem | null => call.caller.topicsRefusal('read', [topic])
+  const unwatch = path.authenticator.watch(call.caller, () => {
+    if (denied() !== null) cancel()
+  })
+  disableIdleTimeout(call)
+  const share = path.responseMemory.reserve(call)
+  try {
+    // Reserve memory for the response first. Otherwise the broker could lease records and then be unable to send them.
+    if (!share.admits(Math.min(ask.bytesMax, limits.FETCH_BYTES_DEFAULT))) return refuse(share.refusal())
+    const delivery = await path.queues.receive(
+      { topic, queue },
+      {
+        ...ask,
+        deadlineMs: broker.monotonicMs() + waitMs,
+        onPark(end) {
+          cancel = end
+          signal.addEventListener('abort', cancel)
+          if (signal.aborted || denied() !== null) cancel()
+        },
+      },
+      acknowledged?.deferred,
+    )
+    if (acknowledged !== null) acknowledged.lost ??= delivery.lost
+    if (delivery.kind !== 'delivery') return refuse(queueRefusalToProblem(delivery, topic))
+    const refusal = denied()
+    if (refusal !== null) return refuse(refusal)
+    return deliveryResponse(path, topic, delivery, receiveCall, share, call.caller, acknowledged)
+  } finally {
+    unwatch()
+    signal.removeEventListener('abort', cancel)
+    share.end()
+    restoreIdleTimeout(call)
+  }
+}
+
+/** Acknowledges the receipts in the request body. Returns null if the body is empty, and a response on an error. */
+async function acknowledgeBody(
+  { bodies, bodyMemory, queues }: DataPathDeps,
+  address: Pick<RouteParams, 'topic' | 'queue'>,
+  { request, headers, caller }: HttpRequestContext,
+): Promise<Acknowledgements | Response | null> {
+  const declared = parseContentLength(headers['content-length'])
+  const share = bodyMemory.reserve()
+  try {
+    const body = await bodies.readAll(request, declared, limits.CONTROL_REQUEST_BYTES_MAX, share)
+    if (body instanceof Problem) return await bodies.refuse(request, declared, body)
+    if (body.length === 0) return null
+    const given = parseAckBody(QueueReceiveRequestSchema, body, caller)
+    if (given instanceof Problem) return problemResponse(given)
+    const { receipts: texts, settlement } = given
+    if (texts.length === 0) return { receipts: texts, lost: [] }
+    const receipts = parseReceipts(texts, caller)
+    if (receipts instanceof Problem) return problemResponse(receipts)
+    const settling = { ...address, receipts, settlement }
+    if (body.length <= DEFERRED_BODY_BYTES_MAX && queues.isRemote(address))
+      return { receipts: texts, lost: undefined, deferred: settling }
+    const done = await queues.settle(settling)
+    if ('kind' in done) return queueErrorResponse(done, address.topic)
+    return { receipts: texts, lost: done.lost }
+  } finally {
+    share.end()
+  }
+}
+
+function lostReceipts({ receipts, lost = [] }: Acknowledgements): string[] {
+  return lost.map((i) => receipts[i])
+}
+
+function readReceiveCall({ request, queryText, headers }: HttpRequestContext): ReceiveCall | Problem {
+  const declared = parseContentLength(headers['content-length'])
+  const hasBody = declared > 0 || (declared < 0 && request.body !== null)
+  if (hasBody && mediaTypeOf(headers['content-type'] ?? 'application/json') !== 'application/json') {
+    const detail =
+      'The body of a receive request must be JSON that lists receipts. Pass the receive options as query parameters.'
+    return new Problem('malformed', detail)
+  }
+  const query = QueryParams.parse(queryText, RECEIVE_PARAMETERS)
+  if (query instanceof Problem) return query
+  const recordsMax = RECEIVE_QUERY.limit.parse(query, 'limit')
+  if (recordsMax instanceof Problem) return recordsMax
+  const perKeyMax = RECEIVE_QUERY.perKey.parse(query, 'perKey')
+  if (perKeyMax instanceof Problem) return perKeyMax
+  const bytesMax = RECEIVE_QUERY.maxBytes.parse(query, 'maxBytes')
+  if (bytesMax instanceof Problem) return bytesMax
+  const waitMs = RECEIVE_QUERY.wait.parse(query, 'wait')
+  if (waitMs instanceof Problem) return waitMs
+  const leaseMs = RECEIVE_QUERY.lease.parse(query, 'lease')
+  if (leaseMs instanceof Problem) return leaseMs
+  const ack = RECEIVE_QUERY.ack.parse(query, 'ack')
+  if (ack instanceof Problem) return ack
+  const name = parseReceiverName(headers)
+  if (name instanceof Problem) return name
+  const form = negotiateFormat(headers['accept'], ['json', 'lines'])
+  if (form === null) return new Problem('not-acceptable', 'Accept must allow application/json or application/x-ndjson')
+  return {
+    receiver: { name, transport: 'http' },
+    hasBody,
+    recordsMax,
+    perKeyMax,
+    bytesMax,
+    waitMs,
+    ...(leaseMs === undefined ? null : { leaseMs }),
+    isDone: ack === 'now',
+    // An NDJSON response has no field in which to report the receipts whose leases were lost.
+    isLines: form === 'lines' && !hasBody,
+  }
+}
+
+function deliveryResponse(
+  path: DataPathDeps,
+  topic: string,
+  { parts, full, ready, waiting, isAlone, storesResults }: QueueDelivery,
+  receiveCall: ReceiveCall,
+  share: ResponseMemoryReservation,
+  caller: AuthenticatedCaller,
+  acknowledged: Acknowledgements | null,
+): Response {
+  const out = share.buffer()
+  if (!receiveCall.isLines) out.append(RECORDS_JSON_PREFIX)
+  const delivered = parts.map((part) => toQueueOutputBatches(part, receiveCall.isDone, caller))
+  const count = writeQueueRecords(path.records, out, delivered, receiveCall.isLines ? 'ndjson-records' : 'records')
+  path.broker.throughput.recordFetch('queue', topic, count, out.length)
+  if (receiveCall.isLines) return share.lines(full.length === 0 ? {} : { 'naru-full': full.join(', ') })
+  const isFull = full.length === 0 ? '' : `,"full":${JSON.stringify(full)}`
+  const lost = acknowledged === null ? '' : `,"lost":${JSON.stringify(lostReceipts(acknowledged))}`
+  const flags = (isAlone ? ',"alone":true' : '') + (storesResults ? ',"storesResults":true' : '')
+  out.text(`],"ready":${ready},"waiting":${waiting}${isFull}${lost}${flags}}`)
+  return share.json()
+}
+
+/** Returns the unacknowledged records that are in the requested state, without leasing them. */
+export async function peekQueue(
+  path: DataPathDeps,
+  { topic, queue }: RouteParams,
+  call: HttpRequestContext,
+): Promise<Response> {
+  const query = QueryParams.parse(call.queryText, PEEK_PARAMETERS)
+  if (query instanceof Problem) return problemResponse(query)
+  const state = PEEK_QUERY.state.parse(query, 'state')
+  if (state instanceof Problem) return problemResponse(state)
+  const partition = PEEK_QUERY.partition.parse(query, 'partition')
+  if (partition instanceof Problem) return problemResponse(partition)
+  const firstOffset = PEEK_QUERY.offset.parse(query, 'offset') ?? 0
+  if (firstOffset instanceof Problem) return problemResponse(firstOffset)
+  const recordsMax = PEEK_QUERY.limit.parse(query, 'limit')
+  if (recordsMax instanceof Problem) return problemResponse(recordsMax)
+  const bytesMax = PEEK_QUERY.maxBytes.parse(query, 'maxBytes')
+  if (bytesMax instanceof Problem) return problemResponse(bytesMax)
+  const share = path.responseMemory.reserve(call)
+  try {
+    if (!share.admits(Math.min(bytesMax, limits.FETCH_BYTES_DEFAULT))) return problemResponse(share.refusal())
+    const seen = await path.broker.queues.peek({
+      topic,
+      queue,
+      state,
+      partition,
+      firstOffset,
+      recordsMax,
+      bytesMax,
+    })
+    if ('kind' in seen) return queueErrorResponse(seen, topic)
+    const out = share.buffer()
+    out.append(RECORDS_JSON_PREFIX)
+    const parts = seen.parts.map(({ held, ...part }) => ({
+      ...part,
+      extraFieldsAt: (offset: number): Uint8Array | null => {
+        const known = held.get(offset)
+        if (known === undefined) return null
+        const reason = known.reason === null ? '' : `,"reason":${JSON.stringify(known.reason)}`
+        const until = known.until === null ? '' : `,"until":${known.until}`
+        return encoder.encode(`,"state":"${state}","attempts":${known.attempts}${until}${reason}`)
+      },
+    }))
+    writeQueueRecords(path.records, out, parts, 'records')
+    out.text(']}')
+    return share.json()
+  } finally {
+    share.end()
+  }
+}
+
+function queueErrorResponse(refusal: QueueServiceRefusal, topic: string): Response {
+  return problemResponse(queueRefusalToProblem(refusal, topic))
+}

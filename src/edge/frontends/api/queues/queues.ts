@@ -1,0 +1,553 @@
+// Queue operations under /v1/topics/{topic}/queues. Record delivery is in queue-records.ts.
+
+import {
+  type BulkResult,
+  type DeadRecordSelection,
+  type QueueServiceRefusal,
+  type QueueSettlement,
+} from '../../../../core/services/queues/index.ts'
+import { Problem, parseJsonWithSchema, parseStartParameter, type ProblemCode } from '../../../wire/index.ts'
+import { parseAckBody } from './ack-values.ts'
+import { rotatePushSecret } from './push.ts'
+import { RotatedPushSecretSchema, RotatePushSecretRequestSchema } from './push-schemas.ts'
+import { buildQueueView } from './queue-view.ts'
+import { queueRefusalToProblem } from './queue-problems.ts'
+import { queueJobOperations } from './queue-jobs.ts'
+import { attemptOperations } from './attempts.ts'
+import { queueListOperation } from './queue-list.ts'
+import {
+  DiscardRequestSchema,
+  QueueAckRequestSchema,
+  QueueDeletedSchema,
+  ExtendLeaseRequestSchema,
+  QueueListSchema,
+  QueueNackRequestSchema,
+  QueueOrderRequestSchema,
+  PostponeRequestSchema,
+  QueuePutOpenApiSchema,
+  RedriveRequestSchema,
+  RetryRequestSchema,
+  RedriveOpenApiSchema,
+  QueueSchema,
+  type QueueView,
+  QueueSettlementResponseSchema,
+  SetVisibilityRequestSchema,
+  toListedQueueView,
+} from './schemas.ts'
+import { parseReceipts } from './receipt.ts'
+import {
+  jsonResponse,
+  problemResponse,
+  listAcrossCoordinators,
+  omitUndefined,
+  type ControlRequestContext,
+  type ControlPathDeps,
+  type ControlOperation,
+  defineQueryParamHandler,
+  type QueryValues,
+  timeParameter,
+  lateRetryWarning,
+} from '../../../http/index.ts'
+import { putQueue } from './put-queue.ts'
+import { cancelJob, CancelJobRequestSchema, JobCancellationSchema } from './cancel-job.ts'
+
+const QUEUE_PATH = '/v1/topics/{topic}/queues/{queue}'
+const READ_PERMISSIONS = [['read', 'topic']] as const
+/**
+ * Consuming requires more than `read`, so that a read-only client cannot take records away from the queue's receivers.
+ */
+const CONSUME_PERMISSIONS = [
+  ['read', 'topic'],
+  ['consume', 'queue'],
+] as const
+const WORK_PERMISSIONS = [...READ_PERMISSIONS, ['work', 'queue']] as const
+const ALTER_PERMISSIONS = [['alter', 'topic']] as const
+const QUEUE_READ_PROBLEMS: readonly ProblemCode[] = [
+  ...(['internal-topic', 'unknown-topic', 'unknown-queue', 'loading', 'not-coordinator'] as const),
+  ...(['partition-offline', 'shutting-down'] as const),
+]
+const QUEUE_WRITE_PROBLEMS: readonly ProblemCode[] = [...QUEUE_READ_PROBLEMS, 'disk-low', 'outcome-unknown']
+/**
+ * Errors of the operations that remove dead records. A dead record can be removed only after it has been copied to the
+ * dead-letter topic.
+ */
+const DEAD_RECORD_PROBLEMS: readonly ProblemCode[] = [...QUEUE_WRITE_PROBLEMS, 'copies-pending']
+const SETTLE_PROBLEMS: readonly ProblemCode[] = ['malformed', 'invalid', 'lease-lost', ...QUEUE_WRITE_PROBLEMS]
+const ACK_PROBLEMS: readonly ProblemCode[] = [...SETTLE_PROBLEMS, 'results-unavailable']
+const settleResponses = { 200: { about: 'The number of records affected.', shape: QueueSettlementResponseSchema } }
+
+const PAUSE_QUERY = {
+  until: timeParameter('Time when the queue resumes by itself. By default, it stays paused until it is resumed.', {
+    isFuture: true,
+  }),
+}
+
+export const queueOperations: readonly ControlOperation[] = [
+  queueListOperation,
+  ...queueJobOperations,
+  {
+    id: 'listQueues',
+    method: 'GET',
+    path: '/v1/topics/{topic}/queues',
+    leader: 'queue',
+    needs: READ_PERMISSIONS,
+    tag: 'queues',
+    summary: 'List the queues of a topic',
+    responses: { 200: { about: 'The queues of the topic, ordered by name.', shape: QueueListSchema } },
+    problems: QUEUE_READ_PROBLEMS.filter((code) => code !== 'unknown-queue'),
+    run: listQueues,
+  },
+  {
+    id: 'getQueue',
+    method: 'GET',
+    path: QUEUE_PATH,
+    leader: 'queue',
+    needs: READ_PERMISSIONS,
+    tag: 'queues',
+    summary: 'Get a queue',
+    responses: { 200: { about: 'The queue with its settings and record counts.', shape: QueueSchema } },
+    problems: QUEUE_READ_PROBLEMS,
+    run: getQueue,
+  },
+  {
+    id: 'putQueue',
+    method: 'PUT',
+    path: QUEUE_PATH,
+    leader: 'queue',
+    needs: CONSUME_PERMISSIONS,
+    tag: 'queues',
+    summary: 'Create or update a queue',
+    body: { shape: QueuePutOpenApiSchema, isOptional: true },
+    responses: {
+      200: { about: 'The queue already existed and now has the given settings.', shape: QueueSchema },
+      201: { about: 'The queue was created.', shape: QueueSchema },
+    },
+    problems: [
+      ...QUEUE_WRITE_PROBLEMS.filter((code) => code !== 'unknown-queue'),
+      'malformed',
+      'invalid',
+      'queue-differs',
+      'limit-reached',
+      'unsupported',
+      'no-leader',
+    ],
+    run: putQueue,
+  },
+  {
+    id: 'rotatePushSecret',
+    method: 'POST',
+    path: `${QUEUE_PATH}/rotate-secret`,
+    leader: 'queue',
+    needs: [...CONSUME_PERMISSIONS, ['push', 'topic']],
+    tag: 'queues',
+    summary: 'Rotate the signing secret of a push queue',
+    body: { shape: RotatePushSecretRequestSchema, isOptional: true },
+    responses: { 200: { about: 'The new signing secret.', shape: RotatedPushSecretSchema } },
+    problems: ['malformed', 'invalid', 'queue-differs', ...QUEUE_WRITE_PROBLEMS],
+    run: rotatePushSecret,
+  },
+  {
+    id: 'deleteQueue',
+    method: 'DELETE',
+    path: QUEUE_PATH,
+    leader: 'queue',
+    needs: ALTER_PERMISSIONS,
+    tag: 'queues',
+    summary: 'Delete a queue',
+    responses: { 200: { about: 'The queue was deleted.', shape: QueueDeletedSchema } },
+    problems: DEAD_RECORD_PROBLEMS,
+    run: deleteQueue,
+  },
+  {
+    id: 'pauseQueue',
+    method: 'POST',
+    path: `${QUEUE_PATH}/pause`,
+    leader: 'queue',
+    needs: ALTER_PERMISSIONS,
+    tag: 'queues',
+    summary: 'Pause a queue',
+    responses: { 200: { about: 'The paused queue.', shape: QueueSchema } },
+    problems: [...QUEUE_WRITE_PROBLEMS, 'malformed', 'invalid', 'unsupported'],
+    ...defineQueryParamHandler(PAUSE_QUERY, pauseQueue),
+  },
+  {
+    id: 'resumeQueue',
+    method: 'POST',
+    path: `${QUEUE_PATH}/resume`,
+    leader: 'queue',
+    needs: ALTER_PERMISSIONS,
+    tag: 'queues',
+    summary: 'Resume a paused queue',
+    responses: { 200: { about: 'The resumed queue.', shape: QueueSchema } },
+    problems: QUEUE_WRITE_PROBLEMS,
+    run: (path, call) => setPaused(path, call, false),
+  },
+  {
+    id: 'purgeQueue',
+    method: 'POST',
+    path: `${QUEUE_PATH}/purge`,
+    leader: 'queue',
+    needs: ALTER_PERMISSIONS,
+    tag: 'queues',
+    summary: 'Purge a queue',
+    responses: { 200: { about: 'The purged queue.', shape: QueueSchema } },
+    problems: [...DEAD_RECORD_PROBLEMS, 'unsupported', 'no-leader'],
+    run: purgeQueue,
+  },
+  {
+    id: 'setQueueOrder',
+    method: 'POST',
+    path: `${QUEUE_PATH}/order`,
+    leader: 'queue',
+    needs: ALTER_PERMISSIONS,
+    tag: 'queues',
+    summary: 'Change the delivery order of a queue',
+    body: { shape: QueueOrderRequestSchema, isOptional: false },
+    responses: { 200: { about: 'The queue with its new order.', shape: QueueSchema } },
+    problems: ['malformed', 'invalid', 'queue-differs', 'unsupported', ...QUEUE_WRITE_PROBLEMS],
+    run: setOrder,
+  },
+  {
+    id: 'cancelJob',
+    method: 'POST',
+    path: `${QUEUE_PATH}/cancel`,
+    leader: 'queue',
+    needs: ALTER_PERMISSIONS,
+    tag: 'queues',
+    summary: 'Cancel a job',
+    body: { shape: CancelJobRequestSchema, isOptional: false },
+    responses: {
+      200: { about: 'Whether the job is cancelled, and the state that it had.', shape: JobCancellationSchema },
+    },
+    problems: [
+      'malformed',
+      'invalid',
+      'limit-reached',
+      'results-unavailable',
+      'unsupported',
+      'no-leader',
+      ...DEAD_RECORD_PROBLEMS,
+    ],
+    run: cancelJob,
+  },
+  {
+    id: 'ackRecords',
+    method: 'POST',
+    path: `${QUEUE_PATH}/ack`,
+    leader: 'queue',
+    needs: WORK_PERMISSIONS,
+    label: 'settle',
+    tag: 'queues',
+    summary: 'Acknowledge records',
+    body: { shape: QueueAckRequestSchema, isOptional: false },
+    responses: settleResponses,
+    problems: [...ACK_PROBLEMS, 'queue-differs', 'record-too-large', 'unsupported'],
+    run: acknowledge,
+  },
+  {
+    id: 'ackRecord',
+    method: 'DELETE',
+    path: `${QUEUE_PATH}/leases/{receipt}`,
+    leader: 'queue',
+    needs: WORK_PERMISSIONS,
+    label: 'settle',
+    tag: 'queues',
+    summary: 'Acknowledge one record',
+    responses: settleResponses,
+    problems: ACK_PROBLEMS,
+    run: (path, call) => settleReceipts(path, call, [call.address.receipt], { kind: 'ack' }),
+  },
+  {
+    id: 'nackRecords',
+    method: 'POST',
+    path: `${QUEUE_PATH}/nack`,
+    leader: 'queue',
+    needs: WORK_PERMISSIONS,
+    label: 'settle',
+    tag: 'queues',
+    summary: 'Report that records failed',
+    body: { shape: QueueNackRequestSchema, isOptional: false },
+    level7Fields: ['detail'],
+    responses: settleResponses,
+    problems: SETTLE_PROBLEMS,
+    run: (path, call) =>
+      settle(path, call, QueueNackRequestSchema, ({ delayMs = null, dead: isDead = false, reason = null, detail }) => {
+        return { kind: 'nack', delayMs, isDead, reason, detail }
+      }),
+  },
+  {
+    id: 'releaseRecords',
+    method: 'POST',
+    path: `${QUEUE_PATH}/release`,
+    leader: 'queue',
+    needs: WORK_PERMISSIONS,
+    label: 'settle',
+    tag: 'queues',
+    summary: 'Return records to the queue without counting an attempt',
+    body: { shape: QueueAckRequestSchema, isOptional: false },
+    responses: settleResponses,
+    problems: SETTLE_PROBLEMS,
+    run: (path, call) => settle(path, call, QueueAckRequestSchema, () => ({ kind: 'release' })),
+  },
+  {
+    id: 'postponeRecords',
+    method: 'POST',
+    path: `${QUEUE_PATH}/postpone`,
+    leader: 'queue',
+    needs: WORK_PERMISSIONS,
+    label: 'settle',
+    tag: 'queues',
+    summary: 'Return records to the queue after a delay without counting an attempt',
+    body: { shape: PostponeRequestSchema, isOptional: false },
+    responses: settleResponses,
+    problems: [...SETTLE_PROBLEMS, 'unsupported'],
+    run: (path, call) => settle(path, call, PostponeRequestSchema, ({ delayMs }) => ({ kind: 'postpone', delayMs })),
+  },
+  {
+    id: 'extendLeases',
+    method: 'POST',
+    path: `${QUEUE_PATH}/extend`,
+    leader: 'queue',
+    needs: WORK_PERMISSIONS,
+    label: 'settle',
+    tag: 'queues',
+    summary: 'Extend the leases of records',
+    body: { shape: ExtendLeaseRequestSchema, isOptional: false },
+    responses: settleResponses,
+    problems: SETTLE_PROBLEMS,
+    run: (path, call) =>
+      settle(path, call, ExtendLeaseRequestSchema, ({ leaseMs = null }) => ({ kind: 'extend', leaseMs })),
+  },
+  {
+    id: 'setVisibility',
+    method: 'POST',
+    path: `${QUEUE_PATH}/visibility`,
+    leader: 'queue',
+    needs: WORK_PERMISSIONS,
+    label: 'settle',
+    tag: 'queues',
+    summary: 'Set when records become visible again',
+    body: { shape: SetVisibilityRequestSchema, isOptional: false },
+    responses: settleResponses,
+    problems: [...SETTLE_PROBLEMS, 'unsupported'],
+    run: (path, call) =>
+      settle(path, call, SetVisibilityRequestSchema, ({ leaseMs }) => ({ kind: 'set-visibility', leaseMs })),
+  },
+  {
+    id: 'retryNow',
+    method: 'POST',
+    path: `${QUEUE_PATH}/retry`,
+    leader: 'queue',
+    needs: ALTER_PERMISSIONS,
+    tag: 'queues',
+    summary: 'Requeue retrying records now',
+    body: { shape: RetryRequestSchema, isOptional: true },
+    responses: settleResponses,
+    problems: ['malformed', 'invalid', ...QUEUE_WRITE_PROBLEMS],
+    run: retryNow,
+  },
+  {
+    id: 'redrive',
+    method: 'POST',
+    path: `${QUEUE_PATH}/redrive`,
+    leader: 'queue',
+    needs: ALTER_PERMISSIONS,
+    tag: 'queues',
+    summary: 'Requeue dead records',
+    body: { shape: RedriveOpenApiSchema, isOptional: true },
+    responses: settleResponses,
+    problems: ['malformed', 'invalid', ...DEAD_RECORD_PROBLEMS],
+    run: redrive,
+  },
+  {
+    id: 'discardRecords',
+    method: 'POST',
+    path: `${QUEUE_PATH}/discard`,
+    leader: 'queue',
+    needs: ALTER_PERMISSIONS,
+    tag: 'queues',
+    summary: 'Discard chosen dead records',
+    body: { shape: DiscardRequestSchema, isOptional: false },
+    responses: settleResponses,
+    problems: ['malformed', 'invalid', ...DEAD_RECORD_PROBLEMS],
+    run: discardRecords,
+  },
+  {
+    id: 'discardDead',
+    method: 'DELETE',
+    path: `${QUEUE_PATH}/dead`,
+    leader: 'queue',
+    needs: ALTER_PERMISSIONS,
+    tag: 'queues',
+    summary: 'Discard dead records',
+    responses: settleResponses,
+    problems: DEAD_RECORD_PROBLEMS,
+    run: (path, { address }) => settleDead(path, address, 'discard-dead', Infinity),
+  },
+  ...attemptOperations,
+]
+
+function queueErrorResponse(refusal: QueueServiceRefusal, topic: string): Response {
+  return problemResponse(queueRefusalToProblem(refusal, topic))
+}
+
+/** Lists the queues of a topic by merging the results of all queue coordinators. */
+async function listQueues(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
+  const { topic } = call.address
+  const { queues } = path.broker
+  const toError = (refusal: QueueServiceRefusal): Response => queueErrorResponse(refusal, topic)
+  const listed = await listAcrossCoordinators(path, call, queues, () => queues.list(topic), toError)
+  if (listed instanceof Response) return listed
+  const found: QueueView[] = []
+  await path.broker.inSlices(listed.local, (queue) =>
+    found.push(toListedQueueView(buildQueueView(path.broker, call.caller, topic, queue))),
+  )
+  for (const response of listed.remote) {
+    found.push(...((await response.json()) as { queues: QueueView[] }).queues)
+  }
+  return jsonResponse({ queues: found.sort((a, b) => (a.queue < b.queue ? -1 : 1)) })
+}
+
+async function getQueue({ broker }: ControlPathDeps, { address, caller }: ControlRequestContext): Promise<Response> {
+  const described = await broker.queues.describe(address)
+  if ('kind' in described) return queueErrorResponse(described, address.topic)
+  const view = buildQueueView(broker, caller, address.topic, described)
+  if (view.fair || view.order === 'key') view.busiestKeys = await broker.queues.busiestKeys(described)
+  return jsonResponse(view)
+}
+
+function pauseQueue(
+  path: ControlPathDeps,
+  call: ControlRequestContext<QueryValues<typeof PAUSE_QUERY>>,
+): Response | Promise<Response> {
+  const { until } = call.query
+  if (until === undefined || until > path.broker.nowMs()) return setPaused(path, call, true, until)
+  const detail = `until must be in the future, but it is ${new Date(until).toISOString()}`
+  return problemResponse(new Problem('invalid', detail, { parameter: 'until' }))
+}
+
+async function setPaused(
+  { broker }: ControlPathDeps,
+  { address, caller }: Pick<ControlRequestContext, 'address' | 'caller'>,
+  paused: boolean,
+  until?: number,
+): Promise<Response> {
+  const described = await broker.queues.setPaused(address, paused, until)
+  if ('kind' in described) return queueErrorResponse(described, address.topic)
+  return jsonResponse(buildQueueView(broker, caller, address.topic, described))
+}
+
+async function setOrder(
+  { broker }: ControlPathDeps,
+  { address, caller, body }: ControlRequestContext,
+): Promise<Response> {
+  const given = parseJsonWithSchema(QueueOrderRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
+  const described = await broker.queues.setOrder(address, given.order)
+  if ('kind' in described) return queueErrorResponse(described, address.topic)
+  return jsonResponse(buildQueueView(broker, caller, address.topic, described))
+}
+
+async function purgeQueue({ broker }: ControlPathDeps, { address, caller }: ControlRequestContext): Promise<Response> {
+  const described = await broker.queues.purge(address)
+  if ('kind' in described) return queueErrorResponse(described, address.topic)
+  return jsonResponse(buildQueueView(broker, caller, address.topic, described))
+}
+
+async function deleteQueue({ broker }: ControlPathDeps, { address }: ControlRequestContext): Promise<Response> {
+  const { topic, queue } = address
+  const reply = await broker.queues.delete(address)
+  return reply.kind === 'deleted' ? jsonResponse({ topic, queue }) : queueErrorResponse(reply, topic)
+}
+
+type SettleRequestSchema =
+  | typeof QueueAckRequestSchema
+  | typeof QueueNackRequestSchema
+  | typeof PostponeRequestSchema
+  | typeof ExtendLeaseRequestSchema
+  | typeof SetVisibilityRequestSchema
+
+async function settle<Schema extends SettleRequestSchema>(
+  path: ControlPathDeps,
+  call: ControlRequestContext,
+  schema: Schema,
+  settlementOf: (given: ReturnType<Schema['parse']>) => QueueSettlement,
+): Promise<Response> {
+  const given = parseJsonWithSchema(schema, call.body) as ReturnType<Schema['parse']> | Problem
+  return given instanceof Problem
+    ? problemResponse(given)
+    : settleReceipts(path, call, given.receipts, settlementOf(given))
+}
+
+function acknowledge(path: ControlPathDeps, call: ControlRequestContext): Response | Promise<Response> {
+  const given = parseAckBody(QueueAckRequestSchema, call.body, call.caller)
+  return given instanceof Problem
+    ? problemResponse(given)
+    : settleReceipts(path, call, given.receipts, given.settlement)
+}
+
+async function settleReceipts(
+  { queues }: ControlPathDeps,
+  { address: { topic, queue }, caller }: ControlRequestContext,
+  texts: readonly string[],
+  settlement: QueueSettlement,
+): Promise<Response> {
+  const receipts = parseReceipts(texts, caller)
+  if (receipts instanceof Problem) return problemResponse(receipts)
+  const done = await queues.settle({ topic, queue, receipts, settlement })
+  if ('kind' in done) return queueErrorResponse(done, topic)
+  const lost = done.lost.map((i) => texts[i])
+  const count = texts.length - lost.length
+  if (lost.length === 0) return jsonResponse(done.isLate ? { count, warnings: [lateRetryWarning(topic)] } : { count })
+  const detail =
+    `${lost.length} of ${texts.length} receipts are no longer valid: their leases expired or the records were ` +
+    'already acknowledged, rejected, released or cancelled'
+  return problemResponse(new Problem('lease-lost', detail, { lost, count }, count === 0 ? 'none' : 'partial'))
+}
+
+function redrive(path: ControlPathDeps, { address, body }: ControlRequestContext): Response | Promise<Response> {
+  const given = body.length === 0 ? {} : parseJsonWithSchema(RedriveRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
+  const [from, until] = (['from', 'until'] as const).map((name) => {
+    const text = given[name]
+    return text === undefined ? undefined : parseStartParameter(text, path.broker.nowMs(), false, name)
+  })
+  if (from instanceof Problem) return problemResponse(from)
+  if (until instanceof Problem) return problemResponse(until)
+  return settleDead(
+    path,
+    address,
+    'redrive',
+    given.limit ?? Infinity,
+    omitUndefined({ from, until, records: given.records, reason: given.reason }),
+  )
+}
+
+function discardRecords(path: ControlPathDeps, { address, body }: ControlRequestContext): Response | Promise<Response> {
+  const given = parseJsonWithSchema(DiscardRequestSchema, body)
+  return given instanceof Problem
+    ? problemResponse(given)
+    : settleDead(path, address, 'discard-dead', Infinity, omitUndefined(given))
+}
+
+async function settleDead(
+  { broker }: ControlPathDeps,
+  address: ControlRequestContext['address'],
+  kind: 'redrive' | 'discard-dead',
+  limit: number,
+  range: DeadRecordSelection = {},
+): Promise<Response> {
+  return bulkResponse(await broker.queues.settleDead(address, kind, limit, range), address.topic)
+}
+
+async function retryNow({ broker }: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
+  const given = body.length === 0 ? {} : parseJsonWithSchema(RetryRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
+  return bulkResponse(await broker.queues.retryNow(address, omitUndefined(given)), address.topic)
+}
+
+function bulkResponse(done: BulkResult | QueueServiceRefusal, topic: string): Response {
+  return 'kind' in done
+    ? queueErrorResponse(done, topic)
+    : jsonResponse({ count: done.count, operation: done.operation, deadEvicted: done.deadEvicted })
+}

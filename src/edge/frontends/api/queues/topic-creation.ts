@@ -1,0 +1,47 @@
+// Creates the topic of a new queue under the same conditions as a produce request: automatic creation is enabled, and
+// the caller has the `create` permission.
+
+import { isInternalName, isValidResourceName } from '../../../../core/foundation/base/index.ts'
+import {
+  type ControlPathDeps,
+  type ControlRequestContext,
+  isForwardedRequest,
+  problemResponse,
+  topicCommandReplyToResponse,
+} from '../../../http/index.ts'
+import { refusalToProblem } from '../../../wire/index.ts'
+import { queueRefusalToProblem } from './queue-problems.ts'
+
+/**
+ * Creates the topic of a validated PUT request if it is missing. Resolves to null if the caller should go on to create
+ * the queue. Otherwise resolves to an error, or to the response from the queue's coordinator if the request was
+ * forwarded.
+ */
+export async function createTopicOfQueue(path: ControlPathDeps, call: ControlRequestContext): Promise<Response | null> {
+  const { broker } = path
+  const { address, caller, request, body } = call
+  const { topic, queue } = address
+  if (broker.image.topicNamed(topic) === null) {
+    if (!broker.autoCreates || isInternalName(topic) || !isValidResourceName(queue)) return null
+    if (!caller.mayOnTopic('create', topic)) return problemResponse(refusalToProblem({ kind: 'may-not-create', topic }))
+    const reply = await broker.submit({ kind: 'create-topic', name: topic, isAuto: true })
+    if (reply.kind === 'recently-deleted')
+      return problemResponse(refusalToProblem({ kind: 'unknown-topic', topic, recentlyDeleted: true }))
+    if (reply.kind !== 'created' && reply.kind !== 'exists') return topicCommandReplyToResponse(path, reply)
+  }
+  const refusal = await broker.queues.ensureTopic()
+  if (refusal !== null) return problemResponse(queueRefusalToProblem(refusal, topic))
+  // The coordinator depends on the topic's id, so the request could not be forwarded before the topic existed.
+  const leader = broker.queues.remoteCoordinator(address)?.leader ?? null
+  if (leader === null || isForwardedRequest(call)) return null
+  const headers = new Headers(request.headers)
+  headers.delete('content-encoding')
+  headers.delete('transfer-encoding')
+  headers.set('content-length', String(body.length))
+  const copy = new Request(request.url, {
+    method: request.method,
+    headers,
+    body: body.length === 0 ? null : body.slice(),
+  })
+  return path.forwardToBroker(copy, caller, leader.address)
+}

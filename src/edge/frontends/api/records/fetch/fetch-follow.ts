@@ -1,0 +1,119 @@
+// Streams an NDJSON response for `follow=true`. Records are sent as they arrive, a blank line serves as a heartbeat
+// while idle, and a slow reader causes backpressure. The stream ends at `limit` or `until`, or when the client
+// disconnects or the broker stops. If a partition becomes unreadable, the stream is aborted, because the line format
+// cannot carry an error.
+
+import type { FetchSession } from '../../../../../core/data/fetch/index.ts'
+import type { PrincipalQuota } from '../../../../auth/index.ts'
+import { refusalToProblem } from '../../../../wire/index.ts'
+import {
+  bodyResponse,
+  problemResponse,
+  type HttpRequestContext,
+  type DataPathDeps,
+  disableIdleTimeout,
+  restoreIdleTimeout,
+  type ResponseMemoryReservation,
+} from '../../../../http/index.ts'
+import type { ParsedFetchRequest } from './fetch-call.ts'
+import { FetchResponseBuilder } from './fetch-response-builder.ts'
+import { fetchPositionHeaders } from './fetch-position.ts'
+import { authorizeFetchSession } from './long-poll.ts'
+import { LineResponseStream } from './line-stream.ts'
+
+const CHUNK_BYTES_MAX = 256 * 1024
+
+export function streamFollowResponse(
+  path: DataPathDeps,
+  fetchCall: ParsedFetchRequest,
+  session: FetchSession,
+  call: HttpRequestContext,
+): Response {
+  // The caller may have lost its permission while the session was being opened.
+  const denied = authorizeFetchSession(call, session)
+  if (denied !== null) {
+    session.close()
+    return problemResponse(denied)
+  }
+  const refusal = session.problemOfAll
+  const share = path.responseMemory.reserve(call)
+  if (refusal !== null || share.isFull) {
+    session.close()
+    return problemResponse(refusal === null ? share.refusal() : refusalToProblem(refusal))
+  }
+  disableIdleTimeout(call)
+  const lines = new LineResponseStream(path.responseMemory, () => restoreIdleTimeout(call))
+  lines.onDisconnect = () => session.cancelWait()
+  const unwatch = path.authenticator.watch(call.caller, () => {
+    if (authorizeFetchSession(call, session) === null) return
+    lines.fail(new Error('the caller no longer has permission to read the topic'))
+    session.cancelWait()
+  })
+  // The headers carry the start position, so that a client that disconnects before its first record can resume from
+  // there.
+  const response = bodyResponse(lines.readable, 'application/x-ndjson', fetchPositionHeaders(session))
+  runFollowLoop(path, fetchCall, session, lines, share, call.caller.allowance)
+    .catch((error: unknown) => {
+      path.onFailure(error)
+      lines.fail(error)
+    })
+    .finally(() => {
+      unwatch()
+      share.end()
+      session.close()
+    })
+  return response
+}
+
+async function runFollowLoop(
+  path: DataPathDeps,
+  fetchCall: ParsedFetchRequest,
+  session: FetchSession,
+  lines: LineResponseStream,
+  share: ResponseMemoryReservation,
+  allowance: PrincipalQuota | null,
+): Promise<void> {
+  lines.writeHeartbeat()
+  let recordCount = 0
+  while (!lines.isClosed && recordCount < fetchCall.recordsMax) {
+    const gathered = await writeNextChunk(path, fetchCall, session, lines, share, fetchCall.recordsMax - recordCount)
+    recordCount += gathered.recordCount
+    if (session.positions.some((position) => position.problem !== null)) {
+      lines.fail(new Error('a partition can no longer be read'))
+      return
+    }
+    const drained = lines.waitForCapacity()
+    share.set(lines.queuedBytes)
+    if (drained !== null) await drained
+    share.set(lines.queuedBytes)
+    await allowance?.throttle('fetchBytes', lines.takeWrittenBytes(), () => lines.isClosed)
+    if (session.isComplete) break
+    // Skip the wait only if this read scanned data or more data is ready. If the loop never waited, it would block the
+    // event loop and prevent data from other brokers from arriving.
+    if (gathered.scannedBytes > 0 || session.ready() !== null) continue
+    const wake = await session.wait(path.broker.monotonicMs() + path.heartbeatMs)
+    if (wake === 'deadline' && !path.broker.member.isWithdrawn) lines.writeHeartbeat()
+    else if (wake !== 'advanced') break
+  }
+  lines.close()
+}
+
+async function writeNextChunk(
+  path: DataPathDeps,
+  fetchCall: ParsedFetchRequest,
+  session: FetchSession,
+  lines: LineResponseStream,
+  share: ResponseMemoryReservation,
+  recordsMax: number,
+): Promise<FetchResponseBuilder> {
+  const out = path.buffers.take()
+  try {
+    const gathering = new FetchResponseBuilder(session, fetchCall, path.records, out, share)
+    await gathering.fill({ recordsMax, bytesMax: CHUNK_BYTES_MAX })
+    gathering.recordMetrics(path.broker, 'follow')
+    lines.write(out.view().slice())
+    return gathering
+  } finally {
+    path.buffers.release(out)
+  }
+}

@@ -1,0 +1,103 @@
+// Serializes the position that a fetch has reached, either as the end of a JSON response or as response headers.
+
+import type { FetchPosition } from '../../../../../core/data/contracts/index.ts'
+import { type FetchSession, StateSession } from '../../../../../core/data/fetch/index.ts'
+import {
+  changesCursor,
+  fetchSessionCursor,
+  refusalToProblem,
+  toOffsetResetView,
+  servingBrokerIds,
+} from '../../../../wire/index.ts'
+
+/**
+ * Returns the closing JSON of a response that starts with `{"records":[`. Pass `coversAllPartitions: false` if this
+ * session reads only some of the requested partitions.
+ */
+export function formatFetchPositionJson(
+  session: FetchSession,
+  isManyTopics: boolean,
+  coversAllPartitions = true,
+  cursor = responseCursor(session),
+): string {
+  let partitions = ''
+  for (const position of session.positions) {
+    if (partitions !== '') partitions += ','
+    partitions += formatPartitionJson(position, isManyTopics)
+  }
+  const resets = formatResetsJson(session)
+  const optionalField = resets === null ? '' : `,"resets":${resets}`
+  const stateField = session instanceof StateSession ? `,"stateComplete":${session.isComplete}` : ''
+  const searchField = session.isSearchTruncated ? ',"searchTruncated":true' : ''
+  const isCaughtUp = coversAllPartitions && isAtEnd(session)
+  return `],"cursor":"${cursor}","caughtUp":${isCaughtUp}${stateField},"partitions":[${partitions}]${optionalField}${searchField}}`
+}
+
+/**
+ * Returns the fetch position as response headers. A fetch from a single partition also includes that partition's
+ * offsets.
+ */
+export function fetchPositionHeaders(
+  session: FetchSession,
+  coversAllPartitions = true,
+  cursor = responseCursor(session),
+): Record<string, string> {
+  const headers: Record<string, string> = {
+    'naru-cursor': cursor,
+    'naru-caught-up': String(coversAllPartitions && isAtEnd(session)),
+  }
+  if (session instanceof StateSession) headers['naru-state-complete'] = String(session.isComplete)
+  if (session.isSearchTruncated) headers['naru-search-truncated'] = 'true'
+  const only = session.positions.length === 1 ? session.positions[0] : null
+  if (only !== null) {
+    headers['naru-next-offset'] = String(only.offset)
+    headers['naru-high-watermark'] = String(only.reader.highWatermark)
+    headers['naru-log-start-offset'] = String(only.reader.startOffset)
+  }
+  if (session.positions.some(isBlockedByTransaction)) headers['naru-held-by'] = 'transaction'
+  const servedBy = servingBrokerIds(session)
+  if (servedBy !== null) headers['naru-served-by'] = servedBy.join(', ')
+  const resets = formatResetsJson(session)
+  if (resets !== null) headers['naru-resets'] = resets
+  return headers
+}
+
+/** The response that completes a state has an ordinary cursor, so that the next fetch returns the changes. */
+function responseCursor(session: FetchSession): string {
+  return session instanceof StateSession && session.isComplete ? changesCursor(session) : fetchSessionCursor(session)
+}
+
+/**
+ * Serializes the offset resets of the session. Returns null if the read started at the requested position and skipped
+ * no records.
+ */
+function formatResetsJson(session: FetchSession): string | null {
+  const jumps = session.takeJumps()
+  return jumps.length === 0 ? null : JSON.stringify(jumps.map(toOffsetResetView))
+}
+
+/**
+ * Returns true if every partition was read to its end. A partition with a read error does not qualify, because a client
+ * that stopped here would miss the later records.
+ */
+function isAtEnd(session: FetchSession): boolean {
+  return session.isAtEnd && session.positions.every(({ problem }) => problem === null)
+}
+
+/** Returns true if an open transaction prevents the reader from reaching the high watermark. */
+function isBlockedByTransaction({ reader, isUncommitted }: FetchPosition): boolean {
+  return reader.readableEnd(isUncommitted) < reader.highWatermark
+}
+
+function formatPartitionJson(position: FetchPosition, isManyTopics: boolean): string {
+  const { topic, reader, offset, problem, isNearest } = position
+  const { highWatermark, startOffset, servedBy } = reader
+  const named = isManyTopics ? `"topic":"${topic.name}",` : ''
+  const by = isNearest && servedBy !== null ? `,"servedBy":${servedBy}` : ''
+  const blockedByJson = isBlockedByTransaction(position) ? ',"heldBy":"transaction"' : ''
+  const optionalField = problem === null ? '' : `,"problem":${JSON.stringify(refusalToProblem(problem).body())}`
+  return (
+    `{${named}"partition":${reader.partition},"nextOffset":${offset},"highWatermark":${highWatermark},` +
+    `"logStartOffset":${startOffset}${by}${blockedByJson}${optionalField}}`
+  )
+}

@@ -1,0 +1,261 @@
+// Fills a response from a fetch session, reading batches from its partitions in rotation. Stops when the response is
+// full, no data is left or the request has reached its scan limit. With `clamp`, unreadable ranges are skipped.
+
+import { type Borrowed, limits } from '../../../../../core/foundation/base/index.ts'
+import type { Broker } from '../../../../../core/broker/index.ts'
+import type { FetchPosition } from '../../../../../core/data/contracts/index.ts'
+import type { FetchSession, FetchReadOutcome } from '../../../../../core/data/fetch/index.ts'
+import type { DeliveryMode } from '../../../../../core/data/replicas/index.ts'
+import { batchBytesOf, lastOffsetOf } from '../../../../../core/storage/record/index.ts'
+import type { ByteWriter, InflatedBatch, RecordsJsonWriter, RecordsWriteOptions } from '../../../../wire/index.ts'
+import type { ResponseMemoryReservation } from '../../../../http/index.ts'
+import type { ParsedFetchRequest } from './fetch-call.ts'
+
+/**
+ * Factor by which the estimated size of a read is increased, so that a second read is rarely needed. The margin is
+ * small, because excess data must be validated and is then discarded.
+ */
+const READ_AHEAD_FACTOR = 1.125
+const READ_BYTES_MIN = 64 * 1024
+/** A fetch of few records starts with a smaller read. Its reads grow if the records are expired or aborted. */
+const READ_BYTES_MIN_PER_RECORD = 1024
+/** Maximum number of bytes to read and convert to JSON or NDJSON in one event-loop tick. */
+const READ_BYTES_MAX = 256 * 1024
+/**
+ * Bytes per read if the fetch has a filter. It is larger than for an unfiltered fetch, because few batches may match.
+ * If decompressing the matching batches takes too long, the builder yields to the event loop early.
+ */
+const FILTERED_READ_BYTES = 1024 * 1024
+/**
+ * Maximum numbers of stored bytes and of decompressed bytes to process before yielding to the event loop. The first
+ * limit corresponds to about one millisecond of work, and the second to a few milliseconds.
+ */
+const TICK_BYTES_MAX = 512 * 1024
+const TICK_INFLATED_BYTES_MAX = 1024 * 1024
+/**
+ * Every read checks all partitions of the session. To account for that work, each check adds this many bytes to the
+ * count that is compared with `TICK_BYTES_MAX`.
+ */
+const PARTITION_CHECK_BYTES = 8
+/** Maximum number of bytes to write in one step. A larger batch is continued in the next event-loop tick. */
+const STEP_WRITTEN_BYTES = 512 * 1024
+
+const WRITER_FORMATS: Readonly<Record<ParsedFetchRequest['form'], RecordsWriteOptions['form']>> = {
+  json: 'records',
+  records: 'ndjson-records',
+  values: 'ndjson-values',
+  cloudevents: 'cloudevents',
+}
+
+export interface FetchResponseLimits {
+  recordsMax: number
+  bytesMax: number
+  /**
+   * Called before each read. If it returns false, the response is treated as full. By default, every read is allowed.
+   */
+  mayRead?: (position: FetchPosition) => boolean
+}
+
+/** A batch that is too large to decompress on the event loop. */
+interface LargeBatch {
+  /** The fetch position at which the batch was found. */
+  readonly position: FetchPosition
+  /** A copy of the batch that shares no memory with the read buffer. */
+  readonly batch: Uint8Array
+  /** The decompressed records, or null until decompression finishes. */
+  inflated: InflatedBatch | null
+}
+
+/** The number of records and bytes written for one topic. */
+interface TopicCounts {
+  readonly topic: string
+  records: number
+  bytes: number
+}
+
+export class FetchResponseBuilder {
+  recordCount = 0
+  scannedBytes = 0
+  #isFull = false
+  #stepBytes = 0
+  /** True if the last step stopped in the middle of a batch, which the next step continues. */
+  #isStepFull = false
+  /** Bytes decompressed in the current event-loop tick. */
+  #inflatedBytes = 0
+  #largeBatch: LargeBatch | null = null
+  readonly #topics: TopicCounts[] = []
+  readonly #session: FetchSession
+  readonly #fetchCall: ParsedFetchRequest
+  readonly #writer: RecordsJsonWriter
+  readonly #out: ByteWriter
+  readonly #share: ResponseMemoryReservation
+
+  constructor(
+    session: FetchSession,
+    fetchCall: ParsedFetchRequest,
+    writer: RecordsJsonWriter,
+    out: ByteWriter,
+    share: ResponseMemoryReservation,
+  ) {
+    this.#session = session
+    this.#fetchCall = fetchCall
+    this.#writer = writer
+    this.#out = out
+    this.#share = share
+  }
+
+  /**
+   * Adds the written records to the fetch metrics. Call this only when the response is sent, so that discarded data is
+   * not counted.
+   */
+  recordMetrics({ throughput }: Broker, way: DeliveryMode): void {
+    for (const { topic, records, bytes } of this.#topics) throughput.recordFetch(way, topic, records, bytes)
+  }
+
+  /** True if the request has reached its scan limit. */
+  get isScanLimitReached(): boolean {
+    return this.scannedBytes >= limits.FETCH_SCAN_BYTES_MAX
+  }
+
+  /** Like `fill`, but waits until `deadlineMs` for data that is in flight from remote leaders. */
+  async fillFromRemoteLeaders(bounds: FetchResponseLimits, deadlineMs: number): Promise<void> {
+    const start = this.#out.length
+    const isOver = (): boolean => this.#isFull || this.recordCount >= bounds.recordsMax || this.isScanLimitReached
+    while (!isOver() && this.#session.isPending && (await this.#session.waitForInFlight(deadlineMs))) {
+      const bytesMax = bounds.bytesMax - (this.#out.length - start)
+      if (bytesMax <= 0) return
+      await this.fill({ ...bounds, bytesMax })
+    }
+  }
+
+  async fill(bounds: FetchResponseLimits): Promise<void> {
+    const start = this.#out.length
+    this.#isFull = false
+    let tickBytes = 0
+    while (this.recordCount < bounds.recordsMax && !this.isScanLimitReached) {
+      const position = this.#largeBatch?.position ?? this.#session.ready()
+      if (position === null) {
+        if (this.#fetchCall.request.clamp && this.#session.skipUnreadable()) continue
+        return
+      }
+      if (bounds.mayRead?.(position) === false) return
+      this.#stepBytes = 0
+      const readBytes = this.#estimateReadBytes(position, bounds)
+      const reading = this.#session.read(position, readBytes, (bytes): undefined =>
+        this.#writeBatches(position, bytes, bounds, this.#out.length - start),
+      )
+      const isAsync = reading instanceof Promise
+      const taken = isAsync ? await this.#awaitRead(reading, readBytes) : reading
+      // An asynchronous read has already yielded to the event loop.
+      if (isAsync) tickBytes = 0
+      if (taken !== 'batches') this.#largeBatch = null
+      if (taken === 'problem') continue
+      if (taken === 'nothing' || this.#isFull) return
+      if (this.#largeBatch !== null && this.#largeBatch.inflated === null) {
+        tickBytes = 0
+        await this.#inflate(this.#largeBatch)
+        continue
+      }
+      tickBytes += this.#stepBytes + this.#session.positions.length * PARTITION_CHECK_BYTES
+      const isPaused = this.#largeBatch !== null || this.#isStepFull
+      if (isPaused || tickBytes >= TICK_BYTES_MAX || this.#inflatedBytes >= TICK_INFLATED_BYTES_MAX) {
+        tickBytes = 0
+        this.#inflatedBytes = 0
+        this.#share.set(this.#out.bytes.length)
+        // If the response memory budget is exhausted, respond with the records collected so far.
+        if (this.recordCount > 0 && this.#share.isFull) return
+        await this.#session.yieldToEventLoop()
+      }
+    }
+  }
+
+  async #inflate(large: LargeBatch): Promise<void> {
+    this.#share.set(this.#out.bytes.length + limits.BATCH_INFLATED_BYTES_MAX)
+    large.inflated = await this.#writer.inflate(large.batch)
+    this.#share.set(this.#out.bytes.length)
+  }
+
+  /**
+   * Awaits an asynchronous read. The read uses a separate buffer, which counts against the memory budget until it
+   * completes.
+   */
+  async #awaitRead(reading: Promise<FetchReadOutcome>, readBytes: number): Promise<FetchReadOutcome> {
+    this.#share.set(this.#out.bytes.length + readBytes)
+    const taken = await reading
+    this.#share.set(this.#out.bytes.length)
+    return taken
+  }
+
+  /** Estimates how many bytes to read for the remaining records, based on the partition's average record size. */
+  #estimateReadBytes({ offset, reader }: FetchPosition, { recordsMax, bytesMax }: FetchResponseLimits): number {
+    if (this.#fetchCall.tags !== null || this.#fetchCall.match !== null) return Math.min(bytesMax, FILTERED_READ_BYTES)
+    const likely = reader.bytesBetween(offset, offset + recordsMax - this.recordCount) * READ_AHEAD_FACTOR
+    const bytesMin = Math.min(READ_BYTES_MIN, recordsMax * READ_BYTES_MIN_PER_RECORD + this.scannedBytes)
+    return Math.min(bytesMax, READ_BYTES_MAX, Math.max(bytesMin, Math.ceil(likely)))
+  }
+
+  #writeBatches(
+    position: FetchPosition,
+    bytes: Borrowed<Uint8Array>,
+    { recordsMax, bytesMax }: FetchResponseLimits,
+    filledBytes: number,
+  ): undefined {
+    const { topic, reader } = position
+    const inflated = this.#largeBatch?.position === position ? this.#largeBatch.inflated : null
+    const leftBytes = bytesMax - filledBytes
+    const options = {
+      form: WRITER_FORMATS[this.#fetchCall.form],
+      topic: this.#fetchCall.isMultiTopic || this.#fetchCall.form === 'cloudevents' ? topic.name : null,
+      partition: reader.partition,
+      fromOffset: position.offset,
+      untilOffset: position.untilOffset,
+      recordsMax: recordsMax - this.recordCount,
+      bytesMax: Math.min(leftBytes, STEP_WRITTEN_BYTES),
+      recordsBefore: this.recordCount,
+      wantedTags: this.#fetchCall.tags,
+      inflatedBytesMax: TICK_INFLATED_BYTES_MAX - this.#inflatedBytes,
+      inflated,
+      previewBytes: this.#fetchCall.previewBytes,
+      match: this.#fetchCall.match,
+    }
+    const lengthBefore = this.#out.length
+    let written = this.#writer.write(this.#out, bytes, options)
+    let isStepFull = written.isFull && options.bytesMax < leftBytes && written.recordCount < options.recordsMax
+    if (isStepFull && written.recordCount === 0) {
+      // A single record exceeds the step size, so write it without that limit.
+      written = this.#writer.write(this.#out, bytes, { ...options, bytesMax: leftBytes })
+      isStepFull = false
+    }
+    if (written.largeBatch !== null) this.#largeBatch = { position, batch: written.largeBatch, inflated: null }
+    else if (!isStepFull) this.#largeBatch = null
+    const isPaused =
+      isStepFull ||
+      written.largeBatch !== null ||
+      this.#inflatedBytes + written.inflatedBytes >= TICK_INFLATED_BYTES_MAX
+    // If writing paused in the middle of the data, the next step reads the remainder again. Count only the batches that
+    // were consumed.
+    const stepBytes = isPaused ? consumedBatchBytes(bytes, written.nextOffset) : bytes.length
+    this.#stepBytes = stepBytes
+    this.#inflatedBytes += written.inflatedBytes
+    this.scannedBytes += stepBytes
+    this.recordCount += written.recordCount
+    this.#addTopicCounts(topic.name, written.recordCount, this.#out.length - lengthBefore)
+    this.#session.advance(position, written)
+    this.#isFull = written.isFull && !isStepFull
+    this.#isStepFull = isStepFull
+  }
+
+  #addTopicCounts(topic: string, records: number, bytes: number): void {
+    let share = this.#topics.find((known) => known.topic === topic)
+    if (share === undefined) this.#topics.push((share = { topic, records: 0, bytes: 0 }))
+    share.records += records
+    share.bytes += bytes
+  }
+}
+
+/** Returns the total size of the batches that end below `nextOffset`. */
+function consumedBatchBytes(batches: Uint8Array, nextOffset: number): number {
+  let at = 0
+  while (at < batches.length && lastOffsetOf(batches, at) < nextOffset) at += batchBytesOf(batches, at)
+  return at
+}

@@ -1,0 +1,259 @@
+// GET …/search: scans a topic on the broker and streams the matching records, so that clients need not download the
+// topic to find one. To protect other traffic, only a few searches run concurrently, and each works in short steps for
+// at most half of the time.
+//
+// The NDJSON response contains the matching records, periodic `{"progress":…}` lines and a final `{"done":…}` line with
+// a cursor for continuing the search.
+
+import { limits } from '../../../../../core/foundation/base/index.ts'
+import { FetchSession } from '../../../../../core/data/fetch/index.ts'
+import {
+  checkStateStart,
+  fetchSessionCursor,
+  Problem,
+  refusalToProblem,
+  RecordMatcher,
+} from '../../../../wire/index.ts'
+import {
+  bodyResponse,
+  problemResponse,
+  type HttpRequestContext,
+  type DataPathDeps,
+  type RouteParams,
+  disableIdleTimeout,
+  restoreIdleTimeout,
+  QueryParams,
+  type ResponseMemoryReservation,
+} from '../../../../http/index.ts'
+import {
+  type ParsedFetchRequest,
+  parseReadUncommitted,
+  parsePreviewParam,
+  parseFetchStart,
+  parseTagParams,
+  parseUntilParam,
+} from './fetch-call.ts'
+import { SEARCH_QUERY } from './fetch-parameters.ts'
+import { FetchResponseBuilder } from './fetch-response-builder.ts'
+import { authorizeFetchSession } from './long-poll.ts'
+import { LineResponseStream } from './line-stream.ts'
+
+const SEARCH_PARAMETERS = Object.keys(SEARCH_QUERY)
+/** Maximum number of bytes that one search request scans. */
+const SCAN_BYTES_MAX = 1024 * 1024 * 1024
+const CHUNK_BYTES_MAX = 256 * 1024
+const PROGRESS_INTERVAL_MS = 500
+/** The search ends if a remote leader sends no data within this time. */
+const REMOTE_READ_TIMEOUT_MS = 10_000
+const encoder = new TextEncoder()
+
+export async function searchRecords(
+  path: DataPathDeps,
+  address: RouteParams,
+  call: HttpRequestContext,
+): Promise<Response> {
+  const fetchCall = parseSearchRequest(address, call.queryText, path.broker.nowMs())
+  if (fetchCall instanceof Problem) return problemResponse(fetchCall)
+  if (!path.searches.tryTake(1)) {
+    const searchesMax = limits.SEARCHES_MAX
+    return problemResponse(
+      new Problem('busy', `The broker has reached its limit of ${searchesMax} concurrent searches. Retry shortly.`, {
+        searchesMax,
+      }),
+    )
+  }
+  let isStreaming = false
+  try {
+    const session = await path.broker.openFetch(fetchCall.request)
+    if (!(session instanceof FetchSession)) return problemResponse(refusalToProblem(session))
+    // The caller may have lost its permission while the session was being opened.
+    const denied = authorizeFetchSession(call, session)
+    if (denied !== null) {
+      session.close()
+      return problemResponse(denied)
+    }
+    isStreaming = true
+    return startSearch(path, fetchCall, session, call)
+  } finally {
+    if (!isStreaming) path.searches.release(1)
+  }
+}
+
+function parseSearchRequest({ topic }: RouteParams, queryText: string, nowMs: number): ParsedFetchRequest | Problem {
+  const query = QueryParams.parse(queryText, SEARCH_PARAMETERS)
+  if (query instanceof Problem) return query
+  const [key, contains, pointer, equals] = ['key', 'contains', 'pointer', 'equals'].map((name) => query.get(name))
+  const match = RecordMatcher.of({ key, contains, pointer, equals })
+  if (match instanceof Problem) return match
+  const tags = parseTagParams(query)
+  if (tags instanceof Problem) return tags
+  if (match === null && tags === null) {
+    return new Problem(
+      'malformed',
+      'A search requires at least one filter parameter: "key", "contains", "tags", or "pointer" together with ' +
+        '"equals"',
+    )
+  }
+  const start = parseFetchStart(query, true, false, nowMs)
+  if (start instanceof Problem) return start
+  const unsupported = checkStateStart({ start, topics: [] }, 'a search')
+  if (unsupported !== null) return unsupported
+  const until = parseUntilParam(query, nowMs)
+  if (until instanceof Problem) return until
+  const isUncommitted = parseReadUncommitted(query)
+  if (isUncommitted instanceof Problem) return isUncommitted
+  const recordsMax = SEARCH_QUERY.limit.parse(query, 'limit')
+  if (recordsMax instanceof Problem) return recordsMax
+  const previewBytes = parsePreviewParam(query, 'records')
+  if (previewBytes instanceof Problem) return previewBytes
+  const request = { topics: [topic], partition: null, start, until: until ?? { kind: 'latest' }, clamp: true } as const
+  return {
+    request: { ...request, isStanding: true, isUncommitted },
+    recordsMax,
+    bytesMax: CHUNK_BYTES_MAX,
+    bytesMin: 1,
+    waitMs: 0,
+    follow: true,
+    isMultiTopic: false,
+    form: 'records',
+    tags,
+    match,
+    previewBytes,
+  }
+}
+
+function startSearch(
+  path: DataPathDeps,
+  fetchCall: ParsedFetchRequest,
+  session: FetchSession,
+  call: HttpRequestContext,
+): Response {
+  const share = path.responseMemory.reserve(call)
+  disableIdleTimeout(call)
+  const lines = new LineResponseStream(path.responseMemory, () => restoreIdleTimeout(call))
+  lines.onDisconnect = () => session.cancelWait()
+  const unwatch = path.authenticator.watch(call.caller, () => {
+    if (authorizeFetchSession(call, session) === null) return
+    lines.fail(new Error('the caller no longer has permission to read the topic'))
+    session.cancelWait()
+  })
+  new RecordSearch(path, fetchCall, session, lines, share)
+    .run()
+    .catch((error: unknown) => {
+      path.onFailure(error)
+      lines.fail(error)
+    })
+    .finally(() => {
+      unwatch()
+      share.end()
+      session.close()
+      path.searches.release(1)
+    })
+  return bodyResponse(lines.readable, 'application/x-ndjson')
+}
+
+class RecordSearch {
+  readonly #path: DataPathDeps
+  readonly #fetchCall: ParsedFetchRequest
+  readonly #session: FetchSession
+  readonly #lines: LineResponseStream
+  readonly #share: ResponseMemoryReservation
+  readonly #startOffsets: readonly number[]
+  #matches = 0
+  #scannedBytes = 0
+  #lastProgressMs: number
+
+  constructor(
+    path: DataPathDeps,
+    fetchCall: ParsedFetchRequest,
+    session: FetchSession,
+    lines: LineResponseStream,
+    share: ResponseMemoryReservation,
+  ) {
+    this.#path = path
+    this.#fetchCall = fetchCall
+    this.#session = session
+    this.#lines = lines
+    this.#share = share
+    this.#startOffsets = session.positions.map(({ offset }) => offset)
+    this.#lastProgressMs = path.broker.monotonicMs()
+  }
+
+  async run(): Promise<void> {
+    const { broker } = this.#path
+    const lines = this.#lines
+    const session = this.#session
+    lines.writeHeartbeat()
+    while (!lines.isClosed && !session.isComplete && !this.#isLimitReached) {
+      const beganMs = broker.monotonicMs()
+      const scannedBytes = await this.#step()
+      const workedMs = broker.monotonicMs() - beganMs
+      const drained = lines.waitForCapacity()
+      this.#share.set(lines.queuedBytes)
+      if (drained !== null) await this.#waitForDrain(drained)
+      const refusal = session.problemOfAll
+      if (refusal !== null) return this.#end({ problem: refusalToProblem(refusal).body() })
+      if (scannedBytes === 0 && session.ready() === null && !session.isComplete) {
+        if (!session.isPending || !(await session.waitForInFlight(broker.monotonicMs() + REMOTE_READ_TIMEOUT_MS))) break
+      }
+      const nowMs = broker.monotonicMs()
+      if (nowMs - this.#lastProgressMs >= PROGRESS_INTERVAL_MS) {
+        this.#lastProgressMs = nowMs
+        this.#write({ progress: this.#progress() })
+      }
+      // Sleep for as long as the step took, which limits a search to half of the CPU time.
+      await new Promise((resolve) => setTimeout(resolve, workedMs))
+    }
+    this.#end({ done: { ...this.#progress(), isComplete: session.isComplete } })
+  }
+
+  /**
+   * Waits for the client to read the buffered output. Releases the search slot in the meantime, so that a slow client
+   * does not block other searches.
+   */
+  async #waitForDrain(drained: Promise<void>): Promise<void> {
+    const { searches } = this.#path
+    searches.release(1)
+    await drained
+    await searches.wait(1).taken
+  }
+
+  get #isLimitReached(): boolean {
+    return this.#matches >= this.#fetchCall.recordsMax || this.#scannedBytes >= SCAN_BYTES_MAX
+  }
+
+  async #step(): Promise<number> {
+    const { buffers, records } = this.#path
+    const out = buffers.take()
+    try {
+      const gathering = new FetchResponseBuilder(this.#session, this.#fetchCall, records, out, this.#share)
+      await gathering.fill({ recordsMax: this.#fetchCall.recordsMax - this.#matches, bytesMax: CHUNK_BYTES_MAX })
+      this.#lines.write(out.view().slice())
+      this.#matches += gathering.recordCount
+      this.#scannedBytes += gathering.scannedBytes
+      return gathering.scannedBytes
+    } finally {
+      buffers.release(out)
+    }
+  }
+
+  #progress(): object {
+    let scannedRecords = 0
+    let leftRecords = 0
+    for (const [i, { offset, reader, untilOffset }] of this.#session.positions.entries()) {
+      scannedRecords += offset - this.#startOffsets[i]
+      leftRecords += Math.max(0, Math.min(untilOffset, reader.highWatermark) - offset)
+    }
+    const cursor = fetchSessionCursor(this.#session)
+    return { matches: this.#matches, scannedRecords, leftRecords, scannedBytes: this.#scannedBytes, cursor }
+  }
+
+  #write(line: object): void {
+    this.#lines.write(encoder.encode(`${JSON.stringify(line)}\n`))
+  }
+
+  #end(line: object): void {
+    this.#write(line)
+    this.#lines.close()
+  }
+}

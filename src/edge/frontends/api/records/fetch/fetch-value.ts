@@ -1,0 +1,154 @@
+// GET …/records/{offset}: returns the value of one record exactly as it was produced, with its metadata in response
+// headers.
+
+import { FetchSession } from '../../../../../core/data/fetch/index.ts'
+import type { Codec } from '../../../../../core/foundation/ports/index.ts'
+import {
+  appendedAtOf,
+  batchBytesOf,
+  inflateRecordsAsync,
+  needsAsyncInflate,
+  lastOffsetOf,
+  RecordAttribute,
+  RecordReader,
+  type RecordFieldSpans,
+} from '../../../../../core/storage/record/index.ts'
+import {
+  COMMON_RESPONSE_HEADERS,
+  CONTENT_TYPE_HEADER,
+  decodeRecordHeaders,
+  encodeKeyHeader,
+  Problem,
+  refusalToProblem,
+} from '../../../../wire/index.ts'
+import {
+  isStorableMediaType,
+  problemResponse,
+  type HttpRequestContext,
+  type DataPathDeps,
+  QueryParams,
+  type ResponseMemoryReservation,
+  type RouteParams,
+} from '../../../../http/index.ts'
+import { REMOTE_FETCH_TIMEOUT_MS } from './fetch.ts'
+
+/** Prevents a stored HTML or SVG document from running scripts or loading resources in the broker's origin. */
+const SANDBOX_POLICY = "sandbox; default-src 'none'; frame-ancestors 'none'"
+/** A view makes the runtime move a small array out of the heap, which costs more than a copy. */
+const COPIED_BYTES_MAX = 1_000
+
+export async function fetchRecordValue(
+  path: DataPathDeps,
+  address: RouteParams,
+  call: HttpRequestContext,
+): Promise<Response> {
+  const query = QueryParams.parse(call.queryText, [])
+  if (query instanceof Problem) return problemResponse(query)
+  const { topic, partition, offset } = address
+  const session = await path.broker.openFetch({
+    topics: [topic],
+    partition,
+    start: { kind: 'offset', offset },
+    // Wait until the leader can report the latest offset. A newly elected leader may not have established its high
+    // watermark yet, and could otherwise report an acknowledged record as missing.
+    until: { kind: 'latest' },
+    clamp: false,
+  })
+  if (!(session instanceof FetchSession)) return problemResponse(refusalToProblem(session))
+  try {
+    return await readValueFromSession(path, address, call, session)
+  } finally {
+    session.close()
+  }
+}
+
+async function readValueFromSession(
+  path: DataPathDeps,
+  { topic, partition, offset }: RouteParams,
+  call: HttpRequestContext,
+  session: FetchSession,
+): Promise<Response> {
+  const position = session.positions[0]
+  const deadlineMs = path.broker.monotonicMs() + REMOTE_FETCH_TIMEOUT_MS
+  while (session.ready() === null && session.isPending && (await session.waitForInFlight(deadlineMs)));
+  // A read returns at least the complete batch that contains the offset, even if only one byte is requested.
+  const slice = await session.next(1)
+  if (slice === null || slice.bytes.length === 0) {
+    const { highWatermark } = position.reader
+    // The offset is below the high watermark, but comes after the first record of an open transaction.
+    if (position.problem === null && offset < highWatermark)
+      return problemResponse(transactionPendingProblem(topic, partition!, offset))
+    const refusal = position.problem ?? { kind: 'beyond-end', topic, partition: partition!, offset, highWatermark }
+    return problemResponse(refusalToProblem(refusal))
+  }
+  const share = path.responseMemory.reserve(call)
+  if (share.isFull || !share.admits(slice.bytes.length)) return problemResponse(share.refusal())
+  const response = await findValueResponse(slice.bytes, offset, path.broker.codec, share)
+  return response ?? problemResponse(recordNotFoundProblem(topic, partition!, offset))
+}
+
+/**
+ * Builds the response for the record at `offset`, and adds its metadata to `headers`. Returns null if `batches` has no
+ * readable record at that offset.
+ */
+export async function findValueResponse(
+  batches: Uint8Array,
+  offset: number,
+  codec: Codec,
+  share: ResponseMemoryReservation,
+  headers: Record<string, string> = {},
+): Promise<Response | null> {
+  let at = 0
+  while (at < batches.length && lastOffsetOf(batches, at) < offset) at += batchBytesOf(batches, at)
+  const reader = new RecordReader()
+  if (at >= batches.length) return null
+  const records = needsAsyncInflate(batches, at) ? await inflateRecordsAsync(batches, at, codec) : null
+  const isReadable = records === null || records instanceof Uint8Array
+  if (!isReadable || !reader.open(batches, at, codec, records)) return null
+  reader.skipTo(offset)
+  for (let record = reader.next(); record !== null; record = reader.next()) {
+    if (record.offset === offset) return recordValueResponse(record, appendedAtOf(batches, at), share, headers)
+    if (record.offset > offset) return null
+  }
+  return null
+}
+
+function recordValueResponse(
+  record: RecordFieldSpans,
+  appendedAt: number,
+  share: ResponseMemoryReservation,
+  headers: Record<string, string>,
+): Response {
+  headers['naru-timestamp'] = String(record.timestamp)
+  headers['naru-appended-at'] = String(appendedAt)
+  if (record.keyStart >= 0) headers['naru-key'] = encodeKeyHeader(record)
+  if ((record.attributes & RecordAttribute.tombstone) !== 0) {
+    return new Response(null, {
+      status: 204,
+      headers: { ...headers, ...COMMON_RESPONSE_HEADERS },
+    })
+  }
+  const isJson = (record.attributes & RecordAttribute.json) !== 0
+  const { value: source, valueStart, valueEnd } = record
+  const value =
+    source.length <= COPIED_BYTES_MAX ? source.slice(valueStart, valueEnd) : source.subarray(valueStart, valueEnd)
+  const stored = decodeRecordHeaders(record).find(([name]) => name === CONTENT_TYPE_HEADER)?.[1]
+  if (stored !== undefined && isStorableMediaType(stored))
+    return share.send(value, stored, { ...headers, 'content-security-policy': SANDBOX_POLICY })
+  return share.send(value, isJson ? 'application/json' : 'application/octet-stream', headers)
+}
+
+function transactionPendingProblem(topic: string, partition: number, offset: number): Problem {
+  const detail =
+    `Offset ${offset} of partition ${partition} cannot be read until an open transaction in that partition ends. ` +
+    'Retry shortly.'
+  return new Problem('transaction-pending', detail, { topic, partition, offset })
+}
+
+function recordNotFoundProblem(topic: string, partition: number, offset: number): Problem {
+  return new Problem(
+    'not-found',
+    `No readable record exists at offset ${offset}. It may have expired, been compacted or been aborted.`,
+    { topic, partition, offset },
+  )
+}

@@ -1,0 +1,79 @@
+// GET …/keys/{key}: returns the newest value of a key, and can wait for it to change.
+
+import type { KeyReadResult, KeyWaitCondition, ProduceRefusal } from '../../../../../core/data/contracts/index.ts'
+import { Cancellation, isConditionMet } from '../../../../../core/services/keys/index.ts'
+import { baseOffsetOf } from '../../../../../core/storage/record/index.ts'
+import { COMMON_RESPONSE_HEADERS, Problem, refusalToProblem } from '../../../../wire/index.ts'
+import {
+  type DataPathDeps,
+  disableIdleTimeout,
+  type HttpRequestContext,
+  problemResponse,
+  restoreIdleTimeout,
+  type RouteParams,
+} from '../../../../http/index.ts'
+import { findValueResponse } from '../fetch/fetch-value.ts'
+import { parseKeyRequest } from './key-call.ts'
+import { KEY_READ_QUERY } from './key-parameters.ts'
+
+const PARAMETERS = Object.keys(KEY_READ_QUERY)
+
+export async function readRecordKey(
+  path: DataPathDeps,
+  address: RouteParams,
+  call: HttpRequestContext,
+): Promise<Response> {
+  const parsed = parseKeyRequest(address, call, PARAMETERS, 'read')
+  if (parsed instanceof Problem) return problemResponse(parsed)
+  const ms = KEY_READ_QUERY.wait.parse(parsed.query, 'wait') ?? 0
+  if (ms instanceof Problem) return problemResponse(ms)
+  const { topic } = address
+  const { key, condition } = parsed
+  const { ifMatch, ifNoneMatch } = condition
+  const result = await (ms === 0
+    ? path.broker.keys.read({ topic, key })
+    : longPoll(path, call, topic, key, { ms, ifNoneMatch }))
+  if (result instanceof Problem) return problemResponse(result)
+  if (result.kind === 'absent')
+    return problemResponse(new Problem('key-not-found', `The key has no value in topic "${topic}"`, { topic }))
+  if (result.kind !== 'found') return problemResponse(refusalToProblem(result))
+  const { batch, etag, partition } = result
+  if (!isConditionMet({ ifMatch, ifNoneMatch: null }, etag))
+    return problemResponse(refusalToProblem({ kind: 'precondition-failed', etag }))
+  const offset = baseOffsetOf(batch, 0)
+  const headers = { etag: `"${etag}"`, 'naru-partition': String(partition), 'naru-offset': String(offset) }
+  if (!isConditionMet(condition, etag))
+    return new Response(null, { status: 304, headers: { ...headers, ...COMMON_RESPONSE_HEADERS } })
+  const share = path.responseMemory.reserve(call)
+  if (share.isFull || !share.admits(batch.length)) return problemResponse(share.refusal())
+  const response = await findValueResponse(batch, offset, path.broker.codec, share, headers)
+  return response ?? problemResponse(refusalToProblem({ kind: 'loading' }))
+}
+
+/** Waits for a change. Stops early if the client disconnects or loses its read permission. */
+async function longPoll(
+  { broker, authenticator }: DataPathDeps,
+  call: HttpRequestContext,
+  topic: string,
+  key: Uint8Array,
+  wait: KeyWaitCondition & { ms: number },
+): Promise<KeyReadResult | ProduceRefusal | Problem> {
+  const { caller, request } = call
+  const cancellation = new Cancellation()
+  const cancel = (): void => cancellation.cancel()
+  const denial = (): Problem | null => (caller.permissions.isFree ? null : caller.topicsRefusal('read', [topic]))
+  const unwatch = authenticator.watch(caller, () => {
+    if (denial() !== null) cancel()
+  })
+  disableIdleTimeout(call)
+  request.signal.addEventListener('abort', cancel)
+  if (request.signal.aborted) cancel()
+  try {
+    const result = await broker.keys.read({ topic, key, wait, cancellation })
+    return denial() ?? result
+  } finally {
+    unwatch()
+    request.signal.removeEventListener('abort', cancel)
+    restoreIdleTimeout(call)
+  }
+}

@@ -1,0 +1,325 @@
+// Operations on recurring schedules. A schedule delivers its record to a topic, so managing it requires the `write`
+// permission on that topic.
+
+import { z } from '@hono/zod-openapi'
+import { isValidResourceName, limits } from '../../../../core/foundation/base/index.ts'
+import type { Broker } from '../../../../core/broker/index.ts'
+import { hasFeature } from '../../../../core/cluster/metadata/index.ts'
+import type { CronScheduleRefusal, CronScheduleView } from '../../../../core/services/schedules/index.ts'
+import { ProduceSession } from '../../../../core/data/produce/index.ts'
+import type { RecordFieldSpans } from '../../../../core/storage/record/index.ts'
+import {
+  CronDeletedSchema,
+  CronListSchema,
+  CronPutOpenApiSchema,
+  CronScheduleSchema,
+  formatCronScheduleJson,
+} from './cron-schemas.ts'
+import { type ParsedCronSchedule, parseCronBody } from './cron-body.ts'
+import {
+  iterateJsonArray,
+  Problem,
+  type ProblemCode,
+  refusalToProblem,
+  RecordsJsonWriter,
+} from '../../../wire/index.ts'
+import { PLACEHOLDER_TOPIC_ID } from './dry-run-session.ts'
+import { scheduleRefusalToProblem } from './schedule-problems.ts'
+import type { AuthenticatedCaller } from '../../../auth/index.ts'
+import {
+  jsonResponse,
+  jsonTextResponse,
+  problemResponse,
+  listAcrossCoordinators,
+  type ControlRequestContext,
+  type ControlPathDeps,
+  type ControlOperation,
+  defineQueryParamHandler,
+  integerParameter,
+  type QueryValues,
+  textParameter,
+} from '../../../http/index.ts'
+
+const SCHEDULE_PATH = '/v1/schedules/{schedule}'
+const SCHEDULE_PROBLEMS: readonly ProblemCode[] = [
+  ...(['unknown-schedule', 'loading', 'not-coordinator', 'partition-offline', 'shutting-down', 'disk-low'] as const),
+  'outcome-unknown',
+]
+const scheduleResponses = { 200: { about: 'The schedule with its next run times.', shape: CronScheduleSchema } }
+const scheduleRouteDefaults = { leader: 'schedule', needs: [['write', 'schedule-topic']], tag: 'schedules' } as const
+
+const PAGE_MAX = 1_000
+const LIST_SCHEDULES_QUERY = {
+  q: textParameter('Return only schedules whose name contains this text, ignoring case.'),
+  after: textParameter('Pagination token: the `after` value of the previous page.'),
+  limit: integerParameter(
+    'Maximum number of schedules to return. By default, all are returned.',
+    z.int().min(1).max(PAGE_MAX),
+  ),
+}
+
+export const cronOperations: readonly ControlOperation[] = [
+  {
+    id: 'listSchedules',
+    method: 'GET',
+    path: '/v1/schedules',
+    ...scheduleRouteDefaults,
+    needs: [['read', 'schedule-topic']],
+    summary: 'List recurring schedules',
+    responses: {
+      200: { about: 'The schedules whose topics the caller can read, ordered by name.', shape: CronListSchema },
+    },
+    problems: ['malformed', ...SCHEDULE_PROBLEMS.filter((code) => code !== 'unknown-schedule')],
+    ...defineQueryParamHandler(LIST_SCHEDULES_QUERY, listSchedules),
+  },
+  {
+    id: 'getSchedule',
+    method: 'GET',
+    path: SCHEDULE_PATH,
+    ...scheduleRouteDefaults,
+    needs: [['read', 'schedule-topic']],
+    summary: 'Get a recurring schedule',
+    responses: scheduleResponses,
+    problems: SCHEDULE_PROBLEMS,
+    run: (path, call) => withAuthorizedSchedule(path, call, 'read', (cron) => ({ cron })),
+  },
+  {
+    id: 'putSchedule',
+    method: 'PUT',
+    path: SCHEDULE_PATH,
+    ...scheduleRouteDefaults,
+    summary: 'Create or replace a recurring schedule',
+    body: { shape: CronPutOpenApiSchema, isOptional: false },
+    responses: {
+      200: { about: 'The schedule was replaced. If it was paused, it stays paused.', shape: CronScheduleSchema },
+      201: { about: 'The schedule was created.', shape: CronScheduleSchema },
+    },
+    problems: [
+      'malformed',
+      'invalid',
+      'limit-reached',
+      'record-too-large',
+      'key-required',
+      'unsupported',
+      ...SCHEDULE_PROBLEMS,
+    ],
+    run: putSchedule,
+  },
+  {
+    id: 'deleteSchedule',
+    method: 'DELETE',
+    path: SCHEDULE_PATH,
+    ...scheduleRouteDefaults,
+    summary: 'Delete a recurring schedule',
+    responses: {
+      200: {
+        about: 'The schedule was deleted. A record that was already due may still be delivered.',
+        shape: CronDeletedSchema,
+      },
+    },
+    problems: SCHEDULE_PROBLEMS,
+    run: deleteSchedule,
+  },
+  {
+    id: 'pauseSchedule',
+    method: 'POST',
+    path: `${SCHEDULE_PATH}/pause`,
+    ...scheduleRouteDefaults,
+    summary: 'Pause a recurring schedule',
+    responses: scheduleResponses,
+    problems: SCHEDULE_PROBLEMS,
+    run: (path, call) =>
+      withAuthorizedSchedule(path, call, 'write', ({ name }) => path.broker.schedules.crons.pause(name, true)),
+  },
+  {
+    id: 'resumeSchedule',
+    method: 'POST',
+    path: `${SCHEDULE_PATH}/resume`,
+    ...scheduleRouteDefaults,
+    summary: 'Resume a paused schedule',
+    responses: scheduleResponses,
+    problems: SCHEDULE_PROBLEMS,
+    run: (path, call) =>
+      withAuthorizedSchedule(path, call, 'write', ({ name }) => path.broker.schedules.crons.pause(name, false)),
+  },
+  {
+    id: 'runSchedule',
+    method: 'POST',
+    path: `${SCHEDULE_PATH}/run`,
+    ...scheduleRouteDefaults,
+    summary: 'Run a schedule now',
+    responses: scheduleResponses,
+    problems: ['unknown-topic', ...SCHEDULE_PROBLEMS],
+    run: (path, call) =>
+      withAuthorizedSchedule(
+        path,
+        call,
+        'write',
+        ({ name, batch }) => call.caller.chargeWrite(batch.length) ?? path.broker.schedules.crons.run(name),
+      ),
+  },
+]
+
+function scheduleErrorResponse(refusal: CronScheduleRefusal): Response {
+  return problemResponse(scheduleRefusalToProblem(refusal, ''))
+}
+
+function scheduleResponse({ broker }: ControlPathDeps, cron: CronScheduleView, status = 200): Response {
+  return jsonTextResponse(formatCronScheduleJson(cron, new RecordsJsonWriter(broker.codec)), status)
+}
+
+/** Lists the schedules by merging the results of all schedule coordinators. */
+async function listSchedules(
+  path: ControlPathDeps,
+  call: ControlRequestContext<QueryValues<typeof LIST_SCHEDULES_QUERY>>,
+): Promise<Response> {
+  const { broker } = path
+  const { crons } = broker.schedules
+  const { after = '', limit = Infinity } = call.query
+  const q = (call.query.q ?? '').toLowerCase()
+  const isMatch = (name: string): boolean => name > after && name.toLowerCase().includes(q)
+  // Brokers of earlier versions reject the parameters, so they are asked for all their schedules.
+  const { url, headers, signal } = call.request
+  const request = !hasFeature(broker.image, 'cronListParameters')
+    ? new Request(url.split('?')[0], { headers, signal })
+    : call.request
+  const listed = await listAcrossCoordinators(
+    path,
+    { ...call, request },
+    crons,
+    () => crons.list(({ name, topic }) => isMatch(name) && call.caller.mayOnTopic('read', topic), limit + 1),
+    scheduleErrorResponse,
+  )
+  if (listed instanceof Response) return listed
+  const records = new RecordsJsonWriter(broker.codec)
+  const found = new Map<string, string>()
+  await broker.inSlices(listed.local, (cron) => found.set(cron.name, formatCronScheduleJson(cron, records)))
+  let hasMore = false
+  for (const response of listed.remote) {
+    const bytes = await response.bytes()
+    // A page ends with its token, which is a string only if more schedules follow.
+    hasMore ||= String.fromCharCode(...bytes.subarray(-4))
+      .trimEnd()
+      .endsWith('"}')
+    // Parse only the name and retain the original JSON text, so that record values are preserved exactly.
+    await broker.inSlices(iterateJsonArray(bytes), (text) => {
+      const { name } = JSON.parse(text) as { name: string }
+      if (isMatch(name)) found.set(name, text)
+    })
+  }
+  const names = [...found.keys()].sort().slice(0, limit)
+  const token =
+    limit === Infinity ? '' : `,"after":${JSON.stringify(hasMore || found.size > limit ? names.at(-1) : null)}`
+  return jsonTextResponse(`{"schedules":[${names.map((name) => found.get(name)).join(',')}]${token}}`)
+}
+
+/** Looks up a schedule. If the caller may not describe its topic, the schedule is reported as unknown. */
+async function findVisibleSchedule(
+  { broker }: ControlPathDeps,
+  caller: AuthenticatedCaller,
+  name: string,
+): Promise<{ readonly cron: CronScheduleView } | CronScheduleRefusal> {
+  const found = await broker.schedules.crons.get(name)
+  const isHidden = 'cron' in found && !caller.mayOnTopic('describe', found.cron.topic)
+  return isHidden ? { kind: 'unknown-cron', name } : found
+}
+
+/** Looks up a schedule, checks that the caller has the `action` permission on its topic, and calls `run`. */
+async function withAuthorizedSchedule(
+  path: ControlPathDeps,
+  { address, caller }: ControlRequestContext,
+  action: 'read' | 'write',
+  run: (
+    cron: CronScheduleView,
+  ) => Problem | { cron: CronScheduleView } | Promise<{ cron: CronScheduleView } | CronScheduleRefusal>,
+): Promise<Response> {
+  const found = await findVisibleSchedule(path, caller, address.schedule)
+  if (!('cron' in found)) return scheduleErrorResponse(found)
+  const denied = caller.topicsRefusal(action, [found.cron.topic])
+  if (denied !== null) return problemResponse(denied)
+  const done = await run(found.cron)
+  if (done instanceof Problem) return problemResponse(done)
+  if (!('cron' in done)) return scheduleErrorResponse(done)
+  return caller.mayOnTopic('read', done.cron.topic)
+    ? scheduleResponse(path, done.cron)
+    : jsonTextResponse(formatCronScheduleJson(done.cron, null))
+}
+
+async function deleteSchedule(path: ControlPathDeps, { address, caller }: ControlRequestContext): Promise<Response> {
+  const { crons } = path.broker.schedules
+  const name = address.schedule
+  const found = await findVisibleSchedule(path, caller, name)
+  if (!('cron' in found)) return scheduleErrorResponse(found)
+  const denied = caller.topicsRefusal('write', [found.cron.topic])
+  if (denied !== null) return problemResponse(denied)
+  const done = await crons.delete(name)
+  return done.kind === 'cron-deleted' ? jsonResponse({ name }) : scheduleErrorResponse(done)
+}
+
+async function putSchedule(path: ControlPathDeps, { address, caller, body }: ControlRequestContext): Promise<Response> {
+  const { broker } = path
+  const { crons } = broker.schedules
+  const name = address.schedule
+  if (!isValidResourceName(name))
+    return problemResponse(
+      new Problem('invalid', 'A schedule name must have 1 to 249 characters from A-Z a-z 0-9 . _ -'),
+    )
+  const given = parseCronBody(body, broker.codec)
+  if (given instanceof Problem) return problemResponse(given)
+  const { topic, rule, missed } = given
+  const error = crons.validateRule(rule)
+  if (error !== null) return problemResponse(Problem.at(`/${error.of}`, error.message))
+  const before = await crons.get(name)
+  if (!('cron' in before) && before.kind !== 'unknown-cron') return scheduleErrorResponse(before)
+  const denied = caller.topicsRefusal('write', [topic])
+  if (denied !== null) return problemResponse(denied)
+  if ('cron' in before && !caller.mayOnTopic('write', before.cron.topic)) {
+    // The name belongs to a schedule that the caller may not change. Do not reveal that schedule's topic.
+    return problemResponse(caller.refusal('write', { schedule: name }))
+  }
+  // Validate the record first, because a rejected request must not create the topic.
+  const unfit = validateScheduleRecord(broker, given)
+  if (unfit !== null) return problemResponse(unfit)
+  // When the schedule fires, no client is present to receive an error. Validate the record now, with the same checks as
+  // a produce request.
+  const session = await broker.openProduce({
+    topic,
+    partition: null,
+    acks: 'all',
+    timeoutMs: null,
+    streaming: false,
+    expectOffset: null,
+    producer: null,
+    idempotency: null,
+    author: caller,
+    mayCreate: () => caller.mayOnTopic('create', topic),
+  })
+  if (!(session instanceof ProduceSession)) return problemResponse(refusalToProblem(session))
+  let record!: Uint8Array
+  given.readRecord({
+    add(spans: RecordFieldSpans, source, start, end) {
+      session.add(spans, source, start, end)
+      record = crons.encodeTemplate(session.topic.id, session.withWriter(spans))
+    },
+  })
+  session.abandon()
+  if (session.refusal !== null) return problemResponse(refusalToProblem(session.refusal))
+  const done = await crons.put({ name, rule, missed, topic, record })
+  return 'cron' in done ? scheduleResponse(path, done.cron, done.isNew ? 201 : 200) : scheduleErrorResponse(done)
+}
+
+/** Applies the checks that do not depend on the topic to a schedule's record. Returns null if the record is valid. */
+function validateScheduleRecord({ schedules }: Broker, given: ParsedCronSchedule): Problem | null {
+  let bytes = 0
+  const problem = given.readRecord({
+    add(spans: RecordFieldSpans) {
+      bytes = schedules.crons.encodeTemplate(PLACEHOLDER_TOPIC_ID, spans).length
+    },
+  })
+  if (problem !== null) return problem
+  if (bytes === 0) return Problem.at('/record', 'must be exactly one record')
+  const bytesMax = limits.CRON_RECORD_BYTES_MAX
+  if (bytes <= bytesMax) return null
+  const detail = `The record is ${bytes} bytes, which exceeds the limit of ${bytesMax} bytes for a schedule`
+  return new Problem('record-too-large', detail, { record: 0, bytes, recordBytesMax: bytesMax })
+}

@@ -1,0 +1,120 @@
+// The Kafka connections of a running broker: their admission, deadlines, metrics and shutdown.
+
+import { InvariantViolationError, limits } from '../../../../core/foundation/base/index.ts'
+import { hasFeature } from '../../../../core/cluster/metadata/index.ts'
+import type { Counter, Meter } from '../../../../core/foundation/ports/index.ts'
+import type { ApiName } from '../protocol/frames.ts'
+import { ProtocolError } from '../protocol/message-reader.ts'
+import { APIS } from '../protocol/messages.gen.ts'
+import { createHandlerContext, type HandlerDeps } from '../requests/context.ts'
+import type { Transport } from './channel.ts'
+import { type ConnectionAddresses, type ConnectionContext, KafkaConnection } from './connection.ts'
+
+const DEADLINE_CHECK_INTERVAL_MS = 1_000
+/** Any client can cause a disconnect, so only one in this time is logged. */
+const LOG_INTERVAL_MS = 1_000
+
+export interface KafkaServerDeps extends HandlerDeps, Pick<ConnectionContext, 'quotas' | 'strangers' | 'bodyMemory'> {
+  readonly meter: Meter
+  /** Whether the process has a file descriptor to spare for another long-lived connection. */
+  hasRoom(): boolean
+}
+
+export class KafkaServer {
+  readonly #deps: KafkaServerDeps
+  readonly #context: ConnectionContext
+  /** Each connection with the promise of its end. */
+  readonly #connections = new Map<KafkaConnection, Promise<void>>()
+  readonly #disconnects: Counter
+  #loggedAtMs = -Infinity
+  #cancelCheck: (() => void) | null = null
+
+  constructor(deps: KafkaServerDeps) {
+    const { meter, broker } = deps
+    const requests = new Map(Object.keys(APIS).map((api) => [api, meter.counter('naru_kafka_requests_total', { api })]))
+    this.#deps = deps
+    this.#disconnects = meter.counter('naru_kafka_disconnects_total')
+    this.#context = {
+      ...deps,
+      ...createHandlerContext(deps),
+      handshaking: new Set(),
+      countRequest: (api: ApiName) => requests.get(api)?.add(1),
+      report: (error, address) => this.#report(error, address),
+    }
+    const { responseMemory } = this.#context
+    meter.gauge('naru_kafka_connections', () => this.#connections.size)
+    meter.gauge('naru_budget_used_bytes', () => responseMemory.used, { pool: 'kafka-responses' })
+    meter.gauge('naru_budget_limit_bytes', () => responseMemory.limit, { pool: 'kafka-responses' })
+    broker.member.onWithdrawal((isWithdrawn) => {
+      if (isWithdrawn) this.#abortAll()
+    })
+    this.#checkDeadlines()
+  }
+
+  /** Returns null if the connection is refused. The caller then closes its socket. */
+  accept(transport: Transport, addresses: ConnectionAddresses): KafkaConnection | null {
+    const why = this.#whyRefused()
+    if (why !== null) {
+      this.#report(new ProtocolError(why), addresses.remoteAddress)
+      return null
+    }
+    const { handshaking } = this.#context
+    if (handshaking.size >= limits.KAFKA_HANDSHAKES_MAX) {
+      const [oldest] = handshaking
+      handshaking.delete(oldest)
+      oldest.abort(new ProtocolError(`${limits.KAFKA_HANDSHAKES_MAX} newer connections have not authenticated either`))
+    }
+    const connection = new KafkaConnection(this.#context, transport, addresses)
+    handshaking.add(connection)
+    const forget = (): void => {
+      handshaking.delete(connection)
+      this.#connections.delete(connection)
+    }
+    this.#connections.set(connection, connection.serve().then(forget))
+    return connection
+  }
+
+  /** Answers the requests in flight, and closes all connections within `drainMs`. */
+  async drain(drainMs: number): Promise<void> {
+    const { clock } = this.#deps
+    this.#cancelCheck?.()
+    this.#cancelCheck = null
+    for (const connection of this.#connections.keys()) connection.end()
+    const timeout = Promise.withResolvers<void>()
+    const cancel = clock.wakeAt(clock.monotonic() + drainMs, timeout.resolve)
+    await Promise.race([Promise.all(this.#connections.values()), timeout.promise])
+    cancel()
+    this.#abortAll()
+  }
+
+  #whyRefused(): string | null {
+    const { image, member } = this.#deps.broker
+    if (!hasFeature(image, 'kafka'))
+      return 'Kafka clients require feature level 9. Upgrade all brokers, then run `naru cluster upgrade`.'
+    if (member.isWithdrawn) return 'the disk of this broker hangs'
+    return this.#deps.hasRoom() ? null : 'the broker has too many connections. Raise its file descriptor limit.'
+  }
+
+  #abortAll(): void {
+    for (const connection of this.#connections.keys()) connection.abort()
+  }
+
+  #checkDeadlines(): void {
+    const { clock } = this.#deps
+    const nowMs = clock.monotonic()
+    for (const connection of this.#connections.keys()) connection.enforceDeadlines(nowMs)
+    this.#cancelCheck = clock.wakeAt(nowMs + DEADLINE_CHECK_INTERVAL_MS, () => this.#checkDeadlines())
+  }
+
+  #report(error: unknown, address: string): void {
+    const { events, clock } = this.#deps
+    this.#disconnects.add(1)
+    // An unhandled rejection stops the broker.
+    if (error instanceof InvariantViolationError) void Promise.reject(error)
+    if (!(error instanceof ProtocolError))
+      return events.error('request-failed', { requestId: null, error: (error as Error).stack ?? String(error) })
+    if (clock.monotonic() - this.#loggedAtMs < LOG_INTERVAL_MS) return
+    this.#loggedAtMs = clock.monotonic()
+    events.warn('kafka-client-disconnected', { address, why: error.message })
+  }
+}

@@ -1,0 +1,57 @@
+// The conventions that carry what only one of the two record formats can express.
+//
+// - A stored header is text. A Kafka header whose value is null or binary is stored as `name;null` or `name;base64`. So is
+//   one whose name could be mistaken for these conventions.
+// - A stored tombstone needs a key. A null value without a key is stored as an empty value with `NULL_VALUE_HEADER`.
+// - A Kafka value has no type. It is stored as JSON if it is an object or array on one line. If that rule would change
+//   the type of a stored value, a fetch appends `VALUE_TYPE_HEADER`, and a produce request consumes it.
+
+import { Buffer, isUtf8 } from 'node:buffer'
+import { WRITER_HEADER } from '../../../../core/data/produce/index.ts'
+import { type RecordFieldSpans, skipJsonSpace } from '../../../../core/storage/record/index.ts'
+
+export const NULL_VALUE_HEADER = 'naru-null-value'
+export const VALUE_TYPE_HEADER = 'naru-value-type'
+
+const ESCAPED_NAME = /^(.*);(null|base64)$/s
+const [SEMICOLON, QUOTE, OPEN_BRACE, OPEN_BRACKET] = Buffer.from(';"{[')
+const RESERVED_PREFIX = Buffer.from('naru-')
+
+/** A quick test that is false for nearly every header name to which no convention applies. */
+export function mayBeSpecialName(bytes: Uint8Array, start: number, end: number): boolean {
+  if (bytes[start] === RESERVED_PREFIX[0] && bytes[start + 4] === RESERVED_PREFIX[4]) return true
+  for (let at = start; at < end; at++) if (bytes[at] === SEMICOLON) return true
+  return false
+}
+
+export function textOf({ buffer, byteOffset }: Uint8Array, start: number, end: number): string {
+  return Buffer.from(buffer, byteOffset + start, end - start).toString()
+}
+
+/** Returns the stored form of a Kafka header, or null if it has none. */
+export function escapeHeader(name: string, value: Uint8Array | null): [name: string, value: string] | null {
+  if (value !== null && isUtf8(value) && !ESCAPED_NAME.test(name) && name !== NULL_VALUE_HEADER)
+    return [name, textOf(value, 0, value.length)]
+  if (name === WRITER_HEADER) return null
+  return value === null ? [`${name};null`, ''] : [`${name};base64`, value.toBase64()]
+}
+
+/** Reverses `escapeHeader`. A header that it cannot have produced stays as it is, so none becomes `naru-writer`. */
+export function unescapeHeader(name: string, value: string): [name: string, value: Uint8Array | null] {
+  const [, original, encoding] = ESCAPED_NAME.exec(name) ?? []
+  if (original !== undefined) {
+    const bytes = encoding === 'null' ? null : Buffer.from(value, 'base64')
+    const escaped = escapeHeader(original, bytes)
+    if (escaped?.[0] === name && escaped[1] === value) return [original, bytes]
+  }
+  return [name, Buffer.from(value)]
+}
+
+export function startsLikeContainer({ value, valueStart, valueEnd }: RecordFieldSpans): boolean {
+  return valueEnd > valueStart && (value[valueStart] === OPEN_BRACE || value[valueStart] === OPEN_BRACKET)
+}
+
+/** Whether a JSON value is a string. */
+export function isJsonString({ value, valueStart, valueEnd }: RecordFieldSpans): boolean {
+  return value[skipJsonSpace(value, valueStart, valueEnd)] === QUOTE
+}

@@ -1,0 +1,147 @@
+// One request as its handler sees it. Handlers know nothing of sockets.
+
+import type { ClusterAction, GroupAction, TopicAction } from '../../../../core/foundation/access/index.ts'
+import { isValidGroupName, type TimeSlicer } from '../../../../core/foundation/base/index.ts'
+import type { Broker } from '../../../../core/broker/index.ts'
+import type { AuthenticatedCaller } from '../../../auth/index.ts'
+import type { Problem } from '../../../wire/index.ts'
+import { type ErrorName, Failure } from '../protocol/errors.ts'
+import type { RequestHeader } from '../protocol/frames.ts'
+import { ProtocolError } from '../protocol/message-reader.ts'
+import type { HandlerContext } from './context.ts'
+import type { RefusedSequences } from './refused-sequences.ts'
+
+/** The state of a connection that outlasts its requests. */
+export interface ClientSession {
+  readonly remoteAddress: string
+  /** The `host:port` at which this client reaches this broker. */
+  readonly brokerAddress: string
+  caller: AuthenticatedCaller
+  isClosed: boolean
+  /** Ends the wait of a fetch. */
+  cancelWait: (() => void) | null
+  fetchCount: number
+  /** The group that has rejected this client's membership, until the client joins it again. */
+  expulsion: { readonly group: string; readonly atMs: number } | null
+  readonly refusedSequences: RefusedSequences
+}
+
+export class Call {
+  readonly context: HandlerContext
+  readonly broker: Broker
+  readonly session: ClientSession
+  readonly header: RequestHeader
+  readonly slices: TimeSlicer
+  /** Lets the connection start its next Produce request before this one has been acknowledged. */
+  readonly allowNext: () => void
+
+  constructor(
+    context: HandlerContext,
+    session: ClientSession,
+    header: RequestHeader,
+    slices: TimeSlicer,
+    allowNext: () => void,
+  ) {
+    this.context = context
+    this.broker = context.broker
+    this.session = session
+    this.header = header
+    this.slices = slices
+    this.allowNext = allowNext
+  }
+
+  /**
+   * Throws if the credential has ended or cannot be checked now. The client then reconnects, whereas it would treat a
+   * denial as final.
+   */
+  get caller(): AuthenticatedCaller {
+    const { caller } = this.session
+    const { ended } = caller.permissions
+    if (ended !== null) throw new ProtocolError(ended.detail)
+    return caller
+  }
+
+  topicDenial(action: TopicAction, topic: string): Failure | null {
+    const problem = this.caller.topicsRefusal(action, [topic])
+    return problem && this.#deny('TOPIC_AUTHORIZATION_FAILED', problem, { topic })
+  }
+
+  /** Also rejects an invalid name. `group` is the escaped name. */
+  groupDenial(action: GroupAction, group: string): Failure | null {
+    if (!isValidGroupName(group)) return new Failure('INVALID_GROUP_ID', 'A group id must have 1 to 249 characters')
+    const problem = this.caller.groupRefusal(action, group)
+    return problem && this.#deny('GROUP_AUTHORIZATION_FAILED', problem, { group })
+  }
+
+  /** Also rejects an invalid name. As over HTTP, every producer may use transactions. `name` is the escaped id. */
+  transactionDenial(name: string): Failure | null {
+    if (!isValidGroupName(name))
+      return new Failure('INVALID_REQUEST', 'A transactional id must have 1 to 249 characters')
+    const { caller } = this
+    if (caller.mayOnSomeTopic('write')) return null
+    return this.#deny('TRANSACTIONAL_ID_AUTHORIZATION_FAILED', caller.refusal('write', { topic: '*' }), {})
+  }
+
+  /** The principal to which the caller's transactional ids are scoped, if the cluster tells clients apart. */
+  get owner(): string | undefined {
+    return this.caller.memberOwnerAt(this.broker.image.featureLevel).by
+  }
+
+  get mayMonitor(): boolean {
+    return this.caller.clusterRefusal('monitor') === null
+  }
+
+  clusterDenial(action: ClusterAction): Failure | null {
+    const problem = this.caller.clusterRefusal(action)
+    return problem && this.#deny('CLUSTER_AUTHORIZATION_FAILED', problem, {})
+  }
+
+  auditChange(resource: Readonly<Record<string, string | number>>): void {
+    this.context.audit?.logChange({ ...this.#auditFields, resource, status: 200 })
+  }
+
+  /** Brings the metadata up to date if it lacks one of the topics, which another broker may have just created. */
+  async catchUpIfUnknown(topics: readonly string[]): Promise<void> {
+    const { image, isStandalone } = this.broker
+    if (!isStandalone && topics.some((topic) => image.topicNamed(topic) === null))
+      await this.context.gate.awaitLatestAccess()
+  }
+
+  /** Handles the items of a request one after the other, in time slices. */
+  async map<Item, Result>(items: Iterable<Item>, handle: (item: Item) => Result | Promise<Result>): Promise<Result[]> {
+    const results: Result[] = []
+    for (const item of items) {
+      const pause = results.length === 0 ? undefined : this.slices.pause()
+      if (pause !== undefined) await pause
+      const result = handle(item)
+      results.push(result instanceof Promise ? await result : result)
+    }
+    return results
+  }
+
+  /** Like `map`, but for items that each wait for a commit. Several are in flight at a time. */
+  async mapConcurrently<Item, Result>(
+    items: readonly Item[],
+    handle: (item: Item) => Promise<Result>,
+  ): Promise<Result[]> {
+    const groups = Map.groupBy(items, (_, i) => Math.floor(i / CONCURRENT_ITEMS_MAX)).values()
+    return (await this.map(groups, (group) => Promise.all(group.map(handle)))).flat()
+  }
+
+  #deny(name: ErrorName, { code, detail }: Problem, resource: Readonly<Record<string, string>>): Failure {
+    this.context.audit?.logRejection({ ...this.#auditFields, resource, status: 403, code })
+    return new Failure(name, detail)
+  }
+
+  get #auditFields(): { principal: string; address: string; action: string } {
+    const { caller, remoteAddress } = this.session
+    return { principal: caller.principal, address: remoteAddress, action: `kafka:${this.header.api}` }
+  }
+}
+
+const CONCURRENT_ITEMS_MAX = 16
+
+/** Keeps one item for each key, so that a small request cannot demand the same large description many times. */
+export function distinctBy<Item>(items: readonly Item[], keyOf: (item: Item) => unknown): Item[] {
+  return [...new Map(items.map((item) => [keyOf(item), item])).values()]
+}

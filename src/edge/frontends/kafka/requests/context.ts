@@ -1,0 +1,57 @@
+// The services and state that the handlers of all connections share.
+
+import { limits, type TopicId, WeightedSemaphore } from '../../../../core/foundation/base/index.ts'
+import type { Broker } from '../../../../core/broker/index.ts'
+import type { TopicDefaults } from '../../../../core/cluster/metadata/index.ts'
+import type { Replica } from '../../../../core/data/replicas/index.ts'
+import type { Clock, EventLogger, Random } from '../../../../core/foundation/ports/index.ts'
+import type { AuditLog, RequestAuthenticator } from '../../../auth/index.ts'
+import { InboundConverterPool } from '../records/inbound-batch.ts'
+import { OutboundBatchWriter } from '../records/outbound-batch.ts'
+import type { TimestampRange } from '../records/timestamp-search.ts'
+import { TopicPatterns } from './topic-patterns.ts'
+
+export interface HandlerDeps {
+  readonly broker: Broker
+  readonly gate: RequestAuthenticator
+  readonly audit: AuditLog | null
+  readonly clock: Clock
+  readonly random: Random
+  readonly events: EventLogger
+  readonly topicDefaults: TopicDefaults
+  readonly fetchCompression: 'none' | 'gzip' | 'zstd'
+  readonly responseBytesMax: number
+}
+
+export interface HandlerContext extends HandlerDeps {
+  readonly inbound: InboundConverterPool
+  readonly outbound: OutboundBatchWriter
+  /** The bytes by which unacknowledged batches exceed the compressed form in which they arrived. */
+  readonly expansionMemory: WeightedSemaphore
+  /** The responses that are being built or have not been sent. Stalled Kafka clients cannot use up those of HTTP. */
+  readonly responseMemory: WeightedSemaphore
+  /** The changes in flight that turn on a topic's `kafkaProducers` setting. */
+  readonly topicMarks: Map<TopicId, Promise<unknown>>
+  /** The member ids that have been issued but have not joined yet, oldest first. */
+  readonly invitations: Set<string>
+  readonly patterns: TopicPatterns
+  /** For each partition, the ranges of committed and of uncommitted reads. */
+  readonly timestampRanges: WeakMap<Replica, readonly [TimestampRange[], TimestampRange[]]>
+  /** When a Metadata request first found each fenced broker, by id. */
+  readonly departures: Map<number, { readonly brokerEpoch: number; readonly atMs: number }>
+}
+
+export function createHandlerContext(deps: HandlerDeps): HandlerContext {
+  return {
+    ...deps,
+    inbound: new InboundConverterPool(deps.broker.codec),
+    outbound: new OutboundBatchWriter(deps.broker.codec),
+    expansionMemory: new WeightedSemaphore('expanded Kafka batches', 4 * limits.KAFKA_BATCH_BYTES_MAX),
+    departures: new Map(),
+    responseMemory: new WeightedSemaphore('Kafka responses', deps.responseBytesMax),
+    topicMarks: new Map(),
+    invitations: new Set(),
+    patterns: new TopicPatterns(),
+    timestampRanges: new WeakMap(),
+  }
+}

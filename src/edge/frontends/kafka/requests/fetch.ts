@@ -1,0 +1,103 @@
+// The Fetch request. There are no fetch sessions, so every request lists all its partitions.
+
+import { limits } from '../../../../core/foundation/base/index.ts'
+import type { TopicImage } from '../../../../core/cluster/metadata/index.ts'
+import { Replica } from '../../../../core/data/replicas/index.ts'
+import { Failure } from '../protocol/errors.ts'
+import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
+import type { Call } from './call.ts'
+import { findLeader, findTopic, findTopicByUuid } from './leaders.ts'
+import {
+  failedPartition,
+  type FetchedPartition,
+  PartitionFetch,
+  type RequestedPartition,
+  type ResponseSize,
+} from './partition-fetch.ts'
+
+export const READ_UNCOMMITTED = 0
+/** A response takes at most this share of the free memory, so consumers that have stopped reading cannot use it all. */
+const FREE_MEMORY_SHARE = 1 / 8
+/** How often a fetch checks whether memory has become free. */
+const MEMORY_RETRY_MS = 50
+
+export async function fetch(request: KafkaRequest<'Fetch'>, call: Call): Promise<KafkaResponse<'Fetch'>> {
+  if (request.sessionEpoch > 0) return new Failure('FETCH_SESSION_ID_NOT_FOUND')
+  const { responseMemory } = call.context
+  const shareBytes = Math.floor((responseMemory.limit - responseMemory.used) * FREE_MEMORY_SHARE)
+  const quotaBytes = call.caller.allowance?.rates.fetchBytesPerS || Infinity
+  const size = { bytes: 0, bytesMax: Math.min(request.maxBytes, limits.FETCH_BYTES_MAX, shareBytes, quotaBytes) }
+  const topics = await call.map(request.topics, async ({ topic, topicId, partitions }) => {
+    const found = call.header.version < 13 ? findTopic(call, 'read', topic) : findTopicByUuid(call, 'read', topicId)
+    return { topic, topicId, partitions: await call.map(partitions, (one) => open(request, call, found, one, size)) }
+  })
+  const all = topics.flatMap(({ partitions }) => partitions)
+  const fetches = all.filter((one) => one instanceof PartitionFetch)
+  const hasFailure = all.some((one) => 'errorCode' in one)
+  // The response may be smaller than the client allows, so its last partitions must sometimes come first.
+  const first = call.session.fetchCount++ % Math.max(1, fetches.length)
+  try {
+    const waitMs = hasFailure ? 0 : Math.min(request.maxWaitMs, limits.FETCH_WAIT_MS_MAX)
+    await readUntil(
+      call,
+      [...fetches.slice(first), ...fetches.slice(0, first)],
+      waitMs,
+      () => size.bytes >= request.minBytes,
+    )
+    call.caller.allowance?.take('fetchBytes', size.bytes)
+    const responses = await call.map(topics, async (topic) => ({
+      ...topic,
+      partitions: await call.map(topic.partitions, (one) => (one instanceof PartitionFetch ? one.finish() : one)),
+    }))
+    return { responses }
+  } finally {
+    // The connection reserves the encoded response until it has been sent.
+    responseMemory.release(size.bytes)
+  }
+}
+
+function open(
+  { isolationLevel }: KafkaRequest<'Fetch'>,
+  call: Call,
+  topic: TopicImage | Failure,
+  requested: RequestedPartition,
+  size: ResponseSize,
+): PartitionFetch | FetchedPartition {
+  const { partition, currentLeaderEpoch, fetchOffset } = requested
+  if (topic instanceof Failure) return failedPartition(partition, topic)
+  const leader = findLeader(call, topic, partition, currentLeaderEpoch)
+  if (leader instanceof Failure) return failedPartition(partition, leader)
+  if (leader instanceof Replica)
+    return new PartitionFetch(call, topic, leader, requested, isolationLevel === READ_UNCOMMITTED, size)
+  const end = leader.finalOffset
+  if (fetchOffset !== end) return failedPartition(partition, new Failure('OFFSET_OUT_OF_RANGE'))
+  return { partitionIndex: partition, highWatermark: end, lastStableOffset: end, logStartOffset: end }
+}
+
+/**
+ * Reads until the response is large enough, a partition is full or has failed, or the time is up. A gap does not end the
+ * wait, so a client that cannot move past it does not fetch in a tight loop.
+ */
+async function readUntil(
+  call: Call,
+  fetches: readonly PartitionFetch[],
+  waitMs: number,
+  isEnough: () => boolean,
+): Promise<void> {
+  const { broker, session, context } = call
+  const deadlineMs = broker.monotonicMs() + waitMs
+  const waitLists = fetches.map(({ replica }) => replica.waitList)
+  const countWakes = (): number => waitLists.reduce((sum, { wakeCount }) => sum + wakeCount, 0)
+  for (;;) {
+    const wakes = countWakes()
+    await call.map(fetches, (one) => one.read())
+    const nowMs = broker.monotonicMs()
+    const isDone = isEnough() || fetches.some(({ failure, isFull }) => isFull || failure !== null)
+    if (isDone || nowMs >= deadlineMs || session.isClosed) return
+    if (countWakes() !== wakes) continue
+    const untilMs = context.responseMemory.isFull ? Math.min(deadlineMs, nowMs + MEMORY_RETRY_MS) : deadlineMs
+    const reason = await broker.waiting.wait(waitLists, untilMs, (cancel) => (session.cancelWait = cancel))
+    session.cancelWait = null
+    if (reason === 'closing' || reason === 'cancelled') return
+  }
+}

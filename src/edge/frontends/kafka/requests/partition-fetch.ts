@@ -1,0 +1,245 @@
+// Reads and converts the records that one partition contributes to a Fetch response.
+//
+// Markers, aborted and expired records and compaction leave gaps between offsets. The fetch reads on to the next visible
+// record, because some clients cannot move past a batch without records. Only if it finds none does it send such a
+// batch, which other clients need to reach the end of the partition.
+
+import { findPartition, type TopicImage } from '../../../../core/cluster/metadata/index.ts'
+import { FetchSession } from '../../../../core/data/fetch/index.ts'
+import type { Replica } from '../../../../core/data/replicas/index.ts'
+import {
+  baseOffsetOf,
+  batchBytesOf,
+  CompressionCodecId,
+  compressionCodecIdOf,
+  inflateRecords,
+  inflateRecordsAsync,
+  lastOffsetOf,
+  leaderEpochOf,
+  needsAsyncInflate,
+  recordCountOf,
+  RecordReader,
+  recordsBytesOf,
+} from '../../../../core/storage/record/index.ts'
+import { recycleBuffer, takeBuffer } from '../protocol/buffer-pool.ts'
+import { Failure } from '../protocol/errors.ts'
+import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
+import { partitionFailure } from '../protocol/refusals.ts'
+import { compressBatches, createGapBatch, RECORD_OVERHEAD_BYTES_MAX } from '../records/outbound-batch.ts'
+import type { Call } from './call.ts'
+import { NOT_LEADER } from './leaders.ts'
+
+/** The bytes that are read between two chances to yield. Rounded up to a stored batch. */
+const STEP_BYTES = 512 * 1024
+/** After this much work, which takes a few milliseconds, a step ends even within a batch. See `OutboundBatchWriter`. */
+const STEP_WORK_MAX = 2 << 20
+const STEP_RECORDS_MAX = 4_096
+const READ_BYTES_MIN = 32 * 1024
+/** How long a fetch searches for the end of a gap. */
+const SEARCH_MS_MAX = 5_000
+const ZSTD_FETCH_VERSION_MIN = 10
+
+export type RequestedPartition = KafkaRequest<'Fetch'>['topics'][number]['partitions'][number]
+export type FetchedPartition = NonNullable<
+  NonNullable<KafkaResponse<'Fetch'>['responses']>[number]['partitions']
+>[number]
+
+/** The size of a response, which all its partitions share. `bytes` is reserved in the response memory. */
+export interface ResponseSize {
+  bytes: number
+  readonly bytesMax: number
+}
+
+/** Each use ends before the fetch yields. */
+const reader = new RecordReader()
+
+export class PartitionFetch {
+  readonly replica: Replica
+  failure: Failure | null = null
+  /** True if the next record does not fit in the response. */
+  isFull = false
+  readonly #call: Call
+  readonly #topic: TopicImage
+  readonly #requested: RequestedPartition
+  readonly #isUncommitted: boolean
+  readonly #response: ResponseSize
+  /** The visible records from the requested offset up to `#offset`, as Kafka batches. */
+  readonly #chunks: Uint8Array[] = []
+  #offset: number
+  #bytes = 0
+  #recordCount = 0
+
+  constructor(
+    call: Call,
+    topic: TopicImage,
+    replica: Replica,
+    requested: RequestedPartition,
+    isUncommitted: boolean,
+    response: ResponseSize,
+  ) {
+    this.#call = call
+    this.#topic = topic
+    this.replica = replica
+    this.#requested = requested
+    this.#isUncommitted = isUncommitted
+    this.#response = response
+    this.#offset = requested.fetchOffset
+  }
+
+  /** Adds the records that have become readable. Returns nothing, instead of a promise, if there are none. */
+  read(): Promise<void> | undefined {
+    if (this.replica.hasEnded) this.failure = NOT_LEADER
+    if (this.failure !== null || this.#offset === this.replica.readableEnd(this.#isUncommitted)) return undefined
+    this.isFull = this.#response.bytes > 0 && this.#bytesLeft <= RECORD_OVERHEAD_BYTES_MAX
+    return this.isFull ? undefined : this.#readLog()
+  }
+
+  async finish(): Promise<FetchedPartition> {
+    const { replica } = this
+    const { partition, fetchOffset } = this.#requested
+    // The permission may have been removed during the wait. Any other error recurs after the records that precede it.
+    const failure = this.#call.topicDenial('read', this.#topic.name) ?? (this.#bytes > 0 ? null : this.failure)
+    if (failure !== null) return failedPartition(partition, failure)
+    const isGap = this.#bytes === 0 && this.#offset > fetchOffset
+    if (this.#bytes > 0) this.#count()
+    return {
+      partitionIndex: partition,
+      highWatermark: replica.highWatermark,
+      lastStableOffset: replica.readableEnd(false),
+      logStartOffset: replica.startOffset,
+      abortedTransactions: this.#isUncommitted ? null : [],
+      records: isGap
+        ? createGapBatch(fetchOffset, this.#offset, replica.epochAt(this.#offset - 1))
+        : await this.#records(),
+    }
+  }
+
+  #count(): void {
+    const { broker } = this.#call
+    const { name, resizes } = this.#topic
+    broker.throughput.recordFetch('kafka', name, this.#recordCount, this.#bytes)
+    if (resizes !== undefined && findPartition(this.#topic, this.replica.partition)?.state !== 'active')
+      broker.throughput.keyOrder.note(name, 'kafka-sealed-read', broker.monotonicMs())
+  }
+
+  async #records(): Promise<Uint8Array[]> {
+    const { context, broker, header } = this.#call
+    const name = context.fetchCompression
+    if (name === 'none' || (name === 'zstd' && header.version < ZSTD_FETCH_VERSION_MIN)) return this.#chunks
+    return (await this.#call.map(this.#chunks, (chunk) => compressBatches(chunk, name, broker.codec))).flat()
+  }
+
+  get #bytesLeft(): number {
+    return Math.min(this.#requested.partitionMaxBytes - this.#bytes, this.#response.bytesMax - this.#response.bytes)
+  }
+
+  async #readLog(): Promise<void> {
+    const { broker, context } = this.#call
+    const session = await broker.openFetch({
+      topics: [this.#topic.name],
+      partition: this.replica.partition,
+      start: { kind: 'offset', offset: this.#offset },
+      until: null,
+      clamp: false,
+      isUncommitted: this.#isUncommitted,
+    })
+    if (!(session instanceof FetchSession)) {
+      this.failure = this.replica.hasEnded ? NOT_LEADER : partitionFailure(session)
+      return
+    }
+    try {
+      const [position] = session.positions
+      const deadlineMs = broker.monotonicMs() + SEARCH_MS_MAX
+      // The topic may have been replaced by another with the same name.
+      while (!this.isFull && this.failure === null && position.reader === this.replica && session.ready() !== null) {
+        if (context.responseMemory.isFull || broker.monotonicMs() > deadlineMs || !(await this.#step(session))) break
+        position.offset = this.#offset
+        if (!session.isCaughtUp && this.#call.slices.pause() !== undefined) await session.yieldToEventLoop()
+      }
+      if (position.problem !== null) this.failure = partitionFailure(position.problem)
+    } finally {
+      session.close()
+    }
+  }
+
+  /** Converts the next stored batches. Resolves to false if none could be read. */
+  async #step(session: FetchSession): Promise<boolean> {
+    let large = null as Uint8Array | null
+    const readBytes = Math.max(READ_BYTES_MIN, Math.min(STEP_BYTES, this.#bytesLeft))
+    const outcome = await session.read(session.positions[0], readBytes, (bytes): undefined => {
+      if (!needsSeveralSteps(bytes, 0)) return void this.#convert(bytes, null)
+      large = takeBuffer(batchBytesOf(bytes, 0))
+      large.set(bytes.subarray(0, large.length))
+    })
+    if (large !== null && this.#admits(large, 0)) {
+      const isCompressed = compressionCodecIdOf(large, 0) !== CompressionCodecId.none
+      const inflate = needsAsyncInflate(large, 0) ? inflateRecordsAsync : inflateRecords
+      const inflated = isCompressed ? await inflate(large, 0, this.#call.broker.codec) : null
+      while (this.#convert(large, inflated instanceof Uint8Array ? inflated : null)) await this.#call.slices.pause()
+    }
+    if (large !== null) recycleBuffer(large)
+    return outcome === 'batches'
+  }
+
+  /** Returns true if the step has ended within a batch, whose conversion can continue. */
+  #convert(bytes: Uint8Array, inflated: Uint8Array | null): boolean {
+    const { outbound, responseMemory } = this.#call.context
+    // Other fetches may have filled the memory during the read.
+    if (responseMemory.isFull) return false
+    try {
+      for (let at = 0; at < bytes.length && outbound.work < 0.75 * STEP_WORK_MAX; at += batchBytesOf(bytes, at)) {
+        if (at > 0 && needsSeveralSteps(bytes, at)) break
+        if (recordCountOf(bytes, at) > 0 && !(this.#admits(bytes, at) && this.#convertBatch(bytes, at, inflated)))
+          return !this.isFull && this.failure === null
+        this.#offset = lastOffsetOf(bytes, at) + 1
+      }
+      return false
+    } finally {
+      // The writer is shared, so no record may stay in it.
+      const { length } = outbound
+      this.#chunks.push(...outbound.take())
+      this.#bytes += length
+      this.#response.bytes += length
+      responseMemory.take(length)
+    }
+  }
+
+  /** Only a partition's first batch is sent in part, because the next fetch must read such a batch again. */
+  #admits(bytes: Uint8Array, at: number): boolean {
+    const { length } = this.#call.context.outbound
+    const isStarted = this.#offset > baseOffsetOf(bytes, at)
+    this.isFull = !isStarted && this.#bytes + length > 0 && length + recordsBytesOf(bytes, at) > this.#bytesLeft
+    return !this.isFull
+  }
+
+  /** Returns true if all records of the batch have been converted. */
+  #convertBatch(bytes: Uint8Array, at: number, inflated: Uint8Array | null): boolean {
+    const { outbound, broker } = this.#call.context
+    const leaderEpoch = leaderEpochOf(bytes, at)
+    const bytesMax = this.#bytesLeft - RECORD_OVERHEAD_BYTES_MAX
+    reader.open(bytes, at, broker.codec, inflated)
+    reader.skipTo(this.#offset)
+    for (let record = reader.next(); record !== null; record = reader.next()) {
+      if (outbound.work > STEP_WORK_MAX) return false
+      // The first record of a response is sent whatever its size, so that the consumer always makes progress.
+      if (outbound.length + record.payloadBytes > bytesMax && this.#response.bytes + outbound.length > 0) {
+        this.isFull = true
+        return false
+      }
+      outbound.add(record, leaderEpoch)
+      this.#recordCount++
+      this.#offset = record.offset + 1
+    }
+    if (reader.isDamaged) this.failure = new Failure('CORRUPT_MESSAGE')
+    return !reader.isDamaged
+  }
+}
+
+/** Such a batch is copied, so that it need not be read and decompressed again for each step. */
+function needsSeveralSteps(bytes: Uint8Array, at: number): boolean {
+  return needsAsyncInflate(bytes, at) || recordCountOf(bytes, at) > STEP_RECORDS_MAX
+}
+
+export function failedPartition(partitionIndex: number, { errorCode }: Failure): FetchedPartition {
+  return { partitionIndex, errorCode, highWatermark: -1, abortedTransactions: null }
+}

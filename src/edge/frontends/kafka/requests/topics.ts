@@ -1,0 +1,114 @@
+// Creates, grows and deletes topics.
+
+import type { TopicImage } from '../../../../core/cluster/metadata/index.ts'
+import { Failure, SUCCESS } from '../protocol/errors.ts'
+import { NO_UUID } from '../protocol/field.ts'
+import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
+import { uuidOfTopic } from '../protocol/identifiers.ts'
+import { topicFailure } from '../protocol/refusals.ts'
+import type { Call } from './call.ts'
+import { describeTopicSettings } from './configs.ts'
+import { findTopic, findTopicByUuid } from './leaders.ts'
+import { changeTopic } from './topic-changes.ts'
+import { convertSettings } from './topic-settings.ts'
+
+const BROKER_DEFAULT = -1
+const DUPLICATE = new Failure('INVALID_REQUEST', 'The request has this topic more than once')
+const NO_MANUAL_PLACEMENT = new Failure(
+  'INVALID_REPLICA_ASSIGNMENT',
+  'Naru places new replicas itself. Give only the number of partitions.',
+)
+
+export async function createTopics(
+  request: KafkaRequest<'CreateTopics'>,
+  call: Call,
+): Promise<KafkaResponse<'CreateTopics'>> {
+  const topics = await call.mapConcurrently(
+    [...Map.groupBy(request.topics, ({ name }) => name)],
+    async ([name, entries]) => {
+      const topic = entries.length > 1 ? DUPLICATE : await createTopic(entries[0], request.validateOnly, call)
+      if (topic instanceof Failure) return { name, ...topic }
+      return {
+        name,
+        ...SUCCESS,
+        topicId: uuidOfTopic(topic.id),
+        numPartitions: topic.nextPartition,
+        replicationFactor: topic.partitions[0].replicas.length,
+        configs: describeTopicSettings(call, topic),
+      }
+    },
+  )
+  return { topics }
+}
+
+async function createTopic(
+  given: KafkaRequest<'CreateTopics'>['topics'][number],
+  validateOnly: boolean,
+  call: Call,
+): Promise<TopicImage | Failure> {
+  const { topicDefaults } = call.context
+  const { name, configs } = given
+  const denial = call.topicDenial('create', name)
+  if (denial !== null) return denial
+  if (given.assignments.length > 0) return NO_MANUAL_PLACEMENT
+  if (configs.some(({ value }) => value === null)) return new Failure('INVALID_CONFIG', 'A setting has no value')
+  const partitions = given.numPartitions === BROKER_DEFAULT ? topicDefaults.partitions : given.numPartitions
+  const { replicationFactor } = given.replicationFactor === BROKER_DEFAULT ? topicDefaults : given
+  // The settings are validated against an existing topic, whose creation must fail only because it exists.
+  const existingFactor = call.broker.image.topicNamed(name)?.replicationFactor
+  const settings = convertSettings(configs, existingFactor ?? replicationFactor)
+  if (settings instanceof Failure) return settings
+  const config = { ...settings.config, kafkaProducers: 'on' }
+  return changeTopic(
+    call,
+    { kind: 'create-topic', name, partitions, replicationFactor, config },
+    validateOnly,
+    settings.adjustments,
+  )
+}
+
+export async function createPartitions(
+  request: KafkaRequest<'CreatePartitions'>,
+  call: Call,
+): Promise<KafkaResponse<'CreatePartitions'>> {
+  const behind = await call.broker.member.catchUp()
+  const grow = async ({ name, count, assignments }: (typeof request.topics)[number]): Promise<TopicImage | Failure> => {
+    if (behind !== null) return topicFailure(behind)
+    const topic = findTopic(call, 'alter', name)
+    if (topic instanceof Failure) return topic
+    if (count <= topic.nextPartition) return topicFailure({ kind: 'cannot-shrink', topic, given: count })
+    if (assignments !== null && assignments.length > 0) return NO_MANUAL_PLACEMENT
+    // Kafka's count includes retired partitions, and Naru's does not.
+    const retired = topic.nextPartition - topic.partitions.filter(({ state }) => state === 'active').length
+    return changeTopic(call, { kind: 'add-partitions', name, count: count - retired }, request.validateOnly)
+  }
+  const results = await call.mapConcurrently(
+    [...Map.groupBy(request.topics, ({ name }) => name)],
+    async ([name, entries]) => {
+      const result = entries.length > 1 ? DUPLICATE : await grow(entries[0])
+      return { name, ...(result instanceof Failure && result) }
+    },
+  )
+  return { results }
+}
+
+export async function deleteTopics(
+  request: KafkaRequest<'DeleteTopics'>,
+  call: Call,
+): Promise<KafkaResponse<'DeleteTopics'>> {
+  const behind = await call.broker.member.catchUp()
+  const named = [...request.topics, ...request.topicNames.map((name) => ({ name, topicId: NO_UUID }))]
+  const responses = await call.mapConcurrently(named, async (given) => {
+    if ((given.name === null) === (given.topicId === NO_UUID))
+      return { ...given, ...new Failure('INVALID_REQUEST', 'Give either the name or the id of the topic') }
+    if (behind !== null) return { ...given, ...topicFailure(behind) }
+    const topic =
+      given.name === null ? findTopicByUuid(call, 'delete', given.topicId) : findTopic(call, 'delete', given.name)
+    if (topic instanceof Failure) return { ...given, ...topic }
+    const reply = await call.broker.submit({ kind: 'delete-topic', name: topic.name, id: topic.id })
+    if (reply.kind !== 'deleted') return { ...given, ...topicFailure(reply) }
+    call.auditChange({ topic: topic.name })
+    return { name: topic.name, topicId: uuidOfTopic(topic.id) }
+  })
+  return { responses }
+}

@@ -1,0 +1,202 @@
+// The context in which an SQS action runs: the caller, the queue lookup, and the retries that hide a failover.
+
+import type { Broker } from '../../../core/broker/index.ts'
+import type { SqsQueueMetadata, TopicImage } from '../../../core/cluster/metadata/index.ts'
+import type { TopicAction } from '../../../core/foundation/access/index.ts'
+import type {
+  QueueDelivery,
+  QueueReceiveRequest,
+  QueueService,
+  QueueServiceRefusal,
+} from '../../../core/services/queues/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
+import type { DataPathDeps } from '../../http/index.ts'
+import { type Problem, refusalToProblem } from '../../wire/index.ts'
+import { queueRefusalToProblem } from '../api/queues/index.ts'
+import { asSqsError, SqsError, throwIfProblem } from './errors.ts'
+import type { Parameters as RequestParameters } from './parameters.ts'
+
+type QueueAddress = Parameters<QueueService['receive']>[0]
+type Result<Reply> = Promise<Reply | QueueServiceRefusal>
+
+export interface MessageCounts {
+  readonly visible: number
+  readonly inFlight: number
+  /** How many of the messages in flight are postponed instead of leased. An older coordinator omits it. */
+  readonly waiting?: number
+  /** The native settings that implement `RedrivePolicy`. */
+  readonly redrive?: { readonly attemptsMax: number; readonly deadLetter: string | null }
+}
+
+/** The queue operations, each of which runs once on the queue's coordinator. */
+export interface SqsQueueCalls {
+  receive(address: QueueAddress, request: QueueReceiveRequest): Result<QueueDelivery>
+  settle(request: Parameters<QueueService['settle']>[0]): Result<{ readonly lost: readonly number[] }>
+  configure(
+    request: QueueAddress & {
+      readonly isFifo: boolean
+      /** If it is absent, the queue keeps its `fair` setting. */
+      readonly isFair?: true
+      readonly attemptsMax: number
+      readonly deadLetter: string | null
+      readonly mayChangePushQueue: boolean
+    },
+  ): Result<{ readonly kind: 'done' }>
+  purge(address: QueueAddress): Result<{ readonly kind: 'done' }>
+  /** Makes the postponed messages ready. */
+  retryNow(address: QueueAddress): Result<{ readonly kind: 'done' }>
+  count(address: QueueAddress): Result<{ readonly kind: 'counted' } & MessageCounts>
+}
+
+export interface SqsDeps {
+  readonly data: DataPathDeps
+  readonly queues: SqsQueueCalls
+  /** Whether the broker is shutting down. */
+  isStopping(): boolean
+}
+
+export type SqsQueue = TopicImage & { readonly sqs: SqsQueueMetadata }
+
+/** Performs an action. Resolves to its result, or to null if the action has none. */
+export type SqsAction = (call: SqsCall, parameters: RequestParameters) => Promise<object | null>
+
+const ACCOUNT_ID = '000000000000'
+const ARN = /^arn:[\w-]{1,32}:sqs:[\w-]{0,64}:\w{0,32}:([\w.-]{1,80})$/
+/** How long an action is retried during a failover. It is below the request timeouts of the SDKs. */
+const RETRY_TIMEOUT_MS = 10_000
+export const RETRY_INTERVAL_MS = 200
+
+export function isSqsQueue(topic: TopicImage | null): topic is SqsQueue {
+  return topic?.sqs?.isComplete === true
+}
+
+export function isFifoName(name: string): boolean {
+  return name.endsWith('.fifo')
+}
+
+export function addressOf({ name }: TopicImage): QueueAddress {
+  return { topic: name, queue: name }
+}
+
+/** Returns the queue name in an ARN of any account and region, or null if the text is no such ARN. */
+export function parseQueueArn(arn: string): string | null {
+  return ARN.exec(arn)?.[1] ?? null
+}
+
+/** Throws if the reply of the queue's coordinator is an error. */
+export function expectReply<Reply extends { readonly kind: string }, Kind extends Reply['kind']>(
+  reply: Reply,
+  kind: Kind,
+  { name }: TopicImage,
+): asserts reply is Extract<Reply, { readonly kind: Kind }> {
+  if (reply.kind !== kind) throw SqsError.of(queueRefusalToProblem(reply as unknown as QueueServiceRefusal, name))
+}
+
+export class SqsCall {
+  readonly deps: SqsDeps
+  readonly broker: Broker
+  readonly caller: AuthenticatedCaller
+  readonly signal: AbortSignal
+  /** The queue that the request names, for the audit log. */
+  queueName = ''
+  /** The caller's name among the receivers of a queue. The default applies to the broker's own move tasks. */
+  receiverName = 'message move task'
+  /** The request's `X-Amzn-Trace-Id` header. */
+  traceHeader: string | undefined
+  readonly #endpoint: string
+  readonly #region: string
+  readonly #retryUntilMs: number
+
+  constructor(deps: SqsDeps, caller: AuthenticatedCaller, signal: AbortSignal, endpoint: string, region: string) {
+    this.deps = deps
+    this.broker = deps.data.broker
+    this.caller = caller
+    this.signal = signal
+    this.#endpoint = endpoint
+    this.#region = region
+    this.#retryUntilMs = this.broker.monotonicMs() + RETRY_TIMEOUT_MS
+  }
+
+  get isEnded(): boolean {
+    return this.signal.aborted || this.deps.isStopping()
+  }
+
+  /** Throws if the cluster may have brokers that do not implement `feature`. */
+  requireFeatureLevel(level: number, feature: string): void {
+    const { featureLevel } = this.broker.image
+    if (featureLevel >= level) return
+    throw new SqsError(
+      'UnsupportedOperation',
+      `${feature} requires feature level ${level}, but the cluster is at level ${featureLevel}. Run \`naru cluster upgrade\`.`,
+    )
+  }
+
+  urlOf(name: string): string {
+    return `${this.#endpoint}/${ACCOUNT_ID}/${name}`
+  }
+
+  arnOf(name: string): string {
+    return `arn:aws:sqs:${this.#region}:${ACCOUNT_ID}:${name}`
+  }
+
+  /** Returns the error if the caller lacks a permission on the queue. `consume` includes `read`. */
+  refusalOf(action: TopicAction | 'consume' | 'work', name: string): Problem | null {
+    const { caller } = this
+    if (action !== 'consume' && action !== 'work') return caller.topicsRefusal(action, [name])
+    return caller.topicsRefusal('read', [name]) ?? caller.groupRefusal(action, name)
+  }
+
+  /** Throws unless the caller has the permission, which another broker may have just granted. */
+  async authorize(action: TopicAction | 'consume' | 'work', name: string): Promise<void> {
+    if (this.refusalOf(action, name) === null) return
+    await this.retry(true, async () => {
+      if (!this.broker.isStandalone) await this.deps.data.authenticator.awaitLatestAccess()
+      throwIfProblem(this.refusalOf(action, name))
+    })
+  }
+
+  /** Returns the queue in the last segment of `QueueUrl`. The permission is checked first, so that nothing is revealed. */
+  async openQueue(
+    parameters: RequestParameters,
+    action: TopicAction | 'consume' | 'work',
+    isFresh = false,
+  ): Promise<SqsQueue> {
+    const url = parameters.requiredString('QueueUrl')
+    const end = url.endsWith('/') ? url.length - 1 : url.length
+    const name = url.slice(url.lastIndexOf('/', end - 1) + 1, end)
+    const queue = await this.findQueue(name, action, isFresh)
+    if (queue === null) throw new SqsError('QueueDoesNotExist')
+    return queue
+  }
+
+  /** If `isFresh` is set, the result includes every change that any broker has acknowledged. */
+  async findQueue(name: string, action: TopicAction | 'consume' | 'work', isFresh = false): Promise<SqsQueue | null> {
+    if (!/^[\w.-]{1,80}$/.test(name)) return null
+    this.queueName ||= name
+    await this.authorize(action, name)
+    if (isFresh || !isSqsQueue(this.broker.image.topicNamed(name))) await this.catchUp()
+    const topic = this.broker.image.topicNamed(name)
+    return isSqsQueue(topic) ? topic : null
+  }
+
+  catchUp(): Promise<void> {
+    return this.retry(true, async () => {
+      const refusal = await this.broker.member.catchUp()
+      if (refusal !== null) throw SqsError.of(refusalToProblem(refusal))
+    })
+  }
+
+  /** Repeats `attempt` after a transient error. Unless it is idempotent, it is repeated only if it had no effect. */
+  async retry<Value>(isIdempotent: boolean, attempt: () => Promise<Value>): Promise<Value> {
+    for (;;) {
+      try {
+        return await attempt()
+      } catch (thrown) {
+        const error = asSqsError(thrown)
+        const mayRepeat = error.isTransient && (isIdempotent || error.problem.outcome === 'none')
+        if (!mayRepeat || this.isEnded || this.broker.monotonicMs() >= this.#retryUntilMs) throw error
+        await Bun.sleep(RETRY_INTERVAL_MS)
+      }
+    }
+  }
+}

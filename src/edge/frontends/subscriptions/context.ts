@@ -1,0 +1,41 @@
+// The dependencies and state shared by all client WebSockets and event streams.
+
+import type { Broker } from '../../../core/broker/index.ts'
+import type { AuditLog, RequestAuthenticator } from '../../auth/index.ts'
+import type { BodyMemoryBudget } from '../../http/index.ts'
+import type { CoordinatorRouter } from './coordinator/coordinator-router.ts'
+import type { GroupCoordinatorClient } from './coordinator/group-coordinator-client.ts'
+import type { QueueCoordinatorClient } from './coordinator/queue-coordinator-client.ts'
+import type { SharedFeedRegistry } from './feed/feed-registry.ts'
+import type { SharedChunkEncodingResources } from './feed/chunk-reader.ts'
+import type { PushMemberRegistry } from './member/member-registry.ts'
+import type { PushHeartbeatTimer } from './heartbeat-timer.ts'
+import type { SocketFlushScheduler } from './flush-scheduler.ts'
+import type { SlowConsumerTracker } from './slow-consumer-tracker.ts'
+
+export interface PushContext {
+  readonly broker: Broker
+  readonly router: CoordinatorRouter
+  readonly groups: GroupCoordinatorClient
+  readonly queues: QueueCoordinatorClient
+  readonly gate: RequestAuthenticator
+  readonly audit: AuditLog | null
+  readonly nodeId: number
+  /** The memory budget for produce operations, which they share with HTTP request bodies. */
+  bodyMemory: BodyMemoryBudget
+  readonly drafts: SharedChunkEncodingResources
+  readonly feeds: SharedFeedRegistry
+  readonly pulse: PushHeartbeatTimer
+  readonly slow: SlowConsumerTracker
+  readonly flushes: SocketFlushScheduler
+  readonly heartbeatMs: number
+  /** A connection is closed if its client reads no data for this long while data is waiting. */
+  readonly slowMs: number
+  readonly monotonicMs: () => number
+  /** Yields to the event loop, so that other connections can be served. */
+  readonly yieldToEventLoop: () => Promise<void>
+  readonly sleep: (ms: number) => Promise<void>
+  /** Registry of the WebSocket connections that are consumer group members. */
+  readonly members: PushMemberRegistry
+  readonly onFailure: (error: unknown) => void
+}

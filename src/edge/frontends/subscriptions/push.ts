@@ -1,0 +1,351 @@
+// Serves push delivery over WebSockets and event streams, which share one set of feeds. The HTTP server routes the
+// relevant requests here.
+
+import { InvariantViolationError, limits, yieldToEventLoop } from '../../../core/foundation/base/index.ts'
+import type { Broker } from '../../../core/broker/index.ts'
+import {
+  type Clock,
+  type EventLogger,
+  type Meter,
+  NO_PEER_NETWORK,
+  type PeerNetwork,
+} from '../../../core/foundation/ports/index.ts'
+import { BATCHES_SUBPROTOCOL } from '../../../core/storage/record/index.ts'
+import type { AuditLog, AuthenticatedCaller, RequestAuthenticator, TrustedProxies } from '../../auth/index.ts'
+import {
+  fetchSessionCursor,
+  COMMON_RESPONSE_HEADERS,
+  Problem,
+  refusalToProblem,
+  RecordsJsonWriter,
+  servingBrokerIds,
+} from '../../wire/index.ts'
+import { BodyMemoryBudget, DeadlineList } from '../../http/index.ts'
+import { CoordinatorRouter } from './coordinator/coordinator-router.ts'
+import { GroupCoordinatorClient } from './coordinator/group-coordinator-client.ts'
+import { HttpGroupClient } from './coordinator/http-group-client.ts'
+import { HttpQueueClient } from './coordinator/http-queue-client.ts'
+import { StoppableCalls } from './coordinator/stoppable-calls.ts'
+import { SqsCoordinatorClient } from './coordinator/sqs-coordinator-client.ts'
+import { QueueCoordinatorClient } from './coordinator/queue-coordinator-client.ts'
+import { PushEventStream } from './event-stream.ts'
+import { SharedFeedRegistry } from './feed/feed-registry.ts'
+import { openPushSession, type PushSubscriptionRequest, createSubscription } from './open-subscription.ts'
+import { SharedChunkEncodingResources } from './feed/chunk-reader.ts'
+import { PushMemberRegistry } from './member/member-registry.ts'
+import { PushHeartbeatTimer } from './heartbeat-timer.ts'
+import { SocketFlushScheduler } from './flush-scheduler.ts'
+import { SlowConsumerTracker } from './slow-consumer-tracker.ts'
+import { createWebSocketSettings } from './socket/socket-settings.ts'
+import { PushSocket } from './socket/socket.ts'
+import { negotiateSubprotocol } from './socket/upgrade.ts'
+import type { PushContext } from './context.ts'
+
+export interface PushServerOptions {
+  readonly broker: Broker
+  readonly gate: RequestAuthenticator
+  /** The audit log in which denied requests are recorded. */
+  readonly audit?: AuditLog | null
+  /** The reverse proxies whose forwarding headers identify the client. Null if there are none. */
+  readonly proxies?: TrustedProxies | null
+  /** The connections to the other brokers. Absent on a standalone broker. */
+  readonly peers?: PeerNetwork | undefined
+  readonly clock: Clock
+  readonly meter: Meter
+  readonly nodeId: number
+  /** Maximum number of WebSockets and event streams combined. */
+  readonly connectionsMax: number
+  /** Maximum number of bytes that are buffered for slow subscribers. Defaults to `limits.PUSH_BUFFERED_BYTES_MAX`. */
+  readonly bufferedBytesMax?: number
+  readonly slowMs: number
+  readonly heartbeatMs: number
+  /** A socket is closed if it receives nothing, not even a pong, for this many seconds. Bun requires at least 8. */
+  readonly idleS: number
+  readonly events: EventLogger
+}
+
+export interface PushSocketData {
+  readonly caller: AuthenticatedCaller
+  /** The client's address according to a trusted proxy. Absent if no proxies are trusted. */
+  readonly clientAddress?: string | undefined
+  /** True if the client negotiated the subprotocol that carries stored batches. */
+  readonly acceptsBatches?: boolean
+  socket: PushSocket | null
+}
+
+/** The part of Bun's server that upgrades a request to a WebSocket. */
+export interface PushUpgradeServer {
+  requestIP?(request: Request): { readonly address: string } | null
+  upgrade(request: Request, options: { data: PushSocketData; headers?: Record<string, string> }): boolean
+}
+
+/**
+ * Errors with these statuses are returned as HTTP error responses, which stop an EventSource permanently. All other
+ * errors are sent as an event in a stream with status 200, so that the client reconnects.
+ */
+const PERMANENT_ERROR_STATUSES: ReadonlySet<number> = new Set([400, 401, 403, 404, 422])
+const EVENT_STREAM_HEADERS = {
+  'content-type': 'text/event-stream',
+  ...COMMON_RESPONSE_HEADERS,
+  // Disables response buffering in proxies such as nginx.
+  'x-accel-buffering': 'no',
+}
+/** Bytes reserved in a frame for everything except the records: the names and the longest possible cursor. */
+const FRAME_MARGIN_BYTES = limits.CURSOR_BYTES_MAX + 1024
+
+export class PushServer {
+  readonly #options: PushServerOptions
+  readonly sqsQueues: SqsCoordinatorClient
+  readonly httpQueues: HttpQueueClient
+  readonly httpGroups: HttpGroupClient
+  readonly #httpCalls: StoppableCalls
+  readonly #context: PushContext
+  readonly #sockets = new Set<PushSocket>()
+  readonly #streams = new Set<PushEventStream>()
+  /** The Bun handler for all client WebSockets. */
+  readonly websocket: Bun.WebSocketHandler<PushSocketData>
+  #isDraining = false
+  #onEmpty: (() => void) | null = null
+
+  constructor(options: PushServerOptions) {
+    const { broker, gate, audit = null, clock, meter, nodeId, slowMs, heartbeatMs } = options
+    this.#options = options
+    const turn = (): Promise<void> => yieldToEventLoop(clock)
+    const { bufferedBytesMax = limits.PUSH_BUFFERED_BYTES_MAX } = options
+    const slow = new SlowConsumerTracker(bufferedBytesMax)
+    const onFailure = (error: unknown): void => reportPushFailure(options.events, error)
+    const router = new CoordinatorRouter(broker, options.peers ?? NO_PEER_NETWORK, clock, onFailure)
+    this.#httpCalls = new StoppableCalls(router)
+    this.httpQueues = new HttpQueueClient(broker, this.#httpCalls)
+    this.httpGroups = new HttpGroupClient(broker, this.#httpCalls)
+    this.sqsQueues = new SqsCoordinatorClient(broker, router)
+    this.#context = {
+      broker,
+      router,
+      groups: new GroupCoordinatorClient(broker, router),
+      queues: new QueueCoordinatorClient(broker, router),
+      gate,
+      audit,
+      nodeId,
+      bodyMemory: new BodyMemoryBudget(new DeadlineList()),
+      drafts: new SharedChunkEncodingResources(
+        new RecordsJsonWriter(broker.codec),
+        limits.SOCKET_FRAME_BYTES_MAX - FRAME_MARGIN_BYTES,
+      ),
+      feeds: new SharedFeedRegistry(turn),
+      pulse: new PushHeartbeatTimer(clock, heartbeatMs, slow),
+      slow,
+      flushes: new SocketFlushScheduler(),
+      heartbeatMs,
+      slowMs,
+      monotonicMs: () => clock.monotonic(),
+      yieldToEventLoop: turn,
+      sleep: (ms) => new Promise((resolve) => void clock.wakeAt(clock.monotonic() + ms, resolve)),
+      members: new PushMemberRegistry(),
+      onFailure,
+    }
+    this.websocket = this.#createHandler(options.idleS)
+    meter.gauge('naru_push_sockets', () => this.#sockets.size)
+    meter.gauge('naru_push_streams', () => this.#streams.size)
+    meter.gauge('naru_push_slow_readers', () => slow.count)
+    meter.gauge('naru_push_slow_bytes', () => slow.bytes)
+    meter.gauge('naru_budget_used_bytes', () => slow.bytes, { pool: 'push' })
+    meter.gauge('naru_budget_limit_bytes', () => bufferedBytesMax, { pool: 'push' })
+    meter.gauge('naru_push_members', () => this.#context.members.count)
+    meter.gauge('naru_push_subscriptions', () => this.#subscriptionCount())
+  }
+
+  /** The number of coordinator calls in flight for the clients of other brokers. */
+  get servedCallCount(): number {
+    return this.#context.router.servedCount
+  }
+
+  /**
+   * Upgrades a request to a client WebSocket. Returns the error if that fails, and null on success. After a successful
+   * upgrade, Bun ignores any response.
+   */
+  upgrade(
+    request: Request,
+    caller: AuthenticatedCaller,
+    offeredProtocols: string | undefined,
+    server: PushUpgradeServer,
+  ): Problem | null {
+    const protocol = negotiateSubprotocol(offeredProtocols)
+    if (protocol instanceof Problem) return protocol
+    const refusal = this.#checkAdmission()
+    if (refusal !== null) return refusal
+    const headers = protocol === '' ? {} : { headers: { 'sec-websocket-protocol': protocol } }
+    const { proxies } = this.#options
+    const clientAddress = proxies?.resolveClientAddress(server.requestIP?.(request)?.address ?? '', request.headers)
+    const data = { caller, clientAddress, acceptsBatches: protocol === BATCHES_SUBPROTOCOL, socket: null }
+    if (server.upgrade(request, { data, ...headers })) return null
+    return new Problem('malformed', 'This endpoint requires a WebSocket upgrade request')
+  }
+
+  /**
+   * Opens an event stream. Returns its response, or an error to send as an ordinary HTTP response. `onEnd` is called
+   * when the stream ends or fails to open.
+   */
+  async stream(
+    pushRequest: PushSubscriptionRequest,
+    caller: AuthenticatedCaller,
+    onEnd: () => void,
+  ): Promise<Response | Problem> {
+    const refusal = this.#checkAdmission()
+    const opened = refusal ?? (await openPushSession(this.#options.broker, pushRequest))
+    if (opened instanceof Problem) {
+      onEnd()
+      return opened !== refusal && PERMANENT_ERROR_STATUSES.has(opened.status)
+        ? opened
+        : toStreamResponse(this.#createErrorStream(opened))
+    }
+    // The caller may have lost its permission while the session was being opened.
+    const deniedAtStart = caller.topicsRefusal('read', pushRequest.topics)
+    if (deniedAtStart !== null) {
+      opened.session.close()
+      onEnd()
+      return PERMANENT_ERROR_STATUSES.has(deniedAtStart.status)
+        ? deniedAtStart
+        : toStreamResponse(this.#createErrorStream(deniedAtStart))
+    }
+    const stream: PushEventStream = new PushEventStream(this.#context, caller.allowance, () => {
+      unwatch()
+      this.#onStreamEnded(stream)
+      onEnd()
+    })
+    const unwatch = this.#options.gate.watch(caller, () => {
+      const denied = caller.topicsRefusal('read', pushRequest.topics)
+      if (denied !== null) stream.endWith(denied)
+    })
+    this.#streams.add(stream)
+    this.#context.pulse.start()
+    const subscription = createSubscription(this.#context, stream, { name: '', credit: null }, pushRequest, opened)
+    const servedBy = servingBrokerIds(opened.session)
+    stream.start(subscription, fetchSessionCursor(opened.session), opened.resets, opened.session.isSearchTruncated)
+    return toStreamResponse(stream, servedBy === null ? {} : { 'naru-served-by': servedBy.join(', ') })
+  }
+
+  useBodyMemory(memory: BodyMemoryBudget): void {
+    this.#context.bodyMemory = memory
+  }
+
+  /**
+   * Notifies every connection that the broker is stopping. Resolves when all connections have ended. After `afterMs`,
+   * closes the remaining sockets and resolves.
+   */
+  async drain(afterMs: number): Promise<void> {
+    this.#isDraining = true
+    this.#context.router.stopRetrying()
+    this.#httpCalls.stop()
+    for (const stream of this.#streams) stream.drain(afterMs)
+    for (const socket of this.#sockets) socket.drain(afterMs)
+    if (this.#isEmpty) return
+    const { clock } = this.#options
+    await new Promise<void>((resolve) => {
+      const cancel = clock.wakeAt(clock.monotonic() + afterMs, () => {
+        for (const socket of this.#sockets) socket.closeForRestart()
+        resolve()
+      })
+      this.#onEmpty = () => {
+        cancel()
+        resolve()
+      }
+    })
+  }
+
+  /** Ends all current connections, so that their clients resume on another broker. */
+  dismissClients(): void {
+    for (const stream of this.#streams) stream.drain(0)
+    for (const socket of this.#sockets) socket.closeForRestart()
+  }
+
+  /** Creates the Bun handler for client WebSockets. */
+  #createHandler(idleS: number): Bun.WebSocketHandler<PushSocketData> {
+    return {
+      ...createWebSocketSettings(idleS),
+      open: (raw) => {
+        const { caller, clientAddress, acceptsBatches } = raw.data
+        const socket = new PushSocket(this.#context, caller, raw, clientAddress, acceptsBatches)
+        raw.data.socket = socket
+        this.#sockets.add(socket)
+        this.#context.pulse.start()
+      },
+      message: (raw, message) => raw.data.socket!.onMessage(typeof message === 'string' ? message : null),
+      drain: (raw) => raw.data.socket!.onDrained(),
+      close: (raw) => {
+        this.#onSocketClosed(raw.data.socket!)
+      },
+    }
+  }
+
+  /** Number of open event streams. They count against the memory budget for in-flight responses. */
+  get streamCount(): number {
+    return this.#streams.size
+  }
+
+  get connectionCount(): number {
+    return this.#sockets.size + this.#streams.size
+  }
+
+  get #isEmpty(): boolean {
+    return this.#sockets.size === 0 && this.#streams.size === 0
+  }
+
+  /** Returns an error if the broker is draining or at its connection limit, or null if it can accept a connection. */
+  #checkAdmission(): Problem | null {
+    if (this.#isDraining) return refusalToProblem({ kind: 'closing' })
+    const { connectionsMax } = this.#options
+    if (this.connectionCount < connectionsMax) return null
+    return new Problem(
+      'busy',
+      `The broker has reached its limit of ${connectionsMax} WebSockets and event streams. Retry later or on ` +
+        'another broker.',
+      { connectionsMax },
+    )
+  }
+
+  /** Creates a stream that sends only an error event and then ends. */
+  #createErrorStream(problem: Problem): PushEventStream {
+    const stream = new PushEventStream(this.#context, null, () => {})
+    stream.endWith(problem)
+    return stream
+  }
+
+  #onSocketClosed(socket: PushSocket): void {
+    socket.onClosed()
+    this.#sockets.delete(socket)
+    this.#stopIfEmpty()
+  }
+
+  #onStreamEnded(stream: PushEventStream): void {
+    this.#streams.delete(stream)
+    this.#stopIfEmpty()
+  }
+
+  /** If no connection is left, stops the heartbeat timer and completes a pending drain. */
+  #stopIfEmpty(): void {
+    if (!this.#isEmpty) return
+    this.#context.pulse.stop()
+    this.#onEmpty?.()
+  }
+
+  #subscriptionCount(): number {
+    let count = 0
+    for (const socket of this.#sockets) count += socket.subscriptionCount
+    return count
+  }
+}
+
+function toStreamResponse(stream: PushEventStream, extraHeaders: Readonly<Record<string, string>> = {}): Response {
+  return new Response(stream.readable, { headers: { ...EVENT_STREAM_HEADERS, ...extraHeaders } })
+}
+
+function reportPushFailure(events: EventLogger, error: unknown): void {
+  events.error('push-failed', { error: error instanceof Error ? (error.stack ?? error.message) : String(error) })
+  // Rethrow outside the connection's error handling, so that a broken invariant stops the process.
+  if (error instanceof InvariantViolationError) queueMicrotask(() => raise(error))
+}
+
+function raise(error: InvariantViolationError): never {
+  throw error
+}

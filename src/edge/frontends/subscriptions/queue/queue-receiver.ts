@@ -1,0 +1,267 @@
+// A queue receiver on a WebSocket. It receives records while it has fewer unacknowledged records than its credit.
+// Settling a record, or the expiry of its lease, frees capacity for another.
+//
+// On unsubscribe, unacknowledged records are released and the delivery does not count as an attempt. If the connection
+// is lost, it counts as a failed attempt, so that a record that crashes its receivers is eventually dead-lettered. If
+// the queue isolates such a record, it goes only to a receiver that has no other record, and that receiver gets no other
+// until it settles it.
+
+import { limits } from '../../../../core/foundation/base/index.ts'
+import type { Broker } from '../../../../core/broker/index.ts'
+import {
+  CONNECTION_LOST_REASON,
+  type QueueDelivery,
+  type DeliveryReceipt,
+  type QueueSettlement,
+} from '../../../../core/services/queues/index.ts'
+import { ByteWriter, Problem, type ResourceOwner, type RecordsJsonWriter } from '../../../wire/index.ts'
+import {
+  toQueueOutputBatches,
+  queueRefusalToProblem,
+  formatLeaseToken,
+  parseReceipts,
+  formatReceipt,
+  toAckSettlement,
+  UNNAMED_RECEIVER,
+  writeQueueRecords,
+} from '../../api/queues/index.ts'
+import type { ReceiveOp, QueueSettleOp } from '../schemas/push-ops.ts'
+import type { PushContext } from '../context.ts'
+import type { QueueCoordinatorClient } from '../coordinator/queue-coordinator-client.ts'
+import type { ActiveSubscription } from '../subscription.ts'
+import { lateRetryWarning } from '../../../http/index.ts'
+
+/** The socket operations that a queue receiver uses. */
+export interface QueueDeliverySink {
+  readonly isWritable: boolean
+  sendDelivery(to: ActiveSubscription, records: string, full: readonly number[]): void
+  sendEnd(to: ActiveSubscription, problem: Problem): void
+  failed(to: ActiveSubscription, error: unknown): void
+}
+
+/** A record that is leased to this receiver. */
+interface LeasedRecord {
+  readonly receipt: DeliveryReceipt
+  /** Expiry time of the lease, by the clock of the queue's coordinator. */
+  leasedUntil: number
+}
+
+const RECEIVE_WAIT_MS = 30_000
+const RELEASE: QueueSettlement = { kind: 'release' }
+const CONNECTION_LOST_NACK: QueueSettlement = {
+  kind: 'nack',
+  delayMs: null,
+  isDead: false,
+  reason: CONNECTION_LOST_REASON,
+}
+/**
+ * Maximum stored bytes per delivery. A delivery must fit in one frame, and records can be larger as JSON than on disk.
+ */
+const DELIVERY_BYTES_MAX = limits.SOCKET_FRAME_BYTES_MAX / 4
+const decoder = new TextDecoder()
+
+export class PushQueueReceiver implements ActiveSubscription {
+  readonly name: string
+  readonly #op: ReceiveOp
+  readonly #broker: Broker
+  readonly #queues: QueueCoordinatorClient
+  readonly #records: RecordsJsonWriter
+  readonly #outlet: QueueDeliverySink
+  readonly #holder: ResourceOwner
+  /** Unacknowledged records, keyed by receipt text. */
+  readonly #unacknowledged = new Map<string, LeasedRecord>()
+  #credit: number
+  /**
+   * Partitions that deliver no new records because their window of unacknowledged records is full. The list comes from
+   * the queue's latest response, which is at most `RECEIVE_WAIT_MS` old.
+   */
+  #fullPartitions: readonly number[] = []
+  /**
+   * True if the receiver must settle all its records before it gets more. This applies if a record must be the only one
+   * that its receiver is processing.
+   */
+  #isDraining = false
+  /** True if the receiver drains because it had to return an isolated record, which another receiver may have taken. */
+  #hasDeclined = false
+  #isRunning = false
+  #isClosed = false
+  #endWait = (): void => {}
+
+  constructor(
+    op: ReceiveOp,
+    { broker, queues, drafts }: PushContext,
+    outlet: QueueDeliverySink,
+    holder: ResourceOwner,
+  ) {
+    this.name = op.id
+    this.#op = op
+    this.#broker = broker
+    this.#queues = queues
+    this.#records = drafts.records
+    this.#outlet = outlet
+    this.#holder = holder
+    this.#credit = op.credit
+  }
+
+  /**
+   * An error that directs the receiver to the queue's coordinator, or null. It is set if another broker is the
+   * coordinator and the cluster's feature level requires receivers to connect to the coordinator directly.
+   */
+  get remoteCoordinatorError(): Problem | null {
+    const other = this.#queues.unreachableCoordinator(this.#op)
+    return other === null ? null : queueRefusalToProblem(other, this.#op.topic)
+  }
+
+  resume(): void {
+    if (!this.#isRunning) this.#run().catch((error: unknown) => this.#outlet.failed(this, error))
+  }
+
+  grant(records: number): boolean {
+    if (this.#credit + records > limits.QUEUE_RECORDS_MAX) return false
+    this.#credit += records
+    this.resume()
+    return true
+  }
+
+  /** Sends an empty delivery as a heartbeat, frees the credit of expired leases and checks whether to keep draining. */
+  beat(): void {
+    this.#outlet.sendDelivery(this, '[]', this.#fullPartitions)
+    this.#dropExpiredLeases()
+    if (this.#hasDeclined) this.#isDraining = false
+    this.resume()
+  }
+
+  #dropExpiredLeases(): void {
+    const nowMs = this.#broker.nowMs()
+    for (const [text, { leasedUntil }] of this.#unacknowledged)
+      if (leasedUntil <= nowMs) this.#unacknowledged.delete(text)
+  }
+
+  get #hasCapacity(): boolean {
+    return this.#unacknowledged.size < (this.#isDraining ? 1 : this.#credit)
+  }
+
+  close(isLost: boolean): void {
+    this.#isClosed = true
+    this.#endWait()
+    this.#settleAll(isLost ? CONNECTION_LOST_NACK : RELEASE)
+  }
+
+  #settleAll(settlement: QueueSettlement): void {
+    const receipts = Array.from(this.#unacknowledged.values(), ({ receipt }) => receipt)
+    this.#unacknowledged.clear()
+    if (receipts.length > 0) void this.#applySettlement(receipts, settlement)
+  }
+
+  /** Applies an ack, a nack or a change of leases. Resolves to the error, to warnings, or to null. */
+  async settle(op: QueueSettleOp): Promise<Problem | string[] | null> {
+    const receipts = parseReceipts(op.receipts, this.#holder)
+    if (receipts instanceof Problem) return receipts
+    const settlement = toSettlement(op)
+    if (settlement instanceof Problem) return settlement
+    const done = await this.#applySettlement(receipts, settlement)
+    if ('kind' in done) return queueRefusalToProblem(done, this.#op.topic)
+    const lost = done.lost.map((i) => op.receipts[i])
+    // A record whose visibility was set is left to its lease. It uses no credit and survives the end of the connection.
+    for (const text of op.op === 'extend' ? lost : op.receipts) this.#unacknowledged.delete(text)
+    if (op.op === 'extend') this.#updateLeaseExpiry(op.receipts, this.#broker.nowMs() + op.leaseMs)
+    this.resume()
+    if (lost.length === 0) return done.isLate ? [lateRetryWarning(this.#op.topic)] : null
+    const count = op.receipts.length - lost.length
+    const detail =
+      `${lost.length} receipts are no longer valid: the leases of their records expired, or the records were ` +
+      'already acknowledged, rejected (nack) or released'
+    return new Problem('lease-lost', detail, { lost, count }, count === 0 ? 'none' : 'partial')
+  }
+
+  #updateLeaseExpiry(receipts: readonly string[], leasedUntil: number): void {
+    for (const text of receipts) {
+      const leased = this.#unacknowledged.get(text)
+      if (leased !== undefined) leased.leasedUntil = leasedUntil
+    }
+  }
+
+  #applySettlement(
+    receipts: readonly DeliveryReceipt[],
+    settlement: QueueSettlement,
+  ): ReturnType<Broker['queues']['settle']> {
+    const { topic, queue } = this.#op
+    return this.#queues.settle({ topic, queue, receipts, settlement })
+  }
+
+  async #run(): Promise<void> {
+    this.#isRunning = true
+    const { topic, queue, leaseMs, receiver: name = UNNAMED_RECEIVER } = this.#op
+    while (!this.#isClosed && this.#outlet.isWritable && this.#hasCapacity) {
+      const delivery = await this.#queues.receive(
+        { topic, queue },
+        {
+          receiver: { name, transport: 'websocket' },
+          recordsMax: this.#credit - this.#unacknowledged.size,
+          bytesMax: DELIVERY_BYTES_MAX,
+          isDone: false,
+          deadlineMs: this.#broker.monotonicMs() + RECEIVE_WAIT_MS,
+          onPark: (end) => (this.#endWait = end),
+          ...(leaseMs === undefined ? null : { leaseMs }),
+        },
+      )
+      if (delivery.kind !== 'delivery') {
+        if (!this.#isClosed) this.#outlet.sendEnd(this, queueRefusalToProblem(delivery, topic))
+        break
+      }
+      this.#deliver(delivery)
+    }
+    this.#isRunning = false
+  }
+
+  #deliver({ parts, full, isAlone }: QueueDelivery): void {
+    this.#fullPartitions = full
+    this.#isDraining = isAlone
+    if (isAlone) this.#dropExpiredLeases()
+    this.#hasDeclined = isAlone && this.#unacknowledged.size > 0
+    if (this.#hasDeclined) {
+      const receipts = parts.flatMap(({ partition, lease, attempts }) => {
+        return Array.from(attempts.keys(), (offset) => ({ partition, offset, lease }))
+      })
+      return void this.#applySettlement(receipts, RELEASE)
+    }
+    const out = new ByteWriter()
+    const count = writeQueueRecords(
+      this.#records,
+      out,
+      parts.map((part) => toQueueOutputBatches(part, false, this.#holder)),
+      'records',
+    )
+    for (const { partition, lease, leasedUntil, attempts } of parts) {
+      const leaseToken = formatLeaseToken(lease, this.#holder)
+      for (const offset of attempts.keys()) {
+        const text = formatReceipt({ partition, offset, lease: leaseToken })
+        this.#unacknowledged.set(text, { receipt: { partition, offset, lease }, leasedUntil })
+      }
+    }
+    // The receiver closed before these records were sent, so release them without counting an attempt.
+    if (this.#isClosed) return this.#settleAll(RELEASE)
+    if (count > 0) this.#outlet.sendDelivery(this, `[${decoder.decode(out.view())}]`, full)
+  }
+}
+
+function toSettlement(op: QueueSettleOp): QueueSettlement | Problem {
+  switch (op.op) {
+    case 'ack':
+      return toAckSettlement(op, op.valueTexts)
+    case 'nack':
+      return {
+        kind: 'nack',
+        delayMs: op.delayMs ?? null,
+        isDead: op.dead ?? false,
+        reason: op.reason ?? null,
+        detail: op.detail,
+      }
+    case 'postpone':
+      return { kind: 'postpone', delayMs: op.delayMs }
+    case 'visibility':
+      return { kind: 'set-visibility', leaseMs: op.leaseMs }
+    case 'extend':
+      return { kind: 'extend', leaseMs: op.leaseMs }
+  }
+}

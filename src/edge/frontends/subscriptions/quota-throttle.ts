@@ -1,0 +1,36 @@
+// Throttles a push connection to its principal's fetch quota. While the quota is exceeded, nothing is sent. Delivery
+// resumes automatically when the quota has recovered.
+
+import type { PrincipalQuota } from '../../auth/index.ts'
+import type { PushContext } from './context.ts'
+
+export class PushQuotaThrottle {
+  readonly #allowance: PrincipalQuota | null
+  readonly #context: PushContext
+  readonly #onResume: () => void
+  #isThrottled = false
+
+  constructor(allowance: PrincipalQuota | null, context: PushContext, onResume: () => void) {
+    this.#allowance = allowance
+    this.#context = context
+    this.#onResume = onResume
+  }
+
+  /** True while sending is paused. */
+  get isThrottled(): boolean {
+    return this.#isThrottled
+  }
+
+  /** Charges sent bytes to the quota, and pauses sending if it is exceeded. */
+  spend(bytes: number): void {
+    if (this.#allowance === null) return
+    this.#allowance.take('fetchBytes', bytes)
+    const waitMs = this.#allowance.waitMs('fetchBytes')
+    if (waitMs === 0 || this.#isThrottled) return
+    this.#isThrottled = true
+    void this.#context.sleep(waitMs).then(() => {
+      this.#isThrottled = false
+      this.#onResume()
+    })
+  }
+}

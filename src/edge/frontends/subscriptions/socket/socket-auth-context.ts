@@ -1,0 +1,102 @@
+// The authenticated caller of a WebSocket. A socket can outlive its credential, so the client can replace the
+// credential with a newer one for the same principal without reconnecting.
+
+import { limits } from '../../../../core/foundation/base/index.ts'
+import type { AuthenticatedCaller } from '../../../auth/index.ts'
+import type { JoinCommand } from '../../../../core/services/groups/index.ts'
+import { Problem } from '../../../wire/index.ts'
+import type { SubscribeOp } from '../schemas/push-ops.ts'
+import type { PushContext } from '../context.ts'
+import { encodeErrorMessage, encodeWelcomeMessage } from '../messages.ts'
+import { buildJoinCommand } from '../member/member-join.ts'
+import { PushQuotaThrottle } from '../quota-throttle.ts'
+
+export class SocketAuthContext {
+  readonly #context: PushContext
+  /** Called when the caller's permissions may have changed, or when quota throttling ends. */
+  readonly #onAccessChanged: () => void
+  readonly #address: string
+  #current: AuthenticatedCaller
+  #unwatch: () => void
+  #isEnded = false
+  readonly #throttle: PushQuotaThrottle
+
+  constructor(context: PushContext, caller: AuthenticatedCaller, address: string, onAccessChanged: () => void) {
+    this.#address = address
+    this.#throttle = new PushQuotaThrottle(caller.allowance, context, onAccessChanged)
+    this.#context = context
+    this.#onAccessChanged = onAccessChanged
+    this.#current = caller
+    this.#unwatch = context.gate.watch(caller, onAccessChanged)
+  }
+
+  get current(): AuthenticatedCaller {
+    return this.#current
+  }
+
+  /** Records a denied operation in the audit log and returns the error message for the client. */
+  auditDenial(id: string | null, op: string, problem: Problem): string {
+    const { resource = {} } = problem.numbers as { resource?: Readonly<Record<string, string>> }
+    this.#context.audit?.logRejection({
+      principal: this.#current.principal,
+      address: this.#address,
+      action: `socket ${op}`,
+      resource,
+      status: problem.status,
+      code: problem.code,
+    })
+    return encodeErrorMessage({ id }, problem)
+  }
+
+  /** Builds a join command for a member that this caller will own. */
+  buildJoin(op: SubscribeOp, group: string, member: string): Omit<JoinCommand, 'kind'> {
+    return buildJoinCommand(op, group, member, this.#current.memberOwnerAt(this.#context.broker.image.featureLevel))
+  }
+
+  /** True while sending is paused because the caller has exceeded its quota. */
+  get isThrottled(): boolean {
+    return this.#throttle.isThrottled
+  }
+
+  /** Charges an outgoing message to the caller's quota and returns it unchanged. */
+  chargeQuota<Frame extends string | Uint8Array>(frame: Frame): Frame {
+    this.#throttle.spend(frame.length)
+    return frame
+  }
+
+  welcome(): string {
+    const { nodeId, heartbeatMs } = this.#context
+    return encodeWelcomeMessage(nodeId, limits.SOCKET_FRAME_BYTES_MAX, heartbeatMs, this.#current.permissions.expiresAt)
+  }
+
+  /**
+   * Replaces the socket's credential and returns a new welcome message. If the token is rejected, returns an error
+   * message and keeps the previous credential.
+   */
+  async reauthenticate(id: string | null, token: string): Promise<string> {
+    const { gate } = this.#context
+    const caller = await gate.authenticateWithRefresh(`Bearer ${token}`)
+    if (caller instanceof Problem) return this.auditDenial(id, 'hello', caller)
+    const { principal, isAnonymous } = this.#current
+    if (caller.principal !== principal && !isAnonymous) {
+      const problem = new Problem(
+        'not-allowed',
+        `This connection is authenticated as ${principal}. Open a new connection to use another principal.`,
+        { principal },
+      )
+      return this.auditDenial(id, 'hello', problem)
+    }
+    if (!this.#isEnded) {
+      this.#unwatch()
+      this.#current = caller.withQuota(this.#current.allowance)
+      this.#unwatch = gate.watch(this.#current, this.#onAccessChanged)
+      this.#onAccessChanged()
+    }
+    return this.welcome()
+  }
+
+  end(): void {
+    this.#isEnded = true
+    this.#unwatch()
+  }
+}

@@ -1,0 +1,533 @@
+// One client WebSocket, which carries subscriptions and produce operations. Operations run in the order received. Each
+// response carries the `id` of its operation, and each pushed message carries the `sub` of its subscription. A rejected
+// operation does not affect the others.
+//
+// Memory is bounded in both directions. No chunk is sent while the socket is buffering, and a client that reads nothing
+// for `slowMs` is disconnected with code 1013 and can resume from its cursor. The broker stops reading from the socket
+// while too many bytes of operations are in flight or too many responses are unread.
+
+import { limits } from '../../../../core/foundation/base/index.ts'
+import type { JoinCommand } from '../../../../core/services/groups/index.ts'
+import type { AuthenticatedCaller } from '../../../auth/index.ts'
+import {
+  type ClientOp,
+  parseClientOp,
+  type ReceiveOp,
+  type InvalidClientOp,
+  type QueueSettleOp,
+  type SubscribeOp,
+} from '../schemas/push-ops.ts'
+import { fetchSessionCursor, Problem, refusalToProblem, servingBrokerIds } from '../../../wire/index.ts'
+import { openPushSession, type PushSubscriptionRequest, createSubscription } from '../open-subscription.ts'
+import type { ActiveSubscription } from '../subscription.ts'
+import type { SubscriptionOffsetReset } from '../feed/chunk-reader.ts'
+import type { RecordChunk } from '../feed/chunk.ts'
+import type { AssignedPartitionOffset, MemberPartition } from '../member/assigned-partitions.ts'
+import { PushGroupMember, type GroupMemberMessageSink } from '../group-member.ts'
+import {
+  encodeReplyMessage,
+  encodeAssignedMessage,
+  encodeDeliveryMessage,
+  encodeDrainMessage,
+  encodeErrorMessage,
+  encodeJoinedMessage,
+  encodePositionMessage,
+  encodeResetMessage,
+  encodeStateCompleteMessage,
+  encodeRevokedMessage,
+  encodeSubscribedMessage,
+} from '../messages.ts'
+import type { PushContext } from '../context.ts'
+import { type QueueDeliverySink, PushQueueReceiver } from '../queue/queue-receiver.ts'
+import { SocketSendQueue, type RawClientSocket } from './socket-send-queue.ts'
+import type { SlowConsumerConnection } from '../slow-consumer-tracker.ts'
+import { SocketAuthContext } from './socket-auth-context.ts'
+import { authorizeClientOp } from './op-authorization.ts'
+import { PushCloseCode, SOCKET_DRAINED_BYTES_MAX, UNREAD_RESPONSE_BYTES_MAX } from './socket-limits.ts'
+import {
+  createInitialCredit,
+  unknownMemberSubscriptionError,
+  unknownSubscriptionError,
+  toPushSubscriptionRequest,
+  validateNewSubscription,
+  recordTooLargeForFrameError,
+} from './socket-ops.ts'
+import { handleSocketProduce, type ProduceResponder } from './socket-produce.ts'
+
+export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, SlowConsumerConnection, ProduceResponder {
+  readonly transport = 'ws'
+  readonly acceptsBatches: boolean
+  readonly #context: PushContext
+  readonly #caller: SocketAuthContext
+  readonly #raw: RawClientSocket
+  readonly #sendQueue: SocketSendQueue
+  readonly #subscriptions = new Map<string, ActiveSubscription>()
+  /**
+   * The operation that opened each subscription. When the caller's permissions change, the operation is authorized
+   * again.
+   */
+  readonly #openingOps = new WeakMap<ActiveSubscription, SubscribeOp | ReceiveOp>()
+  /** Resolves when the latest asynchronous operation finishes. Null if none is in progress. */
+  #pendingOperation: Promise<void> | null = null
+  /** Total size of the operations that have been received but have no response yet. */
+  #inFlightBytes = 0
+  #inFlightCount = 0
+  #isPaused = false
+  #isDraining = false
+  #isClosed = false
+  /**
+   * The time at which the client last read data while the socket was stalled. `#stalledBytes` is the number of bytes
+   * that were buffered at that time.
+   */
+  #stalledAtMs = 0
+  #stalledBytes = 0
+
+  constructor(
+    context: PushContext,
+    caller: AuthenticatedCaller,
+    raw: RawClientSocket,
+    address = raw.remoteAddress,
+    acceptsBatches = false,
+  ) {
+    this.acceptsBatches = acceptsBatches
+    this.#context = context
+    this.#caller = new SocketAuthContext(context, caller, address, () => this.reauthorize())
+    this.#raw = raw
+    this.#sendQueue = new SocketSendQueue(
+      raw,
+      context.flushes,
+      () => this.#onStalled(),
+      () => this.disconnect(),
+    )
+    this.#send(this.#caller.welcome())
+  }
+
+  get subscriptionCount(): number {
+    return this.#subscriptions.size
+  }
+
+  /** Handles an incoming frame. `text` is null for a binary frame. */
+  onMessage(text: string | null): void {
+    if (this.#isClosed) return
+    const op = text === null ? null : parseClientOp(text)
+    if (op === null || text === null)
+      return this.#close(PushCloseCode.badFrame, 'each frame must be a text frame with one JSON object')
+    if (this.#isDraining)
+      return this.#send(encodeErrorMessage({ id: op.id ?? null }, refusalToProblem({ kind: 'closing' })))
+    if (this.#pendingOperation === null) {
+      const done = this.#perform(op, text.length)
+      if (done instanceof Promise) this.#blockLaterOperations(done, 0)
+    } else {
+      this.#performAfter(this.#pendingOperation, op, text.length)
+    }
+  }
+
+  #performAfter(earlier: Promise<void>, op: ClientOp | InvalidClientOp, bytes: number): void {
+    this.#beginOperation(bytes)
+    this.#blockLaterOperations(
+      earlier.then(() => this.#perform(op, bytes)),
+      bytes,
+    )
+  }
+
+  /**
+   * Rechecks the caller's permissions. Closes the socket if the credential is no longer valid, ends the subscriptions
+   * that are no longer allowed, and resumes the others.
+   */
+  reauthorize(): void {
+    const { ended } = this.#caller.current.permissions
+    // A broker that is cut off from its cluster cannot verify keys, so it uses a close code that makes the client
+    // retry.
+    if (ended !== null)
+      return this.#close(ended.body().retryable ? PushCloseCode.slow : PushCloseCode.credential, ended.code)
+    for (const subscription of [...this.#subscriptions.values()]) {
+      if (!this.#endIfDenied(subscription)) subscription.resume()
+    }
+  }
+
+  /**
+   * If the caller no longer has permission for a subscription, ends it and returns true. This also runs when a
+   * subscription finishes opening, because `reauthorize` checks only subscriptions that are already open.
+   */
+  #endIfDenied(subscription: ActiveSubscription): boolean {
+    const denied = authorizeClientOp(this.#caller.current, this.#openingOps.get(subscription)!)
+    if (denied !== null) this.sendEnd(subscription, denied)
+    return denied !== null
+  }
+
+  /** Resumes the subscriptions if the send buffer has drained. Called when Bun has sent some buffered data. */
+  onDrained(): void {
+    if (this.#isClosed || !this.#sendQueue.isStalled || this.#raw.getBufferedAmount() > SOCKET_DRAINED_BYTES_MAX) return
+    this.#sendQueue.isStalled = false
+    this.#context.slow.delete(this)
+    this.#updateBackpressure()
+    for (const subscription of this.#subscriptions.values()) subscription.resume()
+  }
+
+  /** Releases the socket's subscriptions and resources. Called when either side closes the connection. */
+  onClosed(): void {
+    if (this.#isClosed) return
+    this.#isClosed = true
+    this.#caller.end()
+    this.#sendQueue.clear()
+    this.#context.slow.delete(this)
+    for (const subscription of this.#subscriptions.values())
+      void this.#closeSubscription(subscription, !this.#isDraining)
+    this.#subscriptions.clear()
+  }
+
+  /**
+   * Notifies the client that the broker is stopping, and closes the socket once all in-flight operations have
+   * responses.
+   */
+  drain(afterMs: number): void {
+    this.#isDraining = true
+    this.#send(encodeDrainMessage(afterMs))
+    if (this.#inFlightCount === 0) this.closeForRestart()
+  }
+
+  /** Closes the socket with code 1012, which makes clients reconnect immediately. */
+  closeForRestart(): void {
+    this.#close(PushCloseCode.restart, 'the broker is restarting')
+  }
+
+  /** Closes the socket if the client has read none of the buffered data for `slowMs`. */
+  checkTimeout(nowMs: number): void {
+    const buffered = this.#raw.getBufferedAmount()
+    if (buffered < this.#stalledBytes) {
+      this.#stalledAtMs = nowMs
+      this.#stalledBytes = buffered
+    } else if (nowMs - this.#stalledAtMs >= this.#context.slowMs) {
+      this.disconnect()
+    }
+  }
+
+  disconnect(): void {
+    this.#close(PushCloseCode.slow, 'client too slow: reconnect and resume from the last cursor')
+  }
+
+  // --- Subscription output ---
+
+  get isWritable(): boolean {
+    return !this.#sendQueue.isStalled && !this.#isClosed && !this.#isDraining && !this.#caller.isThrottled
+  }
+
+  /**
+   * Sends a chunk and returns its size in bytes. If it does not fit in a frame, sends an error instead and returns -1,
+   * which pauses the subscription.
+   */
+  sendChunk({ name }: ActiveSubscription, chunk: RecordChunk): number {
+    const frame = chunk.frame(name)
+    const bytes = chunk.bytesOf(frame)
+    if (bytes > limits.SOCKET_FRAME_BYTES_MAX) {
+      this.#send(encodeErrorMessage({ sub: name }, recordTooLargeForFrameError(chunk, bytes)))
+      return -1
+    }
+    this.#send(this.#caller.chargeQuota(frame))
+    return bytes
+  }
+
+  sendPosition({ name }: ActiveSubscription, cursor: string): void {
+    this.#send(encodePositionMessage(name, cursor))
+  }
+
+  sendStateComplete({ name }: ActiveSubscription, cursor: string): void {
+    this.#send(encodeStateCompleteMessage(name, cursor))
+  }
+
+  sendDelivery({ name }: ActiveSubscription, records: string, full: readonly number[]): void {
+    this.#send(this.#caller.chargeQuota(encodeDeliveryMessage(name, records, full)))
+  }
+
+  sendReset({ name }: ActiveSubscription, reset: SubscriptionOffsetReset): void {
+    this.#send(encodeResetMessage(name, reset))
+  }
+
+  sendAssigned({ name }: ActiveSubscription, partitions: readonly AssignedPartitionOffset[], generation: number): void {
+    this.#send(encodeAssignedMessage(name, partitions, generation))
+  }
+
+  sendRevoked({ name }: ActiveSubscription, partitions: readonly MemberPartition[], generation: number): void {
+    this.#send(encodeRevokedMessage(name, partitions, generation))
+  }
+
+  /** Ends one subscription with an error. The socket and its other subscriptions stay open. */
+  sendEnd(subscription: ActiveSubscription, problem: Problem): void {
+    this.#send(encodeErrorMessage({ sub: subscription.name }, problem))
+    this.#subscriptions.delete(subscription.name)
+    void this.#closeSubscription(subscription)
+  }
+
+  /**
+   * Closes the socket because the group has removed the member. An error message is not enough, because a client could
+   * ignore it and keep processing records.
+   */
+  fenced(member: PushGroupMember, problem: Problem): void {
+    this.#context.members.delete(member)
+    this.#send(encodeErrorMessage({ sub: member.name }, problem))
+    this.#close(PushCloseCode.fenced, 'no longer a member of the group')
+  }
+
+  failed(subscription: ActiveSubscription, error: unknown): void {
+    this.#context.onFailure(error)
+    this.sendEnd(subscription, new Problem('internal', 'An unexpected error occurred. See the broker log for details.'))
+  }
+
+  // --- Client operations ---
+
+  /** Authorizes and runs one operation. Returns a promise if the next operation must wait for it. */
+  #perform(op: ClientOp | InvalidClientOp, bytes: number): void | Promise<void> {
+    if (this.#isClosed) return
+    if (op.op === 'refused') return this.#send(encodeErrorMessage(op, op.problem))
+    const denied = authorizeClientOp(this.#caller.current, op)
+    if (denied !== null) return this.#send(this.#caller.auditDenial(op.id ?? null, op.op, denied))
+    switch (op.op) {
+      case 'hello':
+        if (op.token === undefined) return this.#send(this.#caller.welcome())
+        return this.#caller.reauthenticate(op.id ?? null, op.token).then(this.#send.bind(this))
+      case 'ping':
+        return this.#send(encodeReplyMessage('pong', op.id))
+      case 'subscribe':
+        return this.#subscribe(op)
+      case 'credit':
+        return this.#grant(op)
+      case 'commit':
+        return this.#commit(op)
+      case 'release':
+        return this.#release(op)
+      case 'unsubscribe':
+        return this.#unsubscribe(op)
+      case 'receive':
+        return this.#receive(op)
+      case 'produce':
+        this.#beginOperation(bytes)
+        return handleSocketProduce(this.#context, this.#caller.current, op, bytes, this)
+      default:
+        return this.#settle(op, bytes)
+    }
+  }
+
+  respondToProduce(text: string, frameBytes: number): void {
+    this.#send(text)
+    this.#endOperation(frameBytes)
+  }
+
+  async #subscribe(op: SubscribeOp): Promise<void> {
+    const { id, group, member } = op
+    if (group !== undefined && member !== undefined) return this.#join(op, this.#caller.buildJoin(op, group, member))
+    const request =
+      validateNewSubscription(op, this.#subscriptions) ??
+      toPushSubscriptionRequest(op, this.#caller.current, this.#context.broker.nowMs())
+    const opened = request instanceof Problem ? request : await openPushSession(this.#context.broker, request)
+    if (opened instanceof Problem) return this.#send(encodeErrorMessage({ id }, opened))
+    if (this.#isClosed) return opened.session.close()
+    const credit = createInitialCredit(op)
+    const subscription = createSubscription(
+      this.#context,
+      this,
+      { name: id, credit },
+      request as PushSubscriptionRequest,
+      opened,
+    )
+    this.#add(subscription, op)
+    const { session } = opened
+    this.#send(
+      encodeSubscribedMessage(id, fetchSessionCursor(session), servingBrokerIds(session), session.isSearchTruncated),
+    )
+    for (const reset of opened.resets) this.sendReset(subscription, reset)
+    if (!this.#endIfDenied(subscription)) subscription.resume()
+  }
+
+  /**
+   * Joins a consumer group. If another socket uses the same member name, that socket is fenced after the join succeeds.
+   */
+  async #join(op: SubscribeOp, join: Omit<JoinCommand, 'kind'>): Promise<void> {
+    const error = validateNewSubscription(op, this.#subscriptions)
+    if (error !== null) return this.#send(encodeErrorMessage({ id: op.id }, error))
+    const { members } = this.#context
+    const member = new PushGroupMember(
+      op.id,
+      join,
+      { credit: createInitialCredit(op), isUncommitted: op.isolation === 'uncommitted' },
+      this,
+      this.#context,
+    )
+    const earlier = members.add(member)
+    const generation = await member.join()
+    if (generation instanceof Problem) {
+      members.restorePrevious(member, earlier)
+      return this.#send(encodeErrorMessage({ id: op.id }, generation))
+    }
+    if (this.#isClosed) return this.#closeSubscription(member)
+    earlier?.replaced()
+    this.#add(member, op)
+    this.#send(encodeJoinedMessage(op.id, generation))
+    if (!this.#endIfDenied(member)) member.start()
+  }
+
+  #receive(op: ReceiveOp): void {
+    const receiving = new PushQueueReceiver(op, this.#context, this, this.#caller.current)
+    const error = validateNewSubscription(op, this.#subscriptions) ?? receiving.remoteCoordinatorError
+    if (error !== null) return this.#send(encodeErrorMessage({ id: op.id }, error))
+    this.#add(receiving, op)
+    this.#send(encodeReplyMessage('ok', op.id))
+    receiving.resume()
+  }
+
+  #add(subscription: ActiveSubscription, op: SubscribeOp | ReceiveOp): void {
+    this.#openingOps.set(subscription, op)
+    this.#subscriptions.set(subscription.name, subscription)
+    this.#context.pulse.add(subscription)
+  }
+
+  /** Adds credit to a subscription. The client gets a response only if the operation fails. */
+  #grant(op: Extract<ClientOp, { op: 'credit' }>): void {
+    const subscription = this.#subscriptions.get(op.sub)
+    const target = { id: op.id ?? null, sub: op.sub }
+    if (subscription === undefined) return this.#send(encodeErrorMessage(target, unknownSubscriptionError(op.sub)))
+    if (subscription.grant(op.records, op.bytes)) return
+    const onMessage =
+      'cannot add flow control credit (the number of records and bytes that the broker may send). If the ' +
+      'subscription was opened without the "credit" field, it has no flow control and needs no credit. ' +
+      `Otherwise, add a smaller amount: the unused credit cannot exceed ${limits.CREDIT_MAX} records or bytes ` +
+      `(${limits.QUEUE_RECORDS_MAX} records when receiving from a queue)`
+    this.#send(encodeErrorMessage(target, Problem.at('/records', onMessage)))
+  }
+
+  #settle(op: QueueSettleOp, bytes: number): void {
+    const receiving = this.#subscriptions.get(op.sub)
+    if (!(receiving instanceof PushQueueReceiver))
+      return this.#send(encodeErrorMessage(op, unknownSubscriptionError(op.sub)))
+    const hasValues = 'valueTexts' in op
+    const refusal = hasValues ? this.#caller.current.chargeWrite(bytes) : null
+    if (refusal !== null) return this.#send(encodeErrorMessage(op, refusal))
+    this.#respondWhenDone(op, receiving.settle(op), hasValues ? bytes : 0)
+  }
+
+  #commit(op: Extract<ClientOp, { op: 'commit' }>): void {
+    const member = this.#subscriptions.get(op.sub)
+    if (!(member instanceof PushGroupMember))
+      return this.#send(encodeErrorMessage(op, unknownMemberSubscriptionError(op.sub)))
+    this.#respondWhenDone(op, member.commit(op, this.#caller.current))
+  }
+
+  /**
+   * Sends the response when `done` settles. The operation's position in the execution order is already fixed, so later
+   * operations do not wait for it.
+   */
+  #respondWhenDone(
+    op: { readonly id: string; readonly sub: string },
+    done: Promise<Problem | string[] | null>,
+    bytes = 0,
+  ): void {
+    this.#beginOperation(bytes)
+    const response = (result: Problem | string[] | null): void => {
+      this.#send(
+        result instanceof Problem
+          ? encodeErrorMessage(op, result)
+          : encodeReplyMessage('ok', op.id, result ?? undefined),
+      )
+      this.#endOperation(bytes)
+    }
+    done.then(response, (error: unknown) => {
+      this.#context.onFailure(error)
+      response(new Problem('internal', 'An unexpected error occurred. See the broker log for details.', {}, 'unknown'))
+    })
+  }
+
+  /**
+   * Releases revoked partitions. Responds only after the commits in progress have finished, so that the next owner
+   * starts at the offsets that they commit.
+   */
+  async #release(op: Extract<ClientOp, { op: 'release' }>): Promise<void> {
+    const member = this.#subscriptions.get(op.sub)
+    if (!(member instanceof PushGroupMember))
+      return this.#send(encodeErrorMessage(op, unknownMemberSubscriptionError(op.sub)))
+    await member.release()
+    this.#send(encodeReplyMessage('ok', op.id))
+  }
+
+  async #unsubscribe(op: Extract<ClientOp, { op: 'unsubscribe' }>): Promise<void> {
+    const subscription = this.#subscriptions.get(op.sub)
+    if (subscription === undefined) return this.#send(encodeErrorMessage(op, unknownSubscriptionError(op.sub)))
+    this.#subscriptions.delete(op.sub)
+    await this.#closeSubscription(subscription)
+    this.#send(encodeReplyMessage('ok', op.id))
+  }
+
+  /** Closes a subscription. If it is a group member, it also leaves the group. */
+  async #closeSubscription(subscription: ActiveSubscription, isLost = false): Promise<void> {
+    this.#context.pulse.delete(subscription)
+    subscription.close(isLost)
+    // During a broker shutdown, members keep their partitions so that their clients can resume after the restart.
+    if (!(subscription instanceof PushGroupMember) || !this.#context.members.delete(subscription) || this.#isDraining)
+      return
+    await subscription.leave().catch((error: unknown) => this.#context.onFailure(error))
+  }
+
+  // --- Ordering and backpressure ---
+
+  /** Makes later operations wait for `done`, so that operations run in order. */
+  #blockLaterOperations(done: Promise<void>, bytes: number): void {
+    const settled = done.catch((error: unknown) => {
+      this.#context.onFailure(error)
+      this.#close(1011, 'internal broker error')
+    })
+    const ahead = settled.then(() => {
+      if (bytes > 0) this.#endOperation(bytes)
+      if (this.#pendingOperation === ahead) this.#pendingOperation = null
+    })
+    this.#pendingOperation = ahead
+  }
+
+  /** Counts an operation as in flight until its response is sent. */
+  #beginOperation(bytes: number): void {
+    this.#inFlightCount++
+    this.#inFlightBytes += bytes
+    this.#updateBackpressure()
+  }
+
+  #endOperation(bytes: number): void {
+    this.#inFlightCount--
+    this.#inFlightBytes -= bytes
+    this.#updateBackpressure()
+    if (this.#isDraining && this.#inFlightCount === 0) this.closeForRestart()
+  }
+
+  /**
+   * Pauses reading from the socket while in-flight operations or unread responses use too much memory, and resumes it
+   * afterwards.
+   */
+  #updateBackpressure(): void {
+    if (this.#isClosed) return
+    const { bodyMemory } = this.#context
+    const isFull =
+      this.#inFlightBytes > (bodyMemory.isFull ? bodyMemory.smallBytesMax : limits.SOCKET_PRODUCE_BYTES_MAX) ||
+      (this.#sendQueue.isStalled && this.#raw.getBufferedAmount() > UNREAD_RESPONSE_BYTES_MAX + this.#stalledBytes)
+    if (isFull === this.#isPaused) return
+    this.#isPaused = isFull
+    if (isFull) this.#raw.pause()
+    else this.#raw.resume()
+  }
+
+  /** Registers the socket as a slow reader when Bun starts buffering. No chunk is sent until the buffer drains. */
+  #onStalled(): void {
+    this.#stalledAtMs = this.#context.monotonicMs()
+    this.#stalledBytes = this.#raw.getBufferedAmount()
+    this.#context.slow.add(this, this.#stalledBytes)
+  }
+
+  #send(frame: string | Uint8Array): void {
+    if (this.#isClosed) return
+    this.#sendQueue.send(frame)
+    if (this.#sendQueue.isStalled) this.#updateBackpressure()
+  }
+
+  #close(code: number, reason: string): void {
+    if (this.#isClosed) return
+    this.#sendQueue.flush()
+    if (this.#isClosed) return
+    this.onClosed()
+    this.#raw.close(code, reason)
+  }
+}

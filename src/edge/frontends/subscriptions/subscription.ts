@@ -1,0 +1,251 @@
+// One subscription on a WebSocket or an event stream. While it is catching up, it reads independently whenever it has
+// credit and its connection is writable. Once it has caught up, it joins a shared feed. It delivers records in order
+// and without gaps, and always tracks its cursor.
+
+import type { DeliveryMode } from '../../../core/data/replicas/index.ts'
+import { changesCursor, Problem } from '../../wire/index.ts'
+import type { PushContext } from './context.ts'
+import type { SubscriptionCredit } from './feed/credit.ts'
+import type { SharedFeed, SharedFeedSubscriber } from './feed/feed.ts'
+import type { SubscriptionOffsetReset, ChunkReadResult, ChunkReader } from './feed/chunk-reader.ts'
+import type { RecordChunk } from './feed/chunk.ts'
+
+/** Number of bytes to send before yielding to the event loop. This takes about half a millisecond. */
+const BYTES_PER_TICK = 256 * 1024
+
+/** The interface through which a connection controls a subscription, a group member or a queue receiver. */
+export interface ActiveSubscription {
+  readonly name: string
+  /** Called when the connection has become writable, or credit was granted. */
+  resume(): void
+  /**
+   * Adds credit. Returns false and changes nothing if the subscription does not use credit or the limit would be
+   * exceeded.
+   */
+  grant(records: number, bytes: number): boolean
+  /** Sends a heartbeat, such as the current position. Called once per heartbeat interval. */
+  beat(): void
+  /** Stops delivery. `isLost` is true if the connection ended for a reason other than a broker shutdown. */
+  close(isLost: boolean): void
+}
+
+/** The connection through which a subscription sends messages to its client. */
+export interface SubscriptionSink {
+  /**
+   * True if a chunk can be sent now. The connection calls `resume` on each subscription when it becomes writable again.
+   * Small control messages are sent regardless.
+   */
+  readonly isWritable: boolean
+  readonly transport: Extract<DeliveryMode, 'ws' | 'sse'>
+  /** True if the client decodes stored batches. Otherwise all records are sent as JSON. */
+  readonly acceptsBatches?: boolean
+  /**
+   * Sends a chunk and returns its size in bytes. If it does not fit in a frame, sends an error to the client and
+   * returns -1.
+   */
+  sendChunk(to: ActiveSubscription, chunk: RecordChunk): number
+  sendPosition(to: ActiveSubscription, cursor: string): void
+  /** Sends the marker between the state of a topic and its changes. */
+  sendStateComplete(to: ActiveSubscription, cursor: string): void
+  sendReset(to: ActiveSubscription, reset: SubscriptionOffsetReset): void
+  /** Sends an error that ends the subscription. */
+  sendEnd(to: ActiveSubscription, problem: Problem): void
+  /** Reports an unexpected failure, and ends the subscription. */
+  failed(to: ActiveSubscription, error: unknown): void
+}
+
+/** Opens the reader for the changes that follow a complete state. */
+type ChangesOpener = (
+  cursor: string,
+) => Promise<{ reader: ChunkReader; resets: readonly SubscriptionOffsetReset[] } | Problem>
+
+export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
+  readonly name: string
+  readonly #credit: SubscriptionCredit | null
+  readonly #outlet: SubscriptionSink
+  readonly #context: PushContext
+  readonly #key: string
+  /** The subscription's own reader. Null while it belongs to a shared feed, and after it is closed. */
+  #reader: ChunkReader | null
+  #feed: SharedFeed | null = null
+  #isRunning = false
+  /** Bytes sent since the last yield to the event loop. */
+  #bytesSinceYield = 0
+  /** The state is `paused` if the next record does not fit in a frame. */
+  #state: 'open' | 'paused' | 'closed' = 'open'
+  #owesPosition = false
+  readonly #openChanges: ChangesOpener
+  /** A chunk of the state that could not be sent yet, and the cursor before it. */
+  #unsent: { readonly step: ChunkReadResult; readonly cursor: string } | null = null
+
+  /** If `credit` is null, chunks are sent whenever the connection is writable. */
+  constructor(
+    name: string,
+    credit: SubscriptionCredit | null,
+    reader: ChunkReader,
+    outlet: SubscriptionSink,
+    context: PushContext,
+    openChanges: ChangesOpener,
+  ) {
+    this.#openChanges = openChanges
+    this.name = name
+    this.#credit = credit
+    this.#reader = reader
+    this.#key = reader.key
+    this.#outlet = outlet
+    this.#context = context
+    context.drafts.chunkCache.join(this.#key)
+  }
+
+  /** Restarts the read loop if the subscription has its own reader and can send. */
+  resume(): void {
+    if (this.#reader !== null && !this.#isRunning && this.#canSend) void this.#run()
+  }
+
+  grant(records: number, bytes: number): boolean {
+    if (this.#credit === null || !this.#credit.grant(records, bytes)) return false
+    this.resume()
+    return true
+  }
+
+  beat(): void {
+    if (this.#state === 'closed' || !this.#outlet.isWritable) return
+    const cursor = this.#idleCursor
+    if (cursor === null) this.#owesPosition = true
+    else this.#outlet.sendPosition(this, cursor)
+  }
+
+  /** Stops delivery and discards the result of any read in progress. */
+  close(): void {
+    if (this.#state === 'closed') return
+    this.#state = 'closed'
+    this.#context.drafts.chunkCache.leave(this.#key)
+    this.#reader?.close()
+    this.#reader = null
+    this.#feed?.leave(this)
+    this.#feed = null
+  }
+
+  // --- Shared feed callbacks ---
+
+  /**
+   * Sends the next read result, such as a chunk of records, to the client. Returns false if it cannot be sent now and
+   * must be read again later.
+   */
+  offer(step: ChunkReadResult): boolean {
+    switch (step.kind) {
+      case 'unit':
+        return step.recordCount === 0 ? this.#handleEmptyChunk(step) : this.#canSend && this.#send(step)
+      case 'reset':
+        this.#outlet.sendReset(this, step)
+        return true
+      case 'gone':
+        this.#outlet.sendEnd(this, step.problem)
+        return true
+    }
+  }
+
+  /** Continues with a private reader at the same position, after the subscription has left its feed. */
+  continueWithOwnReader(reader: ChunkReader): void {
+    if (this.#state === 'closed') return reader.close()
+    this.#feed = null
+    this.#reader = reader
+    this.resume()
+  }
+
+  fail(error: unknown): void {
+    this.#feed = null
+    this.#outlet.failed(this, error)
+  }
+
+  // --- Independent reading ---
+
+  get #canSend(): boolean {
+    return this.#state === 'open' && this.#outlet.isWritable && (this.#credit === null || this.#credit.isAvailable)
+  }
+
+  /** The current cursor, or null while a read is in progress. */
+  get #idleCursor(): string | null {
+    if (this.#isRunning) return null
+    if (this.#unsent !== null) return this.#unsent.cursor
+    this.#reader?.skipExcluded()
+    return this.#feed === null ? this.#reader!.cursor : this.#feed.cursor
+  }
+
+  async #run(): Promise<void> {
+    this.#isRunning = true
+    try {
+      while (this.#canSend && this.#reader !== null)
+        await (this.#reader.state === null ? this.#readNextStep(this.#reader) : this.#readState(this.#reader))
+    } catch (error) {
+      this.#outlet.failed(this, error)
+    } finally {
+      this.#isRunning = false
+    }
+  }
+
+  /** Reads the next records and sends them. If the subscription has caught up, it joins a shared feed instead. */
+  async #readNextStep(reader: ChunkReader): Promise<void> {
+    const next = reader.next()
+    const step = next instanceof Promise ? await next : next
+    if (this.#state === 'closed') return
+    if (step === null) {
+      const joined = this.#context.feeds.join(this, reader)
+      if (joined instanceof Promise) return joined
+      this.#feed = joined
+      this.#reader = null
+      return
+    }
+    const sentBefore = this.#bytesSinceYield
+    // The connection may have become unwritable during the read.
+    const isSent = this.offer(step)
+    if (step.kind === 'unit') step.free()
+    if (!isSent) {
+      this.#reader = reader.fork()
+      reader.close()
+    } else if (this.#bytesSinceYield === sentBefore || this.#bytesSinceYield >= BYTES_PER_TICK) {
+      this.#bytesSinceYield = 0
+      await reader.yieldToEventLoop()
+    }
+  }
+
+  /** Sends the next chunk of the state. After the last one, sends the marker and switches to the changes. */
+  async #readState(reader: ChunkReader): Promise<void> {
+    const { cursor, step } = this.#unsent ?? { cursor: reader.cursor, step: await reader.next() }
+    if (this.#reader !== reader) return
+    if (step !== null) {
+      this.#unsent = this.offer(step) ? null : { step, cursor }
+      return reader.yieldToEventLoop()
+    }
+    const completeAt = changesCursor(reader.state!)
+    const changes = await this.#openChanges(completeAt)
+    if (this.#reader !== reader) return changes instanceof Problem ? undefined : changes.reader.close()
+    if (changes instanceof Problem) return this.#outlet.sendEnd(this, changes)
+    reader.close()
+    this.#reader = changes.reader
+    this.#outlet.sendStateComplete(this, completeAt)
+    for (const reset of changes.resets) this.#outlet.sendReset(this, reset)
+  }
+
+  #send(chunk: RecordChunk): boolean {
+    const bytes = this.#outlet.sendChunk(this, chunk)
+    if (bytes < 0) {
+      this.#state = 'paused'
+      return false
+    }
+    this.#owesPosition = false
+    this.#credit?.spend(chunk.recordCount, bytes)
+    this.#context.broker.throughput.recordFetch(this.#outlet.transport, chunk.topic, chunk.recordCount, bytes)
+    this.#bytesSinceYield += bytes
+    return true
+  }
+
+  /** Handles a chunk with no matching records. If a heartbeat is pending, sends the new position. */
+  #handleEmptyChunk({ cursor }: RecordChunk): true {
+    if (this.#owesPosition) {
+      this.#owesPosition = false
+      this.#outlet.sendPosition(this, cursor)
+    }
+    return true
+  }
+}

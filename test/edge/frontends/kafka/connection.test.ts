@@ -1,0 +1,75 @@
+// Tests the order, the deadlines and the quotas of a Kafka connection on a virtual clock.
+
+import { beforeEach, expect, test } from 'bun:test'
+import { limits } from '../../../../src/core/foundation/base/index.ts'
+import { QuotaRegistry } from '../../../../src/edge/auth/index.ts'
+import type { Config } from '../../../../src/edge/config.ts'
+import { openKafkaPort } from '../../../../src/edge/node/kafka-port.ts'
+import { encodeBatch } from '../../../support/kafka/batches.ts'
+import { NO_QUOTAS } from '../../../support/kafka/in-process.ts'
+import { encodeRequest, produceRequest } from '../../../support/kafka/wire-client.ts'
+import { errorOf, KafkaRig } from './kafka-rig.ts'
+
+let rig: KafkaRig
+beforeEach(() => void (rig = new KafkaRig().start().create('t')))
+
+const withoutAck = (topic: string, value: string): Buffer =>
+  encodeRequest('Produce', { ...produceRequest(topic, encodeBatch([value])), acks: 0 })
+
+test('writes with acks=0 are stored although they arrive byte by byte and the client closes at once', () => {
+  const values = Array.from({ length: 20 }, (_, i) => String(i))
+  for (const byte of Buffer.concat(values.map((value) => withoutAck('t', value)))) rig.client.write(Uint8Array.of(byte))
+  rig.client.close()
+  rig.pass(1_000)
+  expect(rig.values('t')).toEqual(values)
+})
+
+test.each([
+  ['a failed write with acks=0', withoutAck('missing', 'x'), 0],
+  ['an HTTP request', Buffer.from('POST / HTTP/1.1\r\n\r\n'), 0],
+  ['an unsupported version', encodeRequest('Metadata', {}, { version: 99 }), 0],
+  ['half a request', withoutAck('t', 'x').subarray(0, 30), limits.KAFKA_STALL_MS],
+  ['silence', Buffer.alloc(0), limits.KAFKA_IDLE_MS],
+])('%s closes the connection', (_, bytes, afterMs) => {
+  const { client } = rig
+  rig.send('ApiVersions', {}, 0)
+  client.write(bytes)
+  rig.pass(afterMs * 0.9 + 100)
+  expect(client.isClosed).toBe(afterMs === 0)
+  rig.pass(afterMs * 0.2)
+  expect([client.isClosed, rig.listener.errors, rig.values('t')]).toEqual([true, [], []])
+})
+
+test('a client that stops reading has no further request served, and is disconnected', () => {
+  const client = rig.listener.connect(() => false)
+  client.write(Buffer.concat([encodeRequest('Metadata', {}), withoutAck('t', 'x')]))
+  rig.pass(limits.KAFKA_STALL_MS + 3_000)
+  expect([client.isClosed, rig.values('t')]).toEqual([true, []])
+})
+
+test('a connection beyond the limit on handshakes closes the oldest', () => {
+  const clients = Array.from({ length: limits.KAFKA_HANDSHAKES_MAX + 1 }, () => rig.listener.connect())
+  expect(clients.flatMap(({ isClosed }, i) => (isClosed ? [i] : []))).toEqual([0])
+})
+
+test('an ApiVersions request that is too new gets the list in version 0', () => {
+  const response = rig.send('ApiVersions', {}, 99)
+  expect(errorOf(response)).toBe('UNSUPPORTED_VERSION')
+  expect(response.apiKeys).toContainEqual({ apiKey: 18, minVersion: 0, maxVersion: 4 })
+})
+
+test('a quota delays writes and reports the delay', () => {
+  rig.listen({ quotas: new QuotaRegistry({ ...NO_QUOTAS, produceBytesPerS: 10_000 }, () => rig.clock.monotonic()) })
+  const startMs = rig.clock.monotonic()
+  const responses = Array.from({ length: 50 }, () =>
+    rig.send('Produce', produceRequest('t', encodeBatch(['x'.repeat(10_000)]))),
+  )
+  expect(rig.clock.monotonic() - startMs).toBeWithin(40_000, 52_000)
+  expect(responses.at(-1)!.throttleTimeMs).toBeWithin(900, 1_100)
+  expect(rig.values('t')).toHaveLength(50)
+})
+
+test('beyond loopback, the port is not opened without TLS or --kafka-plaintext', () => {
+  const config = { host: '0.0.0.0', kafkaPort: 0, kafkaPlaintext: false } as Config
+  expect(openKafkaPort(config, null)).rejects.toThrow('--kafka-plaintext')
+})

@@ -1,0 +1,49 @@
+// Measures the heap that the chunk cache retains. Small chunks are the worst case, because their cursors, keys and
+// objects are larger than their records.
+
+import { heapStats } from 'bun:jsc'
+import { expect, test } from 'bun:test'
+import { bunCodec } from '../../../../src/edge/host/index.ts'
+import { CACHE_BYTES_MAX } from '../../../../src/edge/frontends/subscriptions/feed/chunk-cache.ts'
+import {
+  ChunkReader,
+  SharedChunkEncodingResources,
+} from '../../../../src/edge/frontends/subscriptions/feed/chunk-reader.ts'
+import { openPushSession } from '../../../../src/edge/frontends/subscriptions/open-subscription.ts'
+import { RecordsJsonWriter } from '../../../../src/edge/wire/index.ts'
+import { PushRig } from './push-rig.ts'
+
+function measureHeap() {
+  Bun.gc(true)
+  return heapStats().heapSize
+}
+
+test.each([
+  ['few partitions', 6, 10, 12_000],
+  ['many partitions', 200, 10, 3_000],
+  ['a packed cursor', 500, 10, 3_000],
+  ['a long filter', 1, 10_000, 3_000],
+])('the cache stays near its byte limit for subscriptions with %s', (_, partitions, keyLength, chunkCount) => {
+  const rig = new PushRig()
+  rig.createTopic('t', partitions)
+  const request = { topics: ['t'], partition: null, start: { kind: 'latest' }, keys: null, tags: null }
+  const { session } = rig.clock.run(openPushSession(rig.broker, request))
+  const resources = new SharedChunkEncodingResources(new RecordsJsonWriter(bunCodec), 1 << 20)
+  const key = 'k'.repeat(keyLength)
+  const reader = new ChunkReader(resources, session, null, { key, sub: 'first' })
+  resources.chunkCache.join(key)
+  resources.chunkCache.join(key)
+  for (let i = 0; i < chunkCount; i++) {
+    rig.produce('t', [1], i % partitions)
+    const chunk = rig.clock.run(Promise.resolve(reader.next()))
+    // Another subscriber gets the chunk under its own name, and a third one as an event.
+    expect(Buffer.byteLength(chunk.frame('second')) + chunk.event.length).toBeGreaterThan(0)
+  }
+  const withCache = measureHeap()
+  // Evict every entry with ones that only claim to be large.
+  for (let i = 0; i < 20; i++)
+    resources.chunkCache.put(key, `${i}`, { chunk: { memoryBytes: CACHE_BYTES_MAX / 16 }, moves: [] })
+  const retained = withCache - measureHeap()
+  expect(retained).toBeGreaterThan(0.25 * CACHE_BYTES_MAX)
+  expect(retained).toBeLessThan(1.5 * CACHE_BYTES_MAX)
+})

@@ -1,0 +1,109 @@
+// Tests queue receivers over WebSocket.
+
+import { withLimits } from '../../../sim/small-limits.ts'
+import { expect, test } from 'bun:test'
+import { limits } from '../../../../src/core/foundation/base/index.ts'
+import { type FakeSocket, type ReceivedPushMessage, PushRig } from './push-rig.ts'
+
+interface DeliveredRecord {
+  readonly value: unknown
+  readonly attempt: number
+  readonly receipt: string
+}
+
+function createRigWithQueue(settings: object = { backoffMs: [0], attemptsMax: 0 }): PushRig {
+  const rig = new PushRig()
+  rig.createTopic('jobs')
+  const put = { topic: 'jobs', queue: 'q', settings, deadLetterIfNew: null, from: { kind: 'earliest' } } as const
+  const made = rig.clock.run(rig.broker.queues.put(put))
+  if (!('queue' in made)) throw new Error(made.kind)
+  return rig
+}
+
+const deliveredTo = (socket: FakeSocket): DeliveredRecord[] =>
+  socket.of('delivery').flatMap((message: ReceivedPushMessage) => message['records'] as DeliveredRecord[])
+const formatDeliveries = (socket: FakeSocket): string =>
+  deliveredTo(socket)
+    .map(({ value, attempt }) => `${String(value)}#${attempt}`)
+    .join(' ')
+
+test("an expired lease frees the receiver's credit for another delivery", () => {
+  const rig = createRigWithQueue()
+  rig.produce('jobs', ['a', 'b'])
+  const socket = rig.connect()
+  socket.ask({ op: 'receive', id: 'r', topic: 'jobs', queue: 'q', credit: 1, leaseMs: 20_000 })
+  rig.settle()
+  const [{ receipt }] = deliveredTo(socket)
+  rig.pass(15_000)
+  socket.ask({ op: 'extend', id: 'e', sub: 'r', receipts: [receipt], leaseMs: 30_000 })
+  rig.pass(25_000)
+  expect(formatDeliveries(socket)).toBe('a#1')
+  rig.pass(25_000)
+  expect(formatDeliveries(socket)).toMatch(/^a#1 (a#2|b#1)/)
+  socket.hangUp()
+  rig.settle()
+})
+
+test('a lost connection counts as a failed attempt towards dead-lettering, but an unsubscribe does not', () => {
+  const rig = createRigWithQueue({ attemptsMax: 3, backoffMs: [1_000] })
+  rig.produce('jobs', ['a'])
+  const attempts: number[] = []
+  const receive = (): FakeSocket => {
+    const socket = rig.connect()
+    socket.ask({ op: 'receive', id: 'r', topic: 'jobs', queue: 'q', credit: 1 })
+    rig.pass(1_500)
+    attempts.push(...deliveredTo(socket).map(({ attempt }) => attempt))
+    return socket
+  }
+  for (let n = 0; n < 2; n++) {
+    const leaving = receive()
+    leaving.ask({ op: 'unsubscribe', id: 'u', sub: 'r' })
+    rig.settle()
+    leaving.hangUp()
+  }
+  for (let n = 0; n < 4; n++) {
+    receive().hangUp()
+    rig.settle()
+  }
+  expect(attempts).toEqual([1, 1, 1, 2, 3])
+  const described = rig.clock.run(rig.broker.queues.describe({ topic: 'jobs', queue: 'q' }))
+  expect('places' in described && described.places[0].held.dead).toBe(1)
+})
+
+test('a receiver is notified that a partition has reached its limit of unacknowledged records, until acknowledgements free capacity', () =>
+  withLimits({ QUEUE_LEASED_MAX: limits.QUEUE_HELD_MAX }, () => {
+    const rig = createRigWithQueue()
+    rig.produce('jobs', Array<string>(limits.QUEUE_HELD_MAX + 1).fill('x'))
+    const receive = (): FakeSocket => {
+      const socket = rig.connect()
+      socket.ask({ op: 'receive', id: 'r', topic: 'jobs', queue: 'q', credit: 1_000, leaseMs: 600_000 })
+      rig.settle()
+      return socket
+    }
+    const [first] = Array.from({ length: limits.QUEUE_HELD_MAX / 1_000 }, receive)
+    const late = receive()
+    rig.pass(46_000)
+    expect(late.of('delivery').at(-1)).toEqual({ op: 'delivery', sub: 'r', records: [], full: [0] })
+    first.ask({ op: 'ack', id: 'a', sub: 'r', receipts: deliveredTo(first).map(({ receipt }) => receipt) })
+    rig.pass(46_000)
+    expect(late.of('delivery').at(-1)).toEqual({ op: 'delivery', sub: 'r', records: [] })
+  }))
+
+test('a record whose visibility was set frees its credit and stays hidden after the connection is lost', () => {
+  const rig = createRigWithQueue({ backoffMs: [0] })
+  rig.produce('jobs', ['a', 'b'])
+  const [first, second] = [rig.connect(), rig.connect()]
+  first.ask({ op: 'receive', id: 'r', topic: 'jobs', queue: 'q', credit: 1 })
+  rig.settle()
+  first.ask({ op: 'visibility', id: 'v', sub: 'r', receipts: [deliveredTo(first)[0].receipt], leaseMs: 5_000 })
+  rig.pass(100)
+  expect(formatDeliveries(first)).toBe('a#1 b#1')
+  first.hangUp()
+  second.ask({ op: 'receive', id: 'r', topic: 'jobs', queue: 'q', credit: 2 })
+  rig.pass(4_000)
+  expect(formatDeliveries(second)).toBe('b#2')
+  rig.pass(2_000)
+  expect(formatDeliveries(second)).toBe('b#2 a#2')
+  second.hangUp()
+  rig.settle()
+})
