@@ -8,9 +8,9 @@
 import { $ } from 'bun'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { buildClient } from './client-package.ts'
-import { BYTECODE_ORDER_FILE, recordBytecodeOrder } from './bytecode-order.ts'
-import { signAdHoc } from './mach-o-signature.ts'
+import { buildClient } from './compile/client-package.ts'
+import { BYTECODE_ORDER_FILE, recordBytecodeOrder } from './compile/bytecode-order.ts'
+import { signAdHoc } from './compile/mach-o-signature.ts'
 
 const ROOT = join(import.meta.dir, '..')
 
@@ -19,7 +19,7 @@ export const LAZY_ZOD_PLUGIN: Bun.BunPlugin = {
   name: 'lazy-zod',
   setup(build) {
     build.onResolve({ filter: /^(?:zod|@hono\/zod-openapi)$/ }, ({ importer }) =>
-      importer.startsWith(join(ROOT, 'src')) ? { path: join(ROOT, 'scripts/lazy-zod.ts') } : undefined,
+      importer.startsWith(join(ROOT, 'src')) ? { path: join(ROOT, 'scripts/compile/lazy-zod.ts') } : undefined,
     )
   },
 }

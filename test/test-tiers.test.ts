@@ -1,7 +1,7 @@
 // Tests the rule that assigns test files to the tiers of scripts/test.
 
 import { expect, test } from 'bun:test'
-import { DEFAULT_TIER_FILE_MS_MAX, isInTier, PARTS } from '../scripts/test-tiers.ts'
+import { DEFAULT_TIER_FILE_MS_MAX, isInTier, PARTS } from '../scripts/checks/test-tiers.ts'
 
 const SLOW_MS = DEFAULT_TIER_FILE_MS_MAX + 1
 

@@ -12,7 +12,7 @@ import {
   findModule,
   readTree,
   withModuleTable,
-} from '../scripts/layers.ts'
+} from '../scripts/checks/layers.ts'
 
 const ROOT = join(import.meta.dir, '..')
 const TOP_LEVEL = [
@@ -90,10 +90,10 @@ const RULES: readonly Rule[] = [
   {
     name: 'suppressed check',
     advice: 'fix the reported problem',
-    // scripts/client.ts writes suppression comments into the generated client.
+    // scripts/generators/client.ts writes suppression comments into the generated client.
     isViolatedBy: (path, text) =>
       path !== 'test/tidy.test.ts' &&
-      path !== 'scripts/client.ts' &&
+      path !== 'scripts/generators/client.ts' &&
       /@ts-(ignore|expect-error|nocheck)|(ox|es)lint-disable/.test(text),
   },
   {
@@ -231,7 +231,7 @@ describe('layers', () => {
   test('the module table in src/README.md is up to date', () => {
     const readme = readText('src/README.md')
     expect(readme).toContain('| `core/storage/log` |')
-    expect(readme, 'run bun scripts/layers.ts --write').toBe(withModuleTable(readme))
+    expect(readme, 'run bun scripts/checks/layers.ts --write').toBe(withModuleTable(readme))
     expect(withModuleTable('<!-- modules -->\n\n<!-- /modules -->')).toContain('| `edge/frontends/api/queues` |')
   })
 })

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { listLibraryComponents, listRuntimeComponents } from '../../scripts/sbom.ts'
+import { listLibraryComponents, listRuntimeComponents } from '../../scripts/packaging/sbom.ts'
 import { dependencies, devDependencies, packageManager } from '../../package.json'
 
 test('the SBOM lists every runtime dependency with its hash and no development dependency', () => {

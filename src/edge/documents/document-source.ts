@@ -1,5 +1,5 @@
 // Bun macros that embed the API documents from `openapi/`. They run at build time, because generating a document would
-// block the event loop for about 200 ms. `scripts/openapi.ts` writes the files, and CI fails if they are out of date.
+// block the event loop for about 200 ms. `scripts/generators/openapi.ts` writes the files, and CI fails if they are out of date.
 
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,5 +1,5 @@
 // The ids, methods and paths of the record routes. Their OpenAPI definitions are in
-// `scripts/openapi/data-operations.ts`.
+// `scripts/generators/openapi/data-operations.ts`.
 
 export const dataEndpoints = [
   { id: 'produce', method: 'POST', path: '/v1/topics/{topic}/records' },

@@ -4,9 +4,9 @@
 import { randomFillSync } from 'node:crypto'
 import { afterAll, expect, test } from 'bun:test'
 import document from '../../../openapi/openapi.json'
-import { CLUSTER_REQUESTS, WRITTEN_EXAMPLES } from '../../../scripts/openapi/examples/cluster-requests.ts'
-import { type ExampleRequest, ExampleSession } from '../../../scripts/openapi/examples/example-session.ts'
-import { STANDALONE_REQUESTS } from '../../../scripts/openapi/examples/standalone-requests.ts'
+import { CLUSTER_REQUESTS, WRITTEN_EXAMPLES } from '../../../scripts/generators/openapi/examples/cluster-requests.ts'
+import { type ExampleRequest, ExampleSession } from '../../../scripts/generators/openapi/examples/example-session.ts'
+import { STANDALONE_REQUESTS } from '../../../scripts/generators/openapi/examples/standalone-requests.ts'
 import { generateApiKey, parseApiKey } from '../../../src/edge/auth/index.ts'
 import { startInProcessTarget } from '../target.ts'
 

@@ -4,11 +4,11 @@ import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { randomFillSync } from 'node:crypto'
 import { z } from 'zod'
 import { parseApiKey, generateApiKey } from '../../../src/edge/auth/index.ts'
-import { CLUSTER_REQUESTS, WRITTEN_EXAMPLES } from '../../../scripts/openapi/examples/cluster-requests.ts'
-import { ExampleSession, missingFields } from '../../../scripts/openapi/examples/example-session.ts'
-import { readRecordings } from '../../../scripts/openapi/examples/recordings.ts'
-import { STANDALONE_REQUESTS } from '../../../scripts/openapi/examples/standalone-requests.ts'
-import { operationDescriptions } from '../../../scripts/openapi/descriptions.ts'
+import { CLUSTER_REQUESTS, WRITTEN_EXAMPLES } from '../../../scripts/generators/openapi/examples/cluster-requests.ts'
+import { ExampleSession, missingFields } from '../../../scripts/generators/openapi/examples/example-session.ts'
+import { readRecordings } from '../../../scripts/generators/openapi/examples/recordings.ts'
+import { STANDALONE_REQUESTS } from '../../../scripts/generators/openapi/examples/standalone-requests.ts'
+import { operationDescriptions } from '../../../scripts/generators/openapi/descriptions.ts'
 import { problemCodes } from '../../../src/edge/wire/index.ts'
 import { startInProcessTarget } from '../target.ts'
 
@@ -59,7 +59,7 @@ const VERBS = new Set(
   ).split(' '),
 )
 
-const RECORD_HINT = 'run `bun scripts/openapi.ts --record`'
+const RECORD_HINT = 'run `bun scripts/generators/openapi.ts --record`'
 const adminKey = generateApiKey(randomFillSync)
 let broker: Awaited<ReturnType<typeof startInProcessTarget>>
 let http: { paths: Record<string, Record<string, Operation>>; tags: Tag[]; components: { schemas: Schemas } }

@@ -1,7 +1,7 @@
 // For every period after which a broker forgets something, tests a broker that was off for longer than that period.
 
 import { expect, test } from 'bun:test'
-import { EXPIRIES } from '../../../scripts/reference/expiries.ts'
+import { EXPIRIES } from '../../../scripts/generators/reference/expiries.ts'
 import { limits } from '../../../src/core/foundation/base/index.ts'
 import { DelayedProduceSession } from '../../../src/core/services/schedules/index.ts'
 import { RecordFieldSpans } from '../../../src/core/storage/record/index.ts'

@@ -8,7 +8,7 @@ import {
   renderDashboardFiles,
   findMetricsInQuery,
   type DashboardPanel,
-} from '../../../scripts/dashboards.ts'
+} from '../../../scripts/generators/dashboards.ts'
 import { METRIC_CATALOGUE, DEPRECATED_METRIC_ALIASES } from '../../../src/edge/metrics/catalogue.ts'
 import { type BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'

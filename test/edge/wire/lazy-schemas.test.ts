@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { expect, test } from 'bun:test'
 import { z } from '@hono/zod-openapi'
 import { LAZY_ZOD_PLUGIN } from '../../../scripts/build.ts'
-import { z as lazy } from '../../../scripts/lazy-zod.ts'
+import { z as lazy } from '../../../scripts/compile/lazy-zod.ts'
 import { SETTINGS } from '../../../src/edge/config.ts'
 import { createScratchFolder } from '../../support/broker-process.ts'
 

@@ -1,5 +1,5 @@
 // The limits that are not settings. `GET /v1/limits` returns them under their names in camel case, so the names are
-// public API. scripts/reference.ts generates the limits reference from the section headings and the doc comments.
+// public API. scripts/generators/reference.ts generates the limits reference from the section headings and the doc comments.
 
 const KIB = 1024
 const MIB = 1024 * KIB

@@ -1,7 +1,7 @@
 // Sends the same seeded requests to a broker of either kind, and compares the transcripts.
 
 import { join } from 'node:path'
-import { KAFKA_DIFFERENCES } from '../../../../scripts/reference/kafka.ts'
+import { KAFKA_DIFFERENCES } from '../../../../scripts/generators/reference/kafka.ts'
 import { APIS } from '../../../../src/edge/frontends/kafka/protocol/messages.gen.ts'
 import { BrokerProcess, createScratchFolder } from '../../../support/broker-process.ts'
 import { kafkaPortOf } from '../../../support/kafka/wire-client.ts'

@@ -1,0 +1,16 @@
+// Builds and installs the programs that several test files share. A file would otherwise do so within its own timeout,
+// while it competes with the other files for the cores.
+
+import { S3Server } from '../../test/e2e/archive/s3-server.ts'
+import { isAvailable } from '../../test/support/host.ts'
+import { releasedBinary } from '../../test/support/released.ts'
+import { RELEASES } from '../../test/support/releases.ts'
+
+async function buildReleases(): Promise<void> {
+  for (const { commit } of RELEASES) await releasedBinary(commit)
+}
+
+const tasks: Promise<void>[] = []
+if (isAvailable('git history')) tasks.push(buildReleases())
+if (isAvailable('python venv')) tasks.push(S3Server.install())
+await Promise.all(tasks)

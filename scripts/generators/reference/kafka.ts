@@ -1,0 +1,140 @@
+// The reference page for the Kafka listener, with the table of its differences from Apache Kafka.
+
+import { APIS } from '../../../src/edge/frontends/kafka/protocol/messages.gen.ts'
+import { MAPPED_SETTINGS } from '../../../src/edge/frontends/kafka/requests/topic-settings.ts'
+import { inlineCode, joinMarkdownBlocks, markdownTable } from './markdown.ts'
+
+interface KafkaDifference {
+  readonly text: string
+  /** Matches the lines in which test/e2e/kafka/oracle reports the difference. Without it, the oracle cannot see it. */
+  readonly seenAs?: RegExp
+}
+
+const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
+  'Missing features': [
+    {
+      text:
+        'Share groups and `group.protocol=streams` fail. ' +
+        "So do Kafka's commands for ACLs, quotas, reassignments and aborting a transaction. Use those of `naru`.",
+      seenAs: /^ApiVersions of all requests/,
+    },
+    { text: 'There are no fetch sessions, and only leaders serve fetches.', seenAs: /^Fetch that opens a session/ },
+    {
+      text: 'SASL offers PLAIN and OAUTHBEARER, even while the broker requires no credentials. It has no SCRAM or Kerberos.',
+      seenAs: /^SaslHandshake on an open port/,
+    },
+    { text: 'There is no `__consumer_offsets` topic, no schema registry, and no record format before version 2.' },
+  ],
+  Topics: [
+    { text: 'A name cannot start with `__`.', seenAs: /^CreateTopics with an internal name/ },
+    { text: '`message.timestamp.type=LogAppendTime` is rejected.', seenAs: /^CreateTopics with append times/ },
+    {
+      text: 'A replication factor above the number of brokers is accepted, and each broker gets one replica.',
+      seenAs: /^CreateTopics with more replicas than brokers/,
+    },
+    { text: 'A request cannot place replicas on brokers.', seenAs: /^CreateTopics with placed replicas/ },
+    {
+      text:
+        "Settings without [a counterpart](#topic-settings) are ignored, and values are clamped to Naru's ranges. " +
+        'The broker logs both as `kafka-settings-adjusted`.',
+      seenAs: /^(CreateTopics with a clamped setting: \S+value|DescribeConfigs of all settings)/,
+    },
+    {
+      text:
+        'Writes get `POLICY_VIOLATION` if the topic has been resized, has retired partitions, is an SQS FIFO queue, ' +
+        'or has a key index and several partitions.',
+    },
+  ],
+  Records: [
+    { text: 'Keys, headers, records and batches have [fixed limits](limits.md).', seenAs: /^Produce of a huge key/ },
+    {
+      text: 'A timestamp may be far in the future. Retention uses the time of the append.',
+      seenAs: /^Produce of a future timestamp/,
+    },
+    {
+      text:
+        "If a partition lacks a producer's earlier batches, as after a restore, " +
+        'the next batch gets `NOT_ENOUGH_REPLICAS`, and its retry is accepted.',
+      seenAs: /^Produce that skips the first sequence/,
+    },
+    {
+      text: 'A fetch returns new batches without producer ids, which can end at any record. They are uncompressed by default.',
+      seenAs: /^Fetch of one byte: \S+\/records\//,
+    },
+    { text: 'The limit `max.message.bytes` applies to each uncompressed record, not to a batch.' },
+  ],
+  Transactions: [
+    {
+      text: 'Transactions follow the protocol from before KIP-890, without `TRANSACTION_ABORTABLE`.',
+      seenAs: /^Produce (before a transaction|outside its transaction|after a commit): \S+ is 48, but 120/,
+    },
+    { text: 'The timeout may be up to one hour.', seenAs: /^InitProducerId with a timeout of an hour/ },
+    { text: 'Each API key or JWT subject has its own transactional ids.' },
+    { text: 'A topic with a key index rejects transactions with `POLICY_VIOLATION`.' },
+    { text: 'A `read_committed` fetch omits aborted records, and no fetch returns markers.' },
+    {
+      text: 'DescribeProducers shows an epoch that counts transactions, and no coordinator epoch.',
+      seenAs: /^DescribeProducers .*(producer|coordinator)Epoch is/,
+    },
+  ],
+  'Groups with `group.protocol=consumer`': [
+    { text: 'Such members wait until all classic members have left. Classic members cannot join them.' },
+    { text: 'The first member chooses the assignor. Racks are ignored, and the session timeout is always 45 seconds.' },
+    { text: 'An empty group has the type `classic`.', seenAs: /^\w+ after the last consumer/ },
+    {
+      text: 'A heartbeat for an unknown group gets `UNKNOWN_MEMBER_ID`, and each new epoch repeats the assignment.',
+      seenAs: /^ConsumerGroupHeartbeat (in an unknown group: \S+ is 25|that releases .*but null)/,
+    },
+  ],
+  'Details of responses': [
+    {
+      text: 'A malformed batch always gets `INVALID_RECORD`, with the index of the record if it is known.',
+      seenAs: /^Produce (with corrupt gzip: \S+errorCode is 87|with a wrong record length: \S+recordErrors)/,
+    },
+    {
+      text: 'The response to an invalid batch has no `logStartOffset`, and that to a duplicate has no `logAppendTimeMs`.',
+      seenAs:
+        /^Produce ((of a control|of no records|with a wrong|with corrupt|without a).*logStartOffset|of a duplicate.*logAppendTimeMs) is -1/,
+    },
+    {
+      text: 'A partition with an error always has null as its list of aborted transactions.',
+      seenAs: /^Fetch of an unknown \w+: \S+abortedTransactions is null/,
+    },
+    {
+      text: 'A new member gets its id first, and then `INCONSISTENT_GROUP_PROTOCOL`.',
+      seenAs:
+        /^JoinGroup (of another type|with another protocol)(: \/errorCode is 79|: \/memberId|, with its id.*"errorCode":23)/,
+    },
+    {
+      text: 'Authorized operations include only supported operations on resources that exist.',
+      seenAs: /^(Describe\w+ with operations: \S+uthorizedOperations|Metadata by name: \S+AuthorizedOperations is -)/,
+    },
+    { text: 'DescribeLogDirs omits the size of the volume.', seenAs: /^DescribeLogDirs .*(total|usable)Bytes is -1/ },
+  ],
+}
+
+export const KAFKA_DIFFERENCES = Object.values(DIFFERENCES).flat()
+
+export function renderKafkaPage(): string {
+  return joinMarkdownBlocks(
+    '# Kafka protocol',
+    'This page lists what the [Kafka listener](../guides/kafka.md) supports.',
+    '## Differences from Apache Kafka',
+    'A test sends every supported version of every request to a single broker of Apache Kafka 4.4 and to Naru. ' +
+      'It fails if the responses differ in a way that is not listed here.',
+    ...Object.entries(DIFFERENCES).flatMap(([area, list]) => [
+      `### ${area}`,
+      list.map(({ text }) => `- ${text}`).join('\n'),
+    ]),
+    '## Topic settings',
+    markdownTable(
+      ['Kafka', '[Naru](topic-and-queue-settings.md)'],
+      Array.from(MAPPED_SETTINGS, ([name, { key }]) => [inlineCode(name), inlineCode(key)]),
+    ),
+    '## Requests',
+    markdownTable(
+      ['Request', 'Oldest version', 'Newest version'],
+      Object.entries(APIS).map(([api, { versionMin, versionMax }]) => [api, String(versionMin), String(versionMax)]),
+    ),
+  )
+}

@@ -1,0 +1,64 @@
+// The reference pages for the settings of the server, of topics and of queues.
+
+import { TOPIC_SETTINGS } from '../../../src/core/cluster/metadata/index.ts'
+import { settingFlagName, SETTINGS, settingEnvVarName } from '../../../src/edge/config.ts'
+import { routes } from '../../../src/edge/server/index.ts'
+import { generateOpenApiDocument } from '../openapi/openapi-document.ts'
+import { formatWithUnit, joinMarkdownBlocks, inlineCode, toMarkdownSentence, markdownTable } from './markdown.ts'
+
+interface OpenApiDocument {
+  components: { schemas: Record<string, { properties: Record<string, { description: string }> }> }
+}
+
+export function renderServerSettingsPage(): string {
+  const sections = Object.entries(SETTINGS).map(([name, setting]) => {
+    const { argument, about } = setting
+    const range =
+      'bounds' in setting
+        ? `${formatWithUnit(setting.bounds.min, argument)} to ${formatWithUnit(setting.bounds.max, argument)}`
+        : ''
+    const fallback =
+      typeof setting.default === 'number'
+        ? formatWithUnit(setting.default, argument)
+        : inlineCode(String(setting.default))
+    return joinMarkdownBlocks(
+      `## ${settingFlagName(name).slice(2)}`,
+      [`${settingFlagName(name)} <${argument}>`, settingEnvVarName(name), `"${name}"`].map(inlineCode).join(' · '),
+      [toMarkdownSentence(about), fallback && `Default: ${fallback}.`, range && `Range: ${range}.`].join(' ').trim(),
+    )
+  })
+  return joinMarkdownBlocks(
+    '# Server settings',
+    'Each setting of `naru serve` is listed with its flag, its environment variable and its key in the JSON file passed with ' +
+      '`--config`. A flag overrides the environment, and the environment overrides the file.',
+    ...sections,
+  )
+}
+
+export function renderTopicAndQueueSettingsPage(): string {
+  const topicRows = Object.entries(TOPIC_SETTINGS).map(([name, setting]) => {
+    if (setting.kind === 'choice') {
+      return [
+        inlineCode(name),
+        inlineCode(setting.default),
+        setting.choices.map(inlineCode).join(', '),
+        toMarkdownSentence(setting.about),
+      ]
+    }
+    const { unit, min, max, orNone, about } = setting
+    const range = `${formatWithUnit(min, unit)} to ${formatWithUnit(max, unit)}${orNone ? ', or -1' : ''}`
+    return [inlineCode(name), formatWithUnit(setting.default, unit), range, toMarkdownSentence(about)]
+  })
+  const { properties } = (JSON.parse(generateOpenApiDocument(routes)) as OpenApiDocument).components.schemas['QueuePut']
+  const queueRows = Object.entries(properties).map(([name, { description }]) => [inlineCode(name), description])
+  return joinMarkdownBlocks(
+    '# Topic and queue settings',
+    '## Topic settings',
+    'Pass these settings in `config` when you create a topic with `PUT /v1/topics/{topic}` or change it with `PATCH`. ' +
+      '`naru serve --topic-defaults` changes the defaults.',
+    markdownTable(['Setting', 'Default', 'Values', 'Meaning'], topicRows),
+    '## Queue settings',
+    'Pass these settings in the body of `PUT /v1/topics/{topic}/queues/{queue}`.',
+    markdownTable(['Setting', 'Meaning'], queueRows),
+  )
+}
