@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { Producer } from '../../src/client/index.ts'
-import type { QueueView } from '../../src/edge/frontends/api/queues/index.ts'
+import type { QueueView } from '../../src/edge/wire/index.ts'
 import { waitUntil } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 import { hasValidSignature, PushEndpoint, type PushedRequest } from '../support/push-endpoint.ts'

@@ -1,10 +1,9 @@
 // OpenAPI definitions of the request headers of the record routes.
 
-import { ReceiverNameSchema } from '../../../src/edge/frontends/api/queues/index.ts'
+import { ReceiverNameSchema, ReadCursorSchema } from '../../../src/edge/wire/index.ts'
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../src/core/foundation/base/index.ts'
 import type { QueryParameter } from '../../../src/edge/http/index.ts'
-import { ReadCursorSchema } from '../../../src/edge/wire/index.ts'
 
 const UINT32_MAX = 0xffff_ffff
 

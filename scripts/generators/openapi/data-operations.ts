@@ -11,22 +11,18 @@ import {
   SearchResponseLineSchema,
   PartitionReadStartSchema,
   PartitionStartPositionSchema,
-} from '../../../src/edge/wire/index.ts'
-import { ServerSentEventSchema } from '../../../src/edge/frontends/subscriptions/index.ts'
-import { GroupPollResponseSchema, POLL_QUERY } from '../../../src/edge/frontends/api/groups/index.ts'
-import {
-  PEEK_QUERY,
-  RECEIVE_QUERY,
+  GroupPollResponseSchema,
   QueueReceiveRequestSchema,
   UnacknowledgedRecordsSchema,
   QueueReceiveResponseSchema,
-} from '../../../src/edge/frontends/api/queues/index.ts'
-import { WebhookDeliverySchema } from '../../../src/edge/frontends/api/webhooks/index.ts'
-import {
-  ATOMIC_PRODUCE_QUERY,
   AtomicProduceResponseSchema,
   AtomicProduceRequestSchema,
-} from '../../../src/edge/frontends/api/transactions/index.ts'
+} from '../../../src/edge/wire/index.ts'
+import { ServerSentEventSchema } from '../../../src/edge/frontends/subscriptions/index.ts'
+import { POLL_QUERY } from '../../../src/edge/frontends/api/groups/index.ts'
+import { PEEK_QUERY, RECEIVE_QUERY } from '../../../src/edge/frontends/api/queues/index.ts'
+import { WebhookDeliverySchema } from '../../../src/edge/frontends/api/webhooks/index.ts'
+import { ATOMIC_PRODUCE_QUERY } from '../../../src/edge/frontends/api/transactions/index.ts'
 import {
   BATCH_FETCH_QUERY,
   BATCH_PRODUCE_QUERY,

@@ -9,10 +9,10 @@ import {
   problemCodes,
   ProblemSchema,
   TopicNameSchema,
+  ReceiptSchema,
+  TransactionIdSchema,
 } from '../../../src/edge/wire/index.ts'
-import { ReceiptSchema } from '../../../src/edge/frontends/api/queues/index.ts'
 import { ScheduledRecordIdSchema } from '../../../src/edge/frontends/api/schedules/index.ts'
-import { TransactionIdSchema } from '../../../src/edge/frontends/api/transactions/index.ts'
 import type { ControlOperation, QueryParameter } from '../../../src/edge/http/index.ts'
 import type { DataEndpoint, Route } from '../../../src/edge/server/index.ts'
 import { type DataOperation, dataOperations } from './data-operations.ts'

@@ -4,8 +4,7 @@
 
 import type { Command, Option } from 'commander'
 import { isValidResourceName } from '../../core/foundation/base/index.ts'
-import type { GroupListView } from '../frontends/api/groups/index.ts'
-import type { TopicListView } from '../wire/index.ts'
+import type { GroupListView, TopicListView } from '../wire/index.ts'
 import { CommandError, EXIT_CODES, print } from './output.ts'
 import { ApiClient, DEFAULT_SERVER_URL } from './api-client.ts'
 

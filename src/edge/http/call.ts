@@ -4,8 +4,8 @@ import type { WeightedSemaphore } from '../../core/foundation/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import type { FetchStart, ReadMode } from '../../core/data/contracts/index.ts'
 import type { AuthenticatedCaller, RecordFilter, RequestAuthenticator } from '../auth/index.ts'
+import type { RoutedQueueCalls, BodyMemoryBudget } from '../operations/index.ts'
 import type { Problem, RecordsJsonWriter } from '../wire/index.ts'
-import type { BodyMemoryBudget } from './body/body-memory-budget.ts'
 import type { RequestBodyReader } from './body/body.ts'
 import type { ProduceBodyKindCache } from './body/media-type.ts'
 import type { ResponseBufferPool } from './response-buffer-pool.ts'
@@ -64,30 +64,6 @@ export interface HttpRequestContext {
   readonly connection: ServerConnectionControls | null
   /** The trace span, or null if the request is not traced. */
   readonly span: RequestSpan | null
-}
-
-type Queues = Broker['queues']
-
-/** The queue operations that run at the queue's coordinator, which may be another broker. */
-export interface RoutedQueueCalls extends Pick<Queues, 'settle'> {
-  isRemote(address: Parameters<Queues['receive']>[0]): boolean
-  /** If the queue is remote, `settle` can run first in the same call. The result has `lost` if that has succeeded. */
-  receive(
-    ...call: [...Parameters<Queues['receive']>, settle?: Parameters<Queues['settle']>[0]]
-  ): Promise<Awaited<ReturnType<Queues['receive']>> & { readonly lost?: readonly number[] }>
-}
-
-type Groups = Broker['groups']
-
-/** The group operations that run at the group's coordinator, which may be another broker. */
-export interface RoutedGroupCalls extends Pick<Groups, 'join' | 'commit' | 'leave'> {
-  isRemote(group: string): boolean
-  heartbeat(
-    request: Omit<Parameters<Groups['heartbeat']>[0], 'owned'> & {
-      readonly owned: readonly { readonly topic: string; readonly partitions: readonly number[] }[] | null
-    },
-    parking: Parameters<Groups['heartbeat']>[1],
-  ): ReturnType<Groups['heartbeat']>
 }
 
 /** The dependencies shared by all data-path handlers. */

@@ -17,12 +17,9 @@ export {
 } from './responses.ts'
 export { compressResponse, isCompressible, markCompressible, variesByEncoding } from './response-compression.ts'
 export { ResponseMemoryReservation, ResponseMemoryBudget } from './response-memory-budget.ts'
-export { BodyMemoryBudget } from './body/body-memory-budget.ts'
 export { RequestBodyReader, isReadIntoOwnBuffer, parseContentLength, type UploadLimits } from './body/body.ts'
 export { parseContentEncoding } from './body/content-encoding.ts'
 export type { RequestBodyStream } from './body/decompressed-request-body.ts'
-export { Deadline, DeadlineList } from './body/deadlines.ts'
-export { Intake, type IntakeResult } from './body/intake.ts'
 export { RecordLineNumberMap } from './body/line-numbers.ts'
 export {
   type ProduceBodyKind,
@@ -36,8 +33,6 @@ export type {
   HttpRequestContext,
   ServerConnectionControls,
   DataPathDeps,
-  RoutedGroupCalls,
-  RoutedQueueCalls,
   RequestHeaderMap,
   PushUpgradeHandler,
   EventStreamRequest,
@@ -51,7 +46,6 @@ export {
   topicCommandReplyToResponse,
   topicResponse,
 } from './operation/topic-command.ts'
-export { omitUndefined } from './operation/omit-undefined.ts'
 export {
   durationParameter,
   enumParameter,
@@ -79,7 +73,6 @@ export {
 } from './fan-out.ts'
 export { FORWARDED_HEADER, FORWARDED_HEADER_VALUE_TOPIC_CREATED } from './forwarded-header.ts'
 export { takeAuditedSettings, withAuditedSettings } from './audited-settings.ts'
-export { confirmTopicError, isTopicError, TOPIC_CHANGED } from './stale-metadata.ts'
 export { QueryParams } from './query.ts'
 export { RequestSpan } from './span.ts'
 export {
@@ -89,5 +82,3 @@ export {
   traceHeaders,
   formatTraceparent,
 } from './trace-context.ts'
-export { deleteDoneWarning } from './operation/key-index-warnings.ts'
-export { findQueueWarnings, findTrimWarnings, lateRetryWarning } from './operation/work-warnings.ts'

@@ -3,7 +3,7 @@
 
 import { afterAll, beforeAll, expect, spyOn, test } from 'bun:test'
 import { limits } from '../../../src/core/foundation/base/index.ts'
-import { Intake } from '../../../src/edge/http/index.ts'
+import { Intake } from '../../../src/edge/operations/index.ts'
 import { ProduceSession } from '../../../src/core/data/produce/index.ts'
 import { fc } from '../../fast-check.ts'
 import {

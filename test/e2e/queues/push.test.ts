@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import type { QueueView } from '../../../src/edge/frontends/api/queues/index.ts'
+import type { QueueView } from '../../../src/edge/wire/index.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 import { readDocExample, readDocExampleOutput } from '../../support/doc-examples.ts'
 import { hasValidSignature, PushEndpoint } from '../../support/push-endpoint.ts'

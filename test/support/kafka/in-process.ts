@@ -3,7 +3,7 @@
 import type { Broker } from '../../../src/core/broker/index.ts'
 import type { Clock, Random } from '../../../src/core/foundation/ports/index.ts'
 import { AuthFailureThrottle, QuotaRegistry, RequestAuthenticator } from '../../../src/edge/auth/index.ts'
-import { BodyMemoryBudget, DeadlineList } from '../../../src/edge/http/index.ts'
+import { BodyMemoryBudget, DeadlineList } from '../../../src/edge/operations/index.ts'
 import { KafkaServer, type KafkaServerDeps } from '../../../src/edge/frontends/kafka/connection/server.ts'
 import { WireClient } from './wire-client.ts'
 

@@ -2,10 +2,14 @@
 
 import { z } from '@hono/zod-openapi'
 import { TOPIC_SETTINGS } from '../../../core/cluster/metadata/index.ts'
-import { PushRequestSchema, QueuePutOpenApiSchema } from '../../frontends/api/queues/index.ts'
+import {
+  PushRequestSchema,
+  QueuePutOpenApiSchema,
+  CreateTopicOpenApiSchema,
+  ResourceNameSchema,
+} from '../../wire/index.ts'
 import { CronPutOpenApiSchema } from '../../frontends/api/schedules/index.ts'
 import { PutWebhookRequestSchema } from '../../frontends/api/webhooks/index.ts'
-import { CreateTopicOpenApiSchema, ResourceNameSchema } from '../../wire/index.ts'
 import { mapValues } from './resources.ts'
 
 const SECRET_SOURCES = [

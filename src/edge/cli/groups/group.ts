@@ -2,12 +2,7 @@
 // for one topic.
 
 import type { Command } from 'commander'
-import type {
-  GroupListView,
-  OffsetResetView,
-  GroupDetailsView,
-  OffsetsDeletedView,
-} from '../../frontends/api/groups/index.ts'
+import type { GroupListView, GroupOffsetResetView, GroupDetailsView, OffsetsDeletedView } from '../../wire/index.ts'
 import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'
 import { formatAge, UsageError, print, printJson, printTable, type TableData, warn } from '../output.ts'
 import { formatCount } from '../estimated-count.ts'
@@ -204,7 +199,7 @@ async function reset(name: string, options: ResetOptions): Promise<void> {
     ...(topic === undefined ? null : { topic }),
     ...(partition === undefined ? null : { partition }),
   }
-  const done = await new ApiClient(options).call<OffsetResetView>('POST', `${path(name)}/offsets/reset`, body)
+  const done = await new ApiClient(options).call<GroupOffsetResetView>('POST', `${path(name)}/offsets/reset`, body)
   if (options.json === true) return printJson(done)
   await printTable(
     ['TOPIC', 'PARTITION', 'OLD OFFSET', dryRun ? 'NEW OFFSET (DRY RUN)' : 'NEW OFFSET'],

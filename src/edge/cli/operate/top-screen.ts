@@ -1,9 +1,16 @@
 // Fetches the data for `naru top` and renders it as text lines: all lists, one list, or the details of one row.
 
 import { escapeControlChars } from '../../../core/foundation/base/index.ts'
-import type { BrokerListView, HealthReportView, StatsView, TopicListView, TopicView } from '../../wire/index.ts'
+import type {
+  BrokerListView,
+  HealthReportView,
+  StatsView,
+  TopicListView,
+  TopicView,
+  GroupListView,
+  GroupDetailsView,
+} from '../../wire/index.ts'
 import type { BrokerView } from '../../frontends/api/replication/index.ts'
-import type { GroupListView, GroupDetailsView } from '../../frontends/api/groups/index.ts'
 import { buildGroupLagTable } from '../groups/group.ts'
 import { formatAge, formatBytes, type TableCell, type TableData, formatTable } from '../output.ts'
 import { buildPartitionsTable } from '../records/topic.ts'

@@ -4,7 +4,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { PushSecret } from '../../../../openapi/client/types.gen.ts'
 import { PUSH_SETTINGS } from '../../../core/services/queues/index.ts'
-import type { QueueView } from '../../frontends/api/queues/index.ts'
+import type { QueueView } from '../../wire/index.ts'
 import { ApiClient } from '../api-client.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 import { print, printJson, warn } from '../output.ts'

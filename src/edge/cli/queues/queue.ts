@@ -4,7 +4,7 @@
 import { type Command, Option } from 'commander'
 import type { HeldRecords, QueueList, QueuePage, Settled } from '../../../../openapi/client/types.gen.ts'
 import { QUEUE_SETTINGS } from '../../../core/services/queues/index.ts'
-import type { QueueView } from '../../frontends/api/queues/index.ts'
+import type { QueueView, TopicView } from '../../wire/index.ts'
 import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'
 import { CommandError, print, printJson, printRecords, printTable, warn, formatRecordCount } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
@@ -20,7 +20,6 @@ import { addAttemptCommands } from './attempts.ts'
 import { addPushCommands, formatPushSummary } from './push.ts'
 import { parseRecordLocation, type RecordLocation } from './record-location.ts'
 import { addSettingOptions, formatNewerSettings, settingsFromOptions } from './setting-options.ts'
-import type { TopicView } from '../../wire/index.ts'
 
 interface QueueCommandOptions {
   server: string

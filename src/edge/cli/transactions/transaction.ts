@@ -1,11 +1,7 @@
 // `naru transaction`: lists open transactions with their age, and aborts a hung transaction that blocks consumers.
 
 import { type Command } from 'commander'
-import type {
-  TransactionOutcomeView,
-  TransactionListView,
-  TransactionView,
-} from '../../frontends/api/transactions/index.ts'
+import type { TransactionOutcomeView, TransactionListView, TransactionView } from '../../wire/index.ts'
 import { print, printJson, printTable } from '../output.ts'
 import { ApiClient, type ApiClientOptions } from '../api-client.ts'
 import { createRemoteSubcommandFactory } from '../remote-command.ts'

@@ -2,7 +2,7 @@
 // its deduplication. A receive postpones the messages that are not due, which blocks their groups and costs no attempt.
 
 import type { DeliveryReceipt, QueueDelivery } from '../../../core/services/queues/index.ts'
-import { queueRefusalToProblem } from '../api/queues/index.ts'
+import { queueRefusalToProblem } from '../../wire/index.ts'
 import { SqsError } from './errors.ts'
 import { readDelivery } from './message-record.ts'
 import { attributeOf } from './queue-attributes.ts'

@@ -14,7 +14,7 @@ import { lease } from './receive.ts'
 import { append } from './send.ts'
 import { settle } from './settle.ts'
 import { addressOf, isFifoName, isSqsQueue, SqsCall, type SqsDeps, type SqsQueue } from './sqs-call.ts'
-import { queueRefusalToProblem } from '../api/queues/index.ts'
+import { queueRefusalToProblem } from '../../wire/index.ts'
 
 const CHECK_INTERVAL_MS = 500
 /** How often the progress of a task is written to the metadata. */

@@ -2,8 +2,7 @@
 
 import { isInternalName, limits } from '../../../core/foundation/base/index.ts'
 import { FEATURE_LEVELS, hasFeature, type TopicCommand, type TopicImage } from '../../../core/cluster/metadata/index.ts'
-import { refusalToProblem } from '../../wire/index.ts'
-import { scheduleRefusalToProblem } from '../api/schedules/index.ts'
+import { refusalToProblem, scheduleRefusalToProblem } from '../../wire/index.ts'
 import { invalidParameter, missingParameter, SqsError } from './errors.ts'
 import { fifoDelayMsOf, separateDelayed } from './fifo-delay.ts'
 import { isSqsText } from './message-attributes.ts'

@@ -2,8 +2,7 @@
 
 import { hasFeature } from '../../../core/cluster/metadata/index.ts'
 import type { DeliveryReceipt, QueueSettlement } from '../../../core/services/queues/index.ts'
-import { Problem } from '../../wire/index.ts'
-import { parseReceipts, queueRefusalToProblem } from '../api/queues/index.ts'
+import { Problem, parseReceipts, queueRefusalToProblem } from '../../wire/index.ts'
 import { parseEntries, runBatch, runSingle } from './batch.ts'
 import { asSqsError, missingParameter, SqsError } from './errors.ts'
 import type { Parameters } from './parameters.ts'

@@ -1,7 +1,7 @@
 // Handles a request to the SQS API: authenticates it, decodes it, runs its action and encodes the result. The queue name
 // is in the body, so this module applies the permissions and quotas that the server applies to native routes.
 
-import { parseReceiverName } from '../api/queues/index.ts'
+import { parseReceiverName, Problem } from '../../wire/index.ts'
 import { hash } from 'node:crypto'
 import { limits, schema } from '../../../core/foundation/base/index.ts'
 import type { Counter, Meter } from '../../../core/foundation/ports/index.ts'
@@ -15,7 +15,6 @@ import {
   restoreIdleTimeout,
   withAuditedSettings,
 } from '../../http/index.ts'
-import { Problem } from '../../wire/index.ts'
 import { clientPathsOf, endpointOf } from './endpoint.ts'
 import { asSqsError, shorten, SqsError, throwIfProblem } from './errors.ts'
 import { MoveTaskRunner } from './move-task-runner.ts'

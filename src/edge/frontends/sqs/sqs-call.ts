@@ -11,8 +11,7 @@ import type {
 } from '../../../core/services/queues/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import type { DataPathDeps } from '../../http/index.ts'
-import { type Problem, refusalToProblem } from '../../wire/index.ts'
-import { queueRefusalToProblem } from '../api/queues/index.ts'
+import { type Problem, refusalToProblem, queueRefusalToProblem } from '../../wire/index.ts'
 import { asSqsError, SqsError, throwIfProblem } from './errors.ts'
 import type { Parameters as RequestParameters } from './parameters.ts'
 

@@ -2,10 +2,12 @@
 
 import type { Broker } from '../../../core/broker/index.ts'
 import type { AuditLog, RequestAuthenticator } from '../../auth/index.ts'
-import type { BodyMemoryBudget } from '../../http/index.ts'
-import type { CoordinatorRouter } from './coordinator/coordinator-router.ts'
-import type { GroupCoordinatorClient } from './coordinator/group-coordinator-client.ts'
-import type { QueueCoordinatorClient } from './coordinator/queue-coordinator-client.ts'
+import type {
+  BodyMemoryBudget,
+  CoordinatorRouter,
+  GroupCoordinatorClient,
+  QueueCoordinatorClient,
+} from '../../operations/index.ts'
 import type { SharedFeedRegistry } from './feed/feed-registry.ts'
 import type { SharedChunkEncodingResources } from './feed/chunk-reader.ts'
 import type { PushMemberRegistry } from './member/member-registry.ts'

@@ -7,7 +7,7 @@ import type { Broker } from '../../../core/broker/index.ts'
 import type { FetchRequest, FetchStart, ReadMode } from '../../../core/data/contracts/index.ts'
 import { FetchSession, openFetchOrState, StateLagGuard } from '../../../core/data/fetch/index.ts'
 import type { RecordFilter } from '../../auth/index.ts'
-import { confirmTopicError, isTopicError, TOPIC_CHANGED } from '../../http/index.ts'
+import { confirmTopicError, isTopicError, TOPIC_CHANGED } from '../../operations/index.ts'
 import {
   checkStateStart,
   readStartCursor,

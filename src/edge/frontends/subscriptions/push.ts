@@ -20,14 +20,17 @@ import {
   RecordsJsonWriter,
   servingBrokerIds,
 } from '../../wire/index.ts'
-import { BodyMemoryBudget, DeadlineList } from '../../http/index.ts'
-import { CoordinatorRouter } from './coordinator/coordinator-router.ts'
-import { GroupCoordinatorClient } from './coordinator/group-coordinator-client.ts'
-import { HttpGroupClient } from './coordinator/http-group-client.ts'
-import { HttpQueueClient } from './coordinator/http-queue-client.ts'
-import { StoppableCalls } from './coordinator/stoppable-calls.ts'
-import { SqsCoordinatorClient } from './coordinator/sqs-coordinator-client.ts'
-import { QueueCoordinatorClient } from './coordinator/queue-coordinator-client.ts'
+import {
+  BodyMemoryBudget,
+  DeadlineList,
+  CoordinatorRouter,
+  GroupCoordinatorClient,
+  HttpGroupClient,
+  HttpQueueClient,
+  StoppableCalls,
+  SqsCoordinatorClient,
+  QueueCoordinatorClient,
+} from '../../operations/index.ts'
 import { PushEventStream } from './event-stream.ts'
 import { SharedFeedRegistry } from './feed/feed-registry.ts'
 import { openPushSession, type PushSubscriptionRequest, createSubscription } from './open-subscription.ts'

@@ -7,10 +7,9 @@
 import { limits } from '../../../core/foundation/base/index.ts'
 import { type ChunkDecoder, type DecoderMemory, Problem } from '../../wire/index.ts'
 import { problemResponse } from '../responses.ts'
-import type { BodyMemoryReservation } from './body-memory-budget.ts'
+import { type BodyMemoryReservation, Deadline, type DeadlineList } from '../../operations/index.ts'
 import { parseContentEncoding } from './content-encoding.ts'
 import { DecompressedRequestBody, type RequestBodyStream } from './decompressed-request-body.ts'
-import { Deadline, type DeadlineList } from './deadlines.ts'
 
 export interface UploadLimits {
   /** Maximum size of a buffered body. */

@@ -2,7 +2,7 @@
 // quotas apply to the decoded size.
 
 import { type ChunkDecoder, decodeChunks, type DecoderMemory, DecodingError, Problem } from '../../wire/index.ts'
-import type { BodyMemoryReservation } from './body-memory-budget.ts'
+import type { BodyMemoryReservation } from '../../operations/index.ts'
 
 /** A request body that is read chunk by chunk. */
 export interface RequestBodyStream {

@@ -5,9 +5,8 @@ import { type TopicCommand, type TopicImage, findPartition } from '../../../core
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { type Problem, refusalToProblem, topicView, partitionChangeWarning } from '../../wire/index.ts'
 import { jsonResponse, problemResponse } from '../responses.ts'
-import { findKeyIndexWarnings } from './key-index-warnings.ts'
+import { findKeyIndexWarnings, findCleanupWarnings } from '../../operations/index.ts'
 import type { ControlPathDeps } from './table.ts'
-import { findCleanupWarnings } from './work-warnings.ts'
 
 const RESIZE_WARNING =
   'TypeScript producers of version 0.3.0 and earlier fail the sends that meet a sealed partition. ' +

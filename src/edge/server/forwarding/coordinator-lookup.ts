@@ -3,11 +3,13 @@
 
 import type { Broker } from '../../../core/broker/index.ts'
 import { GROUPS_TOPIC, QUEUES_TOPIC, SCHEDULES_TOPIC } from '../../../core/cluster/metadata/index.ts'
-import { groupRefusalToProblem } from '../../frontends/api/groups/index.ts'
-import { queueRefusalToProblem } from '../../frontends/api/queues/index.ts'
-import { scheduleRefusalToProblem } from '../../frontends/api/schedules/index.ts'
+import {
+  groupRefusalToProblem,
+  queueRefusalToProblem,
+  scheduleRefusalToProblem,
+  type Problem,
+} from '../../wire/index.ts'
 import type { RouteParams } from '../../http/index.ts'
-import type { Problem } from '../../wire/index.ts'
 
 type NotCoordinatorRefusal = NonNullable<ReturnType<Broker['groups']['remoteCoordinator']>>
 type GroupRefusal = Parameters<typeof groupRefusalToProblem>[0]

@@ -10,19 +10,17 @@ import type { RequestAuthenticator } from '../../auth/index.ts'
 import { parseDurationMs, Problem } from '../../wire/index.ts'
 import {
   problemResponse,
-  type BodyMemoryBudget,
   type RequestBodyReader,
   markCompressible,
   parseContentLength,
   variesByEncoding,
-  Deadline,
-  type DeadlineList,
   type HttpRequestContext,
   disableIdleTimeout,
   restoreIdleTimeout,
   formatTraceparent,
   FORWARDED_HEADER,
 } from '../../http/index.ts'
+import { type BodyMemoryBudget, Deadline, type DeadlineList } from '../../operations/index.ts'
 import { ResponseRelay } from './relay.ts'
 
 /** Sends a request to another broker. */

@@ -11,8 +11,6 @@ import { refusalToProblem } from '../../wire/index.ts'
 import {
   type RouteParams,
   type RouteTarget,
-  confirmTopicError,
-  isTopicError,
   problemResponse,
   problemOfResponse,
   type HttpRequestContext,
@@ -20,6 +18,7 @@ import {
   FORWARDED_HEADER,
   FORWARDED_HEADER_VALUE_TOPIC_CREATED,
 } from '../../http/index.ts'
+import { confirmTopicError, isTopicError } from '../../operations/index.ts'
 import { removeTicketParam } from '../admission/authorize.ts'
 import type { Route } from '../route.ts'
 import {

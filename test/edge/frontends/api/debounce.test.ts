@@ -2,9 +2,13 @@
 
 import { expect, test } from 'bun:test'
 import { batchBytesOf, lastOffsetOf } from '../../../../src/core/storage/record/index.ts'
-import { scheduleDelayedRecords } from '../../../../src/edge/frontends/api/schedules/index.ts'
+import {
+  scheduleDelayedRecords,
+  BodyMemoryBudget,
+  DeadlineList,
+  Intake,
+} from '../../../../src/edge/operations/index.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
-import { BodyMemoryBudget, DeadlineList, Intake } from '../../../../src/edge/http/index.ts'
 import { readJsonBody, type RecordSink } from '../../../../src/edge/wire/index.ts'
 import { BrokerRig, buildIdempotencyKey, buildProduceRequest } from '../../../support/broker-rig.ts'
 

@@ -1,7 +1,7 @@
 // The behaviour of SQS queues over several minutes, on the virtual clock.
 
 import { expect, test } from 'bun:test'
-import { configureQueue } from '../../../../src/edge/frontends/subscriptions/coordinator/sqs-queue-calls.ts'
+import { configureQueue } from '../../../../src/edge/operations/coordinator/sqs-queue-calls.ts'
 import { decodeDelivery } from '../../../core/services/queues/queue-rig.ts'
 import { BrokerRig } from '../../../support/broker-rig.ts'
 

@@ -11,12 +11,12 @@ import { systemClock } from '../../../../src/edge/host/index.ts'
 import {
   type CoordinatorCallHandler,
   CoordinatorCallChannel,
-} from '../../../../src/edge/frontends/subscriptions/coordinator/call-channel.ts'
+} from '../../../../src/edge/operations/coordinator/call-channel.ts'
 import {
   decodeCoordinatorCall,
   decodeCoordinatorCallReply,
   encodeCoordinatorCallReply,
-} from '../../../../src/edge/frontends/subscriptions/coordinator/call-codec.ts'
+} from '../../../../src/edge/operations/coordinator/call-codec.ts'
 
 const CALL = {
   to: 2,

@@ -38,11 +38,11 @@ import {
   ReadTicketSchema,
   WhoAmISchema,
   type WhoAmIView,
+  omitUndefined,
 } from '../../../wire/index.ts'
 import {
   jsonResponse,
   problemResponse,
-  omitUndefined,
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,

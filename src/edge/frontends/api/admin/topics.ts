@@ -21,18 +21,18 @@ import {
   TrimTopicRequestSchema,
   TrimResponseSchema,
   ResizeTopicOpenApiSchema,
+  omitUndefined,
 } from '../../../wire/index.ts'
 import {
   jsonResponse,
   problemResponse,
   submitTopicCommand,
   topicResponse,
-  omitUndefined,
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
-  findTrimWarnings,
 } from '../../../http/index.ts'
+import { findTrimWarnings } from '../../../operations/index.ts'
 
 export const topicOperations: readonly ControlOperation[] = [
   {

@@ -3,8 +3,7 @@
 
 import { z } from '@hono/zod-openapi'
 import type { GroupServiceRefusal } from '../../../../core/services/groups/index.ts'
-import { GROUP_SORT_ORDERS, GroupListSchema, type GroupListView } from './schemas.ts'
-import { groupRefusalToProblem } from './group-problems.ts'
+import { GROUP_SORT_ORDERS, GroupListSchema, type GroupListView, groupRefusalToProblem } from '../../../wire/index.ts'
 import {
   jsonResponse,
   problemResponse,

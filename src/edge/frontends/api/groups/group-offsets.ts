@@ -13,22 +13,20 @@ import {
   OffsetResetResponseSchema,
   OffsetsDeletedSchema,
   type TransactionOffsetsRequestSchema,
-} from './schemas.ts'
-import { groupOffsetsView } from './group-views.ts'
-import {
   PartitionNumberSchema,
   Problem,
   refusalToProblem,
   parseJsonWithSchema,
   parseStartParameter,
   TopicNameSchema,
+  memberRefusalToProblem,
+  omitUndefined,
 } from '../../../wire/index.ts'
-import { memberRefusalToProblem } from './group-problems.ts'
+import { groupOffsetsView } from './group-views.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import {
   jsonResponse,
   problemResponse,
-  omitUndefined,
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,

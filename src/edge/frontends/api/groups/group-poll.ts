@@ -24,9 +24,9 @@ import {
   Problem,
   refusalToProblem,
   ResponseCursorSchema,
+  memberRefusalToProblem,
 } from '../../../wire/index.ts'
 import { isMembership, formatMemberStatusJson } from './group-views.ts'
-import { memberRefusalToProblem } from './group-problems.ts'
 import {
   bodyResponse,
   jsonTextResponse,

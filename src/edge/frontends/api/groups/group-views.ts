@@ -13,14 +13,14 @@ import type {
   LeaderAssignmentPlanRequest,
 } from '../../../../core/services/groups/index.ts'
 import type { ClusterImage } from '../../../../core/cluster/metadata/index.ts'
-import { writeCursor } from '../../../wire/index.ts'
-import type {
-  AssignmentView,
-  GroupMembershipView,
-  GroupPartitionView,
-  GroupDetailsView,
-  AssignmentPlanInputView,
-} from './schemas.ts'
+import {
+  writeCursor,
+  type AssignmentView,
+  type GroupMembershipView,
+  type GroupPartitionView,
+  type GroupDetailsView,
+  type AssignmentPlanInputView,
+} from '../../../wire/index.ts'
 
 /** Returns true if the caller may see `topic`. A group can also use topics that are hidden from the caller. */
 type TopicVisibilityCheck = (topic: string) => boolean

@@ -5,8 +5,9 @@ import { limits } from '../../../../core/foundation/base/index.ts'
 import type { GroupServiceRefusal, LongPollOptions, MembershipResult } from '../../../../core/services/groups/index.ts'
 import { retryTopicsOf } from '../../../../core/services/redelivery/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
-import { Problem, parseJsonWithSchema } from '../../../wire/index.ts'
 import {
+  Problem,
+  parseJsonWithSchema,
   MemberGenerationSchema,
   GroupDeletedSchema,
   GroupHeartbeatRequestSchema,
@@ -19,16 +20,18 @@ import {
   GroupRetryResponseSchema,
   GroupRetryRequestSchema,
   GroupSchema,
-} from './schemas.ts'
+  groupRefusalToProblem,
+  memberRefusalToProblem,
+  retryRefusalToProblem,
+  omitUndefined,
+} from '../../../wire/index.ts'
 import { groupView, isMembership, membershipView } from './group-views.ts'
-import { groupRefusalToProblem, memberRefusalToProblem, retryRefusalToProblem } from './group-problems.ts'
 import {
   jsonResponse,
   problemResponse,
   disableIdleTimeout,
   restoreIdleTimeout,
   authorizeRecordCopyToTopics,
-  omitUndefined,
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,

@@ -14,9 +14,8 @@ import {
   type QueryValues,
   textParameter,
 } from '../../../http/index.ts'
-import { parseJsonWithSchema, PartitionNumberSchema, Problem } from '../../../wire/index.ts'
+import { parseJsonWithSchema, PartitionNumberSchema, Problem, queueRefusalToProblem } from '../../../wire/index.ts'
 import { AttemptOffsetSchema, AttemptPageSchema, AttemptSchema, ResendRequestSchema } from './attempt-schemas.ts'
-import { queueRefusalToProblem } from './queue-problems.ts'
 
 const QUEUE_PATH = '/v1/topics/{topic}/queues/{queue}'
 const PAGE_TOKEN = /^\d{1,16}\.\d{1,16}$/

@@ -4,8 +4,7 @@ import { z } from '@hono/zod-openapi'
 import { limits } from '../../../../core/foundation/base/index.ts'
 import { JOB_STATES } from '../../../../core/services/queues/index.ts'
 import { type ControlPathDeps, type ControlRequestContext, jsonResponse, problemResponse } from '../../../http/index.ts'
-import { parseJsonWithSchema, PartitionNumberSchema, Problem } from '../../../wire/index.ts'
-import { queueRefusalToProblem } from './queue-problems.ts'
+import { parseJsonWithSchema, PartitionNumberSchema, Problem, queueRefusalToProblem } from '../../../wire/index.ts'
 
 const Position = z.strictObject({
   partition: PartitionNumberSchema,

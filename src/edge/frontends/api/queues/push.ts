@@ -3,22 +3,18 @@
 import { limits } from '../../../../core/foundation/base/index.ts'
 import type { PushUpdate } from '../../../../core/services/queues/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
+import { type ControlPathDeps, type ControlRequestContext, jsonResponse, problemResponse } from '../../../http/index.ts'
 import {
-  type ControlPathDeps,
-  type ControlRequestContext,
-  jsonResponse,
   omitUndefined,
-  problemResponse,
-} from '../../../http/index.ts'
-import { generateSigningSecret, isReservedPushHeader } from '../../../outbound/index.ts'
-import { parseJsonWithSchema, Problem } from '../../../wire/index.ts'
-import {
+  parseJsonWithSchema,
+  Problem,
   isValidPushHeaderName,
   type PushRequestBody,
   RotatePushSecretRequestSchema,
   SECRET_ROTATION_GRACE_MS_DEFAULT,
-} from './push-schemas.ts'
-import { queueRefusalToProblem } from './queue-problems.ts'
+  queueRefusalToProblem,
+} from '../../../wire/index.ts'
+import { generateSigningSecret, isReservedPushHeader } from '../../../outbound/index.ts'
 import { formatOptionalTime } from './queue-view.ts'
 
 /** Authorizes and validates the `push` field of a request. An omitted or null field is returned unchanged. */

@@ -7,19 +7,23 @@ import {
   authorizeRecordCopyToTopics,
   type ControlPathDeps,
   type ControlRequestContext,
-  deleteDoneWarning,
-  findQueueWarnings,
   jsonResponse,
-  omitUndefined,
   problemResponse,
   withAuditedSettings,
 } from '../../../http/index.ts'
-import { parseJsonWithSchema, parseStartParameter, Problem, refusalToProblem } from '../../../wire/index.ts'
+import { deleteDoneWarning, findQueueWarnings } from '../../../operations/index.ts'
+import {
+  omitUndefined,
+  parseJsonWithSchema,
+  parseStartParameter,
+  Problem,
+  refusalToProblem,
+  queueRefusalToProblem,
+  QueuePutRequestSchema,
+} from '../../../wire/index.ts'
 import { parsePushUpdate } from './push.ts'
-import { queueRefusalToProblem } from './queue-problems.ts'
 import { buildQueueView } from './queue-view.ts'
 import { prepareResultsTopic } from './results-topic.ts'
-import { QueuePutRequestSchema } from './schemas.ts'
 import { createTopicOfQueue } from './topic-creation.ts'
 
 type PutQueueBody = ReturnType<typeof QueuePutRequestSchema.parse>

@@ -12,17 +12,23 @@ import {
   integerParameter,
   jsonResponse,
   jsonTextResponse,
-  omitUndefined,
   problemResponse,
   type QueryValues,
   requiredTextParameter,
   textParameter,
 } from '../../../http/index.ts'
-import { ByteWriter, FetchedRecordSchema, Problem, type ProblemCode, RecordsJsonWriter } from '../../../wire/index.ts'
+import {
+  omitUndefined,
+  ByteWriter,
+  FetchedRecordSchema,
+  Problem,
+  type ProblemCode,
+  RecordsJsonWriter,
+  queueRefusalToProblem,
+  writeQueueRecords,
+} from '../../../wire/index.ts'
 import { AttemptSchema } from './attempt-schemas.ts'
 import { toAttemptView } from './attempts.ts'
-import { queueRefusalToProblem } from './queue-problems.ts'
-import { writeQueueRecords } from './queue-record-writer.ts'
 
 const QUEUE_PATH = '/v1/topics/{topic}/queues/{queue}'
 const PROBLEMS: readonly ProblemCode[] = [

@@ -15,9 +15,8 @@ import {
   textParameter,
   defineQueryParamHandler,
 } from '../../../http/index.ts'
-import { queueRefusalToProblem } from './queue-problems.ts'
+import { queueRefusalToProblem, QueuePageSchema, type QueueView, toListedQueueView } from '../../../wire/index.ts'
 import { buildQueueView } from './queue-view.ts'
-import { QueuePageSchema, type QueueView, toListedQueueView } from './schemas.ts'
 
 const PAGE_DEFAULT = 100
 const PAGE_MAX = 1_000

@@ -6,16 +6,20 @@ import { z } from '@hono/zod-openapi'
 import { limits } from '../../../../core/foundation/base/index.ts'
 import type { QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from '../../../../core/services/queues/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
-import { parseAckBody } from './ack-values.ts'
-import { toQueueOutputBatches, writeQueueRecords } from './queue-record-writer.ts'
-import { parseReceipts } from './receipt.ts'
-import { parseReceiverName } from './receiver-name.ts'
-import { QueueReceiveRequestSchema, UNACKNOWLEDGED_STATES } from './schemas.ts'
-import { PartitionNumberSchema, Problem } from '../../../wire/index.ts'
-import { queueRefusalToProblem } from './queue-problems.ts'
+import { parseAckBody, type RoutedQueueCalls } from '../../../operations/index.ts'
+import {
+  toQueueOutputBatches,
+  writeQueueRecords,
+  parseReceipts,
+  parseReceiverName,
+  QueueReceiveRequestSchema,
+  UNACKNOWLEDGED_STATES,
+  PartitionNumberSchema,
+  Problem,
+  queueRefusalToProblem,
+} from '../../../wire/index.ts'
 import {
   type RouteParams,
-  type RoutedQueueCalls,
   problemResponse,
   parseContentLength,
   type HttpRequestContext,

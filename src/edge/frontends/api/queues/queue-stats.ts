@@ -7,8 +7,7 @@ import {
   jsonResponse,
   problemResponse,
 } from '../../../http/index.ts'
-import { brokerSeriesView, StatsSchema, type StatsView } from '../../../wire/index.ts'
-import { queueRefusalToProblem } from './queue-problems.ts'
+import { brokerSeriesView, StatsSchema, type StatsView, queueRefusalToProblem } from '../../../wire/index.ts'
 
 const HISTORY_MS = 3_600_000
 

@@ -3,7 +3,7 @@
 import { type DescribedQueue, pushOrigin } from '../../../../core/services/queues/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import type { ControlPathDeps } from '../../../http/index.ts'
-import { type QueueView, queueView } from './schemas.ts'
+import { type QueueView, queueView } from '../../../wire/index.ts'
 
 /**
  * Builds the API view of a queue. Pass the signing secret in `secret` only when responding to the request that enabled

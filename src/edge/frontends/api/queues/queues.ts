@@ -6,16 +6,14 @@ import {
   type QueueServiceRefusal,
   type QueueSettlement,
 } from '../../../../core/services/queues/index.ts'
-import { Problem, parseJsonWithSchema, parseStartParameter, type ProblemCode } from '../../../wire/index.ts'
-import { parseAckBody } from './ack-values.ts'
-import { rotatePushSecret } from './push.ts'
-import { RotatedPushSecretSchema, RotatePushSecretRequestSchema } from './push-schemas.ts'
-import { buildQueueView } from './queue-view.ts'
-import { queueRefusalToProblem } from './queue-problems.ts'
-import { queueJobOperations } from './queue-jobs.ts'
-import { attemptOperations } from './attempts.ts'
-import { queueListOperation } from './queue-list.ts'
 import {
+  Problem,
+  parseJsonWithSchema,
+  parseStartParameter,
+  type ProblemCode,
+  RotatedPushSecretSchema,
+  RotatePushSecretRequestSchema,
+  queueRefusalToProblem,
   DiscardRequestSchema,
   QueueAckRequestSchema,
   QueueDeletedSchema,
@@ -33,20 +31,25 @@ import {
   QueueSettlementResponseSchema,
   SetVisibilityRequestSchema,
   toListedQueueView,
-} from './schemas.ts'
-import { parseReceipts } from './receipt.ts'
+  parseReceipts,
+  omitUndefined,
+} from '../../../wire/index.ts'
+import { parseAckBody, lateRetryWarning } from '../../../operations/index.ts'
+import { rotatePushSecret } from './push.ts'
+import { buildQueueView } from './queue-view.ts'
+import { queueJobOperations } from './queue-jobs.ts'
+import { attemptOperations } from './attempts.ts'
+import { queueListOperation } from './queue-list.ts'
 import {
   jsonResponse,
   problemResponse,
   listAcrossCoordinators,
-  omitUndefined,
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
   defineQueryParamHandler,
   type QueryValues,
   timeParameter,
-  lateRetryWarning,
 } from '../../../http/index.ts'
 import { putQueue } from './put-queue.ts'
 import { cancelJob, CancelJobRequestSchema, JobCancellationSchema } from './cancel-job.ts'

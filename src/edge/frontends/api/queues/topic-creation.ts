@@ -9,8 +9,7 @@ import {
   problemResponse,
   topicCommandReplyToResponse,
 } from '../../../http/index.ts'
-import { refusalToProblem } from '../../../wire/index.ts'
-import { queueRefusalToProblem } from './queue-problems.ts'
+import { refusalToProblem, queueRefusalToProblem } from '../../../wire/index.ts'
 
 /**
  * Creates the topic of a validated PUT request if it is missing. Resolves to null if the caller should go on to create

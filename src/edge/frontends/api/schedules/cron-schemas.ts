@@ -10,8 +10,8 @@ import {
   durationTextSchema,
   ResourceNameSchema,
   TopicNameSchema,
+  formatRecordContentJson,
 } from '../../../wire/index.ts'
-import { formatRecordContentJson } from './scheduled-format.ts'
 
 const ScheduleName = ResourceNameSchema.openapi({ example: 'morning' }).describe('Name of the schedule.')
 const Milliseconds = z.int().min(0).max(limits.TIMESTAMP_MS_MAX).describe('Time in Unix milliseconds.')

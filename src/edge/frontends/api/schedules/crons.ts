@@ -22,9 +22,9 @@ import {
   type ProblemCode,
   refusalToProblem,
   RecordsJsonWriter,
+  scheduleRefusalToProblem,
 } from '../../../wire/index.ts'
-import { PLACEHOLDER_TOPIC_ID } from './dry-run-session.ts'
-import { scheduleRefusalToProblem } from './schedule-problems.ts'
+import { PLACEHOLDER_TOPIC_ID } from '../../../operations/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import {
   jsonResponse,

@@ -1,8 +1,5 @@
 export { parseCronBody } from './cron-body.ts'
 export { CronPutOpenApiSchema, type CronScheduleResponse } from './cron-schemas.ts'
 export { cronOperations } from './crons.ts'
-export { scheduleDelayedRecords } from './delayed-records.ts'
-export { scheduleRefusalToProblem } from './schedule-problems.ts'
-export { writeScheduledResponse } from './scheduled-format.ts'
 export { ScheduledRecordIdSchema, type ScheduledRecordListView } from './scheduled-schemas.ts'
 export { scheduledRecordOperations } from './scheduled.ts'

@@ -8,9 +8,11 @@ import {
   parseScheduledPageToken,
   parseScheduledId,
   formatScheduledRecordJson,
-} from './scheduled-format.ts'
-import { Problem, type ProblemCode, RecordsJsonWriter } from '../../../wire/index.ts'
-import { scheduleRefusalToProblem } from './schedule-problems.ts'
+  Problem,
+  type ProblemCode,
+  RecordsJsonWriter,
+  scheduleRefusalToProblem,
+} from '../../../wire/index.ts'
 import {
   CancelAllScheduledResponseSchema,
   CancelScheduledRecordResponseSchema,

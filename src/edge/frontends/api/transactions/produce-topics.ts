@@ -23,10 +23,12 @@ import {
   readMultiTopicRecords,
   hashIdempotencyKey,
   RecordSizeCheckSink,
+  groupRefusalToProblem,
+  TransactionOffsetsRequestSchema,
 } from '../../../wire/index.ts'
-import { groupRefusalToProblem, TransactionOffsetsRequestSchema, parseOffsetCommits } from '../groups/index.ts'
+import { parseOffsetCommits } from '../groups/index.ts'
+import { Intake } from '../../../operations/index.ts'
 import {
-  Intake,
   jsonTextResponse,
   problemResponse,
   parseContentLength,

@@ -14,15 +14,10 @@ import {
   parseJsonWithSchema,
   parseTransactionId,
   formatShortTransactionId,
-} from '../../../wire/index.ts'
-import {
   OffsetCommitResponseSchema,
   groupRefusalToProblem,
   TransactionOffsetsRequestSchema,
   TransactionOffsetsOpenApiSchema,
-  parseOffsetCommits,
-} from '../groups/index.ts'
-import {
   BeginTransactionRequestSchema,
   type BeginTransactionView,
   BeginTransactionResponseSchema,
@@ -32,7 +27,8 @@ import {
   type TransactionListView,
   TransactionSchema,
   type TransactionView,
-} from './schemas.ts'
+} from '../../../wire/index.ts'
+import { parseOffsetCommits } from '../groups/index.ts'
 import {
   jsonResponse,
   problemResponse,

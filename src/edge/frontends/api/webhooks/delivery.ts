@@ -12,11 +12,11 @@ import {
   bodyResponse,
   type DataPathDeps,
   type HttpRequestContext,
-  Intake,
   jsonResponse,
   parseContentLength,
   problemResponse,
 } from '../../../http/index.ts'
+import { Intake } from '../../../operations/index.ts'
 import { bodyErrorToProblem, hashIdempotencyKey, Problem, refusalToProblem } from '../../../wire/index.ts'
 import { answerCloudEventsHandshake } from './cloud-events-handshake.ts'
 import { type WebhookDelivery, WebhookDeliveryReader, type WebhookWarning } from './delivery-record.ts'

@@ -17,10 +17,10 @@ import {
   type ControlPathDeps,
   type ControlRequestContext,
   jsonResponse,
-  omitUndefined,
   problemResponse,
 } from '../../../http/index.ts'
 import {
+  omitUndefined,
   accessRefusalToProblem,
   parseJsonPointer,
   parseJsonWithSchema,

@@ -6,7 +6,7 @@
 
 import { limits, TimeSlicer } from '../../../../core/foundation/base/index.ts'
 import type { PrincipalQuota, QuotaRegistry } from '../../../auth/index.ts'
-import type { BodyMemoryBudget } from '../../../http/index.ts'
+import type { BodyMemoryBudget } from '../../../operations/index.ts'
 import { recycleBuffer, takeBuffer } from '../protocol/buffer-pool.ts'
 import { type ApiName, decodeRequest, encodeResponse, type KafkaRequest } from '../protocol/frames.ts'
 import { ProtocolError } from '../protocol/message-reader.ts'

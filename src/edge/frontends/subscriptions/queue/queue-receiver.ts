@@ -14,22 +14,23 @@ import {
   type DeliveryReceipt,
   type QueueSettlement,
 } from '../../../../core/services/queues/index.ts'
-import { ByteWriter, Problem, type ResourceOwner, type RecordsJsonWriter } from '../../../wire/index.ts'
 import {
+  ByteWriter,
+  Problem,
+  type ResourceOwner,
+  type RecordsJsonWriter,
   toQueueOutputBatches,
   queueRefusalToProblem,
   formatLeaseToken,
   parseReceipts,
   formatReceipt,
-  toAckSettlement,
   UNNAMED_RECEIVER,
   writeQueueRecords,
-} from '../../api/queues/index.ts'
+} from '../../../wire/index.ts'
+import { toAckSettlement, type QueueCoordinatorClient, lateRetryWarning } from '../../../operations/index.ts'
 import type { ReceiveOp, QueueSettleOp } from '../schemas/push-ops.ts'
 import type { PushContext } from '../context.ts'
-import type { QueueCoordinatorClient } from '../coordinator/queue-coordinator-client.ts'
 import type { ActiveSubscription } from '../subscription.ts'
-import { lateRetryWarning } from '../../../http/index.ts'
 
 /** The socket operations that a queue receiver uses. */
 export interface QueueDeliverySink {

@@ -2,8 +2,13 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../../core/foundation/base/index.ts'
-import { Problem, ResourceNameSchema, TopicNameSchema } from '../../../wire/index.ts'
-import { GroupNameSchema, memberTimeoutFields } from '../../api/groups/index.ts'
+import {
+  Problem,
+  ResourceNameSchema,
+  TopicNameSchema,
+  GroupNameSchema,
+  memberTimeoutFields,
+} from '../../../wire/index.ts'
 
 const DurationMsSchema = z.int().min(0)
 

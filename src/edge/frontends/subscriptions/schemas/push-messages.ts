@@ -12,8 +12,9 @@ import {
   SearchTruncated,
   TopicNameSchema,
   deduplicationFields,
+  ReceivedRecordSchema,
+  QueueReceiveResponseSchema,
 } from '../../../wire/index.ts'
-import { ReceivedRecordSchema, QueueReceiveResponseSchema } from '../../api/queues/index.ts'
 
 const Offset = z.int().min(0)
 const Cursor = z.string().describe('Current position of the subscription. Store it to resume after a disconnect.')

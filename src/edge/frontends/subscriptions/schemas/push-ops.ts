@@ -25,6 +25,8 @@ import {
   PartitionReadStartSchema,
   ReadStartSchema,
   TopicNameSchema,
+  queueSocketMessageSchemas,
+  TransactionIdSchema,
 } from '../../../wire/index.ts'
 import {
   validateCommitOp,
@@ -34,8 +36,7 @@ import {
   documentedGroupSubscribeFields,
   validateSubscribeOp,
 } from './push-group-ops.ts'
-import { queueSocketMessageSchemas, splitAckValues, VALUES_FIELD } from '../../api/queues/index.ts'
-import { TransactionIdSchema } from '../../api/transactions/index.ts'
+import { splitAckValues, VALUES_FIELD } from '../../../operations/index.ts'
 
 /**
  * An operation id. It is restricted to printable ASCII, so that its length in bytes equals its length in characters.

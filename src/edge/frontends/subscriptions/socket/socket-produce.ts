@@ -15,9 +15,15 @@ import {
   bodyErrorToProblem,
   readJsonBody,
   hashIdempotencyKey,
+  writeScheduledResponse,
 } from '../../../wire/index.ts'
-import { scheduleDelayedRecords, writeScheduledResponse } from '../../api/schedules/index.ts'
-import { confirmTopicError, Intake, type IntakeResult, isTopicError } from '../../../http/index.ts'
+import {
+  scheduleDelayedRecords,
+  confirmTopicError,
+  Intake,
+  type IntakeResult,
+  isTopicError,
+} from '../../../operations/index.ts'
 import type { PushContext } from '../context.ts'
 import type { ProduceOp } from '../schemas/push-ops.ts'
 import { encodeErrorMessage } from '../messages.ts'

@@ -7,7 +7,7 @@ import {
   storedSettingsSchema,
   withDefaults,
 } from '../../../../../src/core/services/queues/machine/setting-table.ts'
-import { settingRequestFields, settingsView } from '../../../../../src/edge/frontends/api/queues/setting-schemas.ts'
+import { settingRequestFields, settingsView } from '../../../../../src/edge/wire/queues/setting-schemas.ts'
 import { TEST_TOPIC_ID } from './queue-machine-rig.ts'
 
 const TABLE = {

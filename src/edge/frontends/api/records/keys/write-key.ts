@@ -7,7 +7,6 @@ import { bodyErrorToProblem, Problem, type RecordSink, refusalToProblem } from '
 import {
   type DataPathDeps,
   type HttpRequestContext,
-  Intake,
   jsonTextResponse,
   parseContentLength,
   problemResponse,
@@ -15,6 +14,7 @@ import {
   QueryParams,
   type RouteParams,
 } from '../../../../http/index.ts'
+import { Intake } from '../../../../operations/index.ts'
 import { isBodyRequired, readBody } from '../produce/produce.ts'
 import { parseProduceRequest } from '../produce/produce-call.ts'
 import { formatProduceResultJson, IDEMPOTENCY_REPLAYED_HEADERS } from '../produce/produce-response.ts'

@@ -10,8 +10,8 @@ import {
   producerIdOf,
 } from '../../../../../core/storage/record/index.ts'
 import { Problem, refusalToProblem } from '../../../../wire/index.ts'
+import { Intake } from '../../../../operations/index.ts'
 import {
-  Intake,
   isReadIntoOwnBuffer,
   problemResponse,
   parseContentEncoding,

@@ -1,9 +1,9 @@
 // Handles POST …/records for delayed records, whose delivery time comes from the `delay` or `at` parameter or from the
 // records themselves. Responds with 202 once they are as durable as any other record.
 
-import { type BodyValidationError, Problem, type RecordSink } from '../../../../wire/index.ts'
-import { scheduleDelayedRecords, writeScheduledResponse } from '../../schedules/index.ts'
-import { jsonTextResponse, problemResponse, type DataPathDeps, type Intake } from '../../../../http/index.ts'
+import { type BodyValidationError, Problem, type RecordSink, writeScheduledResponse } from '../../../../wire/index.ts'
+import { scheduleDelayedRecords, type Intake } from '../../../../operations/index.ts'
+import { jsonTextResponse, problemResponse, type DataPathDeps } from '../../../../http/index.ts'
 import { formatReportFields, IDEMPOTENCY_REPLAYED_HEADERS, type ProduceBodyFormat } from './produce-response.ts'
 import type { ParsedProduceRequest } from './produce-call.ts'
 

@@ -19,7 +19,6 @@ import type { PrincipalQuota } from '../../../../auth/index.ts'
 import {
   bodyResponse,
   problemResponse,
-  type Intake,
   type RequestBodyStream,
   RecordLineNumberMap,
   type HttpRequestContext,
@@ -27,6 +26,7 @@ import {
   disableIdleTimeout,
   restoreIdleTimeout,
 } from '../../../../http/index.ts'
+import type { Intake } from '../../../../operations/index.ts'
 import { LineResponseStream } from '../fetch/line-stream.ts'
 import { produceSuccessResponse, formatProduceResultJson } from './produce-response.ts'
 import type { ParsedProduceRequest } from './produce-call.ts'

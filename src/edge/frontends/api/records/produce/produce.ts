@@ -23,11 +23,11 @@ import {
   parseContentLength,
   type HttpRequestContext,
   type DataPathDeps,
-  Intake,
   type RequestHeaderMap,
   type RouteParams,
   type RequestBodyStream,
 } from '../../../../http/index.ts'
+import { Intake } from '../../../../operations/index.ts'
 import { produceSuccessResponse, produceErrorResponse, type ProduceBodyFormat } from './produce-response.ts'
 import { type ParsedProduceRequest, parseProduceRequest } from './produce-call.ts'
 import { produceDelayed } from './produce-delayed.ts'

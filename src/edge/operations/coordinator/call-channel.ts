@@ -1,0 +1,171 @@
+// Carries calls from the broker that holds a WebSocket to the coordinator of its group or queue. A call may wait for a
+// long time, can be cancelled, and may have a reply that is larger than one peer message.
+//
+// A message consists of its type (u8), the call id (u32, little-endian) and a body.
+
+import {
+  type Clock,
+  InvalidPeerMessageError,
+  type Peer,
+  type PeerListener,
+  type PeerNetwork,
+} from '../../../core/foundation/ports/index.ts'
+
+const MessageType = { call: 0, cancel: 1, replyPart: 2, replyEnd: 3 } as const
+const HEADER_BYTES = 5
+const REPLY_PART_BYTES_MAX = 1 << 20
+const EMPTY_BODY = new Uint8Array(0)
+/** Interval between checks for calls that have timed out or whose coordinator has changed. */
+const SWEEP_INTERVAL_MS = 250
+const SEND_RETRY_INTERVAL_MS = 5
+
+/** Registers a function that cancels a waiting call, so that the call returns early. */
+export type CancelCallbackRegistrar = (cancel: () => void) => void
+
+/** Handles a call from another broker and resolves to the reply. Throws `InvalidPeerMessageError` if it is malformed. */
+export type CoordinatorCallHandler = (body: Uint8Array, onPark: CancelCallbackRegistrar) => Promise<Uint8Array>
+
+export interface OutgoingCoordinatorCall {
+  readonly to: number
+  readonly body: Uint8Array
+  /** Monotonic time at which the call is abandoned. */
+  readonly deadlineMs: number
+  /** Returns false if the target is no longer the coordinator. The call is then abandoned. */
+  readonly isTargetCurrent: () => boolean
+  readonly onPark?: CancelCallbackRegistrar | undefined
+}
+
+/** The body of the reply, `unsent` if the call had no effect, or `lost` if its outcome is unknown. */
+export type CoordinatorCallResult = Uint8Array | 'unsent' | 'lost'
+
+interface PendingCall {
+  readonly call: OutgoingCoordinatorCall
+  readonly parts: Uint8Array[]
+  readonly resolve: (result: CoordinatorCallResult) => void
+}
+
+interface ServedCall {
+  isCancelled: boolean
+  /** True if the link to the calling broker was lost. The reply must then not be sent. */
+  isOrphaned: boolean
+  endWait: () => void
+}
+
+export class CoordinatorCallChannel implements PeerListener {
+  readonly #peers: PeerNetwork
+  readonly #clock: Clock
+  readonly #handle: CoordinatorCallHandler
+  readonly #pending = new Map<number, PendingCall>()
+  /** The calls in progress on this broker, by the caller's node id and the call id. */
+  readonly #served = new Map<number, Map<number, ServedCall>>()
+  #nextId = 0
+  #isSweeping = false
+
+  constructor(peers: PeerNetwork, clock: Clock, handle: CoordinatorCallHandler) {
+    this.#peers = peers
+    this.#clock = clock
+    this.#handle = handle
+    peers.listen('subscriber', this)
+  }
+
+  /** Sends a call. A cancelled call still receives its reply, so that the caller can release leased records. */
+  call(call: OutgoingCoordinatorCall): Promise<CoordinatorCallResult> {
+    const id = (this.#nextId = (this.#nextId + 1) >>> 0)
+    if (!this.#send(call.to, MessageType.call, id, call.body)) return Promise.resolve('unsent')
+    return new Promise((resolve) => {
+      this.#pending.set(id, { call, parts: [], resolve })
+      call.onPark?.(() => this.#cancel(id))
+      this.#scheduleSweep()
+    })
+  }
+
+  onMessage({ nodeId }: Peer, message: Uint8Array): void | Promise<void> {
+    if (message.length < HEADER_BYTES || message[0] > MessageType.replyEnd)
+      throw new InvalidPeerMessageError('a message to or from a coordinator has an invalid header')
+    const type = message[0]
+    const id = new DataView(message.buffer, message.byteOffset).getUint32(1, true)
+    const body = message.subarray(HEADER_BYTES)
+    if (type === MessageType.call) return this.#serve(nodeId, id, body)
+    if (type === MessageType.cancel) return cancelServedCall(this.#served.get(nodeId)?.get(id))
+    const pending = this.#pending.get(id)
+    if (pending?.call.to !== nodeId) return
+    pending.parts.push(body)
+    if (type === MessageType.replyEnd)
+      this.#finish(id, pending.parts.length === 1 ? body : Buffer.concat(pending.parts))
+  }
+
+  onDown({ nodeId }: Peer): void {
+    for (const [id, { call }] of this.#pending) if (call.to === nodeId) this.#finish(id, 'lost')
+    for (const served of this.#served.get(nodeId)?.values() ?? []) {
+      served.isOrphaned = true
+      cancelServedCall(served)
+    }
+    this.#served.delete(nodeId)
+  }
+
+  async #serve(from: number, id: number, body: Uint8Array): Promise<void> {
+    const calls = this.#served.getOrInsertComputed(from, () => new Map())
+    const served: ServedCall = { isCancelled: false, isOrphaned: false, endWait: () => {} }
+    calls.set(id, served)
+    try {
+      const reply = await this.#handle(body, (endWait) => {
+        served.endWait = endWait
+        if (served.isCancelled) endWait()
+      })
+      for (let at = 0; at < reply.length && !served.isOrphaned;) {
+        const end = at + REPLY_PART_BYTES_MAX
+        const type = end >= reply.length ? MessageType.replyEnd : MessageType.replyPart
+        if (this.#send(from, type, id, reply.subarray(at, end))) at = end
+        else await new Promise<void>((resolve) => this.#after(SEND_RETRY_INTERVAL_MS, resolve))
+      }
+    } finally {
+      calls.delete(id)
+    }
+  }
+
+  /**
+   * Asks the coordinator to stop waiting and reply immediately. If this message cannot be sent, the call ends at its
+   * deadline.
+   */
+  #cancel(id: number): void {
+    const pending = this.#pending.get(id)
+    if (pending !== undefined) this.#send(pending.call.to, MessageType.cancel, id, EMPTY_BODY)
+  }
+
+  #finish(id: number, result: CoordinatorCallResult): void {
+    this.#pending.get(id)?.resolve(result)
+    this.#pending.delete(id)
+  }
+
+  #scheduleSweep(): void {
+    if (this.#isSweeping || this.#pending.size === 0) return
+    this.#isSweeping = true
+    this.#after(SWEEP_INTERVAL_MS, () => {
+      this.#isSweeping = false
+      const nowMs = this.#clock.monotonic()
+      for (const [id, { call }] of this.#pending) {
+        if (nowMs < call.deadlineMs && call.isTargetCurrent()) continue
+        this.#cancel(id)
+        this.#finish(id, 'lost')
+      }
+      this.#scheduleSweep()
+    })
+  }
+
+  #after(ms: number, run: () => void): void {
+    this.#clock.wakeAt(this.#clock.monotonic() + ms, run)
+  }
+
+  #send(to: number, type: number, id: number, body: Uint8Array): boolean {
+    const header = new Uint8Array(HEADER_BYTES)
+    header[0] = type
+    new DataView(header.buffer).setUint32(1, id, true)
+    return this.#peers.send(to, 'bulk', 'subscriber', [header, body])
+  }
+}
+
+function cancelServedCall(served: ServedCall | undefined): void {
+  if (served === undefined) return
+  served.isCancelled = true
+  served.endWait()
+}

@@ -1,0 +1,78 @@
+// Maps each kind of refusal for delayed records and recurring schedules to an API error.
+
+import type { CronScheduleRefusal, ScheduleServiceRefusal } from '../../../core/services/schedules/index.ts'
+import type { ProduceRefusal } from '../../../core/data/contracts/index.ts'
+import { Problem } from '../problems/problem.ts'
+import { refusalToProblem } from '../refusal.ts'
+
+/** Converts a schedule refusal to an API error. `topic` is the topic name from the request. */
+export function scheduleRefusalToProblem(
+  refusal: ScheduleServiceRefusal | CronScheduleRefusal | ProduceRefusal,
+  topic: string,
+): Problem {
+  switch (refusal.kind) {
+    case 'unknown-scheduled':
+      return new Problem('unknown-scheduled', `Topic "${topic}" has no scheduled record with this id`, { topic })
+    case 'scheduled-ended': {
+      const { id, ended } = refusal
+      const named = id === null ? null : { id }
+      if (ended?.isCancelled === true) {
+        return new Problem(
+          'already-cancelled',
+          'The scheduled record was already cancelled. Its id becomes available for reuse within one day.',
+          {
+            topic,
+            ...named,
+          },
+        )
+      }
+      const deliveredAt =
+        ended === null || ended.offset === null ? null : { partition: ended.partition, offset: ended.offset }
+      return new Problem('already-delivered', 'The scheduled record has already been delivered or is being delivered', {
+        topic,
+        ...named,
+        ...deliveredAt,
+      })
+    }
+    case 'too-many-scheduled': {
+      const { scheduledMax, isDebounced } = refusal
+      const records = isDebounced === true ? 'debounced' : 'scheduled'
+      return new Problem(
+        'limit-reached',
+        `The limit of ${scheduledMax} ${records} records has been reached. Cancel some, or wait until they are ` +
+          'delivered.',
+        { scheduledMax },
+      )
+    }
+    case 'unknown-cron': {
+      const { name } = refusal
+      return new Problem('unknown-schedule', `Schedule "${name}" does not exist`, { name })
+    }
+    case 'too-many-crons': {
+      const { cronsMax } = refusal
+      return new Problem(
+        'limit-reached',
+        `The limit of ${cronsMax} schedules has been reached. Delete unused schedules.`,
+        { cronsMax },
+      )
+    }
+    case 'cron-without-topic':
+      return refusalToProblem({ kind: 'unknown-topic', topic: refusal.topic, recentlyDeleted: false })
+    case 'too-many-at-once': {
+      const { recordsMax, bytesMax } = refusal
+      const detail =
+        `One request can schedule at most ${recordsMax} records with a total of ${bytesMax} bytes. Split the ` +
+        'request.'
+      return new Problem('limit-reached', detail, { recordsMax, bytesMax })
+    }
+    case 'schedules-need-upgrade': {
+      const { featureLevel, needed } = refusal
+      const detail =
+        `Delayed records and schedules require feature level ${needed}, but the cluster is at level ` +
+        `${featureLevel}. Run \`naru cluster upgrade\`.`
+      return new Problem('unsupported', detail, { featureLevel, needed })
+    }
+    default:
+      return refusalToProblem(refusal)
+  }
+}

@@ -1,0 +1,101 @@
+import { expect, test } from 'bun:test'
+import { fc } from '../../fast-check.ts'
+import { BodyMemoryBudget } from '../../../src/edge/operations/intake/body-memory-budget.ts'
+import { DeadlineList } from '../../../src/edge/operations/intake/deadlines.ts'
+
+test('request bodies wait for memory in FIFO order and are rejected as busy after a timeout', async () => {
+  const room = new BodyMemoryBudget(new DeadlineList(), 100)
+  const [first, second, third, fourth] = [room.reserve(), room.reserve(), room.reserve(), room.reserve()]
+  expect(first.acquire(60)).toBe(true)
+  const order: string[] = []
+  const large = second.acquire(50) as Promise<boolean>
+  const small = third.acquire(10) as Promise<boolean>
+  void large.then(() => order.push('large'))
+  void small.then(() => order.push('small'))
+  await Bun.sleep(1)
+  expect(order).toEqual([])
+  first.end()
+  expect(await Promise.all([large, small])).toEqual([true, true])
+  expect(order).toEqual(['large', 'small'])
+  expect(await fourth.acquire(41)).toBe(false)
+  expect(room.refusal()).toMatchObject({ code: 'busy', status: 503, outcome: 'none' })
+  second.end()
+  expect(fourth.acquire(41)).toBe(true)
+})
+
+test('a body larger than the entire memory budget is admitted, and other bodies wait until it ends', async () => {
+  const room = new BodyMemoryBudget(new DeadlineList(), 100)
+  const [huge, other] = [room.reserve(), room.reserve()]
+  expect(huge.acquire(500)).toBe(true)
+  expect(room.isFull).toBe(true)
+  const waiting = other.acquire(10) as Promise<boolean>
+  huge.end()
+  expect(await waiting).toBe(true)
+})
+
+test('small bodies are admitted while large bodies use up their share of the memory budget', () => {
+  const room = new BodyMemoryBudget(new DeadlineList(), 64 << 20)
+  for (let i = 0; i < 64; i++) void room.reserve().acquire(1 << 20)
+  const small = Array.from({ length: 100 }, () => room.reserve())
+  for (const share of small) expect(share.acquire(60_000)).toBe(true)
+  // A body that grows moves to the budget for large bodies and releases its share of the small one.
+  expect(small[0].acquire(60_000)).toBeInstanceOf(Promise)
+  expect(room.reserve().acquire(60_000)).toBe(true)
+})
+
+test('if memory is low, one partly read request body may wait, with priority over new requests, and other partly read bodies are rejected', async () => {
+  const room = new BodyMemoryBudget(new DeadlineList(), 1 << 20)
+  const large = room.budgets[1].limit
+  const [first, second, third, newcomer] = Array.from({ length: 4 }, () => room.reserve())
+  for (const share of [first, second, third]) expect(share.acquire(large / 3)).toBe(true)
+  const waiting = newcomer.acquire(large / 3) as Promise<boolean>
+  const growing = first.acquire(1) as Promise<boolean>
+  expect(second.acquire(1)).toBe(false)
+  second.end()
+  expect(await growing).toBe(true)
+  expect(first.acquire(large / 3 - 1)).toBe(true)
+  expect(third.acquire(1)).toBeInstanceOf(Promise)
+  first.end()
+  expect(await waiting).toBe(true)
+})
+
+const sum = (counts: readonly number[]): number => counts.reduce((a, b) => a + b, 0)
+
+test('random reservations exceed the memory budget only for a single oversized body and never leak memory', async () => {
+  const step = fc.record({ share: fc.nat(9), bytes: fc.integer({ min: 1, max: 60 }), ends: fc.boolean() })
+  await fc.assert(
+    fc.asyncProperty(fc.array(step, { maxLength: 60 }), async (steps) => {
+      const room = new BodyMemoryBudget(new DeadlineList(), 100)
+      const shares = Array.from({ length: 10 }, () => room.reserve())
+      const held = shares.map(() => 0)
+      const waiting: Promise<void>[] = []
+      for (const { share, bytes, ends } of steps) {
+        if (ends) {
+          held[share] = 0
+          shares[share].end()
+        } else {
+          const entered = shares[share].acquire(bytes)
+          const take = (): void => void (held[share] += bytes)
+          if (entered === true) take()
+          if (typeof entered !== 'boolean') waiting.push(entered.then((isIn) => (isIn ? take() : undefined)))
+        }
+        await Promise.resolve()
+        await Promise.resolve()
+        await Promise.resolve()
+        // Small bodies have a separate budget, which is available even while an oversized body is admitted.
+        const small = held.filter((bytes) => bytes <= room.smallBytesMax)
+        const large = held.filter((bytes) => bytes > room.smallBytesMax)
+        expect(sum(small)).toBeLessThanOrEqual(room.budgets[0].limit)
+        if (sum(large) > room.budgets[1].limit) expect(large).toHaveLength(1)
+      }
+      // Release all shares repeatedly, until every waiter has been admitted.
+      for (let round = 0; round <= steps.length; round++) {
+        for (const share of shares) share.end()
+        await Promise.resolve()
+      }
+      await Promise.all(waiting)
+      for (const share of shares) share.end()
+      expect(room.reserve().acquire(100)).toBe(true)
+    }),
+  )
+})
