@@ -64,7 +64,6 @@ bun_package() {
   esac
   # musl's ldd exits with 1, which would fail a pipeline.
   if [ $os = linux ] && [[ $(ldd --version 2>&1) == *musl* ]]; then suffix=-musl; fi
-  if [ $os-$cpu = linux-x64 ] && ! grep -qw avx2 /proc/cpuinfo; then suffix=$suffix-baseline; fi
   echo "@oven/bun-$os-$cpu$suffix"
 }
 

@@ -2,14 +2,12 @@
 // repository's history.
 
 import { $ } from 'bun'
-import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
+import { existsSync, mkdirSync, renameSync, rmSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import manifest from '../../package.json'
 import type { BrokerProcess } from './broker-process.ts'
 
 const REPOSITORY = join(import.meta.dir, '../..')
-/** The build script, which has the same path in earlier commits. */
-const BUILD_SCRIPT = 'scripts/build.ts'
 
 /**
  * Returns the path of the executable for `commit`, which is built once and cached under `.tools`. Fails if the git
@@ -23,8 +21,9 @@ export async function releasedBinary(commit: string): Promise<string> {
   mkdirSync(sources, { recursive: true })
   try {
     await $`git -C ${REPOSITORY} archive ${commit} | tar -x -C ${sources}`.quiet()
-    await $`bun install --frozen-lockfile --silent`.cwd(sources).quiet()
-    await $`bun ${BUILD_SCRIPT}`.cwd(sources).quiet()
+    // The release's own script builds it with the version of Bun that it pins. All releases share that installation.
+    symlinkSync(join(REPOSITORY, '.tools'), join(sources, '.tools'))
+    await $`./scripts/build`.cwd(sources).quiet()
     renameSync(join(sources, 'dist/naru'), binary)
   } finally {
     rmSync(sources, { recursive: true, force: true })
@@ -37,7 +36,7 @@ export async function buildBinaryWithVersion(version: string, folder: string): P
   await Bun.write(join(folder, 'package.json'), JSON.stringify({ ...manifest, version }))
   await $`cp -R docs src scripts openapi tsconfig.json ${folder}`.cwd(REPOSITORY)
   await $`ln -s ${join(REPOSITORY, 'node_modules')} ${folder}`
-  await $`bun ${BUILD_SCRIPT}`.cwd(folder).quiet()
+  await $`bun scripts/build.ts`.cwd(folder).quiet()
   return join(folder, 'dist/naru')
 }
 
