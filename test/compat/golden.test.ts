@@ -24,6 +24,7 @@ import {
   expectLevel8ShortLivedState,
   expectLevel8WorkContinues,
 } from './golden/level-8-contents.ts'
+import { expectKafkaProducerState, expectLevel9Contents, expectLevel9WorkContinues } from './golden/level-9-contents.ts'
 
 const HOUR_MS = 3_600_000
 /** An age at which tickets and idempotency keys have not expired. */
@@ -76,6 +77,11 @@ async function openAndCheck(release: Release, { size, end, ageMs, isRestored = f
       await Promise.all(brokers.map(expectLevel8Contents))
       if (isRecent) await expectLevel8ShortLivedState(brokers.at(-1)!)
       await expectLevel8WorkContinues(brokers.at(-1)!)
+    }
+    if (manifest.level9 !== undefined) {
+      await Promise.all(brokers.map(expectLevel9Contents))
+      await expectLevel9WorkContinues(brokers.at(-1)!)
+      if (isRecent && !isRestored) await expectKafkaProducerState(brokers, manifest.level9)
     }
   } finally {
     await Promise.all(brokers.map((broker) => broker.kill()))

@@ -16,6 +16,7 @@ export const RELEASES: readonly Release[] = [
   { version: '0.2.0', commit: '9235546e', featureLevel: 6 },
   { version: '0.3.0', commit: '9edb2536', featureLevel: 7 },
   { version: '0.4.0', commit: '1d69dcf8', featureLevel: 8 },
+  { version: '0.5.0', commit: 'd59f4b23', featureLevel: 9 },
 ]
 
 /** The release that predates feature levels, replication and queues. */

@@ -26,6 +26,11 @@ export function spawnBrokers(
     const flags = ['--port', String(port), '--archive', `file://${join(folder, 'archive')}`]
     if (ports.length > 1) flags.push('--node-id', String(index + 1), '--cluster-secret-file', join(folder, 'secret'))
     if (index > 0) flags.push('--join', `127.0.0.1:${ports[0]}`)
-    return BrokerProcess.spawn({ data: join(folder, `data-${index + 1}`), flags, environment })
+    // Releases without a Kafka listener would reject the flag.
+    return BrokerProcess.spawn({
+      data: join(folder, `data-${index + 1}`),
+      flags,
+      environment: { NARU_KAFKA_PORT: '0', ...environment },
+    })
   })
 }

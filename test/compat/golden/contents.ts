@@ -8,6 +8,7 @@ import { type BrokerProcess, pollUntilTrue } from '../../support/broker-process.
 import { expectLevel6Contents, type Level6Manifest, writeLevel6Contents } from './level-6-contents.ts'
 import { writeLevel7Contents } from './level-7-contents.ts'
 import { writeLevel8Contents } from './level-8-contents.ts'
+import { type Level9Manifest, writeLevel9Contents } from './level-9-contents.ts'
 import { expectEventually, readValues, type Records, WITHIN_MS } from './reading.ts'
 
 /** Values that the broker chose while the contents were written. */
@@ -16,11 +17,13 @@ export interface Manifest {
   revokedKey: string
   /** Absent if the release does not support feature level 6. */
   level6?: Level6Manifest | undefined
+  level9?: Level9Manifest | undefined
 }
 
 const ARCHIVED_RECORDS = 500
 
-export async function writeContents(broker: BrokerProcess, featureLevel: number): Promise<Manifest> {
+export async function writeContents(brokers: BrokerProcess[], featureLevel: number): Promise<Manifest> {
+  const [broker] = brokers
   const produce = (topic: string, values: unknown[], query = '') =>
     broker.call(
       'POST',
@@ -65,6 +68,7 @@ export async function writeContents(broker: BrokerProcess, featureLevel: number)
   const level6 = featureLevel >= 6 ? await writeLevel6Contents(broker) : undefined
   if (featureLevel >= 7) await writeLevel7Contents(broker)
   if (featureLevel >= 8) await writeLevel8Contents(broker)
+  const level9 = featureLevel >= 9 ? await writeLevel9Contents(brokers) : undefined
 
   const { cursor } = await broker.call<{ cursor: string }>('GET', '/v1/topics/orders/records?limit=1')
   for (const end of ['commit', 'abort', 'open']) {
@@ -82,7 +86,7 @@ export async function writeContents(broker: BrokerProcess, featureLevel: number)
   await produce('ledger', ['behind the open transaction'])
   await broker.call('POST', `${queue}/receive?limit=1&lease=10s`)
   await produce('delayed', ['overdue'], '?delay=10s')
-  return { key: key.key, revokedKey: revoked.key, level6 }
+  return { key: key.key, revokedKey: revoked.key, level6, level9 }
 }
 
 /**

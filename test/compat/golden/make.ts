@@ -34,10 +34,7 @@ for (const [size, end] of SHAPES) {
       const { voters } = await brokers[0].call<{ voters: number[] }>('GET', '/v1/cluster')
       return voters.length === brokers.length
     })
-    await Bun.write(
-      join(folder, 'manifest.json'),
-      JSON.stringify(await writeContents(brokers[0], release.featureLevel)),
-    )
+    await Bun.write(join(folder, 'manifest.json'), JSON.stringify(await writeContents(brokers, release.featureLevel)))
     if (release.featureLevel >= 6 && size === 'one' && end === 'stopped')
       await $`${binary} backup create ${join(folder, 'backup')} --server ${brokers[0].url}`.quiet()
     await Promise.all(brokers.map((broker) => (end === 'stopped' ? broker.stop() : broker.kill())))

@@ -243,6 +243,11 @@ function* controlCases(): Iterable<Case> {
   }
   const receive = { method: 'POST', path: `${QUEUE}/receive?limit=2` }
   yield { name: 'queue', steps: [SEED, json('PUT', QUEUE, {}), receive, receive, receive] }
+  const cancel = json('POST', `${QUEUE}/cancel`, { partition: 0, offset: 0 })
+  const order = json('POST', `${QUEUE}/order`, { order: 'key' })
+  yield { name: 'cancel and reorder', steps: [SEED, json('PUT', QUEUE, {}), cancel, cancel, order] }
+  for (const config of [{ keep: 'both' }, { keep: 'unfinished' }, { compactionLagMs: 1_000 }, { kafkaProducers: 'on' }])
+    yield { name: `configure ${JSON.stringify(config)}`, steps: [json('PATCH', TOPIC, { config })] }
   const poll = { method: 'POST', path: `${MEMBER}/poll?limit=2` }
   const offsets = [{ topic: 'TOPIC', partition: 0, nextOffset: 2 }]
   const commit = (body: object): HttpStep => json('PUT', '/v1/groups/TOPIC/offsets', { ...body, offsets })
