@@ -51,7 +51,7 @@ export function readCompilerSeconds(pid: number): [thread: string, seconds: numb
   return readdirSync(`/proc/${pid}/task`).flatMap((thread): [string, number][] => {
     try {
       const stat = readFileSync(`/proc/${pid}/task/${thread}/stat`, 'utf8')
-      return /\((C\d Compiler|JITWorker)/.test(stat) ? [[thread, parseCpuSeconds(stat)]] : []
+      return /\((C\d Compiler|JITWorker|HelperThread)/.test(stat) ? [[thread, parseCpuSeconds(stat)]] : []
     } catch {
       // The thread has ended.
       return []

@@ -1,6 +1,6 @@
-// Valid HTTP/1.1 requests that Bun's parser mishandles before the broker sees them. The manual lists them under its
-// limits. Each test asserts the correct behaviour and is expected to fail. If one passes, a newer Bun has fixed the
-// problem, and both the test and the manual's entry can be removed.
+// Unusual but valid HTTP/1.1 requests, which Bun parses before the broker sees them. Each test asserts the correct
+// behaviour. The manual lists those that are expected to fail under its limits. If one of them passes, a newer Bun has
+// fixed the problem, and the manual's entry can be removed.
 
 import { connect } from 'node:net'
 import { expect, test } from 'bun:test'
@@ -24,16 +24,17 @@ forEachTarget(
       return statusesOf(received)
     }
 
-    test.failing('accepts a chunked body that ends with trailers', async () => {
+    test('accepts a chunked body that ends with trailers', async () => {
       const bytes = post(uniqueTopicName(), 'Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\nX-Trailer: y\r\n\r\n')
       expect(await answersTo(bytes, 1)).toEqual(['200'])
     })
 
     test.failing('ignores an empty line after a request body', async () => {
-      expect(await answersTo(post(uniqueTopicName(), 'Content-Length: 3\r\n\r\nabc\r\n'), 1)).toEqual(['200'])
+      const one = post(uniqueTopicName(), 'Content-Length: 3\r\n\r\nabc')
+      expect(await answersTo(`${one}\r\n${one}`, 2)).toEqual(['200', '200'])
     })
 
-    test.failing('responds to pipelined POST requests in order', async () => {
+    test('responds to pipelined POST requests in order', async () => {
       const topic = uniqueTopicName()
       const one = post(topic, 'Content-Length: 3\r\n\r\nabc')
       expect(await answersTo(one + one, 2)).toEqual(['200', '200'])

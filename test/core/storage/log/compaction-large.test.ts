@@ -31,7 +31,8 @@ test.each(['gzip', 'zstd'] as const)(
       throw new Error(why)
     })
     const world = { disk, codec: bunCodec, clock: systemClock, events, commits }
-    const config = { ...TEST_LOG_CONFIG, segmentBytes: 400_000, cleanup: 'compact', deleteRetentionMs: 1_000 } as const
+    // The active segment is not compacted, so it must hold few batches however well the codec compresses them.
+    const config = { ...TEST_LOG_CONFIG, segmentBytes: 150_000, cleanup: 'compact', deleteRetentionMs: 1_000 } as const
     const log = await Log.open('log', config, world, { onDurable: () => {}, onRefused: () => {} })
     try {
       const latest = new Map<string, string>()
