@@ -3,12 +3,12 @@
 
 import { Glob } from 'bun'
 import { Command, Option } from 'commander'
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { availableParallelism, tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, relative } from 'node:path'
 import { isAvailable, MISSING_REQUIREMENT_PREFIX } from '../../test/support/host.ts'
 import { TEST_TIMEOUT_MS } from '../../test/support/test-timeout.ts'
-import { DEFAULT_TIER_FILE_MS_MAX, isInTier, needsExecutable, type Part, PARTS, type Tier } from './test-tiers.ts'
+import { isInTier, needsExecutable, type Part, PARTS, selectByPath, type Tier } from './test-tiers.ts'
 
 const ROOT = join(import.meta.dir, '../..')
 const BINARY = join(ROOT, 'dist/naru')
@@ -42,9 +42,12 @@ interface Outcome {
   failed: number
 }
 
-const options = new Command('scripts/test')
-  .description('Runs the static checks, the unit tests, and the fast simulations and tests of the executable.')
-  .addOption(new Option('--quick', 'run only the static checks and the unit tests').conflicts('full'))
+const program = new Command('scripts/test')
+  .description(
+    'Checks the types, and runs the fast unit tests and the smoke tests of the simulations and the executable.',
+  )
+  .argument('[paths...]', 'run every test of these modules, test folders or test files instead')
+  .addOption(new Option('--quick', 'run only the type checks and the fast unit tests').conflicts('full'))
   .option('--full', 'run every test, as CI does')
   .addOption(new Option('--part <names...>', 'run only these parts of the tier').choices(PARTS))
   .option('--list', 'list the steps and test files instead of running them')
@@ -54,16 +57,22 @@ const options = new Command('scripts/test')
       .conflicts(['quick', 'part', 'list']),
   )
   .parse()
-  .opts<{ quick?: true; full?: true; part?: Part[]; list?: true; updateTimings?: true }>()
+const options = program.opts<{ quick?: true; full?: true; part?: Part[]; list?: true; updateTimings?: true }>()
 const tier: Tier = options.full ? 'full' : options.quick ? 'quick' : 'default'
+
+const hasPaths = program.args.length > 0
+if (hasPaths && tier !== 'default') program.error('error: pass either paths or a tier')
 
 const tool = (name: string) => join(ROOT, 'node_modules/.bin', name)
 const script = (name: string, ...args: string[]) => ['bun', join(ROOT, 'scripts', name), ...args]
 
-const STATIC: readonly Step[] = [
+const TYPES: readonly Step[] = [
   { name: 'types', command: ['bun', 'check', '--no-script', '-p', 'src'] },
   { name: 'types of the core, without platform APIs', command: ['bun', 'check', '--no-script', '-p', 'src/core'] },
   { name: 'types of the browser pages', command: ['bun', 'check', '--no-script', '-p', PAGE_FOLDER] },
+]
+const STATIC: readonly Step[] = [
+  ...TYPES,
   { name: 'lint', command: [tool('oxlint'), '--type-aware'] },
   { name: 'format', command: [join(ROOT, 'scripts/format'), '--check'] },
   { name: 'layers', command: script('checks/layers.ts') },
@@ -89,7 +98,9 @@ const RECORDED_MS = (JSON.parse(readFileSync(TIMINGS, 'utf8')) as { files: Parti
 const ALL_FILES = [...new Glob('test/**/*.test.ts').scanSync(ROOT)]
   .filter((file) => !file.startsWith('test/nightly/'))
   .sort()
-const FILES = ALL_FILES.filter((file) => isInTier(tier, file, RECORDED_MS[file]))
+const FILES = hasPaths
+  ? [...new Set(program.args.flatMap(findTestsOf))]
+  : ALL_FILES.filter((file) => isInTier(tier, file, RECORDED_MS[file]))
 const EXECUTABLE_FILES = FILES.filter(needsExecutable)
 const TEST = ['bun', 'test', '--only-failures', `--timeout=${TEST_TIMEOUT_MS}`, `--timings=${TIMINGS}`]
 /** The duration of each test file that has run, in milliseconds. */
@@ -98,10 +109,11 @@ const fileDurations = new Map<string, number>()
 const skips: { reason: string; source: string }[] = []
 
 const UNIT_FILES = FILES.filter((file) => !needsExecutable(file))
-const usesVirtualHost = (file: string): boolean => /^test\/(core|sim)\//.test(file)
+const usesVirtualHost = (file: string): boolean =>
+  /^test\/(core|sim|edge\/(wire|frontends\/(kafka|subscriptions)))\//.test(file)
 /** These files leave no timers or sockets behind, so they share modules instead of compiling the broker once each. */
 const CORE_TESTS: Step = {
-  name: tier === 'quick' ? 'unit tests of the core' : 'unit tests of the core, and simulations',
+  name: tier === 'quick' ? 'unit tests without a host' : 'unit tests without a host, and simulations',
   command: [...TEST, `--parallel=${BUSY_LANES}`, '--no-isolate'],
   files: UNIT_FILES.filter(usesVirtualHost),
   // The lanes leave no core for the helper threads of the compiler and the garbage collector.
@@ -123,7 +135,7 @@ const BUILDS: readonly Step[] = [
     ? [{ name: 'earlier releases and the S3 server', command: script('checks/prepare-tests.ts') }]
     : []),
   { name: 'build', command: script('build.ts') },
-  { name: 'client build', command: script('build.ts', '--client') },
+  ...(tier === 'full' || hasPaths ? [{ name: 'client build', command: script('build.ts', '--client') }] : []),
 ]
 /** Sends a fixed set of requests. `scripts/nightly` runs it for longer. */
 const PROPERTIES: Step = {
@@ -172,6 +184,13 @@ const OTHER_TESTS: Step = {
   files: REMAINING_FILES.filter((file) => !dependsOnHeartbeats(file)),
   env: EXECUTABLE_ENV,
   isLowPriority: true,
+}
+
+function findTestsOf(path: string): string[] {
+  if (!existsSync(path)) program.error(`error: ${path} does not exist. Give a path from the root of the repository`)
+  const files = selectByPath(ALL_FILES, relative(ROOT, path))
+  if (files.length === 0) program.error(`error: ${path} has no tests that this command runs`)
+  return files
 }
 
 function isContractTest(file: string): boolean {
@@ -308,19 +327,18 @@ function printOmissions(): void {
   const folders = [...Map.groupBy(omitted, (file) => file.split('/')[1])].map(
     ([folder, { length }]) => `${length} in test/${folder}`,
   )
-  const reason =
-    tier === 'quick'
-      ? 'are simulations or need the executable'
-      : `take more than ${DEFAULT_TIER_FILE_MS_MAX / 1000} s each according to test/timings.json`
-  console.log(`skip  ${omitted.length} of ${ALL_FILES.length} test files, which ${reason}: ${folders.join(', ')}`)
-  for (const { name } of [PROPERTIES, GENERATED]) console.log(`skip  ${name}: installs Python packages`)
+  console.log(`skip  ${omitted.length} of ${ALL_FILES.length} test files: ${folders.join(', ')}`)
+  console.log(
+    'skip  the linters, the search for unused code, and the checks of generated files and of the OpenAPI document',
+  )
   console.log('      ./scripts/test --full runs these too')
 }
 
 const openApiSteps = tier === 'full' ? select('openapi', PROPERTIES, GENERATED) : []
 const contractSteps = select('other', CONTRACT_TESTS)
 const remainingSteps = [...select('cluster', CLUSTER_TESTS), ...select('other', OTHER_TESTS)]
-const outcomes = await runAll(select('static', ...STATIC))
+const staticSteps = hasPaths ? [] : select('static', ...(tier === 'full' ? STATIC : TYPES))
+const outcomes = await runAll(staticSteps)
 outcomes.push(...(await runAll(select('unit', CORE_TESTS, OTHER_UNIT_TESTS))))
 if (openApiSteps.length + contractSteps.length + remainingSteps.length > 0) {
   const built = await runAll(BUILDS)
@@ -338,7 +356,7 @@ if (outcomes.length === 0) {
   console.error(`the ${tier} tier has no steps in the selected parts: pass --full`)
   process.exit(1)
 }
-if (tier !== 'full') printOmissions()
+if (tier !== 'full' && !hasPaths) printOmissions()
 if (options.updateTimings) {
   await Bun.write(TIMINGS, `${JSON.stringify({ version: 1, files: Object.fromEntries(fileDurations) }, null, 2)}\n`)
 }
