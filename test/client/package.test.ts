@@ -11,6 +11,7 @@ import { testRequiring } from '../support/requirements.ts'
 import { runShellScript } from '../support/shell.ts'
 import { ensureClientBuilt } from './built-client.ts'
 import { CLIENT_RUNTIMES } from './runtimes.ts'
+import { repetitions } from '../support/repetitions.ts'
 
 const ROOT = join(import.meta.dir, '../..')
 const project = createScratchFolder('package')
@@ -155,7 +156,7 @@ const MODULE_RESOLUTIONS = {
   node10: { module: 'esnext', moduleResolution: 'node10', ignoreDeprecations: '6.0' },
 }
 
-test.each(Object.keys(MODULE_RESOLUTIONS) as (keyof typeof MODULE_RESOLUTIONS)[])(
+test.each(repetitions(Object.keys(MODULE_RESOLUTIONS) as (keyof typeof MODULE_RESOLUTIONS)[]))(
   'the package types accept valid code and reject invalid code with module resolution %s',
   async (resolution) => {
     writeFileSync(

@@ -25,6 +25,7 @@ import {
   expectLevel8WorkContinues,
 } from './golden/level-8-contents.ts'
 import { expectKafkaProducerState, expectLevel9Contents, expectLevel9WorkContinues } from './golden/level-9-contents.ts'
+import { repetitions } from '../support/repetitions.ts'
 
 const HOUR_MS = 3_600_000
 /** An age at which tickets and idempotency keys have not expired. */
@@ -91,8 +92,11 @@ async function openAndCheck(release: Release, { size, end, ageMs, isRestored = f
 
 describe.each(LATER_RELEASES)('release $version', (release) => {
   const sizes = CLUSTER_RELEASES.includes(release) ? ['one', 'three'] : ['one']
+  // Opening the folder of a killed broker includes its recovery, so an earlier release's other shapes are repetitions.
+  const shapes = SHAPES.filter(([size]) => sizes.includes(size)).toReversed()
+  const isLatest = release === LATER_RELEASES.at(-1)
   // These tests run concurrently, because each one mostly waits for the open transaction to time out.
-  test.concurrent.each(SHAPES.filter(([size]) => sizes.includes(size)))(
+  test.concurrent.each(repetitions(shapes, isLatest ? shapes.length : 1))(
     'opens the data folders with all contents intact (brokers: %s, shutdown: %s)',
     (size, end) => openAndCheck(release, { size, end, ageMs: RECENT_MS }),
   )
@@ -103,7 +107,7 @@ describe.each(LATER_RELEASES)('release $version', (release) => {
     )
   }
 
-  testRequiring('faketime').each(sizes)(
+  testRequiring('faketime').each(repetitions(sizes, isLatest ? 1 : 0))(
     'opens the data folders two years after they were written (brokers: %s)',
     (size) => openAndCheck(release, { size, end: 'killed', ageMs: TWO_YEARS_MS }),
   )

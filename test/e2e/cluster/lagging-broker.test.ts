@@ -6,6 +6,7 @@ import { generateRequests, OPERATIONS } from '../../conformance/admin/request-va
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ChaosCluster } from '../chaos/chaos-cluster.ts'
 import { HEALTHY_LINK } from '../chaos/network-proxy.ts'
+import { repetitions } from '../../support/repetitions.ts'
 
 const LAG_MS = 400
 const PARTITIONS = 4
@@ -151,7 +152,11 @@ const TRANSPORTS = {
     ),
 }
 
-const CASES = Object.keys(TRANSPORTS).flatMap((transport) => Object.keys(CHANGES).map((change) => [transport, change]))
+const CASES = Object.keys(TRANSPORTS).flatMap((transport, i) => {
+  // Each transport starts with another change, so that every transport and every change runs without the repetitions.
+  const changes = Object.keys(CHANGES)
+  return repetitions([...changes.slice(i), ...changes.slice(0, i)]).map((change) => [transport, change])
+})
 
 test.each(CASES)('no request over %s misses a topic that was just %s', async (transport, change) => {
   const errors = new Set()

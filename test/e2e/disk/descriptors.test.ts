@@ -12,6 +12,7 @@ import {
   pollUntilTrue,
   waitUntil,
 } from '../../support/broker-process.ts'
+import { repetitions } from '../../support/repetitions.ts'
 
 let scratch: ReturnType<typeof createScratchFolder>
 let broker: BrokerProcess | null = null
@@ -189,7 +190,7 @@ const INCOMPLETE_REQUESTS: Readonly<Record<string, string>> = {
   'the preface of HTTP/2': 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0',
 }
 
-describe.skipIf(process.platform !== 'linux').each(Object.keys(INCOMPLETE_REQUESTS))(
+describe.skipIf(process.platform !== 'linux').each(repetitions(Object.keys(INCOMPLETE_REQUESTS)))(
   'more idle connections than file descriptors, each sending %s',
   (sent) => {
     test('the broker closes idle connections and keeps serving requests even if the idle clients keep reconnecting', async () => {

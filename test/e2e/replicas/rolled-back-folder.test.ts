@@ -5,6 +5,7 @@ import { cpSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { repetitions } from '../../support/repetitions.ts'
 
 const WAIT_TIMEOUT_MS = 90_000
 
@@ -74,7 +75,7 @@ async function startAll(cluster: ClusterProcesses, ids: readonly number[]): Prom
   await Promise.all(ids.map((id) => cluster.startBroker(id)))
 }
 
-test.each(['stop', 'kill'] as const)(
+test.each(repetitions(['kill', 'stop'] as const))(
   'a broker restored from an old backup catches up and logs a warning when all brokers restart after a %s',
   (end) =>
     ClusterProcesses.run(3, async (cluster) => {

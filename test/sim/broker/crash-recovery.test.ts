@@ -8,9 +8,12 @@ import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy } from '../disk
 import { SimRandom } from '../random.ts'
 import { sampledCrashPoints, testSeeds } from '../seeds.ts'
 import { runCrashRecoverySim } from './crash-recovery.ts'
+import { repetitions } from '../../support/repetitions.ts'
 
 const SEEDS =
-  process.env.NARU_BROKER_SEEDS === undefined ? testSeeds(40) : parseSeedRange(process.env.NARU_BROKER_SEEDS)
+  process.env.NARU_BROKER_SEEDS === undefined
+    ? repetitions(testSeeds(40), 15)
+    : parseSeedRange(process.env.NARU_BROKER_SEEDS)
 const TIMEOUT_MS = 60_000 + SEEDS.length * 500
 const SHORT_RUN_OPTIONS = { lives: 3, steps: 8 }
 

@@ -3,12 +3,14 @@
 
 import { expect, test } from 'bun:test'
 import { runDisasterSim } from './disasters.ts'
+import { repetitions } from '../../support/repetitions.ts'
 
 /** Number of seeds in which an injected bug must be detected. */
 const SEARCH_SEEDS = 30
 
 test.each([
-  ['replace', 1],
+  // The smoke test runs this disaster too.
+  ...repetitions([['replace', 1]], 0),
   ['recover', 1],
   ['recover-quorum', 1],
 ] as const)(
@@ -44,18 +46,21 @@ test.each([
 /** The faults that this disaster finds depend on timing, so only some seeds detect them. */
 const INDEX_LOSS = { disasters: ['replace'], hasBackups: false, losesArchiveIndex: true }
 
-test('archived records stay readable if the index of the archive is lost while the local log still has them', () => {
-  expect(runDisasterSim(136, INDEX_LOSS).failure).toBeNull()
+test.each(
+  repetitions([
+    ['the index of the archive is lost while the local log still has them', 136],
+    ['an upload begins just as the index of the archive is lost', 164],
+  ]),
+)('archived records stay readable if %s', (_, seed) => {
+  expect(runDisasterSim(seed, INDEX_LOSS).failure).toBeNull()
 })
 
-test('archived records stay readable if an upload begins just as the index of the archive is lost', () => {
-  expect(runDisasterSim(164, INDEX_LOSS).failure).toBeNull()
-})
-
-test.each([
-  ['replicas agree after one that has compacted its log discards committed records', 191],
-  ['a queue skips no archived records while their index cannot be loaded', 210],
-])('%s', (_, seed) => {
+test.each(
+  repetitions([
+    ['replicas agree after one that has compacted its log discards committed records', 191],
+    ['a queue skips no archived records while their index cannot be loaded', 210],
+  ]),
+)('%s', (_, seed) => {
   expect(runDisasterSim(seed).failure).toBeNull()
 })
 

@@ -11,8 +11,10 @@ import type { ClusterSimulation } from './cluster.ts'
 import { FaultPairScenario } from './fault-pairs.ts'
 import { startHealthyCluster } from './healthy-cluster.ts'
 import { PROBE_TOPIC } from './lasting-cuts.ts'
+import { repetitions } from '../../support/repetitions.ts'
 
 const [FIRST, LAST = FIRST] = (process.env['NARU_PAIR_SEEDS'] ?? '1..3').split('..').map(Number)
+const SEEDS = Array.from({ length: LAST - FIRST + 1 }, (_, i) => FIRST + i)
 const TRACE = process.env['NARU_TRACE'] === '1' ? { print: console.log } : {}
 
 function findingsOf(cluster: ClusterSimulation, wanted: string) {
@@ -22,7 +24,7 @@ function findingsOf(cluster: ClusterSimulation, wanted: string) {
   return reports.flatMap((report) => Object.values(report).flat()).filter(({ code }) => code === wanted)
 }
 
-test.each(Array.from({ length: LAST - FIRST + 1 }, (_, i) => FIRST + i))(
+test.each(process.env['NARU_PAIR_SEEDS'] === undefined ? repetitions(SEEDS) : SEEDS)(
   'work resumes under the pair of seed %d',
   (seed) => {
     new FaultPairScenario(seed, TRACE).run()
@@ -80,7 +82,7 @@ test('nothing moves if all brokers are paused together, although the controller 
   expect(cluster.image!.topicNamed(PROBE_TOPIC)).toEqual(before)
 })
 
-test.each([0, 1, 2])(
+test.each(repetitions([2, 0, 1]))(
   'after a power cut, a topic with flush: os waits for all replicas, and the best log (%d) leads',
   (best) => {
     const cluster = startHealthyCluster(1, TRACE)

@@ -101,6 +101,7 @@ test('a full pool spares the latest 1,000 entries of each partition', () => {
 })
 
 test('the idempotency key table matches a plain list model for any sequence of appends', () => {
+  const hashes = Array.from({ length: 41 }, (_, key) => hashOf(key))
   const step = fc.record({
     key: fc.integer({ min: 0, max: 40 }),
     count: fc.integer({ min: 1, max: 3 }),
@@ -121,11 +122,13 @@ test('the idempotency key table matches a plain list model for any sequence of a
         list = list.filter((range) => range.at >= nowMs - EXPIRY_MS)
         offset += count
         expect(keys.count).toBe(list.length)
-        for (let k = 0; k <= 40; k++) {
-          const ranges = list.filter((range) => range.key === k).map((r) => [r.first, r.count, r.offset, r.at])
-          const held = keys.lookup(hashOf(k))
-          expect(held?.ranges.map((r) => [r.firstOrdinal, r.count, r.baseOffset, r.appendedAt]) ?? []).toEqual(ranges)
-        }
+        const expected = hashes.map((_, k) =>
+          list.filter((range) => range.key === k).map((r) => [r.first, r.count, r.offset, r.at]),
+        )
+        const held = hashes.map(
+          (hash) => keys.lookup(hash)?.ranges.map((r) => [r.firstOrdinal, r.count, r.baseOffset, r.appendedAt]) ?? [],
+        )
+        expect(JSON.stringify(held)).toBe(JSON.stringify(expected))
       }
     }),
     { numRuns: 30 },

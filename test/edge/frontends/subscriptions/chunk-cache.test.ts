@@ -12,6 +12,7 @@ import {
 import { openPushSession } from '../../../../src/edge/frontends/subscriptions/open-subscription.ts'
 import { RecordsJsonWriter } from '../../../../src/edge/wire/index.ts'
 import { PushRig } from './push-rig.ts'
+import { repetitions } from '../../../support/repetitions.ts'
 
 function measureHeap() {
   Bun.gc(true)
@@ -19,9 +20,11 @@ function measureHeap() {
 }
 
 test.each([
-  ['few partitions', 6, 10, 12_000],
-  ['many partitions', 200, 10, 3_000],
-  ['a packed cursor', 500, 10, 3_000],
+  ...repetitions([
+    ['many partitions', 200, 10, 3_000],
+    ['few partitions', 6, 10, 12_000],
+    ['a packed cursor', 500, 10, 3_000],
+  ]),
   ['a long filter', 1, 10_000, 3_000],
 ])('the cache stays near its byte limit for subscriptions with %s', (_, partitions, keyLength, chunkCount) => {
   const rig = new PushRig()
