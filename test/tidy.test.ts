@@ -267,6 +267,17 @@ describe('documents', () => {
     expect(matchesTrackedFile('og.ts')).toBe(false)
   })
 
+  test('every package, image and chart is named with the current version', () => {
+    const { version } = JSON.parse(readText('package.json'))
+    const names = [...documents, ...tracked.filter((path) => path.startsWith('scripts/deploy/'))].flatMap((path) =>
+      (readText(path).match(/(naru(-client)?[-_:]|^(appV|v)ersion: )\d+\.\d+\.\d+/gm) ?? []).map(
+        (name) => `${path}: ${name}`,
+      ),
+    )
+    expect(names.length).toBeGreaterThan(0)
+    expect(names.filter((name) => !name.endsWith(version))).toEqual([])
+  })
+
   test('every relative link resolves from the folder of its document', () => {
     const broken = documents.flatMap((path) =>
       findBrokenLinks(path, readText(path)).map((link) => `${path} links to ${link}`),
