@@ -83,6 +83,7 @@ export interface SimDiskOptions {
 export class SimDisk implements Disk {
   /** Number of disk calls so far. */
   calls = 0
+  writtenBytes = 0
   onCall: ((call: DiskCall, number: number) => void) | null = null
   /** Makes file or folder syncs succeed without effect, to verify that a test detects the data loss. */
   lies: 'none' | 'sync' | 'sync-folder' = 'none'
@@ -378,6 +379,7 @@ class SimFile implements DiskFile {
     const room = this.#disk.roomFor(growth)
     const count = bytes.length - (growth - room)
     if (count > 0) this.inode.do({ kind: 'write', position, bytes: bytes.slice(0, count) })
+    this.#disk.writtenBytes += count
     this.#disk.called('write', this.path)
     if (room < growth) throw new DiskError('no-space', `write ${this.path}: no space left on device`)
   }

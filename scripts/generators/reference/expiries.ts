@@ -25,6 +25,11 @@ export const EXPIRIES = {
     countsDowntime: false,
   },
   queueHandoverMs: { effect: 'A deleted queue stops holding its jobs.', countsDowntime: false },
+  firstQueueWaitMs: { effect: 'Records that only groups have read count as finished.', countsDowntime: true },
+  restoredQueueWaitMs: {
+    effect: 'Restored records that only groups have read count as finished.',
+    countsDowntime: true,
+  },
   attemptHistoryMsMax: { effect: 'An entry leaves the attempt history. The job stays.', countsDowntime: true },
   scheduledEndedRetentionMs: {
     effect: 'The id of a delivered or cancelled record is forgotten.',

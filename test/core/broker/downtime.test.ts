@@ -29,6 +29,12 @@ const TEST_LIMITS = {
 /** A broker that has stored something, and a check of whether it still has it. */
 type Stored = [rig: BrokerRig, isKept: () => boolean]
 
+/** Whether a new queue would get the only job after a group has read it. */
+function isKeptAfterCommit(rig: QueueRig): boolean {
+  rig.commitAsGroup(1).pass(11_000)
+  return rig.leader.finishedEnd === 0
+}
+
 const SCENARIOS: Record<keyof typeof EXPIRIES, () => Stored> = {
   retentionMs() {
     const rig = new BrokerRig().start().create('t')
@@ -114,6 +120,17 @@ const SCENARIOS: Record<keyof typeof EXPIRIES, () => Stored> = {
     )
     rig.run(rig.broker.queues.delete(JOBS_QUEUE))
     return [rig, () => rig.values('jobs').length > 0]
+  },
+  firstQueueWaitMs() {
+    const rig = new QueueRig().start().create('jobs', 1, { keep: 'unfinished' })
+    return [rig.add(1), () => isKeptAfterCommit(rig)]
+  },
+  restoredQueueWaitMs() {
+    const lost = new ArchiveRig().start().create('jobs', 1, { archive: 'copy', keep: 'unfinished' }).add(1)
+    lost.restart(2 * DAY_MS).pass(60_000)
+    const rig = new ArchiveRig(lost.archive).start().restart(3 * DAY_MS)
+    rig.run(rig.broker.archives.restore({ takeOver: true, acceptDataLoss: false }))
+    return [rig, () => isKeptAfterCommit(rig)]
   },
   attemptHistoryMsMax() {
     const rig = new QueueRig().start().create('jobs', 1, FOREVER).put()

@@ -8,6 +8,8 @@
 //   L5  At rest under `keep: unfinished`, closed segments contain no finished job.
 //   L6  Without `keep`, no queue delays retention.
 //   L7  A job that has an outcome is never leased again, and key order holds as soon as it is set.
+//
+// Each seed then runs `deletions.ts`, which checks L8 to L11.
 
 import type { InjectedBug } from '../../../src/core/foundation/base/index.ts'
 import { TOPIC_SETTINGS } from '../../../src/core/cluster/metadata/index.ts'
@@ -17,6 +19,7 @@ import { assertGuarantee } from '../broker/ledger.ts'
 import { withInjectedBug } from '../injected-bugs.ts'
 import { SimRandom } from '../random.ts'
 import { withLimits } from '../small-limits.ts'
+import { simulateDeletions } from './deletions.ts'
 
 const DAY_MS = 86_400_000
 const RETENTION_MS = TOPIC_SETTINGS.retentionMs.default
@@ -50,6 +53,7 @@ export function runLedgerSim(
   let failure: string | null = null
   try {
     withLimits({ QUEUE_RECORDS_PER_KEY_MAX: 2 }, () => withInjectedBug(options.bug, () => simulation.run()))
+    withInjectedBug(options.bug, () => simulateDeletions(seed))
   } catch (error) {
     failure = (error as Error).stack ?? String(error)
   }

@@ -13,6 +13,8 @@ import { ATTEMPT_PROTOCOL, AttemptHistory } from '../../services/attempts/index.
 import {
   CLEANUP_PROTOCOL,
   CleanupPlanner,
+  FINISHED_RECORDS_PROTOCOL,
+  FinishedRecordDeleter,
   WORK_SURVEY_PROTOCOL,
   WorkSurvey,
   createQueueTopicLookup,
@@ -210,7 +212,13 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
    */
   const createTopicOfCopies = (name: string): Promise<unknown> =>
     topicCommands.submit({ kind: 'create-topic', name, config: { cleanup: 'delete' } })
+  const finishedRecords: FinishedRecordDeleter = new FinishedRecordDeleter({
+    routes,
+    fetchPath,
+    callRemoteBroker: commands.register(FINISHED_RECORDS_PROTOCOL, (command) => finishedRecords.deleteLocally(command)),
+  })
   const queues: QueueService = new QueueService({
+    finishedRecords,
     stateBytesMax: budgets.queueStateBytesMax,
     attempts,
     keys,
@@ -289,7 +297,8 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
   })
   const cleanupPlanner: CleanupPlanner = new CleanupPlanner({
     nodeId,
-    isDiskLow: () => space.isLow,
+    space,
+    events,
     clock,
     timers,
     image,

@@ -93,6 +93,7 @@ const TOPIC_COMMANDS = {
     config: isStoredTopicConfig,
     createdAt: isCount,
     restoreId: optional(isText),
+    restoredAt: optional(isCount),
     sqs: optional(isSqsQueueMetadata),
     /** Lower bound for new epochs. All leader epochs of the lost cluster were below it. */
     epochAtLeast: integerBetween(1, EPOCH_MAX),

@@ -163,6 +163,8 @@ export const FEATURE_LEVELS = {
   jobOutcomes: 9,
   /** The order of a queue changes in place. */
   reordering: 9,
+  /** Cleanup has its own request between brokers, the archive stores the end of the finished jobs, and a topic its restore time. */
+  finishedMarks: 10,
 } as const
 
 export type Feature = keyof typeof FEATURE_LEVELS

@@ -143,6 +143,8 @@ export interface TopicImage {
   readonly begins?: readonly number[]
   /** The id of the backup from which the topic is being restored. While it is set, the topic rejects writes. */
   readonly restoreId?: string
+  /** The time at which the topic was restored from an archive. */
+  readonly restoredAt?: number
   /** Set while a resize is in progress. The topic then accepts no records. */
   readonly sealing?: TopicSealing
   /** The completed resizes, oldest first. Absent if there are none. See base/partition-sets.ts. */

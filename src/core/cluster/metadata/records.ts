@@ -68,6 +68,8 @@ const RECORD_SCHEMAS = {
     begins: optional(listOf(isCount)),
     /** The id of the backup from which the topic is being restored (level 6). `topic-restored` removes it. */
     restoreId: optional(isString),
+    /** The time at which the topic was restored from an archive, which has no queues (level 10). */
+    restoredAt: optional(isCount),
     /** Present if the topic is an SQS queue (level 7). */
     sqs: optional(isSqsQueueMetadata),
   },

@@ -35,7 +35,11 @@ export function* clusterSnapshotRecords(image: ClusterImage): Iterable<ClusterRe
 function* recordsOfTopic(topic: TopicImage, featureLevel: number): Iterable<ClusterRecord> {
   const { id, name, partitions, nextPartition, replicationFactor, config, createdAt, begins, restoreId, extra } = topic
   const created = { id, name, partitionCount: nextPartition, replicationFactor, config, createdAt }
-  const restored = { ...(begins && { begins }), ...(restoreId === undefined ? null : { restoreId }) }
+  const restored = {
+    ...(begins && { begins }),
+    ...(restoreId === undefined ? null : { restoreId }),
+    ...(topic.restoredAt !== undefined && { restoredAt: topic.restoredAt }),
+  }
   yield { kind: 'topic-created', ...created, ...restored, ...(topic.sqs && { sqs: topic.sqs }), ...extra }
   const existing = new Set(partitions.map(({ partition }) => partition))
   for (let partition = 0; partition < nextPartition; partition++) {

@@ -64,6 +64,7 @@ const isReportedStatus = objectWith({
   ),
   compactedEnd: optional(isCount),
   cleanedEnd: optional(isCount),
+  finishedEnd: optional(isCount),
   wasCutBySize: optional(isBoolean),
   bytes: isCount,
   behind: isLaggingReplicaList,

@@ -2,8 +2,11 @@
 
 import type { BorrowedBytesCallback } from '../../foundation/base/index.ts'
 import type { PartitionReadResult } from '../contracts/index.ts'
+import type { ArchiveDeletionReason } from '../../storage/partition/index.ts'
 
 export interface ArchiveTier {
+  /** The stored end of the finished jobs, and the epoch of the leader that stored it. */
+  readonly finished: { readonly offset: number; readonly epoch: number } | undefined
   /** Whether the list of archived parts has been loaded. */
   readonly isKnown: boolean
   /** The log start offset of the partition, including archived records. */
@@ -29,7 +32,9 @@ export interface ArchiveTier {
   /** Estimates the stored bytes between two offsets. */
   bytesBetween(from: number, to: number): number
   /** Raises the log start offset. Resolves to true once the change is committed. */
-  raiseStart(startOffset: number): Promise<boolean>
+  raiseStart(reason: ArchiveDeletionReason, startOffset: number): Promise<boolean>
+  /** Stores the end of the finished jobs. Resolves to false if the caller must try again. */
+  markFinished(offset: number): Promise<boolean>
   /** Called when the replica loses leadership. */
   end(): void
 }

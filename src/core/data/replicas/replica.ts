@@ -58,6 +58,8 @@ export class Replica extends ReadableReplica implements PartitionWriter {
    * requests.
    */
   onMove: (() => void) | null = null
+  /** The highest offset that `deleteFinished` was given during this leadership. */
+  #finishedEnd = 0
   readonly #context: ReplicaContext
   /**
    * The batch to which the records of produce requests are still being added, or null. It is appended before any later
@@ -170,9 +172,21 @@ export class Replica extends ReadableReplica implements PartitionWriter {
 
   override get status(): PartitionStatus {
     const { status } = this.live
-    return this.archive === null
-      ? status
-      : { ...status, startOffset: this.startOffset, localStartOffset: status.startOffset }
+    const { archive, startOffset, finishedEnd } = this
+    if (archive === null) return finishedEnd > startOffset ? { ...status, finishedEnd } : status
+    return { ...status, startOffset, localStartOffset: status.startOffset, ...(archive.isKnown && { finishedEnd }) }
+  }
+
+  /** The offset at which a new queue starts. Earlier records are deleted, or are finished jobs that are still stored. */
+  get finishedEnd(): number {
+    return Math.max(this.startOffset, this.#finishedEnd, this.#storedFinishedEnd)
+  }
+
+  get #storedFinishedEnd(): number {
+    const finished = this.archive?.finished
+    if (finished === undefined) return 0
+    // After a data loss, the records of later epochs may reuse the offsets of finished jobs.
+    return Math.min(finished.offset, this.live.endOffsetOfEpoch(finished.epoch)?.endOffset ?? this.live.endOffset)
   }
 
   protected override readBorrowedFromAnyTier(
@@ -259,7 +273,7 @@ export class Replica extends ReadableReplica implements PartitionWriter {
   }
 
   /** Exposes what the services need that delete old records. */
-  get cleanupAccess(): Pick<Partition, 'cleanupBounds' | 'hasEnded' | 'trim'> {
+  get cleanupAccess(): Pick<Partition, 'deletableEnd' | 'hasEnded' | 'cleanUp'> {
     return this.live
   }
 
@@ -416,8 +430,26 @@ export class Replica extends ReadableReplica implements PartitionWriter {
    * it.
    */
   async trim(beforeOffset: number): ReturnType<Partition['trim']> {
-    if (this.archive !== null && !(await this.archive.raiseStart(beforeOffset))) return 'uncommitted'
+    if (this.archive !== null && !(await this.archive.raiseStart('trim', beforeOffset))) return 'uncommitted'
     return this.live.trim(beforeOffset)
+  }
+
+  /**
+   * Deletes the local copies of the finished records below `end`, and leaves the archive to its own retention. Resolves
+   * to false if some must stay for now, so that the caller has to ask again.
+   */
+  async deleteFinished(end: number): Promise<boolean> {
+    if (this.hasEnded || end > this.highWatermark) return false
+    if (NARU_INJECT_BUGS && isBugInjected('trim-finished')) return (await this.trim(end)) === 'trimmed'
+    this.#finishedEnd = Math.max(this.#finishedEnd, end)
+    if (end > this.localStartOffset) await this.live.deleteFinished(end)
+    const { archive } = this
+    if (archive === null) return end <= this.localStartOffset
+    if (!archive.isKnown || this.hasEnded) return false
+    // Each leader stores the mark again, because a mark confirms no object of a later epoch.
+    const markedEnd = archive.finished?.epoch === this.leaderEpoch ? archive.finished.offset : 0
+    const isMarked = end <= Math.max(this.startOffset, markedEnd) || (await archive.markFinished(this.finishedEnd))
+    return isMarked && end <= this.localStartOffset
   }
 
   /**

@@ -117,6 +117,12 @@ type BrokerBug =
   | 'expire-without-release'
   /** Finished records stay if they follow an unfinished one. */
   | 'skip-cleaning'
+  /** Finished records are deleted by a user's trim, which also removes them from the archive. */
+  | 'trim-finished'
+  /** A consumer group releases the records of a new topic before its first queue exists. */
+  | 'release-before-queue'
+  /** Every deletion of finished records rewrites the producer state. */
+  | 'snapshot-each-cleanup'
   /** Cleanup treats the jobs of a deferred key as finished. */
   | 'release-deferred'
   /** Retention waits for the queues of a topic without `keep`. */

@@ -189,6 +189,12 @@ export const GROUP_IDLE_MS = 604_800_000
 export const GROUP_IDLE_GRACE_MS = 604_800_000
 /** How long `keep` holds the jobs that a deleted or changed queue leaves, and the old records that the first reader skips. */
 export const QUEUE_HANDOVER_MS = 3_600_000
+/** How long `keep` holds the records of a new topic for its first queue, even if consumer groups have read them. */
+export const FIRST_QUEUE_WAIT_MS = 86_400_000
+/** How long `keep` holds the records of a topic for its first queue after a restore from the archive. */
+export const RESTORED_QUEUE_WAIT_MS = 604_800_000
+/** A partition with more idempotency keys and producers than this deletes its finished jobs only when their segment closes. */
+export const DEFERRED_CLEANUP_KEYS = 10_000
 /** Unfinished work is reported once it has used this much of its topic's retention. */
 export const RETENTION_NOTICE_PERCENT = 75
 /** Number of its latest losses that a queue or group stores. */

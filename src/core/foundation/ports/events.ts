@@ -614,6 +614,11 @@ export const LOG_EVENT_CATALOGUE = {
       'topic are not affected. Set `keep` on the topic to prevent this.',
     'topic queue partition count cause from until',
   ),
+  'queue-wait-ended': warn(
+    'The disk is low, so `keep` no longer holds the records of a new or restored topic for its first queue. A queue ' +
+      'that is created later does not get the records that every consumer group has read. Free disk space.',
+    'topic partition until',
+  ),
   'push-endpoint-down': warn(
     "Several consecutive requests to a queue's push URL have failed. The broker sends only probes until the endpoint " +
       'recovers. Check the endpoint. Make sure that --push-allow allows it on every broker.',

@@ -53,12 +53,11 @@ export class ArchiveRetentionTask {
       // If the storage was emptied or belongs to another cluster, local segments must not be deleted.
       replica.markArchived(isOurs ? archive.endOffset : 0)
       if (!isOurs || this.#task.isClosed || replica.isRemoved) continue
-      const start = archive.retainedStart(
-        config,
-        (stamp) => clock.now() - replica.wallMsOf(stamp),
-        replica.cleanupAccess.cleanupBounds.archiveByAge,
-      )
-      if (start > archive.startOffset) await archive.raiseStart(start)
+      const ageMsOf = (stamp: number): number => clock.now() - replica.wallMsOf(stamp)
+      const start = archive.retainedStart(config, ageMsOf, replica.cleanupAccess.deletableEnd('archive-age'))
+      if (start <= archive.startOffset) continue
+      const isExcess = start === archive.retainedStart(config, ageMsOf, 0)
+      await archive.raiseStart(isExcess ? 'archive-size' : 'archive-age', start)
     }
   }
 

@@ -9,17 +9,19 @@
 import { type Borrowed, type BorrowedBytesCallback, isBugInjected } from '../../foundation/base/index.ts'
 import type { ArchivedLogCommand, ArchivedLogReply } from './machine/commands.ts'
 import type { ArchivedPartitionId } from './machine/names.ts'
-import type { ArchivedObjectMetadata } from './machine/records.ts'
+import type { ArchivedObjectMetadata, FinishedMark } from './machine/records.ts'
 import type { TopicConfig } from '../../cluster/metadata/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import type { PartitionReadResult, CoordinatorRefusal } from '../../data/contracts/index.ts'
 import type { ArchivedObjectReader } from './archived-object-reader.ts'
+import { type ArchiveDeletionReason, assertDeletable } from '../../storage/partition/index.ts'
 import type { ArchiveTier, Replica } from '../../data/replicas/index.ts'
 
 /** The properties of the local log that its archive depends on. */
 export interface LocalLogState {
   readonly localStartOffset: number
   readonly leaderEpoch: number
+  readonly cleanupAccess: { deletableEnd(reason: ArchiveDeletionReason): number }
   markArchived(endOffset: number): void
 }
 
@@ -44,6 +46,7 @@ export interface ArchivedLogContext {
 export interface ArchiveIndex {
   readonly startOffset: number
   readonly parts: ArchivedObjectMetadata[]
+  readonly finished?: FinishedMark | undefined
 }
 
 const LOAD_RETRY_INTERVAL_MS = 500
@@ -58,6 +61,7 @@ export function archivedLogOf({ archive }: Replica): ArchivedLog | null {
 
 export class ArchivedLog implements ArchiveTier {
   readonly name: ArchivedPartitionId
+  finished: FinishedMark | undefined
   readonly #context: ArchivedLogContext
   readonly #local: LocalLogState
   #isLoaded = false
@@ -144,9 +148,17 @@ export class ArchivedLog implements ArchiveTier {
    * Deletes the archived records below `startOffset`. Resolves to true once the deletion is committed, so that later
    * leaders see it too.
    */
-  async raiseStart(startOffset: number): Promise<boolean> {
+  async raiseStart(reason: ArchiveDeletionReason, startOffset: number): Promise<boolean> {
+    assertDeletable(reason, startOffset, this.#local.cleanupAccess.deletableEnd(reason))
     if (!(await this.known())) return false
     return startOffset <= this.#startOffset || this.#commitStartOffset(startOffset)
+  }
+
+  async markFinished(offset: number): Promise<boolean> {
+    const { leaderEpoch } = this.#local
+    const reply = await this.#context.callCoordinator({ kind: 'mark-finished', ...this.name, leaderEpoch, offset })
+    if (reply.kind === 'finished-marked') this.finished = { offset, epoch: leaderEpoch }
+    return reply.kind === 'finished-marked'
   }
 
   /**
@@ -158,7 +170,8 @@ export class ArchivedLog implements ArchiveTier {
     const { localStartOffset } = this.#local
     if (this.endOffset >= localStartOffset) return true
     const isChecked = localStartOffset <= Math.max(this.#startOffset, this.#localStartAtLoad)
-    if (isChecked || (NARU_INJECT_BUGS && isBugInjected('keep-archived-mark'))) return this.raiseStart(localStartOffset)
+    if (isChecked || (NARU_INJECT_BUGS && isBugInjected('keep-archived-mark')))
+      return this.raiseStart('archive-gap', localStartOffset)
     this.reload()
     return false
   }
@@ -323,6 +336,7 @@ export class ArchivedLog implements ArchiveTier {
       if (hasGap && (await this.#context.reindex(this.name, leaderEpoch, index)) !== 0) return false
       this.#localStartAtLoad = localStartOffset
       this.#parts = index.parts
+      this.finished = index.finished
       this.#startOffset = index.startOffset
       this.#isLoaded = true
       return true
@@ -342,6 +356,6 @@ export async function readArchiveIndex(
     const reply = await callCoordinator({ kind: 'read-archive', ...name, from })
     if (reply.kind !== 'archive-read') return null
     parts.push(...reply.parts)
-    if (!reply.isMore) return { startOffset: reply.startOffset, parts }
+    if (!reply.isMore) return { startOffset: reply.startOffset, parts, finished: reply.finished }
   }
 }

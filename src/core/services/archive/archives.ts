@@ -421,6 +421,8 @@ export class ArchiveService implements CoordinatorServiceLifecycle {
   async #callCoordinator(command: ArchivedLogCommand): Promise<ArchivedLogReply | CoordinatorRefusal> {
     const { featureLevel } = this.#options.routes.image
     if (!hasFeature(featureLevel, 'archive')) return EMPTY_ARCHIVE_REPLY
+    // Below this level, only the current leader remembers the mark.
+    if (command.kind === 'mark-finished' && !hasFeature(featureLevel, 'finishedMarks')) return EMPTY_ARCHIVE_REPLY
     if (command.kind === 'begin-upload' && !hasFeature(featureLevel, 'lossHistory')) {
       const { followsPart: _, ...older } = command
       command = older

@@ -3,7 +3,7 @@
 //   cluster      Topic metadata without secrets, written by the controller. It is also written within seconds
 //                of a new partition, because objects that it does not describe cannot be restored.
 //   groups/<n>   Committed offsets of the groups in partition n of `__groups`, written by their coordinator.
-//   starts/<n>   Start offsets that fall inside an object, written by the archive coordinator.
+//   starts/<n>   Start offsets that fall inside an object and ends of finished jobs, written by the archive coordinator.
 //   seen         The time at which the cluster was last alive, written by the controller.
 
 import { forEachTimeSliced, type TopicId } from '../../foundation/base/index.ts'

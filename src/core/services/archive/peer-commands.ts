@@ -28,6 +28,7 @@ export const ARCHIVE_PROTOCOL: PeerProtocol<ArchivedLogCommand> = {
     },
     'add-part': { ...ofPartition, leaderEpoch: isCount, part: isArchivedObjectMetadata },
     'raise-archive': { ...ofPartition, leaderEpoch: isCount, startOffset: isCount },
+    'mark-finished': { ...ofPartition, leaderEpoch: isCount, offset: isCount },
     'adopt-parts': { ...ofPartition, parts: listOf(isArchivedObjectMetadata), dead: listOf(isArchivedObjectName) },
   },
   replies: ARCHIVE_REPLY_SCHEMAS,

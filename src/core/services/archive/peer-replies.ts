@@ -4,14 +4,20 @@
 import { schema } from '../../foundation/base/index.ts'
 import type { ReplySchemasByKind } from '../coordinator/index.ts'
 import type { ArchivedLogReply } from './machine/commands.ts'
-import { isArchivedObjectMetadata } from './machine/records.ts'
+import { isArchivedObjectMetadata, isFinishedMark } from './machine/records.ts'
 
-const { isBoolean, isCount, listOf } = schema
+const { isBoolean, isCount, listOf, optional } = schema
 
 export const ARCHIVE_REPLY_SCHEMAS: ReplySchemasByKind<ArchivedLogReply> = {
-  'archive-read': { startOffset: isCount, parts: listOf(isArchivedObjectMetadata, 1_000), isMore: isBoolean },
+  'archive-read': {
+    startOffset: isCount,
+    parts: listOf(isArchivedObjectMetadata, 1_000),
+    finished: optional(isFinishedMark),
+    isMore: isBoolean,
+  },
   'upload-begun': {},
   'part-added': {},
+  'finished-marked': {},
   'archive-raised': { isMore: isBoolean },
   'stale-leader': { leaderEpoch: isCount },
   'not-next': { nextOffset: isCount },

@@ -48,7 +48,7 @@ import { readLineDelimitedObject } from './line-objects.ts'
 import type { ArchiveOwnershipChecker } from './ownership.ts'
 import { RestoreStorage } from './restore-storage.ts'
 
-const { isCount, isString } = schema
+const { isCount, isString, optional } = schema
 
 /**
  * The old cluster counts as lost if it has not updated the `seen` object in the archive for this long. A live cluster
@@ -68,7 +68,7 @@ const LINES_OBJECT = /^(groups|starts)\/\d+$/
 /** A producer id that is never assigned to a real producer. */
 const NO_PRODUCER = 0
 
-const START_SCHEMA = { topicId: isString, partition: isCount, startOffset: isCount }
+const START_SCHEMA = { topicId: isString, partition: isCount, startOffset: isCount, finishedEnd: optional(isCount) }
 const POSITION_SCHEMA = { group: isString, topicId: isString, partition: isCount, nextOffset: isCount }
 
 export interface ArchiveRestoreRequest {
@@ -344,12 +344,22 @@ export class ArchiveRestoreJob {
   async #raiseStarts(): Promise<void> {
     for await (const lines of this.#linesOf(START_OFFSETS_OBJECT_PREFIX)) {
       for (const line of lines) {
-        const start = parseStoredJson('start', line, START_SCHEMA) as ArchivedStartOffset
+        const { finishedEnd, ...start } = parseStoredJson('start', line, START_SCHEMA) as ArchivedStartOffset
         const end = this.#ends.get(archivedPartitionKey(start)) ?? 0
         if (end === 0) continue
         const startOffset = Math.min(start.startOffset, end)
         const command = { ...start, kind: 'raise-archive', leaderEpoch: 0, startOffset } as const
         await this.#retryUntil('archive-raised', () => this.#context.callCoordinator(command))
+        if (finishedEnd === undefined || !hasFeature(this.#context.image(), 'finishedMarks')) continue
+        const { topicId, partition } = start
+        const mark = {
+          kind: 'mark-finished',
+          topicId,
+          partition,
+          leaderEpoch: 0,
+          offset: Math.min(finishedEnd, end),
+        } as const
+        await this.#retryUntil('finished-marked', () => this.#context.callCoordinator(mark))
       }
     }
   }
@@ -410,7 +420,8 @@ export class ArchiveRestoreJob {
     // Make the `archive` setting explicit. The topic may have relied on the lost cluster's default, which can differ
     // from this cluster's default.
     const archived = { ...config, archive: config.archive ?? (config.cleanup === 'compact' ? 'off' : 'copy') }
-    const restored = { ...topic, partitionCount, config: archived, begins, epochAtLeast: this.#epoch }
+    const time = hasFeature(image(), 'finishedMarks') && { restoredAt: Math.floor(this.#context.clock.now()) }
+    const restored = { ...topic, ...time, partitionCount, config: archived, begins, epochAtLeast: this.#epoch }
     await this.#retryUntil('created', async () => {
       const reply = await submit({ kind: 'restore-topic', ...restored })
       // A producer may have just auto-created a topic with this name.

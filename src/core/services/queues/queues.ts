@@ -6,7 +6,7 @@
 // edge is responsible for forwarding the request.
 
 import { WeightedSemaphore, isInternalName, isValidResourceName, limits } from '../../foundation/base/index.ts'
-import { FEATURE_LEVELS, hasFeature, QUEUES_TOPIC, type Feature } from '../../cluster/metadata/index.ts'
+import { FEATURE_LEVELS, hasFeature, isArchived, QUEUES_TOPIC, type Feature } from '../../cluster/metadata/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import type { Clock, Codec, EventLogger, Random } from '../../foundation/ports/index.ts'
 import type { QueueCommand, QueueCommandKind, QueueId, QueueView } from './machine/commands.ts'
@@ -72,6 +72,7 @@ import { ResultsMonitor } from './results/results-monitor.ts'
 import { QueuePushService, type QueuePushServiceOptions } from './push/push-service.ts'
 import { createQueueTopicLookup } from './queue-topics.ts'
 import type { QueueCommandSender } from './peer-commands.ts'
+import type { FinishedRecordDeleter } from './cleanup/finished-record-deleter.ts'
 import { LateRetryDetector } from './cleanup/late-retry-detector.ts'
 import { type ExposedJob, ExposedJobFinder } from './inspection/exposed-job-finder.ts'
 
@@ -83,7 +84,8 @@ export interface QueueServiceOptions
   readonly transactions: TransactionService
   readonly schedules: ScheduleService
   readonly createTopic: (name: string) => Promise<unknown>
-  readonly fetchPath: FetchSessionDependencies & Pick<FetchService, 'trim' | 'statuses'>
+  readonly fetchPath: FetchSessionDependencies & Pick<FetchService, 'statuses'>
+  readonly finishedRecords: FinishedRecordDeleter
   readonly groups: MinRequiredOffsetProviders
   /**
    * Whether a backup is running. The queue state in the backup may refer to records that the `deleteDone` setting would
@@ -152,7 +154,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
           if ('kind' in recent) return false
           offset = Math.min(offset, recent.get(partition) ?? 0)
         }
-        return 'logStartOffset' in (await fetchPath.trim(topic.name, partition, offset)) && offset === beforeOffset
+        return (await options.finishedRecords.delete(topicId, partition, offset)) && offset === beforeOffset
       },
     })
     this.push = new QueuePushService(options)
@@ -292,6 +294,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
           isPushChanged,
           readWithOldTags,
           hasNewTags,
+          missesRecords: isNew && !put.startsLate && starts.length > 0,
           queue: await this.#describer.describe(view),
         }
       }
@@ -726,12 +729,32 @@ export class QueueService implements CoordinatorServiceLifecycle {
   ): Promise<{ partition: number; nextOffset: number }[] | QueueServiceRefusal> {
     const isEarliest = request.from.kind === 'earliest'
     if (isEarliest && !mayBeNew) return []
-    const offsets = await this.#offsetsAt(request, request.from)
-    // If the queue starts at the earliest offsets, create it even if the offset lookup fails. It uses those offsets
-    // only to avoid counting previously deleted records as lost.
-    if ('kind' in offsets) return isEarliest ? [] : offsets
+    const offsets = await (isEarliest ? this.#firstJobOffsets(request) : this.#offsetsAt(request, request.from))
+    if ('kind' in offsets) return offsets
     const starts = Array.from(offsets, ([partition, nextOffset]) => ({ partition, nextOffset }))
     return isEarliest ? starts.filter(({ nextOffset }) => nextOffset > 0) : starts
+  }
+
+  /**
+   * Returns the offsets that follow the deleted records and the finished jobs that are still stored. A failed lookup
+   * stops the creation of a queue only if the queue could otherwise run the finished jobs of an archive again.
+   */
+  async #firstJobOffsets(request: PutQueueRequest): Promise<Map<number, number> | QueueServiceRefusal> {
+    const earliest = await this.#offsetsAt(request, request.from)
+    const offsets = 'kind' in earliest ? new Map<number, number>() : earliest
+    const route = this.#routes.dataRouteOf(request.topic)
+    if (!(route instanceof TopicRoutingTable)) return offsets
+    const deletesFinished = route.config.keep === 'unfinished' || request.settings.deleteDone === true
+    const hasArchive = isArchived(route.config)
+    if (!deletesFinished && !hasArchive && offsets.values().every((offset) => offset === 0)) return offsets
+    const isRequired = deletesFinished && hasArchive && hasFeature(this.#routes.image, 'finishedMarks')
+    const statuses = await this.#fetchPath.statuses(route.topic)
+    for (const { partition } of route.topic.partitions) {
+      const finishedEnd = statuses.get(partition)?.finishedEnd
+      if (finishedEnd !== undefined) offsets.set(partition, finishedEnd)
+      else if (isRequired) return { kind: 'unreadable', refusal: { kind: 'loading' } }
+    }
+    return offsets
   }
 
   async #compactedEndsOf({ topicId }: QueueId): Promise<RecordLocation[] | undefined> {

@@ -100,6 +100,8 @@ export interface PutQueueResult {
   /** Number of ready and deferred records at the time that this request changed the tags, or 0 if it did not. */
   readonly readWithOldTags: number
   readonly hasNewTags: boolean
+  /** Whether a new queue that starts at the earliest record misses records that were deleted or finished. */
+  readonly missesRecords: boolean
   readonly queue: DescribedQueue
 }
 

@@ -127,7 +127,7 @@ export class PartitionSealer implements CoordinatorServiceLifecycle {
       readers ??= await this.#context.progress(topic)
       if (readers === null || this.#routeOf(topic.id)?.topic !== topic) return
       const finishedEnd = readers.partitions.find((one) => one.partition === partition)?.firstOffset ?? Infinity
-      await cleanupAccess.trim(Math.min(highWatermark, finishedEnd, cleanupAccess.cleanupBounds.byAge))
+      await cleanupAccess.cleanUp('resize', Math.min(highWatermark, finishedEnd, cleanupAccess.deletableEnd('resize')))
     }
   }
 

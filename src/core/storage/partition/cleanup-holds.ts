@@ -1,14 +1,10 @@
-// Decides how far each kind of automatic cleanup may go in a replica. A trim by a user overrides every hold.
-//
-//   holder           stops                              yields to
-//   archive upload   local retention, sparse cleaning   nothing
-//   backup           all local cleanup                  the end of its lease; a low disk, for retention
-//   unfinished work  retention by age, compaction       a release
+// The gate for deletion. Every deletion of committed records names its reason, and `DELETION_RULES` states which holds
+// stop it. docs/internals/storage.md also lists the paths that remove a whole replica or an uncommitted tail.
 //
 // Releases are not stored. Under `keep`, a replica without one holds everything, so a restart, a failover or an
 // unreachable coordinator can only delay cleanup.
 
-import { isBugInjected } from '../../foundation/base/index.ts'
+import { assert, isBugInjected } from '../../foundation/base/index.ts'
 import type { CleaningOptions, LogConfig } from '../log/index.ts'
 
 export interface CleanupConfig extends LogConfig {
@@ -20,7 +16,9 @@ export interface CleanupConfig extends LogConfig {
 
 /** States which records of a replica every queue and group has finished. It lapses with the leader epoch. */
 export interface CleanupRelease {
-  /** All records below this offset are finished. */
+  /** Every reader has finished or skipped the records below this offset. */
+  readonly passedEnd: number
+  /** Retention and compaction may remove the records below this offset. It is at most `passedEnd`. */
   readonly finishedEnd: number
   /** Below this offset, the records that `findUnfinished` does not select may be removed. 0 forbids sparse cleaning. */
   readonly cleanableEnd: number
@@ -50,30 +48,75 @@ export interface CleanupHolds {
   readonly isDiskLow: boolean
 }
 
-/** The offset below which each kind of cleanup may remove records. */
-export type CleanupBounds = Readonly<Record<'bySize' | 'byAge' | 'archiveByAge' | 'compaction' | 'cleaning', number>>
+/** How a deletion treats each hold. `stops` keeps the held records, and `forbids` keeps all records. */
+interface DeletionRule {
+  /** Holds the records of an archived topic that have not been uploaded. */
+  readonly upload: 'overridden' | 'stops' | 'forbids'
+  /** Holds the records that a running backup has yet to copy. */
+  readonly backup: 'overridden' | 'stops-unless-disk-low' | 'forbids'
+  /** Holds the unfinished records under `keep`. */
+  readonly work: 'overridden' | 'stops' | 'stops-unless-archived' | 'stops-unless-passed' | 'spared'
+}
 
-export function computeCleanupBounds({
-  config,
-  archivedEnd,
-  backupOffset,
-  release,
-  isDiskLow,
-}: CleanupHolds): CleanupBounds {
-  const { archive, cleanup, keyIndex, keep = 'recent' } = config
-  const isArchived = archive === 'copy' && cleanup === 'delete'
-  const isBackingUp = backupOffset !== Infinity
-  const holdsWork = keep !== 'recent' || (NARU_INJECT_BUGS && isBugInjected('hold-without-keep'))
-  const unreleasedEnd = NARU_INJECT_BUGS && isBugInjected('expire-without-release') ? Infinity : 0
-  const finishedEnd = holdsWork ? (release?.finishedEnd ?? unreleasedEnd) : Infinity
-  const bySize = Math.min(isArchived ? archivedEnd : Infinity, isDiskLow ? Infinity : backupOffset)
-  // Sparing an old value while removing a later one could revive a deleted key.
-  const keysReplace = cleanup !== 'delete' || keyIndex === 'on'
-  return {
-    bySize,
-    byAge: isArchived ? bySize : Math.min(bySize, finishedEnd),
-    archiveByAge: finishedEnd,
-    compaction: isBackingUp ? 0 : finishedEnd,
-    cleaning: isBackingUp || isArchived || keysReplace ? 0 : (release?.cleanableEnd ?? 0),
+const DELETION_RULES = {
+  /** A user has trimmed the partition, or a restore repeats that trim. */
+  trim: { upload: 'overridden', backup: 'overridden', work: 'overridden' },
+  /** Another replica has a higher start offset, which has passed this gate there. */
+  replication: { upload: 'overridden', backup: 'overridden', work: 'overridden' },
+  size: { upload: 'stops', backup: 'stops-unless-disk-low', work: 'overridden' },
+  age: { upload: 'stops', backup: 'stops-unless-disk-low', work: 'stops-unless-archived' },
+  /** The size limit has deleted newer records of the keys in a sealed partition. */
+  resize: { upload: 'stops', backup: 'stops-unless-disk-low', work: 'stops-unless-archived' },
+  /** The oldest job results make room in the key index. */
+  eviction: { upload: 'stops', backup: 'stops-unless-disk-low', work: 'stops-unless-archived' },
+  /** `keep: unfinished` or `deleteDone` removes the local copies of finished records. */
+  finished: { upload: 'stops', backup: 'forbids', work: 'stops-unless-passed' },
+  compaction: { upload: 'forbids', backup: 'forbids', work: 'stops' },
+  cleaning: { upload: 'forbids', backup: 'forbids', work: 'spared' },
+  'archive-size': { upload: 'overridden', backup: 'overridden', work: 'overridden' },
+  'archive-age': { upload: 'overridden', backup: 'overridden', work: 'stops' },
+  /** The archive no longer adjoins the local log, so its records are unreadable already. */
+  'archive-gap': { upload: 'overridden', backup: 'overridden', work: 'overridden' },
+} as const satisfies Record<string, DeletionRule>
+
+export type DeletionReason = keyof typeof DELETION_RULES
+/** The only reasons that may remove archived records. */
+export type ArchiveDeletionReason = Extract<DeletionReason, 'trim' | `archive-${string}`>
+
+/** Returns the offset below which records may be deleted for a reason. */
+export function computeDeletableEnd(reason: DeletionReason, holds: CleanupHolds): number {
+  const rule: DeletionRule = DELETION_RULES[reason]
+  return Math.min(uploadBound(rule, holds), backupBound(rule, holds), workBound(rule, holds))
+}
+
+export function assertDeletable(reason: DeletionReason, end: number, deletableEnd: number): void {
+  assert(end <= deletableEnd, () => `a deletion (${reason}) below offset ${end} passes a hold at ${deletableEnd}`)
+}
+
+function uploadBound({ upload }: DeletionRule, { config, archivedEnd }: CleanupHolds): number {
+  if (upload === 'overridden' || !isArchived(config)) return Infinity
+  return upload === 'stops' ? archivedEnd : 0
+}
+
+function backupBound({ backup }: DeletionRule, { backupOffset, isDiskLow }: CleanupHolds): number {
+  if (backup === 'overridden' || backupOffset === Infinity) return Infinity
+  if (backup === 'forbids') return 0
+  return isDiskLow ? Infinity : backupOffset
+}
+
+function workBound({ work }: DeletionRule, { config, release }: CleanupHolds): number {
+  const { cleanup, keyIndex, keep = 'recent' } = config
+  if (work === 'spared') {
+    // Sparing an old value while removing a later one could revive a deleted key.
+    const keysReplace = cleanup !== 'delete' || keyIndex === 'on'
+    return keysReplace ? 0 : (release?.cleanableEnd ?? 0)
   }
+  const holdsWork = keep !== 'recent' || (NARU_INJECT_BUGS && isBugInjected('hold-without-keep'))
+  if (!holdsWork || work === 'overridden' || (work === 'stops-unless-archived' && isArchived(config))) return Infinity
+  if (release === null) return NARU_INJECT_BUGS && isBugInjected('expire-without-release') ? Infinity : 0
+  return work === 'stops-unless-passed' ? release.passedEnd : release.finishedEnd
+}
+
+function isArchived({ archive, cleanup }: CleanupConfig): boolean {
+  return archive === 'copy' && cleanup === 'delete'
 }

@@ -3,7 +3,7 @@
 // `Partition` uses this class.
 
 import type { CleanupConfig } from './cleanup-holds.ts'
-import { SerialExecutor } from '../../foundation/base/index.ts'
+import { isBugInjected, limits, SerialExecutor } from '../../foundation/base/index.ts'
 import type { Log, LogContext, LogMaintenanceOptions } from '../log/index.ts'
 import type { CommitOutcome } from './high-watermark.ts'
 import type { ProducerStateManager } from './producer-state-manager.ts'
@@ -94,13 +94,14 @@ export class PartitionMaintenance {
   /**
    * Durably deletes the records below `beforeOffset`. If necessary, it first saves a snapshot of the producer state,
    * which requires all appended batches to be committed. If they do not commit in time, or if the log is offline, it
-   * deletes nothing and resolves to `uncommitted`.
+   * deletes nothing and resolves to `uncommitted`. So it does if a hold has lowered `deletableEnd` during the wait.
    */
-  async trim(beforeOffset: number): Promise<TrimOutcome> {
+  async trim(beforeOffset: number, deletableEnd: () => number): Promise<TrimOutcome> {
     let outcome: TrimOutcome = 'trimmed'
     const wasOpen = await this.#runExclusive(async () => {
       if (beforeOffset <= this.#log.startOffset) return
-      if (this.#log.isClosed || (beforeOffset > this.#keeper.savedEnd && !(await this.#save()))) {
+      const isSaved = !this.#log.isClosed && (beforeOffset <= this.#keeper.savedEnd || (await this.#save()))
+      if (!isSaved || beforeOffset > deletableEnd()) {
         outcome = 'uncommitted'
         return
       }
@@ -108,6 +109,19 @@ export class PartitionMaintenance {
       await this.#saveAfterDeletion()
     })
     return wasOpen ? outcome : 'closed'
+  }
+
+  /**
+   * Returns how far a frequent deletion should go towards `end`. Passing the last snapshot rewrites the whole producer
+   * state, so a large state is saved only once per closed segment, as it is for retention, or if the disk is low.
+   */
+  affordableEnd(end: number): number {
+    const { state, savedEnd } = this.#keeper
+    if (NARU_INJECT_BUGS && isBugInjected('snapshot-each-cleanup')) return end
+    const isSmall = state !== null && state.entryCount <= limits.DEFERRED_CLEANUP_KEYS
+    const savedFrom = Math.max(savedEnd, this.#log.startOffset)
+    const hasClosedSegment = this.#log.sealedEndBelow(Infinity) > savedFrom
+    return isSmall || hasClosedSegment || this.#context.space?.isSoftLow === true ? end : Math.min(end, savedEnd)
   }
 
   /** Runs `close` after the current job has finished, and prevents new jobs from starting. */

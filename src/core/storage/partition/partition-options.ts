@@ -74,6 +74,8 @@ export interface PartitionStatus {
   readonly compactedEnd?: number | undefined
   /** Sparse cleaning may have removed records below this offset. */
   readonly cleanedEnd?: number | undefined
+  /** See `Replica.finishedEnd`. Absent if it is unknown, or if no finished record of an unarchived topic remains. */
+  readonly finishedEnd?: number | undefined
   readonly wasCutBySize?: boolean | undefined
 }
 

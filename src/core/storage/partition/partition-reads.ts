@@ -25,7 +25,7 @@ import type { ProducerSnapshotStream } from './producers/producer-snapshot-strea
 import type { ProducerStateManager } from './producer-state-manager.ts'
 import { type HiddenBatchPredicate, maskHiddenBatches } from './transactions/visible-batches.ts'
 import type { OpenTransaction, PartitionTransactions } from './transactions/transactions.ts'
-import { type CleanupBounds, type CleanupRelease, computeCleanupBounds, type HeldWork } from './cleanup-holds.ts'
+import { type CleanupRelease, computeDeletableEnd, type DeletionReason, type HeldWork } from './cleanup-holds.ts'
 import { DeletedKeys } from './deleted-keys.ts'
 
 /** The result of validating a follower's fetch position. */
@@ -180,12 +180,13 @@ export abstract class ReadablePartition {
 
   /** Retention may delete only offsets below this one. */
   get retainedEnd(): number {
-    return Math.min(this.highWatermark, this.cleanupBounds.byAge)
+    return Math.min(this.highWatermark, this.deletableEnd('age'))
   }
 
-  get cleanupBounds(): CleanupBounds {
+  /** Returns the offset below which the holds allow a deletion. */
+  deletableEnd(reason: DeletionReason): number {
     const { config, archivedEnd, backupOffset, release } = this
-    return computeCleanupBounds({
+    return computeDeletableEnd(reason, {
       config,
       archivedEnd,
       backupOffset,

@@ -21,6 +21,7 @@ import {
   withoutRecords,
 } from '../record/index.ts'
 import type { AppendSuccess, AppendRefusal, RepeatedRecord } from './append-outcome.ts'
+import { assertDeletable, type DeletionReason } from './cleanup-holds.ts'
 import { FollowerState, type LeaderLogOffsets } from './follower-state.ts'
 import { type CommitOutcome, type CommitWaiter, HighWatermark } from './high-watermark.ts'
 import { PartitionMaintenance, type PartitionConfig, type TrimOutcome } from './partition-maintenance.ts'
@@ -343,10 +344,12 @@ export class Partition extends ReadablePartition implements LogListener {
    */
   async #raiseStart(startOffset: number): Promise<void> {
     this.#isRaising = true
-    const outcome = await this.#housekeeping.trim(startOffset).catch((error: unknown) => {
-      // A failed sync already halts the process.
-      if (!(error instanceof DiskError)) throw error
-    })
+    const outcome = await this.#housekeeping
+      .trim(startOffset, () => this.deletableEnd('replication'))
+      .catch((error: unknown) => {
+        // A failed sync already halts the process.
+        if (!(error instanceof DiskError)) throw error
+      })
     this.#isRaising = false
     if (outcome === 'trimmed') this.#onChange(this.isLeading ? 'appended' : 'synced')
     // Check the start offsets again. Another replica may have reported a higher one during the trim, and will not
@@ -593,10 +596,10 @@ export class Partition extends ReadablePartition implements LogListener {
   /** Rolls segments by age, applies retention if this replica is the leader, and expires producer state. */
   async maintain(): Promise<void> {
     const { startOffset } = this.log
-    const { bySize, byAge, cleaning } = this.cleanupBounds
+    const [bySize, byAge] = [this.deletableEnd('size'), this.deletableEnd('age')]
     const options = {
       expirableEnd: byAge < bySize ? byAge : Infinity,
-      isCleanedSparsely: cleaning > 0,
+      isCleanedSparsely: this.deletableEnd('cleaning') > 0,
       hasEnded: this.hasEnded,
     }
     await this.#housekeeping.maintain(this.config, Math.min(this.highWatermark, bySize), this.isLeading, options)
@@ -620,7 +623,7 @@ export class Partition extends ReadablePartition implements LogListener {
     // Compaction could remove a tombstone that the index has yet to read.
     if (this.#keyIndex?.state === 'loading') return false
     return (
-      this.cleanupBounds.compaction >= compactor.cleanEnd &&
+      this.deletableEnd('compaction') >= compactor.cleanEnd &&
       compactor.isDue(this.#compactableEnd, this.stableEnd, this.#housekeeping.compactionOverdueEnd)
     )
   }
@@ -629,11 +632,11 @@ export class Partition extends ReadablePartition implements LogListener {
     // Retention deletes the leader's segments, so it may leave a finished segment of a follower.
     const staysBehind = this.config.keep === 'both' ? !this.isLeading : this.release!.mayHaveUnclaimed
     const from = staysBehind ? 0 : this.release!.finishedEnd
-    return { from, upTo: this.cleanupBounds.cleaning }
+    return { from, upTo: this.deletableEnd('cleaning') }
   }
 
   get #compactableEnd(): number {
-    return Math.min(this.lastStableOffset, this.cleanupBounds.compaction, this.#housekeeping.agedEnd(this.config))
+    return Math.min(this.lastStableOffset, this.deletableEnd('compaction'), this.#housekeeping.agedEnd(this.config))
   }
 
   /** Compacts or sparsely cleans the log if that is due. Runs concurrently with appends and reads, until the partition closes. */
@@ -654,18 +657,35 @@ export class Partition extends ReadablePartition implements LogListener {
       expiresByAge: config.keep === 'recent',
       findUnfinished: async (from, until) => {
         const unfinished = await findUnfinished(from, until)
-        return until <= this.cleanupBounds.cleaning ? unfinished : null
+        return until <= this.deletableEnd('cleaning') ? unfinished : null
       },
     })
   }
 
   /**
    * Deletes the offsets below `beforeOffset`, which must not exceed the high watermark. `trimmed` means that the trim
-   * is durable locally. Use `notifyWhenTrimmed` to wait for the other replicas.
+   * is durable locally. Use `notifyWhenTrimmed` to wait for the other replicas. It overrides every hold, so automatic
+   * cleanup must use `cleanUp`.
    */
-  async trim(beforeOffset: number): Promise<TrimOutcome> {
+  trim(beforeOffset: number): Promise<TrimOutcome> {
+    return this.#deleteBelow('trim', beforeOffset)
+  }
+
+  /** Like `trim`, but `beforeOffset` must not exceed `deletableEnd(reason)`. */
+  cleanUp(reason: 'resize' | 'eviction', beforeOffset: number): Promise<TrimOutcome> {
+    return this.#deleteBelow(reason, beforeOffset)
+  }
+
+  /** Deletes as many of the finished records below `end` as the holds and the cost of a producer snapshot allow. */
+  deleteFinished(end: number): Promise<TrimOutcome> {
+    const allowedEnd = Math.min(end, this.deletableEnd('finished'))
+    return this.#deleteBelow('finished', this.#housekeeping.affordableEnd(allowedEnd))
+  }
+
+  async #deleteBelow(reason: DeletionReason, beforeOffset: number): Promise<TrimOutcome> {
+    assertDeletable(reason, beforeOffset, this.deletableEnd(reason))
     assert(beforeOffset <= this.highWatermark, 'only what is committed is trimmed')
-    const outcome = await this.#housekeeping.trim(beforeOffset)
+    const outcome = await this.#housekeeping.trim(beforeOffset, () => this.deletableEnd(reason))
     this.#keyIndex?.wakeAll()
     if (outcome === 'trimmed' && (this.inSync?.hasFollowers ?? false)) this.#onChange('appended')
     return outcome

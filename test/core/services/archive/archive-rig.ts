@@ -3,7 +3,7 @@
 
 import type { TopicConfigPatch } from '../../../../src/core/cluster/metadata/index.ts'
 import { SimArchive } from '../../../sim/archive.ts'
-import { BrokerRig } from '../../../support/broker-rig.ts'
+import { QueueRig } from '../queues/queue-rig.ts'
 
 export const HOUR_MS = 60 * 60_000
 export const ARCHIVE_COPY_CONFIG: TopicConfigPatch = {
@@ -15,7 +15,7 @@ export const ARCHIVE_COPY_CONFIG: TopicConfigPatch = {
 /** The number of padded records that fill a segment of the minimum size. */
 export const RECORDS_PER_SEGMENT = 8
 
-export class ArchiveRig extends BrokerRig {
+export class ArchiveRig extends QueueRig {
   readonly archive: SimArchive
 
   /**
@@ -23,7 +23,7 @@ export class ArchiveRig extends BrokerRig {
    * topic defaults.
    */
   constructor(before: SimArchive | null = null, config: TopicConfigPatch = {}) {
-    const clock = (): BrokerRig['clock'] => this.clock
+    const clock = (): QueueRig['clock'] => this.clock
     const archive = new SimArchive(clock)
     const topicDefaults = { partitions: 1, replicationFactor: 3, config }
     super({ seed: before === null ? 1 : 2, settings: { archive: { archive, cacheBytes: 16 << 20 }, topicDefaults } })

@@ -10,7 +10,12 @@ import { withInjectedBug } from '../../../sim/injected-bugs.ts'
 function loseIndex(): { archivedEnd: number; isArchiveDiscarded: boolean } {
   const clock = new SimClock()
   const result = { archivedEnd: 100, isArchiveDiscarded: false }
-  const local = { localStartOffset: 0, leaderEpoch: 1, markArchived: (end: number) => (result.archivedEnd = end) }
+  const local = {
+    localStartOffset: 0,
+    leaderEpoch: 1,
+    cleanupAccess: { deletableEnd: () => Infinity },
+    markArchived: (end: number) => (result.archivedEnd = end),
+  }
   const log = new ArchivedLog({ topicId: 't', partition: 0 } as ArchivedLog['name'], local, {
     timers: new Timers(clock),
     parts: null,

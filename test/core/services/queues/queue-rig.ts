@@ -9,6 +9,7 @@ import type {
   DeliveryReceipt,
   QueueSettlement,
 } from '../../../../src/core/services/queues/index.ts'
+import type { Replica } from '../../../../src/core/data/replicas/index.ts'
 import { BrokerRig, decodeBatchRecords } from '../../../support/broker-rig.ts'
 
 export interface ReceivedQueueRecord extends DeliveryReceipt {
@@ -34,6 +35,18 @@ export class QueueRig extends BrokerRig {
       'jobs',
       Array.from({ length: count }, (_, i) => ({ key: keyOf(i), value: keyOf(i) })),
     )
+    return this
+  }
+
+  /** The leader of the first partition of the jobs' topic. */
+  get leader(): Replica {
+    return this.broker.route(this.broker.image.topicNamed('jobs')!.id)!.replica(0)!
+  }
+
+  /** Commits an offset in the first partition for the group `g`. */
+  commitAsGroup(nextOffset: number): this {
+    const offsets = [{ topicId: this.broker.image.topicNamed('jobs')!.id, partition: 0, nextOffset }]
+    this.run(this.broker.groups.commit({ group: 'g', member: null, generation: null, offsets }))
     return this
   }
 

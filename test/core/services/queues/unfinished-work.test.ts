@@ -118,7 +118,7 @@ const DELETE: Step = (rig) => rig.run(rig.broker.queues.delete(JOBS_QUEUE))
 function passAsGroup(rig: QueueRig, settings: { tags?: string[]; from?: 'latest' }): void {
   rig.run(rig.broker.groups.join({ group: 'g', member: 'm', topics: ['jobs'], ...settings }))
   rig.run(rig.broker.groups.leave('g', 'm', {}))
-  commit(rig, 3)
+  rig.commitAsGroup(3)
 }
 
 /** What exists while the jobs wait, and the step after which no queue wants them. */
@@ -152,9 +152,9 @@ for (const keep of ['unfinished', 'both'] as const)
     )
 
 test('a recreated queue gets the jobs that another reader has finished meanwhile', () => {
-  const rig = start({ keep: 'unfinished' }).put().add(5)
+  const rig = start({ keep: 'unfinished' }).restart(DAY_MS).put().add(5)
   rig.receive(2, { isDone: true })
-  commit(rig, 5)
+  rig.commitAsGroup(5)
   DELETE(rig)
   rig.pass(CLEANUP_MS)
   expect(offsetsOf(rig.put().receive(9, { isDone: true }))).toEqual([2, 3, 4])
@@ -241,7 +241,7 @@ test('a loss is still reported after a long weekend', () => {
 
 test('the grace period of an idle group adds up across restarts, without the downtime', () => {
   const rig = start({ keep: 'unfinished' }).put().add(3)
-  commit(rig, 0)
+  rig.commitAsGroup(0)
   rig.receive(3, { isDone: true })
   withLimits({ GROUP_IDLE_GRACE_MS: 150_000 }, () => {
     for (const left of [3, 3, 0]) {
@@ -354,17 +354,12 @@ test('a new reader of an old compacted topic does not stop its producers', () =>
   expect(rig.produce('jobs', [{ key: 'k', value: 'v' }]).refusal).toBeNull()
 })
 
-function commit(rig: QueueRig, nextOffset: number): void {
-  const offsets = [{ topicId: rig.broker.image.topicNamed('jobs')!.id, partition: 0, nextOffset }]
-  rig.run(rig.broker.groups.commit({ group: 'g', member: null, generation: null, offsets }))
-}
-
 test.each([6, 8, 9.9])('a group that rewinds after %d seconds keeps the records that remain', (seconds) => {
   const rig = start({ keep: 'unfinished' }).put()
   leaveDeadJobs(rig)
-  commit(rig, 150)
+  rig.commitAsGroup(150)
   rig.pass(seconds * 1_000)
-  commit(rig, 0)
+  rig.commitAsGroup(0)
   const left = stored(rig)
   rig.pass(CLEANUP_MS)
   expect(stored(rig)).toEqual(left)
@@ -373,7 +368,7 @@ test.each([6, 8, 9.9])('a group that rewinds after %d seconds keeps the records 
 test('an idle group counts the records that sparse cleaning removes', () => {
   const rig = start({ keep: 'unfinished' }).put()
   const dead = leaveDeadJobs(rig)
-  commit(rig, 10)
+  rig.commitAsGroup(10)
   withLimits({ GROUP_IDLE_GRACE_MS: 10_000 }, () => rig.restart(8 * 24 * HOUR_MS).pass(CLEANUP_MS))
   expect([stored(rig), rig.broker.groups.unreadLosses.of('g')?.lost]).toEqual([dead, 140])
 })

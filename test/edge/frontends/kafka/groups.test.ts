@@ -95,7 +95,7 @@ test('a member that is too large is rejected without a rebalance', () => {
 test.each([-1, 0, 4, 99])(
   'a commit with the leader epoch %d frees exactly the records below it, and returns that epoch',
   (committedLeaderEpoch) => {
-    rig.create('kept', 1, { keep: 'unfinished' })
+    rig.create('kept', 1, { keep: 'unfinished' }).restart(limits.FIRST_QUEUE_WAIT_MS)
     const commitAt = (committedOffset: number) =>
       rig.send('OffsetCommit', {
         groupId,
@@ -127,6 +127,7 @@ test('after a resize, a group that has read the topic continues at the start of 
 
 test.each([false, true])('a commit past the end frees no record (another group has read them: %p)', (isRead) => {
   rig.submit({ kind: 'alter-topic', name: 't', config: { keep: 'unfinished' } })
+  rig.restart(limits.FIRST_QUEUE_WAIT_MS)
   expect(commit({ memberId: '', generationId: -1 })).toBeNull()
   rig.write('t', ['a', 'b'])
   const topics = [{ name: 't', partitions: [{ committedOffset: 2 }] }]

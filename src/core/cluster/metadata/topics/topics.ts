@@ -243,7 +243,7 @@ export function activeCount({ partitions }: TopicImage): number {
 }
 
 export function topicImageFromRecord(record: TopicCreatedRecord): TopicImage {
-  const { id, name, replicationFactor, config, createdAt, begins, restoreId, sqs } = record
+  const { id, name, replicationFactor, config, createdAt, begins, restoreId, restoredAt, sqs } = record
   const extra = unknownRecordFields(record)
   const topic = {
     id,
@@ -255,6 +255,7 @@ export function topicImageFromRecord(record: TopicCreatedRecord): TopicImage {
     createdAt,
     ...(begins && { begins }),
     ...(restoreId === undefined ? null : { restoreId }),
+    ...(restoredAt !== undefined && { restoredAt }),
     ...(sqs && { sqs }),
     ...(extra && { extra }),
   }

@@ -38,6 +38,8 @@ type ArchiveDecision = StateMachineDecision<ArchiveRecord, ArchiveReply, Archive
 
 export interface ArchivedStartOffset extends ArchivedPartitionId {
   readonly startOffset: number
+  /** The end of the finished jobs among the archived records. */
+  readonly finishedEnd?: number
 }
 
 /** The archive state of one partition. */
@@ -77,6 +79,8 @@ export class ArchiveMachine implements StateMachine<ArchiveCommand, ArchiveRecor
         return this.#decidePart(command)
       case 'raise-archive':
         return this.#decideStart(command)
+      case 'mark-finished':
+        return this.#decideFinished(command)
       case 'adopt-parts':
         return this.#decideAdoption(command, now)
       case 'refresh':
@@ -112,7 +116,7 @@ export class ArchiveMachine implements StateMachine<ArchiveCommand, ArchiveRecor
     const object = formatArchivedObjectName(command, baseOffset, attempt)
     return {
       records: [
-        { kind: 'log', topicId, partition, startOffset, leaderEpoch, upload },
+        { ...record, kind: 'log', topicId, partition, startOffset, leaderEpoch, upload },
         ...(this.#dead.has(object) ? [{ kind: 'dead-removed', object } as const] : []),
         ...abandonedUploadRecords(command, record?.upload ?? null, now),
       ],
@@ -151,6 +155,16 @@ export class ArchiveMachine implements StateMachine<ArchiveCommand, ArchiveRecor
     const records = removed.slice(0, PARTS_PER_DECISION_MAX).flatMap((part) => partRemovalRecords(command, part))
     if (startOffset > record.startOffset) records.push({ ...record, startOffset, leaderEpoch })
     return { records, reply: { kind: 'archive-raised', isMore: removed.length > PARTS_PER_DECISION_MAX } }
+  }
+
+  #decideFinished(command: Extract<ArchiveCommand, { kind: 'mark-finished' }>): ArchiveDecision {
+    const { leaderEpoch, offset } = command
+    const { name, record } = this.#logOf(command)
+    const stale = rejectIfStaleLeader(record, leaderEpoch)
+    if (stale !== null) return stale
+    const before = record ?? ({ kind: 'log', ...name, startOffset: 0, upload: null } as const)
+    const finished = { offset, epoch: leaderEpoch }
+    return { records: [{ ...before, leaderEpoch, finished }], reply: { kind: 'finished-marked' } }
   }
 
   #decideAdoption(command: Extract<ArchiveCommand, { kind: 'adopt-parts' }>, now: number): ArchiveDecision {
@@ -232,12 +246,17 @@ export class ArchiveMachine implements StateMachine<ArchiveCommand, ArchiveRecor
     return this.#logs.get(archivedPartitionKey(name)) ?? { name, record: null, parts: [] }
   }
 
-  /** Yields the archive start offsets that fall in the middle of an archived object, for example after a trim. */
+  /** Yields the offsets that the objects do not reveal: a start in the middle of one, and the end of the finished jobs. */
   *starts(): Iterable<ArchivedStartOffset> {
     for (const { name, record, parts } of this.#logs.values()) {
-      if (record !== null && parts.length > 0 && record.startOffset > parts[0].baseOffset) {
-        yield { ...name, startOffset: record.startOffset }
-      }
+      if (record === null || parts.length === 0) continue
+      const { startOffset, finished } = record
+      // An object of a later epoch may have new records at the offsets of finished jobs that were lost.
+      // A restore stores its mark with epoch 0, and only for records that are archived.
+      const confirmedEnd = parts.findLast(({ epoch }) => epoch <= (finished?.epoch || Infinity))?.nextOffset
+      const finishedEnd = Math.min(finished?.offset ?? 0, confirmedEnd ?? 0)
+      if (finishedEnd > startOffset) yield { ...name, startOffset, finishedEnd }
+      else if (startOffset > parts[0].baseOffset) yield { ...name, startOffset }
     }
   }
 
@@ -264,7 +283,13 @@ function decideRead(log: ArchivedLog | undefined, from: number): ArchiveDecision
   const first = parts.findIndex(({ nextOffset }) => nextOffset > from)
   const wanted = first < 0 ? [] : parts.slice(first, first + PARTS_PER_REPLY_MAX)
   const isMore = first >= 0 && first + PARTS_PER_REPLY_MAX < parts.length
-  return replyOnly({ kind: 'archive-read', startOffset: record?.startOffset ?? 0, parts: wanted, isMore })
+  return replyOnly({
+    kind: 'archive-read',
+    startOffset: record?.startOffset ?? 0,
+    parts: wanted,
+    isMore,
+    ...(record?.finished && { finished: record.finished }),
+  })
 }
 
 /**

@@ -2,7 +2,7 @@
 // leader with a higher epoch has already made a change.
 
 import type { ArchivedPartitionId } from './names.ts'
-import type { ArchivedObjectMetadata, PendingObjectDeletionRecord } from './records.ts'
+import type { ArchivedObjectMetadata, FinishedMark, PendingObjectDeletionRecord } from './records.ts'
 
 interface LeaderCommandFields extends ArchivedPartitionId {
   readonly leaderEpoch: number
@@ -31,6 +31,8 @@ export type ArchivedLogCommand =
    * parts. Their objects are deleted later.
    */
   | (LeaderCommandFields & { readonly kind: 'raise-archive'; readonly startOffset: number })
+  /** Stores the end of the finished jobs, and deletes nothing. It requires feature level 10. */
+  | (LeaderCommandFields & { readonly kind: 'mark-finished'; readonly offset: number })
   /**
    * Registers the archived objects of a lost cluster during a restore, before the partition has a leader. `parts` are
    * appended to the parts that are already registered. `dead` lists unreferenced objects to delete. The command is
@@ -67,6 +69,7 @@ export interface ReadArchiveReply {
   readonly kind: 'archive-read'
   readonly startOffset: number
   readonly parts: readonly ArchivedObjectMetadata[]
+  readonly finished?: FinishedMark | undefined
   readonly isMore: boolean
 }
 
@@ -74,6 +77,7 @@ export type ArchivedLogReply =
   | ReadArchiveReply
   | { readonly kind: 'upload-begun' }
   | { readonly kind: 'part-added' }
+  | { readonly kind: 'finished-marked' }
   | { readonly kind: 'archive-raised'; readonly isMore: boolean }
   | ArchiveRefusal
 

@@ -12,7 +12,7 @@ import { type Infer, isTopicId, schema } from '../../../foundation/base/index.ts
 import { type StoredRecord, parseStoredJson, UnreadableRecordError } from '../../../foundation/machine/index.ts'
 import { archivedPartitionKey, type ArchivedPartitionId, isUploadAttemptId, parseArchivedObjectName } from './names.ts'
 
-const { integerBetween, isCount, isEpochOrNone, nullable, strictObject } = schema
+const { integerBetween, isCount, isEpochOrNone, nullable, optional, strictObject } = schema
 
 const isTime = integerBetween(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER)
 
@@ -45,12 +45,21 @@ const UPLOAD_SCHEMA = { baseOffset: isCount, attempt: isUploadAttemptId, started
 /** An upload that a partition leader has started but not completed. */
 export type ArchiveUpload = Infer<typeof UPLOAD_SCHEMA>
 
+const FINISHED_SCHEMA = { offset: isCount, epoch: isCount }
+
+/** The end of the jobs that cleanup has released, and the epoch of the leader that reported it. */
+export type FinishedMark = Infer<typeof FINISHED_SCHEMA>
+
+export const isFinishedMark = strictObject(FINISHED_SCHEMA)
+
 const LOG_SCHEMA = {
   /** Records below this offset are deleted, even if the first part still contains them. */
   startOffset: isCount,
   /** The highest leader epoch that has written to this archive. Commands with a lower epoch are rejected. */
   leaderEpoch: isCount,
   upload: nullable(strictObject(UPLOAD_SCHEMA)),
+  /** A new queue starts here (level 10). The mark may lie past the end of the archive. */
+  finished: optional(isFinishedMark),
 }
 
 export interface ArchivedLogRecord extends ArchivedPartitionId, Infer<typeof LOG_SCHEMA> {
@@ -131,8 +140,8 @@ function keyOf(record: ArchiveRecord): string {
 function valueOf(record: ArchiveRecord): object | null {
   switch (record.kind) {
     case 'log': {
-      const { startOffset, leaderEpoch, upload } = record
-      return { startOffset, leaderEpoch, upload }
+      const { startOffset, leaderEpoch, upload, finished } = record
+      return { startOffset, leaderEpoch, upload, finished }
     }
     case 'part': {
       const { kind: _, topicId: _topic, partition: _partition, baseOffset: _base, ...part } = record

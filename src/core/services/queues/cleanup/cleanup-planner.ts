@@ -4,14 +4,7 @@
 // A release covers only records that were committed before the coordinators were asked, so a queue that existed when a
 // record was written always has its say. Each replica checks the readers' epochs against its own log.
 
-import {
-  firstReusedOffset,
-  isBugInjected,
-  isResuming,
-  limits,
-  schema,
-  type TopicId,
-} from '../../../foundation/base/index.ts'
+import { assert, firstReusedOffset, isResuming, limits, schema, type TopicId } from '../../../foundation/base/index.ts'
 import {
   type ClusterImage,
   findPartition,
@@ -23,7 +16,7 @@ import {
   type TopicImage,
 } from '../../../cluster/metadata/index.ts'
 import type { LocalPartition } from '../../../data/replicas/index.ts'
-import { type Clock, DiskError } from '../../../foundation/ports/index.ts'
+import { type Clock, DiskError, type EventLogger } from '../../../foundation/ports/index.ts'
 import { PeriodicTask, type Timers } from '../../../foundation/timers/index.ts'
 import type { HeldWork, Partition } from '../../../storage/partition/index.ts'
 import type {
@@ -34,6 +27,8 @@ import type {
   ReaderProgress,
   RemoteCoordinatorCall,
 } from '../../coordinator/index.ts'
+import { allDeleteDone, awaitsFirstQueue, decideRelease, type ReplicaProgress } from './release-rules.ts'
+import type { DiskSpaceMonitor } from '../../../storage/volume/index.ts'
 import type { WorkSurvey } from './work-survey.ts'
 import { allClaimedSince, awaitsMoreReaders, withUnclaimed } from './unclaimed-records.ts'
 import type { UnfinishedRecords } from '../../../storage/log/index.ts'
@@ -58,7 +53,8 @@ export interface CleanupPlannerContext {
   readonly localPartitions: () => Iterable<LocalPartition>
   /** The queue state in a running backup may refer to records that have been finished since. */
   readonly hasRunningBackup: () => boolean
-  readonly isDiskLow: () => boolean
+  readonly space: Pick<DiskSpaceMonitor, 'isLow' | 'isSoftLow'>
+  readonly events: EventLogger
   readonly callRemoteBroker: RemoteCoordinatorCall<
     PlanCommand,
     { 'plan-cleanup': { kind: 'cleanup-planned' } | CoordinatorRefusal }
@@ -85,6 +81,8 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
   #round: LocalPartition[][] = []
   /** The replicas whose cleanup is waiting for a disk or for other replicas. They must not delay the rest. */
   readonly #busy = new Set<LocalPartition>()
+  /** The replicas for which `queue-wait-ended` has been logged. */
+  readonly #reported = new WeakSet<LocalPartition>()
 
   constructor(context: CleanupPlannerContext) {
     this.#context = context
@@ -150,9 +148,7 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
     if (surveyed.length === 0) return
     const progress = await survey.progress(topic)
     const { config } = resolveTopicConfig(topic.config, topicDefaults)
-    const haveDeleteDone =
-      progress !== null && progress.queueCount > 0 && progress.deletingCount === progress.queueCount
-    if (progress === null || (config.keep === 'recent' && !haveDeleteDone)) {
+    if (progress === null || (config.keep === 'recent' && !allDeleteDone(progress))) {
       if (progress !== null) this.#deletingTopics.delete(topic.id)
       for (const { live } of replicas) live.revokeRelease()
       return
@@ -160,7 +156,7 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
     const byPartition = new Map(progress.partitions.map((one) => [one.partition, one]))
     for (const replica of surveyed) {
       this.#busy.add(replica.local)
-      void this.#release(replica, config, progress, byPartition.get(replica.local.partition), haveDeleteDone)
+      void this.#planReplica(replica, config, progress, byPartition.get(replica.local.partition))
         .catch((error: unknown) => this.#fail(error))
         .finally(() => this.#busy.delete(replica.local))
     }
@@ -180,35 +176,61 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
   }
 
   /** Without `progress`, the topic has no readers, and all of its records are unfinished. */
-  async #release(
+  async #planReplica(
     replica: SurveyedReplica,
     config: TopicConfig,
     readers: ReaderProgress,
     progress: PartitionProgress | undefined,
-    haveDeleteDone: boolean,
   ): Promise<void> {
     if (!this.#isCurrent(replica)) return
     const { live } = replica.local
     const readEnd = progress === undefined ? 0 : this.#confirmedEnd(replica, progress)
     const finishedEnd = Math.min(readEnd, progress?.firstOffset ?? 0)
-    const dueEnd =
-      haveDeleteDone || config.keep === 'unfinished' ? Infinity : await this.#offsetAtAge(live, config.retentionMs)
-    if (this.#mayDelete(replica)) {
-      const reservedFrom = this.#reservedFrom(replica, config, readers)
-      // While more readers may follow, only records that a reader has processed are deleted.
-      const isEarly = config.keep !== 'recent' && awaitsMoreReaders(readers.claims, this.#context.clock.now())
-      live.release = {
-        finishedEnd: isEarly ? 0 : Math.min(finishedEnd, reservedFrom),
-        cleanableEnd: NARU_INJECT_BUGS && isBugInjected('skip-cleaning') ? 0 : Math.min(readEnd, dueEnd, reservedFrom),
-        mayHaveUnclaimed: config.keep !== 'recent' && allClaimedSince(readers.claims) > 0,
-        findUnfinished: (from, until) => this.#findUnfinished(replica, config, from, until),
-      }
-      if (config.keep !== 'recent' && dueEnd === Infinity)
-        await this.#trim(replica, readers, Math.min(finishedEnd, reservedFrom))
-    } else live.revokeRelease()
-    if (config.keep === 'recent' || !live.isLeading || !this.#isCurrent(replica)) return
+    const ignoresAge = config.keep === 'unfinished' || allDeleteDone(readers)
+    const dueEnd = ignoresAge ? Infinity : await this.#offsetAtAge(live, config.retentionMs)
+    if (this.#mayDelete(replica)) await this.#release(replica, config, readers, { readEnd, finishedEnd, dueEnd })
+    else live.revokeRelease()
+    if (config.keep !== 'recent') await this.#updateHeldWork(replica, config, finishedEnd, progress?.holder ?? null)
+  }
+
+  async #release(
+    replica: SurveyedReplica,
+    config: TopicConfig,
+    readers: ReaderProgress,
+    progress: ReplicaProgress,
+  ): Promise<void> {
+    assert(progress.readEnd <= replica.committedEnd, 'a release covers only records that preceded the survey')
+    const reservedFrom = this.#reservedFrom(replica, config, readers)
+    const release = decideRelease(config, readers, progress, reservedFrom, this.#context.clock.now())
+    replica.local.live.release = {
+      ...release,
+      findUnfinished: (from, until) => this.#findUnfinished(replica, config, from, until),
+    }
+    // Without `keep`, the queue coordinators ask for the deletion.
+    if (config.keep === 'recent') return
+    this.#reportEndedWait(replica, readers, release.passedEnd)
+    if (progress.dueEnd === Infinity) await this.#deleteFinished(replica, readers, release.passedEnd)
+  }
+
+  #reportEndedWait({ local, topic }: SurveyedReplica, readers: ReaderProgress, until: number): void {
+    const { clock, events } = this.#context
+    if (until <= (local.replica?.finishedEnd ?? local.live.startOffset) || this.#reported.has(local)) return
+    if (!awaitsFirstQueue(topic, readers, clock.now())) return
+    this.#reported.add(local)
+    events.warn('queue-wait-ended', { topic: topic.name, partition: local.partition, until })
+  }
+
+  /** Reserved records do not count as held work, so a reservation never stops the producers. */
+  async #updateHeldWork(
+    replica: SurveyedReplica,
+    config: TopicConfig,
+    finishedEnd: number,
+    holder: HeldWork['holder'],
+  ): Promise<void> {
+    const { live } = replica.local
+    if (!live.isLeading || !this.#isCurrent(replica)) return
     const offset = Math.max(finishedEnd, replica.local.replica?.startOffset ?? 0)
-    const held = offset < live.visibleEnd ? await this.#measure(live, config, offset, progress?.holder ?? null) : null
+    const held = offset < live.visibleEnd ? await this.#measure(live, config, offset, holder) : null
     if (this.#isCurrent(replica)) live.heldWork = held
   }
 
@@ -216,19 +238,26 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
     return this.#isCurrent(replica) && !this.#context.hasRunningBackup()
   }
 
-  /** A reservation yields to a low disk, so that deleting an abandoned queue frees space. */
-  #reservedFrom({ local }: SurveyedReplica, { keep }: TopicConfig, { reserved }: ReaderProgress): number {
-    if (keep === 'recent' || this.#context.isDiskLow()) return Infinity
-    return Math.min(...reserved.filter(({ partition }) => partition === local.partition).map(({ offset }) => offset))
+  /**
+   * Returns the offset from which records are held for a future queue. A reservation yields to a low disk, so that
+   * deleting an abandoned queue frees space. The wait for a first queue yields earlier, before writes are rejected.
+   */
+  #reservedFrom({ local, topic }: SurveyedReplica, { keep }: TopicConfig, readers: ReaderProgress): number {
+    const { space, clock } = this.#context
+    if (keep === 'recent' || space.isLow) return Infinity
+    if (!space.isSoftLow && awaitsFirstQueue(topic, readers, clock.now())) return 0
+    const reserved = readers.reserved.filter(({ partition }) => partition === local.partition)
+    return Math.min(...reserved.map(({ offset }) => offset))
   }
 
-  /** Raises the start of a leader's log, unless that could delete unclaimed records. */
-  async #trim(replica: SurveyedReplica, { claims }: ReaderProgress, end: number): Promise<void> {
+  /** Raises the start of a leader's local log, unless that could delete unclaimed records. */
+  async #deleteFinished(replica: SurveyedReplica, { claims }: ReaderProgress, end: number): Promise<void> {
     const leader = replica.local.replica
     const since = allClaimedSince(claims)
     if (leader === null || end <= leader.startOffset || since === Infinity) return
     const claimedFrom = since === 0 ? 0 : await leader.offsetAtTime(since)
-    if (claimedFrom !== null && claimedFrom <= leader.startOffset && this.#mayDelete(replica)) await leader.trim(end)
+    if (claimedFrom !== null && claimedFrom <= leader.finishedEnd && this.#mayDelete(replica))
+      await leader.deleteFinished(end)
   }
 
   async #findUnfinished(

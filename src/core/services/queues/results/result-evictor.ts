@@ -224,7 +224,9 @@ export class ResultEvictor implements CoordinatorServiceLifecycle {
       if (end === from || count >= wanted) break
       await slices.pause()
     }
-    if (count === 0 || !mayEvict() || end > live.retainedEnd || (await live.trim(end)) !== 'trimmed') return blockedAt
+    if (count === 0 || !mayEvict() || end > Math.min(live.highWatermark, live.deletableEnd('eviction')))
+      return blockedAt
+    if ((await live.cleanUp('eviction', end)) !== 'trimmed') return blockedAt
     index.evictedUpTo = appendedAt
     events.info('job-results-evicted', { topic: topic.name, partition, count })
     await index.sweepTrimmed()

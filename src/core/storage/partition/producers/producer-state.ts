@@ -39,6 +39,11 @@ export class ProducerState {
     return this.producers.count === 0 && this.keys.count === 0 && this.transactions.end === 0
   }
 
+  /** The number of entries that determine the size of a snapshot. */
+  get entryCount(): number {
+    return this.producers.count + this.keys.count + this.transactions.abortedCount
+  }
+
   /** Applies a stamped batch. Each batch of the log must be applied once, in order. Offset gaps are allowed. */
   apply(bytes: Uint8Array, at: number, expiryMs: number): void {
     const baseOffset = baseOffsetOf(bytes, at)

@@ -138,6 +138,11 @@ function listWarnings(
   const warnings: string[] = []
   if (put.isNew && given.deadLetter === undefined && put.queue.settings.deadLetter === null)
     warnings.push(missingDeadLetterWarning(caller, defaultDeadLetterOf(address)))
+  if (put.missesRecords)
+    warnings.push(
+      `The queue does not get the earliest records of topic "${address.topic}", because they were deleted or finished ` +
+        'before it was created. To run every job, create the queue before producing.',
+    )
   if (put.readWithOldTags > 0)
     warnings.push(
       `The queue has already read ahead with its previous tags (jobs waiting: ${put.readWithOldTags}). It may still deliver ` +

@@ -1,0 +1,66 @@
+// Carries the deletions that `deleteDone` calls for from a queue coordinator to the leaders of the partitions.
+
+import { schema, type TopicId } from '../../../foundation/base/index.ts'
+import { findPartition, hasFeature, isArchived } from '../../../cluster/metadata/index.ts'
+import type { FetchService } from '../../../data/fetch/index.ts'
+import type { TopicRouter } from '../../../data/replicas/index.ts'
+import type { CoordinatorRefusal, PeerProtocol, RemoteCoordinatorCall } from '../../coordinator/index.ts'
+
+const { isBoolean, isCount, isPartitionNumber, isTopicIdField } = schema
+
+interface DeleteCommand {
+  readonly kind: 'delete-finished'
+  readonly topicId: TopicId
+  readonly partition: number
+  readonly end: number
+}
+
+interface DeleteReply {
+  readonly kind: 'finished-deleted'
+  readonly isComplete: boolean
+}
+
+export const FINISHED_RECORDS_PROTOCOL: PeerProtocol<DeleteCommand> = {
+  commands: { 'delete-finished': { topicId: isTopicIdField, partition: isPartitionNumber, end: isCount } },
+  replies: { 'finished-deleted': { isComplete: isBoolean } },
+}
+
+interface FinishedRecordDeleterContext {
+  readonly routes: TopicRouter
+  readonly fetchPath: Pick<FetchService, 'trim'>
+  readonly callRemoteBroker: RemoteCoordinatorCall<
+    DeleteCommand,
+    { 'delete-finished': DeleteReply | CoordinatorRefusal }
+  >
+}
+
+export class FinishedRecordDeleter {
+  readonly #context: FinishedRecordDeleterContext
+
+  constructor(context: FinishedRecordDeleterContext) {
+    this.#context = context
+  }
+
+  /** Calls `Replica.deleteFinished` on the partition's leader. */
+  async delete(topicId: TopicId, partition: number, end: number): Promise<boolean> {
+    const { routes, fetchPath, callRemoteBroker } = this.#context
+    const command = { kind: 'delete-finished', topicId, partition, end } as const
+    const route = routes.route(topicId)
+    if (route === null) return false
+    if (route.replica(partition) !== null) return (await this.deleteLocally(command)).isComplete
+    if (!hasFeature(routes.image, 'finishedMarks')) {
+      // An earlier version knows only the user's trim, which would delete from the archive too.
+      if (isArchived(route.config)) return false
+      return 'logStartOffset' in (await fetchPath.trim(route.topic.name, partition, end))
+    }
+    const nodeId = findPartition(route.topic, partition)?.leader ?? null
+    if (nodeId === null) return false
+    const reply = await callRemoteBroker({ kind: 'not-coordinator', leader: { nodeId, address: '' } }, command)
+    return reply.kind === 'finished-deleted' && reply.isComplete
+  }
+
+  async deleteLocally({ topicId, partition, end }: DeleteCommand): Promise<DeleteReply> {
+    const leader = this.#context.routes.route(topicId)?.replica(partition)
+    return { kind: 'finished-deleted', isComplete: (await leader?.deleteFinished(end)) === true }
+  }
+}
