@@ -2,7 +2,10 @@
 
 import type { BorrowedBytesCallback } from '../../foundation/base/index.ts'
 import type { PartitionReadResult } from '../contracts/index.ts'
-import type { ArchiveDeletionReason } from '../../storage/partition/index.ts'
+import type { DeletionReason } from '../../storage/partition/index.ts'
+
+/** The only reasons that may remove archived records. */
+export type ArchiveDeletionReason = Extract<DeletionReason, 'trim' | `archive-${string}`>
 
 export interface ArchiveTier {
   /** The stored end of the finished jobs, and the epoch of the leader that stored it. */

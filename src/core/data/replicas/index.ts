@@ -1,4 +1,4 @@
-export type { ArchiveTier } from './archive-tier.ts'
+export type { ArchiveDeletionReason, ArchiveTier } from './archive-tier.ts'
 export { FollowerReplica } from './follower-replica.ts'
 export { LocalPartition, type ReplicaRepairState, type ReplicationListener } from './local-partition.ts'
 export { ReplicaMaintenance } from './maintenance.ts'

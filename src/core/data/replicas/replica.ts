@@ -273,7 +273,7 @@ export class Replica extends ReadableReplica implements PartitionWriter {
   }
 
   /** Exposes what the services need that delete old records. */
-  get cleanupAccess(): Pick<Partition, 'deletableEnd' | 'hasEnded' | 'cleanUp'> {
+  get cleanupAccess(): Pick<Partition, 'deletableEnd' | 'assertDeletable' | 'hasEnded' | 'cleanUp'> {
     return this.live
   }
 

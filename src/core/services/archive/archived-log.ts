@@ -14,14 +14,13 @@ import type { TopicConfig } from '../../cluster/metadata/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import type { PartitionReadResult, CoordinatorRefusal } from '../../data/contracts/index.ts'
 import type { ArchivedObjectReader } from './archived-object-reader.ts'
-import { type ArchiveDeletionReason, assertDeletable } from '../../storage/partition/index.ts'
-import type { ArchiveTier, Replica } from '../../data/replicas/index.ts'
+import type { ArchiveDeletionReason, ArchiveTier, Replica } from '../../data/replicas/index.ts'
 
 /** The properties of the local log that its archive depends on. */
 export interface LocalLogState {
   readonly localStartOffset: number
   readonly leaderEpoch: number
-  readonly cleanupAccess: { deletableEnd(reason: ArchiveDeletionReason): number }
+  readonly cleanupAccess: Pick<Replica['cleanupAccess'], 'assertDeletable'>
   markArchived(endOffset: number): void
 }
 
@@ -149,7 +148,7 @@ export class ArchivedLog implements ArchiveTier {
    * leaders see it too.
    */
   async raiseStart(reason: ArchiveDeletionReason, startOffset: number): Promise<boolean> {
-    assertDeletable(reason, startOffset, this.#local.cleanupAccess.deletableEnd(reason))
+    this.#local.cleanupAccess.assertDeletable(reason, startOffset)
     if (!(await this.known())) return false
     return startOffset <= this.#startOffset || this.#commitStartOffset(startOffset)
   }

@@ -4,7 +4,7 @@
 // Releases are not stored. Under `keep`, a replica without one holds everything, so a restart, a failover or an
 // unreachable coordinator can only delay cleanup.
 
-import { assert, isBugInjected } from '../../foundation/base/index.ts'
+import { isBugInjected } from '../../foundation/base/index.ts'
 import type { CleaningOptions, LogConfig } from '../log/index.ts'
 
 export interface CleanupConfig extends LogConfig {
@@ -80,17 +80,11 @@ const DELETION_RULES = {
 } as const satisfies Record<string, DeletionRule>
 
 export type DeletionReason = keyof typeof DELETION_RULES
-/** The only reasons that may remove archived records. */
-export type ArchiveDeletionReason = Extract<DeletionReason, 'trim' | `archive-${string}`>
 
 /** Returns the offset below which records may be deleted for a reason. */
 export function computeDeletableEnd(reason: DeletionReason, holds: CleanupHolds): number {
   const rule: DeletionRule = DELETION_RULES[reason]
   return Math.min(uploadBound(rule, holds), backupBound(rule, holds), workBound(rule, holds))
-}
-
-export function assertDeletable(reason: DeletionReason, end: number, deletableEnd: number): void {
-  assert(end <= deletableEnd, () => `a deletion (${reason}) below offset ${end} passes a hold at ${deletableEnd}`)
 }
 
 function uploadBound({ upload }: DeletionRule, { config, archivedEnd }: CleanupHolds): number {

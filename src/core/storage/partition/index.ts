@@ -24,6 +24,6 @@ export type { ProducerSnapshotChunk, ProducerSnapshotStream } from './producers/
 export { maskHiddenBatches } from './transactions/visible-batches.ts'
 export type { OpenTransaction } from './transactions/transactions.ts'
 export { findIdempotencyEntry } from './producers/producer-state.ts'
-export { type ArchiveDeletionReason, assertDeletable, type CleanupRelease, type HeldWork } from './cleanup-holds.ts'
+export type { CleanupRelease, DeletionReason, HeldWork } from './cleanup-holds.ts'
 export type { DeletedKeys } from './deleted-keys.ts'
 export type { KafkaSequenceRule, ProducerStateEntry } from './producers/producers.ts'

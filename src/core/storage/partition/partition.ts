@@ -21,7 +21,7 @@ import {
   withoutRecords,
 } from '../record/index.ts'
 import type { AppendSuccess, AppendRefusal, RepeatedRecord } from './append-outcome.ts'
-import { assertDeletable, type DeletionReason } from './cleanup-holds.ts'
+import type { DeletionReason } from './cleanup-holds.ts'
 import { FollowerState, type LeaderLogOffsets } from './follower-state.ts'
 import { type CommitOutcome, type CommitWaiter, HighWatermark } from './high-watermark.ts'
 import { PartitionMaintenance, type PartitionConfig, type TrimOutcome } from './partition-maintenance.ts'
@@ -682,8 +682,13 @@ export class Partition extends ReadablePartition implements LogListener {
     return this.#deleteBelow('finished', this.#housekeeping.affordableEnd(allowedEnd))
   }
 
+  assertDeletable(reason: DeletionReason, end: number): void {
+    const deletableEnd = this.deletableEnd(reason)
+    assert(end <= deletableEnd, () => `a deletion (${reason}) below offset ${end} passes a hold at ${deletableEnd}`)
+  }
+
   async #deleteBelow(reason: DeletionReason, beforeOffset: number): Promise<TrimOutcome> {
-    assertDeletable(reason, beforeOffset, this.deletableEnd(reason))
+    this.assertDeletable(reason, beforeOffset)
     assert(beforeOffset <= this.highWatermark, 'only what is committed is trimmed')
     const outcome = await this.#housekeeping.trim(beforeOffset, () => this.deletableEnd(reason))
     this.#keyIndex?.wakeAll()

@@ -13,7 +13,7 @@ function loseIndex(): { archivedEnd: number; isArchiveDiscarded: boolean } {
   const local = {
     localStartOffset: 0,
     leaderEpoch: 1,
-    cleanupAccess: { deletableEnd: () => Infinity },
+    cleanupAccess: { assertDeletable() {} },
     markArchived: (end: number) => (result.archivedEnd = end),
   }
   const log = new ArchivedLog({ topicId: 't', partition: 0 } as ArchivedLog['name'], local, {

@@ -28,7 +28,6 @@ import type {
   RemoteCoordinatorCall,
 } from '../../coordinator/index.ts'
 import { allDeleteDone, awaitsFirstQueue, decideRelease, type ReplicaProgress } from './release-rules.ts'
-import type { DiskSpaceMonitor } from '../../../storage/volume/index.ts'
 import type { WorkSurvey } from './work-survey.ts'
 import { allClaimedSince, awaitsMoreReaders, withUnclaimed } from './unclaimed-records.ts'
 import type { UnfinishedRecords } from '../../../storage/log/index.ts'
@@ -53,7 +52,7 @@ export interface CleanupPlannerContext {
   readonly localPartitions: () => Iterable<LocalPartition>
   /** The queue state in a running backup may refer to records that have been finished since. */
   readonly hasRunningBackup: () => boolean
-  readonly space: Pick<DiskSpaceMonitor, 'isLow' | 'isSoftLow'>
+  readonly space: { readonly isLow: boolean; readonly isSoftLow: boolean }
   readonly events: EventLogger
   readonly callRemoteBroker: RemoteCoordinatorCall<
     PlanCommand,
