@@ -14,7 +14,7 @@ import {
   type Resource,
   type Settings,
 } from './resources.ts'
-import { isOwnedBySqs, keepSqsSettings } from './sqs-settings.ts'
+import { isOwnedBySqs, keepSqsSettings } from './kept-settings.ts'
 
 /** A changed setting. The values contain no secrets, and null stands for a setting that is not set. */
 export interface Difference {
