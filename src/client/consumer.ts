@@ -34,6 +34,7 @@ import { checkConsumerOptions, type ConsumerOptions, type Transport } from './co
 import type { ConsumedRecord } from './consumer/consumed-record.ts'
 import { parseWithValueParser, valueParserOf } from './consumer/value-parser.ts'
 import { requestWithRetries } from './request-retries.ts'
+import { BatchPacer } from './consumer/batch-pacer.ts'
 
 /** A batch that the consumer loop has taken from the prefetch buffer. */
 interface BatchDelivery<T> {
@@ -211,10 +212,12 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   async *#consumeBatches({ merges } = { merges: true }): AsyncGenerator<BatchDelivery<T>, void, undefined> {
     this.#isIterating = true
     this.#start()
+    const { pollMs = limits.GROUP_POLL_MS_DEFAULT, rebalanceMs = limits.GROUP_REBALANCE_MS_DEFAULT } = this.#options
+    const pacer = merges && this.#member !== null ? new BatchPacer(pollMs, rebalanceMs) : null
     try {
       for (;;) {
-        if (merges) this.#inbox.mergeWaiting(this.#member !== null)
-        const item = await this.#inbox.take()
+        if (merges) this.#inbox.mergeWaiting(this.#member !== null, pacer?.recordsMax)
+        const item = await this.#inbox.take(pacer?.hasTimedOut === true ? pacer.recordsMax : Infinity)
         if (item === null || this.#closing.signal.aborted) return
         if (item.kind === 'interlude') {
           await item.run()
@@ -231,11 +234,13 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
           const { stamp } = item
           const received = this.#filterAssigned(item.batch, stamp)
           if (received !== null) {
+            const startedAtMs = Date.now()
             const { schema, onInvalid, from } = this.#options
             const batch =
               schema === undefined ? received : await validateBatch(received, schema, onInvalid, from === 'state')
             if (this.#closing.signal.aborted) return
             yield { batch: batch as RecordBatch<T>, received, stamp }
+            pacer?.recordBatch(received.records.length, Date.now() - startedAtMs)
             this.#advanceCursor(received.cursor)
             this.#membership?.markBatchProcessed(received, stamp)
             if (this.#member?.isBlocked() === true) await this.#member.catchUp()

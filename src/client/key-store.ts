@@ -12,7 +12,7 @@ import { requestWithRetries } from './request-retries.ts'
 import { StopController, type StopSignal } from './stop.ts'
 import { ClientWarnings, type WarningOptions } from './warnings.ts'
 import { WriteSequencer } from './write-sequencer.ts'
-import { jsonOf, bytesOf } from './value-encoder.ts'
+import { jsonOf, bytesOf, type LossHandler, warnOfLoss } from './value-encoder.ts'
 
 /** Options for {@link KeyStore}. */
 export interface KeyStoreOptions extends WarningOptions {
@@ -88,6 +88,7 @@ let resultPollCount = 0
 export class KeyStore<T = unknown> {
   readonly #brokers: BrokerSelector
   readonly #warnings: ClientWarnings
+  readonly #onLoss: LossHandler
   readonly #watcher: KeyWatcher
   readonly #url: string
   readonly #writes = new WriteSequencer()
@@ -100,6 +101,7 @@ export class KeyStore<T = unknown> {
     const { brokers, key, topic, timeoutMs = 30_000 } = checkOptions(options, RULES, warnings)
     this.#brokers = new BrokerSelector(brokers, key, warnings)
     this.#warnings = warnings
+    this.#onLoss = warnOfLoss(warnings, 'the value of a key')
     this.#watcher = new KeyWatcher({ brokers, key, topics: topic, onWarning: (warning) => warnings.warn(warning) })
     this.#url = `/v1/topics/${encodeURIComponent(topic)}/keys`
     this.#timeoutMs = timeoutMs
@@ -213,7 +215,7 @@ export class KeyStore<T = unknown> {
 
   /** Sets the value of a key, and returns its new ETag. Binary data is stored as bytes, and any other value as JSON. */
   async put(key: string | Uint8Array, value: T, options: KeyWriteOptions = {}): Promise<string> {
-    return this.#write('PUT', key, '', bytesOf(value) ?? toJson(value), options)
+    return this.#write('PUT', key, '', bytesOf(value) ?? toJson(value, this.#onLoss), options)
   }
 
   /** Deletes a key by appending a tombstone. */
@@ -225,7 +227,7 @@ export class KeyStore<T = unknown> {
   async append(key: string | Uint8Array, values: readonly T[], options: KeyWriteOptions = {}): Promise<string> {
     const records = values.map((value) => {
       if (value instanceof Uint8Array) throw new TypeError('append() takes JSON values. Use put() to store bytes.')
-      return `{"value":${toJson(value)}${options.tags === undefined ? '' : `,"tags":${JSON.stringify(options.tags)}`}}`
+      return `{"value":${toJson(value, this.#onLoss)}${options.tags === undefined ? '' : `,"tags":${JSON.stringify(options.tags)}`}}`
     })
     return this.#write('POST', key, '/records', `{"records":[${records.join()}]}`, { ...options, tags: undefined })
   }
@@ -300,8 +302,8 @@ export class KeyStore<T = unknown> {
   }
 }
 
-function toJson(value: unknown): string {
-  const json = jsonOf(value)
+function toJson(value: unknown, onLoss: LossHandler): string {
+  const json = jsonOf(value, onLoss)
   if (json === undefined) throw new TypeError('The value cannot be serialized as JSON. To remove a key, call delete().')
   return json
 }

@@ -22,6 +22,7 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  * - `invalid-record`: the record failed validation, so it was not sent or not passed to the application.
  * - `job-at-risk`: retention may delete a job before its next attempt. This code is used only for warnings.
  * - `unreachable`: no broker responded.
+ * - `value-incomplete`: an object such as a `Map` was stored as `{}`. This code is used only for warnings.
  */
 export type ClientCode =
   | 'buffer-full'
@@ -35,6 +36,7 @@ export type ClientCode =
   | 'invalid-record'
   | 'job-at-risk'
   | 'unreachable'
+  | 'value-incomplete'
 
 /**
  * The error type for failed operations. Switch on `code`, and check `retryable` and `outcome` before you retry.

@@ -1,6 +1,7 @@
 // Decides how a value is stored, for records, keys and job results alike.
 
 import { NaruError } from './naru-error.ts'
+import type { ClientWarnings } from './warnings.ts'
 
 /** Wrapper types that `JSON.stringify` serializes as their primitive value. */
 const BOXED: ReadonlySet<string> = new Set(['Number', 'String', 'Boolean'])
@@ -14,28 +15,36 @@ export function bytesOf(value: unknown): Uint8Array | null {
   return kind === 'ArrayBuffer' || kind === 'SharedArrayBuffer' ? new Uint8Array(value as ArrayBufferLike) : null
 }
 
-/** Like `JSON.stringify`, but throws instead of losing the contents of an object whose type matches `kinds`. */
-export function jsonOf(value: unknown, kinds?: RegExp): string | undefined {
-  const text = JSON.stringify(value) as string | undefined
-  if (text?.includes('{}') === true) checkSerializable(value, kinds)
-  return text
-}
+/** Called with the type of an object whose contents JSON cannot hold. */
+export type LossHandler = (kind: string) => void
 
-/**
- * Throws if the value contains, at any depth, an object that `JSON.stringify` silently turns into `{}`, such as a Map,
- * Blob or ArrayBuffer. Called only if the serialized text contains `{}`.
- */
-function checkSerializable(value: unknown, kinds?: RegExp): void {
-  JSON.stringify(value, (_, part: unknown) => {
+/** Like `JSON.stringify`, but reports each object that it turns into `{}` although it has contents, such as a Map. */
+export function jsonOf(value: unknown, onLoss: LossHandler = rejectLoss): string | undefined {
+  const text = JSON.stringify(value) as string | undefined
+  if (text?.includes('{}') !== true) return text
+  return JSON.stringify(value, (_, part: unknown) => {
     if (typeof part !== 'object' || part === null || Array.isArray(part)) return part
     const kind = kindOf(part)
-    const isEmpty = kind !== 'Object' && !BOXED.has(kind) && Object.keys(part).length === 0
-    if (isEmpty && kinds?.test(kind) !== false)
-      throw invalidRecordError(
-        `the value contains a ${kind}, which cannot be serialized as JSON. Convert it to a plain object, array or string.`,
-      )
+    if (kind !== 'Object' && !BOXED.has(kind) && Object.keys(part).length === 0) onLoss(kind)
     return part
   })
+}
+
+function rejectLoss(kind: string): never {
+  throw invalidRecordError(
+    `the value contains a ${kind}, which cannot be serialized as JSON. Convert it to a plain object, array or string.`,
+  )
+}
+
+/** Returns a handler that warns once for each type. `subject` names the value in the message. */
+export function warnOfLoss(warnings: ClientWarnings, subject: string): LossHandler {
+  const reported = new Set<string>()
+  return (kind) => {
+    if (reported.has(kind)) return
+    reported.add(kind)
+    const message = `The ${kind} in ${subject} is stored as {}. To keep its contents, convert it to a plain object, array or string.`
+    warnings.warn(new NaruError('value-incomplete', message, { outcome: 'partial', retryable: false }))
+  }
 }
 
 /** Returns the built-in type tag, such as `Object` or `Map`. Unlike `instanceof`, this works across realms. */

@@ -3,6 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import { PrefetchBuffer, type PrefetchItem } from '../../src/client/consumer/prefetch-buffer.ts'
+import { BatchPacer } from '../../src/client/consumer/batch-pacer.ts'
 import { fc } from '../fast-check.ts'
 
 function buildReceivedBatch(count: number, bytes: number): PrefetchItem {
@@ -80,4 +81,37 @@ test('merged batches keep each topic in order, respect the limit, and have exact
       expect(cursors.length).toBeLessThanOrEqual(new Set(topics).size * Math.ceil(topics.length / 10))
   })
   await fc.assert(property)
+})
+
+test('paced batches end within pollMs, and grow if the time of the handler does not depend on their size', () => {
+  const ms = fc.integer({ min: 0, max: 70_000 })
+  fc.assert(
+    fc.property(ms, fc.oneof(fc.constant(0), ms), (batchMs, recordMs) => {
+      const pacer = new BatchPacer(300_000, 60_000)
+      for (let round = 0; round < 12; round++)
+        pacer.recordBatch(pacer.recordsMax, batchMs + pacer.recordsMax * recordMs)
+      expect(pacer.hasTimedOut).toBe(false)
+      if (recordMs === 0) expect(pacer.recordsMax).toBeGreaterThan(1_000)
+    }),
+  )
+})
+
+test('a batch that timed out returns in parts, of which only the last has the cursor', async () => {
+  const pacer = new BatchPacer(300_000, 60_000)
+  pacer.recordBatch(250, 500_000)
+  expect(pacer.hasTimedOut).toBe(true)
+  const inbox = new PrefetchBuffer({ records: 1_000, bytes: 1_000 }, null)
+  inbox.push(buildReceivedBatch(250, 250))
+  const parts: unknown[] = []
+  while (!inbox.isEmpty) {
+    const { batch } = (await inbox.take(pacer.recordsMax)) as PrefetchItem & { kind: 'batch' }
+    parts.push([batch.records.length, batch.cursor !== ''])
+  }
+  expect(parts).toEqual([
+    [75, false],
+    [75, false],
+    [75, false],
+    [25, true],
+  ])
+  expect(inbox.freeCapacity).toEqual(inbox.bounds)
 })

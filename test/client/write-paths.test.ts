@@ -26,21 +26,29 @@ afterAll(async () => {
   await fixture.end()
 })
 
-test('no path stores an object whose JSON is empty although the object is not', async () => {
-  const values = [new Map([[1, 2]]), new Set([1]), new Blob(['x']), { nested: new ArrayBuffer(1) }]
-  const store = new KeyStore({ brokers: fixture.url, topic: 'keys' })
+test('every path reports an object whose JSON is empty although the object is not', async () => {
+  const values = [
+    new Map([[1, 2]]),
+    new Set([1]),
+    new Blob(['x']),
+    { nested: new ArrayBuffer(1) },
+    { nested: new Error() },
+  ]
+  const warnings: string[] = []
+  const onWarning = ({ code }: { code: string }) => warnings.push(code)
+  const store = new KeyStore({ brokers: fixture.url, topic: 'keys', onWarning })
   await using producer = new Producer({ brokers: fixture.url })
   await admin.putQueue('jobs', 'q', { results: 'keys' })
-  await using worker = new Worker<number>({ brokers: fixture.url, topic: 'jobs', queue: 'q' })
-  void worker.run(({ value }) => values[value] ?? { response: new Response(), error: new Error() })
+  await using worker = new Worker<number>({ brokers: fixture.url, topic: 'jobs', queue: 'q', onWarning })
+  void worker.run(({ value }) => values[value])
   for (const [index, value] of values.entries()) {
-    const writes = [producer.send('t', { value }), store.put('k', value), store.append('k', [value])]
-    expect(await Promise.allSettled(writes)).toMatchObject(writes.map(() => ({ reason: { code: 'invalid-record' } })))
+    await expect(producer.send('t', { value })).rejects.toMatchObject({ code: 'invalid-record' })
+    await store.put('k', value)
+    await store.append('k', [value])
     const job = { ...(await producer.send('jobs', { value: index })), queue: 'q' }
-    expect(await store.waitForResult(job)).toMatchObject({ status: 'failed' })
+    expect(await store.waitForResult(job)).toMatchObject({ status: 'completed' })
+    expect(warnings.splice(0)).toEqual(['value-incomplete', 'value-incomplete'])
   }
-  const job = { ...(await producer.send('jobs', { value: -1 })), queue: 'q' }
-  expect(await store.waitForResult(job)).toMatchObject({ status: 'completed' })
   await store.put('k', Uint8Array.of(255).buffer)
   expect((await store.get('k'))?.value).toEqual(Uint8Array.of(255))
 })

@@ -74,7 +74,7 @@ export class PrefetchBuffer {
   #records = 0
   #bytes = 0
   readonly #items = new Deque<PrefetchItem>()
-  /** The batches that `mergeWaiting` has formed. They precede `#items`. */
+  /** The batches that `mergeWaiting` has formed, or the rest of a split batch. They precede `#items`. */
   #merged: PrefetchItem[] = []
   /** Callbacks to run before the next record is delivered. */
   readonly #pendingCallbacks = new Deque<BetweenRecordsCallback>()
@@ -181,11 +181,12 @@ export class PrefetchBuffer {
   }
 
   /** Combines the next batches into one per topic, up to the prefetch limits, so that a slow handler catches up. */
-  mergeWaiting(isGroupMember: boolean): void {
+  mergeWaiting(isGroupMember: boolean, recordsMax = Infinity): void {
     const first = this.#items.first()
     if (this.#merged.length > 0 || this.#items.count < 2 || first?.kind !== 'batch') return
     const topics = new Map<string, (typeof first)[]>()
-    let { records, bytes } = this.bounds
+    let records = Math.min(this.bounds.records, recordsMax)
+    let { bytes } = this.bounds
     let last = first
     for (let next = this.#items.first(); next?.kind === 'batch'; next = this.#items.first()) {
       records -= next.batch.records.length
@@ -207,13 +208,13 @@ export class PrefetchBuffer {
     })
   }
 
-  /** Resolves to the next item, or to null once the buffer is closed and empty. */
-  async take(): Promise<PrefetchItem | null> {
+  /** Resolves to the next item, or to null once the buffer is closed and empty. Splits a larger batch. */
+  async take(recordsMax = Infinity): Promise<PrefetchItem | null> {
     for (;;) {
       const run = this.#pendingCallbacks.shift()
       if (run !== undefined) return { kind: 'interlude', run }
       const item = this.#isPaused ? undefined : (this.#merged.shift() ?? this.#items.shift())
-      if (item !== undefined) return this.#releaseCapacity(item)
+      if (item !== undefined) return this.#releaseCapacity(this.#split(item, recordsMax))
       if (this.#end !== null && !this.#isPaused) {
         if (this.#end.isFailure) throw this.#end.error
         return null
@@ -244,6 +245,18 @@ export class PrefetchBuffer {
   async #waitForWakeup(): Promise<void> {
     await new Promise<void>((resolve) => (this.#wakeTaker = resolve))
     this.#wakeTaker = null
+  }
+
+  /** Returns the first records of a batch, and puts the others back with the cursor and the size of the whole. */
+  #split(item: PrefetchItem, recordsMax: number): PrefetchItem {
+    if (item.kind !== 'batch' || item.batch.records.length <= recordsMax) return item
+    const { batch } = item
+    this.#merged.unshift({ ...item, batch: { ...batch, records: batch.records.slice(recordsMax) } })
+    return {
+      ...item,
+      batch: { ...batch, records: batch.records.slice(0, recordsMax), cursor: '', caughtUp: false },
+      bytes: 0,
+    }
   }
 
   #releaseCapacity(item: PrefetchItem): PrefetchItem {

@@ -3,12 +3,10 @@
 import { limits } from '../../core/foundation/base/index.ts'
 import { errorMessageOf } from '../brokers.ts'
 import { NonRetryableError } from './job-errors.ts'
-import { jsonOf } from '../value-encoder.ts'
+import { jsonOf, type LossHandler } from '../value-encoder.ts'
 
 /** Maximum size of the values in one request. The rest is left for a receipt. */
 export const RESULT_BYTES_MAX = limits.CONTROL_REQUEST_BYTES_MAX - 1_024
-/** Other objects, such as a `Response` or an `Error`, are often returned in passing, and must not fail a finished job. */
-const DATA_KINDS = /^(Map|Set|Blob|File|ArrayBuffer)$/
 
 export interface EncodedResult {
   readonly json: string
@@ -16,9 +14,9 @@ export interface EncodedResult {
 }
 
 /** Returns undefined if the handler has returned nothing. */
-export function encodeResult(value: unknown): EncodedResult | undefined | NonRetryableError {
+export function encodeResult(value: unknown, onLoss: LossHandler): EncodedResult | undefined | NonRetryableError {
   try {
-    const json = jsonOf(value, DATA_KINDS)
+    const json = jsonOf(value, onLoss)
     if (json === undefined) return undefined
     const bytes = json.length > RESULT_BYTES_MAX ? json.length : new TextEncoder().encode(json).length
     if (bytes > RESULT_BYTES_MAX) throw new RangeError(`its JSON is larger than ${RESULT_BYTES_MAX} bytes`)

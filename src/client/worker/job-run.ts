@@ -3,6 +3,7 @@
 import { UnreadableValue } from '../consumer/value-parser.ts'
 import { NaruError } from '../naru-error.ts'
 import { SchemaThrewError, type StandardSchema, validateValue } from '../schema.ts'
+import type { LossHandler } from '../value-encoder.ts'
 import { NonRetryableError, PostponeError, StopWorkerError } from './job-errors.ts'
 import { type EncodedResult, encodeResult } from './job-result.ts'
 import type { Job, Work } from './options.ts'
@@ -25,6 +26,7 @@ export type JobOutcome =
 
 export class JobRun {
   readonly #leased: LeasedJob
+  readonly #onLoss: LossHandler
   #resolve!: (outcome: JobOutcome) => void
   /** Resolves when the handler has ended or has been abandoned. Never rejects. */
   readonly outcome: Promise<JobOutcome> = new Promise((resolve) => (this.#resolve = resolve))
@@ -37,7 +39,8 @@ export class JobRun {
   /** The timer for the job's time limit. After an interruption, it is the timer for the grace period. */
   #timer: ReturnType<typeof setTimeout> | undefined
 
-  constructor(leased: LeasedJob) {
+  constructor(leased: LeasedJob, onLoss: LossHandler) {
+    this.#onLoss = onLoss
     this.#leased = leased
   }
 
@@ -82,7 +85,7 @@ export class JobRun {
       }
       const { storesResults } = job
       const result = await work(job, this.#leased.lease.signal)
-      const encoded = storesResults ? encodeResult(result) : undefined
+      const encoded = storesResults ? encodeResult(result, this.#onLoss) : undefined
       if (encoded instanceof NonRetryableError) throw encoded
       return { kind: 'completed', result, job, encoded }
     } catch (error) {

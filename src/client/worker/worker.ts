@@ -17,6 +17,7 @@ import { Backoff, sleep } from '../backoff.ts'
 import { TIMER_MS_MAX } from '../option-rules.ts'
 import { StopController } from '../stop.ts'
 import { ClientWarnings } from '../warnings.ts'
+import { type LossHandler, warnOfLoss } from '../value-encoder.ts'
 import { currentJobContext, runInJobContext } from './job-context.ts'
 import { StopWorkerError } from './job-errors.ts'
 import { JOB_INTERRUPT_GRACE_MS, JobRun } from './job-run.ts'
@@ -67,6 +68,7 @@ export class Worker<T = unknown> {
   /** The jobs that count towards `concurrency`: those that are running or are being settled. */
   readonly #slots = new Set<LeasedJob>()
   /** The jobs whose handler, settlement or callback has not finished. */
+  readonly #onLoss: LossHandler
   readonly #runs = new Set<JobRun>()
   /** The jobs in `#runs` that have called `close`. */
   readonly #closingRuns = new Set<JobRun>()
@@ -92,6 +94,7 @@ export class Worker<T = unknown> {
   constructor(options: AnyWorkerOptions<T>) {
     const warnings = new ClientWarnings(options)
     const checked = checkWorkerOptions(options, warnings)
+    this.#onLoss = warnOfLoss(warnings, 'the result of a job')
     const owner: QueueSessionOwner = {
       closing: this.#closing,
       abandoning: this.#abandoning,
@@ -276,7 +279,7 @@ export class Worker<T = unknown> {
   // --- running jobs ---
 
   #start(leased: LeasedJob): void {
-    const run = new JobRun(leased)
+    const run = new JobRun(leased, this.#onLoss)
     this.#slots.add(leased)
     this.#runs.add(run)
     runInJobContext(run, () => void this.#process(leased, run))
