@@ -475,6 +475,10 @@ export type Topic = {
         };
     };
     /**
+     * The settings whose stored value is a copy of their default, so that a reset would not change them.
+     */
+    pinnedDefaults?: Array<string>;
+    /**
      * For each setting of the topic itself, the value that applies if it is removed. Omitted if there are none.
      */
     overriddenDefaults?: {
@@ -656,7 +660,7 @@ export type TopicConfigPatch = {
      */
     deleteRetentionMs?: number;
     /**
-     * Minimum number of in-sync replicas required to accept a write with acks=all. The default is 2, or the number of replicas if that is lower. A value that you set explicitly applies even if the topic has fewer replicas.
+     * Minimum number of in-sync replicas required to accept a write with acks=all. The default is 2, or the number of replicas if that is lower. A value that you set explicitly applies even if the topic has fewer replicas. A value in --topic-defaults is copied when the topic is created or the setting is reset.
      */
     minInSyncReplicas?: number;
     /**
@@ -704,7 +708,7 @@ export type TopicConfigPatch = {
      */
     writerHeader?: 'off' | 'on';
     /**
-     * With "on", the broker indexes the newest record of each key, so that clients can read a key and write it conditionally. An indexed topic does not support transactions, archiving or changes to its partition count.
+     * With "on", the broker indexes the newest record of each key, so that clients can read a key and write it conditionally. An indexed topic does not support transactions, archiving or changes to its partition count. A value in --topic-defaults has no effect.
      */
     keyIndex?: 'off' | 'on';
     /**
@@ -766,7 +770,7 @@ export type TopicConfigChange = {
      */
     deleteRetentionMs?: number | null;
     /**
-     * Minimum number of in-sync replicas required to accept a write with acks=all. The default is 2, or the number of replicas if that is lower. A value that you set explicitly applies even if the topic has fewer replicas.
+     * Minimum number of in-sync replicas required to accept a write with acks=all. The default is 2, or the number of replicas if that is lower. A value that you set explicitly applies even if the topic has fewer replicas. A value in --topic-defaults is copied when the topic is created or the setting is reset.
      */
     minInSyncReplicas?: number | null;
     /**
@@ -814,7 +818,7 @@ export type TopicConfigChange = {
      */
     writerHeader?: 'off' | 'on' | null;
     /**
-     * With "on", the broker indexes the newest record of each key, so that clients can read a key and write it conditionally. An indexed topic does not support transactions, archiving or changes to its partition count.
+     * With "on", the broker indexes the newest record of each key, so that clients can read a key and write it conditionally. An indexed topic does not support transactions, archiving or changes to its partition count. A value in --topic-defaults has no effect.
      */
     keyIndex?: 'off' | 'on' | null;
     /**

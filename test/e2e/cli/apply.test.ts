@@ -110,6 +110,31 @@ test('resizes a topic once when its partition count changes', async () => {
   expect(await apply(manifest, ['--dry-run'])).toMatchObject({ code: 0, out: '' })
 })
 
+test('grows a topic that Kafka clients write to, and ignores the settings that the broker stored', async () => {
+  await apply('topics: {shared: {partitions: 2}}')
+  await broker.call('PATCH', '/v1/topics/shared', { config: { kafkaProducers: 'on', archive: 'off' } })
+  expect(await apply('topics: {shared: {partitions: 2}}', ['--dry-run'])).toMatchObject({ code: 0, out: '' })
+  expect((await broker.cli('export', 'shared')).out).not.toContain('kafkaProducers')
+  expect(await apply('topics: {shared: {partitions: 4}}')).toMatchObject({
+    code: 0,
+    err: expect.stringContaining('order'),
+  })
+  expect(await broker.call('GET', '/v1/topics/shared')).toMatchObject({
+    config: { kafkaProducers: { value: 'on' } },
+    partitions: [0, 1, 2, 3].map((partition) => ({ partition, state: 'active' })),
+  })
+  expect((await apply('topics: {shared: {partitions: 3}}')).err).toContain('cannot lose partitions')
+  expect((await apply('topics: {shared: {partitions: 3, config: {kafkaProducers: off}}}')).code).toBe(0)
+})
+
+test('warns when a file that omits order turns off key order', async () => {
+  await apply('topics: {ordered: {queues: {q: {order: key}}}}')
+  expect(await apply('topics: {ordered: {queues: {q: {}}}}')).toMatchObject({
+    code: 0,
+    err: expect.stringContaining('no longer run in order'),
+  })
+})
+
 test('applies a changed secret and keeps the URL of the webhook', async () => {
   const manifest = 'topics: {events: {webhooks: {w: {verify: {scheme: github, secret: {env: SECRET}}}}}}'
   await apply(manifest, ['--secrets-dir', folder], { SECRET: 'old' })

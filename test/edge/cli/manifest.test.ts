@@ -126,3 +126,9 @@ test('rejects changes that a cluster cannot make', () => {
   expect(change('partitions: 1', '{partitions: 2, config: {keyIndex: on}}')).toThrow('cannot be resized')
   expect(change(`\n  other: {${schedules}}`, schedules)).toThrow('in use for topic other')
 })
+
+test('keeps a setting of a newer broker', () => {
+  const [topic] = readTopic('partitions: 1')
+  const stored = { ...topic, settings: { partitions: 1, config: { laterSetting: 1 } } }
+  expect(planChanges([topic], [stored])).toMatchObject([{ action: 'keep' }])
+})

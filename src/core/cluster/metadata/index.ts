@@ -110,7 +110,12 @@ export {
   type TopicConfigKey,
   type TopicConfigPatch,
 } from './topic-config.ts'
-export { type PreviewableTopicCommand, previewTopicCommand, type TopicDefaults } from './topics/topics.ts'
+export {
+  type PreviewableTopicCommand,
+  previewTopicCommand,
+  resetSettings,
+  type TopicDefaults,
+} from './topics/topics.ts'
 export { exportPortableMetadata, parsePortableRecord } from './portable-metadata.ts'
 export { type BrokerLocation, hostOfBroker } from './placement/placement.ts'
 export {

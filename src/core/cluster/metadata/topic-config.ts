@@ -1,6 +1,6 @@
 // Defines every topic setting with its unit, default, bounds and description. A topic stores only its explicit settings
 // (the patch). The effective configuration is computed on demand: the patch overrides the broker's defaults, which
-// override the defaults here.
+// override the defaults here. Enforcement and display both use `resolveTopicConfig`.
 
 import { limits } from '../../foundation/base/index.ts'
 
@@ -35,6 +35,15 @@ export type TopicConfigKey = keyof TopicConfig
 export type TopicConfigPatch = Partial<TopicConfig>
 export type TopicConfigSource = 'topic' | 'broker' | 'default'
 
+/**
+ * Where a setting that is not inherited from the brokers gets its value. Both kinds are read only from the topic's
+ * metadata, because brokers with different defaults must agree on them.
+ *
+ * - `pinned`: a client chooses the value.
+ * - `recorded`: the broker stores a fact about the topic. It changes only if a request names it.
+ */
+type SettingOrigin = 'pinned' | 'recorded'
+
 export interface IntegerTopicSetting {
   kind: 'integer'
   unit: 'ms' | 'bytes' | 'records' | 'replicas'
@@ -59,7 +68,7 @@ type SettingOf<Value> = [Value] extends [number]
   : [Value] extends [string]
     ? EnumTopicSetting<Value>
     : never
-type TopicSettings = { readonly [Key in TopicConfigKey]: SettingOf<TopicConfig[Key]> }
+type TopicSettings = { readonly [Key in TopicConfigKey]: SettingOf<TopicConfig[Key]> & { origin?: SettingOrigin } }
 
 const SECOND_MS = 1_000
 const DAY_MS = 24 * 60 * 60 * SECOND_MS
@@ -129,6 +138,7 @@ export const TOPIC_SETTINGS: TopicSettings = {
     about: 'How long compaction retains a tombstone. A consumer that lags by more than this can miss the deletion.',
   },
   minInSyncReplicas: {
+    origin: 'pinned',
     kind: 'integer',
     unit: 'replicas',
     default: 2,
@@ -138,7 +148,7 @@ export const TOPIC_SETTINGS: TopicSettings = {
     about:
       'Minimum number of in-sync replicas required to accept a write with acks=all. The default is 2, or the ' +
       'number of replicas if that is lower. A value that you set explicitly applies even if the topic has ' +
-      'fewer replicas.',
+      'fewer replicas. A value in --topic-defaults is copied when the topic is created or the setting is reset.',
   },
   recordBytesMax: {
     kind: 'integer',
@@ -248,12 +258,14 @@ export const TOPIC_SETTINGS: TopicSettings = {
       'replaces any value that the client sent.',
   },
   keyIndex: {
+    origin: 'pinned',
     kind: 'choice',
     default: 'off',
     choices: ['off', 'on'],
     about:
       'With "on", the broker indexes the newest record of each key, so that clients can read a key and write it ' +
-      'conditionally. An indexed topic does not support transactions, archiving or changes to its partition count.',
+      'conditionally. An indexed topic does not support transactions, archiving or changes to its partition count. ' +
+      'A value in --topic-defaults has no effect.',
   },
   compactionLagMs: {
     kind: 'integer',
@@ -276,6 +288,7 @@ export const TOPIC_SETTINGS: TopicSettings = {
       'deleted value stays on disk. With -1, compaction waits until the log has doubled in size.',
   },
   kafkaProducers: {
+    origin: 'recorded',
     kind: 'choice',
     default: 'off',
     choices: ['off', 'on'],
@@ -319,9 +332,9 @@ export function resolveTopicConfig(
   const config: Partial<Record<TopicConfigKey, number | string>> = {}
   const sources: Partial<Record<TopicConfigKey, TopicConfigSource>> = {}
   for (const key of TOPIC_CONFIG_KEYS) {
-    const source = patch[key] !== undefined ? 'topic' : brokerDefaults[key] !== undefined ? 'broker' : 'default'
-    sources[key] = source
-    config[key] = patch[key] ?? brokerDefaults[key] ?? TOPIC_SETTINGS[key].default
+    const inherited = TOPIC_SETTINGS[key].origin === undefined ? brokerDefaults[key] : undefined
+    sources[key] = patch[key] !== undefined ? 'topic' : inherited !== undefined ? 'broker' : 'default'
+    config[key] = patch[key] ?? inherited ?? TOPIC_SETTINGS[key].default
   }
   return { config: config as TopicConfig, sources: sources as Record<TopicConfigKey, TopicConfigSource> }
 }

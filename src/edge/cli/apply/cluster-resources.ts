@@ -104,6 +104,7 @@ async function readTopic(api: ApiClient, topic: string): Promise<Resource[]> {
       name: topic,
       settings,
       inheritedConfig: { ...selectConfig(false), ...view.overriddenDefaults },
+      pinnedDefaults: view.pinnedDefaults ?? [],
       isSqsQueue: view.sqs === true,
     },
     ...queues.map(toQueueResource),

@@ -15,6 +15,7 @@ import {
   labelOf,
   mapValues,
   type Settings,
+  hasKafkaProducers,
 } from './resources.ts'
 
 export interface ExecuteOptions {
@@ -93,7 +94,8 @@ function topicUpdates(path: string, settings: Settings, current: Settings): Requ
   const requests: Request[] = []
   if (replicationFactor !== undefined || Object.keys(config).length > 0)
     requests.push(['PATCH', path, { config, replicationFactor }])
-  if (count !== undefined) requests.push(['POST', `${path}/resize`, { count }])
+  if (count !== undefined)
+    requests.push(['POST', `${path}/${hasKafkaProducers(settings) ? 'partitions' : 'resize'}`, { count }])
   return requests
 }
 

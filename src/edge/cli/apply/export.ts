@@ -10,7 +10,9 @@ import {
   type Resource,
   RESOURCE_KINDS,
   type Settings,
+  filterSettings,
 } from './resources.ts'
+import { isDeclarable } from './kept-settings.ts'
 
 /** A push URL often contains a token, so it counts as a secret unless `includesPushUrls` is set. */
 export function buildManifest(resources: readonly Resource[], includesPushUrls: boolean): Settings {
@@ -41,8 +43,9 @@ export function buildManifest(resources: readonly Resource[], includesPushUrls: 
   const topics = resources
     .filter(({ kind }) => kind === 'topic')
     .map((topic) => {
-      const { config, ...entry }: Record<string, unknown> = toEntry(topic)
-      if (config !== undefined) entry['config'] = config
+      const { config: _, ...entry }: Record<string, unknown> = toEntry(topic)
+      const config = filterSettings(groupOf(topic.settings, 'config')!, (_value, name) => isDeclarable(name))
+      if (Object.keys(config).length > 0) entry['config'] = config
       for (const kind of RESOURCE_KINDS.slice(1)) {
         const children = byTopic.get(topic.name)!.filter((child) => child.kind === kind)
         if (children.length > 0)

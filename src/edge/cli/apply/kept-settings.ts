@@ -1,9 +1,10 @@
-// The settings that the SQS API chooses for its queues. A manifest changes them only if it names them.
+// The settings that a manifest changes only if it names them, because a broker or the SQS API chose them.
 
-import { filterSettings, groupOf, labelOf, type Resource } from './resources.ts'
+import { TOPIC_CONFIG_KEYS, TOPIC_SETTINGS } from '../../../core/cluster/metadata/index.ts'
+import { filterSettings, groupOf, labelOf, type Resource, differingSettings } from './resources.ts'
 
-const TOPIC_CONFIG = ['retentionMs', 'retentionBytes', 'segmentMs', 'cleanup', 'recordBytesMax', 'idempotencyMs']
-const QUEUE_SETTINGS = [
+const SQS_TOPIC_CONFIG = ['retentionMs', 'retentionBytes', 'segmentMs', 'cleanup', 'recordBytesMax', 'idempotencyMs']
+const SQS_QUEUE_SETTINGS = [
   'attemptsMax',
   'backoffMs',
   'deadLetter',
@@ -19,15 +20,30 @@ export function isOwnedBySqs({ kind, topic, name }: Resource, existing: Readonly
   return (kind === 'topic' || kind === 'queue') && name === topic && existing.get(`topic ${topic}`)?.isSqsQueue === true
 }
 
-/** Gives the omitted settings of a declared SQS queue their current values instead of their defaults. */
-export function keepSqsSettings(declared: Resource, existing: ReadonlyMap<string, Resource>): Resource {
-  const current = existing.get(labelOf(declared))?.settings
-  if (current === undefined || !isOwnedBySqs(declared, existing)) return declared
+/** Whether a topic setting belongs in a manifest. A recorded fact does not, nor does a setting of a newer broker. */
+export function isDeclarable(name: string): boolean {
+  return TOPIC_CONFIG_KEYS.some((key) => key === name && TOPIC_SETTINGS[key].origin !== 'recorded')
+}
+
+/** Gives those settings their current values instead of their defaults, if the declaration omits them. */
+export function withKeptSettings(declared: Resource, existing: ReadonlyMap<string, Resource>): Resource {
+  const found = existing.get(labelOf(declared))
+  if (found === undefined) return declared
+  const { settings: current, pinnedDefaults = [] } = found
   const { settings, given = {} } = declared
-  if (declared.kind === 'queue') {
-    const kept = filterSettings(current, (_, name) => QUEUE_SETTINGS.includes(name) && !(name in given))
+  const isSqs = isOwnedBySqs(declared, existing)
+  if (declared.kind !== 'topic') {
+    const kept = filterSettings(current, (_, name) => isSqs && SQS_QUEUE_SETTINGS.includes(name) && !(name in given))
     return { ...declared, settings: { ...settings, ...kept } }
   }
-  const kept = filterSettings(groupOf(current, 'config')!, (_, name) => TOPIC_CONFIG.includes(name))
+  // The default of `minInSyncReplicas` depends on the replication factor.
+  const keepsReplicas = differingSettings(settings, current)['replicationFactor'] === undefined
+  const kept = filterSettings(
+    groupOf(current, 'config')!,
+    (_, name) =>
+      (!isDeclarable(name) && groupOf(given, 'config')?.[name] === undefined) ||
+      (keepsReplicas && pinnedDefaults.includes(name)) ||
+      (isSqs && SQS_TOPIC_CONFIG.includes(name)),
+  )
   return { ...declared, settings: { ...settings, config: { ...kept, ...groupOf(settings, 'config') } } }
 }

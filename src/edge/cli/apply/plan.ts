@@ -14,7 +14,7 @@ import {
   type Resource,
   type Settings,
 } from './resources.ts'
-import { isOwnedBySqs, keepSqsSettings } from './kept-settings.ts'
+import { isOwnedBySqs, withKeptSettings } from './kept-settings.ts'
 
 /** A changed setting. The values contain no secrets, and null stands for a setting that is not set. */
 export interface Difference {
@@ -50,7 +50,7 @@ export function planChanges(
   { prune, dryRun }: PlanOptions = {},
 ): Step[] {
   const existing = new Map(cluster.map((resource) => [labelOf(resource), resource]))
-  const declared = manifest.map((resource) => keepSqsSettings(resource, existing))
+  const declared = manifest.map((resource) => withKeptSettings(resource, existing))
   const conflicts = findConflicts(declared, existing)
   if (conflicts.length > 0)
     throw new CommandError(

@@ -29,6 +29,8 @@ export interface Resource extends ResourceName {
   readonly given?: Settings
   /** The values that a topic in a cluster has without settings of its own. Older brokers omit those that it overrides. */
   readonly inheritedConfig?: Settings
+  /** The settings of a topic in a cluster that a reset would not change. */
+  readonly pinnedDefaults?: readonly string[]
   /** True for a topic in a cluster that was created through the SQS API. */
   readonly isSqsQueue?: boolean
   /** Set for a queue in a cluster. */
@@ -47,6 +49,11 @@ export function apiPathOf({ kind, topic, name }: ResourceName): string {
 /** Returns a group of settings such as `config` or `push`, or null if it is absent. */
 export function groupOf(settings: Settings | null, name: string): Settings | null {
   return (settings?.[name] ?? null) as Settings | null
+}
+
+/** Whether Kafka clients write to a topic, which can then gain partitions but cannot be resized. */
+export function hasKafkaProducers(topic: Settings): boolean {
+  return groupOf(topic, 'config')?.['kafkaProducers'] === 'on'
 }
 
 export function mapValues<From, To>(

@@ -13,6 +13,8 @@ import {
   TOPIC_SETTINGS,
   type TopicConfigKey,
   type TopicImage,
+  resetSettings,
+  resolveTopicConfig,
 } from '../../../core/cluster/metadata/index.ts'
 import { ResourceNameSchema } from './text-patterns.ts'
 
@@ -255,6 +257,10 @@ export const TopicSchema = z
           .describe('Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.'),
       )
       .describe('Effective value of each topic setting and its source.'),
+    pinnedDefaults: z
+      .array(z.string())
+      .optional()
+      .describe('The settings whose stored value is a copy of their default, so that a reset would not change them.'),
     overriddenDefaults: z
       .record(z.string(), z.union([z.int(), z.string()]))
       .optional()
@@ -353,8 +359,11 @@ export function topicView(
   const config = Object.fromEntries(
     TOPIC_CONFIG_KEYS.map((key) => [key, { value: resolved.config[key], source: resolved.sources[key] }]),
   ) as TopicView['config']
-  const overridden = TOPIC_CONFIG_KEYS.filter((key) => resolved.sources[key] === 'topic').map(
-    (key) => [key, route.defaults[key] ?? TOPIC_SETTINGS[key].default] as const,
+  const overridden = TOPIC_CONFIG_KEYS.filter((key) => resolved.sources[key] === 'topic')
+  const reset = resetSettings(topic, overridden, route.defaults)
+  const defaults = resolveTopicConfig(reset, route.defaults).config
+  const pinnedDefaults = overridden.filter(
+    (key) => resetSettings(topic, [key], route.defaults)[key] === topic.config[key],
   )
   return {
     topic: topic.name,
@@ -363,7 +372,10 @@ export function topicView(
     replicationFactor: topic.replicationFactor,
     partitions: topic.partitions.map((one) => partitionView(cluster, topic, one, statuses.get(one.partition) ?? null)),
     config,
-    ...(overridden.length > 0 && { overriddenDefaults: Object.fromEntries(overridden) }),
+    ...(overridden.length > 0 && {
+      overriddenDefaults: Object.fromEntries(overridden.map((key) => [key, defaults[key]])),
+    }),
+    ...(pinnedDefaults.length > 0 && { pinnedDefaults }),
     ...(topic.sqs !== undefined && { sqs: true }),
   }
 }

@@ -5,7 +5,9 @@ import {
   resolveTopicConfig,
   TOPIC_CONFIG_KEYS,
   TOPIC_SETTINGS,
+  resetSettings,
 } from '../../../../src/core/cluster/metadata/index.ts'
+import { ClusterMachineRig } from './cluster-bench.ts'
 
 test('the topic config keys are exactly those of the public API', () => {
   expect<string[]>([...TOPIC_CONFIG_KEYS].sort()).toEqual(
@@ -51,5 +53,25 @@ test('the default minInSyncReplicas is capped at the replica count, but an expli
   expect(effectiveMinInSyncReplicas(resolveTopicConfig({}), 1)).toBe(1)
   expect(effectiveMinInSyncReplicas(resolveTopicConfig({}), 3)).toBe(2)
   expect(effectiveMinInSyncReplicas(resolveTopicConfig({ minInSyncReplicas: 2 }), 1)).toBe(2)
-  expect(effectiveMinInSyncReplicas(resolveTopicConfig({}, { minInSyncReplicas: 2 }), 1)).toBe(2)
+})
+
+test.each([{ minInSyncReplicas: 3 }, { keyIndex: 'on' }, { kafkaProducers: 'on' }] as const)(
+  'the broker default %j is not shown for a topic, because only its metadata is enforced',
+  (defaults) => expect(resolveTopicConfig({}, defaults)).toEqual(resolveTopicConfig({})),
+)
+
+test.each([1, 2, 3])(
+  'a reset gives a topic with %d replicas the minInSyncReplicas of a new topic',
+  (replicationFactor) => {
+    const rig = new ClusterMachineRig({ config: { minInSyncReplicas: 3 } })
+    rig.submit({ kind: 'create-topic', name: 't', replicationFactor, config: { minInSyncReplicas: 1 } })
+    rig.submit({ kind: 'alter-topic', name: 't', config: { minInSyncReplicas: null } })
+    expect(rig.image.topicNamed('t')?.config).toEqual({ minInSyncReplicas: replicationFactor })
+  },
+)
+
+test('resetting a minInSyncReplicas that was never stored does not raise it', () => {
+  expect(resetSettings({ config: {}, replicationFactor: 3 }, ['minInSyncReplicas'], { minInSyncReplicas: 3 })).toEqual(
+    {},
+  )
 })

@@ -38,7 +38,13 @@ import { validateArchiveSettings, isArchived } from './archiving.ts'
 import { validateKafkaSettingsLevel } from './kafka-topics.ts'
 import { validateKeyIndex, validateKeyIndexLevel, validatePartitionChange } from './key-indexing.ts'
 import { checkTopicConfig, type InvalidField } from '../topic-config-check.ts'
-import { resolveTopicConfig, TOPIC_CONFIG_KEYS, type TopicConfigPatch, TOPIC_SETTINGS } from '../topic-config.ts'
+import {
+  resolveTopicConfig,
+  TOPIC_CONFIG_KEYS,
+  type TopicConfigPatch,
+  TOPIC_SETTINGS,
+  type TopicConfigKey,
+} from '../topic-config.ts'
 import { isImpaired } from '../broker-condition.ts'
 import { validateKeep } from './keeping.ts'
 
@@ -106,7 +112,7 @@ export function decideCreateTopic(
     partitionCount,
     replicationFactor,
     config: hasFeature(image, 'replication')
-      ? withBrokerMinIsr(config.patch, defaults, replicationFactor)
+      ? withBrokerMinIsr(config.patch, defaults.config, replicationFactor)
       : config.patch,
     createdAt: now,
     ...(command.sqs && { sqs: command.sqs }),
@@ -115,16 +121,31 @@ export function decideCreateTopic(
 }
 
 /**
- * Copies the broker's default `minInSyncReplicas` into a new topic's settings. Elections use only the value in the
+ * Copies the broker's default `minInSyncReplicas` into a topic's settings. Elections use only the value in the
  * metadata (see in-sync.ts), so that all brokers agree on it.
  */
 function withBrokerMinIsr(
   patch: TopicConfigPatch,
-  { config }: TopicDefaults,
+  config: TopicConfigPatch,
   replicationFactor: number,
 ): TopicConfigPatch {
   if (patch.minInSyncReplicas !== undefined || config.minInSyncReplicas === undefined) return patch
   return { ...patch, minInSyncReplicas: Math.min(config.minInSyncReplicas, replicationFactor) }
+}
+
+/** Returns the explicit settings of a topic after `keys` are reset. Two settings then store their default. */
+export function resetSettings(
+  { config: before, replicationFactor }: Pick<TopicImage, 'config' | 'replicationFactor'>,
+  keys: readonly TopicConfigKey[],
+  brokerDefaults: TopicConfigPatch,
+): TopicConfigPatch {
+  const reset = keys.filter((key) => before[key] !== undefined)
+  const config = { ...before }
+  for (const key of reset) delete config[key]
+  // `mayTopicBeArchived` relies on the stored setting to detect that the topic may have archived data.
+  if (reset.includes('archive'))
+    config.archive = isArchived(resolveTopicConfig(config, brokerDefaults).config) ? 'copy' : 'off'
+  return reset.includes('minInSyncReplicas') ? withBrokerMinIsr(config, brokerDefaults, replicationFactor) : config
 }
 
 export function topicCreationDecision(image: ClusterImage, record: TopicCreatedRecord): TopicDecision {
@@ -146,8 +167,7 @@ export function decideAlterTopic(
   const { patch, cleared, errors: faults } = checkTopicConfig(command.config, '/config', true)
   const { replicationFactor = topic.replicationFactor } = command
   const errors = [...countErrors('/replicationFactor', replicationFactor, REPLICATION_FACTOR_MAX), ...faults]
-  const config: TopicConfigPatch = { ...topic.config, ...patch }
-  for (const key of cleared) delete config[key]
+  const config = resetSettings({ config: { ...topic.config, ...patch }, replicationFactor }, cleared, defaults.config)
   if (errors.length === 0) {
     errors.push(
       ...quorumErrors(patch, replicationFactor),
@@ -161,11 +181,6 @@ export function decideAlterTopic(
     )
   }
   if (errors.length > 0) return refused({ kind: 'invalid-topic', errors })
-  if (cleared.includes('archive') && topic.config.archive !== undefined) {
-    // If the request resets `archive`, store its effective value instead of removing the setting. `mayTopicBeArchived`
-    // relies on the stored setting to detect that the topic may have archived data.
-    config.archive = isArchived(resolveTopicConfig(config, defaults.config).config) ? 'copy' : 'off'
-  }
   const altered = { ...topic, config, replicationFactor }
   const records: ClusterRecord[] = []
   if (TOPIC_CONFIG_KEYS.some((key) => config[key] !== topic.config[key])) {
