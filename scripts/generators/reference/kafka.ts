@@ -71,7 +71,9 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
     { text: 'The timeout may be up to one hour.', seenAs: /^InitProducerId with a timeout of an hour/ },
     { text: 'Each API key or JWT subject has its own transactional ids.' },
     { text: 'A topic with a key index rejects transactions with `POLICY_VIOLATION`.' },
-    { text: 'A `read_committed` fetch omits aborted records, and no fetch returns markers.' },
+    {
+      text: 'A `read_committed` fetch omits aborted records. A fetch returns a marker only to pass the offsets after its last record.',
+    },
     {
       text: 'DescribeProducers shows an epoch that counts transactions, and no coordinator epoch.',
       seenAs: /^DescribeProducers .*(producer|coordinator)Epoch is/,

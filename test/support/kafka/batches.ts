@@ -83,8 +83,8 @@ export function decodeBatches(
     const batch = rest.subarray(0, 12 + rest.readInt32BE(8))
     if (batch.readInt32BE(17) !== crc32c(batch.subarray(21))) throw new Error('a batch has a wrong checksum')
     const stored = batch.subarray(BATCH_HEADER_BYTES)
-    const body =
-      batch[22] === 0 ? stored : batch[22] === CODECS.gzip.id ? gunzipSync(stored) : zstdDecompressSync(stored)
+    const [codec, isControl] = [batch[22] & 7, (batch[22] & 0x20) !== 0]
+    const body = codec === 0 ? stored : codec === CODECS.gzip.id ? gunzipSync(stored) : zstdDecompressSync(stored)
     let at = 0
     const readVarint = (): number => {
       let value = 0
@@ -102,7 +102,7 @@ export function decodeBatches(
       const [key, value] = [readField(), readField()]
       const headers = Array.from({ length: readVarint() }, () => [readField('utf8')!, readField()] as const)
       if (at !== end) throw new Error(`the record at offset ${offset} has a wrong length`)
-      if (offset >= from) records.push({ offset, timestamp, key, value, headers })
+      if (offset >= from && !isControl) records.push({ offset, timestamp, key, value, headers })
     }
     nextOffset = Number(batch.readBigInt64BE(0)) + batch.readInt32BE(23) + 1
   }

@@ -52,7 +52,7 @@ test('a fetch reads past a gap, and a gap at the end still advances the position
   const expiring = numbers(3_000).map((value) => ({ value, ttlMs: 1_000 }))
   for (const records of [expiring, ['kept'], expiring]) rig.produce('t', records)
   rig.pass(2_000)
-  expect(rig.read('t')).toMatchObject({ records: [{ offset: 3_000, value: 'kept' }], nextOffset: 3_001 })
+  expect(rig.read('t')).toMatchObject({ records: [{ offset: 3_000, value: 'kept' }], nextOffset: 6_001 })
   expect(rig.read('t', 3_001)).toEqual({ records: [], nextOffset: 6_001 })
 })
 

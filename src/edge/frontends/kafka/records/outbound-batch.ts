@@ -19,7 +19,7 @@ import {
 /** The zigzag form of the length -1. */
 const NULL_LENGTH = 1
 /** Some clients read the deltas of a record as 32-bit integers. */
-const DELTA_MAX = 2 ** 30
+export const DELTA_MAX = 2 ** 30
 /** An upper bound on the bytes that one record adds to its key, value and headers, even if it starts a batch. */
 export const RECORD_OVERHEAD_BYTES_MAX = 128
 /** The size of a chunk, unless one record needs more. It is still in the processor's cache when its checksum is computed. */
@@ -208,14 +208,6 @@ export class OutboundBatchWriter {
   }
 }
 
-/** Returns a batch without records, which moves a consumer from the offset `from` towards `to`. */
-export function createGapBatch(from: number, to: number, leaderEpoch: number): Uint8Array {
-  const batch = new Uint8Array(BatchField.records)
-  const offsets = { baseOffset: from, lastOffset: Math.min(to - 1, from + DELTA_MAX) }
-  writeBatchHeader(batch, { ...offsets, leaderEpoch, firstTimestamp: -1, maxTimestamp: -1, recordCount: 0 })
-  return batch
-}
-
 /** Compressing a smaller batch saves less than it costs. */
 const COMPRESSED_BYTES_MIN = 1024
 
@@ -237,12 +229,13 @@ export async function compressBatches(bytes: Uint8Array, name: 'gzip' | 'zstd', 
   return batches
 }
 
-function writeBatchHeader(batch: Uint8Array, summary: BatchSummary): void {
+/** Completes a batch whose records have been written. */
+export function writeBatchHeader(batch: Uint8Array, summary: BatchSummary, attributes = 0): void {
   const view = viewOf(batch)
   setInt64(view, BatchField.baseOffset, summary.baseOffset)
   view.setInt32(BatchField.leaderEpoch, summary.leaderEpoch)
   batch[BatchField.magic] = KAFKA_MAGIC
-  view.setInt16(BatchField.attributes, 0)
+  view.setInt16(BatchField.attributes, attributes)
   view.setInt32(BatchField.lastOffsetDelta, summary.lastOffset - summary.baseOffset)
   setInt64(view, BatchField.firstTimestamp, summary.firstTimestamp)
   setInt64(view, BatchField.maxTimestamp, summary.maxTimestamp)

@@ -9,6 +9,7 @@ import type { AuditLog, RequestAuthenticator } from '../../../auth/index.ts'
 import { InboundConverterPool } from '../records/inbound-batch.ts'
 import { OutboundBatchWriter } from '../records/outbound-batch.ts'
 import type { TimestampRange } from '../records/timestamp-search.ts'
+import type { KnownGaps } from './known-gaps.ts'
 import { TopicPatterns } from './topic-patterns.ts'
 
 export interface HandlerDeps {
@@ -37,6 +38,8 @@ export interface HandlerContext extends HandlerDeps {
   readonly patterns: TopicPatterns
   /** For each partition, the ranges of committed and of uncommitted reads. */
   readonly timestampRanges: WeakMap<Replica, readonly [TimestampRange[], TimestampRange[]]>
+  /** For each partition, the gaps of committed and of uncommitted reads. */
+  readonly knownGaps: WeakMap<Replica, readonly [KnownGaps, KnownGaps]>
   /** When a Metadata request first found each fenced broker, by id. */
   readonly departures: Map<number, { readonly brokerEpoch: number; readonly atMs: number }>
 }
@@ -52,6 +55,7 @@ export function createHandlerContext(deps: HandlerDeps): HandlerContext {
     topicMarks: new Map(),
     invitations: new Set(),
     patterns: new TopicPatterns(),
+    knownGaps: new WeakMap(),
     timestampRanges: new WeakMap(),
   }
 }

@@ -42,7 +42,7 @@ export async function fetch(request: KafkaRequest<'Fetch'>, call: Call): Promise
       call,
       [...fetches.slice(first), ...fetches.slice(0, first)],
       waitMs,
-      () => size.bytes >= request.minBytes,
+      () => fetches.reduce((sum, { markerBytes }) => sum + markerBytes, size.bytes) >= request.minBytes,
     )
     call.caller.allowance?.take('fetchBytes', size.bytes)
     const responses = await call.map(topics, async (topic) => ({
@@ -69,14 +69,15 @@ function open(
   if (leader instanceof Failure) return failedPartition(partition, leader)
   if (leader instanceof Replica)
     return new PartitionFetch(call, topic, leader, requested, isolationLevel === READ_UNCOMMITTED, size)
-  const end = leader.finalOffset
-  if (fetchOffset !== end) return failedPartition(partition, new Failure('OFFSET_OUT_OF_RANGE'))
-  return { partitionIndex: partition, highWatermark: end, lastStableOffset: end, logStartOffset: end }
+  // Markers may have followed the last record of a removed partition, so a consumer can be past its final offset.
+  const logStartOffset = leader.finalOffset
+  if (fetchOffset < logStartOffset) return failedPartition(partition, new Failure('OFFSET_OUT_OF_RANGE'))
+  return { partitionIndex: partition, highWatermark: fetchOffset, lastStableOffset: fetchOffset, logStartOffset }
 }
 
 /**
- * Reads until the response is large enough, a partition is full or has failed, or the time is up. A gap does not end the
- * wait, so a client that cannot move past it does not fetch in a tight loop.
+ * Reads until the response is large enough, a partition is full or has failed, or the time is up. A gap ends the wait
+ * only as a marker, so a client that cannot pass the other forms does not fetch in a tight loop.
  */
 async function readUntil(
   call: Call,

@@ -1,9 +1,9 @@
 // Reads and converts the records that one partition contributes to a Fetch response.
 //
 // Markers, aborted and expired records and compaction leave gaps between offsets. The fetch reads on to the next visible
-// record, because some clients cannot move past a batch without records. Only if it finds none does it send such a
-// batch, which other clients need to reach the end of the partition.
+// record. If it finds none, a gap batch moves the client to the end of the partition.
 
+import { assert } from '../../../../core/foundation/base/index.ts'
 import { findPartition, type TopicImage } from '../../../../core/cluster/metadata/index.ts'
 import { FetchSession } from '../../../../core/data/fetch/index.ts'
 import type { Replica } from '../../../../core/data/replicas/index.ts'
@@ -24,9 +24,12 @@ import {
 import { recycleBuffer, takeBuffer } from '../protocol/buffer-pool.ts'
 import { Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
+import { totalBytes } from '../protocol/message-writer.ts'
 import { partitionFailure } from '../protocol/refusals.ts'
-import { compressBatches, createGapBatch, RECORD_OVERHEAD_BYTES_MAX } from '../records/outbound-batch.ts'
+import { createGapBatch, MARKER_BATCH_BYTES, MARKER_FETCH_VERSION_MIN } from '../records/gap-batch.ts'
+import { compressBatches, RECORD_OVERHEAD_BYTES_MAX } from '../records/outbound-batch.ts'
 import type { Call } from './call.ts'
+import { KnownGaps } from './known-gaps.ts'
 import { NOT_LEADER } from './leaders.ts'
 
 /** The bytes that are read between two chances to yield. Rounded up to a stored batch. */
@@ -66,6 +69,9 @@ export class PartitionFetch {
   /** The visible records from the requested offset up to `#offset`, as Kafka batches. */
   readonly #chunks: Uint8Array[] = []
   #offset: number
+  /** The offset after the last record in `#chunks`, or the requested one. A gap extends from here to `#offset`. */
+  #recordsEnd: number
+  /** The size of `#chunks`. It is part of the response's size, and so is reserved in the response memory. */
   #bytes = 0
   #recordCount = 0
 
@@ -84,6 +90,13 @@ export class PartitionFetch {
     this.#isUncommitted = isUncommitted
     this.#response = response
     this.#offset = requested.fetchOffset
+    this.#recordsEnd = requested.fetchOffset
+  }
+
+  /** The size of the marker that would end the response now, or 0. */
+  get markerBytes(): number {
+    const takesMarkers = this.#call.header.version >= MARKER_FETCH_VERSION_MIN
+    return takesMarkers && !this.isFull && this.#offset > this.#recordsEnd ? MARKER_BATCH_BYTES : 0
   }
 
   /** Adds the records that have become readable. Returns nothing, instead of a promise, if there are none. */
@@ -96,11 +109,13 @@ export class PartitionFetch {
 
   async finish(): Promise<FetchedPartition> {
     const { replica } = this
-    const { partition, fetchOffset } = this.#requested
+    const { partition } = this.#requested
     // The permission may have been removed during the wait. Any other error recurs after the records that precede it.
     const failure = this.#call.topicDenial('read', this.#topic.name) ?? (this.#bytes > 0 ? null : this.failure)
     if (failure !== null) return failedPartition(partition, failure)
-    const isGap = this.#bytes === 0 && this.#offset > fetchOffset
+    assert(totalBytes(this.#chunks) === this.#bytes, 'a fetch has reserved exactly the records that it returns')
+    assert(this.#bytes > 0 === this.#recordCount > 0, 'a fetch returns the records that it has passed')
+    const gapBatches = this.#passGap()
     if (this.#bytes > 0) this.#count()
     return {
       partitionIndex: partition,
@@ -108,10 +123,25 @@ export class PartitionFetch {
       lastStableOffset: replica.readableEnd(false),
       logStartOffset: replica.startOffset,
       abortedTransactions: this.#isUncommitted ? null : [],
-      records: isGap
-        ? createGapBatch(fetchOffset, this.#offset, replica.epochAt(this.#offset - 1))
-        : await this.#records(),
+      records: [...(await this.#records()), ...gapBatches],
     }
+  }
+
+  /** Notes the gap after the last record, and returns its batch if this response is to have one. */
+  #passGap(): Uint8Array[] {
+    const { replica } = this
+    if (this.#offset <= this.#recordsEnd) return []
+    const gap = { from: this.#recordsEnd, until: this.#offset }
+    this.#knownGaps.note(gap, replica.startOffset)
+    // Only a marker may follow records. Otherwise the next fetch passes the gap.
+    if (this.#bytes > 0 && this.markerBytes === 0) return []
+    return [createGapBatch(gap, replica.epochAt(gap.until - 1), this.#call.header.version)]
+  }
+
+  get #knownGaps(): KnownGaps {
+    const { knownGaps } = this.#call.context
+    const byIsolation = knownGaps.getOrInsertComputed(this.replica, () => [new KnownGaps(), new KnownGaps()])
+    return byIsolation[Number(this.#isUncommitted)]
   }
 
   #count(): void {
@@ -135,6 +165,7 @@ export class PartitionFetch {
 
   async #readLog(): Promise<void> {
     const { broker, context } = this.#call
+    this.#offset = this.#knownGaps.skipDeleted(this.#offset, this.replica.startOffset)
     const session = await broker.openFetch({
       topics: [this.#topic.name],
       partition: this.replica.partition,
@@ -184,6 +215,7 @@ export class PartitionFetch {
   /** Returns true if the step has ended within a batch, whose conversion can continue. */
   #convert(bytes: Uint8Array, inflated: Uint8Array | null): boolean {
     const { outbound, responseMemory } = this.#call.context
+    assert(outbound.length === 0, 'the shared writer holds the records of another fetch')
     // Other fetches may have filled the memory during the read.
     if (responseMemory.isFull) return false
     try {
@@ -229,6 +261,7 @@ export class PartitionFetch {
       outbound.add(record, leaderEpoch)
       this.#recordCount++
       this.#offset = record.offset + 1
+      this.#recordsEnd = this.#offset
     }
     if (reader.isDamaged) this.failure = new Failure('CORRUPT_MESSAGE')
     return !reader.isDamaged
