@@ -1,6 +1,6 @@
 // Buffers the bytes of one connection in both directions, and stops reading while nobody takes them.
 
-import { Deque, type WeightedSemaphore } from '../../../../core/foundation/base/index.ts'
+import { assert, Deque, type WeightedSemaphore } from '../../../../core/foundation/base/index.ts'
 import { recycleBuffer } from '../protocol/buffer-pool.ts'
 
 /** Up to this backlog the socket is still read, which is the only way to notice that the client has gone. */
@@ -59,6 +59,7 @@ export class Channel {
 
   /** Fills `into` from position `at` on. Resolves to false if the input ends first. Only one read may be pending. */
   read(into: Uint8Array, at = 0): Promise<boolean> {
+    assert(this.#read === null, 'a Kafka connection reads one request at a time')
     return new Promise((resolve) => {
       this.#read = { into, at, resolve }
       this.#deliver()

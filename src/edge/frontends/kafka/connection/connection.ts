@@ -4,7 +4,7 @@
 // may start as soon as the previous one has appended its batches. A request is not read before it may start, so a client
 // that sends too fast or reads too slowly is held back by its own socket.
 
-import { limits, TimeSlicer } from '../../../../core/foundation/base/index.ts'
+import { assert, limits, TimeSlicer } from '../../../../core/foundation/base/index.ts'
 import type { PrincipalQuota, QuotaRegistry } from '../../../auth/index.ts'
 import type { BodyMemoryBudget } from '../../../operations/index.ts'
 import { recycleBuffer, takeBuffer } from '../protocol/buffer-pool.ts'
@@ -43,7 +43,7 @@ export class KafkaConnection {
   readonly #transport: Transport
   readonly #sasl: SaslExchange
   readonly #session: ClientSession
-  /** The number of requests that have started and whose responses are not in the channel yet. */
+  /** The number of requests that have started and whose responses are not in the channel yet. Only writes overlap. */
   #inFlight = 0
   /** Resolves when the response to the latest request is in the channel. */
   #lastResponse: Promise<void> = Promise.resolve()
@@ -83,6 +83,7 @@ export class KafkaConnection {
     }
     this.end()
     await this.#lastResponse
+    assert(this.#inFlight === 0, 'the last response of a connection follows all others')
     this.#countedIn?.countLongLived(-1)
     while (!this.channel.hasEnded) await this.#nextProgress()
   }
@@ -237,6 +238,8 @@ export class KafkaConnection {
   async #handle(frame: Uint8Array, slices: TimeSlicer, allowNext: () => void): Promise<Uint8Array[]> {
     const context = this.#context
     const { header, body } = decodeRequest(frame)
+    assert(header.api === 'Produce' || this.#inFlight === 1, 'only a Produce request may overlap an earlier request')
+    assert(this.#sasl.state !== 'failed', 'no request may start after a failed authentication')
     context.countRequest(header.api)
     const response = await this.#dispatch(new Call(context, this.#session, header, slices, allowNext), body)
     if (this.#isAuthenticated) context.handshaking.delete(this)

@@ -1,7 +1,13 @@
 // Converts a producer's Kafka batch to stored batches. A batch that exceeds the limits of one stored batch is split into
 // parts. The split depends only on the records, so the parts of a retry have the same sequence numbers.
 
-import { KAFKA_SEQUENCES, limits, type TimeSlicer, WeightedSemaphore } from '../../../../core/foundation/base/index.ts'
+import {
+  assert,
+  KAFKA_SEQUENCES,
+  limits,
+  type TimeSlicer,
+  WeightedSemaphore,
+} from '../../../../core/foundation/base/index.ts'
 import type { TopicConfig } from '../../../../core/cluster/metadata/index.ts'
 import type { Codec } from '../../../../core/foundation/ports/index.ts'
 import {
@@ -9,6 +15,7 @@ import {
   BatchBuilder,
   type BatchCompression,
   exceedsRecordSize,
+  recordCountOf,
   withCompressedRecords,
 } from '../../../../core/storage/record/index.ts'
 import { recycleBuffer, takeBuffer } from '../protocol/buffer-pool.ts'
@@ -157,6 +164,8 @@ class InboundConverter {
     }
     if (parser.at !== records.length) return new Failure('INVALID_RECORD', 'Extra bytes follow the last record')
     this.#finishPart(conversion)
+    const storedCount = parts.reduce((sum, part) => sum + recordCountOf(part, 0), 0)
+    assert(storedCount === batch.recordCount, 'the parts of a Kafka batch have exactly its records')
 
     for (let i = 0; i < parts.length && compression !== 'none'; i++) {
       await slices.pause()

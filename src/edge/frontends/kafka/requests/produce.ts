@@ -2,6 +2,7 @@
 // the waits for their acknowledgements overlap.
 
 import {
+  assert,
   isKafkaProducerId,
   isKafkaSessionId,
   isValidResourceName,
@@ -182,10 +183,11 @@ function inTransaction(batch: InboundBatch, transaction: SessionTransaction | nu
 async function appendStored(
   { acks, timeoutMs }: ProduceRequest,
   { broker, session }: Call,
-  { name, partition, onAppended }: PartitionWrite,
+  { name, partition, batch, onAppended }: PartitionWrite,
   stored: Uint8Array,
   rule: KafkaSequenceRule,
 ): Promise<AppendResult> {
+  assert(batch.isTransactional === (rule.firstEpoch !== undefined), 'a transactional batch has a verified transaction')
   const request = {
     topic: name,
     partition,
