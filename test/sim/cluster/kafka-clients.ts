@@ -6,10 +6,14 @@
 //   F3  A fetch below the end advances or fails with a retriable error, and so does a producer's oldest batch. At a
 //       corrupt batch, a fetch may be empty until the repair or failover.
 //   F4  The reported end of a partition is never below a record that has been acknowledged or read.
+//
+// If the cluster requires credentials, the clients use an API key with narrow grants. No fault may get it rejected.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import { type Grant, isClusterActionAllowed } from '../../../src/core/foundation/access/index.ts'
 import { limits } from '../../../src/core/foundation/base/index.ts'
+import { generateApiKey, parseApiKey } from '../../../src/edge/auth/index.ts'
 import { errorOf } from '../../edge/frontends/kafka/kafka-rig.ts'
 import { buildFetchRequest, drainFetchSession } from '../../support/broker-rig.ts'
 import { decodeBatches, encodeBatch } from '../../support/kafka/batches.ts'
@@ -26,6 +30,12 @@ import { KafkaTransactions } from './kafka-transactions.ts'
 const TOPIC = 'kafka'
 const TRANSACTIONAL_TOPIC = 'kafka-transactional'
 const PARTITION_COUNTS = { [TOPIC]: 1, [TRANSACTIONAL_TOPIC]: 2 }
+const API_KEY = generateApiKey((bytes) => bytes.fill(7))
+const PARSED_KEY = parseApiKey(API_KEY)!
+const GRANTS: readonly Grant[] = [
+  { actions: ['read', 'write'], topics: [TOPIC, TRANSACTIONAL_TOPIC] },
+  { actions: ['consume'], groups: ['*'] },
+]
 /** Longer than any clock step. */
 const WINDOW_MS = 7 * 86_400_000
 const FINISH_ATTEMPTS_MAX = 300
@@ -114,13 +124,16 @@ export class KafkaClients {
           partitions,
           config: { idempotencyMs: WINDOW_MS },
         }))
+    const { hasKeys } = this.#cluster.swarm
+    if (hasKeys && !broker.image.access.keys.has(PARSED_KEY.id)) return createKey(broker)
     const { clock } = this.#cluster.brokerOf(broker.identity.nodeId)!.life!
     const listener = this.#listeners.getOrInsertComputed(
       broker,
       () => new InProcessListener(broker, clock, this.#random),
     )
     using client = listener.connect()
-    await use(client).catch((error: unknown) => (error instanceof DisconnectedError ? null : Promise.reject(error)))
+    const used = hasKeys ? logIn(client).then(() => use(client)) : use(client)
+    await used.catch((error: unknown) => (error instanceof DisconnectedError ? null : Promise.reject(error)))
     assertGuarantee(listener.errors.length === 0, `a Kafka handler failed: ${JSON.stringify(listener.errors)}`)
   }
 
@@ -178,6 +191,18 @@ export class KafkaClients {
     const first = (this.#log[offset] ??= value)
     assertGuarantee(first === value, `F1: offset ${offset} had ${first} and then ${value}`)
   }
+}
+
+async function createKey({ image, member }: Broker): Promise<void> {
+  const admin = [...image.access.keys.values()].find(({ grants }) => isClusterActionAllowed(grants, 'access'))
+  if (admin === undefined) return
+  const key = { ...PARSED_KEY, name: 'kafka', grants: GRANTS, expiresAt: null }
+  await member.changeAccess({ kind: 'create-key', by: `key:${admin.id}`, ...key })
+}
+
+async function logIn(client: WireClient): Promise<void> {
+  const error = errorOf(await client.authenticate(API_KEY))
+  assertGuarantee(error === null, `a valid API key got ${error}`)
 }
 
 function succeeded(response: { errorCode: number }): boolean {

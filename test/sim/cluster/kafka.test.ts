@@ -8,7 +8,9 @@ import { generateClusterSwarmConfig } from './swarm.ts'
 const SEEDS = Array.from({ length: Number(process.env['NARU_ROUNDS'] ?? 2) }, (_, i) => i + 2)
 
 function findViolation(seed: number, bug?: string): string | null {
-  const cluster = new ClusterSimulation(generateClusterSwarmConfig(seed, { kafka: true, alone: true }), { kafka: true })
+  const swarm = generateClusterSwarmConfig(seed, { kafka: true, alone: true })
+  // Every second seed runs with API keys.
+  const cluster = new ClusterSimulation({ ...swarm, hasKeys: bug === undefined && seed % 2 === 0 }, { kafka: true })
   try {
     withInjectedBug(bug, () => cluster.run())
     return null

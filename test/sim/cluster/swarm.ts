@@ -93,9 +93,9 @@ export interface RequiredWorkloads {
 
 export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkloads = {}): ClusterSwarmConfig {
   const drawn = drawSwarmConfig(seed, needs)
-  // The Kafka clients have no credentials.
-  if (needs.alone !== true) return needs.kafka === true ? { ...drawn, hasKeys: false } : drawn
-  const workloads = Object.keys(drawn).filter((name) => name.startsWith('has'))
+  if (needs.alone !== true) return drawn
+  // Kafka clients authenticate if the cluster has API keys.
+  const workloads = Object.keys(drawn).filter((name) => name.startsWith('has') && name !== 'hasKeys')
   return { ...drawn, ...Object.fromEntries(workloads.map((name) => [name, false])), senders: 1 }
 }
 
