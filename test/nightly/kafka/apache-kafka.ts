@@ -20,6 +20,8 @@ export async function startApacheKafka(cleanup: AsyncDisposableStack): Promise<n
     'controller.listener.names': 'CONTROLLER',
     'controller.quorum.voters': `1@${controller}`,
     'auto.create.topics.enable': false,
+    'log.cleaner.backoff.ms': 1_000,
+    'log.retention.check.interval.ms': 1_000,
     'offsets.topic.replication.factor': 1,
     'offsets.topic.num.partitions': 1,
     'transaction.state.log.replication.factor': 1,

@@ -2,6 +2,8 @@
 //
 // - `produce TOPIC CODEC` reads lines of `key value header`. An empty line makes it flush and print `flushed`.
 // - `consume TOPIC GROUP` prints lines of `partition offset key value header`. At the value `end`, it commits and exits.
+// - `follow TOPIC GROUP` also prints lines of `position offset`, and reads only committed records, if the client can.
+//   An offset that is out of range makes it skip to the end.
 //
 // Fields are hexadecimal, or `-` for null. The header is named `h`.
 
@@ -68,6 +70,11 @@ export class ClientProcess {
     await this.until(() => this.#hasEnded)
     if ((await this.#child.exited) !== 0) throw new Error(`the client failed: ${await this.#errors}`)
     return this.lines
+  }
+
+  async stop(signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
+    this.#child.kill(signal)
+    await this.until(() => this.#hasEnded)
   }
 
   [Symbol.dispose](): void {

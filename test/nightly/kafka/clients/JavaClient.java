@@ -19,7 +19,7 @@ public class JavaClient {
           + "username=\"naru\" password=\"" + System.getenv("NARU_KEY") + "\";");
     }
     if (args[0].equals("produce")) produce(settings, args[1], args[2]);
-    else consume(settings, args[1], args[2]);
+    else consume(settings, args[1], args[2], args[0].equals("follow"));
   }
 
   static void produce(Map<String, Object> settings, String topic, String codec) throws IOException {
@@ -44,8 +44,9 @@ public class JavaClient {
     }
   }
 
-  static void consume(Map<String, Object> settings, String topic, String group) {
+  static void consume(Map<String, Object> settings, String topic, String group, boolean follows) {
     settings.putAll(Map.of("group.id", group, "auto.offset.reset", "earliest"));
+    if (follows) settings.putAll(Map.of("isolation.level", "read_committed", "auto.offset.reset", "latest"));
     try (var consumer = new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
       consumer.subscribe(List.of(topic));
       while (true) {
@@ -54,6 +55,7 @@ public class JavaClient {
               + encode(record.value()) + " " + encode(record.headers().lastHeader("h").value()));
           if (Arrays.equals(record.value(), "end".getBytes())) return;
         }
+        if (follows) for (var partition : consumer.assignment()) System.out.println("position " + consumer.position(partition));
       }
     }
   }

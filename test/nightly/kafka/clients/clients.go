@@ -22,6 +22,7 @@ var (
 	ctx       = context.Background()
 	brokers   = strings.Split(os.Getenv("KAFKA_BROKERS"), ",")
 	apiKey    = os.Getenv("NARU_KEY")
+	follows   = os.Args[2] == "follow"
 	tlsConfig *tls.Config
 )
 
@@ -31,9 +32,9 @@ func main() {
 		tlsConfig.RootCAs.AppendCertsFromPEM(must(os.ReadFile(path)))
 	}
 	map[string]func(topic, argument string){
-		"franz-go produce": franzProduce, "franz-go consume": franzConsume,
-		"sarama produce": saramaProduce, "sarama consume": saramaConsume,
-		"kafka-go produce": kafkaGoProduce, "kafka-go consume": kafkaGoConsume,
+		"franz-go produce": franzProduce, "franz-go consume": franzConsume, "franz-go follow": franzConsume,
+		"sarama produce": saramaProduce, "sarama consume": saramaConsume, "sarama follow": saramaConsume,
+		"kafka-go produce": kafkaGoProduce, "kafka-go consume": kafkaGoConsume, "kafka-go follow": kafkaGoConsume,
 	}[os.Args[1]+" "+os.Args[2]](os.Args[3], os.Args[4])
 }
 
@@ -99,12 +100,21 @@ func franzProduce(topic, codec string) {
 }
 
 func franzConsume(topic, group string) {
-	client := franzClient(kgo.ConsumeTopics(topic), kgo.ConsumerGroup(group))
+	options := []kgo.Opt{kgo.ConsumeTopics(topic), kgo.ConsumerGroup(group)}
+	if follows {
+		options = append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
+	}
+	client := franzClient(options...)
 	defer client.Close()
 	for {
 		fetches := client.PollFetches(ctx)
 		// The client reports a lost group session, and then joins again.
-		fetches.EachError(func(_ string, _ int32, err error) { fmt.Fprintln(os.Stderr, err) })
+		fetches.EachError(func(_ string, _ int32, err error) {
+			if follows {
+				panic(err)
+			}
+			fmt.Fprintln(os.Stderr, err)
+		})
 		for record := range fetches.RecordsAll() {
 			if show(record.Partition, record.Offset, record.Key, record.Value, record.Headers[0].Value) {
 				check(client.CommitUncommittedOffsets(ctx))
@@ -118,6 +128,9 @@ func saramaConfig() *sarama.Config {
 	config := sarama.NewConfig()
 	config.Producer.Return.Successes = true
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
+	if follows {
+		config.Consumer.IsolationLevel, config.Consumer.Offsets.Initial = sarama.ReadCommitted, sarama.OffsetNewest
+	}
 	if tlsConfig != nil {
 		config.Net.TLS.Enable, config.Net.TLS.Config = true, tlsConfig
 		config.Net.SASL.Enable, config.Net.SASL.User, config.Net.SASL.Password = true, "naru", apiKey
@@ -170,6 +183,9 @@ func kafkaGoProduce(topic, codec string) {
 
 func kafkaGoConsume(topic, group string) {
 	config := kafkago.ReaderConfig{Brokers: brokers, Topic: topic, GroupID: group}
+	if follows {
+		config.StartOffset = kafkago.LastOffset
+	}
 	if tlsConfig != nil {
 		config.Dialer = &kafkago.Dialer{TLS: tlsConfig, SASLMechanism: kafkagoplain.Mechanism{Username: "naru", Password: apiKey}}
 	}
@@ -179,6 +195,10 @@ func kafkaGoConsume(topic, group string) {
 	for done := false; !done; {
 		record := must(reader.FetchMessage(ctx))
 		last[record.Partition] = record
+		if len(record.Headers) == 0 {
+			fmt.Println("marker")
+			continue
+		}
 		done = show(int32(record.Partition), record.Offset, record.Key, record.Value, record.Headers[0].Value)
 	}
 	for _, record := range last {

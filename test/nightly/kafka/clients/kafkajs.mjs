@@ -32,7 +32,11 @@ if (command === 'produce') {
   await producer.disconnect()
 } else {
   const consumer = kafka.consumer({ groupId: argument })
-  await consumer.subscribe({ topic, fromBeginning: true })
+  if (command === 'follow')
+    consumer.on(consumer.events.END_BATCH_PROCESS, ({ payload }) =>
+      console.log(`position ${Number(payload.lastOffset) + 1}`),
+    )
+  await consumer.subscribe({ topic, fromBeginning: command !== 'follow' })
   await consumer.run({
     async eachMessage({ partition, message: { offset, key, value, headers } }) {
       console.log(

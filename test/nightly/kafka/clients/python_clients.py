@@ -33,6 +33,8 @@ def batches():
 
 def show(partition, offset, key, value, headers):
     """Returns true for the last record."""
+    if not headers:
+        return print("marker", flush=True)
     print(partition, offset, *("-" if field is None else field.hex() for field in (key, value, headers[0][1])), flush=True)
     return value == b"end"
 
@@ -58,6 +60,19 @@ def librdkafka_consume(topic, group):
         check(record.error())
         if show(record.partition(), record.offset(), record.key(), record.value(), record.headers()):
             return consumer.close()
+
+
+def librdkafka_follow(topic, group):
+    consumer = confluent_kafka.Consumer(LIBRDKAFKA_SETTINGS | {"group.id": group})
+    consumer.subscribe([topic])
+    while True:
+        if (record := consumer.poll(1)) is not None:
+            check(record.error())
+            if show(record.partition(), record.offset(), record.key(), record.value(), record.headers()):
+                consumer.poll(1)  # Only a poll is sure to store the offset of a marker that follows.
+                return consumer.close()
+        for partition in consumer.position(consumer.assignment()):
+            print("position", partition.offset, flush=True)
 
 
 def librdkafka_transact(source, target):
@@ -102,6 +117,17 @@ def kafka_python_consume(topic, group):
             return consumer.close()
 
 
+def kafka_python_follow(topic, group):
+    isolation = {} if kafka.__version__.startswith("2.0.") else {"isolation_level": "read_committed"}
+    consumer = kafka.KafkaConsumer(topic, **SETTINGS, **isolation, group_id=group)
+    while True:
+        for record in sum(consumer.poll(1000).values(), []):
+            if show(record.partition, record.offset, record.key, record.value, record.headers):
+                return consumer.close()
+        for partition in consumer.assignment():
+            print("position", consumer.position(partition), flush=True)
+
+
 async def aiokafka_produce(topic, codec, idempotent=False):
     settings = dict(compression_type=None if codec == "none" else codec, enable_idempotence=bool(idempotent))
     async with aiokafka.AIOKafkaProducer(**SETTINGS, **settings) as producer:
@@ -115,6 +141,16 @@ async def aiokafka_consume(topic, group):
             await asyncio.sleep(0)  # Buffered records never yield to the heartbeat task.
             if show(record.partition, record.offset, record.key, record.value, record.headers):
                 return
+
+
+async def aiokafka_follow(topic, group):
+    async with aiokafka.AIOKafkaConsumer(topic, **SETTINGS, group_id=group, isolation_level="read_committed") as consumer:
+        while True:
+            for record in sum((await consumer.getmany(timeout_ms=1000)).values(), []):
+                if show(record.partition, record.offset, record.key, record.value, record.headers):
+                    return
+            for partition in consumer.assignment():
+                print("position", await consumer.position(partition), flush=True)
 
 
 async def faststream_double(source, target):
