@@ -117,7 +117,9 @@ describe('writes', () => {
     const append = rig.broker.produceBatches.bind(rig.broker)
     spyOn(rig.broker, 'produceBatches').mockImplementationOnce(async (...args) => {
       await rig.sleep(100)
-      return append(...args).finally(() => rig.sleep(100))
+      const outcome = await append(...args)
+      await rig.sleep(100)
+      return outcome
     })
     const writes = ['b', 'c'].map((value) => rig.client.produce('t', encodeBatch([value])))
     const [{ highWatermark }] = rig.run(Promise.all([rig.client.fetch('t', 3), ...writes]))
