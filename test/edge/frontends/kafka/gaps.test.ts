@@ -61,6 +61,18 @@ describe.each(Object.entries(GAPS))('after %s', (_, appendGap) => {
     expect(fetchAt(3, version)).toMatchObject({ bytes: Buffer.alloc(0), hasWaited: true })
   })
 
+  test.each([
+    [0, 0],
+    [1, 3],
+  ])('a group at offset %d resumes at %d after retention', (committedOffset, resumed) => {
+    fetchAt(0)
+    rig.send('OffsetCommit', { groupId: 'g', topics: [{ name: 't', partitions: [{ committedOffset }] }] })
+    awaitRetention()
+    expect(rig.send('OffsetFetch', { groupId: 'g', topics: null }, 7).topics[0].partitions[0].committedOffset).toBe(
+      resumed,
+    )
+  })
+
   test('retention resets only the reader that has missed a record', () => {
     fetchAt(0)
     appendGap()

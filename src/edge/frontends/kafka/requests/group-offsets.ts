@@ -195,7 +195,7 @@ async function fetchGroupOffsets(
         const key = keyOf({ topicId, partition })
         const errorCode = denial?.errorCode ?? (unstable.has(key) ? ErrorCode.UNSTABLE_OFFSET_COMMIT : 0)
         const offset = errorCode === 0 ? committed.get(key) : undefined
-        const movedTo = offset && moved.get(offset)
+        const movedTo = offset && (moved.get(offset) ?? skipKnownGap(offset, call))
         const epoch = movedTo === undefined ? (offset?.kafkaEpoch ?? offset?.leaderEpoch) : null
         // After a resize, a client that defaults to the latest offset would skip the first records of the new partitions.
         const isContinued = errorCode === 0 && lowestRead < setStartOf(topic, partition)
@@ -212,6 +212,22 @@ async function fetchGroupOffsets(
     },
   )
   return { groupId, topics: described }
+}
+
+/**
+ * Returns the start of the log if this broker leads the partition, and only a deleted gap separates the offset from it.
+ * Sarama resets such an offset without trying to fetch it.
+ */
+function skipKnownGap(
+  { topicId, partition, nextOffset }: ClassicOffset,
+  { broker, context }: Call,
+): number | undefined {
+  const replica = broker.route(topicId)?.replica(partition)
+  if (!replica) return undefined
+  return context.knownGaps
+    .get(replica)
+    ?.map((gaps) => gaps.skipDeleted(nextOffset, replica.startOffset))
+    .find((offset) => offset > nextOffset)
 }
 
 export async function offsetDelete(
