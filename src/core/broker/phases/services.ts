@@ -1,7 +1,7 @@
 // The fourth phase of a start: the services that build on the data paths.
 
 import { yieldToEventLoop } from '../../foundation/base/index.ts'
-import type { ClusterImage, InternalTopic } from '../../cluster/metadata/index.ts'
+import type { ClusterImage } from '../../cluster/metadata/index.ts'
 import { NO_CRON_EVALUATOR, NO_PUSH_SENDER } from '../../foundation/ports/index.ts'
 import { ArchiveService, ARCHIVE_PROTOCOL } from '../../services/archive/index.ts'
 import { BACKUP_PROTOCOL, BackupService } from '../../services/backup/index.ts'
@@ -32,7 +32,11 @@ import {
   TransactionService,
   TRANSACTION_PROTOCOL,
 } from '../../services/transactions/index.ts'
-import { type CoordinatorServiceLifecycle, PeerCommandRegistry } from '../../services/coordinator/index.ts'
+import {
+  type CoordinatorRegistryContext,
+  type CoordinatorServiceLifecycle,
+  PeerCommandRegistry,
+} from '../../services/coordinator/index.ts'
 import {
   PartitionResumer,
   PartitionSealer,
@@ -67,20 +71,58 @@ const TRACKED_GROUPS_MAX = 100
  */
 const SCHEDULE_SNAPSHOT_BYTES = 32 << 20
 
+/** What every step of `createServices` needs. */
+interface Wiring {
+  readonly options: BrokerOptions
+  readonly data: DataComponents
+  readonly commands: PeerCommandRegistry
+  /** What a service with an internal topic needs to open it. */
+  readonly internal: Pick<CoordinatorRegistryContext, 'isUpToDate' | 'openInternal'>
+  readonly image: () => ClusterImage
+  /**
+   * Creates a topic that receives copies of failed records, such as a dead-letter topic. It is never compacted,
+   * regardless of the defaults, because every copy must be retained and copies can have duplicate keys or no key.
+   */
+  readonly createTopicOfCopies: (name: string) => Promise<unknown>
+}
+
 export function createServices(options: BrokerOptions, data: DataComponents): ServiceComponents {
-  const { codec, events, random, meter, settings, halt } = options
-  const { topicDefaults } = settings
-  const { identity, budgets, lifecycle, clock, timers, space, commits, metadata, member, traffic, replicas } = data
-  const { routes, keyIndexBudget, producerIds, topicCommands, peerTransport, remoteDeps, fetchPath, producePath } = data
+  const wiring = createWiring(options, data)
+  const keys = createKeyService(wiring)
+  const messaging = createMessagingServices(wiring)
+  const { archives, backups } = createCopyServices(wiring, messaging)
+  const { tasks: queueTasks, ...queueing } = createQueueServices(wiring, { ...messaging, keys, backups })
+  const { tasks: partitionTasks, resumer } = createPartitionTasks(wiring, { ...messaging, ...queueing, archives })
+  const { groups, schedules, transactions } = messaging
+  const { queues, attempts } = queueing
+  // The archive service comes first, so that a topic's archived records are readable before any other service reads the
+  // topic.
+  const services = [archives, groups, queues, attempts, schedules, transactions, ...partitionTasks, ...queueTasks]
+  return { ...data, ...messaging, ...queueing, keys, archives, backups, services, commands: wiring.commands, resumer }
+}
+
+function createWiring(options: BrokerOptions, data: DataComponents): Wiring {
+  const { member, metadata, topicCommands, peerTransport } = data
+  return {
+    options,
+    data,
+    commands: new PeerCommandRegistry(peerTransport),
+    internal: {
+      isUpToDate: async () => (await member.catchUp()) === null,
+      openInternal: (topic) => topicCommands.openInternal(topic),
+    },
+    image: () => metadata.image,
+    createTopicOfCopies: (name) => topicCommands.submit({ kind: 'create-topic', name, config: { cleanup: 'delete' } }),
+  }
+}
+
+function createKeyService({ options, data }: Wiring): KeyService {
+  const { codec, events } = options
+  const { identity, lifecycle, clock, member, routes, remoteDeps, producePath } = data
   const { nodeId } = identity
-  const { disk } = data.logContext
-  const { forwarding } = member
   const barrier = options.cluster === undefined ? null : member.barrier
   const isReady = (): boolean => lifecycle.phase === 'ready'
-  const isUpToDate = async (): Promise<boolean> => (await member.catchUp()) === null
-  const commands = new PeerCommandRegistry(peerTransport)
-  const internal = { isUpToDate, openInternal: (topic: InternalTopic) => topicCommands.openInternal(topic) }
-  const keys = new KeyService({
+  return new KeyService({
     nodeId,
     codec,
     routes,
@@ -91,6 +133,21 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
     yieldToEventLoop: () => yieldToEventLoop(clock),
     onFailure: (error) => events.error('place-failed', { error: String(error) }),
   })
+}
+
+/** Groups and transactions call each other, and retries use both of them and the schedules. */
+function createMessagingServices({
+  options,
+  data,
+  commands,
+  internal,
+  createTopicOfCopies,
+}: Wiring): Pick<ServiceComponents, 'groups' | 'transactions' | 'schedules' | 'retries'> {
+  const { codec, events, random, settings } = options
+  const { identity, clock, timers, member, routes, producerIds, remoteDeps, fetchPath, producePath } = data
+  const { nodeId } = identity
+  const { disk } = data.logContext
+  const { isUpToDate } = internal
   const groups: GroupService = new GroupService({
     nodeId,
     routes,
@@ -137,6 +194,44 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
     }),
   })
 
+  const schedules: ScheduleService = new ScheduleService({
+    ...coordinated,
+    producePath,
+    callRemoteCoordinator: commands.register(SCHEDULE_PROTOCOL, (command) =>
+      command.kind === 'keep-scheduled' ? schedules.scheduleForwarded(command) : schedules.scanPendingLocally(command),
+    ),
+    pipes: remoteDeps,
+    meter: options.meter,
+    disk,
+    snapshotBytes: options.scheduleSnapshotBytes ?? SCHEDULE_SNAPSHOT_BYTES,
+    cronTimes: options.cronTimes ?? NO_CRON_EVALUATOR,
+    ...internal,
+  })
+
+  const retries = new GroupRetryService({
+    groups,
+    routes,
+    timers,
+    fetchPath,
+    producePath,
+    transactions,
+    codec,
+    schedules,
+    createTopic: createTopicOfCopies,
+  })
+  return { groups, transactions, schedules, retries }
+}
+
+/** Creates the services that copy records out of the cluster. */
+function createCopyServices(
+  { options, data, commands, internal }: Wiring,
+  { groups, transactions, schedules }: Pick<ServiceComponents, 'groups' | 'transactions' | 'schedules'>,
+): Pick<ServiceComponents, 'archives' | 'backups'> {
+  const { codec, events, random, settings } = options
+  const { identity, clock, timers, space, commits, member, traffic, routes, topicCommands, fetchPath } = data
+  const { topicDefaults } = settings
+  const { nodeId } = identity
+  const { isUpToDate } = internal
   const archives: ArchiveService = new ArchiveService({
     clock,
     codec,
@@ -159,20 +254,6 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
     hasLease: () => member.hasLease,
   })
 
-  const schedules: ScheduleService = new ScheduleService({
-    ...coordinated,
-    producePath,
-    callRemoteCoordinator: commands.register(SCHEDULE_PROTOCOL, (command) =>
-      command.kind === 'keep-scheduled' ? schedules.scheduleForwarded(command) : schedules.scanPendingLocally(command),
-    ),
-    pipes: remoteDeps,
-    meter: options.meter,
-    disk,
-    snapshotBytes: options.scheduleSnapshotBytes ?? SCHEDULE_SNAPSHOT_BYTES,
-    cronTimes: options.cronTimes ?? NO_CRON_EVALUATOR,
-    ...internal,
-  })
-
   const backups: BackupService = new BackupService({
     nodeId,
     clusterId: identity.clusterId,
@@ -192,7 +273,27 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
     submit: (command) => topicCommands.submit(command),
     trim: (topic, partition, beforeOffset) => fetchPath.trim(topic, partition, beforeOffset),
   })
+  return { archives, backups }
+}
 
+function createQueueServices(
+  { options, data, commands, internal, image, createTopicOfCopies }: Wiring,
+  {
+    keys,
+    groups,
+    transactions,
+    schedules,
+    backups,
+  }: Pick<ServiceComponents, 'keys' | 'groups' | 'transactions' | 'schedules' | 'backups'>,
+): Pick<ServiceComponents, 'queues' | 'attempts' | 'deadLetterUsage' | 'workSurvey'> & {
+  readonly tasks: readonly CoordinatorServiceLifecycle[]
+} {
+  const { codec, events, random, meter, settings, halt } = options
+  const { identity, budgets, clock, timers, space, member, replicas, routes, keyIndexBudget, fetchPath, producePath } =
+    data
+  const { topicDefaults } = settings
+  const { nodeId } = identity
+  const { isUpToDate } = internal
   const attempts: AttemptHistory = new AttemptHistory({
     partitionBytesMax: budgets.attemptHistoryBytesMax,
     routes,
@@ -206,12 +307,6 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
     hasLease: () => member.hasLease,
     isDiskLow: () => space.isLow,
   })
-  /**
-   * Creates a topic that receives copies of failed records, such as a dead-letter topic. It is never compacted,
-   * regardless of the defaults, because every copy must be retained and copies can have duplicate keys or no key.
-   */
-  const createTopicOfCopies = (name: string): Promise<unknown> =>
-    topicCommands.submit({ kind: 'create-topic', name, config: { cleanup: 'delete' } })
   const finishedRecords: FinishedRecordDeleter = new FinishedRecordDeleter({
     routes,
     fetchPath,
@@ -245,25 +340,6 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
     hasLease: () => member.hasLease,
   })
 
-  const image = (): ClusterImage => metadata.image
-  const resumer = new PartitionResumer({ nodeId, timers, events, image, replicas, archives, forwarding, halt })
-  const powerLossRecovery: PowerLossRecovery = new PowerLossRecovery({
-    nodeId,
-    timers,
-    routes,
-    replicas,
-    forwarding,
-    callRemoteBroker: commands.register(POWER_LOSS_PROTOCOL, (command) => powerLossRecovery.readLogEnds(command)),
-  })
-  const markerRepair = new LostMarkerRepair({
-    clock,
-    codec,
-    timers,
-    events,
-    routes,
-    transactions,
-    localPartitions: () => replicas.localPartitions(),
-  })
   const deadLetterUsage: DeadLetterUsage = new DeadLetterUsage({
     nodeId,
     clock,
@@ -309,60 +385,45 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
     hasRunningBackup: () => backups.runningCount > 0,
     callRemoteBroker: commands.register(CLEANUP_PROTOCOL, (command) => cleanupPlanner.noteDeleting(command)),
   })
+  return { queues, attempts, deadLetterUsage, workSurvey, tasks: [resultEvictor, cleanupPlanner] }
+}
 
-  // The archive service comes first, so that a topic's archived records are readable before any other service reads the
-  // topic.
-  const services: readonly CoordinatorServiceLifecycle[] = [
-    archives,
-    groups,
-    queues,
-    attempts,
-    schedules,
-    transactions,
-    resumer,
-    new PartitionSealer({
-      nodeId,
-      clock,
-      timers,
-      routes,
-      forwarding,
-      halt,
-      statuses: (topic) => fetchPath.statuses(topic),
-      progress: (topic) => workSurvey.progress(topic),
-    }),
-    powerLossRecovery,
-    markerRepair,
-    resultEvictor,
-    cleanupPlanner,
-  ]
-
-  const retries = new GroupRetryService({
-    groups,
-    routes,
+/** Creates the tasks that seal partitions and recover them after a loss. */
+function createPartitionTasks(
+  { options, data, commands, image }: Wiring,
+  { archives, transactions, workSurvey }: Pick<ServiceComponents, 'archives' | 'transactions' | 'workSurvey'>,
+): Pick<ServiceComponents, 'resumer'> & { readonly tasks: readonly CoordinatorServiceLifecycle[] } {
+  const { codec, events, halt } = options
+  const { identity, clock, timers, member, replicas, routes, fetchPath } = data
+  const { nodeId } = identity
+  const { forwarding } = member
+  const resumer = new PartitionResumer({ nodeId, timers, events, image, replicas, archives, forwarding, halt })
+  const powerLossRecovery: PowerLossRecovery = new PowerLossRecovery({
+    nodeId,
     timers,
-    fetchPath,
-    producePath,
-    transactions,
-    codec,
-    schedules,
-    createTopic: createTopicOfCopies,
+    routes,
+    replicas,
+    forwarding,
+    callRemoteBroker: commands.register(POWER_LOSS_PROTOCOL, (command) => powerLossRecovery.readLogEnds(command)),
   })
-
-  return {
-    ...data,
-    keys,
-    groups,
-    queues,
-    attempts,
-    deadLetterUsage,
-    workSurvey,
-    retries,
-    schedules,
+  const markerRepair = new LostMarkerRepair({
+    clock,
+    codec,
+    timers,
+    events,
+    routes,
     transactions,
-    archives,
-    backups,
-    services,
-    commands,
-    resumer,
-  }
+    localPartitions: () => replicas.localPartitions(),
+  })
+  const sealer = new PartitionSealer({
+    nodeId,
+    clock,
+    timers,
+    routes,
+    forwarding,
+    halt,
+    statuses: (topic) => fetchPath.statuses(topic),
+    progress: (topic) => workSurvey.progress(topic),
+  })
+  return { resumer, tasks: [resumer, sealer, powerLossRecovery, markerRepair] }
 }
