@@ -5,6 +5,7 @@
 // machine counts trimmed records as lost. Under `keep`, a queue without receivers moves past the records that are not
 // its jobs, so that it does not hold them. It also moves past the jobs that compaction has deleted, which counts them.
 
+import { assert } from '../../../foundation/base/index.ts'
 import type { TimerListener, TimerHandle, Timers } from '../../../foundation/timers/index.ts'
 import { type QueueId, type QueueView, type NextDeliverableRecords } from '../machine/commands.ts'
 import type { QueuePartition } from '../machine/queue-partition.ts'
@@ -157,6 +158,7 @@ export class TrimmedRecordSweeper implements TimerListener {
       logStartOffset,
       isCompacted: route.config.cleanup !== 'delete',
     })
+    assert(reply.kind !== 'taken' || reply.records.length === 0, 'a sweep leases no job')
     const isRemoved = (offset: number): boolean =>
       state!.at(offset) === undefined && !state!.evicted.has(offset) && !state!.cancelled.has(offset)
     // A busy topic always has more to skip, and must not keep the sweep from the other queues.

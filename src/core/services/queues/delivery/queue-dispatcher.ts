@@ -3,7 +3,7 @@
 // arrive during a round are served together in the next round, with one commit. The dispatcher waits while no records
 // are available, or while the queue is paused or at its rate or in-flight limit.
 
-import { limits } from '../../../foundation/base/index.ts'
+import { assert, InvariantViolationError, limits } from '../../../foundation/base/index.ts'
 import type { Timers } from '../../../foundation/timers/index.ts'
 import type { Clock, EventLogger, Random } from '../../../foundation/ports/index.ts'
 import { buildLeaseId } from '../machine/lease-name.ts'
@@ -11,7 +11,13 @@ import { lowerBound } from '../machine/sorted-numbers.ts'
 import type { QueueState } from '../machine/queue.ts'
 import type { LeaseOptions, QueueId } from '../machine/commands.ts'
 import { type FetchRefusal, FetchWaitList } from '../../../data/contracts/index.ts'
-import type { LeasedPartitionRecords, QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from '../requests.ts'
+import type {
+  LeasedPartitionRecords,
+  QueueDelivery,
+  QueueServiceRefusal,
+  QueueReceiveRequest,
+  RecordLocation,
+} from '../requests.ts'
 import { generateLeaseId } from '../lease-name.ts'
 import {
   type LeaseCandidates,
@@ -22,7 +28,8 @@ import type { ResultsMonitor } from '../results/results-monitor.ts'
 import type { RewindingQueueOperations } from './truncation-detector.ts'
 import type { QueueTurns } from '../scheduling/queue-turns.ts'
 import { ALL_KEYS_HASH } from '../machine/served-times.ts'
-import { classLackingKeys, lacksKeys, readLackingKeys } from './key-reading.ts'
+import { decideAdmission, type KeyProgress, READ_RETRY_INTERVAL_MS } from './admission.ts'
+import { lacksKeys, readLackingKeys } from './key-reading.ts'
 import type { SelectionOptions } from '../scheduling/scheduler.ts'
 import { isTopicCompacted } from './absence.ts'
 import { findAtMostOnceConflict } from '../machine/leasing.ts'
@@ -47,8 +54,6 @@ const TURNS_PER_RESPONSE_MIN = 10
 /** Maximum time for which a fair queue reads ahead before it serves its receivers. */
 const READ_AHEAD_MS_MAX = 200
 const RECEIVERS_PER_ROUND = 64
-/** Retry interval for ready records that could not be read. */
-const READ_RETRY_INTERVAL_MS = 1_000
 /** Delay before the next round if records were skipped and the queue's new position could not be stored. */
 const REOPEN_DELAY_MS = 100
 /** How long a receiver waits beyond its deadline for jobs that are on their way from another broker. */
@@ -58,6 +63,16 @@ const REMOTE_GRACE_MS = 500
 interface Receiver {
   readonly ask: QueueReceiveRequest
   readonly respond: (respond: QueueDelivery | QueueServiceRefusal) => void
+}
+
+/** What a round knew when it selected its jobs. */
+interface Round {
+  readonly source: QueueRecordPrefetcher
+  readonly keys: KeyProgress
+  readonly nowMs: number
+  readonly receivers: readonly Receiver[]
+  readonly skipping: QueueReceiveRequest['skipped']
+  readonly wakeCount: number
 }
 
 export class QueueDispatcher {
@@ -70,6 +85,7 @@ export class QueueDispatcher {
   readonly #receivers = new Set<Receiver>()
   readonly #waitList = new FetchWaitList()
   #source: QueueRecordPrefetcher | null = null
+  /** True while there are receivers. Rounds never overlap, because each relies on the positions that the last one left. */
   #isRunning = false
 
   constructor(name: QueueId, coordinator: QueueOperationsForDispatcher, context: QueueDispatcherContext) {
@@ -108,10 +124,11 @@ export class QueueDispatcher {
   }
 
   async #run(): Promise<void> {
+    assert(!this.#isRunning, 'one delivery round of a queue at a time')
     this.#isRunning = true
     while (this.#receivers.size > 0 || this.#isBehind) {
       this.#isBehind = false
-      const refusal = await this.#round().catch((error: unknown) => this.#fail(String(error)))
+      const refusal = await this.#round().catch((error: unknown) => this.#fail(error))
       if (refusal !== null) for (const receiver of this.#receivers) this.#respond(receiver, refusal)
       // Yield, because a round may read many records without finding any to deliver.
       if (this.#receivers.size > 0) await this.#context.fetchPath.waiting.yieldToEventLoop()
@@ -119,7 +136,9 @@ export class QueueDispatcher {
     this.#isRunning = false
   }
 
-  #fail(why: string): QueueServiceRefusal {
+  #fail(error: unknown): QueueServiceRefusal {
+    if (error instanceof InvariantViolationError) throw error
+    const why = String(error)
     this.#context.events.error('queue-task-failed', { queue: this.#name.queue, task: 'delivery', why })
     this.close()
     return { kind: 'undecidable', why }
@@ -138,56 +157,85 @@ export class QueueDispatcher {
     // A recreated, reloaded or rewound queue may have different positions, so reopen the prefetcher.
     if (queue === null || source?.queue !== queue || source.rewinds !== queue.rewinds) return this.#reopen(queue)
     const cut = source.findTruncation()
-    if (cut !== null) {
-      this.close()
-      const log = await this.#coordinator.rewindIfTruncated(queue, cut.partition, cut.offset)
-      return log === 'unknown' ? { kind: 'coordinator-loading' } : null
-    }
+    if (cut !== null) return this.#rewind(queue, cut)
     const keys = lacksKeys(queue) ? await this.#completeKeys(queue) : 'complete'
     const refusal = this.#mayReadAhead(queue) ? await this.#readAhead(source) : null
     if (refusal !== null || this.#source !== source || this.#coordinator.queue(this.#name) !== queue) return refusal
-    const conflict = findAtMostOnceConflict(queue)
-    if (conflict !== null) for (const one of this.#receivers) if (one.ask.isDone) this.#respond(one, conflict)
+    this.#rejectAtMostOnce(queue)
     if (this.#receivers.size === 0) return null
     const nowMs = this.#context.timers.nowMs()
-    const retryAtMs = nowMs + READ_RETRY_INTERVAL_MS
-    // A lease whose key is unknown would not count toward the limit of that key.
-    if (keys !== 'complete' && queue.partitions.values().some((at) => classLackingKeys(queue, at) === 'leasedUnkeyed'))
-      return keys === 'advanced' ? null : this.#park(retryAtMs)
-    if (this.#context.results.holdsDeliveries(queue)) return this.#park(retryAtMs)
-    const turns = this.#coordinator.turnsOf(queue)
-    const tokens = turns.rate.available(ALL_KEYS_HASH, nowMs)
-    let allowance = Math.min(queue.leasableCount, tokens)
-    if (allowance === 0) return this.#park(tokens === 0 ? turns.rate.nextTokenAtMs(ALL_KEYS_HASH, nowMs) : Infinity)
+    const admission = decideAdmission(queue, keys, this.#context.results, this.#coordinator.turnsOf(queue).rate, nowMs)
+    if (admission.kind === 'repeat') return null
+    if (admission.kind === 'wait') return this.#park(admission.untilMs)
+    return this.#serve(this.#select(source, keys, admission.allowance, nowMs), admission.allowance)
+  }
+
+  async #rewind(queue: QueueState, { partition, offset }: RecordLocation): Promise<QueueServiceRefusal | null> {
+    this.close()
+    const log = await this.#coordinator.rewindIfTruncated(queue, partition, offset)
+    return log === 'unknown' ? { kind: 'coordinator-loading' } : null
+  }
+
+  /** Rejects the receivers that acknowledge on delivery, if the queue's settings forbid that. */
+  #rejectAtMostOnce(queue: QueueState): void {
+    const conflict = findAtMostOnceConflict(queue)
+    if (conflict !== null) for (const one of this.#receivers) if (one.ask.isDone) this.#respond(one, conflict)
+  }
+
+  /** Chooses the receivers of a round, and the ready jobs for them. */
+  #select(source: QueueRecordPrefetcher, keys: KeyProgress, allowance: number, nowMs: number): Round {
     const receivers = this.#receivers.values().take(RECEIVERS_PER_ROUND).toArray()
     const skipping = receivers.find(({ ask }) => ask.skipped !== undefined)?.ask.skipped
-    const wakesBefore = this.#waitList.wakeCount
+    const { wakeCount } = this.#waitList
     source.syncWithQueue()
-    source.selected = turns.select({ ...selectionOptionsOf(receivers, allowance), isSkipped: skipping?.has }, nowMs)
+    const options = { ...selectionOptionsOf(receivers, allowance), isSkipped: skipping?.has }
+    source.selected = this.#coordinator.turnsOf(source.queue).select(options, nowMs)
+    return { source, keys, nowMs, receivers, skipping, wakeCount }
+  }
+
+  /** Leases up to `allowance` jobs to the receivers of a round, in their order. */
+  async #serve(round: Round, allowance: number): Promise<QueueServiceRefusal | null> {
+    const { source, receivers, nowMs } = round
     const leasing: Promise<QueueServiceRefusal | null>[] = []
+    let left = allowance
     for (const receiver of receivers) {
-      const found = await this.#findFor(receiver.ask, source, Math.min(receiver.ask.recordsMax, allowance))
+      const found = await this.#findFor(receiver.ask, source, Math.min(receiver.ask.recordsMax, left))
       // No records are available for the later receivers either.
       if (found.length === 0) break
-      for (const { take, slice } of found) allowance -= Math.min(countUnexpired(slice), take.recordsMax)
+      for (const { take, slice } of found) left -= Math.min(countUnexpired(slice), take.recordsMax)
+      assert(left >= 0, 'a round stays within the rate and the in-flight limit')
       leasing.push(this.#lease(receiver, source, found, nowMs))
     }
-    if (leasing.length > 0) return (await Promise.all(leasing)).find((one) => one !== null) ?? null
-    if ((keys !== 'failed' && lacksKeys(queue)) || source.findTruncation() !== null) return null
-    // Store the offset that follows the skipped records as the queue's position, so that those records count as
-    // processed.
-    const storing: Promise<unknown>[] = []
-    for (let skipped; (skipped = source.takeSkipped()) !== null;) storing.push(this.#propose(source, skipped))
-    await Promise.all(storing)
+    if (leasing.length === 0) return this.#endEmptyRound(round)
+    return (await Promise.all(leasing)).find((one) => one !== null) ?? null
+  }
+
+  /** Ends a round that has found no job. It waits only if the next round could not find one either. */
+  async #endEmptyRound(round: Round): Promise<QueueServiceRefusal | null> {
+    const { source, keys, receivers, skipping, wakeCount } = round
+    if ((keys !== 'failed' && lacksKeys(source.queue)) || source.findTruncation() !== null) return null
+    await this.#storeSkipped(source)
     // Records may have become ready since they were selected.
-    if (this.#waitList.wakeCount !== wakesBefore) this.#expireReceivers(receivers, source)
-    if (queue.rewinds !== source.rewinds || this.#waitList.wakeCount !== wakesBefore) return null
+    const wasWoken = this.#waitList.wakeCount !== wakeCount
+    if (wasWoken) this.#expireReceivers(receivers, source)
+    if (wasWoken || source.queue.rewinds !== source.rewinds) return null
     skipping?.onNoOthers()
     if (this.#source !== source) return this.#park(this.#context.timers.nowMs() + REOPEN_DELAY_MS)
+    return this.#closeOn(source.session.problemOfAll) ?? this.#park(this.#nextRoundAtMs(round), source)
+  }
+
+  /** Moves the queue's positions past the skipped records, so that those records count as processed. */
+  #storeSkipped(source: QueueRecordPrefetcher): Promise<unknown> {
+    const storing: Promise<unknown>[] = []
+    for (let skipped; (skipped = source.takeSkipped()) !== null;) storing.push(this.#propose(source, skipped))
+    return Promise.all(storing)
+  }
+
+  #nextRoundAtMs({ source, keys, nowMs }: Round): number {
     // Nothing wakes a full queue when another queue frees memory.
     const mustRetry = keys === 'failed' || source.hasUnreadable || source.full.size > 0
-    const untilMs = Math.min(turns.wakeAtMs, mustRetry ? retryAtMs : Infinity)
-    return this.#closeOn(source.session.problemOfAll) ?? this.#park(untilMs, source)
+    const { wakeAtMs } = this.#coordinator.turnsOf(source.queue)
+    return Math.min(wakeAtMs, mustRetry ? nowMs + READ_RETRY_INTERVAL_MS : Infinity)
   }
 
   /** Opens the prefetcher at the queue's positions, and then runs the round. */
@@ -212,7 +260,7 @@ export class QueueDispatcher {
     return refusal && { kind: 'unreadable', refusal }
   }
 
-  async #completeKeys(queue: QueueState): Promise<'advanced' | 'failed'> {
+  async #completeKeys(queue: QueueState): Promise<KeyProgress> {
     let hasAdvanced = false
     for await (const command of readLackingKeys(this.#context.fetchPath, queue)) {
       const reply = command && (await this.#coordinator.submit(command))
@@ -336,6 +384,8 @@ export class QueueDispatcher {
       const record = next === null ? before[lowerBound(redeliveries, offset)] : undefined
       if (record !== undefined) turns.noteDelivered(partition, offset, record, nowMs)
     }
+    assert(attempts.size === reply.records.length, 'a lease has each job once')
+    assert(attempts.size <= take.recordsMax, 'a lease has no more jobs than its receiver asked for')
     return attempts.size === 0 ? null : { partition, lease, leasedUntil, attempts, batches }
   }
 

@@ -1,7 +1,7 @@
 // Reads a queue's ready records from its topic. A response takes a few records from each stored batch, and would decode
 // the batch every time, so the ready records around them are cached, within the broker's read-ahead budget.
 
-import type { WeightedSemaphore } from '../../../foundation/base/index.ts'
+import { assert, type WeightedSemaphore } from '../../../foundation/base/index.ts'
 import type { PartitionReader } from '../../../data/contracts/index.ts'
 import { type FetchSessionDependencies, isBatchExpired } from '../../../data/fetch/index.ts'
 import { BatchRecordFilter } from '../../../storage/record/index.ts'
@@ -33,6 +33,7 @@ export class ReadyRecordReader {
   readonly #budget: WeightedSemaphore
   /** By partition and offset. */
   readonly #cache = new Map<number, Map<number, CachedRecord>>()
+  /** The part of the budget that this reader has taken. */
   #cachedBytes = 0
   #clearedAtMs = 0
   #isClosed = false
@@ -137,6 +138,7 @@ export class ReadyRecordReader {
   }
 
   #release(bytes: number): void {
+    assert(bytes <= this.#cachedBytes, 'a cached batch is released once')
     this.#cachedBytes -= bytes
     this.#budget.release(bytes)
   }

@@ -1,5 +1,6 @@
 // Schedules a queue with key order, in which only the first jobs of each key may be delivered.
 
+import { assert } from '../../../foundation/base/index.ts'
 import type { KeyBacklog, KeyLane } from '../machine/key-index.ts'
 import type { QueueState } from '../machine/queue.ts'
 import { earlierSetTest } from '../machine/set-order.ts'
@@ -19,7 +20,8 @@ export function createKeyOrderScheduler(queue: QueueState, rotation: Rotation): 
         const isInEarlierSet = earlierSetTest(queue, partition)
         const groups: number[][] = []
         for (const head of numbersBetween(keys.headsIn(partition)[kind], from, until)) {
-          const keyHash = at.at(head)!.keyHash!
+          const keyHash = at.at(head)?.keyHash
+          assert(keyHash !== undefined, 'the first job of a key is tracked with that key')
           if (isInEarlierSet(keyHash)) continue
           const group = nextInOrder(keys.all.get(keyHash)!, keys.laneOf(keyHash, partition)!, perKeyMax, options)
           if (group.length > 0 && groups.push(group) === limit) break

@@ -1,7 +1,7 @@
 // Token buckets that enforce one rate limit of a queue. `ratePerKeyPerS` has a bucket for each recently served key, and
 // `ratePerS` has one for `ALL_KEYS_HASH`. A bucket is represented by the monotonic time at which it was last empty.
 
-import { isBugInjected, limits } from '../../../foundation/base/index.ts'
+import { assert, isBugInjected, limits } from '../../../foundation/base/index.ts'
 import { NO_KEY_HASH } from '../machine/key-index.ts'
 import type { QueueState } from '../machine/queue.ts'
 import { ALL_KEYS_HASH, isLowRate } from '../machine/served-times.ts'
@@ -54,6 +54,7 @@ export class RateLimiter {
   }
 
   consume(keyHash: number, count: number, nowMs: number): void {
+    assert(count > 0, 'only a delivery uses tokens')
     const intervalMs = this.#intervalMs
     for (const [oldest, emptyAtMs] of this.buckets) {
       if (emptyAtMs + intervalMs + BURST_MS > nowMs) break

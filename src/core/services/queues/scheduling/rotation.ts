@@ -4,7 +4,7 @@
 // The two kinds take turns. New jobs are served lowest offset first. Returning jobs are served in passes that visit each
 // offset once, and partitions take turns, so a job that keeps returning delays neither new jobs nor other returning ones.
 
-import { isBugInjected } from '../../../foundation/base/index.ts'
+import { assert, isBugInjected } from '../../../foundation/base/index.ts'
 import type { QueuePartition } from '../machine/queue-partition.ts'
 
 export type JobKind = 'returning' | 'fresh'
@@ -27,6 +27,7 @@ export class Rotation {
       const rank = (item: Item): number => (partitionOf(item) - this.#firstPartitions[kind]) >>> 0
       for (const item of items.length > 1 ? items.toSorted((a, b) => rank(a) - rank(b)) : items) {
         const pass = kind === 'returning' ? this.#passes.get(partitionOf(item)) : undefined
+        assert(pass === undefined || pass.from <= pass.until, 'the stretches of a pass cover each offset once')
         if (pass !== undefined) stretches.push([item, kind, pass.from, pass.until], [item, kind, 0, pass.from])
         stretches.push([item, kind, pass?.until ?? 0, Infinity])
       }
