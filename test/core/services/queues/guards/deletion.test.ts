@@ -1,0 +1,116 @@
+// Tests the gate for deletion, and where a new queue starts after finished jobs.
+
+import { afterEach, expect, mock, spyOn, test } from 'bun:test'
+import {
+  type CleanupHolds,
+  computeDeletableEnd,
+  type DeletionReason,
+} from '../../../../../src/core/storage/partition/cleanup-holds.ts'
+import { archivedLogOf } from '../../../../../src/core/services/archive/archived-log.ts'
+import { loseAllUnsynced } from '../../../../sim/disk.ts'
+import { ArchiveRig } from '../../archive/archive-rig.ts'
+import { JOBS_QUEUE, type QueueRig } from '../queue-rig.ts'
+import { GuardRig, offsetsOf, REJECT } from './guard-rig.ts'
+
+afterEach(() => mock.restore())
+
+const ALL = Infinity
+const RELEASE = { finishedEnd: 30, passedEnd: 35, cleanableEnd: 40 }
+const SITUATIONS = [
+  { config: { archive: 'copy' } },
+  { backupOffset: 20 },
+  { backupOffset: 20, isDiskLow: true },
+  { config: { keep: 'both' } },
+  { config: { keep: 'both' }, release: null },
+  { config: { keep: 'both', archive: 'copy' }, archivedEnd: 50 },
+  { config: { keyIndex: 'on' } },
+  { config: { cleanup: 'compact' } },
+]
+const UNLIMITED = SITUATIONS.map(() => ALL)
+const BY_AGE = [10, 20, ALL, 30, 0, 50, ALL, ALL]
+/** The deletable end in each situation. */
+const ENDS: Record<DeletionReason, number[]> = {
+  trim: UNLIMITED,
+  replication: UNLIMITED,
+  size: [10, 20, ALL, ALL, ALL, 50, ALL, ALL],
+  age: BY_AGE,
+  resize: BY_AGE,
+  eviction: BY_AGE,
+  finished: [10, 0, 0, 35, 0, 35, ALL, ALL],
+  compaction: [0, 0, 0, 30, 0, 0, ALL, ALL],
+  cleaning: [0, 0, 0, 40, 0, 0, 0, 0],
+  'archive-size': UNLIMITED,
+  'archive-age': [ALL, ALL, ALL, 30, 0, 30, ALL, ALL],
+  'archive-gap': UNLIMITED,
+}
+
+test.each(Object.keys(ENDS) as DeletionReason[])('a deletion with the reason %s obeys its holds', (reason) => {
+  const defaults = { archivedEnd: 10, backupOffset: Infinity, isDiskLow: false, release: RELEASE }
+  const holds = SITUATIONS.map((one) => ({ ...defaults, ...one, config: { cleanup: 'delete', ...one.config } }))
+  expect(holds.map((one) => computeDeletableEnd(reason, one as CleanupHolds))).toEqual(ENDS[reason])
+})
+
+const startArchived = (): ArchiveRig =>
+  new ArchiveRig().start().create('jobs', 1, { archive: 'copy', keep: 'unfinished', flush: 'os' }).put()
+const putAgain = (rig: QueueRig) => {
+  rig.run(rig.broker.queues.delete(JOBS_QUEUE))
+  return rig.run(
+    rig.broker.queues.put({ ...JOBS_QUEUE, settings: {}, deadLetterIfNew: null, from: { kind: 'earliest' } }),
+  )
+}
+
+test('a deletion past a hold fails an assertion, in the log and in the archive', () => {
+  const rig = startArchived().add(3)
+  expect(() => rig.run(rig.leader.cleanupAccess.cleanUp('eviction', 3))).toThrow('passes a hold')
+  expect(() => rig.run(rig.leader.archive!.raiseStart('archive-age', 3))).toThrow('passes a hold')
+})
+
+test('a hold that begins during the producer snapshot stops the deletion', () => {
+  const rig = GuardRig.with()
+  rig.produce('jobs', [{ value: 'a', idempotencyKey: 'a' }])
+  const deleting = rig.leader.deleteFinished(1)
+  spyOn(rig.leader.cleanupAccess, 'deletableEnd').mockReturnValue(0)
+  expect([rig.run(deleting), rig.values('jobs')]).toEqual([false, ['a']])
+})
+
+test('a leader ignores a deletion past its high watermark', () => {
+  const rig = GuardRig.with().add(1)
+  expect([rig.run(rig.leader.deleteFinished(2)), rig.leader.finishedEnd]).toEqual([false, 0])
+})
+
+test('deleteDone waits for a running backup', () => {
+  const rig = GuardRig.with({ deleteDone: true }).add(1)
+  Object.defineProperty(rig.broker.backups, 'runningCount', { value: 1 })
+  rig.receive(1, { isDone: true })
+  rig.pass(11_000)
+  expect(rig.values('jobs')).toHaveLength(1)
+})
+
+test('an indexed topic is not cleaned sparsely', () => {
+  const rig = GuardRig.with({ deleteDone: true }, { keyIndex: 'on', segmentMs: 1_000 }).add(3)
+  rig.settle(rig.receive(1), REJECT)
+  rig.settle(rig.receive())
+  rig.pass(60_000)
+  expect(rig.values('jobs')).toHaveLength(3)
+})
+
+test('a new queue reports the finished jobs that it skips, and gets those that reuse their offsets', () => {
+  const rig = startArchived()
+  expect(putAgain(rig)).toMatchObject({ missesRecords: false })
+  rig.add(2).restart().pass(9_800)
+  rig.add(3).receive(5, { isDone: true })
+  rig.pass(300)
+  expect(rig.leader.archive!.finished).toMatchObject({ offset: 5 })
+  expect(rig.crash(loseAllUnsynced).values('jobs')).toHaveLength(2)
+  expect(putAgain(rig.add(4))).toMatchObject({ missesRecords: true })
+  expect(offsetsOf(rig.receive())).toEqual([2, 3, 4, 5])
+})
+
+test('a queue is not created while the end of the archived finished jobs is unknown', () => {
+  const rig = startArchived()
+  const loading = spyOn(rig.broker.archives, 'handleLocally').mockResolvedValue({ kind: 'coordinator-loading' })
+  archivedLogOf(rig.leader)!.reload()
+  expect(putAgain(rig)).toMatchObject({ kind: 'unreadable' })
+  loading.mockRestore()
+  expect(putAgain(rig)).toMatchObject({ isNew: true })
+})

@@ -1,0 +1,280 @@
+// Tests that a queue neither drops a job nor delivers a wrong record if a read fails, is cached, or overlaps a change.
+
+import { afterEach, describe, expect, mock, spyOn, test } from 'bun:test'
+import { measureQueueProgress } from '../../../../../src/core/services/queues/cleanup/queue-progress.ts'
+import { fetchAbsence } from '../../../../../src/core/services/queues/delivery/absence.ts'
+import { decideAdmission } from '../../../../../src/core/services/queues/delivery/admission.ts'
+import { readKeys, readLackingKeys } from '../../../../../src/core/services/queues/delivery/key-reading.ts'
+import { fetchTruncation } from '../../../../../src/core/services/queues/delivery/truncation-detector.ts'
+import { loseAllUnsynced } from '../../../../sim/disk.ts'
+import { withLimits } from '../../../../sim/small-limits.ts'
+import { JOBS_QUEUE } from '../queue-rig.ts'
+import { GuardRig, offsetsOf, REJECT, RELEASE } from './guard-rig.ts'
+
+afterEach(() => mock.restore())
+
+type Step = (rig: GuardRig) => unknown
+const FULL_SWEEP_MS = 31_000
+const UNDISTURBED: Step = () => {}
+const REWIND: Step = (rig) => rig.duringNextRead(() => rig.queue.rewinds++)
+const FAIL_READS: Step = (rig) => rig.fail('reads')
+const FAIL_BOUNDS: Step = (rig) => rig.fail('bounds')
+const UNKNOWN_TRUNCATION: Step = (rig) => spyOn(rig.coordinator, 'rewindIfTruncated').mockResolvedValue('unknown')
+
+describe('delivery', () => {
+  test.each([false, true])('does not deliver a trimmed record from memory (returning: %p)', (isReturning) => {
+    const rig = GuardRig.with().add(4)
+    if (isReturning) rig.settle(rig.receive(), RELEASE)
+    rig.receive(1)
+    rig.run(rig.broker.trim('jobs', 0, 3))
+    expect(offsetsOf(rig.receive())).toEqual([3])
+    expect(rig.describe().totals!.lost).toBe(2)
+  })
+
+  test.each([false, true])('reads records again that compaction may have removed (returning: %p)', (isReturning) => {
+    const rig = GuardRig.with({}, { cleanup: 'compact' }).add(4)
+    if (isReturning) rig.settle(rig.receive(), RELEASE)
+    rig.receive(1)
+    rig.pass(1_100)
+    const read = spyOn(rig.leader, 'readBorrowed')
+    rig.receive(1)
+    expect(read).toHaveBeenCalled()
+  })
+
+  test.each([false, true])(
+    'does not deliver a returning job after its TTL (deadLetterExpired: %p)',
+    (deadLetterExpired) => {
+      const rig = GuardRig.with({ deadLetterExpired })
+      rig.produce('jobs', [{ value: 'a', ttlMs: 1_000 }])
+      rig.settle(rig.receive(), RELEASE)
+      rig.pass(1_100)
+      expect([rig.receive(), rig.describe().places[0].held.dead]).toEqual([[], Number(deadLetterExpired)])
+    },
+  )
+
+  test('keeps a returning job that cannot be read, and delivers it to the waiting receiver later', () => {
+    const rig = GuardRig.with().add(1)
+    rig.settle(rig.receive(), RELEASE)
+    rig.fail('reads')
+    const respond = mock()
+    void rig.receiving(1, { waitMs: 9_000 }).then(respond)
+    rig.pass(100)
+    spyOn(rig.host, 'positionIn').mockRestore()
+    rig.pass(1_100)
+    expect(respond.mock.calls).toMatchObject([[{ parts: [{ partition: 0 }] }]])
+  })
+
+  test('does not lease the records that it read before a rewind', () => {
+    const rig = GuardRig.with().add(2)
+    rig.duringNextRead(async () => {
+      rig.queue.rewinds++
+      await rig.broker.trim('jobs', 0, 1)
+    })
+    expect(offsetsOf(rig.receive())).toEqual([1])
+  })
+
+  test('does not lease the records that it read for a deleted queue to its successor', () => {
+    const rig = GuardRig.with().add(2)
+    const { queues } = rig.broker
+    rig.duringNextRead(async () => {
+      await queues.delete(JOBS_QUEUE)
+      await queues.put({ ...JOBS_QUEUE, settings: { tags: ['a'] }, deadLetterIfNew: null, from: { kind: 'earliest' } })
+    })
+    expect(rig.receive()).toEqual([])
+  })
+
+  test('reads the jobs again whose lease was refused', () => {
+    const rig = GuardRig.with().add(2)
+    rig.duringNextRead(() => spyOn(rig.coordinator, 'submit').mockResolvedValueOnce({ kind: 'moved' }))
+    expect(offsetsOf(rig.receive())).toEqual([0, 1])
+  })
+
+  test('delivers nothing from a truncated partition until the queue has moved back', () => {
+    const rig = GuardRig.with({}, { flush: 'os' }).add(1).restart().add(2)
+    rig.receive(3, { isDone: true })
+    UNKNOWN_TRUNCATION(rig.crash(loseAllUnsynced).add(3))
+    expect(rig.run(rig.receiving())).toEqual({ kind: 'coordinator-loading' })
+    mock.restore()
+    expect(offsetsOf(rig.receive())).toEqual([1, 2, 3])
+  })
+
+  test('waits while results cannot be stored, or the key of a leased job is unknown', () => {
+    const rig = GuardRig.with().add(2)
+    const admit = (keys: 'complete' | 'advanced' | 'failed', holds: boolean): string =>
+      decideAdmission(rig.queue, keys, { holdsDeliveries: () => holds }, rig.coordinator.turnsOf(rig.queue).rate, 0)
+        .kind
+    expect([admit('complete', false), admit('complete', true)]).toEqual(['serve', 'wait'])
+    rig.receive(1)
+    rig.put({ fair: true, inFlightPerKeyMax: 1 })
+    expect([admit('advanced', false), admit('failed', false)]).toEqual(['repeat', 'wait'])
+  })
+
+  test('assumes neither an intact log nor an expired record if the leader does not answer', () => {
+    const rig = GuardRig.with().add(1)
+    rig.receive()
+    const { host, queue } = rig
+    spyOn(host, 'positionIn').mockResolvedValue({ kind: 'loading' })
+    expect(rig.run(fetchTruncation(host, queue, 0))).toBeNull()
+    expect(rig.run(fetchAbsence(host, queue.name.topicId, 0)).logStartOffset).toBe(Infinity)
+  })
+})
+
+describe('reading keys', () => {
+  test.each([
+    ['succeeds', UNDISTURBED],
+    ['fails', FAIL_READS],
+    ['overlaps a rewind', REWIND],
+  ])('stores keys only from a valid read, which here %s', (_, step) => {
+    const rig = GuardRig.with().add(1)
+    step(rig)
+    const command = rig.run(readKeys(rig.host, rig.queue, 0, [0, 5]))
+    expect(command && [...command.keyHashes.keys()]).toEqual(step === UNDISTURBED ? [0] : null)
+  })
+
+  test.each([
+    ['succeeds', UNDISTURBED],
+    ['fails', FAIL_READS],
+    ['lacks the start of the log', FAIL_BOUNDS],
+    ['overlaps a rewind', REWIND],
+  ])('resumes a deferred key with its own tags and only from a valid read, which here %s', (_, step) => {
+    withLimits({ QUEUE_RECORDS_PER_KEY_MAX: 2 }, () => {
+      const rig = GuardRig.with({ order: 'key', tags: ['a'] })
+      rig.produce(
+        'jobs',
+        ['a', 'a', 'a', 'b', 'a'].map((tag) => ({ key: 'k', value: tag, tags: [tag] })),
+      )
+      rig.settle(rig.receive(9, { perKeyMax: 2 }))
+      step(rig)
+      const [command] = rig.run(Array.fromAsync(readLackingKeys(rig.host, rig.queue)))
+      expect({ command }).toMatchObject({ command: step === UNDISTURBED ? { offsets: [2, 4] } : null })
+    })
+  })
+
+  test('does not end a change to key order before it has read every key', () => {
+    const rig = GuardRig.with().add(2)
+    rig.settle(rig.receive(), RELEASE)
+    rig.fail('reads')
+    void rig.broker.queues.setOrder(JOBS_QUEUE, 'key')
+    rig.pass(2_000)
+    expect(rig.queue.record!.isReordering).toBe(true)
+    mock.restore()
+    rig.pass(2_000)
+    expect(offsetsOf(rig.receive())).toEqual([0])
+  })
+})
+
+describe('sweeping', () => {
+  test.each([
+    ['reads', FAIL_READS],
+    ['lookups of the bounds', FAIL_BOUNDS],
+  ])('keeps the ready jobs if %s fail', (_, step) => {
+    const rig = GuardRig.with().add(2)
+    rig.settle(rig.receive(), RELEASE)
+    step(rig)
+    rig.pass(FULL_SWEEP_MS)
+    mock.restore()
+    expect(rig.receive()).toHaveLength(2)
+  })
+
+  test('keeps the ready jobs that lie past the end of one read', () => {
+    const rig = GuardRig.with()
+    for (let i = 0; i < 8; i++) rig.produce('jobs', ['x'.repeat(100_000)])
+    rig.settle(rig.receive(), RELEASE)
+    rig.pass(11_000)
+    expect(rig.receive()).toHaveLength(8)
+  })
+
+  test.each([false, true])(
+    'keeps an expired job that is dead or will be (deadLetterExpired: %p)',
+    (deadLetterExpired) => {
+      const rig = GuardRig.with({ deadLetterExpired })
+      rig.produce('jobs', [{ value: 'a', ttlMs: 1_000 }])
+      rig.settle(rig.receive(), deadLetterExpired ? RELEASE : REJECT)
+      rig.pass(11_000)
+      rig.receive()
+      expect(rig.describe().places[0].held.dead).toBe(1)
+    },
+  )
+
+  test('counts a job that is deleted during the sweep as lost', () => {
+    const rig = GuardRig.with().add(2)
+    const [first, second] = rig.receive()
+    rig.settle([first], { ...REJECT, isDead: false, delayMs: 60_000 })
+    rig.settle([second], RELEASE)
+    rig.duringNextRead(() => rig.broker.trim('jobs', 0, 1))
+    rig.pass(11_000)
+    expect(rig.describe().totals!.lost).toBe(1)
+  })
+
+  test.each<[string, Step]>([
+    ['nothing interferes', UNDISTURBED],
+    ['a truncation cannot be ruled out', UNKNOWN_TRUNCATION],
+    ['the queue rewinds', REWIND],
+    [
+      'the tags change',
+      (rig) =>
+        rig.duringNextRead(() =>
+          rig.broker.queues.put({
+            ...JOBS_QUEUE,
+            settings: { tags: [] },
+            deadLetterIfNew: null,
+            from: { kind: 'earliest' },
+          }),
+        ),
+    ],
+  ])('skips the records of other tags only after a valid read, during which %s', (_, step) => {
+    const rig = GuardRig.with({ tags: ['a'] }, { keep: 'unfinished' }).add(2)
+    step(rig)
+    rig.pass(FULL_SWEEP_MS)
+    expect(rig.describe().places[0].nextOffset).toBe(step === UNDISTURBED ? 2 : 0)
+  })
+
+  test('does not apply its findings to a queue that was created again meanwhile', () => {
+    const rig = GuardRig.with().add(2)
+    rig.settle(rig.receive(), RELEASE)
+    rig.run(rig.broker.trim('jobs', 0, 1))
+    const { coordinator, queue } = rig
+    rig.duringNextRead(() => spyOn(coordinator, 'queue').mockReturnValue(null))
+    rig.pass(11_000)
+    expect(queue.partitions.get(0)!.unacknowledgedCounts.ready).toBe(2)
+  })
+
+  test('tells cleanup the epoch of the position, and reserves a partition without a position whole', () => {
+    const rig = GuardRig.with().add(2)
+    rig.receive()
+    const machine = { queuesOf: () => [rig.queue], reservations: { of: () => [new Map()] } }
+    expect(measureQueueProgress(machine as never, rig.broker.image.topicNamed('jobs')!)).toMatchObject({
+      partitions: [{ firstOffset: 0, nextOffset: 2, epoch: rig.leader.leaderEpoch }],
+      reserved: [{ partition: 0, offset: 0 }],
+      deletingCount: 0,
+    })
+  })
+})
+
+describe('cancelling and retrying', () => {
+  test.each<[string, Step, number, object]>([
+    ['the job cannot be read', FAIL_READS, 0, { kind: 'unreadable' }],
+    ['the bounds are unknown', FAIL_BOUNDS, 0, { kind: 'unreadable' }],
+    ['a truncation cannot be ruled out', UNKNOWN_TRUNCATION, 0, { kind: 'unreadable' }],
+    ['the queue rewinds', REWIND, 0, { kind: 'coordinator-loading' }],
+    ['the offset has no record yet', UNDISTURBED, 1, { job: null }],
+    ['the record has other tags', (rig) => rig.put({ tags: ['a'] }), 0, { job: null }],
+  ])('cancels nothing if %s', (_, step, offset, reply) => {
+    const rig = GuardRig.with().add(1)
+    step(rig)
+    expect(rig.run(rig.broker.queues.cancel({ ...JOBS_QUEUE, job: { partition: 0, offset } }))).toMatchObject(reply)
+    mock.restore()
+    expect(rig.put({ tags: [] }).add(1).receive()).toHaveLength(2)
+  })
+
+  test('warns of each retry that is due after the retention of its own job', () => {
+    const rig = GuardRig.with({}, { retentionMs: 100_000 }).add(1).restart(50_000).add(2)
+    const jobs = rig.receive()
+    const isLate = (offset: number, delayMs: number): boolean => {
+      const settlement = { ...REJECT, isDead: false, delayMs }
+      const reply = rig.run(rig.broker.queues.settle({ ...JOBS_QUEUE, receipts: [jobs[offset]], settlement }))
+      return 'isLate' in reply && reply.isLate === true
+    }
+    expect([isLate(1, 70_000), isLate(2, 110_000), isLate(0, 70_000)]).toEqual([false, true, true])
+  })
+})
