@@ -3,6 +3,7 @@
 
 import { beforeEach, describe, expect, spyOn, test } from 'bun:test'
 import { limits } from '../../../../src/core/foundation/base/index.ts'
+import { FetchSession } from '../../../../src/core/data/fetch/index.ts'
 import { RecordReader } from '../../../../src/core/storage/record/index.ts'
 import type { ApiName } from '../../../../src/edge/frontends/kafka/protocol/frames.ts'
 import { decodeBatches, encodeBatch, reseal } from '../../../support/kafka/batches.ts'
@@ -44,6 +45,13 @@ describe('leadership', () => {
   ] as const)('a broker whose %s has %j refuses connections', (part, state) => {
     using _ = override(rig.broker[part], state)
     expect(rig.listener.connect().isClosed).toBe(true)
+  })
+
+  test('a broker whose disk hangs closes its connections', () => {
+    const onWithdrawal = spyOn(rig.broker.member, 'onWithdrawal')
+    const { client } = rig.listen()
+    onWithdrawal.mock.calls[0][0](true)
+    expect(client.isClosed).toBe(true)
   })
 
   test('a fetch with another leader epoch is rejected', () => {
@@ -131,6 +139,27 @@ describe('writes', () => {
     expect([rig.write('new', ['x']), rig.write('new', ['x'])]).toEqual([NOT_LEADER, 0])
   })
 
+  test('the first batch of a topic is not stored if the topic has become unwritable meanwhile', () => {
+    const submit = rig.create('new', 2).broker.submit.bind(rig.broker)
+    spyOn(rig.broker, 'submit').mockImplementationOnce(async (command) => {
+      const reply = await submit(command)
+      override(rig.broker.image.topicNamed('new')!, { nextPartition: 3 })
+      return reply
+    })
+    expect(rig.write('new', ['x'])).toBe(NOT_LEADER)
+  })
+
+  test('an old producer must retry a sequence that the partition cannot have reached', () => {
+    const producerId = rig.create('idle', 1, { idempotencyMs: 60_000 }).newProducerId()
+    rig.write('idle', ['a'], { producerId, sequence: 0 })
+    rig.pass(600_000)
+    rig.write('idle', ['b'], { producerId: rig.newProducerId(), sequence: 0 })
+    expect([9, 9].map((sequence) => rig.write('idle', ['c'], { producerId, sequence }))).toEqual([
+      'NOT_ENOUGH_REPLICAS',
+      2,
+    ])
+  })
+
   test('a sequence is not judged while the producers are loading', () => {
     const producerId = rig.newProducerId()
     using _ = override(replica(), { isLoading: true })
@@ -215,6 +244,19 @@ describe('reads', () => {
       return refusal
     })
     expect(() => rig.read('t', 9)).toThrow(NOT_LEADER)
+  })
+
+  test('a search by time that skips aborted records does not hide them from read_uncommitted', () => {
+    rig.create('new').transact('new', ['x'], 'abort')
+    const responses = [1, 0].map((isolationLevel) =>
+      rig.send('ListOffsets', { isolationLevel, ...onPartition({ timestamp: 0 }, 'new') }),
+    )
+    expect(responses.map(({ topics }) => topics[0].partitions[0].offset)).toEqual([-1, 0])
+  })
+
+  test('a search by time that cannot read is an error, and not a missing record', () => {
+    using _ = override(FetchSession.prototype, { next: () => null })
+    expect(rig.errorFrom('ListOffsets', onPartition({ timestamp: 0 }))).toBe(NOT_LEADER)
   })
 
   test('with read_committed, the end and a search by time stop before an open transaction', () => {
