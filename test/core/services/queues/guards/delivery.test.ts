@@ -6,6 +6,7 @@ import { fetchAbsence } from '../../../../../src/core/services/queues/delivery/a
 import { decideAdmission } from '../../../../../src/core/services/queues/delivery/admission.ts'
 import { readKeys, readLackingKeys } from '../../../../../src/core/services/queues/delivery/key-reading.ts'
 import { fetchTruncation } from '../../../../../src/core/services/queues/delivery/truncation-detector.ts'
+import { JobResultWriter } from '../../../../../src/core/services/queues/results/job-result-writer.ts'
 import { loseAllUnsynced } from '../../../../sim/disk.ts'
 import { withLimits } from '../../../../sim/small-limits.ts'
 import { JOBS_QUEUE } from '../queue-rig.ts'
@@ -21,7 +22,62 @@ const FAIL_READS: Step = (rig) => rig.fail('reads')
 const FAIL_BOUNDS: Step = (rig) => rig.fail('bounds')
 const UNKNOWN_TRUNCATION: Step = (rig) => spyOn(rig.coordinator, 'rewindIfTruncated').mockResolvedValue('unknown')
 
+const cancel = (rig: GuardRig, offset: number) =>
+  rig.run(rig.broker.queues.cancel({ ...JOBS_QUEUE, job: { partition: 0, offset } }))
+
+async function recreate({ broker: { queues } }: GuardRig): Promise<void> {
+  await queues.delete(JOBS_QUEUE)
+  await queues.put({ ...JOBS_QUEUE, settings: { tags: ['a'] }, deadLetterIfNew: null, from: { kind: 'earliest' } })
+}
+
+/** Returns a queue with three jobs, of which the second has the offset of a cancelled job that a power loss cut off. */
+function withReusedCancellation(): GuardRig {
+  const rig = GuardRig.with({}, { flush: 'os', keep: 'unfinished' }).add(1).restart().add(1)
+  cancel(rig, 1)
+  return rig.crash(loseAllUnsynced).add(2)
+}
+
 describe('delivery', () => {
+  test('delivers a job that reuses the offset of a cancelled one', () => {
+    expect(offsetsOf(withReusedCancellation().receive())).toEqual([0, 1, 2])
+  })
+
+  test('delivers a job alone whose worker may have crashed on it', () => {
+    const rig = GuardRig.with({ attemptsMax: 2, leaseMs: 1_000 }).add(3)
+    const [first, , third] = rig.receive()
+    rig.settle([first, third], RELEASE)
+    rig.pass(9_000)
+    expect([rig.receive(), rig.receive(), rig.receive()].map(offsetsOf)).toEqual([[0], [1], [2]])
+  })
+
+  test('counts the deleted unread jobs of a queue with tags as lost', () => {
+    const rig = GuardRig.with({ tags: ['a'] })
+    rig.produce('jobs', Array(3).fill({ value: 'job', tags: ['a'] }))
+    rig.run(rig.broker.trim('jobs', 0, 2))
+    expect([offsetsOf(rig.receive()), rig.describe().totals!.lost]).toEqual([[2], 2])
+  })
+
+  test.each([true, false])('counts compacted jobs as lost only if the queue existed: %p', (existed) => {
+    const rig = new GuardRig().start().create('jobs', 1, { cleanup: 'compact', segmentMs: 1_000 })
+    if (existed) rig.put()
+    rig.add(3).pass(25_000)
+    expect([offsetsOf(rig.put().receive()), rig.describe().totals!.lost]).toEqual([[2], existed ? 2 : 0])
+  })
+
+  test('keeps the selected jobs of a fair queue that a read has passed without looking for them', () => {
+    const rig = GuardRig.with({ fair: true }).add(1_030, String)
+    rig.receive(1_000, { isDone: true })
+    rig.run(rig.restart().broker.trim('jobs', 0, 1_024))
+    expect(rig.receive()).toHaveLength(6)
+  })
+
+  test('ends the round of a fair queue that is deleted while it reads ahead', () => {
+    const rig = GuardRig.with({ fair: true }).add(2)
+    rig.receive(1)
+    rig.add(1).duringNextRead(() => rig.broker.queues.delete(JOBS_QUEUE))
+    expect(rig.run(rig.receiving())).toMatchObject({ kind: 'unknown-queue' })
+  })
+
   test.each([false, true])('does not deliver a trimmed record from memory (returning: %p)', (isReturning) => {
     const rig = GuardRig.with().add(4)
     if (isReturning) rig.settle(rig.receive(), RELEASE)
@@ -75,11 +131,7 @@ describe('delivery', () => {
 
   test('does not lease the records that it read for a deleted queue to its successor', () => {
     const rig = GuardRig.with().add(2)
-    const { queues } = rig.broker
-    rig.duringNextRead(async () => {
-      await queues.delete(JOBS_QUEUE)
-      await queues.put({ ...JOBS_QUEUE, settings: { tags: ['a'] }, deadLetterIfNew: null, from: { kind: 'earliest' } })
-    })
+    rig.duringNextRead(() => recreate(rig))
     expect(rig.receive()).toEqual([])
   })
 
@@ -164,6 +216,28 @@ describe('reading keys', () => {
 })
 
 describe('sweeping', () => {
+  test('does not skip an unread job', () => {
+    const rig = GuardRig.with({}, { keep: 'unfinished' }).add(2)
+    rig.pass(FULL_SWEEP_MS)
+    expect(rig.receive()).toHaveLength(2)
+  })
+
+  test('does not skip a job whose offset was reused after the check for a truncation', () => {
+    const rig = withReusedCancellation()
+    spyOn(rig.coordinator, 'rewindIfTruncated').mockResolvedValue('intact')
+    rig.pass(FULL_SWEEP_MS)
+    expect(rig.describe().places[0].nextOffset).toBeLessThan(2)
+  })
+
+  test('does not skip the jobs that were deleted just before its read without counting them', () => {
+    const rig = GuardRig.with({}, { keep: 'unfinished' }).add(3)
+    spyOn(rig.coordinator, 'rewindIfTruncated').mockImplementationOnce(() =>
+      rig.broker.trim('jobs', 0, 2).then(() => 'intact'),
+    )
+    rig.pass(2 * FULL_SWEEP_MS)
+    expect(rig.describe().totals!.lost).toBe(2)
+  })
+
   test.each([
     ['reads', FAIL_READS],
     ['lookups of the bounds', FAIL_BOUNDS],
@@ -196,15 +270,24 @@ describe('sweeping', () => {
     },
   )
 
-  test('counts a job that is deleted during the sweep as lost', () => {
-    const rig = GuardRig.with().add(2)
-    const [first, second] = rig.receive()
-    rig.settle([first], { ...REJECT, isDead: false, delayMs: 60_000 })
-    rig.settle([second], RELEASE)
-    rig.duringNextRead(() => rig.broker.trim('jobs', 0, 1))
-    rig.pass(11_000)
-    expect(rig.describe().totals!.lost).toBe(1)
-  })
+  test.each([false, true])(
+    'counts a job that is deleted during the sweep as lost (bounds unknown: %p)',
+    (isUnknown) => {
+      const rig = GuardRig.with().add(2)
+      const [first, second] = rig.receive()
+      rig.settle([first], { ...REJECT, isDead: false, delayMs: 60_000 })
+      rig.settle([second], RELEASE)
+      const { host } = rig
+      rig.duringNextRead(async () => {
+        await rig.broker.trim('jobs', 0, 1)
+        if (isUnknown) rig.fail('bounds', host)
+      })
+      rig.pass(11_000)
+      mock.restore()
+      rig.pass(11_000)
+      expect(rig.describe().totals!.lost).toBe(1)
+    },
+  )
 
   test.each<[string, Step]>([
     ['nothing interferes', UNDISTURBED],
@@ -257,14 +340,26 @@ describe('cancelling and retrying', () => {
     ['the bounds are unknown', FAIL_BOUNDS, 0, { kind: 'unreadable' }],
     ['a truncation cannot be ruled out', UNKNOWN_TRUNCATION, 0, { kind: 'unreadable' }],
     ['the queue rewinds', REWIND, 0, { kind: 'coordinator-loading' }],
+    [
+      'the queue is created again',
+      (rig) => rig.duringNextRead(() => recreate(rig)),
+      0,
+      { kind: 'coordinator-loading' },
+    ],
     ['the offset has no record yet', UNDISTURBED, 1, { job: null }],
     ['the record has other tags', (rig) => rig.put({ tags: ['a'] }), 0, { job: null }],
   ])('cancels nothing if %s', (_, step, offset, reply) => {
     const rig = GuardRig.with().add(1)
     step(rig)
-    expect(rig.run(rig.broker.queues.cancel({ ...JOBS_QUEUE, job: { partition: 0, offset } }))).toMatchObject(reply)
+    expect(cancel(rig, offset)).toMatchObject(reply)
     mock.restore()
     expect(rig.put({ tags: [] }).add(1).receive()).toHaveLength(2)
+  })
+
+  test('cancels nothing if the result cannot be stored', () => {
+    const rig = GuardRig.with().create('results', 1, { keyIndex: 'on' }).put({ results: 'results' }).add(1)
+    spyOn(JobResultWriter.prototype, 'storeCancellation').mockResolvedValue({ kind: 'no-space' })
+    expect([cancel(rig, 0), offsetsOf(rig.receive())]).toEqual([{ kind: 'no-space' }, [0]])
   })
 
   test('warns of each retry that is due after the retention of its own job', () => {

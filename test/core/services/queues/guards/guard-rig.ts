@@ -36,8 +36,7 @@ export class GuardRig extends QueueRig {
   }
 
   /** Makes reads of records fail, or lookups of a partition's bounds, until the mocks are restored. */
-  fail(what: 'reads' | 'bounds'): void {
-    const { host } = this
+  fail(what: 'reads' | 'bounds', host = this.host): void {
     const positionIn = host.positionIn.bind(host)
     spyOn(host, 'positionIn').mockImplementation((route, partition, request) =>
       (request.start.kind === 'cursor') === (what === 'reads')
