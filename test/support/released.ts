@@ -23,7 +23,7 @@ export async function releasedBinary(commit: string): Promise<string> {
     await $`git -C ${REPOSITORY} archive ${commit} | tar -x -C ${sources}`.quiet()
     // The release's own script builds it with the version of Bun that it pins. All releases share that installation.
     symlinkSync(join(REPOSITORY, '.tools'), join(sources, '.tools'))
-    await $`./scripts/build`.cwd(sources).quiet()
+    await $`${join(sources, 'scripts/build')}`.cwd(sources).quiet()
     renameSync(join(sources, 'dist/naru'), binary)
   } finally {
     rmSync(sources, { recursive: true, force: true })
@@ -36,7 +36,7 @@ export async function buildBinaryWithVersion(version: string, folder: string): P
   await Bun.write(join(folder, 'package.json'), JSON.stringify({ ...manifest, version }))
   await $`cp -R docs src scripts openapi tsconfig.json ${folder}`.cwd(REPOSITORY)
   await $`ln -s ${join(REPOSITORY, 'node_modules')} ${folder}`
-  await $`bun scripts/build.ts`.cwd(folder).quiet()
+  await $`bun ${join(folder, 'scripts/build.ts')}`.cwd(folder).quiet()
   return join(folder, 'dist/naru')
 }
 
