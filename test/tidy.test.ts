@@ -12,6 +12,7 @@ import {
   findModule,
   readTree,
   withModuleTable,
+  checkFrontEnds,
 } from '../scripts/checks/layers.ts'
 
 const ROOT = join(import.meta.dir, '..')
@@ -350,4 +351,9 @@ test('no runtime dependency makes npm warn about the version of Node.js 20', () 
 
 test('no file is 1 MiB or larger', () => {
   for (const path of tracked) expect(Bun.file(join(ROOT, path)).size, path).toBeLessThan(1024 * 1024)
+})
+
+test('a front end may import neither another front end nor the unrestricted broker', () => {
+  const check = (other: string) => checkFrontEnds(new Map([['edge/frontends/api/queues', { imports: [other] }]])).length
+  expect(['edge/frontends/api/records', 'edge/frontends/sqs', 'core/broker'].map(check)).toEqual([0, 1, 1])
 })

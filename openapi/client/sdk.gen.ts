@@ -708,7 +708,7 @@ export const listScheduled = <ThrowOnError extends boolean = false>(options: Opt
  *
  * Cancels a delayed record so that it is never delivered. The request is idempotent. It fails with `already-delivered` if delivery has started.
  *
- * **Permission:** `write` on the topic.
+ * **Permission:** `write` on the topic, or `alter` on it.
  */
 export const cancelScheduled = <ThrowOnError extends boolean = false>(options: Options<CancelScheduledData, ThrowOnError>): RequestResult<CancelScheduledResponses, CancelScheduledErrors, ThrowOnError> => (options.client ?? client).delete<CancelScheduledResponses, CancelScheduledErrors, ThrowOnError>({ url: '/v1/topics/{topic}/scheduled/{scheduled}', ...options });
 

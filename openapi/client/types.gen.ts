@@ -5038,7 +5038,20 @@ export type KeyResources = {
         name: string;
     }>;
     /**
-     * False if a broker did not respond, so that push queues may be missing.
+     * Schedules that the key has defined, if there are any. Those defined below feature level 10 are not listed.
+     */
+    schedules?: Array<{
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the schedule.
+         */
+        name: string;
+    }>;
+    /**
+     * False if a broker did not respond, so that push queues or schedules may be missing.
      */
     isComplete: boolean;
 };

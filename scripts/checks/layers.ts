@@ -2,6 +2,7 @@
 //
 // - A module imports only the modules and packages that it lists, and lists only modules in lower layers.
 // - A module lists only modules of its own group or of a lower group.
+// - A front end imports no other front end, and reaches the broker only through `edge/operations`.
 // - Other modules are imported through their entry point: `index.ts`, or the file itself for a single-file module.
 // - A feature's `machine/` folder imports only its own files and `MACHINE_IMPORTS`.
 // - The files and folders of a module do not form an import cycle.
@@ -574,6 +575,7 @@ const LAYERS: readonly Layer[] = [
     'edge/operations': {
       summary: 'The operations that all front ends share',
       imports: [
+        'core/foundation/access',
         'core/foundation/base',
         'core/foundation/ports',
         'core/storage/record',
@@ -601,7 +603,6 @@ const LAYERS: readonly Layer[] = [
         'core/storage/record',
         'core/cluster/metadata',
         'core/data/contracts',
-        'core/broker',
         'core/health',
         'edge/wire',
         'edge/auth',
@@ -620,7 +621,6 @@ const LAYERS: readonly Layer[] = [
         'core/cluster/metadata',
         'core/data/produce',
         'core/services/schedules',
-        'core/broker',
         'edge/wire',
         'edge/auth',
         'edge/operations',
@@ -667,7 +667,6 @@ const LAYERS: readonly Layer[] = [
         'core/data/fetch',
         'core/data/produce',
         'core/services/keys',
-        'core/broker',
         'edge/wire',
         'edge/auth',
         'edge/operations',
@@ -682,7 +681,7 @@ const LAYERS: readonly Layer[] = [
         'core/storage/partition',
         'core/cluster/membership',
         'core/data/repair',
-        'core/broker',
+        'edge/operations',
         'edge/wire',
         'edge/http',
         'edge/frontends/api/admin',
@@ -700,7 +699,6 @@ const LAYERS: readonly Layer[] = [
         'core/data/contracts',
         'core/data/produce',
         'core/services/attempts',
-        'core/broker',
         'core/health',
         'edge/wire',
         'edge/auth',
@@ -736,6 +734,7 @@ const LAYERS: readonly Layer[] = [
         'core/services/groups',
         'core/services/redelivery',
         'edge/wire',
+        'edge/operations',
         'edge/auth',
         'edge/http',
         'edge/frontends/api/records',
@@ -754,7 +753,6 @@ const LAYERS: readonly Layer[] = [
         'core/cluster/metadata',
         'core/data/produce',
         'core/services/queues',
-        'core/broker',
         'edge/host',
         'edge/wire',
         'edge/auth',
@@ -771,7 +769,6 @@ const LAYERS: readonly Layer[] = [
         'core/data/contracts',
         'core/data/produce',
         'core/services/transactions',
-        'core/broker',
         'edge/wire',
         'edge/auth',
         'edge/operations',
@@ -804,7 +801,6 @@ const LAYERS: readonly Layer[] = [
         'core/data/produce',
         'core/services/groups',
         'core/services/transactions',
-        'core/broker',
         'edge/wire',
         'edge/auth',
         'edge/operations',
@@ -824,7 +820,6 @@ const LAYERS: readonly Layer[] = [
         'core/data/produce',
         'core/services/groups',
         'core/services/queues',
-        'core/broker',
         'edge/host',
         'edge/wire',
         'edge/auth',
@@ -954,6 +949,18 @@ export function checkGroups(modules: ReadonlyMap<string, Pick<Module, 'imports'>
   })
 }
 
+/** Reports each front end that lists another front end or the unrestricted broker. */
+export function checkFrontEnds(modules: ReadonlyMap<string, Pick<Module, 'imports'>> = MODULES): string[] {
+  const frontEndOf = (name: string): string | undefined => /^edge\/frontends\/([^/]+)/.exec(name)?.[1]
+  return [...modules].flatMap(([name, { imports }]) => {
+    const own = frontEndOf(name)
+    const forbidden = imports.filter(
+      (other) => own !== undefined && (other === 'core/broker' || (frontEndOf(other) ?? own) !== own),
+    )
+    return forbidden.map((other) => `${name} lists ${other}, but front ends share code only through edge/operations`)
+  })
+}
+
 /** Returns the position of a module's group in `GROUPS`, or -1 if it has none. */
 function groupRank(name: string): number {
   return GROUPS.findIndex((group) => `${name}/`.startsWith(`${group}/`))
@@ -1037,6 +1044,7 @@ export function checkTree(tree: Tree): string[] {
   return [
     ...checkLayers(),
     ...checkGroups(),
+    ...checkFrontEnds(),
     ...[...tree].flatMap(([path, source]) => checkImports(path, source)),
     ...findCycles(tree).map((members) => `import cycle between ${members.map((node) => `src/${node}`).join(', ')}`),
   ]

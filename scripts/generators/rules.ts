@@ -117,10 +117,10 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
   'produce-errors': {
     for: '5m',
     expr:
-      `${perCluster('sum', 'rate(naru_http_requests_total{route=~"produce.*", status="5xx"}[5m])')} ` +
-      `/ ${perCluster('sum', 'rate(naru_http_requests_total{route=~"produce.*"}[5m])')} > 0.01`,
+      `${perCluster('sum', 'rate(naru_requests_total{route=~"produce.*", status="5xx"}[5m])')} ` +
+      `/ ${perCluster('sum', 'rate(naru_requests_total{route=~"produce.*"}[5m])')} > 0.01`,
   },
-  'produce-slow': { for: '10m', expr: `${p99('naru_http_request_seconds', ', route=~"produce.*"')} > 0.5` },
+  'produce-slow': { for: '10m', expr: `${p99('naru_request_seconds', ', route=~"produce.*"')} > 0.5` },
   'loop-stalls': { for: '10m', expr: 'rate(naru_loop_stalls_total[5m]) > 0.1' },
   'group-stuck': {
     for: '10m',

@@ -459,6 +459,13 @@ export const SETTINGS = {
       'have no API key. A burst of up to twice this number is allowed. Further requests are rejected with ' +
       'status 429. 0 means unlimited.',
   },
+  quotaSocketOperationsPerS: {
+    ...numericSetting('number', 0, 1_000_000),
+    default: 0,
+    about:
+      'Maximum produce, subscribe and receive operations per second over the WebSockets of each principal on this ' +
+      'broker. Further operations are rejected. They do not count as requests. 0 means unlimited.',
+  },
   quotaProduceBytesPerS: {
     ...numericSetting('bytes', 0, 1024 * 1024 * MIB),
     default: 0,

@@ -153,6 +153,7 @@ export function createTestApp(
     push: options.push ?? createPush(broker, gate),
     counts: { recordStart() {}, recordCompletion() {}, recordError() {} },
     meter: new MetricsRegistry(),
+    events: quiet,
     monitor,
     log: new RequestLog(1, quiet, { accessLog: 'off', slowRequestMs: 1 }),
     metrics: () => Promise.resolve({ text: '# HELP naru\n', contentType: 'text/plain; version=0.0.4; charset=utf-8' }),

@@ -233,7 +233,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "One of a broker's memory pools is more than 90% full. When the pool is full, requests that need it wait or are rejected with HTTP 429 or 503."
-          action: 'Look for clients that send very large requests or read responses slowly. The metric `naru_http_refusals_total` counts rejected requests by error code.'
+          action: 'Look for clients that send very large requests or read responses slowly. The metric `naru_refusals_total` counts rejected requests by error code.'
           runbook: /docs/runbooks/budget-full
       - alert: NaruLimitNear
         expr: 'naru_limit_used / naru_limit_max >= 0.8'
@@ -276,15 +276,15 @@ groups:
           action: "Run `iostat -x 1` on the broker's host to see how busy the disk is, and check `dmesg` for disk errors."
           runbook: /docs/runbooks/sync-slow
       - alert: NaruProduceErrors
-        expr: 'sum by (cluster_id) (rate(naru_http_requests_total{route=~"produce.*", status="5xx"}[5m]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) / sum by (cluster_id) (rate(naru_http_requests_total{route=~"produce.*"}[5m]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0.01'
+        expr: 'sum by (cluster_id) (rate(naru_requests_total{route=~"produce.*", status="5xx"}[5m]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) / sum by (cluster_id) (rate(naru_requests_total{route=~"produce.*"}[5m]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0.01'
         for: 5m
         labels: { severity: critical }
         annotations:
           summary: 'More than 1% of produce requests fail with an HTTP 5xx status.'
-          action: 'Run `naru cluster health` to look for the cause. The metric `naru_http_refusals_total` counts failed requests by error code.'
+          action: 'Run `naru cluster health` to look for the cause. The metric `naru_refusals_total` counts failed requests by error code.'
           runbook: /docs/runbooks/produce-errors
       - alert: NaruProduceSlow
-        expr: 'histogram_quantile(0.99, sum by (instance, le) (rate(naru_http_request_seconds_bucket{job="naru", route=~"produce.*"}[5m]))) > 0.5'
+        expr: 'histogram_quantile(0.99, sum by (instance, le) (rate(naru_request_seconds_bucket{job="naru", route=~"produce.*"}[5m]))) > 0.5'
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -2,8 +2,7 @@
 
 import { z } from 'zod'
 import { ManifestSchema } from '../../../src/edge/cli/apply/schema.ts'
-import { AMOUNTS } from '../../../src/edge/cli/apply/shorthands.ts'
-import { CreateTopicOpenApiSchema } from '../../../src/edge/wire/index.ts'
+import { CreateTopicOpenApiSchema, AMOUNTS } from '../../../src/edge/wire/index.ts'
 
 export function generateManifestSchema(): string {
   const topicSettings = z.toJSONSchema(CreateTopicOpenApiSchema.shape.config).properties!

@@ -1,6 +1,6 @@
 // Describes the permissions of a route for the API reference.
 
-import type { RequiredPermission, RoutePermissions } from '../../../src/edge/http/index.ts'
+import type { RequiredPermission, RoutePermissions } from '../../../src/edge/operations/index.ts'
 
 const RESOURCES: Readonly<Record<RequiredPermission[1], string>> = {
   topic: 'the topic',
@@ -13,6 +13,7 @@ const RESOURCES: Readonly<Record<RequiredPermission[1], string>> = {
   queue: 'the queue',
   'listed-groups': 'a group, for it to be listed',
   'group-offsets': 'the group, or `alter` on it',
+  'delayed-record': 'the topic, or `alter` on it',
   cluster: 'the cluster',
 }
 

@@ -308,7 +308,7 @@ export const HEALTH_FINDING_CATALOGUE = {
       'are rejected with HTTP 429 or 503.',
     doNext:
       'Look for clients that send very large requests or read responses slowly. The metric ' +
-      '`naru_http_refusals_total` counts rejected requests by error code.',
+      '`naru_refusals_total` counts rejected requests by error code.',
     prevent: 'Use smaller produce batches and a lower `maxBytes` in fetches, and spread clients across the brokers.',
   },
   'jit-off': {

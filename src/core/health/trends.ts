@@ -49,7 +49,7 @@ export const METRIC_ALERT_CATALOGUE = {
     severity: 'critical',
     means: 'More than 1% of produce requests fail with an HTTP 5xx status.',
     doNext:
-      'Run `naru cluster health` to look for the cause. The metric `naru_http_refusals_total` counts failed ' +
+      'Run `naru cluster health` to look for the cause. The metric `naru_refusals_total` counts failed ' +
       'requests by error code.',
     prevent: 'Alert on the early warnings `disk-low`, `under-replicated` and `budget-full`.',
   },

@@ -1,11 +1,20 @@
 // The audit log: a separate JSON-lines file that records changes and rejected requests. It contains principals and
-// resources, but never records, credentials or request bodies. If the disk is full, lines are dropped and counted in a
+// resources, but never records or credentials. If the disk is full, lines are dropped and counted in a
 // metric, and requests continue.
 
 import { closeSync, constants, openSync, writeSync } from 'node:fs'
 import type { Meter } from '../../core/foundation/ports/index.ts'
 
-export interface AuditEntry {
+/** What a request has changed. */
+export interface AuditDetails {
+  readonly changes?: Readonly<Record<string, { readonly from: unknown; readonly to: unknown }>>
+  readonly parameters?: object
+  readonly result?: object
+  /** The start of details that were too long to be forwarded. */
+  readonly truncated?: string
+}
+
+export interface AuditEntry extends AuditDetails {
   readonly principal: string
   /** The client's network address. */
   readonly address: string

@@ -1,5 +1,5 @@
 export { type AdminKeyReadResult, readAdminKey } from './admin-key.ts'
-export { AuditLog } from './audit.ts'
+export { type AuditDetails, type AuditEntry, AuditLog } from './audit.ts'
 export { AuthenticatedCaller, type RecordFilter } from './caller.ts'
 export { type AuthenticatorDeps, RequestAuthenticator } from './authenticator.ts'
 export { ForwardingSigner } from './forwarding-signer.ts'

@@ -9,10 +9,10 @@ import type { Quota } from '../../core/foundation/access/index.ts'
 import { ADMIN_PRINCIPAL } from '../../core/cluster/metadata/index.ts'
 import { Problem } from '../wire/index.ts'
 
-export type QuotaDimension = 'requests' | 'produceBytes' | 'fetchBytes'
+export type QuotaDimension = 'requests' | 'socketOperations' | 'produceBytes' | 'fetchBytes'
 
 /** Quota limits. A value of 0 means unlimited. */
-export type QuotaLimits = Readonly<Required<Quota>>
+export type QuotaLimits = Readonly<Required<Quota> & { socketOperationsPerS?: number }>
 
 const BURST_S = 2
 /**
@@ -50,6 +50,7 @@ export class PrincipalQuota {
     const { requestsPerS, produceBytesPerS, fetchBytesPerS } = this.#rates
     this.#buckets = {
       requests: bucket(requestsPerS),
+      socketOperations: bucket(rates.socketOperationsPerS ?? 0),
       produceBytes: bucket(produceBytesPerS),
       fetchBytes: bucket(fetchBytesPerS),
     }
@@ -136,7 +137,12 @@ export class PrincipalQuota {
   }
 }
 
-const UNIT_LABELS = { requests: 'requests', produceBytes: 'produced bytes', fetchBytes: 'fetched bytes' }
+const UNIT_LABELS = {
+  requests: 'requests',
+  socketOperations: 'WebSocket operations',
+  produceBytes: 'produced bytes',
+  fetchBytes: 'fetched bytes',
+}
 
 /** The part of an authenticated caller that selects its quota. */
 interface MeteredCaller {

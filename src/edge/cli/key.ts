@@ -146,16 +146,19 @@ export function addKeyCommand(program: Command): void {
 }
 
 /** Lists what a revoked key has set up, each with the command that ends it. */
-function formatResources({ pushQueues, webhooks, keys, isComplete }: KeyResources): string {
+function formatResources({ pushQueues, webhooks, keys, schedules = [], isComplete }: KeyResources): string {
   const lines = [
     ...pushQueues.map(({ topic, queue, origin }) => `push to ${origin}: naru queue stop-push ${topic} ${queue}`),
     ...webhooks.map(({ topic, name }) => `webhook URL: naru webhook rotate ${topic} ${name}`),
     ...keys.map(({ id }) => `API key: naru key revoke ${id}`),
+    ...schedules.map(({ topic, name }) => `schedule that writes to ${topic}: naru schedule delete ${name}`),
   ]
   const list = lines.map((line) => `  ${line}\n`).join('')
   return (
     (list === '' ? '' : `The key has set up the following, which keeps working until you run the command:\n${list}`) +
-    (isComplete ? '' : 'A broker did not respond, so push queues of the key may be missing from this output.\n')
+    (isComplete
+      ? ''
+      : 'A broker did not respond, so push queues and schedules of the key may be missing from this output.\n')
   )
 }
 

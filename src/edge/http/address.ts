@@ -1,6 +1,4 @@
-// The types of a route table entry: its method, path parameters, serving broker and required permissions.
-
-import type { ClusterAction, GroupAction, TopicAction } from '../../core/foundation/access/index.ts'
+// The types of a route table entry: its method, path parameters and serving broker.
 
 export type HttpMethod = 'GET' | 'HEAD' | 'POST' | 'PUT' | 'PATCH' | 'DELETE'
 
@@ -49,40 +47,3 @@ export type RouteTarget =
   | 'queue'
   | 'scheduled'
   | 'schedule'
-
-/**
- * A required permission: an action and its resource. `topic`, `group` and `queue` refer to the resource in the path. A
- * queue is authorized like a group of the same name. `topics` refers to the topics in the query. With `listed-…`, the
- * response omits the resources that the caller may not access. With `group-topics` and `schedule-topic`, the handler
- * checks each topic. With `group-offsets`, the `alter` action on the group is accepted too.
- */
-export type RequiredPermission =
-  | readonly [TopicAction, 'topic' | 'topics' | 'any-topic' | 'listed-topics' | 'group-topics' | 'schedule-topic']
-  | readonly [GroupAction, 'group' | 'queue' | 'listed-groups']
-  | readonly ['consume', 'group-offsets']
-  | readonly [ClusterAction, 'cluster']
-
-/**
- * The permissions that a route requires, all of which must be granted. `open` skips authentication. `admitted` accepts
- * any authenticated caller, and each operation is then authorized separately, for example on a WebSocket.
- */
-export type RoutePermissions = 'open' | 'admitted' | readonly RequiredPermission[]
-
-/** The route label in metrics. Data routes are labelled by operation, and all others share `control`. */
-export type RouteLabel =
-  | 'produce'
-  | 'produceToPartition'
-  | 'produceBatches'
-  | 'produceTopics'
-  | 'fetch'
-  | 'fetchPartition'
-  | 'fetchBatches'
-  | 'fetchTopics'
-  | 'getRecordValue'
-  | 'readKey'
-  | 'writeKey'
-  | 'poll'
-  | 'heartbeat'
-  | 'receive'
-  | 'settle'
-  | 'control'

@@ -1,10 +1,47 @@
-// Lets a handler add a request to the audit log. Some requests need this because only their body shows that they are
-// administrative changes. The details travel in a response header, because the broker that writes the audit log may
-// have forwarded the request.
+// Attaches the content of an audit entry to a response. It travels in a header if the broker that writes the audit log
+// has forwarded the request.
+
+import type { AuditDetails } from '../auth/index.ts'
 
 const AUDITED_SETTINGS_HEADER = 'naru-audited-settings'
+const DETAILS_HEADER = 'naru-audited-details'
+const DETAILS_HEADER_CHARS_MAX = 12_000
 
-/** Adds the request to the audit log with the given settings, unless there are none. They must not contain secrets. */
+const DETAILS = new WeakMap<Response, AuditDetails | null>()
+
+/** Null means that the request has changed nothing, and needs no entry. */
+export function withAuditDetails(response: Response, details: AuditDetails | null): Response {
+  DETAILS.set(response, details)
+  return response
+}
+
+/** Returns undefined if the handler has attached nothing. */
+export function auditDetailsOf(response: Response): AuditDetails | null | undefined {
+  return DETAILS.get(response)
+}
+
+export function forwardAuditDetails(response: Response): void {
+  const details = DETAILS.get(response)
+  if (details === undefined) return
+  const encode = (value: AuditDetails | null): string => Buffer.from(JSON.stringify(value)).toString('base64')
+  const text = encode(details)
+  response.headers.set(
+    DETAILS_HEADER,
+    text.length <= DETAILS_HEADER_CHARS_MAX
+      ? text
+      : encode({ truncated: JSON.stringify(details).slice(0, DETAILS_HEADER_CHARS_MAX / 6) }),
+  )
+}
+
+/** Takes over the details that another broker has sent with its response. */
+export function receiveAuditDetails(response: Response): void {
+  const text = response.headers.get(DETAILS_HEADER)
+  if (text === null) return
+  response.headers.delete(DETAILS_HEADER)
+  DETAILS.set(response, JSON.parse(Buffer.from(text, 'base64').toString()) as AuditDetails | null)
+}
+
+/** Adds settings to the `resource` field of the audit entry. They must not contain secrets. */
 export function withAuditedSettings(response: Response, settings: Readonly<Record<string, string>>): Response {
   const text = new URLSearchParams(settings).toString()
   if (text !== '') response.headers.set(AUDITED_SETTINGS_HEADER, text)

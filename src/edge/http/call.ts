@@ -1,10 +1,9 @@
 // The per-request context and shared dependencies that every data-path handler receives.
 
 import type { WeightedSemaphore } from '../../core/foundation/base/index.ts'
-import type { Broker } from '../../core/broker/index.ts'
 import type { FetchStart, ReadMode } from '../../core/data/contracts/index.ts'
 import type { AuthenticatedCaller, RecordFilter, RequestAuthenticator } from '../auth/index.ts'
-import type { RoutedQueueCalls, BodyMemoryBudget } from '../operations/index.ts'
+import type { RoutedQueueCalls, BodyMemoryBudget, Broker, OperationRule } from '../operations/index.ts'
 import type { Problem, RecordsJsonWriter } from '../wire/index.ts'
 import type { RequestBodyReader } from './body/body.ts'
 import type { ProduceBodyKindCache } from './body/media-type.ts'
@@ -64,6 +63,8 @@ export interface HttpRequestContext {
   readonly connection: ServerConnectionControls | null
   /** The trace span, or null if the request is not traced. */
   readonly span: RequestSpan | null
+  /** Set if the route does not show what the request was, or the response does not show that it has failed. */
+  performed?: { readonly rule: OperationRule; readonly topic: string; readonly problem: Problem | null }
 }
 
 /** The dependencies shared by all data-path handlers. */
@@ -71,6 +72,7 @@ export interface DataPathDeps {
   readonly queues: RoutedQueueCalls
   readonly broker: Broker
   readonly authenticator: RequestAuthenticator
+  readonly isAuditing: boolean
   readonly bodies: RequestBodyReader
   readonly kinds: ProduceBodyKindCache
   readonly bodyMemory: BodyMemoryBudget

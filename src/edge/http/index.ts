@@ -1,11 +1,4 @@
-export type {
-  RouteParams,
-  RouteTarget,
-  HttpMethod,
-  RequiredPermission,
-  RoutePermissions,
-  RouteLabel,
-} from './address.ts'
+export type { RouteParams, RouteTarget, HttpMethod } from './address.ts'
 export { ResponseBufferPool } from './response-buffer-pool.ts'
 export {
   bodyResponse,
@@ -72,7 +65,14 @@ export {
   brokerNotLiveProblem,
 } from './fan-out.ts'
 export { FORWARDED_HEADER, FORWARDED_HEADER_VALUE_TOPIC_CREATED } from './forwarded-header.ts'
-export { takeAuditedSettings, withAuditedSettings } from './audited-settings.ts'
+export {
+  auditDetailsOf,
+  forwardAuditDetails,
+  receiveAuditDetails,
+  takeAuditedSettings,
+  withAuditDetails,
+  withAuditedSettings,
+} from './audited-settings.ts'
 export { QueryParams } from './query.ts'
 export { RequestSpan } from './span.ts'
 export {

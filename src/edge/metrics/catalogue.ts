@@ -77,6 +77,19 @@ export const METRIC_CATALOGUE = {
   naru_log_events_total: counter('Log lines written by the broker, by level.', 'level'),
 
   // --- Request metrics ---
+  naru_requests_total: counter(
+    'Completed requests of clients, by transport (http, websocket, sqs or kafka), route and status class. A forwarded request counts once.',
+    'transport',
+    'route',
+    'status',
+  ),
+  naru_request_seconds: histogram(
+    'Latency of the requests of clients in seconds, on every transport. Excludes long polls and streams.',
+    REQUEST_BUCKETS_SECONDS,
+    'transport',
+    'route',
+  ),
+  naru_refusals_total: counter('Failed requests of clients, by transport and error code.', 'transport', 'code'),
   naru_http_requests_total: counter('Completed HTTP requests, by route and status class.', 'route', 'status'),
   naru_http_request_seconds: histogram(
     'HTTP request latency in seconds. Excludes long polls and streams.',

@@ -43,6 +43,7 @@ export function loadTokenVerifier({ jwtFile }: Config, events: EventLogger): Jwt
 export function createQuotas(config: Config, clock: Clock) {
   const rates = {
     requestsPerS: config.quotaRequestsPerS,
+    socketOperationsPerS: config.quotaSocketOperationsPerS,
     produceBytesPerS: config.quotaProduceBytesPerS,
     fetchBytesPerS: config.quotaFetchBytesPerS,
     waiting: config.quotaWaiting,
@@ -53,8 +54,9 @@ export function createQuotas(config: Config, clock: Clock) {
 
 /** Returns the quota settings as `GET /v1/limits` reports them. */
 export function describeQuotaSettings(config: Config) {
-  const { quotaRequestsPerS, quotaProduceBytesPerS, quotaFetchBytesPerS, quotaWaiting } = config
-  return { quotaRequestsPerS, quotaProduceBytesPerS, quotaFetchBytesPerS, quotaWaiting }
+  const { quotaRequestsPerS, quotaProduceBytesPerS, quotaFetchBytesPerS, quotaWaiting, quotaSocketOperationsPerS } =
+    config
+  return { quotaRequestsPerS, quotaProduceBytesPerS, quotaFetchBytesPerS, quotaWaiting, quotaSocketOperationsPerS }
 }
 
 /** Opens the audit log. Returns null if `--audit-file` is not set. */

@@ -1,9 +1,10 @@
 // Keeps a broker whose metadata lags from returning a final error about a topic that has already changed. Requests use
 // the local metadata, and only those that fail pay for a round trip to the controller.
 
-import type { Broker } from '../../core/broker/index.ts'
 import type { ClusterImage } from '../../core/cluster/metadata/index.ts'
 import { Problem, type ProblemCode, refusalToProblem } from '../wire/index.ts'
+import type { RequestAuthenticator } from '../auth/index.ts'
+import type { Broker } from './broker.ts'
 
 /** The errors that creating, growing or reconfiguring a topic can end. Clients do not retry them. */
 const TOPIC_ERROR_CODES: ReadonlySet<ProblemCode> = new Set(['unknown-topic', 'unknown-partition', 'key-index-off'])
@@ -33,4 +34,15 @@ export async function confirmTopicError(broker: Broker, used: ClusterImage, prob
     old.nextPartition === latest.nextPartition &&
     old.config.keyIndex === latest.config.keyIndex
   return isSame ? problem : TOPIC_CHANGED
+}
+
+/** Refreshes the metadata unless `holds` is true already, and resolves to its latest result. Concurrent calls share a round trip. */
+export async function confirmMetadata(
+  broker: Pick<Broker, 'isStandalone'>,
+  gate: RequestAuthenticator,
+  holds: () => boolean,
+): Promise<boolean> {
+  if (holds()) return true
+  if (!broker.isStandalone) await gate.awaitLatestAccess()
+  return holds()
 }

@@ -13,8 +13,11 @@ import {
   QueryParams,
   type RouteParams,
   type ControlOperation,
+  isForwardedRequest,
 } from '../http/index.ts'
+import { OPERATIONS } from '../operations/index.ts'
 import type { RouteContext, Route } from './route.ts'
+import { runAudited } from './audited-operation.ts'
 
 export function createControlHandler(operation: ControlOperation): Route['handle'] {
   const known = (operation.query ?? []).map(({ name }) => name)
@@ -24,7 +27,7 @@ export function createControlHandler(operation: ControlOperation): Route['handle
 async function runOperation(
   operation: ControlOperation,
   known: readonly string[],
-  { data: { bodies, bodyMemory }, control }: RouteContext,
+  { data: { bodies, bodyMemory, isAuditing }, control }: RouteContext,
   address: RouteParams,
   { request, caller, headers, queryText, connection }: HttpRequestContext,
 ): Promise<Response> {
@@ -44,7 +47,10 @@ async function runOperation(
     const body = binary === undefined ? transcodeToUtf8ByBom(content) : content
     const error = validateBody(operation, headers, body)
     if (error !== null) return problemResponse(error)
-    const response = await operation.run(control, { address, caller, query, headers, body, request, connection })
+    const call = { address, caller, query, headers, body, request, connection }
+    // The broker that has forwarded a request may have an audit log although this one has none.
+    const isAudited = OPERATIONS[operation.id].audit !== undefined && (isAuditing || isForwardedRequest(call))
+    const response = await (isAudited ? runAudited(operation, control, call) : operation.run(control, call))
     return operation.method === 'HEAD' ? new Response(null, response) : response
   } finally {
     share.end()

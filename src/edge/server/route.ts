@@ -1,13 +1,11 @@
 // The type of a route table entry. The router matches requests against the entries, and the forwarder uses them to
-// select a broker. The API document and the metrics take their route names from the entries. Each entry also lists the
-// permissions that the route requires.
+// select a broker. The API document and the metrics take their route names from the entries. Each entry includes the
+// rules of its operation.
 
 import type {
   RouteParams,
   RouteTarget,
   HttpMethod,
-  RoutePermissions,
-  RouteLabel,
   ControlPathDeps,
   ControlOperation,
   HttpRequestContext,
@@ -16,6 +14,7 @@ import type {
 } from '../http/index.ts'
 import type { SqsApi } from '../frontends/sqs/index.ts'
 import type { Problem } from '../wire/index.ts'
+import type { OperationRule } from '../operations/index.ts'
 import type { DataEndpoint } from './data-endpoints.ts'
 
 /** The dependencies shared by all route handlers. */
@@ -26,13 +25,11 @@ export interface RouteContext {
   readonly sqs: SqsApi
 }
 
-export interface Route {
+export interface Route extends OperationRule {
   readonly method: HttpMethod
   /** The path template, such as `/v1/topics/{topic}`. */
   readonly path: string
   readonly leader: RouteTarget
-  readonly needs: RoutePermissions
-  readonly label: RouteLabel
   /** The operation that the OpenAPI document describes. Null for pages, API documents and WebSockets. */
   readonly operation: ControlOperation | DataEndpoint | null
   /**
@@ -42,11 +39,6 @@ export interface Route {
   readonly isStream?: true
   /** True if this GET route also serves HEAD. Routes that read records or open a stream do not. */
   readonly servesHead?: boolean
-  /**
-   * The tickets that the route accepts, which are none by default. `all` requires a handler that enforces the key and
-   * tag restrictions of a scoped ticket.
-   */
-  readonly tickets?: 'plain' | 'all' | undefined
   /** True if the route creates a missing topic when automatic topic creation is enabled. */
   readonly createsTopic?: true
   handle(edge: RouteContext, address: RouteParams, call: HttpRequestContext): Response | Promise<Response>

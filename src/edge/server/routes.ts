@@ -25,6 +25,7 @@ import {
   topicListOperations,
 } from '../frontends/api/admin/index.ts'
 import { brokerOperations, replicaOperations, topicVerificationOperations } from '../frontends/api/replication/index.ts'
+import { OPERATIONS, type OperationRule } from '../operations/index.ts'
 import { createControlHandler } from './control.ts'
 import {
   groupOffsetOperations,
@@ -63,99 +64,34 @@ import {
 } from '../frontends/api/records/index.ts'
 import type { RouteContext, Route } from './route.ts'
 
-type RouteBinding = Omit<Route, 'method' | 'path' | 'operation'>
+type RouteBinding = Omit<Route, 'method' | 'path' | 'operation' | keyof OperationRule>
 
-const READS_TOPIC = [['read', 'topic']] as const
-const CONSUMES_QUEUE = [
-  ['read', 'topic'],
-  ['work', 'queue'],
-] as const
-const READS_TOPICS = [['read', 'topics']] as const
-const WRITES = [['write', 'topic']] as const
-const WRITES_SEVERAL = [['write', 'any-topic']] as const
-
-/** The operations that accept tickets. A web page may see a topic's records and job counts, but no job or schedule. */
-const ACCEPTED_TICKETS: Readonly<Record<string, Route['tickets']>> = {
-  produce: 'all',
-  produceToPartition: 'all',
-  fetch: 'all',
-  fetchPartition: 'all',
-  fetchTopics: 'all',
-  stream: 'all',
-  streamTopics: 'all',
-  getKeyValue: 'all',
-  putKeyValue: 'all',
-  deleteKeyValue: 'all',
-  produceToKey: 'all',
-  fetchBatches: 'plain',
-  getRecordValue: 'plain',
-  listRecordKeys: 'plain',
-  search: 'plain',
-  whoAmI: 'plain',
-  getQueue: 'plain',
-  getQueueStats: 'plain',
-  listQueues: 'plain',
-  listAllQueues: 'plain',
-}
-
-/** The routing rules, permissions and handler of each documented record operation. */
+/** The routing rules and handler of each documented record operation. */
 const dataRouteBindings: Readonly<Record<DataOperationId, RouteBinding>> = {
-  produce: {
-    leader: 'topic',
-    needs: WRITES,
-    label: 'produce',
-    createsTopic: true,
-    handle: withDataPath(produceRecords),
-  },
-  produceToPartition: {
-    leader: 'partition',
-    needs: WRITES,
-    label: 'produceToPartition',
-    handle: withDataPath(produceRecords),
-  },
-  produceBatches: { leader: 'partition', needs: WRITES, label: 'produceBatches', handle: withDataPath(produceBatches) },
-  produceTopics: { leader: 'any', needs: WRITES_SEVERAL, label: 'produceTopics', handle: handleAtomicProduce },
+  produce: { leader: 'topic', createsTopic: true, handle: withDataPath(produceRecords) },
+  produceToPartition: { leader: 'partition', handle: withDataPath(produceRecords) },
+  produceBatches: { leader: 'partition', handle: withDataPath(produceBatches) },
+  produceTopics: { leader: 'any', handle: handleAtomicProduce },
   deliverWebhook: {
     leader: 'any',
-    needs: 'open',
-    label: 'produce',
     handle: ({ data, control }, _address, call) => receiveWebhookDelivery(data, control.monitor.health.webhooks, call),
   },
-  fetch: { leader: 'topic', needs: READS_TOPIC, label: 'fetch', handle: recordsOrEvents },
-  fetchPartition: { leader: 'partition', needs: READS_TOPIC, label: 'fetchPartition', handle: recordsOrEvents },
-  fetchTopics: { leader: 'topics', needs: READS_TOPICS, label: 'fetchTopics', handle: recordsOrEvents },
-  stream: { leader: 'topic', needs: READS_TOPIC, label: 'control', isStream: true, handle: handleEventStream },
-  streamTopics: { leader: 'topics', needs: READS_TOPICS, label: 'control', isStream: true, handle: handleEventStream },
-  fetchBatches: { leader: 'partition', needs: READS_TOPIC, label: 'fetchBatches', handle: withDataPath(fetchBatches) },
-  getRecordValue: {
-    leader: 'partition',
-    needs: READS_TOPIC,
-    label: 'getRecordValue',
-    handle: withDataPath(fetchRecordValue),
-  },
-  listRecordKeys: { leader: 'any', needs: READS_TOPIC, label: 'control', handle: withDataPath(listRecordKeys) },
-  getKeyValue: { leader: 'any', needs: READS_TOPIC, label: 'readKey', handle: withDataPath(readRecordKey) },
-  putKeyValue: { leader: 'any', needs: WRITES, label: 'writeKey', handle: withDataPath(putRecordKey) },
-  deleteKeyValue: { leader: 'any', needs: WRITES, label: 'writeKey', handle: withDataPath(deleteRecordKey) },
-  produceToKey: { leader: 'any', needs: WRITES, label: 'writeKey', handle: withDataPath(appendToRecordKey) },
-  poll: {
-    leader: 'group',
-    needs: [
-      ['consume', 'group'],
-      ['read', 'group-topics'],
-    ],
-    label: 'poll',
-    handle: withDataPath(handleGroupMemberPoll),
-  },
-  receive: { leader: 'queue', needs: CONSUMES_QUEUE, label: 'receive', handle: withDataPath(receiveFromQueue) },
-  search: {
-    leader: 'topic',
-    needs: READS_TOPIC,
-    label: 'control',
-    isStream: true,
-    handle: withDataPath(searchRecords),
-  },
-  getQueueRecords: { leader: 'queue', needs: READS_TOPIC, label: 'control', handle: withDataPath(peekQueue) },
+  fetch: { leader: 'topic', handle: recordsOrEvents },
+  fetchPartition: { leader: 'partition', handle: recordsOrEvents },
+  fetchTopics: { leader: 'topics', handle: recordsOrEvents },
+  stream: { leader: 'topic', isStream: true, handle: handleEventStream },
+  streamTopics: { leader: 'topics', isStream: true, handle: handleEventStream },
+  fetchBatches: { leader: 'partition', handle: withDataPath(fetchBatches) },
+  getRecordValue: { leader: 'partition', handle: withDataPath(fetchRecordValue) },
+  listRecordKeys: { leader: 'any', handle: withDataPath(listRecordKeys) },
+  getKeyValue: { leader: 'any', handle: withDataPath(readRecordKey) },
+  putKeyValue: { leader: 'any', handle: withDataPath(putRecordKey) },
+  deleteKeyValue: { leader: 'any', handle: withDataPath(deleteRecordKey) },
+  produceToKey: { leader: 'any', handle: withDataPath(appendToRecordKey) },
+  poll: { leader: 'group', handle: withDataPath(handleGroupMemberPoll) },
+  receive: { leader: 'queue', handle: withDataPath(receiveFromQueue) },
+  search: { leader: 'topic', isStream: true, handle: withDataPath(searchRecords) },
+  getQueueRecords: { leader: 'queue', handle: withDataPath(peekQueue) },
 }
 
 const controlOperations: readonly ControlOperation[] = [
@@ -189,13 +125,12 @@ export const routes: readonly Route[] = [
   ...controlOperations.map(controlRoute),
   ...dataEndpoints.map((operation) => {
     const { id, method, path } = operation
-    return { method, path, operation, ...dataRouteBindings[id], tickets: ACCEPTED_TICKETS[id] }
+    return { method, path, operation, ...dataRouteBindings[id], ...OPERATIONS[id] }
   }),
   {
     ...openRoute('/v1/ws', handleWebSocket),
-    needs: 'admitted',
+    ...OPERATIONS.connect,
     isStream: true,
-    tickets: 'all',
     servesHead: false,
   },
   openRoute('/openapi.json', openApiHandler()),
@@ -216,16 +151,14 @@ function staticPageResponse(path: string, ifNoneMatch: string | undefined): Resp
 }
 
 function controlRoute(operation: ControlOperation): Route {
-  const { method, path, leader, needs, label = 'control' } = operation
+  const { method, path, leader } = operation
   return {
     method,
     path,
     leader,
-    needs,
-    label,
+    ...OPERATIONS[operation.id],
     operation,
     servesHead: method === 'GET',
-    tickets: ACCEPTED_TICKETS[operation.id],
     handle: createControlHandler(operation),
   }
 }
@@ -235,8 +168,7 @@ function openRoute(path: string, handle: Route['handle']): Route {
     method: 'GET',
     path,
     leader: 'any',
-    needs: 'open',
-    label: 'control',
+    ...OPERATIONS.getPage,
     operation: null,
     servesHead: true,
     handle,

@@ -7,7 +7,6 @@
 
 import { InvariantViolationError } from '../../core/foundation/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
-import type { EventLogger, Meter } from '../../core/foundation/ports/index.ts'
 import { convertUnavailableResponse, isSqsRequest } from '../frontends/sqs/index.ts'
 import type { Config } from '../config.ts'
 import { type LimitsView, Problem } from '../wire/index.ts'
@@ -34,10 +33,8 @@ import type { Tracer } from './tracing/tracer.ts'
 import { version } from '../../../package.json'
 
 export interface HttpServerDeps extends AdmissionDeps, Pick<HttpAppOptions, 'searches'> {
-  readonly events: EventLogger
   /** Request metrics, updated when a request reaches the broker and when it completes. */
   readonly counts: RequestMetricsRecorder
-  readonly meter: Meter
   readonly monitor: ProcessMonitor
   /** Renders the metrics in the format that the Accept header requests. */
   metrics(accept: string | undefined): Promise<{ readonly contentType: string; readonly text: string }>
@@ -103,6 +100,7 @@ function buildApp(broker: Broker, config: Config, guard: HostOriginGuard, deps: 
     limits: deps.limits,
     counts: deps.counts,
     meter: deps.meter,
+    events: deps.events,
     monitor: deps.monitor,
     metrics: (accept) => deps.metrics(accept),
     sendPeerRequest: deps.sendPeerRequest,

@@ -2,7 +2,8 @@
 // authorizes them itself.
 
 import { isSqsRequest } from '../frontends/sqs/index.ts'
-import type { RequestHeaderMap, RouteLabel } from '../http/index.ts'
+import type { RequestHeaderMap } from '../http/index.ts'
+import type { RouteLabel } from '../operations/index.ts'
 import type { RouteMatch } from './route.ts'
 import { EMPTY_ADDRESS } from './router.ts'
 

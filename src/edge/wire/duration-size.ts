@@ -36,3 +36,14 @@ function parseWithUnit(text: string, units: Readonly<Record<string, number>>): n
   const value = Number(match[1]) * units[match[2]]
   return Number.isSafeInteger(value) ? value : null
 }
+
+/** The kinds of amounts, with the names of their settings and the pattern of their values. */
+export const AMOUNTS = [
+  { names: /Ms(?:Max|Min)?$/, pattern: '^[0-9]+(ms|s|m|h|d)$', parse: parseDurationMs },
+  { names: /Bytes(?:Max|Min)?$/, pattern: '^[0-9]+(B|KiB|MiB|GiB)$', parse: parseSizeBytes },
+]
+
+/** Parses the value of a setting that is given with a unit, such as `30d`. Returns null if it is not. */
+export function parseAmount(name: string, text: string): number | null {
+  return AMOUNTS.find(({ names }) => names.test(name))?.parse(text) ?? null
+}

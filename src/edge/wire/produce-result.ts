@@ -9,12 +9,15 @@ import { writeCursor } from './cursor.ts'
 import type { RequestOutcome, Problem } from './problems/problem.ts'
 
 /** Returns the fields of a produce response that say where the records are, as JSON text. */
-export function formatProduceResultJsonFields(broker: Broker, outcome: ProduceOutcome): string {
+export function formatProduceResultJsonFields(
+  broker: Pick<Broker, 'route' | 'image'>,
+  outcome: ProduceOutcome,
+): string {
   const fields = partitionFields(broker, outcome)
   return outcome.deduplicated === undefined ? fields : `${fields},${JSON.stringify(outcome.deduplicated).slice(1, -1)}`
 }
 
-function partitionFields(broker: Broker, { topic, partitions }: ProduceOutcome): string {
+function partitionFields(broker: Pick<Broker, 'route' | 'image'>, { topic, partitions }: ProduceOutcome): string {
   if (partitions.length === 1) return singlePartitionFields(broker, topic.id, partitions[0])
   let results = ''
   for (const result of partitions) results += results === '' ? partitionText(result) : `,${partitionText(result)}`
@@ -25,7 +28,11 @@ function partitionFields(broker: Broker, { topic, partitions }: ProduceOutcome):
  * Fast path for the common single-partition result. It formats the offset only once if the base and last offsets are
  * equal.
  */
-function singlePartitionFields(broker: Broker, topicId: TopicId, result: PartitionProduceResult): string {
+function singlePartitionFields(
+  broker: Pick<Broker, 'route' | 'image'>,
+  topicId: TopicId,
+  result: PartitionProduceResult,
+): string {
   const { partition, baseOffset, lastOffset, count, appendedAt } = result
   const epoch = broker.route(topicId)?.leaderEpoch(partition)
   const base = String(baseOffset)
@@ -44,7 +51,11 @@ function partitionText(result: PartitionProduceResult): string {
  * Returns a cursor that points past the last stored record in each partition that the request wrote to. If nothing was
  * stored, returns the start of the topic.
  */
-function cursorAfter(broker: Broker, topicId: TopicId, partitions: readonly PartitionProduceResult[]): string {
+function cursorAfter(
+  broker: Pick<Broker, 'route' | 'image'>,
+  topicId: TopicId,
+  partitions: readonly PartitionProduceResult[],
+): string {
   const route = broker.route(topicId)
   if (partitions.length === 0) return `${topicId}_0.${route?.replica(0)?.startOffset ?? 0}`
   return writeCursor(
@@ -71,7 +82,7 @@ export interface FirstUnacceptedRecord {
  * outcome `partial`.
  */
 export function partialProduceProblem(
-  broker: Broker,
+  broker: Pick<Broker, 'route' | 'image'>,
   problem: Problem,
   outcome: ProduceOutcome | null,
   storedCount: number,

@@ -57,7 +57,10 @@ const SINGLE_ACTIONS = [
 const RESOURCE_NAMES = ['orders', 'order', 'orders-2', 'nothing', '__groups', 'o%72ders']
 
 /** The routes that also admit a caller with another permission, which allows some of their requests. */
-const ALTERNATIVE_PERMISSIONS: Record<string, string> = { 'PUT /v1/groups/{group}/offsets': 'consume group' }
+const ALTERNATIVE_PERMISSIONS: Record<string, string> = {
+  'PUT /v1/groups/{group}/offsets': 'consume group',
+  'DELETE /v1/topics/{topic}/scheduled/{scheduled}': 'alter topic',
+}
 
 function isAuthorized(grants: readonly Grant[], expected: string, name: string): boolean {
   if (expected === 'somebody') return true

@@ -116,12 +116,12 @@ const FIRING_SCENARIOS: Readonly<Record<keyof typeof ALERT_RULES, AlertScenario>
   'sync-slow': slowHistogramScenario('naru_log_sync_seconds', '', '0.5'),
   'produce-errors': {
     series: {
-      'naru_http_requests_total{instance="a", route="produce", status="5xx"}': '0+6x60',
-      'naru_http_requests_total{instance="a", route="produce", status="2xx"}': '0+60x60',
+      'naru_requests_total{instance="a", route="produce", status="5xx"}': '0+6x60',
+      'naru_requests_total{instance="a", route="produce", status="2xx"}': '0+60x60',
     },
     at: '15m',
   },
-  'produce-slow': slowHistogramScenario('naru_http_request_seconds', 'route="produce", ', '1'),
+  'produce-slow': slowHistogramScenario('naru_request_seconds', 'route="produce", ', '1'),
   'loop-stalls': singleSeriesScenario('naru_loop_stalls_total{instance="a"}', '0+60x60'),
   'group-stuck': {
     series: {
@@ -181,8 +181,8 @@ const HEALTHY_SERIES: Readonly<Record<string, string>> = {
   'naru_budget_limit_bytes{instance="a", pool="recent-writes"}': '100x150',
   'naru_jit_enabled{instance="a"}': '1x150',
   'naru_tls_not_after_seconds{instance="a"}': '9000000x150',
-  'naru_http_requests_total{instance="a", route="produce", status="2xx"}': '0+60x150',
-  'naru_http_requests_total{instance="a", route="fetch", status="5xx"}': '0+60x150',
+  'naru_requests_total{instance="a", route="produce", status="2xx"}': '0+60x150',
+  'naru_requests_total{instance="a", route="fetch", status="5xx"}': '0+60x150',
   'naru_loop_stalls_total{instance="a"}': '0+1x150',
   // This group lags but is catching up.
   'naru_group_lag_seconds{instance="a", group="g"}': '900x150',

@@ -321,6 +321,7 @@ function createQueueServices(
     announceDeleting: (topicId) => cleanupPlanner.announceDeleting(topicId),
     pushSender: options.pushSender ?? NO_PUSH_SENDER,
     meter,
+    traffic: data.traffic,
     schedules,
     routes,
     fetchPath,

@@ -12,16 +12,27 @@ type RecordRefusal = Extract<ProduceRefusal, { record: number }>
  * request. See `ProduceRequest` for `isCopy`.
  */
 export function validateRecordForTopic(
-  { topic: { name: topic }, config: { recordBytesMax: bytesMax, cleanup } }: TopicRoutingTable,
+  { topic: { name: topic }, config }: TopicRoutingTable,
   record: RecordFieldSpans,
   index: number,
   featureLevel: number,
   isCopy = false,
 ): RecordRefusal | null {
-  if (exceedsRecordSize(record, bytesMax) && !isCopy)
-    return { kind: 'record-too-large', bytes: record.payloadBytes, bytesMax, record: index }
-  if (record.keyStart < 0 && cleanup !== 'delete') return { kind: 'key-required', topic, record: index }
-  return record.ttlMs === 0 ? null : validateTtlSupport(topic, cleanup, index, featureLevel)
+  const kind = findRecordFault(config, record, isCopy)
+  if (kind === 'record-too-large')
+    return { kind, bytes: record.payloadBytes, bytesMax: config.recordBytesMax, record: index }
+  if (kind === 'key-required') return { kind, topic, record: index }
+  return record.ttlMs === 0 ? null : validateTtlSupport(topic, config.cleanup, index, featureLevel)
+}
+
+/** The checks of `validateRecordForTopic` that also apply to a record without a TTL. */
+export function findRecordFault(
+  { recordBytesMax, cleanup }: Pick<TopicRoutingTable['config'], 'recordBytesMax' | 'cleanup'>,
+  record: RecordFieldSpans,
+  isCopy = false,
+): 'record-too-large' | 'key-required' | null {
+  if (exceedsRecordSize(record, recordBytesMax) && !isCopy) return 'record-too-large'
+  return record.keyStart < 0 && cleanup !== 'delete' ? 'key-required' : null
 }
 
 /** Returns an error if the topic or the cluster does not support records with a TTL. */

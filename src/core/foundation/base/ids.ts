@@ -41,6 +41,12 @@ export function isValidGroupName(text: string): boolean {
   return isValidResourceName(text) || (text.length <= 249 && ESCAPED_NAME.test(text))
 }
 
+/** Returns the name of a Kafka group or instance id, in which each byte that a name cannot have is written as `~XX`. */
+export function escapeName(id: string): string {
+  const escapeByte = (byte: number): string => `~${byte.toString(16).padStart(2, '0').toUpperCase()}`
+  return id.replaceAll(/[^\w.-]+|^\.\.?$/g, (text) => Array.from(new TextEncoder().encode(text), escapeByte).join(''))
+}
+
 export function isInternalName(text: string): boolean {
   return text.startsWith('__')
 }

@@ -19,6 +19,7 @@ export { Deque } from './deque.ts'
 export { escapeControlChars, escapeControlCharsPerLine } from './escape-control-chars.ts'
 export {
   isInternalName,
+  escapeName,
   isValidGroupName,
   isValidResourceName,
   isTopicId,

@@ -117,6 +117,10 @@ export const LOG_EVENT_CATALOGUE = {
     'A Kafka client gave a topic settings that Naru ignores, or values that it replaced with the nearest supported ones.',
     'topic why',
   ),
+  'write-refused': info(
+    'The broker has refused a write. This event is logged once a minute for each transport and error code.',
+    'transport topic code',
+  ),
   'traces-lost': warn(
     'The broker is dropping trace spans because the OpenTelemetry collector set in --otlp-endpoint is ' +
       'unreachable or rejects them. This event is logged once per outage.',

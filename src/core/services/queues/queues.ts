@@ -78,7 +78,7 @@ import { type ExposedJob, ExposedJobFinder } from './inspection/exposed-job-find
 
 /** The broker services that the queue service depends on. */
 export interface QueueServiceOptions
-  extends CoordinatorRegistryContext, Pick<QueuePushServiceOptions, 'attempts' | 'pushSender' | 'meter'> {
+  extends CoordinatorRegistryContext, Pick<QueuePushServiceOptions, 'attempts' | 'pushSender' | 'meter' | 'traffic'> {
   readonly producePath: ProduceService
   readonly keys: KeyService
   readonly transactions: TransactionService
@@ -564,6 +564,12 @@ export class QueueService implements CoordinatorServiceLifecycle {
   async countDeadReasons(address: QualifiedQueueName, limit: number): Promise<DeadReasonCounts | QueueServiceRefusal> {
     const queue = await this.#stateOf(address)
     return 'kind' in queue ? queue : countDeadReasons(queue, limit, () => this.#fetchPath.waiting.yieldToEventLoop())
+  }
+
+  /** Returns the stored settings of a queue. Unlike `describe`, it contacts no other broker. */
+  async recordOf(address: QualifiedQueueName): Promise<NonNullable<QueueState['record']> | QueueServiceRefusal> {
+    const state = await this.#stateOf(address)
+    return 'kind' in state ? state : (state.record ?? { kind: 'coordinator-loading' })
   }
 
   async #stateOf(address: QualifiedQueueName): Promise<QueueState | QueueServiceRefusal> {

@@ -33,6 +33,7 @@ export interface PutCronRequest {
   readonly topic: string
   /** The template record, in the format that `ScheduledRecordWriter` produces. */
   readonly record: Uint8Array
+  readonly setBy?: string
 }
 
 export type CronScheduleRefusal =
@@ -131,6 +132,7 @@ export class CronSchedules {
     name,
     record,
     rule,
+    setBy,
     ...rest
   }: PutCronRequest): Promise<{ isNew: boolean; cron: CronScheduleView } | CronScheduleRefusal> {
     const { clock, cronTimes } = this.#context
@@ -145,6 +147,7 @@ export class CronSchedules {
         name,
         rule,
         ...rest,
+        ...(setBy !== undefined && hasFeature(this.#context.routes.image, 'cronAuthor') && { setBy }),
         record: record.toBase64(),
         isPaused: false,
         nextAt: nextUnfiredOccurrence(

@@ -1,15 +1,10 @@
 // Rewrites what a manifest accepts beyond the API: amounts with a unit, and top-level `x-` fields that hold anchors.
 
 import { schema } from '../../../core/foundation/base/index.ts'
-import { parseDurationMs, parseSizeBytes } from '../../wire/index.ts'
+import { parseAmount } from '../../wire/index.ts'
 import { isRawJson } from '../exact-json.ts'
 import { filterSettings, mapValues } from './resources.ts'
 
-/** The kinds of amounts, with the names of their settings and the pattern of their values. */
-export const AMOUNTS = [
-  { names: /Ms(?:Max|Min)?$/, pattern: '^[0-9]+(ms|s|m|h|d)$', parse: parseDurationMs },
-  { names: /Bytes(?:Max|Min)?$/, pattern: '^[0-9]+(B|KiB|MiB|GiB)$', parse: parseSizeBytes },
-]
 /** The depth of `topics/T/queues/Q/push/timeoutMs`. Deeper values are headers or the content of records. */
 const SETTING_DEPTH_MAX = 6
 
@@ -24,7 +19,7 @@ export function expandShorthands(manifest: unknown): unknown {
 }
 
 function expand(value: unknown, name: string, depth: number): unknown {
-  if (typeof value === 'string') return AMOUNTS.find(({ names }) => names.test(name))?.parse(value) ?? value
+  if (typeof value === 'string') return parseAmount(name, value) ?? value
   if (isRawJson(value)) return name === 'value' ? value : Number(JSON.stringify(value))
   if (depth === SETTING_DEPTH_MAX) return value
   if (Array.isArray(value)) return value.map((item) => expand(item, name, depth + 1))

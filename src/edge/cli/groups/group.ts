@@ -2,6 +2,7 @@
 // for one topic.
 
 import type { Command } from 'commander'
+import { escapeName, isValidGroupName } from '../../../core/foundation/base/index.ts'
 import type { GroupListView, GroupOffsetResetView, GroupDetailsView, OffsetsDeletedView } from '../../wire/index.ts'
 import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'
 import { formatAge, UsageError, print, printJson, printTable, type TableData, warn } from '../output.ts'
@@ -29,7 +30,8 @@ interface DeleteOptions extends GroupOptions {
   yes?: boolean
 }
 
-const path = (group: string): string => `/v1/groups/${encodeURIComponent(group)}`
+/** Also accepts the id of a Kafka group as its clients spell it. */
+const path = (group: string): string => `/v1/groups/${isValidGroupName(group) ? group : escapeName(group)}`
 
 export function addGroupCommand(program: Command): void {
   const group = program.command('group').description('list, describe, reset and delete consumer groups')

@@ -9,6 +9,7 @@ import {
   type TopicView,
   type TrimResponseView,
   partitionChangeWarning,
+  parseAmount,
 } from '../../wire/index.ts'
 import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'
 import { formatBytes, print, printJson, printTable, type TableData, warn } from '../output.ts'
@@ -289,6 +290,10 @@ function parseSetting(text: string, before: Record<string, unknown>): Record<str
   const value = text.slice(equals + 1)
   return {
     ...before,
-    [text.slice(0, equals)]: /^-?[0-9]+$/.test(value) ? Number(value) : value === 'null' ? null : value,
+    [text.slice(0, equals)]: /^-?[0-9]+$/.test(value)
+      ? Number(value)
+      : value === 'null'
+        ? null
+        : (parseAmount(text.slice(0, equals), value) ?? value),
   }
 }

@@ -3,7 +3,6 @@
 
 import { isUtf8 } from 'node:buffer'
 import { limits, schema } from '../../../core/foundation/base/index.ts'
-import type { Broker } from '../../../core/broker/index.ts'
 import type { TopicImage } from '../../../core/cluster/metadata/index.ts'
 import {
   type QueueDelivery,
@@ -20,6 +19,7 @@ import {
   RecordReader,
   setRecordHeaders,
 } from '../../../core/storage/record/index.ts'
+import type { Broker } from '../../operations/index.ts'
 import { asSqsError, SqsError } from './errors.ts'
 import { isSqsText, type MessageAttributes, parseMessageAttributes } from './message-attributes.ts'
 import { Parameters } from './parameters.ts'

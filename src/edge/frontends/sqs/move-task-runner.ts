@@ -129,7 +129,7 @@ async function saveProgress(call: SqsCall, source: SqsQueue, move: SqsMoveTask, 
 
 /** Moves the next messages in order, and adds them to `move.moved`. Returns 0 if the queue has no more to deliver. */
 async function moveSome(call: SqsCall, source: SqsQueue, move: SqsMoveTask & { moved: number }): Promise<number> {
-  await call.authorize('consume', source.name)
+  await call.authorize(source.name)
   const recordsMax = Math.min(BATCH_ENTRIES_MAX, move.total - move.moved, move.ratePerS ?? Infinity)
   const delivery = await lease(call, source, recordsMax, LEASE_MS, 0)
   const leased = Array.from(readDelivery(call.broker, delivery), (one) => ({ ...one, record: copyOf(one.record) }))
@@ -161,7 +161,7 @@ async function moveOne(
   const name = move.destination ?? deadLetterSourceOf(record)
   if (name === null)
     throw new SqsError('InvalidParameterValue', 'A message has no source queue. Start a task with a DestinationArn.')
-  const destination = await call.findQueue(name, 'write')
+  const destination = await call.findQueue(name, false, 'produce')
   if (destination === null) throw new SqsError('QueueDoesNotExist')
   if (isFifoName(name) !== isFifoName(source.name))
     throw new SqsError('InvalidParameterValue', `The queue ${name} is of another type.`)

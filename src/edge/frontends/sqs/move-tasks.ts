@@ -11,11 +11,11 @@ import { isFifoName, parseQueueArn, type SqsCall, type SqsQueue } from './sqs-ca
 const RATE_PER_S_MAX = 500
 
 export async function startMessageMoveTask(call: SqsCall, parameters: Parameters): Promise<object> {
-  const source = await openByArn(call, parameters, 'SourceArn', 'consume')
+  const source = await openByArn(call, parameters, 'SourceArn')
   if (sourcesOf(call, source.name).length === 0 && (await findSourcesInEffect(call, source.name)).length === 0)
     throw new SqsError('InvalidParameterValue', 'Source queue must be configured as a Dead Letter Queue.')
   const destination = parameters.string('DestinationArn')
-    ? await openByArn(call, parameters, 'DestinationArn', 'write')
+    ? await openByArn(call, parameters, 'DestinationArn', 'produce')
     : null
   if (
     destination !== null &&
@@ -47,7 +47,7 @@ export async function startMessageMoveTask(call: SqsCall, parameters: Parameters
 }
 
 export async function listMessageMoveTasks(call: SqsCall, parameters: Parameters): Promise<object> {
-  const source = await openByArn(call, parameters, 'SourceArn', 'read')
+  const source = await openByArn(call, parameters, 'SourceArn')
   const moves = source.sqs.moves.slice(0, parameters.integer('MaxResults', 1, limits.SQS_MOVE_TASKS_MAX) ?? 1)
   const Results = moves.map((move) => ({
     TaskHandle: move.status === 'RUNNING' ? handleOf(source, move) : undefined,
@@ -65,7 +65,7 @@ export async function listMessageMoveTasks(call: SqsCall, parameters: Parameters
 
 export async function cancelMessageMoveTask(call: SqsCall, parameters: Parameters): Promise<object> {
   const [name, id] = Buffer.from(parameters.requiredString('TaskHandle'), 'base64').toString().split('/', 2)
-  const source = await call.findQueue(name, 'consume', true)
+  const source = await call.findQueue(name, true)
   const move = source?.sqs.moves.find((one) => one.id === id && one.status === 'RUNNING')
   if (source === null || move === undefined)
     throw new SqsError('ResourceNotFoundException', 'No running task has this handle.')
@@ -81,12 +81,12 @@ async function openByArn(
   call: SqsCall,
   parameters: Parameters,
   parameter: string,
-  action: 'read' | 'consume' | 'write',
+  operation = call.operation,
 ): Promise<SqsQueue> {
   const arn = parameters.requiredString(parameter)
   const name = parseQueueArn(arn)
   if (name === null) throw invalidParameter(parameter, arn, 'It must be the ARN of a queue.')
-  const queue = await call.findQueue(name, action, true)
+  const queue = await call.findQueue(name, true, operation)
   if (queue !== null) return queue
   throw new SqsError(
     'ResourceNotFoundException',

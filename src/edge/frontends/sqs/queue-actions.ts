@@ -3,6 +3,7 @@
 import { isInternalName, limits } from '../../../core/foundation/base/index.ts'
 import { FEATURE_LEVELS, hasFeature, type TopicCommand, type TopicImage } from '../../../core/cluster/metadata/index.ts'
 import { refusalToProblem, scheduleRefusalToProblem } from '../../wire/index.ts'
+import { submitTopicChange } from '../../operations/index.ts'
 import { invalidParameter, missingParameter, SqsError } from './errors.ts'
 import { fifoDelayMsOf, separateDelayed } from './fifo-delay.ts'
 import { isSqsText } from './message-attributes.ts'
@@ -65,7 +66,7 @@ export async function createQueue(call: SqsCall, parameters: Parameters): Promis
     )
   const attributes = parseQueueAttributes(name, given)
   const tags = parseTags([...parameters.stringMap('tags'), ...parameters.stringMap('Tags')])
-  await call.findQueue(name, 'create', true)
+  await call.findQueue(name, true)
   call.requireFeatureLevel(FEATURE_LEVELS.sqs, 'The SQS API')
   checkFeatureLevel(call, name, attributes)
   await checkDeadLetterQueue(call, name, attributes)
@@ -103,7 +104,7 @@ function createTopic(
   }
   const sqs = { isComplete: false, modifiedAt: call.broker.nowMs(), attributes, tags, moves: [] }
   return call.retry(true, async () => {
-    const reply = await call.broker.submit({ kind: 'create-topic', name, partitions: 1, config, sqs })
+    const reply = await submitTopicChange(call.broker, { kind: 'create-topic', name, partitions: 1, config, sqs })
     if (reply.kind === 'created' || reply.kind === 'exists' || reply.kind === 'exists-differently') return reply.topic
     throw SqsError.of(
       refusalToProblem(
@@ -115,7 +116,7 @@ function createTopic(
 
 export function alterQueue(call: SqsCall, { id, name }: SqsQueue, change: QueueChange): Promise<SqsQueue> {
   return call.retry(true, async () => {
-    const reply = await call.broker.submit({ kind: 'alter-sqs-queue', id, name, ...change })
+    const reply = await submitTopicChange(call.broker, { kind: 'alter-sqs-queue', id, name, ...change })
     if (reply.kind === 'altered') return reply.topic as SqsQueue
     throw SqsError.of(
       refusalToProblem(
@@ -164,7 +165,7 @@ async function checkDeadLetterQueue(call: SqsCall, name: string, attributes: Que
   if (target === undefined) return
   const invalid = (reason: string): SqsError => invalidParameter('RedrivePolicy', attributes['RedrivePolicy'], reason)
   if (target === name) throw invalid('A queue cannot be its own dead-letter queue.')
-  const deadLetterQueue = await call.findQueue(target, 'write')
+  const deadLetterQueue = await call.findQueue(target, false, 'produce')
   if (deadLetterQueue === null) throw invalid('Dead letter target does not exist.')
   if (isFifoName(target) !== isFifoName(name))
     throw invalid('Dead-letter queue must be same type of queue as the source.')
@@ -206,11 +207,11 @@ function allQueues(call: SqsCall): SqsQueue[] {
 }
 
 export async function deleteQueue(call: SqsCall, parameters: Parameters): Promise<null> {
-  const { name } = await call.openQueue(parameters, 'delete', true)
+  const { name } = await call.openQueue(parameters, true)
   // A dead-letter copy would otherwise recreate the topic as an ordinary one.
   for (const source of await findSourcesInEffect(call, name, sourcesOf(call, name))) await configure(call, source, null)
   await call.retry(false, async () => {
-    const reply = await call.broker.submit({ kind: 'delete-topic', name })
+    const reply = await submitTopicChange(call.broker, { kind: 'delete-topic', name })
     if (reply.kind !== 'deleted')
       throw SqsError.of(
         refusalToProblem(
@@ -225,7 +226,7 @@ export async function deleteQueue(call: SqsCall, parameters: Parameters): Promis
 }
 
 export async function getQueueUrl(call: SqsCall, parameters: Parameters): Promise<object> {
-  const queue = await call.findQueue(parameters.requiredString('QueueName'), 'describe', true)
+  const queue = await call.findQueue(parameters.requiredString('QueueName'), true)
   if (queue === null) throw new SqsError('QueueDoesNotExist')
   return { QueueUrl: call.urlOf(queue.name) }
 }
@@ -239,7 +240,7 @@ export async function listQueues(call: SqsCall, parameters: Parameters): Promise
 }
 
 export async function listDeadLetterSourceQueues(call: SqsCall, parameters: Parameters): Promise<object> {
-  const { name } = await call.openQueue(parameters, 'describe', true)
+  const { name } = await call.openQueue(parameters, true)
   const { urls, NextToken } = pageOf(call, parameters, await findSourcesInEffect(call, name))
   return { queueUrls: urls, NextToken }
 }
@@ -266,7 +267,7 @@ function pageOf(
 
 export async function getQueueAttributes(call: SqsCall, parameters: Parameters): Promise<object> {
   const given = parameters.strings('AttributeNames')
-  const queue = await call.openQueue(parameters, 'describe', true)
+  const queue = await call.openQueue(parameters, true)
   const unknown = given.find((name) => name !== 'All' && !ATTRIBUTE_NAMES.includes(name))
   if (unknown !== undefined) throw unknownAttribute(unknown)
   const names = given.includes('All') ? ATTRIBUTE_NAMES : given
@@ -281,7 +282,7 @@ export async function getQueueAttributes(call: SqsCall, parameters: Parameters):
     MessageRetentionPeriod: retentionPeriodOf(call.broker.metadataRouteOf(queue).config.retentionMs),
   }
   const hasCounts = [VISIBLE, IN_FLIGHT, DELAYED].some((name) => names.includes(name))
-  if (hasCounts) await call.authorize('read', queue.name)
+  if (hasCounts) await call.authorize(queue.name, 'getQueue')
   if (
     [VISIBLE, IN_FLIGHT, 'RedrivePolicy'].some((name) => names.includes(name)) ||
     (hasCounts && fifoDelayMsOf(queue) > 0)
@@ -324,7 +325,7 @@ function scanDelayed(call: SqsCall, { id, name }: SqsQueue, operation: 'countPen
 }
 
 export async function setQueueAttributes(call: SqsCall, parameters: Parameters): Promise<null> {
-  const queue = await call.openQueue(parameters, 'alter', true)
+  const queue = await call.openQueue(parameters, true)
   const given = parameters.stringMap('Attributes')
   if (given.length === 0) throw missingParameter('Attribute.Name')
   const attributes = parseQueueAttributes(queue.name, given)
@@ -343,7 +344,7 @@ export async function setQueueAttributes(call: SqsCall, parameters: Parameters):
 }
 
 export async function purgeQueue(call: SqsCall, parameters: Parameters): Promise<null> {
-  const queue = await call.openQueue(parameters, 'alter')
+  const queue = await call.openQueue(parameters)
   // Cancel first, because a delayed message could otherwise be delivered between the two steps.
   await scanDelayed(call, queue, 'cancelAll')
   await call.retry(true, async () => expectReply(await call.deps.queues.purge(addressOf(queue)), 'done', queue))
@@ -351,12 +352,12 @@ export async function purgeQueue(call: SqsCall, parameters: Parameters): Promise
 }
 
 export async function listQueueTags(call: SqsCall, parameters: Parameters): Promise<object> {
-  const { tags } = (await call.openQueue(parameters, 'describe', true)).sqs
+  const { tags } = (await call.openQueue(parameters, true)).sqs
   return tags.length === 0 ? {} : { Tags: Object.fromEntries(tags) }
 }
 
 export async function tagQueue(call: SqsCall, parameters: Parameters): Promise<null> {
-  const queue = await call.openQueue(parameters, 'alter')
+  const queue = await call.openQueue(parameters)
   const tags = parseTags(parameters.stringMap('Tags'))
   if (tags.length === 0) throw missingParameter('Tags')
   await alterQueue(call, queue, { tags })
@@ -364,7 +365,7 @@ export async function tagQueue(call: SqsCall, parameters: Parameters): Promise<n
 }
 
 export async function untagQueue(call: SqsCall, parameters: Parameters): Promise<null> {
-  const queue = await call.openQueue(parameters, 'alter')
+  const queue = await call.openQueue(parameters)
   const removedTags = parseTags(parameters.strings('TagKeys').map((key) => [key, ''])).map(([key]) => key)
   if (removedTags.length === 0) throw missingParameter('TagKeys')
   await alterQueue(call, queue, { removedTags })

@@ -22,7 +22,7 @@ import { attributeOf, VISIBILITY_S_MAX, WAIT_S_MAX } from './queue-attributes.ts
 import { addressOf, expectReply, isFifoName, type SqsCall, type SqsQueue } from './sqs-call.ts'
 
 export async function receiveMessage(call: SqsCall, parameters: Parameters): Promise<object> {
-  const queue = await call.openQueue(parameters, 'work')
+  const queue = await call.openQueue(parameters)
   const recordsMax = parameters.integer('MaxNumberOfMessages', 1, BATCH_ENTRIES_MAX) ?? 1
   const visibilityS =
     parameters.integer('VisibilityTimeout', 0, VISIBILITY_S_MAX) ?? Number(attributeOf(queue, 'VisibilityTimeout'))
@@ -93,7 +93,7 @@ export async function lease(
 ): Promise<QueueDelivery> {
   const { signal, deps } = call
   let cancel = (): void => {}
-  const isDenied = (): boolean => call.refusalOf('work', queue.name) !== null
+  const isDenied = (): boolean => call.refusalOf(queue.name) !== null
   const unwatch = deps.data.authenticator.watch(call.caller, () => {
     if (isDenied()) cancel()
   })
@@ -113,7 +113,7 @@ export async function lease(
       },
     })
     expectReply(delivery, 'delivery', queue)
-    throwIfProblem(call.refusalOf('work', queue.name))
+    throwIfProblem(call.refusalOf(queue.name))
     return delivery
   } finally {
     unwatch()

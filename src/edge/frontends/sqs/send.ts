@@ -5,7 +5,7 @@ import { FEATURE_LEVELS, hasFeature } from '../../../core/cluster/metadata/index
 import type { ProduceOutcome, ProduceRequest, RecordPosition } from '../../../core/data/produce/index.ts'
 import { deriveSqsMessageId } from '../../../core/services/queues/index.ts'
 import { RecordFieldSpans } from '../../../core/storage/record/index.ts'
-import { Intake, scheduleDelayedRecords } from '../../operations/index.ts'
+import { Intake, scheduleDelayedRecords, writeRequestOf } from '../../operations/index.ts'
 import { bodyErrorToProblem, hashIdempotencyKey, Problem, type RecordSink, refusalToProblem } from '../../wire/index.ts'
 import { parseEntries, runBatch, runSingle } from './batch.ts'
 import { asSqsError, invalidParameter, missingParameter, SqsError } from './errors.ts'
@@ -32,12 +32,12 @@ const WRONG_QUEUE_TYPE = 'The request include parameter that is not valid for th
 const NO_BYTES = new Uint8Array(0)
 
 export async function sendMessage(call: SqsCall, parameters: Parameters): Promise<object> {
-  const queue = await call.openQueue(parameters, 'write')
+  const queue = await call.openQueue(parameters)
   return runSingle(parameters, (entries) => send(call, queue, entries))
 }
 
 export async function sendMessageBatch(call: SqsCall, parameters: Parameters): Promise<object> {
-  const queue = await call.openQueue(parameters, 'write')
+  const queue = await call.openQueue(parameters)
   return runBatch('SendMessage', parameters, (entries) => {
     checkBatch(queue, entries)
     return send(call, queue, entries)
@@ -292,27 +292,25 @@ function schedule(call: SqsCall, queue: SqsQueue, messages: readonly OutgoingMes
 }
 
 async function withIntake<Value>(
-  { deps, caller }: SqsCall,
+  call: SqsCall,
   { name }: SqsQueue,
   records: readonly RecordFieldSpans[],
   store: (intake: Intake, request: ProduceRequest) => Promise<Value>,
 ): Promise<Value> {
+  const { deps, caller } = call
+  call.writeProblem = null
   const intake = new Intake(deps.data.bodyMemory, caller.allowance)
   try {
     intake.receive(records.reduce((sum, { payloadBytes }) => sum + payloadBytes, 0))
     return await store(intake, {
-      topic: name,
-      partition: null,
-      acks: 'all',
-      timeoutMs: null,
-      streaming: false,
-      expectOffset: null,
-      producer: null,
-      idempotency: null,
+      ...writeRequestOf(caller, name),
       recordKeyScope: DEDUPLICATION_SCOPE,
       author: { writerName: caller.writerName, ticket: null },
       mayCreate: () => false,
     })
+  } catch (error) {
+    call.writeProblem = asSqsError(error).problem
+    throw error
   } finally {
     intake.end()
   }

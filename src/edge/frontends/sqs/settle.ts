@@ -25,7 +25,7 @@ export const changeMessageVisibilityBatch = settleAction('ChangeMessageVisibilit
 
 function settleAction(action: string, isBatch: boolean, visibilityOf: VisibilityReader): SqsAction {
   return async (call, parameters) => {
-    const queue = await call.openQueue(parameters, 'work')
+    const queue = await call.openQueue(parameters)
     const run = (entries: readonly Parameters[]): Promise<(object | SqsError)[]> =>
       settleEntries(call, queue, entries, visibilityOf)
     if (isBatch) return runBatch(action, parameters, run)

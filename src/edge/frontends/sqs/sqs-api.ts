@@ -11,10 +11,17 @@ import {
   disableIdleTimeout,
   type HttpRequestContext,
   parseContentLength,
-  problemOfResponse,
   restoreIdleTimeout,
   withAuditedSettings,
+  withAuditDetails,
 } from '../../http/index.ts'
+import {
+  confirmMetadata,
+  isDenial,
+  type OperationName,
+  type OperationRule,
+  OPERATIONS,
+} from '../../operations/index.ts'
 import { clientPathsOf, endpointOf } from './endpoint.ts'
 import { asSqsError, shorten, SqsError, throwIfProblem } from './errors.ts'
 import { MoveTaskRunner } from './move-task-runner.ts'
@@ -34,7 +41,7 @@ export interface SqsAdmission {
   /** Counts a request against the caller's quotas. The returned caller charges its usage to them. */
   chargeRequest(
     call: HttpRequestContext,
-    sends: boolean,
+    rule: OperationRule,
   ): { readonly caller: AuthenticatedCaller; readonly denied: Problem | null }
   /** Counts an invalid credential. Returns an error if the client's address has sent too many. */
   throttleFailure(call: HttpRequestContext, credential: string): Problem | null
@@ -42,8 +49,7 @@ export interface SqsAdmission {
 
 interface ActionDefinition {
   readonly run: SqsAction
-  /** `send` counts against the produce quota, and `change` is written to the audit log. */
-  readonly kind?: 'send' | 'receive' | 'change'
+  readonly operation: OperationName
 }
 
 const rejectPolicy: SqsAction = () => {
@@ -52,29 +58,29 @@ const rejectPolicy: SqsAction = () => {
 
 const ACTIONS: ReadonlyMap<string, ActionDefinition> = new Map(
   Object.entries<ActionDefinition>({
-    SendMessage: { run: sendMessage, kind: 'send' },
-    SendMessageBatch: { run: sendMessageBatch, kind: 'send' },
-    ReceiveMessage: { run: receiveMessage, kind: 'receive' },
-    DeleteMessage: { run: deleteMessage },
-    DeleteMessageBatch: { run: deleteMessageBatch },
-    ChangeMessageVisibility: { run: changeMessageVisibility },
-    ChangeMessageVisibilityBatch: { run: changeMessageVisibilityBatch },
-    CreateQueue: { run: queues.createQueue, kind: 'change' },
-    DeleteQueue: { run: queues.deleteQueue, kind: 'change' },
-    PurgeQueue: { run: queues.purgeQueue, kind: 'change' },
-    SetQueueAttributes: { run: queues.setQueueAttributes, kind: 'change' },
-    TagQueue: { run: queues.tagQueue, kind: 'change' },
-    UntagQueue: { run: queues.untagQueue, kind: 'change' },
-    GetQueueUrl: { run: queues.getQueueUrl },
-    GetQueueAttributes: { run: queues.getQueueAttributes },
-    ListQueues: { run: queues.listQueues },
-    ListQueueTags: { run: queues.listQueueTags },
-    ListDeadLetterSourceQueues: { run: queues.listDeadLetterSourceQueues },
-    StartMessageMoveTask: { run: startMessageMoveTask, kind: 'change' },
-    CancelMessageMoveTask: { run: cancelMessageMoveTask, kind: 'change' },
-    ListMessageMoveTasks: { run: listMessageMoveTasks },
-    AddPermission: { run: rejectPolicy },
-    RemovePermission: { run: rejectPolicy },
+    SendMessage: { run: sendMessage, operation: 'produce' },
+    SendMessageBatch: { run: sendMessageBatch, operation: 'produce' },
+    ReceiveMessage: { run: receiveMessage, operation: 'receive' },
+    DeleteMessage: { run: deleteMessage, operation: 'ackRecords' },
+    DeleteMessageBatch: { run: deleteMessageBatch, operation: 'ackRecords' },
+    ChangeMessageVisibility: { run: changeMessageVisibility, operation: 'setVisibility' },
+    ChangeMessageVisibilityBatch: { run: changeMessageVisibilityBatch, operation: 'setVisibility' },
+    CreateQueue: { run: queues.createQueue, operation: 'createTopic' },
+    DeleteQueue: { run: queues.deleteQueue, operation: 'deleteTopic' },
+    PurgeQueue: { run: queues.purgeQueue, operation: 'purgeQueue' },
+    SetQueueAttributes: { run: queues.setQueueAttributes, operation: 'alterTopic' },
+    TagQueue: { run: queues.tagQueue, operation: 'alterTopic' },
+    UntagQueue: { run: queues.untagQueue, operation: 'alterTopic' },
+    GetQueueUrl: { run: queues.getQueueUrl, operation: 'getTopic' },
+    GetQueueAttributes: { run: queues.getQueueAttributes, operation: 'getTopic' },
+    ListQueues: { run: queues.listQueues, operation: 'listTopics' },
+    ListQueueTags: { run: queues.listQueueTags, operation: 'getTopic' },
+    ListDeadLetterSourceQueues: { run: queues.listDeadLetterSourceQueues, operation: 'getTopic' },
+    StartMessageMoveTask: { run: startMessageMoveTask, operation: 'moveMessages' },
+    CancelMessageMoveTask: { run: cancelMessageMoveTask, operation: 'moveMessages' },
+    ListMessageMoveTasks: { run: listMessageMoveTasks, operation: 'getQueue' },
+    AddPermission: { run: rejectPolicy, operation: 'connect' },
+    RemovePermission: { run: rejectPolicy, operation: 'connect' },
   }),
 )
 
@@ -121,6 +127,7 @@ export class SqsApi {
     const declared = parseContentLength(headers['content-length'])
     const share = bodyMemory.reserve()
     let response: Response
+    let problem: Problem | null = null
     try {
       const signature = await this.#checkCredential(http)
       const body = await bodies.readAll(
@@ -134,6 +141,7 @@ export class SqsApi {
       response = await this.#run(exchange, decodeRequest(exchange, body))
     } catch (thrown) {
       const error = asSqsError(thrown)
+      problem = error.problem
       // Drain an unread body, and close the connection if that fails.
       const { headers: drained } = await bodies.refuse(request, declared, error.problem)
       if (responder.hides(error)) {
@@ -147,12 +155,15 @@ export class SqsApi {
       share.end()
     }
     const { action, call } = exchange
-    const isFailure = problemOfResponse(response) !== null
-    this.#requests.get(action)?.add(1)
-    const isAudited = isFailure ? response.status === 403 : ACTIONS.get(action)?.kind === 'change'
-    return isAudited && action !== ''
-      ? withAuditedSettings(response, { sqs: action, ...(call?.queueName && { topic: call.queueName }) })
-      : response
+    const definition = ACTIONS.get(action)
+    if (definition === undefined) return response
+    this.#requests.get(action)!.add(1)
+    const rule = OPERATIONS[definition.operation]
+    const topic = call?.queueName ?? ''
+    http.performed = { rule, topic, problem: problem ?? call?.writeProblem ?? null }
+    if (problem === null && call?.findChanges) withAuditDetails(response, await call.findChanges())
+    const isAudited = rule.audit !== undefined || isDenial(response.status)
+    return isAudited ? withAuditedSettings(response, { sqs: action, ...(topic && { topic }) }) : response
   }
 
   /** Rejects an unknown client before its body is read. Returns the signature to verify, or null if there is none. */
@@ -165,8 +176,7 @@ export class SqsApi {
     }
     const signature = parseSignature(http.headers, broker.nowMs())
     const isKnown = (): boolean => authenticator.signingSecretsOf(signature.keyId).length > 0
-    if (!isKnown() && !broker.isStandalone) await authenticator.awaitLatestAccess()
-    if (isKnown()) return signature
+    if (await confirmMetadata(broker, authenticator, isKnown)) return signature
     throwIfProblem(this.#admission.throttleFailure(http, signature.keyId))
     throw new SqsError(
       'InvalidClientTokenId',
@@ -201,8 +211,8 @@ export class SqsApi {
 
   async #run(exchange: Exchange, parameters: Parameters): Promise<Response> {
     const { http, action, responder } = exchange
-    const { run, kind } = ACTIONS.get(action)!
-    const { caller, denied } = this.#admission.chargeRequest(http, kind === 'send')
+    const { run, operation } = ACTIONS.get(action)!
+    const { caller, denied } = this.#admission.chargeRequest(http, OPERATIONS[operation])
     http.caller = caller
     throwIfProblem(denied)
     const call = (exchange.call = new SqsCall(
@@ -212,13 +222,14 @@ export class SqsApi {
       endpointOf(http),
       regionOf(http.headers),
     ))
-    if (kind === 'receive') {
+    call.operation = operation
+    if (operation === 'receive') {
       const name = parseReceiverName(http.headers)
       if (name instanceof Problem) throwIfProblem(name)
       else call.receiverName = name
     }
     call.traceHeader = http.headers['x-amzn-trace-id']
-    if (kind !== 'receive') {
+    if (operation !== 'receive') {
       const result = await run(call, parameters)
       if (action === 'StartMessageMoveTask') this.#moves.check()
       return responder.succeed(result)

@@ -1,17 +1,23 @@
 // The context in which an SQS action runs: the caller, the queue lookup, and the retries that hide a failover.
 
-import type { Broker } from '../../../core/broker/index.ts'
 import type { SqsQueueMetadata, TopicImage } from '../../../core/cluster/metadata/index.ts'
-import type { TopicAction } from '../../../core/foundation/access/index.ts'
 import type {
   QueueDelivery,
   QueueReceiveRequest,
   QueueService,
   QueueServiceRefusal,
 } from '../../../core/services/queues/index.ts'
-import type { AuthenticatedCaller } from '../../auth/index.ts'
+import type { AuthenticatedCaller, AuditDetails } from '../../auth/index.ts'
 import type { DataPathDeps } from '../../http/index.ts'
 import { type Problem, refusalToProblem, queueRefusalToProblem } from '../../wire/index.ts'
+import {
+  type Broker,
+  authorize,
+  confirmMetadata,
+  type OperationName,
+  OPERATIONS,
+  watchChanges,
+} from '../../operations/index.ts'
 import { asSqsError, SqsError, throwIfProblem } from './errors.ts'
 import type { Parameters as RequestParameters } from './parameters.ts'
 
@@ -96,6 +102,12 @@ export class SqsCall {
   readonly broker: Broker
   readonly caller: AuthenticatedCaller
   readonly signal: AbortSignal
+  /** The operation that the action performs. The default applies to the broker's own move tasks. */
+  operation: OperationName = 'moveMessages'
+  /** Describes what the action has changed. Set once the action has been authorized, if there is an audit log. */
+  findChanges: (() => Promise<AuditDetails | null>) | null = null
+  /** Why the latest write has failed. The response to a batch reports that with status 200. */
+  writeProblem: Problem | null = null
   /** The queue that the request names, for the audit log. */
   queueName = ''
   /** The caller's name among the receivers of a queue. The default applies to the broker's own move tasks. */
@@ -138,41 +150,38 @@ export class SqsCall {
     return `arn:aws:sqs:${this.#region}:${ACCOUNT_ID}:${name}`
   }
 
-  /** Returns the error if the caller lacks a permission on the queue. `consume` includes `read`. */
-  refusalOf(action: TopicAction | 'consume' | 'work', name: string): Problem | null {
-    const { caller } = this
-    if (action !== 'consume' && action !== 'work') return caller.topicsRefusal(action, [name])
-    return caller.topicsRefusal('read', [name]) ?? caller.groupRefusal(action, name)
+  /** Returns the error if the caller may not perform the operation on the queue. */
+  refusalOf(name: string, operation = this.operation): Problem | null {
+    return authorize(this.caller, OPERATIONS[operation], { topic: name, queue: name })
   }
 
-  /** Throws unless the caller has the permission, which another broker may have just granted. */
-  async authorize(action: TopicAction | 'consume' | 'work', name: string): Promise<void> {
-    if (this.refusalOf(action, name) === null) return
+  /** Throws unless the caller has the permissions, which another broker may have just granted. */
+  async authorize(name: string, operation = this.operation): Promise<void> {
+    const isAllowed = (): boolean => this.refusalOf(name, operation) === null
+    if (isAllowed()) return
     await this.retry(true, async () => {
-      if (!this.broker.isStandalone) await this.deps.data.authenticator.awaitLatestAccess()
-      throwIfProblem(this.refusalOf(action, name))
+      await confirmMetadata(this.broker, this.deps.data.authenticator, isAllowed)
+      throwIfProblem(this.refusalOf(name, operation))
     })
   }
 
   /** Returns the queue in the last segment of `QueueUrl`. The permission is checked first, so that nothing is revealed. */
-  async openQueue(
-    parameters: RequestParameters,
-    action: TopicAction | 'consume' | 'work',
-    isFresh = false,
-  ): Promise<SqsQueue> {
+  async openQueue(parameters: RequestParameters, isFresh = false): Promise<SqsQueue> {
     const url = parameters.requiredString('QueueUrl')
     const end = url.endsWith('/') ? url.length - 1 : url.length
     const name = url.slice(url.lastIndexOf('/', end - 1) + 1, end)
-    const queue = await this.findQueue(name, action, isFresh)
+    const queue = await this.findQueue(name, isFresh)
     if (queue === null) throw new SqsError('QueueDoesNotExist')
     return queue
   }
 
   /** If `isFresh` is set, the result includes every change that any broker has acknowledged. */
-  async findQueue(name: string, action: TopicAction | 'consume' | 'work', isFresh = false): Promise<SqsQueue | null> {
+  async findQueue(name: string, isFresh = false, operation = this.operation): Promise<SqsQueue | null> {
     if (!/^[\w.-]{1,80}$/.test(name)) return null
     this.queueName ||= name
-    await this.authorize(action, name)
+    await this.authorize(name, operation)
+    if (this.deps.data.isAuditing)
+      this.findChanges ??= await watchChanges(this.broker, OPERATIONS[this.operation], { topic: name })
     if (isFresh || !isSqsQueue(this.broker.image.topicNamed(name))) await this.catchUp()
     const topic = this.broker.image.topicNamed(name)
     return isSqsQueue(topic) ? topic : null

@@ -1,12 +1,13 @@
 // The dependencies and state shared by all client WebSockets and event streams.
 
-import type { Broker } from '../../../core/broker/index.ts'
-import type { AuditLog, RequestAuthenticator } from '../../auth/index.ts'
+import type { RequestAuthenticator } from '../../auth/index.ts'
 import type {
   BodyMemoryBudget,
   CoordinatorRouter,
   GroupCoordinatorClient,
   QueueCoordinatorClient,
+  Broker,
+  OperationRecorder,
 } from '../../operations/index.ts'
 import type { SharedFeedRegistry } from './feed/feed-registry.ts'
 import type { SharedChunkEncodingResources } from './feed/chunk-reader.ts'
@@ -21,7 +22,7 @@ export interface PushContext {
   readonly groups: GroupCoordinatorClient
   readonly queues: QueueCoordinatorClient
   readonly gate: RequestAuthenticator
-  readonly audit: AuditLog | null
+  readonly recorder: OperationRecorder
   readonly nodeId: number
   /** The memory budget for produce operations, which they share with HTTP request bodies. */
   bodyMemory: BodyMemoryBudget

@@ -3,11 +3,10 @@
 // needs no special handling.
 
 import { limits } from '../../../core/foundation/base/index.ts'
-import type { Broker } from '../../../core/broker/index.ts'
 import type { FetchRequest, FetchStart, ReadMode } from '../../../core/data/contracts/index.ts'
 import { FetchSession, openFetchOrState, StateLagGuard } from '../../../core/data/fetch/index.ts'
 import type { RecordFilter } from '../../auth/index.ts'
-import { confirmTopicError, isTopicError, TOPIC_CHANGED } from '../../operations/index.ts'
+import { confirmTopicError, isTopicError, TOPIC_CHANGED, type Broker } from '../../operations/index.ts'
 import {
   checkStateStart,
   readStartCursor,

@@ -2,7 +2,6 @@
 // relevant requests here.
 
 import { InvariantViolationError, limits, yieldToEventLoop } from '../../../core/foundation/base/index.ts'
-import type { Broker } from '../../../core/broker/index.ts'
 import {
   type Clock,
   type EventLogger,
@@ -30,6 +29,8 @@ import {
   StoppableCalls,
   SqsCoordinatorClient,
   QueueCoordinatorClient,
+  type Broker,
+  OperationRecorder,
 } from '../../operations/index.ts'
 import { PushEventStream } from './event-stream.ts'
 import { SharedFeedRegistry } from './feed/feed-registry.ts'
@@ -111,7 +112,7 @@ export class PushServer {
   #onEmpty: (() => void) | null = null
 
   constructor(options: PushServerOptions) {
-    const { broker, gate, audit = null, clock, meter, nodeId, slowMs, heartbeatMs } = options
+    const { broker, gate, clock, meter, nodeId, slowMs, heartbeatMs } = options
     this.#options = options
     const turn = (): Promise<void> => yieldToEventLoop(clock)
     const { bufferedBytesMax = limits.PUSH_BUFFERED_BYTES_MAX } = options
@@ -128,7 +129,7 @@ export class PushServer {
       groups: new GroupCoordinatorClient(broker, router),
       queues: new QueueCoordinatorClient(broker, router),
       gate,
-      audit,
+      recorder: new OperationRecorder('websocket', options),
       nodeId,
       bodyMemory: new BodyMemoryBudget(new DeadlineList()),
       drafts: new SharedChunkEncodingResources(

@@ -1,15 +1,14 @@
-// Declarative definitions of control operations. Each specifies the path, serving broker, required permissions, request
+// Declarative definitions of control operations. Each specifies the path, serving broker, request
 // and response schemas, possible errors and handler. The route table and the OpenAPI document are generated from them.
 
 import type { z } from '@hono/zod-openapi'
-import type { Broker } from '../../../core/broker/index.ts'
 import type { LimitsView, ProblemCode } from '../../wire/index.ts'
 import type { AuthenticatedCaller, RequestAuthenticator } from '../../auth/index.ts'
 import type { ServerConnectionControls, RequestHeaderMap } from '../call.ts'
-import type { RoutedGroupCalls, RoutedQueueCalls } from '../../operations/index.ts'
+import type { RoutedGroupCalls, RoutedQueueCalls, Broker, OperationName } from '../../operations/index.ts'
 import type { ProcessMonitor } from '../monitor.ts'
 import type { QueryParams } from '../query.ts'
-import type { RouteParams, RouteTarget, HttpMethod, RoutePermissions, RouteLabel } from '../address.ts'
+import type { RouteParams, RouteTarget, HttpMethod } from '../address.ts'
 
 /** The dependencies shared by all control operation handlers. */
 export interface ControlPathDeps {
@@ -47,14 +46,12 @@ export interface QueryParameter {
 }
 
 export interface ControlOperation {
-  readonly id: string
+  /** Selects the permissions, the quota and the audit rule. */
+  readonly id: OperationName
   readonly method: HttpMethod
   /** The path template, with `{name}` for each parameter. */
   readonly path: string
   readonly leader: RouteTarget
-  readonly needs: RoutePermissions
-  /** The route label in metrics. Defaults to `control`. */
-  readonly label?: RouteLabel
   readonly tag: string
   readonly summary: string
   /** The definitions of the query parameters. `defineQueryParamHandler` sets both this field and `run` from one definition. */

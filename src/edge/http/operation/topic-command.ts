@@ -1,11 +1,16 @@
 // Submits a topic command to the controller and converts the reply to a topic description or a problem.
 
-import type { Broker } from '../../../core/broker/index.ts'
 import { type TopicCommand, type TopicImage, findPartition } from '../../../core/cluster/metadata/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { type Problem, refusalToProblem, topicView, partitionChangeWarning } from '../../wire/index.ts'
 import { jsonResponse, problemResponse } from '../responses.ts'
-import { findKeyIndexWarnings, findCleanupWarnings } from '../../operations/index.ts'
+import {
+  findKeyIndexWarnings,
+  findCleanupWarnings,
+  type Broker,
+  submitTopicChange,
+  type TopicChangeReply,
+} from '../../operations/index.ts'
 import type { ControlPathDeps } from './table.ts'
 
 const RESIZE_WARNING =
@@ -16,7 +21,7 @@ export async function submitTopicCommand(path: ControlPathDeps, command: TopicCo
   const warnings = warningsAbout(path.broker, command) ?? (await deadLetterWarningsAbout(path.broker, command))
   const known = command.kind === 'alter-topic' ? path.broker.image.topicNamed(command.name) : null
   const before = known && path.broker.metadataRouteOf(known).config
-  const reply = await path.broker.submit(command)
+  const reply = await submitTopicChange(path.broker, command)
   if ((reply.kind === 'created' || reply.kind === 'altered') && 'config' in command) {
     const topic = path.broker.image.topicById(reply.topic.id)
     const changed = Object.keys(command.config ?? {})
@@ -132,7 +137,7 @@ export async function topicResponse(
 
 export async function topicCommandReplyToResponse(
   path: ControlPathDeps,
-  reply: Awaited<ReturnType<Broker['submit']>>,
+  reply: TopicChangeReply,
   warnings?: string[],
 ): Promise<Response> {
   switch (reply.kind) {

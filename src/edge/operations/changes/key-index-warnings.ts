@@ -1,7 +1,7 @@
 // Warns about the settings and the history of an indexed topic that make its keys disappear.
 
-import type { Broker } from '../../../core/broker/index.ts'
 import type { TopicImage } from '../../../core/cluster/metadata/index.ts'
+import type { Broker } from '../broker.ts'
 
 const RETENTION_SETTINGS = ['retentionMs', 'retentionBytes'] as const
 const RELEVANT_SETTINGS: ReadonlySet<string> = new Set(['keyIndex', 'cleanup', ...RETENTION_SETTINGS])

@@ -1,6 +1,5 @@
 // Warns about requests after which cleanup may delete work that a queue or group has not finished.
 
-import type { Broker } from '../../../core/broker/index.ts'
 import {
   hasFeature,
   retentionPeriodMs,
@@ -10,6 +9,7 @@ import {
 } from '../../../core/cluster/metadata/index.ts'
 import type { PartitionProgress } from '../../../core/services/coordinator/index.ts'
 import { type QueueSettings, redeliveryBackoffMs } from '../../../core/services/queues/index.ts'
+import type { Broker } from '../broker.ts'
 
 /** A warning is omitted if the coordinators take longer than this. */
 const SURVEY_WAIT_MS = 1_000

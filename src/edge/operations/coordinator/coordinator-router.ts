@@ -3,11 +3,11 @@
 // the coordinator changes.
 
 import { limits } from '../../../core/foundation/base/index.ts'
-import type { Broker } from '../../../core/broker/index.ts'
 import { GROUPS_TOPIC, hasFeature } from '../../../core/cluster/metadata/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../../../core/data/contracts/index.ts'
 import type { Clock, PeerNetwork } from '../../../core/foundation/ports/index.ts'
 import { omitUndefined } from '../../wire/index.ts'
+import type { Broker } from '../broker.ts'
 import { CoordinatorCallChannel, type CancelCallbackRegistrar } from './call-channel.ts'
 import {
   type CoordinatorCall,

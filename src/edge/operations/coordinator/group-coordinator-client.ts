@@ -1,7 +1,6 @@
 // The group operations of a WebSocket member, routed to the group's coordinator. Records do not pass through the
 // coordinator: the broker that holds the socket reads them from the partition leaders.
 
-import type { Broker } from '../../../core/broker/index.ts'
 import { FetchWaitList } from '../../../core/data/contracts/index.ts'
 import type {
   GroupService,
@@ -12,6 +11,7 @@ import type {
   Membership,
   MembershipResult,
 } from '../../../core/services/groups/index.ts'
+import type { Broker } from '../broker.ts'
 import type { CancelCallbackRegistrar } from './call-channel.ts'
 import type { CoordinatorGroupPollReply, GroupCallRequest } from './call-codec.ts'
 import type { CoordinatorRouter } from './coordinator-router.ts'

@@ -1,10 +1,10 @@
 // The joins, heartbeats, commits and leaves of HTTP clients, routed to the group's coordinator. Each runs once, and the
 // client retries it. This broker's metadata may be older than the coordinator's.
 
-import type { Broker } from '../../../core/broker/index.ts'
 import { hasFeature } from '../../../core/cluster/metadata/index.ts'
 import { limits } from '../../../core/foundation/base/index.ts'
 import type { MembershipResult } from '../../../core/services/groups/index.ts'
+import type { Broker } from '../broker.ts'
 import type { RoutedGroupCalls } from './routed-calls.ts'
 import type { CancelCallbackRegistrar } from './call-channel.ts'
 import type { CoordinatorCall } from './call-codec.ts'

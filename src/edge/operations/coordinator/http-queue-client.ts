@@ -1,8 +1,8 @@
 // The receives and settlements of HTTP clients, routed to the queue's coordinator. Each runs once, and the client retries it.
 
-import type { Broker } from '../../../core/broker/index.ts'
 import { hasFeature } from '../../../core/cluster/metadata/index.ts'
 import type { QueueDelivery, QueueReceiveRequest } from '../../../core/services/queues/index.ts'
+import type { Broker } from '../broker.ts'
 import type { RoutedQueueCalls } from './routed-calls.ts'
 import type { QueueAddress, QueueSettleRequest } from './call-codec.ts'
 import type { StoppableCalls } from './stoppable-calls.ts'

@@ -1,6 +1,5 @@
 // The queue operations of a WebSocket receiver, routed to the queue's coordinator.
 
-import type { Broker } from '../../../core/broker/index.ts'
 import { hasFeature } from '../../../core/cluster/metadata/index.ts'
 import type { NotCoordinatorRefusal } from '../../../core/data/contracts/index.ts'
 import {
@@ -10,6 +9,7 @@ import {
   type QueueService,
   type QueueServiceRefusal,
 } from '../../../core/services/queues/index.ts'
+import type { Broker } from '../broker.ts'
 import type { QueueAddress, QueueSettleRequest } from './call-codec.ts'
 import type { CoordinatorRouter } from './coordinator-router.ts'
 

@@ -1,6 +1,6 @@
 // The queue and group operations that run at a coordinator.
 
-import type { Broker } from '../../../core/broker/index.ts'
+import type { Broker } from '../broker.ts'
 
 type Queues = Broker['queues']
 

@@ -1,7 +1,7 @@
 // The queue operations of the SQS API, routed to the queue's coordinator. Each runs once, and the caller retries it.
 
-import type { Broker } from '../../../core/broker/index.ts'
 import type { QueueDelivery, QueueReceiveRequest, QueueServiceRefusal } from '../../../core/services/queues/index.ts'
+import type { Broker } from '../broker.ts'
 import type { QueueAddress, QueueSettleRequest } from './call-codec.ts'
 import type { CoordinatorRouter } from './coordinator-router.ts'
 import type { ConfigureQueueRequest, QueueCallResult, QueueCountResult } from './sqs-queue-calls.ts'

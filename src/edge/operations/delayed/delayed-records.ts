@@ -2,7 +2,6 @@
 // the request can set a default for the others.
 
 import { limits } from '../../../core/foundation/base/index.ts'
-import type { Broker } from '../../../core/broker/index.ts'
 import { FEATURE_LEVELS, hasFeature, SCHEDULES_TOPIC } from '../../../core/cluster/metadata/index.ts'
 import { DeferredTransactionHandle, runSingleRequestTransaction } from '../../../core/services/transactions/index.ts'
 import type { ProduceRefusal } from '../../../core/data/contracts/index.ts'
@@ -24,6 +23,7 @@ import {
   type StoredDelayedRecords,
 } from '../../wire/index.ts'
 import type { Intake } from '../intake/intake.ts'
+import type { Broker } from '../broker.ts'
 import { scheduleRemainingRecords } from './schedule-remaining.ts'
 import { DryRunScheduleSession } from './dry-run-session.ts'
 

@@ -5,12 +5,12 @@
 // finished one were stored. The records after it are scheduled again and replace any pending copies.
 
 import type { TopicId } from '../../../core/foundation/base/index.ts'
-import type { Broker } from '../../../core/broker/index.ts'
 import {
   type DelayedProduceSession,
   ScheduledRecordBuffer,
   type ScheduledRecordChunk,
 } from '../../../core/services/schedules/index.ts'
+import type { Broker } from '../broker.ts'
 
 type ScheduleResult = Awaited<ReturnType<DelayedProduceSession['finish']>>
 

@@ -5,7 +5,6 @@
 // expands.
 
 import { limits } from '../../../core/foundation/base/index.ts'
-import type { Broker } from '../../../core/broker/index.ts'
 import type { ProduceRefusal } from '../../../core/data/contracts/index.ts'
 import { type ProduceRequest, ProduceSession } from '../../../core/data/produce/index.ts'
 import type { RecordFieldSpans } from '../../../core/storage/record/index.ts'
@@ -18,7 +17,9 @@ import {
   type RecordSink,
   refusalToProblem,
 } from '../../wire/index.ts'
+import type { Broker } from '../broker.ts'
 import type { BodyMemoryBudget, BodyMemoryReservation } from './body-memory-budget.ts'
+import { openWrite } from './writes.ts'
 
 /** Parses a body into `sink`, and returns the name of its format or its first error. It can be called repeatedly. */
 type BodyRecordReader<Format extends string> = (sink: RecordSink) => Format | BodyValidationError
@@ -135,7 +136,7 @@ export class Intake implements RecordSink {
       if (problem !== null) return problem
     }
     const mayRefill = request.idempotency !== null && this.mayBeOvertaken && this.#bodyBytes <= REFILLED_BYTES_MAX
-    const opened = broker.openProduce(mayRefill ? { ...request, refill: read } : request)
+    const opened = openWrite(broker, mayRefill ? { ...request, refill: read } : request)
     return opened instanceof Promise
       ? this.#fillOnceOpened(opened, request, read)
       : this.#fillOpened(opened, request, read)

@@ -2,6 +2,7 @@
 // auditing. A request that cannot be admitted synchronously, for example because its credential is new to this broker,
 // is checked again asynchronously.
 
+import type { EventLogger, Meter } from '../../../core/foundation/ports/index.ts'
 import type {
   AuditLog,
   RequestAuthenticator,
@@ -10,9 +11,27 @@ import type {
   QuotaRegistry,
   AuthFailureThrottle,
   TrustedProxies,
+  AuditDetails,
+  AuditEntry,
 } from '../../auth/index.ts'
 import { Problem } from '../../wire/index.ts'
-import { type RouteLabel, type HttpRequestContext, FORWARDED_HEADER, takeAuditedSettings } from '../../http/index.ts'
+import {
+  type HttpRequestContext,
+  FORWARDED_HEADER,
+  takeAuditedSettings,
+  auditDetailsOf,
+  forwardAuditDetails,
+  problemOfResponse,
+  receiveAuditDetails,
+} from '../../http/index.ts'
+import {
+  type Broker,
+  charge,
+  isDenial,
+  OperationRecorder,
+  type OperationRule,
+  OPERATIONS,
+} from '../../operations/index.ts'
 import { REQUEST_ID_HEADER } from '../request-log.ts'
 import type { RouteMatch } from '../route.ts'
 import { SQS_ROUTE_PATH } from '../sqs-routes.ts'
@@ -28,6 +47,8 @@ type ClientConnection = Pick<AuthRequestInfo, 'request' | 'connection'>
 
 export interface AdmissionDeps {
   readonly gate: RequestAuthenticator
+  readonly meter: Meter
+  readonly events: EventLogger
   /** Null if no quotas are enforced. */
   readonly quotas?: QuotaRegistry | null
   readonly strangers?: AuthFailureThrottle | null
@@ -37,33 +58,32 @@ export interface AdmissionDeps {
   readonly audit?: AuditLog | null
 }
 
-/**
- * Administrative actions that are written to the audit log. Routine operations on records, members and transactions are
- * not.
- */
-const AUDITED_ACTIONS: ReadonlySet<string> = new Set(['create', 'alter', 'delete', 'operate', 'access', 'push'])
-const DENIAL_STATUSES: ReadonlySet<number> = new Set([401, 403, 429])
-const PRODUCE_ROUTES: ReadonlySet<RouteLabel> = new Set([
-  'produce',
-  'produceToPartition',
-  'produceBatches',
-  'produceTopics',
-  'writeKey',
-])
 const LONG_RUNNING_QUERY_PATTERN = /(?:^|&)(?:wait|follow|split)=/
-const RESOURCE_FIELDS = ['topic', 'partition', 'group', 'member', 'queue', 'broker', 'key', 'webhook'] as const
+const RESOURCE_FIELDS = [
+  'topic',
+  'partition',
+  'group',
+  'member',
+  'queue',
+  'broker',
+  'key',
+  'webhook',
+  'schedule',
+  'scheduled',
+] as const
 
 export class AdmissionController {
-  readonly #deps: Required<AdmissionDeps>
-  readonly #isStandalone: () => boolean
+  readonly #deps: Required<Omit<AdmissionDeps, 'audit' | 'meter' | 'events'>>
+  readonly #http: OperationRecorder
+  readonly #sqs: OperationRecorder
+  readonly #isStandalone: boolean
 
-  /** `isStandalone` returns true if no other broker could have newer metadata. */
-  constructor(
-    { gate, quotas = null, strangers = null, proxies = null, audit = null }: AdmissionDeps,
-    isStandalone: () => boolean,
-  ) {
-    this.#deps = { gate, quotas, strangers, proxies, audit }
-    this.#isStandalone = isStandalone
+  constructor(broker: Broker, deps: AdmissionDeps) {
+    const { gate, quotas = null, strangers = null, proxies = null } = deps
+    this.#deps = { gate, quotas, strangers, proxies }
+    this.#http = new OperationRecorder('http', { ...deps, broker })
+    this.#sqs = new OperationRecorder('sqs', { ...deps, broker })
+    this.#isStandalone = broker.isStandalone
   }
 
   admitSync(found: RouteMatch | null, requestInfo: AuthRequestInfo): AdmissionResult {
@@ -78,7 +98,7 @@ export class AdmissionController {
   async admitAsync(found: RouteMatch | null, requestInfo: AuthRequestInfo): Promise<AdmissionResult> {
     const { gate } = this.#deps
     const key = requestInfo.headers[FORWARDED_HEADER] === undefined ? extractCredential(requestInfo.headers) : undefined
-    const admission = await authorizeAfterRefresh(gate, found, requestInfo, this.#isStandalone())
+    const admission = await authorizeAfterRefresh(gate, found, requestInfo, this.#isStandalone)
     const isInvalid = typeof key === 'string' && admission.denied?.code === 'token-invalid'
     const throttled = isInvalid ? this.throttleFailure(requestInfo, key) : null
     if (throttled !== null) return { caller: gate.unauthorizedCaller, denied: throttled }
@@ -97,32 +117,41 @@ export class AdmissionController {
   }
 
   /** Applies the quotas to a request whose handler has authenticated the caller. */
-  chargeRequest(call: HttpRequestContext, sends: boolean): AdmissionResult {
-    return this.#charge({ caller: call.caller, denied: null }, call, sends, false)
+  chargeRequest(call: HttpRequestContext, rule: OperationRule): AdmissionResult {
+    return this.#charge({ caller: call.caller, denied: null }, call, rule, false)
   }
 
-  /**
-   * Writes the audit log entry for a completed request, if it needs one. `code` is the error code, or null on success.
-   */
-  auditResponse(
-    found: RouteMatch | null,
-    { request, headers, caller, connection }: HttpRequestContext,
-    response: Response,
-    code: string | null,
-  ): void {
-    const { audit } = this.#deps
-    // An SQS request is never forwarded, and nothing has verified such a header on it.
+  /** Counts a completed request, and writes its audit entry if it needs one. `seconds` is NaN for long polls and streams. */
+  finish(found: RouteMatch | null, call: HttpRequestContext, response: Response, seconds: number): void {
+    // An SQS request is never forwarded, and nothing has verified such a header on it or on any other open route.
     const isSqs = found?.route.path === SQS_ROUTE_PATH
-    if (headers[FORWARDED_HEADER] !== undefined && !isSqs) return
-    const settings = found?.route.method === 'PUT' || isSqs ? takeAuditedSettings(response) : null
-    if (audit === null) return
+    const isForwarded =
+      call.headers[FORWARDED_HEADER] !== undefined && call.caller !== this.#deps.gate.unauthorizedCaller
+    if (isForwarded && found?.route.needs !== 'open') return forwardAuditDetails(response)
+    const { performed } = call
+    const recorder = isSqs ? this.#sqs : this.#http
+    const rule = performed?.rule ?? found?.route ?? OPERATIONS.getPage
+    const problem = problemOfResponse(response)
+    const topic = performed?.topic ?? (found === null || found.address instanceof Problem ? '' : found.address.topic)
+    recorder.count(rule, seconds, performed?.problem ?? problem, topic)
+    if (rule.audit !== undefined) receiveAuditDetails(response)
+    const settings = rule.audit !== undefined || isSqs ? takeAuditedSettings(response) : null
+    if (!recorder.isAuditing) return
+    const details = isDenial(response.status) ? {} : changeDetailsOf(rule, response, problem)
+    if (details !== null) recorder.audit({ ...this.#describe(found, call, response, settings), ...details })
+  }
+
+  #describe(
+    found: RouteMatch | null,
+    { request, caller, connection }: HttpRequestContext,
+    response: Response,
+    settings: Record<string, string> | null,
+  ): AuditEntry {
     const { status } = response
-    const isRefused = DENIAL_STATUSES.has(status)
-    const isChange = request.method !== 'GET' && request.method !== 'HEAD' && status < 400
-    if (!isRefused && !(isChange && (settings !== null || isAudited(found)))) return
+    const code = problemOfResponse(response)?.code ?? null
     const location = response.headers.get('location')
     const requestId = response.headers.get(REQUEST_ID_HEADER)
-    const audited = {
+    return {
       principal: caller.principal,
       address: this.#clientAddressOf({ request, connection }),
       action: found?.route.operation?.id ?? found?.route.path ?? 'unknown',
@@ -131,8 +160,6 @@ export class AdmissionController {
       ...(code !== null && { code }),
       ...(requestId !== null && { requestId }),
     }
-    if (isRefused) audit.logRejection(audited)
-    else audit.logChange(audited)
   }
 
   /**
@@ -144,24 +171,23 @@ export class AdmissionController {
       const allowance = this.#allowanceOf(admission.caller, requestInfo)
       return allowance === null ? admission : { ...admission, caller: admission.caller.withByteQuota(allowance) }
     }
-    const sends = PRODUCE_ROUTES.has(found?.route.label ?? 'control')
-    return this.#charge(admission, requestInfo, sends, isLongRunningRequest(found, requestInfo.queryText))
+    return this.#charge(
+      admission,
+      requestInfo,
+      found?.route ?? OPERATIONS.getPage,
+      isLongRunningRequest(found, requestInfo.queryText),
+    )
   }
 
   #charge(
     { caller, denied }: AdmissionResult,
     client: ClientConnection,
-    sends: boolean,
+    rule: OperationRule,
     mayWait: boolean,
   ): AdmissionResult {
     const allowance = this.#allowanceOf(caller, client)
     if (allowance === null) return { caller, denied }
-    const over =
-      denied ??
-      allowance.refusal('requests') ??
-      (sends ? allowance.refusal('produceBytes') : null) ??
-      (mayWait && !caller.permissions.isFree ? allowance.waitingRefusal() : null)
-    if (over === null) allowance.take('requests', 1)
+    const over = denied ?? charge(allowance, rule, 'requests', mayWait && !caller.permissions.isFree)
     return { caller: caller.withQuota(allowance), denied: over }
   }
 
@@ -183,9 +209,13 @@ export function isLongRunningRequest(found: RouteMatch | null, queryText: string
   return found?.route.isStream === true || (queryText !== '' && LONG_RUNNING_QUERY_PATTERN.test(queryText))
 }
 
-function isAudited(found: RouteMatch | null): boolean {
-  const needs = found?.route.needs ?? 'open'
-  return typeof needs !== 'string' && needs.some(([action]) => AUDITED_ACTIONS.has(action))
+/** Returns null if the request has changed nothing that is audited. */
+function changeDetailsOf({ audit }: OperationRule, response: Response, problem: Problem | null): AuditDetails | null {
+  const details = auditDetailsOf(response)
+  if (details !== undefined) return details
+  // An older coordinator reports no details, and neither does one whose response was lost.
+  const mayHaveChanged = problem === null ? response.ok : problem.outcome !== 'none'
+  return mayHaveChanged && audit !== undefined && audit !== 'reported' ? {} : null
 }
 
 function resourceOf(found: RouteMatch | null): Record<string, string | number> {

@@ -5,13 +5,12 @@
 import { type AuthenticatedCaller, isScopedTicket, type RequestAuthenticator } from '../../auth/index.ts'
 import { Problem } from '../../wire/index.ts'
 import {
-  type RouteParams,
-  type RequiredPermission,
   FORWARDED_HEADER,
   QueryParams,
   type ServerConnectionControls,
   type RequestHeaderMap,
 } from '../../http/index.ts'
+import { authorize, confirmMetadata } from '../../operations/index.ts'
 import type { RouteMatch } from '../route.ts'
 
 export interface AdmissionResult {
@@ -53,11 +52,9 @@ export function authorizeRequest(
   }
   // An unparsable path identifies no resource. The routing step reports that error.
   if (needs === 'admitted' || found === null || found.address instanceof Problem) return { caller, denied: null }
-  const { address } = found
-  for (const need of needs) {
-    const denied = checkPermission(caller, need, address, requestInfo.queryText)
-    if (denied !== null) return { caller, denied }
-  }
+  const topics = QueryParams.valueIn(requestInfo.queryText, 'topics')?.split(',')
+  const denied = authorize(caller, found.route, { ...found.address, topics })
+  if (denied !== null) return { caller, denied }
   if (requestInfo.queryText === '') allowed.add(found)
   return { caller, denied: null }
 }
@@ -75,9 +72,7 @@ export async function authorizeAfterRefresh(
   const key = extractCredential(requestInfo.headers)
   const unproven = typeof key === 'string' ? await gate.verifyJwt(key) : null
   if (unproven !== null) return { caller: gate.unauthorizedCaller, denied: unproven }
-  const admission = authorizeRequest(gate, found, requestInfo)
-  if (admission.denied === null || isStandalone) return admission
-  await gate.awaitLatestAccess()
+  await confirmMetadata({ isStandalone }, gate, () => authorizeRequest(gate, found, requestInfo).denied === null)
   return authorizeRequest(gate, found, requestInfo)
 }
 
@@ -159,32 +154,3 @@ function multipleCredentialsProblem(): Problem {
 const TICKET = 'ticket'
 const BEARER = 'bearer.'
 const CLUSTER = { cluster: true } as const
-
-function checkPermission(
-  caller: AuthenticatedCaller,
-  need: RequiredPermission,
-  { topic, group, queue }: RouteParams,
-  queryText: string,
-): Problem | null {
-  switch (need[1]) {
-    case 'topic':
-      return caller.topicsRefusal(need[0], [topic])
-    case 'topics':
-      return caller.topicsRefusal(need[0], QueryParams.valueIn(queryText, 'topics')?.split(',') ?? [])
-    case 'any-topic':
-    case 'group-topics':
-      return caller.mayOnSomeTopic(need[0]) ? null : caller.refusal(need[0], { topic: '*' })
-    case 'group':
-      return caller.groupRefusal(need[0], group)
-    case 'group-offsets':
-      return caller.mayOnGroup('alter', group) ? null : caller.groupRefusal(need[0], group)
-    case 'queue':
-      return caller.groupRefusal(need[0], queue)
-    case 'cluster':
-      return caller.clusterRefusal(need[0])
-    case 'schedule-topic':
-    case 'listed-topics':
-    case 'listed-groups':
-      return null
-  }
-}

@@ -18,7 +18,7 @@ import {
   FORWARDED_HEADER,
   FORWARDED_HEADER_VALUE_TOPIC_CREATED,
 } from '../../http/index.ts'
-import { confirmTopicError, isTopicError } from '../../operations/index.ts'
+import { confirmTopicError, isTopicError, ensureTopic as ensureTopicOnUse } from '../../operations/index.ts'
 import { removeTicketParam } from '../admission/authorize.ts'
 import type { Route } from '../route.ts'
 import {
@@ -119,9 +119,9 @@ export class RequestForwarder {
     // The handler creates a missing topic after it has validated the body.
     if (this.#usesRemotePartitions(route)) return call
     let localCall = call
-    if (route.createsTopic === true && broker.autoCreates && !this.#hasTopics(topics)) {
+    if (route.createsTopic === true && !this.#hasTopics(topics)) {
       // If the topic is rejected for another reason, the produce handler reports the error.
-      const created = await broker.submit({ kind: 'create-topic', name: address.topic, isAuto: true })
+      const created = await ensureTopicOnUse(broker, call.caller, address.topic)
       if (created.kind === 'no-controller' || created.kind === 'unknown-outcome')
         return problemResponse(refusalToProblem(created))
       if (created.kind === 'created')

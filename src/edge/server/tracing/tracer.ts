@@ -8,12 +8,12 @@
 
 import {
   type RequestHeaderMap,
-  type RouteLabel,
   FORWARDED_HEADER,
   RequestSpan,
   isValidTracestate,
   readTraceparent,
 } from '../../http/index.ts'
+import type { RouteLabel } from '../../operations/index.ts'
 import type { RouteMatch } from '../route.ts'
 import { Problem } from '../../wire/index.ts'
 import type { SpanExporter } from './span-exporter.ts'
@@ -91,7 +91,7 @@ export class Tracer {
 }
 
 function describeSpan({ forwardedTo }: RequestSpan, { method, found, status, code }: TracedRequestOutcome): object {
-  const operation = found === null ? undefined : OPERATIONS[found.route.label]
+  const operation = found === null ? undefined : OPERATIONS[found.route.label ?? 'control']
   const address = found === null || found.address instanceof Problem ? null : found.address
   const attributes = [
     stringAttribute('http.request.method', method),

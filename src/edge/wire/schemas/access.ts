@@ -164,7 +164,15 @@ export const KeyResourcesSchema = z
         z.object({ id: z.string().describe('Public id of the key.'), name: z.string().describe('Name of the key.') }),
       )
       .describe('API keys that the key has created.'),
-    isComplete: z.boolean().describe('False if a broker did not respond, so that push queues may be missing.'),
+    schedules: z
+      .array(z.object({ topic: ResourceTopic, name: z.string().describe('Name of the schedule.') }))
+      .optional()
+      .describe(
+        'Schedules that the key has defined, if there are any. Those defined below feature level 10 are not listed.',
+      ),
+    isComplete: z
+      .boolean()
+      .describe('False if a broker did not respond, so that push queues or schedules may be missing.'),
   })
   .openapi('KeyResources', { description: 'What an API key has set up that keeps working after the key is revoked.' })
 

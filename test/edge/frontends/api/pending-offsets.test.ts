@@ -23,6 +23,7 @@ function rigWithApp() {
     push: { useBodyMemory() {} } as unknown as PushServer,
     counts: { recordStart() {}, recordCompletion() {}, recordError() {} },
     meter: { counter: () => ({ add() {} }), gauge() {}, histogram: () => ({ observe() {} }) },
+    events: { info() {}, warn() {}, error() {} },
     monitor: {} as ProcessMonitor,
     log: new RequestLog(1, { info() {}, warn() {}, error() {} }, { accessLog: 'off', slowRequestMs: 1 }),
     metrics: () => Promise.resolve({ text: '', contentType: 'text/plain' }),

@@ -5,6 +5,7 @@ import { limits } from '../../../../src/core/foundation/base/index.ts'
 import { QuotaRegistry } from '../../../../src/edge/auth/index.ts'
 import type { Config } from '../../../../src/edge/config.ts'
 import { openKafkaPort } from '../../../../src/edge/node/kafka-port.ts'
+import { BodyMemoryBudget, DeadlineList } from '../../../../src/edge/operations/index.ts'
 import { encodeBatch } from '../../../support/kafka/batches.ts'
 import { NO_QUOTAS } from '../../../support/kafka/in-process.ts'
 import { encodeRequest, produceRequest } from '../../../support/kafka/wire-client.ts'
@@ -67,6 +68,31 @@ test('a quota delays writes and reports the delay', () => {
   expect(rig.clock.monotonic() - startMs).toBeWithin(40_000, 52_000)
   expect(responses.at(-1)!.throttleTimeMs).toBeWithin(900, 1_100)
   expect(rig.values('t')).toHaveLength(50)
+})
+
+test('a quota counts decompressed bytes, also between the batches of one request', () => {
+  rig.listen({ quotas: new QuotaRegistry({ ...NO_QUOTAS, produceBytesPerS: 100_000 }, () => rig.clock.monotonic()) })
+  rig.send('ApiVersions', {})
+  const records = encodeBatch(['x'.repeat(1_000_000)], { codec: 'gzip' })
+  const startMs = rig.clock.monotonic()
+  rig.send('Produce', { acks: -1, topicData: [{ name: 't', partitionData: Array(8).fill({ index: 0, records }) }] })
+  expect(rig.clock.monotonic() - startMs).toBeWithin(65_000, 75_000)
+  expect(rig.values('t')).toHaveLength(8)
+})
+
+test('stalled large requests leave memory for other writers, and give way to a waiting one', () => {
+  const bodyMemory = new BodyMemoryBudget(new DeadlineList())
+  rig.listen({ bodyMemory })
+  const head = Buffer.alloc(6)
+  head.writeUInt32BE(100 << 20)
+  const stalled = [rig.listener.connect(), rig.listener.connect()]
+  for (const client of stalled) client.write(head)
+  expect(rig.write('t', ['x'.repeat(200_000)])).toBe(0)
+  expect([bodyMemory.usedBytes > 0, bodyMemory.isFull]).toEqual([true, false])
+  const startMs = rig.clock.monotonic()
+  expect(rig.write('t', Array(5).fill('x'.repeat(1_000_000)))).toBe(1)
+  expect(rig.clock.monotonic() - startMs).toBeLessThan(20_000)
+  expect(stalled.map(({ isClosed }) => isClosed)).toEqual([true, true])
 })
 
 test('beyond loopback, the port is not opened without TLS or --kafka-plaintext', () => {

@@ -20,6 +20,7 @@ export interface QueuePushServiceOptions extends Pick<
 > {
   readonly pushSender: PushSender
   readonly meter: Meter
+  readonly traffic: QueuePusherContext['traffic']
   readonly routes: TopicRouter
 }
 
@@ -47,7 +48,18 @@ export class QueuePushService {
   >()
   #isDraining = false
 
-  constructor({ attempts, pushSender, meter, routes, clock, codec, events, random, timers }: QueuePushServiceOptions) {
+  constructor({
+    attempts,
+    pushSender,
+    meter,
+    traffic,
+    routes,
+    clock,
+    codec,
+    events,
+    random,
+    timers,
+  }: QueuePushServiceOptions) {
     const counter = (outcome: PushOutcome): Counter => meter.counter('naru_queue_push_requests_total', { outcome })
     const brokerUsage = this.usage
     meter.gauge('naru_queue_push_in_flight', () => brokerUsage.requests)
@@ -69,6 +81,7 @@ export class QueuePushService {
       },
       requestSeconds: meter.histogram('naru_queue_push_seconds'),
       brokerUrls: () => Array.from(routes.image.brokers(), ({ address }) => address),
+      traffic,
       topicName: ({ topicId }) => routes.image.topicById(topicId)?.name ?? null,
       lossesOf: (topicId, partition) => routes.image.losses(topicId, partition),
     }

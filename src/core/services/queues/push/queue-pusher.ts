@@ -3,6 +3,7 @@
 // the endpoint responds quickly, the pusher also leases a few records in advance, so that a free slot does not have to
 // wait for a lease to be committed.
 
+import type { BrokerThroughputMetrics } from '../../../data/replicas/index.ts'
 import type { AttemptHistory } from '../../attempts/index.ts'
 import {
   isBugInjected,
@@ -62,6 +63,7 @@ export interface QueuePusherContext extends PushSettlerContext {
   readonly brokerUsage: InFlightPushUsage
   readonly requestCounters: Readonly<Record<PushOutcome, Counter>>
   readonly requestSeconds: Histogram
+  readonly traffic: BrokerThroughputMetrics
   readonly brokerUrls: () => readonly string[]
   readonly topicName: (name: QueueId) => string | null
   readonly lossesOf: (topicId: TopicId, partition: number) => readonly PartitionLoss[]
@@ -375,6 +377,7 @@ export class QueuePusher {
     this.#addUsage(-1, -bytes)
     const outcome = classifyPushResult(result)
     requestCounters[outcome].add(1)
+    if (outcome === 'delivered') this.#context.traffic.recordFetch('queue', topic, 1, bytes)
     const elapsedMs = clock.monotonic() - startedAtMs
     requestSeconds.observe(elapsedMs / 1_000)
     this.#isEndpointFast =

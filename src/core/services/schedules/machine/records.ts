@@ -124,6 +124,8 @@ const CRON_SCHEMA = {
   /** The last occurrence that produced a record. */
   lastAt: nullable(isCount),
   createdAt: isCount,
+  /** The principal that has created or last changed the definition. Stored from feature level 10. */
+  setBy: schema.optional(isString),
 }
 
 /** The stored state of a recurring schedule. */

@@ -141,6 +141,7 @@ function RevokeDialog({ revoked, onClose, onDone }: { revoked: Key; onClose: () 
     ),
     ...(resources?.webhooks ?? []).map(({ topic, name }) => `Webhook ${name} of ${topic}`),
     ...(resources?.keys ?? []).map(({ id }) => `API key ${id}`),
+    ...(resources?.schedules ?? []).map(({ topic, name }) => `Schedule ${name} writes to ${topic}`),
   ]
   return (
     <ConfirmDialog

@@ -55,7 +55,6 @@ import { listKeyResources } from './key-resources.ts'
 
 const PAGE_DEFAULT = 100
 const PAGE_MAX = 1_000
-const REQUIRED_PERMISSIONS = [['access', 'cluster']] as const
 /**
  * How long to wait for the other brokers to confirm an access change. A broker that takes longer has lost its lease or
  * is about to.
@@ -80,7 +79,6 @@ export const accessOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/whoami',
     leader: 'any',
-    needs: 'admitted',
     tag: 'access',
     summary: 'Get the identity and permissions of the caller',
     responses: { 200: { about: 'The principal of the caller and its grants.', shape: WhoAmISchema } },
@@ -98,7 +96,6 @@ export const accessOperations: readonly ControlOperation[] = [
     method: 'POST',
     path: '/v1/access/check',
     leader: 'any',
-    needs: 'admitted',
     tag: 'access',
     summary: 'Check whether an action is allowed',
     body: { shape: AccessCheckRequestSchema, isOptional: false },
@@ -111,7 +108,6 @@ export const accessOperations: readonly ControlOperation[] = [
     method: 'POST',
     path: '/v1/tickets',
     leader: 'any',
-    needs: [['describe', 'any-topic']],
     tag: 'access',
     summary: 'Create a short-lived ticket for a web page',
     body: { shape: ReadTicketRequestSchema, isOptional: false },
@@ -124,7 +120,6 @@ export const accessOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/access',
     leader: 'metadata',
-    needs: REQUIRED_PERMISSIONS,
     tag: 'access',
     summary: 'Get the access mode and the permissions of anonymous clients',
     responses: { 200: { about: 'The current access settings.', shape: AccessPolicySchema } },
@@ -139,7 +134,6 @@ export const accessOperations: readonly ControlOperation[] = [
     method: 'PUT',
     path: '/v1/access',
     leader: 'any',
-    needs: REQUIRED_PERMISSIONS,
     tag: 'access',
     summary: 'Change the access mode or the permissions of anonymous clients',
     body: { shape: SetAccessPolicyRequestSchema, isOptional: false },
@@ -152,7 +146,6 @@ export const accessOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/keys',
     leader: 'metadata',
-    needs: REQUIRED_PERMISSIONS,
     tag: 'access',
     summary: 'List API keys',
     responses: { 200: { about: 'One page of keys, without their secrets.', shape: ApiKeyListSchema } },
@@ -164,7 +157,6 @@ export const accessOperations: readonly ControlOperation[] = [
     method: 'POST',
     path: '/v1/keys',
     leader: 'any',
-    needs: REQUIRED_PERMISSIONS,
     tag: 'access',
     summary: 'Create an API key',
     body: { shape: CreateApiKeyRequestSchema, isOptional: false },
@@ -177,7 +169,6 @@ export const accessOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/keys/{key}',
     leader: 'metadata',
-    needs: REQUIRED_PERMISSIONS,
     tag: 'access',
     summary: 'Get an API key',
     responses: { 200: { about: 'The key, without its secret.', shape: ApiKeySchema } },
@@ -192,7 +183,6 @@ export const accessOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/keys/{key}/resources',
     leader: 'metadata',
-    needs: REQUIRED_PERMISSIONS,
     tag: 'access',
     summary: 'List what an API key has set up',
     responses: { 200: { about: 'The resources that the key has set up.', shape: KeyResourcesSchema } },
@@ -205,7 +195,6 @@ export const accessOperations: readonly ControlOperation[] = [
     method: 'PATCH',
     path: '/v1/keys/{key}',
     leader: 'any',
-    needs: REQUIRED_PERMISSIONS,
     tag: 'access',
     summary: 'Update an API key',
     body: { shape: AlterApiKeyRequestSchema, isOptional: false },
@@ -218,7 +207,6 @@ export const accessOperations: readonly ControlOperation[] = [
     method: 'POST',
     path: '/v1/keys/{key}/rotate',
     leader: 'any',
-    needs: REQUIRED_PERMISSIONS,
     tag: 'access',
     summary: 'Rotate the secret of an API key',
     body: { shape: RotateApiKeyRequestSchema, isOptional: true },
@@ -231,7 +219,6 @@ export const accessOperations: readonly ControlOperation[] = [
     method: 'DELETE',
     path: '/v1/keys/{key}',
     leader: 'any',
-    needs: REQUIRED_PERMISSIONS,
     tag: 'access',
     summary: 'Revoke an API key',
     responses: { 200: { about: 'The key was revoked.', shape: RemoveApiKeyResponseSchema } },
@@ -383,8 +370,8 @@ async function removeKey(path: ControlPathDeps, call: ControlRequestContext): Pr
   const response = await submitKeyCommand(path, caller, { kind: 'remove-key', id, by: caller.principal })
   if (!response.ok) return response
   const resources = own ?? (await listKeyResources(path, call))
-  const { pushQueues, webhooks, keys, isComplete } = resources
-  const isEmpty = isComplete && pushQueues.length + webhooks.length + keys.length === 0
+  const { pushQueues, webhooks, keys, schedules = [], isComplete } = resources
+  const isEmpty = isComplete && pushQueues.length + webhooks.length + keys.length + schedules.length === 0
   return jsonResponse(isEmpty ? { id } : { id, resources })
 }
 

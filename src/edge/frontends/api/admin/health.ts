@@ -43,7 +43,6 @@ export const healthOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/health',
     leader: 'any',
-    needs: [['monitor', 'cluster']],
     tag: 'operations',
     summary: 'Get the health report of the cluster',
     responses: {
@@ -62,7 +61,6 @@ export const healthOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/limits/usage',
     leader: 'any',
-    needs: [['monitor', 'cluster']],
     tag: 'operations',
     summary: 'Get the highest use of each limit',
     responses: { 200: { about: 'The highest use on the brokers that responded.', shape: LimitUsageSchema } },

@@ -1,4 +1,4 @@
-// Lists what an API key has set up that keeps working without it: push queues, webhook URLs and other keys.
+// Lists what an API key has set up that keeps working without it: push queues, schedules, webhook URLs and other keys.
 
 import {
   type ControlPathDeps,
@@ -8,7 +8,7 @@ import {
 } from '../../../http/index.ts'
 import type { KeyResourcesView } from '../../../wire/index.ts'
 
-/** Collects the resources of the key in the request's path. Each broker knows the push queues that it coordinates. */
+/** Collects the resources of the key in the request's path. Each broker knows the queues and schedules that it coordinates. */
 export async function listKeyResources(path: ControlPathDeps, call: ControlRequestContext): Promise<KeyResourcesView> {
   const { key } = call.address
   const principal = `key:${key}`
@@ -17,16 +17,24 @@ export async function listKeyResources(path: ControlPathDeps, call: ControlReque
   const { image, queues } = path.broker
   const local = await queues.listPushQueuesSetBy(principal)
   const pushQueues = [...('kind' in local ? [] : local), ...others.flatMap(({ view }) => view?.pushQueues ?? [])]
+  const { crons } = path.broker.schedules
+  const own = await crons.list(({ setBy }) => setBy === principal)
+  const schedules = [...('kind' in own ? [] : own), ...others.flatMap(({ view }) => view?.schedules ?? [])]
   const webhooks = [...image.webhooks.all()].flatMap(({ topicId, name, createdBy, rotatedBy }) => {
     const topic = image.topicById(topicId)?.name
     return topic !== undefined && (createdBy === principal || rotatedBy === principal) ? [{ topic, name }] : []
   })
   const keys = [...image.access.keys.values()].filter(({ createdBy }) => createdBy === principal)
-  const hasAllCoordinators = !('kind' in local || 'kind' in queues.otherCoordinators())
+  const hasAllCoordinators = ![local, own, queues.otherCoordinators(), crons.otherCoordinators()].some(
+    (one) => 'kind' in one,
+  )
   return {
     pushQueues: sortBy(pushQueues, ({ topic, queue }) => `${topic}/${queue}`),
     webhooks: sortBy(webhooks, ({ topic, name }) => `${topic}/${name}`),
     keys: sortBy(keys, ({ id }) => id).map(({ id, name }) => ({ id, name })),
+    ...(schedules.length > 0 && {
+      schedules: sortBy(schedules, ({ name }) => name).map(({ topic, name }) => ({ topic, name })),
+    }),
     isComplete: hasAllCoordinators && others.every(({ view }) => view?.isComplete === true),
   }
 }

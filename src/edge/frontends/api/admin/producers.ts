@@ -19,7 +19,6 @@ export const producerOperations: readonly ControlOperation[] = [
     method: 'POST',
     path: '/v1/producers',
     leader: 'any',
-    needs: [['write', 'any-topic']],
     tag: 'records',
     summary: 'Create a producer id for idempotent writes',
     body: { shape: EmptyBodySchema, isOptional: true },

@@ -28,7 +28,6 @@ export const settingsOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/settings',
     leader: 'any',
-    needs: [['operate', 'cluster']],
     tag: 'operations',
     summary: 'Get the settings and build information of a broker',
     responses: { 200: { about: 'The settings that the broker was started with.', shape: BrokerSettingsSchema } },

@@ -69,7 +69,6 @@ export const topicListOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/topics',
     leader: 'metadata',
-    needs: [['describe', 'listed-topics']],
     tag: 'topics',
     summary: 'List topics',
     responses: { 200: { about: 'One page of topics.', shape: TopicListSchema } },

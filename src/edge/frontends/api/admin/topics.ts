@@ -31,8 +31,9 @@ import {
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
+  withAuditDetails,
 } from '../../../http/index.ts'
-import { findTrimWarnings } from '../../../operations/index.ts'
+import { findTrimWarnings, trimPartition } from '../../../operations/index.ts'
 
 export const topicOperations: readonly ControlOperation[] = [
   {
@@ -40,7 +41,6 @@ export const topicOperations: readonly ControlOperation[] = [
     method: 'PUT',
     path: '/v1/topics/{topic}',
     leader: 'any',
-    needs: [['create', 'topic']],
     tag: 'topics',
     summary: 'Create a topic',
     body: { shape: CreateTopicOpenApiSchema, isOptional: true },
@@ -56,7 +56,6 @@ export const topicOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/topics/{topic}',
     leader: 'topic-view',
-    needs: [['describe', 'topic']],
     tag: 'topics',
     summary: 'Get a topic',
     responses: { 200: { about: 'The topic with its partitions and settings.', shape: TopicSchema } },
@@ -68,7 +67,6 @@ export const topicOperations: readonly ControlOperation[] = [
     method: 'PATCH',
     path: '/v1/topics/{topic}',
     leader: 'any',
-    needs: [['alter', 'topic']],
     tag: 'topics',
     summary: 'Change the settings or the replication factor of a topic',
     body: { shape: AlterTopicOpenApiSchema, isOptional: false },
@@ -81,7 +79,6 @@ export const topicOperations: readonly ControlOperation[] = [
     method: 'DELETE',
     path: '/v1/topics/{topic}',
     leader: 'any',
-    needs: [['delete', 'topic']],
     tag: 'topics',
     summary: 'Delete a topic and its records',
     responses: { 200: { about: 'The topic was deleted.', shape: TopicDeletedSchema } },
@@ -93,7 +90,6 @@ export const topicOperations: readonly ControlOperation[] = [
     method: 'POST',
     path: '/v1/topics/{topic}/resize',
     leader: 'any',
-    needs: [['alter', 'topic']],
     tag: 'topics',
     summary: 'Change the partition count of a topic and keep each key in order',
     body: { shape: ResizeTopicOpenApiSchema, isOptional: false },
@@ -106,7 +102,6 @@ export const topicOperations: readonly ControlOperation[] = [
     method: 'POST',
     path: '/v1/topics/{topic}/partitions',
     leader: 'any',
-    needs: [['alter', 'topic']],
     tag: 'topics',
     summary: 'Increase the partition count of a topic',
     body: { shape: AddPartitionsOpenApiSchema, isOptional: false },
@@ -119,7 +114,6 @@ export const topicOperations: readonly ControlOperation[] = [
     method: 'POST',
     path: '/v1/topics/{topic}/partitions/{partition}/retire',
     leader: 'any',
-    needs: [['alter', 'topic']],
     tag: 'topics',
     summary: 'Retire a partition',
     body: { shape: RetirePartitionRequestSchema, isOptional: false },
@@ -147,7 +141,6 @@ export const topicOperations: readonly ControlOperation[] = [
     method: 'POST',
     path: '/v1/topics/{topic}/trim',
     leader: 'topic',
-    needs: [['alter', 'topic']],
     tag: 'topics',
     summary: 'Delete all records that precede a given offset in a partition',
     body: { shape: TrimTopicRequestSchema, isOptional: false },
@@ -160,7 +153,6 @@ export const topicOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/topics/{topic}/partitions/{partition}',
     leader: 'partition-view',
-    needs: [['describe', 'topic']],
     tag: 'topics',
     summary: 'Get a partition',
     responses: { 200: { about: 'The partition with its offsets and replicas.', shape: PartitionSchema } },
@@ -172,7 +164,6 @@ export const topicOperations: readonly ControlOperation[] = [
     method: 'HEAD',
     path: '/v1/topics/{topic}/partitions/{partition}',
     leader: 'partition-view',
-    needs: [['describe', 'topic']],
     tag: 'topics',
     summary: 'Get the offsets of a partition as response headers',
     responses: { 200: { about: 'The partition exists. Its offsets are in the response headers.' } },
@@ -243,9 +234,12 @@ async function trimTopic(path: ControlPathDeps, { address, body }: ControlReques
   if (given instanceof Problem) return problemResponse(given)
   const { partition, beforeOffset } = given
   const warnings = await findTrimWarnings(path.broker, address.topic, partition, beforeOffset)
-  const trimmed = await path.broker.trim(address.topic, partition, beforeOffset)
+  const route = path.broker.routeOf(address.topic)
+  const startOffset = 'kind' in route ? undefined : route.replica(partition)?.startOffset
+  const trimmed = await trimPartition(path.broker, address.topic, partition, beforeOffset)
   if ('kind' in trimmed) return problemResponse(refusalToProblem(trimmed))
-  return jsonResponse({ topic: address.topic, partition, logStartOffset: trimmed.logStartOffset, warnings })
+  const response = jsonResponse({ topic: address.topic, partition, logStartOffset: trimmed.logStartOffset, warnings })
+  return trimmed.logStartOffset === startOffset ? withAuditDetails(response, null) : response
 }
 
 function getPartition(path: ControlPathDeps, { address }: ControlRequestContext): Response | Promise<Response> {

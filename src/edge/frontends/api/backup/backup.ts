@@ -42,10 +42,6 @@ const BATCHES_MEDIA_TYPE = 'application/vnd.naru.batch'
  */
 const COMMON = {
   leader: 'any',
-  needs: [
-    ['operate', 'cluster'],
-    ['access', 'cluster'],
-  ],
   tag: 'operations',
 } as const
 

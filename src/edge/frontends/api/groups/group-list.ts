@@ -44,7 +44,6 @@ export const groupListOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/groups',
     leader: 'group',
-    needs: [['describe', 'listed-groups']],
     tag: 'groups',
     summary: 'List consumer groups',
     responses: { 200: { about: 'One page of groups.', shape: GroupListSchema } },

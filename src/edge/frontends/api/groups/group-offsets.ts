@@ -2,6 +2,7 @@
 // assigned partitions. An operator can change the offsets of a partition only while no member consumes it.
 
 import type { OffsetResetRequest, OffsetCommit } from '../../../../core/services/groups/index.ts'
+import { describeOffsets } from '../../../operations/index.ts'
 import { parseCursorCommits, withoutDeletedPartitions } from './group-commits.ts'
 import {
   OffsetCommitResponseSchema,
@@ -34,6 +35,7 @@ import {
   requiredTextParameter,
   type QueryValues,
   defineQueryParamHandler,
+  withAuditDetails,
 } from '../../../http/index.ts'
 import { groupErrorResponse } from './groups.ts'
 
@@ -50,7 +52,6 @@ export const groupOffsetOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/groups/{group}/offsets',
     leader: 'group',
-    needs: [['describe', 'group']],
     tag: 'groups',
     summary: 'Get the committed offsets of a group',
     responses: { 200: { about: 'The committed and pending offsets.', shape: GroupOffsetsSchema } },
@@ -62,7 +63,6 @@ export const groupOffsetOperations: readonly ControlOperation[] = [
     method: 'PUT',
     path: '/v1/groups/{group}/offsets',
     leader: 'group',
-    needs: [['consume', 'group-offsets']],
     tag: 'groups',
     summary: 'Commit offsets for a group',
     body: { shape: OffsetCommitOpenApiSchema, isOptional: false },
@@ -79,7 +79,6 @@ export const groupOffsetOperations: readonly ControlOperation[] = [
     method: 'DELETE',
     path: '/v1/groups/{group}/offsets',
     leader: 'group',
-    needs: [['alter', 'group']],
     tag: 'groups',
     summary: 'Delete the committed offsets of a group for one topic',
     responses: { 200: { about: 'The offsets were deleted.', shape: OffsetsDeletedSchema } },
@@ -102,7 +101,6 @@ export const groupOffsetOperations: readonly ControlOperation[] = [
     method: 'POST',
     path: '/v1/groups/{group}/offsets/reset',
     leader: 'group',
-    needs: [['alter', 'group']],
     tag: 'groups',
     summary: 'Reset the offsets of a group',
     body: { shape: OffsetResetOpenApiSchema, isOptional: false },
@@ -147,6 +145,7 @@ async function putOffsets(
   // The permission on an unknown topic has not been checked.
   if (mayBeBehind && offsets.some(({ topicId }) => path.broker.image.topicById(topicId) === null)) return retry()
   const { member = null, generation = null } = given
+  const overwritten = member === null ? await describeOffsets(path.broker, group, offsets) : null
   const reply = await path.groups.commit({
     group,
     member,
@@ -154,7 +153,10 @@ async function putOffsets(
     offsets,
     ...caller.memberOwnerAt(path.broker.image.featureLevel),
   })
-  if (reply.kind === 'committed') return jsonResponse({ group, count: offsets.length })
+  if (reply.kind === 'committed') {
+    const response = jsonResponse({ group, count: offsets.length })
+    return member === null ? withAuditDetails(response, overwritten) : response
+  }
   if (mayBeBehind && (reply.kind === 'foreign-topic' || reply.kind === 'unknown-partition')) return retry()
   return member === null
     ? groupErrorResponse(path, reply)

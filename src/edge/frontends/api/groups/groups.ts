@@ -25,6 +25,7 @@ import {
   retryRefusalToProblem,
   omitUndefined,
 } from '../../../wire/index.ts'
+import { watchClient } from '../../../operations/index.ts'
 import { groupView, isMembership, membershipView } from './group-views.ts'
 import {
   jsonResponse,
@@ -66,7 +67,6 @@ export const groupOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/groups/{group}',
     leader: 'group',
-    needs: [['describe', 'group']],
     tag: 'groups',
     summary: 'Get a consumer group',
     responses: { 200: { about: 'The group with its members, offsets and lag.', shape: GroupSchema } },
@@ -78,7 +78,6 @@ export const groupOperations: readonly ControlOperation[] = [
     method: 'DELETE',
     path: '/v1/groups/{group}',
     leader: 'group',
-    needs: [['delete', 'group']],
     tag: 'groups',
     summary: 'Delete a consumer group and its offsets',
     responses: { 200: { about: 'The group was deleted.', shape: GroupDeletedSchema } },
@@ -100,10 +99,6 @@ export const groupOperations: readonly ControlOperation[] = [
     method: 'PUT',
     path: '/v1/groups/{group}/members/{member}',
     leader: 'group',
-    needs: [
-      ['consume', 'group'],
-      ['read', 'group-topics'],
-    ],
     tag: 'groups',
     summary: 'Join a consumer group',
     body: { shape: GroupJoinOpenApiSchema, isOptional: false },
@@ -119,8 +114,6 @@ export const groupOperations: readonly ControlOperation[] = [
     method: 'POST',
     path: '/v1/groups/{group}/members/{member}/heartbeat',
     leader: 'group',
-    needs: [['consume', 'group']],
-    label: 'heartbeat',
     tag: 'groups',
     summary: 'Send a heartbeat for a group member',
     body: { shape: GroupHeartbeatRequestSchema, isOptional: true },
@@ -137,7 +130,6 @@ export const groupOperations: readonly ControlOperation[] = [
     method: 'POST',
     path: '/v1/groups/{group}/members/{member}/retry',
     leader: 'group',
-    needs: [['consume', 'group']],
     tag: 'groups',
     summary: 'Send failed records to the retry topic of the group',
     body: { shape: GroupRetryRequestSchema, isOptional: false },
@@ -161,7 +153,6 @@ export const groupOperations: readonly ControlOperation[] = [
     method: 'DELETE',
     path: '/v1/groups/{group}/members/{member}',
     leader: 'group',
-    needs: [['consume', 'group']],
     tag: 'groups',
     summary: 'Leave a consumer group',
     responses: { 200: { about: 'The member has left the group.', shape: LeaveGroupResponseSchema } },
@@ -182,7 +173,6 @@ export const groupOperations: readonly ControlOperation[] = [
     method: 'PUT',
     path: '/v1/groups/{group}/plan',
     leader: 'group',
-    needs: [['consume', 'group']],
     tag: 'groups',
     summary: 'Submit a partition assignment as the group leader',
     body: { shape: AssignmentPlanRequestSchema, isOptional: false },
@@ -346,20 +336,14 @@ class ParkedHeartbeat implements LongPollOptions {
   }
 
   readonly onPark = (cancel: () => void): void => {
-    const { request } = this.#call
     this.#cancel = cancel
     disableIdleTimeout(this.#call)
-    request.signal.addEventListener('abort', cancel)
-    this.#unwatch = this.#gate.watch(this.#call.caller, () => {
-      if (this.denied !== null) cancel()
-    })
-    if (request.signal.aborted || this.denied !== null) cancel()
+    this.#unwatch = watchClient(this.#gate, this.#call, () => this.denied, cancel)
   }
 
   end(): void {
     if (this.#cancel === null) return
     this.#unwatch?.()
     restoreIdleTimeout(this.#call)
-    this.#call.request.signal.removeEventListener('abort', this.#cancel)
   }
 }

@@ -45,11 +45,6 @@ const LIST_ATTEMPTS_QUERY = {
 const manualPush = {
   method: 'POST',
   leader: 'queue',
-  needs: [
-    ['read', 'topic'],
-    ['consume', 'queue'],
-    ['push', 'topic'],
-  ],
   tag: 'queues',
   responses: { 200: { about: 'The result of the request, even if the request failed.', shape: AttemptSchema } },
   problems: [...QUEUE_PROBLEMS, 'queue-differs', 'busy', 'outcome-unknown'],
@@ -61,7 +56,6 @@ export const attemptOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: `${QUEUE_PATH}/attempts`,
     leader: 'queue',
-    needs: [['read', 'topic']],
     tag: 'queues',
     summary: 'List the failed attempts and push requests of a queue',
     responses: { 200: { about: 'One page of attempts.', shape: AttemptPageSchema } },

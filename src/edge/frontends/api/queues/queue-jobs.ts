@@ -171,7 +171,6 @@ export const queueJobOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: `${QUEUE_PATH}/jobs`,
     leader: 'queue',
-    needs: [['read', 'topic']],
     tag: 'queues',
     summary: 'List or search the jobs of a queue',
     responses: { 200: { about: 'One page of the jobs in the requested state.', shape: JobListSchema } },
@@ -183,7 +182,6 @@ export const queueJobOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: `${QUEUE_PATH}/job`,
     leader: 'queue',
-    needs: [['read', 'topic']],
     tag: 'queues',
     summary: 'Get a job by its id',
     responses: {
@@ -197,7 +195,6 @@ export const queueJobOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: `${QUEUE_PATH}/dead/reasons`,
     leader: 'queue',
-    needs: [['read', 'topic']],
     tag: 'queues',
     summary: 'List the reasons of dead jobs',
     responses: { 200: { about: 'The number of dead jobs by reason.', shape: DeadReasonsSchema } },

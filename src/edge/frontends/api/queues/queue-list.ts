@@ -35,7 +35,6 @@ export const queueListOperation: ControlOperation = {
   method: 'GET',
   path: '/v1/queues',
   leader: 'queue',
-  needs: [['read', 'listed-topics']],
   tag: 'queues',
   summary: 'List the queues of all topics',
   responses: { 200: { about: 'One page of queues.', shape: QueuePageSchema } },

@@ -6,7 +6,7 @@ import { z } from '@hono/zod-openapi'
 import { limits } from '../../../../core/foundation/base/index.ts'
 import type { QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from '../../../../core/services/queues/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
-import { parseAckBody, type RoutedQueueCalls } from '../../../operations/index.ts'
+import { parseAckBody, type RoutedQueueCalls, watchClient } from '../../../operations/index.ts'
 import {
   toQueueOutputBatches,
   writeQueueRecords,
@@ -114,12 +114,8 @@ export async function receiveFromQueue(
   }
   const { waitMs, isLines: _, hasBody: __, ...ask } = receiveCall
   const { broker } = path
-  const { signal } = call.request
-  let cancel = (): void => {}
+  let unwatch = (): void => {}
   const denied = (): Problem | null => call.caller.topicsRefusal('read', [topic])
-  const unwatch = path.authenticator.watch(call.caller, () => {
-    if (denied() !== null) cancel()
-  })
   disableIdleTimeout(call)
   const share = path.responseMemory.reserve(call)
   try {
@@ -131,9 +127,8 @@ export async function receiveFromQueue(
         ...ask,
         deadlineMs: broker.monotonicMs() + waitMs,
         onPark(end) {
-          cancel = end
-          signal.addEventListener('abort', cancel)
-          if (signal.aborted || denied() !== null) cancel()
+          unwatch()
+          unwatch = watchClient(path.authenticator, call, denied, end)
         },
       },
       acknowledged?.deferred,
@@ -145,7 +140,6 @@ export async function receiveFromQueue(
     return deliveryResponse(path, topic, delivery, receiveCall, share, call.caller, acknowledged)
   } finally {
     unwatch()
-    signal.removeEventListener('abort', cancel)
     share.end()
     restoreIdleTimeout(call)
   }

@@ -16,7 +16,6 @@ export const queueStatsOperation: ControlOperation = {
   method: 'GET',
   path: '/v1/topics/{topic}/queues/{queue}/stats',
   leader: 'queue',
-  needs: [['read', 'topic']],
   tag: 'queues',
   summary: 'Get the recent rates of a queue as time series',
   responses: { 200: { about: 'The series `completedPerS` and `failedPerS`.', shape: StatsSchema } },

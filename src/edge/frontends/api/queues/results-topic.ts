@@ -3,6 +3,7 @@
 import { hasFeature } from '../../../../core/cluster/metadata/index.ts'
 import { type ControlPathDeps, problemResponse, topicCommandReplyToResponse } from '../../../http/index.ts'
 import { Problem, refusalToProblem } from '../../../wire/index.ts'
+import { submitTopicChange } from '../../../operations/index.ts'
 
 /**
  * Resolves to an error response, or to null if the request can proceed. The caller must have been authorized to write to
@@ -16,10 +17,14 @@ export async function prepareResultsTopic(path: ControlPathDeps, name: string): 
   if (behind !== null) return problemResponse(refusalToProblem(behind))
   const topic = broker.image.topicNamed(name)
   if (topic === null) {
-    let reply = await broker.submit({ kind: 'create-topic', name, config: { keyIndex: 'on' } })
+    let reply = await submitTopicChange(broker, { kind: 'create-topic', name, config: { keyIndex: 'on' } })
     // The controller's defaults may archive topics, which an indexed topic does not allow.
     if (reply.kind === 'invalid-topic')
-      reply = await broker.submit({ kind: 'create-topic', name, config: { keyIndex: 'on', archive: 'off' } })
+      reply = await submitTopicChange(broker, {
+        kind: 'create-topic',
+        name,
+        config: { keyIndex: 'on', archive: 'off' },
+      })
     return reply.kind === 'created' || reply.kind === 'exists' ? null : topicCommandReplyToResponse(path, reply)
   }
   if (topic.config.keyIndex === 'on') return null

@@ -1,7 +1,7 @@
 // Creates the topic of a new queue under the same conditions as a produce request: automatic creation is enabled, and
 // the caller has the `create` permission.
 
-import { isInternalName, isValidResourceName } from '../../../../core/foundation/base/index.ts'
+import { isValidResourceName } from '../../../../core/foundation/base/index.ts'
 import {
   type ControlPathDeps,
   type ControlRequestContext,
@@ -10,6 +10,7 @@ import {
   topicCommandReplyToResponse,
 } from '../../../http/index.ts'
 import { refusalToProblem, queueRefusalToProblem } from '../../../wire/index.ts'
+import { ensureTopic } from '../../../operations/index.ts'
 
 /**
  * Creates the topic of a validated PUT request if it is missing. Resolves to null if the caller should go on to create
@@ -21,9 +22,10 @@ export async function createTopicOfQueue(path: ControlPathDeps, call: ControlReq
   const { address, caller, request, body } = call
   const { topic, queue } = address
   if (broker.image.topicNamed(topic) === null) {
-    if (!broker.autoCreates || isInternalName(topic) || !isValidResourceName(queue)) return null
-    if (!caller.mayOnTopic('create', topic)) return problemResponse(refusalToProblem({ kind: 'may-not-create', topic }))
-    const reply = await broker.submit({ kind: 'create-topic', name: topic, isAuto: true })
+    if (!isValidResourceName(queue)) return null
+    const reply = await ensureTopic(broker, caller, topic)
+    if (reply.kind === 'unknown-topic') return null
+    if (reply.kind === 'may-not-create') return problemResponse(refusalToProblem(reply))
     if (reply.kind === 'recently-deleted')
       return problemResponse(refusalToProblem({ kind: 'unknown-topic', topic, recentlyDeleted: true }))
     if (reply.kind !== 'created' && reply.kind !== 'exists') return topicCommandReplyToResponse(path, reply)

@@ -1,8 +1,8 @@
 // Reports what a recovery operation has discarded.
 
-import type { Broker } from '../../../../core/broker/index.ts'
 import { findPartition, isLastEligibleReplica, type PartitionImage } from '../../../../core/cluster/metadata/index.ts'
 import { type Problem, refusalToProblem } from '../../../wire/index.ts'
+import type { Broker } from '../../../operations/index.ts'
 import { type DiscardedView, DISCARDED_PARTITIONS_MAX } from './schemas.ts'
 
 const RESUME_POLL_INTERVAL_MS = 50

@@ -20,7 +20,6 @@ export const brokerOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/brokers/{broker}',
     leader: 'metadata',
-    needs: [['monitor', 'cluster']],
     tag: 'operations',
     summary: 'Get a broker',
     responses: {

@@ -2,10 +2,10 @@
 // require feature level 2. The controller decides each change, and the corresponding GET route reports the progress of
 // long-running ones.
 
-import type { Broker } from '../../../../core/broker/index.ts'
 import type { PartitionStatus } from '../../../../core/storage/partition/index.ts'
 import type { DrainMode, OperatorCommand, PartitionImage } from '../../../../core/cluster/metadata/index.ts'
 import { replaceBroker } from '../../../../core/cluster/membership/index.ts'
+import type { Broker } from '../../../operations/index.ts'
 import {
   BalanceRequestSchema,
   BalanceResultSchema,
@@ -53,7 +53,7 @@ const LEADER_POLLS_MAX = 20
 const PARTITION_PATH = '/v1/topics/{topic}/partitions/{partition}'
 const CHANGE_PROBLEMS: readonly ProblemCode[] = ['invalid', 'operation-conflict', 'no-leader', 'outcome-unknown']
 const PARTITION_CHANGE_PROBLEMS: readonly ProblemCode[] = [...CHANGE_PROBLEMS, 'unknown-partition', 'unknown-broker']
-const operatorRouteDefaults = { leader: 'any', needs: [['operate', 'cluster']], tag: 'operations' } as const
+const operatorRouteDefaults = { leader: 'any', tag: 'operations' } as const
 const partitionResponse = {
   about: 'The leader and replicas of the partition after the change.',
   shape: PartitionReplicasSchema,
@@ -125,7 +125,6 @@ export const replicaOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/reassignments',
     leader: 'metadata',
-    needs: [['monitor', 'cluster']],
     tag: 'operations',
     summary: 'List partition reassignments in progress',
     responses: {

@@ -17,7 +17,6 @@ export const topicVerificationOperations: readonly ControlOperation[] = [
     method: 'POST',
     path: '/v1/topics/{topic}/verify',
     leader: 'any',
-    needs: [['operate', 'cluster']],
     tag: 'topics',
     summary: 'Verify and repair every replica of a partition',
     body: { shape: VerifyTopicRequestSchema, isOptional: false },

@@ -3,7 +3,6 @@
 
 import { z } from '@hono/zod-openapi'
 import { isValidResourceName, limits } from '../../../../core/foundation/base/index.ts'
-import type { Broker } from '../../../../core/broker/index.ts'
 import { hasFeature } from '../../../../core/cluster/metadata/index.ts'
 import type { CronScheduleRefusal, CronScheduleView } from '../../../../core/services/schedules/index.ts'
 import { ProduceSession } from '../../../../core/data/produce/index.ts'
@@ -24,7 +23,7 @@ import {
   RecordsJsonWriter,
   scheduleRefusalToProblem,
 } from '../../../wire/index.ts'
-import { PLACEHOLDER_TOPIC_ID } from '../../../operations/index.ts'
+import { PLACEHOLDER_TOPIC_ID, type Broker, openWrite, writeRequestOf } from '../../../operations/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import {
   jsonResponse,
@@ -46,7 +45,7 @@ const SCHEDULE_PROBLEMS: readonly ProblemCode[] = [
   'outcome-unknown',
 ]
 const scheduleResponses = { 200: { about: 'The schedule with its next run times.', shape: CronScheduleSchema } }
-const scheduleRouteDefaults = { leader: 'schedule', needs: [['write', 'schedule-topic']], tag: 'schedules' } as const
+const scheduleRouteDefaults = { leader: 'schedule', tag: 'schedules' } as const
 
 const PAGE_MAX = 1_000
 const LIST_SCHEDULES_QUERY = {
@@ -64,7 +63,6 @@ export const cronOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/schedules',
     ...scheduleRouteDefaults,
-    needs: [['read', 'schedule-topic']],
     summary: 'List recurring schedules',
     responses: {
       200: { about: 'The schedules whose topics the caller can read, ordered by name.', shape: CronListSchema },
@@ -77,7 +75,6 @@ export const cronOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: SCHEDULE_PATH,
     ...scheduleRouteDefaults,
-    needs: [['read', 'schedule-topic']],
     summary: 'Get a recurring schedule',
     responses: scheduleResponses,
     problems: SCHEDULE_PROBLEMS,
@@ -282,18 +279,7 @@ async function putSchedule(path: ControlPathDeps, { address, caller, body }: Con
   if (unfit !== null) return problemResponse(unfit)
   // When the schedule fires, no client is present to receive an error. Validate the record now, with the same checks as
   // a produce request.
-  const session = await broker.openProduce({
-    topic,
-    partition: null,
-    acks: 'all',
-    timeoutMs: null,
-    streaming: false,
-    expectOffset: null,
-    producer: null,
-    idempotency: null,
-    author: caller,
-    mayCreate: () => caller.mayOnTopic('create', topic),
-  })
+  const session = await openWrite(broker, writeRequestOf(caller, topic))
   if (!(session instanceof ProduceSession)) return problemResponse(refusalToProblem(session))
   let record!: Uint8Array
   given.readRecord({
@@ -304,7 +290,7 @@ async function putSchedule(path: ControlPathDeps, { address, caller, body }: Con
   })
   session.abandon()
   if (session.refusal !== null) return problemResponse(refusalToProblem(session.refusal))
-  const done = await crons.put({ name, rule, missed, topic, record })
+  const done = await crons.put({ name, rule, missed, topic, record, setBy: caller.principal })
   return 'cron' in done ? scheduleResponse(path, done.cron, done.isNew ? 201 : 200) : scheduleErrorResponse(done)
 }
 

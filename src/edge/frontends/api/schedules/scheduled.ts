@@ -32,12 +32,11 @@ import {
   timeParameter,
   type QueryValues,
   defineQueryParamHandler,
+  withAuditDetails,
 } from '../../../http/index.ts'
 
 const SCHEDULED_RECORD_PATH = '/v1/topics/{topic}/scheduled/{scheduled}'
 const LIMIT_DEFAULT = 100
-const READ_PERMISSIONS = [['read', 'topic']] as const
-const WRITE_PERMISSIONS = [['write', 'topic']] as const
 const COMMON_PROBLEMS: readonly ProblemCode[] = [
   ...(['unknown-topic', 'loading', 'not-coordinator', 'partition-offline', 'shutting-down', 'disk-low'] as const),
   'outcome-unknown',
@@ -69,7 +68,6 @@ export const scheduledRecordOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/topics/{topic}/scheduled',
     leader: 'scheduled',
-    needs: READ_PERMISSIONS,
     tag: 'schedules',
     summary: 'List the delayed records of a topic',
     responses: { 200: { about: 'One page of delayed records, earliest first.', shape: ScheduledRecordListSchema } },
@@ -81,7 +79,6 @@ export const scheduledRecordOperations: readonly ControlOperation[] = [
     method: 'DELETE',
     path: '/v1/topics/{topic}/scheduled',
     leader: 'scheduled',
-    needs: [['alter', 'topic']],
     tag: 'schedules',
     summary: 'Cancel all delayed records of a topic',
     responses: { 200: { about: 'The records are cancelled.', shape: CancelAllScheduledResponseSchema } },
@@ -93,7 +90,6 @@ export const scheduledRecordOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: SCHEDULED_RECORD_PATH,
     leader: 'scheduled',
-    needs: READ_PERMISSIONS,
     tag: 'schedules',
     summary: 'Get a delayed record',
     responses: { 200: { about: 'The record, which has not been delivered yet.', shape: ScheduledRecordSchema } },
@@ -105,7 +101,6 @@ export const scheduledRecordOperations: readonly ControlOperation[] = [
     method: 'DELETE',
     path: SCHEDULED_RECORD_PATH,
     leader: 'scheduled',
-    needs: WRITE_PERMISSIONS,
     tag: 'schedules',
     summary: 'Cancel a delayed record',
     responses: { 200: { about: 'The record is cancelled.', shape: CancelScheduledRecordResponseSchema } },
@@ -166,7 +161,11 @@ async function getScheduled({ broker }: ControlPathDeps, { address }: ControlReq
   return jsonTextResponse(formatScheduledRecordJson(found, topic, new RecordsJsonWriter(broker.codec)))
 }
 
-async function cancelScheduled({ broker }: ControlPathDeps, { address }: ControlRequestContext): Promise<Response> {
+/** Producers cancel their records routinely, so only an operator's request is audited. */
+async function cancelScheduled(
+  { broker }: ControlPathDeps,
+  { address, caller }: ControlRequestContext,
+): Promise<Response> {
   const { topic, scheduled } = address
   if (isDelayedRetryId(scheduled)) {
     return problemResponse(
@@ -178,7 +177,7 @@ async function cancelScheduled({ broker }: ControlPathDeps, { address }: Control
   const name = parseScheduledId(scheduled)
   const done = name === null ? UNKNOWN_SCHEDULED : await broker.schedules.cancel(image.id, name)
   return done.kind === 'cancelled'
-    ? jsonResponse({ id: scheduled, topic })
+    ? withAuditDetails(jsonResponse({ id: scheduled, topic }), caller.mayOnTopic('alter', topic) ? {} : null)
     : problemResponse(scheduleRefusalToProblem(done, topic))
 }
 

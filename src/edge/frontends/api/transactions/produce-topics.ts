@@ -3,7 +3,6 @@
 
 import { z } from '@hono/zod-openapi'
 import { isInternalName, isValidResourceName, limits } from '../../../../core/foundation/base/index.ts'
-import type { Broker } from '../../../../core/broker/index.ts'
 import {
   DeferredTransactionHandle,
   type SingleRequestTransactionOutcome,
@@ -27,7 +26,7 @@ import {
   TransactionOffsetsRequestSchema,
 } from '../../../wire/index.ts'
 import { parseOffsetCommits } from '../groups/index.ts'
-import { Intake } from '../../../operations/index.ts'
+import { Intake, type Broker, openWrite, writeRequestOf } from '../../../operations/index.ts'
 import {
   jsonTextResponse,
   problemResponse,
@@ -227,19 +226,12 @@ async function openSessions(
 ): Promise<Problem | null> {
   for (const part of parts) {
     const { topic, partition } = part
-    const opened = await broker.openProduce({
-      topic,
+    const opened = await openWrite(broker, {
+      ...writeRequestOf(caller, topic),
       partition,
-      acks: 'all',
       timeoutMs,
-      streaming: false,
-      expectOffset: null,
-      producer: null,
-      idempotency: null,
       headers,
       transaction,
-      author: caller,
-      mayCreate: () => caller.mayOnTopic('create', topic),
     })
     if (!(opened instanceof ProduceSession)) return refusalToProblem(opened)
     part.session = opened

@@ -2,7 +2,6 @@
 // credential, and the query string is ignored. Deliveries are deduplicated by the mechanism behind `Idempotency-Key`.
 
 import { limits } from '../../../../core/foundation/base/index.ts'
-import type { Broker } from '../../../../core/broker/index.ts'
 import type { Webhook } from '../../../../core/cluster/metadata/index.ts'
 import type { PartitionProduceResult } from '../../../../core/data/contracts/index.ts'
 import type { WebhookMonitor, WebhookOutcome } from '../../../../core/health/index.ts'
@@ -16,7 +15,7 @@ import {
   parseContentLength,
   problemResponse,
 } from '../../../http/index.ts'
-import { Intake } from '../../../operations/index.ts'
+import { Intake, type Broker, confirmMetadata } from '../../../operations/index.ts'
 import { bodyErrorToProblem, hashIdempotencyKey, Problem, refusalToProblem } from '../../../wire/index.ts'
 import { answerCloudEventsHandshake } from './cloud-events-handshake.ts'
 import { type WebhookDelivery, WebhookDeliveryReader, type WebhookWarning } from './delivery-record.ts'
@@ -56,7 +55,7 @@ export async function receiveWebhookDelivery(
     return problem
   }
   // Another broker may have just created the URL.
-  if (!broker.isStandalone && findWebhook(broker, hash) instanceof Problem) await path.authenticator.awaitLatestAccess()
+  await confirmMetadata(broker, path.authenticator, () => !(findWebhook(broker, hash) instanceof Problem))
   const declared = parseContentLength(headers['content-length'])
   const addressed = findWebhook(broker, hash)
   if (addressed instanceof Problem) return bodies.refuse(request, declared, reject(null, addressed))

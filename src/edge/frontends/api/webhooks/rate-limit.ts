@@ -1,9 +1,9 @@
 // Enforces the `ratePerS` setting of inbound webhooks. As with the quota of an API key, each broker counts on its own.
 
-import type { Broker } from '../../../../core/broker/index.ts'
 import type { Webhook, WebhookSettings } from '../../../../core/cluster/metadata/index.ts'
 import { PrincipalQuota } from '../../../auth/index.ts'
 import type { Problem } from '../../../wire/index.ts'
+import type { Broker } from '../../../operations/index.ts'
 
 const UNLIMITED = { requestsPerS: 0, produceBytesPerS: 0, fetchBytesPerS: 0, waiting: 0 }
 

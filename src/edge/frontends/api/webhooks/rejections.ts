@@ -3,7 +3,6 @@
 
 import { z } from '@hono/zod-openapi'
 import { truncateText } from '../../../../core/services/attempts/index.ts'
-import type { Broker } from '../../../../core/broker/index.ts'
 import type { Webhook } from '../../../../core/cluster/metadata/index.ts'
 import {
   type ControlOperation,
@@ -14,6 +13,7 @@ import {
   type RequestHeaderMap,
 } from '../../../http/index.ts'
 import { type Problem, refusalToProblem } from '../../../wire/index.ts'
+import type { Broker } from '../../../operations/index.ts'
 import { WebhookRejectionListSchema } from './schemas.ts'
 import { refusalResponse } from './webhooks.ts'
 
@@ -45,7 +45,6 @@ export const webhookRejectionOperation: ControlOperation = {
   method: 'GET',
   path: '/v1/topics/{topic}/webhooks/{webhook}/rejections',
   leader: 'metadata',
-  needs: [['describe', 'topic']],
   tag: 'webhooks',
   summary: 'List the recently rejected deliveries of an inbound webhook',
   responses: { 200: { about: 'The rejections.', shape: WebhookRejectionListSchema } },

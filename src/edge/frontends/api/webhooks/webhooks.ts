@@ -42,11 +42,6 @@ import { decodeStandardWebhooksSecret } from './signatures.ts'
 import { generateUrlSecret, hashUrlSecret, WEBHOOK_PATH_PREFIX } from './url-secret.ts'
 
 const PATH = '/v1/topics/{topic}/webhooks/{webhook}'
-const DESCRIBES = [['describe', 'topic']] as const
-const ISSUES_URL = [
-  ['alter', 'topic'],
-  ['write', 'topic'],
-] as const
 const CHANGE_PROBLEMS = ['invalid', 'unknown-topic', 'operation-conflict', 'outcome-unknown'] as const
 
 export const webhookOperations: readonly ControlOperation[] = [
@@ -55,7 +50,6 @@ export const webhookOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/topics/{topic}/webhooks',
     leader: 'metadata',
-    needs: DESCRIBES,
     tag: 'webhooks',
     summary: 'List the inbound webhooks of a topic',
     responses: { 200: { about: 'The webhooks, without their URLs and secrets.', shape: WebhookListSchema } },
@@ -72,7 +66,6 @@ export const webhookOperations: readonly ControlOperation[] = [
     method: 'PUT',
     path: PATH,
     leader: 'any',
-    needs: ISSUES_URL,
     tag: 'webhooks',
     summary: 'Create or update an inbound webhook',
     body: { shape: PutWebhookRequestSchema, isOptional: true },
@@ -88,7 +81,6 @@ export const webhookOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: PATH,
     leader: 'metadata',
-    needs: DESCRIBES,
     tag: 'webhooks',
     summary: 'Get an inbound webhook',
     responses: { 200: { about: 'The webhook, without its URL and secret.', shape: WebhookSchema } },
@@ -106,7 +98,6 @@ export const webhookOperations: readonly ControlOperation[] = [
     method: 'POST',
     path: `${PATH}/rotate`,
     leader: 'any',
-    needs: ISSUES_URL,
     tag: 'webhooks',
     summary: 'Rotate the URL of an inbound webhook',
     body: { shape: RotateWebhookRequestSchema, isOptional: true },
@@ -119,7 +110,6 @@ export const webhookOperations: readonly ControlOperation[] = [
     method: 'DELETE',
     path: PATH,
     leader: 'any',
-    needs: [['alter', 'topic']],
     tag: 'webhooks',
     summary: 'Delete an inbound webhook',
     responses: {

@@ -4,29 +4,34 @@
 // may start as soon as the previous one has appended its batches. A request is not read before it may start, so a client
 // that sends too fast or reads too slowly is held back by its own socket.
 
-import { assert, limits, TimeSlicer } from '../../../../core/foundation/base/index.ts'
+import { assert, limits, TimeSlicer, type WeightedSemaphore } from '../../../../core/foundation/base/index.ts'
 import type { PrincipalQuota, QuotaRegistry } from '../../../auth/index.ts'
 import type { BodyMemoryBudget } from '../../../operations/index.ts'
 import { recycleBuffer, takeBuffer } from '../protocol/buffer-pool.ts'
 import { type ApiName, decodeRequest, encodeResponse, type KafkaRequest } from '../protocol/frames.ts'
 import { ProtocolError } from '../protocol/message-reader.ts'
 import { APIS } from '../protocol/messages.gen.ts'
-import { Call, type ClientSession } from '../requests/call.ts'
+import { Call, type ClientSession, QUOTA_RECHECK_MS } from '../requests/call.ts'
 import type { HandlerContext } from '../requests/context.ts'
 import { HANDLERS } from '../requests/handlers.ts'
 import { RefusedSequences } from '../requests/refused-sequences.ts'
+import { countResponse } from '../requests/operations.ts'
+import { Failure } from '../protocol/errors.ts'
 import { Channel, type Transport } from './channel.ts'
 import { type SaslDeps, SaslExchange } from './sasl.ts'
 
 const SIZE_BYTES = 4
 const API_KEY_BYTES = 2
 const TLS_HANDSHAKE_PREFIX = 0x1603
-const QUOTA_RECHECK_MS = 1_000
+/** How long a large request may receive nothing while others wait for its memory. */
+const CONTENDED_STALL_MS = 5_000
 
 export interface ConnectionContext extends HandlerContext, SaslDeps {
   readonly quotas: QuotaRegistry
   /** Shared with the bodies of HTTP requests. */
   readonly bodyMemory: BodyMemoryBudget
+  /** The part of that memory that large requests may hold, so that stalled ones leave room for other clients. */
+  readonly largeRequests: WeightedSemaphore
   /** The connections that have not shown yet that they may send requests, oldest first. */
   readonly handshaking: Set<KafkaConnection>
   countRequest(api: ApiName): void
@@ -35,7 +40,9 @@ export interface ConnectionContext extends HandlerContext, SaslDeps {
 }
 
 export type ConnectionAddresses = Pick<ClientSession, 'remoteAddress' | 'brokerAddress'>
-type BodyReservation = ReturnType<BodyMemoryBudget['reserve']>
+interface BodyReservation {
+  end(): void
+}
 
 export class KafkaConnection {
   readonly channel: Channel
@@ -55,6 +62,8 @@ export class KafkaConnection {
   readonly #openedAtMs: number
   /** When the bytes that are being read must have arrived, and what it means if they have not. */
   #inputDeadline: { readonly atMs: number; readonly isIdle: boolean } | null = null
+  #inputProgress = { missingBytes: 0, atMs: 0 }
+  #isReadingLarge = false
   #outputProgress = { sentBytes: -1, atMs: 0 }
 
   constructor(context: ConnectionContext, transport: Transport, addresses: ConnectionAddresses) {
@@ -111,18 +120,21 @@ export class KafkaConnection {
 
   /** Closes the connection if the client has kept it waiting for too long. Called about once a second. */
   enforceDeadlines(nowMs: number): void {
-    const { hasOutput, sentBytes } = this.channel
+    const { hasOutput, sentBytes, missingBytes } = this.channel
+    if (!this.#isReadingLarge || missingBytes !== this.#inputProgress.missingBytes)
+      this.#inputProgress = { missingBytes, atMs: nowMs }
+    const blocksOthers = this.#context.largeRequests.hasWaiters && nowMs - this.#inputProgress.atMs > CONTENDED_STALL_MS
     if (!hasOutput || sentBytes !== this.#outputProgress.sentBytes) this.#outputProgress = { sentBytes, atMs: nowMs }
     if (nowMs - this.#outputProgress.atMs > limits.KAFKA_STALL_MS)
       this.abort(new ProtocolError('the client has stopped reading a response'))
     else if (nowMs - this.#openedAtMs > limits.KAFKA_STALL_MS && this.#context.handshaking.has(this)) this.abort()
-    else if (this.#inputDeadline === null || nowMs < this.#inputDeadline.atMs) return
+    else if (this.#inputDeadline === null || (nowMs < this.#inputDeadline.atMs && !blocksOthers)) return
     else if (this.#inputDeadline.isIdle) this.end()
     else this.abort(new ProtocolError('the client has not finished sending a request'))
   }
 
   async #readRequests(): Promise<void> {
-    const { clock, bodyMemory } = this.#context
+    const { clock } = this.#context
     const head = Buffer.alloc(SIZE_BYTES + API_KEY_BYTES)
     let slices = new TimeSlicer(clock)
     while (!this.#isEnding && this.#sasl.state !== 'failed') {
@@ -138,10 +150,7 @@ export class KafkaConnection {
       const quota = this.#applyQuota()
       if (quota !== null) await this.#awaitQuota(quota, key, size)
 
-      const memory = bodyMemory.reserve()
-      // Small requests other than writes never wait for memory, so that heartbeats pass while producers are held back.
-      if (isProduce || size > limits.KAFKA_HANDSHAKE_BYTES_MAX)
-        while (!this.#isEnding && !(await memory.acquire(size)));
+      const memory = await this.#reserve(size, isProduce)
       // A Produce request keeps no part of its frame, because the records are converted.
       const frame = isProduce ? takeBuffer(size) : new Uint8Array(size)
       head.copy(frame, 0, SIZE_BYTES)
@@ -154,10 +163,30 @@ export class KafkaConnection {
     }
   }
 
+  async #reserve(size: number, isProduce: boolean): Promise<BodyReservation> {
+    const { bodyMemory, largeRequests } = this.#context
+    const memory = bodyMemory.reserve()
+    // Small requests other than writes never wait for memory, so that heartbeats pass while producers are held back.
+    if (!isProduce && size <= limits.KAFKA_HANDSHAKE_BYTES_MAX) return memory
+    // Only a Produce request can be large. One that exceeds the limit runs alone, and counts as the limit.
+    const largeBytes = size > limits.KAFKA_REQUEST_BYTES_MAX ? Math.min(size, largeRequests.limit) : 0
+    if (largeBytes > 0) await largeRequests.wait(largeBytes).taken
+    while (!this.#isEnding && !(await memory.acquire(largeBytes || size)));
+    if (largeBytes === 0) return memory
+    return {
+      end() {
+        memory.end()
+        largeRequests.release(largeBytes)
+      },
+    }
+  }
+
   async #read(into: Uint8Array, at: number, isIdle: boolean): Promise<boolean> {
     const timeoutMs = isIdle ? limits.KAFKA_IDLE_MS : limits.KAFKA_STALL_MS
     this.#inputDeadline = { atMs: this.#context.clock.monotonic() + timeoutMs, isIdle }
+    this.#isReadingLarge = into.length > limits.KAFKA_REQUEST_BYTES_MAX
     const isFilled = await this.channel.read(into, at)
+    this.#isReadingLarge = false
     this.#inputDeadline = null
     return isFilled
   }
@@ -241,7 +270,17 @@ export class KafkaConnection {
     assert(header.api === 'Produce' || this.#inFlight === 1, 'only a Produce request may overlap an earlier request')
     assert(this.#sasl.state !== 'failed', 'no request may start after a failed authentication')
     context.countRequest(header.api)
-    const response = await this.#dispatch(new Call(context, this.#session, header, slices, allowNext), body)
+    const call = new Call(context, this.#session, header, slices, allowNext)
+    const startedMs = context.clock.monotonic()
+    let response: object | null = null
+    try {
+      response = await this.#dispatch(call, body)
+    } catch (error) {
+      call.unsent ??= new Failure(error instanceof ProtocolError ? 'INVALID_REQUEST' : 'UNKNOWN_SERVER_ERROR')
+      throw error
+    } finally {
+      countResponse(context.recorder, header.api, response ?? call.unsent, context.clock.monotonic() - startedMs)
+    }
     if (this.#isAuthenticated) context.handshaking.delete(this)
     if (response === null) return []
     const quota = this.#session.caller.allowance

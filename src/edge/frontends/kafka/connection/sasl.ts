@@ -7,7 +7,7 @@ import { Problem } from '../../../wire/index.ts'
 import { ErrorCode, Failure, SUCCESS } from '../protocol/errors.ts'
 import type { KafkaResponse } from '../protocol/frames.ts'
 import { ProtocolError } from '../protocol/message-reader.ts'
-import type { HandlerDeps } from '../requests/context.ts'
+import type { HandlerContext } from '../requests/context.ts'
 
 /** For each mechanism, returns the credential in the client's message (RFC 4616 and RFC 7628). */
 const MECHANISMS: ReadonlyMap<string, (message: string) => string | undefined> = new Map([
@@ -24,7 +24,7 @@ const MECHANISMS: ReadonlyMap<string, (message: string) => string | undefined> =
 /** Clients convert the lifetime to nanoseconds, which must not overflow. */
 const SESSION_MS_MAX = 24 * 60 * 60_000
 
-export interface SaslDeps extends Pick<HandlerDeps, 'broker' | 'gate' | 'audit'> {
+export interface SaslDeps extends Pick<HandlerContext, 'broker' | 'gate' | 'recorder'> {
   readonly strangers: AuthFailureThrottle
 }
 
@@ -66,13 +66,13 @@ export class SaslExchange {
   }
 
   #reject(authorization: string, { code, detail }: Problem): Failure {
-    const { broker, audit, strangers } = this.#deps
+    const { broker, recorder, strangers } = this.#deps
     const address = this.#address
     // Clients never retry a failed authentication, so a credential that cannot be checked now only ends the connection.
     if ((code !== 'token-invalid' && code !== 'token-expired') || !broker.member.hasLease)
       throw new ProtocolError(detail)
     const action = 'kafka:SaslAuthenticate'
-    audit?.logRejection({ principal: ANONYMOUS_PRINCIPAL, address, action, resource: {}, status: 401, code })
+    recorder.audit({ principal: ANONYMOUS_PRINCIPAL, address, action, resource: {}, status: 401, code })
     if (strangers.waitMs(address) > 0)
       return new Failure('SASL_AUTHENTICATION_FAILED', 'Too many invalid credentials came from this address')
     if (code === 'token-invalid') strangers.recordFailure(address, authorization)

@@ -1,8 +1,8 @@
 // The Kafka connections of a running broker: their admission, deadlines, metrics and shutdown.
 
-import { InvariantViolationError, limits } from '../../../../core/foundation/base/index.ts'
+import { InvariantViolationError, limits, WeightedSemaphore } from '../../../../core/foundation/base/index.ts'
 import { hasFeature } from '../../../../core/cluster/metadata/index.ts'
-import type { Counter, Meter } from '../../../../core/foundation/ports/index.ts'
+import type { Counter } from '../../../../core/foundation/ports/index.ts'
 import type { ApiName } from '../protocol/frames.ts'
 import { ProtocolError } from '../protocol/message-reader.ts'
 import { APIS } from '../protocol/messages.gen.ts'
@@ -15,7 +15,6 @@ const DEADLINE_CHECK_INTERVAL_MS = 1_000
 const LOG_INTERVAL_MS = 1_000
 
 export interface KafkaServerDeps extends HandlerDeps, Pick<ConnectionContext, 'quotas' | 'strangers' | 'bodyMemory'> {
-  readonly meter: Meter
   /** Whether the process has a file descriptor to spare for another long-lived connection. */
   hasRoom(): boolean
 }
@@ -38,6 +37,7 @@ export class KafkaServer {
       ...deps,
       ...createHandlerContext(deps),
       handshaking: new Set(),
+      largeRequests: new WeightedSemaphore('large Kafka requests', Math.floor(deps.bodyMemory.budgets[1].limit / 2)),
       countRequest: (api: ApiName) => requests.get(api)?.add(1),
       report: (error, address) => this.#report(error, address),
     }

@@ -20,11 +20,7 @@ export function topicIdOfUuid(uuid: string): TopicId | null {
   return id as TopicId
 }
 
-/** Returns the name of a group or instance id, in which each byte that a name cannot have is written as `~XX`. */
-export function escapeName(id: string): string {
-  const escape = (text: string): string => Buffer.from(text).toHex().toUpperCase().replaceAll(/../g, '~$&')
-  return id.replaceAll(/[^\w.-]+|^\.\.?$/g, escape)
-}
+export { escapeName } from '../../../../core/foundation/base/index.ts'
 
 export function unescapeName(name: string): string {
   return name.replaceAll(/(?:~[0-9A-F]{2})+/g, (escaped) => Buffer.from(escaped.replaceAll('~', ''), 'hex').toString())

@@ -14,10 +14,10 @@ import {
   BATCH_HEADER_BYTES,
   BatchBuilder,
   type BatchCompression,
-  exceedsRecordSize,
   recordCountOf,
   withCompressedRecords,
 } from '../../../../core/storage/record/index.ts'
+import { findRecordFault } from '../../../operations/index.ts'
 import { recycleBuffer, takeBuffer } from '../protocol/buffer-pool.ts'
 import { Failure, RecordFailure } from '../protocol/errors.ts'
 import {
@@ -114,11 +114,17 @@ export class InboundConverterPool {
     this.#codec = codec
   }
 
-  async convert(batch: InboundBatch, config: ConversionConfig, slices: TimeSlicer): Promise<ConvertedBatch | Failure> {
+  /** Calls `onExpanded` with the bytes that decompression has added, also if the batch is then refused. */
+  async convert(
+    batch: InboundBatch,
+    config: ConversionConfig,
+    slices: TimeSlicer,
+    onExpanded?: (bytes: number) => void,
+  ): Promise<ConvertedBatch | Failure> {
     if (!this.#turns.tryTake(1)) await this.#turns.wait(1).taken
     const converter = this.#idle.pop() ?? new InboundConverter(this.#codec)
     try {
-      return await converter.convert(batch, config, slices)
+      return await converter.convert(batch, config, slices, onExpanded)
     } finally {
       this.#idle.push(converter)
       this.#turns.release(1)
@@ -146,9 +152,16 @@ class InboundConverter {
     this.#builder = new BatchBuilder(codec)
   }
 
-  async convert(batch: InboundBatch, config: ConversionConfig, slices: TimeSlicer): Promise<ConvertedBatch | Failure> {
+  async convert(
+    batch: InboundBatch,
+    config: ConversionConfig,
+    slices: TimeSlicer,
+    onExpanded?: (bytes: number) => void,
+  ): Promise<ConvertedBatch | Failure> {
     const { codec } = batch
     const records = codec === 'none' ? batch.records : await this.#decompressor.decompress(codec, batch.records, slices)
+    const bytes = typeof records === 'string' ? limits.KAFKA_BATCH_BYTES_MAX : records.length
+    if (bytes > batch.records.length) onExpanded?.(bytes - batch.records.length)
     if (records === 'too-large') return TOO_LARGE
     if (records === 'corrupt') return new Failure('INVALID_RECORD', `The records cannot be decompressed with ${codec}`)
     const parser = new RecordParser(records, batch.firstTimestamp, this.#codec)
@@ -178,7 +191,6 @@ class InboundConverter {
   #convertSome(conversion: Conversion): Failure | null {
     const { batch, parser, config } = conversion
     const { record } = parser
-    const needsKey = config.cleanup !== 'delete'
     for (
       const end = parser.at + STEP_BYTES;
       parser.at < end && conversion.index < batch.recordCount;
@@ -187,11 +199,12 @@ class InboundConverter {
       const { index } = conversion
       const fault = parser.next()
       if (fault !== null) return new RecordFailure('INVALID_RECORD', index, fault)
-      if (needsKey && record.keyStart < 0)
+      const unfit = findRecordFault(config, record)
+      if (unfit === 'key-required')
         return new RecordFailure('INVALID_RECORD', index, 'has no key, but the topic is compacted')
       if (record.timestamp < limits.TIMESTAMP_MS_MIN || record.timestamp > limits.TIMESTAMP_MS_MAX)
         return new RecordFailure('INVALID_TIMESTAMP', index, 'has a timestamp outside the years 0000 to 9999')
-      if (exceedsRecordSize(record, config.recordBytesMax)) {
+      if (unfit === 'record-too-large') {
         const message = `Record ${index} has ${record.payloadBytes} bytes, but the topic allows ${config.recordBytesMax}`
         return new Failure('MESSAGE_TOO_LARGE', message)
       }

@@ -1,15 +1,22 @@
 // One request as its handler sees it. Handlers know nothing of sockets.
 
-import type { ClusterAction, GroupAction, TopicAction } from '../../../../core/foundation/access/index.ts'
 import { isValidGroupName, type TimeSlicer } from '../../../../core/foundation/base/index.ts'
-import type { Broker } from '../../../../core/broker/index.ts'
-import type { AuthenticatedCaller } from '../../../auth/index.ts'
+import type { AuthenticatedCaller, AuditDetails } from '../../../auth/index.ts'
 import type { Problem } from '../../../wire/index.ts'
+import {
+  type Broker,
+  authorize,
+  confirmMetadata,
+  type OperationOn,
+  OPERATIONS,
+  watchChanges,
+} from '../../../operations/index.ts'
 import { type ErrorName, Failure } from '../protocol/errors.ts'
 import type { RequestHeader } from '../protocol/frames.ts'
 import { ProtocolError } from '../protocol/message-reader.ts'
 import type { HandlerContext } from './context.ts'
 import type { RefusedSequences } from './refused-sequences.ts'
+import { ruleOf } from './operations.ts'
 
 /** The state of a connection that outlasts its requests. */
 export interface ClientSession {
@@ -24,6 +31,8 @@ export interface ClientSession {
   /** The group that has rejected this client's membership, until the client joins it again. */
   expulsion: { readonly group: string; readonly atMs: number } | null
   readonly refusedSequences: RefusedSequences
+  /** The latest commit from outside a group. Tracked only for the audit log. */
+  lastCommit?: { readonly group: string; readonly atMs: number }
 }
 
 export class Call {
@@ -34,6 +43,8 @@ export class Call {
   readonly slices: TimeSlicer
   /** Lets the connection start its next Produce request before this one has been acknowledged. */
   readonly allowNext: () => void
+  /** What the response would have reported, if the request has none. */
+  unsent: object | null = null
 
   constructor(
     context: HandlerContext,
@@ -61,15 +72,15 @@ export class Call {
     return caller
   }
 
-  topicDenial(action: TopicAction, topic: string): Failure | null {
-    const problem = this.caller.topicsRefusal(action, [topic])
+  topicDenial(operation: OperationOn<'topic'>, topic: string): Failure | null {
+    const problem = authorize(this.caller, OPERATIONS[operation], { topic })
     return problem && this.#deny('TOPIC_AUTHORIZATION_FAILED', problem, { topic })
   }
 
   /** Also rejects an invalid name. `group` is the escaped name. */
-  groupDenial(action: GroupAction, group: string): Failure | null {
+  groupDenial(operation: OperationOn<'group'>, group: string): Failure | null {
     if (!isValidGroupName(group)) return new Failure('INVALID_GROUP_ID', 'A group id must have 1 to 249 characters')
-    const problem = this.caller.groupRefusal(action, group)
+    const problem = authorize(this.caller, OPERATIONS[operation], { group })
     return problem && this.#deny('GROUP_AUTHORIZATION_FAILED', problem, { group })
   }
 
@@ -77,9 +88,8 @@ export class Call {
   transactionDenial(name: string): Failure | null {
     if (!isValidGroupName(name))
       return new Failure('INVALID_REQUEST', 'A transactional id must have 1 to 249 characters')
-    const { caller } = this
-    if (caller.mayOnSomeTopic('write')) return null
-    return this.#deny('TRANSACTIONAL_ID_AUTHORIZATION_FAILED', caller.refusal('write', { topic: '*' }), {})
+    const problem = authorize(this.caller, OPERATIONS.beginTransaction, {})
+    return problem && this.#deny('TRANSACTIONAL_ID_AUTHORIZATION_FAILED', problem, {})
   }
 
   /** The principal to which the caller's transactional ids are scoped, if the cluster tells clients apart. */
@@ -91,20 +101,45 @@ export class Call {
     return this.caller.clusterRefusal('monitor') === null
   }
 
-  clusterDenial(action: ClusterAction): Failure | null {
-    const problem = this.caller.clusterRefusal(action)
+  clusterDenial(operation: OperationOn<'cluster'>): Failure | null {
+    const problem = authorize(this.caller, OPERATIONS[operation], {})
     return problem && this.#deny('CLUSTER_AUTHORIZATION_FAILED', problem, {})
   }
 
-  auditChange(resource: Readonly<Record<string, string | number>>): void {
-    this.context.audit?.logChange({ ...this.#auditFields, resource, status: 200 })
+  auditChange(resource: Readonly<Record<string, string | number>>, details: AuditDetails = {}): void {
+    this.context.recorder.audit({ ...this.#auditFields, resource, status: 200, ...details })
+  }
+
+  /** Call it before a change to a topic. The result audits what has changed since. */
+  async watchTopic(topic: string): Promise<() => Promise<void>> {
+    const findChanges = this.context.recorder.isAuditing
+      ? await watchChanges(this.broker, ruleOf(this.header.api), { topic })
+      : null
+    return async () => {
+      const details = await findChanges?.()
+      if (details) this.auditChange({ topic }, details)
+    }
+  }
+
+  /** Kafka has no error for an exceeded quota, so the request is delayed. Resolves to false if the client has left. */
+  async awaitProduceQuota(): Promise<boolean> {
+    const {
+      session,
+      context: { clock },
+    } = this
+    for (;;) {
+      const waitMs = session.caller.allowance?.waitMs('produceBytes') ?? 0
+      if (waitMs === 0 || session.isClosed) return waitMs === 0
+      await new Promise<void>((resolve) =>
+        clock.wakeAt(clock.monotonic() + Math.min(waitMs, QUOTA_RECHECK_MS), resolve),
+      )
+    }
   }
 
   /** Brings the metadata up to date if it lacks one of the topics, which another broker may have just created. */
   async catchUpIfUnknown(topics: readonly string[]): Promise<void> {
-    const { image, isStandalone } = this.broker
-    if (!isStandalone && topics.some((topic) => image.topicNamed(topic) === null))
-      await this.context.gate.awaitLatestAccess()
+    const { broker, gate } = this.context
+    await confirmMetadata(broker, gate, () => topics.every((topic) => broker.image.topicNamed(topic) !== null))
   }
 
   /** Handles the items of a request one after the other, in time slices. */
@@ -129,7 +164,7 @@ export class Call {
   }
 
   #deny(name: ErrorName, { code, detail }: Problem, resource: Readonly<Record<string, string>>): Failure {
-    this.context.audit?.logRejection({ ...this.#auditFields, resource, status: 403, code })
+    this.context.recorder.audit({ ...this.#auditFields, resource, status: 403, code })
     return new Failure(name, detail)
   }
 
@@ -140,6 +175,7 @@ export class Call {
 }
 
 const CONCURRENT_ITEMS_MAX = 16
+export const QUOTA_RECHECK_MS = 1_000
 
 /** Keeps one item for each key, so that a small request cannot demand the same large description many times. */
 export function distinctBy<Item>(items: readonly Item[], keyOf: (item: Item) => unknown): Item[] {

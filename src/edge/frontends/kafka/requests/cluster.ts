@@ -84,7 +84,7 @@ export async function findCoordinator(
   const registry = (isGroup ? broker.groups : broker.transactions).coordinators
   const find = async (name: string): Promise<KafkaNode | Failure> => {
     if (!isGroup && request.keyType !== KeyType.transaction) return new Failure('INVALID_REQUEST')
-    const denial = isGroup ? call.groupDenial('describe', name) : call.mayMonitor ? null : call.transactionDenial(name)
+    const denial = isGroup ? call.groupDenial('getGroup', name) : call.mayMonitor ? null : call.transactionDenial(name)
     if (denial !== null) return denial
     await registry.ensureTopic()
     const topic = broker.image.topicNamed(isGroup ? GROUPS_TOPIC : TRANSACTIONS_TOPIC)
@@ -119,7 +119,7 @@ export async function describeLogDirs(
   request: KafkaRequest<'DescribeLogDirs'>,
   call: Call,
 ): Promise<KafkaResponse<'DescribeLogDirs'>> {
-  const denial = call.clusterDenial('monitor')
+  const denial = call.clusterDenial('getBroker')
   if (denial !== null) return denial
   const wanted = request.topics && new Map(request.topics.map((one) => [one.topic, new Set(one.partitions)]))
   const topics = new Map<string, { partitionIndex: number; partitionSize: number }[]>()

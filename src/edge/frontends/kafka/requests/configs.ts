@@ -78,10 +78,10 @@ function describeBrokerSettings({ broker, context: { topicDefaults } }: Call): D
 function describeResource({ resourceType, resourceName }: Resource, call: Call): DescribedSetting[] | Failure {
   // An empty name asks for the settings that have been changed for all brokers at run time.
   if (resourceType === ResourceType.broker)
-    return call.clusterDenial('monitor') ?? (resourceName === '' ? [] : describeBrokerSettings(call))
+    return call.clusterDenial('getBroker') ?? (resourceName === '' ? [] : describeBrokerSettings(call))
   if (resourceType !== ResourceType.topic)
     return new Failure('INVALID_REQUEST', 'Only topics and brokers have settings')
-  const topic = findTopic(call, 'describe', resourceName)
+  const topic = findTopic(call, 'getTopic', resourceName)
   return topic instanceof Failure ? topic : describeTopicSettings(call, topic)
 }
 
@@ -163,7 +163,7 @@ async function alterResources<Setting extends GivenSetting>(
     if (distinctBy(configs, (one) => one.name).length < configs.length)
       return new Failure('INVALID_REQUEST', 'The request has a setting more than once')
     if (behind !== null) return topicFailure(behind)
-    const topic = findTopic(call, 'alter', name)
+    const topic = findTopic(call, 'alterTopic', name)
     if (topic instanceof Failure) return topic
     const changes = changesOf(configs, topic)
     const settings = changes instanceof Failure ? changes : convertSettings(changes, topic.replicationFactor)

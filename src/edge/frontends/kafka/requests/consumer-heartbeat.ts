@@ -24,7 +24,7 @@ export async function consumerGroupHeartbeat(
   const { groupId, memberEpoch: epoch, rebalanceTimeoutMs, topicPartitions } = request
   const memberId = request.memberId || (version === 0 && epoch === MemberEpoch.join ? newMemberId(call, clientId) : '')
   const sender = senderOf({ groupId, memberId, groupInstanceId: request.instanceId }, call)
-  const invalid = validate(request, sender) ?? call.groupDenial('consume', sender.group)
+  const invalid = validate(request, sender) ?? call.groupDenial('actAsMember', sender.group)
   if (invalid !== null) return invalid
 
   // A request omits the fields that have not changed.
@@ -103,7 +103,7 @@ async function resolveTopics(names: readonly string[], pattern: string, call: Ca
   return (
     names
       .values()
-      .map((name) => call.topicDenial('read', name))
+      .map((name) => call.topicDenial('fetch', name))
       .find(Boolean) ?? [...topics].sort()
   )
 }

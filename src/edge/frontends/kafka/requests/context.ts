@@ -1,11 +1,11 @@
 // The services and state that the handlers of all connections share.
 
 import { limits, type TopicId, WeightedSemaphore } from '../../../../core/foundation/base/index.ts'
-import type { Broker } from '../../../../core/broker/index.ts'
 import type { TopicDefaults } from '../../../../core/cluster/metadata/index.ts'
 import type { Replica } from '../../../../core/data/replicas/index.ts'
-import type { Clock, EventLogger, Random } from '../../../../core/foundation/ports/index.ts'
+import type { Clock, EventLogger, Random, Meter } from '../../../../core/foundation/ports/index.ts'
 import type { AuditLog, RequestAuthenticator } from '../../../auth/index.ts'
+import { type Broker, OperationRecorder } from '../../../operations/index.ts'
 import { InboundConverterPool } from '../records/inbound-batch.ts'
 import { OutboundBatchWriter } from '../records/outbound-batch.ts'
 import type { TimestampRange } from '../records/timestamp-search.ts'
@@ -16,6 +16,7 @@ export interface HandlerDeps {
   readonly broker: Broker
   readonly gate: RequestAuthenticator
   readonly audit: AuditLog | null
+  readonly meter: Meter
   readonly clock: Clock
   readonly random: Random
   readonly events: EventLogger
@@ -25,6 +26,7 @@ export interface HandlerDeps {
 }
 
 export interface HandlerContext extends HandlerDeps {
+  readonly recorder: OperationRecorder
   readonly inbound: InboundConverterPool
   readonly outbound: OutboundBatchWriter
   /** The bytes by which unacknowledged batches exceed the compressed form in which they arrived. */
@@ -47,6 +49,7 @@ export interface HandlerContext extends HandlerDeps {
 export function createHandlerContext(deps: HandlerDeps): HandlerContext {
   return {
     ...deps,
+    recorder: new OperationRecorder('kafka', deps),
     inbound: new InboundConverterPool(deps.broker.codec),
     outbound: new OutboundBatchWriter(deps.broker.codec),
     expansionMemory: new WeightedSemaphore('expanded Kafka batches', 4 * limits.KAFKA_BATCH_BYTES_MAX),

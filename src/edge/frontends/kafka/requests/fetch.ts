@@ -28,7 +28,7 @@ export async function fetch(request: KafkaRequest<'Fetch'>, call: Call): Promise
   const quotaBytes = call.caller.allowance?.rates.fetchBytesPerS || Infinity
   const size = { bytes: 0, bytesMax: Math.min(request.maxBytes, limits.FETCH_BYTES_MAX, shareBytes, quotaBytes) }
   const topics = await call.map(request.topics, async ({ topic, topicId, partitions }) => {
-    const found = call.header.version < 13 ? findTopic(call, 'read', topic) : findTopicByUuid(call, 'read', topicId)
+    const found = call.header.version < 13 ? findTopic(call, 'fetch', topic) : findTopicByUuid(call, 'fetch', topicId)
     return { topic, topicId, partitions: await call.map(partitions, (one) => open(request, call, found, one, size)) }
   })
   const all = topics.flatMap(({ partitions }) => partitions)

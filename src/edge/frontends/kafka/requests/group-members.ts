@@ -61,7 +61,7 @@ export async function joinGroup(request: KafkaRequest<'JoinGroup'>, call: Call):
   const { memberId, protocolType, sessionTimeoutMs, rebalanceTimeoutMs } = request
   const fail = (failure: Failure): KafkaResponse<'JoinGroup'> => ({ ...failure, memberId, protocolName: null })
   const sender = senderOf(request, call)
-  const invalid = call.groupDenial('consume', sender.group) ?? validateJoin(request, sender, call)
+  const invalid = call.groupDenial('actAsMember', sender.group) ?? validateJoin(request, sender, call)
   if (invalid !== null) return fail(invalid)
   call.session.expulsion = null
   const member = memberId || newMemberId(call, request.groupInstanceId || clientId)
@@ -137,7 +137,7 @@ function subscribedTopics(metadata: Uint8Array, { caller }: Call): string[] {
 export async function syncGroup(request: KafkaRequest<'SyncGroup'>, call: Call): Promise<KafkaResponse<'SyncGroup'>> {
   const { groups } = call.broker
   const sender = senderOf(request, call)
-  const denial = call.groupDenial('consume', sender.group)
+  const denial = call.groupDenial('actAsMember', sender.group)
   if (denial !== null) return denial
   const known = groups.coordinators.localCoordinator(sender.group)?.groups.get(sender.group)?.classic
   const isConsumer = (known?.protocolType ?? request.protocolType) === CONSUMER_PROTOCOL_TYPE
@@ -178,7 +178,7 @@ export function assignmentOf({ members, assignments }: ClassicGroupView, member:
 
 export async function heartbeat(request: KafkaRequest<'Heartbeat'>, call: Call): Promise<KafkaResponse<'Heartbeat'>> {
   const sender = senderOf(request, call)
-  const denial = call.groupDenial('consume', sender.group)
+  const denial = call.groupDenial('actAsMember', sender.group)
   if (denial !== null) return denial
   const command = { kind: 'classic-heartbeat', ...sender, generation: request.generationId } as const
   const refusal = await call.broker.groups.classic.submit(command)
@@ -192,7 +192,7 @@ export async function leaveGroup(
   const { groupId, memberId } = request
   // An operator may remove the members of any principal.
   const isOperator = call.caller.mayOnGroup('alter', escapeName(groupId))
-  const denial = call.groupDenial(isOperator ? 'alter' : 'consume', escapeName(groupId))
+  const denial = call.groupDenial(isOperator ? 'resetGroupOffsets' : 'actAsMember', escapeName(groupId))
   if (denial !== null) return denial
   const isBatched = call.header.version >= 3
   const leaving: Omit<MemberFields, 'groupId'>[] = isBatched ? request.members : [{ memberId, groupInstanceId: null }]

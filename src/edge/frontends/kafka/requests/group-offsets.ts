@@ -4,6 +4,8 @@
 import { limits, setStartOf, type TopicId } from '../../../../core/foundation/base/index.ts'
 import type { TopicImage } from '../../../../core/cluster/metadata/index.ts'
 import type { ClassicOffset } from '../../../../core/services/groups/index.ts'
+import { describeOffsets } from '../../../operations/index.ts'
+import type { AuditDetails } from '../../../auth/index.ts'
 import { CONSUMER_PROTOCOL_TYPE } from '../protocol/consumer-protocol.ts'
 import { ErrorCode, Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
@@ -22,6 +24,9 @@ type GroupQuery = Pick<KafkaRequest<'OffsetFetch'>, 'groupId' | 'topics'> & {
 }
 type GroupOffsets = NonNullable<KafkaResponse<'OffsetFetch'>['groups']>[number]
 
+/** A connection that commits for a group again within this time counts as a consumer. */
+const CONSUMING_MS = 5 * 60_000
+
 /** A valid offset, and its entry in the response. */
 interface PendingCommit {
   readonly offset: ClassicOffset
@@ -37,14 +42,34 @@ export async function offsetCommit(
   // A consumer that assigns its own partitions also commits without a generation. It could do the same by joining.
   const isOperator = generation < 0 && call.caller.mayOnGroup('alter', sender.group)
   const denial =
-    call.groupDenial(isOperator ? 'alter' : 'consume', sender.group) ??
+    call.groupDenial(isOperator ? 'resetGroupOffsets' : 'actAsMember', sender.group) ??
     (generation < 0 && isExpelled(call, sender.group) ? new Failure('UNKNOWN_MEMBER_ID') : null)
   const ifUnknown = call.header.version >= 9 ? 'GROUP_ID_NOT_FOUND' : 'ILLEGAL_GENERATION'
-  return commitValidOffsets(request, call, denial ?? (isOperator ? 'describe' : 'read'), async (offsets) => {
+  return commitValidOffsets(request, call, denial ?? (isOperator ? 'getTopic' : 'fetch'), async (offsets) => {
+    const overwritten = generation < 0 ? await findOverwritten(call, sender.group, offsets, isOperator) : null
     const refusal = await call.broker.groups.classic.submit({ kind: 'classic-commit', ...sender, generation, offsets })
-    if (refusal === null && isOperator) call.auditChange({ group: sender.group })
+    if (refusal === null && overwritten !== null) call.auditChange({ group: sender.group }, overwritten)
     return refusal && noteExpulsion(call, sender, groupFailure(refusal, ifUnknown))
   })
+}
+
+/**
+ * Returns the offsets to audit in a commit from outside the group. An operator's request looks like that of a consumer
+ * that assigns its own partitions, but such a consumer keeps committing on its connection, and only moves forward.
+ */
+async function findOverwritten(
+  call: Call,
+  group: string,
+  offsets: ClassicOffset[],
+  isOperator: boolean,
+): Promise<AuditDetails | null> {
+  const { broker, session } = call
+  if (!call.context.recorder.isAuditing) return null
+  const atMs = broker.monotonicMs()
+  const isConsuming =
+    !isOperator || (session.lastCommit?.group === group && atMs - session.lastCommit.atMs < CONSUMING_MS)
+  session.lastCommit = { group, atMs }
+  return describeOffsets(broker, group, offsets, (from, to) => (isConsuming ? to < from : to !== from))
 }
 
 export function txnOffsetCommit(
@@ -52,29 +77,34 @@ export function txnOffsetCommit(
   call: Call,
 ): Promise<KafkaResponse<'TxnOffsetCommit'>> {
   const sender = senderOf(request, call)
-  return commitValidOffsets(request, call, call.groupDenial('consume', sender.group) ?? 'read', async (offsets) => {
-    if (offsets.some(({ nextOffset }) => nextOffset < 0)) return new Failure('OFFSET_OUT_OF_RANGE')
-    const found = await findTransaction(request, call, transactionFailure)
-    if (found instanceof Failure) return found
-    const { producerId, producerEpoch, coordinator, groups } = found
-    if (!groups.includes(sender.group)) return NOT_IN_TRANSACTION
-    const refusal = await call.broker.groups.classic.submit({
-      kind: 'classic-commit',
-      ...sender,
-      generation: request.generationIdOrMemberEpoch,
-      offsets,
-      transaction: { producerId, producerEpoch, coordinator },
-      mayAlter: call.caller.mayOnGroup('alter', sender.group),
-    })
-    return refusal && groupFailure(refusal, 'ILLEGAL_GENERATION')
-  })
+  return commitValidOffsets(
+    request,
+    call,
+    call.groupDenial('actAsMember', sender.group) ?? 'fetch',
+    async (offsets) => {
+      if (offsets.some(({ nextOffset }) => nextOffset < 0)) return new Failure('OFFSET_OUT_OF_RANGE')
+      const found = await findTransaction(request, call, transactionFailure)
+      if (found instanceof Failure) return found
+      const { producerId, producerEpoch, coordinator, groups } = found
+      if (!groups.includes(sender.group)) return NOT_IN_TRANSACTION
+      const refusal = await call.broker.groups.classic.submit({
+        kind: 'classic-commit',
+        ...sender,
+        generation: request.generationIdOrMemberEpoch,
+        offsets,
+        transaction: { producerId, producerEpoch, coordinator },
+        mayAlter: call.caller.mayOnGroup('alter', sender.group),
+      })
+      return refusal && groupFailure(refusal, 'ILLEGAL_GENERATION')
+    },
+  )
 }
 
-/** `access` is the permission that each topic needs, or the failure of the whole request. */
+/** `access` is the operation that each topic must allow, or the failure of the whole request. */
 async function commitValidOffsets(
   request: Pick<KafkaRequest<'OffsetCommit'>, 'topics'>,
   call: Call,
-  access: 'describe' | 'read' | Failure,
+  access: 'getTopic' | 'fetch' | Failure,
   commit: (offsets: ClassicOffset[]) => Promise<Failure | null>,
 ): Promise<KafkaResponse<'OffsetCommit'>> {
   await call.catchUpIfUnknown(request.topics.map(({ name }) => name))
@@ -150,7 +180,7 @@ async function fetchGroupOffsets(
 ): Promise<GroupOffsets> {
   const { broker } = call
   const group = escapeName(groupId)
-  const reply = call.groupDenial('describe', group) ?? (await broker.groups.read(group))
+  const reply = call.groupDenial('getGroup', group) ?? (await broker.groups.read(group))
   if (reply instanceof Failure || (reply.kind !== 'described' && reply.kind !== 'unknown-group')) {
     const { errorCode } = reply instanceof Failure ? reply : groupFailure(reply)
     // Version 1 has no error field for the group.
@@ -182,7 +212,7 @@ async function fetchGroupOffsets(
   const described = await call.map(
     Map.groupBy(wanted, ({ name }) => name),
     async ([name, entries]) => {
-      const denial = call.topicDenial('describe', name)
+      const denial = call.topicDenial('getTopic', name)
       const topic = broker.image.topicNamed(name)
       const topicId = topic?.id
       const lowestRead = topic?.resizes === undefined ? Infinity : lowestPartitionOf(topic.id)
@@ -236,14 +266,14 @@ export async function offsetDelete(
 ): Promise<KafkaResponse<'OffsetDelete'>> {
   const { groups } = call.broker
   const group = escapeName(request.groupId)
-  const found = call.groupDenial('alter', group) ?? (await groups.read(group))
+  const found = call.groupDenial('deleteGroupOffsets', group) ?? (await groups.read(group))
   if (found instanceof Failure) return found
   if (found.kind !== 'described') return groupFailure(found)
   const { classic } = found.group
   if (classic !== undefined && classic.members.size > 0 && classic.protocolType !== CONSUMER_PROTOCOL_TYPE)
     return new Failure('NON_EMPTY_GROUP')
   const remove = async (name: string, partition: number): Promise<Failure | null> => {
-    const topic = findTopic(call, 'describe', name)
+    const topic = findTopic(call, 'getTopic', name)
     if (topic instanceof Failure) return topic
     if (partition < 0 || partition >= topic.nextPartition) return UNKNOWN_PARTITION
     const reply = await groups.deleteOffsets(group, topic.id, partition)

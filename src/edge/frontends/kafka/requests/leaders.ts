@@ -1,9 +1,9 @@
 // Finds the local leader of a partition. Kafka clients go to the leader themselves, so nothing is forwarded.
 
-import type { TopicAction } from '../../../../core/foundation/access/index.ts'
 import { finalOffsetOf, isInternalName } from '../../../../core/foundation/base/index.ts'
 import { findPartition, type TopicImage } from '../../../../core/cluster/metadata/index.ts'
 import type { Replica } from '../../../../core/data/replicas/index.ts'
+import type { OperationOn } from '../../../operations/index.ts'
 import { Failure } from '../protocol/errors.ts'
 import { topicIdOfUuid } from '../protocol/identifiers.ts'
 import { topicFailure } from '../protocol/refusals.ts'
@@ -17,17 +17,17 @@ export interface RemovedPartition {
   readonly finalOffset: number
 }
 
-/** Returns a topic on which the caller may perform the action. */
-export function findTopic(call: Call, action: TopicAction, name: string): TopicImage | Failure {
+/** Returns a topic on which the caller may perform the operation. */
+export function findTopic(call: Call, operation: OperationOn<'topic'>, name: string): TopicImage | Failure {
   if (isInternalName(name)) return topicFailure({ kind: 'internal-name', name })
-  return call.topicDenial(action, name) ?? call.broker.image.topicNamed(name) ?? UNKNOWN_PARTITION
+  return call.topicDenial(operation, name) ?? call.broker.image.topicNamed(name) ?? UNKNOWN_PARTITION
 }
 
-export function findTopicByUuid(call: Call, action: TopicAction, uuid: string): TopicImage | Failure {
+export function findTopicByUuid(call: Call, operation: OperationOn<'topic'>, uuid: string): TopicImage | Failure {
   const id = topicIdOfUuid(uuid)
   const topic = id && call.broker.image.topicById(id)
   if (topic === null) return new Failure('UNKNOWN_TOPIC_ID')
-  const found = findTopic(call, action, topic.name)
+  const found = findTopic(call, operation, topic.name)
   // The message of a denial would reveal the name.
   return found instanceof Failure ? new Failure('TOPIC_AUTHORIZATION_FAILED') : found
 }

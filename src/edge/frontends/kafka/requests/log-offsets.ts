@@ -3,6 +3,7 @@
 import { firstReusedOffset } from '../../../../core/foundation/base/index.ts'
 import { FetchSession } from '../../../../core/data/fetch/index.ts'
 import { Replica } from '../../../../core/data/replicas/index.ts'
+import { trimPartition } from '../../../operations/index.ts'
 import { Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
 import { partitionFailure } from '../protocol/refusals.ts'
@@ -37,7 +38,7 @@ export async function listOffsets(
     partitions: await call.map(partitions, async ({ partitionIndex, currentLeaderEpoch, timestamp }) => {
       const isBound = timestamp === SpecialTimestamp.latest || timestamp === SpecialTimestamp.earliest
       // A search reveals the timestamps of records.
-      const topic = findTopic(call, isBound ? 'describe' : 'read', name)
+      const topic = findTopic(call, isBound ? 'getTopic' : 'fetch', name)
       const leader = findLeader(call, topic, partitionIndex, currentLeaderEpoch)
       if (leader instanceof Failure) return { partitionIndex, ...leader }
       if (!(leader instanceof Replica)) return { partitionIndex, offset: isBound ? leader.finalOffset : -1 }
@@ -100,7 +101,7 @@ export async function offsetForLeaderEpoch(
   const topics = await call.map(request.topics, async ({ topic, partitions }) => ({
     topic,
     partitions: await call.map(partitions, ({ partition, currentLeaderEpoch, leaderEpoch }) => {
-      const leader = findLeader(call, findTopic(call, 'describe', topic), partition, currentLeaderEpoch)
+      const leader = findLeader(call, findTopic(call, 'getTopic', topic), partition, currentLeaderEpoch)
       if (leader instanceof Failure) return { partition, ...leader }
       if (!(leader instanceof Replica)) return { partition, leaderEpoch, endOffset: leader.finalOffset }
       if (leaderEpoch < 0 || leaderEpoch > leader.leaderEpoch) return { partition }
@@ -135,13 +136,15 @@ export async function deleteRecords(
 /** Resolves to the new log start offset. An offset of -1 means the high watermark. */
 async function trim(call: Call, topic: string, partition: number, offset: number): Promise<number | Failure> {
   const { broker } = call
-  const leader = findLeader(call, findTopic(call, 'alter', topic), partition)
+  const leader = findLeader(call, findTopic(call, 'trimTopic', topic), partition)
   if (!(leader instanceof Replica)) return leader instanceof Failure ? leader : leader.finalOffset
   if (broker.route(leader.topicId)?.config.cleanup === 'compact') return new Failure('POLICY_VIOLATION')
   if (offset < -1) return new Failure('OFFSET_OUT_OF_RANGE')
   if (leader.isCommitUnknown) return NOT_LEADER
-  const trimmed = await broker.trim(topic, partition, offset === -1 ? leader.highWatermark : offset)
+  const from = leader.startOffset
+  const trimmed = await trimPartition(broker, topic, partition, offset === -1 ? leader.highWatermark : offset)
   if ('kind' in trimmed) return partitionFailure(trimmed)
-  call.auditChange({ topic, partition })
+  if (trimmed.logStartOffset > from)
+    call.auditChange({ topic, partition }, { changes: { logStartOffset: { from, to: trimmed.logStartOffset } } })
   return trimmed.logStartOffset
 }

@@ -2,6 +2,7 @@
 
 import { isValidResourceName } from '../../../../core/foundation/base/index.ts'
 import type { TopicImage } from '../../../../core/cluster/metadata/index.ts'
+import { describeCreation, ensureTopic } from '../../../operations/index.ts'
 import { ErrorCode, Failure } from '../protocol/errors.ts'
 import { NO_UUID } from '../protocol/field.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
@@ -31,7 +32,7 @@ export async function metadata(request: KafkaRequest<'Metadata'>, call: Call): P
     const topic =
       topicId === NO_UUID
         ? await findOrCreateTopic(call, name ?? '', request.allowAutoTopicCreation)
-        : findTopicByUuid(call, 'describe', topicId)
+        : findTopicByUuid(call, 'getTopic', topicId)
     return topic instanceof Failure ? { name, topicId, ...topic } : describe(topic)
   }
   const topics =
@@ -57,10 +58,11 @@ export async function metadata(request: KafkaRequest<'Metadata'>, call: Call): P
 async function findOrCreateTopic(call: Call, name: string, mayCreate: boolean): Promise<TopicImage | Failure> {
   const { broker } = call
   if (!isValidResourceName(name)) return topicFailure({ kind: 'invalid-name', name })
-  const found = findTopic(call, 'describe', name)
-  if (found !== UNKNOWN_PARTITION || !mayCreate || !broker.autoCreates || !call.caller.mayOnTopic('create', name))
-    return found
-  const reply = await broker.submit({ kind: 'create-topic', name, isAuto: true, config: { kafkaProducers: 'on' } })
+  const found = findTopic(call, 'getTopic', name)
+  if (found !== UNKNOWN_PARTITION || !mayCreate) return found
+  const reply = await ensureTopic(broker, call.caller, name, { kafkaProducers: 'on' })
+  if (reply.kind === 'may-not-create') return found
+  if (reply.kind === 'created') call.auditChange({ topic: name }, describeCreation(broker, name))
   if (reply.kind === 'created' || reply.kind === 'exists') return reply.topic
   const failure = topicFailure(reply)
   return failure.errorCode === ErrorCode.POLICY_VIOLATION ? failure : UNKNOWN_PARTITION

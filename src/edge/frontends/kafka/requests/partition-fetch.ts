@@ -111,7 +111,7 @@ export class PartitionFetch {
     const { replica } = this
     const { partition } = this.#requested
     // The permission may have been removed during the wait. Any other error recurs after the records that precede it.
-    const failure = this.#call.topicDenial('read', this.#topic.name) ?? (this.#bytes > 0 ? null : this.failure)
+    const failure = this.#call.topicDenial('fetch', this.#topic.name) ?? (this.#bytes > 0 ? null : this.failure)
     if (failure !== null) return failedPartition(partition, failure)
     assert(totalBytes(this.#chunks) === this.#bytes, 'a fetch has reserved exactly the records that it returns')
     assert(this.#bytes > 0 === this.#recordCount > 0, 'a fetch returns the records that it has passed')

@@ -14,6 +14,7 @@ import { Replica } from '../../../../core/data/replicas/index.ts'
 import type { KafkaSequenceRule } from '../../../../core/storage/partition/index.ts'
 import { includesPartition, type SessionTransaction } from '../../../../core/services/transactions/index.ts'
 import { BatchAttribute } from '../../../../core/storage/record/index.ts'
+import { writeBatches, submitTopicChange } from '../../../operations/index.ts'
 import { ErrorCode, Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
 import { ProtocolError } from '../protocol/message-reader.ts'
@@ -42,6 +43,8 @@ const RETRY_OLDEST = new Failure(
 type ProduceRequest = KafkaRequest<'Produce'> & {
   /** The result of the latest lookup, which the batches of a request share. */
   verified?: { readonly producer: ProducerFields; readonly transaction: SessionTransaction | Failure }
+  /** The bytes by which its batches have grown when they were decompressed. */
+  expandedBytes?: number
 }
 type AppendResult = ({ readonly baseOffset: number } | Failure) & { readonly logStartOffset?: number }
 
@@ -62,8 +65,10 @@ export async function produce(request: ProduceRequest, call: Call): Promise<Kafk
     for (const [p, { index }] of partitionData.entries()) {
       const result = await offered[t][p].result
       // As in Kafka, a closed connection is the only way to make such a client refresh its metadata.
-      if (request.acks === 0 && 'errorCode' in result)
+      if (request.acks === 0 && 'errorCode' in result) {
+        call.unsent = { name, ...result }
         throw new ProtocolError(`a write with acks=0 failed: ${result.errorMessage ?? `error ${result.errorCode}`}`)
+      }
       partitionResponses.push({ index, baseOffset: -1, ...result })
     }
     responses.push({ name, partitionResponses })
@@ -112,7 +117,7 @@ interface PartitionWrite {
 async function appendBatch(request: ProduceRequest, call: Call, write: PartitionWrite): Promise<AppendResult> {
   const { name, partition, batch } = write
   const { broker, context } = call
-  const topic = findTopic(call, 'write', name)
+  const topic = findTopic(call, 'produce', name)
   if (topic instanceof Failure) return topic
   const replica = validateWritable(topic) ?? findLeader(call, topic, partition)
   if (!(replica instanceof Replica)) return replica instanceof Failure ? replica : UNKNOWN_PARTITION
@@ -122,6 +127,9 @@ async function appendBatch(request: ProduceRequest, call: Call, write: Partition
   const transaction = batch.isTransactional ? await transactionOf(request, call, batch, replica) : null
   if (transaction instanceof Failure) return transaction
 
+  // The quota usually delays the next request, but one request can contain many large batches.
+  if ((request.expandedBytes ?? 0) > limits.KAFKA_REQUEST_BYTES_MAX && !(await call.awaitProduceQuota()))
+    return new Failure('REQUEST_TIMED_OUT')
   const { expansionMemory } = context
   let reserved = batch.codec === 'none' ? 0 : limits.KAFKA_BATCH_BYTES_MAX
   if (reserved > 0 && !expansionMemory.tryTake(reserved)) await expansionMemory.wait(reserved).taken
@@ -130,6 +138,10 @@ async function appendBatch(request: ProduceRequest, call: Call, write: Partition
       inTransaction(batch, transaction),
       broker.metadataRouteOf(topic).config,
       call.slices,
+      (bytes) => {
+        request.expandedBytes = (request.expandedBytes ?? 0) + bytes
+        call.session.caller.allowance?.take('produceBytes', bytes)
+      },
     )
     if (converted instanceof Failure) return converted
     const { stored, isKeyed } = converted
@@ -202,7 +214,7 @@ async function appendStored(
     producerRefusal: () => null,
     converted: { ...rule, onAppended },
   } as const
-  const outcome = await broker.produceBatches(request, stored, true)
+  const outcome = await writeBatches(broker, request, stored, true)
   if ('kind' in outcome) return partitionFailure(outcome)
   if (outcome.refusal !== null) return partitionFailure(outcome.refusal)
   const [{ baseOffset, lastOffset, count }] = outcome.partitions
@@ -254,7 +266,7 @@ function mayLackBatches(replica: Replica, producerId: number): boolean {
 /** Turns on the topic's `kafkaProducers` setting. Resolves to false if that has failed, or a resize came first. */
 async function markTopic({ broker, context: { topicMarks } }: Call, { id, name }: TopicImage): Promise<boolean> {
   if (!topicMarks.has(id)) {
-    const submitted = broker.submit({ kind: 'alter-topic', name, config: { kafkaProducers: 'on' } })
+    const submitted = submitTopicChange(broker, { kind: 'alter-topic', name, config: { kafkaProducers: 'on' } })
     topicMarks.set(
       id,
       submitted.finally(() => topicMarks.delete(id)),

@@ -1,6 +1,7 @@
 // Creates, grows and deletes topics.
 
 import type { TopicImage } from '../../../../core/cluster/metadata/index.ts'
+import { submitTopicChange } from '../../../operations/index.ts'
 import { Failure, SUCCESS } from '../protocol/errors.ts'
 import { NO_UUID } from '../protocol/field.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
@@ -48,7 +49,7 @@ async function createTopic(
 ): Promise<TopicImage | Failure> {
   const { topicDefaults } = call.context
   const { name, configs } = given
-  const denial = call.topicDenial('create', name)
+  const denial = call.topicDenial('createTopic', name)
   if (denial !== null) return denial
   if (given.assignments.length > 0) return NO_MANUAL_PLACEMENT
   if (configs.some(({ value }) => value === null)) return new Failure('INVALID_CONFIG', 'A setting has no value')
@@ -74,7 +75,7 @@ export async function createPartitions(
   const behind = await call.broker.member.catchUp()
   const grow = async ({ name, count, assignments }: (typeof request.topics)[number]): Promise<TopicImage | Failure> => {
     if (behind !== null) return topicFailure(behind)
-    const topic = findTopic(call, 'alter', name)
+    const topic = findTopic(call, 'addPartitions', name)
     if (topic instanceof Failure) return topic
     if (count <= topic.nextPartition) return topicFailure({ kind: 'cannot-shrink', topic, given: count })
     if (assignments !== null && assignments.length > 0) return NO_MANUAL_PLACEMENT
@@ -103,11 +104,14 @@ export async function deleteTopics(
       return { ...given, ...new Failure('INVALID_REQUEST', 'Give either the name or the id of the topic') }
     if (behind !== null) return { ...given, ...topicFailure(behind) }
     const topic =
-      given.name === null ? findTopicByUuid(call, 'delete', given.topicId) : findTopic(call, 'delete', given.name)
+      given.name === null
+        ? findTopicByUuid(call, 'deleteTopic', given.topicId)
+        : findTopic(call, 'deleteTopic', given.name)
     if (topic instanceof Failure) return { ...given, ...topic }
-    const reply = await call.broker.submit({ kind: 'delete-topic', name: topic.name, id: topic.id })
+    const audit = await call.watchTopic(topic.name)
+    const reply = await submitTopicChange(call.broker, { kind: 'delete-topic', name: topic.name, id: topic.id })
     if (reply.kind !== 'deleted') return { ...given, ...topicFailure(reply) }
-    call.auditChange({ topic: topic.name })
+    await audit()
     return { name: topic.name, topicId: uuidOfTopic(topic.id) }
   })
   return { responses }

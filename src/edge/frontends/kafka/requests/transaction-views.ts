@@ -108,7 +108,7 @@ export async function describeProducers(
     async ({ name, partitionIndexes }) => ({
       name,
       partitions: await call.map(new Set(partitionIndexes), async (partitionIndex) => {
-        const leader = findLeader(call, findTopic(call, 'describe', name), partitionIndex)
+        const leader = findLeader(call, findTopic(call, 'getTopic', name), partitionIndex)
         if (!(leader instanceof Replica)) return { partitionIndex, ...leader }
         if (leader.isLoading) return { partitionIndex, ...NOT_LEADER }
         return { partitionIndex, activeProducers: await listProducers(leader, call) }

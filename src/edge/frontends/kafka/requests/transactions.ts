@@ -67,7 +67,7 @@ export async function addPartitionsToTxn(
   } = request
   await call.catchUpIfUnknown(topics.map(({ name }) => name))
   const checked = await call.map(topics, ({ name, partitions }) => {
-    const topic = findTopic(call, 'write', name)
+    const topic = findTopic(call, 'produce', name)
     return partitions.map((partition): TopicPartitionId | Failure => {
       if (topic instanceof Failure) return topic
       if (topic.config.keyIndex === 'on') return new Failure('POLICY_VIOLATION')
@@ -97,7 +97,7 @@ export async function addOffsetsToTxn(
 ): Promise<KafkaResponse<'AddOffsetsToTxn'>> {
   const group = escapeName(request.groupId)
   return (
-    call.groupDenial('consume', group) ??
+    call.groupDenial('actAsMember', group) ??
     inSession(request, call, (coordinator, id) => coordinator.joinSession({ id, partitions: [], groups: [group] }))
   )
 }

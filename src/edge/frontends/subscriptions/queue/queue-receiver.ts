@@ -7,7 +7,6 @@
 // until it settles it.
 
 import { limits } from '../../../../core/foundation/base/index.ts'
-import type { Broker } from '../../../../core/broker/index.ts'
 import {
   CONNECTION_LOST_REASON,
   type QueueDelivery,
@@ -27,7 +26,12 @@ import {
   UNNAMED_RECEIVER,
   writeQueueRecords,
 } from '../../../wire/index.ts'
-import { toAckSettlement, type QueueCoordinatorClient, lateRetryWarning } from '../../../operations/index.ts'
+import {
+  toAckSettlement,
+  type QueueCoordinatorClient,
+  lateRetryWarning,
+  type Broker,
+} from '../../../operations/index.ts'
 import type { ReceiveOp, QueueSettleOp } from '../schemas/push-ops.ts'
 import type { PushContext } from '../context.ts'
 import type { ActiveSubscription } from '../subscription.ts'
@@ -242,7 +246,9 @@ export class PushQueueReceiver implements ActiveSubscription {
     }
     // The receiver closed before these records were sent, so release them without counting an attempt.
     if (this.#isClosed) return this.#settleAll(RELEASE)
-    if (count > 0) this.#outlet.sendDelivery(this, `[${decoder.decode(out.view())}]`, full)
+    if (count === 0) return
+    this.#broker.throughput.recordFetch('queue', this.#op.topic, count, out.length)
+    this.#outlet.sendDelivery(this, `[${decoder.decode(out.view())}]`, full)
   }
 }
 

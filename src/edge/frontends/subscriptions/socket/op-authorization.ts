@@ -1,51 +1,50 @@
-// Defines the permissions that each WebSocket operation requires, as the route table does for HTTP requests. An
-// operation without an entry is a compile error.
+// Maps the operations of a WebSocket to those of the catalogue, and applies their grants and quotas.
 
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
-import type { ClientOp } from '../schemas/push-ops.ts'
+import { authorize, charge, type OperationName, type OperationRule, OPERATIONS } from '../../../operations/index.ts'
+import type { ClientOp, InvalidClientOp } from '../schemas/push-ops.ts'
 import { Problem } from '../../../wire/index.ts'
 import { resolveSubscriptionFilter } from './socket-ops.ts'
 
-type OpAuthorizer<Name extends ClientOp['op']> = (
-  caller: AuthenticatedCaller,
-  op: Extract<ClientOp, { op: Name }>,
-) => Problem | null
-
-const alwaysAllow = (): null => null
-
-/**
- * The authorization check for each operation. Commits, releases and acknowledgements refer to an existing subscription,
- * which was authorized when it was created. A commit can also name topics. That requires the `describe` permission,
- * because the response reveals whether the topics exist.
- */
-const authorizers: { readonly [Name in ClientOp['op']]: OpAuthorizer<Name> } = {
-  hello: alwaysAllow,
-  ping: alwaysAllow,
-  credit: alwaysAllow,
-  commit: (caller, { offsets = [] }) =>
-    caller.topicsRefusal(
-      'describe',
-      offsets.map(({ topic }) => topic),
-    ),
-  release: alwaysAllow,
-  unsubscribe: alwaysAllow,
-  subscribe: (caller, op) => {
-    const filter = resolveSubscriptionFilter(op, caller)
-    return (
-      (op.group === undefined ? null : caller.groupRefusal('consume', op.group)) ??
-      caller.topicsRefusal('read', op.topics) ??
-      (filter instanceof Problem ? filter : null)
-    )
-  },
-  receive: (caller, { topic, queue }) => caller.topicsRefusal('read', [topic]) ?? caller.groupRefusal('work', queue),
-  ack: alwaysAllow,
-  nack: alwaysAllow,
-  postpone: alwaysAllow,
-  extend: alwaysAllow,
-  visibility: alwaysAllow,
-  produce: (caller, { topic }) => caller.topicsRefusal('write', [topic]),
+const OPERATION_OF: Readonly<Record<ClientOp['op'], OperationName>> = {
+  hello: 'connect',
+  ping: 'connect',
+  credit: 'connect',
+  unsubscribe: 'connect',
+  subscribe: 'streamTopics',
+  commit: 'actAsMember',
+  release: 'actAsMember',
+  receive: 'receive',
+  ack: 'ackRecords',
+  nack: 'nackRecords',
+  postpone: 'postponeRecords',
+  extend: 'extendLeases',
+  visibility: 'setVisibility',
+  produce: 'produce',
 }
 
+export function ruleOf({ op }: ClientOp | InvalidClientOp): OperationRule {
+  return OPERATIONS[op === 'refused' ? 'connect' : OPERATION_OF[op]]
+}
+
+/** An operation with `sub` refers to a subscription, which is authorized when it opens and whenever a grant changes. */
 export function authorizeClientOp(caller: AuthenticatedCaller, op: ClientOp): Problem | null {
-  return caller.permissions.isFree ? null : (authorizers[op.op] as OpAuthorizer<ClientOp['op']>)(caller, op)
+  if (caller.permissions.isFree) return null
+  // The response to a commit reveals whether its topics exist.
+  if (op.op === 'commit') return caller.topicsRefusal('describe', op.offsets?.map(({ topic }) => topic) ?? [])
+  if ('sub' in op || op.op === 'hello' || op.op === 'ping') return null
+  if (op.op !== 'subscribe') return authorize(caller, ruleOf(op), op)
+  const { group, topics } = op
+  const filter = resolveSubscriptionFilter(op, caller)
+  return (
+    (group === undefined ? null : authorize(caller, OPERATIONS.actAsMember, { group })) ??
+    authorize(caller, ruleOf(op), { topics }) ??
+    (filter instanceof Problem ? filter : null)
+  )
+}
+
+/** Only the operations that start work are charged. Refusing credit or an acknowledgement would stall or repeat work. */
+export function chargeClientOp({ allowance }: AuthenticatedCaller, op: ClientOp): Problem | null {
+  const startsWork = op.op === 'produce' || op.op === 'subscribe' || op.op === 'receive'
+  return allowance !== null && startsWork ? charge(allowance, ruleOf(op), 'socketOperations') : null
 }

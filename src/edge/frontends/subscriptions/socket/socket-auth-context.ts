@@ -2,14 +2,16 @@
 // credential with a newer one for the same principal without reconnecting.
 
 import { limits } from '../../../../core/foundation/base/index.ts'
-import type { AuthenticatedCaller } from '../../../auth/index.ts'
+import type { AuthenticatedCaller, AuditEntry } from '../../../auth/index.ts'
 import type { JoinCommand } from '../../../../core/services/groups/index.ts'
 import { Problem } from '../../../wire/index.ts'
-import type { SubscribeOp } from '../schemas/push-ops.ts'
+import { describeCreation, isDenial } from '../../../operations/index.ts'
+import type { SubscribeOp, ClientOp, InvalidClientOp } from '../schemas/push-ops.ts'
 import type { PushContext } from '../context.ts'
-import { encodeErrorMessage, encodeWelcomeMessage } from '../messages.ts'
+import { encodeWelcomeMessage } from '../messages.ts'
 import { buildJoinCommand } from '../member/member-join.ts'
 import { PushQuotaThrottle } from '../quota-throttle.ts'
+import { ruleOf } from './op-authorization.ts'
 
 export class SocketAuthContext {
   readonly #context: PushContext
@@ -34,18 +36,26 @@ export class SocketAuthContext {
     return this.#current
   }
 
-  /** Records a denied operation in the audit log and returns the error message for the client. */
-  auditDenial(id: string | null, op: string, problem: Problem): string {
+  /** Counts an operation, and audits it if it was denied. */
+  finish(op: ClientOp | InvalidClientOp, problem: Problem | null, startedMs = Number.NaN): void {
+    const { recorder, monotonicMs } = this.#context
+    recorder.count(ruleOf(op), (monotonicMs() - startedMs) / 1_000, problem, op.op === 'produce' ? op.topic : '')
+    if (problem === null || !isDenial(problem.status)) return
     const { resource = {} } = problem.numbers as { resource?: Readonly<Record<string, string>> }
-    this.#context.audit?.logRejection({
+    this.#audit(op.op, { resource, status: problem.status, code: problem.code })
+  }
+
+  auditCreation(topic: string): void {
+    this.#audit('produce', { resource: { topic }, status: 200, ...describeCreation(this.#context.broker, topic) })
+  }
+
+  #audit(op: string, entry: Omit<AuditEntry, 'principal' | 'address' | 'action'>): void {
+    this.#context.recorder.audit({
       principal: this.#current.principal,
       address: this.#address,
       action: `socket ${op}`,
-      resource,
-      status: problem.status,
-      code: problem.code,
+      ...entry,
     })
-    return encodeErrorMessage({ id }, problem)
   }
 
   /** Builds a join command for a member that this caller will own. */
@@ -71,20 +81,19 @@ export class SocketAuthContext {
 
   /**
    * Replaces the socket's credential and returns a new welcome message. If the token is rejected, returns an error
-   * message and keeps the previous credential.
+   * and keeps the previous credential.
    */
-  async reauthenticate(id: string | null, token: string): Promise<string> {
+  async reauthenticate(token: string): Promise<string | Problem> {
     const { gate } = this.#context
     const caller = await gate.authenticateWithRefresh(`Bearer ${token}`)
-    if (caller instanceof Problem) return this.auditDenial(id, 'hello', caller)
+    if (caller instanceof Problem) return caller
     const { principal, isAnonymous } = this.#current
     if (caller.principal !== principal && !isAnonymous) {
-      const problem = new Problem(
+      return new Problem(
         'not-allowed',
         `This connection is authenticated as ${principal}. Open a new connection to use another principal.`,
         { principal },
       )
-      return this.auditDenial(id, 'hello', problem)
     }
     if (!this.#isEnded) {
       this.#unwatch()

@@ -1,7 +1,6 @@
 // Implements the WebSocket `produce` operation. It behaves like POST …/records with a JSON array, and responds when the
 // records are stored.
 
-import type { Broker } from '../../../../core/broker/index.ts'
 import type { ClusterImage } from '../../../../core/cluster/metadata/index.ts'
 import type { ProduceOutcome, ProduceRequest, ProduceSession } from '../../../../core/data/produce/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
@@ -23,10 +22,10 @@ import {
   Intake,
   type IntakeResult,
   isTopicError,
+  type Broker,
 } from '../../../operations/index.ts'
 import type { PushContext } from '../context.ts'
 import type { ProduceOp } from '../schemas/push-ops.ts'
-import { encodeErrorMessage } from '../messages.ts'
 
 /**
  * Body parameters for the idempotency fingerprint. They match the HTTP defaults for JSON, so that a request can be
@@ -37,7 +36,8 @@ const JSON_BODY_FINGERPRINT = JSON.stringify(['json', 'none', null, null, null])
 /** The socket on which a `produce` operation arrived. */
 export interface ProduceResponder {
   /** Sends the response to an operation whose frame had `frameBytes` bytes. Called once for each operation. */
-  respondToProduce(text: string, frameBytes: number): void
+  respondToProduce(op: ProduceOp, result: string | Problem, frameBytes: number, startedMs?: number): void
+  onTopicCreated(topic: string): void
 }
 
 /**
@@ -51,8 +51,8 @@ export function handleSocketProduce(
   frameBytes: number,
   socket: ProduceResponder,
 ): void | Promise<void> {
-  const request = caller.allowance?.refusal('produceBytes') ?? toProduceRequest(context.broker, caller, op)
-  if (request instanceof Problem) return socket.respondToProduce(encodeErrorMessage(op, request), frameBytes)
+  const request = toProduceRequest(context.broker, caller, op)
+  if (request instanceof Problem) return socket.respondToProduce(op, request, frameBytes)
   const intake = new Intake(context.bodyMemory, caller.allowance)
   return new SocketProduce(context, op, request, intake, frameBytes, socket).start()
 }
@@ -67,6 +67,7 @@ class SocketProduce {
   readonly #socket: ProduceResponder
   /** The metadata at the start of the operation. */
   readonly #image: ClusterImage
+  readonly #startedMs: number
 
   constructor(
     context: PushContext,
@@ -83,6 +84,7 @@ class SocketProduce {
     this.#frameBytes = frameBytes
     this.#socket = socket
     this.#image = context.broker.image
+    this.#startedMs = context.monotonicMs()
   }
 
   start(): void | Promise<void> {
@@ -118,6 +120,7 @@ class SocketProduce {
   }
 
   #commit(session: ProduceSession): void | Promise<void> {
+    if (session.created) this.#socket.onTopicCreated(this.#op.topic)
     const taken = this.#op.acks === '0' ? session.recordCount : null
     session.finish().then(
       (outcome) => this.#respond(encodeProduceOutcome(this.#context.broker, this.#op.id, outcome, taken)),
@@ -140,9 +143,8 @@ class SocketProduce {
   }
 
   #send(result: string | Problem): void {
-    const text = typeof result === 'string' ? result : encodeErrorMessage({ id: this.#op.id }, result)
     this.#intake.end()
-    this.#socket.respondToProduce(text, this.#frameBytes)
+    this.#socket.respondToProduce(this.#op, result, this.#frameBytes, this.#startedMs)
   }
 }
 

@@ -16,6 +16,7 @@ import {
   type InvalidClientOp,
   type QueueSettleOp,
   type SubscribeOp,
+  type ProduceOp,
 } from '../schemas/push-ops.ts'
 import { fetchSessionCursor, Problem, refusalToProblem, servingBrokerIds } from '../../../wire/index.ts'
 import { openPushSession, type PushSubscriptionRequest, createSubscription } from '../open-subscription.ts'
@@ -42,7 +43,7 @@ import { type QueueDeliverySink, PushQueueReceiver } from '../queue/queue-receiv
 import { SocketSendQueue, type RawClientSocket } from './socket-send-queue.ts'
 import type { SlowConsumerConnection } from '../slow-consumer-tracker.ts'
 import { SocketAuthContext } from './socket-auth-context.ts'
-import { authorizeClientOp } from './op-authorization.ts'
+import { authorizeClientOp, chargeClientOp } from './op-authorization.ts'
 import { PushCloseCode, SOCKET_DRAINED_BYTES_MAX, UNREAD_RESPONSE_BYTES_MAX } from './socket-limits.ts'
 import {
   createInitialCredit,
@@ -112,8 +113,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     const op = text === null ? null : parseClientOp(text)
     if (op === null || text === null)
       return this.#close(PushCloseCode.badFrame, 'each frame must be a text frame with one JSON object')
-    if (this.#isDraining)
-      return this.#send(encodeErrorMessage({ id: op.id ?? null }, refusalToProblem({ kind: 'closing' })))
+    if (this.#isDraining) return this.#refuse(op, refusalToProblem({ kind: 'closing' }))
     if (this.#pendingOperation === null) {
       const done = this.#perform(op, text.length)
       if (done instanceof Promise) this.#blockLaterOperations(done, 0)
@@ -278,15 +278,15 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   /** Authorizes and runs one operation. Returns a promise if the next operation must wait for it. */
   #perform(op: ClientOp | InvalidClientOp, bytes: number): void | Promise<void> {
     if (this.#isClosed) return
-    if (op.op === 'refused') return this.#send(encodeErrorMessage(op, op.problem))
-    const denied = authorizeClientOp(this.#caller.current, op)
-    if (denied !== null) return this.#send(this.#caller.auditDenial(op.id ?? null, op.op, denied))
+    if (op.op === 'refused') return this.#respond(op, op.problem)
+    const denied = authorizeClientOp(this.#caller.current, op) ?? chargeClientOp(this.#caller.current, op)
+    if (denied !== null) return this.#refuse(op, denied)
     switch (op.op) {
       case 'hello':
-        if (op.token === undefined) return this.#send(this.#caller.welcome())
-        return this.#caller.reauthenticate(op.id ?? null, op.token).then(this.#send.bind(this))
+        if (op.token === undefined) return this.#respond(op, this.#caller.welcome())
+        return this.#caller.reauthenticate(op.token).then((result) => this.#respond(op, result))
       case 'ping':
-        return this.#send(encodeReplyMessage('pong', op.id))
+        return this.#respond(op, encodeReplyMessage('pong', op.id))
       case 'subscribe':
         return this.#subscribe(op)
       case 'credit':
@@ -307,8 +307,24 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     }
   }
 
-  respondToProduce(text: string, frameBytes: number): void {
-    this.#send(text)
+  /** Records an operation and sends its response. */
+  #respond(op: ClientOp | InvalidClientOp, result: string | Problem, startedMs?: number): void {
+    this.#caller.finish(op, typeof result === 'string' ? null : result, startedMs)
+    this.#send(typeof result === 'string' ? result : encodeErrorMessage({ ...op, id: op.id ?? null }, result))
+  }
+
+  /** Refuses an operation before it has reached its subscription, which the error therefore does not name. */
+  #refuse(op: ClientOp | InvalidClientOp, problem: Problem): void {
+    this.#caller.finish(op, problem)
+    this.#send(encodeErrorMessage({ id: op.id ?? null }, problem))
+  }
+
+  onTopicCreated(topic: string): void {
+    this.#caller.auditCreation(topic)
+  }
+
+  respondToProduce(op: ProduceOp, result: string | Problem, frameBytes: number, startedMs?: number): void {
+    this.#respond(op, result, startedMs)
     this.#endOperation(frameBytes)
   }
 
@@ -319,7 +335,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
       validateNewSubscription(op, this.#subscriptions) ??
       toPushSubscriptionRequest(op, this.#caller.current, this.#context.broker.nowMs())
     const opened = request instanceof Problem ? request : await openPushSession(this.#context.broker, request)
-    if (opened instanceof Problem) return this.#send(encodeErrorMessage({ id }, opened))
+    if (opened instanceof Problem) return this.#respond(op, opened)
     if (this.#isClosed) return opened.session.close()
     const credit = createInitialCredit(op)
     const subscription = createSubscription(
@@ -331,7 +347,8 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     )
     this.#add(subscription, op)
     const { session } = opened
-    this.#send(
+    this.#respond(
+      op,
       encodeSubscribedMessage(id, fetchSessionCursor(session), servingBrokerIds(session), session.isSearchTruncated),
     )
     for (const reset of opened.resets) this.sendReset(subscription, reset)
@@ -343,7 +360,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
    */
   async #join(op: SubscribeOp, join: Omit<JoinCommand, 'kind'>): Promise<void> {
     const error = validateNewSubscription(op, this.#subscriptions)
-    if (error !== null) return this.#send(encodeErrorMessage({ id: op.id }, error))
+    if (error !== null) return this.#respond(op, error)
     const { members } = this.#context
     const member = new PushGroupMember(
       op.id,
@@ -356,21 +373,21 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     const generation = await member.join()
     if (generation instanceof Problem) {
       members.restorePrevious(member, earlier)
-      return this.#send(encodeErrorMessage({ id: op.id }, generation))
+      return this.#respond(op, generation)
     }
     if (this.#isClosed) return this.#closeSubscription(member)
     earlier?.replaced()
     this.#add(member, op)
-    this.#send(encodeJoinedMessage(op.id, generation))
+    this.#respond(op, encodeJoinedMessage(op.id, generation))
     if (!this.#endIfDenied(member)) member.start()
   }
 
   #receive(op: ReceiveOp): void {
     const receiving = new PushQueueReceiver(op, this.#context, this, this.#caller.current)
     const error = validateNewSubscription(op, this.#subscriptions) ?? receiving.remoteCoordinatorError
-    if (error !== null) return this.#send(encodeErrorMessage({ id: op.id }, error))
+    if (error !== null) return this.#respond(op, error)
     this.#add(receiving, op)
-    this.#send(encodeReplyMessage('ok', op.id))
+    this.#respond(op, encodeReplyMessage('ok', op.id))
     receiving.resume()
   }
 
@@ -383,31 +400,28 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   /** Adds credit to a subscription. The client gets a response only if the operation fails. */
   #grant(op: Extract<ClientOp, { op: 'credit' }>): void {
     const subscription = this.#subscriptions.get(op.sub)
-    const target = { id: op.id ?? null, sub: op.sub }
-    if (subscription === undefined) return this.#send(encodeErrorMessage(target, unknownSubscriptionError(op.sub)))
+    if (subscription === undefined) return this.#respond(op, unknownSubscriptionError(op.sub))
     if (subscription.grant(op.records, op.bytes)) return
     const onMessage =
       'cannot add flow control credit (the number of records and bytes that the broker may send). If the ' +
       'subscription was opened without the "credit" field, it has no flow control and needs no credit. ' +
       `Otherwise, add a smaller amount: the unused credit cannot exceed ${limits.CREDIT_MAX} records or bytes ` +
       `(${limits.QUEUE_RECORDS_MAX} records when receiving from a queue)`
-    this.#send(encodeErrorMessage(target, Problem.at('/records', onMessage)))
+    this.#respond(op, Problem.at('/records', onMessage))
   }
 
   #settle(op: QueueSettleOp, bytes: number): void {
     const receiving = this.#subscriptions.get(op.sub)
-    if (!(receiving instanceof PushQueueReceiver))
-      return this.#send(encodeErrorMessage(op, unknownSubscriptionError(op.sub)))
+    if (!(receiving instanceof PushQueueReceiver)) return this.#respond(op, unknownSubscriptionError(op.sub))
     const hasValues = 'valueTexts' in op
     const refusal = hasValues ? this.#caller.current.chargeWrite(bytes) : null
-    if (refusal !== null) return this.#send(encodeErrorMessage(op, refusal))
+    if (refusal !== null) return this.#respond(op, refusal)
     this.#respondWhenDone(op, receiving.settle(op), hasValues ? bytes : 0)
   }
 
   #commit(op: Extract<ClientOp, { op: 'commit' }>): void {
     const member = this.#subscriptions.get(op.sub)
-    if (!(member instanceof PushGroupMember))
-      return this.#send(encodeErrorMessage(op, unknownMemberSubscriptionError(op.sub)))
+    if (!(member instanceof PushGroupMember)) return this.#respond(op, unknownMemberSubscriptionError(op.sub))
     this.#respondWhenDone(op, member.commit(op, this.#caller.current))
   }
 
@@ -415,17 +429,14 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
    * Sends the response when `done` settles. The operation's position in the execution order is already fixed, so later
    * operations do not wait for it.
    */
-  #respondWhenDone(
-    op: { readonly id: string; readonly sub: string },
-    done: Promise<Problem | string[] | null>,
-    bytes = 0,
-  ): void {
+  #respondWhenDone(op: ClientOp & { readonly id: string }, done: Promise<Problem | string[] | null>, bytes = 0): void {
     this.#beginOperation(bytes)
+    const startedMs = this.#context.monotonicMs()
     const response = (result: Problem | string[] | null): void => {
-      this.#send(
-        result instanceof Problem
-          ? encodeErrorMessage(op, result)
-          : encodeReplyMessage('ok', op.id, result ?? undefined),
+      this.#respond(
+        op,
+        result instanceof Problem ? result : encodeReplyMessage('ok', op.id, result ?? undefined),
+        startedMs,
       )
       this.#endOperation(bytes)
     }
@@ -441,18 +452,17 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
    */
   async #release(op: Extract<ClientOp, { op: 'release' }>): Promise<void> {
     const member = this.#subscriptions.get(op.sub)
-    if (!(member instanceof PushGroupMember))
-      return this.#send(encodeErrorMessage(op, unknownMemberSubscriptionError(op.sub)))
+    if (!(member instanceof PushGroupMember)) return this.#respond(op, unknownMemberSubscriptionError(op.sub))
     await member.release()
-    this.#send(encodeReplyMessage('ok', op.id))
+    this.#respond(op, encodeReplyMessage('ok', op.id))
   }
 
   async #unsubscribe(op: Extract<ClientOp, { op: 'unsubscribe' }>): Promise<void> {
     const subscription = this.#subscriptions.get(op.sub)
-    if (subscription === undefined) return this.#send(encodeErrorMessage(op, unknownSubscriptionError(op.sub)))
+    if (subscription === undefined) return this.#respond(op, unknownSubscriptionError(op.sub))
     this.#subscriptions.delete(op.sub)
     await this.#closeSubscription(subscription)
-    this.#send(encodeReplyMessage('ok', op.id))
+    this.#respond(op, encodeReplyMessage('ok', op.id))
   }
 
   /** Closes a subscription. If it is a group member, it also leaves the group. */

@@ -2,13 +2,13 @@
 // full, no data is left or the request has reached its scan limit. With `clamp`, unreadable ranges are skipped.
 
 import { type Borrowed, limits } from '../../../../../core/foundation/base/index.ts'
-import type { Broker } from '../../../../../core/broker/index.ts'
 import type { FetchPosition } from '../../../../../core/data/contracts/index.ts'
 import type { FetchSession, FetchReadOutcome } from '../../../../../core/data/fetch/index.ts'
 import type { DeliveryMode } from '../../../../../core/data/replicas/index.ts'
 import { batchBytesOf, lastOffsetOf } from '../../../../../core/storage/record/index.ts'
 import type { ByteWriter, InflatedBatch, RecordsJsonWriter, RecordsWriteOptions } from '../../../../wire/index.ts'
 import type { ResponseMemoryReservation } from '../../../../http/index.ts'
+import type { Broker } from '../../../../operations/index.ts'
 import type { ParsedFetchRequest } from './fetch-call.ts'
 
 /**

@@ -9,6 +9,7 @@ import {
   disableIdleTimeout,
   restoreIdleTimeout,
 } from '../../../../http/index.ts'
+import { watchClient } from '../../../../operations/index.ts'
 import type { ParsedFetchRequest } from './fetch-call.ts'
 
 export class LongPoll {
@@ -68,7 +69,6 @@ export class LongPoll {
   end(): void {
     if (this.#onAbort === null) return
     this.#unwatch?.()
-    this.#call.request.signal.removeEventListener('abort', this.#onAbort)
     restoreIdleTimeout(this.#call)
   }
 
@@ -77,10 +77,7 @@ export class LongPoll {
     const { request } = this.#call
     disableIdleTimeout(this.#call)
     this.#onAbort = () => this.#session.cancelWait()
-    request.signal.addEventListener('abort', this.#onAbort)
-    this.#unwatch = this.#path.authenticator.watch(this.#call.caller, () => {
-      if (this.denied !== null) this.#session.cancelWait()
-    })
+    this.#unwatch = watchClient(this.#path.authenticator, this.#call, () => this.denied, this.#onAbort)
     if (request.signal.aborted) this.hasEnded = true
   }
 }

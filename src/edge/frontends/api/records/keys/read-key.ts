@@ -12,6 +12,7 @@ import {
   restoreIdleTimeout,
   type RouteParams,
 } from '../../../../http/index.ts'
+import { watchClient } from '../../../../operations/index.ts'
 import { findValueResponse } from '../fetch/fetch-value.ts'
 import { parseKeyRequest } from './key-call.ts'
 import { KEY_READ_QUERY } from './key-parameters.ts'
@@ -58,22 +59,17 @@ async function longPoll(
   key: Uint8Array,
   wait: KeyWaitCondition & { ms: number },
 ): Promise<KeyReadResult | ProduceRefusal | Problem> {
-  const { caller, request } = call
+  const { caller } = call
   const cancellation = new Cancellation()
   const cancel = (): void => cancellation.cancel()
   const denial = (): Problem | null => (caller.permissions.isFree ? null : caller.topicsRefusal('read', [topic]))
-  const unwatch = authenticator.watch(caller, () => {
-    if (denial() !== null) cancel()
-  })
+  const unwatch = watchClient(authenticator, call, denial, cancel)
   disableIdleTimeout(call)
-  request.signal.addEventListener('abort', cancel)
-  if (request.signal.aborted) cancel()
   try {
     const result = await broker.keys.read({ topic, key, wait, cancellation })
     return denial() ?? result
   } finally {
     unwatch()
-    request.signal.removeEventListener('abort', cancel)
     restoreIdleTimeout(call)
   }
 }

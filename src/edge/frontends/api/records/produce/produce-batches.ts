@@ -10,7 +10,7 @@ import {
   producerIdOf,
 } from '../../../../../core/storage/record/index.ts'
 import { Problem, refusalToProblem } from '../../../../wire/index.ts'
-import { Intake } from '../../../../operations/index.ts'
+import { Intake, writeBatches } from '../../../../operations/index.ts'
 import {
   isReadIntoOwnBuffer,
   problemResponse,
@@ -57,7 +57,7 @@ async function appendBatches(
 ): Promise<Response> {
   const error = validateProducerHeaders(request, body)
   if (error !== null) return problemResponse(error)
-  const outcome = await path.broker.produceBatches({ ...request, partition: address.partition! }, body, isUnshared)
+  const outcome = await writeBatches(path.broker, { ...request, partition: address.partition! }, body, isUnshared)
   if ('kind' in outcome) return problemResponse(refusalToProblem(outcome))
   if (outcome.refusal !== null) return produceErrorResponse(path.broker, outcome)
   return produceSuccessResponse(path.broker, outcome, 'records', request.acks === '0' ? outcome.count : null)

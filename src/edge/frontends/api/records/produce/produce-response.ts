@@ -1,7 +1,6 @@
 // Builds produce responses: either the offsets of the stored records, or an error that reports the records stored
 // before the failure.
 
-import type { Broker } from '../../../../../core/broker/index.ts'
 import type { ProduceOutcome } from '../../../../../core/data/produce/index.ts'
 import {
   type BodyReport,
@@ -9,7 +8,8 @@ import {
   partialProduceProblem,
   refusalToProblem,
 } from '../../../../wire/index.ts'
-import { jsonTextResponse, problemResponse } from '../../../../http/index.ts'
+import { jsonTextResponse, problemResponse, withAuditDetails } from '../../../../http/index.ts'
+import { type Broker, describeCreation } from '../../../../operations/index.ts'
 
 export type ProduceBodyFormat = 'raw' | 'json' | 'records'
 
@@ -29,10 +29,16 @@ export function produceSuccessResponse(
   if (unacknowledged !== null) {
     const created = outcome.created ? ',"created":true' : ''
     const text = `{"topic":"${outcome.topic.name}","count":${unacknowledged},"as":"${as}"${created}${formatReportFields(report)}}`
-    return jsonTextResponse(text, 202)
+    return withCreation(broker, outcome, jsonTextResponse(text, 202))
   }
   const text = formatProduceResultJson(broker, outcome, as, report)
-  return outcome.replayed ? jsonTextResponse(text, 200, IDEMPOTENCY_REPLAYED_HEADERS) : jsonTextResponse(text)
+  return outcome.replayed
+    ? jsonTextResponse(text, 200, IDEMPOTENCY_REPLAYED_HEADERS)
+    : withCreation(broker, outcome, jsonTextResponse(text))
+}
+
+function withCreation(broker: Broker, { created, topic }: ProduceOutcome, response: Response): Response {
+  return created ? withAuditDetails(response, describeCreation(broker, topic.name)) : response
 }
 
 /**

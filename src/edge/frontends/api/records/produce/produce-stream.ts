@@ -26,7 +26,7 @@ import {
   disableIdleTimeout,
   restoreIdleTimeout,
 } from '../../../../http/index.ts'
-import type { Intake } from '../../../../operations/index.ts'
+import { type Intake, openWrite } from '../../../../operations/index.ts'
 import { LineResponseStream } from '../fetch/line-stream.ts'
 import { produceSuccessResponse, formatProduceResultJson } from './produce-response.ts'
 import type { ParsedProduceRequest } from './produce-call.ts'
@@ -75,7 +75,7 @@ export async function streamBufferedBody(
 ): Promise<Response> {
   disableIdleTimeout(call)
   try {
-    const session = await path.broker.openProduce({ ...produceCall.request, streaming: true, keepsPartition: true })
+    const session = await openWrite(path.broker, { ...produceCall.request, streaming: true, keepsPartition: true })
     if (!(session instanceof ProduceSession)) return problemResponse(refusalToProblem(session))
     const stream = new ProduceStream(path, produceCall, call, intake, session, body)
     return await respondAfterUpload(path, produceCall, { body: null, idleMs: 0, session, stream })
@@ -104,7 +104,7 @@ async function openUpload(
   const idleMs = declared >= 0 ? path.bodies.bodyMs : path.bodies.uploadIdleMs
   const first = body === null ? null : await readFirstChunk(path, produceCall, body, idleMs)
   if (first instanceof Problem) return drainAndReject(body, first)
-  const session = await path.broker.openProduce(produceCall.request)
+  const session = await openWrite(path.broker, produceCall.request)
   if (!(session instanceof ProduceSession)) return drainAndReject(body, refusalToProblem(session))
   if (first !== null) intake.receiveChunk(first.length)
   return { body, idleMs, session, stream: new ProduceStream(path, produceCall, call, intake, session, first) }

@@ -1,0 +1,222 @@
+// Declares the grant, quota, metric label and audit rule of every operation. The names are those of the HTTP API. Each
+// other front end maps its requests to them, so a request without a row does not compile.
+
+import type { OperationRule } from './rule.ts'
+
+/** Consuming requires more than `read`, so that a read-only client cannot take records away from the receivers. */
+const CONSUME = [
+  ['read', 'topic'],
+  ['consume', 'queue'],
+] as const
+const WORK = [
+  ['read', 'topic'],
+  ['work', 'queue'],
+] as const
+const PUSH = [...CONSUME, ['push', 'topic']] as const
+const READ_IN_GROUP = [
+  ['consume', 'group'],
+  ['read', 'group-topics'],
+] as const
+/** A backup contains the hashes of API keys. */
+const BACK_UP = [
+  ['operate', 'cluster'],
+  ['access', 'cluster'],
+] as const
+
+const RULES = {
+  // --- Topics ---
+  listTopics: { needs: [['describe', 'listed-topics']] },
+  createTopic: { needs: [['create', 'topic']], audit: 'topic' },
+  getTopic: { needs: [['describe', 'topic']] },
+  alterTopic: { needs: [['alter', 'topic']], audit: 'topic' },
+  deleteTopic: { needs: [['delete', 'topic']], audit: 'topic' },
+  resizeTopic: { needs: [['alter', 'topic']], audit: 'topic' },
+  addPartitions: { needs: [['alter', 'topic']], audit: 'topic' },
+  retirePartition: { needs: [['alter', 'topic']], audit: 'topic' },
+  trimTopic: { needs: [['alter', 'topic']], audit: 'request' },
+  getPartition: { needs: [['describe', 'topic']] },
+  headPartition: { needs: [['describe', 'topic']] },
+  createProducer: { needs: [['write', 'any-topic']] },
+
+  // --- Consumer groups ---
+  listGroups: { needs: [['describe', 'listed-groups']] },
+  getGroup: { needs: [['describe', 'group']] },
+  deleteGroup: { needs: [['delete', 'group']], audit: 'request' },
+  joinGroup: { needs: READ_IN_GROUP },
+  heartbeat: { needs: [['consume', 'group']], label: 'heartbeat' },
+  retryRecords: { needs: [['consume', 'group']] },
+  leaveGroup: { needs: [['consume', 'group']] },
+  putPlan: { needs: [['consume', 'group']] },
+  getGroupOffsets: { needs: [['describe', 'group']] },
+  putGroupOffsets: { needs: [['consume', 'group-offsets']], audit: 'reported' },
+  deleteGroupOffsets: { needs: [['alter', 'group']], audit: 'request' },
+  resetGroupOffsets: { needs: [['alter', 'group']], audit: 'request' },
+
+  // --- Queues ---
+  listAllQueues: { needs: [['read', 'listed-topics']], tickets: 'plain' },
+  listJobs: { needs: [['read', 'topic']] },
+  findJob: { needs: [['read', 'topic']] },
+  listDeadReasons: { needs: [['read', 'topic']] },
+  listQueues: { needs: [['read', 'topic']], tickets: 'plain' },
+  getQueue: { needs: [['read', 'topic']], tickets: 'plain' },
+  putQueue: { needs: CONSUME, audit: 'queue' },
+  rotatePushSecret: { needs: PUSH, audit: 'request' },
+  deleteQueue: { needs: [['alter', 'topic']], audit: 'queue' },
+  pauseQueue: { needs: [['alter', 'topic']], audit: 'queue' },
+  resumeQueue: { needs: [['alter', 'topic']], audit: 'queue' },
+  purgeQueue: { needs: [['alter', 'topic']], audit: 'request' },
+  setQueueOrder: { needs: [['alter', 'topic']], audit: 'queue' },
+  cancelJob: { needs: [['alter', 'topic']], audit: 'request' },
+  ackRecords: { needs: WORK, label: 'settle' },
+  ackRecord: { needs: WORK, label: 'settle' },
+  nackRecords: { needs: WORK, label: 'settle' },
+  releaseRecords: { needs: WORK, label: 'settle' },
+  postponeRecords: { needs: WORK, label: 'settle' },
+  extendLeases: { needs: WORK, label: 'settle' },
+  setVisibility: { needs: WORK, label: 'settle' },
+  retryNow: { needs: [['alter', 'topic']], audit: 'request' },
+  redrive: { needs: [['alter', 'topic']], audit: 'request' },
+  discardRecords: { needs: [['alter', 'topic']], audit: 'request' },
+  discardDead: { needs: [['alter', 'topic']], audit: 'request' },
+  listAttempts: { needs: [['read', 'topic']] },
+  testPush: { needs: PUSH, audit: 'name' },
+  resendRecord: { needs: PUSH, audit: 'request' },
+  getQueueStats: { needs: [['read', 'topic']], tickets: 'plain' },
+
+  // --- Delayed records and schedules ---
+  listScheduled: { needs: [['read', 'topic']] },
+  cancelAllScheduled: { needs: [['alter', 'topic']], audit: 'request' },
+  getScheduled: { needs: [['read', 'topic']] },
+  cancelScheduled: { needs: [['write', 'delayed-record']], audit: 'reported' },
+  listSchedules: { needs: [['read', 'schedule-topic']] },
+  getSchedule: { needs: [['read', 'schedule-topic']] },
+  putSchedule: { needs: [['write', 'schedule-topic']], audit: 'schedule' },
+  deleteSchedule: { needs: [['write', 'schedule-topic']], audit: 'schedule' },
+  pauseSchedule: { needs: [['write', 'schedule-topic']], audit: 'schedule' },
+  resumeSchedule: { needs: [['write', 'schedule-topic']], audit: 'schedule' },
+  runSchedule: { needs: [['write', 'schedule-topic']], audit: 'request' },
+
+  // --- Inbound webhooks ---
+  listWebhooks: { needs: [['describe', 'topic']] },
+  putWebhook: {
+    needs: [
+      ['alter', 'topic'],
+      ['write', 'topic'],
+    ],
+    audit: 'webhook',
+  },
+  getWebhook: { needs: [['describe', 'topic']] },
+  rotateWebhook: {
+    needs: [
+      ['alter', 'topic'],
+      ['write', 'topic'],
+    ],
+    audit: 'request',
+  },
+  deleteWebhook: { needs: [['alter', 'topic']], audit: 'webhook' },
+  listWebhookRejections: { needs: [['describe', 'topic']] },
+
+  // --- Transactions ---
+  beginTransaction: { needs: [['write', 'any-topic']] },
+  listTransactions: { needs: [['monitor', 'cluster']] },
+  getTransaction: { needs: 'admitted' },
+  putTransactionOffsets: { needs: [['write', 'any-topic']] },
+  commitTransaction: { needs: [['write', 'any-topic']] },
+  abortTransaction: { needs: 'admitted' },
+
+  // --- The cluster ---
+  getHealth: { needs: 'open' },
+  getReadiness: { needs: 'open' },
+  getMetrics: { needs: [['monitor', 'cluster']] },
+  getLimits: { needs: [['monitor', 'cluster']] },
+  getHealthReport: { needs: [['monitor', 'cluster']] },
+  getLimitUsage: { needs: [['monitor', 'cluster']] },
+  getBroker: { needs: [['monitor', 'cluster']] },
+  getStats: { needs: [['monitor', 'cluster']] },
+  listEvents: { needs: [['operate', 'cluster']] },
+  getSettings: { needs: [['operate', 'cluster']] },
+  getCluster: { needs: [['monitor', 'cluster']] },
+  listBrokers: { needs: [['monitor', 'cluster']] },
+  addVoter: { needs: [['operate', 'cluster']], audit: 'request' },
+  removeVoter: { needs: [['operate', 'cluster']], audit: 'request' },
+  upgradeCluster: { needs: [['operate', 'cluster']], audit: 'request' },
+  reassignPartition: { needs: [['operate', 'cluster']], audit: 'request' },
+  cancelReassignment: { needs: [['operate', 'cluster']], audit: 'request' },
+  movePartitionLeader: { needs: [['operate', 'cluster']], audit: 'request' },
+  recoverPartition: { needs: [['operate', 'cluster']], audit: 'request' },
+  listReassignments: { needs: [['monitor', 'cluster']] },
+  balanceCluster: { needs: [['operate', 'cluster']], audit: 'request' },
+  drainBroker: { needs: [['operate', 'cluster']], audit: 'request' },
+  undrainBroker: { needs: [['operate', 'cluster']], audit: 'request' },
+  forgetBroker: { needs: [['operate', 'cluster']], audit: 'request' },
+  replaceBroker: { needs: [['operate', 'cluster']], audit: 'request' },
+  getArchive: { needs: [['monitor', 'cluster']] },
+  verifyArchive: { needs: [['operate', 'cluster']] },
+  restoreArchive: { needs: [['operate', 'cluster']], audit: 'name' },
+  createBackupCut: { needs: BACK_UP, audit: 'name' },
+  updateBackupLease: { needs: BACK_UP, audit: 'name' },
+  readBackupBatches: { needs: BACK_UP },
+  restoreBackupMetadata: { needs: BACK_UP, audit: 'name' },
+  restoreBackupBatches: { needs: BACK_UP, audit: 'name' },
+  verifyTopic: { needs: [['operate', 'cluster']] },
+
+  // --- Access ---
+  whoAmI: { needs: 'admitted', tickets: 'plain' },
+  checkAccess: { needs: 'admitted' },
+  createTicket: { needs: [['describe', 'any-topic']] },
+  getAccess: { needs: [['access', 'cluster']] },
+  putAccess: { needs: [['access', 'cluster']], audit: 'access' },
+  listKeys: { needs: [['access', 'cluster']] },
+  createKey: { needs: [['access', 'cluster']], audit: 'request' },
+  getKey: { needs: [['access', 'cluster']] },
+  listKeyResources: { needs: [['access', 'cluster']] },
+  alterKey: { needs: [['access', 'cluster']], audit: 'key' },
+  rotateKey: { needs: [['access', 'cluster']], audit: 'request' },
+  removeKey: { needs: [['access', 'cluster']], audit: 'key' },
+
+  // --- Records ---
+  produce: { needs: [['write', 'topic']], label: 'produce', quota: 'produceBytes', tickets: 'all' },
+  produceToPartition: {
+    needs: [['write', 'topic']],
+    label: 'produceToPartition',
+    quota: 'produceBytes',
+    tickets: 'all',
+  },
+  produceBatches: { needs: [['write', 'topic']], label: 'produceBatches', quota: 'produceBytes' },
+  deliverWebhook: { needs: 'open', label: 'produce', quota: 'produceBytes' },
+  produceTopics: { needs: [['write', 'any-topic']], label: 'produceTopics', quota: 'produceBytes' },
+  fetch: { needs: [['read', 'topic']], label: 'fetch', tickets: 'all' },
+  fetchPartition: { needs: [['read', 'topic']], label: 'fetchPartition', tickets: 'all' },
+  fetchTopics: { needs: [['read', 'topics']], label: 'fetchTopics', tickets: 'all' },
+  stream: { needs: [['read', 'topic']], tickets: 'all' },
+  streamTopics: { needs: [['read', 'topics']], tickets: 'all' },
+  search: { needs: [['read', 'topic']], tickets: 'plain' },
+  fetchBatches: { needs: [['read', 'topic']], label: 'fetchBatches', tickets: 'plain' },
+  getRecordValue: { needs: [['read', 'topic']], label: 'getRecordValue', tickets: 'plain' },
+  listRecordKeys: { needs: [['read', 'topic']], tickets: 'plain' },
+  getKeyValue: { needs: [['read', 'topic']], label: 'readKey', tickets: 'all' },
+  putKeyValue: { needs: [['write', 'topic']], label: 'writeKey', quota: 'produceBytes', tickets: 'all' },
+  deleteKeyValue: { needs: [['write', 'topic']], label: 'writeKey', quota: 'produceBytes', tickets: 'all' },
+  produceToKey: { needs: [['write', 'topic']], label: 'writeKey', quota: 'produceBytes', tickets: 'all' },
+  poll: { needs: READ_IN_GROUP, label: 'poll' },
+  receive: { needs: WORK, label: 'receive' },
+  getQueueRecords: { needs: [['read', 'topic']] },
+
+  // --- Operations that the HTTP API does not document ---
+  getPage: { needs: 'open' },
+  /** Opens or maintains a connection, on which each further operation is authorized by itself. */
+  connect: { needs: 'admitted', tickets: 'all' },
+  /** Acts as a member of a group. The topics are authorized one by one. */
+  actAsMember: { needs: [['consume', 'group']] },
+  /** Moves the messages of an SQS queue to another one. */
+  moveMessages: { needs: CONSUME, audit: 'name' },
+} as const satisfies Record<string, OperationRule>
+
+export type OperationName = keyof typeof RULES
+
+/** The operations all of whose permissions are on resources of these kinds. */
+export type OperationOn<Kind extends string> = {
+  [Name in OperationName]: (typeof RULES)[Name]['needs'] extends readonly (readonly [string, Kind])[] ? Name : never
+}[OperationName]
+
+export const OPERATIONS: Readonly<Record<OperationName, OperationRule>> = RULES

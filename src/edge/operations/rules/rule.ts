@@ -1,0 +1,65 @@
+// The rules that an operation follows on every front end.
+
+import type { ClusterAction, GroupAction, TopicAction } from '../../../core/foundation/access/index.ts'
+
+/**
+ * A required permission: an action and its resource. `topic`, `group` and `queue` refer to the resource in the path. A
+ * queue is authorized like a group of the same name. `topics` refers to the topics in the query. With `listed-…`, the
+ * response omits the resources that the caller may not access. With `group-topics` and `schedule-topic`, the handler
+ * checks each topic. With `group-offsets` and `delayed-record`, the `alter` action is accepted too.
+ */
+export type RequiredPermission =
+  | readonly [TopicAction, 'topic' | 'topics' | 'any-topic' | 'listed-topics' | 'group-topics' | 'schedule-topic']
+  | readonly [GroupAction, 'group' | 'queue' | 'listed-groups']
+  | readonly ['consume', 'group-offsets']
+  | readonly ['write', 'delayed-record']
+  | readonly [ClusterAction, 'cluster']
+
+/**
+ * The permissions that an operation requires, all of which must be granted. `open` skips authentication. `admitted` accepts
+ * any authenticated caller, and each operation is then authorized separately, for example on a WebSocket.
+ */
+export type RoutePermissions = 'open' | 'admitted' | readonly RequiredPermission[]
+
+/** The route label in metrics. Data routes are labelled by operation, and all others share `control`. */
+export type RouteLabel =
+  | 'produce'
+  | 'produceToPartition'
+  | 'produceBatches'
+  | 'produceTopics'
+  | 'fetch'
+  | 'fetchPartition'
+  | 'fetchBatches'
+  | 'fetchTopics'
+  | 'getRecordValue'
+  | 'readKey'
+  | 'writeKey'
+  | 'poll'
+  | 'heartbeat'
+  | 'receive'
+  | 'settle'
+  | 'control'
+
+/** A resource whose settings the audit log compares before and after an operation. */
+export type AuditedResource = 'topic' | 'queue' | 'schedule' | 'webhook' | 'key' | 'access'
+
+export interface OperationRule {
+  readonly needs: RoutePermissions
+  readonly label?: RouteLabel
+  /** The byte quota that must not be exhausted when the operation starts. */
+  readonly quota?: 'produceBytes'
+  /**
+   * The tickets that the operation accepts, which are none by default. `all` requires a handler that enforces the key and
+   * tag restrictions of a scoped ticket. A web page may see a topic's records and job counts, but no job or schedule.
+   */
+  readonly tickets?: 'plain' | 'all'
+  /**
+   * What the audit log shows, apart from denials.
+   *
+   * - A resource: the settings that differ afterwards.
+   * - `request`: the parameters, which must not be able to contain a secret or a record.
+   * - `name`: only that the operation has run.
+   * - `reported`: what the handler reports, because only some requests are administrative.
+   */
+  readonly audit?: AuditedResource | 'request' | 'name' | 'reported'
+}
