@@ -21,8 +21,12 @@ export function isInTier(tier: Tier, file: string, durationMs = 0): boolean {
 
 function findSmallestTier(file: string, durationMs: number): Tier {
   if (file.endsWith('/smoke.test.ts')) return 'default'
-  if (file.startsWith('test/sim/') || needsExecutable(file)) return 'full'
+  if (isSimulation(file) || needsExecutable(file)) return 'full'
   return durationMs <= FAST_UNIT_FILE_MS_MAX ? 'quick' : 'full'
+}
+
+export function isSimulation(file: string): boolean {
+  return file.startsWith('test/sim/')
 }
 
 export function needsExecutable(file: string): boolean {

@@ -8,7 +8,7 @@ import { availableParallelism, tmpdir } from 'node:os'
 import { join, relative } from 'node:path'
 import { isAvailable, MISSING_REQUIREMENT_PREFIX } from '../../test/support/host.ts'
 import { TEST_TIMEOUT_MS } from '../../test/support/test-timeout.ts'
-import { isInTier, needsExecutable, type Part, PARTS, selectByPath, type Tier } from './test-tiers.ts'
+import { isInTier, isSimulation, needsExecutable, type Part, PARTS, selectByPath, type Tier } from './test-tiers.ts'
 
 const ROOT = join(import.meta.dir, '../..')
 const BINARY = join(ROOT, 'dist/naru')
@@ -108,12 +108,12 @@ const fileDurations = new Map<string, number>()
 /** An entry for each skipped test or step. `source` is the test's file or the step's name. */
 const skips: { reason: string; source: string }[] = []
 
-const UNIT_FILES = FILES.filter((file) => !needsExecutable(file))
+const UNIT_FILES = FILES.filter((file) => !needsExecutable(file) && !isSimulation(file))
 const usesVirtualHost = (file: string): boolean =>
-  /^test\/(core|sim|edge\/(wire|frontends\/(kafka|subscriptions)))\//.test(file)
+  /^test\/(core|edge\/(wire|frontends\/(kafka|subscriptions)))\//.test(file)
 /** These files leave no timers or sockets behind, so they share modules instead of compiling the broker once each. */
 const CORE_TESTS: Step = {
-  name: tier === 'quick' ? 'unit tests without a host' : 'unit tests without a host, and simulations',
+  name: 'unit tests without a host',
   command: [...TEST, `--parallel=${BUSY_LANES}`, '--no-isolate'],
   files: UNIT_FILES.filter(usesVirtualHost),
   // The lanes leave no core for the helper threads of the compiler and the garbage collector.
@@ -125,6 +125,8 @@ const CORE_TESTS: Step = {
     MIMALLOC_PURGE_DELAY: '-1',
   },
 }
+/** Simulations get processes of their own, because they are several times slower after the unit tests. */
+const SIMULATIONS: Step = { ...CORE_TESTS, name: 'simulations', files: FILES.filter(isSimulation) }
 const OTHER_UNIT_TESTS: Step = {
   name: 'other unit tests',
   command: [...TEST, `--parallel=${BUSY_LANES}`],
@@ -173,15 +175,15 @@ const CONTRACT_TESTS: Step = {
 const REMAINING_FILES = EXECUTABLE_FILES.filter((file) => !isContractTest(file))
 /** These tests mostly wait for elections and timeouts, so they run beside the others. */
 const CLUSTER_TESTS: Step = {
-  name: 'cluster, group and soak tests',
+  name: 'cluster, group, archive and soak tests',
   command: [...TEST, `--parallel=${BUSY_LANES}`],
-  files: REMAINING_FILES.filter(dependsOnHeartbeats),
+  files: REMAINING_FILES.filter(waitsMostly),
   env: EXECUTABLE_ENV,
 }
 const OTHER_TESTS: Step = {
   name: 'client, conformance and other end-to-end tests',
   command: [...TEST, `--parallel=${BUSY_LANES}`],
-  files: REMAINING_FILES.filter((file) => !dependsOnHeartbeats(file)),
+  files: REMAINING_FILES.filter((file) => !waitsMostly(file)),
   env: EXECUTABLE_ENV,
   isLowPriority: true,
 }
@@ -197,9 +199,9 @@ function isContractTest(file: string): boolean {
   return file.startsWith('test/client/contract/')
 }
 
-/** Returns true if a test file runs a cluster, consumer groups or a soak test, judged by its folder and imports. */
-function dependsOnHeartbeats(file: string): boolean {
-  if (/\/e2e\/(cluster|groups|replicas)\//.test(file)) return true
+/** Returns true if a test file mostly waits for a cluster, a group or an archive, judged by its folder and imports. */
+function waitsMostly(file: string): boolean {
+  if (/\/e2e\/(archive|backup|cluster|groups|replicas)\//.test(file)) return true
   return /\/(support\/cluster|golden\/brokers|soak\/\w+-run)\.ts'/.test(readFileSync(join(ROOT, file), 'utf8'))
 }
 
@@ -339,7 +341,7 @@ const contractSteps = select('other', CONTRACT_TESTS)
 const remainingSteps = [...select('cluster', CLUSTER_TESTS), ...select('other', OTHER_TESTS)]
 const staticSteps = hasPaths ? [] : select('static', ...(tier === 'full' ? STATIC : TYPES))
 const outcomes = await runAll(staticSteps)
-outcomes.push(...(await runAll(select('unit', CORE_TESTS, OTHER_UNIT_TESTS))))
+outcomes.push(...(await runAll(select('unit', SIMULATIONS, CORE_TESTS, OTHER_UNIT_TESTS))))
 if (openApiSteps.length + contractSteps.length + remainingSteps.length > 0) {
   const built = await runAll(BUILDS)
   outcomes.push(...built)

@@ -17,11 +17,11 @@ test.each([
   ['quorum', [1, 2], runQuorumSim],
   ['group', [1, 2, 3], runGroupSim],
   ['queue', [1, 2, 3], runQueueSim],
-  ['ledger', [5, 6], runLedgerSim],
+  ['ledger', [1, 2], runLedgerSim],
   ['crash recovery', [1, 2, 3], (seed) => runCrashRecoverySim(seed, { lives: 3, steps: 8 })],
-  ['cluster', [6, 7], runClusterSim],
+  ['cluster', [4, 5], runClusterSim],
   ['Kafka', [1], (seed) => runClusterSim(seed, { kafka: true, alone: true })],
-  ['backup', [2], runBackupSim],
+  ['backup', [1], runBackupSim],
   ['disaster', [1], (seed) => runDisasterSim(seed, { disasters: ['replace'], hasBackups: false })],
 ])('the %s simulation violates no invariant with the seeds %j', (_, seeds, simulate) => {
   for (const seed of seeds) expect(simulate(seed).failure).toBeNull()

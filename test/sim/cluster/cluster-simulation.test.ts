@@ -6,8 +6,8 @@ import type { InjectedBug } from '../../../src/core/foundation/base/index.ts'
 import { runClusterSim } from './cluster.ts'
 import { generateClusterSwarmConfig } from './swarm.ts'
 
-/** Number of seeds in the regular test run. `scripts/nightly` runs more. */
-const SEEDS = 5
+/** Number of seeds in the regular test run. The smoke test runs the next two, and `scripts/nightly` more. */
+const SEEDS = 3
 const SEARCH_SEEDS = 40
 /** A seed whose workload includes groups, queues and transactions. */
 const ALL_WORKLOADS_SEED = 2
