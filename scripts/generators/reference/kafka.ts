@@ -18,7 +18,7 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
         "So do Kafka's commands for ACLs, quotas, reassignments and aborting a transaction. Use those of `naru`.",
       seenAs: /^ApiVersions of all requests/,
     },
-    { text: 'There are no fetch sessions, and only leaders serve fetches.', seenAs: /^Fetch that opens a session/ },
+    { text: 'A fetch session ends with its connection, and only leaders serve fetches.' },
     {
       text: 'SASL offers PLAIN and OAUTHBEARER, even while the broker requires no credentials. It has no SCRAM or Kerberos.',
       seenAs: /^SaslHandshake on an open port/,

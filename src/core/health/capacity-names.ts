@@ -50,6 +50,8 @@ type YieldingLimit =
   | 'placeCreditBytesMax'
   | 'placeAppendBytesMax'
   | 'kafkaHandshakesMax'
+  | 'kafkaFetchSessionsBytesMax'
+  | 'kafkaSharedBytesMax'
   | 'kafkaTransactionalIdsMax'
   | 'kafkaProducesInFlightMax'
   | 'replicaLagMessagesMax'

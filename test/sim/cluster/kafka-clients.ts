@@ -18,7 +18,7 @@ import { errorOf } from '../../edge/frontends/kafka/kafka-rig.ts'
 import { buildFetchRequest, drainFetchSession } from '../../support/broker-rig.ts'
 import { decodeBatches, encodeBatch } from '../../support/kafka/batches.ts'
 import { InProcessListener } from '../../support/kafka/in-process.ts'
-import { DisconnectedError, type WireClient } from '../../support/kafka/wire-client.ts'
+import { DisconnectedError, type FetchOptions, fetchRequest, type WireClient } from '../../support/kafka/wire-client.ts'
 import type { SimBrokerClient } from '../broker/clients.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
@@ -174,7 +174,8 @@ export class KafkaClients {
     const [end] = topics[0].partitions
     assertGuarantee(!succeeded(end) || end.offset >= knownEnd, `F4: the end went from ${knownEnd} to ${end.offset}`)
     const replica = broker.route(broker.image.topicNamed(TOPIC)!.id)?.replica(0)
-    const response = await client.fetch(TOPIC, from, { partitionMaxBytes, maxWaitMs: 100 })
+    const options = { partitionMaxBytes, maxWaitMs: 100 }
+    const response = await (from % 2 === 0 ? client.fetch(TOPIC, from, options) : fetchInSession(client, from, options))
     if (!succeeded(response)) return
     const { records, nextOffset } = decodeBatches(response.records, from)
     const awaitsRepair = replica?.isAvailable(from) === false
@@ -191,6 +192,19 @@ export class KafkaClients {
     const first = (this.#log[offset] ??= value)
     assertGuarantee(first === value, `F1: offset ${offset} had ${first} and then ${value}`)
   }
+}
+
+/** Opens a session, ignores its first records, and resolves to what the client knows after an incremental fetch. */
+async function fetchInSession(
+  client: WireClient,
+  from: number,
+  options: FetchOptions,
+): ReturnType<WireClient['fetch']> {
+  const request = fetchRequest(TOPIC, from, options)
+  const { sessionId, responses } = await client.send('Fetch', { ...request, sessionEpoch: 0, maxWaitMs: 0 }, 12)
+  const news = await client.send('Fetch', { ...request, topics: [], sessionId, sessionEpoch: 1 }, 12)
+  assertGuarantee(news.errorCode === 0, `F3: a fetch session got ${errorOf(news)}`)
+  return news.responses[0]?.partitions[0] ?? { ...responses[0].partitions[0], records: null }
 }
 
 async function createKey({ image, member }: Broker): Promise<void> {

@@ -519,6 +519,10 @@ export const KAFKA_HANDSHAKES_MAX = 1_024
 export const KAFKA_STALL_MS = 30_000
 /** A connection without requests is closed after this time. */
 export const KAFKA_IDLE_MS = 600_000
+/** Maximum memory of all fetch sessions, of which one may use an eighth. Further clients fetch without a session. */
+export const KAFKA_FETCH_SESSIONS_BYTES_MAX = 32 * MIB
+/** Maximum uncompressed size of the converted records that are kept for other consumers. */
+export const KAFKA_SHARED_BYTES_MAX = 8 * MIB
 /** Maximum number of records in a Kafka batch. */
 export const KAFKA_BATCH_RECORDS_MAX = 50_000
 /** Maximum uncompressed size of a Kafka batch. */

@@ -44,7 +44,27 @@ export async function readSteps(round: Round): Promise<void> {
   await fetch('in a future epoch', end, { currentLeaderEpoch: epoch + 1 })
   await fetch('in an unknown session', end, { sessionId: 7, sessionEpoch: 3 })
   const select = ({ sessionId }: { sessionId: number }): boolean => sessionId !== 0
-  await round.step('Fetch', 'that opens a session', fetchRequest(name, end, { topicId, sessionEpoch: 0 }), { select })
+  const opening = fetchRequest(name, end, { topicId, sessionEpoch: 0 })
+  const { sessionId } = await round.step('Fetch', 'that opens a session', opening, { select })
+  const inSession = (step: string, sessionEpoch: number, request: object): Promise<unknown> =>
+    round.step(
+      'Fetch',
+      `in a session ${step}`,
+      { minBytes: 1, ...request, sessionId, sessionEpoch },
+      {
+        select: (response) => ({ ...response, sessionId: select(response) }),
+      },
+    )
+  if (round.version('Fetch') >= 7) {
+    await inSession('without news', 1, {})
+    await inSession('with a wrong epoch', 9, {})
+    await inSession('that adds a partition', 2, fetchRequest(name, 0, { topicId, partition: 1 }))
+    await inSession('that rewinds', 3, fetchRequest(name, 0, { topicId }))
+    await inSession('that does not move on', 4, {})
+    await inSession('that forgets a partition', 5, { forgottenTopicsData: [{ topic: name, topicId, partitions: [0] }] })
+    await inSession('that ends it', -1, {})
+    await inSession('that has ended', 6, {})
+  }
   await round.step('Fetch', 'of an unknown topic', fetchRequest('missing', 0, { topicId: UNKNOWN_UUID }))
 
   const list = (step: string, timestamp: number, more: object = {}): Promise<unknown> =>

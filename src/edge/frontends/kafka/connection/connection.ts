@@ -78,6 +78,7 @@ export class KafkaConnection {
       isClosed: false,
       cancelWait: null,
       fetchCount: 0,
+      fetchSession: null,
       expulsion: null,
       refusedSequences: new RefusedSequences(),
     }
@@ -93,6 +94,7 @@ export class KafkaConnection {
     this.end()
     await this.#lastResponse
     assert(this.#inFlight === 0, 'the last response of a connection follows all others')
+    this.#session.fetchSession?.close()
     this.#countedIn?.countLongLived(-1)
     while (!this.channel.hasEnded) await this.#nextProgress()
   }

@@ -29,6 +29,11 @@ export function shortenBuffer(view: Uint8Array, length: number): Uint8Array {
   return buffer === undefined ? view.subarray(0, length) : lend(buffer, length)
 }
 
+/** Leaves a view to the garbage collector, so that it can have several users. Recycling it then has no effect. */
+export function detachBuffer(view: Uint8Array): void {
+  lent.delete(view)
+}
+
 /** Takes back a view of which no part is in use any more. It ignores any view that this module has not returned. */
 export function recycleBuffer(view: Uint8Array): void {
   const buffer = lent.get(view)

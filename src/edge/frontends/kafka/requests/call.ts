@@ -15,6 +15,7 @@ import { type ErrorName, Failure } from '../protocol/errors.ts'
 import type { RequestHeader } from '../protocol/frames.ts'
 import { ProtocolError } from '../protocol/message-reader.ts'
 import type { HandlerContext } from './context.ts'
+import type { KafkaFetchSession } from './fetch-session.ts'
 import type { RefusedSequences } from './refused-sequences.ts'
 import { ruleOf } from './operations.ts'
 
@@ -28,6 +29,7 @@ export interface ClientSession {
   /** Ends the wait of a fetch. */
   cancelWait: (() => void) | null
   fetchCount: number
+  fetchSession: KafkaFetchSession | null
   /** The group that has rejected this client's membership, until the client joins it again. */
   expulsion: { readonly group: string; readonly atMs: number } | null
   readonly refusedSequences: RefusedSequences

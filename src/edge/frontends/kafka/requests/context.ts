@@ -6,6 +6,7 @@ import type { Replica } from '../../../../core/data/replicas/index.ts'
 import type { Clock, EventLogger, Random, Meter } from '../../../../core/foundation/ports/index.ts'
 import type { AuditLog, RequestAuthenticator } from '../../../auth/index.ts'
 import { type Broker, OperationRecorder } from '../../../operations/index.ts'
+import { ConvertedRanges } from '../records/converted-ranges.ts'
 import { InboundConverterPool } from '../records/inbound-batch.ts'
 import { OutboundBatchWriter } from '../records/outbound-batch.ts'
 import type { TimestampRange } from '../records/timestamp-search.ts'
@@ -29,6 +30,10 @@ export interface HandlerContext extends HandlerDeps {
   readonly recorder: OperationRecorder
   readonly inbound: InboundConverterPool
   readonly outbound: OutboundBatchWriter
+  readonly converted: ConvertedRanges
+  /** The compressed form of each chunk, which the consumers of a converted range share. */
+  readonly compressedChunks: WeakMap<Uint8Array, Promise<Uint8Array[]>>
+  readonly sessionMemory: WeightedSemaphore
   /** The bytes by which unacknowledged batches exceed the compressed form in which they arrived. */
   readonly expansionMemory: WeightedSemaphore
   /** The responses that are being built or have not been sent. Stalled Kafka clients cannot use up those of HTTP. */
@@ -52,6 +57,9 @@ export function createHandlerContext(deps: HandlerDeps): HandlerContext {
     recorder: new OperationRecorder('kafka', deps),
     inbound: new InboundConverterPool(deps.broker.codec),
     outbound: new OutboundBatchWriter(deps.broker.codec),
+    converted: new ConvertedRanges(deps.clock),
+    compressedChunks: new WeakMap(),
+    sessionMemory: new WeightedSemaphore('Kafka fetch sessions', limits.KAFKA_FETCH_SESSIONS_BYTES_MAX),
     expansionMemory: new WeightedSemaphore('expanded Kafka batches', 4 * limits.KAFKA_BATCH_BYTES_MAX),
     departures: new Map(),
     responseMemory: new WeightedSemaphore('Kafka responses', deps.responseBytesMax),

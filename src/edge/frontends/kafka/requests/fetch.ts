@@ -1,4 +1,4 @@
-// The Fetch request. There are no fetch sessions, so every request lists all its partitions.
+// Reads the partitions that a Fetch request lists. incremental-fetch.ts adds those of a session.
 
 import { limits } from '../../../../core/foundation/base/index.ts'
 import type { TopicImage } from '../../../../core/cluster/metadata/index.ts'
@@ -21,14 +21,13 @@ const FREE_MEMORY_SHARE = 1 / 8
 /** How often a fetch checks whether memory has become free. */
 const MEMORY_RETRY_MS = 50
 
-export async function fetch(request: KafkaRequest<'Fetch'>, call: Call): Promise<KafkaResponse<'Fetch'>> {
-  if (request.sessionEpoch > 0) return new Failure('FETCH_SESSION_ID_NOT_FOUND')
+export async function fetchListed(request: KafkaRequest<'Fetch'>, call: Call): Promise<KafkaResponse<'Fetch'>> {
   const { responseMemory } = call.context
   const shareBytes = Math.floor((responseMemory.limit - responseMemory.used) * FREE_MEMORY_SHARE)
   const quotaBytes = call.caller.allowance?.rates.fetchBytesPerS || Infinity
   const size = { bytes: 0, bytesMax: Math.min(request.maxBytes, limits.FETCH_BYTES_MAX, shareBytes, quotaBytes) }
   const topics = await call.map(request.topics, async ({ topic, topicId, partitions }) => {
-    const found = call.header.version < 13 ? findTopic(call, 'fetch', topic) : findTopicByUuid(call, 'fetch', topicId)
+    const found = findFetchedTopic(call, topic, topicId)
     return { topic, topicId, partitions: await call.map(partitions, (one) => open(request, call, found, one, size)) }
   })
   const all = topics.flatMap(({ partitions }) => partitions)
@@ -54,6 +53,14 @@ export async function fetch(request: KafkaRequest<'Fetch'>, call: Call): Promise
     // The connection reserves the encoded response until it has been sent.
     responseMemory.release(size.bytes)
   }
+}
+
+export function usesTopicIds({ header }: Call): boolean {
+  return header.version >= 13
+}
+
+export function findFetchedTopic(call: Call, name: string, topicId: string): TopicImage | Failure {
+  return usesTopicIds(call) ? findTopicByUuid(call, 'fetch', topicId) : findTopic(call, 'fetch', name)
 }
 
 function open(
@@ -88,17 +95,30 @@ async function readUntil(
   const { broker, session, context } = call
   const deadlineMs = broker.monotonicMs() + waitMs
   const waitLists = fetches.map(({ replica }) => replica.waitList)
-  const countWakes = (): number => waitLists.reduce((sum, { wakeCount }) => sum + wakeCount, 0)
   for (;;) {
-    const wakes = countWakes()
+    const wakes = countWakes(waitLists)
     await call.map(fetches, (one) => one.read())
     const nowMs = broker.monotonicMs()
     const isDone = isEnough() || fetches.some(({ failure, isFull }) => isFull || failure !== null)
     if (isDone || nowMs >= deadlineMs || session.isClosed) return
-    if (countWakes() !== wakes) continue
     const untilMs = context.responseMemory.isFull ? Math.min(deadlineMs, nowMs + MEMORY_RETRY_MS) : deadlineMs
-    const reason = await broker.waiting.wait(waitLists, untilMs, (cancel) => (session.cancelWait = cancel))
-    session.cancelWait = null
-    if (reason === 'closing' || reason === 'cancelled') return
+    if (!(await awaitWake(call, waitLists, wakes, untilMs))) return
   }
+}
+
+function countWakes(waitLists: readonly Replica['waitList'][]): number {
+  return waitLists.reduce((sum, { wakeCount }) => sum + wakeCount, 0)
+}
+
+/** Waits, unless a list has been woken since they counted `wakes`. Resolves to false if the fetch must end. */
+export async function awaitWake(
+  { broker, session }: Call,
+  waitLists: readonly Replica['waitList'][],
+  wakes: number,
+  untilMs: number,
+): Promise<boolean> {
+  if (countWakes(waitLists) !== wakes) return true
+  const reason = await broker.waiting.wait(waitLists, untilMs, (cancel) => (session.cancelWait = cancel))
+  session.cancelWait = null
+  return reason !== 'closing' && reason !== 'cancelled'
 }

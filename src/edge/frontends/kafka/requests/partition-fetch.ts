@@ -12,6 +12,7 @@ import {
   batchBytesOf,
   CompressionCodecId,
   compressionCodecIdOf,
+  hasTtl,
   inflateRecords,
   inflateRecordsAsync,
   lastOffsetOf,
@@ -74,6 +75,8 @@ export class PartitionFetch {
   /** The size of `#chunks`. It is part of the response's size, and so is reserved in the response memory. */
   #bytes = 0
   #recordCount = 0
+  /** Whether the current read shares its conversions with other consumers. */
+  #shares = false
 
   constructor(
     call: Call,
@@ -156,7 +159,9 @@ export class PartitionFetch {
     const { context, broker, header } = this.#call
     const name = context.fetchCompression
     if (name === 'none' || (name === 'zstd' && header.version < ZSTD_FETCH_VERSION_MIN)) return this.#chunks
-    return (await this.#call.map(this.#chunks, (chunk) => compressBatches(chunk, name, broker.codec))).flat()
+    const compress = (chunk: Uint8Array): Promise<Uint8Array[]> =>
+      context.compressedChunks.getOrInsertComputed(chunk, () => compressBatches(chunk, name, broker.codec))
+    return (await this.#call.map(this.#chunks, compress)).flat()
   }
 
   get #bytesLeft(): number {
@@ -166,6 +171,12 @@ export class PartitionFetch {
   async #readLog(): Promise<void> {
     const { broker, context } = this.#call
     this.#offset = this.#knownGaps.skipDeleted(this.#offset, this.replica.startOffset)
+    const config = broker.route(this.#topic.id)?.config
+    // Compaction and sparse cleaning could remove a record of a shared range.
+    this.#shares =
+      config?.cleanup === 'delete' &&
+      config.keep === 'recent' &&
+      context.converted.noteReader(this.replica, this.#call.session)
     const session = await broker.openFetch({
       topics: [this.#topic.name],
       partition: this.replica.partition,
@@ -193,11 +204,37 @@ export class PartitionFetch {
     }
   }
 
+  /** Adds the next range if another fetch has converted it. Returns false if this fetch must read the log. */
+  #takeShared(): boolean {
+    const { converted, responseMemory } = this.#call.context
+    const range = this.#shares ? converted.find(this.replica, this.#offset, this.#isUncommitted) : undefined
+    if (range === undefined || responseMemory.isFull) return false
+    if (range.bytes > this.#bytesLeft) {
+      // Ending the response here keeps this consumer at the same offsets as the others.
+      this.isFull = this.#bytes > 0
+      return this.isFull
+    }
+    this.#addChunks(range.chunks, range.bytes)
+    this.#recordCount += range.recordCount
+    this.#recordsEnd = range.recordsEnd
+    this.#offset = range.nextOffset
+    return true
+  }
+
+  #addChunks(chunks: readonly Uint8Array[], bytes: number): void {
+    this.#chunks.push(...chunks)
+    this.#bytes += bytes
+    this.#response.bytes += bytes
+    this.#call.context.responseMemory.take(bytes)
+  }
+
   /** Converts the next stored batches. Resolves to false if none could be read. */
   async #step(session: FetchSession): Promise<boolean> {
+    if (this.#takeShared()) return true
     let large = null as Uint8Array | null
     const readBytes = Math.max(READ_BYTES_MIN, Math.min(STEP_BYTES, this.#bytesLeft))
     const outcome = await session.read(session.positions[0], readBytes, (bytes): undefined => {
+      if (this.#takeShared()) return
       if (!needsSeveralSteps(bytes, 0)) return void this.#convert(bytes, null)
       large = takeBuffer(batchBytesOf(bytes, 0))
       large.set(bytes.subarray(0, large.length))
@@ -214,7 +251,8 @@ export class PartitionFetch {
 
   /** Returns true if the step has ended within a batch, whose conversion can continue. */
   #convert(bytes: Uint8Array, inflated: Uint8Array | null): boolean {
-    const { outbound, responseMemory } = this.#call.context
+    const { outbound, responseMemory, converted } = this.#call.context
+    const [from, countBefore] = [this.#offset, this.#recordCount]
     assert(outbound.length === 0, 'the shared writer holds the records of another fetch')
     // Other fetches may have filled the memory during the read.
     if (responseMemory.isFull) return false
@@ -229,10 +267,16 @@ export class PartitionFetch {
     } finally {
       // The writer is shared, so no record may stay in it.
       const { length } = outbound
-      this.#chunks.push(...outbound.take())
-      this.#bytes += length
-      this.#response.bytes += length
-      responseMemory.take(length)
+      const chunks = outbound.take()
+      this.#addChunks(chunks, length)
+      if (this.#shares && length > 0 && this.failure === null && !hasTtl(bytes))
+        converted.add(this.replica, from, this.#isUncommitted, {
+          chunks,
+          bytes: length,
+          recordCount: this.#recordCount - countBefore,
+          recordsEnd: this.#recordsEnd,
+          nextOffset: this.#offset,
+        })
     }
   }
 
