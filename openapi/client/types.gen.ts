@@ -485,6 +485,10 @@ export type Topic = {
         [key: string]: number | string;
     };
     /**
+     * How keys are mapped to partitions, such as `murmur2`. Omitted if it is `naru`.
+     */
+    partitioner?: string;
+    /**
      * True if the topic was created as an SQS queue. Otherwise omitted.
      */
     sqs?: boolean;
@@ -629,6 +633,10 @@ export type TopicCreate = {
      */
     replicationFactor?: number;
     config?: TopicConfigPatch;
+    /**
+     * How keys are mapped to partitions. The default is `naru`. To share keys with Kafka producers, choose theirs: `murmur2` for Java, franz-go and KafkaJS, `crc32` for librdkafka, or `fnv1a` for Sarama. A change moves no stored record.
+     */
+    partitioner?: 'naru' | 'murmur2' | 'crc32' | 'fnv1a';
 };
 
 /**
@@ -739,6 +747,10 @@ export type TopicAlter = {
      * New number of replicas per partition. Added replicas catch up in the background. When the number is reduced, out-of-sync replicas are removed first.
      */
     replicationFactor?: number;
+    /**
+     * How keys are mapped to partitions. The default is `naru`. To share keys with Kafka producers, choose theirs: `murmur2` for Java, franz-go and KafkaJS, `crc32` for librdkafka, or `fnv1a` for Sarama. A change moves no stored record.
+     */
+    partitioner?: 'naru' | 'murmur2' | 'crc32' | 'fnv1a';
 };
 
 /**
@@ -3702,7 +3714,7 @@ export type HealthNotice = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'kafka-key-order' | 'upgrade-unfinished' | 'partition-recovered' | 'move-blocked' | 'limit-near' | 'work-at-risk' | 'work-lost' | 'group-idle' | 'delete-done-blocked';
+    code: 'kafka-key-order' | 'kafka-record-size' | 'kafka-id-shared' | 'upgrade-unfinished' | 'partition-recovered' | 'move-blocked' | 'limit-near' | 'work-at-risk' | 'work-lost' | 'group-idle' | 'delete-done-blocked';
     /**
      * Always `notice`.
      */
@@ -4526,6 +4538,22 @@ export type BackupCut = {
          */
         createdAt: number;
         /**
+         * The partitioner, unless it is `naru`.
+         */
+        partitioner?: string;
+        /**
+         * The previous partitioner, and when it was replaced.
+         */
+        partitionerChange?: {
+            [key: string]: unknown;
+        };
+        /**
+         * Settings as a Kafka client has declared them.
+         */
+        kafkaSettings?: {
+            [key: string]: string;
+        };
+        /**
          * Attributes, tags and move tasks, if the topic is an SQS queue.
          */
         sqs?: {
@@ -5161,7 +5189,7 @@ export type Produced = {
         /**
          * `keyPointer` or `tagPointer` selected no value in some records, a CSV body had only a header row or one that looks like data, or `If-None-Match` was ignored.
          */
-        code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored';
+        code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored' | 'keys-split';
         /**
          * Number of affected records.
          */
@@ -5307,7 +5335,7 @@ export type ProducedLine = (PartitionResult & {
         /**
          * `keyPointer` or `tagPointer` selected no value in some records, a CSV body had only a header row or one that looks like data, or `If-None-Match` was ignored.
          */
-        code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored';
+        code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored' | 'keys-split';
         /**
          * Number of affected records.
          */
@@ -5794,7 +5822,7 @@ export type ProducedTopics = {
             /**
              * `keyPointer` or `tagPointer` selected no value in some records, a CSV body had only a header row or one that looks like data, or `If-None-Match` was ignored.
              */
-            code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored';
+            code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored' | 'keys-split';
             /**
              * Number of affected records.
              */

@@ -484,7 +484,7 @@ const LAYERS: readonly Layer[] = [
   {
     'edge/config': {
       summary: 'The settings of `naru serve`',
-      imports: ['core/cluster/metadata'],
+      imports: ['core/foundation/base', 'core/cluster/metadata'],
       packages: ['zod'],
     },
     'edge/host': {
@@ -521,7 +521,7 @@ const LAYERS: readonly Layer[] = [
     },
     'edge/console': {
       summary: 'The web console, API reference and manual',
-      imports: ['core/foundation/access', 'core/cluster/metadata', 'core/services/queues'],
+      imports: ['core/foundation/base', 'core/foundation/access', 'core/cluster/metadata', 'core/services/queues'],
       packages: [
         '@preact/signals',
         '@tanstack/virtual-core',

@@ -7,12 +7,12 @@ import { basename, join } from 'node:path'
 
 /** The lowest and highest version of each request that the listener serves. */
 const SERVED_VERSIONS: Readonly<Record<string, readonly [number, number]>> = {
-  Produce: [3, 11],
+  Produce: [3, 12],
   Fetch: [4, 13],
-  ListOffsets: [1, 7],
+  ListOffsets: [0, 7],
   Metadata: [0, 12],
-  OffsetCommit: [2, 9],
-  OffsetFetch: [1, 9],
+  OffsetCommit: [0, 9],
+  OffsetFetch: [0, 9],
   FindCoordinator: [0, 4],
   JoinGroup: [0, 9],
   Heartbeat: [0, 4],
@@ -22,23 +22,24 @@ const SERVED_VERSIONS: Readonly<Record<string, readonly [number, number]>> = {
   ListGroups: [0, 5],
   SaslHandshake: [0, 1],
   ApiVersions: [0, 4],
-  CreateTopics: [2, 7],
-  DeleteTopics: [1, 6],
+  CreateTopics: [0, 7],
+  DeleteTopics: [0, 6],
   DeleteRecords: [0, 2],
-  InitProducerId: [0, 4],
-  OffsetForLeaderEpoch: [2, 4],
+  InitProducerId: [0, 5],
+  OffsetForLeaderEpoch: [0, 4],
   AddPartitionsToTxn: [0, 3],
-  AddOffsetsToTxn: [0, 3],
-  EndTxn: [0, 3],
-  TxnOffsetCommit: [0, 3],
-  DescribeAcls: [1, 3],
-  DescribeConfigs: [1, 4],
+  AddOffsetsToTxn: [0, 4],
+  EndTxn: [0, 5],
+  TxnOffsetCommit: [0, 5],
+  DescribeAcls: [0, 3],
+  DescribeConfigs: [0, 4],
   AlterConfigs: [0, 2],
-  DescribeLogDirs: [1, 4],
+  DescribeLogDirs: [0, 4],
   SaslAuthenticate: [0, 2],
   CreatePartitions: [0, 3],
   DeleteGroups: [0, 2],
   IncrementalAlterConfigs: [0, 1],
+  AlterPartitionReassignments: [0, 0],
   ListPartitionReassignments: [0, 0],
   OffsetDelete: [0, 0],
   DescribeCluster: [0, 1],
@@ -75,16 +76,25 @@ interface MessageSpecification {
   readonly fields: readonly FieldSpecification[]
 }
 
+/** The fields that Kafka 4.0 has removed together with their versions, by the field that precedes each. */
+const REMOVED_FIELDS: Readonly<Record<string, FieldSpecification>> = {
+  'ListOffsetsRequest.Timestamp': { name: 'MaxNumOffsets', type: 'int32', versions: '0', default: 1 },
+  'ListOffsetsResponse.ErrorCode': { name: 'OldStyleOffsets', type: '[]int64', versions: '0' },
+  'OffsetCommitRequest.CommittedLeaderEpoch': { name: 'CommitTimestamp', type: 'int64', versions: '1', default: -1 },
+  'DescribeConfigsResponse.ReadOnly': { name: 'IsDefault', type: 'bool', versions: '0' },
+}
+
 const [jar] = process.argv.slice(2)
 
 async function readSpecification(name: string): Promise<MessageSpecification> {
   const message = Bun.JSONC.parse(await $`unzip -p ${jar} common/message/${name}.json`.text()) as MessageSpecification
-  const inlineStructs = (field: FieldSpecification): FieldSpecification => {
+  const inlineStructs = (field: FieldSpecification): FieldSpecification[] => {
     const inner =
       field.fields ?? message.commonStructs?.find((one) => one.name === field.type.replace('[]', ''))?.fields
-    return inner === undefined ? field : { ...field, fields: inner.map(inlineStructs) }
+    if (inner !== undefined) return [{ ...field, fields: inner.flatMap(inlineStructs) }]
+    return [field].concat(REMOVED_FIELDS[`${name}.${field.name}`] ?? [])
   }
-  return { ...message, fields: message.fields.map(inlineStructs) }
+  return { ...message, fields: message.fields.flatMap(inlineStructs) }
 }
 
 function parseVersions(text = 'none'): [first: number, last: number] {
@@ -92,7 +102,7 @@ function parseVersions(text = 'none'): [first: number, last: number] {
   return [parseInt(text), text.endsWith('+') ? Infinity : Number(text.split('-').at(-1))]
 }
 
-/** Tagged fields are optional for both sides, and the listener uses none. */
+/** Tagged fields are optional for both sides, so they are omitted. */
 function servedFields(fields: readonly FieldSpecification[], versionMax: number): FieldSpecification[] {
   return fields
     .filter(({ tag, versions }) => tag === undefined && parseVersions(versions)[0] <= versionMax)
@@ -132,12 +142,17 @@ const apiTypes: string[] = []
 for (const [name, [min, max]] of Object.entries(SERVED_VERSIONS)) {
   const { apiKey, flexibleVersions, fields: request } = await readSpecification(`${name}Request`)
   const { fields: response } = await readSpecification(`${name}Response`)
+  // Only the features of the cluster need tags. Their tags are their positions in this list.
+  const tagged = name === 'ApiVersions' ? response.flatMap(({ tag, ...field }) => (tag === undefined ? [] : field)) : []
   apis.push(
     `${name}: { key: ${apiKey}, versionMin: ${min}, versionMax: ${max}, ` +
       `flexibleSince: ${parseVersions(flexibleVersions)[0]}, ` +
-      `request: ${renderFields(request, max)}, response: ${renderFields(response, max)} }`,
+      `request: ${renderFields(request, max)}, response: ${renderFields(response, max)}` +
+      (tagged.length > 0 ? `, taggedResponse: ${renderFields(tagged, max)} }` : ' }'),
   )
-  apiTypes.push(`${name}: { request: ${renderType(request, max)}; response: ${renderType(response, max)} }`)
+  apiTypes.push(
+    `${name}: { request: ${renderType(request, max)}; response: ${renderType([...response, ...tagged], max)} }`,
+  )
 }
 const embedded: string[] = []
 const embeddedTypes: string[] = []

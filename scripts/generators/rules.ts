@@ -76,6 +76,8 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
   'restore-unfinished': { for: '15m', expr: 'naru_restores_unfinished > 0' },
   'kafka-listener-missing': { for: '15m', expr: 'naru_kafka_listeners_missing > 0' },
   'kafka-key-order': { for: '15m', expr: 'naru_kafka_key_order_risks > 0' },
+  'kafka-record-size': { for: '15m', expr: 'naru_kafka_record_size_risks > 0' },
+  'kafka-id-shared': { for: '15m', expr: 'naru_kafka_shared_ids > 0' },
   'upgrade-unfinished': {
     for: '2h',
     expr: `${perCluster('max', 'naru_feature_level{level="in_force"}')} < ${perCluster('max', 'naru_feature_level{level="known"}')}`,

@@ -6,6 +6,7 @@
 
 import { z } from 'zod'
 import { BROKER_SESSION_TIMEOUT_MS, BROKER_SESSION_TIMEOUT_MS_MAX } from '../core/cluster/metadata/index.ts'
+import { PARTITIONERS } from '../core/foundation/base/index.ts'
 
 const SECOND_MS = 1_000
 const HOUR_MS = 3_600 * SECOND_MS
@@ -103,6 +104,20 @@ interface Setting {
   default: unknown
   /** Help text that explains what the setting does and why an operator would change it. */
   about: string
+}
+
+const KAFKA_PORT = {
+  schema: z.union([z.literal('off'), boundedInteger(0, 65_535)], { error: 'expected a port number or off' }),
+  argument: 'number|off',
+  default: 'off',
+} as const
+
+const KAFKA_ADDRESS = {
+  schema: z.string().refine((text) => text === '' || isConnectableAddress(text), {
+    error: 'expected a host and port to which clients can connect, such as naru-1.example.org:9092',
+  }),
+  argument: 'host:port',
+  default: '',
 }
 
 /** All broker settings, by camel-case name. `drainMs` is the flag `--drain-ms` and the variable `NARU_DRAIN_MS`. */
@@ -492,23 +507,32 @@ export const SETTINGS = {
 
   // The Kafka listener.
   kafkaPort: {
-    schema: z.union([z.literal('off'), boundedInteger(0, 65_535)], { error: 'expected a port number or off' }),
-    argument: 'number|off',
-    default: 'off',
+    ...KAFKA_PORT,
     about:
       'Port for Kafka clients, usually 9092. It shares --host, the TLS certificate and the API keys with the HTTP ' +
       'port. Set it on every broker of a cluster. 0 picks a free port.',
   },
   kafkaAdvertise: {
-    schema: z.string().refine((text) => text === '' || isConnectableAddress(text), {
-      error: 'expected a host and port to which clients can connect, such as naru-1.example.org:9092',
-    }),
-    argument: 'host:port',
-    default: '',
+    ...KAFKA_ADDRESS,
     about:
       'Address at which Kafka clients reach this broker. Set it behind a port mapping or a load balancer. Defaults ' +
       "to the host of the broker's advertised URL, or on a standalone broker to the address that accepted the " +
       'connection.',
+  },
+  kafkaSecondPort: {
+    ...KAFKA_PORT,
+    about:
+      'A further Kafka port, for clients that reach the brokers at other addresses, such as those inside a container ' +
+      'network. Set it on every broker of a cluster.',
+  },
+  kafkaSecondAdvertise: { ...KAFKA_ADDRESS, about: 'Like --kafka-advertise, for the clients of --kafka-second-port.' },
+  kafkaPartitioner: {
+    schema: z.enum(PARTITIONERS),
+    argument: PARTITIONERS.join('|'),
+    default: 'naru',
+    about:
+      'Partitioner of the topics that Kafka clients create through this broker, from feature level 10. With that of ' +
+      'your Kafka producers, HTTP clients write each key to the same partition as they do.',
   },
   kafkaPlaintext: {
     schema: flag,

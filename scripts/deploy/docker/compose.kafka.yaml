@@ -1,8 +1,9 @@
-# Adds Kafka listeners for clients on the host: docker compose -f compose.yaml -f compose.kafka.yaml up --wait
-# For clients in the Compose network instead, remove NARU_KAFKA_ADVERTISE and connect to naru-0:9092.
+# Adds Kafka listeners: docker compose -f compose.yaml -f compose.kafka.yaml up --wait
+# Clients on the host connect to 127.0.0.1:9092, and those in the Compose network to naru-0:19092.
 
 x-kafka: &kafka
   NARU_KAFKA_PORT: '9092'
+  NARU_KAFKA_SECOND_PORT: '19092'
   NARU_KAFKA_PLAINTEXT: 'true'
 
 services:

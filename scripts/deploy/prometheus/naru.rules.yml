@@ -152,9 +152,25 @@ groups:
         for: 15m
         labels: { severity: notice }
         annotations:
-          summary: 'The records of one key may be read out of order. Kafka and HTTP producers choose different partitions for the same key, and Kafka consumers read the old and new partitions of a resized topic at the same time. A tombstone erases only the values in its own partition.'
-          action: 'If the order matters, write the topic through only one API, and read a resized topic over HTTP. To erase a key, write its tombstone to each partition that holds it.'
+          summary: 'The records of one key may be read out of order. Producers with different partitioners choose different partitions for the same key, and Kafka consumers read the old and new partitions of a resized topic at the same time. A tombstone erases only the values in its own partition.'
+          action: 'If the order matters, give all producers one partitioner, and set it with `naru topic alter TOPIC --partitioner NAME`. Upgrade TypeScript producers to 0.6.0 first. Read a resized topic over HTTP. To erase a key, write its tombstone to each partition that holds it. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/kafka-key-order
+      - alert: NaruKafkaRecordSize
+        expr: 'naru_kafka_record_size_risks > 0'
+        for: 15m
+        labels: { severity: notice }
+        annotations:
+          summary: 'A Kafka client has set `max.message.bytes` above the largest record that Naru stores, which is 1 MiB before compression. A larger record gets `MESSAGE_TOO_LARGE`.'
+          action: 'Check that no producer of the topic needs larger records. Then lower `max.message.bytes` to 1048576, or run `naru topic alter TOPIC --config recordBytesMax=null`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
+          runbook: /docs/runbooks/kafka-record-size
+      - alert: NaruKafkaIdShared
+        expr: 'naru_kafka_shared_ids > 0'
+        for: 15m
+        labels: { severity: notice }
+        annotations:
+          summary: 'Each API key or JWT subject has its own transactional ids. Producers with different keys therefore do not fence each other, and both can commit the same work.'
+          action: 'If one producer replaces the other, stop the older one. If they are unrelated, give them different ids.'
+          runbook: /docs/runbooks/kafka-id-shared
       - alert: NaruUpgradeUnfinished
         expr: 'max by (cluster_id) (naru_feature_level{level="in_force"} * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) < max by (cluster_id) (naru_feature_level{level="known"} * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info))'
         for: 2h

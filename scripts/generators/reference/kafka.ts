@@ -15,7 +15,7 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
     {
       text:
         'Share groups and `group.protocol=streams` fail. ' +
-        "So do Kafka's commands for ACLs, quotas, reassignments and aborting a transaction. Use those of `naru`.",
+        "So do Kafka's commands for ACLs, quotas, leader elections and aborting a transaction in one partition. Use those of `naru`.",
       seenAs: /^ApiVersions of all requests/,
     },
     { text: 'A fetch session ends with its connection, and only leaders serve fetches.' },
@@ -26,23 +26,36 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
     { text: 'There is no `__consumer_offsets` topic, no schema registry, and no record format before version 2.' },
   ],
   Topics: [
-    { text: 'A name cannot start with `__`.', seenAs: /^CreateTopics with an internal name/ },
-    { text: '`message.timestamp.type=LogAppendTime` is rejected.', seenAs: /^CreateTopics with append times/ },
+    {
+      text: 'The names of the internal topics, such as `__groups`, and the prefix `__naru` are reserved.',
+      seenAs: /^CreateTopics with an internal name/,
+    },
+    {
+      text:
+        '`LogAppendTime` applies when Kafka clients read, so a change also affects earlier records. HTTP readers ' +
+        'get both times.',
+    },
     {
       text: 'A replication factor above the number of brokers is accepted, and each broker gets one replica.',
       seenAs: /^CreateTopics with more replicas than brokers/,
     },
-    { text: 'A request cannot place replicas on brokers.', seenAs: /^CreateTopics with placed replicas/ },
+    {
+      text:
+        'A value from `--topic-defaults` shows as a setting of the topic, so that MirrorMaker copies it. Declare ' +
+        'it in Terraform too.',
+    },
+    { text: 'A reassignment cannot add a broker that is down, or leave fewer replicas than `min.insync.replicas`.' },
     {
       text:
         "Settings without [a counterpart](#topic-settings) are ignored, and values are clamped to Naru's ranges. " +
-        'The broker logs both as `kafka-settings-adjusted`.',
+        'The broker logs both as `kafka-settings-adjusted`. Ignored and equivalent values read back as declared. ' +
+        'Durability, retention and sizes read back as enforced.',
       seenAs: /^(CreateTopics with a clamped setting: \S+value|DescribeConfigs of all settings)/,
     },
     {
       text:
         'Writes get `POLICY_VIOLATION` if the topic has been resized, has retired partitions, is an SQS FIFO queue, ' +
-        'or has a key index and several partitions.',
+        'or has a key index and another [partitioner](#partitioners) than the client.',
     },
   ],
   Records: [
@@ -53,7 +66,7 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
     },
     {
       text:
-        "If a partition lacks a producer's earlier batches, as after a restore, " +
+        "If a partition lacks a producer's earlier batches, as after a restore or a rejected first batch, " +
         'the next batch gets `NOT_ENOUGH_REPLICAS`, and its retry is accepted.',
       seenAs: /^Produce that skips the first sequence/,
     },
@@ -64,15 +77,18 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
     { text: 'The limit `max.message.bytes` applies to each uncompressed record, not to a batch.' },
   ],
   Transactions: [
-    {
-      text: 'Transactions follow the protocol from before KIP-890, without `TRANSACTION_ABORTABLE`.',
-      seenAs: /^Produce (before a transaction|outside its transaction|after a commit): \S+ is 48, but 120/,
-    },
     { text: 'The timeout may be up to one hour.', seenAs: /^InitProducerId with a timeout of an hour/ },
-    { text: 'Each API key or JWT subject has its own transactional ids.' },
+    {
+      text:
+        'Each API key or JWT subject has its own transactional ids. A principal with `operate` that starts a ' +
+        'session with an id ' +
+        'that it has never used aborts the open transactions of others with that id, as `forceTerminateTransaction` needs.',
+    },
     { text: 'A topic with a key index rejects transactions with `POLICY_VIOLATION`.' },
     {
-      text: 'A `read_committed` fetch omits aborted records. A fetch returns a marker only to pass the offsets after its last record.',
+      text:
+        'A `read_committed` fetch omits aborted records. A fetch returns a marker only to pass the offsets after ' +
+        'its last record.',
     },
     {
       text: 'DescribeProducers shows an epoch that counts transactions, and no coordinator epoch.',
@@ -122,7 +138,8 @@ export function renderKafkaPage(): string {
     '# Kafka protocol',
     'This page lists what the [Kafka listener](../guides/kafka.md) supports.',
     '## Differences from Apache Kafka',
-    'A test sends every supported version of every request to a single broker of Apache Kafka 4.4 and to Naru. ' +
+    'A test sends every supported version of every request to a single broker of Apache Kafka and to Naru. It ' +
+      'uses Kafka 4.4, and 3.9 for the versions that 4.0 has removed. ' +
       'It fails if the responses differ in a way that is not listed here.',
     ...Object.entries(DIFFERENCES).flatMap(([area, list]) => [
       `### ${area}`,
@@ -133,6 +150,37 @@ export function renderKafkaPage(): string {
       ['Kafka', '[Naru](topic-and-queue-settings.md)'],
       Array.from(MAPPED_SETTINGS, ([name, { key }]) => [inlineCode(name), inlineCode(key)]),
     ),
+    '## Partitioners',
+    'A topic maps keys to partitions with one of these functions. Kafka clients choose partitions themselves, ' +
+      'so the topic must follow them.',
+    markdownTable(
+      ['Partitioner', 'Default of'],
+      [
+        ['`naru`', 'Naru'],
+        ['`murmur2`', 'Java (and so Kafka Connect and Debezium), franz-go, KafkaJS 2, kafka-python and aiokafka'],
+        ['`crc32`', 'librdkafka, except for empty keys'],
+        ['`fnv1a`', 'Sarama'],
+      ],
+    ),
+    [
+      '- Set it with `--partitioner`, the field `partitioner` of a request or manifest, or the Kafka setting ' +
+        '`naru.partitioner`. Omitting it later changes nothing. `naru serve --kafka-partitioner` sets it for the ' +
+        'topics that Kafka clients create.',
+      '- kafka-go distributes keys round-robin by default. Give it `Murmur2Balancer`.',
+      '- TypeScript producers before 0.6.0 always use `naru`, so upgrade them first. Later ones follow a change ' +
+        'within `metadataMs`.',
+      '- A change moves no stored record, so the keys that HTTP clients wrote lose their order. It needs ' +
+        '`keyIndex=off`, but the same request can turn the index on.',
+      '- A topic with a key index rejects a key in the wrong partition. Any other stores it, and reports the ' +
+        'notice `kafka-key-order`.',
+      '- As in Kafka, adding partitions moves most keys, unless the partitioner is `naru`.',
+    ].join('\n'),
+    '## librdkafka',
+    'Set `metadata.recovery.strategy=none` in a transactional producer of librdkafka 2.16, which can otherwise' +
+      ' hang after all brokers were down. ' +
+      'Also give its `send_offsets_to_transaction` a timeout, and create a new producer if it expires. The call ' +
+      'can hang if the producer sent no ' +
+      "offsets in the 15 seconds after its group's coordinator stopped.",
     '## Requests',
     markdownTable(
       ['Request', 'Oldest version', 'Newest version'],

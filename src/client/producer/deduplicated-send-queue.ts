@@ -3,7 +3,7 @@
 // divided among `inFlightMax` lanes, each of which sends one request at a time while its next batch fills.
 
 import { produce, type ProduceBody, produceToPartition } from '../../../openapi/client/index.ts'
-import { type RecordFieldSpans, hashSlotOfKey, type HashSlotToPartitionTable } from '../../core/storage/record/index.ts'
+import { type RecordFieldSpans, type HashSlotToPartitionTable } from '../../core/storage/record/index.ts'
 import { NaruError } from '../naru-error.ts'
 import { generateRandomId } from '../random-name.ts'
 import { PendingBatch } from './pending-batch.ts'
@@ -78,8 +78,7 @@ export class DeduplicatedSendQueue {
     const key = JSON.stringify(spans.idempotencyKey ?? generateRandomId())
     if (this.isEmpty) this.#linger = setTimeout(() => this.endLinger(), lingerMs)
     const target =
-      record.partition ??
-      (spans.keyStart < 0 ? null : slots.partitionOf(hashSlotOfKey(spans.key, spans.keyStart, spans.keyEnd)))
+      record.partition ?? (spans.keyStart < 0 ? null : slots.partitionOfKey(spans.key, spans.keyStart, spans.keyEnd))
     if (slots !== this.#slots || (this.#open[0]?.batch.partition === ANY_PARTITION) !== (partition === ANY_PARTITION))
       this.#open = []
     // Without a backlog, one request is cheaper. A new table moves keys between lanes, so the old lanes finish first.

@@ -5,11 +5,10 @@
 // then routed again ahead of them, which keeps each key in order.
 
 import { getTopic, produce, type Topic } from '../../../openapi/client/index.ts'
-import { assert, Deque } from '../../core/foundation/base/index.ts'
+import { assert, Deque, isPartitioner } from '../../core/foundation/base/index.ts'
 import {
   RecordReader,
   ttlMsOf,
-  hashSlotOfKey,
   HashSlotToPartitionTable,
   type RecordFieldSpans,
 } from '../../core/storage/record/index.ts'
@@ -80,6 +79,8 @@ interface TopicMetadata {
   /** The leader URL of each partition. Null if the broker is standalone. */
   readonly leaderUrls: ReadonlyMap<number, string | null>
   readonly slots: HashSlotToPartitionTable
+  /** True if this client lacks the topic's partitioner. Records then take the route on which the broker places them. */
+  readonly isPlacedByBroker: boolean
   readonly identity: ClientProducerIdentity | null
   readonly loadedAtMs: number
 }
@@ -97,6 +98,8 @@ export class TopicSendQueues {
   readonly #waiting = new Deque<UnbatchedRecord>()
   #expiry: ReturnType<typeof setTimeout> | null = null
   #route: TopicMetadata | null = null
+  /** The partitioner with which the queued records were placed. */
+  #partitioner: string | null = null
   #isLoading = false
   /** Why the latest metadata request failed. Null if it succeeded or has not ended. */
   #metadataFailure: NaruError | null = null
@@ -144,7 +147,8 @@ export class TopicSendQueues {
 
   /** Whether the buffer has space, and the record cannot overtake earlier ones that have an idempotency key. */
   #mayAdd(record: ProducerRecord): boolean {
-    return this.#budget.hasCapacity && (this.#deduplicated.isEmpty || this.#deduplicated.accepts(record))
+    if (!this.#budget.hasCapacity) return false
+    return this.#deduplicated.isEmpty || this.#deduplicated.accepts(record) || this.#route?.isPlacedByBroker === true
   }
 
   /** Queues a record until metadata and buffer space are available, or until its deadline passes. */
@@ -208,7 +212,7 @@ export class TopicSendQueues {
       throw unknownPartitionError(this.name, partition, route)
     deadlineMs ??= nowMs + this.#context.settings.deliveryTimeoutMs
     const batch =
-      spans.idempotencyKey === null && this.#deduplicated.isEmpty
+      spans.idempotencyKey === null && this.#deduplicated.isEmpty && !route.isPlacedByBroker
         ? this.#selectQueue(spans, partition, route).add(spans, nowMs, deadlineMs)
         : this.#deduplicated.add(record, spans, route.slots, deadlineMs)
     if (partition !== undefined) (batch.pinned ??= []).push(batch.recordCount - 1)
@@ -229,7 +233,7 @@ export class TopicSendQueues {
     route: TopicMetadata,
   ): PartitionSendQueue {
     if (partition === undefined && keyStart < 0) return this.#stickyQueue(route)
-    return this.#queueFor(partition ?? route.slots.partitionOf(hashSlotOfKey(key, keyStart, keyEnd)), route)
+    return this.#queueFor(partition ?? route.slots.partitionOfKey(key, keyStart, keyEnd), route)
   }
 
   #queueFor(partition: number, { identity, leaderUrls }: TopicMetadata): PartitionSendQueue {
@@ -299,6 +303,12 @@ export class TopicSendQueues {
     let identity =
       this.#route?.identity ??
       (await (this.#needsNewIdentity ? this.#context.freshIdentity() : this.#context.identity()))
+    const { partitioner = 'naru' } = topic
+    if (partitioner !== (this.#partitioner ?? partitioner)) {
+      this.#route = null
+      await this.#drain()
+    }
+    this.#partitioner = partitioner
     const isObsolete = (queue: PartitionSendQueue): boolean =>
       queue.closure !== null || !partitions.includes(queue.partition)
     if (this.#closedQueues.length > 0 || [...this.#queues.values()].some(isObsolete)) {
@@ -312,7 +322,8 @@ export class TopicSendQueues {
     const route = {
       partitions,
       leaderUrls,
-      slots: new HashSlotToPartitionTable(partitions),
+      slots: new HashSlotToPartitionTable(partitions, isPartitioner(partitioner) ? partitioner : 'naru'),
+      isPlacedByBroker: !isPartitioner(partitioner),
       identity,
       loadedAtMs: Date.now(),
     }

@@ -185,13 +185,34 @@ export const HEALTH_FINDING_CATALOGUE = {
     severity: 'notice',
     scope: 'topic',
     means:
-      'The records of one key may be read out of order. Kafka and HTTP producers choose different partitions for the ' +
+      'The records of one key may be read out of order. Producers with different partitioners choose different partitions for the ' +
       'same key, and Kafka consumers read the old and new partitions of a resized topic at the same time. ' +
       'A tombstone erases only the values in its own partition.',
     doNext:
-      'If the order matters, write the topic through only one API, and read a resized topic over HTTP. ' +
+      'If the order matters, give all producers one partitioner, and set it with `naru topic alter TOPIC --partitioner NAME`. ' +
+      'Upgrade TypeScript producers to 0.6.0 first. Read a resized topic over HTTP. ' +
       'To erase a key, write its tombstone to each partition that holds it.',
-    prevent: 'Give a topic a single partition if both kinds of clients write keyed records to it.',
+    prevent: 'Create a topic with the partitioner of its Kafka producers.',
+  },
+  'kafka-record-size': {
+    severity: 'notice',
+    scope: 'topic',
+    means:
+      'A Kafka client has set `max.message.bytes` above the largest record that Naru stores, which is 1 MiB before ' +
+      'compression. A larger record gets `MESSAGE_TOO_LARGE`.',
+    doNext:
+      'Check that no producer of the topic needs larger records. Then lower `max.message.bytes` to 1048576, or run ' +
+      '`naru topic alter TOPIC --config recordBytesMax=null`.',
+    prevent: 'Put large values in an object store, and send their addresses.',
+  },
+  'kafka-id-shared': {
+    severity: 'notice',
+    scope: 'transaction',
+    means:
+      'Each API key or JWT subject has its own transactional ids. Producers with different keys therefore do not ' +
+      'fence each other, and both can commit the same work.',
+    doNext: 'If one producer replaces the other, stop the older one. If they are unrelated, give them different ids.',
+    prevent: 'Change the secret of a producer with `naru key rotate`, instead of giving it a new key.',
   },
   'upgrade-unfinished': {
     severity: 'notice',

@@ -12,7 +12,7 @@ import { collectCoordinatorFindings, type UnattendedQueue, unattendedQueueFindin
 import { collectClusterFindings, impairmentFinding } from './cluster-findings.ts'
 import type { HealthFinding } from './finding.ts'
 import { HotPartitionDetector } from './hot-partitions.ts'
-import { keyOrderFindings, missingListenerFindings } from './kafka-findings.ts'
+import { keyOrderFindings, missingListenerFindings, recordSizeFindings, sharedIdFindings } from './kafka-findings.ts'
 import { collectQuorumFindings } from './quorum-findings.ts'
 import { StalledReplicaDetector } from './stalled-replicas.ts'
 import { WebhookMonitor } from './webhook-monitor.ts'
@@ -122,6 +122,7 @@ export class HealthMonitor {
       ...this.#hot.findings,
       ...this.webhooks.findings(),
       ...keyOrderFindings(this.#broker),
+      ...sharedIdFindings(this.#broker),
       ...this.capacities.findings,
       ...this.work.findings,
     ])
@@ -160,6 +161,7 @@ export class HealthMonitor {
       ...(await collectClusterFindings(this.#broker, image, controller)),
       ...(await collectQuorumFindings(this.#broker, image, member.voters)),
       ...missingListenerFindings(image),
+      ...recordSizeFindings(image),
     ]
     this.#cluster = { image, controller, voters, findings }
     return findings

@@ -24,4 +24,4 @@ export {
   type WebhookMonitor,
   type WebhookOutcome,
 } from './webhook-monitor.ts'
-export { keyOrderFindings } from './kafka-findings.ts'
+export { keyOrderFindings, sharedIdFindings } from './kafka-findings.ts'

@@ -133,11 +133,13 @@ export const METRIC_CATALOGUE = {
   naru_kafka_connections: gauge('Open connections of Kafka clients. Absent if the listener is off.'),
   naru_kafka_listeners_missing: gauge('Live brokers without a Kafka listener, if any has one. Updated every 10 s.'),
   naru_kafka_key_order_risks: gauge('Topics for which this broker reports the notice `kafka-key-order`.'),
+  naru_kafka_record_size_risks: gauge('Topics with the notice `kafka-record-size`. Updated every 10 s.'),
+  naru_kafka_shared_ids: gauge('1 if this broker reports the notice `kafka-id-shared`, and otherwise 0.'),
   naru_kafka_requests_total: counter('Kafka requests, by name.', 'api'),
   naru_kafka_disconnects_total: counter('Kafka connections that the broker refused, or closed because of an error.'),
   naru_budget_used_bytes: gauge(
     'Bytes in use in each memory pool. If a pool is full, the broker rejects requests that need memory ' +
-      'from that pool. The cache of recent writes evicts entries instead.',
+      'from that pool. The cache of recent writes evicts entries instead, and Kafka consumers fetch without a session.',
     'pool',
   ),
   naru_budget_limit_bytes: gauge('Capacity of each memory pool in bytes.', 'pool'),

@@ -6,6 +6,7 @@ import {
   type EdgeCounts,
   HealthMonitor,
   keyOrderFindings,
+  sharedIdFindings,
   WEBHOOK_OUTCOMES,
   WEBHOOK_WARNING_CODES,
 } from '../../core/health/index.ts'
@@ -50,6 +51,8 @@ export function startMonitoring(
   metrics.gauge('naru_restores_unfinished', () => health.countClusterFindings('restore-unfinished'))
   metrics.gauge('naru_kafka_listeners_missing', () => health.countClusterFindings('kafka-listener-missing'))
   metrics.gauge('naru_kafka_key_order_risks', () => keyOrderFindings(broker).length)
+  metrics.gauge('naru_kafka_record_size_risks', () => health.countClusterFindings('kafka-record-size'))
+  metrics.gauge('naru_kafka_shared_ids', () => sharedIdFindings(broker).length)
   metrics.gauge('naru_webhooks_rejecting', () => health.webhooks.rejectingCount)
   const deliveries = new Map(
     WEBHOOK_OUTCOMES.map((outcome) => [outcome, metrics.counter('naru_webhook_deliveries_total', { outcome })]),

@@ -55,7 +55,7 @@ import {
   loadTokenVerifier,
 } from './access.ts'
 import { ConnectionLimiter } from './connection-limiter.ts'
-import { advertisedKafkaAddress, openKafkaPort } from './kafka-port.ts'
+import { advertisedKafkaAddresses, openKafkaPort } from './kafka-port.ts'
 import { loadPushAllowlist } from './push-allowlist.ts'
 import { memoryBudgetsFor } from './memory-budgets.ts'
 import { startMonitoring } from './monitoring.ts'
@@ -208,8 +208,8 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   // Endpoints reject a signature with a wrong time, which would use up the attempts of a record.
   const pushClock = { ...systemClock, now: () => broker?.nowMs() ?? systemClock.now() }
   const pushSender = createNetworkPushSender({ allowlist, ownPort: server.port, clock: pushClock, codec: bunCodec })
-  const kafkaAddress = kafka && advertisedKafkaAddress(config, kafka.port, link?.cluster.address)
-  if (link !== null && kafkaAddress !== null) link.cluster.kafkaAddress = kafkaAddress
+  const kafkaAddresses = advertisedKafkaAddresses(config, kafka, link?.cluster.address)
+  if (link !== null) Object.assign(link.cluster, kafkaAddresses)
   broker = await startBroker(
     disk,
     loop,
@@ -307,14 +307,16 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
         hasRoom: () => connections.hasRoomForSubscriber,
         topicDefaults: parseTopicDefaults(config),
         fetchCompression: config.kafkaFetchCompression,
+        partitioner: config.kafkaPartitioner,
         clock,
         random: cryptoRandom,
         events,
         meter: metrics,
       },
-      kafkaAddress,
+      kafkaAddresses,
     )
-    if (kafka !== null) events.info('kafka-listening', { port: kafka.port, advertised: kafkaAddress })
+    for (const [field, port] of kafka?.ports ?? [])
+      events.info('kafka-listening', { port, advertised: kafkaAddresses[field] ?? null })
     events.info('listening', { url: server.url, port: server.port })
     void restrictPartitionFiles(systemClock)
     events.info('stopping', { signal: await signal })

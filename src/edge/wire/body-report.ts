@@ -6,6 +6,7 @@ export const BODY_WARNING_CODES = [
   'rows-missing',
   'header-suspect',
   'condition-ignored',
+  'keys-split',
 ] as const
 
 interface BodyWarning<Code = (typeof BODY_WARNING_CODES)[number]> {
@@ -37,6 +38,14 @@ const CONDITION_IGNORED: BodyWarning = {
     'If-None-Match has no effect on a produce request. For a conditional write, use PUT /v1/topics/{topic}/keys/{key}',
 }
 
+const KEYS_SPLIT: BodyWarning = {
+  code: 'keys-split',
+  count: 0,
+  detail:
+    'Kafka clients write the same keys to other partitions of this topic. To keep each key in order, give the topic ' +
+    'their partitioner with `naru topic alter --partitioner`',
+}
+
 export class BodyReport {
   csv: CsvReport | null = null
   /** The number of fields in the header row of a CSV file. */
@@ -46,6 +55,7 @@ export class BodyReport {
   /** The warning about a CSV header row that looks like data, or null. */
   csvHeaderDoubt: string | null = null
   isConditionIgnored = false
+  splitsKeys = false
   /** The number of records in which the key pointer or the tag pointer selected no value. */
   missingKeyCount = 0
   missingTagCount = 0
@@ -54,6 +64,7 @@ export class BodyReport {
     const warnings: BodyWarning[] = this.isCsvHeaderOnly ? [ROWS_MISSING] : this.pointerWarnings
     if (this.csvHeaderDoubt !== null) warnings.push({ code: 'header-suspect', count: 1, detail: this.csvHeaderDoubt })
     if (this.isConditionIgnored) warnings.push(CONDITION_IGNORED)
+    if (this.splitsKeys) warnings.push(KEYS_SPLIT)
     return warnings
   }
 
@@ -82,6 +93,7 @@ export class BodyReport {
     for (const { code, count } of warnings) {
       if (code === 'key-missing') this.missingKeyCount += count
       if (code === 'tag-missing') this.missingTagCount += count
+      if (code === 'keys-split') this.splitsKeys = true
     }
   }
 }

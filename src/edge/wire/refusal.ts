@@ -22,7 +22,7 @@ export type Refusal =
 
 type Rows = { readonly [Kind in Refusal['kind']]: (refusal: Extract<Refusal, { kind: Kind }>) => Problem }
 
-const RESERVED_NAME_MESSAGE = 'Topic names that start with "__" are reserved for internal topics'
+const RESERVED_NAME_MESSAGE = 'This name is reserved for internal topics'
 
 const RECORD_KEY_MESSAGES = {
   transaction: 'cannot be used in a transaction. Use the Idempotency-Key header.',
@@ -272,7 +272,7 @@ const rows: Rows = {
   'misplaced-key': ({ partition, keyPartition }) => {
     const detail =
       `A record for partition ${partition} has a key that belongs to partition ${keyPartition}, and the topic has a ` +
-      'key index. Produce without a partition number.'
+      "key index. Produce without a partition number, or with a client that has the topic's partitioner."
     return new Problem('invalid', detail, { partition, keyPartition })
   },
   'too-many-keys': ({ scope, keysMax }) => {

@@ -17,7 +17,7 @@ import { forEachTarget, isClusterOnly, type ConformanceTarget } from '../target.
 import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const MEMBERS_MAX = 1_000
-const GROUPS_MAX = 5_000
+const GROUPS_MAX = 15_000
 const METADATA_BYTES_MAX = 4_096
 
 interface InvalidRequestCase {

@@ -196,11 +196,11 @@ forEachTarget((target) => {
       }
     }
     const internal = [
-      await sendPost(target(), '/v1/topics/__internal/records', 'x'),
-      await sendRequest(target(), 'PUT', '/v1/topics/__internal'),
+      await sendPost(target(), '/v1/topics/__naru-internal/records', 'x'),
+      await sendRequest(target(), 'PUT', '/v1/topics/__naru-internal'),
     ]
     for (const answer of internal) expectProblem(answer, 403, 'internal-topic')
-    const listed = await sendGet(target(), '/v1/topics?prefix=__internal')
+    const listed = await sendGet(target(), '/v1/topics?prefix=__naru-internal')
     expect(listed.json['topics']).toEqual([])
   })
 

@@ -210,9 +210,9 @@ describe('CLI with a broker', () => {
     const large = await runAgainstBroker(['produce', 'bad'], `3\n${'x'.repeat(1_001)}\n4\n`)
     expect(large).toMatchObject({ code: 1, err: expect.stringContaining('line 2: the record is 1001 bytes') })
     expect((await runAgainstBroker(['consume', 'bad'])).out).toBe('1\n2\n"3"\n')
-    expect(await runAgainstBroker(['produce', '__x'], '1\n')).toMatchObject({
+    expect(await runAgainstBroker(['produce', '__naru'], '1\n')).toMatchObject({
       code: 4,
-      err: expect.stringContaining('are reserved for internal topics'),
+      err: expect.stringContaining('reserved for internal topics'),
     })
   })
 

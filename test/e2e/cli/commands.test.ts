@@ -33,7 +33,11 @@ test('"queue delete" succeeds without --yes if it is not run from a terminal', a
 
 test.each([
   ['topic describe none', 1, /^Topic "none" does not exist \(unknown-topic, request 1-\w+-\w+\)$/],
-  ['topic alter orders', 1, /^at least one of the fields "config" and "replicationFactor" is required \(invalid, /],
+  [
+    'topic alter orders',
+    1,
+    /^at least one of the fields "config", "replicationFactor" and "partitioner" is required \(invalid, /,
+  ],
   ['topic create a --config x=1 y=2', 1, /^\/config\/x: (?!.*\/config\/x).*; \/config\/y: /],
   ['topic lsit', 2, /^unknown command 'lsit'.*list/],
   ['topic list -o yaml', 2, /^-o must be table, wide, json or ndjson$/],

@@ -37,6 +37,13 @@ afterAll(async () => {
 const open = (place: string): Promise<unknown> => page.goto(`${broker.url}/#/${place}`)
 const rows = () => page.locator('tbody tr[data-key]')
 
+test('a value with NUL bytes shows as bytes', async () => {
+  await broker.produce('avro', [{ valueBase64: 'AAAAAAEGdGVh' }])
+  await open('topics/avro?from=earliest&at=0.0')
+  await page.getByText('00 00 00 00 01 06 74 65 61').waitFor()
+  expect(await page.getByTitle('Binary value, shown as Base64').textContent()).toBe('AAAAAAEGdGVh')
+})
+
 test('the settings page shows the source of each setting and lists explicitly set ones first', async () => {
   await open('cluster')
   await page.getByRole('link', { name: 'Settings' }).click()

@@ -26,6 +26,7 @@ import type { ClusterSimulation } from './cluster.ts'
 import { KafkaConsumers } from './kafka-consumers.ts'
 import { KafkaMembers } from './kafka-members.ts'
 import { KafkaTransactions } from './kafka-transactions.ts'
+import { KafkaSessions } from './kafka-sessions.ts'
 
 const TOPIC = 'kafka'
 const TRANSACTIONAL_TOPIC = 'kafka-transactional'
@@ -70,7 +71,9 @@ export class KafkaClients {
     cluster.ledger.checkedElsewhere.add(TOPIC).add(TRANSACTIONAL_TOPIC)
     this.#transactions = new KafkaTransactions(TRANSACTIONAL_TOPIC, random, () => cluster.world.now)
     this.#consumers = new KafkaConsumers(TRANSACTIONAL_TOPIC, random)
+    const sessions = new KafkaSessions(TRANSACTIONAL_TOPIC, random, cluster.swarm.hasKeys)
     const steps = [
+      (_: WireClient, broker: Broker) => sessions.step(broker, () => this.#listeners.get(broker)!.connect()),
       ...this.#producers.map((producer) => (client: WireClient) => this.#produce(client, producer)),
       (client: WireClient, broker: Broker) => this.#consume(client, broker),
       ...new KafkaMembers(TOPIC, random, (line) => cluster.say(line)).steps,

@@ -1,5 +1,6 @@
 // Workload of transactional Kafka producers. Each transaction writes to two partitions and commits its number as a group
-// offset. Producers pause past their timeout, and are replaced while they still run. The invariants are:
+// offset. Producers pause past their timeout, and are replaced while they still run. Half of them follow KIP-890, and
+// copies of their requests arrive again during later transactions. The invariants are:
 //
 //   F8   No aborted read: a committed read returns a record only after its producer has asked for the commit.
 //   F9   No lost write: the records of an acknowledged commit are read, each once.
@@ -14,14 +15,15 @@ import {
   type Session,
   transactionalProduceRequest,
 } from '../../support/kafka/transactions.ts'
-import type { WireClient } from '../../support/kafka/wire-client.ts'
+import { type WireClient, EPOCH_VERSIONS, type Request } from '../../support/kafka/wire-client.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
 
 const NAMES = ['first id', 'second id', 'third id']
 const PARTITIONS = [0, 1]
+const LATE_REQUESTS_MAX = 8
 const SHORT_TIMEOUT_MS = 700
-const FENCED = /^(PRODUCER_FENCED|INVALID_PRODUCER_EPOCH|INVALID_TXN_STATE)$/
+const FENCED = /^(PRODUCER_FENCED|INVALID_PRODUCER_EPOCH|INVALID_TXN_STATE|TRANSACTION_ABORTABLE)$/
 const RETRIABLE = /COORDINATOR|^(NOT_LEADER|NOT_ENOUGH|UNKNOWN_TOPIC|REQUEST_TIMED_OUT|KAFKA_STORAGE|CONCURRENT)/
 
 interface Transaction {
@@ -34,7 +36,11 @@ interface Transaction {
 }
 
 interface Producer {
-  readonly session: Session
+  /** The session of its next transaction. */
+  session: Session
+  readonly usesEpochs: boolean
+  /** Its latest requests, which the network may deliver again. */
+  readonly sent: Producer['requests']
   /** The remaining requests of its transaction. Each is repeated until it succeeds. */
   requests: ((client: WireClient) => Promise<object>)[]
   sequence: number
@@ -99,6 +105,8 @@ export class KafkaTransactions {
     const session = { transactionalId, producerId, producerEpoch }
     this.#newest.set(transactionalId, {
       session,
+      usesEpochs: this.#random.chance(0.5),
+      sent: [],
       requests: [],
       sequence: 0,
       mayPause: transactionTimeoutMs === SHORT_TIMEOUT_MS,
@@ -110,6 +118,7 @@ export class KafkaTransactions {
   async #advance(client: WireClient, producer: Producer): Promise<boolean> {
     if (producer.requests.length === 0) this.#begin(producer)
     while (producer.requests.length > 0) {
+      if (producer.sent.length > 0 && this.#random.chance(0.3)) await this.#random.pick(producer.sent)(client)
       const error = errorOf(firstError(await producer.requests[0](client)))
       assertGuarantee(error === null || RETRIABLE.test(error) || FENCED.test(error), `F3: a transaction got ${error}`)
       if (error !== null) return !FENCED.test(error)
@@ -123,27 +132,37 @@ export class KafkaTransactions {
   }
 
   #begin(producer: Producer): void {
-    const { session } = producer
+    const { session, usesEpochs, sent } = producer
+    const send = <Api extends keyof typeof EPOCH_VERSIONS>(client: WireClient, api: Api, body: Request<Api>) => {
+      const deliver = (to: WireClient) => to.send(api, body, usesEpochs ? EPOCH_VERSIONS[api] : undefined)
+      if (usesEpochs && sent.push(deliver) > LATE_REQUESTS_MAX) sent.shift()
+      return deliver(client)
+    }
+    const explicitly = (add: Producer['requests'][number]) => (usesEpochs ? [] : [add])
     const { transactionalId: name } = session
     const transaction: Transaction = { name, commit: 'not-requested', readIn: [], isOffsetSeen: false }
     const number = this.#transactions.push(transaction) - 1
-    const [sequence, committed] = [producer.sequence++, this.#random.chance(0.8)]
+    const [sequence, committed] = [usesEpochs ? 0 : producer.sequence++, this.#random.chance(0.8)]
     const topics = [{ name: this.#topic, partitions: [{ committedOffset: number }] }]
     producer.requests = [
       ...PARTITIONS.flatMap((partition): Producer['requests'] => [
-        (client) => client.send('AddPartitionsToTxn', addPartitionsRequest(session, this.#topic, [partition])),
+        ...explicitly((client) =>
+          client.send('AddPartitionsToTxn', addPartitionsRequest(session, this.#topic, [partition])),
+        ),
         (client) =>
-          client.send(
+          send(
+            client,
             'Produce',
             transactionalProduceRequest(session, this.#topic, [String(number)], { partition, sequence }),
           ),
       ]),
-      (client) => client.send('AddOffsetsToTxn', { ...session, groupId: name }),
-      (client) => client.send('TxnOffsetCommit', { ...session, groupId: name, topics }),
+      ...explicitly((client) => client.send('AddOffsetsToTxn', { ...session, groupId: name })),
+      (client) => send(client, 'TxnOffsetCommit', { ...session, groupId: name, topics }),
       async (client) => {
         if (committed && transaction.commit === 'not-requested')
           transaction.commit = this.#zombies.has(producer) ? 'doomed' : 'requested'
-        const response = await client.send('EndTxn', { ...session, committed })
+        const response = await send(client, 'EndTxn', { ...session, committed })
+        if (response.producerId >= 0) producer.session = { ...session, ...response }
         if (committed && response.errorCode === 0) this.#expectCommitted(number).commit = 'acknowledged'
         return response
       },

@@ -12,6 +12,14 @@ import type { BrokerProcess } from '../broker-process.ts'
 export type Request<Api extends ApiName> = Draft<KafkaRequest<Api>>
 export type Response<Api extends ApiName> = ApiMessages[Api]['response']
 
+/** The versions with which each transaction has its own epoch, and a write adds its partition or group (KIP-890). */
+export const EPOCH_VERSIONS = { Produce: 12, TxnOffsetCommit: 5, EndTxn: 5 } as const
+
+/** Returns the newest version with which a producer keeps its epoch. */
+export function defaultVersion(api: ApiName): number {
+  return api in EPOCH_VERSIONS ? EPOCH_VERSIONS[api as keyof typeof EPOCH_VERSIONS] - 1 : APIS[api].versionMax
+}
+
 export class DisconnectedError extends Error {}
 
 /** Returns the Kafka port of a broker that has just started. */
@@ -22,7 +30,7 @@ export function kafkaPortOf({ output }: BrokerProcess): number {
 export function encodeRequest<Api extends ApiName>(
   api: Api,
   body: Request<Api>,
-  { version = APIS[api].versionMax, correlationId = 0, clientId = 'test' } = {},
+  { version = defaultVersion(api), correlationId = 0, clientId = 'test' } = {},
 ): Buffer {
   const writer = new MessageWriter()
   writer.int32(0)
@@ -70,11 +78,7 @@ export class WireClient {
   }
 
   /** Rejects with `DisconnectedError` if the connection closes first. */
-  async send<Api extends ApiName>(
-    api: Api,
-    body: Request<Api>,
-    version = APIS[api].versionMax,
-  ): Promise<Response<Api>> {
+  async send<Api extends ApiName>(api: Api, body: Request<Api>, version = defaultVersion(api)): Promise<Response<Api>> {
     const correlationId = this.#nextCorrelationId++
     const reader = new MessageReader(
       await this.exchange(encodeRequest(api, body, { version, correlationId, clientId: this.clientId })),

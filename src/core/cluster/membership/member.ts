@@ -41,6 +41,7 @@ export interface BrokerClusterOptions {
   rack: string | null
   /** The `host:port` at which Kafka clients reach this broker, if it has a Kafka listener. */
   kafkaAddress?: string | undefined
+  kafkaSecondAddress?: string | undefined
   /** How long the controller waits for a heartbeat of this broker. Defaults to `BROKER_SESSION_TIMEOUT_MS`. */
   sessionTimeoutMs?: number
   /** How long a broker may be down before this one, as the controller, rebuilds its replicas. 0 means never. */
@@ -115,7 +116,12 @@ export class ClusterMember {
     this.#registration = new BrokerRegistration({
       nodeId,
       directoryId,
-      site: { address: cluster?.address ?? '', rack: cluster?.rack ?? null, kafkaAddress: cluster?.kafkaAddress },
+      site: {
+        address: cluster?.address ?? '',
+        rack: cluster?.rack ?? null,
+        kafkaAddress: cluster?.kafkaAddress,
+        kafkaSecondAddress: cluster?.kafkaSecondAddress,
+      },
       sessionTimeoutMs,
       impairment: () => this.#monitor?.reportedCause ?? null,
       metadata,

@@ -28,7 +28,12 @@ import type { VoterManager } from './voters.ts'
 export interface BrokerRegistrationDeps {
   readonly nodeId: number
   readonly directoryId: string
-  readonly site: { readonly address: string; readonly rack: string | null; readonly kafkaAddress?: string | undefined }
+  readonly site: {
+    readonly address: string
+    readonly rack: string | null
+    readonly kafkaAddress?: string | undefined
+    readonly kafkaSecondAddress?: string | undefined
+  }
   readonly sessionTimeoutMs: number
   readonly metadata: MetadataService
   readonly forwarding: CommandForwarder
@@ -144,7 +149,7 @@ export class BrokerRegistration {
 
   #heartbeat(isStopping: boolean): Promise<BrokerReply | MetadataRefusal> {
     const { nodeId, forwarding, metadata } = this.#deps
-    const { kafkaAddress } = this.#deps.site
+    const { kafkaAddress, kafkaSecondAddress } = this.#deps.site
     const { isCaughtUp } = this
     const sessionTimeoutMs = this.#sessionTimeoutMs
     const damaged = this.#corruptReplicas()
@@ -158,6 +163,7 @@ export class BrokerRegistration {
       featureLevel: NEWEST_FEATURE_LEVEL,
       ...(sessionTimeoutMs !== BROKER_SESSION_TIMEOUT_MS && { sessionTimeoutMs }),
       ...(kafkaAddress !== undefined && hasFeature(metadata.image, 'kafka') && { kafkaAddress }),
+      ...(kafkaSecondAddress !== undefined && hasFeature(metadata.image, 'secondKafkaPort') && { kafkaSecondAddress }),
       ...(damaged.length > 0 && { damaged }),
       ...(impairment !== null && { impairment }),
     })

@@ -82,6 +82,7 @@ import {
   withResize,
 } from './topics/resizing.ts'
 import { DeclinedMoves } from './placement/declined-moves.ts'
+import { withKafkaFields } from './topics/kafka-topics.ts'
 
 export interface ClusterMachineOptions {
   /** The id of the local broker. */
@@ -137,7 +138,7 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
       case 'create-internal-topic':
         return decideCreateInternalTopic(image, command, now, this.#options.newTopicId)
       case 'alter-topic':
-        return decideAlterTopic(image, command, this.#options.defaults)
+        return decideAlterTopic(image, command, now, this.#options.defaults)
       case 'alter-sqs-queue':
         return decideAlterSqsQueue(image, command, now, this.#options.defaults)
       case 'add-partitions':
@@ -237,6 +238,9 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
       case 'topic-sqs-changed':
         state.changeTopic(record.id, (topic) => ({ ...topic, sqs: record.sqs }))
         return NO_TIMERS
+      case 'topic-kafka-set':
+        state.changeTopic(record.id, (topic) => withKafkaFields(topic, record))
+        return NO_TIMERS
       case 'topic-altered':
         state.reconfigureTopic(record.id, record.config)
         return NO_TIMERS
@@ -314,7 +318,10 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
       case 'broker-session-set':
         return [brokerSessionTimer(state.setSessionTimeout(record.nodeId, record.sessionTimeoutMs), state.featureLevel)]
       case 'broker-kafka-set':
-        state.setKafkaAddress(record.nodeId, record.kafkaAddress)
+        state.setKafkaAddress(record.nodeId, { kafkaAddress: record.kafkaAddress })
+        return NO_TIMERS
+      case 'broker-second-kafka-set':
+        state.setKafkaAddress(record.nodeId, { kafkaSecondAddress: record.kafkaSecondAddress })
         return NO_TIMERS
       case 'broker-condition-set':
         return quietPeriodTimers(state.setCondition(record))

@@ -241,10 +241,10 @@ export class ClusterState {
     return broker
   }
 
-  setKafkaAddress(nodeId: number, kafkaAddress: string): void {
+  setKafkaAddress(nodeId: number, address: Pick<BrokerImage, 'kafkaAddress' | 'kafkaSecondAddress'>): void {
     const known = this.#brokers.get(nodeId)
     if (known === undefined) throw new InapplicableRecordError(`broker ${nodeId} does not exist`)
-    this.#putBroker({ ...known, kafkaAddress })
+    this.#putBroker({ ...known, ...address })
   }
 
   setCondition({ nodeId, condition, epoch }: BrokerConditionRecord): BrokerImage {

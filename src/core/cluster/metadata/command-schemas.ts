@@ -2,7 +2,14 @@
 // another broker forwards it. Out-of-range partition counts, names and settings pass, so that `decide` can reject them
 // with a message for the client.
 
-import { type Infer, type InferByKind, isResumedLossList, limits, schema } from '../../foundation/base/index.ts'
+import {
+  type Infer,
+  type InferByKind,
+  isResumedLossList,
+  limits,
+  schema,
+  isPartitioner,
+} from '../../foundation/base/index.ts'
 import { isImpairmentCause } from './broker-condition.ts'
 import { isSessionTimeout } from './session-timeout.ts'
 import { isGrantList, isQuota } from '../../foundation/access/index.ts'
@@ -12,6 +19,7 @@ import { isStoredTopicConfig } from './topic-config-check.ts'
 import { isSqsAttributes, isSqsMoveTask, isSqsQueueMetadata, isSqsTags } from './sqs-metadata.ts'
 import { WEBHOOK_SETTINGS_SCHEMA } from './webhooks/webhook-records.ts'
 import { PARTITION_SETS_SCHEMA } from './partition-set-schemas.ts'
+import { isKafkaSettingsPatch, KAFKA_TOPIC_SCHEMA } from './kafka-topic-fields.ts'
 
 const { PARTITION_NUMBER_MAX, integerBetween, isBoolean, isCount, isNumber, isObject, isPartitionNumber } = schema
 const { isResourceName, isTopicIdField, listOf, nullable, objectWith, oneOf, optional, stringUpTo, stringWhere } =
@@ -70,12 +78,19 @@ export const isBrokerFeatureLevel = objectWith(BROKER_LEVEL_SCHEMA)
  */
 export type BrokerFeatureLevel = Infer<typeof BROKER_LEVEL_SCHEMA>
 
+/** Requires feature level 10. */
+const KAFKA_CHANGES = { partitioner: optional(isPartitioner), kafkaSettings: optional(isKafkaSettingsPatch) }
+/** The brokers of each new partition, if the client chooses them (feature level 10). */
+const areAssignments = optional(listOf(listOf(isNodeId, REPLICAS_MAX), limits.PARTITIONS_PER_TOPIC_MAX))
+
 const TOPIC_COMMANDS = {
   'create-topic': {
     name: isText,
     partitions: optional(isNumber),
     replicationFactor: optional(isNumber),
     config: optional(isConfig),
+    ...KAFKA_CHANGES,
+    assignments: areAssignments,
     /** True if a produce request triggered the creation. Automatic creation is rejected for a recently deleted name. */
     isAuto: optional(isBoolean),
     /** Makes a new topic an SQS queue (feature level 7). It is ignored if the topic exists. */
@@ -94,6 +109,7 @@ const TOPIC_COMMANDS = {
     createdAt: isCount,
     restoreId: optional(isText),
     restoredAt: optional(isCount),
+    ...KAFKA_TOPIC_SCHEMA,
     sqs: optional(isSqsQueueMetadata),
     /** Lower bound for new epochs. All leader epochs of the lost cluster were below it. */
     epochAtLeast: integerBetween(1, EPOCH_MAX),
@@ -121,6 +137,7 @@ const TOPIC_COMMANDS = {
     name: isText,
     /** Settings to merge into the topic's configuration. A null value resets a setting to its default. */
     config: isConfig,
+    ...KAFKA_CHANGES,
     /**
      * The new replication factor (feature level 2). Replicas are added or removed to match it, up to the number of
      * brokers.
@@ -144,6 +161,7 @@ const TOPIC_COMMANDS = {
     name: isText,
     /** The desired number of active partitions. */
     count: isNumber,
+    assignments: areAssignments,
   },
   /** Replaces the active partitions with `count` new ones (feature level 8). Idempotent. */
   'resize-topic': { name: isText, count: isNumber },
@@ -190,6 +208,8 @@ const BROKER_COMMANDS = {
     sessionTimeoutMs: optional(isSessionTimeout),
     /** The `host:port` of the broker's Kafka listener. Requires feature level 9. */
     kafkaAddress: optional(isText),
+    /** Requires feature level 10. */
+    kafkaSecondAddress: optional(isText),
     /** Set while the broker finds itself much less fit than its peers. Requires feature level 8. */
     impairment: optional(isImpairmentCause),
     /** The broker's corrupt replicas. Ignored below feature level 2. */

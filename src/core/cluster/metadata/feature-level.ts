@@ -15,6 +15,7 @@ import type { BrokerFeatureLevel, ClusterCommand, ClusterCommandOf } from './com
 import type { ClusterImage } from './image.ts'
 import { FEATURE_LEVELS, NEWEST_FEATURE_LEVEL } from './features.ts'
 import { type ClusterRecord } from './records.ts'
+import { kafkaFieldsOf } from './kafka-topic-fields.ts'
 
 /**
  * The minimum feature level of each record kind. Unlisted kinds have level 0. That includes the record that raises the
@@ -34,6 +35,8 @@ const LEVEL_OF_KIND: Partial<Record<ClusterRecord['kind'], number>> = {
   'access-set': FEATURE_LEVELS.accessControl,
   'broker-session-set': FEATURE_LEVELS.brokerSessions,
   'broker-kafka-set': FEATURE_LEVELS.kafka,
+  'broker-second-kafka-set': FEATURE_LEVELS.secondKafkaPort,
+  'topic-kafka-set': FEATURE_LEVELS.kafkaTopics,
   'broker-condition-set': FEATURE_LEVELS.impairment,
   'topic-sealing': FEATURE_LEVELS.resizing,
   'topic-reopened': FEATURE_LEVELS.resizing,
@@ -45,6 +48,8 @@ const LEVEL_OF_KIND: Partial<Record<ClusterRecord['kind'], number>> = {
 
 /** The level a cluster must have reached for this record to be written. */
 export function requiredFeatureLevel(record: ClusterRecord): number {
+  if (record.kind === 'topic-created' && Object.keys(kafkaFieldsOf(record)).length > 0)
+    return FEATURE_LEVELS.kafkaTopics
   if (record.kind === 'topic-created' && record.sqs !== undefined) return FEATURE_LEVELS.sqs
   return LEVEL_OF_KIND[record.kind] ?? 0
 }

@@ -167,6 +167,14 @@ export const FEATURE_LEVELS = {
   finishedMarks: 10,
   /** A recurring schedule stores who has defined it. */
   cronAuthor: 10,
+  /** A topic has a partitioner, keeps the settings that Kafka clients declare, and can be created on chosen brokers. */
+  kafkaTopics: 10,
+  /** The name of an ordinary topic can start with two underscores. */
+  underscoreNames: 10,
+  /** Each Kafka transaction has its own epoch, and a partition's leader adds the partition to it. */
+  kafkaTransactionEpochs: 10,
+  /** The address of a broker's second Kafka port. */
+  secondKafkaPort: 10,
 } as const
 
 export type Feature = keyof typeof FEATURE_LEVELS

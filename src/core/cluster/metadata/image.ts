@@ -18,6 +18,7 @@ import { ReplicaIndex } from './replica-index.ts'
 import type { TopicConfigPatch } from './topic-config.ts'
 import type { SqsQueueMetadata } from './sqs-metadata.ts'
 import { WebhookImage } from './webhooks/webhook-image.ts'
+import type { KafkaTopicFields } from './kafka-topic-fields.ts'
 
 export interface PartitionImage {
   readonly partition: number
@@ -120,6 +121,8 @@ export interface BrokerImage {
   readonly sessionTimeoutMs?: number
   /** The `host:port` at which Kafka clients reach this process. Absent if it has no listener or is standalone. */
   readonly kafkaAddress?: string
+  /** The same for the clients of its second Kafka port. */
+  readonly kafkaSecondAddress?: string
   /**
    * Set while an operator drains the broker. `leaders` moves only leadership to other brokers, and `replicas` also
    * moves the replicas.
@@ -128,7 +131,7 @@ export interface BrokerImage {
   readonly extra?: UnknownRecordFields
 }
 
-export interface TopicImage {
+export interface TopicImage extends KafkaTopicFields {
   readonly id: TopicId
   readonly name: string
   /** Sorted by partition number. Removed partitions leave gaps. */

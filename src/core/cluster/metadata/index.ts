@@ -132,3 +132,10 @@ export { RESIZE_LEVEL_MESSAGE, SEALING_TIMEOUT_MS } from './topics/resizing.ts'
 export { PARTITION_SETS_SCHEMA } from './partition-set-schemas.ts'
 export { type Feature, FEATURE_LEVELS, hasFeature, NEWEST_FEATURE_LEVEL } from './features.ts'
 export { retentionPeriodMs, retentionSizeBytes } from './topics/keeping.ts'
+export {
+  KAFKA_MESSAGE_BYTES_MAX,
+  KAFKA_SETTING_CHARS_MAX,
+  KAFKA_TOPIC_SCHEMA,
+  kafkaFieldsOf,
+} from './kafka-topic-fields.ts'
+export { isReservedName, validateKafkaFieldsLevel } from './topics/kafka-topics.ts'

@@ -16,6 +16,7 @@ import { isSessionTimeout } from './session-timeout.ts'
 import { ACCESS_RECORD_SCHEMAS } from './access/access-records.ts'
 import { WEBHOOK_RECORD_SCHEMAS } from './webhooks/webhook-records.ts'
 import { isPartitionEndList, RESIZE_SCHEMA } from './partition-set-schemas.ts'
+import { KAFKA_TOPIC_SCHEMA } from './kafka-topic-fields.ts'
 
 const {
   findInvalidFieldByKind,
@@ -72,7 +73,10 @@ const RECORD_SCHEMAS = {
     restoredAt: optional(isCount),
     /** Present if the topic is an SQS queue (level 7). */
     sqs: optional(isSqsQueueMetadata),
+    ...KAFKA_TOPIC_SCHEMA,
   },
+  /** Replaces all of these fields (level 10). */
+  'topic-kafka-set': { id: isTopicIdField, ...KAFKA_TOPIC_SCHEMA },
   /** Replaces the metadata of an SQS queue (level 7). */
   'topic-sqs-changed': { id: isTopicIdField, sqs: isSqsQueueMetadata },
   /** Completes the restore of a topic from a backup, so that the topic accepts writes (level 6). */
@@ -171,6 +175,8 @@ const RECORD_SCHEMAS = {
   'broker-session-set': { nodeId: isPositiveInteger, sessionTimeoutMs: isSessionTimeout },
   /** Sets the address of a broker's Kafka listener until it registers again (level 9). */
   'broker-kafka-set': { nodeId: isPositiveInteger, kafkaAddress: isString },
+  /** The same for its second Kafka port (level 10). */
+  'broker-second-kafka-set': { nodeId: isPositiveInteger, kafkaSecondAddress: isString },
   /**
    * Sets the condition of a broker until it registers again (level 8). If the broker becomes impaired, its leaderships
    * move to fitter in-sync replicas, and it leaves every ISR that meets its minimum without it.

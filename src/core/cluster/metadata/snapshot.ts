@@ -8,6 +8,7 @@ import { replicasChangedRecord } from './placement/alter-partition.ts'
 import { hasFeature } from './features.ts'
 import type { ClusterRecord } from './records.ts'
 import { partitionEndsOf, partitionEndRecords, partitionRemovedRecord } from './partition-ends.ts'
+import { kafkaFieldsOf } from './kafka-topic-fields.ts'
 
 /** Yields the snapshot records. The image is immutable, so the caller may iterate across event-loop ticks. */
 export function* clusterSnapshotRecords(image: ClusterImage): Iterable<ClusterRecord> {
@@ -18,10 +19,21 @@ export function* clusterSnapshotRecords(image: ClusterImage): Iterable<ClusterRe
   yield* accessSnapshotRecords(image.access)
   for (const nextProducerId of image.producerIdEnds.values()) yield { kind: 'producer-ids-allocated', nextProducerId }
   yield { kind: 'epochs-drawn', nextEpoch: image.nextEpoch }
-  for (const { extra, drains, sessionTimeoutMs, kafkaAddress, fenceReason, condition, ...broker } of image.brokers()) {
+  for (const {
+    extra,
+    drains,
+    sessionTimeoutMs,
+    kafkaAddress,
+    kafkaSecondAddress,
+    fenceReason,
+    condition,
+    ...broker
+  } of image.brokers()) {
     yield { kind: 'broker-registered', ...broker, ...extra }
     if (sessionTimeoutMs !== undefined) yield { kind: 'broker-session-set', nodeId: broker.nodeId, sessionTimeoutMs }
     if (kafkaAddress !== undefined) yield { kind: 'broker-kafka-set', nodeId: broker.nodeId, kafkaAddress }
+    if (kafkaSecondAddress !== undefined)
+      yield { kind: 'broker-second-kafka-set', nodeId: broker.nodeId, kafkaSecondAddress }
     const change = { nodeId: broker.nodeId, epoch: image.nextEpoch - 1 }
     if (drains !== undefined) yield { kind: 'broker-draining', nodeId: broker.nodeId, drains, epoch: change.epoch }
     if (fenceReason !== undefined) yield { kind: 'broker-fenced', ...change, why: fenceReason }
@@ -40,7 +52,14 @@ function* recordsOfTopic(topic: TopicImage, featureLevel: number): Iterable<Clus
     ...(restoreId === undefined ? null : { restoreId }),
     ...(topic.restoredAt !== undefined && { restoredAt: topic.restoredAt }),
   }
-  yield { kind: 'topic-created', ...created, ...restored, ...(topic.sqs && { sqs: topic.sqs }), ...extra }
+  yield {
+    kind: 'topic-created',
+    ...created,
+    ...restored,
+    ...kafkaFieldsOf(topic),
+    ...(topic.sqs && { sqs: topic.sqs }),
+    ...extra,
+  }
   const existing = new Set(partitions.map(({ partition }) => partition))
   for (let partition = 0; partition < nextPartition; partition++) {
     if (!existing.has(partition)) yield partitionRemovedRecord(id, partition, topic.removalTimes?.[partition] ?? null)

@@ -18,7 +18,6 @@ import {
   recordCountOf,
   RecordReader,
   recordsBytesOf,
-  type TransactionIdentity,
   ttlMsOf,
 } from '../../storage/record/index.ts'
 import type { TopicImage } from '../../cluster/metadata/index.ts'
@@ -47,11 +46,12 @@ const YIELD_AFTER_BYTES = 2 * 1024 * 1024
 export async function validateBatches(
   bytes: Uint8Array,
   host: Pick<ProduceSessionDependencies, 'codec' | 'featureLevel' | 'noteKeyedWrite'>,
-  { topic, config, active }: TopicRoutingTable,
-  transaction: TransactionIdentity | null,
+  route: TopicRoutingTable,
+  { partition, transaction = null }: ProduceRequest,
   yieldToEventLoop: () => Promise<void>,
 ): Promise<ProduceRefusal | null> {
   const { codec, featureLevel } = host
+  const { topic, config } = route
   const reader = config.cleanup === 'delete' ? null : new RecordReader()
   let batch = 0
   let numbered = 0
@@ -76,10 +76,10 @@ export async function validateBatches(
           return { kind: 'key-required', topic: topic.name, record: recordCount + reader.ordinal }
       }
     }
-    if (at === 0 && config.kafkaProducers === 'on' && active.length > 1) {
+    if (at === 0 && route.maySplitKeys) {
       const sample = new RecordReader()
-      if (sample.open(bytes, at, codec, records) && (sample.next()?.keyStart ?? -1) >= 0)
-        host.noteKeyedWrite(topic.name)
+      const first = sample.open(bytes, at, codec, records) ? sample.next() : null
+      if (first !== null && first.keyStart >= 0) host.noteKeyedWrite(route, first, partition)
     }
     recordCount += recordCountOf(bytes, at)
     if (producerIdOf(bytes, at) !== NO_PRODUCER) numbered++

@@ -41,6 +41,8 @@ export class PartitionBuffers {
   readonly list: PartitionBuffer[]
   /** The partition that was not found in the last failed lookup. */
   missing = -1
+  /** See `ProduceOutcome`. */
+  splitsKeys = false
   readonly #host: ProduceSessionDependencies
   readonly #request: ProduceRequest
   readonly #previousAttempt: PreviousProduceAttempt | null
@@ -74,9 +76,11 @@ export class PartitionBuffers {
    * `keyHash` is the hash of the record's own idempotency key.
    */
   bufferFor(record: RecordFieldSpans, index: number, keyHash?: Uint8Array): PartitionBuffer | null {
-    const { active, config, topic } = this.#route
-    if (index === 0 && config.kafkaProducers === 'on' && active.length > 1 && record.keyStart >= 0)
-      this.#host.noteKeyedWrite(topic.name)
+    const { active } = this.#route
+    if (index === 0 && record.keyStart >= 0 && this.#route.maySplitKeys) {
+      this.#host.noteKeyedWrite(this.#route, record, this.#request.partition)
+      this.splitsKeys = this.#route.partitioner === 'naru' && this.#request.partition === null
+    }
     if (this.#request.partition !== null) return this.#latest ?? this.#open(this.#request.partition)
     if (active.length === 1 && this.#latest !== null) return this.#latest
     const partition = this.#partitionOf(record, index, keyHash)
@@ -90,7 +94,7 @@ export class PartitionBuffers {
     const route = this.#route
     const { active } = route
     if (active.length === 1) return active[0]
-    if (keyStart >= 0) return route.slots.partitionOf(hashSlotOfKey(key, keyStart, keyEnd))
+    if (keyStart >= 0) return route.slots.partitionOfKey(key, keyStart, keyEnd)
     if (keyHash !== undefined) return route.slots.partitionOf(hashSlotOfKey(keyHash, 0, keyHash.length))
     if (this.#previousAttempt === null) return null
     return active[(this.#previousAttempt.spread + Math.floor(index / IDEMPOTENT_BLOCK_RECORDS)) % active.length]

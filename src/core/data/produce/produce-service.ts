@@ -9,11 +9,23 @@ import {
   type TopicId,
   yieldToEventLoop,
 } from '../../foundation/base/index.ts'
-import { findPartition, hasFeature, type TopicCommand, type TopicImage } from '../../cluster/metadata/index.ts'
+import {
+  findPartition,
+  hasFeature,
+  type TopicCommand,
+  type TopicImage,
+  isReservedName,
+} from '../../cluster/metadata/index.ts'
 import type { ProducerIdStatus, MetadataReply, ProducerIdAllocator } from '../../cluster/membership/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import type { Clock, Codec } from '../../foundation/ports/index.ts'
-import { batchBytesOf, NO_PRODUCER, producerEpochOf, producerIdOf } from '../../storage/record/index.ts'
+import {
+  batchBytesOf,
+  NO_PRODUCER,
+  producerEpochOf,
+  producerIdOf,
+  type RecordFieldSpans,
+} from '../../storage/record/index.ts'
 import type { DiskSpaceMonitor, GroupCommit } from '../../storage/volume/index.ts'
 import type {
   FetchWaitManager,
@@ -232,9 +244,7 @@ export class ProduceService implements ProduceSessionDependencies {
     const refusal =
       route.acksRefusal(request.acks, request.partition) ??
       validateTransactionSupport(route, request) ??
-      (request.converted
-        ? null
-        : await validateBatches(bytes, this, route, transaction, () => this.#yieldToEventLoop())) ??
+      (request.converted ? null : await validateBatches(bytes, this, route, request, () => this.#yieldToEventLoop())) ??
       (transaction === null ? await this.#validateProducers(request, bytes) : null) ??
       this.appendRefusal(writer)
     if (refusal !== null) return refusal
@@ -275,7 +285,8 @@ export class ProduceService implements ProduceSessionDependencies {
     }
     if (refusal.kind !== 'unknown-topic' || !this.#context.autoCreates) return refusal
     if (request.partition !== null) return refusal
-    if (isInternalName(request.topic)) return { kind: 'internal-topic', topic: request.topic }
+    if (isReservedName(this.#context.routes.image, request.topic))
+      return { kind: 'internal-topic', topic: request.topic }
     if (!request.mayCreate()) return { kind: 'may-not-create', topic: request.topic }
     const ended = await this.#context.refusalIn(request.transaction ?? null)
     if (ended !== null) return ended
@@ -475,8 +486,15 @@ export class ProduceService implements ProduceSessionDependencies {
     return this.#context.timers.nowMs()
   }
 
-  noteKeyedWrite(topic: string): void {
-    this.#context.traffic.keyOrder.note(topic, 'http-write', this.monotonicMs())
+  noteKeyedWrite(
+    { topic, partitioner, slots }: TopicRoutingTable,
+    { key, keyStart, keyEnd }: RecordFieldSpans,
+    partition: number | null,
+  ): void {
+    const { keyOrder } = this.#context.traffic
+    if (partitioner === 'naru') keyOrder.note(topic.name, 'http-write', this.monotonicMs())
+    else if (partition !== null && partition !== slots.partitionOfKey(key, keyStart, keyEnd))
+      keyOrder.note(topic.name, 'misplaced-write', this.monotonicMs())
   }
 
   nextSticky(): number {

@@ -1,7 +1,7 @@
 // Checks a well-formed record against its topic's configuration, for both immediate and delayed delivery.
 
 import { hasFeature } from '../../cluster/metadata/index.ts'
-import { exceedsRecordSize, hashSlotOfKey, type RecordFieldSpans } from '../../storage/record/index.ts'
+import { exceedsRecordSize, type RecordFieldSpans } from '../../storage/record/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 
@@ -55,6 +55,6 @@ export function validateKeyPartition(
   partition: number | null,
 ): ProduceRefusal | null {
   if (partition === null || keyStart < 0 || route.config.keyIndex === 'off') return null
-  const keyPartition = route.slots.partitionOf(hashSlotOfKey(key, keyStart, keyEnd))
+  const keyPartition = route.slots.partitionOfKey(key, keyStart, keyEnd)
   return keyPartition === partition ? null : { kind: 'misplaced-key', partition, keyPartition }
 }

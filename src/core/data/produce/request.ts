@@ -111,6 +111,8 @@ export interface ProduceOutcome {
   refusal: ProduceRefusal | null
   /** Index within the request of the first record that was not stored. Null if there was no error. */
   firstUnaccepted: number | null
+  /** True if Kafka producers would write the same keys to other partitions. */
+  splitsKeys?: boolean
   /** Set if records have their own idempotency keys. A streaming request has no `records`. */
   deduplicated?: { duplicates: number; records?: RecordPosition[] }
 }
@@ -155,8 +157,8 @@ export interface ProduceSessionDependencies {
    * batches across partitions.
    */
   nextSticky(): number
-  /** Notes a keyed write to a topic with several partitions to which Kafka clients also write. */
-  noteKeyedWrite(topic: string): void
+  /** Notes one keyed record of a write to a route that `maySplitKeys`. `partition` is the client's choice, if any. */
+  noteKeyedWrite(route: TopicRoutingTable, record: RecordFieldSpans, partition: number | null): void
   /** Looks up the idempotency keys of single records in all partitions of the topic. */
   findRecordKeys(
     topic: TopicImage,

@@ -309,6 +309,7 @@ export class ProduceSession {
       refusal,
       firstUnaccepted: refusal === null ? null : firstNotStored,
     }
+    if (this.#buffers.splitsKeys) outcome.splitsKeys = true
     if (deduplicator === null) return outcome
     const records = deduplicator.positions.toSorted((a, b) => a.record - b.record)
     return { ...outcome, deduplicated: this.#request.streaming ? { duplicates } : { duplicates, records } }

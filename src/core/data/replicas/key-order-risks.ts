@@ -1,8 +1,18 @@
 // Remembers the recent uses of topics that can put the records of one key out of order. Only topics that Kafka clients
 // use have an entry.
 
-/** A keyed write to a topic with several partitions, or a Kafka client's read of a partition that a resize has sealed. */
-export type KeyUse = 'http-write' | 'kafka-write' | 'kafka-sealed-read'
+import type { TopicImage } from '../../cluster/metadata/index.ts'
+
+/**
+ * A keyed write to several partitions under the default partitioner, a key that is not where another partitioner puts
+ * it, or a Kafka client's read of a partition that a resize has sealed.
+ */
+export type KeyUse = 'http-write' | 'kafka-write' | 'misplaced-write' | 'kafka-sealed-read'
+
+interface KeyOrderRisk {
+  readonly topic: string
+  readonly cause: 'partitioners' | 'misplaced' | 'resize'
+}
 
 const RECENT_MS = 60 * 60_000
 
@@ -15,12 +25,15 @@ export class KeyOrderRisks {
   }
 
   /** Returns the topics at risk, and forgets old uses and deleted topics. */
-  list(nowMs: number, exists: (topic: string) => boolean): { topic: string; cause: 'partitioners' | 'resize' }[] {
-    return [...this.#uses].flatMap(([topic, uses]) => {
-      for (const [use, atMs] of uses) if (nowMs - atMs > RECENT_MS || !exists(topic)) uses.delete(use)
+  list(nowMs: number, topicNamed: (name: string) => TopicImage | null): KeyOrderRisk[] {
+    return [...this.#uses].flatMap(([topic, uses]): KeyOrderRisk[] => {
+      const image = topicNamed(topic)
+      for (const [use, atMs] of uses) if (nowMs - atMs > RECENT_MS || image === null) uses.delete(use)
       if (uses.size === 0) this.#uses.delete(topic)
-      const isMixed = uses.has('http-write') && uses.has('kafka-write')
-      return isMixed || uses.has('kafka-sealed-read') ? [{ topic, cause: isMixed ? 'partitioners' : 'resize' }] : []
+      if (uses.has('misplaced-write')) return [{ topic, cause: 'misplaced' }]
+      if (uses.has('http-write') && uses.has('kafka-write') && image?.partitioner === undefined)
+        return [{ topic, cause: 'partitioners' }]
+      return uses.has('kafka-sealed-read') ? [{ topic, cause: 'resize' }] : []
     })
   }
 }

@@ -439,7 +439,7 @@ export class ReplicaManager {
 
   #configureKeyIndexes(topic: TopicImage, localPartitions: Iterable<LocalPartition>): void {
     const partitions = topic.config.keyIndex === 'on' ? topic.partitions.map(({ partition }) => partition) : null
-    const shared = partitions && { partitions, slots: new HashSlotToPartitionTable(partitions) }
+    const shared = partitions && { partitions, slots: new HashSlotToPartitionTable(partitions, topic.partitioner) }
     for (const { live, partition } of localPartitions)
       live.configureKeyIndex(shared && { ...shared, partition }, this.#options.keyIndexBudget)
   }

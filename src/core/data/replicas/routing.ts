@@ -2,7 +2,7 @@
 // table and the effective configuration. A new route is created whenever the metadata or a replica changes. Existing
 // references keep the old one.
 
-import { isSealed, setStartOf } from '../../foundation/base/index.ts'
+import { isSealed, setStartOf, type Partitioner } from '../../foundation/base/index.ts'
 import {
   effectiveMinInSyncReplicas,
   findPartition,
@@ -31,6 +31,7 @@ export class TopicRoutingTable {
   readonly active: readonly number[]
   /** The effective minimum ISR size for unreplicated partitions. */
   readonly minInSyncReplicas: number
+  readonly partitioner: Partitioner
   #slots: HashSlotToPartitionTable | null = null
 
   readonly #defaults: TopicConfigPatch
@@ -40,6 +41,7 @@ export class TopicRoutingTable {
     defaults: TopicConfigPatch,
     replicas: readonly Replica[],
     active: readonly number[] = activePartitions(topic),
+    partitioner: Partitioner = topic.partitioner ?? 'naru',
   ) {
     this.topic = topic
     this.#defaults = defaults
@@ -49,6 +51,7 @@ export class TopicRoutingTable {
     this.minInSyncReplicas = effectiveMinInSyncReplicas(this.resolved, SINGLE_REPLICA_COUNT)
     this.replicas = replicas
     this.active = active
+    this.partitioner = partitioner
   }
 
   /**
@@ -68,8 +71,10 @@ export class TopicRoutingTable {
           partition >= start && partition < end && (retirement?.retiredAt ?? Infinity) >= beforeMs,
       )
       .map(({ partition }) => partition)
-    if (active.join() === this.active.join()) return this
-    return new TopicRoutingTable(this.topic, this.#defaults, this.replicas, active)
+    const change = topic.partitionerChange
+    const partitioner = change !== undefined && ms <= change.changedAt ? change.from : this.partitioner
+    if (active.join() === this.active.join() && partitioner === this.partitioner) return this
+    return new TopicRoutingTable(this.topic, this.#defaults, this.replicas, active, partitioner)
   }
 
   /**
@@ -122,8 +127,13 @@ export class TopicRoutingTable {
     }
   }
 
+  /** Whether clients that choose partitions themselves may disagree with the topic about the partition of a key. */
+  get maySplitKeys(): boolean {
+    return this.active.length > 1 && (this.config.kafkaProducers === 'on' || this.partitioner !== 'naru')
+  }
+
   get slots(): HashSlotToPartitionTable {
-    this.#slots ??= new HashSlotToPartitionTable(this.active)
+    this.#slots ??= new HashSlotToPartitionTable(this.active, this.partitioner)
     return this.#slots
   }
 }

@@ -2,7 +2,7 @@
 // an action is allowed if any grant allows it.
 //
 // A grant lists actions and the topic and group patterns that they apply to. A pattern is a name, a prefix followed by
-// `*`, or `*` alone, which matches every name. Internal topics (prefix `__`) match no pattern and require the cluster
+// `*`, or `*` alone, which matches every name. Internal topics match no pattern and require the cluster
 // action `operate`.
 
 import { isInternalName, isValidGroupName, isValidResourceName } from '../base/index.ts'

@@ -181,8 +181,8 @@ export const PUSH_BUFFERED_BYTES_MAX = 256 * MIB
 
 // --- Consumer groups ---
 
-/** Maximum number of consumer groups that one broker coordinates. */
-export const GROUPS_MAX = 5_000
+/** Maximum number of consumer groups that one broker coordinates. It leaves room for a new group each minute. */
+export const GROUPS_MAX = 15_000
 /** Time without members and commits after which a group is idle. An idle group gives way to a new one at `GROUPS_MAX`. */
 export const GROUP_IDLE_MS = 604_800_000
 /** How long an idle group still keeps its unread records from being deleted as finished. Downtime does not count. */

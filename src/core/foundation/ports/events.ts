@@ -113,6 +113,11 @@ export const LOG_EVENT_CATALOGUE = {
       'such event is logged per second.',
     'address why',
   ),
+  'kafka-commit-denied': warn(
+    'A transactional Kafka producer got `GROUP_AUTHORIZATION_FAILED`, because it sent the offsets of a member that ' +
+      'belongs to another principal. At most one such event is logged per second.',
+    'group principal why',
+  ),
   'kafka-settings-adjusted': warn(
     'A Kafka client gave a topic settings that Naru ignores, or values that it replaced with the nearest supported ones.',
     'topic why',

@@ -30,6 +30,7 @@ import {
   parseTopicBackup,
   type TopicCommand,
   type TopicReply,
+  kafkaFieldsOf,
 } from '../../cluster/metadata/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import { parseStoredJson, UnreadableRecordError } from '../../foundation/machine/index.ts'
@@ -407,6 +408,7 @@ export class ArchiveRestoreJob {
         replicationFactor,
         config,
         ...(topic.sqs && { sqs: topic.sqs }),
+        ...kafkaFieldsOf({ ...topic, partitionerChange: undefined }),
       } as const
       return this.#retryUntil('created', () => submit(command))
     }

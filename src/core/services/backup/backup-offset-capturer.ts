@@ -20,6 +20,7 @@ import {
   type TopicPartitionId,
   TRANSACTIONS_TOPIC,
   partitionEndsOf,
+  kafkaFieldsOf,
 } from '../../cluster/metadata/index.ts'
 import type { Clock } from '../../foundation/ports/index.ts'
 import {
@@ -191,6 +192,7 @@ function defineTopic(topic: TopicImage): TopicDefinition {
     ...(topic.resizes && { resizes: topic.resizes }),
     ...(topic.finalOffsets && { ends: partitionEndsOf(topic) }),
     ...(topic.sqs && { sqs: topic.sqs }),
+    ...kafkaFieldsOf(topic),
   }
 }
 

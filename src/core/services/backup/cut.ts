@@ -9,6 +9,7 @@ import {
   QUEUES_TOPIC,
   SCHEDULES_TOPIC,
   PARTITION_SETS_SCHEMA,
+  KAFKA_TOPIC_SCHEMA,
 } from '../../cluster/metadata/index.ts'
 import type { TopicConfigPatch } from '../../cluster/metadata/index.ts'
 
@@ -54,6 +55,7 @@ export const TOPIC_DEFINITION_SCHEMA = {
   config: isStoredTopicConfig,
   createdAt: isCount,
   sqs: optional(isSqsQueueMetadata),
+  ...KAFKA_TOPIC_SCHEMA,
   ...PARTITION_SETS_SCHEMA,
   removed: listOf(isPartitionNumber, schema.PARTITION_NUMBER_MAX),
   retiring: listOf(

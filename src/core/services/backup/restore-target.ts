@@ -28,6 +28,7 @@ import {
   type TopicCommand,
   type TopicConfigPatch,
   type TopicPartitionId,
+  kafkaFieldsOf,
 } from '../../cluster/metadata/index.ts'
 import type { Codec } from '../../foundation/ports/index.ts'
 import {
@@ -178,6 +179,7 @@ export class RestoreTarget {
       ...(given.resizes && { resizes: given.resizes }),
       ...(given.ends && { ends: given.ends }),
       ...(given.sqs && { sqs: given.sqs }),
+      ...kafkaFieldsOf(given),
     }
     const config = this.#adaptConfig(given, warnings)
     const epochAtLeast = given.nextEpoch + RESTORE_EPOCH_MARGIN

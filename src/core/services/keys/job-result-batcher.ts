@@ -2,7 +2,6 @@
 
 import { limits } from '../../foundation/base/index.ts'
 import type { KeyWriteResult, ProduceRefusal } from '../../data/contracts/index.ts'
-import { hashSlotOfKey } from '../../storage/record/index.ts'
 import type { TopicRoutingTable } from '../../data/replicas/index.ts'
 import type { KeyPutRequest } from './key-write.ts'
 
@@ -38,7 +37,7 @@ export class JobResultBatcher {
 
   #join(route: TopicRoutingTable, write: KeyPutRequest): SharedBatch {
     const { topic, key, record } = write
-    const partition = route.slots.partitionOf(hashSlotOfKey(key, 0, key.length))
+    const partition = route.slots.partitionOfKey(key, 0, key.length)
     const batches = this.#open.getOrInsertComputed(topic, () => [])
     // Each tag takes a share of the batch, which can hold only a few distinct ones.
     const bytes =

@@ -14,7 +14,7 @@ import type {
   ProduceRefusal,
 } from '../../data/contracts/index.ts'
 import { type ProduceService, ProduceSession } from '../../data/produce/index.ts'
-import { hashSlotOfKey, markAsJobResults } from '../../storage/record/index.ts'
+import { markAsJobResults } from '../../storage/record/index.ts'
 import { TopicRoutingTable } from '../../data/replicas/index.ts'
 import { IF_ABSENT } from './condition.ts'
 import { JobResultBatcher } from './job-result-batcher.ts'
@@ -66,7 +66,7 @@ export class KeyService {
   async read({ topic, key, wait, cancellation }: KeyReadRequest): Promise<KeyReadResult | ProduceRefusal> {
     const route = this.#routeOf(topic) ?? (await this.routeOf(topic))
     if (!(route instanceof TopicRoutingTable)) return route
-    const partition = route.slots.partitionOf(hashSlotOfKey(key, 0, key.length))
+    const partition = route.slots.partitionOfKey(key, 0, key.length)
     const operation = { kind: 'read', wait: wait ?? null } as const
     const result = await this.#send(route, partition, operation, READ_TIMEOUT_MS, key, NO_BYTES, cancellation)
     return result as KeyReadResult | ProduceRefusal

@@ -3,7 +3,7 @@
 
 import { isSealed } from '../../foundation/base/index.ts'
 import type { TimerHandle, TimerListener } from '../../foundation/timers/index.ts'
-import { RecordFieldSpans, hashSlotOfKey } from '../../storage/record/index.ts'
+import { RecordFieldSpans } from '../../storage/record/index.ts'
 import { decodeScheduledRecord, decodeScheduledRecordMetadata } from './machine/scheduled-record.ts'
 import type { TopicScheduledRecords } from './machine/topic-schedule.ts'
 import type { TopicRoutingTable } from '../../data/replicas/index.ts'
@@ -224,7 +224,7 @@ export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryL
     if (active.length === 1) return active[0]
     decodeScheduledRecord(value, this.#record)
     const { key, keyStart, keyEnd } = this.#record
-    return keyStart < 0 ? (chosen ?? sticky) : slots.partitionOf(hashSlotOfKey(key, keyStart, keyEnd))
+    return keyStart < 0 ? (chosen ?? sticky) : slots.partitionOfKey(key, keyStart, keyEnd)
   }
 
   #target(partition: number): ScheduledPartitionDelivery {

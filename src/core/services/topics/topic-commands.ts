@@ -8,6 +8,7 @@ import {
   SEALING_TIMEOUT_MS,
   type TopicCommand,
   type TopicImage,
+  validateKafkaFieldsLevel,
 } from '../../cluster/metadata/index.ts'
 import type { ClusterMember, MetadataService, MetadataReply } from '../../cluster/membership/index.ts'
 import type { DiskSpaceMonitor } from '../../storage/volume/index.ts'
@@ -82,6 +83,10 @@ export class TopicCommandService {
     if (startup.allOpened !== null) await startup.allOpened
     if (!this.#context.isReady()) return { kind: 'closing' }
     if (!this.#context.hasArchive && enablesArchiving(command)) return NO_ARCHIVE_STORAGE_ERROR
+    if (command.kind === 'create-topic' || command.kind === 'alter-topic' || command.kind === 'add-partitions') {
+      const errors = validateKafkaFieldsLevel(metadata.image, command)
+      if (errors.length > 0) return { kind: 'invalid-topic', errors }
+    }
     if (space.isLow && this.#createsPartitions(command)) return { kind: 'no-space' }
     const forward = (): Promise<MetadataReply> =>
       command.kind === 'resize-topic' ? this.#resize(command) : forwarding.submit(command)

@@ -12,7 +12,7 @@ import type {
   JoinTransactionRequest,
   SessionTransaction,
 } from './requests.ts'
-import type { SessionId } from './machine/commands.ts'
+import type { SessionId, Participants } from './machine/commands.ts'
 import { TRANSACTION_REPLY_SCHEMAS } from './peer-replies.ts'
 
 const { isBoolean, isCount, isString, isTopicIdField, listOf, nullable, oneOf, optional, strictObject } = schema
@@ -27,7 +27,11 @@ export type TransactionPeerCommand =
   | ({ readonly kind: 'join-transaction' } & CoordinatorAddress & JoinTransactionRequest)
   | ({ readonly kind: 'end-transaction' } & CoordinatorAddress & EndTransactionRequest)
   | ({ readonly kind: 'describe-transaction' } & CoordinatorAddress & Pick<EndTransactionRequest, 'id'>)
-  | ({ readonly kind: 'find-session-transaction'; readonly id: SessionId } & CoordinatorAddress)
+  | ({
+      readonly kind: 'find-session-transaction'
+      readonly id: SessionId
+      readonly adding?: Participants
+    } & CoordinatorAddress)
 
 interface Replies {
   'find-session-transaction': SessionTransaction | TransactionServiceRefusal
@@ -80,6 +84,8 @@ export const TRANSACTION_PROTOCOL: PeerProtocol<TransactionPeerCommand> = {
     'find-session-transaction': {
       coordinator: isCount,
       id: strictObject({ name: isString, owner: optional(isString), producerId: isCount, epoch: isCount }),
+      // Sent only from feature level 10.
+      adding: optional(strictObject({ partitions: areJoined, groups: listOf(isString) })),
     },
   },
   replies: TRANSACTION_REPLY_SCHEMAS,

@@ -15,8 +15,9 @@ import type {
   TransactionPartition,
   TransactionCommand,
   TransactionReply,
+  Participants,
 } from './machine/commands.ts'
-import { hasSession, type SessionRecord } from './machine/sessions.ts'
+import { hasSession, type SessionRecord, EXHAUSTED_SESSION_EPOCH, hasBegun, isSuccessorOf } from './machine/sessions.ts'
 import { includesPartition } from './machine/joining.ts'
 import {
   isTransactionComplete,
@@ -158,7 +159,7 @@ export class TransactionCoordinator {
       case 'describe-transaction':
         return this.#describe(command)
       case 'find-session-transaction':
-        return this.#findSessionTransaction(command.id)
+        return this.#findSessionTransaction(command.id, command.adding)
     }
   }
 
@@ -229,9 +230,12 @@ export class TransactionCoordinator {
     isAbandoned: () => boolean,
   ): Promise<TransactionServiceRefusal | null> {
     const found = await this.#readSession(session)
+    // After a restart, Flink repeats a commit in the older protocol.
+    const known = this.#view?.get(String(session.producerId))
+    if (isCommitted && hasSession(known) && isSuccessorOf(known, session) && known.session.followsCommit) return null
     if (found.kind !== 'transaction') return found
     if (isAbandoned()) return { kind: 'closing' }
-    if (found.session.isUnused) return { kind: 'transaction-ended', isCommitted: false, by: null }
+    if (!hasBegun(found)) return { kind: 'transaction-ended', isCommitted: false, by: null }
     const id = { producerId: found.producerId, producerEpoch: found.producerEpoch, token: null }
     const reply = await this.#end({ id, by: 'holder', isCommitted, result: null, waitMs: SESSION_WAIT_MS })
     if (reply.kind === 'transaction-ended' && reply.by !== 'holder')
@@ -239,7 +243,32 @@ export class TransactionCoordinator {
     return reply.kind === 'ended' ? null : reply
   }
 
-  async #findSessionTransaction(id: SessionId): Promise<SessionTransaction | TransactionServiceRefusal> {
+  /** Ends a session together with its transaction, and resolves to the next session. A retry has the same result. */
+  async endSession(id: SessionId, isCommitted: boolean): ReturnType<TransactionCoordinator['startSession']> {
+    const submit = (): Promise<TransactionReply | CoordinatorRefusal> =>
+      this.#submit({ kind: 'end-session', id, isCommitted })
+    const reply = await (isCommitted ? this.#commitGate.pass(submit) : submit())
+    if (reply.kind !== 'described') return reply as TransactionServiceRefusal
+    const { name, owner, timeoutMs, producerId, session } = reply.transaction as SessionRecord
+    if (session.epoch === EXHAUSTED_SESSION_EPOCH)
+      return this.startSession({ name, owner, timeoutMs, replaces: session.replaces })
+    await this.#waitUntilNotified(reply.transaction, SESSION_WAIT_MS)
+    return { kind: 'session-started', producerId, epoch: session.epoch }
+  }
+
+  /** Aborts the transaction of a session, which fences its producer. Resolves to null if it is no longer open. */
+  async abortAsOperator({ producerId, producerEpoch }: SessionRecord): Promise<TransactionServiceRefusal | null> {
+    const id = { producerId, producerEpoch, token: null }
+    const reply = await this.#end({ id, by: 'operator', isCommitted: false, result: null, waitMs: SESSION_WAIT_MS })
+    return reply.kind === 'ended' || reply.kind === 'transaction-ended' ? null : reply
+  }
+
+  async #findSessionTransaction(
+    id: SessionId,
+    adding?: Participants,
+  ): Promise<SessionTransaction | TransactionServiceRefusal> {
+    const refusal = adding && (await this.joinSession({ id, ...adding }))
+    if (refusal) return refusal
     const found = await this.#readSession(id)
     if (found.kind !== 'transaction') return found
     const {
@@ -278,6 +307,20 @@ export class TransactionCoordinator {
   sessionNamed(name: string, owner: string | undefined): SessionRecord | null {
     const found = this.#view?.get(String(this.#machine?.producerIdOfSession(name, owner)))
     return hasSession(found) ? found : null
+  }
+
+  /** Returns the committed sessions with which any principal has run a transaction under the id, newest first. */
+  usedSessionsNamed(name: string): SessionRecord[] {
+    return (this.#machine?.sessionNames.producerIdsOf(name) ?? [])
+      .map((producerId) => this.#view?.get(String(producerId)))
+      .filter(hasSession)
+      .filter(({ producerEpoch }) => producerEpoch > 0)
+      .sort((a, b) => b.startedAt - a.startedAt)
+  }
+
+  /** The transactional ids that have several sessions. */
+  get sharedSessionNames(): Iterable<string> {
+    return this.#machine?.sessionNames.shared ?? []
   }
 
   async #join({

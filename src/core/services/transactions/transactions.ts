@@ -4,7 +4,7 @@
 
 import { FEATURE_LEVELS, hasFeature, TRANSACTIONS_TOPIC } from '../../cluster/metadata/index.ts'
 import { isTransactionComplete } from './machine/transaction-machine.ts'
-import type { SessionId, TransactionPartition } from './machine/commands.ts'
+import type { SessionId, TransactionPartition, Participants } from './machine/commands.ts'
 import type { TransactionOwnerBroker } from './machine/records.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import {
@@ -197,11 +197,16 @@ export class TransactionService implements CoordinatorServiceLifecycle {
     return this.#callCoordinator({ kind: 'end-transaction', coordinator, ...handleLocally })
   }
 
-  /** Asks the coordinator of a Kafka producer's session for its open transaction. */
-  async findSessionTransaction(id: SessionId): Promise<SessionTransaction | TransactionServiceRefusal> {
+  /** Asks the coordinator of a Kafka producer's session for its open transaction. With `adding`, it may begin one. */
+  async findSessionTransaction(
+    id: SessionId,
+    adding: Participants | null,
+  ): Promise<SessionTransaction | TransactionServiceRefusal> {
     const refusal = await this.coordinators.ensureTopic()
     const coordinator = this.coordinators.partitionOf(id.name) ?? 0
-    return refusal ?? this.#callCoordinator({ kind: 'find-session-transaction', coordinator, id })
+    return (
+      refusal ?? this.#callCoordinator({ kind: 'find-session-transaction', coordinator, id, ...(adding && { adding }) })
+    )
   }
 
   // --- operator API --------------------------------------------------------------------------------------------------

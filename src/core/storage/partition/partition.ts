@@ -448,7 +448,10 @@ export class Partition extends ReadablePartition implements LogListener {
     const { log, context, keeper } = this
     const current = this.#keyIndex
     if (this.#isClosed) return
-    if (current !== undefined && current?.placement.partitions.join() === placement?.partitions.join()) return
+    const isSame =
+      current?.placement.partitions.join() === placement?.partitions.join() &&
+      current?.placement.slots.partitioner === placement?.slots.partitioner
+    if (current !== undefined && isSame) return
     current?.destroy()
     // The index may have been disabled while the broker was stopped.
     if (current === undefined && placement === null) new KeySnapshotFile(context, log.folder).remove()

@@ -6,8 +6,10 @@
 //
 // This is rendezvous hashing. `fmix32`, the murmur3 finalizer, is a bijection, so two partitions never tie. Weights are
 // independent, so a new partition takes only the slots that it wins, and retiring a partition moves only its own slots.
+// A topic can choose the partitioner of its Kafka producers instead, which uses no slots.
 
-import { assert, limits } from '../../foundation/base/index.ts'
+import { assert, limits, type Partitioner } from '../../foundation/base/index.ts'
+import { KAFKA_KEY_HASHES, type KeyHash } from './kafka-key-hashes.ts'
 
 const SLOT_MASK = limits.SLOTS - 1
 const UNKNOWN = 0xffff
@@ -53,16 +55,25 @@ function fmix32(hash: number): number {
  * thousand partitions would block the event loop for 50 ms.
  */
 export class HashSlotToPartitionTable {
+  readonly partitioner: Partitioner
+  readonly #kafkaHash: KeyHash | null
   readonly #partitions: readonly number[]
   readonly #partitionBySlot = new Uint16Array(limits.SLOTS).fill(UNKNOWN)
 
-  constructor(activePartitions: readonly number[]) {
+  constructor(activePartitions: readonly number[], partitioner: Partitioner = 'naru') {
     assert(activePartitions.length > 0, 'a topic has an active partition')
     assert(
       activePartitions.every((partition) => partition >= 0 && partition < UNKNOWN),
       'partitions fit 16 bits',
     )
     this.#partitions = [...activePartitions]
+    this.partitioner = partitioner
+    this.#kafkaHash = partitioner === 'naru' ? null : KAFKA_KEY_HASHES[partitioner]
+  }
+
+  partitionOfKey(bytes: Uint8Array, start: number, end: number): number {
+    if (this.#kafkaHash === null) return this.partitionOf(hashSlotOfKey(bytes, start, end))
+    return this.#partitions[this.#kafkaHash(bytes, start, end) % this.#partitions.length]
   }
 
   partitionOf(slot: number): number {

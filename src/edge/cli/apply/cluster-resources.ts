@@ -95,6 +95,7 @@ async function readTopic(api: ApiClient, topic: string): Promise<Resource[]> {
   const settings = {
     partitions: view.partitions.filter(({ state }) => state === 'active').length,
     replicationFactor: view.replicationFactor,
+    partitioner: view.partitioner ?? 'naru',
     config: selectConfig(true),
   }
   return [

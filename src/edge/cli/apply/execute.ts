@@ -88,12 +88,12 @@ function requestsOf({ action, resource, current }: Step): Request[] {
 }
 
 function topicUpdates(path: string, settings: Settings, current: Settings): Request[] {
-  const { partitions: count, replicationFactor } = differingSettings(settings, current)
+  const { partitions: count, replicationFactor, partitioner } = differingSettings(settings, current)
   const before = groupOf(current, 'config')!
   const config = differingSettings({ ...mapValues(before, () => null), ...groupOf(settings, 'config') }, before)
   const requests: Request[] = []
-  if (replicationFactor !== undefined || Object.keys(config).length > 0)
-    requests.push(['PATCH', path, { config, replicationFactor }])
+  if (replicationFactor !== undefined || partitioner !== undefined || Object.keys(config).length > 0)
+    requests.push(['PATCH', path, { config, replicationFactor, partitioner }])
   if (count !== undefined)
     requests.push(['POST', `${path}/${hasKafkaProducers(settings) ? 'partitions' : 'resize'}`, { count }])
   return requests

@@ -44,6 +44,7 @@ export function buildManifest(resources: readonly Resource[], includesPushUrls: 
     .filter(({ kind }) => kind === 'topic')
     .map((topic) => {
       const { config: _, ...entry }: Record<string, unknown> = toEntry(topic)
+      if (entry['partitioner'] === 'naru') delete entry['partitioner']
       const config = filterSettings(groupOf(topic.settings, 'config')!, (_value, name) => isDeclarable(name))
       if (Object.keys(config).length > 0) entry['config'] = config
       for (const kind of RESOURCE_KINDS.slice(1)) {

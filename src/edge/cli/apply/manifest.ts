@@ -84,7 +84,7 @@ function listResources({ topics }: Manifest): Resource[] {
 function parseResource({ kind, topic, settings }: Resource, read: SecretReader): Settings | Problem {
   switch (kind) {
     case 'topic':
-      return isInternalName(topic) ? Problem.at('', 'names that start with __ are reserved') : parseTopic(settings)
+      return isInternalName(topic) ? Problem.at('', 'this name is reserved for internal topics') : parseTopic(settings)
     case 'queue':
       return parseQueue(settings, read)
     case 'webhook':

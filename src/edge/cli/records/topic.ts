@@ -26,15 +26,22 @@ interface TopicOptions {
 }
 
 interface CreateOptions {
+  partitioner?: string
   partitions?: number
   replicationFactor?: number
   config: Record<string, unknown>
 }
 
 interface AlterOptions {
+  partitioner?: string
   config?: Record<string, unknown>
   replicationFactor?: number
 }
+
+const PARTITIONER_OPTION = [
+  '--partitioner <name>',
+  'how keys are mapped to partitions: naru, or that of the Kafka producers (murmur2, crc32 or fnv1a)',
+] as const
 
 const path = (topic: string): string => `/v1/topics/${encodeURIComponent(topic)}`
 
@@ -46,10 +53,11 @@ export function addTopicCommand(program: Command): void {
     .option('--partitions <count>', 'number of partitions', parseNonNegativeIntegerOption)
     .option('--replication-factor <n>', 'number of replicas of each partition', parseNonNegativeIntegerOption)
     .option('--config <key=value...>', 'topic settings, such as retentionMs=86400000', parseSetting, {})
+    .option(...PARTITIONER_OPTION)
     .addHelpText('after', '\nExample:\n  naru topic create orders --partitions 4 --config retentionMs=604800000')
     .action(async (name: string, options: TopicOptions & CreateOptions) => {
-      const { partitions, replicationFactor, config } = options
-      const body = { partitions, replicationFactor, config }
+      const { partitions, replicationFactor, config, partitioner } = options
+      const body = { partitions, replicationFactor, config, partitioner }
       await printTopic(options, await new ApiClient(options).call<TopicView>('PUT', path(name), body))
     })
 
@@ -86,6 +94,7 @@ export function addTopicCommand(program: Command): void {
 
   sub('alter <topic>', 'change topic settings; the value null, as in retentionMs=null, restores the default')
     .option('--config <key=value...>', `settings: ${TOPIC_CONFIG_KEYS.join(', ')}`, parseSetting)
+    .option(...PARTITIONER_OPTION)
     .option('--replication-factor <n>', 'number of replicas of each partition', parseNonNegativeIntegerOption)
     .addHelpText(
       'after',
@@ -96,8 +105,8 @@ Example (retain at most 1 GB per partition, for at most one day):
   naru topic alter orders --config retentionBytes=1000000000 retentionMs=86400000`,
     )
     .action(async (name: string, options: TopicOptions & AlterOptions) => {
-      const { config, replicationFactor } = options
-      const body = { config, replicationFactor }
+      const { config, replicationFactor, partitioner } = options
+      const body = { config, replicationFactor, partitioner }
       await printTopic(options, await new ApiClient(options).call<TopicView>('PATCH', path(name), body))
     })
 
@@ -232,6 +241,7 @@ async function printTopic(options: TopicOptions, topic: TopicView): Promise<void
     await printTable(['PARTITION', 'LOST FROM', 'RESUMED AT'], losses)
     await print('\n')
   }
+  if (topic.partitioner !== undefined) await print(`Partitioner: ${topic.partitioner}\n\n`)
   await printKeptWork(topic)
   await printTable(
     ['SETTING', 'VALUE', 'SOURCE'],

@@ -1,1 +1,1 @@
-export { KafkaListener } from './listener.ts'
+export { type KafkaAddresses, KafkaListener } from './listener.ts'

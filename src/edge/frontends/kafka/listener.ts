@@ -1,59 +1,66 @@
-// The TCP port of the Kafka listener. It is bound before the broker starts, so that a taken port fails the start early
+// The TCP ports of the Kafka listener. Each is bound before the broker starts, so that a taken port fails the start early
 // and the broker can register its address. A fixed port is then released until `open` is called, because some clients
 // retry a refused connection, but fail on one that is accepted and closed.
 
 import type { KafkaConnection } from './connection/connection.ts'
 import { KafkaServer, type KafkaServerDeps } from './connection/server.ts'
+import type { ClientSession } from './requests/call.ts'
 
 export interface KafkaListenOptions {
   readonly host: string
-  readonly port: number
   /** Returns the current certificate. Null without TLS. */
   readonly tls: (() => Bun.TLSOptions) | null
 }
 
 type SocketData = KafkaConnection | null | undefined
+type AddressField = ClientSession['addressField']
+/** Without an address for its port, a client is given the one to which it has connected. */
+export type KafkaAddresses = Partial<Record<AddressField, string>>
 
 export class KafkaListener {
-  readonly port: number
+  readonly ports = new Map<AddressField, number>()
   readonly #options: KafkaListenOptions
-  #listener: Bun.TCPSocketListener<SocketData> | null
+  readonly #sockets = new Map<AddressField, Bun.TCPSocketListener<SocketData>>()
   #server: KafkaServer | null = null
-  #advertised: string | null = null
+  #advertised: KafkaAddresses = {}
 
-  /** Throws if the port cannot be bound. */
   constructor(options: KafkaListenOptions) {
     this.#options = options
-    this.#listener = this.#listen(options.port)
-    this.port = this.#listener.port
-    if (options.port === 0) return
-    this.#listener.stop(true)
-    this.#listener = null
   }
 
-  /** Starts serving. If `advertised` is null, each client is given the address to which it has connected. */
-  open(deps: KafkaServerDeps, advertised: string | null): void {
+  /** Throws if the port cannot be bound. */
+  bind(field: AddressField, port: number): void {
+    if (this.ports.values().some((other) => other === port)) throw new Error('the two Kafka ports must differ')
+    const socket = this.#listen(field, port)
+    this.ports.set(field, socket.port)
+    if (port === 0) this.#sockets.set(field, socket)
+    else socket.stop(true)
+  }
+
+  /** Starts serving. */
+  open(deps: KafkaServerDeps, advertised: KafkaAddresses): void {
     this.#server = new KafkaServer(deps)
     this.#advertised = advertised
-    this.#listener ??= this.#listen(this.port)
+    for (const [field, port] of this.ports) this.#sockets.getOrInsertComputed(field, () => this.#listen(field, port))
   }
 
   /** Serves new connections with the current certificate. Open connections continue. */
   renewTls(): void {
-    if (this.#listener === null) return
-    this.#listener.stop(false)
-    this.#listener = this.#listen(this.port)
+    for (const [field, socket] of this.#sockets) {
+      socket.stop(false)
+      this.#sockets.set(field, this.#listen(field, this.ports.get(field)!))
+    }
   }
 
   async stop(drainMs: number): Promise<void> {
-    const listener = this.#listener
-    this.#listener = null
-    listener?.stop(false)
+    const sockets = [...this.#sockets.values()]
+    this.#sockets.clear()
+    for (const socket of sockets) socket.stop(false)
     await this.#server?.drain(drainMs)
-    listener?.stop(true)
+    for (const socket of sockets) socket.stop(true)
   }
 
-  #listen(port: number): Bun.TCPSocketListener<SocketData> {
+  #listen(field: AddressField, port: number): Bun.TCPSocketListener<SocketData> {
     const tls = this.#options.tls?.()
     return Bun.listen<SocketData>({
       hostname: this.#options.host,
@@ -61,7 +68,7 @@ export class KafkaListener {
       ...(tls && { tls }),
       socket: {
         binaryType: 'uint8array',
-        open: (socket) => this.#accept(socket),
+        open: (socket) => this.#accept(field, socket),
         // With this callback, `open` runs before the TLS handshake, so the limits on new connections cover that too.
         handshake(socket, isComplete, certificateError) {
           if (tls?.requestCert === true && (!isComplete || certificateError !== null)) socket.data?.abort()
@@ -74,12 +81,13 @@ export class KafkaListener {
     })
   }
 
-  #accept(socket: Bun.Socket<SocketData>): void {
+  #accept(addressField: AddressField, socket: Bun.Socket<SocketData>): void {
     // A socket that the client has already reset has no addresses.
     const { remoteAddress = '', localAddress = '' } = socket as Partial<typeof socket>
-    const brokerAddress = this.#advertised ?? `${localAddress.replace(/^::ffff:/, '')}:${this.port}`
+    const brokerAddress =
+      this.#advertised[addressField] ?? `${localAddress.replace(/^::ffff:/, '')}:${this.ports.get(addressField)}`
     socket.setNoDelay(true)
-    socket.data = this.#server?.accept(socket, { remoteAddress, brokerAddress })
+    socket.data = this.#server?.accept(socket, { remoteAddress, brokerAddress, addressField })
     if (!socket.data) socket.terminate()
   }
 }

@@ -1,6 +1,6 @@
 // The actions that create, list, configure, tag, purge and delete queues.
 
-import { isInternalName, limits } from '../../../core/foundation/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import { FEATURE_LEVELS, hasFeature, type TopicCommand, type TopicImage } from '../../../core/cluster/metadata/index.ts'
 import { refusalToProblem, scheduleRefusalToProblem } from '../../wire/index.ts'
 import { submitTopicChange } from '../../operations/index.ts'
@@ -57,7 +57,7 @@ export async function createQueue(call: SqsCall, parameters: Parameters): Promis
       'InvalidParameterValue',
       'Can only include alphanumeric characters, hyphens, or underscores. 1 to 80 in length',
     )
-  if (isInternalName(name)) throw invalidParameter('QueueName', name, 'It must not start with two underscores.')
+  if (name.startsWith('__')) throw invalidParameter('QueueName', name, 'It must not start with two underscores.')
   const given = parameters.stringMap('Attributes')
   if (isFifoName(name) !== given.some(([key, value]) => key === 'FifoQueue' && value.toLowerCase() === 'true'))
     throw new SqsError(

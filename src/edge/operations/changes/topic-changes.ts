@@ -1,8 +1,8 @@
 // The operations that create, change, trim and delete topics.
 
+import type { Partitioner } from '../../../core/foundation/base/index.ts'
 import type { Broker as CoreBroker } from '../../../core/broker/index.ts'
-import type { TopicCommand, TopicConfigPatch } from '../../../core/cluster/metadata/index.ts'
-import { isInternalName } from '../../../core/foundation/base/index.ts'
+import { type TopicCommand, type TopicConfigPatch, isReservedName } from '../../../core/cluster/metadata/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { type Broker, coreOf } from '../broker.ts'
 
@@ -26,11 +26,11 @@ export async function ensureTopic(
   broker: Broker,
   caller: AuthenticatedCaller,
   name: string,
-  config?: TopicConfigPatch,
+  fields?: { readonly config: TopicConfigPatch; readonly partitioner?: Partitioner },
 ): Promise<TopicChangeReply | { readonly kind: 'may-not-create'; readonly topic: string }> {
   const topic = broker.image.topicNamed(name)
   if (topic !== null) return { kind: 'exists', topic }
-  if (!broker.autoCreates || isInternalName(name)) return { kind: 'unknown-topic', name }
+  if (!broker.autoCreates || isReservedName(broker.image, name)) return { kind: 'unknown-topic', name }
   if (!caller.mayOnTopic('create', name)) return { kind: 'may-not-create', topic: name }
-  return submitTopicChange(broker, { kind: 'create-topic', name, isAuto: true, ...(config && { config }) })
+  return submitTopicChange(broker, { kind: 'create-topic', name, isAuto: true, ...fields })
 }

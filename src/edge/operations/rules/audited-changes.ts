@@ -66,12 +66,21 @@ const READERS: Record<AuditedResource, (broker: Broker, names: Names) => Reading
   }),
 }
 
-function settingsOfTopic({ config, partitions, replicationFactor, sqs }: TopicImage): Snapshot['settings'] {
+function settingsOfTopic({
+  config,
+  partitions,
+  replicationFactor,
+  sqs,
+  partitioner,
+  kafkaSettings,
+}: TopicImage): Snapshot['settings'] {
   const retiring = partitions.flatMap(({ partition, retirement }) => (retirement ? { partition, ...retirement } : []))
   return {
     partitions: partitions.filter(({ state }) => state === 'active').length,
     replicationFactor,
     ...config,
+    ...(partitioner && { partitioner }),
+    ...(kafkaSettings && prefixed('kafka', kafkaSettings)),
     ...(retiring.length > 0 && { retiring }),
     ...(sqs && { ...prefixed('sqs', sqs.attributes), ...prefixed('tag', Object.fromEntries(sqs.tags)) }),
   }

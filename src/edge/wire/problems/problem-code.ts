@@ -87,9 +87,9 @@ export const problemCodes = {
     title: 'Topic is internal',
     retryable: false,
     explanation:
-      'Topics whose names start with `__` are managed by the broker. Clients cannot create, change or write to ' +
+      'Internal topics, such as `__groups`, are managed by the broker. Clients cannot create, change or write to ' +
       'them.',
-    remedy: 'Use a topic name that does not start with `__`.',
+    remedy: 'Use another name. The prefix `__naru` is reserved, and below feature level 10, so is the prefix `__`.',
   },
   'not-found': {
     status: 404,

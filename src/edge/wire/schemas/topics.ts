@@ -2,7 +2,7 @@
 // `core/cluster/metadata`.
 
 import { z } from '@hono/zod-openapi'
-import { limits, finalOffsetOf, partitionSetOf } from '../../../core/foundation/base/index.ts'
+import { limits, finalOffsetOf, partitionSetOf, PARTITIONERS } from '../../../core/foundation/base/index.ts'
 import type { PartitionStatus } from '../../../core/storage/partition/index.ts'
 import type { TopicRoutingTable } from '../../../core/data/replicas/index.ts'
 import {
@@ -28,11 +28,20 @@ export const PartitionNumberSchema = z
 const OffsetSchema = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 const count = z.int().min(1).max(limits.PARTITIONS_PER_TOPIC_MAX)
 
+const PartitionerSchema = z
+  .enum(PARTITIONERS)
+  .optional()
+  .describe(
+    'How keys are mapped to partitions. The default is `naru`. To share keys with Kafka producers, choose theirs: ' +
+      '`murmur2` for Java, franz-go and KafkaJS, `crc32` for librdkafka, or `fnv1a` for Sarama. A change moves no stored record.',
+  )
+
 /** Accepts any values. The core validates them all together and reports the allowed range of each. */
 const UnvalidatedConfig = z.record(z.string(), z.unknown())
 
 export const CreateTopicRequestSchema = z.strictObject({
   partitions: z.int().optional(),
+  partitioner: PartitionerSchema,
   replicationFactor: z.int().optional(),
   /** A setting that is null takes its default, as it does in an update. */
   config: UnvalidatedConfig.transform(omitNullSettings).optional(),
@@ -44,9 +53,13 @@ function omitNullSettings(config: Record<string, unknown>): Record<string, unkno
 }
 
 export const AlterTopicRequestSchema = z
-  .strictObject({ config: UnvalidatedConfig.optional(), replicationFactor: z.int().optional() })
+  .strictObject({
+    config: UnvalidatedConfig.optional(),
+    replicationFactor: z.int().optional(),
+    partitioner: PartitionerSchema,
+  })
   .refine((given) => Object.keys(given).length > 0, {
-    error: 'at least one of the fields "config" and "replicationFactor" is required',
+    error: 'at least one of the fields "config", "replicationFactor" and "partitioner" is required',
   })
 export const AddPartitionsRequestSchema = z.strictObject({ count: z.int() })
 export const TrimTopicRequestSchema = z
@@ -96,6 +109,7 @@ export const CreateTopicOpenApiSchema = z
       .optional()
       .describe('Number of replicas per partition. If omitted, the default configured on the broker applies.'),
     config: TopicConfigSchema.optional(),
+    partitioner: PartitionerSchema,
   })
   .openapi('TopicCreate')
 
@@ -116,6 +130,7 @@ export const AlterTopicOpenApiSchema = z
         'New number of replicas per partition. Added replicas catch up in the background. When the number is ' +
           'reduced, out-of-sync replicas are removed first.',
       ),
+    partitioner: PartitionerSchema,
   })
   .openapi('TopicAlter', { minProperties: 1 })
 
@@ -267,6 +282,10 @@ export const TopicSchema = z
       .describe(
         'For each setting of the topic itself, the value that applies if it is removed. Omitted if there are none.',
       ),
+    partitioner: z
+      .string()
+      .optional()
+      .describe('How keys are mapped to partitions, such as `murmur2`. Omitted if it is `naru`.'),
     sqs: z.boolean().optional().describe('True if the topic was created as an SQS queue. Otherwise omitted.'),
     warnings: z
       .array(z.string())
@@ -376,6 +395,7 @@ export function topicView(
       overriddenDefaults: Object.fromEntries(overridden.map((key) => [key, defaults[key]])),
     }),
     ...(pinnedDefaults.length > 0 && { pinnedDefaults }),
+    ...(topic.partitioner && { partitioner: topic.partitioner }),
     ...(topic.sqs !== undefined && { sqs: true }),
   }
 }

@@ -314,7 +314,7 @@ group('internal topics', () => {
     bench.submit({ kind: 'create-internal-topic', name: '__groups' })
     bench.submit({ kind: 'create-topic', name: 'orders' })
     for (const command of [
-      { kind: 'create-topic', name: '__other' },
+      { kind: 'create-topic', name: '__naru' },
       { kind: 'create-topic', name: '__groups' },
       { kind: 'alter-topic', name: '__groups', config: { retentionMs: 1_000 } },
       { kind: 'add-partitions', name: '__groups', count: 32 },
@@ -328,7 +328,7 @@ group('internal topics', () => {
   })
 })
 
-const topicNameArbitrary = fc.constantFrom('a', 'b', 'c', '__x', 'no/name')
+const topicNameArbitrary = fc.constantFrom('a', 'b', 'c', '__naru', 'no/name')
 const topicConfigArbitrary = fc.record(
   {
     retentionMs: fc.constantFrom(-1, 5_000, 'bad', null),

@@ -15,7 +15,7 @@ import {
 import { fc, FUZZ_RUNS } from '../../../fast-check.ts'
 import { isAllowedByReference } from './reference-grants.ts'
 
-const name = fc.constantFrom('a', 'ab', 'abc', 'a.b', 'axb', 'b', '__a', '_a', '_', 'A')
+const name = fc.constantFrom('a', 'ab', 'abc', 'a.b', 'axb', 'b', '__a', '__groups', '__naru.a', '_a', '_', 'A')
 const pattern = fc.oneof(name, fc.constantFrom('*', 'a*', 'ab*', 'a.*', '_*', 'b*'))
 const grants: fc.Arbitrary<Grant[]> = fc.array(
   fc.record(
@@ -64,7 +64,7 @@ const invalidGrants: readonly [what: string, grant: object, pointer: string][] =
   ['a pattern with two wildcards', { actions: ['read'], topics: ['a**'] }, '/0/topics/0'],
   ['an empty name', { actions: ['read'], topics: [''] }, '/0/topics/0'],
   ['an internal topic', { actions: ['read'], topics: ['__groups'] }, '/0/topics/0'],
-  ['a pattern for internal topics', { actions: ['read'], topics: ['__*'] }, '/0/topics/0'],
+  ['a pattern for internal topics', { actions: ['read'], topics: ['__naru*'] }, '/0/topics/0'],
   ['a group named ..', { actions: ['consume'], groups: ['..'] }, '/0/groups/0'],
 ]
 

@@ -17,7 +17,7 @@ const ACTIONS_BY_RESOURCE = {
 
 export function isAllowedByReference(grants: readonly Grant[], { action, on, name }: RequestedPermission): boolean {
   // Internal topics require the `operate` permission on the cluster.
-  if (on === 'topic' && name.startsWith('__'))
+  if (on === 'topic' && (name === '__groups' || name.startsWith('__naru')))
     return isAllowedByReference(grants, { action: 'operate', on: 'cluster', name: '' })
   for (const grant of grants) {
     for (const granted of grant.actions) {

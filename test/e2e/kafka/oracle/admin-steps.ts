@@ -1,9 +1,11 @@
 // The steps of the comparison that describe the cluster and change topics.
 
+import { encodeBatch } from '../../../support/kafka/batches.ts'
+import type { ApiName } from '../../../../src/edge/frontends/kafka/protocol/frames.ts'
 import { APIS } from '../../../../src/edge/frontends/kafka/protocol/messages.gen.ts'
 import { waitUntil } from '../../../support/broker-process.ts'
-import type { Request, Response } from '../../../support/kafka/wire-client.ts'
-import type { Round } from './round.ts'
+import { type Request, type Response, produceRequest } from '../../../support/kafka/wire-client.ts'
+import { type Round, KAFKA_4_VERSIONS_MIN } from './round.ts'
 
 const TOPIC_RESOURCE = 2
 const COMPARED_SETTINGS = ['cleanup.policy', 'retention.ms', 'min.compaction.lag.ms', 'message.timestamp.type']
@@ -13,8 +15,13 @@ export async function clusterSteps(round: Round): Promise<void> {
   const { name, topicId } = await round.createTopic('described')
   const software = { clientSoftwareName: 'test', clientSoftwareVersion: '1' }
   const listsServed = ({ apiKeys }: Response<'ApiVersions'>): boolean =>
-    Object.values(APIS).every(({ key, versionMin, versionMax }) =>
-      apiKeys.some((one) => one.apiKey === key && one.minVersion <= versionMin && one.maxVersion >= versionMax),
+    Object.entries(APIS).every(([api, { key, versionMin, versionMax }]) =>
+      apiKeys.some(
+        (one) =>
+          one.apiKey === key &&
+          one.minVersion <= (KAFKA_4_VERSIONS_MIN[api as ApiName] ?? versionMin) &&
+          one.maxVersion >= versionMax,
+      ),
     )
   await round.step('ApiVersions', 'of the served requests', software, { select: listsServed })
   await round.step('ApiVersions', 'of all requests', software, { select: ({ apiKeys }) => apiKeys.length })
@@ -38,6 +45,18 @@ export async function clusterSteps(round: Round): Promise<void> {
     permissionType: 1,
   })
   await round.step('DescribeLogDirs', 'of a partition', { topics: [{ topic: name, partitions: [1, 2] }] })
+  for (const replicas of [[1], [1, 1], [9], [], null]) {
+    const partitions = [0, 2].map((partitionIndex) => ({ partitionIndex, replicas }))
+    await round.step('AlterPartitionReassignments', `to ${JSON.stringify(replicas)}`, {
+      topics: [{ name, partitions }],
+    })
+  }
+  const compacted = await round.createTopic('faults', { 'cleanup.policy': 'compact' })
+  await round.step(
+    'Produce',
+    'without a key twice',
+    produceRequest(compacted.name, encodeBatch(['a', { key: 'k' }, 'b'])),
+  )
   await round.step('ListPartitionReassignments', 'of all', {})
 }
 
@@ -52,11 +71,14 @@ export async function topicSteps(round: Round): Promise<void> {
     'that exists': { name },
     'with defaults': { numPartitions: -1, replicationFactor: -1 },
     'with an invalid name': { name: 'not valid' },
-    'with an internal name': { name: '__mine' },
+    'with an internal name': { name: '__naru' },
+    'with two underscores': { name: '__mine' },
     'without partitions': { numPartitions: 0 },
     'without replicas': { replicationFactor: 0 },
     'with more replicas than brokers': { replicationFactor: 3 },
     'with placed replicas': { numPartitions: -1, replicationFactor: -1, assignments: [{ brokerIds: [1] }] },
+    'with an unknown broker': { numPartitions: -1, replicationFactor: -1, assignments: [{ brokerIds: [9] }] },
+    'with placed replicas and counts': { assignments: [{ brokerIds: [1] }] },
     'with an unknown setting': setting('colour', 'red'),
     'with an invalid setting': setting('retention.ms', 'long'),
     'with a null setting': setting('retention.ms', null),

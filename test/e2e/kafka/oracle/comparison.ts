@@ -10,7 +10,8 @@ import { consumerSteps, staticConsumerSteps } from './consumer-steps.ts'
 import { memberSteps, offsetSteps, staticMemberSteps } from './group-steps.ts'
 import { readSteps, writeSteps } from './record-steps.ts'
 import { Round, type Transcript } from './round.ts'
-import { fencingSteps, transactionSteps } from './transaction-steps.ts'
+import { fencingSteps, transactionSteps, epochSteps } from './transaction-steps.ts'
+import { oldVersionSteps } from './old-version-steps.ts'
 
 /** Kafka's transcript for `RECORDED_SEED`. test/nightly/kafka/oracle.test.ts verifies and rewrites it. */
 export const RECORDING_PATH = join(import.meta.dir, 'kafka-responses.json.gz')
@@ -29,17 +30,22 @@ const SCRIPTS = [
   staticConsumerSteps,
   transactionSteps,
   fencingSteps,
+  epochSteps,
 ]
 const ROUNDS = Math.max(...Object.values(APIS).map(({ versionMin, versionMax }) => versionMax - versionMin + 1))
 
-/** The broker must not create topics automatically. */
-export async function transcribe(port: number, seed: number): Promise<Transcript> {
+/** The broker must not create topics automatically. The one at `oldPort` gets the versions that Kafka 4 lacks. */
+export async function transcribe(port: number, seed: number, oldPort = port): Promise<Transcript> {
   const transcript: Transcript = {}
   const run = async (script: (round: Round) => Promise<void>, number: number): Promise<void> => {
     using round = new Round(port, seed, number, transcript)
     await script(round)
   }
   await Promise.all(SCRIPTS.flatMap((script) => Array.from({ length: ROUNDS }, (_, number) => run(script, number))))
+  for (const version of [0, 1]) {
+    using round = new Round(oldPort, seed, version, transcript)
+    await oldVersionSteps(round, version)
+  }
   return Object.fromEntries(Object.entries(transcript).sort(([a], [b]) => (a < b ? -1 : 1)))
 }
 

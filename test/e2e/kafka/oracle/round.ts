@@ -29,11 +29,26 @@ const ARBITRARY_NUMBERS = new Set([
   'assignmentEpoch',
 ])
 
+/** The oldest versions of Kafka 4, where the listener has older ones. old-version-steps.ts covers those. */
+export const KAFKA_4_VERSIONS_MIN: Partial<Record<ApiName, number>> = {
+  ListOffsets: 1,
+  OffsetCommit: 2,
+  OffsetFetch: 1,
+  CreateTopics: 2,
+  DeleteTopics: 1,
+  OffsetForLeaderEpoch: 2,
+  DescribeAcls: 1,
+  DescribeConfigs: 1,
+  DescribeLogDirs: 1,
+}
+
 export class Round {
   readonly random: SimRandom
   readonly client: WireClient
   /** Starts the names of this round's topics and groups. */
   readonly prefix: string
+  /** Overrides the choice of `version`. */
+  versions: Partial<Record<ApiName, number>> = {}
   readonly #port: number
   readonly #seed: number
   readonly #number: number
@@ -60,8 +75,12 @@ export class Round {
 
   /** Consecutive rounds go through all versions. The seed decides which versions of different requests meet. */
   version(api: ApiName): number {
-    const { versionMin, versionMax } = APIS[api]
-    return versionMin + ((this.#number + new SimRandom(this.#seed, api).int(0, 100)) % (versionMax - versionMin + 1))
+    const { versionMax } = APIS[api]
+    const versionMin = KAFKA_4_VERSIONS_MIN[api] ?? APIS[api].versionMin
+    return (
+      this.versions[api] ??
+      versionMin + ((this.#number + new SimRandom(this.#seed, api).int(0, 100)) % (versionMax - versionMin + 1))
+    )
   }
 
   /** Sends a request and notes the response, or the part of it that `select` returns. */

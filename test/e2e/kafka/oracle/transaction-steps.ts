@@ -3,7 +3,7 @@
 import { ErrorCode } from '../../../../src/edge/frontends/kafka/protocol/errors.ts'
 import { waitUntil } from '../../../support/broker-process.ts'
 import { addPartitionsRequest, type Session, transactionalProduceRequest } from '../../../support/kafka/transactions.ts'
-import type { Request } from '../../../support/kafka/wire-client.ts'
+import { type Request, defaultVersion, EPOCH_VERSIONS } from '../../../support/kafka/wire-client.ts'
 import { GroupSteps } from './group-steps.ts'
 import type { Round } from './round.ts'
 
@@ -26,6 +26,8 @@ class ProducerSteps {
   }
 
   static async open(round: Round, name: string): Promise<ProducerSteps> {
+    for (const api of ['Produce', 'TxnOffsetCommit', 'EndTxn'] as const)
+      round.versions[api] ??= Math.min(round.version(api), defaultVersion(api))
     const steps = new ProducerSteps(await GroupSteps.open(round, name))
     await waitUntil(async () => {
       await round.client.send('FindCoordinator', { key: steps.transactionalId, keyType: 1 }, 3)
@@ -75,9 +77,10 @@ class ProducerSteps {
     return writeAlone(() => this.#round.step('TxnOffsetCommit', step, request))
   }
 
-  async end(step: string, session: Session, committed: boolean): Promise<void> {
-    await this.#round.step('EndTxn', step, { ...session, committed })
+  async end(step: string, session: Session, committed: boolean): Promise<Session> {
+    const { producerId, producerEpoch } = await this.#round.step('EndTxn', step, { ...session, committed })
     await this.waitWhile(/Prepare/)
+    return { ...session, producerId, producerEpoch }
   }
 
   /** Notes the responses to a whole transaction. */
@@ -199,4 +202,28 @@ export async function fencingSteps(round: Round): Promise<void> {
   await producer.end('that aborts after a timeout', slow, false)
   await producer.inspect('after a timeout', slow)
   await producer.init('after a timeout', slow)
+}
+
+export async function epochSteps(round: Round): Promise<void> {
+  round.versions = { ...EPOCH_VERSIONS }
+  const producer = await ProducerSteps.open(round, 'epochs')
+  const unused = await producer.init('with epochs')
+  await producer.end('that commits an empty epoch', unused, true)
+  const first = await producer.end('that aborts an empty epoch', unused, false)
+  await producer.produce('in an aborted epoch', unused, 0)
+  await producer.produce('that adds its partition', first, 0)
+  await producer.commitOffset('that adds its group', first, 5)
+  await producer.inspect('during an epoch', first)
+  const second = await producer.end('that commits an epoch', first, true)
+  await producer.end('that commits an epoch again', first, true)
+  await producer.end('that aborts a committed epoch', first, false)
+  await producer.produce('in the next epoch', second, 0)
+  await producer.end('that is late', first, true)
+  await producer.produce('that is late', first, 1)
+  await producer.commitOffset('that is late', first, 6)
+  await producer.end('that aborts an epoch', second, false)
+  await producer.end('that aborts an epoch again', second, false)
+  await producer.end('that commits an aborted epoch', second, true)
+  await producer.inspect('after an epoch', second)
+  await producer.init('after a lost response', second)
 }

@@ -79,6 +79,11 @@ const NEEDS: [api: ApiName, needs: Partial<Record<Scope, Action[]>>, body: () =>
   ['DescribeConfigs', { cluster: ['monitor'] }, () => ({ resources: [{ resourceType: 4, resourceName: '' }] })],
   ['AlterConfigs', { topic: ['alter'] }, () => ({ resources })],
   ['IncrementalAlterConfigs', { topic: ['alter'] }, () => ({ resources })],
+  [
+    'AlterPartitionReassignments',
+    { cluster: ['operate'], topic: ['describe'] },
+    () => ({ topics: [{ name, partitions: [{ replicas: [1] }] }] }),
+  ],
   ['DescribeLogDirs', { cluster: ['monitor'] }, () => ({ topics: null })],
   ['FindCoordinator', { group: ['describe'] }, () => ({ coordinatorKeys: [groupId] })],
   ['JoinGroup', { group: ['consume'] }, () => classicJoin],

@@ -277,8 +277,8 @@ describe('transactions and offsets', () => {
     expect(rig.errorFrom('AddPartitionsToTxn', addPartitionsRequest(session, 't', [0, 9]))).toBe(
       'OPERATION_NOT_ATTEMPTED',
     )
-    expect(rig.errorFrom('Produce', transactionalProduceRequest(session, 't', ['x'], {}))).toBe('INVALID_TXN_STATE')
-    expect(rig.errorFrom('TxnOffsetCommit', { ...session, ...commit() })).toBe('INVALID_TXN_STATE')
+    expect(rig.errorFrom('Produce', transactionalProduceRequest(session, 't', ['x'], {}))).toBe('TRANSACTION_ABORTABLE')
+    expect(rig.errorFrom('TxnOffsetCommit', { ...session, ...commit() })).toBe('TRANSACTION_ABORTABLE')
   })
 
   test('a batch of a fenced producer does not pass behind a valid one', () => {

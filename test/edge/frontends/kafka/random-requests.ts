@@ -19,6 +19,9 @@ const STRINGS = [
   'PLAIN',
   'retention.ms',
   'cleanup.policy',
+  'naru.partitioner',
+  'murmur2',
+  'flush.ms',
 ]
 const BYTES = [new Uint8Array(0), new Uint8Array(10), Uint8Array.of(0, 0, 127, 255, 255, 255), encodeBatch(['x'])]
 

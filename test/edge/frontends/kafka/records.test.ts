@@ -82,7 +82,7 @@ test('a producer continues after the partition has forgotten it, but a new one c
   expect(rig.write('idle', ['c'], { producerId: rig.newProducerId(), sequence: 0 })).toBe(2)
   expect(rig.write('idle', ['x'], { producerId: rig.newProducerId(), sequence: 1 })).toBe('NOT_ENOUGH_REPLICAS')
   expect(rig.write('idle', [{ key: 'k'.repeat(40_000) }], { producerId, sequence: 2 })).toBe('INVALID_RECORD')
-  expect(rig.write('idle', ['x'], { producerId, sequence: 3 })).toBe('OUT_OF_ORDER_SEQUENCE_NUMBER')
+  expect(rig.write('idle', ['x'], { producerId, sequence: 3 })).toBe('NOT_ENOUGH_REPLICAS')
   expect([1, 2].map(() => rig.write('idle', ['d'], { producerId, sequence: 2 }))).toEqual([3, 3])
 })
 

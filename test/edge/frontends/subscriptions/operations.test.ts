@@ -116,7 +116,7 @@ const INVALID_OPERATIONS: readonly [what: string, message: object, answer: objec
   ],
   [
     'a produce to an internal topic',
-    { op: 'produce', id: 'x', topic: '__x', records: [{ value: 1 }] },
+    { op: 'produce', id: 'x', topic: '__naru', records: [{ value: 1 }] },
     { id: 'x', problem: { code: 'internal-topic' } },
   ],
   [

@@ -93,9 +93,15 @@ export function decideHeartbeat(image: ClusterImage, command: ClusterCommandOf<'
   // Applying a new timeout restarts the session.
   const timers = timeoutChange.length > 0 ? [] : [brokerSessionTimer(broker, image.featureLevel)]
   const changes = [...timeoutChange, ...lostReplicas(image, command)]
-  const { kafkaAddress } = command
+  const { kafkaAddress, kafkaSecondAddress } = command
   if (kafkaAddress !== undefined && kafkaAddress !== broker.kafkaAddress && hasFeature(image, 'kafka'))
     changes.push({ kind: 'broker-kafka-set', nodeId, kafkaAddress })
+  if (
+    kafkaSecondAddress !== undefined &&
+    kafkaSecondAddress !== broker.kafkaSecondAddress &&
+    hasFeature(image, 'secondKafkaPort')
+  )
+    changes.push({ kind: 'broker-second-kafka-set', nodeId, kafkaSecondAddress })
   if (isStopping) {
     const records = broker.isFenced ? changes : [...changes, brokerFencedRecord(image, nodeId, 'stopped')]
     return { records, reply: { kind: 'heard', isFenced: true } }

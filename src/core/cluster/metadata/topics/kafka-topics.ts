@@ -1,9 +1,12 @@
-// Validates the topic settings that Kafka clients need.
+// Validates and applies the parts of topic commands that Kafka clients need.
 
+import { isInternalName } from '../../../foundation/base/index.ts'
 import { hasFeature } from '../features.ts'
-import type { ClusterImage } from '../image.ts'
+import type { ClusterImage, TopicImage } from '../image.ts'
 import type { InvalidField } from '../topic-config-check.ts'
 import type { TopicConfigPatch } from '../topic-config.ts'
+import type { ClusterCommandOf } from '../command-schemas.ts'
+import { KAFKA_SETTINGS_MAX, kafkaFieldsOf, type KafkaTopicFields } from '../kafka-topic-fields.ts'
 
 export const KAFKA_PARTITIONS_MESSAGE =
   'cannot close partitions of a topic whose kafkaProducers setting is "on", because Kafka clients would keep writing to ' +
@@ -16,4 +19,70 @@ export function validateKafkaSettingsLevel(image: ClusterImage, given: TopicConf
   return (['kafkaProducers', 'compactionLagMs', 'compactionLagMsMax'] as const)
     .filter((key) => given[key] !== undefined)
     .map((key) => ({ pointer: `/config/${key}`, code: 'unknown', message }))
+}
+
+type KafkaChanges = Pick<ClusterCommandOf<'create-topic'>, 'partitioner' | 'kafkaSettings' | 'assignments'>
+
+/** Whether no topic may be created with the name. Older brokers treat every name with two underscores as internal. */
+export function isReservedName(image: ClusterImage, name: string): boolean {
+  return hasFeature(image, 'underscoreNames') ? isInternalName(name) : name.startsWith('__')
+}
+
+/** The sender of a command must check this too, because an older controller would ignore the fields. */
+export function validateKafkaFieldsLevel(
+  image: ClusterImage,
+  given: KafkaChanges & Pick<KafkaTopicFields, 'partitionerChange'>,
+): InvalidField[] {
+  if (hasFeature(image, 'kafkaTopics')) return []
+  const message = 'requires feature level 10. Upgrade all brokers, then run `naru cluster upgrade`.'
+  return (['partitioner', 'partitionerChange', 'kafkaSettings', 'assignments'] as const)
+    .filter((field) => given[field] !== undefined && given[field] !== 'naru')
+    .map((field) => ({ pointer: `/${field}`, code: 'unknown', message }))
+}
+
+/** Returns the fields of a topic after a command. `topic` is null if the command creates it. */
+export function changeKafkaFields(topic: TopicImage | null, changes: KafkaChanges, now: number): KafkaTopicFields {
+  const from = topic?.partitioner ?? 'naru'
+  const { partitioner = from } = changes
+  const settings = Object.entries({ ...topic?.kafkaSettings, ...changes.kafkaSettings }).filter(
+    (entry): entry is [string, string] => entry[1] !== null,
+  )
+  return kafkaFieldsOf({
+    partitioner,
+    partitionerChange: topic === null || partitioner === from ? topic?.partitionerChange : { from, changedAt: now },
+    kafkaSettings: Object.fromEntries(settings.slice(-KAFKA_SETTINGS_MAX)),
+  })
+}
+
+export function withKafkaFields(topic: TopicImage, fields: KafkaTopicFields): TopicImage {
+  const { partitioner: _, partitionerChange: _change, kafkaSettings: _settings, ...rest } = topic
+  return { ...rest, ...kafkaFieldsOf(fields) }
+}
+
+export function validatePartitionerChange(before: TopicImage, after: TopicImage): InvalidField[] {
+  const staysIndexed = before.config.keyIndex === 'on' && after.config.keyIndex === 'on'
+  if (!staysIndexed || before.partitioner === after.partitioner) return []
+  const message = 'cannot change while keyIndex is "on", because keys would lose their values. Set it to "off" first.'
+  return [{ pointer: '/partitioner', code: 'bounds', message }]
+}
+
+/** Validates the brokers that a client has chosen for `count` new partitions with `replicaCount` replicas each. */
+export function validateAssignments(
+  image: ClusterImage,
+  { assignments }: KafkaChanges,
+  count: number,
+  replicaCount: number,
+): InvalidField[] {
+  const invalid = (message: string): InvalidField[] => [{ pointer: '/assignments', code: 'bounds', message }]
+  if (assignments === undefined) return []
+  if (assignments.length !== count) return invalid(`must list ${count} partitions`)
+  for (const replicas of assignments) {
+    if (replicas.length !== replicaCount || new Set(replicas).size !== replicaCount)
+      return invalid(`must list ${replicaCount} distinct brokers for each partition`)
+    const brokers = replicas.map((nodeId) => image.broker(nodeId))
+    const unfit = brokers.findIndex((broker) => broker === null || broker.drains === 'replicas')
+    if (unfit >= 0) return invalid(`list broker ${replicas[unfit]}, which is unknown or drained`)
+    if (brokers.every((broker) => broker?.isFenced)) return invalid('must list a live broker for each partition')
+  }
+  return []
 }

@@ -14,6 +14,8 @@ import { validateKeyIndexLevel } from './key-indexing.ts'
 import { topicCreationDecision, validateSqsLevel } from './topics.ts'
 import { RESIZE_LEVEL_MESSAGE } from './resizing.ts'
 import { partitionEndRecords } from '../partition-ends.ts'
+import { kafkaFieldsOf } from '../kafka-topic-fields.ts'
+import { isReservedName, validateKafkaFieldsLevel } from './kafka-topics.ts'
 
 /** The record kinds in a backup. Replica assignments and access control are excluded. */
 const BACKUP_RECORD_KINDS = new Set<ClusterRecord['kind']>([
@@ -68,7 +70,7 @@ export function parseTopicBackup(records: Iterable<Uint8Array>): ClusterMetadata
       const topic = { id, name, partitionCount, replicationFactor, config, createdAt }
       // The archive contains no queues, so `CreateQueue` must complete an SQS queue again.
       const sqs = record.sqs && { sqs: { ...record.sqs, isComplete: false, moves: [] } }
-      topics.set(id, { ...topic, ...sqs, removed: [], retiring: [] })
+      topics.set(id, { ...topic, ...sqs, ...kafkaFieldsOf(record), removed: [], retiring: [] })
     }
   }
   return { topics: [...topics.values()], deleted, nextEpoch }
@@ -81,11 +83,15 @@ export function decideRestoreTopic(
 ): StateMachineDecision<ClusterRecord, TopicReply> {
   const { kind: _, removed, retiring, epochAtLeast, losses = [], resizes = [], ends = [], ...topic } = command
   const { id, name } = topic
-  if (isInternalName(name) && topic.restoreId === undefined)
+  if (isReservedName(image, name) && topic.restoreId === undefined)
     return { records: [], reply: { kind: 'internal-name', name } }
   const existing = image.topicById(id) ?? image.topicNamed(name)
   if (existing !== null) return { records: [], reply: { kind: 'exists', topic: existing } }
-  const errors = [...validateSqsLevel(image, topic), ...validateKeyIndexLevel(image.featureLevel, topic.config)]
+  const errors = [
+    ...validateSqsLevel(image, topic),
+    ...validateKafkaFieldsLevel(image, topic),
+    ...validateKeyIndexLevel(image.featureLevel, topic.config),
+  ]
   const hasSets = hasFeature(image, 'resizing')
   if (resizes.length > 0 && !hasSets)
     errors.push({ pointer: '/resizes', code: 'unknown', message: RESIZE_LEVEL_MESSAGE })

@@ -31,7 +31,7 @@ export function decideAlterSqsQueue(
   if (sqs.tags.length > limits.SQS_TAGS_MAX)
     return overLimit('/tags', `a queue can have at most ${limits.SQS_TAGS_MAX} tags`)
   if (!isSqsAttributes(sqs.attributes)) return overLimit('/attributes', 'the queue has too many attributes')
-  const { records, reply } = decideAlterTopic(image, { kind: 'alter-topic', name: topic.name, config }, defaults)
+  const { records, reply } = decideAlterTopic(image, { kind: 'alter-topic', name: topic.name, config }, now, defaults)
   if (reply.kind !== 'altered') return { records, reply }
   return {
     records: [...records, { kind: 'topic-sqs-changed', id, sqs }],

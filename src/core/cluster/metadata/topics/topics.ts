@@ -35,7 +35,15 @@ import {
   unknownRecordFields,
 } from '../records.ts'
 import { validateArchiveSettings, isArchived } from './archiving.ts'
-import { validateKafkaSettingsLevel } from './kafka-topics.ts'
+import {
+  validateKafkaSettingsLevel,
+  changeKafkaFields,
+  isReservedName,
+  validateAssignments,
+  validateKafkaFieldsLevel,
+  validatePartitionerChange,
+  withKafkaFields,
+} from './kafka-topics.ts'
 import { validateKeyIndex, validateKeyIndexLevel, validatePartitionChange } from './key-indexing.ts'
 import { checkTopicConfig, type InvalidField } from '../topic-config-check.ts'
 import {
@@ -47,11 +55,13 @@ import {
 } from '../topic-config.ts'
 import { isImpaired } from '../broker-condition.ts'
 import { validateKeep } from './keeping.ts'
+import { kafkaFieldsOf } from '../kafka-topic-fields.ts'
 
 /** How long automatic creation is blocked after a deletion, so that a late producer does not recreate the topic. */
 const RECENTLY_DELETED_MS = 60_000
 const REPLICATION_FACTOR_MAX = 7
 
+type Assignments = PartitionsAssignedRecord['replicas']
 type TopicDecision = StateMachineDecision<ClusterRecord, TopicReply>
 
 export interface TopicDefaults {
@@ -70,7 +80,7 @@ export function decideCreateTopic(
 ): TopicDecision {
   const { name } = command
   if (!isValidResourceName(name)) return refused({ kind: 'invalid-name', name })
-  if (isInternalName(name)) return refused({ kind: 'internal-name', name })
+  if (isReservedName(image, name)) return refused({ kind: 'internal-name', name })
   const config = checkTopicConfig(command.config ?? {}, '/config', false)
   const partitionCount = command.partitions ?? defaults.partitions
   const replicationFactor = command.replicationFactor ?? defaults.replicationFactor
@@ -79,6 +89,8 @@ export function decideCreateTopic(
     ...countErrors('/replicationFactor', replicationFactor, REPLICATION_FACTOR_MAX),
     ...config.errors,
     ...validateSqsLevel(image, command),
+    ...validateKafkaFieldsLevel(image, command),
+    ...validateAssignments(image, command, partitionCount, replicationFactor),
   ]
   const existing = image.topicNamed(name)
   if (errors.length === 0) {
@@ -116,8 +128,9 @@ export function decideCreateTopic(
       : config.patch,
     createdAt: now,
     ...(command.sqs && { sqs: command.sqs }),
+    ...changeKafkaFields(null, command, now),
   }
-  return topicCreationDecision(image, record)
+  return topicCreationDecision(image, record, command.assignments)
 }
 
 /**
@@ -148,8 +161,12 @@ export function resetSettings(
   return reset.includes('minInSyncReplicas') ? withBrokerMinIsr(config, brokerDefaults, replicationFactor) : config
 }
 
-export function topicCreationDecision(image: ClusterImage, record: TopicCreatedRecord): TopicDecision {
-  const placed = placePartitions(image, topicImageFromRecord(record), 0)
+export function topicCreationDecision(
+  image: ClusterImage,
+  record: TopicCreatedRecord,
+  assignments?: Assignments,
+): TopicDecision {
+  const placed = placePartitions(image, topicImageFromRecord(record), 0, assignments)
   if (placed === null) return refused({ kind: 'no-live-broker' })
   return {
     records: [record, placed],
@@ -160,6 +177,7 @@ export function topicCreationDecision(image: ClusterImage, record: TopicCreatedR
 export function decideAlterTopic(
   image: ClusterImage,
   command: ClusterCommandOf<'alter-topic'>,
+  now: number,
   defaults: TopicDefaults,
 ): TopicDecision {
   const topic = findTopic(image, command.name)
@@ -168,6 +186,8 @@ export function decideAlterTopic(
   const { replicationFactor = topic.replicationFactor } = command
   const errors = [...countErrors('/replicationFactor', replicationFactor, REPLICATION_FACTOR_MAX), ...faults]
   const config = resetSettings({ config: { ...topic.config, ...patch }, replicationFactor }, cleared, defaults.config)
+  const kafkaFields = changeKafkaFields(topic, command, now)
+  const altered = withKafkaFields({ ...topic, config, replicationFactor }, kafkaFields)
   if (errors.length === 0) {
     errors.push(
       ...quorumErrors(patch, replicationFactor),
@@ -178,11 +198,14 @@ export function decideAlterTopic(
       ...validateKeyIndexLevel(image.featureLevel, patch),
       ...validateKeyIndex({ config, partitions: topic.partitions }, defaults.config),
       ...validateSealedTopic(topic, config, defaults),
+      ...validateKafkaFieldsLevel(image, command),
+      ...validatePartitionerChange(topic, altered),
     )
   }
   if (errors.length > 0) return refused({ kind: 'invalid-topic', errors })
-  const altered = { ...topic, config, replicationFactor }
   const records: ClusterRecord[] = []
+  if (JSON.stringify(kafkaFields) !== JSON.stringify(kafkaFieldsOf(topic)))
+    records.push({ kind: 'topic-kafka-set', id: topic.id, ...kafkaFields })
   if (TOPIC_CONFIG_KEYS.some((key) => config[key] !== topic.config[key])) {
     records.push({ kind: 'topic-altered', id: topic.id, config })
   }
@@ -205,7 +228,11 @@ export function decideAddPartitions(image: ClusterImage, command: ClusterCommand
   const more = command.count - activeCount(topic)
   if (more < 0) return refused({ kind: 'cannot-shrink', topic, given: command.count })
   if (more === 0) return { records: [], reply: { kind: 'grown', topic } }
-  errors.push(...validatePartitionChange(topic, '/count'))
+  errors.push(
+    ...validatePartitionChange(topic, '/count'),
+    ...validateKafkaFieldsLevel(image, command),
+    ...validateAssignments(image, command, more, targetReplicas(topic.partitions[0]).length),
+  )
   if (errors.length > 0) return refused({ kind: 'invalid-topic', errors })
   if (topic.sqs !== undefined && topic.name.endsWith('.fifo')) {
     const message = 'must be 1, because the sequence numbers of an SQS FIFO queue are the offsets of one partition'
@@ -217,7 +244,7 @@ export function decideAddPartitions(image: ClusterImage, command: ClusterCommand
     return refused({ kind: 'invalid-topic', errors: [{ pointer: '/count', code: 'bounds', message }] })
   }
   const grown = withAddedPartitions(topic, end)
-  const placed = placePartitions(image, grown, topic.nextPartition)
+  const placed = placePartitions(image, grown, topic.nextPartition, command.assignments)
   if (placed === null) return refused({ kind: 'no-live-broker' })
   return {
     records: [{ kind: 'partitions-added', id: topic.id, partitionCount: end }, placed],
@@ -248,7 +275,7 @@ export function previewTopicCommand(
   now: number,
   defaults: TopicDefaults,
 ): TopicReply {
-  if (command.kind === 'alter-topic') return decideAlterTopic(image, command, defaults).reply
+  if (command.kind === 'alter-topic') return decideAlterTopic(image, command, now, defaults).reply
   if (command.kind === 'add-partitions') return decideAddPartitions(image, command).reply
   return decideCreateTopic(image, command, now, defaults, () => 'a'.repeat(20) as TopicId).reply
 }
@@ -272,6 +299,7 @@ export function topicImageFromRecord(record: TopicCreatedRecord): TopicImage {
     ...(restoreId === undefined ? null : { restoreId }),
     ...(restoredAt !== undefined && { restoredAt }),
     ...(sqs && { sqs }),
+    ...kafkaFieldsOf(record),
     ...(extra && { extra }),
   }
   return withAddedPartitions(topic, record.partitionCount)
@@ -309,7 +337,12 @@ export function placePartitions(
   image: ClusterImage,
   topic: TopicImage,
   first: number,
+  chosen?: Assignments,
 ): LegacyPartitionsAssignedRecord | PartitionsAssignedRecord | null {
+  if (chosen !== undefined) {
+    const fenced = [...new Set(chosen.flat())].filter((nodeId) => image.broker(nodeId)?.isFenced)
+    return { kind: 'partitions-assigned', id: topic.id, first, replicas: chosen, fenced, epoch: image.nextEpoch }
+  }
   if (hasFeature(image, 'replication')) return assignPartitions(image, topic, first)
   const ring = interleaveByRack(image.liveBrokers())
   if (ring.length === 0) return null
@@ -454,6 +487,7 @@ function differencesOf(
   if (given.isAuto === true) return differences
   const { config } = resolveTopicConfig(topic.config, brokerDefaults)
   compare('/partitions', given.partitions, activeCount(topic))
+  compare('/partitioner', given.partitioner, topic.partitioner ?? 'naru')
   compare('/replicationFactor', given.replicationFactor, topic.replicationFactor)
   for (const key of TOPIC_CONFIG_KEYS) compare(`/config/${key}`, patch[key], config[key])
   return differences

@@ -64,6 +64,8 @@ export interface JoinTransactionCommand {
   readonly groups: readonly string[]
 }
 
+export type Participants = Pick<JoinTransactionCommand, 'partitions' | 'groups'>
+
 /** Commits or aborts a transaction. */
 export interface EndTransactionCommand {
   readonly kind: 'end'
@@ -95,12 +97,20 @@ export interface StartSessionCommand extends Pick<BeginTransactionCommand, 'owne
 }
 
 /** Adds partitions and groups to a session's open transaction, and begins one if there is none. */
-export interface JoinSessionCommand extends Pick<JoinTransactionCommand, 'partitions' | 'groups'> {
+export interface JoinSessionCommand extends Participants {
   readonly kind: 'join-session'
   readonly id: SessionId
 }
 
+/** Ends a session together with its open transaction, and hands the next session to the same producer. */
+export interface EndSessionCommand {
+  readonly kind: 'end-session'
+  readonly id: SessionId
+  readonly isCommitted: boolean
+}
+
 export type TransactionCommand =
+  | EndSessionCommand
   | StartSessionCommand
   | JoinSessionCommand
   | { readonly kind: 'describe-session'; readonly id: SessionId }

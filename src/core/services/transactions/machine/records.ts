@@ -53,6 +53,8 @@ const SESSION_SCHEMA = {
   isUnused: isBoolean,
   /** The previous session, if its producer may claim this one. Null once a transaction has begun. */
   replaces: nullable(strictObject({ producerId: isCount, epoch: isCount })),
+  /** True if the producer of `replaces` has ended that session with a commit (feature level 10). */
+  followsCommit: optional(isBoolean),
 }
 
 export type KafkaSession = Infer<typeof SESSION_SCHEMA>

@@ -4,6 +4,8 @@
 // Kafka has no request that begins a transaction, so a producer would not notice an abort that it has not requested: its
 // next partition would begin another transaction, and it would commit half of its records. Every such abort therefore
 // ends the session.
+//
+// A producer that follows KIP-890 ends its session with each transaction, so that no late request can affect the next.
 
 import { isBugInjected, type TransactionEndCause, type TransactionRefusal } from '../../../foundation/base/index.ts'
 import type { SessionId, StartSessionCommand } from './commands.ts'
@@ -48,6 +50,16 @@ export function fenceUnlessHolder(
 /** Hands a session to the producer that has asked for it. The record's transaction must be complete. */
 export function asStarted(record: SessionRecord, { owner, timeoutMs }: StartSessionCommand): SessionRecord {
   return { ...record, owner, timeoutMs, partitions: [], groups: [], session: { ...record.session, isUnused: true } }
+}
+
+/** Whether the record's session has directly replaced `id` at the request of its producer, or after a timeout. */
+export function isSuccessorOf(record: SessionRecord, id: SessionId): boolean {
+  return isSameSession(record.session.replaces, id) && validateSession(record, id)?.kind === 'transaction-fenced'
+}
+
+/** Whether the record's transaction belongs to its current session. */
+export function hasBegun({ producerEpoch, session }: SessionRecord): boolean {
+  return producerEpoch >= session.firstEpoch
 }
 
 export function isSameSession(a: KafkaSession['replaces'], b: KafkaSession['replaces']): boolean {

@@ -38,6 +38,7 @@ import type {
   TransactionCommand,
   TransactionPartition,
   TransactionReply,
+  EndSessionCommand,
 } from './commands.ts'
 import { addTransactionParticipants } from './joining.ts'
 import { lookUpPastTransactionOutcome, prependTransactionOutcome } from './outcomes.ts'
@@ -57,7 +58,10 @@ import {
   type SessionRecord,
   validateSession,
   withNextSession,
+  hasBegun,
+  isSuccessorOf,
 } from './sessions.ts'
+import { SessionNames } from './session-names.ts'
 
 /** The latest transaction of each producer id, keyed by the id in decimal. */
 export type TransactionsByProducerId = PersistentMap<TransactionStateRecord>
@@ -95,6 +99,8 @@ export class TransactionMachine implements StateMachine<
   TransactionReply,
   TransactionsByProducerId
 > {
+  /** Omits the producer ids that can begin no further transaction. */
+  readonly sessionNames = new SessionNames()
   readonly #tokenOf: TransactionMachineOptions['tokenOf']
   readonly #countsRows: TransactionMachineOptions['countsRows']
   readonly #storesResultPartitions: TransactionMachineOptions['storesResultPartitions']
@@ -151,6 +157,8 @@ export class TransactionMachine implements StateMachine<
         return this.#decideStartSession(command, now)
       case 'join-session':
         return this.#decideJoinSession(command, now)
+      case 'end-session':
+        return this.#decideEndSession(command)
       case 'describe-session': {
         const found = this.#lookUpSession(command.id)
         return replyOnly('secret' in found ? { kind: 'described', transaction: found } : found)
@@ -206,6 +214,7 @@ export class TransactionMachine implements StateMachine<
         this.#transactions = this.#transactions.with(String(producerId), record)
         if (hasSession(record)) this.#sessions.add(producerId)
         if (isTransactionComplete(record) && !this.#isReusable(record)) return [timerChangeFor(record)]
+        if (hasSession(record)) this.sessionNames.add(record.name, producerId)
         if (name !== null) this.#byName.set(nameKey(name, owner, hasSession(record)), producerId)
         else if (isTransactionComplete(record)) (isRateLimited(record) ? this.#resting : this.#ready).add(producerId)
         if (!isTransactionComplete(record)) this.#incompleteCount++
@@ -274,6 +283,7 @@ export class TransactionMachine implements StateMachine<
     const key =
       before === undefined || before.name === null ? '' : nameKey(before.name, before.owner, hasSession(before))
     if (this.#byName.get(key) === producerId) this.#byName.delete(key)
+    if (hasSession(before)) this.sessionNames.delete(before.name, producerId)
     this.#ready.delete(producerId)
     this.#sessions.delete(producerId)
     this.#resting.delete(producerId)
@@ -429,6 +439,32 @@ export class TransactionMachine implements StateMachine<
     const joined = this.#addParticipants(open, partitions, groups)
     if ('max' in joined) return replyOnly(joined)
     return { records: joined === found ? [] : [joined], reply: { kind: 'joined' } }
+  }
+
+  /** On success, the reply describes the next session. */
+  #decideEndSession({ id, isCommitted }: EndSessionCommand): TransactionDecision {
+    const known = this.#transactions.get(String(id.producerId))
+    if (hasSession(known) && isSuccessorOf(known, id) && (known.lossEpoch ?? 0) >= this.#lossEpoch) {
+      if (isCommitted === (known.session.followsCommit ?? false))
+        return replyOnly({ kind: 'described', transaction: known })
+      if (known.by !== 'time-out')
+        return replyOnly({ kind: 'transaction-ended', isCommitted: !isCommitted, by: 'holder' })
+    }
+    const found = this.#lookUpSession(id)
+    if (!('secret' in found)) return replyOnly(found)
+    const isOpen = found.state === 'open'
+    if (isCommitted && isOpen && this.#mayHaveLostRecords(found))
+      return {
+        records: [ended(found, false, 'operator')],
+        reply: { kind: 'transaction-fenced', currentEpoch: id.epoch + 1 },
+      }
+    // An abort needs no transaction, because the producer cannot know whether a failed write has begun one.
+    if (isCommitted && !isOpen && !(hasBegun(found) && wasCommitted(found)))
+      return replyOnly({ kind: 'transaction-ended', isCommitted: false, by: null })
+    const { session } = withNextSession(found, { producerId: id.producerId, epoch: id.epoch })
+    const decided = isOpen ? ended(found, isCommitted, 'holder') : found
+    const transaction = { ...decided, session: { ...session, followsCommit: isCommitted } }
+    return { records: [transaction], reply: { kind: 'described', transaction } }
   }
 
   /** After a data loss, the stored transaction need not be the one that the producer means, so its session is over. */

@@ -16,7 +16,6 @@ import {
   batchBytesOf,
   CompressionCodecId,
   compressionCodecIdOf,
-  hashSlotOfKey,
   type HashSlotToPartitionTable,
   inflateRecords,
   inflateRecordsAsync,
@@ -72,6 +71,15 @@ export interface KeyPlacement {
   readonly slots: HashSlotToPartitionTable
 }
 
+/** An index is valid only for equal bytes. The default partitioner adds none, so that older snapshots stay valid. */
+function encodePlacement({ partitions, slots: { partitioner } }: KeyPlacement): Uint8Array {
+  const name = new TextEncoder().encode(partitioner === 'naru' ? '' : partitioner)
+  const bytes = new Uint8Array(partitions.length * 4 + name.length)
+  partitions.forEach((partition, i) => writeU32(bytes, i * 4, partition))
+  bytes.set(name, partitions.length * 4)
+  return bytes
+}
+
 interface CopiedBatch {
   readonly batch: Uint8Array
   readonly records: Uint8Array | null
@@ -124,10 +132,7 @@ export class KeyIndex {
   constructor(source: KeyIndexSource) {
     this.#source = source
     this.#snapshot = new KeySnapshotFile(source.context, source.log.folder)
-    const { partitions } = source.placement
-    const numbers = new Uint8Array(partitions.length * 4)
-    partitions.forEach((partition, i) => writeU32(numbers, i * 4, partition))
-    this.#placementChecksum = source.context.codec.crc32(numbers)
+    this.#placementChecksum = source.context.codec.crc32(encodePlacement(source.placement))
   }
 
   get log(): Log {
@@ -276,7 +281,7 @@ export class KeyIndex {
 
   #ownerOf(key: Uint8Array, start: number, end: number): number {
     const { partitions, slots } = this.placement
-    return partitions.length === 1 ? partitions[0] : slots.partitionOf(hashSlotOfKey(key, start, end))
+    return partitions.length === 1 ? partitions[0] : slots.partitionOfKey(key, start, end)
   }
 
   #omitMisplacedKeys(): void {

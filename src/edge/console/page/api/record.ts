@@ -58,6 +58,11 @@ export function recordValueText({ json, valuePreview }: ConsoleRecord): string |
   return json.startsWith('"') ? (JSON.parse(json) as string) : json
 }
 
+/** Whether a value is binary although it is valid UTF-8, like many Avro records. */
+export function looksBinary(text: string): boolean {
+  return text.includes('\0')
+}
+
 export function recordKeyText({ key, keyBase64 }: ConsoleRecord): string | null {
   return key ?? keyBase64 ?? null
 }

@@ -1,6 +1,7 @@
 // Renders the health report with one entry for all root causes of the same kind, and buttons that open the affected
 // resources. The findings that follow from a cause are listed under it.
 
+import { isInternalName } from '../../../../core/foundation/base/index.ts'
 import { Fragment } from 'preact'
 import { useState } from 'preact/hooks'
 import type { Finding, HealthCause, HealthNotice, HealthReport } from '../../../../../openapi/client/types.gen.ts'
@@ -155,14 +156,14 @@ function TopicList({ label, findings }: { label: string; findings: readonly Find
   const isTruncated = findings.some(({ subject }) => subject.partitions === undefined)
   const sorted = [...new Map(findings.map((finding) => [finding.subject.topic, finding])).values()]
     .map(({ subject: { topic = '' }, what }) => ({ topic, what }))
-    .sort((a, b) => Number(isInternal(a.topic)) - Number(isInternal(b.topic)) || a.topic.localeCompare(b.topic))
+    .sort((a, b) => Number(isInternalName(a.topic)) - Number(isInternalName(b.topic)) || a.topic.localeCompare(b.topic))
   return (
     <li>
       <strong>{label}:</strong>{' '}
       {sorted.map(({ topic, what }, i) => (
         <Fragment key={topic}>
           {i > 0 && ', '}
-          {isInternal(topic) ? (
+          {isInternalName(topic) ? (
             <span title={what}>{topic}</span>
           ) : (
             <a href={buildRouteLink(['topics', topic, 'partitions'])} title={what}>
@@ -174,8 +175,4 @@ function TopicList({ label, findings }: { label: string; findings: readonly Find
       {isTruncated && ' and more'}
     </li>
   )
-}
-
-function isInternal(topic: string): boolean {
-  return topic.startsWith('__')
 }

@@ -1,7 +1,7 @@
 // The table of records. Each row links to the record's detail panel.
 
 import type { ComponentChildren } from 'preact'
-import { recordKeyText, formatRecordPosition, type ConsoleRecord, recordValueText } from '../api/record.ts'
+import { recordKeyText, formatRecordPosition, type ConsoleRecord, recordValueText, looksBinary } from '../api/record.ts'
 import { escapeBidiControls, timeZoneLabel } from '../parts/format.ts'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { TimeOfDay } from '../parts/time.tsx'
@@ -78,8 +78,11 @@ export function TagBadge({ name }: { name: string }) {
 export function ValuePreview({ record }: { record: ConsoleRecord }) {
   if (record.tombstone === true) return <em>tombstone</em>
   const text = recordValueText(record)
-  if (text === null)
-    return <em title="Binary value, shown as Base64">{(record.valueBase64 ?? '').slice(0, PREVIEW_CHARS)}</em>
+  if (text === null || looksBinary(text)) {
+    const bytes = new TextEncoder().encode(text?.slice(0, PREVIEW_CHARS))
+    const base64 = record.valueBase64 ?? btoa(String.fromCharCode(...bytes))
+    return <em title="Binary value, shown as Base64">{base64.slice(0, PREVIEW_CHARS)}</em>
+  }
   const preview = text.slice(0, PREVIEW_CHARS)
   return JSON_START.test(preview) ? <HighlightedJson text={preview} /> : <>{escapeBidiControls(preview)}</>
 }

@@ -2,7 +2,7 @@
 
 import { useEffect, useState } from 'preact/hooks'
 import { fetchBytes } from '../api/request.ts'
-import { type ConsoleRecord, recordValueText } from '../api/record.ts'
+import { type ConsoleRecord, recordValueText, looksBinary } from '../api/record.ts'
 import { CopyButton } from '../parts/code-line.tsx'
 import { formatBytes, escapeBidiControls } from '../parts/format.ts'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
@@ -26,7 +26,7 @@ export function RecordValueViewer({ record, stored, onLoad }: RecordValueProps) 
   if (record.tombstone === true) return <p>This record is a tombstone. It has no value and marks its key as deleted.</p>
   const forms: readonly DisplayFormat[] = [
     ...(isTree ? (['tree'] as const) : []),
-    ...(text === null ? [] : (['text'] as const)),
+    ...(text === null || looksBinary(text) ? [] : (['text'] as const)),
     'bytes',
   ]
   const form = forms.includes(wanted) ? wanted : forms[0]

@@ -4,7 +4,7 @@
 // and periodically yields to the event loop.
 
 import { z } from '@hono/zod-openapi'
-import { isInternalName, isSealed } from '../../../../core/foundation/base/index.ts'
+import { isSealed } from '../../../../core/foundation/base/index.ts'
 import type { TopicImage } from '../../../../core/cluster/metadata/index.ts'
 import {
   mergeTopicStats,
@@ -102,7 +102,9 @@ async function findMatchingTopics(
 ): Promise<TopicImage[]> {
   const { prefix, q, after } = listQuery
   const { image } = broker
-  const names = isInternalName(prefix) ? image.internalNames : image.names
+  const names = prefix.startsWith('__')
+    ? [...image.internalNames, ...image.names.filter((name) => name.startsWith('__'))].sort()
+    : image.names
   const found: TopicImage[] = []
   const candidateNames = function* (): Iterable<string> {
     const first = findPageStart(names, after > prefix ? after : prefix, after)

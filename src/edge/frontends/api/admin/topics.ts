@@ -197,13 +197,19 @@ async function createTopic(path: ControlPathDeps, { address, body }: ControlRequ
 async function alterTopic(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
   const given = parseJsonWithSchema(AlterTopicRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
-  const { config = {}, replicationFactor } = given
+  const { config = {}, replicationFactor, partitioner } = given
   const factor = replicationFactor === undefined ? null : { replicationFactor }
   // An older controller would ignore `replicationFactor` and still report success.
   if (factor !== null && !hasFeature(path.broker.image, 'replication')) {
     return problemResponse(Problem.at('/replicationFactor', REPLICATION_UPGRADE_REQUIRED_MESSAGE))
   }
-  return submitTopicCommand(path, { kind: 'alter-topic', name: address.topic, config, ...factor })
+  return submitTopicCommand(path, {
+    kind: 'alter-topic',
+    name: address.topic,
+    config,
+    ...factor,
+    ...(partitioner && { partitioner }),
+  })
 }
 
 async function resizeTopic(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {

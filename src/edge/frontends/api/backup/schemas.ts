@@ -54,6 +54,12 @@ const TopicCutSchema = z.object({
   replicationFactor: z.int().describe('Requested number of replicas.'),
   config: settings.describe('Settings that are explicitly configured for the topic.'),
   createdAt: z.int().describe('Creation time of the topic, in Unix milliseconds.'),
+  partitioner: z.string().optional().describe('The partitioner, unless it is `naru`.'),
+  partitionerChange: z
+    .record(z.string(), z.unknown())
+    .optional()
+    .describe('The previous partitioner, and when it was replaced.'),
+  kafkaSettings: z.record(z.string(), z.string()).optional().describe('Settings as a Kafka client has declared them.'),
   sqs: z
     .record(z.string(), z.unknown())
     .optional()

@@ -1,6 +1,7 @@
 // Creates or updates a queue: checks the request, prepares the topics that it names, and reports what needs attention.
 
-import { isInternalName, isValidResourceName } from '../../../../core/foundation/base/index.ts'
+import { isReservedName } from '../../../../core/cluster/metadata/index.ts'
+import { isValidResourceName } from '../../../../core/foundation/base/index.ts'
 import { pushOrigin, type PutQueueResult, QUEUE_SETTINGS } from '../../../../core/services/queues/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import {
@@ -87,7 +88,7 @@ async function validateSettings(
     const target = given[name as keyof PutQueueBody]
     if (kind !== 'topic' || typeof target !== 'string') continue
     if (target === topic) return Problem.at(`/${name}`, 'must differ from the topic of the queue')
-    if (isInternalName(target)) return refusalToProblem({ kind: 'internal-topic', topic: target })
+    if (isReservedName(path.broker.image, target)) return refusalToProblem({ kind: 'internal-topic', topic: target })
     const refusal = await authorizeRecordCopyToTopics(path, caller, [target])
     if (refusal !== null) return refusal
   }

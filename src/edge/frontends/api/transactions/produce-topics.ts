@@ -1,8 +1,9 @@
 // POST /v1/records: runs a transaction in a single request. It atomically writes records to several topics and commits
 // the offsets of a consumer group.
 
+import { isReservedName } from '../../../../core/cluster/metadata/index.ts'
 import { z } from '@hono/zod-openapi'
-import { isInternalName, isValidResourceName, limits } from '../../../../core/foundation/base/index.ts'
+import { isValidResourceName, limits } from '../../../../core/foundation/base/index.ts'
 import {
   DeferredTransactionHandle,
   type SingleRequestTransactionOutcome,
@@ -171,7 +172,10 @@ async function runAtomicProduce(
   // Create missing topics last, after every other check has passed.
   const needsCreation = ({ topic, partition }: Destination): boolean => {
     const canCreate =
-      partition === null && isValidResourceName(topic) && !isInternalName(topic) && caller.mayOnTopic('create', topic)
+      partition === null &&
+      isValidResourceName(topic) &&
+      !isReservedName(broker.image, topic) &&
+      caller.mayOnTopic('create', topic)
     return canCreate && broker.image.topicNamed(topic) === null
   }
   const toCreate = new Set(parts.all.filter(needsCreation))

@@ -39,7 +39,8 @@ export interface ConnectionContext extends HandlerContext, SaslDeps {
   report(error: unknown, remoteAddress: string): void
 }
 
-export type ConnectionAddresses = Pick<ClientSession, 'remoteAddress' | 'brokerAddress'>
+export type ConnectionAddresses = Pick<ClientSession, 'remoteAddress' | 'brokerAddress'> &
+  Partial<Pick<ClientSession, 'addressField'>>
 interface BodyReservation {
   end(): void
 }
@@ -73,6 +74,7 @@ export class KafkaConnection {
     this.#sasl = new SaslExchange(context, addresses.remoteAddress)
     this.#openedAtMs = context.clock.monotonic()
     this.#session = {
+      addressField: 'kafkaAddress',
       ...addresses,
       caller: this.#sasl.caller,
       isClosed: false,
@@ -268,7 +270,7 @@ export class KafkaConnection {
 
   async #handle(frame: Uint8Array, slices: TimeSlicer, allowNext: () => void): Promise<Uint8Array[]> {
     const context = this.#context
-    const { header, body } = decodeRequest(frame)
+    const { header, body } = await decodeRequest(frame, slices)
     assert(header.api === 'Produce' || this.#inFlight === 1, 'only a Produce request may overlap an earlier request')
     assert(this.#sasl.state !== 'failed', 'no request may start after a failed authentication')
     context.countRequest(header.api)

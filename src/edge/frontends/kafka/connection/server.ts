@@ -41,10 +41,15 @@ export class KafkaServer {
       countRequest: (api: ApiName) => requests.get(api)?.add(1),
       report: (error, address) => this.#report(error, address),
     }
-    const { responseMemory } = this.#context
+    const { responseMemory, sessionMemory } = this.#context
     meter.gauge('naru_kafka_connections', () => this.#connections.size)
-    meter.gauge('naru_budget_used_bytes', () => responseMemory.used, { pool: 'kafka-responses' })
-    meter.gauge('naru_budget_limit_bytes', () => responseMemory.limit, { pool: 'kafka-responses' })
+    for (const [pool, memory] of Object.entries({
+      'kafka-responses': responseMemory,
+      'kafka-fetch-sessions': sessionMemory,
+    })) {
+      meter.gauge('naru_budget_used_bytes', () => memory.used, { pool })
+      meter.gauge('naru_budget_limit_bytes', () => memory.limit, { pool })
+    }
     broker.member.onWithdrawal((isWithdrawn) => {
       if (isWithdrawn) this.#abortAll()
     })
@@ -53,7 +58,7 @@ export class KafkaServer {
 
   /** Returns null if the connection is refused. The caller then closes its socket. */
   accept(transport: Transport, addresses: ConnectionAddresses): KafkaConnection | null {
-    const why = this.#whyRefused()
+    const why = this.#whyRefused(addresses)
     if (why !== null) {
       this.#report(new ProtocolError(why), addresses.remoteAddress)
       return null
@@ -87,10 +92,12 @@ export class KafkaServer {
     this.#abortAll()
   }
 
-  #whyRefused(): string | null {
+  #whyRefused({ addressField }: ConnectionAddresses): string | null {
     const { image, member } = this.#deps.broker
     if (!hasFeature(image, 'kafka'))
       return 'Kafka clients require feature level 9. Upgrade all brokers, then run `naru cluster upgrade`.'
+    if (addressField === 'kafkaSecondAddress' && !hasFeature(image, 'secondKafkaPort'))
+      return 'the second Kafka port requires feature level 10. Upgrade all brokers, then run `naru cluster upgrade`.'
     if (member.isWithdrawn) return 'the disk of this broker hangs'
     return this.#deps.hasRoom() ? null : 'the broker has too many connections. Raise its file descriptor limit.'
   }

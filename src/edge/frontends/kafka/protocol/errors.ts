@@ -60,6 +60,7 @@ export const ErrorCode = {
   MEMBER_ID_REQUIRED: 79,
   GROUP_MAX_SIZE_REACHED: 81,
   FENCED_INSTANCE_ID: 82,
+  NO_REASSIGNMENT_IN_PROGRESS: 85,
   GROUP_SUBSCRIBED_TO_TOPIC: 86,
   INVALID_RECORD: 87,
   UNSTABLE_OFFSET_COMMIT: 88,
@@ -72,6 +73,7 @@ export const ErrorCode = {
   STALE_MEMBER_EPOCH: 113,
   MISMATCHED_ENDPOINT_TYPE: 114,
   UNSUPPORTED_ENDPOINT_TYPE: 115,
+  TRANSACTION_ABORTABLE: 120,
   INVALID_REGULAR_EXPRESSION: 128,
 } as const
 
@@ -91,13 +93,23 @@ export class Failure {
   }
 }
 
-/** The failure of a batch that one of its records has caused. */
+export interface RecordFault {
+  readonly error: ErrorName
+  readonly index: number
+  /** The end of a message that starts with "Record N of the batch". */
+  readonly text: string
+}
+
+/** The failure of a batch that some of its records have caused. It has the code and the message of the first. */
 export class RecordFailure extends Failure {
   readonly recordErrors: readonly { batchIndex: number; batchIndexErrorMessage: string | null }[]
 
-  constructor(name: ErrorName, batchIndex: number, fault: string) {
-    super(name, `Record ${batchIndex} of the batch ${fault}`)
-    this.recordErrors = [{ batchIndex, batchIndexErrorMessage: this.errorMessage }]
+  constructor(faults: readonly RecordFault[]) {
+    const messages = faults.map(({ index, text }) =>
+      `Record ${index} of the batch ${text}`.slice(0, MESSAGE_LENGTH_MAX),
+    )
+    super(faults[0].error, messages[0])
+    this.recordErrors = faults.map(({ index }, i) => ({ batchIndex: index, batchIndexErrorMessage: messages[i] }))
   }
 }
 

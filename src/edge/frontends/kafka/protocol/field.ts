@@ -23,6 +23,8 @@ export interface ApiDefinition {
   readonly flexibleSince: number
   readonly request: readonly Field[]
   readonly response: readonly Field[]
+  /** The optional fields at the end of a flexible response, by tag. */
+  readonly taggedResponse?: readonly Field[]
 }
 
 /** A message to encode. An omitted field has its default value. Bytes may be given in pieces. */
@@ -33,6 +35,9 @@ export type Draft<Message> = Message extends Uint8Array
     : Message extends object
       ? { [Name in keyof Message]?: Draft<Message[Name]> | undefined }
       : Message
+
+/** A long array is decoded and encoded in steps of this many elements. */
+export const STEP_ELEMENTS = 256
 
 export const NO_UUID = '0'.repeat(32)
 

@@ -17,13 +17,17 @@ export interface RequestHeader {
   readonly clientId: string
 }
 
+const ONE_STEP_BYTES_MAX = 4_096
 const API_NAMES = new Map(Object.entries(APIS).map(([name, { key }]) => [key, name as ApiName]))
 
 /**
  * Decodes a frame without its size. The body is null for an unsupported version of ApiVersions, whose response has
  * version 0. Throws `ProtocolError` for any other unsupported request.
  */
-export function decodeRequest(frame: Uint8Array): { header: RequestHeader; body: unknown } {
+export async function decodeRequest(
+  frame: Uint8Array,
+  slices: TimeSlicer,
+): Promise<{ header: RequestHeader; body: unknown }> {
   const reader = new MessageReader(frame)
   const key = reader.int16()
   const version = reader.int16()
@@ -38,12 +42,18 @@ export function decodeRequest(frame: Uint8Array): { header: RequestHeader; body:
   reader.version = version
   reader.isFlexible = version >= flexibleSince
   reader.skipTaggedFields()
-  return { header, body: reader.struct(request) }
+  if (frame.length <= ONE_STEP_BYTES_MAX) return { header, body: reader.struct(request) }
+  for (const steps = reader.structInSteps(request); ;) {
+    const { done, value } = steps.next()
+    if (done) return { header, body: value }
+    const pause = slices.pause()
+    if (pause !== undefined) await pause
+  }
 }
 
 /** Encodes a response with its size. */
 export async function encodeResponse(header: RequestHeader, body: object, slices: TimeSlicer): Promise<Uint8Array[]> {
-  const { flexibleSince, response } = APIS[header.api]
+  const { flexibleSince, response, taggedResponse } = APIS[header.api]
   const writer = new MessageWriter()
   writer.version = header.version
   writer.isFlexible = header.version >= flexibleSince
@@ -51,7 +61,7 @@ export async function encodeResponse(header: RequestHeader, body: object, slices
   writer.int32(header.correlationId)
   // A client must be able to read this header before it knows the broker's versions.
   if (header.api !== 'ApiVersions') writer.emptyTaggedFields()
-  for (const _ of writer.structInSteps(response, body)) {
+  for (const _ of writer.structInSteps(response, body, taggedResponse)) {
     const pause = slices.pause()
     if (pause !== undefined) await pause
   }

@@ -3,7 +3,7 @@
 
 import { Buffer, isUtf8 } from 'node:buffer'
 import { limits } from '../../../../core/foundation/base/index.ts'
-import { defaultValueOf, type Field, isInVersion, isNullable, isOptionalStruct } from './field.ts'
+import { defaultValueOf, type Field, isInVersion, isNullable, isOptionalStruct, STEP_ELEMENTS } from './field.ts'
 
 const STRING_BYTES_MAX = 0x7fff
 
@@ -58,20 +58,55 @@ export class MessageReader {
     return struct
   }
 
+  /** Like `struct`, but yields within arrays, so that the caller can pause. */
+  *structInSteps(fields: readonly Field[]): Generator<void, unknown> {
+    const struct: Record<string, unknown> = {}
+    for (const field of fields) {
+      if (!isInVersion(field, this.version)) struct[field.name] = defaultValueOf(field)
+      else
+        struct[field.name] = field.isArray
+          ? this.#checkNull(field, yield* this.#arrayInSteps(field))
+          : this.#field(field)
+    }
+    this.skipTaggedFields()
+    return struct
+  }
+
+  *#arrayInSteps(field: Field): Generator<void, unknown[] | null> {
+    const length = this.#length()
+    if (length < 0) return null
+    const elements: unknown[] = []
+    const { type } = field
+    const hasArrays = typeof type !== 'string' && type.some(({ isArray }) => isArray)
+    for (let left = this.#countItems(length); left > 0; left--) {
+      elements.push(hasArrays ? yield* this.structInSteps(type) : this.#element(field))
+      if (left % STEP_ELEMENTS === 1) yield
+    }
+    return elements
+  }
+
   #field(field: Field): unknown {
     if (isOptionalStruct(field, this.version) && this.#value('int8') === -1) return null
-    const value = field.isArray ? this.#array(field) : this.#value(field.type)
+    return this.#checkNull(field, field.isArray ? this.#array(field) : this.#value(field.type))
+  }
+
+  #checkNull(field: Field, value: unknown): unknown {
     if (value === null && !isNullable(field, this.version)) throw new ProtocolError(`${field.name} is null`)
     return value
   }
 
-  #array({ name, type }: Field): unknown[] | null {
+  #array(field: Field): unknown[] | null {
     const length = this.#length()
     if (length < 0) return null
     const elements: unknown[] = []
-    for (let left = this.#countItems(length); left > 0; left--) elements.push(this.#value(type))
-    if (elements.includes(null)) throw new ProtocolError(`an element of ${name} is null`)
+    for (let left = this.#countItems(length); left > 0; left--) elements.push(this.#element(field))
     return elements
+  }
+
+  #element({ name, type }: Field): unknown {
+    const element = this.#value(type)
+    if (element === null) throw new ProtocolError(`an element of ${name} is null`)
+    return element
   }
 
   #value(type: Field['type']): unknown {

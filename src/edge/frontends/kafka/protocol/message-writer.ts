@@ -2,8 +2,17 @@
 
 import { Buffer } from 'node:buffer'
 import { varintBytes, writeVarint } from '../../../../core/foundation/base/index.ts'
-import { defaultValueOf, type Field, isInVersion, isNullable, isOptionalStruct, zeroValueOf } from './field.ts'
+import {
+  defaultValueOf,
+  type Field,
+  isInVersion,
+  isNullable,
+  isOptionalStruct,
+  zeroValueOf,
+  STEP_ELEMENTS,
+} from './field.ts'
 
+const INLINE_STRUCTS_MAX = 32
 const CHUNK_BYTES_MIN = 256
 const CHUNK_BYTES_MAX = 64 * 1024
 /** Bytes up to this size are copied, because a chunk of their own would cost a system call. */
@@ -42,19 +51,40 @@ export class MessageWriter {
     this.emptyTaggedFields()
   }
 
-  /** Like `struct`, but yields after each element of an outermost array, so that the caller can pause. */
-  *structInSteps(fields: readonly Field[], struct: object): Generator<void> {
+  /** Like `struct`, but yields within arrays, so that the caller can pause. */
+  *structInSteps(fields: readonly Field[], struct: object, tagged: readonly Field[] = []): Generator<void> {
     for (const field of fields) {
       if (!isInVersion(field, this.version)) continue
       const value = this.#valueOf(field, struct)
       if (field.isArray && Array.isArray(value)) {
         this.#length(value.length)
-        for (const element of value) yield this.#value(field.type, element)
+        const { type } = field
+        for (let i = 0; i < value.length; i++) {
+          if (typeof type !== 'string' && hasNestedStructs(type, value[i])) yield* this.structInSteps(type, value[i])
+          else this.#value(type, value[i])
+          // An element can contain several kilobytes of records.
+          if (typeof type !== 'string' || i % STEP_ELEMENTS === 0) yield
+        }
       } else {
         this.#field(field, value)
       }
     }
-    this.emptyTaggedFields()
+    if (this.isFlexible) this.#taggedFields(tagged, struct)
+  }
+
+  #taggedFields(fields: readonly Field[], struct: object): void {
+    const given = fields.filter(({ name }) => name in struct)
+    this.#varint(given.length)
+    for (const field of given) {
+      const inner = new MessageWriter()
+      inner.version = this.version
+      inner.isFlexible = true
+      inner.#field(field, this.#valueOf(field, struct))
+      const bytes = Buffer.concat(inner.finish())
+      this.#varint(fields.indexOf(field))
+      this.#varint(bytes.length)
+      this.#append(bytes)
+    }
   }
 
   finish(): Uint8Array[] {
@@ -110,7 +140,11 @@ export class MessageWriter {
 
   #length(length: number): void {
     if (!this.isFlexible) return this.int32(length)
-    this.#at = writeVarint(this.#reserve(varintBytes(length + 1)), this.#at, length + 1)
+    this.#varint(length + 1)
+  }
+
+  #varint(value: number): void {
+    this.#at = writeVarint(this.#reserve(varintBytes(value)), this.#at, value)
   }
 
   #append(bytes: Uint8Array): void {
@@ -139,6 +173,18 @@ export class MessageWriter {
     this.#chunk = this.#chunk.subarray(this.#at)
     this.#at = 0
   }
+}
+
+/** Whether a struct has enough structs in it to need steps of its own. */
+function hasNestedStructs(fields: readonly Field[], struct: Record<string, unknown[] | undefined>): boolean {
+  return fields.some(({ name, type, isArray }) => {
+    const elements = isArray ? struct[name] : undefined
+    if (!elements || typeof type === 'string') return false
+    return (
+      elements.length > INLINE_STRUCTS_MAX ||
+      elements.some((element) => hasNestedStructs(type, element as typeof struct))
+    )
+  })
 }
 
 export function totalBytes(chunks: readonly Uint8Array[]): number {

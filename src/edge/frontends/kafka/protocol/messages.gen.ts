@@ -77,7 +77,7 @@ export interface ApiMessages {
       isolationLevel: number
       topics: {
         name: string
-        partitions: { partitionIndex: number; currentLeaderEpoch: number; timestamp: number }[]
+        partitions: { partitionIndex: number; currentLeaderEpoch: number; timestamp: number; maxNumOffsets: number }[]
       }[]
     }
     response: {
@@ -87,6 +87,7 @@ export interface ApiMessages {
         partitions: {
           partitionIndex: number
           errorCode: number
+          oldStyleOffsets: number[]
           timestamp: number
           offset: number
           leaderEpoch: number
@@ -138,6 +139,7 @@ export interface ApiMessages {
           partitionIndex: number
           committedOffset: number
           committedLeaderEpoch: number
+          commitTimestamp: number
           committedMetadata: string | null
         }[]
       }[]
@@ -301,6 +303,10 @@ export interface ApiMessages {
       errorCode: number
       apiKeys: { apiKey: number; minVersion: number; maxVersion: number }[]
       throttleTimeMs: number
+      supportedFeatures: { name: string; minVersion: number; maxVersion: number }[]
+      finalizedFeaturesEpoch: number
+      finalizedFeatures: { name: string; maxVersionLevel: number; minVersionLevel: number }[]
+      zkMigrationReady: boolean
     }
   }
   CreateTopics: {
@@ -381,7 +387,7 @@ export interface ApiMessages {
   }
   EndTxn: {
     request: { transactionalId: string; producerId: number; producerEpoch: number; committed: boolean }
-    response: { throttleTimeMs: number; errorCode: number }
+    response: { throttleTimeMs: number; errorCode: number; producerId: number; producerEpoch: number }
   }
   TxnOffsetCommit: {
     request: {
@@ -446,6 +452,7 @@ export interface ApiMessages {
           name: string
           value: string | null
           readOnly: boolean
+          isDefault: boolean
           configSource: number
           isSensitive: boolean
           synonyms: { name: string; value: string | null; source: number }[]
@@ -510,6 +517,21 @@ export interface ApiMessages {
     response: {
       throttleTimeMs: number
       responses: { errorCode: number; errorMessage: string | null; resourceType: number; resourceName: string }[]
+    }
+  }
+  AlterPartitionReassignments: {
+    request: {
+      timeoutMs: number
+      topics: { name: string; partitions: { partitionIndex: number; replicas: number[] | null }[] }[]
+    }
+    response: {
+      throttleTimeMs: number
+      errorCode: number
+      errorMessage: string | null
+      responses: {
+        name: string
+        partitions: { partitionIndex: number; errorCode: number; errorMessage: string | null }[]
+      }[]
     }
   }
   ListPartitionReassignments: {
@@ -662,7 +684,7 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
   Produce: {
     key: 0,
     versionMin: 3,
-    versionMax: 11,
+    versionMax: 12,
     flexibleSince: 9,
     request: [
       { name: 'transactionalId', since: 3, nullableSince: 3, default: null, type: 'string' },
@@ -800,7 +822,7 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
   },
   ListOffsets: {
     key: 2,
-    versionMin: 1,
+    versionMin: 0,
     versionMax: 7,
     flexibleSince: 6,
     request: [
@@ -818,6 +840,7 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
               { name: 'partitionIndex', type: 'int32' },
               { name: 'currentLeaderEpoch', since: 4, default: -1, type: 'int32' },
               { name: 'timestamp', type: 'int64' },
+              { name: 'maxNumOffsets', until: 0, default: 1, type: 'int32' },
             ],
           },
         ],
@@ -836,6 +859,7 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
             type: [
               { name: 'partitionIndex', type: 'int32' },
               { name: 'errorCode', type: 'int16' },
+              { name: 'oldStyleOffsets', isArray: true, until: 0, type: 'int64' },
               { name: 'timestamp', since: 1, default: -1, type: 'int64' },
               { name: 'offset', since: 1, default: -1, type: 'int64' },
               { name: 'leaderEpoch', since: 4, default: -1, type: 'int32' },
@@ -907,7 +931,7 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
   },
   OffsetCommit: {
     key: 8,
-    versionMin: 2,
+    versionMin: 0,
     versionMax: 9,
     flexibleSince: 8,
     request: [
@@ -928,6 +952,7 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
               { name: 'partitionIndex', type: 'int32' },
               { name: 'committedOffset', type: 'int64' },
               { name: 'committedLeaderEpoch', since: 6, default: -1, type: 'int32' },
+              { name: 'commitTimestamp', since: 1, until: 1, default: -1, type: 'int64' },
               { name: 'committedMetadata', nullableSince: 0, type: 'string' },
             ],
           },
@@ -955,7 +980,7 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
   },
   OffsetFetch: {
     key: 9,
-    versionMin: 1,
+    versionMin: 0,
     versionMax: 9,
     flexibleSince: 6,
     request: [
@@ -1293,10 +1318,34 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
       },
       { name: 'throttleTimeMs', since: 1, type: 'int32' },
     ],
+    taggedResponse: [
+      {
+        name: 'supportedFeatures',
+        isArray: true,
+        since: 3,
+        type: [
+          { name: 'name', since: 3, type: 'string' },
+          { name: 'minVersion', since: 3, type: 'int16' },
+          { name: 'maxVersion', since: 3, type: 'int16' },
+        ],
+      },
+      { name: 'finalizedFeaturesEpoch', since: 3, default: -1, type: 'int64' },
+      {
+        name: 'finalizedFeatures',
+        isArray: true,
+        since: 3,
+        type: [
+          { name: 'name', since: 3, type: 'string' },
+          { name: 'maxVersionLevel', since: 3, type: 'int16' },
+          { name: 'minVersionLevel', since: 3, type: 'int16' },
+        ],
+      },
+      { name: 'zkMigrationReady', since: 3, default: false, type: 'bool' },
+    ],
   },
   CreateTopics: {
     key: 19,
-    versionMin: 2,
+    versionMin: 0,
     versionMax: 7,
     flexibleSince: 5,
     request: [
@@ -1359,7 +1408,7 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
   },
   DeleteTopics: {
     key: 20,
-    versionMin: 1,
+    versionMin: 0,
     versionMax: 6,
     flexibleSince: 4,
     request: [
@@ -1435,7 +1484,7 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
   InitProducerId: {
     key: 22,
     versionMin: 0,
-    versionMax: 4,
+    versionMax: 5,
     flexibleSince: 2,
     request: [
       { name: 'transactionalId', nullableSince: 0, type: 'string' },
@@ -1452,7 +1501,7 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
   },
   OffsetForLeaderEpoch: {
     key: 23,
-    versionMin: 2,
+    versionMin: 0,
     versionMax: 4,
     flexibleSince: 4,
     request: [
@@ -1535,7 +1584,7 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
   AddOffsetsToTxn: {
     key: 25,
     versionMin: 0,
-    versionMax: 3,
+    versionMax: 4,
     flexibleSince: 3,
     request: [
       { name: 'transactionalId', type: 'string' },
@@ -1551,7 +1600,7 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
   EndTxn: {
     key: 26,
     versionMin: 0,
-    versionMax: 3,
+    versionMax: 5,
     flexibleSince: 3,
     request: [
       { name: 'transactionalId', type: 'string' },
@@ -1562,12 +1611,14 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
     response: [
       { name: 'throttleTimeMs', type: 'int32' },
       { name: 'errorCode', type: 'int16' },
+      { name: 'producerId', since: 5, default: -1, type: 'int64' },
+      { name: 'producerEpoch', since: 5, default: -1, type: 'int16' },
     ],
   },
   TxnOffsetCommit: {
     key: 28,
     versionMin: 0,
-    versionMax: 3,
+    versionMax: 5,
     flexibleSince: 3,
     request: [
       { name: 'transactionalId', type: 'string' },
@@ -1616,7 +1667,7 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
   },
   DescribeAcls: {
     key: 29,
-    versionMin: 1,
+    versionMin: 0,
     versionMax: 3,
     flexibleSince: 2,
     request: [
@@ -1655,7 +1706,7 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
   },
   DescribeConfigs: {
     key: 32,
-    versionMin: 1,
+    versionMin: 0,
     versionMax: 4,
     flexibleSince: 4,
     request: [
@@ -1688,6 +1739,7 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
               { name: 'name', type: 'string' },
               { name: 'value', nullableSince: 0, type: 'string' },
               { name: 'readOnly', type: 'bool' },
+              { name: 'isDefault', until: 0, type: 'bool' },
               { name: 'configSource', since: 1, default: -1, type: 'int8' },
               { name: 'isSensitive', type: 'bool' },
               {
@@ -1748,7 +1800,7 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
   },
   DescribeLogDirs: {
     key: 35,
-    versionMin: 1,
+    versionMin: 0,
     versionMax: 4,
     flexibleSince: 2,
     request: [
@@ -1896,6 +1948,51 @@ export const APIS: Readonly<Record<keyof ApiMessages, ApiDefinition>> = {
           { name: 'errorMessage', nullableSince: 0, type: 'string' },
           { name: 'resourceType', type: 'int8' },
           { name: 'resourceName', type: 'string' },
+        ],
+      },
+    ],
+  },
+  AlterPartitionReassignments: {
+    key: 45,
+    versionMin: 0,
+    versionMax: 0,
+    flexibleSince: 0,
+    request: [
+      { name: 'timeoutMs', default: 60000, type: 'int32' },
+      {
+        name: 'topics',
+        isArray: true,
+        type: [
+          { name: 'name', type: 'string' },
+          {
+            name: 'partitions',
+            isArray: true,
+            type: [
+              { name: 'partitionIndex', type: 'int32' },
+              { name: 'replicas', isArray: true, nullableSince: 0, default: null, type: 'int32' },
+            ],
+          },
+        ],
+      },
+    ],
+    response: [
+      { name: 'throttleTimeMs', type: 'int32' },
+      { name: 'errorCode', type: 'int16' },
+      { name: 'errorMessage', nullableSince: 0, type: 'string' },
+      {
+        name: 'responses',
+        isArray: true,
+        type: [
+          { name: 'name', type: 'string' },
+          {
+            name: 'partitions',
+            isArray: true,
+            type: [
+              { name: 'partitionIndex', type: 'int32' },
+              { name: 'errorCode', type: 'int16' },
+              { name: 'errorMessage', nullableSince: 0, type: 'string' },
+            ],
+          },
         ],
       },
     ],

@@ -55,10 +55,12 @@ const PARTITION_ERRORS: ErrorTable<ProduceRefusal | FetchRefusal> = {
   'key-required': 'INVALID_RECORD',
   'key-index-too-large': 'POLICY_VIOLATION',
   'indexed-transaction': 'POLICY_VIOLATION',
+  'transaction-too-large': 'POLICY_VIOLATION',
   'transaction-ended': 'INVALID_PRODUCER_EPOCH',
   'transaction-fenced': 'INVALID_PRODUCER_EPOCH',
   'unknown-transaction': 'INVALID_PRODUCER_ID_MAPPING',
   // A producer expects no coordinator errors from a partition.
+  'transaction-pending': 'NOT_ENOUGH_REPLICAS',
   'too-many-transactions': 'NOT_ENOUGH_REPLICAS',
   'not-coordinator': 'NOT_ENOUGH_REPLICAS',
   'coordinator-loading': 'NOT_ENOUGH_REPLICAS',
@@ -68,8 +70,7 @@ const PARTITION_ERRORS: ErrorTable<ProduceRefusal | FetchRefusal> = {
   ...unexpected('may-not-create', 'too-many-topics', 'too-many-partitions', 'outside-ticket', 'ttl-unsupported'),
   ...unexpected('too-many-batches', 'record-key-unsupported', 'offset-mismatch', 'foreign-producer', 'key-conflict'),
   ...unexpected('key-index-off', 'precondition-failed', 'invalid-key-write', 'undecidable', 'request-conflict'),
-  ...unexpected('request-lost', 'transaction-expired', 'transaction-too-large', 'transaction-pending'),
-  ...unexpected('transactions-need-upgrade'),
+  ...unexpected('request-lost', 'transaction-expired', 'transactions-need-upgrade'),
 }
 
 export function partitionFailure(refusal: ProduceRefusal | FetchRefusal): Failure {
@@ -146,6 +147,7 @@ export function transactionFailure({ kind }: TransactionServiceRefusal, knowsFen
 
 const INVALID_FIELD_ERRORS: Readonly<Record<string, ErrorName>> = {
   '/partitions': 'INVALID_PARTITIONS',
+  '/assignments': 'INVALID_REPLICA_ASSIGNMENT',
   '/count': 'INVALID_PARTITIONS',
   '/replicationFactor': 'INVALID_REPLICATION_FACTOR',
 }
@@ -159,10 +161,11 @@ export function topicFailure(reply: ClusterReply | MetadataReply | PartitionLimi
     case 'recently-deleted':
       return new Failure('UNKNOWN_TOPIC_OR_PARTITION', `Topic '${reply.name}' does not exist.`)
     case 'invalid-name':
+      return new Failure('INVALID_TOPIC_EXCEPTION', 'A topic name must have 1 to 249 characters from A-Z a-z 0-9 . _ -')
     case 'internal-name':
       return new Failure(
         'INVALID_TOPIC_EXCEPTION',
-        'A topic name must have 1 to 249 characters from A-Z a-z 0-9 . _ - and must not start with two underscores',
+        'The name is reserved for internal topics. Below feature level 10, all names that start with two underscores are.',
       )
     case 'invalid-topic': {
       const faults = reply.errors.map(({ pointer, message }) => `${pointer.split('/').at(-1)} ${message}`)

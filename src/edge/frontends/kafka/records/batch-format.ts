@@ -25,7 +25,7 @@ export const BatchField = {
 } as const
 
 export const KAFKA_MAGIC = 2
-export const KafkaAttribute = { codec: 7, transactional: 16, control: 32 } as const
+export const KafkaAttribute = { codec: 7, appendTime: 8, transactional: 16, control: 32 } as const
 /** The codecs, by their number in the attributes. */
 export const KAFKA_CODECS = ['none', 'gzip', 'snappy', 'lz4', 'zstd'] as const
 export type KafkaCodec = (typeof KAFKA_CODECS)[number]

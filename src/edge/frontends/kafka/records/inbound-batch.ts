@@ -16,10 +16,12 @@ import {
   type BatchCompression,
   recordCountOf,
   withCompressedRecords,
+  type HashSlotToPartitionTable,
+  type RecordFieldSpans,
 } from '../../../../core/storage/record/index.ts'
 import { findRecordFault } from '../../../operations/index.ts'
 import { recycleBuffer, takeBuffer } from '../protocol/buffer-pool.ts'
-import { Failure, RecordFailure } from '../protocol/errors.ts'
+import { Failure, RecordFailure, type RecordFault } from '../protocol/errors.ts'
 import {
   BatchField,
   checksumOf,
@@ -35,6 +37,8 @@ import { RecordParser } from './record-parser.ts'
 
 /** Each conversion in progress holds buffers of several times `KAFKA_BATCH_BYTES_MAX`. */
 const CONCURRENT_CONVERSIONS_MAX = 3
+/** A response names at most this many invalid records of a batch. */
+const RECORD_FAULTS_MAX = 100
 const STEP_BYTES = 8 * 1024
 /** zstd compresses this much at level 1 in about three milliseconds. Larger parts use another thread. */
 const SYNC_COMPRESSION_BYTES_MAX = 1024 * 1024
@@ -62,7 +66,11 @@ export interface ProducerFields {
   readonly attributes?: number
 }
 
-type ConversionConfig = Pick<TopicConfig, 'cleanup' | 'compression' | 'recordBytesMax'>
+export interface ConversionConfig extends Pick<TopicConfig, 'cleanup' | 'compression' | 'recordBytesMax'> {
+  /** Set if the topic has a Kafka partitioner. Only an index requires each key to be in its partition. */
+  readonly placement?:
+    { readonly slots: HashSlotToPartitionTable; readonly partition: number; readonly isRequired: boolean } | undefined
+}
 
 /** Validates the records field of a produce request, which must be exactly one batch. */
 export function readInboundBatch(bytes: Uint8Array | null): InboundBatch | Failure {
@@ -102,6 +110,8 @@ interface ConvertedBatch {
   readonly stored: Uint8Array
   /** Whether the last record has a key. */
   readonly isKeyed: boolean
+  /** Whether that key belongs to another partition. */
+  readonly isMisplaced: boolean
 }
 
 /** Runs the conversions of all connections, a few at a time. */
@@ -132,13 +142,14 @@ export class InboundConverterPool {
   }
 }
 
-/** The state of one conversion. The records below `index` are in `parts` or in the builder. */
+/** The state of one conversion. Until the first fault, the records below `index` are in `parts` or in the builder. */
 interface Conversion {
   readonly batch: InboundBatch
   readonly config: ConversionConfig
   readonly compression: BatchCompression
   readonly parser: RecordParser
   readonly parts: Uint8Array[]
+  readonly faults: RecordFault[]
   index: number
 }
 
@@ -167,7 +178,8 @@ class InboundConverter {
     const parser = new RecordParser(records, batch.firstTimestamp, this.#codec)
     const parts: Uint8Array[] = []
     const compression = config.compression !== 'producer' ? config.compression : codec === 'none' ? 'none' : 'zstd'
-    const conversion = { batch, config, compression, parser, parts, index: 0 }
+    const faults: RecordFault[] = []
+    const conversion = { batch, config, compression, parser, parts, faults, index: 0 }
     this.#builder.clear()
     for (;;) {
       const failure = this.#convertSome(conversion)
@@ -175,6 +187,7 @@ class InboundConverter {
       if (conversion.index === batch.recordCount) break
       await slices.pause()
     }
+    if (faults.length > 0) return new RecordFailure(faults)
     if (parser.at !== records.length) return new Failure('INVALID_RECORD', 'Extra bytes follow the last record')
     this.#finishPart(conversion)
     const storedCount = parts.reduce((sum, part) => sum + recordCountOf(part, 0), 0)
@@ -185,11 +198,11 @@ class InboundConverter {
       parts[i] = await this.#compress(parts[i], compression)
     }
     const stored = parts.length === 1 ? parts[0] : await joinParts(parts, slices)
-    return { stored, isKeyed: parser.record.keyStart >= 0 }
+    return { stored, isKeyed: parser.record.keyStart >= 0, isMisplaced: isMisplaced(config, parser.record) }
   }
 
   #convertSome(conversion: Conversion): Failure | null {
-    const { batch, parser, config } = conversion
+    const { batch, parser, config, faults } = conversion
     const { record } = parser
     for (
       const end = parser.at + STEP_BYTES;
@@ -197,13 +210,12 @@ class InboundConverter {
       conversion.index++
     ) {
       const { index } = conversion
-      const fault = parser.next()
-      if (fault !== null) return new RecordFailure('INVALID_RECORD', index, fault)
+      const text = parser.next()
+      if (text !== null) return new RecordFailure([...faults, { error: 'INVALID_RECORD', index, text }])
       const unfit = findRecordFault(config, record)
-      if (unfit === 'key-required')
-        return new RecordFailure('INVALID_RECORD', index, 'has no key, but the topic is compacted')
-      if (record.timestamp < limits.TIMESTAMP_MS_MIN || record.timestamp > limits.TIMESTAMP_MS_MAX)
-        return new RecordFailure('INVALID_TIMESTAMP', index, 'has a timestamp outside the years 0000 to 9999')
+      const fault = unfit === 'key-required' ? KEY_REQUIRED : findKafkaFault(config, record)
+      if (fault !== null && faults.push({ ...fault, index }) === RECORD_FAULTS_MAX) return new RecordFailure(faults)
+      if (faults.length > 0) continue
       if (unfit === 'record-too-large') {
         const message = `Record ${index} has ${record.payloadBytes} bytes, but the topic allows ${config.recordBytesMax}`
         return new Failure('MESSAGE_TOO_LARGE', message)
@@ -232,6 +244,27 @@ class InboundConverter {
     if (stored !== part) recycleBuffer(part)
     return stored
   }
+}
+
+const KEY_REQUIRED = { error: 'INVALID_RECORD', text: 'has no key, but the topic is compacted' } as const
+
+function findKafkaFault(config: ConversionConfig, record: RecordFieldSpans): Omit<RecordFault, 'index'> | null {
+  if (record.timestamp < limits.TIMESTAMP_MS_MIN || record.timestamp > limits.TIMESTAMP_MS_MAX)
+    return { error: 'INVALID_TIMESTAMP', text: 'has a timestamp outside the years 0000 to 9999' }
+  if (!config.placement?.isRequired || !isMisplaced(config, record)) return null
+  const { partitioner } = config.placement.slots
+  return {
+    error: 'POLICY_VIOLATION',
+    text: `has a key of another partition, but the topic has a key index. Use the partitioner ${partitioner}.`,
+  }
+}
+
+function isMisplaced({ placement }: ConversionConfig, { key, keyStart, keyEnd }: RecordFieldSpans): boolean {
+  return (
+    placement !== undefined &&
+    keyStart >= 0 &&
+    placement.slots.partitionOfKey(key, keyStart, keyEnd) !== placement.partition
+  )
 }
 
 async function joinParts(parts: readonly Uint8Array[], slices: TimeSlicer): Promise<Uint8Array> {

@@ -5,7 +5,16 @@ import { readVarint, varintBytes, varintEnd, writeVarint, zigzag } from '../../.
 import type { Codec } from '../../../../core/foundation/ports/index.ts'
 import { ClientRecordValidator, RecordAttribute, type RecordFieldSpans } from '../../../../core/storage/record/index.ts'
 import { recycleBuffer, shortenBuffer, takeBuffer } from '../protocol/buffer-pool.ts'
-import { BatchField, copyBytes, KAFKA_CODECS, KAFKA_MAGIC, sealBatch, setInt64, viewOf } from './batch-format.ts'
+import {
+  BatchField,
+  copyBytes,
+  KAFKA_CODECS,
+  KAFKA_MAGIC,
+  sealBatch,
+  setInt64,
+  viewOf,
+  KafkaAttribute,
+} from './batch-format.ts'
 import {
   isJsonString,
   mayBeSpecialName,
@@ -42,6 +51,8 @@ interface BatchSummary {
 export class OutboundBatchWriter {
   /** The cost of the conversions since `take`. See `Work`. */
   work = 0
+  /** Whether the timestamps since `take` are append times. All records of such a batch have the same one. */
+  #hasAppendTimes = false
   /** The output is these chunks, which have `#chunkedBytes`, followed by `#bytes` up to `#at`. */
   #chunks: Uint8Array[] = []
   #chunkedBytes = 0
@@ -64,8 +75,10 @@ export class OutboundBatchWriter {
     return this.#chunkedBytes + this.#at
   }
 
-  /** Adds a record, whose spans it may change. */
-  add(record: RecordFieldSpans, leaderEpoch: number): void {
+  /** Adds a record, whose fields it may change. `appendedAt` replaces its timestamp. */
+  add(record: RecordFieldSpans, leaderEpoch: number, appendedAt: number | null = null): void {
+    this.#hasAppendTimes = appendedAt !== null
+    if (appendedAt !== null) record.timestamp = appendedAt
     this.#isValueNull = (record.attributes & RecordAttribute.tombstone) !== 0
     this.#headersEnd = 0
     this.#headerCount = 0
@@ -114,7 +127,7 @@ export class OutboundBatchWriter {
     if (
       open?.leaderEpoch === leaderEpoch &&
       offset - open.baseOffset < DELTA_MAX &&
-      Math.abs(timestamp - open.firstTimestamp) < DELTA_MAX
+      Math.abs(timestamp - open.firstTimestamp) < (this.#hasAppendTimes ? 1 : DELTA_MAX)
     )
       return open
     return this.#openBatch(offset, timestamp, leaderEpoch)
@@ -136,7 +149,12 @@ export class OutboundBatchWriter {
   }
 
   #closeBatch(): void {
-    if (this.#open !== null) writeBatchHeader(this.#bytes.subarray(this.#open.start, this.#at), this.#open)
+    if (this.#open !== null)
+      writeBatchHeader(
+        this.#bytes.subarray(this.#open.start, this.#at),
+        this.#open,
+        this.#hasAppendTimes ? KafkaAttribute.appendTime : 0,
+      )
     this.#open = null
   }
 
@@ -221,7 +239,8 @@ export async function compressBatches(bytes: Uint8Array, name: 'gzip' | 'zstd', 
     const compressed = records.length < COMPRESSED_BYTES_MIN ? records : await codec.compressAsync(name, records)
     if (compressed.length < records.length) {
       batch = Buffer.concat([batch.subarray(0, BatchField.records), compressed])
-      viewOf(batch).setInt16(BatchField.attributes, KAFKA_CODECS.indexOf(name))
+      const view = viewOf(batch)
+      view.setInt16(BatchField.attributes, view.getInt16(BatchField.attributes) | KAFKA_CODECS.indexOf(name))
       sealBatch(batch)
     }
     batches.push(batch)

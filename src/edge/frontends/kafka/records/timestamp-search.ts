@@ -12,6 +12,7 @@ import {
   needsAsyncInflate,
   recordCountOf,
   RecordReader,
+  appendedAtOf,
 } from '../../../../core/storage/record/index.ts'
 
 const READ_BYTES = 1024 * 1024
@@ -35,6 +36,8 @@ export interface TimestampSearch {
   /** The known ranges of the partition, for the session's isolation level. Concurrent searches share them. */
   readonly ranges: TimestampRange[]
   readonly slices: TimeSlicer
+  /** Whether the time of the append replaces the timestamp of each record. */
+  readonly byAppendTime: boolean
   /** Ends the search with a retriable error. The retry profits from the ranges that have been read. */
   isOverdue(): boolean
 }
@@ -64,7 +67,7 @@ async function scan(
   timestampMin: number,
   stopsAtFirst: boolean,
 ): Promise<TimestampMatch | FetchRefusal | null> {
-  const { session, ranges, slices } = search
+  const { session, ranges, slices, byAppendTime } = search
   const [position] = session.positions
   const { codec } = session.host
   const reader = new RecordReader()
@@ -83,12 +86,14 @@ async function scan(
     let timestampMax = -Infinity
     for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
       if (recordCountOf(bytes, at) === 0) continue
-      timestampMax = Math.max(timestampMax, maxTimestampOf(bytes, at))
-      if (maxTimestampOf(bytes, at) < timestampMin || baseOffsetOf(bytes, at) >= position.untilOffset) continue
+      const highest = byAppendTime ? appendedAtOf(bytes, at) : maxTimestampOf(bytes, at)
+      timestampMax = Math.max(timestampMax, highest)
+      if (highest < timestampMin || baseOffsetOf(bytes, at) >= position.untilOffset) continue
       const inflated = needsAsyncInflate(bytes, at) ? await inflateRecordsAsync(bytes, at, codec) : null
       reader.open(bytes, at, codec, inflated instanceof Uint8Array ? inflated : null)
       reader.skipTo(position.offset)
       for (let record = reader.next(); record !== null; record = reader.next()) {
+        if (byAppendTime) record.timestamp = highest
         if (record.timestamp < timestampMin) continue
         match = { offset: record.offset, timestamp: record.timestamp }
         if (stopsAtFirst) return match

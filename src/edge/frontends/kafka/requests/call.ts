@@ -24,6 +24,8 @@ export interface ClientSession {
   readonly remoteAddress: string
   /** The `host:port` at which this client reaches this broker. */
   readonly brokerAddress: string
+  /** The address of the other brokers that belongs to the port of this connection. */
+  readonly addressField: 'kafkaAddress' | 'kafkaSecondAddress'
   caller: AuthenticatedCaller
   isClosed: boolean
   /** Ends the wait of a fetch. */

@@ -22,7 +22,7 @@ export interface KafkaNode {
 /** Returns the live brokers that have a listener, by id. */
 export function reachableBrokers({ broker, session }: Call): Map<number, KafkaNode> {
   const nodes = new Map<number, KafkaNode>()
-  for (const { nodeId, rack, isFenced, kafkaAddress, condition } of broker.image.brokers()) {
+  for (const { nodeId, rack, isFenced, [session.addressField]: kafkaAddress, condition } of broker.image.brokers()) {
     const isSelf = nodeId === broker.identity.nodeId
     const address = isSelf ? session.brokerAddress : kafkaAddress
     // A broker with a hung disk closes its connections.
@@ -37,10 +37,10 @@ export function reachableBrokers({ broker, session }: Call): Map<number, KafkaNo
  * Returns the brokers that were fenced recently. Kafka lists a dead broker until its session ends, and librdkafka needs
  * that time: a transactional producer hangs if its group's coordinator leaves the list before it has found the new one.
  */
-export function departingBrokers({ broker, context: { clock, departures } }: Call): KafkaNode[] {
+export function departingBrokers({ broker, session, context: { clock, departures } }: Call): KafkaNode[] {
   const nodes: KafkaNode[] = []
   const nowMs = clock.monotonic()
-  for (const { nodeId, rack, isFenced, kafkaAddress, brokerEpoch } of broker.image.brokers()) {
+  for (const { nodeId, rack, isFenced, [session.addressField]: kafkaAddress, brokerEpoch } of broker.image.brokers()) {
     if (!isFenced || departures.get(nodeId)?.brokerEpoch !== brokerEpoch) departures.delete(nodeId)
     if (!isFenced || kafkaAddress === undefined || nodeId === broker.identity.nodeId) continue
     const { atMs } = departures.getOrInsert(nodeId, { brokerEpoch, atMs: nowMs })
@@ -96,23 +96,6 @@ export async function findCoordinator(
     return { key, nodeId: -1, port: -1, ...SUCCESS, ...(await find(escapeName(key))) }
   })
   return isBatched ? { coordinators } : coordinators[0]
-}
-
-export async function listPartitionReassignments(
-  request: KafkaRequest<'ListPartitionReassignments'>,
-  call: Call,
-): Promise<KafkaResponse<'ListPartitionReassignments'>> {
-  const wanted = request.topics && new Map(request.topics.map((one) => [one.name, new Set(one.partitionIndexes)]))
-  const topics = await call.map(call.broker.image.topics(), ({ name, partitions }) => ({
-    name,
-    partitions: partitions
-      .filter(({ adding, removing }) => adding.length + removing.length > 0)
-      .filter(({ partition }) => wanted === null || wanted.get(name)?.has(partition))
-      .map(({ partition, replicas, adding, removing }) => {
-        return { partitionIndex: partition, replicas, addingReplicas: adding, removingReplicas: removing }
-      }),
-  }))
-  return { ...SUCCESS, topics: topics.filter(({ name, partitions }) => partitions.length > 0 && isListed(call, name)) }
 }
 
 export async function describeLogDirs(

@@ -15,7 +15,8 @@ import { changeTopic } from './topic-changes.ts'
 import {
   ConfigType,
   convertSettings,
-  FIXED_SETTINGS,
+  declaredSettings,
+  LISTED_DEFAULTS,
   type GivenSetting,
   MAPPED_SETTINGS,
   splitList,
@@ -51,7 +52,13 @@ export function describeTopicSettings({ context }: Call, topic: TopicImage): Des
     configSource: resolved.sources[setting.key] === 'default' ? ConfigSource.default : ConfigSource.topic,
     documentation: TOPIC_SETTINGS[setting.key].about,
   }))
-  return [...mapped, ...FIXED_SETTINGS.map((fixed) => ({ ...fixed, configSource: ConfigSource.default }))]
+  const listed = [...mapped, ...LISTED_DEFAULTS.map((one) => ({ ...one, configSource: ConfigSource.default }))]
+  const settings = new Map<string, DescribedSetting>(listed.map((one) => [one.name, one]))
+  for (const [name, value] of declaredSettings(topic)) {
+    const configType = name.endsWith('.throttled.replicas') ? ConfigType.list : ConfigType.string
+    settings.set(name, { configType, ...settings.get(name), name, value, configSource: ConfigSource.topic })
+  }
+  return [...settings.values()]
 }
 
 function describeBrokerSettings({ broker, context: { topicDefaults } }: Call): DescribedSetting[] {
@@ -100,6 +107,7 @@ export async function describeConfigs(
       .filter(({ name }) => wanted.size === 0 || wanted.has(name))
       .map((setting) => ({
         ...setting,
+        isDefault: setting.configSource === ConfigSource.default,
         synonyms: request.includeSynonyms ? [{ ...setting, source: setting.configSource }] : [],
         documentation: request.includeDocumentation ? setting.documentation : null,
       }))
@@ -113,8 +121,10 @@ export function alterConfigs(
   request: KafkaRequest<'AlterConfigs'>,
   call: Call,
 ): Promise<KafkaResponse<'AlterConfigs'>> {
-  const resets = Array.from(MAPPED_SETTINGS.keys(), (name) => ({ name, value: null }))
-  return alterResources(request, call, (configs) => [...resets, ...configs])
+  return alterResources(request, call, (configs, { kafkaSettings = {} }) => {
+    const resets = [...MAPPED_SETTINGS.keys(), ...Object.keys(kafkaSettings)].map((name) => ({ name, value: null }))
+    return [...resets, ...configs]
+  })
 }
 
 export function incrementalAlterConfigs(
@@ -141,6 +151,7 @@ function applyOperation(operation: number, value: string | null, current?: Descr
   if (operation === Operation.delete) return null
   if (value === null || operation < Operation.set || operation > Operation.subtract)
     return new Failure('INVALID_REQUEST', 'A change needs a known operation and a value')
+  if (operation === Operation.subtract && current === undefined) return null
   if (operation === Operation.set || current === undefined) return value
   if (current.configType !== ConfigType.list) return new Failure('INVALID_CONFIG', `${current.name} is not a list`)
   const [items, given] = [splitList(current.value), splitList(value)]
@@ -166,9 +177,10 @@ async function alterResources<Setting extends GivenSetting>(
     const topic = findTopic(call, 'alterTopic', name)
     if (topic instanceof Failure) return topic
     const changes = changesOf(configs, topic)
-    const settings = changes instanceof Failure ? changes : convertSettings(changes, topic.replicationFactor)
+    const settings =
+      changes instanceof Failure ? changes : convertSettings(changes, topic.replicationFactor, call.broker.image)
     if (settings instanceof Failure) return settings
-    return changeTopic(call, { kind: 'alter-topic', name, config: settings.config }, validateOnly, settings.adjustments)
+    return changeTopic(call, { kind: 'alter-topic', name, ...settings.changes }, validateOnly, settings.adjustments)
   }
   const responses = await call.mapConcurrently(resources, async (resource) => {
     const result = await alter(resource)

@@ -1,6 +1,6 @@
 // The services and state that the handlers of all connections share.
 
-import { limits, type TopicId, WeightedSemaphore } from '../../../../core/foundation/base/index.ts'
+import { limits, type TopicId, WeightedSemaphore, type Partitioner } from '../../../../core/foundation/base/index.ts'
 import type { TopicDefaults } from '../../../../core/cluster/metadata/index.ts'
 import type { Replica } from '../../../../core/data/replicas/index.ts'
 import type { Clock, EventLogger, Random, Meter } from '../../../../core/foundation/ports/index.ts'
@@ -23,6 +23,8 @@ export interface HandlerDeps {
   readonly events: EventLogger
   readonly topicDefaults: TopicDefaults
   readonly fetchCompression: 'none' | 'gzip' | 'zstd'
+  /** The partitioner of the topics that clients create without naming one. */
+  readonly partitioner?: Partitioner
   readonly responseBytesMax: number
 }
 
@@ -43,10 +45,12 @@ export interface HandlerContext extends HandlerDeps {
   /** The member ids that have been issued but have not joined yet, oldest first. */
   readonly invitations: Set<string>
   readonly patterns: TopicPatterns
-  /** For each partition, the ranges of committed and of uncommitted reads. */
-  readonly timestampRanges: WeakMap<Replica, readonly [TimestampRange[], TimestampRange[]]>
+  /** For each partition, the ranges of each isolation level and kind of timestamp. */
+  readonly timestampRanges: WeakMap<Replica, Map<string, TimestampRange[]>>
   /** For each partition, the gaps of committed and of uncommitted reads. */
   readonly knownGaps: WeakMap<Replica, readonly [KnownGaps, KnownGaps]>
+  /** When `kafka-commit-denied` was last logged. */
+  denialLoggedAtMs: number
   /** When a Metadata request first found each fenced broker, by id. */
   readonly departures: Map<number, { readonly brokerEpoch: number; readonly atMs: number }>
 }
@@ -61,6 +65,7 @@ export function createHandlerContext(deps: HandlerDeps): HandlerContext {
     compressedChunks: new WeakMap(),
     sessionMemory: new WeightedSemaphore('Kafka fetch sessions', limits.KAFKA_FETCH_SESSIONS_BYTES_MAX),
     expansionMemory: new WeightedSemaphore('expanded Kafka batches', 4 * limits.KAFKA_BATCH_BYTES_MAX),
+    denialLoggedAtMs: -Infinity,
     departures: new Map(),
     responseMemory: new WeightedSemaphore('Kafka responses', deps.responseBytesMax),
     topicMarks: new Map(),

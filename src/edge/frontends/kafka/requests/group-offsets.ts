@@ -15,9 +15,9 @@ import { type Call, distinctBy } from './call.ts'
 import { isListed } from './cluster.ts'
 import { isExpelled, noteExpulsion, senderOf } from './group-members.ts'
 import { findTopic, UNKNOWN_PARTITION } from './leaders.ts'
-import { findTransaction, NOT_IN_TRANSACTION } from './transactions.ts'
+import { findTransaction, notInTransaction } from './transactions.ts'
 
-type CommittedPartition = KafkaRequest<'OffsetCommit'>['topics'][number]['partitions'][number]
+type CommittedPartition = KafkaRequest<'TxnOffsetCommit'>['topics'][number]['partitions'][number]
 type GroupQuery = Pick<KafkaRequest<'OffsetFetch'>, 'groupId' | 'topics'> & {
   memberId?: string | null
   memberEpoch?: number
@@ -26,6 +26,7 @@ type GroupOffsets = NonNullable<KafkaResponse<'OffsetFetch'>['groups']>[number]
 
 /** A connection that commits for a group again within this time counts as a consumer. */
 const CONSUMING_MS = 5 * 60_000
+const DENIAL_LOG_INTERVAL_MS = 1_000
 
 /** A valid offset, and its entry in the response. */
 interface PendingCommit {
@@ -83,10 +84,18 @@ export function txnOffsetCommit(
     call.groupDenial('actAsMember', sender.group) ?? 'fetch',
     async (offsets) => {
       if (offsets.some(({ nextOffset }) => nextOffset < 0)) return new Failure('OFFSET_OUT_OF_RANGE')
-      const found = await findTransaction(request, call, transactionFailure)
+      const found = await findTransaction(
+        request,
+        call,
+        (refusal) =>
+          refusal.kind === 'transaction-pending'
+            ? new Failure('COORDINATOR_LOAD_IN_PROGRESS')
+            : transactionFailure(refusal),
+        () => ({ partitions: [], groups: [sender.group] }),
+      )
       if (found instanceof Failure) return found
       const { producerId, producerEpoch, coordinator, groups } = found
-      if (!groups.includes(sender.group)) return NOT_IN_TRANSACTION
+      if (!groups.includes(sender.group)) return notInTransaction(call)
       const refusal = await call.broker.groups.classic.submit({
         kind: 'classic-commit',
         ...sender,
@@ -95,14 +104,24 @@ export function txnOffsetCommit(
         transaction: { producerId, producerEpoch, coordinator },
         mayAlter: call.caller.mayOnGroup('alter', sender.group),
       })
+      if (refusal?.kind === 'foreign-member') logDeniedCommit(call, sender.group)
       return refusal && groupFailure(refusal, 'ILLEGAL_GENERATION')
     },
   )
 }
 
+/** The response has no room for a message. */
+function logDeniedCommit({ context, caller }: Call, group: string): void {
+  const nowMs = context.clock.monotonic()
+  if (nowMs - context.denialLoggedAtMs < DENIAL_LOG_INTERVAL_MS) return
+  context.denialLoggedAtMs = nowMs
+  const why = 'the member has joined with other credentials. Give the consumer and the producer the same API key.'
+  context.events.warn('kafka-commit-denied', { group, principal: caller.principal, why })
+}
+
 /** `access` is the operation that each topic must allow, or the failure of the whole request. */
 async function commitValidOffsets(
-  request: Pick<KafkaRequest<'OffsetCommit'>, 'topics'>,
+  request: Pick<KafkaRequest<'TxnOffsetCommit'>, 'topics'>,
   call: Call,
   access: 'getTopic' | 'fetch' | Failure,
   commit: (offsets: ClassicOffset[]) => Promise<Failure | null>,

@@ -11,6 +11,7 @@ import { findByTimestamp } from '../records/timestamp-search.ts'
 import type { Call } from './call.ts'
 import { READ_UNCOMMITTED } from './fetch.ts'
 import { findLeader, findTopic, NOT_LEADER } from './leaders.ts'
+import { usesAppendTime } from './topic-settings.ts'
 
 const SpecialTimestamp = { latest: -1, earliest: -2, highest: -3 } as const
 /** Less than the 30 seconds after which most clients give up a request. */
@@ -41,11 +42,12 @@ export async function listOffsets(
       const topic = findTopic(call, isBound ? 'getTopic' : 'fetch', name)
       const leader = findLeader(call, topic, partitionIndex, currentLeaderEpoch)
       if (leader instanceof Failure) return { partitionIndex, ...leader }
-      if (!(leader instanceof Replica)) return { partitionIndex, offset: isBound ? leader.finalOffset : -1 }
-      return {
-        partitionIndex,
-        ...(await findOffset(call, leader, { topic: name, timestamp, isUncommitted, deadlineMs })),
-      }
+      if (!(leader instanceof Replica))
+        return { partitionIndex, offset: isBound ? leader.finalOffset : -1, oldStyleOffsets: [leader.finalOffset] }
+      const found = await findOffset(call, leader, { topic: name, timestamp, isUncommitted, deadlineMs })
+      if (found instanceof Failure) return { partitionIndex, ...found }
+      // Version 0 asks for offsets from which a reader gets all records since that time.
+      return { partitionIndex, ...found, oldStyleOffsets: [found.offset ?? leader.highWatermark] }
     }),
   }))
   return { topics }
@@ -78,10 +80,12 @@ async function searchLog(call: Call, replica: Replica, query: OffsetQuery): Prom
   })
   if (!(session instanceof FetchSession)) return partitionFailure(session)
   try {
-    const known = context.timestampRanges.get(replica) ?? [[], []]
-    context.timestampRanges.set(replica, known)
+    const byAppendTime = usesAppendTime(broker.image.topicById(replica.topicId))
+    const ranges = context.timestampRanges
+      .getOrInsertComputed(replica, () => new Map())
+      .getOrInsert(`${isUncommitted} ${byAppendTime}`, [])
     const isOverdue = (): boolean => replica.hasEnded || call.session.isClosed || broker.monotonicMs() > deadlineMs
-    const search = { session, ranges: known[Number(isUncommitted)], slices, isOverdue }
+    const search = { session, ranges, slices, isOverdue, byAppendTime }
     const found = await findByTimestamp(search, timestamp === SpecialTimestamp.highest ? 'highest' : timestamp)
     if (found === null) return {}
     return 'kind' in found ? partitionFailure(found) : { ...found, ...withEpoch(replica, found.offset) }

@@ -1,7 +1,7 @@
 // The Metadata request, which is also the only one that creates a topic automatically.
 
 import { isValidResourceName } from '../../../../core/foundation/base/index.ts'
-import type { TopicImage } from '../../../../core/cluster/metadata/index.ts'
+import { type TopicImage, isReservedName } from '../../../../core/cluster/metadata/index.ts'
 import { describeCreation, ensureTopic } from '../../../operations/index.ts'
 import { ErrorCode, Failure } from '../protocol/errors.ts'
 import { NO_UUID } from '../protocol/field.ts'
@@ -12,6 +12,7 @@ import { clusterOperations, topicOperations } from './authorized-operations.ts'
 import { type Call, distinctBy } from './call.ts'
 import { clusterIdentity, departingBrokers, isListed, type KafkaNode, reachableBrokers } from './cluster.ts'
 import { findTopic, findTopicByUuid, UNKNOWN_PARTITION } from './leaders.ts'
+import { defaultPartitioner } from './topics.ts'
 
 type TopicMetadata = NonNullable<KafkaResponse<'Metadata'>['topics']>[number]
 
@@ -59,8 +60,13 @@ async function findOrCreateTopic(call: Call, name: string, mayCreate: boolean): 
   const { broker } = call
   if (!isValidResourceName(name)) return topicFailure({ kind: 'invalid-name', name })
   const found = findTopic(call, 'getTopic', name)
+  if (found === UNKNOWN_PARTITION && isReservedName(broker.image, name))
+    return topicFailure({ kind: 'internal-name', name })
   if (found !== UNKNOWN_PARTITION || !mayCreate) return found
-  const reply = await ensureTopic(broker, call.caller, name, { kafkaProducers: 'on' })
+  const reply = await ensureTopic(broker, call.caller, name, {
+    config: { kafkaProducers: 'on' },
+    ...defaultPartitioner(call),
+  })
   if (reply.kind === 'may-not-create') return found
   if (reply.kind === 'created') call.auditChange({ topic: name }, describeCreation(broker, name))
   if (reply.kind === 'created' || reply.kind === 'exists') return reply.topic

@@ -50,6 +50,7 @@ const OPERATION_OF: Readonly<Record<ApiName, OperationName>> = {
   DescribeCluster: 'connect',
   DescribeLogDirs: 'getBroker',
   DescribeAcls: 'connect',
+  AlterPartitionReassignments: 'reassignPartition',
   ListPartitionReassignments: 'listReassignments',
 }
 

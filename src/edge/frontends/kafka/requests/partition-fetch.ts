@@ -21,6 +21,7 @@ import {
   recordCountOf,
   RecordReader,
   recordsBytesOf,
+  appendedAtOf,
 } from '../../../../core/storage/record/index.ts'
 import { recycleBuffer, takeBuffer } from '../protocol/buffer-pool.ts'
 import { Failure } from '../protocol/errors.ts'
@@ -32,6 +33,7 @@ import { compressBatches, RECORD_OVERHEAD_BYTES_MAX } from '../records/outbound-
 import type { Call } from './call.ts'
 import { KnownGaps } from './known-gaps.ts'
 import { NOT_LEADER } from './leaders.ts'
+import { usesAppendTime } from './topic-settings.ts'
 
 /** The bytes that are read between two chances to yield. Rounded up to a stored batch. */
 const STEP_BYTES = 512 * 1024
@@ -172,10 +174,11 @@ export class PartitionFetch {
     const { broker, context } = this.#call
     this.#offset = this.#knownGaps.skipDeleted(this.#offset, this.replica.startOffset)
     const config = broker.route(this.#topic.id)?.config
-    // Compaction and sparse cleaning could remove a record of a shared range.
+    // Compaction and sparse cleaning could remove a record of a shared range. Shared ranges have no append times.
     this.#shares =
       config?.cleanup === 'delete' &&
       config.keep === 'recent' &&
+      !usesAppendTime(this.#topic) &&
       context.converted.noteReader(this.replica, this.#call.session)
     const session = await broker.openFetch({
       topics: [this.#topic.name],
@@ -292,6 +295,7 @@ export class PartitionFetch {
   #convertBatch(bytes: Uint8Array, at: number, inflated: Uint8Array | null): boolean {
     const { outbound, broker } = this.#call.context
     const leaderEpoch = leaderEpochOf(bytes, at)
+    const appendedAt = usesAppendTime(this.#topic) ? appendedAtOf(bytes, at) : null
     const bytesMax = this.#bytesLeft - RECORD_OVERHEAD_BYTES_MAX
     reader.open(bytes, at, broker.codec, inflated)
     reader.skipTo(this.#offset)
@@ -302,7 +306,7 @@ export class PartitionFetch {
         this.isFull = true
         return false
       }
-      outbound.add(record, leaderEpoch)
+      outbound.add(record, leaderEpoch, appendedAt)
       this.#recordCount++
       this.#offset = record.offset + 1
       this.#recordsEnd = this.#offset

@@ -8,9 +8,10 @@ import {
   isValidResourceName,
   limits,
   RESTORE_EPOCH_MARGIN,
+  isInternalName,
 } from '../../../../core/foundation/base/index.ts'
-import type { TopicImage } from '../../../../core/cluster/metadata/index.ts'
-import { Replica } from '../../../../core/data/replicas/index.ts'
+import type { TopicImage, TopicPartitionId } from '../../../../core/cluster/metadata/index.ts'
+import { Replica, type TopicRoutingTable } from '../../../../core/data/replicas/index.ts'
 import type { KafkaSequenceRule } from '../../../../core/storage/partition/index.ts'
 import { includesPartition, type SessionTransaction } from '../../../../core/services/transactions/index.ts'
 import { BatchAttribute } from '../../../../core/storage/record/index.ts'
@@ -19,10 +20,17 @@ import { ErrorCode, Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
 import { ProtocolError } from '../protocol/message-reader.ts'
 import { partitionFailure } from '../protocol/refusals.ts'
-import { type InboundBatch, type ProducerFields, readInboundBatch } from '../records/inbound-batch.ts'
+import {
+  type InboundBatch,
+  type ProducerFields,
+  readInboundBatch,
+  type ConversionConfig,
+} from '../records/inbound-batch.ts'
 import type { Call } from './call.ts'
 import { findLeader, findTopic, NOT_LEADER, UNKNOWN_PARTITION } from './leaders.ts'
-import { findTransaction, NOT_IN_TRANSACTION } from './transactions.ts'
+import { findTransaction, notInTransaction, usesTransactionEpochs } from './transactions.ts'
+import { usesAppendTime } from './topic-settings.ts'
+import { STEP_ELEMENTS } from '../protocol/field.ts'
 
 /** Kafka applies the timeout only to replication, so some clients send 0. Here it also covers the leader's sync. */
 const ACK_TIMEOUT_MS_MIN = 5_000
@@ -46,7 +54,9 @@ type ProduceRequest = KafkaRequest<'Produce'> & {
   /** The bytes by which its batches have grown when they were decompressed. */
   expandedBytes?: number
 }
-type AppendResult = ({ readonly baseOffset: number } | Failure) & { readonly logStartOffset?: number }
+type AppendResult = ({ readonly baseOffset: number; readonly logAppendTimeMs: number } | Failure) & {
+  readonly logStartOffset?: number
+}
 
 /** A batch that has been refused, or has taken its place in the log. */
 interface OfferedBatch {
@@ -60,9 +70,11 @@ export async function produce(request: ProduceRequest, call: Call): Promise<Kafk
   )
   call.allowNext()
   const responses = []
+  let count = 0
   for (const [t, { name, partitionData }] of request.topicData.entries()) {
     const partitionResponses = []
     for (const [p, { index }] of partitionData.entries()) {
+      if (++count % STEP_ELEMENTS === 0) await call.slices.pause()
       const result = await offered[t][p].result
       // As in Kafka, a closed connection is the only way to make such a client refresh its metadata.
       if (request.acks === 0 && 'errorCode' in result) {
@@ -124,6 +136,7 @@ async function appendBatch(request: ProduceRequest, call: Call, write: Partition
   // Only the lookup of a transaction proves that the caller owns such an id.
   if (!batch.isTransactional && batch.producer !== null && isKafkaSessionId(batch.producer.producerId))
     return new Failure('INVALID_TXN_STATE', 'A transactional producer can write only in a transaction')
+  if (batch.isTransactional && topic.config.keyIndex === 'on') return partitionFailure({ kind: 'indexed-transaction' })
   const transaction = batch.isTransactional ? await transactionOf(request, call, batch, replica) : null
   if (transaction instanceof Failure) return transaction
 
@@ -136,7 +149,7 @@ async function appendBatch(request: ProduceRequest, call: Call, write: Partition
   try {
     const converted = await context.inbound.convert(
       inTransaction(batch, transaction),
-      broker.metadataRouteOf(topic).config,
+      conversionConfigOf(broker.metadataRouteOf(topic), partition),
       call.slices,
       (bytes) => {
         request.expandedBytes = (request.expandedBytes ?? 0) + bytes
@@ -144,9 +157,9 @@ async function appendBatch(request: ProduceRequest, call: Call, write: Partition
       },
     )
     if (converted instanceof Failure) return converted
-    const { stored, isKeyed } = converted
-    if (isKeyed && topic.partitions.length > 1)
-      broker.throughput.keyOrder.note(name, 'kafka-write', broker.monotonicMs())
+    const { stored, isKeyed, isMisplaced } = converted
+    if (isMisplaced || (isKeyed && topic.partitions.length > 1))
+      broker.throughput.keyOrder.note(name, isMisplaced ? 'misplaced-write' : 'kafka-write', broker.monotonicMs())
     const expansion = Math.min(reserved, Math.max(0, stored.length - batch.records.length))
     expansionMemory.release(reserved - expansion)
     reserved = expansion
@@ -159,6 +172,12 @@ async function appendBatch(request: ProduceRequest, call: Call, write: Partition
   } finally {
     expansionMemory.release(reserved)
   }
+}
+
+function conversionConfigOf(route: TopicRoutingTable, partition: number): ConversionConfig {
+  const { config } = route
+  if (route.partitioner === 'naru') return config
+  return { ...config, placement: { slots: route.slots, partition, isRequired: config.keyIndex === 'on' } }
 }
 
 /**
@@ -179,10 +198,26 @@ async function transactionOf(
   )
     request.verified = {
       producer,
-      transaction: await findTransaction({ transactionalId, ...producer }, call, partitionFailure),
+      transaction: await findTransaction({ transactionalId, ...producer }, call, partitionFailure, () => ({
+        partitions: writablePartitions(request, call),
+        groups: [],
+      })),
     }
   const { transaction } = request.verified
-  return transaction instanceof Failure || includesPartition(transaction, replica) ? transaction : NOT_IN_TRANSACTION
+  if (transaction instanceof Failure || includesPartition(transaction, replica)) return transaction
+  // This broker has learned of the topic or the grant only after the lookup.
+  return (await usesTransactionEpochs(call)) ? NOT_LEADER : notInTransaction(call)
+}
+
+/** Returns the partitions of the request that a transaction may include, so that one commit adds them all. */
+function writablePartitions({ topicData }: ProduceRequest, { broker, caller }: Call): TopicPartitionId[] {
+  return topicData.flatMap(({ name, partitionData }) => {
+    const topic = broker.image.topicNamed(name)
+    if (topic === null || isInternalName(name) || !caller.mayOnTopic('write', name) || topic.config.keyIndex === 'on')
+      return []
+    const existing = partitionData.filter(({ index }) => index >= 0 && index < topic.nextPartition)
+    return existing.map(({ index }) => ({ topicId: topic.id, partition: index }))
+  })
 }
 
 /** Replaces the epoch of the producer's session with that of its transaction. */
@@ -217,18 +252,27 @@ async function appendStored(
   const outcome = await writeBatches(broker, request, stored, true)
   if ('kind' in outcome) return partitionFailure(outcome)
   if (outcome.refusal !== null) return partitionFailure(outcome.refusal)
-  const [{ baseOffset, lastOffset, count }] = outcome.partitions
+  const [{ baseOffset, lastOffset, count, appendedAt }] = outcome.partitions
   // A failover can separate the parts of a batch, and a client computes each record's offset from the first.
-  return { baseOffset: lastOffset - baseOffset + 1 === count ? baseOffset : -1 }
+  return {
+    baseOffset: lastOffset - baseOffset + 1 === count ? baseOffset : -1,
+    logAppendTimeMs: usesAppendTime(outcome.topic) ? appendedAt : -1,
+  }
 }
 
-function validateWritable({ name, partitions, nextPartition, config, sqs }: TopicImage): Failure | null {
+function validateWritable({ name, partitions, nextPartition, config, sqs, partitioner }: TopicImage): Failure | null {
   const refuse = (why: string): Failure =>
     new Failure('POLICY_VIOLATION', `Kafka clients cannot write to topic ${name}, because ${why}`)
   if (partitions.length < nextPartition || partitions.some(({ state }) => state !== 'active'))
-    return refuse('it has been resized or has retired partitions, to which they would keep writing. Use a new topic.')
-  if (config.keyIndex === 'on' && partitions.length > 1)
-    return refuse('its key index needs the partitioner of Naru. Use a topic with one partition.')
+    return refuse(
+      'it has been resized or has retired partitions, to which they would keep writing. Copy it to a new topic: ' +
+        `naru consume ${name} --format record | naru produce NEW --format record`,
+    )
+  if (config.keyIndex === 'on' && partitions.length > 1 && partitioner === undefined)
+    return refuse(
+      'its key index uses the partitioner of Naru. Turn keyIndex off, and on again together with the partitioner of ' +
+        'these clients, such as murmur2.',
+    )
   return sqs !== undefined && name.endsWith('.fifo') ? refuse('it is an SQS FIFO queue') : null
 }
 
@@ -247,10 +291,7 @@ async function appendInOrder(
   if (!mayLackBatches(replica, producer.producerId)) return append(false)
   const refused = call.session.refusedSequences.find(name, partition, producer, call.broker.monotonicMs())
   if (refused?.baseSequence === producer.baseSequence) return append(true)
-  if (refused !== null && replica.findProducer(producer.producerId) === null)
-    return refused.isRetriable
-      ? RETRY_OLDEST
-      : new Failure('OUT_OF_ORDER_SEQUENCE_NUMBER', 'An earlier batch of this producer has been rejected')
+  if (refused !== null && replica.findProducer(producer.producerId) === null) return RETRY_OLDEST
   if (producer.baseSequence > replica.endOffset) return RETRY_OLDEST
   const result = await append(false)
   return 'errorCode' in result && result.errorCode === ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER ? RETRY_OLDEST : result

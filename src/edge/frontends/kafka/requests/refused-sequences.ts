@@ -28,7 +28,8 @@ export class RefusedSequences {
 
   noteRefused(topic: string, partition: number, batch: RefusedBatch): void {
     const known = this.find(topic, partition, batch, batch.atMs)
-    if (known !== null && known.baseSequence !== batch.baseSequence) return
+    // A client may give up a batch that can never be stored. The next one then becomes its oldest.
+    if (known?.isRetriable && known.baseSequence !== batch.baseSequence) return
     this.#refused.set(`${partition}/${topic}`, batch)
     if (this.#refused.size > limits.PARTITIONS_PER_TOPIC_MAX) this.#refused.delete(this.#refused.keys().next().value!)
   }

@@ -3,11 +3,17 @@
 // Every standard setting is accepted, even one without a counterpart. Some tools only log a failed creation, and the topic
 // would then be created automatically, without the settings that matter.
 
+import { isPartitioner, type Partitioner } from '../../../../core/foundation/base/index.ts'
 import {
   type IntegerTopicSetting,
   type TopicConfig,
   type TopicConfigKey,
   TOPIC_SETTINGS,
+  type ClusterImage,
+  hasFeature,
+  KAFKA_MESSAGE_BYTES_MAX,
+  KAFKA_SETTING_CHARS_MAX,
+  type TopicImage,
 } from '../../../../core/cluster/metadata/index.ts'
 import { Failure } from '../protocol/errors.ts'
 
@@ -19,6 +25,8 @@ interface MappedSetting {
   /** Returns the nearest value that Naru supports, or undefined if Kafka would reject the text. */
   parse(text: string): string | number | undefined
   format(config: TopicConfig): string
+  /** Whether the result of `parse` has the effect that the text asks for. By default, it has. */
+  isEquivalent?(text: string): boolean
 }
 
 const INTEGER = /^[+-]?\d{1,19}$/
@@ -37,6 +45,7 @@ function integerSetting(key: TopicConfigKey, type: 'int' | 'long', kafkaMin: num
       return orNone && (value < 0 || value > max) ? -1 : Math.min(Math.max(value, min), max)
     },
     format: (config) => String(config[key]),
+    isEquivalent: (text) => orNone && (Number(text) < 0 || Number(text) > max),
   }
 }
 
@@ -76,7 +85,10 @@ export const MAPPED_SETTINGS: ReadonlyMap<string, MappedSetting> = new Map(
       // Kafka rejects -1 for this setting.
       format: ({ compactionLagMsMax }) => String(compactionLagMsMax < 0 ? 2n ** 63n - 1n : compactionLagMsMax),
     },
-    'max.message.bytes': integerSetting('recordBytesMax', 'int', 0),
+    'max.message.bytes': {
+      ...integerSetting('recordBytesMax', 'int', 0),
+      isEquivalent: (text) => Number(text) > 0 && Number(text) <= KAFKA_MESSAGE_BYTES_MAX,
+    },
     'min.compaction.lag.ms': integerSetting('compactionLagMs', 'long', 0),
     'min.insync.replicas': integerSetting('minInSyncReplicas', 'int', 1),
     'retention.bytes': integerSetting('retentionBytes', 'long', -Infinity),
@@ -86,10 +98,14 @@ export const MAPPED_SETTINGS: ReadonlyMap<string, MappedSetting> = new Map(
   }),
 )
 
-/** The settings whose value is the same for every topic. */
-export const FIXED_SETTINGS = [
-  { name: 'message.timestamp.type', value: 'CreateTime', configType: ConfigType.string },
-  { name: 'unclean.leader.election.enable', value: 'false', configType: ConfigType.boolean },
+const PARTITIONER = 'naru.partitioner'
+const TIMESTAMP_TYPE = 'message.timestamp.type'
+const UNCLEAN_ELECTION = 'unclean.leader.election.enable'
+
+/** The settings without a counterpart that are listed even if no client has declared them. */
+export const LISTED_DEFAULTS = [
+  { name: TIMESTAMP_TYPE, value: 'CreateTime', configType: ConfigType.string },
+  { name: UNCLEAN_ELECTION, value: 'false', configType: ConfigType.boolean },
 ]
 
 /** The settings that have no effect, each with its accepted values. */
@@ -113,7 +129,6 @@ const IGNORED_SETTINGS: ReadonlyMap<string, RegExp> = new Map(
     'message.timestamp.after.max.ms': COUNT,
     'message.timestamp.before.max.ms': COUNT,
     'message.timestamp.difference.max.ms': COUNT,
-    'message.timestamp.type': /^CreateTime$/,
     'min.cleanable.dirty.ratio': /^(?:0|0?\.\d+|1(?:\.0+)?|\d(?:\.\d+)?e-\d+)$/i,
     preallocate: BOOLEAN,
     'remote.copy.lag.bytes': INTEGER,
@@ -123,7 +138,7 @@ const IGNORED_SETTINGS: ReadonlyMap<string, RegExp> = new Map(
     'remote.storage.enable': BOOLEAN,
     'segment.index.bytes': COUNT,
     'segment.jitter.ms': COUNT,
-    'unclean.leader.election.enable': BOOLEAN,
+    [UNCLEAN_ELECTION]: BOOLEAN,
   }),
 )
 
@@ -134,7 +149,12 @@ export interface GivenSetting {
 }
 
 export interface ConvertedSettings {
-  readonly config: Record<string, string | number | null>
+  /** The fields of the command that creates or alters the topic. */
+  readonly changes: {
+    readonly config: Record<string, string | number | null>
+    partitioner?: Partitioner
+    kafkaSettings?: Record<string, string | null>
+  }
   /** Describes each setting that was ignored or changed. */
   readonly adjustments: readonly string[]
 }
@@ -142,31 +162,75 @@ export interface ConvertedSettings {
 export function convertSettings(
   given: readonly GivenSetting[],
   replicationFactor: number,
+  image: ClusterImage,
 ): ConvertedSettings | Failure {
-  const config: ConvertedSettings['config'] = {}
+  const changes: ConvertedSettings['changes'] = { config: {} }
+  const declared: Record<string, string | null> = {}
   const adjustments = new Map<string, string>()
   for (const { name, value } of given) {
     const text = value?.trim() ?? null
-    const invalid = (): Failure =>
-      new Failure('INVALID_CONFIG', `The value "${text}" of ${name} is invalid or not supported`)
+    const invalid = validateSetting(name, text, image)
+    if (invalid !== null) return invalid
+    declared[name] = text !== null && text.length <= KAFKA_SETTING_CHARS_MAX ? text : null
     const setting = MAPPED_SETTINGS.get(name)
     if (setting === undefined) {
-      const accepted = IGNORED_SETTINGS.get(name)
-      if (accepted === undefined) return new Failure('INVALID_CONFIG', `Unknown topic config name: ${name}`)
-      if (text === null || FIXED_SETTINGS.some((fixed) => fixed.name === name && fixed.value === text)) continue
-      if (!accepted.test(text)) return invalid()
-      adjustments.set(name, `${name} is ignored`)
+      // A reset keeps the partitioner, because a tool that omits it does not mean to move keys.
+      if (name === PARTITIONER && isPartitioner(text)) changes.partitioner = text
+      const isDefault = text === null || LISTED_DEFAULTS.some((one) => one.name === name && one.value === text)
+      if (IGNORED_SETTINGS.has(name) && !isDefault) adjustments.set(name, `${name} is ignored`)
       continue
     }
-    let parsed = text === null ? null : setting.parse(text)
-    if (parsed === undefined) return invalid()
+    let parsed = text === null ? null : setting.parse(text)!
     if (setting.key === 'minInSyncReplicas' && parsed !== null) parsed = Math.min(Number(parsed), replicationFactor)
-    config[setting.key] = parsed
-    const stored = setting.format(config as unknown as TopicConfig)
-    if (text !== null && setting.type !== 'list' && stored !== text)
-      adjustments.set(name, `${name} is ${stored}, not ${text}`)
+    changes.config[setting.key] = parsed
+    const stored = setting.format(changes.config as unknown as TopicConfig)
+    if (stored === text) declared[name] = null
+    else if (text !== null && setting.type !== 'list') adjustments.set(name, `${name} is ${stored}, not ${text}`)
   }
-  return { config, adjustments: [...adjustments.values()] }
+  if (hasFeature(image, 'kafkaTopics')) changes.kafkaSettings = declared
+  return { changes, adjustments: [...adjustments.values()] }
+}
+
+function validateSetting(name: string, text: string | null, image: ClusterImage): Failure | null {
+  const invalid = (why: string): Failure => new Failure('INVALID_CONFIG', `The value "${text}" of ${name} ${why}`)
+  const check = (isValid: (text: string) => boolean): Failure | null =>
+    text === null || isValid(text) ? null : invalid('is invalid or not supported')
+  if (name === PARTITIONER) return check(isPartitioner)
+  if (name === TIMESTAMP_TYPE && text === 'LogAppendTime')
+    return hasFeature(image, 'kafkaTopics') ? null : invalid('requires feature level 10. Run `naru cluster upgrade`.')
+  if (name === TIMESTAMP_TYPE) return check((type) => type === 'CreateTime')
+  const [mapped, ignored] = [MAPPED_SETTINGS.get(name), IGNORED_SETTINGS.get(name)]
+  if (mapped !== undefined) return check((value) => mapped.parse(value) !== undefined)
+  if (ignored !== undefined) return check((value) => ignored.test(value))
+  return new Failure('INVALID_CONFIG', `Unknown topic config name: ${name}`)
+}
+
+/**
+ * Returns the values that read back as a client has declared them, so that its next run finds no difference. A value
+ * that would misstate the durability, the retention or a size is omitted, as is one that has been changed over HTTP.
+ */
+export function declaredSettings({
+  kafkaSettings = {},
+  config,
+  partitioner = 'naru',
+}: TopicImage): Map<string, string> {
+  const declared = new Map(Object.entries(kafkaSettings))
+  for (const [name, text] of declared) {
+    const setting = MAPPED_SETTINGS.get(name)
+    if (name === PARTITIONER) declared.set(name, partitioner)
+    else if (name === UNCLEAN_ELECTION) declared.set(name, 'false')
+    else if (
+      setting !== undefined &&
+      (setting.parse(text) !== config[setting.key] || setting.isEquivalent?.(text) === false)
+    )
+      declared.delete(name)
+  }
+  return declared
+}
+
+/** Whether Kafka clients get the time of the append as the timestamp of a record. */
+export function usesAppendTime(topic: TopicImage | null): boolean {
+  return topic?.kafkaSettings?.[TIMESTAMP_TYPE] === 'LogAppendTime'
 }
 
 export function splitList(text: string): Set<string> {

@@ -1,6 +1,7 @@
 // Creates, grows and deletes topics.
 
-import type { TopicImage } from '../../../../core/cluster/metadata/index.ts'
+import type { Partitioner } from '../../../../core/foundation/base/index.ts'
+import { type TopicImage, hasFeature, type TopicDefaults } from '../../../../core/cluster/metadata/index.ts'
 import { submitTopicChange } from '../../../operations/index.ts'
 import { Failure, SUCCESS } from '../protocol/errors.ts'
 import { NO_UUID } from '../protocol/field.ts'
@@ -15,10 +16,6 @@ import { convertSettings } from './topic-settings.ts'
 
 const BROKER_DEFAULT = -1
 const DUPLICATE = new Failure('INVALID_REQUEST', 'The request has this topic more than once')
-const NO_MANUAL_PLACEMENT = new Failure(
-  'INVALID_REPLICA_ASSIGNMENT',
-  'Naru places new replicas itself. Give only the number of partitions.',
-)
 
 export async function createTopics(
   request: KafkaRequest<'CreateTopics'>,
@@ -51,21 +48,49 @@ async function createTopic(
   const { name, configs } = given
   const denial = call.topicDenial('createTopic', name)
   if (denial !== null) return denial
-  if (given.assignments.length > 0) return NO_MANUAL_PLACEMENT
   if (configs.some(({ value }) => value === null)) return new Failure('INVALID_CONFIG', 'A setting has no value')
-  const partitions = given.numPartitions === BROKER_DEFAULT ? topicDefaults.partitions : given.numPartitions
-  const { replicationFactor } = given.replicationFactor === BROKER_DEFAULT ? topicDefaults : given
+  const layout = layoutOf(given, topicDefaults)
+  if (layout instanceof Failure) return layout
   // The settings are validated against an existing topic, whose creation must fail only because it exists.
   const existingFactor = call.broker.image.topicNamed(name)?.replicationFactor
-  const settings = convertSettings(configs, existingFactor ?? replicationFactor)
+  const settings = convertSettings(configs, existingFactor ?? layout.replicationFactor, call.broker.image)
   if (settings instanceof Failure) return settings
-  const config = { ...settings.config, kafkaProducers: 'on' }
+  const config = { ...settings.changes.config, kafkaProducers: 'on' }
   return changeTopic(
     call,
-    { kind: 'create-topic', name, partitions, replicationFactor, config },
+    { kind: 'create-topic', name, ...layout, ...defaultPartitioner(call), ...settings.changes, config },
     validateOnly,
     settings.adjustments,
   )
+}
+
+function layoutOf(
+  { numPartitions, replicationFactor, assignments }: KafkaRequest<'CreateTopics'>['topics'][number],
+  defaults: TopicDefaults,
+): { partitions: number; replicationFactor: number; assignments?: number[][] } | Failure {
+  if (assignments.length === 0)
+    return {
+      partitions: numPartitions === BROKER_DEFAULT ? defaults.partitions : numPartitions,
+      replicationFactor: replicationFactor === BROKER_DEFAULT ? defaults.replicationFactor : replicationFactor,
+    }
+  if (numPartitions !== BROKER_DEFAULT || replicationFactor !== BROKER_DEFAULT)
+    return new Failure('INVALID_REQUEST', 'With assignments, the numbers of partitions and replicas must be -1')
+  const sorted = assignments.toSorted((a, b) => a.partitionIndex - b.partitionIndex)
+  if (sorted.some(({ partitionIndex, brokerIds }, i) => partitionIndex !== i || brokerIds.length === 0))
+    return new Failure(
+      'INVALID_REPLICA_ASSIGNMENT',
+      'The assignments must list brokers for consecutive partitions from 0',
+    )
+  return {
+    partitions: sorted.length,
+    replicationFactor: sorted[0].brokerIds.length,
+    assignments: sorted.map(({ brokerIds }) => brokerIds),
+  }
+}
+
+/** Returns the field of a creation that applies `--kafka-partitioner`. */
+export function defaultPartitioner({ broker, context: { partitioner = 'naru' } }: Call): { partitioner?: Partitioner } {
+  return partitioner !== 'naru' && hasFeature(broker.image, 'kafkaTopics') ? { partitioner } : {}
 }
 
 export async function createPartitions(
@@ -78,10 +103,10 @@ export async function createPartitions(
     const topic = findTopic(call, 'addPartitions', name)
     if (topic instanceof Failure) return topic
     if (count <= topic.nextPartition) return topicFailure({ kind: 'cannot-shrink', topic, given: count })
-    if (assignments !== null && assignments.length > 0) return NO_MANUAL_PLACEMENT
+    const placed = assignments?.length ? { assignments: assignments.map(({ brokerIds }) => brokerIds) } : null
     // Kafka's count includes retired partitions, and Naru's does not.
     const retired = topic.nextPartition - topic.partitions.filter(({ state }) => state === 'active').length
-    return changeTopic(call, { kind: 'add-partitions', name, count: count - retired }, request.validateOnly)
+    return changeTopic(call, { kind: 'add-partitions', name, count: count - retired, ...placed }, request.validateOnly)
   }
   const results = await call.mapConcurrently(
     [...Map.groupBy(request.topics, ({ name }) => name)],

@@ -6,6 +6,8 @@ import {
   hasSession,
   type SessionRecord,
   type TransactionStateRecord,
+  EXHAUSTED_SESSION_EPOCH,
+  isTransactionComplete,
 } from '../../../../core/services/transactions/index.ts'
 import { Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
@@ -54,6 +56,8 @@ export async function listTransactions(
     const records = 'kind' in coordinator ? coordinator : await coordinator.records()
     if ('kind' in records) return new Failure('COORDINATOR_LOAD_IN_PROGRESS')
     await call.broker.inSlices(records.values(), (record) => {
+      // A producer id whose epochs are used up has a successor with the same name.
+      if (record.session?.epoch === EXHAUSTED_SESSION_EPOCH && isTransactionComplete(record)) return
       if (!hasSession(record) || !(mayMonitor || (isProducer && (record.owner ?? owner) === owner))) return
       if (record.startedAt >= startedBefore || (producerIds.size > 0 && !producerIds.has(record.producerId))) return
       const summary = summarize(record)
@@ -91,7 +95,10 @@ async function findSession(name: string, call: Call): Promise<SessionRecord | Fa
   if (coordinator instanceof Failure) return coordinator
   const records = await coordinator.records()
   if ('kind' in records) return transactionFailure(records)
-  let found = coordinator.sessionNamed(name, call.owner)
+  const own = coordinator.sessionNamed(name, call.owner)
+  // An operator who has terminated a transaction has a session too, which must not hide that of the producer.
+  const used = call.mayMonitor ? coordinator.usedSessionsNamed(name) : []
+  let found = used.find((one) => one === own) ?? used.at(0) ?? own
   const keepNewest = (record: TransactionStateRecord): void => {
     if (hasSession(record) && record.name === name && record.startedAt > (found?.startedAt ?? -1)) found = record
   }

@@ -1,25 +1,40 @@
 // The requests with which a producer gets its id, and begins and ends transactions. Only the coordinator itself serves
-// them. They do not name a transaction, so a broker that forwarded and retried one could apply it to the next.
+// them. Before KIP-890, they do not name a transaction, so a forwarded retry could apply to the next one.
 
 import { limits } from '../../../../core/foundation/base/index.ts'
-import type { TopicPartitionId } from '../../../../core/cluster/metadata/index.ts'
+import { type TopicPartitionId, hasFeature } from '../../../../core/cluster/metadata/index.ts'
 import type { TransactionServiceRefusal } from '../../../../core/data/contracts/index.ts'
 import type {
   SessionId,
   SessionTransaction,
   TransactionCoordinator,
+  Participants,
 } from '../../../../core/services/transactions/index.ts'
 import { ErrorCode, Failure, SUCCESS } from '../protocol/errors.ts'
-import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
+import type { KafkaRequest, KafkaResponse, ApiName } from '../protocol/frames.ts'
 import { escapeName } from '../protocol/identifiers.ts'
 import { transactionFailure } from '../protocol/refusals.ts'
 import type { Call } from './call.ts'
 import { findTopic, UNKNOWN_PARTITION } from './leaders.ts'
 
-export const NOT_IN_TRANSACTION = new Failure(
-  'INVALID_TXN_STATE',
-  'The partition or group is not in an open transaction',
-)
+/** The first version of each request with which a producer uses an epoch for each transaction (KIP-890). */
+const EPOCH_VERSIONS: Partial<Record<ApiName, number>> = { Produce: 12, TxnOffsetCommit: 5, EndTxn: 5 }
+
+export async function usesTransactionEpochs({ header, broker }: Call): Promise<boolean> {
+  if (header.version < (EPOCH_VERSIONS[header.api] ?? Infinity)) return false
+  // Another broker may have announced the feature already.
+  if (!hasFeature(broker.image, 'kafkaTransactionEpochs')) await broker.member.catchUp()
+  return hasFeature(broker.image, 'kafkaTransactionEpochs')
+}
+
+export function notInTransaction({ header }: Call): Failure {
+  // The preceding version of each request has introduced this code.
+  const isAbortable = header.version >= (EPOCH_VERSIONS[header.api] ?? Infinity) - 1
+  return new Failure(
+    isAbortable ? 'TRANSACTION_ABORTABLE' : 'INVALID_TXN_STATE',
+    'The partition or group is not in an open transaction',
+  )
+}
 
 type SessionFields = Omit<KafkaRequest<'EndTxn'>, 'committed'>
 
@@ -50,9 +65,32 @@ async function startSession(
   const replaces = producerId === -1 && epoch === -1 ? null : { producerId, epoch }
   if (replaces !== null && !(isProducerId(producerId) && epoch >= 0)) return new Failure('INVALID_REQUEST')
   if (timeoutMs <= 0 || timeoutMs > limits.KAFKA_TRANSACTION_MS_MAX) return new Failure('INVALID_TRANSACTION_TIMEOUT')
-  const reply = await coordinator.startSession({ name, owner: call.owner, timeoutMs, replaces })
+  const refusal = replaces === null ? await terminateForOperator(coordinator, name, call) : null
+  const reply = refusal ?? (await coordinator.startSession({ name, owner: call.owner, timeoutMs, replaces }))
   if (reply.kind !== 'session-started') return transactionFailure(reply, call.header.version >= 4)
   return { producerId: reply.producerId, producerEpoch: reply.epoch }
+}
+
+/**
+ * Kafka's tools terminate a transaction by starting a session with its id. If an operator has never run a transaction
+ * with that id, the request therefore aborts those of other principals.
+ */
+async function terminateForOperator(
+  coordinator: TransactionCoordinator,
+  name: string,
+  call: Call,
+): Promise<TransactionServiceRefusal | null> {
+  if (call.owner === undefined || call.caller.clusterRefusal('operate') !== null) return null
+  const loaded = await coordinator.records()
+  if ('kind' in loaded) return loaded
+  const sessions = coordinator.usedSessionsNamed(name)
+  if (sessions.some(({ owner = call.owner }) => owner === call.owner)) return null
+  for (const open of sessions.filter(({ state }) => state === 'open')) {
+    const refusal = await coordinator.abortAsOperator(open)
+    if (refusal !== null) return refusal
+    call.auditChange({ transaction: name, producerId: open.producerId })
+  }
+  return null
 }
 
 export async function addPartitionsToTxn(
@@ -102,23 +140,34 @@ export async function addOffsetsToTxn(
   )
 }
 
-export function endTxn(request: KafkaRequest<'EndTxn'>, call: Call): Promise<KafkaResponse<'EndTxn'>> {
-  return inSession(request, call, (coordinator, id) =>
-    coordinator.endInSession(id, request.committed, () => call.session.isClosed),
-  )
+export async function endTxn(request: KafkaRequest<'EndTxn'>, call: Call): Promise<KafkaResponse<'EndTxn'>> {
+  let next: KafkaResponse<'EndTxn'> = {}
+  const result = await inSession(request, call, async (coordinator, id) => {
+    if (!(await usesTransactionEpochs(call)))
+      return coordinator.endInSession(id, request.committed, () => call.session.isClosed)
+    const reply = await coordinator.endSession(id, request.committed)
+    if (reply.kind !== 'session-started') return reply
+    next = { producerId: reply.producerId, producerEpoch: reply.epoch }
+    return null
+  })
+  return { ...result, ...next }
 }
 
-/** Resolves to the producer's open transaction, which any broker may coordinate. */
+/** Resolves to the producer's open transaction, which any broker may coordinate. With KIP-890, it gains the participants. */
 export async function findTransaction(
   fields: SessionFields,
   call: Call,
   toFailure: (refusal: TransactionServiceRefusal) => Failure,
+  participants: () => Participants,
 ): Promise<SessionTransaction | Failure> {
   const id = sessionIdOf(fields, call)
   if (id instanceof Failure) return id
-  const found = await call.broker.transactions.findSessionTransaction(id)
+  const found = await call.broker.transactions.findSessionTransaction(
+    id,
+    (await usesTransactionEpochs(call)) ? participants() : null,
+  )
   // A client that has given up this request may have begun its next transaction.
-  if (call.session.isClosed || found.kind === 'transaction-ended') return NOT_IN_TRANSACTION
+  if (call.session.isClosed || found.kind === 'transaction-ended') return notInTransaction(call)
   return found.kind === 'session-transaction' ? found : toFailure(found)
 }
 

@@ -3,7 +3,7 @@
 
 import type { ProduceOutcome } from '../../../../../core/data/produce/index.ts'
 import {
-  type BodyReport,
+  BodyReport,
   formatProduceResultJsonFields,
   partialProduceProblem,
   refusalToProblem,
@@ -51,6 +51,7 @@ export function formatProduceResultJson(
   as: ProduceBodyFormat,
   report: BodyReport | null,
 ): string {
+  if (outcome.splitsKeys) (report ??= new BodyReport()).splitsKeys = true
   const createdField = outcome.created ? ',"created":true' : ''
   const resultFields = `${formatReportFields(report)},${formatProduceResultJsonFields(broker, outcome)}`
   return `{"topic":"${outcome.topic.name}","count":${outcome.count},"as":"${as}"${createdField}${resultFields}}`

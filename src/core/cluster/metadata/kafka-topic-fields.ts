@@ -1,0 +1,54 @@
+// The fields with which a topic adapts to its Kafka clients (feature level 10). They are not part of `config`, because
+// older versions of `naru apply` reset the settings that they do not know, which would move keys.
+
+import { isPartitioner, limits, type Partitioner, schema } from '../../foundation/base/index.ts'
+
+const { isCount, isObject, objectWith, optional, stringUpTo } = schema
+
+export const KAFKA_SETTING_CHARS_MAX = 256
+export const KAFKA_SETTINGS_MAX = 64
+/** Kafka's `max.message.bytes` includes the 61 bytes of a batch header, so Naru can provide a value up to this one. */
+export const KAFKA_MESSAGE_BYTES_MAX = limits.RECORD_BYTES_MAX + 61
+
+export interface KafkaTopicFields {
+  /** Absent if it is `naru`. */
+  readonly partitioner?: Partitioner | undefined
+  /** The latest change of the partitioner. The retry of an earlier write is routed like its first attempt. */
+  readonly partitionerChange?: { readonly from: Partitioner; readonly changedAt: number } | undefined
+  /** The Kafka settings that `config` cannot express, as a client has spelled them. Never empty. */
+  readonly kafkaSettings?: Readonly<Record<string, string>> | undefined
+}
+
+const isSettingText = stringUpTo(KAFKA_SETTING_CHARS_MAX)
+
+/** Null removes a setting. */
+export function isKafkaSettingsPatch(value: unknown): value is Readonly<Record<string, string | null>> {
+  if (!isObject(value)) return false
+  const entries = Object.entries(value)
+  return (
+    entries.length <= KAFKA_SETTINGS_MAX &&
+    entries.every(([name, text]) => isSettingText(name) && isSettingText(text ?? ''))
+  )
+}
+
+export const KAFKA_TOPIC_SCHEMA = {
+  partitioner: optional(isPartitioner),
+  partitionerChange: optional(objectWith({ from: isPartitioner, changedAt: isCount })),
+  kafkaSettings: optional(
+    (value): value is Readonly<Record<string, string>> =>
+      isKafkaSettingsPatch(value) && Object.values(value).every(isSettingText),
+  ),
+}
+
+/** Returns only the fields that differ from their defaults. */
+export function kafkaFieldsOf({
+  partitioner = 'naru',
+  partitionerChange,
+  kafkaSettings = {},
+}: KafkaTopicFields): KafkaTopicFields {
+  return {
+    ...(partitioner !== 'naru' && { partitioner }),
+    ...(partitionerChange && { partitionerChange }),
+    ...(Object.keys(kafkaSettings).length > 0 && { kafkaSettings }),
+  }
+}

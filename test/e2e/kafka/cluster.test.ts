@@ -1,0 +1,92 @@
+// Tests the second Kafka port, replica placement and key placement on three brokers.
+
+import { afterAll, expect, test } from 'bun:test'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { Producer } from '../../../src/client/index.ts'
+import { ErrorCode } from '../../../src/edge/frontends/kafka/protocol/errors.ts'
+import type { TopicView } from '../../../src/edge/wire/index.ts'
+import { BrokerProcess, waitUntil } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
+import { firstError } from '../../support/kafka/transactions.ts'
+import { kafkaPortOf, WireClient } from '../../support/kafka/wire-client.ts'
+
+const IDS = [1, 2, 3]
+const cleanup = new AsyncDisposableStack()
+afterAll(() => cleanup.disposeAsync())
+const cluster = cleanup.adopt(new ClusterProcesses(['--kafka-port', '0', '--kafka-second-port', '0']), (one) =>
+  one.end(),
+)
+for (const id of IDS) await cluster.startBroker(id, ['--kafka-second-advertise', `localhost:${id}`])
+await cluster.settled(IDS.length)
+const broker = cluster.broker(2)
+const client = cleanup.use(WireClient.connect(kafkaPortOf(broker)))
+const describeTopic = (name: string, at = broker) => at.call<TopicView>('GET', `/v1/topics/${name}`)
+
+test('each port advertises its own addresses', async () => {
+  const [, [, port]] = broker.output.matchAll(/kafka-listening.*?"port":(\d+)/g)
+  using second = WireClient.connect(Number(port))
+  const portsFor = async (one: WireClient) => new Set((await one.send('Metadata', {})).brokers.map(({ port }) => port))
+  await waitUntil(async () => (await portsFor(second)).size === IDS.length)
+  expect(await portsFor(second)).toEqual(new Set(IDS))
+  expect(await portsFor(client)).toEqual(new Set(IDS.map((id) => kafkaPortOf(cluster.broker(id)))))
+})
+
+test('a client places replicas, moves them and changes their number', async () => {
+  const name = 'placed'
+  const replicasOf = async () => (await describeTopic(name)).partitions.map(({ replicas }) => replicas)
+  const move = async (...lists: number[][]) =>
+    firstError(
+      await client.send('AlterPartitionReassignments', {
+        topics: [{ name, partitions: lists.map((replicas, partitionIndex) => ({ partitionIndex, replicas })) }],
+      }),
+    ).errorCode
+  await client.send('CreateTopics', {
+    topics: [{ name, numPartitions: -1, replicationFactor: -1, assignments: [{ brokerIds: [3] }] }],
+  })
+  await client.send('CreatePartitions', { topics: [{ name, count: 2, assignments: [{ brokerIds: [3] }] }] })
+  expect(await replicasOf()).toEqual([[3], [3]])
+  await broker.produce(name, [{ value: 'kept' }])
+  for (const replicas of [IDS, [2, 1]]) {
+    expect(await move(replicas, replicas)).toBe(0)
+    await waitUntil(async () => (await client.send('ListPartitionReassignments', {})).topics.length === 0)
+    expect([await replicasOf(), (await describeTopic(name)).replicationFactor]).toEqual([
+      [replicas, replicas],
+      replicas.length,
+    ])
+  }
+  await broker.call('PATCH', `/v1/topics/${name}`, { config: { minInSyncReplicas: 2 } })
+  expect([await move([1]), await broker.readValues(name)]).toEqual([ErrorCode.INVALID_REPLICA_ASSIGNMENT, ['kept']])
+})
+
+test('a partitioner from a manifest reaches a running producer, and survives a backup', async () => {
+  const name = '__keyed'
+  const apply = async (fields: object) => {
+    const file = join(cluster.folder, 'naru.json')
+    writeFileSync(file, JSON.stringify({ topics: { [name]: { partitions: 6, ...fields } } }))
+    expect(await broker.cli('apply', file, '--yes')).toMatchObject({ code: 0 })
+  }
+  await apply({ config: { kafkaProducers: 'on' } })
+  const post = () => broker.call('POST', `/v1/topics/${name}/records`, { records: [{ key: 'k', value: 0 }] })
+  expect(await post()).toMatchObject({ warnings: [{ code: 'keys-split' }] })
+  await using producer = new Producer({ brokers: broker.url, metadataMs: 50 })
+  const keys = [...'abcdefghij']
+  const isPlacedByCrc = async () => {
+    const sent = await Promise.all(keys.map((key) => producer.send(name, { key, value: 1 })))
+    return sent.every(({ partition }, i) => partition === Bun.hash.crc32(keys[i]) % 6)
+  }
+  expect(await isPlacedByCrc()).toBe(false)
+  await apply({ partitioner: 'crc32' })
+  await apply({})
+  await waitUntil(isPlacedByCrc)
+  expect(await post()).not.toHaveProperty('warnings')
+
+  const backup = join(cluster.folder, 'backup')
+  expect(await broker.cli('backup', 'create', backup)).toMatchObject({ code: 0 })
+  const restored = cleanup.adopt(await BrokerProcess.start({ data: join(cluster.folder, 'restored') }), (one) =>
+    one.kill(),
+  )
+  expect(await restored.cli('backup', 'restore', backup)).toMatchObject({ code: 0 })
+  expect((await describeTopic(name, restored)).partitioner).toBe('crc32')
+  expect(await restored.readValues(name)).toHaveLength((await broker.readValues(name)).length)
+})

@@ -1,0 +1,114 @@
+// Tests what tools such as Terraform and Debezium expect of topics, their names and their settings.
+
+import { beforeEach, expect, test } from 'bun:test'
+import { gzipSync } from 'node:zlib'
+import { INTERNAL_TOPICS } from '../../../../src/core/cluster/metadata/internal-names.ts'
+import { limits } from '../../../../src/core/foundation/base/index.ts'
+import { recordSizeFindings } from '../../../../src/core/health/kafka-findings.ts'
+import { CAPACITY_NOTICE_SHARE } from '../../../../src/core/health/index.ts'
+import { encodeBatch } from '../../../support/kafka/batches.ts'
+import { KafkaRig, override } from './kafka-rig.ts'
+
+const resource = { resourceType: 2, resourceName: 't' }
+let rig: KafkaRig
+beforeEach(() => void (rig = new KafkaRig().start()))
+
+function create(settings: Record<string, string>, name = 't'): string | null {
+  const configs = Object.entries(settings).map(([name, value]) => ({ name, value }))
+  return rig.errorFrom('CreateTopics', { topics: [{ name, numPartitions: 1, replicationFactor: 1, configs }] })
+}
+
+function readOwnSettings(): Record<string, string | null> {
+  const [{ configs }] = rig.send('DescribeConfigs', { resources: [resource] }, 0).results
+  return Object.fromEntries(configs.filter(({ isDefault }) => !isDefault).map(({ name, value }) => [name, value]))
+}
+
+test('equivalent and ignored settings read back as declared, until they are changed or reset', () => {
+  const declared = {
+    'cleanup.policy': 'delete,compact',
+    'compression.type': 'lz4',
+    'max.message.bytes': '1048588',
+    'message.timestamp.type': 'CreateTime',
+    'min.cleanable.dirty.ratio': '0.1',
+    'naru.partitioner': 'murmur2',
+    'retention.ms': '9223372036854775807',
+  }
+  create(declared)
+  rig.crash()
+  expect([readOwnSettings(), recordSizeFindings(rig.broker.image)]).toEqual([declared, []])
+  rig.submit({ kind: 'alter-topic', name: 't', config: { compression: 'gzip' }, partitioner: 'crc32' })
+  expect(readOwnSettings()).toEqual({ ...declared, 'compression.type': 'gzip', 'naru.partitioner': 'crc32' })
+  rig.send('AlterConfigs', { resources: [{ ...resource, configs: [] }] })
+  expect(readOwnSettings()).toEqual({})
+})
+
+test('durability, retention and sizes read back as enforced, and too large a record size gives a notice', () => {
+  create({
+    'min.insync.replicas': '2',
+    'unclean.leader.election.enable': 'true',
+    'retention.ms': '5',
+    'max.message.bytes': '10485760',
+  })
+  expect(readOwnSettings()).toEqual({
+    'min.insync.replicas': '1',
+    'unclean.leader.election.enable': 'false',
+    'retention.ms': '1000',
+    'max.message.bytes': '1048576',
+  })
+  expect(recordSizeFindings(rig.broker.image)).toMatchObject([{ subject: { topic: 't' } }])
+  rig.submit({ kind: 'alter-topic', name: 't', config: { recordBytesMax: null } })
+  expect(recordSizeFindings(rig.broker.image)).toEqual([])
+})
+
+test('with LogAppendTime, acknowledgements, fetches and searches have the time of the append', () => {
+  using _ = override(rig.broker.codec, { compressAsync: async (_: string, bytes: Uint8Array) => gzipSync(bytes) })
+  rig.listen({ fetchCompression: 'gzip' })
+  create({ 'message.timestamp.type': 'LogAppendTime' })
+  const times = [9, 5].map((timestamp) => {
+    rig.pass(1_000)
+    return rig.run(rig.client.produce('t', encodeBatch([{ value: 'x'.repeat(2_000), timestamp }]))).logAppendTimeMs
+  })
+  expect(rig.read('t').records.map(({ timestamp }) => timestamp)).toEqual(times)
+  expect(rig.run(rig.client.fetch('t', 0)).records![22]).toBe(0b1001)
+  const { topics } = rig.send('ListOffsets', { topics: [{ name: 't', partitions: [{ timestamp: times[0] + 1 }] }] })
+  expect(topics[0].partitions).toMatchObject([{ offset: 1, timestamp: times[1] }])
+})
+
+test('a name with two underscores is ordinary, unless it is internal', () => {
+  for (const name of [...INTERNAL_TOPICS, '__naru.later', '__consumer_offsets'])
+    expect(create({}, name)).toBe('INVALID_TOPIC_EXCEPTION')
+  const name = '__debezium-heartbeat.shop'
+  rig.actAs('connect', [{ actions: ['create', 'read', 'write'], topics: ['__*'] }])
+  expect([create({}, name), rig.write(name, ['x']), rig.broker.image.names]).toEqual([null, 0, [name]])
+  for (const internal of INTERNAL_TOPICS) expect(create({}, internal)).toBe('TOPIC_AUTHORIZATION_FAILED')
+})
+
+test('below feature level 10, nothing is stored that an older broker would misread', () => {
+  using _ = override(rig.broker.image, { featureLevel: 9 })
+  expect([
+    create({}, '__mine'),
+    create({ 'message.timestamp.type': 'LogAppendTime' }),
+    create({ 'naru.partitioner': 'crc32' }),
+  ]).toEqual(['INVALID_TOPIC_EXCEPTION', 'INVALID_CONFIG', 'INVALID_CONFIG'])
+  expect([create({ 'compression.type': 'lz4' }), rig.broker.image.topicNamed('t')!.kafkaSettings]).toEqual([
+    null,
+    undefined,
+  ])
+})
+
+test('a producer continues after it has given up a first batch that was too large', () => {
+  create({ 'max.message.bytes': '100' })
+  const producerId = rig.newProducerId()
+  const write = (value: string, sequence: number) => rig.write('t', [value], { producerId, sequence })
+  expect([write('x'.repeat(200), 0), write('a', 1), write('b', 2), write('a', 1), write('b', 2)]).toEqual([
+    'MESSAGE_TOO_LARGE',
+    'NOT_ENOUGH_REPLICAS',
+    'NOT_ENOUGH_REPLICAS',
+    0,
+    1,
+  ])
+})
+
+test('a new group each minute stays below the notice of the limit until the first has become idle', () => {
+  expect(limits.GROUP_IDLE_MS / 60_000).toBeLessThan(CAPACITY_NOTICE_SHARE * limits.GROUPS_MAX)
+})
