@@ -40,7 +40,11 @@ import {
   compareWorkers,
 } from './scenarios/throughput.ts'
 import { compareIndexedWrites, measureIndexRestart } from './scenarios/key-index.ts'
-import { compareKafkaListener, compareReplicatedKafkaListener } from './scenarios/kafka-listener.ts'
+import {
+  compareKafkaConsumers,
+  compareKafkaListener,
+  compareReplicatedKafkaListener,
+} from './scenarios/kafka-listener.ts'
 import { compareSqs } from './scenarios/sqs.ts'
 import { measurePrivateFeeds } from './scenarios/private-feeds.ts'
 import { compareDiskFaults } from './scenarios/disk-faults.ts'
@@ -83,6 +87,7 @@ const SCENARIO_GROUPS: Scenarios[] = [
   { brokers: compareBrokerCounts },
   { partitions: compareManyPartitions },
   { 'kafka-port': compareKafkaListener },
+  { 'kafka-consumers': compareKafkaConsumers },
   { 'kafka-replicas': compareReplicatedKafkaListener },
   FEATURE_SCENARIOS,
 ]
@@ -104,6 +109,7 @@ const OPTIONAL_SCENARIOS = [
   ...VERSION_SCENARIOS,
   'keyed-batches',
   'kafka-port',
+  'kafka-consumers',
   'kafka-replicas',
   ...Object.keys(FEATURE_SCENARIOS),
 ]

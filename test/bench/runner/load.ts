@@ -18,6 +18,8 @@ export type Workload =
   | 'single-jobs'
   | 'batches'
   | 'consume'
+  | 'trickle'
+  | 'groups'
   | 'jobs'
   | 'latency'
   | 'first-write'
@@ -62,6 +64,8 @@ export interface LoadResult {
   readonly seconds: number
   readonly p50Ms: number
   readonly p99Ms: number
+  /** The size of the requests and responses of the consumer in `trickle`. */
+  readonly consumerBytes: number
   readonly gapMs: number
   readonly leaders: readonly number[]
   readonly serverCpuSeconds: number

@@ -26,6 +26,9 @@ const FLUSH_MODES: Record<Durability, string> = { synced: 'group', unsynced: 'os
 /** The servers are already warm, so a round only needs to open its connections. */
 const ROUND_WARMUP_SECONDS_MAX = 0.3
 
+/** Only a client that retries uses more partitions than this. */
+const FIRST_WRITES_MAX = 64
+
 let topicCount = 0
 
 export class BenchTopic {
@@ -54,7 +57,8 @@ export class BenchTopic {
     // A Kafka broker lists a new topic in its metadata before it accepts writes. Readers skip the empty record.
     if (deployment.system.protocol === 'kafka') {
       for (const [partition, { port }] of topic.leaders.entries())
-        await topic.run('first-write', { recordBytes: 0, targets: [{ port, partition }] })
+        if (partition < FIRST_WRITES_MAX)
+          await topic.run('first-write', { recordBytes: 0, targets: [{ port, partition }] })
     }
     return topic
   }

@@ -4,10 +4,12 @@ import type { LoadSpec, Workload } from '../runner/load.ts'
 import { waitFor } from '../runner/processes.ts'
 import type { ComparisonRun } from '../runner/run.ts'
 import { type Durability, HOST, type ServerNode, type System } from '../runner/systems.ts'
-import type { BenchTopic } from '../runner/topic.ts'
+import { BenchTopic } from '../runner/topic.ts'
 import { cpuMetric, rateAndCpu, rateMetric, warmUpClusters } from './throughput.ts'
 
 const SECTION = 'Kafka listener'
+const CONSUMER_SECTION = 'Kafka consumers'
+const GROUP_RECORDS = 500_000
 const LISTENER = 'Naru, Kafka port'
 const PRODUCED_BYTES_MAX = 1_500_000_000
 const CONSUMED_BYTES = 150_000_000
@@ -48,16 +50,60 @@ export async function compareReplicatedKafkaListener(run: ComparisonRun): Promis
   await measureRow(run, 3, { ...BATCHES, label: 'Three replicas, 1 KB batches' })
 }
 
+/** Measures a consumer of many quiet partitions, and several groups on one topic. */
+export async function compareKafkaConsumers(run: ComparisonRun): Promise<void> {
+  for (const compression of ['none', 'zstd']) {
+    // Kafka returns batches as they were written, so it takes part only once.
+    const systems = (compression === 'none' ? run.select('beside', 'kafka') : run.select('beside')).map((system) =>
+      system.protocol === 'naru'
+        ? withListener(system, system.name, `--kafka-fetch-compression=${compression}`)
+        : system,
+    )
+    await measureGroups(run, systems, compression === 'none' ? 'Four groups' : 'Four groups, zstd')
+    if (compression === 'none') await measureTrickle(run, systems)
+    await run.stopDeployments()
+  }
+}
+
+async function measureGroups(run: ComparisonRun, systems: readonly System[], label: string): Promise<void> {
+  const contenders = await Array.fromAsync(systems, async (system) => {
+    const topic = await run.createTopic(system, 1, 'synced')
+    const { records } = await topic.run('batches', { ...SMALL, records: GROUP_RECORDS, seconds: 60, warmupSeconds: 0 })
+    const read = (seconds: number) => topic.run('groups', { records, concurrency: 4, seconds })
+    await read(run.options.warmupSeconds)
+    return { name: system.name, read }
+  })
+  const metrics = [{ ...rateMetric(CONSUMER_SECTION, label), isCharted: false }, cpuMetric(CONSUMER_SECTION, label)]
+  await run.interleave(metrics, contenders, async ({ read }) => rateAndCpu(await read(run.options.seconds)))
+}
+
+async function measureTrickle(run: ComparisonRun, systems: readonly System[]): Promise<void> {
+  const contenders = await Array.fromAsync(systems, async (system) => {
+    const topic = await BenchTopic.create(run.options, await run.deploy(system, 1, 'synced'), {
+      durability: 'synced',
+      partitions: 500,
+    })
+    await topic.run('trickle', { seconds: run.options.warmupSeconds })
+    return { name: system.name, topic }
+  })
+  const cpu = cpuMetric(CONSUMER_SECTION, 'A trickle to 500 partitions')
+  await run.interleave([cpu, { ...cpu, unit: 'consumer bytes per record' }], contenders, async ({ topic }) => {
+    const result = await topic.run('trickle', { warmupSeconds: 1 })
+    return [rateAndCpu(result)[1], result.consumerBytes / result.records]
+  })
+}
+
 /** Serves Kafka clients on a node's main port, and HTTP on its other one. Naru always syncs in this scenario. */
-function withListener(naru: System): System {
+function withListener(naru: System, name = LISTENER, ...flags: string[]): System {
   const onOtherPort = (node: ServerNode): ServerNode => ({ ...node, port: node.clusterPort })
   return {
     ...naru,
-    name: LISTENER,
+    name,
     protocol: 'kafka',
     configure: async (node, cluster, durability) => [
       ...(await naru.configure(onOtherPort(node), cluster.map(onOtherPort), durability)),
       `--kafka-port=${node.port}`,
+      ...flags,
     ],
   }
 }

@@ -47,6 +47,8 @@ type loadResult struct {
 	P99Ms   float64 `json:"p99Ms"`
 	GapMs   float64 `json:"gapMs"`
 	Leaders []int   `json:"leaders"`
+
+	ConsumerBytes int64 `json:"consumerBytes"`
 }
 
 // driver adapts the workloads to one system.
@@ -103,6 +105,8 @@ var workloads = map[string]func(driver) loadResult{
 	"single-jobs":  runSingleJobs,
 	"batches":      produceBatches,
 	"consume":      consume,
+	"trickle":      trickle,
+	"groups":       consumeInGroups,
 	"key-fill":     fillKeys,
 	"key-writes":   writeKeys,
 	"key-reads":    readKeys,

@@ -1,0 +1,77 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// trafficCounter counts the bytes of a client's requests and responses.
+type trafficCounter struct{ atomic.Int64 }
+
+func (c *trafficCounter) OnBrokerE2E(_ kgo.BrokerMetadata, _ int16, request kgo.BrokerE2E) {
+	c.Add(int64(request.BytesWritten + request.BytesRead))
+}
+
+// trickle writes one record at a time to the partitions in turn, and waits until a consumer of all of them has it.
+func trickle(driver) loadResult {
+	var traffic trafficCounter
+	ctx, value := context.Background(), randomValue()
+	producer := newKafkaClient(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
+	consumer := newKafkaClient(kgo.ConsumeTopics(spec.Topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.WithHooks(&traffic))
+	run := func(seconds float64) (records int) {
+		for deadline := time.Now().Add(duration(seconds)); time.Now().Before(deadline); records++ {
+			record := &kgo.Record{Topic: spec.Topic, Partition: int32(records % spec.Partitions), Value: value}
+			check(producer.ProduceSync(ctx, record).FirstErr())
+			for isSeen := false; !isSeen; {
+				fetches := consumer.PollFetches(ctx)
+				check(fetches.Err())
+				fetches.EachRecord(func(got *kgo.Record) {
+					isSeen = isSeen || got.Partition == record.Partition && got.Offset == record.Offset
+				})
+			}
+		}
+		return records
+	}
+	run(spec.WarmupSeconds)
+	traffic.Store(0)
+	start := startMeasuring()
+	records := run(spec.Seconds)
+	return loadResult{Records: records, Seconds: time.Since(start).Seconds(), ConsumerBytes: traffic.Load()}
+}
+
+// consumeInGroups lets several groups read the topic from its start at the same time, again and again.
+func consumeInGroups(driver) loadResult {
+	clients := make([]*kgo.Client, spec.Concurrency)
+	for i := range clients {
+		clients[i] = newKafkaClient(kgo.ConsumeTopics(spec.Topic), kgo.ConsumerGroup(fmt.Sprint(time.Now().UnixNano(), "-", i)))
+	}
+	readOnce := func() {
+		var readers sync.WaitGroup
+		for _, client := range clients {
+			readers.Add(1)
+			go func() {
+				defer readers.Done()
+				for records := 0; records < spec.Records; {
+					fetches := client.PollFetches(context.Background())
+					check(fetches.Err())
+					records += fetches.NumRecords()
+				}
+			}()
+		}
+		readers.Wait()
+	}
+	readOnce()
+	start, records := startMeasuring(), 0
+	for ; time.Since(start) < duration(spec.Seconds); records += spec.Records * len(clients) {
+		for _, client := range clients {
+			client.SetOffsets(map[string]map[int32]kgo.EpochOffset{spec.Topic: {0: {Epoch: -1, Offset: 0}}})
+		}
+		readOnce()
+	}
+	return loadResult{Records: records, Seconds: time.Since(start).Seconds()}
+}
