@@ -3,6 +3,7 @@
 //
 // test/edge/metrics uses synthetic series to test how long each alert waits before firing.
 
+import { ALL_GRANTS } from '../../src/core/foundation/access/index.ts'
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Glob } from 'bun'
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
@@ -479,9 +480,14 @@ test(
       (await Promise.all([0, 1, 2].map(write))).some(({ errorCode }) => errorCode === 0),
     )
     await cluster.broker(1).produce('keyed', [{ key: 'k', value: 1 }])
+    await client.send('AlterConfigs', {
+      resources: [
+        { resourceType: 2, resourceName: 'keyed', configs: [{ name: 'max.message.bytes', value: '10485760' }] },
+      ],
+    })
     await cluster.stop(3)
     await cluster.startBroker(3, ['--kafka-port', 'off'])
-    await expectAlertsTriggered(['kafka-key-order', 'kafka-listener-missing'])
+    await expectAlertsTriggered(['kafka-key-order', 'kafka-listener-missing', 'kafka-record-size'])
   },
   TEST_TIMEOUT_MS,
 )
@@ -550,6 +556,36 @@ test(
     await expectAlertsTriggered(['rack-loss-stops-writes'])
     await cluster.stop(3)
     await expectAlertsTriggered(['voter-count-mismatch'], () => cluster.broker(1).cli('cluster', 'remove-voter', '3'))
+  },
+  TEST_TIMEOUT_MS,
+)
+
+test(
+  'an alert fires if two API keys use one transactional id',
+  async () => {
+    await replaceCluster(['--kafka-port', '0'])
+    const keys = await Promise.all(
+      ['old', 'new'].map((name) => call<{ key: string }>('POST', '/v1/keys', { name, grants: ALL_GRANTS })),
+    )
+    await fetch(`${cluster.urlOf(1)}/v1/access`, {
+      method: 'PUT',
+      headers: { authorization: `Bearer ${keys[0].key}`, 'content-type': 'application/json' },
+      body: JSON.stringify({ mode: 'required', anonymous: { grants: [{ actions: ['monitor'], cluster: true }] } }),
+    })
+    const named = { transactionalId: 'app', transactionTimeoutMs: 1_000 }
+    await expectAlertsTriggered(['kafka-id-shared'], async () => {
+      for (const id of IDS)
+        for (const { key } of keys) {
+          using client = WireClient.connect(kafkaPortOf(cluster.broker(id)))
+          await client.authenticate(key)
+          await client.send('AddOffsetsToTxn', {
+            ...named,
+            ...(await client.send('InitProducerId', named)),
+            groupId: 'g',
+          })
+        }
+      await Bun.sleep(300)
+    })
   },
   TEST_TIMEOUT_MS,
 )

@@ -5,18 +5,20 @@ import { join } from 'node:path'
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { findFreePort } from '../../support/free-port.ts'
 import { WireClient } from '../../support/kafka/wire-client.ts'
-import { JAVA, writeProperties } from './tools.ts'
+import { JAVA, writeProperties, javaWith } from './tools.ts'
 
 /** Resolves to the broker's port. */
-export async function startApacheKafka(cleanup: AsyncDisposableStack): Promise<number> {
+export async function startApacheKafka(cleanup: AsyncDisposableStack, version?: '3.9'): Promise<number> {
   const port = findFreePort()
   const { folder } = cleanup.adopt(createScratchFolder('kafka'), ({ remove }) => remove())
+  const java = version === undefined ? JAVA : javaWith(`kafka-${version}`, folder)
   const controller = `127.0.0.1:${findFreePort()}`
   const file = writeProperties(join(folder, 'server.properties'), {
     'node.id': 1,
     'process.roles': 'broker,controller',
     'log.dirs': join(folder, 'data'),
     listeners: `PLAINTEXT://127.0.0.1:${port},CONTROLLER://${controller}`,
+    'advertised.listeners': `PLAINTEXT://127.0.0.1:${port}`,
     'controller.listener.names': 'CONTROLLER',
     'controller.quorum.voters': `1@${controller}`,
     'auto.create.topics.enable': false,
@@ -31,8 +33,8 @@ export async function startApacheKafka(cleanup: AsyncDisposableStack): Promise<n
     'group.consumer.assignment.interval.ms': 0,
     'group.consumer.assignor.offload.enable': false,
   })
-  await $`${JAVA} kafka.tools.StorageTool format --cluster-id bmFydS1vcmFjbGUtdGVzdA --config ${file}`.quiet()
-  const kafka = Bun.spawn([...JAVA, 'kafka.Kafka', file], { stdout: 'ignore', stderr: 'ignore' })
+  await $`${java} kafka.tools.StorageTool format --cluster-id bmFydS1vcmFjbGUtdGVzdA --config ${file}`.quiet()
+  const kafka = Bun.spawn([...java, 'kafka.Kafka', file], { stdout: 'ignore', stderr: 'ignore' })
   cleanup.defer(async () => {
     kafka.kill('SIGKILL')
     await kafka.exited

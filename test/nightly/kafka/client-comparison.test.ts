@@ -1,10 +1,10 @@
 // Runs the same consumer program with each client against Apache Kafka and Naru, and compares its records, its position
 // and its committed offset. An error ends the program, and so fails the test. NARU_CLIENTS selects clients by a pattern.
 
+import { findFreePort } from '../../support/free-port.ts'
 import { afterAll, expect, test } from 'bun:test'
 import { BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 import { decodeBatches } from '../../support/kafka/batches.ts'
-import { kafkaPortOf } from '../../support/kafka/wire-client.ts'
 import { startApacheKafka } from './apache-kafka.ts'
 import { ClientProcess, CLIENTS, recordLine } from './client-process.ts'
 import { PartitionWriter } from './partition-writer.ts'
@@ -22,8 +22,10 @@ const WITHOUT_POSITION = new Set(['franz-go', 'Sarama', 'kafka-go'])
 const cleanup = new AsyncDisposableStack()
 afterAll(() => cleanup.disposeAsync())
 const data = cleanup.adopt(createScratchFolder('client-comparison'), ({ remove }) => remove()).folder
-const naru = cleanup.adopt(await BrokerProcess.start({ data, flags: ['--kafka-port', '0'] }), (one) => one.kill())
-const [naruPort, kafkaPort] = [kafkaPortOf(naru), await startApacheKafka(cleanup)]
+const [naruPort, kafkaPort] = [findFreePort(), await startApacheKafka(cleanup)]
+const startNaru = async () =>
+  cleanup.adopt(await BrokerProcess.start({ data, flags: ['--kafka-port', String(naruPort)] }), (one) => one.kill())
+let naru = await startNaru()
 
 interface Seen {
   readonly client: string
@@ -147,4 +149,16 @@ test('on Naru, clients pass expired records, and miss nothing if retention delet
   await writer.expireAll()
   await writer.write('meanwhile', 'end')
   expectRecords(await follow(writer), { [2 * GAPS + 3]: 'meanwhile', [2 * GAPS + 4]: 'end' })
+})
+
+test('on Naru, clients resume at a gap after the broker was killed', async () => {
+  const before = await createTopic(naruPort, 'restarted')
+  await before.transact(['end'], 'commit')
+  await before.transact(['aborted'], 'abort')
+  expectRecords(await follow(before), { 0: 'end' })
+  await naru.kill()
+  naru = await startNaru()
+  const after = cleanup.use(new PartitionWriter(naruPort, 'restarted'))
+  await after.write('meanwhile', 'end')
+  expectRecords(await follow(after), { 4: 'meanwhile', 5: 'end' })
 })

@@ -1,11 +1,11 @@
 // Runs the example of the Kafka guide with distributed Connect while each broker is killed and a disk hangs. The topic,
-// the jobs, the webhook requests and the page must then agree with the table.
+// the jobs, the webhook requests and the page must then agree with the table, also after a backup and a restore.
 
 import { SQL } from 'bun'
 import { expect, test } from 'bun:test'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { binaryPath, waitUntil } from '../../support/broker-process.ts'
+import { binaryPath, waitUntil, BrokerProcess } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { readDocExample } from '../../support/doc-examples.ts'
 import { findFreePort } from '../../support/free-port.ts'
@@ -31,12 +31,13 @@ test('the changes of a table reach a topic, a queue, a webhook and a page', asyn
   const { cluster } = cloud
   const { folder } = cluster
   const [databasePort, connectPort] = [await startPostgres(cleanup), findFreePort()]
+  let pageBroker = cluster.urlOf(1)
   const example = (name: string): string =>
     readDocExample(name)
       .replace(':8083', `:${connectPort}`)
       .replace('"5432"', `"${databasePort}"`)
       .replace('localhost:9092', cloud.bootstrap)
-      .replace('http://localhost:7070', cluster.urlOf(1))
+      .replace('http://localhost:7070', pageBroker)
   const env = {
     PATH: `${dirname(binaryPath())}:${process.env['PATH']}`,
     NARU_SERVER: cluster.up.map((id) => cluster.urlOf(id)).join(),
@@ -60,19 +61,22 @@ test('the changes of a table reach a topic, a queue, a webhook and a page', asyn
   spawn(...JAVA, 'org.apache.kafka.connect.cli.ConnectDistributed', 'worker.properties')
   await waitUntil(async () => (await fetch(`http://127.0.0.1:${connectPort}/health`)).ok)
   await runShellScript(example('debezium-connector'), folder)
-  spawn(
-    'naru',
-    'work',
-    'orders',
-    '--queue',
-    'ship',
-    '--concurrency',
-    '16',
-    '--',
-    'sh',
-    '-c',
-    'echo "$(cat)" >> shipped',
-  )
+  const work = (...flags: string[]) =>
+    spawn(
+      'naru',
+      'work',
+      'orders',
+      '--queue',
+      'ship',
+      '--concurrency',
+      '16',
+      ...flags,
+      '--',
+      'sh',
+      '-c',
+      'echo "$(cat)" >> shipped',
+    )
+  const worker = work()
   const page = await cleanup.use(await startChromium()).newPage()
   await page.goto(site.url.href)
   await waitUntil(() => pushed.size === 100)
@@ -102,5 +106,38 @@ test('the changes of a table reach a topic, a queue, a webhook and a page', asyn
   const rows = new Set(records.flatMap(({ value }) => (value ? JSON.stringify(value) : [])))
   expect(rows.size).toBe(100 + changes)
   await waitUntil(() => rows.isSubsetOf(pushed))
-  await waitUntil(() => rows.isSubsetOf(new Set(readFileSync(join(folder, 'shipped'), 'utf8').split('\n'))))
+  const expectShippedInOrder = async (expected: Set<string>): Promise<void> => {
+    const readShipped = () => new Set(readFileSync(join(folder, 'shipped'), 'utf8').split('\n').filter(Boolean))
+    await waitUntil(() => expected.isSubsetOf(readShipped()))
+    const byRow = (lines: Set<string>) => Object.groupBy(lines, (line) => (JSON.parse(line) as Row).id)
+    expect(byRow(readShipped())).toEqual(byRow(expected))
+  }
+  const expectRowsByKey = async (broker: BrokerProcess): Promise<void> => {
+    for (const row of (await sql`SELECT * FROM orders`) as Row[])
+      expect(await broker.call<Row>('GET', `/v1/topics/orders/keys/${row.id}`)).toEqual(row)
+  }
+  await expectShippedInOrder(rows)
+  await expectRowsByKey(cluster.broker(2))
+  expect(new Set(records.map(({ partition }) => partition)).size).toBe(6)
+
+  worker.kill('SIGTERM')
+  await worker.exited
+  for (const status of ['packed', 'sent'])
+    for (const row of await sql`UPDATE orders SET status = ${status} RETURNING *`) rows.add(JSON.stringify(row))
+  await waitUntil(() => rows.isSubsetOf(pushed))
+  const backup = join(folder, 'backup')
+  expect(await cluster.broker(1).cli('backup', 'create', backup)).toMatchObject({ code: 0 })
+  const flags = ['--allow-origins', site.url.origin, '--push-allow', '127.0.0.1']
+  const restored = cleanup.adopt(await BrokerProcess.start({ data: join(folder, 'restored'), flags }), (one) =>
+    one.kill(),
+  )
+  expect(await restored.cli('backup', 'restore', backup)).toMatchObject({ code: 0 })
+  await expectRowsByKey(restored)
+  work('--server', restored.url)
+  await expectShippedInOrder(rows)
+  pageBroker = restored.url
+  await page.reload()
+  const finalTable = describe([...(await sql`SELECT * FROM orders`)])
+  await waitUntil(async () => Bun.deepEquals((await page.locator('li').allTextContents()).sort(), finalTable))
+  expect(await restored.readValues('__debezium-heartbeat.shop')).not.toBeEmpty()
 })

@@ -10,9 +10,18 @@ export const JAVA = [...JVM, '-cp', `${TOOLS}/libs/*:${TOOLS}/classes`]
 export const PYTHON = join(TOOLS, 'python/bin/python')
 
 /** Starts a JVM with the libraries and the program of one folder, which needs its own version of Kafka's client. */
-export function javaWith(folder: 'flink' | 'mirror' | 'streams', scratch: string): string[] {
+export function javaWith(
+  folder: 'flink' | 'mirror' | 'streams' | 'kafka-3.9' | 'client-2.8',
+  scratch: string,
+): string[] {
   const quiet = '-Dorg.slf4j.simpleLogger.defaultLogLevel=warn'
-  return [...JVM, quiet, `-Djava.io.tmpdir=${scratch}`, '-cp', `${TOOLS}/${folder}/*:${TOOLS}/${folder}`]
+  return [
+    ...JVM,
+    quiet,
+    `-Djava.io.tmpdir=${scratch}`,
+    '-cp',
+    `${TOOLS}/${folder}/*:${TOOLS}/${folder}:${TOOLS}/classes`,
+  ]
 }
 
 /** Returns `path`. */

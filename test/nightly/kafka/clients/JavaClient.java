@@ -8,7 +8,7 @@ import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.serialization.*;
 
 public class JavaClient {
-  public static void main(String[] args) throws Exception {
+  static Map<String, Object> connectionSettings() {
     var settings = new HashMap<String, Object>(Map.of("bootstrap.servers", System.getenv("KAFKA_BROKERS")));
     if (System.getenv("KAFKA_CA") != null) {
       settings.put("security.protocol", "SASL_SSL");
@@ -18,6 +18,11 @@ public class JavaClient {
       settings.put("sasl.jaas.config", "org.apache.kafka.common.security.plain.PlainLoginModule required "
           + "username=\"naru\" password=\"" + System.getenv("NARU_KEY") + "\";");
     }
+    return settings;
+  }
+
+  public static void main(String[] args) throws Exception {
+    var settings = connectionSettings();
     if (args[0].equals("produce")) produce(settings, args[1], args[2]);
     else consume(settings, args[1], args[2], args[0].equals("follow"));
   }

@@ -26,16 +26,18 @@ var (
 	tlsConfig *tls.Config
 )
 
+var commands = map[string]func(topic, argument string){
+	"franz-go produce": franzProduce, "franz-go consume": franzConsume, "franz-go follow": franzConsume,
+	"sarama produce": saramaProduce, "sarama consume": saramaConsume, "sarama follow": saramaConsume,
+	"kafka-go produce": kafkaGoProduce, "kafka-go consume": kafkaGoConsume, "kafka-go follow": kafkaGoConsume,
+}
+
 func main() {
 	if path := os.Getenv("KAFKA_CA"); path != "" {
 		tlsConfig = &tls.Config{RootCAs: x509.NewCertPool()}
 		tlsConfig.RootCAs.AppendCertsFromPEM(must(os.ReadFile(path)))
 	}
-	map[string]func(topic, argument string){
-		"franz-go produce": franzProduce, "franz-go consume": franzConsume, "franz-go follow": franzConsume,
-		"sarama produce": saramaProduce, "sarama consume": saramaConsume, "sarama follow": saramaConsume,
-		"kafka-go produce": kafkaGoProduce, "kafka-go consume": kafkaGoConsume, "kafka-go follow": kafkaGoConsume,
-	}[os.Args[1]+" "+os.Args[2]](os.Args[3], os.Args[4])
+	commands[os.Args[1]+" "+os.Args[2]](os.Args[3], os.Args[4])
 }
 
 func check(err error) {
