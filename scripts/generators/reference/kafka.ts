@@ -91,8 +91,8 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
         'its last record.',
     },
     {
-      text: 'DescribeProducers shows an epoch that counts transactions, and no coordinator epoch.',
-      seenAs: /^DescribeProducers .*(producer|coordinator)Epoch is/,
+      text: 'DescribeProducers shows an epoch that counts transactions, no coordinator epoch, and the last sequence of an ended transaction.',
+      seenAs: /^DescribeProducers .*((producer|coordinator)Epoch is|after an epoch: \S+lastSequence)/,
     },
   ],
   'Groups with `group.protocol=consumer`': [
@@ -126,6 +126,10 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
     {
       text: 'Authorized operations include only supported operations on resources that exist.',
       seenAs: /^(Describe\w+ with operations: \S+uthorizedOperations|Metadata by name: \S+AuthorizedOperations is -)/,
+    },
+    {
+      text: 'Version 0 of OffsetCommit and OffsetFetch works without ZooKeeper, and that of DescribeConfigs marks defaults.',
+      seenAs: /^(Offset\w+ of an old client in version 0|DescribeConfigs of an old client: \S+isDefault is true)/,
     },
     { text: 'DescribeLogDirs omits the size of the volume.', seenAs: /^DescribeLogDirs .*(total|usable)Bytes is -1/ },
   ],
