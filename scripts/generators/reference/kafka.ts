@@ -91,7 +91,9 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
         'its last record.',
     },
     {
-      text: 'DescribeProducers shows an epoch that counts transactions, no coordinator epoch, and the last sequence of an ended transaction.',
+      text:
+        'DescribeProducers shows an epoch that counts transactions, no coordinator epoch, ' +
+        'and the last sequence of an ended transaction.',
       seenAs: /^DescribeProducers .*((producer|coordinator)Epoch is|after an epoch: \S+lastSequence)/,
     },
   ],
