@@ -241,6 +241,8 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       panel('Host placement warnings', 'naru_host_loss_risks', 'instance'),
       panel('Recoveries with possible loss', 'naru_partitions_recovered', 'instance'),
       panel('Moves that do not fit', 'naru_moves_blocked', 'instance'),
+      panel('Age of the latest backup', 'naru_backup_age_seconds', 'instance'),
+      panel('API keys that expire soon', 'naru_api_keys_expiring', 'instance'),
       panel('Unfinished restores', 'naru_restores_unfinished', 'instance'),
       panel('Feature level', 'naru_feature_level', 'instance', 'level'),
       panel('Inter-broker connections up', 'naru_peer_up', 'instance', 'peer'),

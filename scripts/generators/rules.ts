@@ -73,6 +73,8 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
   'peer-down': { for: '5m', expr: 'naru_peer_up == 0' },
   'partition-recovered': { for: '0m', expr: 'naru_partitions_recovered > 0' },
   'move-blocked': { for: '15m', expr: 'naru_moves_blocked > 0' },
+  'backup-old': { for: '5m', expr: `${perCluster('max', 'naru_backup_age_seconds')} > 36 * 3600` },
+  'key-expires': { for: '5m', expr: `${perCluster('max', 'naru_api_keys_expiring')} > 0` },
   'restore-unfinished': { for: '15m', expr: 'naru_restores_unfinished > 0' },
   'kafka-listener-missing': { for: '15m', expr: 'naru_kafka_listeners_missing > 0' },
   'kafka-key-order': { for: '15m', expr: 'naru_kafka_key_order_risks > 0' },

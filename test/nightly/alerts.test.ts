@@ -543,6 +543,17 @@ test(
 )
 
 test(
+  'alerts fire for an old backup and for a key that expires soon',
+  async () => {
+    await replaceCluster([])
+    await cluster.broker(1).call('POST', '/v1/backup/lease', { backup: 'old', completedCut: Date.now() - 2 * DAY_MS })
+    await cluster.broker(1).cli('key', 'create', 'shop', '--role', 'producer', '--topics', 'orders', '--expires', '1d')
+    await expectAlertsTriggered(['backup-old', 'key-expires'])
+  },
+  TEST_TIMEOUT_MS,
+)
+
+test(
   'the placement alerts fire if two voters share a host or a rack, or a voter is removed',
   async () => {
     await replaceCluster([])

@@ -115,12 +115,17 @@ test('peak memory is about the same for a backup of 0.5 GB and of 5 GB', async (
     const create = await withBroker('source', run('create'))
     rmSync(join(scratch.folder, 'source'), { recursive: true })
     const verify = await measure('backup', 'verify', location)
+    const read = Bun.spawn([binaryPath(), 'backup', 'read', location, 'stored'], { stderr: 'inherit' })
+    let printedBytes = 0
+    for await (const chunk of read.stdout) printedBytes += chunk.length
+    expect([await read.exited, printedBytes > bytes]).toEqual([0, true])
     const restore = await withBroker('target', run('restore'))
     for (const name of ['target', 'backup']) rmSync(join(scratch.folder, name), { recursive: true })
     peaks.push({
       create: create.peakMb,
       sourceBroker: create.brokerMb,
       verify: verify.peakMb,
+      read: Math.round(read.resourceUsage()!.maxRSS / 1e6),
       restore: restore.peakMb,
       targetBroker: restore.brokerMb,
     })

@@ -131,6 +131,22 @@ groups:
           summary: 'A replica is being moved or rebuilt, but would leave its new broker low on disk space. The copy waits, and the partition keeps working with its current replicas.'
           action: 'Enlarge the volume of broker BROKER, or free up space on it. The copy then continues automatically. `naru cluster moves` lists the moves. To choose another broker, see `naru cluster reassign --help`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/move-blocked
+      - alert: NaruBackupOld
+        expr: 'max by (cluster_id) (naru_backup_age_seconds * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 36 * 3600'
+        for: 5m
+        labels: { severity: notice }
+        annotations:
+          summary: 'The latest complete backup is more than 36 hours old. A restore would lose everything since then.'
+          action: 'Check the output and the API key of the scheduled backup, and run it again. If you back up less than daily, raise the threshold of this rule.'
+          runbook: /docs/runbooks/backup-old
+      - alert: NaruKeyExpires
+        expr: 'max by (cluster_id) (naru_api_keys_expiring * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
+        for: 5m
+        labels: { severity: notice }
+        annotations:
+          summary: 'An API key expires within a week. After that, its requests fail with status 401.'
+          action: 'Find the key with `naru key list`, give its program a new key, and revoke the old one. Rotating a key does not change its expiry.'
+          runbook: /docs/runbooks/key-expires
       - alert: NaruRestoreUnfinished
         expr: 'naru_restores_unfinished > 0'
         for: 15m

@@ -341,6 +341,13 @@ export const HEALTH_FINDING_CATALOGUE = {
     prevent:
       "When you harden the broker's service, allow memory that is both writable and executable. The JIT compiler needs it.",
   },
+  'key-expires': {
+    severity: 'notice',
+    means: 'An API key expires within a week. After that, its requests fail with status 401.',
+    doNext:
+      'Find the key with `naru key list`, give its program a new key, and revoke the old one. Rotating a key does not change its expiry.',
+    prevent: 'Replace keys on a schedule, more than a week before they expire.',
+  },
   'certificate-expires': {
     severity: 'warning',
     means:

@@ -11,6 +11,7 @@ import { CapacityMonitor } from './capacity-monitor.ts'
 import { collectCoordinatorFindings, type UnattendedQueue, unattendedQueueFindings } from './coordinator-findings.ts'
 import { collectClusterFindings, impairmentFinding } from './cluster-findings.ts'
 import type { HealthFinding } from './finding.ts'
+import { keyExpiryFindings } from './key-findings.ts'
 import { HotPartitionDetector } from './hot-partitions.ts'
 import { keyOrderFindings, missingListenerFindings, recordSizeFindings, sharedIdFindings } from './kafka-findings.ts'
 import { collectQuorumFindings } from './quorum-findings.ts'
@@ -113,7 +114,11 @@ export class HealthMonitor {
     await this.#hot.check()
     await this.capacities.measure()
     const ofBroker = await collectBrokerFindings(this.#broker, this.host())
-    const cluster = this.#track([...(await this.#clusterFindings()), ...this.#unrecordedImpairment()])
+    const cluster = this.#track([
+      ...(await this.#clusterFindings()),
+      ...this.#unrecordedImpairment(),
+      ...keyExpiryFindings(this.#broker),
+    ])
     const own = this.#track([
       ...ofBroker,
       ...(await this.#stalled.check()),

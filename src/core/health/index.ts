@@ -25,3 +25,4 @@ export {
   type WebhookOutcome,
 } from './webhook-monitor.ts'
 export { keyOrderFindings, sharedIdFindings } from './kafka-findings.ts'
+export { findExpiringKeys } from './key-findings.ts'

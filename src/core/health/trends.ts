@@ -4,6 +4,14 @@
 import type { HealthFindingDefinition } from './catalogue.ts'
 
 export const METRIC_ALERT_CATALOGUE = {
+  'backup-old': {
+    severity: 'notice',
+    means: 'The latest complete backup is more than 36 hours old. A restore would lose everything since then.',
+    doNext:
+      'Check the output and the API key of the scheduled backup, and run it again. ' +
+      'If you back up less than daily, raise the threshold of this rule.',
+    prevent: 'Back up every day, and monitor the exit code of the command.',
+  },
   'two-controllers': {
     severity: 'critical',
     means:

@@ -7,8 +7,8 @@ import type { KeyList, KeyRemoved, KeyResources, NewKey } from '../../../openapi
 import { type Grant, KEY_ROLES, type KeyRoleName } from '../../core/foundation/access/index.ts'
 import { generateApiKey } from '../auth/index.ts'
 import { cryptoRandom } from '../host/index.ts'
-import type { ApiKeyView, WhoAmIView } from '../wire/index.ts'
-import { parseDurationOption } from './duration.ts'
+import { type ApiKeyView, parseDurationMs, type WhoAmIView } from '../wire/index.ts'
+import { parseDurationOption, parseIsoTime } from './duration.ts'
 import { CommandError, isTerminal, print, printJson, printTable, tryPrint, UsageError } from './output.ts'
 import { ApiClient } from './api-client.ts'
 import { createRemoteSubcommandFactory } from './remote-command.ts'
@@ -29,6 +29,7 @@ interface GrantOptions {
   cluster?: true
   quota?: readonly string[]
   sqs?: true
+  expires?: number
 }
 
 const ROLE_NAMES = Object.keys(KEY_ROLES) as KeyRoleName[]
@@ -82,6 +83,11 @@ export function addKeyCommand(program: Command): void {
       'per-broker quotas for the key, such as requestsPerS=100,waiting=20 ("waiting" limits open streams and long polls)',
       parseCommaList,
     )
+    .option(
+      '--expires <when>',
+      'end the key after a duration such as 90d, or at a time such as 2027-06-30T00:00:00Z',
+      parseExpiryOption,
+    )
     .option('--sqs', 'let the key sign SQS requests, with its id as the access key id')
     .addHelpText(
       'after',
@@ -100,6 +106,7 @@ export function addKeyCommand(program: Command): void {
         grants,
         quota: quota && parseQuotas(quota),
         sqs: options.sqs,
+        expiresAt: options.expires,
       })
       await printSecret(`${created.key}\n`).catch(async (error: Error) => {
         const outcome = await remote.call('DELETE', `/v1/keys/${created.id}`).then(
@@ -123,9 +130,17 @@ export function addKeyCommand(program: Command): void {
     .action(async (options: KeyOptions) => {
       const keys = await listAll(new ApiClient(options))
       if (options.json === true) return printJson(keys)
+      const columns = keys.some(({ expiresAt }) => expiresAt !== null) ? 4 : 3
       return printTable(
-        ['ID', 'NAME', 'PERMISSIONS'],
-        keys.map(({ id, name, grants }) => [id, name, grants.map(formatGrant).join('; ')]),
+        ['ID', 'NAME', 'PERMISSIONS', 'EXPIRES'].slice(0, columns),
+        keys.map(({ id, name, grants, expiresAt }) =>
+          [
+            id,
+            name,
+            grants.map(formatGrant).join('; '),
+            expiresAt === null ? null : new Date(expiresAt).toJSON(),
+          ].slice(0, columns),
+        ),
       )
     })
 
@@ -248,6 +263,13 @@ async function listAll(remote: ApiClient): Promise<ApiKeyView[]> {
 function formatGrant({ actions, topics = [], groups = [], cluster }: ApiKeyView['grants'][number]): string {
   const on = [...topics, ...groups.map((group) => `group ${group}`), ...(cluster === true ? ['the cluster'] : [])]
   return `${actions.join(',')} on ${on.join(', ')}`
+}
+
+function parseExpiryOption(text: string): number {
+  const durationMs = parseDurationMs(text)
+  const expiresAt = durationMs === null ? parseIsoTime(text) : Date.now() + durationMs
+  if (expiresAt > Date.now()) return expiresAt
+  throw new InvalidArgumentError('Expected a duration such as 90d, or a future time such as 2027-06-30T00:00:00Z.')
 }
 
 function parseCommaList(text: string): string[] {

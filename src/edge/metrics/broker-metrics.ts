@@ -87,6 +87,10 @@ function diskState({ level, isLow }: Broker['status']['disk']): (typeof DISK_STA
 function registerClusterMetrics(registry: MetricsRegistry, broker: Broker): void {
   const { nodeId } = broker.identity
   const isController = (): boolean => broker.member.controller === nodeId
+  registry.gauges('naru_backup_age_seconds', () => {
+    const { backedUpAt } = broker.image
+    return backedUpAt === null ? [] : [[{}, Math.max(0, broker.nowMs() - backedUpAt) / 1_000]]
+  })
   registry.gauge('naru_topics', () => broker.image.topicCount)
   const partitions = new PartitionStateCounter(broker)
   registry.beforeScrape(() => partitions.measure())

@@ -426,6 +426,10 @@ export const METRIC_CATALOGUE = {
   naru_moves_blocked: gauge(
     'Number of replicas that are not copied to this broker, because its disk has no room for them.',
   ),
+  naru_backup_age_seconds: gauge(
+    'Age of the latest complete backup. Absent until the cluster has had one at feature level 10.',
+  ),
+  naru_api_keys_expiring: gauge('Number of API keys that expire within a week.'),
   naru_restores_unfinished: gauge(
     '1 if the restore of a backup is running or was interrupted, and otherwise 0. Updated every 10 s.',
   ),

@@ -5,6 +5,7 @@ import type { Broker } from '../../core/broker/index.ts'
 import {
   type EdgeCounts,
   HealthMonitor,
+  findExpiringKeys,
   keyOrderFindings,
   sharedIdFindings,
   WEBHOOK_OUTCOMES,
@@ -48,6 +49,7 @@ export function startMonitoring(
   metrics.gauge('naru_moves_blocked', () => broker.blockedMoves.length)
   metrics.gauge('naru_rack_loss_risks', () => health.countClusterFindings('rack-loss-stops-writes'))
   metrics.gauge('naru_host_loss_risks', () => health.countClusterFindings('host-loss-stops-writes'))
+  metrics.gauge('naru_api_keys_expiring', () => findExpiringKeys(broker).length)
   metrics.gauge('naru_restores_unfinished', () => health.countClusterFindings('restore-unfinished'))
   metrics.gauge('naru_kafka_listeners_missing', () => health.countClusterFindings('kafka-listener-missing'))
   metrics.gauge('naru_kafka_key_order_risks', () => keyOrderFindings(broker).length)

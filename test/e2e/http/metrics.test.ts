@@ -10,10 +10,11 @@ const test = testRequiring('promtool')
 
 /** Metric families that only a broker with peers exports. */
 const CLUSTER_ONLY_FAMILIES = new Set<string>(['naru_peer_refused_total'])
-/** Metric families that a broker exports only if TLS, an audit file or tracing is configured. */
+/** Metric families that a broker exports only if TLS, an audit file or tracing is configured, or after a backup. */
 const OPTIONAL_FAMILIES = new Set<string>([
   'naru_tls_not_after_seconds',
   'naru_audit_lost_total',
+  'naru_backup_age_seconds',
   'naru_traces_lost_total',
 ])
 /** The only finding of promtool. It concerns a deprecated alias, whose name and type are part of a released API. */

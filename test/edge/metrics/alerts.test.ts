@@ -59,6 +59,8 @@ const FIRING_SCENARIOS: Readonly<Record<keyof typeof ALERT_RULES, AlertScenario>
   'peer-down': singleSeriesScenario('naru_peer_up{instance="a", peer="2"}', '0x60'),
   'partition-recovered': singleSeriesScenario('naru_partitions_recovered{instance="a"}', '1x60'),
   'move-blocked': singleSeriesScenario('naru_moves_blocked{instance="a"}', '1x60', '30m'),
+  'backup-old': singleSeriesScenario('naru_backup_age_seconds{instance="a"}', '130000+60x60'),
+  'key-expires': singleSeriesScenario('naru_api_keys_expiring{instance="a"}', '1x60'),
   'restore-unfinished': singleSeriesScenario('naru_restores_unfinished{instance="a"}', '1x60', '30m'),
   'kafka-listener-missing': singleSeriesScenario('naru_kafka_listeners_missing{instance="a"}', '1x60', '30m'),
   'kafka-key-order': singleSeriesScenario('naru_kafka_key_order_risks{instance="a"}', '1x60', '30m'),

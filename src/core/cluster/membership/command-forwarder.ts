@@ -103,6 +103,7 @@ const NEEDS_READ_YOUR_WRITES: Partial<Record<ControllerCommand['kind'], true>> =
   'create-topic': true,
   'restore-topic': true,
   'finish-restore': true,
+  'complete-backup': true,
   'restore-metadata': true,
   'create-internal-topic': true,
   'alter-topic': true,

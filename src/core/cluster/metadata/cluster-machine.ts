@@ -48,7 +48,7 @@ import {
 import { runAllSteps } from './placement/placement.ts'
 import { decideMoveReplicas, planReplicaBalance } from './placement/replica-balance.ts'
 import { clearReplicaCountOverride } from './placement/replication-factor.ts'
-import { decideRestoreMetadata } from './portable-metadata.ts'
+import { decideCompleteBackup, decideRestoreMetadata } from './portable-metadata.ts'
 import type { ClusterRecord } from './records.ts'
 import { clusterSnapshotRecords } from './snapshot.ts'
 import { decideCreateInternalTopic } from './topics/internal-topics.ts'
@@ -133,6 +133,8 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
         return decideRestoreTopic(image, command)
       case 'finish-restore':
         return decideFinishRestore(image, command)
+      case 'complete-backup':
+        return decideCompleteBackup(image, command, now)
       case 'restore-metadata':
         return decideRestoreMetadata(image, command)
       case 'create-internal-topic':
@@ -329,6 +331,9 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
         return this.#brokerTimers(state.setFenced(record.nodeId, true, record.epoch, record.why))
       case 'broker-unfenced':
         return this.#brokerTimers(state.setFenced(record.nodeId, false, record.epoch))
+      case 'backup-completed':
+        state.completeBackup(record.createdAt)
+        return NO_TIMERS
       case 'epochs-drawn':
         state.markEpochUsed(record.nextEpoch - 1)
         return NO_TIMERS

@@ -80,6 +80,7 @@ export class ClusterState {
   #nextEpoch = 1
   #featureLevel = 0
   #levelRaisedAt = 0
+  #backedUpAt: number | null = null
   #access: AccessImage = OPEN_ACCESS_IMAGE
   #webhooks = WebhookImage.empty
   #image: ClusterImage | null = null
@@ -110,6 +111,7 @@ export class ClusterState {
       nextEpoch: this.#nextEpoch,
       featureLevel: this.#featureLevel,
       levelRaisedAt: this.#levelRaisedAt,
+      backedUpAt: this.#backedUpAt,
       access: this.#access,
       webhooks: this.#webhooks,
     })
@@ -326,6 +328,11 @@ export class ClusterState {
       )
     }
     this.markEpochUsed(epoch)
+  }
+
+  completeBackup(createdAt: number): void {
+    this.#invalidateImage()
+    this.#backedUpAt = createdAt
   }
 
   changeAccess(record: AccessRecord): void {

@@ -127,6 +127,8 @@ const TOPIC_COMMANDS = {
   },
   /** Opens topics for writes after their records were restored from a backup (feature level 6). Idempotent. */
   'finish-restore': { ids: listOf(isTopicIdField, 1_000) },
+  /** Stores the time of a complete backup, unless a later one is known (feature level 10). */
+  'complete-backup': { createdAt: isCount },
   /** Restores metadata other than topics from a backup, such as API keys (feature level 6). Idempotent. */
   'restore-metadata': {
     /** Encoded metadata records, as `exportPortableMetadata` yields them. */

@@ -29,6 +29,7 @@ const LEVEL_OF_KIND: Partial<Record<ClusterRecord['kind'], number>> = {
   'broker-draining': 2,
   'broker-forgotten': 2,
   'topic-restored': FEATURE_LEVELS.backups,
+  'backup-completed': FEATURE_LEVELS.backupTimes,
   'topic-sqs-changed': FEATURE_LEVELS.sqs,
   'key-put': FEATURE_LEVELS.accessControl,
   'key-removed': FEATURE_LEVELS.accessControl,

@@ -175,6 +175,8 @@ export const FEATURE_LEVELS = {
   kafkaTransactionEpochs: 10,
   /** The address of a broker's second Kafka port. */
   secondKafkaPort: 10,
+  /** The cluster stores the time of its latest backup. */
+  backupTimes: 10,
 } as const
 
 export type Feature = keyof typeof FEATURE_LEVELS

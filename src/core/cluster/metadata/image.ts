@@ -196,6 +196,7 @@ export interface ClusterImageFields {
   nextEpoch: number
   featureLevel: number
   levelRaisedAt: number
+  backedUpAt: number | null
   access: AccessImage
   webhooks: WebhookImage
 }
@@ -241,6 +242,11 @@ export class ClusterImage {
   /** The time at which the current feature level was reached. It is 0 below level 8. */
   get levelRaisedAt(): number {
     return this.#parts.levelRaisedAt
+  }
+
+  /** The time that the latest complete backup has captured, or null if there is none. */
+  get backedUpAt(): number | null {
+    return this.#parts.backedUpAt
   }
 
   /** The access control state. Images share this object until it changes. */
@@ -363,6 +369,7 @@ export const EMPTY_CLUSTER_IMAGE = new ClusterImage({
   nextEpoch: 1,
   featureLevel: 0,
   levelRaisedAt: 0,
+  backedUpAt: null,
   access: OPEN_ACCESS_IMAGE,
   webhooks: WebhookImage.empty,
 })

@@ -5,15 +5,16 @@ import { type StateMachineDecision, UnreadableRecordError } from '../../foundati
 import type { ClusterReply } from './reply-schemas.ts'
 import type { ClusterCommandOf } from './command-schemas.ts'
 import { requiredFeatureLevel } from './feature-level.ts'
+import { hasFeature } from './features.ts'
 import type { ClusterImage } from './image.ts'
 import { type ClusterRecord, clusterRecordCodec } from './records.ts'
 import { clusterSnapshotRecords } from './snapshot.ts'
 
 /**
- * Matches the record kinds that describe brokers, topics and their placement. All other kinds are portable, so a new
+ * Matches the record kinds that describe backups, brokers, topics and their placement. All other kinds are portable, so a new
  * kind of metadata is backed up by default.
  */
-const CLUSTER_SPECIFIC_KIND = /^(?:broker|topic|partitions?|replicas|replication|epochs|feature-level)-/
+const CLUSTER_SPECIFIC_KIND = /^(?:backup|broker|topic|partitions?|replicas|replication|epochs|feature-level)-/
 
 const encoder = new TextEncoder()
 
@@ -51,4 +52,14 @@ export function decideRestoreMetadata(
       (record) => record.kind !== 'access-set' || (record.mode === 'required' && image.access.mode === 'required'),
     )
   return { records, reply: { kind: 'done' } }
+}
+
+export function decideCompleteBackup(
+  image: ClusterImage,
+  command: ClusterCommandOf<'complete-backup'>,
+  now: number,
+): StateMachineDecision<ClusterRecord, ClusterReply> {
+  const createdAt = Math.min(Math.floor(now), Math.max(command.createdAt, image.backedUpAt ?? 0))
+  const isNew = hasFeature(image, 'backupTimes') && createdAt !== image.backedUpAt
+  return { records: isNew ? [{ kind: 'backup-completed', createdAt }] : [], reply: { kind: 'done' } }
 }

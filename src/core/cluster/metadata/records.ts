@@ -236,6 +236,8 @@ const RECORD_SCHEMAS = {
     /** The next epoch to assign. All lower epochs have been used. */
     nextEpoch: isPositiveInteger,
   },
+  /** Sets the time that the latest complete backup has captured (level 10). */
+  'backup-completed': { createdAt: isCount },
   /** Raises the feature level. Records that require `level` may follow it. */
   'feature-level-raised': { level: isPositiveInteger, raisedAt: isCount },
   ...ACCESS_RECORD_SCHEMAS,

@@ -16,6 +16,7 @@ export function* clusterSnapshotRecords(image: ClusterImage): Iterable<ClusterRe
   // Write the feature level first. An older version then rejects the snapshot with an error about the level, instead of
   // an error about an unknown record.
   if (featureLevel > 0) yield { kind: 'feature-level-raised', level: featureLevel, raisedAt: image.levelRaisedAt }
+  if (image.backedUpAt !== null) yield { kind: 'backup-completed', createdAt: image.backedUpAt }
   yield* accessSnapshotRecords(image.access)
   for (const nextProducerId of image.producerIdEnds.values()) yield { kind: 'producer-ids-allocated', nextProducerId }
   yield { kind: 'epochs-drawn', nextEpoch: image.nextEpoch }

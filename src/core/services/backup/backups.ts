@@ -85,6 +85,13 @@ export class BackupService {
     await Promise.all(Array.from(image.brokers(), ({ nodeId }) => this.#send(nodeId, command)))
   }
 
+  /** Stores the time of a cut that has been copied completely. */
+  async recordCompletion(createdAt: number): Promise<BackupRefusal | null> {
+    if (!hasFeature(this.#context.routes.image, 'backupTimes')) return null
+    const { kind } = await this.#context.submit({ kind: 'complete-backup', createdAt })
+    return kind === 'done' ? null : backupUnavailableRefusal(`the controller did not accept the time (${kind})`)
+  }
+
   /** Returns the address of the partition's leader, or null if there is none or this broker is the leader. */
   async remoteLeaderAddress({ topicId, partition }: TopicPartitionId): Promise<string | null> {
     const { routes, nodeId, isUpToDate } = this.#context

@@ -15,4 +15,7 @@ export {
 export { BACKUP_MANIFEST_FILE_NAME } from './tool/manifest.ts'
 export { RestoreRun } from './tool/restore-run.ts'
 export type { BackupSummary } from './tool/summary.ts'
-export { damagedBackupError, openBackup, verifyBackup } from './tool/verify.ts'
+export { damagedBackupError, openBackup, openPoint, verifyAllPoints, verifyBackup } from './tool/verify.ts'
+export { describePoints } from './tool/history.ts'
+export type { RestorePreview } from './tool/restore-preview.ts'
+export { findStoredTopic, readStoredTopic } from './tool/topic-reader.ts'

@@ -6,7 +6,13 @@ import {
   type BackupSummary,
   type BackupToolContext,
   damagedBackupError,
+  describePoints,
+  findStoredTopic,
   openBackup,
+  openPoint,
+  readStoredTopic,
+  type RestorePreview,
+  verifyAllPoints,
   RestoreRun,
   verifyBackup,
 } from '../../../core/services/backup/index.ts'
@@ -16,17 +22,24 @@ import {
   appendOutcomeToError,
   CommandError,
   EXIT_CODES,
+  formatAge,
   formatBytes,
   formatRecordCount,
   print,
   printJson,
+  printSummary,
+  printTable,
   warn,
 } from '../output.ts'
 import { HttpBackupCluster } from './http-cluster.ts'
+import { printStoredRecords } from './record-printer.ts'
 import { BackupStorage, type StorageOptions } from './storage.ts'
 import { TransferProgress } from './transfer-progress.ts'
 
 export interface BackupOptions extends StorageOptions, ApiClientOptions {
+  readonly keep?: number
+  readonly point?: string | number
+  readonly dryRun?: boolean
   readonly keepExpired?: boolean
   readonly json?: boolean
   readonly quiet?: boolean
@@ -34,17 +47,58 @@ export interface BackupOptions extends StorageOptions, ApiClientOptions {
 
 export function create(location: string, options: BackupOptions): Promise<void> {
   return withBackup(BackupStorage.open(location, options, true), async (context) => {
-    const summary = await new BackupRun(context, new HttpBackupCluster(options)).run()
-    await report(options, summary, `Backed up ${describe(summary)}. Copied ${formatBytes(summary.copiedBytes)}.`)
+    const summary = await new BackupRun(context, new HttpBackupCluster(options)).run(options.keep)
+    const kept = summary.points > 1 ? ` Keeping ${summary.points} points.` : ''
+    await report(options, summary, `Backed up ${describe(summary)}. Copied ${formatBytes(summary.copiedBytes)}.${kept}`)
+  })
+}
+
+export function list(location: string, options: BackupOptions): Promise<void> {
+  return withBackup(BackupStorage.open(location, options, false), async (context) => {
+    const newest = await openBackup(context)
+    const keepMs = newest.history?.keepMs ?? 0
+    const { points, damaged } = await describePoints(context, newest)
+    if (options.json === true) await printJson({ keepMs, points, damaged })
+    else {
+      await printTable(
+        ['POINT', 'CREATED', 'TOPICS', 'SIZE', 'LAST COPY OF'],
+        points.map(({ id, createdAt, topics, bytes, deletedTopics }) => [
+          id,
+          createdAt,
+          topics,
+          formatBytes(bytes),
+          deletedTopics.join(', ') || null,
+        ]),
+      )
+      printSummary(
+        keepMs === 0
+          ? 'The next backup replaces this point, unless it has --keep.'
+          : `A replaced point is kept for ${formatAge(keepMs)}.`,
+      )
+    }
+    if (damaged.length > 0) throw damagedBackupError(context.files, damaged)
+  })
+}
+
+export function read(location: string, options: BackupOptions, topic: string): Promise<void> {
+  return withBackup(BackupStorage.open(location, options, false), async (context) => {
+    const stored = await findStoredTopic(context, await openBackup(context), topic, options.point)
+    const count = await printStoredRecords(readStoredTopic(context, stored))
+    printSummary(`Read ${formatRecordCount(count)} of ${topic} as of ${context.formatTime(stored.manifest.createdAt)}.`)
   })
 }
 
 export function verify(location: string, options: BackupOptions): Promise<void> {
   return withBackup(BackupStorage.open(location, options, false), async (context) => {
-    const summary = await verifyBackup(context, await openBackup(context))
-    const { damaged } = summary
+    const newest = await openBackup(context)
+    const summary =
+      options.point === undefined
+        ? await verifyAllPoints(context, newest)
+        : { ...(await verifyBackup(context, await openPoint(context, newest, options.point))), points: 1 }
+    const { damaged, points } = summary
+    const earlier = points === 1 ? '' : `, and ${points - 1} earlier ${points === 2 ? 'point' : 'points'}`
     if (damaged.length === 0 || options.json === true) {
-      await report(options, summary, `Verified ${describe(summary)} as of ${summary.createdAt}.`)
+      await report(options, summary, `Verified ${describe(summary)} as of ${summary.createdAt}${earlier}.`)
     }
     if (damaged.length > 0) throw damagedBackupError(context.files, damaged)
   })
@@ -53,16 +107,41 @@ export function verify(location: string, options: BackupOptions): Promise<void> 
 export function restore(location: string, options: BackupOptions): Promise<void> {
   return withBackup(BackupStorage.open(location, options, false), async (context) => {
     const cluster = new HttpBackupCluster(options)
-    const run = new RestoreRun(context, cluster, await openBackup(context), options.keepExpired === true)
-    await run.prepare()
+    const newest = await openBackup(context)
+    const run = new RestoreRun(
+      context,
+      cluster,
+      await openPoint(context, newest, options.point),
+      options.keepExpired === true,
+    )
+    const preview = await run.prepare(newest)
+    warnOfEffects(preview)
+    if (options.dryRun === true)
+      return report(
+        options,
+        { ...preview, dryRun: true },
+        `Would restore ${describe(preview)} as of ${preview.createdAt}. Nothing was changed.`,
+      )
     const summary = await run.restore().catch((error: unknown) => {
       const outcome = 'the restore is incomplete; run the same command again to continue it'
       throw appendOutcomeToError(toCommandError(error), outcome)
     })
     const { createdAt, expiredRecords } = summary
     const expired = expiredRecords === 0 ? '' : ` Not counted: ${formatRecordCount(expiredRecords)} that expired.`
-    await report(options, summary, `Restored ${describe(summary)} as of ${createdAt}.${expired}`)
+    await report(options, { ...preview, ...summary }, `Restored ${describe(summary)} as of ${createdAt}.${expired}`)
   })
+}
+
+function warnOfEffects({ expiring, pushes, outdatedKeys }: RestorePreview): void {
+  for (const { topic, records } of expiring)
+    warn(`${formatRecordCount(records)} of topic "${topic}" will expire at once`)
+  for (const { topic, queue, origin, isPaused } of pushes)
+    warn(`queue "${queue}" of topic "${topic}" will push to ${origin}${isPaused ? ' once its pause ends' : ''}`)
+  for (const { id, name, change } of outdatedKeys)
+    warn(
+      `API key ${id} (${JSON.stringify(name)}) was ${change} after this point, and will work as it did before. ` +
+        `Repeat that change after the restore`,
+    )
 }
 
 async function withBackup(

@@ -42,6 +42,10 @@ export class HttpBackupCluster implements BackupCluster {
     await this.#api.call('POST', '/v1/backup/lease', { backup, release })
   }
 
+  async reportCompletion(backup: string, completedCut: number): Promise<void> {
+    await this.#withRetries(() => this.#api.call('POST', '/v1/backup/lease', { backup, release: true, completedCut }))
+  }
+
   read({ backup, topicId, partition, from, to, isProbe }: BackupReadRequest): Promise<BackupReadResult> {
     const query = `backup=${backup}&topicId=${topicId}&partition=${partition}&from=${from}&to=${to}&probe=${isProbe}`
     const damaged = (): CommandError =>

@@ -69,6 +69,8 @@ export interface RecordsWriteOptions {
   extraFields?: (offset: number) => Uint8Array | null
   /** Values larger than this are replaced by their size and a prefix. Does not apply to `ndjson-values`. */
   previewBytes?: number
+  /** Writes text that is not JSON as `valueBase64` too, so that producing the record stores the same bytes. */
+  keepsBytes?: boolean
   /** Only records that match this search are written. Null or absent disables the filter. */
   match?: RecordMatcher | null
   /** The result of `inflate` for one of the batches, if it has already been decompressed. */
@@ -336,7 +338,11 @@ export class RecordsJsonWriter {
       return
     }
     out.append(TEXT_VALUE)
-    if (writeJsonStringContent(out, value, valueStart, valueEnd, this.#words, this.#codec)) return
+    if (
+      this.#options.keepsBytes !== true &&
+      writeJsonStringContent(out, value, valueStart, valueEnd, this.#words, this.#codec)
+    )
+      return
     out.length -= TEXT_VALUE.length
     out.append(VALUE_BASE64)
     this.#writeBase64(value, valueStart, valueEnd)

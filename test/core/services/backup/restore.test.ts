@@ -149,13 +149,15 @@ test.each(['compact', 'delete'] as const)(
   },
 )
 
-test('a backup copies a compacted topic again once if version 0.2.0 wrote its files', () => {
+test('a backup reads a compacted topic again if version 0.2.0 wrote its files', () => {
   const rig = new BrokerRig().start().create('t', 1, COMPACTED)
   rig.produce('t', [{ key: 'k', value: 'v' }])
   const location = new Location()
-  const { copiedBytes } = location.backUp(rig)
+  location.backUp(rig)
   location.downgrade(rig)
-  expect([location.backUp(rig).copiedBytes, location.backUp(rig).copiedBytes]).toEqual([copiedBytes, 0])
+  // The content is the same, so only the file's entry in the manifest changes.
+  expect(location.backUp(rig).copiedBytes).toBe(0)
+  expect(rig.run(openBackup(location.context(rig))).partitions[0].files[0].compactedOffset).toBeNumber()
 })
 
 test('a backup stays incremental if transactions leave gaps in the offsets', () => {

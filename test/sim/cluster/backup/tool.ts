@@ -125,6 +125,8 @@ export function connectTool(request: BrokerRequester, clock: SimClock): BackupCl
     takeCut: (backup) => retry(null, ({ backups }) => backups.takeCut(backup)),
     updateLease: async (backup, isReleased) =>
       void (await request(null, ({ backups }) => backups.updateLease(backup, isReleased))),
+    reportCompletion: async (_, createdAt) =>
+      void (await request(null, ({ backups }) => backups.recordCompletion(createdAt))),
     read: (read) => retry(read, ({ backups }) => backups.read(read)),
     async restore(step) {
       const whole = { topics: [], metadata: [], finish: [], ...step }

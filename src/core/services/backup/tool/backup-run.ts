@@ -4,12 +4,12 @@
 // written.
 
 import { isInternalName, limits } from '../../../foundation/base/index.ts'
-import { resolveTopicConfig } from '../../../cluster/metadata/index.ts'
+import { hasFeature, resolveTopicConfig } from '../../../cluster/metadata/index.ts'
 import type { ClusterBackupPoint } from '../cut.ts'
 import { forEachConcurrently } from './concurrency.ts'
 import { type BackupCluster, BackupError, type BackupFiles, type BackupToolContext } from './context.ts'
+import { findDroppedTopics, findObsoleteFiles, pointsOf, readNewestPoint, withHistory, writePoints } from './history.ts'
 import {
-  BACKUP_DATA_FILE_NAME_PATTERN,
   DATA_FILE_PREFIX,
   dataFileSizes,
   type Manifest,
@@ -18,7 +18,6 @@ import {
   topicPartitionMapKey,
   BACKUP_PROGRESS_FILE_NAME,
   randomId,
-  readManifest,
   readBackupProgress,
   writeBackupMetadataFile,
 } from './manifest.ts'
@@ -29,6 +28,13 @@ import { damagedBackupError, readDataFile } from './verify.ts'
 const CUTS_MAX = 20
 const LEASE_RENEWAL_INTERVAL_MS = limits.BACKUP_LEASE_MS / 4
 const PROGRESS_INTERVAL_MS = 10_000
+
+interface HistoryChange {
+  /** The number of points that the location now has. */
+  readonly points: number
+  /** The deleted topics of which the location no longer has a copy. */
+  readonly droppedTopics: readonly string[]
+}
 
 export class BackupRun {
   /** The total size of the data files that this run has written. */
@@ -52,8 +58,9 @@ export class BackupRun {
     this.#id = randomId(context.random)
   }
 
-  async run(): Promise<BackupSummary & { readonly copiedBytes: number }> {
-    const previous = await readManifest(this.#context)
+  /** `keepMs` replaces the period of the location's history, and 0 ends the history. */
+  async run(keepMs?: number): Promise<BackupSummary & HistoryChange & { readonly copiedBytes: number }> {
+    const previous = await readNewestPoint(this.#context)
     const cut = await this.#cluster.takeCut(this.#id)
     const stopRenewing = this.#startRenewingLease()
     let manifest: Manifest
@@ -67,10 +74,16 @@ export class BackupRun {
       stopRenewing()
       await this.#updateLease(true)
     }
-    await this.#commit(manifest)
+    const change = await this.#commit(manifest, keepMs)
+    const records = await this.#countRecords(manifest)
+    if (hasFeature(manifest, 'backupTimes'))
+      await this.#cluster.reportCompletion(this.#id, manifest.createdAt).catch((error: Error) => {
+        this.#context.warn(`the backup is complete, but the cluster has not recorded its time: ${error.message}`)
+      })
     return {
-      ...summarizeBackup(this.#context, manifest, await this.#countRecords(manifest)),
+      ...summarizeBackup(this.#context, manifest, records),
       copiedBytes: this.#copiedBytes,
+      ...change,
     }
   }
 
@@ -225,8 +238,13 @@ export class BackupRun {
     }
   }
 
-  /** Replaces the manifest, and then deletes the files that the new one does not list. */
-  async #commit(manifest: Manifest): Promise<void> {
+  /** Replaces the manifest, and then deletes the files that no point lists. */
+  async #commit(copied: Manifest, keepMs: number | undefined): Promise<HistoryChange> {
+    // Another run may have added a point before this one took ownership.
+    const newest = await readNewestPoint(this.#context)
+    const previous = typeof newest === 'object' ? newest : null
+    const manifest = withHistory(copied, previous, keepMs)
+    const droppedTopics = previous === null ? [] : await findDroppedTopics(this.#context, previous, manifest)
     const storage = this.#storage
     const stored = await storage.list(DATA_FILE_PREFIX)
     await this.#checkOwnership()
@@ -234,17 +252,19 @@ export class BackupRun {
     for (const [name, bytes] of required) {
       if (stored.get(name) !== bytes) throw new BackupError(`${name} has disappeared from ${storage.location}. Retry`)
     }
-    await writeBackupMetadataFile(this.#context, BACKUP_MANIFEST_FILE_NAME, manifest)
-    const obsolete = [...stored.keys()].filter(
-      (name) => BACKUP_DATA_FILE_NAME_PATTERN.test(name) && !required.has(name),
-    )
+    const advice = manifest.history === undefined ? '. To keep deleted topics in future, pass --keep 7d' : ''
+    for (const name of droppedTopics)
+      this.#context.warn(`dropping the last copy of the deleted topic "${name}"${advice}`)
+    await writePoints(this.#context, previous, manifest)
     try {
+      const obsolete = await findObsoleteFiles(this.#context, manifest, stored.keys())
       await this.#checkOwnership()
-      await forEachConcurrently(obsolete, (name) => storage.remove(name))
+      for (const names of obsolete) await forEachConcurrently(names, (name) => storage.remove(name))
       await storage.remove(BACKUP_PROGRESS_FILE_NAME)
     } catch (error) {
       if (!(error instanceof Error)) throw error
       this.#context.warn(`the backup is complete, but obsolete files remain: ${error.message}`)
     }
+    return { points: pointsOf(manifest).length, droppedTopics }
   }
 }

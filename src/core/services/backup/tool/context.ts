@@ -41,6 +41,8 @@ export interface BackupCluster {
   takeCut(backup: string): Promise<ClusterBackupPoint>
   /** Makes only one attempt. */
   updateLease(backup: string, isReleased: boolean): Promise<void>
+  /** Tells the cluster that the cut of this time is stored. */
+  reportCompletion(backup: string, createdAt: number): Promise<void>
   /** Reads at least one batch, with verified checksums. Rejects with `BackupError` if the cut has expired. */
   read(request: BackupReadRequest): Promise<BackupReadResult>
   /** Runs a restore step, and resolves to its warnings. */

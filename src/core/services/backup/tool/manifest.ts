@@ -2,10 +2,11 @@
 //
 //   naru-backup.manifest                          the metadata, and the name, size and checksum of every data file
 //   naru-backup.progress                          the data files that an unfinished run has copied so far
+//   points/<time>-<id>                            with a history, the manifest of each point, including the newest
 //   batches/<topic id>/<partition>/<offset>-<id>  a data file: consecutive record batches of one partition
 //
 // Data files are never overwritten. A run writes the manifest last and atomically, and only then deletes the files that
-// it no longer lists. An interrupted run therefore leaves the previous backup intact, or no backup at all.
+// no point lists. An interrupted run therefore leaves the previous backup intact, or no backup at all.
 //
 // The manifest and the progress file consist of the CRC-32 of a JSON document in hexadecimal, a newline and the
 // document. Fields may be added to the documents. A change that older versions cannot ignore needs a new `format`.
@@ -26,6 +27,8 @@ export const DATA_FILE_PREFIX = 'batches/'
 export const BACKUP_DATA_FILE_NAME_PATTERN = /^batches\/[a-z2-7]{20}\/\d+\/\d{16}-[0-9a-f]{16}$/
 
 const FORMAT = 1
+/** The format of a manifest with a history. Versions before 0.6.0 reject it, and would otherwise delete earlier points. */
+const HISTORY_FORMAT = 2
 const CHECKSUM_LINE_BYTES = 9
 
 const isRandomId = schema.stringMatching(/^[0-9a-f]{16}$/)
@@ -96,6 +99,14 @@ const MANIFEST_SCHEMA = {
   topicDefaults: isStoredTopicConfig,
   metadata: listOf(isString),
   topics: listOf(objectWith(TOPIC_DEFINITION_SCHEMA)),
+  history: optional(
+    objectWith({
+      /** How long a point stays after the next one was created. */
+      keepMs: isCount,
+      /** The other points of the location, newest first. */
+      earlier: listOf(objectWith({ id: isRandomId, createdAt: isCount })),
+    }),
+  ),
 }
 
 export type Manifest = Infer<typeof MANIFEST_SCHEMA>
@@ -127,14 +138,17 @@ export function dataFileSizes(partitions: readonly PartitionBackupManifest[]): M
 export function writeBackupMetadataFile(
   { files, codec }: BackupToolContext,
   name: string,
-  document: BackupProgress,
+  document: BackupProgress | Manifest,
 ): Promise<void> {
-  const json = `${JSON.stringify({ format: FORMAT, ...document })}\n`
+  const json = `${JSON.stringify({ ...document, format: 'history' in document ? HISTORY_FORMAT : FORMAT })}\n`
   return files.put(name, encoder.encode(checksumLine(encoder.encode(json), codec) + json))
 }
 
-export function readManifest(context: BackupToolContext): Promise<Manifest | 'missing' | 'corrupt'> {
-  return readDocument(context, BACKUP_MANIFEST_FILE_NAME, objectWith(MANIFEST_SCHEMA))
+export function readManifest(
+  context: BackupToolContext,
+  name = BACKUP_MANIFEST_FILE_NAME,
+): Promise<Manifest | 'missing' | 'corrupt'> {
+  return readDocument(context, name, objectWith(MANIFEST_SCHEMA))
 }
 
 export function readBackupProgress(context: BackupToolContext): Promise<BackupProgress | 'missing' | 'corrupt'> {
@@ -153,7 +167,8 @@ async function readDocument<Document>(
   if (json.length === 0 || decoder.decode(bytes.subarray(0, CHECKSUM_LINE_BYTES)) !== checksumLine(json, codec))
     return 'corrupt'
   const document = schema.parseJson(json)
-  if (schema.isObject(document) && document['format'] === FORMAT && isValid(document)) return document
+  const format = schema.isObject(document) && document['format']
+  if ((format === FORMAT || format === HISTORY_FORMAT) && isValid(document)) return document
   throw new BackupError(`a newer version of Naru wrote the backup in ${files.location}. Upgrade Naru to use it`)
 }
 

@@ -50,6 +50,8 @@ export class PartitionCopier {
   readonly #cut: PartitionToCopy
   #files: DataFile[] = []
   #startOffset: number
+  /** The files of the previous copy, by their first offset. */
+  #previousFiles: ReadonlyMap<number, DataFile> = new Map()
   /** The lowest `compactedOffset` of the reused files, or infinity if no file is reused. */
   #reusedCompactedOffset = Infinity
 
@@ -66,6 +68,7 @@ export class PartitionCopier {
   async copy(previous: PartitionBackupManifest | undefined, throwIfFailed: () => void): Promise<void> {
     const { buffers, progress } = this.#context
     const { stableOffset, endOffset } = this.#cut
+    this.#previousFiles = new Map(previous?.files.map((file) => [file.offset, file]))
     this.#files = previous === undefined ? [] : await this.#findReusableFiles(previous)
     this.#reusedCompactedOffset = lowestCompactedOffset(this.#files)
     for (const { bytes } of this.#files) progress.skip(bytes)
@@ -88,6 +91,7 @@ export class PartitionCopier {
     const end = this.#files.at(0)?.offset ?? this.#startOffset
     if (keysOffset >= end || end > startOffset) return
     const keys = new PartitionCopier(this.#context, { ...this.#cut, startOffset: keysOffset })
+    keys.#previousFiles = this.#previousFiles
     while (keys.#nextOffset < end) await keys.#copyFile(end, buffer, throwIfFailed)
     this.#files = [...keys.#files, ...this.#files]
     await this.#report()
@@ -189,8 +193,17 @@ export class PartitionCopier {
       ...(recordCountOf(bytes, lastAt) === 0 && { lastRecords }),
       compactedOffset: this.#cut.compactedOffset,
     }
-    await writeFile(dataFileName(this.#cut, file), bytes)
-    this.#files.push(file)
+    const twin = await this.#findTwin(file, bytes)
+    if (twin === null) await writeFile(dataFileName(this.#cut, file), bytes)
+    this.#files.push({ ...file, id: (twin ?? file).id })
+  }
+
+  /** Finds a stored file with the same content, so that points also share the files that every run must read again. */
+  async #findTwin({ offset, crc32 }: DataFile, bytes: Uint8Array): Promise<DataFile | null> {
+    const twin = this.#previousFiles.get(offset)
+    if (twin?.crc32 !== crc32) return null
+    const stored = await this.#context.files.read(dataFileName(this.#cut, twin), 0, bytes.length + 1)
+    return stored?.length === bytes.length && stored.every((byte, i) => byte === bytes[i]) ? twin : null
   }
 
   /** `compactedOffset` is null if the broker is too old to report the traces of compaction. */

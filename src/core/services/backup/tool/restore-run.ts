@@ -17,6 +17,7 @@ import type { RestoredTopic, RestoreStep } from '../restore-target.ts'
 import { forEachConcurrently } from './concurrency.ts'
 import { type BackupCluster, BackupError, type BackupToolContext, type TransferObserver } from './context.ts'
 import { type Manifest, type PartitionBackupManifest, topicPartitionMapKey } from './manifest.ts'
+import { findOutdatedKeys, PushTargetCollector, type RestorePreview } from './restore-preview.ts'
 import { isBatchLive, withArchivedRecordsRetained, withoutExpiry } from './restored-topics.ts'
 import { type BackupSummary, countRecords, summarizeBackup, totalFileBytes } from './summary.ts'
 import { damagedBackupError, readDataFile, verifyBackup } from './verify.ts'
@@ -44,8 +45,8 @@ export class RestoreRun {
   readonly #copies: ReadonlyMap<string, PartitionBackupManifest>
   /** The topics with the settings that they are restored with. */
   readonly #topics: Map<TopicId, TopicDefinition>
-  /** The number of records in the backup, and how many of them have not expired. */
-  readonly #records = { all: 0, live: 0 }
+  /** The number of records in the backup, and how many of them have expired. */
+  readonly #records = { all: 0, expired: 0 }
 
   constructor(context: BackupToolContext, cluster: BackupCluster, manifest: Manifest, keepsExpired: boolean) {
     this.#context = context
@@ -56,8 +57,8 @@ export class RestoreRun {
     this.#topics = new Map(manifest.topics.map((one) => [one.id, keepsExpired ? withoutExpiry(one, ageMs) : one]))
   }
 
-  /** Checks the cluster and verifies the backup. Changes nothing. */
-  async prepare(): Promise<void> {
+  /** Checks the cluster, verifies the backup and returns what a restore would do. Changes nothing. */
+  async prepare(newest = this.#manifest): Promise<RestoreSummary & RestorePreview> {
     const { featureLevel } = this.#manifest
     if (featureLevel > NEWEST_FEATURE_LEVEL) {
       throw new BackupError(`the backup has feature level ${featureLevel}. Upgrade Naru to restore it`)
@@ -66,12 +67,26 @@ export class RestoreRun {
     // Version 0.2.0 rejects the field `featureLevel`, and every cluster that can restore has the older levels.
     await this.#step(!hasFeature(featureLevel, 'restoreLevelCheck') ? {} : { featureLevel })
     const oldest = new Map<TopicId, number>()
-    const { damaged, records } = await verifyBackup(this.#context, this.#manifest, ({ topicId }, bytes) => {
+    const pushes = new PushTargetCollector(this.#manifest, this.#context.codec)
+    const expired = new Map<TopicId, number>()
+    const countExpired = (copy: PartitionBackupManifest, bytes: Uint8Array): void => {
+      expired.set(copy.topicId, (expired.get(copy.topicId) ?? 0) + this.#countExpiredRecords(copy, bytes))
+    }
+    const { damaged, records } = await verifyBackup(this.#context, this.#manifest, (copy, bytes) => {
+      const { topicId } = copy
+      pushes.read(copy, bytes)
+      countExpired(copy, bytes)
       oldest.set(topicId, Math.min(oldest.get(topicId) ?? Infinity, appendedAtOf(bytes, 0)))
     })
     if (damaged.length > 0) throw damagedBackupError(this.#context.files, damaged)
     this.#records.all = records
-    this.#retainArchivedRecords(oldest)
+    for (const id of this.#retainArchivedRecords(oldest)) {
+      if ((expired.get(id) ?? 0) === 0) continue
+      // The topic now has a longer retention, so count again.
+      expired.delete(id)
+      const partitions = this.#manifest.partitions.filter(({ topicId }) => topicId === id)
+      await verifyBackup(this.#context, { ...this.#manifest, partitions }, countExpired)
+    }
     this.#warnIfExpired()
     if (this.#topics.values().some(({ config }) => config.kafkaProducers === 'on'))
       this.#context.warn(
@@ -79,9 +94,22 @@ export class RestoreRun {
           'offsets that applications store. ' +
           'New records reuse the offsets after the backup, so such consumers can skip them',
       )
+    const expiring = Array.from(this.#topics, ([id, { name }]) => ({ topic: name, records: expired.get(id) ?? 0 }))
+    return {
+      ...this.#summarize(expiring.reduce((sum, one) => sum + one.records, 0)),
+      expiring: expiring.filter((one) => one.records > 0),
+      pushes: pushes.targets,
+      outdatedKeys: findOutdatedKeys(this.#manifest, newest, this.#context.clock.now()),
+    }
   }
 
-  #retainArchivedRecords(oldest: ReadonlyMap<TopicId, number>): void {
+  #summarize(expiredRecords: number): RestoreSummary {
+    return { ...summarizeBackup(this.#context, this.#manifest, this.#records.all - expiredRecords), expiredRecords }
+  }
+
+  /** Returns the topics whose retention it has extended. */
+  #retainArchivedRecords(oldest: ReadonlyMap<TopicId, number>): TopicId[] {
+    const extended: TopicId[] = []
     const copies = Map.groupBy(this.#manifest.partitions, ({ topicId }) => topicId)
     for (const [id, topic] of this.#topics) {
       const changed = withArchivedRecordsRetained(
@@ -92,6 +120,7 @@ export class RestoreRun {
       )
       if (changed === topic) continue
       this.#topics.set(id, changed)
+      extended.push(id)
       const { retentionMs, retentionBytes } = changed.config
       const format = (limit: number | undefined): string => (limit === -1 ? '-1 (unlimited)' : String(limit))
       this.#context.warn(
@@ -99,6 +128,7 @@ export class RestoreRun {
           'because its archiving is off and its archived records are restored to local disks',
       )
     }
+    return extended
   }
 
   /** Warns if the backup is so old that all restored records of a topic or partition will be deleted. */
@@ -150,8 +180,7 @@ export class RestoreRun {
     for (const list of [others, internal]) {
       for (const page of paginate(list, ITEMS_PER_STEP)) await this.#step({ finish: page.map(({ id }) => id) })
     }
-    const { all, live } = this.#records
-    return { ...summarizeBackup(this.#context, this.#manifest, live), expiredRecords: all - live }
+    return this.#summarize(this.#records.expired)
   }
 
   #define(topic: TopicDefinition): RestoredTopic {
@@ -190,7 +219,7 @@ export class RestoreRun {
       // A file that an earlier run has restored is read too, to count its records.
       const bytes = await readDataFile(this.#context, copy, file)
       if (typeof bytes === 'string') throw damagedBackupError(this.#context.files, [bytes])
-      this.#countLiveRecords(copy, bytes)
+      this.#records.expired += this.#countExpiredRecords(copy, bytes)
       repair?.read(bytes)
       for (const batches of splitIntoRequests(bytes)) {
         if (endOffset === null || file.endOffset <= endOffset) {
@@ -211,14 +240,14 @@ export class RestoreRun {
     if (copy.startOffset > (copy.files[0]?.offset ?? Infinity)) await this.#append(copy, null, copy.startOffset)
   }
 
-  #countLiveRecords({ topicId, partition, startOffset }: PartitionBackupManifest, bytes: Uint8Array): void {
+  #countExpiredRecords({ topicId, partition, startOffset }: PartitionBackupManifest, bytes: Uint8Array): number {
     const topic = this.#topics.get(topicId)!
     const nowMs = this.#context.clock.now()
     const isRemoved = topic.retiring.some((one) => one.partition === partition && one.removeAt <= nowMs)
-    if (isInternalName(topic.name) || isRemoved) return
+    if (isInternalName(topic.name)) return 0
     const periodMs = this.#retentionPeriodMs(topic)
-    const isLive = (at: number): boolean => isBatchLive(bytes, at, periodMs, nowMs)
-    this.#records.live += countRecords(bytes, startOffset, this.#context.codec, isLive)
+    const isExpired = (at: number): boolean => isRemoved || !isBatchLive(bytes, at, periodMs, nowMs)
+    return countRecords(bytes, startOffset, this.#context.codec, isExpired)
   }
 
   /** Appends batches, if any. Resolves to the partition's end offset, or to null if it needs no batches. */

@@ -2,9 +2,11 @@
 
 import { forEachConcurrently } from './concurrency.ts'
 import { BackupError, type BackupFiles, type BackupToolContext } from './context.ts'
+import { findPoint, pointsOf, readNewestPoint, readPoint, readPointFile } from './history.ts'
 import {
   type DataFile,
   dataFileName,
+  dataFileSizes,
   type Manifest,
   BACKUP_MANIFEST_FILE_NAME,
   type PartitionBackupManifest,
@@ -13,10 +15,10 @@ import {
 } from './manifest.ts'
 import { type BackupSummary, countRecords, summarizeBackup, totalFileBytes, userTopicIds } from './summary.ts'
 
-/** Reads the manifest. Throws `BackupError` if the location has no complete backup. */
+/** Reads the newest manifest. Throws `BackupError` if the location has no complete backup. */
 export async function openBackup(context: BackupToolContext): Promise<Manifest> {
   const { location } = context.files
-  const manifest = await readManifest(context)
+  const manifest = await readNewestPoint(context)
   if (manifest === 'corrupt') throw new BackupError(`${BACKUP_MANIFEST_FILE_NAME} in ${location} is corrupt`, 'damaged')
   const hasUnfinishedRun = (await readBackupProgress(context)) !== 'missing'
   if (manifest === 'missing') {
@@ -33,6 +35,17 @@ export async function openBackup(context: BackupToolContext): Promise<Manifest> 
         `created at ${context.formatTime(manifest.createdAt)}`,
     )
   }
+  return manifest
+}
+
+/** Reads the manifest of the point with an id or for a time. Without `wanted`, returns the newest. */
+export async function openPoint(
+  context: BackupToolContext,
+  newest: Manifest,
+  wanted: string | number = newest.id,
+): Promise<Manifest> {
+  const manifest = await readPoint(context, newest, findPoint(context, newest, wanted))
+  if (typeof manifest === 'string') throw damagedBackupError(context.files, [manifest])
   return manifest
 }
 
@@ -74,6 +87,33 @@ export async function verifyBackup(
     damaged.push(`${result} (topic "${names.get(copy.topicId)}", partition ${copy.partition}, ${offsets})`)
   }).finally(() => progress.end())
   return { ...summarizeBackup(context, manifest, records), damaged: damaged.sort() }
+}
+
+/** Verifies every point, and reads a shared file only once. The summary describes the newest point. */
+export async function verifyAllPoints(
+  context: BackupToolContext,
+  newest: Manifest,
+): Promise<BackupSummary & { readonly damaged: readonly string[]; readonly points: number }> {
+  const summary = await verifyBackup(context, newest)
+  const damaged = [...summary.damaged]
+  const main = await readManifest(context)
+  if (typeof main === 'string') damaged.push(`${BACKUP_MANIFEST_FILE_NAME} is ${main}`)
+  const verified = new Set(dataFileSizes(newest.partitions).keys())
+  for (const point of newest.history === undefined ? [] : pointsOf(newest)) {
+    const manifest = await readPointFile(context, point)
+    if (typeof manifest === 'string') {
+      damaged.push(manifest)
+      continue
+    }
+    const partitions = manifest.partitions.map((copy) => ({
+      ...copy,
+      files: copy.files.filter((file) => !verified.has(dataFileName(copy, file))),
+    }))
+    for (const name of dataFileSizes(partitions).keys()) verified.add(name)
+    for (const line of (await verifyBackup(context, { ...manifest, partitions })).damaged)
+      damaged.push(`${line}, last used by point ${point.id}`)
+  }
+  return { ...summary, damaged, points: pointsOf(newest).length }
 }
 
 export function damagedBackupError({ location }: BackupFiles, damaged: readonly string[]): BackupError {

@@ -87,7 +87,7 @@ export const backupOperations: readonly ControlOperation[] = [
     summary: 'Renew or release the lease that keeps records available to a backup',
     body: { shape: BackupLeaseRequestSchema, isOptional: false },
     responses: { 204: { about: 'Every reachable broker has renewed or released the lease, if it had one.' } },
-    problems: [],
+    problems: ['loading'],
     run: updateLease,
   },
   {
@@ -147,6 +147,8 @@ async function updateLease({ broker }: ControlPathDeps, { body }: ControlRequest
   const given = parseJsonWithSchema(BackupLeaseRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   await broker.backups.updateLease(given.backup, given.release === true)
+  const refusal = given.completedCut === undefined ? null : await broker.backups.recordCompletion(given.completedCut)
+  if (refusal !== null) return refusalResponse('Cannot record the backup', refusal)
   return new Response(null, { status: 204 })
 }
 

@@ -118,6 +118,14 @@ export const BackupLeaseRequestSchema = z
       .boolean()
       .optional()
       .describe('If true, releases the lease of the backup, so that retention and compaction can resume.'),
+    completedCut: z
+      .int()
+      .min(0)
+      .max(Number.MAX_SAFE_INTEGER)
+      .optional()
+      .describe(
+        'The `createdAt` of the cut, once it is stored completely. It sets the metric `naru_backup_age_seconds`.',
+      ),
   })
   .openapi('BackupLeaseRequest')
 

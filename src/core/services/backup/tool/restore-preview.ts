@@ -1,0 +1,94 @@
+// Finds the effects of a restore that an operator must know beforehand.
+
+import { parsePortableRecord, QUEUES_TOPIC } from '../../../cluster/metadata/index.ts'
+import type { Codec } from '../../../foundation/ports/index.ts'
+import { batchBytesOf, RecordAttribute, RecordReader } from '../../../storage/record/index.ts'
+import { pushOrigin, queueRecordCodec } from '../../queues/index.ts'
+import type { Manifest, PartitionBackupManifest } from './manifest.ts'
+
+interface PushTarget {
+  readonly topic: string
+  readonly queue: string
+  /** The path and the query of the URL are left out, because they can contain secrets. */
+  readonly origin: string
+  readonly isPaused: boolean
+}
+
+interface OutdatedKey {
+  readonly id: string
+  readonly name: string
+  /** What has happened to the API key between the restored point and the newest one. The restore undoes it. */
+  readonly change: 'revoked' | 'rotated' | 'changed'
+}
+
+export interface RestorePreview {
+  /** The records that expire as soon as they are restored. */
+  readonly expiring: readonly { readonly topic: string; readonly records: number }[]
+  readonly pushes: readonly PushTarget[]
+  readonly outdatedKeys: readonly OutdatedKey[]
+}
+
+const decoder = new TextDecoder()
+
+/** Collects the push queues from the data files of a backup, which may arrive in any order. */
+export class PushTargetCollector {
+  readonly #codec: Codec
+  readonly #topicNames: ReadonlyMap<string, string>
+  /** The latest settings of each queue, by record key. */
+  readonly #latest = new Map<string, { readonly offset: number; readonly target: PushTarget | null }>()
+
+  constructor({ topics }: Manifest, codec: Codec) {
+    this.#codec = codec
+    this.#topicNames = new Map(topics.map(({ id, name }) => [id, name]))
+  }
+
+  get targets(): PushTarget[] {
+    return [...this.#latest.keys()].sort().flatMap((key) => this.#latest.get(key)!.target ?? [])
+  }
+
+  read({ topicId }: PartitionBackupManifest, bytes: Uint8Array): void {
+    if (this.#topicNames.get(topicId) !== QUEUES_TOPIC) return
+    const reader = new RecordReader()
+    for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
+      if (!reader.open(bytes, at, this.#codec)) continue
+      for (let record = reader.next(); record !== null; record = reader.next()) {
+        const key = record.key.subarray(record.keyStart, record.keyEnd)
+        const name = decoder.decode(key)
+        if (!name.startsWith('queue/') || record.offset < (this.#latest.get(name)?.offset ?? 0)) continue
+        const isTombstone = (record.attributes & RecordAttribute.tombstone) !== 0
+        const target = isTombstone
+          ? null
+          : this.#decodeTarget(key, record.value.subarray(record.valueStart, record.valueEnd))
+        this.#latest.set(name, { offset: record.offset, target })
+      }
+    }
+  }
+
+  #decodeTarget(key: Uint8Array, value: Uint8Array): PushTarget | null {
+    const record = queueRecordCodec.decode({ key, value })
+    const topic = this.#topicNames.get(record.topicId)
+    if (record.kind !== 'queue' || record.settings.push === null || topic === undefined) return null
+    return {
+      topic,
+      queue: record.queue,
+      origin: pushOrigin(record.settings.push.url),
+      isPaused: record.settings.paused,
+    }
+  }
+}
+
+/** Returns the unexpired API keys of a point that differ in the newest point. */
+export function findOutdatedKeys(point: Manifest, newest: Manifest, nowMs: number): OutdatedKey[] {
+  const [restored, latest] = [point, newest].map(({ metadata }) =>
+    metadata.map(parsePortableRecord).filter((record) => record?.kind === 'key-put'),
+  )
+  const latestById = new Map(latest.map((key) => [key.id, key]))
+  return restored.flatMap(({ id, name, secrets, grants, expiresAt }): OutdatedKey[] => {
+    const now = latestById.get(id)
+    if ((expiresAt ?? Infinity) <= nowMs) return []
+    if (now === undefined) return [{ id, name, change: 'revoked' }]
+    if (now.secrets[0].hash !== secrets[0].hash) return [{ id, name, change: 'rotated' }]
+    const isSame = now.expiresAt === expiresAt && JSON.stringify(now.grants) === JSON.stringify(grants)
+    return isSame ? [] : [{ id, name, change: 'changed' }]
+  })
+}
