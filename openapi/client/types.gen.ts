@@ -3714,7 +3714,7 @@ export type HealthNotice = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'kafka-key-order' | 'kafka-record-size' | 'kafka-id-shared' | 'upgrade-unfinished' | 'partition-recovered' | 'move-blocked' | 'limit-near' | 'work-at-risk' | 'work-lost' | 'group-idle' | 'delete-done-blocked';
+    code: 'kafka-key-order' | 'kafka-record-size' | 'kafka-id-shared' | 'upgrade-unfinished' | 'partition-recovered' | 'move-blocked' | 'limit-near' | 'key-expires' | 'work-at-risk' | 'work-lost' | 'group-idle' | 'delete-done-blocked';
     /**
      * Always `notice`.
      */
@@ -4679,6 +4679,10 @@ export type BackupLeaseRequest = {
      * If true, releases the lease of the backup, so that retention and compaction can resume.
      */
     release?: boolean;
+    /**
+     * The `createdAt` of the cut, once it is stored completely. It sets the metric `naru_backup_age_seconds`.
+     */
+    completedCut?: number;
 };
 
 export type RestoreStepResult = {
@@ -13871,7 +13875,7 @@ export type UpdateBackupLeaseErrors = {
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
