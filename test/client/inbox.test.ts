@@ -96,6 +96,31 @@ test('paced batches end within pollMs, and grow if the time of the handler does 
   )
 })
 
+test('batches grow at any fixed cost below pollMs, also after a fast batch', () => {
+  fc.assert(
+    fc.property(fc.integer({ min: 1, max: 299_000 }), fc.boolean(), (batchMs, startsFast) => {
+      const pacer = new BatchPacer(300_000, 60_000)
+      if (startsFast) pacer.recordBatch(1, 10)
+      for (let round = 0; round < 30; round++) pacer.recordBatch(pacer.recordsMax, batchMs)
+      expect(pacer.recordsMax).toBeGreaterThan(25)
+    }),
+  )
+})
+
+test('at most one batch times out at any cost per record below pollMs', () => {
+  fc.assert(
+    fc.property(fc.integer({ min: 1, max: 299_000 }), (recordMs) => {
+      const pacer = new BatchPacer(300_000, 60_000)
+      let timeouts = 0
+      for (let round = 0; round < 30; round++) {
+        if (pacer.recordsMax * recordMs >= 300_000) timeouts++
+        pacer.recordBatch(pacer.recordsMax, pacer.recordsMax * recordMs)
+      }
+      expect(timeouts).toBeLessThanOrEqual(recordMs < 150_000 ? 0 : 1)
+    }),
+  )
+})
+
 test('a batch that timed out returns in parts, of which only the last has the cursor', async () => {
   const pacer = new BatchPacer(300_000, 60_000)
   pacer.recordBatch(250, 500_000)
