@@ -45,15 +45,16 @@ export class FinishedRecordDeleter {
   async delete(topicId: TopicId, partition: number, end: number): Promise<boolean> {
     const { routes, fetchPath, callRemoteBroker } = this.#context
     const command = { kind: 'delete-finished', topicId, partition, end } as const
-    const route = routes.route(topicId)
-    if (route === null) return false
+    const topic = routes.image.topicById(topicId)
+    if (topic === null) return false
+    const route = routes.metadataRouteOf(topic)
     if (route.replica(partition) !== null) return (await this.deleteLocally(command)).isComplete
     if (!hasFeature(routes.image, 'finishedMarks')) {
       // An earlier version knows only the user's trim, which would delete from the archive too.
       if (isArchived(route.config)) return false
-      return 'logStartOffset' in (await fetchPath.trim(route.topic.name, partition, end))
+      return 'logStartOffset' in (await fetchPath.trim(topic.name, partition, end))
     }
-    const nodeId = findPartition(route.topic, partition)?.leader ?? null
+    const nodeId = findPartition(topic, partition)?.leader ?? null
     if (nodeId === null) return false
     const reply = await callRemoteBroker({ kind: 'not-coordinator', leader: { nodeId, address: '' } }, command)
     return reply.kind === 'finished-deleted' && reply.isComplete
