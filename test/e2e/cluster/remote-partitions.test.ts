@@ -252,6 +252,27 @@ test('streaming consumers receive all records of a backlog that spans several in
   }
 })
 
+test('a long poll that starts while a leader is paused gets its records once it resumes', async () => {
+  const topic = await freshTopic(1)
+  const { partition } = (await partitionsOf(topic, 1)).find(({ leader }) => leader === 2)!
+  const records = `/v1/topics/${topic}/records`
+  const { cursor } = (await sendRequest(1, records)).body
+  process.kill(cluster.broker(2).pid, 'SIGSTOP')
+  const poll = () => [sendRequest(1, `${records}?wait=45s&cursor=${cursor}`), sendRequest(3, `${records}?wait=45s`)]
+  const polls = poll()
+  // A plain read returns once the broker has given up on the leader.
+  await sendRequest(3, records)
+  polls.push(...poll())
+  await sendRequest(3, records)
+  process.kill(cluster.broker(2).pid, 'SIGCONT')
+  const write = () =>
+    sendRequest(2, `/v1/topics/${topic}/partitions/${partition}/records`, { method: 'POST', body: 'x' })
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await write()).status === 200)
+  const writtenAtMs = performance.now()
+  expect((await Promise.all(polls)).map(({ body }) => body.records[0]?.partition)).toEqual(polls.map(() => partition))
+  expectWithinTimeLimit(performance.now() - writtenAtMs, 2_000 + SLACK_MS)
+})
+
 test('if a leader is paused, requests for its partitions fail with 503 or 504 and other partitions stay available', async () => {
   const topic = await freshTopic(1)
   for (let i = 0; i < 30; i++) expect((await post(1, topic, `k${i}`, `v${i}`)).status).toBe(200)

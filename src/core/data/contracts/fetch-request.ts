@@ -121,6 +121,8 @@ export interface FetchPosition extends ReadMode {
   readonly untilMs: number
   /** The error that stopped reads from this partition. Other partitions are unaffected. */
   problem: FetchRefusal | null
+  /** Set if `problem` is a timeout of the leader, and ends when its records arrive. */
+  awaitsLeader?: boolean
   /**
    * Set if the requested offset was unreadable and the position was moved to the nearest readable one.
    * `FetchSession.takeJumps` clears it.

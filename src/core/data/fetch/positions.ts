@@ -153,7 +153,9 @@ async function resolveRemotePosition(
   if (entry !== null) read.assumeStart(entry.offset, entry.epoch)
   if (request.isStanding === true) return position
   position.problem = placed
-  read.leave()
+  // A long poll may outlast the outage.
+  position.awaitsLeader = (request.dispatch ?? null) !== null
+  if (!position.awaitsLeader) read.leave()
   return position
 }
 

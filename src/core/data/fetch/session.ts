@@ -476,6 +476,7 @@ export class FetchSession {
       if (this.#canRead(p) && p.reader.waitList !== waitLists.at(-1)) waitLists.push(p.reader.waitList)
     const canAdvance = waitLists.length > 0 || (this.positions.length === 0 && this.#extraWaitList !== null)
     if (this.#totalWakeCount() !== this.#wakesSeen || !canAdvance) return Promise.resolve('advanced')
+    for (const p of this.positions) if (p.awaitsLeader === true) waitLists.push(p.reader.waitList)
     if (this.#extraWaitList !== null) waitLists.push(this.#extraWaitList)
     return this.host.waiting.wait(waitLists, deadlineMs, (cancel) => (this.#cancelWait = cancel), this)
   }
@@ -487,8 +488,11 @@ export class FetchSession {
   async waitForInFlight(deadlineMs: number): Promise<boolean> {
     const wake = this.host.monotonicMs() < deadlineMs ? await this.wait(deadlineMs) : 'deadline'
     if (wake === 'deadline') {
-      for (const p of this.#current())
-        if (this.#canRead(p) && p.reader.isPending(p.offset)) p.problem = p.reader.timeoutRefusal()
+      for (const p of this.#current()) {
+        if (!this.#canRead(p) || !p.reader.isPending(p.offset)) continue
+        p.problem = p.reader.timeoutRefusal()
+        p.awaitsLeader = true
+      }
     }
     return wake === 'advanced'
   }
@@ -515,6 +519,10 @@ export class FetchSession {
   #refresh(): void {
     if (this.#picksUpNew) this.#addNewPartitions()
     for (const position of this.positions) {
+      if (position.awaitsLeader === true && position.reader.isAvailable(position.offset)) {
+        position.awaitsLeader = false
+        position.problem = null
+      }
       this.#dispatch?.update(position)
       this.#handleRemoval(position)
     }
