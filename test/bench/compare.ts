@@ -34,6 +34,7 @@ import {
   compareConsumers,
   compareLatency,
   compareReplicatedSingles,
+  compareReplicatedWorkers,
   compareReplication,
   compareSingleRecords,
   compareSlowSyncLatency,
@@ -82,7 +83,12 @@ const SCENARIO_GROUPS: Scenarios[] = [
   { feeds: compareFeeds },
   { 'small-reads': compareSmallReads, polls: comparePolls, compression: compareCompression },
   { pages: compareClusterPages, balanced: compareBalancedCluster, 'keyed-batches': compareKeyedBatches },
-  { replication: compareReplication, 'replicated-singles': compareReplicatedSingles, failover: compareFailover },
+  {
+    replication: compareReplication,
+    'replicated-singles': compareReplicatedSingles,
+    'replicated-jobs': compareReplicatedWorkers,
+    failover: compareFailover,
+  },
   { start: compareStartup },
   { brokers: compareBrokerCounts },
   { partitions: compareManyPartitions },
@@ -194,7 +200,7 @@ const program = new Command('scripts/compare')
   .addOption(new Option('--short', 'run a few scenarios briefly, without downloads').implies(SHORT_DEFAULTS))
   .addOption(
     new Option('--cluster', 'run the scenarios with three brokers').implies({
-      only: ['pages', 'balanced', 'replication', 'replicated-singles', 'failover'],
+      only: ['pages', 'balanced', 'replication', 'replicated-singles', 'replicated-jobs', 'failover'],
     }),
   )
   .option('--strict', 'with --targets, exit with code 1 if a target is missed')

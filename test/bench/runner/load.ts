@@ -82,7 +82,8 @@ export async function runLoad(
   onMeasuring?: () => Promise<void> | void,
 ): Promise<LoadResult> {
   const usesJavaScript =
-    spec.workload === 'jobs' || (spec.system === 'naru' && ['batches', 'consume'].includes(spec.workload))
+    (spec.workload === 'jobs' && spec.system !== 'nats') ||
+    (spec.system === 'naru' && ['batches', 'consume'].includes(spec.workload))
   const command = usesJavaScript
     ? [process.execPath, CLIENT_SCRIPT, JSON.stringify(spec), tools.npmPrefix]
     : [tools.loadGenerator, JSON.stringify(spec)]

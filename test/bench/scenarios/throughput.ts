@@ -25,7 +25,7 @@ const SLOW_SYNC_MS = 5
 /** A rate that even a system that syncs each record separately can sustain. */
 const SLOW_SYNC_RATE_PER_S = 100
 /** The number of jobs to add for each second of a measurement. A measurement ends early if the queue runs empty. */
-const JOBS_PER_S = { naru: 100_000, bullmq: 15_000 }
+const JOBS_PER_S = { naru: 100_000, bullmq: 15_000, replicated: 20_000 }
 const KEYS_PER_S = 10_000
 /** The JavaScript clients start in a new process for each round, and must compile their code first. */
 const CLIENT_WARMUP_SECONDS_MAX = 0.6
@@ -361,6 +361,46 @@ export async function compareReplicatedSingles(run: ComparisonRun): Promise<void
       addDefaultsRow(run, `${load}, ${size}`, samples, synced[0], unsynced)
     }
   }
+}
+
+/** Measures one worker on three servers, and the syncs that Naru needs for a job. */
+export async function compareReplicatedWorkers(run: ComparisonRun): Promise<void> {
+  const systems = run.select('beside', 'nats')
+  const measure = async (system: System, seconds: number): Promise<number[]> => {
+    await using topic = await run.createTopic(system, 3, 'synced')
+    const warmupSeconds = clientWarmupSeconds(seconds)
+    const records = Math.round(JOBS_PER_S.replicated * (seconds + warmupSeconds))
+    const readSyncs = async (): Promise<number> => (system.protocol === 'naru' ? countSyncs(topic.deployment) : 0)
+    let syncsBefore = 0
+    const result = await topic.run('jobs', { concurrency: 10, records, seconds, warmupSeconds }, async () => {
+      syncsBefore = await readSyncs()
+    })
+    return [...rateAndCpu(result), (1_000 * ((await readSyncs()) - syncsBefore)) / result.records]
+  }
+  await run.warmUp(systems, measure)
+  const label = 'Three replicas, one worker, 10 jobs at a time, synced'
+  const samples = await run.sample(label, systems, (system) => measure(system, run.options.seconds))
+  run.addRows(
+    [rateMetric('Replication', label, 'jobs/s'), cpuMetric('Replication', label)],
+    samples,
+    systems,
+    ({ name }) => name,
+  )
+  const counted = systems.filter(({ protocol }) => protocol === 'naru')
+  const syncs: Samples<System> = new Map(counted.map((one) => [one, samples.get(one)!.map((round) => round.slice(2))]))
+  run.addRows(
+    [{ ...cpuMetric('Replication', label), unit: 'syncs per 1,000 jobs' }],
+    syncs,
+    counted,
+    ({ name }) => name,
+  )
+}
+
+async function countSyncs({ nodes }: Deployment): Promise<number> {
+  const pages = await Promise.all(
+    nodes.map(async ({ port }) => (await fetch(`http://127.0.0.1:${port}/metrics`)).text()),
+  )
+  return pages.reduce((sum, page) => sum + Number(/^naru_log_sync_seconds_count (\d+)$/m.exec(page)![1]), 0)
 }
 
 /** Compares two Naru brokers with one. Both write to two unreplicated partitions, and clients connect to the leaders. */

@@ -103,6 +103,7 @@ var workloads = map[string]func(driver) loadResult{
 	"delete-topic": deleteTopic,
 	"single":       produceSingleRecords,
 	"single-jobs":  runSingleJobs,
+	"jobs":         runNatsWorker,
 	"batches":      produceBatches,
 	"consume":      consume,
 	"trickle":      trickle,

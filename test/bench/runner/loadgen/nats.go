@@ -248,3 +248,43 @@ func (natsDriver) deleteTopic() error {
 	}
 	return nil
 }
+
+// runNatsWorker fills a stream, and runs spec.Concurrency jobs at a time on one connection. As with Naru's worker, a job
+// counts when the server has confirmed its acknowledgement, and each acknowledgement is sent with the request for a new job.
+func runNatsWorker(d driver) loadResult {
+	add, flush := d.(bulkDriver).producer()
+	for value, i := randomValue(), 0; i < spec.Records; i++ {
+		add(value)
+	}
+	flush()
+	to := spec.Targets[0]
+	s := must(dial(to, workloadTimeout))
+	inbox, stream := must(subscribeToInbox(s)), streamOf(to.Partition)
+	config := `{"stream_name":"` + stream + `","config":{"durable_name":"jobs","ack_policy":"explicit"}}`
+	must(fmt.Fprintf(s, "PUB $JS.API.CONSUMER.CREATE.%s.jobs %s %d\r\n%s\r\n", stream, inbox, len(config), config))
+	check(readReply(s))
+	count := strconv.Itoa(spec.Concurrency)
+	var commands []byte
+	left, unconfirmed := spec.Records, 0
+	run := func(seconds float64, reserve int) (confirmed int) {
+		for deadline := time.Now().Add(duration(seconds)); left >= reserve+spec.Concurrency && time.Now().Before(deadline); {
+			must(s.Write(fmt.Appendf(commands, "PUB $JS.API.CONSUMER.MSG.NEXT.%s.jobs %s %d\r\n%s\r\n", stream, inbox, len(count), count)))
+			commands = commands[:0]
+			for range unconfirmed + spec.Concurrency {
+				check(readReply(s))
+				// Only a job has a reply subject.
+				if fields := bytes.Fields(s.messageLine); len(fields) == 5 {
+					commands = fmt.Appendf(commands, "PUB %s %s 4\r\n+ACK\r\n", fields[3], inbox)
+				} else {
+					confirmed++
+				}
+			}
+			left, unconfirmed = left-spec.Concurrency, spec.Concurrency
+		}
+		return confirmed
+	}
+	run(spec.WarmupSeconds, spec.Records/2)
+	start := startMeasuring()
+	records := run(spec.Seconds, 0)
+	return loadResult{Records: records, Seconds: time.Since(start).Seconds()}
+}
