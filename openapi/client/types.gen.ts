@@ -475,7 +475,7 @@ export type Topic = {
         };
     };
     /**
-     * The settings whose stored value is a copy of their default, so that a reset would not change them.
+     * The settings whose stored value is a copy of their default, so that `naru apply` does not reset them.
      */
     pinnedDefaults?: Array<string>;
     /**
@@ -2259,6 +2259,19 @@ export type JobSearch = {
         outcome?: 'completed' | 'cancelled' | 'expired';
     } | null;
     /**
+     * The newest job with this id that is not due yet, if there is one. Requires feature level 10.
+     */
+    delayed?: {
+        /**
+         * Time when the job is due, in Unix milliseconds.
+         */
+        deliverAt: number;
+        /**
+         * True if this queue has cancelled the job.
+         */
+        isCancelled: boolean;
+    };
+    /**
      * The result. Null if there is none, or if you do not have `read` on the results topic.
      */
     result: {
@@ -2531,7 +2544,7 @@ export type JobCancellation = {
      */
     isCancelled: boolean;
     /**
-     * The job, or null if it was not found. A delayed job is cancelled by the id of its scheduled record instead.
+     * The job, or null if it was not found or is delayed.
      */
     job: {
         /**
@@ -2547,6 +2560,19 @@ export type JobCancellation = {
          */
         state: 'waiting' | 'in-flight' | 'retrying' | 'dead' | 'finished';
     } | null;
+    /**
+     * Present if the job is not due yet. Other queues and consumers still get its record.
+     */
+    delayed?: {
+        /**
+         * Time when the job was to become due, in Unix milliseconds.
+         */
+        deliverAt: number;
+    };
+    /**
+     * With `all`, the number of jobs that this request has cancelled.
+     */
+    count?: number;
     /**
      * Present if the search for the id is incomplete. Repeat the request with this value.
      */
@@ -2576,6 +2602,10 @@ export type JobCancel = {
      * Id of the job. It selects the newest job with that id.
      */
     id: string;
+    /**
+     * If true, cancels every job with the id instead of the newest.
+     */
+    all?: boolean;
     /**
      * Continues a search: the `before` value of the previous response.
      */
@@ -6376,6 +6406,10 @@ export type Received = {
      * Receipts from the request body that were not acknowledged because their leases were lost. All other receipts in the body were acknowledged. Present only if the request had a body.
      */
     lost?: Array<string>;
+    /**
+     * Those of `lost` whose jobs were cancelled. Absent if there are none.
+     */
+    cancelled?: Array<string>;
     /**
      * Present if the record is delivered on its own because it may have crashed its previous receivers. Do not process other records at the same time. If you release the record, it is delivered on its own again.
      */

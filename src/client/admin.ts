@@ -3,6 +3,7 @@
 
 import * as api from '../../openapi/client/index.ts'
 import { type ApiKeySource, BrokerSelector, type Send } from './brokers.ts'
+import { cancelJobById } from './job-cancellation.ts'
 import { checkOptions, CONNECTION_RULES, type OptionRules, rule } from './option-rules.ts'
 import { requestWithRetries } from './request-retries.ts'
 import { StopController } from './stop.ts'
@@ -154,13 +155,16 @@ export class Admin {
    * Cancels a job in any state, given its position or id. If the job is running, its signal aborts when the worker next
    * extends the lease. `isCancelled` is false if the job was not found or had already finished.
    */
-  async cancelJob(topic: string, queue: string, job: RecordPosition | string): Promise<api.JobCancellation> {
+  async cancelJob(
+    topic: string,
+    queue: string,
+    job: RecordPosition | string,
+    { all = false }: { all?: boolean } = {},
+  ): Promise<api.JobCancellation> {
     const cancel = (body: api.JobCancel): Promise<api.JobCancellation> =>
       this.#idempotent((request) => api.cancelJob({ ...request, path: { topic, queue }, body }))
     if (typeof job !== 'string') return cancel({ partition: job.partition, offset: job.offset })
-    let result = await cancel({ id: job })
-    while (result.before !== undefined) result = await cancel({ id: job, before: result.before })
-    return result
+    return cancelJobById(job, all, cancel)
   }
 
   /** Changes the delivery order of a queue. Its jobs keep their state. */

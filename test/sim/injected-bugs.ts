@@ -31,6 +31,7 @@ const SIMULATION_BY_BUG = {
   'hold-without-keep': 'ledger',
   'forget-dead-losses': 'ledger',
   'lease-cancelled': 'ledger',
+  'free-cancelled-key': 'queue',
   'reorder-without-keys': 'ledger',
   'accept-late-retry': 'ledger',
   'miss-aging-work': 'ledger',

@@ -141,6 +141,10 @@ export class BrokerRig {
     return (this.#journaled = await JournaledDisk.open(disk, world, isSegmentPath, JOURNAL_OPTIONS))
   }
 
+  eraseJournalHalf(): Promise<void> {
+    return this.#journaled!.eraseJournalHalf()
+  }
+
   /** Shuts the broker down gracefully. */
   async stopping(): Promise<void> {
     await this.broker.close()

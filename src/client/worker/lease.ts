@@ -28,11 +28,11 @@ export class WorkerLease {
     this.#timer = setTimeout(() => this.lose(), leaseMs)
   }
 
-  lose(): void {
+  lose(
+    reason = new Error('the lease expired, so the job may be redelivered to another worker, or the job was cancelled'),
+  ): void {
     this.end()
-    this.abortJob(
-      new Error('the lease expired, so the job may be redelivered to another worker, or the job was cancelled'),
-    )
+    this.abortJob(reason)
   }
 
   /** Stops the expiry timer once the record is settled. */

@@ -70,15 +70,16 @@ export class QueueApiClient {
     operation: 'ack' | 'nack' | 'postpone' | 'release' | 'extend',
     body: string | QueueNack | { receipts: string[]; leaseMs: number },
     shouldGiveUp: () => boolean,
-  ): Promise<readonly string[]> {
+  ): Promise<Pick<Received, 'lost' | 'cancelled'>> {
     const send = this.#sender('post', `/${operation}`, { ...bodyOf(body), headers: JSON_HEADERS })
     try {
       const policy = { ...REQUEST_OPTIONS, stopping: this.#stopping, shouldGiveUp }
       const text = await requestWithRetries(this.#brokers, policy, send)
       if (operation === 'nack' || operation === 'postpone') this.#reportWarnings(JSON.parse(text) as Settled)
-      return []
+      return {}
     } catch (error) {
-      if (error instanceof NaruError && error.code === 'lease-lost') return error.problem!['lost'] as string[]
+      if (error instanceof NaruError && error.code === 'lease-lost')
+        return error.problem as Pick<Received, 'lost' | 'cancelled'>
       throw error
     }
   }

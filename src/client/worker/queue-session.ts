@@ -246,10 +246,11 @@ export class QueueSession {
       const leaseMs = this.#leaseMs!
       try {
         const delivery = await this.#ackAndReceive(body, acks.length, leaseMs)
-        const lost = new Set(delivery?.lost ?? (await this.#calls.settle('ack', body, shouldGiveUp)))
+        const settled = delivery?.lost === undefined ? await this.#calls.settle('ack', body, shouldGiveUp) : delivery
+        const lost = new Set(settled.lost)
         for (const { leased, resolve } of acks) {
           this.#forget(leased)
-          resolve(lost.has(leased.lease.receipt) ? leaseLostError() : null)
+          resolve(lost.has(leased.lease.receipt) ? (cancellationOf(leased.lease, settled) ?? leaseLostError()) : null)
         }
         if (delivery !== null) this.#deliver(delivery, acks.length, leaseMs)
       } catch (error) {
@@ -318,12 +319,12 @@ export class QueueSession {
     for (let at = 0; at < all.length; at += limits.QUEUE_RECORDS_MAX) {
       const leases = all.slice(at, at + limits.QUEUE_RECORDS_MAX)
       const body = { receipts: leases.map(({ receipt }) => receipt), leaseMs }
-      const lost = await this.#calls.settle('extend', body, () => Date.now() >= untilMs).catch(() => null)
+      const settled = await this.#calls.settle('extend', body, () => Date.now() >= untilMs).catch(() => null)
       // No broker responded to the lease extension. Each lease will be marked as lost when its local timer expires.
-      if (lost === null) return
+      if (settled === null) return
       for (const lease of leases) {
         if (!this.#leases.has(lease)) continue
-        if (lost.includes(lease.receipt)) lease.lose()
+        if (settled.lost?.includes(lease.receipt) === true) lease.lose(cancellationOf(lease, settled))
         else lease.extend(leaseMs)
       }
     }
@@ -345,6 +346,10 @@ export class QueueSession {
     }
     return { delayMs: Math.min(Math.ceil(delayMs), maxMs) }
   }
+}
+
+function cancellationOf({ receipt }: WorkerLease, { cancelled = [] }: Pick<Received, 'cancelled'>): Error | undefined {
+  return cancelled.includes(receipt) ? new Error('the job was cancelled') : undefined
 }
 
 function leaseLostError(): Error {

@@ -82,6 +82,8 @@ export class Broker {
   readonly isStandalone: boolean
   /** Whether producing to a nonexistent topic creates the topic. */
   readonly autoCreates: boolean
+  /** See `TopicDefaults.queueKeep`. */
+  readonly queueKeep: 'both' | null
   readonly #parts: BrokerComponents
   readonly #initialSync: InitialSyncTracker
 
@@ -106,6 +108,7 @@ export class Broker {
     this.builders = parts.producePath.builders
     this.partitionsMax = parts.topicCommands.partitionsMax
     this.isStandalone = cluster === undefined
+    this.queueKeep = settings.topicDefaults.queueKeep ?? null
     this.autoCreates = settings.autoCreateTopics
     this.#parts = parts
     this.#initialSync = new InitialSyncTracker({

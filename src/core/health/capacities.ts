@@ -291,6 +291,14 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     measure: ({ schedules }) =>
       schedules.machines.map((machine) => ({ used: machine.count, max: limits.SCHEDULED_MAX })),
   },
+  delayedCancelledMax: {
+    counts: 'delayed jobs that a queue has cancelled',
+    per: 'coordinator',
+    atLimit: 'Queues cannot cancel further delayed jobs.',
+    remedy: 'Give the jobs a `scheduleId`, and cancel their delayed records instead.',
+    measure: ({ schedules }) =>
+      schedules.machines.map((machine) => ({ used: machine.cancellations.size, max: limits.DELAYED_CANCELLED_MAX })),
+  },
   debouncedMax: {
     counts: 'debounce ids',
     per: 'coordinator',

@@ -58,6 +58,7 @@ type YieldingLimit =
 
 /** The size of one request, connection, transaction or definition, which its client chooses. */
 type RequestLimit =
+  | 'delayedCancellingQueuesMax'
   | 'recordBytesMax'
   | 'keyBytesMax'
   | 'recordHeadersMax'

@@ -158,6 +158,7 @@ async function queueFindings(broker: Broker): Promise<HealthFinding[]> {
         what: `Records of topic ${topic} were ${how} before queue ${queue} processed them (up to ${totals.lost} in total)`,
         sinceMs: totals.lostAt,
         records: totals.lost,
+        ...sqsAdviceFor(image.topicById(topicId)),
         ...(isAccepted && { doNext: ACCEPTED_LOSS_ADVICE }),
       })
     }
@@ -226,4 +227,13 @@ function transactionFindings(broker: Broker): HealthFinding[] {
 function formatMinutes(ms: number): string {
   const count = Math.floor(ms / MINUTE_MS)
   return `${count} minute${count === 1 ? '' : 's'}`
+}
+
+/** Replaces the advice to set `keep`, which an SQS queue rejects. */
+export function sqsAdviceFor(topic: { readonly sqs?: unknown } | null): Pick<HealthFinding, 'doNext'> {
+  if (topic?.sqs === undefined) return {}
+  return {
+    doNext:
+      'Start workers for the SQS queue TOPIC, or raise its `MessageRetentionPeriod` with `SetQueueAttributes`, up to 14 days.',
+  }
 }

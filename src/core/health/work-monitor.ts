@@ -4,7 +4,8 @@ import { isBugInjected, limits, type TopicId } from '../foundation/base/index.ts
 import type { Broker } from '../broker/index.ts'
 import { retentionPeriodMs, retentionSizeBytes, type TopicConfig } from '../cluster/metadata/index.ts'
 import { FINDINGS_PER_CODE_MAX, type HealthFinding } from './finding.ts'
-import { QUEUE_LOSS_REPORT_MS } from './coordinator-findings.ts'
+import { QUEUE_LOSS_REPORT_MS, sqsAdviceFor } from './coordinator-findings.ts'
+import { DeadLetterMonitor } from './dead-letter-findings.ts'
 
 /** An unfinished record of a queue or group. */
 interface Work {
@@ -30,12 +31,14 @@ const SIZE_ADVICE = 'Process the backlog, or raise `retentionBytes` of the topic
 
 export class WorkMonitor {
   readonly #broker: Broker
+  readonly #deadLetters: DeadLetterMonitor
   #measured: readonly HealthFinding[] = []
   #measuring: Promise<void> = Promise.resolve()
   #nextAtMs = 0
 
   constructor(broker: Broker) {
     this.#broker = broker
+    this.#deadLetters = new DeadLetterMonitor(broker)
   }
 
   get findings(): HealthFinding[] {
@@ -82,12 +85,19 @@ export class WorkMonitor {
           work.queue === undefined
             ? `Consumer group ${work.group} has unread records in topic ${topic.name}`
             : `Queue ${work.queue} of topic ${topic.name} has unfinished jobs`
-        risks.getOrInsert(owner, { ...risk, code: 'work-at-risk', subject, what: `${owner} ${risk.what}` })
+        risks.getOrInsert(owner, {
+          ...sqsAdviceFor(topic),
+          ...risk,
+          code: 'work-at-risk',
+          subject,
+          what: `${owner} ${risk.what}`,
+        })
       }
     }
     this.#measured = [
       ...(await this.#undeliverableSchedules()),
       ...risks.values(),
+      ...(await this.#deadLetters.measure(LOSS_REPORT_MS)),
       ...this.#idleGroups(),
       ...this.#ineffectiveDeleteDone(),
     ]
@@ -165,14 +175,26 @@ export class WorkMonitor {
       const what =
         `Queue ${queue} of topic ${topic} lost ${loss.isDead ? 'dead' : 'waiting'} jobs to ${loss.cause} ` +
         `(most recently ${loss.count} in partition ${loss.partition})`
-      yield { code: 'work-lost', subject: { topic, queue }, what, sinceMs: loss.at }
+      yield {
+        code: 'work-lost',
+        subject: { topic, queue },
+        what,
+        sinceMs: loss.at,
+        ...sqsAdviceFor(image.topicById(topicId)),
+      }
     }
     for (const [group, { latest, lost }] of groups.unreadLosses.all()) {
       const loss = latest.findLast(isRecent)
       const topic = loss && image.topicById(loss.topicId)?.name
       if (loss === undefined || topic === undefined) continue
       const what = `Records of topic ${topic} were deleted before consumer group ${group} read them (up to ${lost} in total)`
-      yield { code: 'work-lost', subject: { topic, group }, what, sinceMs: loss.at }
+      yield {
+        code: 'work-lost',
+        subject: { topic, group },
+        what,
+        sinceMs: loss.at,
+        ...sqsAdviceFor(image.topicById(loss.topicId)),
+      }
     }
   }
 }

@@ -174,6 +174,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   const filesMax = maxOpenFilesForDescriptorLimit(descriptors)
   const files = await wrapStartupErrors(async () => new FileSystemDisk(config.data, filesMax))
   const disk = await openDisk(files, events)
+  setInterval(() => void disk.eraseJournalHalf(), JOURNAL_ERASE_INTERVAL_MS).unref()
   const loop = new EventLoopMonitor(metrics)
   const clock = loop.instrumentClock(systemClock)
   const sockets = new WebSocketRouter(SOCKET_IDLE_TIMEOUT_S, loop)
@@ -404,6 +405,8 @@ function createSpanExporter(
 function openConfiguredArchive(config: Config): ArchiveStorage {
   return openArchive(config.sources.archiveRegion === 'default' ? { ...config, archiveRegion: '' } : config)
 }
+
+const JOURNAL_ERASE_INTERVAL_MS = 5 * 60_000
 
 async function openDisk(files: FileSystemDisk, events: EventLogger): Promise<JournaledDisk> {
   return wrapStartupErrors(() =>

@@ -18,10 +18,13 @@ export function parseTopicDefaults({
     given[pair.slice(0, equals)] = /^-?[0-9]+$/.test(value) ? Number(value) : value
   }
   const { partitions = 1, replicationFactor = 3, ...rest } = given
-  const { patch, errors } = checkTopicConfig(rest, '', false)
-  if ((patch.keep ?? 'recent') !== 'recent')
+  const {
+    patch: { keep, ...config },
+    errors,
+  } = checkTopicConfig(rest, '', false)
+  if (keep === 'unfinished')
     throw new StartupError(
-      '--topic-defaults: keep must be set on each topic, because it suits only topics with queues or groups',
+      '--topic-defaults: keep=unfinished must be set on each topic, because it deletes finished records. Use keep=both',
       NON_RETRYABLE_STARTUP_ERROR_OPTIONS,
     )
   if (errors.length > 0) {
@@ -30,5 +33,10 @@ export function parseTopicDefaults({
       NON_RETRYABLE_STARTUP_ERROR_OPTIONS,
     )
   }
-  return { partitions: Number(partitions), replicationFactor: Number(replicationFactor), config: patch }
+  return {
+    partitions: Number(partitions),
+    replicationFactor: Number(replicationFactor),
+    config,
+    ...(keep === 'both' && { queueKeep: keep }),
+  }
 }

@@ -66,7 +66,39 @@ test('the signal of a running job aborts when the job is cancelled', async () =>
     await admin.cancelJob('running', 'q', job)
     await aborted.promise
   })
-  expect(String(await aborted.promise)).toContain('cancelled')
+  expect(String(await aborted.promise)).toBe('Error: the job was cancelled')
+})
+
+test('a job behind an open transaction is cancelled once the transaction ends', async () => {
+  await admin.putQueue('hidden', 'q', {})
+  const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', {})
+  await broker.call('POST', `/v1/topics/hidden/records?transaction=${transaction}`, [{ key: 'k', value: 'committed' }])
+  await add('hidden', 'one', 'all', 'all')
+  const cancellations = ['one', 'all'].map((id) => admin.cancelJob('hidden', 'q', id, { all: id === 'all' }))
+  await Bun.sleep(200)
+  await broker.call('POST', `/v1/transactions/${transaction}/commit`)
+  expect(await Promise.all(cancellations)).toMatchObject([{ isCancelled: true }, { count: 2 }])
+  expect(await receive('hidden', 'limit=9')).toMatchObject([{ value: 'committed' }])
+})
+
+test('the next push of a key waits for the response to a cancelled push', async () => {
+  const events: string[] = []
+  using receiver = Bun.serve({
+    hostname: '127.0.0.1',
+    port: 0,
+    async fetch() {
+      if (events.push('start') === 1) {
+        await admin.cancelJob('pushed', 'q', 'first')
+        await Bun.sleep(300)
+      }
+      events.push('end')
+      return new Response()
+    },
+  })
+  await admin.putQueue('pushed', 'q', { order: 'key', push: { url: receiver.url.href } })
+  await add('pushed', 'first', 'second')
+  await waitUntil(() => events.length === 4)
+  expect(events).toEqual(['start', 'end', 'start', 'end'])
 })
 
 test('a retry after the retention gets a warning, unless the topic keeps the job', async () => {

@@ -1,9 +1,10 @@
 // A reference model of a queue. It sees only requests and responses, and checks these invariants:
 //
 //   M1  A job is not delivered while it is leased or waiting for a retry, or after it is acknowledged or dead.
-//   M2  With key order, a response holds the oldest unfinished jobs of a key, in order, and no other job of the key is leased.
+//   M2  With key order, a response holds the oldest unfinished jobs of a key, in order.
 //   M3  The attempt number is one more than the number of failed attempts.
 //   M4  A response respects `recordsMax` and `perKeyMax`, and no key exceeds `inFlightPerKeyMax`.
+//   M10 With key order, two handlers of one key never overlap while their leases last, even if a job is cancelled.
 
 import type { QueueReceiveRequest, QueueSettlement } from '../../../src/core/services/queues/index.ts'
 import type { ReceivedQueueRecord } from '../../core/services/queues/queue-rig.ts'
@@ -19,7 +20,9 @@ export interface Job {
   readonly value: string
   readonly key: string
   readonly alwaysFails: boolean
-  state: 'pending' | 'leased' | 'done' | 'dead'
+  state: 'pending' | 'leased' | 'done' | 'dead' | 'cancelled'
+  /** A cancelled job stays `leased` for as long as its handler limits its key. */
+  isCancelled?: true
   failures: number
   /** The job must not be delivered before this time. */
   dueAtMs: number
@@ -87,6 +90,11 @@ export class QueueModel {
     return dead.length
   }
 
+  cancel(job: Job): void {
+    job.isCancelled = true
+    if (job.state !== 'leased' || (!this.isOrdered && this.inFlightPerKeyMax === null)) job.state = 'cancelled'
+  }
+
   #busyKeys(): Set<string> {
     return new Set(this.isOrdered ? this.inState('leased').map(({ key }) => key) : [])
   }
@@ -107,7 +115,7 @@ export class QueueModel {
       if (this.isOrdered) {
         const oldest = this.jobs.find(({ key, state }) => key === job.key && state === 'pending')!
         assertGuarantee(oldest === job, `M2: ${event} before job ${oldest.value}`)
-        assertGuarantee(!busyKeys.has(job.key), `M2: ${event} while its key is leased`)
+        assertGuarantee(!busyKeys.has(job.key), `M10: ${event} while a handler has its key`)
         // A job that is acknowledged on delivery does not block its key.
         const count = records.filter((other) => this.jobOf(other).key === job.key).length
         assertGuarantee(isDone || count <= perKeyMax, `M4: a response has ${count} jobs with the key ${job.key}`)
@@ -121,6 +129,7 @@ export class QueueModel {
   /** Applies a settlement before it is sent. A lease that is shortened by `set-visibility` is left to expire. */
   settle(job: Job, settlement: QueueSettlement, nowMs: number): void {
     if (settlement.kind === 'extend') return
+    if (job.isCancelled) return void (job.state = 'cancelled')
     job.state = settlement.kind === 'ack' ? 'done' : 'pending'
     if (settlement.kind === 'postpone') job.dueAtMs = nowMs + settlement.delayMs
     if (settlement.kind !== 'nack' && settlement.kind !== 'set-visibility') return

@@ -33,7 +33,8 @@ test(
 
 test.each([
   ['index-before-removal', 'M2'],
-  ['ignore-key-order', 'M2'],
+  ['ignore-key-order', 'M10'],
+  ['free-cancelled-key', 'M10'],
   ['count-failure-twice', 'M3'],
   ['return-without-turns', 'P1'],
   ['skip-late-keys', 'P2'],

@@ -2,7 +2,7 @@
 // known outcome, so the responses must match the model exactly. In addition to the invariants of model.ts, it checks:
 //
 //   M5  No receiver waits while a job can be delivered.
-//   M6  A receipt is valid while its lease lasts, also after a restart.
+//   M6  A receipt is valid while its lease lasts, also after a restart, unless its job is cancelled.
 //   M7  At the end, every job is acknowledged or dead, and the dead-letter topic has one copy for each death.
 //   M8  A fair queue serves a key with the fewest leased jobs.
 //   M9  The counts of the queue, of a redrive and of a retry are exact.
@@ -72,6 +72,7 @@ class QueueSimulation {
   failure: string | null = null
   events = 0
   readonly #random: SimRandom
+  readonly #cancelRandom: SimRandom
   readonly #shape: WorkloadShape
   readonly #rig: QueueRig
   readonly #print: QueueSimOptions['print']
@@ -82,6 +83,7 @@ class QueueSimulation {
 
   constructor(seed: number, print: QueueSimOptions['print']) {
     this.#random = new SimRandom(seed, 'queue workers')
+    this.#cancelRandom = new SimRandom(seed, 'cancellations')
     this.#shape = drawWorkloadShape(seed)
     this.#rig = new QueueRig({ seed })
     this.#print = print
@@ -114,6 +116,7 @@ class QueueSimulation {
   #step(): void {
     const random = this.#random
     while (this.#polls.size < this.#shape.idlePollers) this.#poll()
+    if (this.#held.length > 0 && this.#cancelRandom.chance(0.1)) this.#cancel(this.#cancelRandom.pick(this.#held))
     const action = random.unit()
     if (action < 0.15) this.#produce()
     else if (action < 0.45) this.#rig.run(Promise.all(Array.from({ length: random.int(1, 3) }, () => this.#receive(0))))
@@ -138,6 +141,13 @@ class QueueSimulation {
     this.#say(`produce ${jobs.map(({ key, value }) => `${value}:${key}`).join(' ')}`)
     const { refusal } = this.#rig.produce('jobs', jobs, { partition: null })
     assertGuarantee(refusal === null, `a produce request failed with ${refusal?.kind}`)
+  }
+
+  #cancel(record: ReceivedQueueRecord): void {
+    this.#say(`cancel ${record.value}`)
+    this.model.cancel(this.model.jobOf(record))
+    const result = this.#rig.run(this.#rig.broker.queues.cancel({ ...JOBS_QUEUE, job: record }))
+    assertGuarantee('job' in result && result.isCancelled, `a cancellation returned ${JSON.stringify(result)}`)
   }
 
   #poll(): void {
@@ -168,13 +178,21 @@ class QueueSimulation {
 
   /** Fails the jobs that always fail, and applies `settlement` to the others. */
   #work(records: readonly ReceivedQueueRecord[], settlement: QueueSettlement): void {
-    const groups = Map.groupBy(records, (record) => (this.model.jobOf(record).alwaysFails ? NACK : settlement))
+    const groups = Map.groupBy(records, (record) => {
+      const { alwaysFails, isCancelled } = this.model.jobOf(record)
+      // The lease of a cancelled job cannot be shortened.
+      return alwaysFails || (isCancelled && settlement.kind === 'set-visibility') ? NACK : settlement
+    })
     for (const [outcome, receipts] of groups) {
       this.#say(`${JSON.stringify(outcome)} ${formatValues(receipts)}`)
       if (outcome.kind !== 'extend') this.#held = this.#held.filter((record) => !receipts.includes(record))
       for (const receipt of receipts) this.model.settle(this.model.jobOf(receipt), outcome, this.#rig.clock.now())
       const lost = this.#rig.settle(receipts, outcome).map((index) => receipts[index])
-      assertGuarantee(lost.length === 0, `M6: the leases of the jobs ${formatValues(lost)} were lost`)
+      const cancelled = receipts.filter((one) => this.model.jobOf(one).isCancelled)
+      assertGuarantee(
+        formatValues(lost) === formatValues(cancelled),
+        `M6: the leases of the jobs ${formatValues(lost)} were lost`,
+      )
     }
   }
 
@@ -199,7 +217,13 @@ class QueueSimulation {
   #checkCounts(): void {
     const described = this.#rig.run(this.#rig.broker.queues.describe(JOBS_QUEUE))
     assertGuarantee('places' in described, 'the queue could not be described')
-    const counts = { pending: 0, leased: 0, dead: 0, done: described.totals!.completed }
+    const counts = {
+      pending: 0,
+      leased: 0,
+      dead: 0,
+      done: described.totals!.completed,
+      cancelled: described.totals!.cancelled ?? 0,
+    }
     for (const { backlog, deferredCount, held } of described.places) {
       counts.pending += backlog! + held.ready + held.waiting
       counts.leased += held.leased
@@ -207,7 +231,7 @@ class QueueSimulation {
       if (deferredCount > 0) this.#count('deferred')
       if (held.ready + held.waiting + held.leased + held.dead > limits.QUEUE_HELD_MAX) this.#count('beyond-guarantee')
     }
-    for (const state of ['pending', 'leased', 'dead', 'done'] as const) {
+    for (const state of ['pending', 'leased', 'dead', 'done', 'cancelled'] as const) {
       const { length } = this.model.inState(state)
       assertGuarantee(
         counts[state] === length,

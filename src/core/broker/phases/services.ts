@@ -1,7 +1,7 @@
 // The fourth phase of a start: the services that build on the data paths.
 
 import { yieldToEventLoop } from '../../foundation/base/index.ts'
-import type { ClusterImage } from '../../cluster/metadata/index.ts'
+import { type ClusterImage, hasFeature } from '../../cluster/metadata/index.ts'
 import { NO_CRON_EVALUATOR, NO_PUSH_SENDER } from '../../foundation/ports/index.ts'
 import { ArchiveService, ARCHIVE_PROTOCOL } from '../../services/archive/index.ts'
 import { BACKUP_PROTOCOL, BackupService } from '../../services/backup/index.ts'
@@ -197,9 +197,7 @@ function createMessagingServices({
   const schedules: ScheduleService = new ScheduleService({
     ...coordinated,
     producePath,
-    callRemoteCoordinator: commands.register(SCHEDULE_PROTOCOL, (command) =>
-      command.kind === 'keep-scheduled' ? schedules.scheduleForwarded(command) : schedules.scanPendingLocally(command),
-    ),
+    callRemoteCoordinator: commands.register(SCHEDULE_PROTOCOL, (command) => schedules.handlePeerCommand(command)),
     pipes: remoteDeps,
     meter: options.meter,
     disk,
@@ -318,6 +316,16 @@ function createQueueServices(
     attempts,
     keys,
     hasRunningBackup: () => backups.runningCount > 0,
+    async applyDefaultKeep(topicId) {
+      const [topic, keep] = [image().topicById(topicId), topicDefaults.queueKeep]
+      if (keep === undefined || topic === null || (topic.config.keep ?? topic.sqs) !== undefined) return true
+      if (!hasFeature(image(), 'keepUnfinished')) return true
+      return (
+        (await data.topicCommands.submit({ kind: 'alter-topic', name: topic.name, config: { keep } })).kind ===
+        'altered'
+      )
+    },
+    completeCleanup: (topicId, isForced) => cleanupPlanner.complete(topicId, isForced),
     announceDeleting: (topicId) => cleanupPlanner.announceDeleting(topicId),
     pushSender: options.pushSender ?? NO_PUSH_SENDER,
     meter,
@@ -384,7 +392,7 @@ function createQueueServices(
     topicDefaults: topicDefaults.config,
     localPartitions: () => replicas.localPartitions(),
     hasRunningBackup: () => backups.runningCount > 0,
-    callRemoteBroker: commands.register(CLEANUP_PROTOCOL, (command) => cleanupPlanner.noteDeleting(command)),
+    callRemoteBroker: commands.register(CLEANUP_PROTOCOL, (command) => cleanupPlanner.handlePeerCommand(command)),
   })
   return { queues, attempts, deadLetterUsage, workSurvey, tasks: [resultEvictor, cleanupPlanner] }
 }

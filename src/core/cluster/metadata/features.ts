@@ -177,6 +177,10 @@ export const FEATURE_LEVELS = {
   secondKafkaPort: 10,
   /** The cluster stores the time of its latest backup. */
   backupTimes: 10,
+  /** A queue cancels a delayed job, and keeps the key of a cancelled job until its lease ends. */
+  fullCancellation: 10,
+  /** A fair queue stores that its jobs have had keys. */
+  storedFairness: 10,
 } as const
 
 export type Feature = keyof typeof FEATURE_LEVELS

@@ -51,12 +51,19 @@ const REMOTE_READ_TIMEOUT_MS = 1_000
 export class RecordCounter {
   readonly #host: FetchSessionDependencies
   readonly #reader = new RecordReader()
-  #bytesLeft: number = limits.COUNT_SCAN_BYTES_MAX
+  #bytesLeft: number
+  readonly #offsetsMax: number
   /** The most recent scan. Scans run one at a time, so that concurrent calls respect the budget. */
   #scanning: Promise<unknown> = Promise.resolve()
 
-  constructor(host: FetchSessionDependencies) {
+  constructor(
+    host: FetchSessionDependencies,
+    bytesMax: number = limits.COUNT_SCAN_BYTES_MAX,
+    offsetsMax: number = limits.COUNT_SCAN_OFFSETS_MAX,
+  ) {
     this.#host = host
+    this.#bytesLeft = bytesMax
+    this.#offsetsMax = offsetsMax
   }
 
   /** Whether the budget is used up, so that all further counts are estimates. */
@@ -66,7 +73,7 @@ export class RecordCounter {
 
   count(range: RecordCountQuery): Promise<RecordCount> {
     const { from, end } = range
-    if (from >= end || end - from > limits.COUNT_SCAN_OFFSETS_MAX || this.isExhausted)
+    if (from >= end || end - from > this.#offsetsMax || this.isExhausted)
       return Promise.resolve(addUnreadOffsets(emptyCount(), from, end))
     const counted = this.#scanning.then(() => this.#scan(range))
     this.#scanning = counted.catch(() => {})

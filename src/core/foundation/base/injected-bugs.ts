@@ -131,6 +131,8 @@ type BrokerBug =
   | 'forget-dead-losses'
   /** A job that was cancelled before the queue read it is delivered. */
   | 'lease-cancelled'
+  /** Cancelling a running job lets the next job of its key start. */
+  | 'free-cancelled-key'
   /** A change to key order ignores the jobs that the queue has already read. */
   | 'reorder-without-keys'
   /** A retry that is due after its deletion gets no warning. */

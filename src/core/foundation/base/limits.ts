@@ -399,6 +399,10 @@ export const SCHEDULED_PER_REQUEST_MAX = 5_000
 export const SCHEDULED_BYTES_PER_REQUEST_MAX = 1.5 * MIB
 /** Maximum number of pending delayed records in each of the 16 schedule coordinators. */
 export const SCHEDULED_MAX = 20_000_000
+/** Maximum number of delayed jobs that queues have cancelled and that are not due yet, per schedule coordinator. */
+export const DELAYED_CANCELLED_MAX = 250_000
+/** Maximum number of queues that can cancel the same delayed job. */
+export const DELAYED_CANCELLING_QUEUES_MAX = 32
 /**
  * Maximum number of ids that each schedule coordinator retains for delivered or cancelled records. Each id uses about
  * 250 bytes.

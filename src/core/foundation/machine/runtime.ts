@@ -153,7 +153,8 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
     return this.#timers.dueMs(timer)
   }
 
-  submit(command: Command): Promise<SubmitResult<Reply>> {
+  /** `onApplied` is called if the command's records were appended and applied. No later record commits without them. */
+  submit(command: Command, onApplied?: (reply: Reply) => void): Promise<SubmitResult<Reply>> {
     if (this.#phase !== 'active') return Promise.resolve({ kind: 'refused', reason: this.#phase })
     const { clock, journal } = this.#options
     let decision: StateMachineDecision<Rec, Reply, Command>
@@ -184,6 +185,7 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
       return Promise.resolve({ kind: 'lost', outcome: 'unknown' })
     }
     if (timers !== undefined) this.#timers.change(timers)
+    onApplied?.(reply)
     return isPostponed ? Promise.resolve({ kind: 'committed', reply }) : this.#replyWhenCommitted(reply, view)
   }
 

@@ -132,11 +132,11 @@ export class Coordinator<Command, Rec, Reply, View> {
   }
 
   /** Submits a command. Resolves to the reply once it is committed, or to `unknown-outcome` after a timeout. */
-  async submit(command: Command): Promise<Reply | CoordinatorRefusal> {
+  async submit(command: Command, onApplied?: (reply: Reply) => void): Promise<Reply | CoordinatorRefusal> {
     const runtime = await this.#waitUntilLoaded()
     const refusal = this.#refusal
     if (refusal !== null || runtime === null) return refusal ?? { kind: 'coordinator-loading' }
-    const submitted = await this.#options.timers.within(COMMIT_TIMEOUT_MS, runtime.submit(command))
+    const submitted = await this.#options.timers.within(COMMIT_TIMEOUT_MS, runtime.submit(command, onApplied))
     if (submitted === null) return { kind: 'unknown-outcome' }
     switch (submitted.kind) {
       case 'committed':

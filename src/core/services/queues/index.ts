@@ -8,6 +8,7 @@ export type {
   DescribedQueue,
   QueueServiceRefusal,
   QueueReceiveRequest,
+  SettledReceipts,
 } from './requests.ts'
 export type {
   UnacknowledgedState,

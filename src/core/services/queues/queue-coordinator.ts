@@ -37,7 +37,7 @@ import type {
 import { AcknowledgementRetrier } from './results/acknowledgement-retrier.ts'
 import { BulkOperationRunner } from './dead-letters/bulk-operation-runner.ts'
 import { type BusyKey, findBusiestKeys } from './inspection/busiest-keys.ts'
-import { JobFinder } from './inspection/job-finder.ts'
+import { JobFinder, type JobFinderContext } from './inspection/job-finder.ts'
 import { JobLister } from './inspection/job-lister.ts'
 import { JobResultWriter, type JobResultWriterContext } from './results/job-result-writer.ts'
 import { type ReceiverId, ReceiverTracker } from './receiver-tracker.ts'
@@ -67,6 +67,7 @@ export interface QueueCoordinatorContext
     JobResultWriterContext,
     QueueMachineOptions {
   readonly fetchPath: QueueDispatcherContext['fetchPath']
+  readonly schedules: JobFinderContext['schedules']
   readonly events: EventLogger
   readonly pen: StateBatchEncoder
   readonly push: QueuePushService
@@ -148,9 +149,12 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
   }
 
   /** Submits a command and resolves to its reply once the result is committed. */
-  submit<Command extends QueueCommand>(command: Command): Promise<QueueCoordinatorReply<Command['kind']>>
-  submit(command: QueueCommand): Promise<QueueReply | CoordinatorRefusal> {
-    const submitted = this.#coordinator.submit(command)
+  submit<Command extends QueueCommand>(
+    command: Command,
+    onApplied?: (reply: QueueReply) => void,
+  ): Promise<QueueCoordinatorReply<Command['kind']>>
+  submit(command: QueueCommand, onApplied?: (reply: QueueReply) => void): Promise<QueueReply | CoordinatorRefusal> {
+    const submitted = this.#coordinator.submit(command, onApplied)
     if (command.kind === 'settle' && command.settlement.kind !== 'ack')
       return submitted.then((reply) => this.#recordFailures(command, reply))
     if (command.kind === 'settle')
@@ -359,6 +363,8 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     const finder = new JobFinder(this.#context, route, settings, request)
     const earlier = await finder.readResult()
     if (earlier !== null && 'kind' in earlier) return earlier
+    const delayed = await finder.findDelayed()
+    const pending = delayed?.at(0)
     const record = await finder.findRecord(earlier?.run ?? null, view.places)
     const known = this.queue(view)
     if (record !== null && known !== null) await this.rewindIfTruncated(known, record.partition)
@@ -366,7 +372,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     const queue = this.queue(view)
     if (queue === null) return { kind: 'coordinator-loading' }
     const tracked = record === null ? undefined : queue.partitions.get(record.partition)?.at(record.offset)
-    const state = record === null ? 'finished' : jobStateOf(queue, record, record.keyHash)
+    const state = record === null || record.isCancelled ? 'finished' : jobStateOf(queue, record, record.keyHash)
     // The job may have finished during the search.
     const stored = earlier?.isFailure === false ? earlier : await finder.readResult()
     if (stored !== null && 'kind' in stored) return stored
@@ -378,7 +384,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
       stored.run?.partition === record?.partition
     const ending =
       record !== null && state === 'finished'
-        ? (skipReasonOf(queue, record) ?? (isCompleted ? 'completed' : undefined))
+        ? ((record.isCancelled ? 'cancelled' : skipReasonOf(queue, record)) ?? (isCompleted ? 'completed' : undefined))
         : undefined
     return {
       job: record && {
@@ -390,7 +396,9 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
       },
       position: record ?? stored?.run ?? null,
       result: stored && { topic: settings.results!, text: stored.text },
-      isComplete: record !== null || finder.isComplete,
+      ...(pending && { delayed: { deliverAt: pending.deliverAt, isCancelled: pending.isCancelled } }),
+      isComplete:
+        (record ?? pending) !== undefined || (finder.isComplete && delayed !== null && finder.hidden.length === 0),
     }
   }
 

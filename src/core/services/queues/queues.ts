@@ -9,7 +9,8 @@ import { WeightedSemaphore, isInternalName, isValidResourceName, limits } from '
 import { FEATURE_LEVELS, hasFeature, isArchived, QUEUES_TOPIC, type Feature } from '../../cluster/metadata/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import type { Clock, Codec, EventLogger, Random } from '../../foundation/ports/index.ts'
-import type { QueueCommand, QueueCommandKind, QueueId, QueueView } from './machine/commands.ts'
+import type { QueueCommand, QueueCommandKind, QueueId, QueueReply, QueueView } from './machine/commands.ts'
+import { skipReasonOf } from './machine/job-state.ts'
 import type { QueueState } from './machine/queue.ts'
 import { PUSH_SETTINGS, pushOrigin } from './machine/push-settings.ts'
 import { queueKey } from './machine/queue-machine.ts'
@@ -26,7 +27,7 @@ import {
   type MinRequiredOffsetsRequest,
   StateBatchEncoder,
 } from '../coordinator/index.ts'
-import type { FetchService, FetchSessionDependencies } from '../../data/fetch/index.ts'
+import { appendedAtOffset, type FetchService, type FetchSessionDependencies } from '../../data/fetch/index.ts'
 import type { KeyService } from '../keys/index.ts'
 import { TopicRoutingTable, type TopicRouter } from '../../data/replicas/index.ts'
 import type { ProduceService } from '../../data/produce/index.ts'
@@ -54,6 +55,7 @@ import {
   type QueueServiceRefusal,
   type QueueReceiveRequest,
   type QueueSettleRequest,
+  type SettledReceipts,
   needsSettlementDetails,
   queueUpgradeRefusal,
 } from './requests.ts'
@@ -63,6 +65,7 @@ import type { BusyKey } from './inspection/busiest-keys.ts'
 import { stateSelectedBy } from './machine/bulk-steps.ts'
 import type { BulkOperation } from './machine/totals.ts'
 import { countDeadReasons, type DeadReasonCounts } from './inspection/dead-reasons.ts'
+import { countUnreadGaps } from './inspection/unread-gaps.ts'
 import { generateLeaseId } from './lease-name.ts'
 import { QueueAttemptService } from './inspection/queue-attempts.ts'
 import { QueueCoordinator } from './queue-coordinator.ts'
@@ -92,6 +95,10 @@ export interface QueueServiceOptions
    * delete in the meantime.
    */
   readonly hasRunningBackup: () => boolean
+  /** Gives the topic of a new queue the broker's default for `keep`. Resolves to false if that has failed. */
+  readonly applyDefaultKeep: (topicId: QueueId['topicId']) => Promise<boolean>
+  /** See `CleanupPlanner.complete`. */
+  readonly completeCleanup: (topicId: QueueId['topicId'], isForced: boolean) => Promise<void>
   readonly announceDeleting: (topicId: QueueId['topicId']) => boolean
   readonly callRemoteCoordinator: QueueCommandSender
   readonly clock: Clock
@@ -105,6 +112,9 @@ export interface QueueServiceOptions
   readonly hasLease: () => boolean
 }
 
+/** For this long, a request for an existing queue may be the retry of a creation that was interrupted. */
+const CREATION_RETRY_MS = 10 * 60_000
+
 type ReplyTo<Kind extends QueueCommandKind> = QueueCoordinatorReply<Kind> | QueueServiceRefusal
 
 export class QueueService implements CoordinatorServiceLifecycle {
@@ -114,6 +124,8 @@ export class QueueService implements CoordinatorServiceLifecycle {
   readonly #routes: TopicRouter
   readonly #fetchPath: QueueServiceOptions['fetchPath']
   readonly #random: Random
+  readonly #completeCleanup: QueueServiceOptions['completeCleanup']
+  readonly #applyDefaultKeep: QueueServiceOptions['applyDefaultKeep']
   readonly #timers: Timers
   readonly coordinators: CoordinatorRegistry<QueueCoordinator>
   readonly #trimmer: AcknowledgedRecordTrimmer
@@ -126,6 +138,8 @@ export class QueueService implements CoordinatorServiceLifecycle {
     this.#routes = routes
     this.#fetchPath = fetchPath
     this.#random = options.random
+    this.#completeCleanup = options.completeCleanup
+    this.#applyDefaultKeep = options.applyDefaultKeep
     this.#timers = options.timers
     this.#lateRetries = new LateRetryDetector(fetchPath, options.timers)
     this.#exposedJobs = new ExposedJobFinder(fetchPath)
@@ -285,6 +299,8 @@ export class QueueService implements CoordinatorServiceLifecycle {
       const reply = await this.#submit(name, put)
       if (reply.kind === 'put') {
         const { isNew, isPushNew, isPushChanged, view } = reply
+        const mayBeRetry = this.#fetchPath.nowMs() - view.createdAt < CREATION_RETRY_MS
+        if ((isNew || mayBeRetry) && !(await this.#applyDefaultKeep(name.topicId))) return { kind: 'unknown-outcome' }
         const oldTags = new Set(known.kind === 'described' ? known.view.settings.tags : [])
         const hasNewTags = oldTags.symmetricDifference(new Set(view.settings.tags)).size > 0
         const readWithOldTags = hasNewTags && known.kind === 'described' ? countReadAhead(view) : 0
@@ -453,6 +469,11 @@ export class QueueService implements CoordinatorServiceLifecycle {
     return this.#describer.measure(views, partitionsMax)
   }
 
+  /** Returns the append time of the first record from a position, or null if it cannot be read. */
+  appendedAt(position: Parameters<typeof appendedAtOffset>[1]): Promise<number | null> {
+    return appendedAtOffset(this.#fetchPath, position)
+  }
+
   findExposedJobs(): Promise<ExposedJob[]> {
     return this.#exposedJobs.find([...this.localQueues()].flatMap((view) => this.localQueue(view) ?? []))
   }
@@ -480,6 +501,10 @@ export class QueueService implements CoordinatorServiceLifecycle {
 
   /** Deletes a queue, after waiting for its dead records to be copied to the dead-letter topic. */
   async delete(address: QualifiedQueueName): Promise<{ kind: 'deleted' } | QueueServiceRefusal> {
+    const known = await this.#request(address, (name) => ({ kind: 'describe', ...name }))
+    const { keep } = this.#routes.image.topicNamed(address.topic)?.config ?? {}
+    if (known.kind === 'described' && (keep === 'unfinished' || known.view.settings.deleteDone))
+      await this.#completeCleanup(known.view.topicId, true)
     const deadlineMs = this.#timers.nowMs() + BULK_WAIT_MS
     for (;;) {
       const reply = await this.#request(address, (name) => ({ kind: 'delete-queue', ...name }))
@@ -497,9 +522,12 @@ export class QueueService implements CoordinatorServiceLifecycle {
     if (!hasFeature(featureLevel, 'queuePurge')) return queueUpgradeRefusal(featureLevel, FEATURE_LEVELS.queuePurge)
     const ends = await this.#offsetsAt(address, { kind: 'latest' })
     if ('kind' in ends) return ends
+    const queue = await this.#stateOf(address)
+    if ('kind' in queue) return queue
+    const gaps = await countUnreadGaps(this.#fetchPath, queue, ends)
     const deadlineMs = this.#timers.nowMs() + BULK_WAIT_MS
     let reply: ReplyTo<'purge'>
-    do reply = await this.#request(address, (name) => ({ kind: 'purge', ...name, ends }))
+    do reply = await this.#request(address, (name) => ({ kind: 'purge', ...name, ends, gaps }))
     while (reply.kind === 'moved' || (reply.kind === 'uncopied' && (await this.#pauseBefore(deadlineMs))))
     if (reply.kind !== 'purged') return reply
     while (reply.kind === 'purged' && reply.isMore)
@@ -521,6 +549,38 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const coordinator = await this.coordinators.of(queueKey(name), false)
     if (coordinator === null) return { kind: 'unknown-queue', ...name }
     return coordinator instanceof QueueCoordinator ? coordinator.receive(name, request) : coordinator
+  }
+
+  /**
+   * Settles records and then leases others. The receive starts once the settlement is applied, so both usually share a
+   * commit. The result has `lost` if the settlement has succeeded, and has no records otherwise.
+   */
+  async settleAndReceive(
+    settling: QueueSettleRequest,
+    request: QueueReceiveRequest,
+  ): Promise<(QueueDelivery | QueueServiceRefusal) & Partial<SettledReceipts>> {
+    const applied = Promise.withResolvers<void>()
+    // Records that are acknowledged on delivery could not be taken back if the settlement failed.
+    const settlement = this.settle(settling, request.isDone ? undefined : applied.resolve)
+    const early = await Promise.race([settlement, applied.promise])
+    if (early !== undefined && 'kind' in early) return early
+    const parked = Promise.withResolvers<() => void>()
+    const receiving = this.receive(settling, {
+      ...request,
+      onPark(cancel) {
+        parked.resolve(cancel)
+        request.onPark(cancel)
+      },
+    })
+    const settled = await settlement
+    if (!('kind' in settled)) return { ...(await receiving), ...settled }
+    void parked.promise.then((cancel) => cancel())
+    const delivery = await receiving
+    for (const { partition, lease, attempts } of delivery.kind === 'delivery' ? delivery.parts : []) {
+      const receipts = Array.from(attempts.keys(), (offset) => ({ partition, offset, lease }))
+      await this.settle({ ...settling, receipts, settlement: { kind: 'release' } })
+    }
+    return settled
   }
 
   /** Reads unacknowledged records without leasing them. */
@@ -591,33 +651,33 @@ export class QueueService implements CoordinatorServiceLifecycle {
     return { view, coordinator, route }
   }
 
-  /**
-   * Settles the leased records that the receipts identify. Resolves to the indexes of the receipts that failed because
-   * their lease was lost. All other records were settled. `isLate` is set if retention may delete one before its retry.
-   */
-  async settle(
-    request: QueueSettleRequest,
-  ): Promise<{ readonly lost: readonly number[]; readonly isLate?: true } | QueueServiceRefusal> {
+  /** Settles the leased records that the receipts identify. `onApplied` may be called once only their commit remains. */
+  async settle(request: QueueSettleRequest, onApplied?: () => void): Promise<SettledReceipts | QueueServiceRefusal> {
     const { receipts, settlement } = request
     const { featureLevel } = this.#routes.image
     if (!hasFeature(featureLevel, 'settlementDetails') && needsSettlementDetails(settlement))
       return queueUpgradeRefusal(featureLevel, FEATURE_LEVELS.settlementDetails)
     const known = this.#nameOf(request)
-    if (!('kind' in known) && receipts.length > 0)
-      this.#receiversOf(known)?.settled(receipts[0].lease, this.#timers.nowMs())
+    if ('kind' in known) return known
+    if (receipts.length > 0) this.#receiversOf(known)?.settled(receipts[0].lease, this.#timers.nowMs())
     const lost: number[] = []
     // Submit even an empty list, so that the request fails if the queue does not exist.
     let at = 0
     do {
       const settling = { timer: generateLeaseId(this.#random), receipts: receipts.slice(at), settlement }
-      const reply = await this.#request(request, (name) => ({ kind: 'settle', ...name, ...settling }))
+      const reply = await this.#submit(known, { kind: 'settle', ...known, ...settling }, (applied) => {
+        if (applied.kind === 'settled' && applied.count === settling.receipts.length) onApplied?.()
+      })
       if (reply.kind !== 'settled') return reply
       for (const i of reply.lost) lost.push(at + i)
       at += reply.count
     } while (at < receipts.length)
     const mayWait = settlement.kind === 'nack' || settlement.kind === 'postpone'
-    const queue = mayWait && !('kind' in known) ? this.localQueue(known) : null
-    return queue !== null && (await this.#lateRetries.hasAny(queue, receipts)) ? { lost, isLate: true } : { lost }
+    const queue = mayWait || lost.length > 0 ? this.localQueue(known) : null
+    if (queue === null) return { lost }
+    const cancelled = lost.filter((i) => skipReasonOf(queue, receipts[i]) === 'cancelled')
+    const isLate = mayWait && (await this.#lateRetries.hasAny(queue, receipts))
+    return { lost, ...(cancelled.length > 0 && { cancelled }), ...(isLate && { isLate }) }
   }
 
   /**
@@ -720,10 +780,14 @@ export class QueueService implements CoordinatorServiceLifecycle {
     return 'kind' in name ? name : await this.#submit(name, commandFor(name))
   }
 
-  async #submit<Command extends QueueCommand>(name: QueueId, command: Command): Promise<ReplyTo<Command['kind']>> {
+  async #submit<Command extends QueueCommand>(
+    name: QueueId,
+    command: Command,
+    onApplied?: (reply: QueueReply) => void,
+  ): Promise<ReplyTo<Command['kind']>> {
     const coordinator = await this.coordinators.of(queueKey(name), command.kind === 'put-queue')
     if (coordinator === null) return { kind: 'unknown-queue', ...name }
-    return coordinator instanceof QueueCoordinator ? coordinator.submit(command) : coordinator
+    return coordinator instanceof QueueCoordinator ? coordinator.submit(command, onApplied) : coordinator
   }
 
   // --- positions -----------------------------------------------------------------------------------------------------
@@ -753,6 +817,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const deletesFinished = route.config.keep === 'unfinished' || request.settings.deleteDone === true
     const hasArchive = isArchived(route.config)
     if (!deletesFinished && !hasArchive && offsets.values().every((offset) => offset === 0)) return offsets
+    if (route.config.keep === 'unfinished') await this.#completeCleanup(route.topic.id, false)
     const isRequired = deletesFinished && hasArchive && hasFeature(this.#routes.image, 'finishedMarks')
     const statuses = await this.#fetchPath.statuses(route.topic)
     for (const { partition } of route.topic.partitions) {

@@ -204,15 +204,34 @@ export interface JobFindRequest extends QualifiedQueueName {
 
 export type JobOutcome = 'completed' | 'cancelled' | 'expired'
 
+export interface SettledReceipts {
+  /** The indexes of the receipts whose leases were lost. All other records were settled. */
+  readonly lost: readonly number[]
+  /** Those of `lost` whose jobs were cancelled. Absent if there are none. */
+  readonly cancelled?: readonly number[]
+  /** Set if retention may delete a job before its retry. */
+  readonly isLate?: true
+}
+
 export interface JobCancelRequest extends QualifiedQueueName {
   /** A position, or an id and the offsets below which an earlier search has yet to look. */
-  readonly job: RecordLocation | { readonly id: string; readonly before?: readonly RecordLocation[] | undefined }
+  readonly job:
+    | RecordLocation
+    | {
+        readonly id: string
+        readonly all?: boolean | undefined
+        readonly before?: readonly RecordLocation[] | undefined
+      }
 }
 
 export interface JobCancelResult {
   /** The job with the state that it had, or null if it was not found. */
   readonly job: (RecordLocation & { readonly state: JobState | 'finished' }) | null
   readonly isCancelled: boolean
+  /** Set instead of `job` if the job is not due yet. */
+  readonly delayed?: { readonly deliverAt: number }
+  /** With `all`, the number of jobs that this request has cancelled. */
+  readonly count?: number
   /** Set if the search for an id must continue. */
   readonly before?: readonly RecordLocation[]
 }
@@ -227,6 +246,8 @@ export interface JobSearchResult {
           readonly outcome?: JobOutcome | undefined
         })
     | null
+  /** The newest job with the id that is not due yet. */
+  readonly delayed?: { readonly deliverAt: number; readonly isCancelled: boolean }
   /** The position of the job, which its result still names after its record is deleted. */
   readonly position: RecordLocation | null
   readonly result: { readonly topic: string; readonly text: string } | null

@@ -18,6 +18,7 @@ import {
   leaderEpochOf,
   metaBytesOf,
   MetaEntryType,
+  type RecordFieldSpans,
   type TagBitmask,
   TagReader,
 } from '../../storage/record/index.ts'
@@ -35,6 +36,8 @@ export interface RecordSliceOptions {
   readonly isKeyed: boolean
   /** Whether expired records are included instead of skipped. */
   readonly takesExpired: boolean
+  /** Tests for records that are skipped and reported as gaps. */
+  readonly isCancelled?: (record: RecordFieldSpans) => boolean
 }
 
 /** Checks whether the TTL of the batch at byte position `at` has expired. */
@@ -52,11 +55,12 @@ export interface RecordSlice {
   bytes: number
 }
 
-/** Offsets that a slicer has passed because their records have expired or do not exist. */
+/** Offsets that a slicer has passed because their records have expired, are cancelled or do not exist. */
 export interface RecordGap {
   readonly from: number
   until: number
   readonly isExpired: boolean
+  readonly isCancelled?: true
 }
 
 export class RecordSlicer {
@@ -166,7 +170,7 @@ export class RecordSlicer {
   #noteGap(until: number, isExpired: boolean): void {
     if (until <= this.#seenEnd) return
     const last = this.gaps?.at(-1)
-    if (last?.until === this.#seenEnd && last.isExpired === isExpired) last.until = until
+    if (last?.until === this.#seenEnd && last.isExpired === isExpired && !last.isCancelled) last.until = until
     else this.gaps?.push({ from: this.#seenEnd, until, isExpired })
     this.#seenEnd = until
   }
@@ -198,7 +202,8 @@ export class RecordSlicer {
         offset >= this.nextOffset &&
         (offsets === null || offsets.has(offset)) &&
         (tagged === null || tagged.reader.matches(ordinal, tagged.mask))
-      if (!isWanted) {
+      if (!isWanted || wanted.isCancelled?.(record) === true) {
+        if (isWanted) this.gaps?.push({ from: offset, until: offset + 1, isExpired: false, isCancelled: true })
         sieve.drop()
         continue
       }

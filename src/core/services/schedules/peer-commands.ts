@@ -2,7 +2,10 @@
 
 import { limits, schema } from '../../foundation/base/index.ts'
 import type { RemoteCoordinatorCall, PeerProtocol } from '../coordinator/index.ts'
+import { DELAYED_JOB_QUERY_SCHEMA } from './delayed-job-finder.ts'
 import type {
+  DelayedJobReply,
+  DelayedJobRequest,
   EstimatePendingRequest,
   PendingEstimates,
   PendingRecordsRequest,
@@ -16,15 +19,19 @@ import { SCHEDULE_REPLY_SCHEMAS } from './peer-replies.ts'
 
 const { isCount, isTopicIdField, listOf, nullable, strictObject, stringWhere } = schema
 
-type SchedulePeerCommand =
-  ({ readonly kind: 'keep-scheduled' } & StoreScheduledRecordsRequest) | PendingRecordsRequest | EstimatePendingRequest
+export type SchedulePeerCommand =
+  | DelayedJobRequest
+  | ({ readonly kind: 'keep-scheduled' } & StoreScheduledRecordsRequest)
+  | PendingRecordsRequest
+  | EstimatePendingRequest
 
 export type ScheduleCommandSender = RemoteCoordinatorCall<
   SchedulePeerCommand,
   {
     'keep-scheduled': StoreScheduledRecordsResult | ScheduleServiceRefusal
     'estimate-scheduled': PendingEstimates | ScheduleServiceRefusal
-  } & Record<PendingRecordsRequest['kind'], ScheduledRecordCount | ScheduleServiceRefusal>
+  } & Record<PendingRecordsRequest['kind'], ScheduledRecordCount | ScheduleServiceRefusal> &
+    Record<DelayedJobRequest['kind'], DelayedJobReply | ScheduleServiceRefusal>
 >
 
 const isScheduled = stringWhere(isValidBase64ScheduledRecord)
@@ -40,6 +47,9 @@ export const SCHEDULE_PROTOCOL: PeerProtocol<SchedulePeerCommand> = {
     'count-scheduled': { topicId: isTopicIdField },
     'cancel-all-scheduled': { topicId: isTopicIdField },
     'estimate-scheduled': { topicIds: listOf(isTopicIdField, limits.QUEUES_MAX) },
+    // Supported from feature level 10.
+    'find-delayed-jobs': DELAYED_JOB_QUERY_SCHEMA,
+    'cancel-delayed-jobs': { topicId: isTopicIdField, queue: schema.isResourceName, places: listOf(isCount) },
   },
   replies: SCHEDULE_REPLY_SCHEMAS,
 }

@@ -3,7 +3,9 @@
 import { limits, schema } from '../../foundation/base/index.ts'
 import type { ReplySchemasByKind } from '../coordinator/index.ts'
 import { isBoundedPeerString } from '../../data/forwarding/index.ts'
+import { DELAYED_JOB_SCHEMA } from './delayed-job-finder.ts'
 import type {
+  DelayedJobReply,
   PendingEstimates,
   ScheduledRecordCount,
   StoreScheduledRecordsResult,
@@ -35,8 +37,10 @@ const isEnded = objectWith({
 })
 
 export const SCHEDULE_REPLY_SCHEMAS: ReplySchemasByKind<
-  PendingEstimates | StoreScheduledRecordsResult | ScheduledRecordCount | ScheduleServiceRefusal
+  DelayedJobReply | PendingEstimates | StoreScheduledRecordsResult | ScheduledRecordCount | ScheduleServiceRefusal
 > = {
+  'delayed-jobs': { jobs: listOf(objectWith(DELAYED_JOB_SCHEMA)) },
+  'delayed-jobs-cancelled': { places: listOf(isCount) },
   'scheduled-count': { count: isCount },
   'scheduled-estimates': { counts: listOf(nullable(isCount), limits.QUEUES_MAX) },
   'kept-scheduled': {

@@ -1,5 +1,6 @@
 // Request and response types of the service for scheduled records.
 
+import type { DelayedJob, DelayedJobQuery } from './delayed-job-finder.ts'
 import type { TopicId } from '../../foundation/base/index.ts'
 import type { ScheduledRecordMetadata } from './machine/scheduled-record.ts'
 import type { MovedDelivery } from './machine/debounce.ts'
@@ -88,3 +89,17 @@ export interface PendingScheduledRecord extends ScheduledRecordMetadata {
   /** A stored batch that contains only this record. */
   readonly batch: Uint8Array
 }
+
+export type DelayedJobRequest =
+  | ({ readonly kind: 'find-delayed-jobs' } & DelayedJobQuery)
+  | {
+      readonly kind: 'cancel-delayed-jobs'
+      readonly topicId: TopicId
+      readonly queue: string
+      readonly places: readonly number[]
+    }
+
+export type DelayedJobReply =
+  | { readonly kind: 'delayed-jobs'; readonly jobs: readonly DelayedJob[] }
+  /** The positions that are now cancelled. The others are on their way to the topic, or were replaced. */
+  | { readonly kind: 'delayed-jobs-cancelled'; readonly places: readonly number[] }

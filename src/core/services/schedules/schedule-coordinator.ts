@@ -17,6 +17,7 @@ import {
 } from '../coordinator/index.ts'
 import type { Replica } from '../../data/replicas/index.ts'
 import type { ScheduledDeliveryContext } from './delivery-host.ts'
+import { type DelayedJob, DelayedJobFinder, type DelayedJobQuery } from './delayed-job-finder.ts'
 import { ScheduledDeliveries } from './deliveries.ts'
 import { ScheduledRecordReader } from './scheduled-record-reader.ts'
 
@@ -37,10 +38,13 @@ export class ScheduleCoordinator {
   /** The most recent state machine, which may still be loading. */
   #machine: ScheduleMachine
   #deliveries: ScheduledDeliveries | null = null
+  readonly #replica: Replica
+  #jobFinder: DelayedJobFinder | null = null
   readonly #bindGate = new BackupCommandBarrier()
 
   constructor(replica: Replica, context: ScheduleCoordinatorContext) {
     this.#context = context
+    this.#replica = replica
     const { clock, timers, codec, events, batchEncoder, disk, snapshotBytes, notCoordinator, hasLease } = context
     this.stored = new ScheduledRecordReader(replica, codec, () => yieldToEventLoop(clock))
     this.#machine = new ScheduleMachine(clock.now())
@@ -79,6 +83,17 @@ export class ScheduleCoordinator {
   async pauseDeliveries(released: Promise<void>): Promise<boolean> {
     this.#bindGate.closeUntil(released)
     return (await this.#coordinator.confirmLeadership()) === null
+  }
+
+  /** See `DelayedJobFinder.find`. */
+  async findJobs(query: DelayedJobQuery): Promise<DelayedJob[] | null> {
+    if ((await this.#coordinator.confirmLeadership()) !== null) return null
+    const machine = this.#machine
+    if (this.#jobFinder?.machine !== machine)
+      this.#jobFinder = new DelayedJobFinder(machine, this.#replica, this.stored, this.#context)
+    const jobs = await this.#jobFinder.find(query)
+    // The search has seen uncommitted changes, and a failed write replaces the state machine.
+    return (await this.#coordinator.confirmLeadership()) === null && this.#machine === machine ? jobs : null
   }
 
   /** The state machine with all applied records, including uncommitted ones. */

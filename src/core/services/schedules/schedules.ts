@@ -28,7 +28,8 @@ import { type ProduceService, type ProduceRequest, ProduceSession } from '../../
 import type { ProduceRefusal } from '../../data/contracts/index.ts'
 import type {
   ScheduledRecordListCursor,
-  EstimatePendingRequest,
+  DelayedJobReply,
+  DelayedJobRequest,
   PendingEstimates,
   PendingRecordsRequest,
   PendingScheduledRecord,
@@ -45,7 +46,7 @@ import { DelayedProduceSession } from './delayed-produce-session.ts'
 import { PendingCountCache } from './pending-count-cache.ts'
 import { cancelPendingRecords, countPendingRecords } from './pending-records.ts'
 import { ScheduleMetrics } from './schedule-metrics.ts'
-import type { ScheduleCommandSender } from './peer-commands.ts'
+import type { ScheduleCommandSender, SchedulePeerCommand } from './peer-commands.ts'
 
 export interface ScheduleServiceOptions
   extends
@@ -344,13 +345,46 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
     return callRemoteCoordinator(remoteCoordinator, request)
   }
 
-  /** Counts or cancels pending records for another broker. */
-  scanPendingLocally(
-    request: PendingRecordsRequest | EstimatePendingRequest,
-  ): Promise<ScheduledRecordCount | PendingEstimates | ScheduleServiceRefusal> {
-    return request.kind === 'estimate-scheduled'
-      ? this.#estimatePendingLocally(request.topicIds)
-      : this.#countOrCancelLocally(request)
+  handlePeerCommand(
+    command: SchedulePeerCommand,
+  ): Promise<
+    StoreScheduledRecordsResult | ScheduledRecordCount | PendingEstimates | DelayedJobReply | ScheduleServiceRefusal
+  > {
+    switch (command.kind) {
+      case 'keep-scheduled':
+        return this.scheduleForwarded(command)
+      case 'estimate-scheduled':
+        return this.#estimatePendingLocally(command.topicIds)
+      case 'find-delayed-jobs':
+      case 'cancel-delayed-jobs':
+        return this.#serveJobsLocally(command)
+      default:
+        return this.#countOrCancelLocally(command)
+    }
+  }
+
+  /** Finds or cancels the delayed jobs of a queue. Below feature level 10, none is found. */
+  async serveJobs(request: DelayedJobRequest): Promise<DelayedJobReply | ScheduleServiceRefusal> {
+    const { callRemoteCoordinator, routes } = this.#options
+    if (!hasFeature(routes.image, 'fullCancellation')) return { kind: 'delayed-jobs', jobs: [] }
+    const remote = this.remoteCoordinator(request.topicId)
+    return remote === null ? this.#serveJobsLocally(request) : callRemoteCoordinator(remote, request)
+  }
+
+  async #serveJobsLocally(request: DelayedJobRequest): Promise<DelayedJobReply | ScheduleServiceRefusal> {
+    const coordinator = await this.#coordinators.of(request.topicId, false)
+    if (!(coordinator instanceof ScheduleCoordinator)) return coordinator ?? { kind: 'delayed-jobs', jobs: [] }
+    if (request.kind === 'find-delayed-jobs') {
+      const jobs = await coordinator.findJobs(request)
+      return jobs === null ? { kind: 'coordinator-loading' } : { kind: 'delayed-jobs', jobs }
+    }
+    const { places, queue } = request
+    const replies = await Promise.all(
+      places.map((place) => coordinator.submit({ kind: 'cancel-in-queue', place, queue })),
+    )
+    const refusal = replies.find(({ kind }) => kind !== 'cancelled' && kind !== 'nothing')
+    if (refusal !== undefined) return refusal as ScheduleServiceRefusal
+    return { kind: 'delayed-jobs-cancelled', places: places.filter((_, i) => replies[i].kind === 'cancelled') }
   }
 
   /** Counts or cancels the pending records of a topic that this broker coordinates. */

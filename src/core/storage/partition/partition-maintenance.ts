@@ -111,17 +111,22 @@ export class PartitionMaintenance {
     return wasOpen ? outcome : 'closed'
   }
 
+  get hasManyKeys(): boolean {
+    return (this.#keeper.state?.entryCount ?? Infinity) > limits.DEFERRED_CLEANUP_KEYS
+  }
+
   /**
    * Returns how far a frequent deletion should go towards `end`. Passing the last snapshot rewrites the whole producer
    * state, so a large state is saved only once per closed segment, as it is for retention, or if the disk is low.
    */
   affordableEnd(end: number): number {
-    const { state, savedEnd } = this.#keeper
+    const { savedEnd } = this.#keeper
     if (NARU_INJECT_BUGS && isBugInjected('snapshot-each-cleanup')) return end
-    const isSmall = state !== null && state.entryCount <= limits.DEFERRED_CLEANUP_KEYS
     const savedFrom = Math.max(savedEnd, this.#log.startOffset)
     const hasClosedSegment = this.#log.sealedEndBelow(Infinity) > savedFrom
-    return isSmall || hasClosedSegment || this.#context.space?.isSoftLow === true ? end : Math.min(end, savedEnd)
+    return !this.hasManyKeys || hasClosedSegment || this.#context.space?.isSoftLow === true
+      ? end
+      : Math.min(end, savedEnd)
   }
 
   /** Runs `close` after the current job has finished, and prevents new jobs from starting. */

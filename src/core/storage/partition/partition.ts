@@ -631,11 +631,12 @@ export class Partition extends ReadablePartition implements LogListener {
     )
   }
 
-  get #cleanableRange(): Record<'from' | 'upTo', number> {
+  get #cleanableRange(): Record<'from' | 'upTo' | 'partialUpTo', number> {
     // Retention deletes the leader's segments, so it may leave a finished segment of a follower.
     const staysBehind = this.config.keep === 'both' ? !this.isLeading : this.release!.mayHaveUnclaimed
     const from = staysBehind ? 0 : this.release!.finishedEnd
-    return { from, upTo: this.deletableEnd('cleaning') }
+    const partialUpTo = this.config.keep === 'unfinished' ? this.lastStableOffset : 0
+    return { from, upTo: this.deletableEnd('cleaning'), partialUpTo }
   }
 
   get #compactableEnd(): number {
@@ -680,9 +681,14 @@ export class Partition extends ReadablePartition implements LogListener {
   }
 
   /** Deletes as many of the finished records below `end` as the holds and the cost of a producer snapshot allow. */
-  deleteFinished(end: number): Promise<TrimOutcome> {
+  deleteFinished(end: number, isForced = false): Promise<TrimOutcome> {
     const allowedEnd = Math.min(end, this.deletableEnd('finished'))
-    return this.#deleteBelow('finished', this.#housekeeping.affordableEnd(allowedEnd))
+    return this.#deleteBelow('finished', isForced ? allowedEnd : this.#housekeeping.affordableEnd(allowedEnd))
+  }
+
+  /** Whether `deleteFinished` may leave records for later unless it is forced. */
+  get defersCleanup(): boolean {
+    return this.#housekeeping.hasManyKeys
   }
 
   assertDeletable(reason: DeletionReason, end: number): void {

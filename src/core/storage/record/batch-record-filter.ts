@@ -145,7 +145,7 @@ export class BatchRecordFilter {
   }
 
   /** Returns the retained records as a new uncompressed batch. The caller must then call `recomputeBatchChecksums`. */
-  finish(deleteHorizon: number | null, keepsKeys = false): Uint8Array {
+  finish(deleteHorizon: number | null, keepsKeys = false, erasesTags = false): Uint8Array {
     const metaAt = this.#batchAt + BATCH_HEADER_BYTES
     const metaEnd = metaAt + metaBytesOf(this.#batch, this.#batchAt)
     const meta = filterMetaSection(
@@ -156,6 +156,7 @@ export class BatchRecordFilter {
       this.retainedCount,
       deleteHorizon,
       keepsKeys,
+      erasesTags,
     )
     let recordsBytes = 0
     for (let i = 0; i < this.#runs.length; i += 2) recordsBytes += this.#runs[i + 1] - this.#runs[i]

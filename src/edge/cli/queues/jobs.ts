@@ -26,6 +26,7 @@ interface JobsOptions extends ListOptions {
 
 interface CancelOptions extends Omit<ListOptions, 'limit'> {
   record?: RecordLocation
+  all?: boolean
 }
 
 /** A page of jobs or of delayed records. */
@@ -60,17 +61,21 @@ export function addJobCommands(
       const path = `${queuePath(topic, queue)}/job?${new URLSearchParams({ id })}`
       const text = await new ApiClient(options).call<string>('GET', path, undefined, String)
       const [found, exact] = [JSON.parse(text), parseJsonLossless(text)] as JobSearch[]
-      if (found.job !== null || found.result !== null)
+      if (found.job !== null || found.result !== null || found.delayed !== undefined)
         return options.json === true ? printJson(exact) : print(formatJob(found, exact))
       throw new CommandError(
         found.searchTruncated
           ? 'the job was not found, but only a part of the topic was searched. Try naru queue jobs with --state and --search.'
-          : 'the queue has no job with this id. A delayed job is found only once it is due.',
+          : 'the queue has no job with this id',
       )
     },
   )
 
-  sub('cancel <topic> <queue> [id]', 'cancel the job with this id, whether it is waiting, running, retrying or dead')
+  sub(
+    'cancel <topic> <queue> [id]',
+    'cancel the newest job with this id, whether it is delayed, waiting, running, retrying or dead',
+  )
+    .addOption(new Option('--all', 'cancel every job with this id').conflicts('record'))
     .option('--record <partition:offset>', 'select the job by its position instead', parseRecordLocation)
     .action((topic: string, queue: string, id: string | undefined, options: CancelOptions) =>
       cancelJob(queuePath(topic, queue), id, options),
@@ -92,23 +97,30 @@ async function cancelJob(path: string, id: string | undefined, options: CancelOp
   if ((id === undefined) === (options.record === undefined))
     throw new UsageError('pass either the id of a job or --record')
   const api = new ApiClient(options)
-  let result = await api.call<JobCancellation>('POST', `${path}/cancel`, options.record ?? { id })
-  while (result.before !== undefined) result = await api.call('POST', `${path}/cancel`, { id, before: result.before })
-  const { job, isCancelled } = result
-  if (job === null)
+  const selection = options.record ?? { id, all: options.all }
+  const pages = [await api.call<JobCancellation>('POST', `${path}/cancel`, selection)]
+  for (const { before } of pages)
+    if (before !== undefined) pages.push(await api.call('POST', `${path}/cancel`, { ...selection, before }))
+  const result = pages.find(({ isCancelled }) => isCancelled)
+  if (result === undefined)
     throw new CommandError(
-      'the queue has no such job. To cancel a delayed job before it is due, send DELETE /v1/topics/TOPIC/scheduled/ID.',
+      pages.some(({ job }) => job !== null) ? 'the job has already finished' : 'the queue has no such job',
     )
-  if (!isCancelled) throw new CommandError('the job has already finished')
-  return options.json === true ? printJson(result) : print(`cancelled ${job.partition}:${job.offset}\n`)
+  const count = options.all === true ? pages.reduce((sum, page) => sum + page.count!, 0) : undefined
+  if (options.json === true) return printJson({ ...result, count, before: undefined })
+  if (count !== undefined) return print(`cancelled ${count} ${count === 1 ? 'job' : 'jobs'}\n`)
+  const { job, delayed } = result
+  return print(
+    `cancelled ${job === null ? `the job due at ${new Date(delayed!.deliverAt).toISOString()}` : `${job.partition}:${job.offset}`}\n`,
+  )
 }
 
 /** `exact` is the same response with its numbers as they were written. */
-function formatJob({ job, result, history }: JobSearch, exact: JobSearch): string {
+function formatJob({ job, delayed, result, history }: JobSearch, exact: JobSearch): string {
   const formatTime = (ms: number | undefined): string | undefined =>
     ms === undefined ? undefined : new Date(ms).toISOString()
   const facts = {
-    state: job?.state ?? 'unknown, because its record was not found',
+    state: job?.state ?? (delayed === undefined ? 'unknown, because its record was not found' : 'delayed'),
     record: job && `${job.partition}:${job.offset}`,
     added: formatTime(job?.appendedAt),
     attempts: job?.attempts,
@@ -119,6 +131,7 @@ function formatJob({ job, result, history }: JobSearch, exact: JobSearch): strin
     value: exact.job && JSON.stringify(exact.job.value),
     result: result && JSON.stringify(exact.result),
     outcome: job?.outcome,
+    delayed: delayed && `until ${formatTime(delayed.deliverAt)}${delayed.isCancelled ? ', cancelled' : ''}`,
   }
   const lines = Object.entries(facts).map(([name, fact]) =>
     fact ? `${name.padEnd(10)}${escapeControlChars(String(fact))}\n` : '',

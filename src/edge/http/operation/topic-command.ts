@@ -132,7 +132,10 @@ export async function topicResponse(
   warnings?: string[],
 ): Promise<Response> {
   const statuses = await broker.statuses(topic)
-  return jsonResponse({ ...topicView(broker.image, topic, broker.metadataRouteOf(topic), statuses), warnings }, status)
+  return jsonResponse(
+    { ...topicView(broker.image, topic, broker.metadataRouteOf(topic), statuses, broker.queueKeep), warnings },
+    status,
+  )
 }
 
 export async function topicCommandReplyToResponse(

@@ -172,6 +172,7 @@ const isCall = unionByKind(CALLS)
  */
 const isEncodedDelivery = objectWith({
   lost: optional(listOf(isCount)),
+  cancelled: optional(listOf(isCount)),
   full: listOf(isPartitionNumber),
   parts: listOf(
     objectWith({
@@ -189,7 +190,7 @@ const isEncodedDelivery = objectWith({
  * passes to the client.
  */
 const REPLY_VALIDATORS: ReadonlyMap<unknown, Validator> = new Map<unknown, Validator>([
-  [undefined, objectWith({ lost: listOf(isCount) })],
+  [undefined, objectWith({ lost: listOf(isCount), cancelled: optional(listOf(isCount)) })],
   [
     'counted',
     objectWith({

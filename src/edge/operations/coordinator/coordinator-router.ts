@@ -17,7 +17,6 @@ import {
   encodeCoordinatorCallReply,
   type GroupCallRequest,
   type QueueAddress,
-  type QueueSettleRequest,
 } from './call-codec.ts'
 import { configureQueue, countRecords, purgeQueue, retryNow } from './sqs-queue-calls.ts'
 
@@ -153,15 +152,6 @@ export class CoordinatorRouter {
     return call.kind === 'configure' || image.topicNamed(target.topic) === null
   }
 
-  async #settleFirst(
-    request: QueueSettleRequest,
-    call: CoordinatorCall,
-    onPark: CancelCallbackRegistrar,
-  ): Promise<object> {
-    const settled = await this.#broker.queues.settle(request)
-    return 'kind' in settled ? settled : { ...(await this.#runLocally(call, onPark)), lost: settled.lost }
-  }
-
   #runLocally(call: CoordinatorCall, onPark: CancelCallbackRegistrar): Promise<object> {
     const { groups, queues } = this.#broker
     const waitMs = 'waitMs' in call ? call.waitMs : 0
@@ -181,9 +171,10 @@ export class CoordinatorRouter {
         return groups.claim(call.request)
       case 'leave':
         return groups.leave(call.group, call.member, omitUndefined({ generation: call.generation, by: call.by }))
-      case 'receive':
-        if (call.settle !== undefined) return this.#settleFirst(call.settle, { ...call, settle: undefined }, onPark)
-        return queues.receive(call.address, { ...call.request, ...parking } as Parameters<typeof queues.receive>[1])
+      case 'receive': {
+        const request = { ...call.request, ...parking } as Parameters<typeof queues.receive>[1]
+        return call.settle ? queues.settleAndReceive(call.settle, request) : queues.receive(call.address, request)
+      }
       case 'settle':
         return queues.settle(call.request)
       case 'configure':

@@ -31,7 +31,9 @@ export class HttpQueueClient implements RoutedQueueCalls {
     request: QueueReceiveRequest,
     settle?: QueueSettleRequest,
   ): ReturnType<RoutedQueueCalls['receive']> {
-    if (settle === undefined && !this.isRemote(address)) return this.#broker.queues.receive(address, request)
+    const { queues } = this.#broker
+    if (!this.isRemote(address))
+      return settle === undefined ? queues.receive(address, request) : queues.settleAndReceive(settle, request)
     const { deadlineMs, onPark, ...sent } = request
     const waitMs = Math.max(0, Math.ceil(deadlineMs - this.#broker.monotonicMs()))
     return this.#calls.call<QueueDelivery>({ kind: 'receive', address, request: sent, waitMs, settle }, onPark)

@@ -7,10 +7,10 @@ type Queues = Broker['queues']
 /** The queue operations that run at the queue's coordinator, which may be another broker. */
 export interface RoutedQueueCalls extends Pick<Queues, 'settle'> {
   isRemote(address: Parameters<Queues['receive']>[0]): boolean
-  /** If the queue is remote, `settle` can run first in the same call. The result has `lost` if that has succeeded. */
+  /** `settle` runs first, in the same call. The result has `lost` if that has succeeded. */
   receive(
     ...call: [...Parameters<Queues['receive']>, settle?: Parameters<Queues['settle']>[0]]
-  ): Promise<Awaited<ReturnType<Queues['receive']>> & { readonly lost?: readonly number[] }>
+  ): ReturnType<Queues['settleAndReceive']>
 }
 
 type Groups = Broker['groups']

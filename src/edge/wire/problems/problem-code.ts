@@ -345,7 +345,8 @@ export const problemCodes = {
     retryable: false,
     explanation:
       'A receipt in the request is no longer valid, because the lease on its queue record has expired or the ' +
-      'delivery has already been completed. The `lost` field of the error lists the invalid receipts.',
+      'delivery has already been completed. The `lost` field of the error lists the invalid receipts, and ' +
+      '`cancelled` those of cancelled jobs.',
     remedy: 'Do not retry with these receipts. Records that were not acknowledged are redelivered with new receipts.',
   },
   'queue-differs': {

@@ -57,7 +57,10 @@ export function queueRefusalToProblem(refusal: QueueServiceRefusal, topic: strin
     case 'too-many-cancelled':
       return new Problem(
         'limit-reached',
-        `Queue "${refusal.queue}" has too many cancelled jobs in its backlog. Process or purge the backlog first.`,
+        refusal.isDelayed
+          ? 'Too many cancellations of delayed jobs are stored. ' +
+              'Cancel the delayed record for all readers instead, with DELETE /v1/topics/TOPIC/scheduled/ID.'
+          : `Queue "${refusal.queue}" has too many cancelled jobs in its backlog. Process or purge the backlog first.`,
       )
     case 'not-pushing': {
       const { queue } = refusal

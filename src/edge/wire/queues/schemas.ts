@@ -474,6 +474,10 @@ export const QueueReceiveResponseSchema = z
         'Receipts from the request body that were not acknowledged because their leases were lost. All other ' +
           'receipts in the body were acknowledged. Present only if the request had a body.',
       ),
+    cancelled: z
+      .array(z.string())
+      .optional()
+      .describe('Those of `lost` whose jobs were cancelled. Absent if there are none.'),
     alone: z
       .literal(true)
       .optional()

@@ -275,7 +275,9 @@ export const TopicSchema = z
     pinnedDefaults: z
       .array(z.string())
       .optional()
-      .describe('The settings whose stored value is a copy of their default, so that a reset would not change them.'),
+      .describe(
+        'The settings whose stored value is a copy of their default, so that `naru apply` does not reset them.',
+      ),
     overriddenDefaults: z
       .record(z.string(), z.union([z.int(), z.string()]))
       .optional()
@@ -373,6 +375,7 @@ export function topicView(
   topic: TopicImage,
   route: TopicRoutingTable,
   statuses: ReadonlyMap<number, PartitionStatus>,
+  queueKeep: string | null = null,
 ): TopicView {
   const { resolved } = route
   const config = Object.fromEntries(
@@ -382,7 +385,7 @@ export function topicView(
   const reset = resetSettings(topic, overridden, route.defaults)
   const defaults = resolveTopicConfig(reset, route.defaults).config
   const pinnedDefaults = overridden.filter(
-    (key) => resetSettings(topic, [key], route.defaults)[key] === topic.config[key],
+    (key) => (key === 'keep' ? queueKeep : resetSettings(topic, [key], route.defaults)[key]) === topic.config[key],
   )
   return {
     topic: topic.name,

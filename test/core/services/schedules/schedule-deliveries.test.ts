@@ -90,7 +90,7 @@ test('if a retiring partition rejects a scheduled record, the record goes to ano
     timers: new Timers(clock),
     isOver: false,
     traffic: { recordDelivery() {} },
-    machine: { isWaiting: () => true },
+    machine: { isWaiting: () => true, cancellations: new Map() },
     stored: { committedEnd: 1, readFirst: () => Promise.resolve([writer.written.parts[0].stored(0)]) },
     submit: ({ kind, partition, places }: { kind: string; partition: number; places: number[] }) => {
       if (kind === 'handed-over') deliveredTo.push(partition)

@@ -69,6 +69,8 @@ export interface TopicDefaults {
   partitions: number
   replicationFactor: number
   config: TopicConfigPatch
+  /** The value of `keep` that a topic gets with a queue. A topic without readers would fill up under it. */
+  queueKeep?: 'both'
 }
 
 export function decideCreateTopic(

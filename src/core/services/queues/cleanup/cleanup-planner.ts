@@ -37,8 +37,18 @@ interface PlanCommand {
   readonly topicId: TopicId
 }
 
-export const CLEANUP_PROTOCOL: PeerProtocol<PlanCommand> = {
-  commands: { 'plan-cleanup': { topicId: schema.isTopicIdField } },
+/** Requires feature level 10. */
+interface CompleteCommand {
+  readonly kind: 'complete-cleanup'
+  readonly topicId: TopicId
+  readonly isForced: boolean
+}
+
+export const CLEANUP_PROTOCOL: PeerProtocol<PlanCommand | CompleteCommand> = {
+  commands: {
+    'plan-cleanup': { topicId: schema.isTopicIdField },
+    'complete-cleanup': { topicId: schema.isTopicIdField, isForced: schema.isBoolean },
+  },
   replies: { 'cleanup-planned': {} },
 }
 
@@ -55,8 +65,8 @@ export interface CleanupPlannerContext {
   readonly space: { readonly isLow: boolean; readonly isSoftLow: boolean }
   readonly events: EventLogger
   readonly callRemoteBroker: RemoteCoordinatorCall<
-    PlanCommand,
-    { 'plan-cleanup': { kind: 'cleanup-planned' } | CoordinatorRefusal }
+    PlanCommand | CompleteCommand,
+    Record<'plan-cleanup' | 'complete-cleanup', { kind: 'cleanup-planned' } | CoordinatorRefusal>
   >
   readonly halt: (why: string, error: unknown) => void
 }
@@ -71,6 +81,7 @@ interface SurveyedReplica {
 
 /** A tick plans for this many topics, and the others wait for their turn. */
 const TOPICS_PER_TICK = 100
+const COMPLETION_WAIT_MS = 5_000
 
 export class CleanupPlanner implements CoordinatorServiceLifecycle {
   readonly #context: CleanupPlannerContext
@@ -79,7 +90,7 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
   /** The replicas that the current round has yet to visit, by topic. */
   #round: LocalPartition[][] = []
   /** The replicas whose cleanup is waiting for a disk or for other replicas. They must not delay the rest. */
-  readonly #busy = new Set<LocalPartition>()
+  readonly #busy = new Map<LocalPartition, Promise<void>>()
   /** The replicas for which `queue-wait-ended` has been logged. */
   readonly #reported = new WeakSet<LocalPartition>()
 
@@ -120,6 +131,45 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
     return Promise.resolve({ kind: 'cleanup-planned' })
   }
 
+  /**
+   * Makes the leaders that defer deletions determine the end of the finished jobs now, so that a new queue starts there.
+   * `isForced` also deletes those jobs, because without their queue no later leader could determine that end.
+   */
+  async complete(topicId: TopicId, isForced: boolean): Promise<void> {
+    const { image, nodeId: self, timers, callRemoteBroker } = this.#context
+    if (!hasFeature(image(), 'finishedMarks')) return
+    const command = { kind: 'complete-cleanup', topicId, isForced } as const
+    const leaders = new Set(
+      image()
+        .topicById(topicId)
+        ?.partitions.flatMap(({ leader }) => leader ?? []),
+    )
+    const replies = Array.from(leaders, (nodeId) =>
+      nodeId === self
+        ? this.handlePeerCommand(command)
+        : callRemoteBroker({ kind: 'not-coordinator', leader: { nodeId, address: '' } }, command),
+    )
+    await timers.within(COMPLETION_WAIT_MS, Promise.all(replies))
+  }
+
+  async handlePeerCommand(command: PlanCommand | CompleteCommand): Promise<{ kind: 'cleanup-planned' }> {
+    if (command.kind === 'plan-cleanup') return this.noteDeleting(command)
+    await this.#completeLocally(command).catch((error: unknown) => this.#fail(error))
+    return { kind: 'cleanup-planned' }
+  }
+
+  async #completeLocally({ topicId, isForced }: CompleteCommand): Promise<void> {
+    const led = [...this.#context.localPartitions()].filter(
+      (one) => one.topicId === topicId && one.replica !== null && one.live.defersCleanup,
+    )
+    if (led.length > 0) await this.#planTopic(led)
+    for (const local of led) {
+      await this.#busy.get(local)
+      const end = local.replica?.finishedEnd ?? 0
+      if (isForced && !local.isClosed && end > local.live.startOffset) await local.live.deleteFinished(end, true)
+    }
+  }
+
   async #tick(): Promise<void> {
     const { image, localPartitions } = this.#context
     if (this.#round.length === 0) {
@@ -153,11 +203,11 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
       return
     }
     const byPartition = new Map(progress.partitions.map((one) => [one.partition, one]))
-    for (const replica of surveyed) {
-      this.#busy.add(replica.local)
-      void this.#planReplica(replica, config, progress, byPartition.get(replica.local.partition))
+    for (const replica of surveyed.filter(({ local }) => !this.#busy.has(local))) {
+      const planning = this.#planReplica(replica, config, progress, byPartition.get(replica.local.partition))
         .catch((error: unknown) => this.#fail(error))
         .finally(() => this.#busy.delete(replica.local))
+      this.#busy.set(replica.local, planning)
     }
   }
 

@@ -1,20 +1,44 @@
 // Cancels a job: finds its record, stores its result if the queue has a results topic, and removes it from the queue.
+// A delayed job stays scheduled for the topic's other readers, and arrives with a header that makes this queue skip it.
 
+import { jobResultKey } from '../../../foundation/base/index.ts'
 import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
 import { fetchOffsetBounds } from '../../groups/index.ts'
 import { readRecordsFrom } from '../../redelivery/index.ts'
-import { JobFinder, type JobFinderContext } from '../inspection/job-finder.ts'
+import { cancellationTest, type DelayedJob } from '../../schedules/index.ts'
+import { JobFinder, type JobFinderContext, type JobRecord, SEARCH_RETRY_MS } from '../inspection/job-finder.ts'
 import { checkCancellable } from '../machine/cancelling.ts'
 import type { QueueId } from '../machine/commands.ts'
-import { jobStateOf } from '../machine/job-state.ts'
+import { jobStateOf, skipReasonOf } from '../machine/job-state.ts'
 import type { QueueState } from '../machine/queue.ts'
+import type { QueueSettings } from '../machine/settings.ts'
 import type { RewindingQueueOperations } from '../delivery/truncation-detector.ts'
 import { leaderEpochOf } from '../../../storage/record/index.ts'
-import type { JobCancelRequest, JobCancelResult, QueueServiceRefusal, RecordLocation } from '../requests.ts'
+import type {
+  JobCancelRequest,
+  JobCancelResult,
+  JobFindRequest,
+  QueueServiceRefusal,
+  RecordLocation,
+} from '../requests.ts'
 import type { JobResultWriter } from '../results/job-result-writer.ts'
 
-type FoundJob = RecordLocation & { readonly keyHash: number | null; readonly batch?: Uint8Array }
+type FoundJob = RecordLocation & Pick<JobRecord, 'keyHash'> & Partial<Pick<JobRecord, 'batch' | 'isCancelled'>>
+/** `moved` means that the job has changed its place since it was found, so the request must start again. */
+type Outcome = JobCancelResult | QueueServiceRefusal | typeof MOVED
 
+/** The queue as it was before a search. */
+interface Target {
+  readonly route: TopicRoutingTable
+  readonly state: QueueState
+  readonly rewinds: number
+}
+
+type Search = Target &
+  JobFindRequest & { readonly settings: QueueSettings; readonly before?: readonly RecordLocation[] | undefined }
+
+const MOVED = { kind: 'moved' } as const
+const MOVING_WAIT_MS = 5_000
 const NOT_FOUND: JobCancelResult = { job: null, isCancelled: false }
 const UNREADABLE: QueueServiceRefusal = { kind: 'unreadable', refusal: { kind: 'loading' } }
 
@@ -34,15 +58,99 @@ export class JobCanceller {
     name: QueueId,
     request: JobCancelRequest,
   ): Promise<JobCancelResult | QueueServiceRefusal> {
-    const queue = this.#coordinator.queue(name)
-    if (queue === null) return { kind: 'coordinator-loading' }
-    const { rewinds } = queue
-    const found = await this.#find(route, queue, request)
-    if (!('keyHash' in found)) return found
-    const log = await this.#coordinator.rewindIfTruncated(queue, found.partition)
-    if (log !== 'intact') return log === 'rewound' ? this.cancel(route, name, request) : UNREADABLE
-    if (this.#coordinator.queue(name) !== queue || queue.rewinds !== rewinds) return { kind: 'coordinator-loading' }
+    const { timers } = this.#context
+    const { job, topic } = request
+    for (const deadlineMs = timers.nowMs() + MOVING_WAIT_MS; timers.nowMs() < deadlineMs;) {
+      const queue = this.#coordinator.queue(name)
+      if (queue === null) return { kind: 'coordinator-loading' }
+      const target = { route, state: queue, rewinds: queue.rewinds }
+      let outcome: Outcome
+      if (!('id' in job)) outcome = await this.#cancelAt(target, job)
+      else {
+        const search = { ...target, ...job, topic, queue: name.queue, settings: queue.record!.settings }
+        outcome = await (job.all === true ? this.#cancelAll(search) : this.#cancelNewest(search))
+      }
+      if (!('kind' in outcome) || outcome.kind !== 'moved') return outcome
+      await timers.sleep(SEARCH_RETRY_MS)
+    }
+    return UNREADABLE
+  }
+
+  async #cancelAt(target: Target, job: RecordLocation): Promise<Outcome> {
+    const found = await this.#findAt(target.route, target.state, job)
+    return 'keyHash' in found ? this.#cancelRecord(target, found) : found
+  }
+
+  /** Selects by the time at which a job was accepted, even if it is cancelled, so that a retry selects the same job. */
+  async #cancelNewest(search: Search): Promise<Outcome> {
+    const { route, state, settings, before } = search
+    const finder = new JobFinder(this.#context, route, settings, search)
+    const jobs = await finder.findDelayed()
+    if (jobs === null) return UNREADABLE
+    const delayed = jobs.at(0)
+    const find = (): Promise<JobRecord | null> => finder.findRecord(null, [], before, delayed?.scheduledAt)
+    let record = await find()
+    if (delayed !== undefined) {
+      const isReplaced = record !== null && record.appendedAt > delayed.scheduledAt && !hasRun(state, record)
+      if (!isReplaced) return this.#cancelDelayed(search, [delayed])
+    }
+    if ((record === null || hasRun(state, record)) && finder.hidden.length > 0) {
+      if (!(await finder.awaitHidden())) return UNREADABLE
+      record = await find()
+    }
+    return record === null ? withContinuation(NOT_FOUND, finder) : this.#cancelRecord(search, record)
+  }
+
+  async #cancelAll(search: Search): Promise<Outcome> {
+    const finder = new JobFinder(this.#context, search.route, search.settings, search)
+    let result = NOT_FOUND
+    let count = 0
+    for await (const outcome of this.#cancelEach(search, finder)) {
+      // Other errors would tell the caller that nothing was changed.
+      if ('kind' in outcome)
+        return count === 0 || outcome.kind === 'moved' || outcome.kind === 'uncopied'
+          ? outcome
+          : { kind: 'unknown-outcome' }
+      count += outcome.count ?? Number(outcome.isCancelled && outcome.job?.state !== 'finished')
+      if (!result.isCancelled) result = outcome
+    }
+    return withContinuation({ ...result, count }, finder)
+  }
+
+  async *#cancelEach(search: Search, finder: JobFinder): AsyncGenerator<Outcome> {
+    let jobs = search.before === undefined ? await finder.findDelayed() : []
+    for (; jobs?.length !== 0; jobs = await finder.findDelayed(jobs.at(-1)!.place)) {
+      if (jobs === null) return yield UNREADABLE
+      const outcome = await this.#cancelDelayed(search, jobs)
+      yield 'kind' in outcome ? outcome : { ...outcome, count: jobs.filter(({ isCancelled }) => !isCancelled).length }
+    }
+    for await (const record of finder.findAll(search.before)) yield this.#cancelRecord(search, record)
+    // The caller continues with the records that were behind an open transaction.
+    for (const { partition, offset } of finder.hidden) finder.unsearched.set(partition, offset)
+    if (!(await finder.awaitHidden())) yield UNREADABLE
+  }
+
+  async #cancelDelayed({ state, settings, topic, queue, id }: Search, jobs: readonly DelayedJob[]): Promise<Outcome> {
+    const places = jobs.map(({ place }) => place)
+    const reply = await this.#context.schedules.serveJobs({ kind: 'cancel-delayed-jobs', ...state.name, places })
+    if (reply.kind === 'too-many-scheduled') return { kind: 'too-many-cancelled', queue, isDelayed: true }
+    if (reply.kind !== 'delayed-jobs-cancelled') return reply.kind === 'no-space' ? reply : { kind: 'unknown-outcome' }
+    if (reply.places.length < places.length) return MOVED
+    const [{ tags, deliverAt }] = jobs
+    const refusal =
+      settings.results === null
+        ? null
+        : await this.#results.storeDelayedCancellation(state, settings.results, jobResultKey(topic, queue, id), tags)
+    return refusal === null ? { job: null, isCancelled: true, delayed: { deliverAt } } : { kind: 'unknown-outcome' }
+  }
+
+  async #cancelRecord({ state: queue, rewinds }: Target, found: FoundJob): Promise<Outcome> {
     const { partition, offset, keyHash, batch } = found
+    if (found.isCancelled === true) return { job: { partition, offset, state: 'finished' }, isCancelled: true }
+    const log = await this.#coordinator.rewindIfTruncated(queue, partition)
+    if (log !== 'intact') return log === 'rewound' ? MOVED : UNREADABLE
+    if (this.#coordinator.queue(queue.name) !== queue || queue.rewinds !== rewinds)
+      return { kind: 'coordinator-loading' }
     const command = {
       kind: 'cancel',
       ...queue.name,
@@ -58,31 +166,17 @@ export class JobCanceller {
       if (stored !== true) return stored || { job: { partition, offset, state: 'finished' }, isCancelled: false }
     }
     const reply = await this.#coordinator.submit(command)
-    if (reply.kind === 'moved') return this.cancel(route, name, request)
+    if (reply.kind === 'moved') return MOVED
     if (reply.kind !== 'cancelled')
       return storesResult && reply.kind !== 'uncopied' ? { kind: 'unknown-outcome' } : reply
     return { job: { partition, offset, state: reply.state }, isCancelled: reply.isCancelled }
-  }
-
-  async #find(
-    route: TopicRoutingTable,
-    queue: QueueState,
-    { job, ...address }: JobCancelRequest,
-  ): Promise<FoundJob | JobCancelResult | QueueServiceRefusal> {
-    if (!('id' in job)) return this.#findAt(route, queue, job)
-    const finder = new JobFinder(this.#context, route, queue.record!.settings, { ...address, id: job.id })
-    const record = await finder.findRecord(null, queue.view.places, job.before)
-    if (record !== null) return record
-    return finder.isComplete
-      ? NOT_FOUND
-      : { ...NOT_FOUND, before: Array.from(finder.unsearched, ([partition, offset]) => ({ partition, offset })) }
   }
 
   async #findAt(
     route: TopicRoutingTable,
     queue: QueueState,
     { partition, offset }: RecordLocation,
-  ): Promise<FoundJob | JobCancelResult | QueueServiceRefusal> {
+  ): Promise<FoundJob | Outcome> {
     const { fetchPath } = this.#context
     const known = queue.partitions.get(partition)
     if (known?.at(offset) || known?.evicted.has(offset) || known?.cancelled.has(offset))
@@ -91,7 +185,9 @@ export class JobCanceller {
     const { tags } = queue.record!.settings
     const bounds = await fetchOffsetBounds(fetchPath, route.topic.id, partition)
     if ('kind' in bounds) return { kind: 'unreadable', refusal: bounds }
-    if (offset >= bounds.visibleEnd) return NOT_FOUND
+    // The job may wait behind an open transaction.
+    if (offset >= bounds.visibleEnd)
+      return offset >= bounds.nextOffset && offset < bounds.highWatermark ? MOVED : NOT_FOUND
     const wanted = {
       recordsMax: 1,
       bytesMax: 1,
@@ -99,11 +195,29 @@ export class JobCanceller {
       offsets: new Set([offset]),
       isKeyed: true,
       takesExpired: true,
+      isCancelled: cancellationTest(queue.name),
     }
     const slice = await readRecordsFrom(fetchPath, route, partition, offset, wanted, offset)
     if (slice === null) return UNREADABLE
+    if (slice.slicer?.gaps?.some(({ isCancelled }) => isCancelled))
+      return { partition, offset, keyHash: null, isCancelled: true }
     return slice.offsets.length === 0
       ? NOT_FOUND
       : { partition, offset, keyHash: slice.keyHashes[0], batch: slice.batches[0] }
   }
+}
+
+/** Whether a job has finished in another way than by a cancellation. */
+function hasRun(queue: QueueState, record: JobRecord): boolean {
+  return (
+    !record.isCancelled &&
+    jobStateOf(queue, record, record.keyHash) === 'finished' &&
+    skipReasonOf(queue, record) !== 'cancelled'
+  )
+}
+
+function withContinuation(result: JobCancelResult, { unsearched }: JobFinder): JobCancelResult {
+  return unsearched.size === 0
+    ? result
+    : { ...result, before: Array.from(unsearched, ([partition, offset]) => ({ partition, offset })) }
 }

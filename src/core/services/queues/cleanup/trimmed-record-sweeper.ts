@@ -4,6 +4,7 @@
 // also moves the queue's position and deferred keys to the log start offset if retention has passed them. The state
 // machine counts trimmed records as lost. Under `keep`, a queue without receivers moves past the records that are not
 // its jobs, so that it does not hold them. It also moves past the jobs that compaction has deleted, which counts them.
+// With `deadLetterExpired`, it marks the expired jobs of a queue without receivers as dead.
 
 import { assert } from '../../../foundation/base/index.ts'
 import type { TimerListener, TimerHandle, Timers } from '../../../foundation/timers/index.ts'
@@ -15,6 +16,9 @@ import { readRecordsAtOffsets, readRecordsFrom } from '../../redelivery/index.ts
 import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
 import { findReusedOffset, type RewindingQueueOperations } from '../delivery/truncation-detector.ts'
 import { GapClassifier, type StatusSource } from '../delivery/gap-classifier.ts'
+import { cancellationTest } from '../../schedules/index.ts'
+import type { Random } from '../../../foundation/ports/index.ts'
+import { generateLeaseId } from '../lease-name.ts'
 import { guaranteedRecords } from '../machine/capacity.ts'
 import type { ReceiverTracker } from '../receiver-tracker.ts'
 import { mayReadPartition } from '../machine/set-order.ts'
@@ -22,6 +26,7 @@ import { mayReadPartition } from '../machine/set-order.ts'
 export interface TrimmedRecordSweeperContext {
   readonly fetchPath: StatusSource
   readonly timers: Timers
+  readonly random: Random
 }
 
 interface QueueOperationsForSweeper extends RewindingQueueOperations {
@@ -29,6 +34,8 @@ interface QueueOperationsForSweeper extends RewindingQueueOperations {
   wakeDispatcher(name: QueueId): boolean
   receiversOf(name: QueueId): ReceiverTracker | null
 }
+
+type Skippable = NextDeliverableRecords & { readonly expired?: readonly number[] }
 
 /** Time for a woken dispatcher to store its position. */
 const POSITION_WAIT_MS = 10
@@ -59,6 +66,8 @@ export class TrimmedRecordSweeper implements TimerListener {
   #isClosed = false
   #isSweeping = false
   #sweepCount = 0
+  /** The offset at which the search for expired jobs continues. */
+  readonly #expirySearches = new WeakMap<QueuePartition, number>()
 
   /** `views` returns the views of the coordinator's queues. */
   constructor(
@@ -101,7 +110,8 @@ export class TrimmedRecordSweeper implements TimerListener {
           const state = this.#coordinator.queue(view)?.partitions.get(partition)
           const isDue = isFull || SWEPT_STATES.some((one) => (state?.unacknowledgedCounts[one] ?? 0) > 0)
           if (!isDue || this.#isClosed) continue
-          const skipEnd = route.config.keep === 'recent' ? (statuses?.get(partition)?.compactedEnd ?? 0) : Infinity
+          const staysPut = route.config.keep === 'recent' && !view.settings.deadLetterExpired
+          const skipEnd = staysPut ? (statuses?.get(partition)?.compactedEnd ?? 0) : Infinity
           while (await this.#sweep(view, route, partition, skipEnd)) await fetchPath.waiting.yieldToEventLoop()
           await fetchPath.waiting.yieldToEventLoop()
         }
@@ -140,14 +150,18 @@ export class TrimmedRecordSweeper implements TimerListener {
     }
     const from = state?.nextOffset ?? 0
     const maySkip = from < Math.min(skipEnd, bounds.nextOffset)
-    let next: NextDeliverableRecords | null = null
+    const redeliveries = await this.#findExpiredReady(queue, route, partition)
+    let next: Skippable | null = null
     if (from < logStartOffset) next = { from, nextOffset: logStartOffset, offsets: [], keyHashes: [] }
     else if (maySkip && (queue.record?.settings.paused === true || !this.#coordinator.wakeDispatcher(name)))
       next = await this.#findSkippable(queue, route, partition, skipEnd)
     // The queue may have been deleted and created again during the reads.
-    if ((gone.length === 0 && next === null) || this.#coordinator.queue(name) !== queue) return false
+    if ((gone.length + redeliveries.length === 0 && next === null) || this.#coordinator.queue(name) !== queue)
+      return false
     // With `recordsMax: 0`, this command leases nothing.
-    const noLease = { lease: '', leaseMs: 0, isDone: false, recordsMax: 0, redeliveries: [], expired: [] }
+    const expired = [...redeliveries, ...(next?.expired ?? [])]
+    const lease = expired.length === 0 ? '' : generateLeaseId(this.#context.random)
+    const noLease = { lease, leaseMs: 0, isDone: false, recordsMax: 0, redeliveries, expired }
     const reply = await this.#coordinator.submit({
       kind: 'take',
       ...queue.name,
@@ -165,7 +179,11 @@ export class TrimmedRecordSweeper implements TimerListener {
     return (
       reply.kind === 'taken' &&
       (gone.some(isRemoved) ||
-        (maySkip && next !== null && bounds.nextOffset - next.nextOffset > next.nextOffset - from))
+        redeliveries.some((offset) => state?.at(offset)?.state === 'dead') ||
+        (maySkip &&
+          next !== null &&
+          reply.nextOffset > from &&
+          bounds.nextOffset - next.nextOffset > next.nextOffset - from))
     )
   }
 
@@ -174,16 +192,40 @@ export class TrimmedRecordSweeper implements TimerListener {
    * hold every later record, including those with other tags and the cancelled ones.
    */
   #countPassableJobs(queue: QueueState, route: TopicRoutingTable, partition: number): number {
-    const { tags, paused } = queue.record!.settings
+    const { tags, deadLetterExpired } = queue.record!.settings
     const at = queue.partitions.get(partition)
-    if (route.config.keep === 'recent' || (tags.length === 0 && (at?.knownEnd ?? 0) === (at?.nextOffset ?? 0))) return 0
-    const silentMs = this.#coordinator.receiversOf(queue.name)?.silentMs(this.#context.timers.nowMs()) ?? 0
-    if ((!paused && silentMs < UNSERVED_AFTER_MS) || !mayReadPartition(queue, partition)) return 0
-    const room = Math.min(
-      guaranteedRecords('read-ahead') - (at?.unacknowledgedCounts.ready ?? 0),
-      queue.roomFor('read-ahead', partition),
-    )
+    const isKept = route.config.keep !== 'recent'
+    const hasCancelledAhead = isKept && (at?.knownEnd ?? 0) > (at?.nextOffset ?? 0)
+    if (!hasCancelledAhead && !deadLetterExpired && !(isKept && tags.length > 0)) return 0
+    if (!this.#isUnserved(queue) || !mayReadPartition(queue, partition)) return 0
+    // A cancelled job can be erased only after the queue has passed it, which justifies more memory.
+    const guaranteed = guaranteedRecords('read-ahead') - (at?.unacknowledgedCounts.ready ?? 0)
+    const room = Math.min(hasCancelledAhead ? Infinity : guaranteed, queue.roomFor('read-ahead', partition))
     return Math.max(0, Math.min(OFFSETS_PER_READ, Math.floor(room)))
+  }
+
+  #isUnserved({ name, record }: QueueState): boolean {
+    const silentMs = this.#coordinator.receiversOf(name)?.silentMs(this.#context.timers.nowMs()) ?? 0
+    return record!.settings.paused || silentMs >= UNSERVED_AFTER_MS
+  }
+
+  /** Returns the first ready jobs that a receiver would find expired, and would mark as dead. */
+  async #findExpiredReady(queue: QueueState, route: TopicRoutingTable, partition: number): Promise<number[]> {
+    if (queue.record?.settings.deadLetterExpired !== true || !this.#isUnserved(queue)) return []
+    const { fetchPath } = this.#context
+    const { rewinds } = queue
+    const bounds = { recordsMax: OFFSETS_PER_READ, bytesMax: Infinity, takesExpired: true }
+    const state = queue.partitions.get(partition)
+    for (let reads = 0; reads < READS_MAX && state !== undefined; reads++) {
+      const offsets = state.offsetsIn('ready', OFFSETS_PER_READ, { from: this.#expirySearches.get(state) ?? 0 })
+      const slice =
+        offsets.length === 0 ? null : await readRecordsAtOffsets(fetchPath, route, partition, offsets, bounds)
+      this.#expirySearches.set(state, slice?.nextOffset ?? 0)
+      if (slice === null || queue.rewinds !== rewinds) break
+      if (slice.expired.length > 0) return slice.expired
+      await fetchPath.waiting.yieldToEventLoop()
+    }
+    return []
   }
 
   /** Reads once from the queue's position, and returns the offsets that it may pass, or null if there are none. */
@@ -192,7 +234,7 @@ export class TrimmedRecordSweeper implements TimerListener {
     route: TopicRoutingTable,
     partition: number,
     skipEnd: number,
-  ): Promise<NextDeliverableRecords | null> {
+  ): Promise<Skippable | null> {
     const { fetchPath } = this.#context
     const { record, rewinds } = queue
     const state = queue.partitions.get(partition)
@@ -208,6 +250,7 @@ export class TrimmedRecordSweeper implements TimerListener {
       offsets: null,
       isKeyed: queue.needsKeys(partition),
       takesExpired,
+      isCancelled: cancellationTest(queue.name),
     }
     const slice = await readRecordsFrom(fetchPath, route, partition, from, {
       ...wanted,
@@ -226,6 +269,7 @@ export class TrimmedRecordSweeper implements TimerListener {
       nextOffset,
       offsets,
       keyHashes: slice.keyHashes.slice(0, offsets.length),
+      expired: passable === 0 ? [] : slice.expired,
       gaps: gaps.take(partition),
       epoch: slice.slicer.epochAt(nextOffset - 1),
     }

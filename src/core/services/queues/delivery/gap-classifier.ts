@@ -37,8 +37,9 @@ export class GapClassifier {
     const since = this.#queue.record?.compactedEnds?.find((one) => one.partition === partition)?.offset ?? 0
     const end = this.#statuses.get(partition)?.compactedEnd ?? 0
     const pending = this.#pending.getOrInsert(partition, [])
-    for (const { from, until, isExpired } of gaps) {
-      if (isExpired) pending.push({ from, until, cause: 'ttl' })
+    for (const { from, until, isExpired, isCancelled } of gaps) {
+      if (isCancelled) pending.push({ from, until, cause: 'purge' })
+      else if (isExpired) pending.push({ from, until, cause: 'ttl' })
       else if (from < end)
         pending.push({ from: Math.max(from, since), until: Math.min(until, end), cause: 'compaction' })
     }

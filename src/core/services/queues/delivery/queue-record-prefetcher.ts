@@ -24,6 +24,7 @@ import {
   readIntoRecordSlicer,
   fetchRequestAtOffset,
 } from '../../redelivery/index.ts'
+import { cancellationTest } from '../../schedules/index.ts'
 import { GapClassifier, type StatusSource } from './gap-classifier.ts'
 import { findReusedOffset } from './truncation-detector.ts'
 import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
@@ -127,7 +128,7 @@ export class QueueRecordPrefetcher {
   syncWithQueue(): void {
     const { tags, order, fair } = this.queue.record!.settings
     this.hasUnreadable = false
-    this.readsAhead = fair && (this.readsAhead || this.queue.rotatesKeys)
+    this.readsAhead = fair && (this.readsAhead || this.queue.rotatesKeys || this.queue.totals?.hadKeys === true)
     this.session.keepsSetOrder = order === 'key'
     this.#tags = tags.length === 0 ? null : new Set(tags)
     this.session.dispatch(this.#tags && { keys: null, tags: this.#tags, storesPosition: true })
@@ -253,7 +254,11 @@ export class QueueRecordPrefetcher {
       const scanMax = session.keepsSetOrder || this.readsAhead ? Math.max(recordsMax, width) : recordsMax
       const wanted = { recordsMax: scanMax, bytesMax, takesExpired, tags: this.#tags, offsets: null }
       slicer.gaps ??= []
-      const slice = await slicer.take({ ...wanted, isKeyed: queue.needsKeys(partition) })
+      const slice = await slicer.take({
+        ...wanted,
+        isKeyed: queue.needsKeys(partition),
+        isCancelled: cancellationTest(queue.name),
+      })
       session.advance(position, slicer)
       if (slicer.isExhausted || this.#readAhead.isFull) this.#releaseBuffer(position)
       if (slicer.gaps.length > 0) await this.#gaps.add(partition, slicer.gaps.splice(0))

@@ -52,9 +52,7 @@ export class ExposedJobFinder {
   }
 }
 
-/** The messages of an SQS queue are meant to expire. */
-function mayDeleteJobs({ topic, config }: NonNullable<ReturnType<FetchSessionDependencies['route']>>): boolean {
-  if (topic.sqs !== undefined) return false
+function mayDeleteJobs({ config }: NonNullable<ReturnType<FetchSessionDependencies['route']>>): boolean {
   return (
     Math.min(retentionPeriodMs(config), retentionSizeBytes(config)) < Infinity ||
     (config.cleanup !== 'delete' && config.keep === 'recent')

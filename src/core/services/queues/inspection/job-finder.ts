@@ -1,5 +1,6 @@
 // Finds the newest job with an id. Ids have no index, but the result of a job names its position. Any other job is
 // searched for backward from the end of each partition, for a limited time.
+// A job moves from `__schedules` to its topic, so a caller must look for delayed jobs first.
 
 import { formatJobId, type JobPosition, jobResultKey, limits } from '../../../foundation/base/index.ts'
 import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
@@ -8,6 +9,8 @@ import type { KeyService } from '../../keys/index.ts'
 import { appendedAtOf, RecordReader } from '../../../storage/record/index.ts'
 import { readRecordsFrom } from '../../redelivery/index.ts'
 import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
+import type { Timers } from '../../../foundation/timers/index.ts'
+import { cancellationTest, type DelayedJob, type ScheduleService } from '../../schedules/index.ts'
 import { identifyJob } from '../job-identity.ts'
 import { decodeJobResult, type StoredJobResult } from '../results/job-result-record.ts'
 import type { QueuePartitionPosition } from '../machine/commands.ts'
@@ -16,6 +19,7 @@ import type { JobFindRequest, QueueServiceRefusal, RecordLocation } from '../req
 import { describeResultsRefusal } from '../results/results-monitor.ts'
 
 const DURATION_MS_MAX = 3_000
+export const SEARCH_RETRY_MS = 50
 const READS_MAX = 4_000
 const RECORDS_PER_READ = 2_000
 /** The partitions take turns, and the number of offsets in a turn doubles from the first value to the second. */
@@ -27,13 +31,17 @@ const encoder = new TextEncoder()
 export interface JobFinderContext {
   readonly fetchPath: FetchSessionDependencies
   readonly keys: Pick<KeyService, 'read'>
+  readonly schedules: ScheduleService
+  readonly timers: Timers
 }
 
-interface JobRecord extends JobPosition {
+export interface JobRecord extends JobPosition {
   /** The batch may include other records. */
   readonly batch: Uint8Array
   readonly keyHash: number | null
   readonly isExpired: boolean
+  /** Whether the job was cancelled before it was due. */
+  readonly isCancelled: boolean
 }
 
 interface OffsetRange {
@@ -47,6 +55,8 @@ export class JobFinder {
   isComplete = true
   /** For each partition that was not searched completely, the offset below which the search would continue. */
   readonly unsearched = new Map<number, number>()
+  /** The ends of the partitions whose last records wait behind an open transaction. */
+  readonly hidden: RecordLocation[] = []
   readonly #context: JobFinderContext
   readonly #route: TopicRoutingTable
   readonly #settings: QueueSettings
@@ -74,11 +84,59 @@ export class JobFinder {
     return { kind: 'results-unavailable', queue, why: describeResultsRefusal(read.kind) }
   }
 
-  /** Returns the newest record with the id. `hint` is the position that its result names. `before` continues a search. */
+  /** Returns some of the delayed jobs with the id below a position, newest first. Null if they are unavailable. */
+  async findDelayed(before = Number.MAX_SAFE_INTEGER): Promise<readonly DelayedJob[] | null> {
+    const { schedules, timers } = this.#context
+    const { queue, id } = this.#request
+    const query = { topicId: this.#route.topic.id, queue, tags: this.#settings.tags, id, before }
+    for (const deadlineMs = timers.nowMs() + DURATION_MS_MAX; timers.nowMs() < deadlineMs;) {
+      const reply = await schedules.serveJobs({ kind: 'find-delayed-jobs', ...query })
+      if (reply.kind === 'delayed-jobs') return reply.jobs
+      await timers.sleep(SEARCH_RETRY_MS)
+    }
+    return null
+  }
+
+  /** Waits for the records in `hidden` to become readable. Resolves to false if that takes too long. */
+  async awaitHidden(): Promise<boolean> {
+    const { fetchPath, timers } = this.#context
+    for (const deadlineMs = timers.nowMs() + DURATION_MS_MAX; this.hidden.length > 0;) {
+      if (timers.nowMs() >= deadlineMs) return false
+      const bounds = await fetchOffsetBounds(fetchPath, this.#route.topic.id, this.hidden[0].partition)
+      if ('kind' in bounds || bounds.nextOffset < this.hidden[0].offset) await timers.sleep(SEARCH_RETRY_MS)
+      else this.hidden.shift()
+    }
+    return true
+  }
+
+  /** Yields the records with the id. The time that the caller takes for them counts toward the limit of the search. */
+  async *findAll(before?: readonly RecordLocation[]): AsyncGenerator<JobRecord> {
+    const ranges = await this.#fetchRanges(before)
+    this.#deadlineMs = this.#context.fetchPath.monotonicMs() + DURATION_MS_MAX
+    for (const { partition, from, until: end } of ranges) {
+      for (let until = end; until > from && !this.unsearched.has(partition); until -= RECORDS_PER_READ) {
+        const records: JobRecord[] = []
+        await this.#search({ partition, from: Math.max(from, until - RECORDS_PER_READ), until }, records)
+        for (const record of records.filter(({ offset }) => offset < until).reverse()) {
+          yield record
+          if (!this.#isAtLimit) continue
+          this.isComplete = false
+          this.unsearched.getOrInsert(partition, record.offset)
+          break
+        }
+      }
+    }
+  }
+
+  /**
+   * Returns the newest record with the id. `hint` is the position that its result names. `before` continues a search,
+   * which may stop at the append time `since`.
+   */
   async findRecord(
     hint: RecordLocation | null,
     places: readonly QueuePartitionPosition[],
     before?: readonly RecordLocation[],
+    since = 0,
   ): Promise<JobRecord | null> {
     let ranges = await this.#fetchRanges(before)
     this.#deadlineMs = this.#context.fetchPath.monotonicMs() + DURATION_MS_MAX
@@ -102,7 +160,7 @@ export class JobFinder {
           for (const { partition, until } of ranges) this.unsearched.getOrInsert(partition, until)
           return newest
         }
-        const isRestOlder = found !== null || (newest !== null && this.#searchedSince < newest.appendedAt)
+        const isRestOlder = found !== null || this.#searchedSince < (newest?.appendedAt ?? since)
         range.until = isRestOlder ? range.from : from
       }
       ranges = ranges.filter(({ from, until }) => from < until)
@@ -123,8 +181,11 @@ export class JobFinder {
           : (before.find((one) => one.partition === partition)?.offset ?? 0)
       if (end === 0) return []
       const bounds = await fetchOffsetBounds(this.#context.fetchPath, id, partition)
-      if (!('kind' in bounds))
-        return [{ partition, from: bounds.logStartOffset, until: Math.min(end, bounds.visibleEnd) }]
+      if (!('kind' in bounds)) {
+        const { logStartOffset, visibleEnd, nextOffset, highWatermark } = bounds
+        if (nextOffset < Math.min(end, highWatermark)) this.hidden.push({ partition, offset: highWatermark })
+        return [{ partition, from: logStartOffset, until: Math.min(end, visibleEnd) }]
+      }
       this.unsearched.set(partition, end)
       this.isComplete = false
       return []
@@ -132,8 +193,8 @@ export class JobFinder {
     return (await Promise.all(ranges)).flat()
   }
 
-  /** Returns the last record with the id in a range. */
-  async #search({ partition, from, until }: OffsetRange): Promise<JobRecord | null> {
+  /** Returns the last record with the id in a range, and adds every such record to `all`. */
+  async #search({ partition, from, until }: OffsetRange, all?: JobRecord[]): Promise<JobRecord | null> {
     const { fetchPath } = this.#context
     const { codec } = fetchPath
     const tags = this.#settings.tags.length === 0 ? null : new Set(this.#settings.tags)
@@ -161,7 +222,17 @@ export class JobFinder {
           if (formatJobId(job) !== this.#request.id) continue
           const { offset } = record
           const keyHash = slice.keyHashes[slice.offsets.indexOf(offset)]
-          found = { partition, offset, appendedAt, batch, keyHash, isExpired: slice.expired.includes(offset) }
+          const isCancelled = cancellationTest({ topicId: this.#route.topic.id, queue: this.#request.queue })(record)
+          found = {
+            partition,
+            offset,
+            appendedAt,
+            batch,
+            keyHash,
+            isExpired: slice.expired.includes(offset),
+            isCancelled,
+          }
+          all?.push(found)
         }
       }
       next = slice.nextOffset

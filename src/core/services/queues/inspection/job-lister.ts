@@ -8,6 +8,7 @@ import { appendedAtOf, RecordReader } from '../../../storage/record/index.ts'
 import { readRecordsAtOffsets, readRecordsFrom, type RecordSlice } from '../../redelivery/index.ts'
 import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
 import { identifyJob } from '../job-identity.ts'
+import { cancellationTest } from '../../schedules/index.ts'
 import { jobStateOf, TRACKED_STATES } from '../machine/job-state.ts'
 import type { QueueState } from '../machine/queue.ts'
 import type { UnacknowledgedRecord } from '../machine/records.ts'
@@ -150,7 +151,14 @@ export class JobLister {
     const start = Math.max(scanFrom, bounds.logStartOffset)
     if (start >= bounds.visibleEnd) return 'end'
     const tags = settings.tags.length === 0 ? null : new Set(settings.tags)
-    const wanted = { bytesMax, tags, offsets: null, isKeyed: true, takesExpired: settings.deadLetterExpired }
+    const wanted = {
+      bytesMax,
+      tags,
+      offsets: null,
+      isKeyed: true,
+      takesExpired: settings.deadLetterExpired,
+      isCancelled: cancellationTest(this.#queue.name),
+    }
     return (recordsMax) => readRecordsFrom(this.#host, this.#route, partition, start, { ...wanted, recordsMax })
   }
 

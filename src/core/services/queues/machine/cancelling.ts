@@ -1,17 +1,23 @@
 // Decides the cancellation of one job. Its tracked state is removed, and a bit keeps the queue from reading it later.
+// If a running job limits its key, it stays in flight until it is settled or its lease ends, and is counted then.
 
-import { limits } from '../../../foundation/base/index.ts'
+import { isBugInjected, limits } from '../../../foundation/base/index.ts'
 import type { CancelJobCommand, QueueRefusal } from './commands.ts'
-import { type QueueDecision, rejectQueueCommand } from './decision.ts'
+import { type DecisionContext, type QueueDecision, rejectQueueCommand } from './decision.ts'
 import { jobStateOf, skipReasonOf } from './job-state.ts'
 import { NO_KEY_HASH } from './key-index.ts'
 import { bitmapPageOf } from './offset-bitmap.ts'
 import type { QueuePartition } from './queue-partition.ts'
 import { isAwaitingDeadLetterCopy, type QueueState } from './queue.ts'
 import { queuePositionRecord } from './records.ts'
+import { CANCELLED_REASON, type UnacknowledgedRecord } from './unacknowledged-record.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
 
-export function decideCancelJob(queue: QueueState, job: CancelJobCommand): QueueDecision<'cancel'> {
+export function decideCancelJob(
+  queue: QueueState,
+  job: CancelJobCommand,
+  { has }: DecisionContext,
+): QueueDecision<'cancel'> {
   const { partition, offset, keyHash } = job
   const state = jobStateOf(queue, job, keyHash)
   if (state === 'finished')
@@ -19,9 +25,11 @@ export function decideCancelJob(queue: QueueState, job: CancelJobCommand): Queue
   const refusal = checkCancellable(queue, job)
   if (refusal !== null) return rejectQueueCommand(refusal)
   const known = queue.partitions.get(partition)
-  const isTracked = known?.at(offset) !== undefined
+  const tracked = known?.at(offset)
+  const isTracked = tracked !== undefined
+  const staysLeased = isTracked && has('fullCancellation') && limitsItsKey(queue, tracked)
   const draft = new UnacknowledgedRecordChangeSet(queue)
-  if (isTracked) draft.set(partition, offset, null)
+  if (isTracked) draft.set(partition, offset, staysLeased ? { ...tracked, reason: CANCELLED_REASON } : null)
   else if (state === 'dead') draft.setBit('evicted', partition, offset, false)
   draft.setBit('cancelled', partition, offset, true)
   const records = draft.records()
@@ -42,7 +50,14 @@ export function decideCancelJob(queue: QueueState, job: CancelJobCommand): Queue
     )
     records.push(queuePositionRecord(queue.name, partition, known.nextOffset!, deferred, known.epoch))
   }
-  return { records, reply: { kind: 'cancelled', state, isCancelled: true }, counts: { cancelled: 1 } }
+  return { records, reply: { kind: 'cancelled', state, isCancelled: true }, counts: { cancelled: staysLeased ? 0 : 1 } }
+}
+
+function limitsItsKey({ record }: QueueState, { state, keyHash = NO_KEY_HASH }: UnacknowledgedRecord): boolean {
+  if (state !== 'leased' || (NARU_INJECT_BUGS && isBugInjected('free-cancelled-key'))) return false
+  const { order, inFlightPerKeyMax } = record!.settings
+  // During a change to key order, the job may not have its key yet.
+  return record!.isReordering === true || (keyHash !== NO_KEY_HASH && (order === 'key' || inFlightPerKeyMax !== null))
 }
 
 /** Returns why an unfinished job cannot be cancelled now, or null if it can. */

@@ -130,7 +130,7 @@ export interface NextDeliverableRecords {
   readonly keyHashes: readonly (number | null)[]
   /** The leader epoch of the record before `nextOffset`, if it is known. */
   readonly epoch?: number | undefined
-  /** The skipped offsets whose jobs have expired or were compacted. */
+  /** The skipped offsets whose jobs have expired, were compacted, or were cancelled before they were due. */
   readonly gaps?: readonly Pick<Removal, 'from' | 'until' | 'cause'>[]
 }
 
@@ -246,6 +246,8 @@ export interface PurgeQueueCommand extends QueueId {
   readonly kind: 'purge'
   /** The end offset of each partition. */
   readonly ends: ReadonlyMap<number, number>
+  /** For each partition, the number of offsets between `from` and the end that have no job. */
+  readonly gaps?: ReadonlyMap<number, { readonly from: number; readonly count: number }>
 }
 
 export interface UnfinishedRange {
@@ -343,7 +345,7 @@ export type QueueRefusal =
       readonly conflict: 'not-fair' | 'key-order' | 'ack-now'
     }
   | { readonly kind: 'order-fixed'; readonly queue: string; readonly why: 'sqs' | 'resized' }
-  | { readonly kind: 'too-many-cancelled'; readonly queue: string }
+  | { readonly kind: 'too-many-cancelled'; readonly queue: string; readonly isDelayed?: true }
   /** The operation requires a queue that pushes to a URL. */
   | { readonly kind: 'not-pushing'; readonly queue: string }
   /** The caller is not allowed to change a queue that pushes. */

@@ -14,6 +14,8 @@ export type QueueDecision<Kind extends QueueCommandKind = QueueCommandKind> = St
   /** The amounts to add to the queue's totals, apart from those that follow from `removals`. */
   readonly counts?: Partial<Pick<QueueTotals, 'completed' | 'failed' | 'cancelled' | 'deadMoved' | 'lastRemovalAt'>>
   readonly removals?: readonly Removal[]
+  /** The number of purged offsets in `removals` that had no job. */
+  readonly purgedGaps?: number
 }
 
 /** The entries of the cluster's table of features that decide what a queue may store. */
@@ -29,6 +31,8 @@ export type QueueFeature =
   | 'storedRates'
   | 'blockPatches'
   | 'jobOutcomes'
+  | 'fullCancellation'
+  | 'storedFairness'
 
 /** The circumstances under which a command is decided. */
 export interface DecisionContext {

@@ -3,6 +3,7 @@
 import { type DeliveryReceipt, JOB_STATES, type JobState, type UnacknowledgedState } from './commands.ts'
 import { NO_KEY_HASH } from './key-index.ts'
 import type { QueueState } from './queue.ts'
+import { isCancelledLease } from './unacknowledged-record.ts'
 
 type RecordLocation = Pick<DeliveryReceipt, 'partition' | 'offset'>
 
@@ -21,6 +22,7 @@ export function jobStateOf(
 ): JobState | 'finished' {
   const known = queue.partitions.get(partition)
   const tracked = known?.at(offset)
+  if (isCancelledLease(tracked)) return 'finished'
   if (tracked !== undefined) return JOB_STATES.find((state) => TRACKED_STATES[state] === tracked.state)!
   if (known?.cancelled.has(offset) === true) return 'finished'
   if (known === undefined || offset >= (known.nextOffset ?? 0)) return 'waiting'
@@ -34,7 +36,8 @@ export function skipReasonOf(
   queue: QueueState,
   { partition, offset }: RecordLocation,
 ): 'cancelled' | 'expired' | undefined {
-  if (queue.partitions.get(partition)?.cancelled.has(offset) === true) return 'cancelled'
+  const known = queue.partitions.get(partition)
+  if (known?.cancelled.has(offset) === true || isCancelledLease(known?.at(offset))) return 'cancelled'
   const skip = queue.history?.skips.find(
     (one) => one.partition === partition && one.from <= offset && offset < one.until,
   )

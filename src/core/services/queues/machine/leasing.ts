@@ -65,6 +65,8 @@ export function decideLeaseRecords(
         ),
       )
   }
+  if (isFirstKey(queue, take) && context.has('storedFairness'))
+    records.push({ kind: 'totals', ...queue.name, totals: { ...queue.totals!, hadKeys: true } })
   const storesTimes = taking.taken.length > 0 && context.has('storedRates')
   const times = storesTimes ? servedTimeRecords(queue, taking.deliveredKeys.keys(), context.now) : []
   if (times.length > 0) records.push(...beginServedTimes(queue, context.now), ...times)
@@ -77,6 +79,11 @@ export function decideLeaseRecords(
     counts: { completed: take.isDone ? taking.taken.length : 0 },
     removals,
   }
+}
+
+function isFirstKey({ record, totals }: QueueState, { next }: LeaseRecordsCommand): boolean {
+  if (!record!.settings.fair || totals === null || totals.hadKeys === true) return false
+  return next !== null && next.keyHashes.some((keyHash) => keyHash !== null)
 }
 
 /** Returns why a queue cannot acknowledge its jobs on delivery, or null if it can. */
@@ -149,7 +156,7 @@ class LeaseBuilder {
       this.removals.push(removalAt(partition, offset, cause, unacknowledged.state === 'dead'))
     }
     for (const offset of redeliveries) {
-      if (this.draft.isFull || this.taken.length >= recordsMax) return
+      if (this.draft.isFull || (this.taken.length >= recordsMax && this.#expired?.has(offset) !== true)) return
       const unacknowledged = this.draft.get(partition, offset)
       const isTwice = NARU_INJECT_BUGS && isBugInjected('lease-twice') && unacknowledged?.state === 'leased'
       if (unacknowledged === null || (unacknowledged.state !== 'ready' && !isTwice)) continue

@@ -4,7 +4,7 @@
 //   cancelled   cancelled, discarded or purged   lost        deleted before it was processed
 //   expired     skipped after its TTL            deadLost    deleted while it was dead
 //
-// Unread jobs are counted by offset, which is an upper bound if the queue has tags or the topic has transactions.
+// Lost unread jobs are counted by offset, which is an upper bound if the queue has tags or the topic has transactions.
 
 import { assert, isBugInjected, limits } from '../../../foundation/base/index.ts'
 import type { DecisionContext, QueueDecision } from './decision.ts'
@@ -55,10 +55,11 @@ export function withOutcomes(queue: QueueState, decision: QueueDecision, { now, 
   totals.completed += completed
   totals.failed += failed
   if (lastRemovalAt !== undefined) totals.lastRemovalAt = lastRemovalAt
-  add('cancelled', cancelled)
+  const purged = removals.reduce((sum, { cause, count }) => sum + (cause === 'purge' ? count : 0), 0)
+  add('cancelled', cancelled + purged - (decision.purgedGaps ?? 0))
   add('deadMoved', deadMoved)
   for (const removal of removals) {
-    add(outcomeOf(removal), removal.count)
+    if (removal.cause !== 'purge') add(outcomeOf(removal), removal.count)
     if (outcomeOf(removal) !== 'lost' || removal.cause === 'compaction') continue
     totals.lostAt = now
     totals.lostBy = removal.cause === 'recovery' ? 'recovery' : undefined

@@ -15,22 +15,27 @@ const BLOCKS_PER_DECISION = 1_000
 /** The delay after which a purge continues by itself, in case its request has ended. */
 const CONTINUE_AFTER_MS = 100
 
-export function decidePurge(queue: QueueState, { ends }: PurgeQueueCommand): QueueDecision<'purge'> {
+export function decidePurge(queue: QueueState, { ends, gaps }: PurgeQueueCommand): QueueDecision<'purge'> {
   const { uncopied } = queue
   if (uncopied > 0) return rejectQueueCommand({ kind: 'uncopied', queue: queue.name.queue, uncopied, count: 0 })
   const positions: QueueRecord[] = []
   const removals: Removal[] = []
   let cancelled = 0
+  let purgedGaps = 0
   for (const partition of new Set([...ends.keys(), ...queue.partitions.keys()])) {
     // The queue may have read further since the end offsets were looked up.
     const nextOffset = Math.max(ends.get(partition) ?? 0, queue.partitions.get(partition)?.nextOffset ?? 0)
     const known = queue.partitions.get(partition)?.view
     cancelled += known?.deferredCount ?? 0
-    removals.push(removalOfUnread(queue, partition, known?.nextOffset ?? 0, nextOffset, 'purge'))
+    const unread = removalOfUnread(queue, partition, known?.nextOffset ?? 0, nextOffset, 'purge')
+    removals.push(unread)
+    // Any offset that the queue has read since the count may have been one of the gaps.
+    const { from = 0, count = 0 } = gaps?.get(partition) ?? {}
+    purgedGaps += Math.max(0, Math.min(unread.count, count - Math.max(0, unread.from - from)))
     positions.push(queuePositionRecord(queue.name, partition, nextOffset, []))
   }
   const decision = removeBlocks(queue, positions)
-  return { ...decision, counts: { cancelled }, removals: [...decision.removals!, ...removals] }
+  return { ...decision, counts: { cancelled }, purgedGaps, removals: [...decision.removals!, ...removals] }
 }
 
 export function decideContinuePurge(queue: QueueState): QueueDecision<'continue-purge'> {

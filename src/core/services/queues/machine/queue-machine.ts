@@ -211,7 +211,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       case 'resume-key':
         return decideResumeKeys(queue, command)
       case 'cancel':
-        return decideCancelJob(queue, command)
+        return decideCancelJob(queue, command, context)
       case 'set-order':
         return decideSetOrder(queue, command.order)
       case 'end-reordering':

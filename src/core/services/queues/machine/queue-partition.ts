@@ -67,7 +67,7 @@ export class QueuePartition {
   readonly unacknowledgedCounts: Record<UnacknowledgedState, number> = { ready: 0, leased: 0, waiting: 0, dead: 0 }
   /** The dead records for whose state there was no memory. They are in no block and not in `unacknowledgedCounts`. */
   readonly evicted = new OffsetBitmap()
-  /** The cancelled and discarded records that the topic may still have. None of them is tracked or evicted. */
+  /** The cancelled and discarded records that the topic may still have. None is evicted, and only a leased one is tracked. */
   readonly cancelled = new OffsetBitmap()
   /**
    * The highest leader epoch of the cancelled records from `nextOffset` on. A record below `knownEnd` with a higher

@@ -27,7 +27,7 @@ import { isLeaseForPartition, isLeaseSinceLoss } from './lease-name.ts'
 import { deadLetterGroupLeaseId, type QueueState } from './queue.ts'
 import type { UnacknowledgedRecord } from './records.ts'
 import { redeliveryBackoffMs, type QueueSettings } from './settings.ts'
-import { UNGROUPED_LEASE, returnedState } from './unacknowledged-record.ts'
+import { isCancelledLease, UNGROUPED_LEASE, returnedState } from './unacknowledged-record.ts'
 import { causeOfAbsence, type Removal, removalAt } from './removals.ts'
 import { BITMAP_KINDS } from './offset-bitmap.ts'
 
@@ -88,12 +88,21 @@ export function decideSettleReceipts(
     return queue.keys.all.get(keyHash)!.leased + renewed <= settings.inFlightPerKeyMax
   }
   let settled = 0
+  let cancelled = 0
   let count = 0
   for (; count < receipts.length && !draft.isFull; count++) {
     const { partition, offset, lease } = receipts[count]
     const unacknowledged = draft.get(partition, offset)
     const isTaken = NARU_INJECT_BUGS && isBugInjected('ack-lapsed-lease') && settlement.kind === 'ack'
     const isHeld = unacknowledged !== null && isHeldUnder(queue, unacknowledged, receipts[count], settlement)
+    if (isCancelledLease(unacknowledged)) {
+      lost.push(count)
+      const isStillRunning = kind === 'extend' || (kind === 'set-visibility' && !isFailure)
+      if (unacknowledged!.lease !== lease || isStillRunning) continue
+      draft.set(partition, offset, null)
+      cancelled++
+      continue
+    }
     if (isHeld && settlement.kind === 'set-visibility' && unacknowledged.state !== 'leased') {
       if (settlement.leaseMs === 0) continue
       // In a key-ordered queue, another record of the key may have been leased since this lease expired.
@@ -111,7 +120,7 @@ export function decideSettleReceipts(
       lost.push(count)
     } else if (BITMAP_KINDS.some((bitmap) => queue.partitions.get(partition)![bitmap].has(offset))) lost.push(count)
   }
-  const counts = { completed: kind === 'ack' ? settled : 0, failed: isFailure ? settled : 0 }
+  const counts = { completed: kind === 'ack' ? settled : 0, failed: isFailure ? settled : 0, cancelled }
   const reply = { kind: 'settled', count, lost, ...failedField(queue, failures) } as const
   return { records: draft.records(), reply, isLazy: kind === 'extend', counts }
 }
@@ -266,10 +275,11 @@ export function decideQueueTimerExpiry(
   const { settings } = queue.record!
   const draft = new UnacknowledgedRecordChangeSet(queue)
   const failures: FailedDelivery[] = []
+  let cancelled = 0
   const decision = (): QueueDecision<'time-up'> => ({
     records: draft.records(),
     reply: { kind: 'time-taken', ...failedField(queue, failures) },
-    counts: { failed: failures.length },
+    counts: { failed: failures.length, cancelled },
   })
   for (const { partition, block, runs } of queue.timers.get(timer)?.blocks.keys() ?? []) {
     if (draft.isFull) return { ...decision(), timers: [queue.refireTimer(timer)] }
@@ -278,6 +288,11 @@ export function decideQueueTimerExpiry(
     const failure = { ...context, delayMs: null, reason: LEASE_EXPIRED_REASON, timer, death: `${timer}.${block}` }
     for (const run of runs) {
       if (run.timer !== timer) continue
+      if (isCancelledLease(run)) {
+        for (let i = 0; i < run.count; i++) draft.set(partition, run.offset + i, null)
+        cancelled += run.count
+        continue
+      }
       const next = run.state === 'leased' ? failDelivery(run, settings, failure) : ready(run, run.attempts, run.reason)
       const unacknowledged = keepLeaseName(next, run)
       for (let offset = run.offset; offset < run.offset + run.count; offset++) {

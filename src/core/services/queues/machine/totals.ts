@@ -22,6 +22,8 @@ const BULK_OPERATION_SCHEMA = {
 export type BulkOperation = Infer<typeof BULK_OPERATION_SCHEMA>
 
 export const QUEUE_TOTALS_SCHEMA = {
+  /** Set once a fair queue has read a job with a key, after which it always reads ahead. Stored from feature level 10. */
+  hadKeys: optional(schema.oneOf(true)),
   /** Number of acknowledged records. */
   completed: isCount,
   /** Number of failed deliveries. */

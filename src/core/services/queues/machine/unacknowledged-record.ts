@@ -89,3 +89,10 @@ export function isSameDelivery(a: UnacknowledgedRecord, b: UnacknowledgedRecord)
     a.reason === b.reason
   )
 }
+
+/** The reason of a leased record whose job is cancelled. It only blocks its key. Stored from feature level 10. */
+export const CANCELLED_REASON = 'cancelled'
+
+export function isCancelledLease(record: UnacknowledgedRecord | null | undefined): boolean {
+  return record?.state === 'leased' && record.reason === CANCELLED_REASON
+}

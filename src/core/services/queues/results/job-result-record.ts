@@ -17,6 +17,9 @@ const CANCELLED_HEADER = 'job-cancelled'
 const FAILURE_PREFIX = '{"status":"failed",'
 const decoder = new TextDecoder()
 
+/** Stands for the position of a job that is not in its topic yet. */
+export const DELAYED_POSITION: RecordLocation = { partition: -1, offset: -1 }
+
 export interface JobRun extends RecordLocation {
   readonly attempts: number
   /** The time at which the job died. It is known from feature level 8. */
@@ -28,7 +31,7 @@ export interface StoredJobResult {
   readonly text: string
   readonly isFailure: boolean
   readonly tags: readonly string[]
-  /** Null if an application or a broker before 0.4.0 wrote the record. */
+  /** Null if the job was delayed, or if an application or a broker before 0.4.0 wrote the record. */
   readonly run: JobRun | null
 }
 
@@ -39,7 +42,7 @@ export function encodeJobResult(value: Uint8Array, tags: readonly string[], run:
   record.value = value
   record.valueEnd = value.length
   setRecordHeaders(record, [
-    [POSITION_HEADER, `${run.partition}-${run.offset}`],
+    [POSITION_HEADER, run.offset === DELAYED_POSITION.offset ? 'delayed' : `${run.partition}-${run.offset}`],
     [ATTEMPTS_HEADER, String(run.attempts)],
     [FAILED_AT_HEADER, run.failedAt?.toString() ?? null],
     [CANCELLED_HEADER, run.isCancelled === true ? 'true' : null],

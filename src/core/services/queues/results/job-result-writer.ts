@@ -17,11 +17,18 @@ import {
 import { readRecordsAtOffsets } from '../../redelivery/index.ts'
 import { type TopicRouter, TopicRoutingTable } from '../../../data/replicas/index.ts'
 import { identifyJob } from '../job-identity.ts'
-import { decodeJobResult, encodeJobResult, type JobRun, type StoredJobResult } from './job-result-record.ts'
+import {
+  decodeJobResult,
+  DELAYED_POSITION,
+  encodeJobResult,
+  type JobRun,
+  type StoredJobResult,
+} from './job-result-record.ts'
 import type { QueueRefusal, SettleReceiptsCommand } from '../machine/commands.ts'
 import type { DeadLetterRecordSet, QueueState } from '../machine/queue.ts'
 import { hasReadLostRecords } from '../machine/rewinding.ts'
 import { isHeldUnder, wasDelivered } from '../machine/settling.ts'
+import { isCancelledLease } from '../machine/unacknowledged-record.ts'
 import type { QueueCoordinatorReply, RecordLocation } from '../requests.ts'
 import { describeResultsRefusal, type ResultsMonitor } from './results-monitor.ts'
 import type { QueueOperations } from '../queue-operations.ts'
@@ -53,6 +60,7 @@ interface JobResult extends Job {
 /** Maximum number of concurrent requests to the results topic for one batch of jobs. */
 const CONCURRENT_REQUESTS_MAX = 500
 const encoder = new TextEncoder()
+const decoder = new TextDecoder()
 
 export class JobResultWriter {
   readonly #coordinator: QueueOperations
@@ -81,6 +89,7 @@ export class JobResultWriter {
     for (const [index, receipt] of receipts.entries()) {
       const job = jobs[index]
       const state = queue.partitions.get(receipt.partition)?.at(receipt.offset)
+      if (isCancelledLease(state)) continue
       if (job !== null && isHeldUnder(queue, state, receipt, settlement)) {
         const value = encoder.encode(`{"status":"completed","value":${values?.[index] ?? 'null'}}`)
         const [bytes, bytesMax] = [job.key.length + value.length, route.config.recordBytesMax]
@@ -130,16 +139,26 @@ export class JobResultWriter {
     if (jobs === null) return { kind: 'results-unavailable', queue: queue.name.queue, why: 'the job cannot be read' }
     if (jobs[0] === null) return true
     const attempts = queue.partitions.get(partition)?.at(offset)?.attempts ?? 0
-    const value = encoder.encode(JSON.stringify({ status: 'failed', reason: 'cancelled', attempts }))
-    const run = {
-      partition,
-      offset,
-      attempts,
-      failedAt: Math.floor(this.#context.fetchPath.nowMs()),
-      isCancelled: true,
-    }
-    const result: JobResult = { ...jobs[0], status: 'failed', value, run }
+    const result = this.#cancellationOf(jobs[0], { partition, offset, attempts })
     return (await this.#store(queue, topic, [result])) ?? result.prevailing?.isFailure !== false
+  }
+
+  /** Stores the result of a delayed job whose cancellation is committed. */
+  storeDelayedCancellation(
+    queue: QueueState,
+    topic: string,
+    key: string,
+    tags: readonly string[],
+  ): Promise<QueueRefusal | null> {
+    return this.#store(queue, topic, [
+      this.#cancellationOf({ key: encoder.encode(key), tags }, { ...DELAYED_POSITION, attempts: 0 }),
+    ])
+  }
+
+  #cancellationOf(job: Job, run: JobRun): JobResult {
+    const value = encoder.encode(JSON.stringify({ status: 'failed', reason: 'cancelled', attempts: run.attempts }))
+    const failedAt = Math.floor(this.#context.fetchPath.nowMs())
+    return { ...job, status: 'failed', value, run: { ...run, failedAt, isCancelled: true } }
   }
 
   /** Stores the failures of jobs whose death is committed. Resolves to false if that must be retried. */
@@ -274,6 +293,7 @@ export class JobResultWriter {
         result.prevailing = stored
         break
       }
+      if (stored?.run === null && stored.text === decoder.decode(value) && run.offset === DELAYED_POSITION.offset) break
       const isNewer =
         status === 'completed' || run.isCancelled === true || (run.failedAt ?? 0) > (stored?.run?.failedAt ?? 0)
       if (stored?.isFailure !== true || !isNewer) break

@@ -108,6 +108,8 @@ export type ScheduleCommand =
   | ScheduleRecordsCommand
   | CancelScheduledRecordCommand
   | CancelScheduledRecordsCommand
+  /** Makes one queue skip a record. The reply is `nothing` if the record is no longer waiting. */
+  | { readonly kind: 'cancel-in-queue'; readonly place: number; readonly queue: string }
   | AssignDeliveryPartitionCommand
   | ConfirmDeliveryCommand
   /**

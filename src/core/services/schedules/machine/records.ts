@@ -3,6 +3,7 @@
 //
 //   s/<position>                  a pending record (scheduled-record.ts), or its retained outcome
 //   t/<topic id>/<partition>      the latest batch bound to a target partition
+//   x/<position>                  the queues that have cancelled a pending record (feature level 10)
 //   c/<name>                      a recurring schedule
 //
 // A position (`place`) is the offset of a scheduled record in this log. A record without a value is a tombstone. An
@@ -134,7 +135,15 @@ export interface CronScheduleRecord extends Infer<typeof CRON_SCHEMA> {
   readonly name: string
 }
 
+/** The queues that skip a pending record once it is delivered. Without queues, it is a tombstone. */
+export interface QueueCancellationRecord {
+  readonly kind: 'cancelled-in'
+  readonly place: number
+  readonly queues: readonly string[]
+}
+
 export type ScheduleRecord =
+  | QueueCancellationRecord
   | ScheduledRecordsAdded
   | ScheduledOutcomeRecord
   | { readonly kind: 'removed'; readonly place: number }
@@ -148,6 +157,7 @@ export type ScheduleRecord =
 const KEY_BYTES_MAX = 18
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
+const CANCELLATION_KEY = /^x\/\d{1,16}$/
 const KEY = /^(?:s\/(\d{1,16})|t\/([a-z2-7]{20})\/(\d{1,5})|c\/([A-Za-z0-9._-]{1,249}))$/
 
 export const scheduleRecordCodec = {
@@ -161,6 +171,8 @@ export const scheduleRecordCodec = {
       }
       case 'removed':
         return encodeJsonRecord(`s/${record.place}`, null)
+      case 'cancelled-in':
+        return encodeJsonRecord(`x/${record.place}`, record.queues.length === 0 ? null : { queues: record.queues })
       case 'target': {
         const { kind: _, topicId, partition, ...value } = record
         return encodeJsonRecord(`t/${topicId}/${partition}`, value)
@@ -189,6 +201,10 @@ export const scheduleRecordCodec = {
       return { kind: 'scheduled', place: scheduledPosition, topicId, part }
     }
     const text = key === null ? '' : decoder.decode(key)
+    if (CANCELLATION_KEY.test(text)) {
+      const queues = value === null ? [] : parseStoredJson('cancelled-in', value, { queues: listOf(isString) }).queues
+      return { kind: 'cancelled-in', place: Number(text.slice('x/'.length)), queues }
+    }
     const found = KEY.exec(text)
     if (found === null && value !== null) return decodeSnapshotRecord(text, value)
     if (found === null) throw new UnreadableRecordError(`key ${JSON.stringify(text)} is not known to this version`)

@@ -42,6 +42,7 @@ import type { ScheduledIdEntry } from './scheduled-id-index.ts'
 import { ScheduledOutcomes } from './outcomes.ts'
 import { type PositionBitsetPage, LogPositionBitset } from './position-set.ts'
 import type {
+  QueueCancellationRecord,
   ScheduledOutcomeRecord,
   ScheduledRecordsAdded,
   ScheduleRecord,
@@ -71,6 +72,8 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   readonly outcomes = new ScheduledOutcomes()
   /** The pending records that have a debounce id, keyed by log position. */
   readonly #debounced = new Map<number, DebouncedRecord>()
+  /** By position. An entry does not change while its record is bound, so every attempt sends the same batch. */
+  readonly cancellations = new Map<number, QueueCancellationRecord>()
   /** Topics that received new records since the last call to `takeWoken`. */
   readonly #woken = new Set<TopicScheduledRecords>()
   readonly crons = new CronScheduleState()
@@ -147,7 +150,19 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   }
 
   decide(command: ScheduleCommand, now: number, nextOffset: number): ScheduleDecision {
+    const decision = this.#decide(command, now, nextOffset)
+    if (this.cancellations.size === 0) return decision
+    const tombstones = decision.records
+      .filter((record) => record.kind === 'ended' || record.kind === 'removed')
+      .filter(({ place }) => this.cancellations.has(place))
+      .map(({ place }): ScheduleRecord => ({ kind: 'cancelled-in', place, queues: [] }))
+    return { ...decision, records: [...decision.records, ...tombstones] }
+  }
+
+  #decide(command: ScheduleCommand, now: number, nextOffset: number): ScheduleDecision {
     switch (command.kind) {
+      case 'cancel-in-queue':
+        return this.#decideCancelInQueue(command.place, command.queue)
       case 'schedule':
         return this.#decideSchedule(command, now, nextOffset)
       case 'cancel':
@@ -210,6 +225,10 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
         if (ended !== undefined) this.#forget(ended)
         return NO_TIMERS
       }
+      case 'cancelled-in':
+        if (record.queues.length === 0) this.cancellations.delete(record.place)
+        else this.cancellations.set(record.place, record)
+        return NO_TIMERS
       case 'target':
         this.#putTarget(record)
         return NO_TIMERS
@@ -256,7 +275,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
       this.#waiting.pages(),
       topics,
       [...this.#debounced.values()],
-      [...this.outcomes.values(), ...this.crons.byName.values()],
+      [...this.outcomes.values(), ...this.crons.byName.values(), ...this.cancellations.values()],
     )
   }
 
@@ -393,6 +412,18 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
       endedAt,
     })
     return { records: [cancelled, ...this.#evictOldestOutcomes(1)], reply: { kind: 'cancelled' } }
+  }
+
+  #decideCancelInQueue(place: number, queue: string): ScheduleDecision {
+    const queues = this.cancellations.get(place)?.queues ?? []
+    if (queues.includes(queue)) return replyOnly({ kind: 'cancelled' })
+    if (!this.isWaiting(place)) return replyOnly({ kind: 'nothing' })
+    if (
+      this.cancellations.size >= limits.DELAYED_CANCELLED_MAX ||
+      queues.length >= limits.DELAYED_CANCELLING_QUEUES_MAX
+    )
+      return replyOnly({ kind: 'too-many-scheduled', scheduledMax: limits.DELAYED_CANCELLED_MAX })
+    return { records: [{ kind: 'cancelled-in', place, queues: [...queues, queue] }], reply: { kind: 'cancelled' } }
   }
 
   #decideCancelMany({ topicId, records }: CancelScheduledRecordsCommand, endedAt: number): ScheduleDecision {

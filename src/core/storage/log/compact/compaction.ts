@@ -388,7 +388,7 @@ export class Compaction {
     const isSame = sieve.droppedCount === 0 && this.#horizonToSet === null
     let plain = isSame
       ? bytes.slice(at, at + batchBytesOf(bytes, at))
-      : sieve.finish(this.#horizonToSet, !this.#hasExpiredIdentity(bytes, at))
+      : sieve.finish(this.#horizonToSet, !this.#hasExpiredIdentity(bytes, at), true)
     if (!isSame && this.#needsMark(bytes, at)) plain = markAsCleaned(plain, this.#neededOffsets, codec)
     const codecId = compressionCodecIdOf(bytes, at)
     let batch = plain

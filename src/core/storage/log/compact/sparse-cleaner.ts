@@ -26,11 +26,15 @@ export interface UnfinishedRecords {
 export interface CleaningOptions extends CompactionOptions {
   /** Segments that end at or below this offset are left alone, because they are about to be deleted. */
   readonly from: number
+  /** The segment that contains `upTo` is cleaned too, if it ends by this offset. Its records from `upTo` on stay. */
+  readonly partialUpTo: number
   /** Whether retention still deletes unfinished records, so that a merge must not make them look younger. */
   readonly expiresByAge: boolean
   /** Resolves to null if the answer is unavailable, which ends the pass. */
   readonly findUnfinished: (from: number, until: number) => Promise<UnfinishedRecords | null>
 }
+
+type CleaningRange = Pick<CleaningOptions, 'from' | 'upTo' | 'partialUpTo'>
 
 /** The counts of a segment when it was last cleaned. */
 interface SegmentNotes {
@@ -74,7 +78,7 @@ export class SparseCleaner {
     )
   }
 
-  isDue(range: Pick<CleaningOptions, 'from' | 'upTo'>): boolean {
+  isDue(range: CleaningRange): boolean {
     const isTime = this.#context.clock.monotonic() >= this.#nextPassAtMs
     return this.#compactor.isReady && this.#candidates(range).some(({ segment }) => isTime || !this.#notes.has(segment))
   }
@@ -82,7 +86,10 @@ export class SparseCleaner {
   async run(options: CleaningOptions): Promise<void> {
     try {
       for (const sealed of this.#candidates(options)) if (!(await this.#clean([sealed], options))) return
-      for (const group of await this.#compactor.groupForMerge(this.#candidates(options), options.expiresByAge)) {
+      for (const group of await this.#compactor.groupForMerge(
+        this.#candidates({ ...options, partialUpTo: 0 }),
+        options.expiresByAge,
+      )) {
         while (group.length > 1 && outweighsRest(group)) group.shift()
         if (group.length > 1 && !(await this.#clean(group, options))) return
       }
@@ -94,17 +101,21 @@ export class SparseCleaner {
     }
   }
 
-  #candidates({ from, upTo }: Pick<CleaningOptions, 'from' | 'upTo'>): SealedSegment[] {
-    return this.#compactor.sealedBelow(upTo).filter(({ end }) => end > from)
+  #candidates({ from, upTo, partialUpTo }: CleaningRange): SealedSegment[] {
+    return this.#compactor
+      .sealedBelow(Math.max(upTo, partialUpTo))
+      .filter(({ segment, end }) => end > from && segment.base < upTo)
   }
 
   /** Cleans one segment if it is due, or merges several. Resolves to false if the pass must end. */
   async #clean(group: readonly SealedSegment[], options: CleaningOptions): Promise<boolean> {
     const { base } = group[0].segment
     const { end } = group.at(-1)!
-    const unfinished = await options.findUnfinished(base, end)
-    if (unfinished === null || !this.#compactor.isReady) return false
-    if (group.length === 1 && !this.#isWorthCleaning(group[0], unfinished)) return true
+    const { upTo } = options
+    const found = await options.findUnfinished(base, Math.min(end, upTo))
+    if (found === null || !this.#compactor.isReady) return false
+    const unfinished = end > upTo ? withTail(found, upTo, end) : found
+    if (group.length === 1 && !this.#isWorthCleaning(group[0], unfinished, end > upTo)) return true
     if (end > this.#checkpoint.fields.end) this.#checkpoint.write({ end, nextHorizon: NO_DELETE_HORIZON })
     // The records of a marker's transaction may be in any earlier segment.
     const markersEnd = this.settledEnd >= base ? (options.markersEnd ?? Infinity) : 0
@@ -117,14 +128,28 @@ export class SparseCleaner {
     return outcome === 'done'
   }
 
-  #isWorthCleaning({ segment, end }: SealedSegment, { offsetCount, hasUncounted }: UnfinishedRecords): boolean {
+  #isWorthCleaning(
+    { segment, end }: SealedSegment,
+    { offsetCount, hasUncounted }: UnfinishedRecords,
+    isPartial: boolean,
+  ): boolean {
     const nowMs = this.#context.clock.monotonic()
     const dueAtMs = nowMs + this.#log.config.segmentMs
     const span = end - segment.base
     const notes = this.#notes.getOrInsert(segment, { recordCount: span, offsetCount: span, isCleaned: false, dueAtMs })
-    const finishedCount = (hasUncounted ? notes.offsetCount : notes.recordCount) - offsetCount
+    const finishedCount = (hasUncounted || isPartial ? notes.offsetCount : notes.recordCount) - offsetCount
     if (finishedCount > 0 || hasUncounted) notes.dueAtMs = Math.min(notes.dueAtMs, dueAtMs)
+    // Readers that are making progress soon leave the segment, so only erasure justifies a rewrite.
+    if (isPartial) return nowMs >= notes.dueAtMs && (finishedCount > 0 || hasUncounted)
     return nowMs >= notes.dueAtMs || (finishedCount > 0 && 2 * finishedCount >= notes.recordCount)
+  }
+}
+
+function withTail({ offsetCount, hasUncounted, has }: UnfinishedRecords, from: number, end: number): UnfinishedRecords {
+  return {
+    offsetCount: offsetCount + end - from,
+    hasUncounted,
+    has: (record, bytes, at, ordinal) => record.offset >= from || has(record, bytes, at, ordinal),
   }
 }
 

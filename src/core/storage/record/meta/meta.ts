@@ -203,6 +203,7 @@ export function filterMetaSection(
   retainedCount: number,
   deleteHorizon: number | null,
   keepsKeys = false,
+  erasesTags = false,
 ): Uint8Array {
   const keysAt = keepsKeys ? -1 : findMetaEntry(bytes, sectionStart, sectionEnd, MetaEntryType.recordKeys)
   const droppedBytes = keysAt < 0 ? 0 : readU32(bytes, keysAt - 4)
@@ -217,7 +218,9 @@ export function filterMetaSection(
     const isNeeded =
       bytes[at] === MetaEntryType.recordKeys ? keepsKeys : retainedCount > 0 || bytes[at] === MetaEntryType.idempotency
     if (bytes[at] === MetaEntryType.tags) {
+      const entryStart = to
       if (retainedCount > 0) to = filterTags(bytes, at, end, isRetained, section, to)
+      if (retainedCount > 0 && erasesTags) to = eraseUnusedTags(section, entryStart, to)
     } else if (!isReplaced && isNeeded) {
       section.set(bytes.subarray(at, end), to)
       to += end - at
@@ -255,6 +258,32 @@ function filterTags(
   }
   writeU32(into, to + 4, end - payload)
   return end
+}
+
+/** Removes the tags that no record has from a tags entry, or the entry if none is left. Returns its new end. */
+function eraseUnusedTags(section: Uint8Array, entryStart: number, entryEnd: number): number {
+  const payload = entryStart + META_ENTRY_HEADER_BYTES
+  const old = section.slice(payload, entryEnd)
+  const tags: Uint8Array[] = []
+  let masksAt = 1
+  while (tags.length < old[0]) tags.push(old.subarray(masksAt, (masksAt += 1 + old[masksAt])))
+  const union = new Uint8Array((tags.length + 7) >> 3)
+  for (let at = masksAt; at < old.length; at++) union[(at - masksAt) % union.length] |= old[at]
+  const used = [...tags.keys()].filter((tag) => (union[tag >> 3] & (1 << (tag & 7))) !== 0)
+  if (used.length === tags.length) return entryEnd
+  section.fill(0, used.length === 0 ? entryStart : payload, entryEnd)
+  if (used.length === 0) return entryStart
+  let to = payload
+  section[to++] = used.length
+  for (const tag of used) {
+    section.set(tags[tag], to)
+    to += tags[tag].length
+  }
+  for (let at = masksAt; at < old.length; at += union.length, to += (used.length + 7) >> 3)
+    for (let i = 0; i < used.length; i++)
+      section[to + (i >> 3)] |= ((old[at + (used[i] >> 3)] >> (used[i] & 7)) & 1) << (i & 7)
+  writeU32(section, entryStart + 4, to - payload)
+  return to
 }
 
 /** Validates a meta section and returns the error or null. `sectionEnd` must be within `bytes`. */

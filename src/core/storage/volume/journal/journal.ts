@@ -36,6 +36,8 @@ const VERSION = 1
 const SLOT_BYTES = 44
 /** A half is preallocated with zeros in steps of this size, so that most entries overwrite allocated blocks. */
 const GROWTH_BYTES = 1024 * 1024
+/** Small, because the syncs of clients wait for a step. */
+const ERASED_BYTES_PER_STEP = 256 * 1024
 export const JOURNAL_REGION_BYTES_MIN = 16 * JOURNAL_BLOCK_BYTES
 
 export type JournalRegionIndex = 0 | 1
@@ -55,6 +57,8 @@ export class WriteAheadJournal {
   readonly #slot: Slot
   /** Number of allocated bytes in each half. */
   readonly #writtenBytes: [number, number] = [0, 0]
+  /** In each half, no byte from this position on is from a file. */
+  readonly #dataEnds: [number, number] = [0, 0]
   #active: JournalRegionIndex = 0
   #position = 0
   #sequence = 0
@@ -177,7 +181,27 @@ export class WriteAheadJournal {
     this.#file.write(this.#buffer.subarray(0, bytes), this.#startOf(this.#active) + this.#position)
     this.#sequence++
     this.#position += bytes
+    if (items.length > 0) this.#dataEnds[this.#active] = Math.max(this.#dataEnds[this.#active], this.#position)
     await this.#disk.sync([this.#file])
+  }
+
+  hasData(half: JournalRegionIndex): boolean {
+    return this.#dataEnds[half] > 0
+  }
+
+  /** Overwrites the last part of the data in a half whose entries are durably obsolete. Resolves to whether more remains. */
+  async eraseSome(half: JournalRegionIndex): Promise<boolean> {
+    assert(half !== this.#active, 'only the inactive half is erased')
+    const from = Math.max(0, this.#dataEnds[half] - ERASED_BYTES_PER_STEP)
+    try {
+      this.#file.write(new Uint8Array(this.#dataEnds[half] - from), this.#startOf(half) + from)
+    } catch (error) {
+      if (error instanceof DiskError && error.code === 'no-space') return false
+      throw error
+    }
+    this.#dataEnds[half] = from
+    await this.#disk.sync([this.#file])
+    return from > 0
   }
 
   /** Marks the journal as clean and closes it. The caller must ensure that no entry needs to be replayed. */

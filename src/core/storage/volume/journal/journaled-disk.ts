@@ -117,6 +117,33 @@ export class JournaledDisk implements Disk {
     })
   }
 
+  /**
+   * Retires the active half of the journal and overwrites it, because its entries may be the last copies of deleted
+   * records. Two calls erase everything that was written before them. Syncs continue meanwhile.
+   */
+  async eraseJournalHalf(): Promise<void> {
+    const journal = this.#journal
+    if (journal === null || !(journal.hasData(0) || journal.hasData(1))) return
+    const half = journal.active
+    let isMore = true
+    const eraseSome = async (): Promise<void> => {
+      isMore = false
+      if (this.#isClosed || journal.active === half) return
+      if (this.#checkpoint !== null && this.#isCheckpointDone && journal.ensureSpace([])) await this.#append([])
+      if (this.#checkpoint === null && journal.hasData(half)) isMore = await journal.eraseSome(half)
+    }
+    try {
+      await this.#checkpoint
+      await this.#exclusively(async () => {
+        if (!this.#isClosed && journal.active === half) await this.#switchHalf()
+      })
+      await this.#checkpoint
+      while (isMore) await this.#exclusively(eraseSome)
+    } catch {
+      // `#exclusively` has recorded the error, and every later sync fails with it.
+    }
+  }
+
   list(folder: string): string[] {
     return this.#disk.list(folder)
   }

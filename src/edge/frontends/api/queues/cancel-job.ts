@@ -22,6 +22,7 @@ export const CancelJobRequestSchema = z
           .min(1)
           .max(limits.JOB_ID_CHARS_MAX)
           .describe('Id of the job. It selects the newest job with that id.'),
+        all: z.boolean().optional().describe('If true, cancels every job with the id instead of the newest.'),
         before: SearchPositions.describe('Continues a search: the `before` value of the previous response.'),
       }),
     ],
@@ -38,9 +39,12 @@ export const JobCancellationSchema = z
         state: z.enum([...JOB_STATES, 'finished']).describe('State of the job before this request.'),
       })
       .nullable()
-      .describe(
-        'The job, or null if it was not found. A delayed job is cancelled by the id of its scheduled record instead.',
-      ),
+      .describe('The job, or null if it was not found or is delayed.'),
+    delayed: z
+      .object({ deliverAt: z.int().describe('Time when the job was to become due, in Unix milliseconds.') })
+      .optional()
+      .describe('Present if the job is not due yet. Other queues and consumers still get its record.'),
+    count: z.int().min(0).optional().describe('With `all`, the number of jobs that this request has cancelled.'),
     before: SearchPositions.describe(
       'Present if the search for the id is incomplete. Repeat the request with this value.',
     ),

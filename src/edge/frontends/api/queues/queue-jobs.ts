@@ -85,6 +85,13 @@ const JobSearchSchema = z
       })
       .nullable()
       .describe('The job, or null if its record was not found. A delayed job has no record until it is due.'),
+    delayed: z
+      .object({
+        deliverAt: z.int().describe('Time when the job is due, in Unix milliseconds.'),
+        isCancelled: z.boolean().describe('True if this queue has cancelled the job.'),
+      })
+      .optional()
+      .describe('The newest job with this id that is not due yet, if there is one. Requires feature level 10.'),
     result: z
       .object({
         status: z.enum(['completed', 'failed']).describe('Outcome of the job.'),
@@ -275,9 +282,10 @@ async function findJob(
     writeQueueRecords(new RecordsJsonWriter(broker.codec), out, [part], 'records')
   }
   const showsResult = result !== null && caller.mayOnTopic('read', result.topic) && isResultJson(result.text)
+  const delayed = found.delayed === undefined ? '' : `,"delayed":${JSON.stringify(found.delayed)}`
   const text =
     `{"job":${decoder.decode(out.view()) || 'null'},"result":${showsResult ? result.text : 'null'},` +
-    `"history":${JSON.stringify(history)},"searchTruncated":${!found.isComplete}}`
+    `"history":${JSON.stringify(history)},"searchTruncated":${!found.isComplete}${delayed}}`
   const refusal = caller.chargeRead(Buffer.byteLength(text))
   return refusal === null ? jsonTextResponse(text) : problemResponse(refusal)
 }

@@ -4,7 +4,12 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../../core/foundation/base/index.ts'
-import type { QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from '../../../../core/services/queues/index.ts'
+import type {
+  QueueDelivery,
+  QueueServiceRefusal,
+  QueueReceiveRequest,
+  SettledReceipts,
+} from '../../../../core/services/queues/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import { parseAckBody, type RoutedQueueCalls, watchClient } from '../../../operations/index.ts'
 import {
@@ -84,12 +89,10 @@ interface ReceiveCall extends Pick<
   readonly hasBody: boolean
 }
 
-/** The acknowledgements in the body of a receive request. */
-interface Acknowledgements {
+/** The acknowledgements in the body of a receive request. `lost` is absent until they are committed. */
+interface Acknowledgements extends Partial<SettledReceipts> {
   readonly receipts: readonly string[]
-  /** The indexes of the receipts whose leases were lost. Undefined until the others have been acknowledged. */
-  lost: readonly number[] | undefined
-  /** Set if they travel to another broker together with the receive, which saves a round trip. */
+  /** Set if they go to the coordinator together with the receive, which saves a round trip and a commit. */
   readonly deferred?: Parameters<RoutedQueueCalls['settle']>[0]
 }
 
@@ -120,7 +123,14 @@ export async function receiveFromQueue(
   const share = path.responseMemory.reserve(call)
   try {
     // Reserve memory for the response first. Otherwise the broker could lease records and then be unable to send them.
-    if (!share.admits(Math.min(ask.bytesMax, limits.FETCH_BYTES_DEFAULT))) return refuse(share.refusal())
+    if (!share.admits(Math.min(ask.bytesMax, limits.FETCH_BYTES_DEFAULT))) {
+      if (acknowledged?.deferred === undefined) return refuse(share.refusal())
+      // The acknowledgements need no response memory.
+      const done = await path.queues.settle(acknowledged.deferred)
+      if ('kind' in done) return queueErrorResponse(done, topic)
+      Object.assign(acknowledged, done)
+      return refuse(share.refusal())
+    }
     const delivery = await path.queues.receive(
       { topic, queue },
       {
@@ -133,7 +143,8 @@ export async function receiveFromQueue(
       },
       acknowledged?.deferred,
     )
-    if (acknowledged !== null) acknowledged.lost ??= delivery.lost
+    if (acknowledged?.deferred !== undefined)
+      Object.assign(acknowledged, { lost: delivery.lost, cancelled: delivery.cancelled })
     if (delivery.kind !== 'delivery') return refuse(queueRefusalToProblem(delivery, topic))
     const refusal = denied()
     if (refusal !== null) return refuse(refusal)
@@ -147,7 +158,7 @@ export async function receiveFromQueue(
 
 /** Acknowledges the receipts in the request body. Returns null if the body is empty, and a response on an error. */
 async function acknowledgeBody(
-  { bodies, bodyMemory, queues }: DataPathDeps,
+  { bodies, bodyMemory, broker, queues }: DataPathDeps,
   address: Pick<RouteParams, 'topic' | 'queue'>,
   { request, headers, caller }: HttpRequestContext,
 ): Promise<Acknowledgements | Response | null> {
@@ -164,11 +175,11 @@ async function acknowledgeBody(
     const receipts = parseReceipts(texts, caller)
     if (receipts instanceof Problem) return problemResponse(receipts)
     const settling = { ...address, receipts, settlement }
-    if (body.length <= DEFERRED_BODY_BYTES_MAX && queues.isRemote(address))
-      return { receipts: texts, lost: undefined, deferred: settling }
+    // The leases of a standalone broker wait for no commit, so it has nothing to save.
+    if (body.length <= DEFERRED_BODY_BYTES_MAX && !broker.isStandalone) return { receipts: texts, deferred: settling }
     const done = await queues.settle(settling)
     if ('kind' in done) return queueErrorResponse(done, address.topic)
-    return { receipts: texts, lost: done.lost }
+    return { receipts: texts, ...done }
   } finally {
     share.end()
   }
@@ -235,8 +246,10 @@ function deliveryResponse(
   if (receiveCall.isLines) return share.lines(full.length === 0 ? {} : { 'naru-full': full.join(', ') })
   const isFull = full.length === 0 ? '' : `,"full":${JSON.stringify(full)}`
   const lost = acknowledged === null ? '' : `,"lost":${JSON.stringify(lostReceipts(acknowledged))}`
+  const cancelledReceipts = acknowledged?.cancelled?.map((i) => acknowledged.receipts[i])
+  const cancelled = cancelledReceipts === undefined ? '' : `,"cancelled":${JSON.stringify(cancelledReceipts)}`
   const flags = (isAlone ? ',"alone":true' : '') + (storesResults ? ',"storesResults":true' : '')
-  out.text(`],"ready":${ready},"waiting":${waiting}${isFull}${lost}${flags}}`)
+  out.text(`],"ready":${ready},"waiting":${waiting}${isFull}${lost}${cancelled}${flags}}`)
   return share.json()
 }
 

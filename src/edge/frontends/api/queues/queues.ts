@@ -467,7 +467,10 @@ async function settleReceipts(
   const detail =
     `${lost.length} of ${texts.length} receipts are no longer valid: their leases expired or the records were ` +
     'already acknowledged, rejected, released or cancelled'
-  return problemResponse(new Problem('lease-lost', detail, { lost, count }, count === 0 ? 'none' : 'partial'))
+  const cancelled = done.cancelled && { cancelled: done.cancelled.map((i) => texts[i]) }
+  return problemResponse(
+    new Problem('lease-lost', detail, { lost, count, ...cancelled }, count === 0 ? 'none' : 'partial'),
+  )
 }
 
 function redrive(path: ControlPathDeps, { address, body }: ControlRequestContext): Response | Promise<Response> {

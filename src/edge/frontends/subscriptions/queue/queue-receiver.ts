@@ -176,7 +176,8 @@ export class PushQueueReceiver implements ActiveSubscription {
     const detail =
       `${lost.length} receipts are no longer valid: the leases of their records expired, or the records were ` +
       'already acknowledged, rejected (nack) or released'
-    return new Problem('lease-lost', detail, { lost, count }, count === 0 ? 'none' : 'partial')
+    const cancelled = done.cancelled && { cancelled: done.cancelled.map((i) => op.receipts[i]) }
+    return new Problem('lease-lost', detail, { lost, count, ...cancelled }, count === 0 ? 'none' : 'partial')
   }
 
   #updateLeaseExpiry(receipts: readonly string[], leasedUntil: number): void {

@@ -1,0 +1,201 @@
+// Runs every operation on a job in every place where an accepted job can be, with and without a restart.
+
+import { describe, expect, test } from 'bun:test'
+import { limits } from '../../../../src/core/foundation/base/index.ts'
+import type { QueueSettings } from '../../../../src/core/services/queues/index.ts'
+import type { DelayedProduceSession } from '../../../../src/core/services/schedules/index.ts'
+import { RecordFieldSpans, setRecordHeaders } from '../../../../src/core/storage/record/index.ts'
+import { withLimits } from '../../../sim/small-limits.ts'
+import { buildProduceRequest } from '../../../support/broker-rig.ts'
+import { decodeDelivery, JOBS_QUEUE, QueueRig } from './queue-rig.ts'
+
+const ID = 'target'
+const WAIT_MS = 20_000
+const NACK = { kind: 'nack', delayMs: null, isDead: false, reason: null } as const
+
+function succeed<Result extends object>(result: Result): Exclude<Result, { kind: string }> {
+  if ('kind' in result) throw new Error(JSON.stringify(result))
+  return result as never
+}
+
+class JobRig extends QueueRig {
+  static with(settings: Partial<QueueSettings> = {}, options: ConstructorParameters<typeof QueueRig>[0] = {}): JobRig {
+    const rig = new JobRig(options).start().create('jobs').create('results', 1, { keyIndex: 'on' })
+    return rig.put({ order: 'key', results: 'results', leaseMs: WAIT_MS, backoffMs: [0], ...settings })
+  }
+
+  /** Adds the job under test, which has the same key as those of `add`. */
+  send(delayMs = 0, scheduleId: string | null = null): this {
+    const [key, value] = [Buffer.from('job'), Buffer.from(ID)]
+    const record = Object.assign(new RecordFieldSpans(), {
+      key,
+      keyStart: 0,
+      keyEnd: key.length,
+      value,
+      valueEnd: value.length,
+    })
+    setRecordHeaders(record, [['job-id', ID]])
+    this.pass(5)
+    if (delayMs === 0) {
+      const session = this.open('jobs')
+      session.add(record)
+      this.run(session.finish())
+    } else {
+      const session = this.run(this.broker.schedules.open(buildProduceRequest('jobs'))) as DelayedProduceSession
+      session.add(record, scheduleId, session.nowMs + delayMs, delayMs)
+      this.run(session.finish())
+    }
+    return this
+  }
+
+  find() {
+    return succeed(this.run(this.broker.queues.findJob({ ...JOBS_QUEUE, id: ID })))
+  }
+
+  cancel(all = false) {
+    return succeed(this.run(this.broker.queues.cancel({ ...JOBS_QUEUE, job: { id: ID, all } })))
+  }
+
+  /** Runs every job that can ever run, and returns how often the job under test did. */
+  drain(): number {
+    this.pass(WAIT_MS + 1_000)
+    this.run(this.broker.queues.setPaused(JOBS_QUEUE, false))
+    this.run(this.broker.queues.settleDead(JOBS_QUEUE, 'redrive', Infinity))
+    let runs = 0
+    for (let jobs; (jobs = this.receive(100, { perKeyMax: 100 })).length > 0; this.settle(jobs))
+      runs += jobs.filter(({ value }) => value === ID).length
+    return runs
+  }
+
+  get unfinished(): number {
+    const {
+      places: [{ backlog, held }],
+      delayedCount,
+    } = this.describe()
+    return delayedCount! + backlog! + held.ready + held.leased + held.waiting + held.dead
+  }
+}
+
+const DEFERRING_COUNT = limits.QUEUE_RECORDS_PER_KEY_MAX + 5
+
+const PLACES: [place: string, state: string, jobs: number, arrange: (rig: JobRig) => unknown][] = [
+  ['delayed', 'delayed', 1, (rig) => rig.send(WAIT_MS)],
+  ['delayed with a schedule id', 'delayed', 1, (rig) => rig.send(WAIT_MS, 'named')],
+  [
+    'delayed behind a long backlog',
+    'delayed',
+    DEFERRING_COUNT + 1,
+    (rig) => rig.add(DEFERRING_COUNT).send(WAIT_MS).receive(1_000),
+  ],
+  ['due', 'waiting', 1, (rig) => rig.send(10).pass(1_000)],
+  ['unread', 'waiting', 1, (rig) => rig.send()],
+  ['paused', 'waiting', 1, (rig) => rig.run(rig.send().broker.queues.setPaused(JOBS_QUEUE, true))],
+  ['blocked by its key', 'waiting', 2, (rig) => rig.add(1).send().receive()],
+  ['deferred', 'waiting', DEFERRING_COUNT + 1, (rig) => rig.add(DEFERRING_COUNT).send().receive(1_000)],
+  ['running', 'in-flight', 1, (rig) => rig.send().receive()],
+  ['released', 'waiting', 1, (rig) => rig.settle(rig.send().receive(), { kind: 'release' })],
+  ['retrying', 'retrying', 1, (rig) => rig.settle(rig.send().receive(), { ...NACK, delayMs: WAIT_MS })],
+  ['postponed', 'retrying', 1, (rig) => rig.settle(rig.send().receive(), { kind: 'postpone', delayMs: WAIT_MS })],
+  ['dead', 'dead', 1, (rig) => rig.settle(rig.send().receive(), { ...NACK, isDead: true })],
+]
+
+for (const [place, state, jobs, arrange] of PLACES)
+  describe.each([false, true])(`a job that is ${place} (restarts: %p)`, (restarts) => {
+    const settle = (rig: JobRig): JobRig => (restarts ? rig.restart() : rig)
+    const start = (): JobRig => {
+      const rig = JobRig.with()
+      arrange(rig)
+      return settle(rig)
+    }
+
+    test('is found and counted, runs once and has its result', () => {
+      const rig = start()
+      const { job, delayed } = rig.find()
+      expect(job?.state ?? (delayed && 'delayed')).toBe(state)
+      expect([rig.unfinished, rig.drain(), rig.unfinished]).toEqual([jobs, 1, 0])
+      expect(rig.find().result?.text).toContain('completed')
+      expect(rig.cancel().isCancelled).toBe(false)
+    })
+
+    test('is cancelled once, has that result at once, and never runs', () => {
+      const rig = start()
+      expect(rig.cancel().isCancelled).toBe(true)
+      expect(settle(rig).find().result?.text).toContain('cancelled')
+      expect([rig.cancel().isCancelled, rig.drain(), rig.cancel().isCancelled]).toEqual([true, 0, true])
+      expect(rig.find().job).toMatchObject({ state: 'finished', outcome: 'cancelled' })
+      expect(rig.describe().totals).toMatchObject({ cancelled: 1, completed: jobs - 1, lost: 0 })
+      expect([rig.unfinished, ...rig.broker.schedules.machines.flatMap((one) => [...one.cancellations])]).toEqual([0])
+    })
+
+    test('is purged and counted, unless it is not due', () => {
+      const rig = start()
+      succeed(rig.run(rig.broker.queues.purge(JOBS_QUEUE)))
+      const runs = Number(state === 'delayed')
+      expect([settle(rig).drain(), rig.describe().totals!.cancelled ?? 0]).toEqual([runs, jobs - runs])
+    })
+  })
+
+test.each([0, 1, 2, 3, 4, 6, 9, 14, 20])('a job is cancelled %d ms after it became due', (ms) => {
+  const rig = JobRig.with().send(100)
+  rig.pass(98 + ms)
+  expect([rig.cancel().isCancelled, rig.drain()]).toEqual([true, 0])
+})
+
+test('a cancelled delayed job reaches another queue, also after a snapshot', () => {
+  const rig = JobRig.with({}, { scheduleSnapshotBytes: 1 }).send(WAIT_MS)
+  const other = { topic: 'jobs', queue: 'q2' }
+  rig.run(rig.broker.queues.put({ ...other, settings: {}, deadLetterIfNew: null, from: { kind: 'earliest' } }))
+  rig.cancel()
+  rig.pass(1_000)
+  expect(rig.crash().drain()).toBe(0)
+  const request = { recordsMax: 9, bytesMax: 999, isDone: true, deadlineMs: 0, onPark() {} }
+  expect(decodeDelivery(rig.run(rig.broker.queues.receive(other, request)))).toHaveLength(1)
+})
+
+test('a job that replaces a cancelled delayed job runs', () => {
+  const rig = JobRig.with().send(WAIT_MS, 'named')
+  rig.cancel()
+  expect(rig.send(WAIT_MS, 'named').drain()).toBe(1)
+})
+
+test('a delayed job is not cancelled beyond the limit', () => {
+  withLimits({ DELAYED_CANCELLED_MAX: 0 }, () =>
+    expect(() => JobRig.with().send(WAIT_MS).cancel()).toThrow('too-many-cancelled'),
+  )
+})
+
+describe.each([
+  [0, 0],
+  [0, WAIT_MS],
+  [WAIT_MS, 0],
+  [WAIT_MS, WAIT_MS],
+])('of two jobs with one id and the delays %d and %d', (first, second) => {
+  test('a repeated cancellation leaves one', () => {
+    const rig = JobRig.with().send(first).send(second)
+    for (const { delayed } of [rig.cancel(), rig.cancel()]) expect(delayed !== undefined).toBe(second > 0)
+    expect(rig.drain()).toBe(1)
+  })
+
+  test('cancelling all leaves none', () => {
+    const rig = JobRig.with().send(first).send(second)
+    expect([rig.cancel(true), rig.cancel(true)]).toMatchObject([2, 0].map((count) => ({ count, isCancelled: true })))
+    expect(rig.drain()).toBe(0)
+  })
+})
+
+for (const settings of [{}, { order: 'none', fair: true, inFlightPerKeyMax: 1 }] as const)
+  test.each(['ack', 'release', 'expiry'] as const)(
+    `a cancelled job keeps its key until its %s, with ${JSON.stringify(settings)}`,
+    (kind) => {
+      const rig = JobRig.with(settings).send().add(1)
+      const receipts = rig.receive()
+      rig.cancel()
+      const extension = { ...JOBS_QUEUE, receipts, settlement: { kind: 'extend', leaseMs: 9 * WAIT_MS } } as const
+      expect(rig.run(rig.restart().broker.queues.settle(extension))).toEqual({ lost: [0], cancelled: [0] })
+      expect(rig.receive()).toEqual([])
+      if (kind === 'expiry') rig.pass(WAIT_MS + 1_000)
+      else expect(rig.settle(receipts, { kind })).toEqual([0])
+      expect(rig.receive()).toMatchObject([{ value: 'job' }])
+      expect(rig.describe().totals).toMatchObject({ cancelled: 1, completed: 0, failed: 0 })
+    },
+  )

@@ -1,0 +1,43 @@
+// Tests an acknowledgement that shares its commit with the next receive.
+
+import { expect, test } from 'bun:test'
+import type { QueueSettlement } from '../../../../src/core/services/queues/index.ts'
+import { decodeDelivery, JOBS_QUEUE, QueueRig } from './queue-rig.ts'
+
+function start(jobs: number) {
+  const rig = new QueueRig().start().create('jobs').put({ order: 'key' }).add(jobs)
+  const receipts = rig.receive(1)
+  rig.pass(1_000)
+  const next = (settlement: QueueSettlement = { kind: 'ack' }) => {
+    const request = { recordsMax: 1, bytesMax: 999, isDone: false, deadlineMs: Infinity, onPark() {} }
+    return rig.run(rig.broker.queues.settleAndReceive({ ...JOBS_QUEUE, receipts, settlement }, request))
+  }
+  return { rig, next }
+}
+
+test('the receive gets the job that the acknowledgement has unblocked', () => {
+  const result = start(2).next()
+  expect(result.lost).toEqual([])
+  expect(decodeDelivery(result)).toMatchObject([{ offset: 1 }])
+})
+
+test('a rejected acknowledgement leases nothing', () => {
+  const { rig, next } = start(1)
+  rig.add(1, () => 'other')
+  expect(next({ kind: 'ack', values: ['1'] })).toEqual({ kind: 'results-off', queue: 'q' })
+  expect(rig.receive()).toMatchObject([{ value: 'other', attempt: 1 }])
+})
+
+test.each([1, 2])(
+  'an acknowledgement whose write fails ends the long poll and leases nothing, with %d jobs',
+  (jobs) => {
+    const { rig, next } = start(jobs)
+    rig.fill()
+    expect(next()).toEqual({ kind: 'no-space' })
+    rig.makeRoom()
+    rig.pass(5_000)
+    expect(rig.describe()).toMatchObject({ totals: { completed: 0 }, places: [{ held: { leased: 1 } }] })
+    rig.add(1)
+    expect(decodeDelivery(next())).toMatchObject([{ offset: 1, attempt: 1 }])
+  },
+)
