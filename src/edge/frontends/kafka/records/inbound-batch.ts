@@ -40,6 +40,7 @@ const CONCURRENT_CONVERSIONS_MAX = 3
 /** A response names at most this many invalid records of a batch. */
 const RECORD_FAULTS_MAX = 100
 const STEP_BYTES = 8 * 1024
+const COPY_STEP_BYTES = 512 * 1024
 /** zstd compresses this much at level 1 in about three milliseconds. Larger parts use another thread. */
 const SYNC_COMPRESSION_BYTES_MAX = 1024 * 1024
 const TOO_LARGE = new Failure(
@@ -181,6 +182,8 @@ class InboundConverter {
     const faults: RecordFault[] = []
     const conversion = { batch, config, compression, parser, parts, faults, index: 0 }
     this.#builder.clear()
+    // The checksum or the decompression may have used up the slice.
+    if (records.length > COPY_STEP_BYTES) await slices.pause()
     for (;;) {
       const failure = this.#convertSome(conversion)
       if (failure !== null) return failure
@@ -271,9 +274,11 @@ async function joinParts(parts: readonly Uint8Array[], slices: TimeSlicer): Prom
   const joined = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0))
   let at = 0
   for (const part of parts) {
-    joined.set(part, at)
+    for (let from = 0; from < part.length; from += COPY_STEP_BYTES) {
+      await slices.pause()
+      joined.set(part.subarray(from, from + COPY_STEP_BYTES), at + from)
+    }
     at += part.length
-    await slices.pause()
   }
   return joined
 }

@@ -23,6 +23,7 @@ import {
   textOf,
   unescapeHeader,
   VALUE_TYPE_HEADER,
+  writeText,
 } from './record-mapping.ts'
 
 /** The zigzag form of the length -1. */
@@ -196,8 +197,8 @@ export class OutboundBatchWriter {
   }
 
   #addHeader(name: string, value: Uint8Array | null): void {
-    const nameBytes = encoder.encode(name)
-    this.#addHeaderField(nameBytes, 0, nameBytes.length)
+    const at = writeVarint(this.#headers, this.#headersEnd, Buffer.byteLength(name) << 1)
+    this.#headersEnd = writeText(this.#headers, at, name)
     if (value === null) this.#headers[this.#headersEnd++] = NULL_LENGTH
     else this.#addHeaderField(value, 0, value.length)
     this.#headerCount++

@@ -24,8 +24,14 @@ export function mayBeSpecialName(bytes: Uint8Array, start: number, end: number):
   return false
 }
 
-export function textOf({ buffer, byteOffset }: Uint8Array, start: number, end: number): string {
-  return Buffer.from(buffer, byteOffset + start, end - start).toString()
+/** Creates no view, whose allocation would cost more than decoding a header. */
+export function textOf(bytes: Uint8Array, start: number, end: number): string {
+  return Buffer.prototype.toString.call(bytes, 'utf8', start, end)
+}
+
+/** Writes the UTF-8 form of a text at `at`, where it must fit, and returns the position after it. */
+export function writeText(bytes: Uint8Array, at: number, text: string): number {
+  return at + Buffer.prototype.write.call(bytes, text, at)
 }
 
 /** Returns the stored form of a Kafka header, or null if it has none. */

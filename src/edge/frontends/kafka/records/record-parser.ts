@@ -2,12 +2,7 @@
 
 import { limits, unzigzag, writeVarint } from '../../../../core/foundation/base/index.ts'
 import type { Codec } from '../../../../core/foundation/ports/index.ts'
-import {
-  ClientRecordValidator,
-  encodeRecordHeader,
-  RecordAttribute,
-  RecordFieldSpans,
-} from '../../../../core/storage/record/index.ts'
+import { ClientRecordValidator, RecordAttribute, RecordFieldSpans } from '../../../../core/storage/record/index.ts'
 import { copyBytes } from './batch-format.ts'
 import {
   escapeHeader,
@@ -17,10 +12,10 @@ import {
   startsLikeContainer,
   textOf,
   VALUE_TYPE_HEADER,
+  writeText,
 } from './record-mapping.ts'
 
 const MALFORMED = 'is truncated or malformed'
-const NULL_VALUE_MARK = encodeRecordHeader(NULL_VALUE_HEADER, '')
 /** The stored headers of the current record. Escaping adds a third to the values, and a few bytes to each name. */
 const storedHeaders = new Uint8Array(2 * limits.KAFKA_HEADERS_BYTES_MAX)
 
@@ -73,7 +68,7 @@ export class RecordParser {
       const fault = this.#readHeader(end)
       if (fault !== null) return fault
     }
-    if (valueBytes < 0 && keyBytes < 0) this.#addHeader(NULL_VALUE_MARK)
+    if (valueBytes < 0 && keyBytes < 0) this.#addHeader([NULL_VALUE_HEADER, ''])
     else if (valueBytes < 0) record.attributes = RecordAttribute.tombstone
     return this.at === end ? null : MALFORMED
   }
@@ -100,7 +95,7 @@ export class RecordParser {
     const header = escapeHeader(name, valueBytes < 0 ? null : bytes.subarray(valueStart, this.at))
     if (header === null) return `has a ${name} header that is not text`
     const isConsumed = this.at === end && header[0] === VALUE_TYPE_HEADER && this.#applyValueType(header[1])
-    if (!isConsumed) this.#addHeader(encodeRecordHeader(...header))
+    if (!isConsumed) this.#addHeader(header)
     return null
   }
 
@@ -122,10 +117,13 @@ export class RecordParser {
     )
   }
 
-  #addHeader(encoded: Uint8Array): void {
-    storedHeaders.set(encoded, this.record.headersEnd)
-    this.record.headersEnd += encoded.length
-    this.record.headerCount++
+  #addHeader(nameAndValue: readonly [string, string]): void {
+    const { record } = this
+    for (const text of nameAndValue) {
+      const at = writeVarint(storedHeaders, record.headersEnd, Buffer.byteLength(text))
+      record.headersEnd = writeText(storedHeaders, at, text)
+    }
+    record.headerCount++
   }
 
   #isText(start: number, end: number): boolean {
