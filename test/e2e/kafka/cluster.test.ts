@@ -1,5 +1,6 @@
 // Tests the second Kafka port, replica placement and key placement on three brokers.
 
+import { encodeBatch } from '../../support/kafka/batches.ts'
 import { afterAll, expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -57,6 +58,23 @@ test('a client places replicas, moves them and changes their number', async () =
   }
   await broker.call('PATCH', `/v1/topics/${name}`, { config: { minInSyncReplicas: 2 } })
   expect([await move([1]), await broker.readValues(name)]).toEqual([ErrorCode.INVALID_REPLICA_ASSIGNMENT, ['kept']])
+})
+
+test('each leader accepts exactly the keys of its indexed partitions, and any broker finds them', async () => {
+  await broker.call('PUT', '/v1/topics/indexed', { partitions: 6, partitioner: 'crc32', config: { keyIndex: 'on' } })
+  const clients = IDS.map((id) => cleanup.use(WireClient.connect(kafkaPortOf(cluster.broker(id)))))
+  const writeUntil = (errorCode: number, key: string, partition: number) =>
+    waitUntil(async () => {
+      const results = await Promise.all(
+        clients.map((one) => one.produce('indexed', encodeBatch([{ key, value: '[1]' }]), partition)),
+      )
+      return results.some((result) => result.errorCode === errorCode)
+    })
+  for (const key of 'abcdefghij') {
+    await writeUntil(0, key, Bun.hash.crc32(key) % 6)
+    await writeUntil(ErrorCode.POLICY_VIOLATION, key, (Bun.hash.crc32(key) + 1) % 6)
+    expect(await broker.call<number[]>('GET', `/v1/topics/indexed/keys/${key}`)).toEqual([1])
+  }
 })
 
 test('a partitioner from a manifest reaches a running producer, and survives a backup', async () => {

@@ -5,7 +5,7 @@ import { SQL } from 'bun'
 import { expect, test } from 'bun:test'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { binaryPath, waitUntil, BrokerProcess } from '../../support/broker-process.ts'
+import { binaryPath, waitUntil, BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { readDocExample } from '../../support/doc-examples.ts'
 import { findFreePort } from '../../support/free-port.ts'
@@ -79,7 +79,13 @@ test('the changes of a table reach a topic, a queue, a webhook and a page', asyn
   const worker = work()
   const page = await cleanup.use(await startChromium()).newPage()
   await page.goto(site.url.href)
-  await waitUntil(() => pushed.size === 100)
+  const readStatus = async () => (await fetch(`http://127.0.0.1:${connectPort}/connectors/orders/status`)).text()
+  await pollUntilTrue(
+    Date.now() + 120_000,
+    async () => pushed.size === 100 || (await readStatus()).includes('FAILED'),
+    500,
+  )
+  expect(await readStatus()).not.toContain('FAILED')
 
   let changes = 0
   const stop = new AbortController()

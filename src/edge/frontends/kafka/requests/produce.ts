@@ -133,6 +133,7 @@ async function appendBatch(request: ProduceRequest, call: Call, write: Partition
   if (topic instanceof Failure) return topic
   const replica = validateWritable(topic) ?? findLeader(call, topic, partition)
   if (!(replica instanceof Replica)) return replica instanceof Failure ? replica : UNKNOWN_PARTITION
+  const config = conversionConfigOf(broker.route(topic.id)!, partition)
   // Only the lookup of a transaction proves that the caller owns such an id.
   if (!batch.isTransactional && batch.producer !== null && isKafkaSessionId(batch.producer.producerId))
     return new Failure('INVALID_TXN_STATE', 'A transactional producer can write only in a transaction')
@@ -147,15 +148,10 @@ async function appendBatch(request: ProduceRequest, call: Call, write: Partition
   let reserved = batch.codec === 'none' ? 0 : limits.KAFKA_BATCH_BYTES_MAX
   if (reserved > 0 && !expansionMemory.tryTake(reserved)) await expansionMemory.wait(reserved).taken
   try {
-    const converted = await context.inbound.convert(
-      inTransaction(batch, transaction),
-      conversionConfigOf(broker.metadataRouteOf(topic), partition),
-      call.slices,
-      (bytes) => {
-        request.expandedBytes = (request.expandedBytes ?? 0) + bytes
-        call.session.caller.allowance?.take('produceBytes', bytes)
-      },
-    )
+    const converted = await context.inbound.convert(inTransaction(batch, transaction), config, call.slices, (bytes) => {
+      request.expandedBytes = (request.expandedBytes ?? 0) + bytes
+      call.session.caller.allowance?.take('produceBytes', bytes)
+    })
     if (converted instanceof Failure) return converted
     const { stored, isKeyed, isMisplaced } = converted
     if (isMisplaced || (isKeyed && topic.partitions.length > 1))
